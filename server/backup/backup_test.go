@@ -120,8 +120,8 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(list) != 2+3+1 { // keys, clients, history
-		t.Errorf("%d pieces", len(list))
+	if len(list) != 2+3+1 { // two keys, three clients and the history's frontier
+		t.Errorf("the backup has %d pieces, want 6", len(list))
 	}
 	r, err := NewReader(bytes.NewReader(b), c)
 	if err != nil {
@@ -137,7 +137,7 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 	}
 	if got, want := r.Describe(), fmt.Sprintf("the state after batch 1, of 2023-11-14T22:13:20Z, in %d bytes; "+
 		"3 replicas signed it", len(b)); got != want {
-		t.Errorf("%s, want %s", got, want)
+		t.Errorf("Describe() = %s, want %s", got, want)
 	}
 }
 
@@ -182,12 +182,12 @@ func TestAShortFileIsNoticed(t *testing.T) {
 			want = "it is not a backup"
 		}
 		if _, err := read(b[:i], c); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%d of %d bytes: %v, want %q", i, len(b), err, want)
+			t.Errorf("reading the first %d of %d bytes: got error %v, want %q", i, len(b), err, want)
 		}
 	}
 	if _, err := read(append(b, 0), c); err == nil || !strings.Contains(err.Error(), "there is data after the final "+
 		"record") {
-		t.Errorf("with a trailing byte: %v", err)
+		t.Errorf("with a trailing byte: got %v, want an error about data after the final record", err)
 	}
 }
 
@@ -224,7 +224,7 @@ func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 	if got := rewrite(t, b, c, keep); !bytes.Equal(got, b) {
 		t.Fatal("rewriting the file without changes gave different bytes")
 	}
-	for name, test := range map[string]struct { //maporder: each by itself
+	for name, test := range map[string]struct { //maporder: the cases are independent
 		want string
 		edit func(h *Header, list []execution.Piece) []execution.Piece
 	}{
@@ -275,10 +275,10 @@ func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 		}},
 	} {
 		if _, err := read(rewrite(t, b, c, test.edit), c); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%s: %v, want %q", name, err, test.want)
+			t.Errorf("%s: got error %v, want %q", name, err, test.want)
 		}
 	}
-	for name, test := range map[string]struct { //maporder: each by itself
+	for name, test := range map[string]struct { //maporder: the cases are independent
 		trusted *config.Config
 		want    string
 	}{
@@ -288,11 +288,11 @@ func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 			"the configuration is for cluster abab"},
 	} {
 		if _, err := read(b, test.trusted); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%s: %v, want %q", name, err, test.want)
+			t.Errorf("%s: got error %v, want %q", name, err, test.want)
 		}
 	}
 	if _, err := read(file(t, c, others), c); err == nil || !strings.Contains(err.Error(), "signature does not verify") {
-		t.Errorf("signed by others: %v", err)
+		t.Errorf("signed with other keys: got %v, want an error about the signature", err)
 	}
 }
 
@@ -317,7 +317,7 @@ func TestTheFirstFormatIsStillRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	if list, err := read(b, parse(t, nil, "")); err != nil || len(list) != 6 {
-		t.Errorf("%d pieces, %v", len(list), err)
+		t.Errorf("got %d pieces and error %v, want 6 pieces", len(list), err)
 	}
 }
 
@@ -334,7 +334,7 @@ func TestAStateOfALaterEpochIsProven(t *testing.T) {
 		return l
 	})
 	if _, err := read(forged, c); err == nil || !strings.Contains(err.Error(), "its settings do not match its state") {
-		t.Errorf("with another incarnation: %v", err)
+		t.Errorf("with a forged incarnation: got %v, want an error about the settings", err)
 	}
 }
 
@@ -358,7 +358,7 @@ func FuzzReader(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := read(resum(b), c)
 		if err == nil && len(got) != len(want) {
-			t.Errorf("%d pieces were accepted, the state has %d", len(got), len(want))
+			t.Errorf("a backup with %d pieces was accepted, but the state has %d", len(got), len(want))
 		}
 	})
 }

@@ -3,8 +3,8 @@
 // A backup holds the state at a checkpoint, the signatures of the quorum that certified it, and proofs of how the
 // cluster's keys had changed up to that point. docs/backup.md describes the format.
 //
-// A replica writes a backup with [AppendHeader], [AppendPiece] and [AppendEnd]. It is read with a [Reader], which
-// always verifies it. Both the client that fetches a backup and the program that restores a cluster from it use one.
+// A replica writes a backup with [AppendHeader], [AppendPiece] and [AppendEnd]. Both the client that fetches a backup
+// and the program that restores a cluster from it use a [Reader], which always verifies what it reads.
 package backup
 
 import (
@@ -65,8 +65,8 @@ type Header struct {
 	// has followed them.
 	Chain trust.Chain
 
-	// Reached is the last batch that a replica reported as ordered, if the backup had to be taken of an older state.
-	// Otherwise it is 0. No signature covers it.
+	// Reached is 0 unless the backup had to fall back to an older state. It is then the last batch that a replica
+	// reported as ordered. No signature covers it.
 	Reached uint64
 }
 

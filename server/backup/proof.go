@@ -36,7 +36,7 @@ type Proof struct {
 	Partial bool
 
 	// Unlisted holds the backup's administrators who are missing from the trusted configuration, and so may have been
-	// removed since the backup was taken. It is empty if the backup shows that the configuration is older.
+	// removed since the backup was taken. It is empty if the backup shows that the configuration predates it.
 	Unlisted []string
 }
 
@@ -97,15 +97,15 @@ func (h *Header) Verify(trusted *config.Config) (*Proof, error) {
 // minVoters is the minimum number of voters that must remain after a change.
 const minVoters = 4
 
-// checkCertificate checks that the header is internally consistent, which anyone can achieve by using their own keys.
-// It returns the keys of the state's epoch.
+// checkCertificate checks that the header is internally consistent, and returns the keys of the state's epoch. This
+// does not establish trust, because anyone can build a consistent header with their own keys.
 func (h *Header) checkCertificate() ([]crypto.PublicKey, error) {
 	agreed := config.DigestOf(h.Cluster, h.Agreed)
 	if e := h.Epoch; e.ConfigDigest(h.Cluster, agreed) != h.State.ConfigDigest || e != nil && e.Config != agreed {
 		return nil, errors.New("its settings do not match its state")
 	}
 	if h.Format >= 2 && h.Next.ConfigDigest(h.Cluster, crypto.Digest{}) != h.State.NextConfigDigest {
-		return nil, errors.New("its next epoch is not the one that its state names")
+		return nil, errors.New("its next epoch does not match its state")
 	}
 	if votes := h.Certificate.Votes; len(votes) == 0 || votes[0].N != h.State.N ||
 		votes[0].Digest != message.CheckpointDigest(h.Cluster, &h.State) {

@@ -68,8 +68,8 @@ func (r *Reader) DescribeTrust(file string) string {
 	return fmt.Sprintf("the keys in %s, which has those of %d of the %d signers", file, p.Known, len(p.Signers))
 }
 
-// Warnings returns what someone who relies on the backup should know about the keys that were trusted, and about what
-// the backup lacks. file is the name of the trusted configuration.
+// Warnings returns the warnings to show to anyone who relies on the backup. They concern the keys that were trusted
+// and anything that the backup lacks. file is the name of the trusted configuration.
 func (r *Reader) Warnings(file string) []string {
 	list := append(r.Proof.Warnings(file), r.Header.Warnings()...)
 	for _, key := range r.Proof.Unlisted {

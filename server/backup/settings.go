@@ -42,8 +42,8 @@ func (h *Header) Withdrawn(key string) bool {
 	return slices.Contains(former, key) && !slices.Contains(h.Admins(), key)
 }
 
-// Limits returns the limits, versions and other values that a configuration file sets by name,
-// given all agreed values. It leaves out replicas, administrators, the epoch and constants.
+// Limits filters the agreed values down to those that a configuration file sets by name, such as limits and versions.
+// It leaves out replicas, administrators, the epoch and constants.
 func Limits(agreed []config.Value) []config.Value {
 	return slices.DeleteFunc(slices.Clone(agreed), func(v config.Value) bool {
 		return isKey(v.Name) || isAdmin(v.Name) ||
@@ -71,7 +71,7 @@ func valueOf(values []config.Value, name string) string {
 	return ""
 }
 
-// valuesWith returns the values whose names match.
+// valuesWith returns the values whose names satisfy match.
 func valuesWith(values []config.Value, match func(name string) bool) (list []string) {
 	for _, v := range values {
 		if match(v.Name) {

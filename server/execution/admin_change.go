@@ -47,8 +47,9 @@ func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec, out *Output) (r
 // planChange returns the epoch that a change would order, or the reason for refusing it.
 func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.Epoch, error) {
 	old, next := e.nextEpoch(x)
-	// The change is judged by the rules in force, not by those that it asks for, so that a replica that does not know
-	// the new rules still gets the same result. The exception is version 0, which has no notion of versions.
+	// The change is checked under the rules in force, not under the rules that it asks for, so that a replica that does
+	// not know the new rules still gets the same result. The exception is version 0, which has no notion of versions: a
+	// change that involves versions is checked under version 1 instead.
 	version := e.cfg.RulesVersion
 	if op.Versioned || old.RulesVersion > 0 {
 		version = max(version, 1)
@@ -107,9 +108,9 @@ func (e *Engine) readChange(
 
 // checkStep performs the checks that were added in version 1 of the rules.
 //
-// A quorum of the current epoch certifies that epoch's last state. If several of those replicas could leave at once,
-// they and one faulty replica might be the only ones to have that state, and their retired keys could certify a
-// different one. The count of retiring replicas therefore includes changes that have already been ordered.
+// The last state of an epoch is certified by a quorum of that epoch. If several members of the quorum could leave at
+// once, they and one faulty replica might be the only replicas to have that state, and their retired keys could
+// certify a different state. So at most one replica may retire per epoch, counting changes that are already ordered.
 func (e *Engine) checkStep(old, p *message.Params, next *message.Epoch) error {
 	retired := 0
 	for _, i := range e.cfg.Members(e.epochs.now) {

@@ -66,12 +66,12 @@ func TestSection12_AChangeThatWouldStopTheClusterIsRefused(t *testing.T) {
 	} {
 		if got, next := a.change(a.SettingsDigest(), settings); !strings.HasPrefix(got, "ERROR ") ||
 			!strings.Contains(got, want) || next != nil {
-			t.Errorf("%q: %s, want %q", settings, got, want)
+			t.Errorf("change to %q: got %s, want an error with %q", settings, got, want)
 		}
 	}
 	if got, next := a.change(crypto.Digest{1}, "12345 49"); !strings.Contains(got, "has changed meanwhile") ||
 		next != nil {
-		t.Errorf("a change of other settings: %s", got)
+		t.Errorf("a change that cites outdated settings: got %s, want a refusal", got)
 	}
 }
 
@@ -80,21 +80,21 @@ func TestSection12_AnAddedReplicaVotesWhenItHasAsked(t *testing.T) {
 	got, next := a.change(a.SettingsDigest(), "12345 49")
 	if next == nil || next.Replicas[4].Number != 0 || next.Replicas[3].Number != 1 ||
 		!strings.HasPrefix(got, "epoch 1 begins after batch ") {
-		t.Fatalf("%s: %+v", got, next)
+		t.Fatalf("adding a replica: got %s and the next epoch %+v, want a new replica without a vote", got, next)
 	}
 	a.runTo(next.Boundary + 1)
 	if a.cfg.N != 5 || a.cfg.MaxClients != 90+AdminIDs {
-		t.Errorf("in the next epoch: %+v", a.cfg.Params)
+		t.Errorf("the next epoch has the parameters %+v, want 5 replicas and the new max_clients", a.cfg.Params)
 	}
 	a.cfg.CheckRejoin = func(int, crypto.PublicKey, *request.GroupView) bool { return true }
 	out := a.runTo(a.lastN+1, rejoinOf(t, 4, 4, 1, 77))
 	if joined := out.Executed.Next; joined == nil || joined.Number != 2 || joined.Replicas[4].Number != 1 ||
 		string(joined.Settings) != "12345 49" {
-		t.Fatalf("%+v", joined)
+		t.Fatalf("after the request to rejoin, the next epoch is %+v, want epoch 2 with a vote for replica 4", joined)
 	}
 	a.runTo(out.Executed.Next.Boundary + 1)
 	if got, next := a.change(a.SettingsDigest(), "02345 49"); next == nil || next.Replicas[0].Number != 0 {
-		t.Errorf("removing replica 0: %s", got)
+		t.Errorf("removing replica 0: got %s, want an epoch in which it has no vote", got)
 	}
 }
 
@@ -103,15 +103,15 @@ func TestSection12_AnEpochBeginsWithACheckpointOfItsInterval(t *testing.T) {
 	a := &authority{lab: newLab(t, &echo{}, memberConfig)}
 	got, next := a.change(a.SettingsDigest(), "1234 79")
 	if next == nil || next.Boundary%4 != 0 || next.Boundary%7 != 0 {
-		t.Fatalf("%s: %+v", got, next)
+		t.Fatalf("got %s and the next epoch %+v, want a boundary that is a multiple of both 4 and 7", got, next)
 	}
 	if got, again := a.change(a.SettingsDigest(), "1234 59"); !strings.Contains(got, "ask again when it has begun") ||
 		again.Boundary != next.Boundary {
-		t.Errorf("changing the interval in the meantime: %s", got)
+		t.Errorf("changing the interval before the boundary: got %s, want a refusal", got)
 	}
 	if got, again := a.change(a.SettingsDigest(), "1234 78"); again == nil || again.Number != 1 ||
 		string(again.Settings) != "1234 78" {
-		t.Errorf("changing a limit in the meantime: %s: %+v", got, again)
+		t.Errorf("changing a limit before the boundary: got %s and %+v, want the new settings in epoch 1", got, again)
 	}
 }
 
@@ -164,6 +164,6 @@ func TestSection12_AGrantMustFitIntoTheNextEpoch(t *testing.T) {
 	})}
 	a.change(a.SettingsDigest(), "1234 41")
 	if got := a.ask(0, grantFor("alice", 1, request.RightSubmit, 11)); !strings.Contains(got, "are too many") {
-		t.Errorf("11 ids, where 10 will be free: %s", got)
+		t.Errorf("granting 11 ids when only 10 will be free: got %s, want a refusal", got)
 	}
 }

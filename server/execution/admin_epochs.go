@@ -93,7 +93,7 @@ func parseEpochs(c *Config, of *message.State, piece []byte) (epochs, error) {
 	return s, nil
 }
 
-// needsEpochs reports whether a state has epochs that do not follow from the configuration.
+// needsEpochs reports whether the epochs of a state must be fetched, because the configuration does not imply them.
 func (e *Engine) needsEpochs(s *message.State) bool {
 	return s != nil && (s.ConfigDigest != e.cfg.ConfigDigest || !s.NextConfigDigest.IsZero())
 }

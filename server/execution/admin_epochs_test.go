@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-const testPause = 1000 // microseconds between two incarnations of a replica
+const testPause = 1000 // the minimum time between two incarnations of a replica, in microseconds
 
 // epochConfig sets a checkpoint interval of 4 and a window of 8. A fake signature by replica i has i as its last
 // byte.
@@ -54,7 +54,7 @@ func TestSection12_AReplicaRejoinsOneWindowAfterTheNextCheckpoint(t *testing.T) 
 	next := out.Executed.Next
 	if next == nil || next.Number != 1 || next.Boundary != 8+8 ||
 		next.Replicas[2] != (message.Incarnation{Number: 2, Nonce: 77, BeganUS: l.timeUS}) || next.Replicas[1].Number != 1 {
-		t.Fatalf("%+v", next)
+		t.Fatalf("the next epoch is %+v, want epoch 1 after batch 16, with a new incarnation of replica 2", next)
 	}
 	if len(out.Executed.Skipped) != 1 || len(out.Blocks) != 1 || l.Clients() != 1 {
 		t.Errorf("the request was treated as a client's: %+v", out)
@@ -66,12 +66,12 @@ func TestSection12_AReplicaRejoinsOneWindowAfterTheNextCheckpoint(t *testing.T) 
 	}
 	out = l.runTo(16)
 	if out.State.Epoch != 0 || out.State.NextConfigDigest.IsZero() {
-		t.Errorf("the boundary belongs to the previous epoch: %+v", out.State)
+		t.Errorf("the state at the boundary is %+v, want it to belong to the old epoch and name the next", out.State)
 	}
 	out = l.runTo(20)
 	if out.State.Epoch != 1 || out.State.ConfigDigest != next.ConfigDigest(l.cfg.Cluster, l.cfg.ConfigDigest) ||
 		!out.State.NextConfigDigest.IsZero() || out.Executed.Next != nil {
-		t.Errorf("%+v", out.State)
+		t.Errorf("the state after the boundary is %+v, want epoch 1 and no next epoch", out.State)
 	}
 }
 
@@ -90,15 +90,15 @@ func TestSection12_OtherRequestsToRejoinChangeNothing(t *testing.T) {
 	first := rejoinOf(t, 2, 2, 2, 77)
 	boundary := l.runTo(l.lastN+1, first).Executed.Next.Boundary
 	if got := l.runTo(l.lastN+1, first).Executed.Next.Replicas[2]; got.Nonce != 77 || got.Number != 2 {
-		t.Errorf("a repetition changes the incarnation: %+v", got)
+		t.Errorf("a repeated request changed the incarnation to %+v", got)
 	}
 	if got := l.runTo(l.lastN+1, rejoinOf(t, 2, 2, 3, 78)).Executed.Next.Replicas[2]; got.Nonce != 77 {
-		t.Errorf("the next incarnation follows within the pause: %+v", got)
+		t.Errorf("another incarnation was granted within the pause: %+v", got)
 	}
 	l.timeUS += testPause
 	next := l.runTo(l.lastN+1, rejoinOf(t, 2, 2, 3, 78), rejoinOf(t, 0, 0, 2, 5)).Executed.Next
 	if next.Replicas[2].Nonce != 78 || next.Replicas[0].Nonce != 5 || next.Boundary != boundary || next.Number != 1 {
-		t.Errorf("two replicas in one epoch: %+v", next)
+		t.Errorf("the next epoch is %+v, want both new incarnations in epoch 1", next)
 	}
 }
 
@@ -121,11 +121,11 @@ func TestSection12_EpochsTravelWithTheState(t *testing.T) {
 			}
 		}
 		if h.SavedN() != uint64(at) {
-			t.Fatalf("saved %d of %d", h.SavedN(), at)
+			t.Fatalf("saved the state at %d, want %d", h.SavedN(), at)
 		}
 		again := opened(t, h)
 		if again.epochs.number(&cfg) != h.epochs.number(&cfg) || again.epochs.latest().Replicas[2].Nonce != 77 {
-			t.Errorf("after a restart at %d: %+v, before: %+v", at, again.epochs, h.epochs)
+			t.Errorf("after a restart at %d, the epochs are %+v, want %+v", at, again.epochs, h.epochs)
 		}
 		empty, err := New(cfg, newLabMachine())
 		if err != nil {
@@ -134,7 +134,7 @@ func TestSection12_EpochsTravelWithTheState(t *testing.T) {
 		r.engines = []*Engine{h.Engine, h.Engine, h.Engine, empty}
 		r.install(uint64(at))
 		if empty.epochs.number(&cfg) != h.epochs.number(&cfg) || empty.epochs.latest().Replicas[2].Nonce != 77 {
-			t.Errorf("after a transfer at %d: %+v, want %+v", at, empty.epochs, h.epochs)
+			t.Errorf("after a transfer at %d, the epochs are %+v, want %+v", at, empty.epochs, h.epochs)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func (a *grants) add(c *client) {
 	name := request.NameOf(c.name)
 	a.ids[name]++
 	a.newIDs = append(a.newIDs, name)
-	c.granted = true // Otherwise its group would have been skipped.
+	c.granted = true // If the name had no grant, the client's group would have been skipped.
 }
 
 // replace rebuilds the index from the entries of a table.
@@ -76,9 +76,9 @@ func (a *grants) replace(table []*client) {
 
 // mayEvict reports whether a full table evicts an entry to make room for another.
 //
-// The entries of granted names normally all fit, but a seal or a restore can lower max_clients. In that case version
-// 0 evicts them. Later versions let the table grow to the size that was reserved, because they would otherwise lose
-// grants, proposals, and the request numbers that keep signed requests from being executed again.
+// The entries of granted names normally all fit, but a seal or a restore can lower max_clients. In that case, version
+// 0 of the rules evicts them. Later versions let the table grow to the size that was reserved, because eviction would
+// lose grants, proposals, and the request numbers that keep signed requests from being executed again.
 func (t *clientTable) mayEvict() bool {
 	return !t.byAge[0].granted || t.cfg.RulesVersion == 0 && t.grants.register.serial == 0
 }
@@ -162,9 +162,9 @@ func (e *Engine) takeID(g *request.GroupView, name string, added int) bool {
 	return e.clients.grants.ids[name]+added < int(e.clients.grantOf(name).IDs)
 }
 
-// authorizeBatch returns the indexes of the groups to skip: those that their signers may not submit, judging by the
-// state before the batch, and those that would give a name too many ids. A skipped group is neither executed nor
-// answered, and does not use up its request numbers.
+// authorizeBatch returns the indexes of the groups to skip. A group is skipped if its signer had no right to submit
+// it before the batch, or if it would give a name too many ids. A skipped group is neither executed nor answered, and
+// does not use up its request numbers.
 func (e *Engine) authorizeBatch(b *message.Batch) (skipped []int) {
 	added := map[string]int{}  // the number of new ids in the batch, by name
 	known := map[string]bool{} // the set of those ids
@@ -253,7 +253,8 @@ func (t *clientTable) changeGrant(
 	out.Grants = append(out.Grants, g)
 	if old.Rights != 0 && (old.Key != g.Key || old.Rights&^g.Rights != 0) {
 		out.Executed.Revoked = append(out.Executed.Revoked, g.Name)
-		// Only if the name had the admin right: otherwise a holder could keep getting the administrators' requests dropped.
+		// Do this only if the name had the admin right. Otherwise a holder could revoke names over and over, and have the
+		// administrators' pending requests dropped each time.
 		if old.Rights&request.RightAdmin != 0 {
 			out.Executed.Revoked = append(out.Executed.Revoked, request.AdminClient)
 		}

@@ -58,7 +58,7 @@ func (a *authority) order(by int, client string) bool {
 	a.number++
 	out := a.exec(signedBy(a.t, by, client, request.KindOperation, a.number, []byte("x")))
 	if skipped := len(out.Executed.Skipped) == 1; skipped == (len(out.Blocks) == 1) || skipped == a.ran()[0] {
-		a.t.Fatalf("skipped %v, %d blocks, executed %v", out.Executed.Skipped, len(out.Blocks), a.ran())
+		a.t.Fatalf("inconsistent outcome: skipped %v, %d blocks, executed %v", out.Executed.Skipped, len(out.Blocks), a.ran())
 	}
 	return len(out.Blocks) == 1
 }
@@ -105,7 +105,7 @@ func TestAClientCanDoOnlyWhatItWasGranted(t *testing.T) {
 			got = map[bool]string{true: "counts", false: "skipped"}[a.order(step.by, step.as)]
 		}
 		if got != step.want {
-			t.Fatalf("%+v: %s", step, got)
+			t.Fatalf("step %+v: got %s", step, got)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func TestARevokedRequestIsNeverExecutedAgain(t *testing.T) {
 	a.ask(0, grant)
 	out := a.exec(old)
 	if a.ran()[0] || len(out.Blocks) != 1 || out.Blocks[0].Results[0].N != 2 {
-		t.Errorf("executed %v, %+v", a.ran(), out.Blocks)
+		t.Errorf("replay: executed %v with blocks %+v, want only the stored result from batch 2", a.ran(), out.Blocks)
 	}
 }
 
@@ -133,17 +133,18 @@ func TestAGrantAppliesFromTheNextBatch(t *testing.T) {
 		signedBy(t, 0, "admin", request.KindConfig, 1, grant.AppendOp(nil)),
 		signedBy(t, 1, "alice", request.KindOperation, 1, []byte("early")))
 	if !slices.Equal(out.Executed.Skipped, []int{1}) || !slices.Equal(a.ran(), []bool{true, false}) {
-		t.Errorf("skipped %v, executed %v", out.Executed.Skipped, a.ran())
+		t.Errorf("skipped %v and executed %v, want only the second group to be skipped", out.Executed.Skipped, a.ran())
 	}
 	if len(out.Grants) != 1 || out.Grants[0] != grant || len(out.Executed.Revoked) != 0 {
-		t.Errorf("granted %+v, revoked %v", out.Grants, out.Executed.Revoked)
+		t.Errorf("granted %+v and revoked %v, want just the one grant", out.Grants, out.Executed.Revoked)
 	}
 	revoke := request.Grant{Name: "alice"}
 	out = a.exec(
 		signedBy(t, 0, "admin", request.KindConfig, 2, revoke.AppendOp(nil)),
 		signedBy(t, 1, "alice", request.KindOperation, 1, []byte("in time")))
 	if len(out.Executed.Skipped) != 0 || !slices.Contains(out.Executed.Revoked, "alice") {
-		t.Errorf("skipped %v, revoked %v", out.Executed.Skipped, out.Executed.Revoked)
+		t.Errorf("skipped %v and revoked %v, want nothing skipped and alice revoked",
+			out.Executed.Skipped, out.Executed.Revoked)
 	}
 }
 
@@ -156,7 +157,7 @@ func TestTwoIDsTooManyInOneBatch(t *testing.T) {
 		groups = append(groups, signedBy(t, 1, id, request.KindOperation, uint64(len(groups)), []byte("x")))
 	}
 	if out := a.exec(groups...); !slices.Equal(out.Executed.Skipped, []int{3, 5}) {
-		t.Errorf("skipped %v, want those of alice/3 and alice/4", out.Executed.Skipped)
+		t.Errorf("skipped %v, want the groups of alice/3 and alice/4", out.Executed.Skipped)
 	}
 }
 
@@ -166,7 +167,7 @@ func TestSkippedGroupsLeaveNoTrace(t *testing.T) {
 	before := a.exec().State.ClientsRoot
 	for _, by := range []int{2, 0} { // A faulty replica submits Alice's name with another key.
 		if a.order(by, "alice") {
-			t.Error("it counts")
+			t.Error("an operation signed with the wrong key was executed")
 		}
 	}
 	if after := a.exec().State.ClientsRoot; after != before {
@@ -191,20 +192,20 @@ func TestGrantsTravelAndSurvive(t *testing.T) {
 	run(signedBy(t, 0, "admin", request.KindConfig, 2, second.AppendOp(nil)))
 	want := h.Grants()
 	if len(want) != 2 || want[0] != grant || want[1] != second {
-		t.Fatalf("grants are %+v", want)
+		t.Fatalf("the grants are %+v, want those of alice and bob", want)
 	}
 	for _, c := range h.clients.sortedClients() {
 		m := c.clientState
 		leaf, piece := h.clients.hashClient(&m), clientPiece(&m)
 		got, err := h.clients.parseClientPiece(leaf, piece)
 		if err != nil || (got.grant == nil) != (c.grant == nil) || got.grant != nil && *got.grant != *c.grant {
-			t.Errorf("client %q travels as %+v, %v", c.name, got, err)
+			t.Errorf("client %q was decoded from its piece as %+v, error %v; want the same grant", c.name, got, err)
 		}
 		if c.grant != nil {
 			m.grant = &request.Grant{Name: c.name, Key: keyOfClient(3), Rights: request.RightSubmit, IDs: 9}
 			if _, err := h.clients.parseClientPiece(leaf, clientPiece(&m)); err == nil ||
 				!strings.Contains(err.Error(), "certified") {
-				t.Errorf("a faulty replica changes the key of %q on its way: %v", c.name, err)
+				t.Errorf("a piece with a forged key for %q: got %v, want a digest mismatch", c.name, err)
 			}
 		}
 	}
@@ -215,7 +216,7 @@ func TestGrantsTravelAndSurvive(t *testing.T) {
 	h.settle()
 	h.crash()
 	if got := h.Grants(); !slices.Equal(got, want) {
-		t.Errorf("after a crash grants are %+v, want %+v", got, want)
+		t.Errorf("after a crash, the grants are %+v, want %+v", got, want)
 	}
 
 }
@@ -236,7 +237,7 @@ func TestClientsFromBeforeTheKeysAreEvictedToMakeRoom(t *testing.T) {
 		t.Helper()
 		if result := resultOf(x.changeGrant(grantFor(name, i, request.RightSubmit, 1), "", 5000,
 			idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); result != "granted" {
-			t.Fatalf("%s: %s", name, result)
+			t.Fatalf("granting %s: got %s, want granted", name, result)
 		}
 	}
 	grant(1, "old-0000")
@@ -245,17 +246,18 @@ func TestClientsFromBeforeTheKeysAreEvictedToMakeRoom(t *testing.T) {
 	}
 	if result := resultOf(x.changeGrant(grantFor("more", 9, request.RightSubmit, 1), "", 5000,
 		idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); !strings.Contains(result, "max_clients") {
-		t.Errorf("one name too many: %s", result)
+		t.Errorf("granting one name too many: got %s, want an error about max_clients", result)
 	}
 	for i := range AdminIDs {
 		x.open(fmt.Appendf(nil, "admin/%d", i), nil, 6000)
 	}
 	for _, c := range x.sortedClients() {
 		if name := request.NameOf(c.name); name != "old-0000" && strings.HasPrefix(name, "old-") {
-			t.Errorf("%s is still there", c.name)
+			t.Errorf("%s has no grant, but was not evicted", c.name)
 		}
 	}
 	if x.byName["old-0000/x"] == nil || x.byName["old-0000"] == nil || len(x.byName) != cfg.MaxClients {
-		t.Errorf("%d clients, old-0000 is among them: %v", len(x.byName), x.byName["old-0000/x"] != nil)
+		t.Errorf("the table has %d clients (old-0000/x present: %v), want it full, with both entries of old-0000",
+			len(x.byName), x.byName["old-0000/x"] != nil)
 	}
 }

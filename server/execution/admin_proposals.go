@@ -211,7 +211,7 @@ func (e *Engine) basis(nowUS int64) *basis {
 	return &basis{nowUS, e.SettingsDigest(), e.latestParams().Admins}
 }
 
-// judge returns the state of a proposal, and the approvals that still count.
+// judge returns the current state of a proposal, and the approvals that still count.
 func (b *basis) judge(p *proposal) (request.ProposalState, []publicKey) {
 	removed := func(key publicKey) bool { return !slices.Contains(b.admins, key) }
 	switch {

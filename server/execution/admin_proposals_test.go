@@ -13,7 +13,7 @@ import (
 )
 
 // The golden vectors in server/replica/testdata/results/proposals.txt pin the decisions on proposals. The tests in
-// this file check that the state can cope with them.
+// this file check how proposals are stored in the state, and that they respect its limits.
 
 // withQuorum makes clients 0 to 2 the administrators, two of whom must approve.
 func withQuorum(c *Config) {
@@ -69,7 +69,7 @@ func TestTheRegisterSurvivesACrashAndTravelsInPieces(t *testing.T) {
 	open := c.grant(0, grantFor("alice", 7, request.RightSubmit, 1))
 	want, quotas := h.Proposals(true), h.Administration().Quotas
 	if len(want) != 2+rules.MaxProposals {
-		t.Fatalf("the register has %d proposals", len(want))
+		t.Fatalf("the register has %d proposals, want MaxProposals+2", len(want))
 	}
 
 	stored := h.clients.byName[registerID]
@@ -78,7 +78,8 @@ func TestTheRegisterSurvivesACrashAndTravelsInPieces(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r := loadRegister(got); !reflect.DeepEqual(r, h.clients.grants.register) || got.bytes != stored.bytes {
-		t.Errorf("the register travels as %+v with %d bytes, and has %d", r, got.bytes, stored.bytes)
+		t.Errorf("the register was decoded from its piece as %+v with %d bytes, want the original with %d",
+			r, got.bytes, stored.bytes)
 	}
 
 	for range 3 { // Keep going until a later state has been saved.
@@ -91,10 +92,10 @@ func TestTheRegisterSurvivesACrashAndTravelsInPieces(t *testing.T) {
 		t.Errorf("after a crash the proposals are %+v, want %+v", got, want)
 	}
 	if got := c.grant(5, grantFor("till", 8, request.RightSubmit, 4)); !strings.Contains(got, "only 3 are left") {
-		t.Errorf("after a crash the holder gets %q", got)
+		t.Errorf("after a crash, the holder's grant gets %q, want a refusal that says 3 ids are left", got)
 	}
 	if got := c.approve(1, open); got != "granted" {
-		t.Errorf("after a crash the last approval gets %q", got)
+		t.Errorf("after a crash, the last approval gets %q, want granted", got)
 	}
 }
 
@@ -120,11 +121,11 @@ func TestNoAdministratorCanTakeTheClientIDsOfAnother(t *testing.T) {
 				request.KindOperation, 1, nil))
 		}
 		if got := len(l.exec(groups...).Blocks); got != each-1 {
-			t.Errorf("administrator %d gets %d client ids beside its first one, want %d", by, got, each-1)
+			t.Errorf("administrator %d got %d client ids besides its first one, want %d", by, got, each-1)
 		}
 	}
 	if got := c.approve(2, c.grant(1, request.Grant{Name: "all"})); got != "revoked" {
-		t.Errorf("an administrator who has used up its other ids gets %q", got)
+		t.Errorf("an administrator who has used up its other ids gets %q, want revoked", got)
 	}
 }
 
@@ -150,7 +151,7 @@ func TestARejoinVoidsNoProposal(t *testing.T) {
 	}
 	l.runTo(next.Boundary)
 	if got := c.approve(1, proposed); !strings.HasPrefix(got, fmt.Sprint("epoch ", next.Number+1)) {
-		t.Errorf("after the rejoin, the approval gets %q", got)
+		t.Errorf("after the rejoin, the approval gets %q, want a new epoch", got)
 	}
 }
 
@@ -161,11 +162,12 @@ func TestTheRecordDropsItsOldestEntries(t *testing.T) {
 		r.moveToRecord(newProposal(request.Proposal{Serial: i + 1, Op: change.AppendOp(nil)}))
 	}
 	if size := len(r.append(nil)); len(r.record) != 31 || r.record[30].Serial != 40 || size > rules.MaxRecordBytes {
-		t.Errorf("the record has %d entries in %d bytes", len(r.record), size)
+		t.Errorf("the record has %d entries in %d bytes, want the newest 31 within MaxRecordBytes", len(r.record), size)
 	}
 }
 
-// Such a proposal would outlive the epoch, and its approvers would not be shown the replica that it omits.
+// A proposal that omits a pending replica would outlive the epoch, and its approvers would not be shown the replica
+// that it omits.
 func TestAProposalCannotLeaveOutAReplicaThatIsBeingAdded(t *testing.T) {
 	l := newLab(t, &echo{}, func(c *Config) {
 		c.RulesVersion = 1
@@ -180,6 +182,6 @@ func TestAProposalCannotLeaveOutAReplicaThatIsBeingAdded(t *testing.T) {
 		t.Fatal(got)
 	}
 	if got := change("1234 49"); !strings.Contains(got, "must list at least 5") {
-		t.Errorf("the change gets %q", got)
+		t.Errorf("a change that omits the new replica gets %q, want a refusal", got)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// The register holds what version 1 of the rules remembers about administrators: their proposals, the
-// record of those that took effect, the client ids that each has used, and who manages which name.
+// The register holds what version 1 of the rules remembers about administrators: their proposals, a record of the
+// proposals that took effect, the number of client ids that each key has used, and who manages which name.
 //
 // It is stored in the client table, as the only result of a dedicated entry. Checkpoints, saves, state transfers and
 // backups therefore carry it like any other result, and earlier releases can still verify a backup that contains it.
@@ -24,7 +24,7 @@ const registerID = request.AdminClient + "/\xff"
 type register struct {
 	serial    uint64            // the serial number of the most recent proposal
 	proposals []*proposal       // the proposals that have not taken effect, oldest first
-	record    []*proposal       // the proposals that have taken effect, in the order in which they did
+	record    []*proposal       // the proposals that have taken effect, in order of enactment
 	usedIDs   map[string]int    // the number of client ids under each request.AdminID, while quotas are separate
 	managers  map[string]string // for each managed name, the holder of the admin right who granted it
 

@@ -9,18 +9,18 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
-// A Rehearsal says what executing an administrative operation would do.
+// A Rehearsal describes what would happen if an administrative operation were executed.
 type Rehearsal struct {
 	Unauthorized bool  // Unauthorized is set if the signer may not even submit the operation.
 	Rejection    error // Rejection is the reason why the operation would have no effect, or nil.
 
-	// If the operation would leave a proposal waiting, that would have Approvals of the Needed approvals. Otherwise
-	// both are 0.
+	// If the operation would leave a proposal waiting, Approvals is the number of approvals that the proposal would
+	// have, and Needed is the number that it requires. Otherwise both are 0.
 	Approvals, Needed int
 }
 
-// Rehearse returns what would happen if the next batch held an operation of KindConfig that signer has signed, and
-// had the time nowUS. It makes the checks of administer, and does not modify the state.
+// Rehearse returns what would happen if the next batch had the time nowUS and contained op, signed by signer. It
+// makes the same checks as administer, but does not modify the state.
 func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64) Rehearsal {
 	t, latest := e.clients, e.latestParams()
 	isGrant := op.Change == nil && op.Vote == nil
@@ -60,7 +60,7 @@ func (r *register) reviewed(b *basis) *register {
 	return &c
 }
 
-// rehearseAsAdmin follows propose, vote and approve, using r in place of the register.
+// rehearseAsAdmin mirrors the logic of propose, vote and approve, using r in place of the register.
 func (e *Engine) rehearseAsAdmin(op *request.ConfigOp, admin publicKey, r *register, x *consensus.Exec) Rehearsal {
 	var p *proposal
 	var err error

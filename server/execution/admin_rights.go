@@ -9,8 +9,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file decides who may submit what under the name "admin", and what a key that has been granted the admin right (a
-// holder) may do. While admin_quorum is above 1, each key has its own quota of everything that it could exhaust.
+// This file decides who may submit what under the name "admin", and what holders may do. A holder is a key that has
+// been granted the admin right. While admin_quorum is above 1, each key has its own quota of every resource that it
+// could otherwise exhaust.
 
 // latestParams returns the agreed values of the most recently ordered epoch. The caller must not retain the result.
 func (e *Engine) latestParams() *message.Params {
@@ -98,7 +99,7 @@ func (e *Engine) authorizeAdmin(g *request.GroupView) bool {
 }
 
 // takeAdminID reports whether the signer of g may start using g's client id, which belongs to the name "admin". If
-// so, it charges the id to the signer's quota, where one applies. added is the number of such ids that the batch
+// so, it charges the id to the signer's quota, if quotas are in force. added is the number of such ids that the batch
 // has introduced so far.
 func (e *Engine) takeAdminID(g *request.GroupView, added int) bool {
 	a, key := &e.clients.grants, publicKey(g.Signer())
@@ -174,8 +175,8 @@ func (t *clientTable) checkHolder(holder, g *request.Grant) error {
 // preempts reports whether replacing the grant old with g would take a name or a key that an open proposal is about
 // to assign.
 //
-// A proposal does not stop a holder from changing a name that it already manages, and such changes do not void the
-// proposal. So neither can block the other.
+// A proposal does not stop a holder from changing a name that it already manages, and such a change does not void the
+// proposal. The holder and the proposal's author therefore cannot block each other.
 func (r *register) preempts(old, g *request.Grant) bool {
 	return slices.ContainsFunc(r.proposals, func(p *proposal) bool {
 		wanted := &p.op.Grant

@@ -41,7 +41,7 @@ func TestVersion1LetsAReplicaRejoinAfterTheClocksWereSetBack(t *testing.T) {
 		l := newLab(t, &echo{}, func(c *Config) { epochConfig(c); c.RulesVersion = version })
 		for _, s := range steps {
 			if got := l.rejoinsAt(s.wallUS); got != s.want[version] {
-				t.Errorf("version %d, %s: rejoins is %v", version, s.what, got)
+				t.Errorf("version %d, %s: rejoinsAt = %v, want the opposite", version, s.what, got)
 			}
 		}
 	}
@@ -107,10 +107,10 @@ func TestNothingIsReadUnderAnUnsupportedVersion(t *testing.T) {
 		}
 		a.runTo(boundary)
 		if err := a.CheckVersions(); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: CheckVersions returns %v", name, err)
+			t.Errorf("%s: CheckVersions returns %v, want an error that names the setting", name, err)
 		}
 		if got, ok := a.Answer(nil); ok {
-			t.Errorf("%s: a read returns %q", name, got)
+			t.Errorf("%s: a read returns %q, want no answer", name, got)
 		}
 	}
 }

@@ -46,15 +46,15 @@ func (e *Engine) appState() *appState {
 	return &e.run.state
 }
 
-// viewFor returns the view for a read by the client with the given name, which is "" unless this replica has
-// established it. The result of the read must be discarded if lacksCaller reports true afterwards.
+// viewFor returns the view for a read by the named client. caller must be "" unless this replica has itself
+// established the client's identity. The result of the read must be discarded if lacksCaller reports true afterwards.
 func (e *Engine) viewFor(caller string) *appState {
 	s := e.appState()
 	s.caller = caller
 	return s
 }
 
-// lacksCaller reports whether the application has asked who is reading, although that is unknown.
+// lacksCaller reports whether the application has asked for the caller although the caller is unknown.
 func (s *appState) lacksCaller() bool { return s.asked && s.caller == "" }
 
 // Caller implements statemachine.CallerView.
@@ -66,7 +66,7 @@ func (s *appState) Caller() string {
 // AppVersion returns the agreed version of the application, for statemachine.VersionOf.
 func (s *appState) AppVersion() uint64 { return s.versions.App }
 
-// SetTimer sets a timer, if the rules in force have timers.
+// SetTimer sets a timer, if the rules in force support timers.
 func (s *appState) SetTimer(key []byte, atUS int64) error {
 	s.mustBeApplying("SetTimer")
 	if s.versions.Rules < rules.TimersSince {
@@ -81,8 +81,8 @@ func (s *appState) CancelTimer(key []byte) {
 	s.Store.CancelTimer(key)
 }
 
-// mustBeApplying stops an application that changes timers in Restored or in a read. Those calls happen on one replica
-// at a time, so its state would come to differ from that of the others.
+// mustBeApplying panics if the application changes timers in Restored or in a read. Each replica makes those calls
+// independently, so its state would diverge from that of the others.
 func (s *appState) mustBeApplying(function string) {
 	if !s.applying {
 		panic("execution: the application called " + function + " outside Apply; timers are part of the replicated " +

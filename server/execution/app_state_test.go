@@ -50,7 +50,7 @@ func TestScanIsSortedWhateverTheHistoryOfTheStore(t *testing.T) {
 		}
 	}
 	if !slices.Equal(keys, slices.Sorted(maps.Keys(want))) {
-		t.Errorf("the keys are %q", keys)
+		t.Errorf("the scan returned the keys %q, want all keys with the prefix, in order", keys)
 	}
 }
 
@@ -104,7 +104,7 @@ func scribble(t *testing.T, r *rand.Rand, store *Store, st statemachine.State, d
 	}
 }
 
-// plainState hides that a store is an Undoer, so that Atomically has to keep its own record.
+// plainState hides the Undoer interface of a store, so that Atomically has to record the changes itself.
 type plainState struct {
 	statemachine.State
 	statemachine.Scheduler
@@ -122,7 +122,8 @@ func TestAFailedOperationLeavesNoTrace(t *testing.T) {
 		}
 	}
 	if native.Root() != plain.Root() || native.Size() == 0 {
-		t.Errorf("the two kinds of undo leave\n%s\nand\n%s", contents(native), contents(plain))
+		t.Errorf("the store's own undo and the recorder leave different or empty states:\n%s\nand\n%s",
+			contents(native), contents(plain))
 	}
 }
 
@@ -140,7 +141,8 @@ func TestARefusedPutFailsOnlyTheInnermostOperation(t *testing.T) {
 		return nil
 	})
 	if !errors.Is(inner, statemachine.ErrFull) || outer != nil || contents(st) != "outer= " {
-		t.Errorf("the calls return %v and %v, and leave %q", inner, outer, contents(st))
+		t.Errorf("the inner and outer calls return %v and %v and leave %q, want ErrFull, nil and the outer key",
+			inner, outer, contents(st))
 	}
 }
 
@@ -153,7 +155,7 @@ func TestUndoNeedsNoRoomAndSurvivesAPanic(t *testing.T) {
 	defer func() {
 		used, limit := statemachine.Size(st)
 		if recover() == nil || st.Root() != root || used != 1011+19 || limit != 10 {
-			t.Errorf("the state has %d of %d bytes: %.40s", used, limit, contents(st))
+			t.Errorf("want a panic and an unchanged state, but the state has %d of %d bytes: %.40s", used, limit, contents(st))
 		}
 	}()
 	_ = statemachine.Atomically(st, func(st statemachine.State) error {
@@ -168,7 +170,7 @@ func TestAReadThatAsksForAnUnknownCallerIsDiscarded(t *testing.T) {
 	for _, caller := range []string{"north", ""} {
 		v := l.viewFor(caller)
 		if v.lacksCaller() {
-			t.Errorf("a read by %q lacks its caller before it has asked", caller)
+			t.Errorf("a read by %q: lacksCaller is true before the application has asked for the caller", caller)
 		}
 		if got := statemachine.CallerOf(v); got != caller || v.lacksCaller() != (caller == "") {
 			t.Errorf("a read by %q sees %q, and lacksCaller is %t", caller, got, v.lacksCaller())

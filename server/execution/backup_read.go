@@ -60,7 +60,7 @@ func (e *Engine) OpenSnapshot(n uint64) *Reading {
 // State returns the preimage of the checkpoint's digest.
 func (r *Reading) State() *message.State { return r.c.state }
 
-// Epoch returns the epoch of the checkpoint, or nil if that is the epoch that the configuration file started.
+// Epoch returns the epoch of the checkpoint, or nil if that epoch began with the configuration file.
 func (r *Reading) Epoch() *message.Epoch { return r.c.epochs.now }
 
 // NextEpoch returns the epoch that was ordered but had not begun at the checkpoint, or nil if there

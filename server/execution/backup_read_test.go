@@ -44,7 +44,8 @@ func TestACheckpointIsUnaffectedByLaterBatchesWhileItIsRead(t *testing.T) {
 	}
 	first, done, err := r.Next()
 	if err != nil || done || len(first) == 0 {
-		t.Fatalf("%d pieces, %t, %v", len(first), done, err)
+		t.Fatalf("first call to Next: got %d pieces, done %t, error %v; want some pieces and more to come",
+			len(first), done, err)
 	}
 	for i := range first {
 		if err := check.Add(&first[i]); err != nil {
@@ -56,7 +57,7 @@ func TestACheckpointIsUnaffectedByLaterBatchesWhileItIsRead(t *testing.T) {
 		l.exec()
 	}
 	if l.CheckpointState(n) != nil {
-		t.Fatal("the engine still needs the checkpoint itself")
+		t.Fatal("the engine still retains the checkpoint, so the test proves nothing")
 	}
 	readAll(t, r, check.Add)
 	if err := check.Done(); err != nil {
@@ -94,7 +95,7 @@ func TestAStateMovesToAnotherCluster(t *testing.T) {
 		t.Error("the digests are still those of the old cluster")
 	}
 	if s.HistorySize != next.lastN {
-		t.Errorf("the history tree has %d leaves after batch %d", s.HistorySize, next.lastN)
+		t.Errorf("the history tree has %d leaves after batch %d, want one per batch", s.HistorySize, next.lastN)
 	}
 	check, err := NewPieceChecker(next.cfg.Cluster, 128, s)
 	if err != nil {
@@ -111,7 +112,7 @@ func TestAStateNeedsRoomInTheNewCluster(t *testing.T) {
 	old.one("a", 7, 1, "put long "+text(5000))
 	old.one("b", 7, 1, "get long")
 	old.exec()
-	for name, limit := range map[string]func(*Config){ //maporder: each by itself
+	for name, limit := range map[string]func(*Config){ //maporder: the cases are independent
 		"max_state_bytes": func(c *Config) { c.MaxStateBytes = 1000 },
 		"max_clients":     func(c *Config) { c.MaxClients = 1 },
 	} {

@@ -42,7 +42,7 @@ func benchConfig() Config {
 }
 
 // saveNow executes a batch of reads and saves the resulting state. It returns the duration of the longest step, of
-// all steps together, and of the commit. The first and the last are what a running replica notices.
+// all steps together, and of the commit. A running replica notices only the longest step and the commit.
 func saveNow(b *testing.B, e *Engine) (longest, gather, commit time.Duration) {
 	x := benchBatch(e.lastN+1, e.lastN*1000, func(i uint64) []byte { return fmt.Appendf(nil, "get key%d", i) })
 	x.Checkpoint = true

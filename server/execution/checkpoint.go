@@ -29,7 +29,7 @@ type checkpoint struct {
 	private bool
 }
 
-// A checkpointList holds an engine's last stable checkpoint, all later ones, and the one that is being digested.
+// A checkpointList holds an engine's last stable checkpoint and all later ones, including any that is being digested.
 type checkpointList struct {
 	// checkpoints holds the checkpoints whose digests are complete, oldest first, starting at the last stable one.
 	checkpoints []*checkpoint
@@ -135,8 +135,8 @@ func (e *Engine) HasWork() bool {
 			len(s.deferred) > 0 && !s.lacksRequired() || s.progressDue())
 }
 
-// advanceDigest hashes up to the given number of buckets and, once the store is done, an equivalent number of
-// clients. If that completes the digest, it returns the checkpoint's state, unless the checkpoint is private.
+// advanceDigest hashes up to the given number of buckets and, once the store is done, as many clients as take the
+// same time. If that completes the digest, it returns the checkpoint's state, unless the checkpoint is private.
 func (e *Engine) advanceDigest(buckets int) *message.State {
 	h := e.hashing
 	if h == nil || !e.store.Digest(buckets) || !e.clients.digest(buckets/bucketsPerClient+1) {

@@ -100,8 +100,8 @@ func (t *clientTable) digest(limit int) (done bool) {
 	return rest == 0 && t.tree.Step(max(limit, 1)*nodesPerLeaf)
 }
 
-// hashClient returns a client's leaf. The leaf is a digest of the client's id, low, last execution, the root of its
-// non-empty pages, and its grant, if any.
+// hashClient returns a client's leaf. The leaf is a digest of the client's id, the lower bound of its window, the
+// last batch that executed one of its requests, the root of its non-empty pages, and its grant, if any.
 func (t *clientTable) hashClient(c *clientState) crypto.Digest {
 	t.pages.add(t.cfg.Cluster, c.pages)
 	t.pages.flush(t.cfg.Cluster)
@@ -157,7 +157,7 @@ func (t *clientTable) release(v *clientVersion) {
 	}
 	if i := merkle.Surplus(len(t.versions), func(i int) bool { return t.versions[i].users > 0 }); i > 0 {
 		into := t.versions[i-1].copies
-		for c, m := range t.versions[i].copies { //maporder: each by itself
+		for c, m := range t.versions[i].copies { //maporder: each entry is handled independently
 			if into[c] == nil {
 				into[c] = m
 			}

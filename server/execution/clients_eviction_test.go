@@ -31,8 +31,8 @@ func runBatch(l *lab, groups ...request.GroupView) *Output {
 	return l.Execute(x)
 }
 
-// keyedWhenFull returns an engine whose table was full when its clients got keys. The oldest entries
-// are alice/0 to alice/2.
+// keyedWhenFull returns an engine whose client table was already full when the cluster switched to keys. The oldest
+// entries are alice/0 to alice/2.
 func keyedWhenFull(t *testing.T, keys func(*Config)) *lab {
 	l := newLab(t, &echo{}, keys)
 	l.cfg.Limits.Signed = false
@@ -65,7 +65,7 @@ func TestARestartChangesNothingAfterAnEviction(t *testing.T) {
 		"of clients from before the keys": {
 			func() *lab { return keyedWhenFull(t, signedConfig) },
 			[]step{
-				{0, "admin", grant("bob", 2, request.RightRead, 1)}, // It evicts alice/0 and alice/1.
+				{0, "admin", grant("bob", 2, request.RightRead, 1)}, // This evicts alice/0 and alice/1.
 				{0, "admin", grant("alice", 1, request.RightSubmit, 3)},
 				{1, "alice/new", nil},
 				{0, "admin", grant("all", 3, request.RightRead, 1000)},
@@ -135,7 +135,7 @@ func TestAHolderCannotTakeANameFromBeforeTheKeys(t *testing.T) {
 	c := &council{t: t, run: func(groups ...request.GroupView) *Output { return runBatch(l, groups...) }}
 	c.approve(1, c.grant(0, grantFor("desk", 5, request.RightAdmin, 10)))
 	if got := c.grant(5, grantFor("alice", 6, request.RightSubmit, 4)); !strings.Contains(got, "only the administrators") {
-		t.Errorf("the holder gets %q", got)
+		t.Errorf("the holder's grant gets %q, want a refusal", got)
 	}
 }
 
@@ -146,6 +146,6 @@ func TestAFullRegisterFitsIntoOnePiece(t *testing.T) {
 	managers := rules.MaxManagedNames * 2 * (4 + request.MaxClientName)
 	// The rest is for the proposals of former administrators, and for the counts of client ids.
 	if size := proposals + rules.MaxRecordBytes + managers; size > maxPiece*3/4 {
-		t.Errorf("the register can have %d bytes, and a piece only %d", size, maxPiece)
+		t.Errorf("the register can grow to %d bytes, want at most three quarters of a piece of %d", size, maxPiece)
 	}
 }

@@ -12,9 +12,9 @@ import (
 // hundred other clients are mistaken for evicted ones. The rate keeps rising after that, but false positives are safe.
 const forgottenBits = 1 << 20
 
-// forgotten is a Bloom filter of the client ids that were evicted from the client table. It is
-// local, and changes no digest. It only keeps a query from being answered with "not executed" when
-// the request may have been executed before its client was evicted.
+// forgotten is a Bloom filter of the client ids that were evicted from the client table. It is local to the replica
+// and affects no digest. Its only purpose is to avoid answering a query with "not executed" when the request may have
+// been executed before its client was evicted.
 type forgotten struct {
 	bits []uint64 // bits is nil until the first eviction.
 
@@ -51,8 +51,8 @@ func (f *forgotten) has(id string) bool {
 	return true
 }
 
-// mayHaveForgotten reports whether the table may have lost executed numbers of a client. That
-// includes a client that has come back since it was evicted.
+// mayHaveForgotten reports whether the table may have forgotten some of the requests that were executed for a client.
+// This remains true if an evicted client has since returned.
 func (t *clientTable) mayHaveForgotten(id string) bool {
 	if t.forgotten.has(id) {
 		return true
@@ -63,8 +63,8 @@ func (t *clientTable) mayHaveForgotten(id string) bool {
 	return t.forgotten.unknown && !neverEvicted
 }
 
-// mayHaveEvicted reports whether a table that has just been loaded may have evicted clients before. A
-// table never shrinks, so it would be full, unless its limit has been raised.
+// mayHaveEvicted reports whether a table that has just been loaded may have evicted clients in the past. Only a full
+// table evicts, so such a table is normally still full, unless its limit has been raised.
 func (t *clientTable) mayHaveEvicted() bool {
 	switch {
 	case len(t.byName) == 0:

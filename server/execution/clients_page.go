@@ -37,7 +37,7 @@ type page struct {
 	set     uint64        // bit i is set if number i of the page has been executed
 	kept    uint64        // bit i is set if number i has a non-empty result that is not a tombstone
 	digest  crypto.Digest // valid only if clean is set
-	version uint64        // the version in which the page was created; later versions' copies share it
+	version uint64        // the client's version when the page was created; if that is outdated, a copy shares it
 
 	replies   []reply // the removed replies, followed by the live ones in ascending order of number
 	buf       []byte

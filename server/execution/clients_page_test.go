@@ -21,14 +21,14 @@ func TestPagesReclaimTheSpaceOfClosedAndTombstonedResults(t *testing.T) {
 			}
 		}
 		if size > 2*limit || live > l.cfg.ReplyBytes+l.cfg.ClientWindow*tombstoneSize || c.bytes > l.cfg.ReplyBytes {
-			t.Fatalf("after %d: %d bytes of buffers, %d in use, %d of results; want at most %d in use",
+			t.Fatalf("after request %d: %d bytes of buffers, %d in use, %d of results; the limit is %d",
 				x, size, live, c.bytes, limit)
 		}
 	}
 	for _, p := range c.pages {
 		p.removeBelow(pageSize)
 		if p.live != 0 || cap(p.buf) > keepBuffer || p.set != 0 || p.kept != 0 {
-			t.Fatalf("an empty page holds %d bytes, %d in use", cap(p.buf), p.live)
+			t.Fatalf("an empty page has a buffer of %d bytes with %d in use, want a small unused one", cap(p.buf), p.live)
 		}
 	}
 }

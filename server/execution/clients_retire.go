@@ -11,9 +11,9 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
-// Where clients have keys, an entry of the client table is what keeps an id's old signed requests from being executed
-// again. A client can therefore give an id back only for good: the entry is replaced by a mark in the store, and every
-// later request under that id is answered as expired (docs/protocol.md section 4.13).
+// If clients have keys, only an id's entry in the client table keeps its old signed requests from being executed
+// again. An id that a client gives back is therefore retired permanently: its entry is replaced by a mark in the
+// store, and every later request under that id is answered as expired (docs/protocol.md section 4.13).
 
 // retiredKey returns the key of the mark for a retired id. The digest does not involve the cluster's id, because the
 // mark has to remain valid in a cluster that is restored from a backup.
@@ -48,7 +48,7 @@ func (e *Engine) known(id string) *client {
 	return c
 }
 
-// mayRetire reports whether the rules in force let c retire. If not, its request is an operation like any other.
+// mayRetire reports whether the rules in force let c retire. If not, a request to retire is an ordinary operation.
 func (e *Engine) mayRetire(c *client) bool {
 	return e.cfg.RulesVersion >= rules.RetiringSince && e.cfg.Limits.Signed && request.CheckRetirable(c.name) == nil
 }
@@ -81,7 +81,7 @@ func (t *clientTable) dropRetired(retired []*client, out *Output) {
 		out.GoneIDs = append(out.GoneIDs, name)
 		out.Executed.Windows = append(out.Executed.Windows, consensus.Window{Client: c.name, Gone: true})
 	}
-	if overQuota { // The name's reservation was its number of entries, and so has shrunk.
+	if overQuota { // An over-quota name reserves as many entries as it has, so its reservation has shrunk.
 		t.reindex()
 	}
 }

@@ -37,7 +37,7 @@ func TestARetiredIDIsFreedAndNeverExecutesAgain(t *testing.T) {
 	out := a.exec(retirement(t, 1, "alice/old"))
 	wantOutcome(t, out.Blocks[0].Results[0], request.StatusOK, a.lastN, "retired")
 	if !slices.Equal(out.GoneIDs, []string{"alice"}) || len(app.batches) != 1 || a.StateBytes() != 0 {
-		t.Errorf("the removed ids are %q, after %d calls to the application, whose state has %d bytes",
+		t.Errorf("the removed ids are %q after %d calls to Apply, with %d bytes of state; want alice, 1 and 0",
 			out.GoneIDs, len(app.batches), a.StateBytes())
 	}
 	if !a.order(1, "alice/new") {
@@ -50,7 +50,8 @@ func TestARetiredIDIsFreedAndNeverExecutesAgain(t *testing.T) {
 		r, _ := l.Lookup("alice/old", 0, 1)
 		wantOutcome(t, r, request.StatusExpired, 0, "")
 		if ids := l.IDsFrom("alice", 10); !slices.Equal(ids, []string{"alice", "alice/new"}) || l.StateBytes() != 0 {
-			t.Errorf("%s: the ids are %q, and the state has %d bytes", name, ids, l.StateBytes())
+			t.Errorf("%s: the ids are %q and the state has %d bytes, want alice and alice/new, and 0 bytes",
+				name, ids, l.StateBytes())
 		}
 	}
 }
@@ -74,7 +75,7 @@ func TestARetirementDoesNotShiftTheResultsThatFollowersSee(t *testing.T) {
 	a.exec(retirement(t, 1, "alice/old"), signedBy(t, 1, "alice", request.KindOperation, 1, []byte("pay")))
 	page, _ := a.Page(feed.Log, feed.Position{Batch: a.lastN})
 	if x := page.Entries; len(x) != 1 || string(x[0].Op) != "pay" || string(x[0].Value) != "pay" {
-		t.Errorf("the entries are %+v", x)
+		t.Errorf("the entries are %+v, want only the payment with its own result", x)
 	}
 }
 
@@ -92,7 +93,7 @@ func TestTheQuotaBoundsTheNumberOfRetiredIDs(t *testing.T) {
 		t.Error("alice can go on retiring ids for ever")
 	}
 	if low, _ := a.ClientInfo("alice/1023"); low != request.MaxNumber {
-		t.Errorf("the numbers of the kept id are open from %d on", low)
+		t.Errorf("the lowest open number of the kept id is %d, want MaxNumber", low)
 	}
 }
 

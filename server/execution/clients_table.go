@@ -60,8 +60,8 @@ func (t *clientTable) find(name []byte) *client {
 // open returns the entry of a client that has a request in batch n, creating it if necessary, ready to be modified.
 // known is the result of an earlier call to find, or nil.
 //
-// If the table is full, open evicts the client with the oldest last execution, breaking ties by id. That choice
-// depends only on replicated data, so all replicas evict the same client.
+// If the table is full, open evicts the client that has gone longest without an executed request, breaking ties by
+// id. That choice depends only on replicated data, so all replicas evict the same client.
 func (t *clientTable) open(name []byte, known *client, n uint64) *client {
 	c := known
 	if c == nil || c.evicted {
@@ -162,8 +162,9 @@ func (h *ageHeap) Pop() any {
 }
 
 // storeResult stores the result of executed number x (rule 4 of docs/protocol.md section 4.7), unless a later request
-// in the batch has moved the window past it. A result that is too large becomes a tombstone. So do the results of the
-// lowest numbers, while the client's total exceeds ReplyBytes.
+// in the batch has moved the window past x. A result that is too large is replaced by a tombstone, which holds only
+// its digest and size. If the client's results then exceed ReplyBytes, more of them become tombstones, starting with
+// the lowest number.
 func (t *clientTable) storeResult(c *client, x uint64, value []byte) {
 	if x < c.low {
 		return

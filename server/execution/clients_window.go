@@ -26,7 +26,7 @@ type client struct {
 	w        uint64   // the size of the window, W
 	high     uint64   // one more than the highest executed number
 	bytes    int      // the total size of the results that are kept
-	keptFrom uint64   // the index of a page below which no results are kept
+	keptFrom uint64   // no results are kept in the pages below this index
 	bits     []uint64 // has bit x mod W set for each executed number x in the window, mirroring the pages
 
 	leafIndex int          // the index of the client's leaf in clientTable.tree

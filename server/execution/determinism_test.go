@@ -59,16 +59,17 @@ func TestQueriesAndTheCollectorChangeNoRoot(t *testing.T) {
 		}
 	})
 	if len(states) != len(again) || len(blocks) != len(againBlocks) {
-		t.Fatalf("%d states and %d blocks, then %d and %d", len(states), len(blocks), len(again), len(againBlocks))
+		t.Fatalf("the first run has %d states and %d blocks, but the second has %d and %d",
+			len(states), len(blocks), len(again), len(againBlocks))
 	}
 	for i := range states {
 		if states[i] != again[i] {
-			t.Fatalf("%+v, then %+v", states[i], again[i])
+			t.Fatalf("the first run has the state %+v, but the second has %+v", states[i], again[i])
 		}
 	}
 	for i := range blocks {
 		if blocks[i] != againBlocks[i] {
-			t.Fatalf("block %d: %s, then %s", i, blocks[i], againBlocks[i])
+			t.Fatalf("block %d has digest %s in the first run, but %s in the second", i, blocks[i], againBlocks[i])
 		}
 	}
 }
@@ -81,16 +82,16 @@ func TestCheckpointsOfAnyIntervalAgree(t *testing.T) {
 		x := seldom.next(g)
 		x.Checkpoint = x.N%20 == 0
 		if b := seldom.Execute(x); b.State != nil && *a.State != *b.State {
-			t.Fatalf("batch %d: %+v and %+v", x.N, a.State, b.State)
+			t.Fatalf("after batch %d, the two intervals give different states: %+v and %+v", x.N, a.State, b.State)
 		}
 	}
 	for _, n := range []uint64{40, 60} {
 		if s := seldom.CheckpointState(n); s == nil || s.N != n {
-			t.Fatalf("no state at %d: %+v", n, s)
+			t.Fatalf("CheckpointState(%d) = %+v, want the state of that checkpoint", n, s)
 		}
 	}
 	if seldom.CheckpointState(20) != nil || seldom.CheckpointState(0) != nil {
-		t.Fatal("a state that is no longer held")
+		t.Fatal("got a state for a checkpoint that should not be retained")
 	}
 	for _, c := range seldom.checkpoints {
 		if got := snapshotRoot(seldom.Engine, c.state.N); got != c.state.AppRoot {

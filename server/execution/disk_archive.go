@@ -13,8 +13,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file reads and encodes the history on disk. It reaches further back than the history in memory, and ends with
-// the last batch of the saved state.
+// This file reads and encodes the history on disk. That history reaches further back than the history in memory, and
+// ends with the last batch of the saved state.
 
 // BodyLog gives access to the batch bodies in the write-ahead log. The history on disk refers to them instead of
 // storing a second copy.
@@ -78,7 +78,7 @@ func appendEntry(b []byte, x *LogEntry, in logPlace) []byte {
 	return b
 }
 
-// ErrHistory is wrapped by the errors of batches that cannot be read back as they were saved.
+// ErrHistory is wrapped by the errors that report a batch that cannot be read back as it was saved.
 var ErrHistory = errors.New("the history on disk is damaged: the replica continues without this part")
 
 func damagedHistory(format string, args ...any) error {

@@ -65,7 +65,7 @@ func TestBodiesThatTheLogHasAreWrittenOnce(t *testing.T) {
 	}
 	run(0, 40)
 	if written != 10 {
-		t.Errorf("%d bodies were written, and the log lacks 10", written)
+		t.Errorf("%d bodies were written, want the 10 that the log lacks", written)
 	}
 	whole := func() {
 		t.Helper()
@@ -73,18 +73,19 @@ func TestBodiesThatTheLogHasAreWrittenOnce(t *testing.T) {
 		w.StateStore, h.saver.db = h.db, w
 		d := h.Dump(1, 1<<20)
 		if want := h.HistoryFirst(); d.Begin != want || d.End != h.SavedN()+1 || len(d.Entries) != int(d.End-d.Begin) {
-			t.Fatalf("batches %d to %d, %d requests; the history begins at %d and ends at %d",
+			t.Fatalf("the dump covers batches [%d, %d) with %d requests, want one for each of batches %d to %d",
 				d.Begin, d.End, len(d.Entries), want, h.SavedN())
 		}
 	}
 	whole()
 	if !slices.Equal(log.kept, []uint64{1, 2, 3}) || log.saved != 40 {
-		t.Errorf("segments %v are kept, although the state at %d is saved", log.kept, log.saved)
+		t.Errorf("the log keeps segments %v with the state at %d saved, want segments 1 to 3 and state 40",
+			log.kept, log.saved)
 	}
 	run(40, 100)
 	whole()
 	if len(log.kept) > 6 || slices.Contains(log.kept, 1) {
-		t.Errorf("segments %v are kept for a history from %d on", log.kept, h.HistoryFirst())
+		t.Errorf("the log keeps segments %v, which is too many for a history that starts at %d", log.kept, h.HistoryFirst())
 	}
 	if err := h.CopyBodies(); err != nil {
 		t.Fatal(err)
@@ -119,9 +120,10 @@ func TestABodyThatTheLogLostCostsOnlyItsBatch(t *testing.T) {
 	h.crash()
 	log.bodies[0] = []byte("something else")
 	if d := h.Dump(1, 1<<20); d.End != 8 {
-		t.Errorf("the first part ends at %d, batch 8 is damaged", d.End)
+		t.Errorf("the first page ends at %d, want 8, the damaged batch", d.End)
 	}
 	if d := h.Dump(8, 1<<20); d.Begin != 9 || lost == 0 || h.saver.readErr != nil {
-		t.Errorf("the next part begins at %d, %d batches were reported lost, damage %v", d.Begin, lost, h.saver.readErr)
+		t.Errorf("the next page begins at %d, with %d batches reported lost and read error %v; want 9, a loss and no error",
+			d.Begin, lost, h.saver.readErr)
 	}
 }

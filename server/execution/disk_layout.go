@@ -12,7 +12,7 @@ import (
 
 // This file defines the layout of the state on disk. A save updates all tables atomically, and records in
 // tablePosition which batch the state belongs to. Any change to the layout requires a new layoutVersion. In version
-// 1, all bodies are in table 'i' and the position lists no segments. In version 2, the position has no epochs; a
+// 1, all bodies are in table 'i' and the position lists no segments. In version 2, the position has no epochs. A
 // state without epochs is still written as version 2, so that older programs can read it.
 //
 //	key                     value

@@ -247,7 +247,7 @@ func Inspect(c Config, db StateStore) (s Summary, err error) {
 		} else {
 			s.History = append(s.History, Range{x.Header.N, x.Header.N})
 		}
-		e.outputsOf(x) // This reports outputs that are damaged.
+		e.outputsOf(x) // This call reports any damage to the outputs.
 		s.HistoryBatches++
 		s.HistoryBytes += int64(x.Header.Bytes)
 		return true

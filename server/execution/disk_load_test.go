@@ -65,7 +65,7 @@ func TestDamagedEntriesAreNotLoaded(t *testing.T) {
 				continue // Without a position there is no state at all.
 			}
 			if e.key[0] == tableOutputs && at < 0 {
-				continue // A batch that an earlier release has saved looks the same.
+				continue // A batch that was saved by an earlier release has no outputs either.
 			}
 			db := h.altered(change)
 			_, _, err := Open(h.cfg, kv.New(), db)
@@ -82,14 +82,15 @@ func TestDamagedEntriesAreNotLoaded(t *testing.T) {
 				want = ErrHistory
 			}
 			if names[e.key[0]] != "" && !errors.Is(inspected, want) || !strings.Contains(inspected.Error(), names[e.key[0]]) {
-				t.Fatalf("key %x, byte %d of %d: %v", e.key, at, len(e.value), inspected)
+				t.Fatalf("key %x, byte %d of %d: got %v, want an error that names the damaged part",
+					e.key, at, len(e.value), inspected)
 			}
 			seen[e.key[0]] = true
 			closed(t, db)
 		}
 	}
 	if len(seen) != len(names) {
-		t.Fatalf("changed %v", seen)
+		t.Fatalf("the test damaged only the tables %v, want all of them", seen)
 	}
 }
 
@@ -127,7 +128,7 @@ func TestUnexpectedEntriesAreNotLoaded(t *testing.T) {
 	} {
 		db := h.altered(change)
 		if _, _, err := Open(h.cfg, kv.New(), db); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), name) {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("want a damage error with %s, got %v", name, err)
 		}
 		closed(t, db)
 	}
@@ -149,7 +150,7 @@ func TestASavedStateOfAnotherClusterOrConfigurationIsRefused(t *testing.T) {
 		edit(&cfg)
 		if _, _, err := Open(cfg, kv.New(), h.db); err == nil ||
 			!strings.Contains(err.Error(), want) || errors.Is(err, ErrDamaged) {
-			t.Fatalf("%s: %v", want, err)
+			t.Fatalf("want a configuration error with %s, got %v", want, err)
 		}
 	}
 }
@@ -166,13 +167,13 @@ func TestADamagedBatchIsLeftOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	if log := e.Log(1, 10); len(log) != 1 || log[0].Header.N != 2 {
-		t.Fatalf("%d batches", len(log))
+		t.Fatalf("the log has %d batches, want only batch 2", len(log))
 	}
 	if page := e.Dump(1, 1<<20); page.Begin != 2 || page.End != 3 {
-		t.Errorf("a dump has %d to %d", page.Begin, page.End)
+		t.Errorf("the dump covers batches [%d, %d), want [2, 3)", page.Begin, page.End)
 	}
 	if p := e.TakeSave(); p != nil || len(lost) != 2 || !errors.Is(lost[0], ErrHistory) {
-		t.Errorf("%+v, lost %v", p, lost)
+		t.Errorf("got the save %+v and the losses %v, want no save and two ErrHistory reports", p, lost)
 	}
 }
 
@@ -198,7 +199,7 @@ func TestTheApplicationIsToldOfTheLoadedState(t *testing.T) {
 	sm := &refuser{StateMachine: kv.New()}
 	if _, _, err := Open(h.cfg, sm, h.db); err == nil || !strings.Contains(err.Error(), "too old for it") ||
 		!slices.Equal(sm.restored, []uint64{2}) {
-		t.Fatalf("%v, told of %v", err, sm.restored)
+		t.Fatalf("got error %v after calls to Restored for %v, want the application's refusal of state 2", err, sm.restored)
 	}
 }
 
@@ -215,10 +216,10 @@ func opened(t *testing.T, h *host) *Engine {
 func TestADataDirectoryCanBeInspectedOffline(t *testing.T) {
 	h := newHost(t, persistConfig(), newKV)
 	if s, err := Inspect(h.cfg, h.db); err != nil || !reflect.DeepEqual(s, Summary{}) {
-		t.Fatalf("empty: %+v, %v", s, err)
+		t.Fatalf("inspecting an empty database: got %+v and error %v, want an empty summary", s, err)
 	}
 	if page := opened(t, h).Dump(1, 100); page.Entries != nil || page.Next != 0 {
-		t.Fatalf("empty: %+v", page)
+		t.Fatalf("dumping an empty database: got %+v, want an empty page", page)
 	}
 	for i := range 20 {
 		h.run("a", uint64(10*i), "put k"+fmt.Sprint(i%5)+" "+text(300), "get k1", "delete k9")
@@ -229,7 +230,7 @@ func TestADataDirectoryCanBeInspectedOffline(t *testing.T) {
 		N: 20, State: s.State, Keys: 5, KeyBytes: 5 * 302, Clients: 1,
 		History: []Range{{1, 20}}, HistoryBatches: 20, HistoryBytes: s.HistoryBytes,
 	}); err != nil || !reflect.DeepEqual(s, want) || *s.State != *h.CheckpointState(20) {
-		t.Fatalf("%+v, %v", s, err)
+		t.Fatalf("Inspect returned %+v and error %v, want the state and history up to batch 20", s, err)
 	}
 	var all []DumpEntry
 	e := opened(t, h)
@@ -240,6 +241,6 @@ func TestADataDirectoryCanBeInspectedOffline(t *testing.T) {
 	if want := h.Dump(1, 1<<30).Entries[:60]; !slices.EqualFunc(all, want, func(a, b DumpEntry) bool {
 		return a.Client == b.Client && a.Number == b.Number && a.N == b.N && bytes.Equal(a.Op, b.Op)
 	}) {
-		t.Fatalf("%d requests, want %d", len(all), len(want))
+		t.Fatalf("the dump from disk differs from the original: got %d requests, want %d", len(all), len(want))
 	}
 }

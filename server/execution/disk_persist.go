@@ -57,9 +57,9 @@ const (
 
 // saver keeps an engine's state on disk. It runs on the engine's goroutine.
 //
-// A save passes through three stages. While it is gathering, the saver writes a checkpoint's changes to the store
-// in small steps. It is then pending, until the host has taken it with TakeSave and committed it. Finally Saved
-// marks it as durable. A save gathers nothing while another is pending, because it builds on what is on disk.
+// A save passes through three stages. First it is gathered: the saver writes a checkpoint's changes to the store in
+// small steps. It is then pending, until the host has taken it with TakeSave and committed it. Finally, Saved marks
+// it as durable. A save is not gathered while another is pending, because it builds on what is on disk.
 type saver struct {
 	e  *Engine
 	db StateStore
@@ -67,7 +67,7 @@ type saver struct {
 	bytes     int          // the bytes executed since the last save began
 	startedAt uint64       // the batch at which the last save began
 	wanted    bool         // set by SaveSoon
-	headStart int          // in quarters of an interval (see saveTurns); 0 after the first save
+	headStart int          // how early the first save is, in quarters of an interval; see saveTurns
 	large     []bool       // whether each bucket has long values on disk
 	disk      position     // describes the durable state; state.N is 0 if there is none
 	gathering *save        // the save that is being gathered, or nil
@@ -113,7 +113,7 @@ func (p *PendingSave) HasState() bool { return !p.aside }
 
 // Urgent reports whether the save must be committed at once, because checkpoint votes or the next save are waiting
 // for it. Any other save must be held until its checkpoint is stable. Otherwise, if all replicas restarted, they
-// might have only later states, and a lagging replica could not fetch the last stable state from anyone.
+// might all have moved past the last stable state, and a lagging replica could not fetch it from anyone.
 func (p *PendingSave) Urgent() bool { return p.full || p.required || p.aside }
 
 // Fetched reports whether the saved state was fetched from other replicas.
@@ -236,9 +236,9 @@ func (s *saver) due(n uint64) bool {
 }
 
 // lacksRequired reports whether the saved state and the write-ahead log may be insufficient to restore the current
-// state. That is so from the moment a fetched state replaces this replica's own, or is about to (see RequireSave),
-// until a new enough save is durable. A checkpoint vote promises that this replica's disk alone can restore the
-// state, so checkpoints are deferred in the meantime.
+// state. This begins when a fetched state replaces this replica's own, or is about to (see RequireSave), and ends
+// when a sufficiently recent save is durable. A checkpoint vote promises that this replica's disk alone can restore
+// the state, so checkpoints are deferred in the meantime.
 func (s *saver) lacksRequired() bool {
 	return s.gathering != nil && s.gathering.full || s.pending != nil && s.pending.full || s.requiredN > s.disk.state.N
 }

@@ -244,8 +244,8 @@ func findKeys(prefix string, count int, wanted func(bucket int) bool) (keys []st
 	return keys
 }
 
-// randomExec returns a batch of random commands on a small set of keys. Some of the keys share a bucket, and some
-// of the values are long, many of those being equal.
+// randomExec returns a batch of random commands on a small set of keys. Some of the keys share a bucket. Some of the
+// values are long, and many of the long values are equal.
 func randomExec(t testing.TB, rnd *rand.Rand, e *Engine, base map[string]uint64, interval uint64) *consensus.Exec {
 	n := e.LastExecuted() + 1
 	x := &consensus.Exec{
@@ -358,14 +358,14 @@ func TestACrashedReplicaComesBackAsOneThatNeverCrashed(t *testing.T) {
 		r.catchUp(h, r.LastExecuted())
 		r.same(h)
 		if h.SavedN() > 0 && h.HistoryFirst() != 1 {
-			t.Fatalf("seed %d: the history begins with %d", seed, h.HistoryFirst())
+			t.Fatalf("seed %d: the history begins with batch %d, want 1", seed, h.HistoryFirst())
 		}
 		r.sameHistory(h, h.HistoryFirst())
 		for _, from := range []uint64{7, h.SavedN(), h.SavedN() + 1} {
 			r.sameHistory(h, max(from, h.HistoryFirst()))
 		}
 		if crashes == 0 || durable == 0 && cfg.SaveBytes < 3000 {
-			t.Fatalf("seed %d: %d crashes, %d durable", seed, crashes, durable)
+			t.Fatalf("seed %d: the test covered too little: %d crashes, durable state at %d", seed, crashes, durable)
 		}
 	}
 }

@@ -37,8 +37,8 @@ const (
 
 	refillTicks  = 200       // the timeout for an answer, in ticks
 	refillPause  = 100       // the ticks between rounds; the pause doubles after each failed round
-	refillRounds = 11        // the batches are given up after this many failed rounds, or about half an hour
-	busyBytes    = 128 << 10 // the replica is busy if it executes more bytes between two calls to Refill
+	refillRounds = 11        // the search is abandoned after this many failed rounds (about half an hour)
+	busyBytes    = 128 << 10 // the replica is busy if it executes more than this between calls to Refill
 	busyTicks    = 100       // the ticks between steps while the replica is busy
 )
 

@@ -47,7 +47,7 @@ func TestAReplicaThatAnswersWronglyIsPassedOver(t *testing.T) {
 			l.Dump(8, 1)
 			l.pass(20)
 			if left := l.missing(); len(left) > 0 {
-				t.Errorf("the missing batches are %v", left)
+				t.Errorf("batches %v are still missing, want none", left)
 			}
 		})
 	}
@@ -78,12 +78,12 @@ func TestBatchesThatNoPeerHasAreAbandoned(t *testing.T) {
 	}
 	asked := l.queries["*message.FetchCommitted"]
 	if asked > 100 {
-		t.Errorf("the others were asked %d times", asked)
+		t.Errorf("the peers were asked %d times, want at most 100", asked)
 	}
 	l.Dump(3, 1)
 	l.pass(60)
 	if l.queries["*message.FetchCommitted"] != asked {
-		t.Error("the peers were asked again afterwards")
+		t.Error("the peers were asked again after the batches had been given up")
 	}
 	l.crash()
 	l.lie = nil
@@ -91,7 +91,7 @@ func TestBatchesThatNoPeerHasAreAbandoned(t *testing.T) {
 	l.tick = 0
 	l.pass(20)
 	if len(l.missing()) > 0 {
-		t.Errorf("the missing batches after a restart are %v", l.missing())
+		t.Errorf("after a restart, batches %v are still missing, want none", l.missing())
 	}
 }
 
@@ -121,12 +121,12 @@ func TestARefillContinuesAfterARestart(t *testing.T) {
 	l.pass(60)
 	l.crash()
 	if left := l.missing(); !slices.Equal(left, numbers(1, 20)) {
-		t.Fatalf("the missing batches after a restart are %v", left)
+		t.Fatalf("after a restart, batches %v are missing, want 1 to 20", left)
 	}
 	l.lie, l.queries, l.tick = nil, map[string]int{}, 0
 	l.pass(10)
 	if left := l.missing(); len(left) > 0 || l.queries["*message.FetchBody"] != 2 {
-		t.Errorf("the missing batches are %v after %v", left, l.queries)
+		t.Errorf("batches %v are missing after the queries %v, want none missing and two FetchBody queries", left, l.queries)
 	}
 }
 
@@ -153,10 +153,11 @@ func TestATrimmedBatchIsNotRefilled(t *testing.T) {
 			}
 			l.crash()
 			if left := l.missing(); len(left) > 0 {
-				t.Errorf("the missing batches are %v", left)
+				t.Errorf("batches %v are still missing, want none", left)
 			}
 			if s, err := Inspect(l.cfg, l.db); err != nil || len(s.History) != 1 || s.History[0].First != l.HistoryFirst() {
-				t.Errorf("%+v, %v; the history begins with %d", s, err, l.HistoryFirst())
+				t.Errorf("Inspect returned %+v and error %v, want one range of history that begins with %d",
+					s, err, l.HistoryFirst())
 			}
 		})
 	}
@@ -177,12 +178,12 @@ func TestOnlyWhatWasAskedForIsKept(t *testing.T) {
 		l.pass(1)
 		for _, b := range l.saver.refill.batches {
 			if b.N != 8 && b.N != 31 {
-				t.Fatalf("batch %d is kept", b.N)
+				t.Fatalf("batch %d is kept although it was not requested", b.N)
 			}
 		}
 	}
 	if left := l.missing(); len(left) > 0 || l.queries["*message.FetchBody"] != 1 {
-		t.Errorf("the missing batches are %v after %v", left, l.queries)
+		t.Errorf("batches %v are missing after the queries %v, want none missing and one FetchBody query", left, l.queries)
 	}
 }
 
@@ -215,7 +216,8 @@ func TestABatchWithoutAHistoryEntryStaysLost(t *testing.T) {
 	l.missing()
 	l.pass(20)
 	if left := l.missing(); !slices.Equal(left, numbers(20, 22)) || l.queries["*message.FetchBody"] != 1 {
-		t.Errorf("the missing batches are %v after %v", left, l.queries)
+		t.Errorf("batches %v are missing after the queries %v, want 20 to 22 missing and one FetchBody query",
+			left, l.queries)
 	}
 }
 
@@ -227,10 +229,10 @@ func TestABusyReplicaRefillsSlowly(t *testing.T) {
 	l.busy = true
 	l.pass(2)
 	if len(l.missing()) < 15 {
-		t.Errorf("only %d batches are missing after 2 s", len(l.missing()))
+		t.Errorf("only %d batches are missing after 2 s, want at least 15", len(l.missing()))
 	}
 	l.pass(10)
 	if len(l.missing()) > 0 {
-		t.Errorf("the missing batches are %v", l.missing())
+		t.Errorf("batches %v are still missing, want none", l.missing())
 	}
 }

@@ -149,7 +149,7 @@ func TestDamagedBatchesComeBackFromOtherReplicas(t *testing.T) {
 			l.pass(5)
 			l.crash()
 			if left := l.missing(); len(left) > 0 {
-				t.Errorf("the missing batches are %v and %v", left, l.told)
+				t.Errorf("batches %v are still missing after the reports %v", left, l.told)
 			}
 			found := 0
 			for _, r := range l.told {
@@ -159,7 +159,7 @@ func TestDamagedBatchesComeBackFromOtherReplicas(t *testing.T) {
 				t.Errorf("%d batches were lost, but the report is %v", len(tt.lost), l.told)
 			}
 			if s, err := Inspect(l.cfg, l.db); err != nil || !slices.Equal(s.History, []Range{{1, 50}}) {
-				t.Errorf("%+v, %v", s, err)
+				t.Errorf("Inspect returned %+v and error %v, want batches 1 to 50", s, err)
 			}
 		})
 	}

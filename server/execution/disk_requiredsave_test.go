@@ -9,7 +9,7 @@ import (
 )
 
 // TestSection5_2_TheRequiredSaveComesWithoutABatch covers the case where no more batches can arrive: the window is
-// full, and the checkpoint that would advance it needs this replica's vote. The simulator found it with seed 7301158.
+// full, and the checkpoint that would advance it needs this replica's vote.
 func TestSection5_2_TheRequiredSaveComesWithoutABatch(t *testing.T) {
 	r, h := transferred(t, 10)
 	h.settle()
@@ -22,7 +22,7 @@ func TestSection5_2_TheRequiredSaveComesWithoutABatch(t *testing.T) {
 	}
 	h.advance()
 	if p := h.TakeSave(); p == nil || p.N() != 20 || len(h.reported) > 0 {
-		t.Fatalf("to save: %+v, reported %v", p, h.reported)
+		t.Fatalf("got the save %+v and the checkpoints %v, want a save at 20 and no checkpoints", p, h.reported)
 	} else if err := p.Commit(); err != nil {
 		t.Fatal(err)
 	} else {
@@ -35,7 +35,7 @@ func TestSection5_2_TheRequiredSaveComesWithoutABatch(t *testing.T) {
 	}
 	slices.Sort(reported)
 	if h.SavedN() != 48 || !slices.Equal(reported, []uint64{24, 32, 40, 48}) {
-		t.Fatalf("saved %d, reported %v", h.SavedN(), reported)
+		t.Fatalf("saved the state at %d and reported %v, want 48 and [24 32 40 48]", h.SavedN(), reported)
 	}
 	want := *h.CheckpointState(48)
 	h.crash()
@@ -57,7 +57,7 @@ func TestAStateIsSavedOnceWhileANewerOneIsFetched(t *testing.T) {
 		h.commit()
 	}
 	if h.SavedN() != 20 || h.saves != saves+1 {
-		t.Fatalf("saved %d, %d times", h.SavedN(), h.saves-saves)
+		t.Fatalf("saved the state at %d in %d saves, want 20 in one save", h.SavedN(), h.saves-saves)
 	}
 }
 
@@ -66,7 +66,7 @@ func TestAFetchedStateTakesOverTheHistoryOfAnAbandonedSave(t *testing.T) {
 	h.advance()
 	held := h.TakeSave()
 	if held == nil || held.N() != 8 || h.SavedN() != 4 {
-		t.Fatalf("saved %d, to save: %+v", h.SavedN(), held)
+		t.Fatalf("the saved state is at %d and the pending save is %+v, want 4 and a save at 8", h.SavedN(), held)
 	}
 	r.install(20)
 	h.Abandon(held)
@@ -95,10 +95,10 @@ func TestTheEndOfAnEpochIsReportedAtOnceAndSavedWithoutABatch(t *testing.T) {
 	}
 	h.advance()
 	if _, ok := h.reported[boundary]; !ok || !h.commit() {
-		t.Fatalf("reported %v while an earlier save is pending", h.reported)
+		t.Fatalf("reported %v, want the boundary to be reported while an earlier save is pending", h.reported)
 	}
 	h.advance()
 	if p := h.TakeSave(); p == nil || p.N() != boundary || p.Urgent() || h.VoteAwaitsSave() {
-		t.Errorf("to save: %+v, want the state at the boundary, once it is certified", p)
+		t.Errorf("got the save %+v, want a save at the boundary that is not urgent and delays no vote", p)
 	}
 }

@@ -101,15 +101,15 @@ func TestASaveWritesWhatChanged(t *testing.T) {
 		restart()
 		h.run("b", h.clients.byName["b"].high, "put key7 x", "delete key8", "delete key9", "put key9 x")
 		if w.puts[tableBuckets]+w.deletes[tableBuckets] > 3 || w.puts[tableClients] != 1 || w.puts[tablePages] != 1 {
-			t.Fatalf("%s: puts %v, deletes %v for three keys and one client", name, w.puts, w.deletes)
+			t.Fatalf("%s: got puts %v and deletes %v, want writes for just three keys and one client", name, w.puts, w.deletes)
 		}
 		if w.puts[tableHistory] != 1 || w.puts[tableBodies] != 1 || w.puts[tablePosition] != 1 {
-			t.Fatalf("%s: puts %v for one batch", name, w.puts)
+			t.Fatalf("%s: got puts %v, want one history entry, one body and one position", name, w.puts)
 		}
 	}
 	h.reload()
 	if v, ok := h.store.Get([]byte("key7")); !ok || string(v) != "x" {
-		t.Fatalf("key7 is %q", v)
+		t.Fatalf("key7 is %q, want x", v)
 	}
 	if _, ok := h.store.Get([]byte("key8")); ok {
 		t.Fatal("key8 still exists")
@@ -126,7 +126,7 @@ func TestALongValueIsWrittenOnce(t *testing.T) {
 		h.run("a", number, commands...)
 		number += uint64(len(commands))
 		if w.puts[tableValues] != values || w.deletes[tableValues] != deleted {
-			t.Fatalf("%d batches: %d values were written and %d deleted, want %d and %d",
+			t.Fatalf("after %d commands: %d values were written and %d deleted, want %d and %d",
 				number, w.puts[tableValues], w.deletes[tableValues], values, deleted)
 		}
 		h.reload()
@@ -141,7 +141,7 @@ func TestALongValueIsWrittenOnce(t *testing.T) {
 	run(0, 1, "delete "+keys[1])
 	run(0, 0, "put "+keys[5]+" 1")
 	if h.saver.large[merkle.BucketOf([]byte(keys[0]))] {
-		t.Fatal("the bucket is marked as having long values")
+		t.Fatal("the bucket is still marked as having long values")
 	}
 }
 
@@ -156,7 +156,7 @@ func TestEqualLongValuesAreIndependentOnceLoaded(t *testing.T) {
 	h.run("a", 3, "get k") // The next checkpoint frees the old value.
 	h.run("a", 4, "put "+keys[2]+" "+strings.Repeat("w", 400))
 	if v, ok := h.store.Get([]byte(keys[1])); !ok || string(v) != text(400) {
-		t.Fatalf("%q", v)
+		t.Fatalf("the second key's value has changed to %q", v)
 	}
 	h.reload()
 }
@@ -183,7 +183,7 @@ func TestOnlyPagesThatChangedAreWritten(t *testing.T) {
 	}
 	pages := 0
 	if err := scanTable(h.db, tablePages, func(_, _ []byte) error { pages++; return nil }); err != nil || pages != 1 {
-		t.Fatalf("%d pages on disk, %v", pages, err)
+		t.Fatalf("%d pages are on disk (error %v), want 1", pages, err)
 	}
 }
 
@@ -206,7 +206,8 @@ func TestAnEvictedClientIsGoneFromDisk(t *testing.T) {
 		}
 	}
 	if count[tableClients] != 2 || count[tablePages] > 4 || h.clients.nextID < 5 {
-		t.Fatalf("on disk: %v, next id %d", count, h.clients.nextID)
+		t.Fatalf("the entries on disk are %v and nextID is %d, want 2 clients, at most 4 pages and nextID >= 5",
+			count, h.clients.nextID)
 	}
 }
 
@@ -221,7 +222,7 @@ func TestTheHistoryOnDiskIsTrimmed(t *testing.T) {
 			total += s.bytes
 		}
 		if spans := len(h.saver.disk.history); total > keep || spans > 2*spansMost {
-			t.Fatalf("batch %d: %d bytes in %d spans", i, total, spans)
+			t.Fatalf("batch %d: the history has %d bytes in %d spans, which exceeds its limits", i, total, spans)
 		}
 		if i%50 == 49 {
 			h.crash()
@@ -230,17 +231,17 @@ func TestTheHistoryOnDiskIsTrimmed(t *testing.T) {
 			}
 		}
 		if log := h.Log(0, 1<<20); log[0].Header.N != first || len(log) != int(h.LastExecuted()-first)+1 {
-			t.Fatalf("batch %d: the log begins with %d and has %d, the history begins with %d",
+			t.Fatalf("batch %d: the log begins with %d and has %d batches, want all batches from %d on",
 				i, log[0].Header.N, len(log), first)
 		}
 	}
 	if first := h.HistoryFirst(); first < 250 || first > 350 {
-		t.Fatalf("the history begins with %d", first)
+		t.Fatalf("the history begins with batch %d, want between 250 and 350", first)
 	}
 	s, err := Inspect(h.cfg, h.db)
 	if err != nil || !slices.Equal(s.History, []Range{{h.HistoryFirst(), h.SavedN()}}) ||
 		s.N != h.SavedN() || s.Keys != 1 || s.Clients != 1 || s.KeyBytes != 901 {
-		t.Fatalf("%+v, %v", s, err)
+		t.Fatalf("Inspect returned %+v and error %v, want the saved state and a history without gaps", s, err)
 	}
 }
 
@@ -257,17 +258,18 @@ func TestTheHistoryInMemoryKeepsWhatIsNotSaved(t *testing.T) {
 		}
 		held := h.history.from(0)
 		if first := held[0].Header.N; first > h.SavedN()+1 {
-			t.Fatalf("batch %d: memory begins with %d, the disk ends with %d", i+1, first, h.SavedN())
+			t.Fatalf("batch %d: the history in memory begins with %d, but the history on disk ends with %d",
+				i+1, first, h.SavedN())
 		}
 		if len(held) > 150 {
-			t.Fatalf("batch %d: %d batches in memory", i+1, len(held))
+			t.Fatalf("batch %d: %d batches are in memory, want at most 150", i+1, len(held))
 		}
 		if log := h.Log(0, 1000); len(log) != i+1 {
-			t.Fatalf("batch %d: the log has %d", i+1, len(log))
+			t.Fatalf("batch %d: the log has %d batches, want all of them", i+1, len(log))
 		}
 	}
 	if h.saves < 3 {
-		t.Fatalf("%d saves", h.saves)
+		t.Fatalf("got %d saves, want at least 3", h.saves)
 	}
 }
 
@@ -309,7 +311,7 @@ func TestASaveIsOfTheStateWhenItBegan(t *testing.T) {
 		t.Fatal(err)
 	}
 	if h.LastExecuted() < at+10 {
-		t.Fatalf("%d batches were executed while the save was being gathered", h.LastExecuted()-at)
+		t.Fatalf("%d batches were executed while the save was being gathered, want at least 10", h.LastExecuted()-at)
 	}
 	want := *h.CheckpointState(at)
 	h.Saved(p)
@@ -332,11 +334,11 @@ func TestASaveWaitsForItsDigest(t *testing.T) {
 		h.saver.gather(1 << 20)
 	}
 	if h.saver.pending != nil || h.hashing == nil {
-		t.Fatal("the save did not wait")
+		t.Fatal("the save did not wait for the digest")
 	}
 	h.settle()
 	if h.SavedN() != 1 {
-		t.Fatalf("saved %d", h.SavedN())
+		t.Fatalf("saved the state at %d, want 1", h.SavedN())
 	}
 	h.reload()
 }
@@ -352,13 +354,13 @@ func TestASaveReleasesItsMemory(t *testing.T) {
 	}
 	h.settle()
 	if n := h.store.Held().Versions; n > len(h.checkpoints) || n > 2 {
-		t.Fatalf("%d versions of buckets are held", n)
+		t.Fatalf("%d versions of the store are held, want at most one per retained checkpoint", n)
 	}
 	if n := len(h.clients.versions); n > len(h.checkpoints) {
-		t.Fatalf("%d versions of clients are held", n)
+		t.Fatalf("%d versions of the client table are held, want at most one per retained checkpoint", n)
 	}
 	if h.saver.gathering != nil || h.saver.pending != nil || len(h.saver.unsaved) > 0 || h.saves < 5 {
-		t.Fatalf("%+v", h.saver)
+		t.Fatalf("the saver is %+v, want it idle after at least 5 saves", h.saver)
 	}
 	h.execute(h.batch(true))
 	h.settle()
@@ -384,12 +386,12 @@ func TestTheDirectoryStaysSmall(t *testing.T) {
 		// Compactions run in the background, and may fall behind on a busy machine.
 		for watchdog := time.Now().Add(2 * time.Minute); h.db.DiskUsage() > limit; time.Sleep(time.Millisecond) {
 			if time.Now().After(watchdog) {
-				t.Fatalf("round %d: %d bytes stay on disk", round, h.db.DiskUsage())
+				t.Fatalf("round %d: %d bytes remain on disk, want at most 4 MiB", round, h.db.DiskUsage())
 			}
 		}
 	}
 	if h.saves != 60 {
-		t.Fatalf("%d saves", h.saves)
+		t.Fatalf("got %d saves, want 60", h.saves)
 	}
 	h.reload()
 }
@@ -399,7 +401,7 @@ func TestWithoutADiskNothingIsSaved(t *testing.T) {
 	for i := range uint64(10) {
 		l.exec(group(t, "a", 1, op{i, "put k v"}))
 		if l.TakeSave() != nil || l.HasWork() || l.SavedN() != 0 {
-			t.Fatal("a save")
+			t.Fatal("an engine without a disk has started a save")
 		}
 	}
 	if l.clients.nextID > 0 || l.store.TakeUnsaved(false) != nil {
@@ -416,7 +418,7 @@ func TestAnErrorWhileGatheringASaveIsReturnedByCommit(t *testing.T) {
 	h.advance()
 	p := h.TakeSave()
 	if p == nil || p.Commit() == nil || h.TakeSave() != nil || h.HasWork() {
-		t.Fatalf("%+v", p)
+		t.Fatalf("got the save %+v, want one whose Commit fails, and no further work", p)
 	}
 }
 
@@ -442,7 +444,8 @@ func TestReplicasSaveInTurns(t *testing.T) {
 	}
 	for self, saved := range all {
 		if len(saved) < 3 || slices.Contains(all[(self+1)%4], saved[0]) {
-			t.Fatalf("replica %d saves at %d, the next one at %d", self, saved, all[(self+1)%4])
+			t.Fatalf("replica %d saves at %d and the next replica at %d, want at least 3 saves, taken in turns",
+				self, saved, all[(self+1)%4])
 		}
 		for other := range self {
 			if i := slices.IndexFunc(saved, func(n uint64) bool { return slices.Contains(all[other], n) }); i >= 0 {

@@ -34,7 +34,7 @@ func (r *ring) install(n uint64) {
 	r.engines[3].Install(r.certificate(n), four)
 	r.run(10)
 	if r.done == nil || r.done.State.N != n {
-		r.t.Fatalf("installed %+v", r.done)
+		r.t.Fatalf("installed %+v, want the requested state", r.done)
 	}
 }
 
@@ -43,7 +43,7 @@ func TestSection5_2_NoVoteDependsOnAStateThatTheDiskCannotRestore(t *testing.T) 
 	r, h := transferred(t, 10)
 	h.settle()
 	if h.SavedN() != 8 || len(h.reported) != 2 {
-		t.Fatalf("saved %d, reported %v", h.SavedN(), h.reported)
+		t.Fatalf("saved the state at %d and reported %v, want 8 and two checkpoints", h.SavedN(), h.reported)
 	}
 	r.install(20)
 	clear(h.reported)
@@ -59,13 +59,13 @@ func TestSection5_2_NoVoteDependsOnAStateThatTheDiskCannotRestore(t *testing.T) 
 	}
 	p := h.TakeSave()
 	if p == nil || p.N() != 20 {
-		t.Fatalf("to save: %+v", p)
+		t.Fatalf("got the save %+v, want a save at 20", p)
 	}
 	if err := p.Commit(); err != nil {
 		t.Fatal(err)
 	}
 	if s := h.Advance(); s != nil {
-		t.Fatalf("reported before the engine knew of it: %+v", s)
+		t.Fatalf("a checkpoint was reported before the call to Saved: %+v", s)
 	}
 	h.Saved(p)
 	var order []uint64
@@ -75,7 +75,7 @@ func TestSection5_2_NoVoteDependsOnAStateThatTheDiskCannotRestore(t *testing.T) 
 		}
 	}
 	if !slices.Equal(order, []uint64{24, 28, 32, 36, 40}) {
-		t.Fatalf("reported %v", order)
+		t.Fatalf("reported the checkpoints %v, want 24 to 40 in order", order)
 	}
 }
 
@@ -91,18 +91,18 @@ func TestSection5_2_NoVoteDependsOnALogThatMayBeDeleted(t *testing.T) {
 			h.advance()
 			p := h.TakeSave()
 			if p == nil || p.N() != 12 || p.Commit() != nil {
-				t.Fatalf("to save: %+v", p)
+				t.Fatalf("got the save %+v, want a successful save at 12", p)
 			}
 			h.Saved(p)
 		}
 	}
 	h.advance()
 	if len(h.reported) > 0 || h.SavedN() != 12 {
-		t.Fatalf("saved %d, reported %v", h.SavedN(), h.reported)
+		t.Fatalf("saved the state at %d and reported %v, want 12 and no checkpoints", h.SavedN(), h.reported)
 	}
 	h.settle()
 	if h.SavedN() != 20 || len(h.reported) != 4 {
-		t.Fatalf("saved %d, reported %v", h.SavedN(), h.reported)
+		t.Fatalf("saved the state at %d and reported %v, want 20 and four checkpoints", h.SavedN(), h.reported)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestATransferredStateIsSavedWhole(t *testing.T) {
 		"with nothing in progress": func(h *host) { h.settle() },
 		"while a save is being gathered": func(h *host) {
 			if h.saver.gathering == nil || h.saver.gathering.save == nil {
-				t.Fatal("none is")
+				t.Fatal("no save is being gathered")
 			}
 		},
 		"while a save is being written": func(h *host) { h.advance() },
@@ -159,11 +159,11 @@ func TestATransferredStateIsSavedWhole(t *testing.T) {
 			}
 			h.settle()
 			if h.SavedN() != 20 || len(h.saver.unsaved) > 0 {
-				t.Fatalf("saved %d, %d unsaved batches", h.SavedN(), len(h.saver.unsaved))
+				t.Fatalf("saved the state at %d with %d batches left unsaved, want 20 and none", h.SavedN(), len(h.saver.unsaved))
 			}
 			h.crash()
 			if *h.loaded.State != *r.engines[0].CheckpointState(20) || len(h.loaded.Windows) != 7 {
-				t.Fatalf("loaded %+v", h.loaded)
+				t.Fatalf("loaded %+v, want the state at 20 with 7 clients", h.loaded)
 			}
 			if len(h.Log(20, 10)) != 0 {
 				t.Fatal("the history has an unexpected batch at 20")
@@ -187,7 +187,8 @@ func TestATransferredStateIsSavedWhole(t *testing.T) {
 			}
 			h.crash()
 			if h.loaded.N != 24 || len(h.Log(0, 100)) != len(want)-6 || h.HistoryFirst() != 1 {
-				t.Fatalf("loaded %d, %d batches from %d on", h.loaded.N, len(h.Log(0, 100)), h.HistoryFirst())
+				t.Fatalf("loaded the state at %d with %d batches from %d on, want 24 and all saved batches from 1 on",
+					h.loaded.N, len(h.Log(0, 100)), h.HistoryFirst())
 			}
 		})
 	}
@@ -208,7 +209,7 @@ func TestALoadedStateIsServed(t *testing.T) {
 	r.engines[3].Install(r.certificate(20), four)
 	r.run(20 * answerTicks)
 	if r.done == nil || *r.done.State != *r.engines[0].CheckpointState(20) {
-		t.Fatalf("installed %+v", r.done)
+		t.Fatalf("installed %+v, want the state at 20", r.done)
 	}
 	r.same(21, puts)
 }
@@ -222,14 +223,14 @@ func TestTheHistoryOnDiskMayHaveAGap(t *testing.T) {
 	}
 	h.crash()
 	if held := h.history.from(0); h.loaded.N != 24 || len(held) != 0 {
-		t.Fatalf("loaded %d, %d batches in memory", h.loaded.N, len(held))
+		t.Fatalf("loaded the state at %d with %d batches in memory, want 24 and none", h.loaded.N, len(held))
 	}
 	var numbers []uint64
 	for _, x := range h.Log(16, 100) {
 		numbers = append(numbers, x.Header.N)
 	}
 	if !slices.Equal(numbers, []uint64{16, 17, 18, 21, 22, 23, 24}) {
-		t.Fatalf("the log has %v", numbers)
+		t.Fatalf("the log has the batches %v, want 16 to 18 and 21 to 24", numbers)
 	}
 }
 
@@ -247,18 +248,18 @@ func TestASecondTransferReplacesTheFirst(t *testing.T) {
 	r.install(40)
 	h.settle()
 	if h.SavedN() != 40 {
-		t.Fatalf("saved %d", h.SavedN())
+		t.Fatalf("saved the state at %d, want 40", h.SavedN())
 	}
 	var numbers []uint64
 	for _, x := range h.Log(0, 100) {
 		numbers = append(numbers, x.Header.N)
 	}
 	if !slices.Equal(numbers, []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 21}) {
-		t.Fatalf("the log has %v", numbers)
+		t.Fatalf("the log has the batches %v, want 1 to 10 and 21", numbers)
 	}
 	h.crash()
 	if *h.loaded.State != *r.engines[0].CheckpointState(40) {
-		t.Fatalf("loaded %+v", h.loaded.State)
+		t.Fatalf("loaded %+v, want the state at 40", h.loaded.State)
 	}
 	r.engines[3] = h.Engine
 	r.same(41, puts)

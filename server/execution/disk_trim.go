@@ -110,8 +110,8 @@ func (e *Engine) TrimHistory() error {
 	return nil
 }
 
-// shorten returns the newest part of a span, which has about limit bytes but at least one batch. It reads only the
-// first key of that part, and returns nil if it cannot.
+// shorten returns the newest part of a span, cut down to about limit bytes but to no fewer than one batch. It reads
+// only the first key of that part, and returns nil if that key cannot be read.
 func (s *saver) shorten(h span, limit int64) (list []span) {
 	count := h.last - h.first + 1
 	kept := max(uint64(float64(count)*float64(limit)/float64(h.bytes)), 1)

@@ -80,14 +80,15 @@ func TestTheHistoryOnDiskNeverExceedsItsLimit(t *testing.T) {
 				t.Errorf("%d bytes of bodies were on disk, want at most %d", m.most, keep)
 			}
 			if m.most < min(keep, 15_000)/2 || h.saves < 10 {
-				t.Errorf("at most %d bytes in %d saves, so the test proves nothing", m.most, h.saves)
+				t.Errorf("the history peaked at only %d bytes in %d saves, so the test proves nothing", m.most, h.saves)
 			}
 			if _, ok := m.held[h.SavedN()]; !ok {
 				t.Errorf("the newest batch is missing")
 			}
 			s, err := Inspect(h.cfg, h.db)
 			if err != nil || len(s.History) != 1 || s.History[0].Last != h.SavedN() || s.HistoryBatches != len(m.held) {
-				t.Errorf("%+v, %v; %d bodies", s, err, len(m.held))
+				t.Errorf("Inspect returned %+v and error %v, want one range of %d batches that ends with the saved state",
+					s, err, len(m.held))
 			}
 			h.crash()
 		})
@@ -124,7 +125,7 @@ func TestLoweringTheHistoryLimitTrimsAtOnce(t *testing.T) {
 		h.run("a", last+uint64(i), "put k "+text(900))
 	}
 	if h.SavedN() <= last {
-		t.Errorf("saved %d, it was %d before", h.SavedN(), last)
+		t.Errorf("the saved state is at %d, want it beyond %d", h.SavedN(), last)
 	}
 	h.crash()
 }

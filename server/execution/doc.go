@@ -15,6 +15,8 @@
 //	timers.go               firing the application's timers
 //	checkpoint.go           checkpoints, which are digested incrementally
 //	history.go              the executed batches, for logs, dumps and lagging peers
+//	history_outputs.go      the results and events that the history keeps
+//	history_feed.go         pages of the log and of events, for clients that follow them
 //	query.go                queries about the state, and the cache of recent results
 //	read.go                 read-only operations that bypass ordering
 //	receipt.go              the content of receipts
@@ -35,6 +37,7 @@
 //	admin_rights.go         what administrators and holders of the admin right are allowed to do
 //	admin_change.go         changes to the members and settings
 //	admin_proposals.go      changes that need several approvals
+//	admin_rehearse.go       dry runs of administrative operations
 //	admin_register.go       how proposals and quotas are stored in the client table
 //	admin_epochs.go         the current and the next epoch, and requests to rejoin
 //	admin_versions.go       the agreed versions of the rules and of the application

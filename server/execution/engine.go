@@ -27,8 +27,8 @@ type Config struct {
 	// no limit.
 	HistoryKeep int64
 
-	// Remembers is set if the configuration's epoch began with a sealed or restored state, and no client had been
-	// evicted up to then. The state itself does not show this, because MaxClients may have been lower before.
+	// Remembers is set if the configuration's epoch began with a sealed or restored state from which no client had ever
+	// been evicted. This cannot be deduced from the state, because MaxClients may have been lower in the past.
 	Remembers bool
 
 	// CheckRejoin reports whether a request to rejoin was signed with the replica's key. It must give the same answer
@@ -41,7 +41,8 @@ type Config struct {
 	// Lost, if not nil, is called for each batch that cannot be read back from the history on disk.
 	Lost func(error)
 
-	// Refilled, if not nil, is called when lost batches have been restored from other replicas, or given up.
+	// Refilled, if not nil, is called when lost batches have been restored from other replicas, or when the search for
+	// them is abandoned.
 	Refilled func(Refilled)
 }
 

@@ -335,7 +335,7 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 		case k.original >= 0:
 			*k.result = *r.requests[k.original].result
 		}
-		// The history does not list a retirement as executed, because its readers would take it for an operation that
+		// The history does not list a retirement as executed, because its readers would mistake it for an operation that
 		// the application has seen.
 		executed := k.operation || k.config != nil
 		if executed || k.retires {

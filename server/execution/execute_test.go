@@ -27,7 +27,7 @@ func TestSection4_5_StrictlyByNumber(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("batch %d was executed after 1", n)
+					t.Errorf("batch %d was executed after batch 1, want a panic", n)
 				}
 			}()
 			l.Execute(x)
@@ -49,7 +49,7 @@ func TestSection4_5_TheApplicationGetsTheBatchWithoutDuplicates(t *testing.T) {
 	}
 	if want := []string{"a2two", "b1uno"}; !slices.Equal(got, want) || b.N != 2 || b.TimeUS != x.TimeUS ||
 		b.Seed != x.Digest {
-		t.Fatalf("got %q at n %d, time %d, want %q, %d", got, b.N, b.TimeUS, want, x.TimeUS)
+		t.Fatalf("got %q in batch %d at time %d, want %q in batch 2 at time %d", got, b.N, b.TimeUS, want, x.TimeUS)
 	}
 	l.exec(group(t, "a", 7, op{1, "one"}))
 	if len(app.batches) != 2 {
@@ -120,7 +120,7 @@ func TestSection4_7_Rule2_RepetitionsInsideABatchGetItsResult(t *testing.T) {
 	out := l.exec(g, group(t, "b", 7, ops(1)...), g, g)
 	got := out.Blocks[0]
 	if len(out.Blocks) != 2 || len(got.Results) != 6 {
-		t.Fatalf("%d blocks, %d results", len(out.Blocks), len(got.Results))
+		t.Fatalf("got %d blocks, the first with %d results; want 2 and 6", len(out.Blocks), len(got.Results))
 	}
 	if ran, want := l.ran(), []bool{true, true, true, false, false, false, false}; !slices.Equal(ran, want) {
 		t.Fatalf("executed %v, want %v", ran, want)
@@ -140,7 +140,7 @@ func TestSection4_7_Rule2_ANumberClosedByALaterRequestOfItsBatchIsAnsweredOnce(t
 	r, _ := l.Lookup("a", 7, 1)
 	wantOutcome(t, r, request.StatusExpired, 0, "")
 	if low, next := l.ClientInfo("a"); low != 2 || next != 130 {
-		t.Fatalf("low %d next %d, want 2 and 130", low, next)
+		t.Fatalf("ClientInfo = %d, %d, want 2, 130", low, next)
 	}
 }
 
@@ -155,7 +155,7 @@ func TestSection4_7_Rule3_TheWindowSlidesAndForgets(t *testing.T) {
 		t.Helper()
 		for x, status := range want {
 			if r, _ := l.Lookup("a", 7, x); r.Status != status {
-				t.Errorf("%d: %s, want %s", x, r.Status, status)
+				t.Errorf("number %d has status %s, want %s", x, r.Status, status)
 			}
 		}
 	}
@@ -172,7 +172,7 @@ func TestSection4_7_Rule3_AJumpIsAllowed(t *testing.T) {
 	l.one("a", 7, 3, "x")
 	wantOutcome(t, l.one("a", 8, request.MaxNumber, "y"), request.StatusOK, 2, "y")
 	if low, next := l.ClientInfo("a"); low != request.MaxNumber-127 || next != request.MaxNumber+1 {
-		t.Fatalf("low %d next %d", low, next)
+		t.Fatalf("ClientInfo = %d, %d, want a window that ends at MaxNumber", low, next)
 	}
 	wantOutcome(t, l.one("a", 7, 3, "x"), request.StatusExpired, 0, "")
 }
@@ -186,7 +186,7 @@ func TestSection4_7_Rule4_InAnyOrderWithinTheWindow(t *testing.T) {
 	for x := range uint64(128) {
 		r, _ := l.Lookup("a", 7, x)
 		if string(r.Value) != fmt.Sprint(x) && !r.Tombstone {
-			t.Fatalf("%d: %+v", x, r)
+			t.Fatalf("number %d has the result %+v, want its own value or a tombstone", x, r)
 		}
 	}
 }
@@ -213,7 +213,7 @@ func TestSection4_7_LowestNumbersBecomeTombstonesFirst(t *testing.T) {
 		for x, size := range map[uint64]int{70: 100, 2: 100, 9: 0, 30: 51} {
 			r, _ := l.Lookup("a", 7, x)
 			if r.Tombstone != slices.Contains(want, x) || !r.Tombstone && len(r.Value) != size {
-				t.Errorf("%d: tombstone %v, %d bytes", x, r.Tombstone, len(r.Value))
+				t.Errorf("number %d has an unexpected result: tombstone %v, %d bytes", x, r.Tombstone, len(r.Value))
 			}
 		}
 	}
@@ -280,14 +280,14 @@ func TestSection4_9_TheNullBatchChangesHistoryAndNumberOnly(t *testing.T) {
 	out := l.Execute(&consensus.Exec{N: 2, TimeUS: l.timeUS, Digest: l.cfg.Cluster.NullDigest(0, 2), Checkpoint: true})
 	after := *out.State
 	if len(out.Blocks) != 0 || len(out.Executed.Windows) != 0 || out.Executed.N != 2 {
-		t.Fatalf("got %+v", out)
+		t.Fatalf("the null batch has the output %+v, want no blocks and no windows", out)
 	}
 	if after.HistoryRoot == before.HistoryRoot || after.N != 2 || after.HistorySize != 2 {
-		t.Fatalf("got %+v after %+v", after, before)
+		t.Fatalf("the state is %+v after %+v, want a new history root and batch number", after, before)
 	}
 	after.N, after.HistoryRoot, after.HistorySize = before.N, before.HistoryRoot, before.HistorySize
 	if after != *before {
-		t.Fatalf("got %+v after %+v", after, before)
+		t.Fatalf("the state is %+v after %+v, want only the history and the batch number to differ", after, before)
 	}
 }
 
@@ -299,7 +299,7 @@ func TestSection4_9_AnEmptyBatchDoesNotAdvanceTheTime(t *testing.T) {
 	out := l.Execute(x)
 	if s := out.State; s.LastTimeUS != before.LastTimeUS || s.HistoryRoot == before.HistoryRoot || len(out.Blocks) != 0 ||
 		len(app.batches) != 1 {
-		t.Fatalf("got %+v after %+v", s, before)
+		t.Fatalf("the state is %+v after %+v, want the same time, a new history root and no call to Apply", s, before)
 	}
 }
 
@@ -319,7 +319,7 @@ func TestSection3_5_OneBlockPerClientAndSessionInOrderOfFirstAppearance(t *testi
 			list = request.AppendResult(list, b.Session, &b.Results[i])
 		}
 		if b.Digest != request.BlockDigest(l.cfg.Cluster, list) {
-			t.Errorf("%s: the digest is not that of the list", line)
+			t.Errorf("%s: the block's digest does not match its results", line)
 		}
 		got = append(got, line)
 	}
@@ -340,14 +340,14 @@ func TestSection3_5_SingleRepliesAreNotSentToStreams(t *testing.T) {
 	}}
 	singles := l.exec(view(t, &g), view(t, &posted)).Blocks[0].Singles
 	if len(singles) != 2 {
-		t.Fatalf("%+v, want one of each group", singles)
+		t.Fatalf("got the single replies %+v, want one from each group", singles)
 	}
 	if x := singles[0]; x.Result != 0 || x.Origin != 3 || string(x.URL) != url || string(x.Op) != "x" ||
 		x.ClientTime != 9 || !x.Executed {
-		t.Fatalf("got %+v", x)
+		t.Fatalf("the first single reply is %+v, want the executed request from origin 3", x)
 	}
 	if x := singles[1]; x.Result != 2 || x.Origin != 0 || string(x.URL) != url || x.Executed {
-		t.Fatalf("got %+v", x)
+		t.Fatalf("the second single reply is %+v, want the duplicate without an origin", x)
 	}
 }
 
@@ -364,7 +364,7 @@ func TestOriginChangesNoStateButTheHistory(t *testing.T) {
 		roots[i].HistoryRoot = crypto.Digest{} // The batch digest covers the origin, so the histories differ.
 	}
 	if roots[0] != roots[1] {
-		t.Fatalf("got %+v and %+v", roots[0], roots[1])
+		t.Fatalf("the states differ in more than their history: %+v and %+v", roots[0], roots[1])
 	}
 }
 
@@ -389,7 +389,7 @@ func TestOtherKindsUseTheirNumberUpWithoutTheApplication(t *testing.T) {
 		t.Fatal("the application got more than the operation")
 	}
 	if list := l.Dump(0, 1000).Entries; len(list) != 1 {
-		t.Fatalf("%d dumped, want 1", len(list))
+		t.Fatalf("the dump has %d entries, want 1", len(list))
 	}
 }
 
@@ -402,7 +402,7 @@ func TestLookupResultsOutliveLaterBatches(t *testing.T) {
 	}
 	wantOutcome(t, looked, request.StatusOK, 1, "first")
 	if w := executed.Windows; len(w) != 1 || w[0].Client != "a" || w[0].Low != 0 || w[0].Bits[0] != 2 {
-		t.Errorf("windows of the first batch: %+v", w)
+		t.Errorf("the windows of the first batch have changed to %+v", w)
 	}
 }
 
@@ -418,7 +418,7 @@ func TestConfigIsChecked(t *testing.T) {
 		c := newLab(t, &echo{}, nil).cfg
 		edit(&c)
 		if _, err := New(c, &echo{}); err == nil {
-			t.Errorf("accepted %+v", c)
+			t.Errorf("New accepted the invalid configuration %+v", c)
 		}
 	}
 }

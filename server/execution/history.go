@@ -40,8 +40,8 @@ const (
 	entryOverhead = 256 // the bytes charged for an entry on top of its body
 	dumpOverhead  = 40  // the maximum encoded size of a DumpEntry in bytes, excluding its client and operation
 
-	// maxTrim is the number of entries that trim removes per call if the history is saved. A save makes thousands of
-	// entries removable at once, but they are dropped gradually as new ones arrive. Otherwise their memory would be
+	// maxTrim is the number of entries that trim removes per call if the history is kept on disk. A save makes thousands
+	// of entries removable at once, but they are dropped gradually as new ones arrive. Otherwise their memory would be
 	// returned to the operating system, and getting it back costs 3 µs per page.
 	maxTrim = 2
 	// maxAnnounced is the maximum number of digests per peer in digestIndex. A peer asks for one window at a time.
@@ -109,7 +109,7 @@ func (e *Engine) batches(from uint64, bodies bool) iter.Seq[*LogEntry] {
 					more = yield(x)
 					return more
 				})
-				s.readErr = cmp.Or(s.readErr, err) // The caller may have failed to read as well.
+				s.readErr = cmp.Or(s.readErr, err) // The yield function may have recorded a read error too.
 			}
 		}
 		for i := 0; more && i < len(held); i++ {

@@ -8,12 +8,12 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// maxPageRead is the size of the bodies and outputs, in bytes, after which a page ends however few entries it has.
-// Execution waits while they are read, and the page may keep them in memory.
+// maxPageRead limits the bytes of bodies and outputs that are read for one page, however few entries they yield. A
+// limit is needed because execution waits while they are read, and the page may keep them in memory.
 const maxPageRead = 2 * feed.PageBytes
 
-// Page returns the next page of a feed, starting at the given position, or false if the position's batch has not been
-// executed yet. The page stays valid, because it aliases only memory that is never modified.
+// Page returns the next page of a feed, starting at the given position. It reports false if the batch at that
+// position has not been executed yet. The page stays valid, because it aliases only memory that is never modified.
 func (e *Engine) Page(kind feed.Kind, from feed.Position) (feed.Page, bool) {
 	if from.Batch > e.lastN {
 		return feed.Page{}, false
@@ -29,7 +29,7 @@ func (e *Engine) Page(kind feed.Kind, from feed.Position) (feed.Page, bool) {
 			break
 		}
 	}
-	if b.Next == from { // The history lacks the first batch, so report a gap up to the next one that it has.
+	if b.Next == from { // The history lacks the first batch, so report a gap up to the next available batch.
 		b.Gap, b.Next = true, end
 	}
 	return b.Page, true
@@ -38,8 +38,8 @@ func (e *Engine) Page(kind feed.Kind, from feed.Position) (feed.Page, bool) {
 // A pageBuilder fills a page, batch by batch.
 type pageBuilder struct {
 	feed.Page
-	bytes int // bytes is the size of the entries.
-	read  int // read is the size of the bodies and outputs in which they were found.
+	bytes int // bytes is the total size of the page's entries.
+	read  int // read is the total size of the bodies and outputs that have been read for the page.
 }
 
 // add adds the entries of the batch at b.Next. It reports false if the page is complete.
@@ -55,7 +55,7 @@ func (b *pageBuilder) add(e *Engine, kind feed.Kind, x *LogEntry) bool {
 		b.read += int(x.Header.Bytes)
 		return b.addOperations(x, &results)
 	}
-	// A page is either a gap or not, so it ends where the events begin or cease to be known.
+	// A page is either all gap or all events, so it ends at any boundary between known and missing events.
 	if b.Next != b.From && b.Gap != events.failed {
 		return false
 	}
@@ -99,7 +99,7 @@ func (b *pageBuilder) addOperations(x *LogEntry, results *outputsReader) bool {
 	return b.bytes < feed.PageBytes
 }
 
-// addEntry adds an entry, unless it comes before the page. It reports false if the page was already complete.
+// addEntry adds an entry, unless it precedes the start of the page. It reports false if the page was already full.
 func (b *pageBuilder) addEntry(entry *feed.Entry) bool {
 	switch {
 	case entry.Before(b.From):

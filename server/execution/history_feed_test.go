@@ -13,7 +13,8 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// emitter answers a number with that many bytes, and anything else with itself. It emits each result as an event.
+// emitter is an application that returns n bytes if the operation is the number n, and otherwise returns the
+// operation itself. It emits each result as an event.
 type emitter struct{}
 
 func newEmitter() statemachine.StateMachine { return emitter{} }
@@ -48,12 +49,12 @@ func emitterConfig() Config {
 
 func emitterHost(t *testing.T) *host { return newHost(t, emitterConfig(), newEmitter) }
 
-// followed describes everything that an engine's feed has from a position on.
+// followed returns a description of each entry and gap in an engine's feed, starting at the given position.
 func followed(t *testing.T, e *Engine, kind feed.Kind, from feed.Position) (list []string) {
 	t.Helper()
 	for p, ok := e.Page(kind, from); ok; p, ok = e.Page(kind, p.Next) {
 		if err := p.Check(); err != nil || len(p.Entries) > feed.MaxEntries {
-			t.Fatalf("a page of %d entries: %v", len(p.Entries), err)
+			t.Fatalf("a page with %d entries is too long or invalid: %v", len(p.Entries), err)
 		}
 		if p.Gap {
 			list = append(list, fmt.Sprintf("gap to %v", p.Next))
@@ -142,7 +143,7 @@ func TestAnyReaderAnswersAsOfTheBatchesSinceItsLastChange(t *testing.T) {
 	h.run("a", 2, "new") // This is a duplicate.
 	for n, want := range []bool{false, false, true, true, true, false} {
 		if got, ok := h.AnswerAt(uint64(n), "", nil); ok != want || ok && string(got) != "new" {
-			t.Errorf("as of batch %d: %q, %v", n, got, ok)
+			t.Errorf("AnswerAt(%d) = %q, %v; want the new value for batches 2 to 4, and otherwise no answer", n, got, ok)
 		}
 	}
 }
@@ -168,7 +169,8 @@ func TestAPageOfEventsReadsOnlyAFewLargeResults(t *testing.T) {
 	}
 	h.reload()
 	if p, _ := h.Page(feed.Events, feed.First); len(p.Entries) == 0 || len(p.Entries) > maxPageRead/size {
-		t.Errorf("the first page has the events of %d batches, each with a result of %d bytes", len(p.Entries), size)
+		t.Errorf("the first page has the events of %d batches with results of %d bytes, want some, within maxPageRead",
+			len(p.Entries), size)
 	}
 	if got := followed(t, h.Engine, feed.Events, feed.First); len(got) != batches {
 		t.Errorf("the events are %q, want %d of them", got, batches)

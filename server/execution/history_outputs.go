@@ -11,19 +11,21 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// The outputs of a batch are the application's results and events. The history keeps them for followers, encoded as
-// docs/log-format.md describes. They are no part of the state and no digest covers them, so a replica may lack the
-// outputs of any batch: an earlier release did not record them, and no other replica could prove them.
+// The outputs of a batch are the application's results and events. The history keeps them for clients that follow a
+// feed, encoded as docs/log-format.md describes. They are not part of the state and no digest covers them, so a
+// replica may lack the outputs of any batch. Earlier releases did not record them, and missing outputs cannot be
+// fetched, because no other replica could prove that they are correct.
 
 const (
 	outputsFormat = 1
 	checksumBytes = 4
 	oneByteLength = 128 // Lengths below this are encoded in one byte.
 
-	// freeOutputs is the size, in bytes, up to which the fixed charge for a batch also covers its outputs.
+	// freeOutputs is the number of bytes of outputs that the fixed charge for a batch already covers.
 	freeOutputs = 256
-	// maxHeldOutputs limits the outputs in memory, in bytes. A few small operations can have huge results, and a save
-	// can begin only at a checkpoint. Beyond the limit, the oldest outputs are dropped even if they are not saved yet.
+	// maxHeldOutputs limits the total size of the outputs in memory, in bytes. A few small operations can have huge
+	// results, and a save can begin only at a checkpoint. Beyond the limit, the oldest outputs are dropped even if they
+	// have not been saved yet.
 	maxHeldOutputs = 256 << 20
 	// maxEventsBuffer is the capacity, in bytes, of the largest buffer of events that is kept for the next batch.
 	maxEventsBuffer = 1 << 20
@@ -49,7 +51,7 @@ func (s *appState) Emit(topic string, data []byte) {
 	}
 }
 
-// Atomically implements statemachine.Undoer. It takes back the events of a call that fails, along with its writes.
+// Atomically implements statemachine.Undoer. If the call fails, it discards the call's events along with its writes.
 func (s *appState) Atomically(f func() error) error {
 	b := s.events
 	if b == nil {
@@ -90,7 +92,7 @@ func (e *Engine) recordOutputs(x *LogEntry, out *Output) {
 	b := append(make([]byte, checksumBytes, size), outputsFormat)
 	b = append(binary.AppendUvarint(b, uint64(len(events.data))), events.data...)
 	for i := range results.Len() {
-		if result := results.Get(i); len(result) < oneByteLength { // This case saves a call for each operation.
+		if result := results.Get(i); len(result) < oneByteLength { // This fast path saves a function call.
 			b = append(append(b, byte(len(result))), result...)
 		} else {
 			b = appendOutput(b, &e.cfg.Cluster, result)
@@ -115,7 +117,8 @@ func (h *history) shedOutputs() {
 	}
 }
 
-// outputsChecksum returns the checksum that precedes an entry's outputs. It also ties them to the batch.
+// outputsChecksum returns the checksum that precedes an entry's outputs. It also covers the batch's digest, which
+// ties the outputs to their batch.
 func outputsChecksum(x *LogEntry, outputs []byte) uint32 {
 	return crc32.Update(crc32.Checksum(x.Digest[:], castagnoli), castagnoli, outputs)
 }

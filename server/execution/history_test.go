@@ -34,7 +34,7 @@ func TestHistoryReportsWhatIsCommitted(t *testing.T) {
 		{10, 10, 1, want[9:]}, {11, 20, 5, nil}, {6, 4, 5, nil}, {1, 10, 0, nil}, {1<<64 - 1, 1<<64 - 1, 5, nil},
 	} {
 		if got := l.Committed(0, c.from, c.to, c.most); !slices.Equal(got, c.want) {
-			t.Errorf("committed %d to %d, at most %d: %v, want %v", c.from, c.to, c.most, got, c.want)
+			t.Errorf("Committed(%d to %d, at most %d) = %v, want %v", c.from, c.to, c.most, got, c.want)
 		}
 	}
 	for i, d := range want {
@@ -55,22 +55,23 @@ func TestHistoryIsBoundedInBytes(t *testing.T) {
 	for n := range uint64(5000) {
 		l.one("a", 1, n+1, text(1000))
 		if l.history.bytes > limit {
-			t.Fatalf("%d bytes after batch %d, the limit is %d", l.history.bytes, n, limit)
+			t.Fatalf("the history has %d bytes after batch %d, want at most %d", l.history.bytes, n, limit)
 		}
 	}
 	held := len(l.history.entries)
 	if held < 20 || len(l.history.byDigest) != held || cap(l.history.entries) > 2*1024+2*held {
-		t.Fatalf("%d batches held, %d by digest, %d places", held, len(l.history.byDigest), cap(l.history.entries))
+		t.Fatalf("the history holds %d batches, indexes %d and has capacity %d; want at least 20, all indexed, little slack",
+			held, len(l.history.byDigest), cap(l.history.entries))
 	}
 	if got := l.HistoryFirst(); got != l.lastN-uint64(held)+1 {
-		t.Fatalf("first is %d, want %d", got, l.lastN-uint64(held)+1)
+		t.Fatalf("HistoryFirst() = %d, want %d", got, l.lastN-uint64(held)+1)
 	}
 	if l.Body(first.Digest) != nil {
 		t.Fatal("the first body is still there")
 	}
 	l.one("a", 1, 6000, text(2*limit)) // The newest batch is kept even if it exceeds the limit.
 	if got := l.Committed(0, 0, 1<<60, 10); len(got) != 1 || got[0].N != l.lastN {
-		t.Fatalf("got %v", got)
+		t.Fatalf("the history has %v, want only the newest batch", got)
 	}
 }
 
@@ -81,7 +82,7 @@ func TestLogShowsBatchesDecoded(t *testing.T) {
 	l.Execute(&consensus.Exec{N: 3, View: 5, TimeUS: l.timeUS, Digest: l.cfg.Cluster.NullDigest(0, 3)})
 	got := l.Log(2, 10)
 	if len(got) != 2 || got[0].Header.N != 2 || got[1].Header.N != 3 || got[1].View != 5 || len(got[1].Requests) != 0 {
-		t.Fatalf("got %+v", got)
+		t.Fatalf("Log(2, 10) = %+v, want batch 2 and the null batch 3", got)
 	}
 	var lines []string
 	for _, r := range got[0].Requests {
@@ -92,7 +93,7 @@ func TestLogShowsBatchesDecoded(t *testing.T) {
 		t.Fatalf("got %q, want %q", lines, want)
 	}
 	if got := l.Log(0, 1); len(got) != 1 || got[0].Header.N != 1 {
-		t.Fatalf("got %+v", got)
+		t.Fatalf("Log(0, 1) = %+v, want only batch 1", got)
 	}
 }
 
@@ -118,7 +119,7 @@ func TestDumpListsExecutedRequestsOnce(t *testing.T) {
 			from = page.Next
 		}
 		if want := []string{"0", "1", "2", "3", "4", "5", "6", "7", "8", "9"}; !slices.Equal(got, want) {
-			t.Fatalf("limit %d: %q, want %q", limit, got, want)
+			t.Fatalf("limit %d: got %q, want %q", limit, got, want)
 		}
 	}
 }
@@ -169,11 +170,12 @@ func TestRecentKeepsTombstonesWhole(t *testing.T) {
 	for x := range uint64(3000) {
 		l.one("a", 7, 10+x, text(500))
 		if l.clients.cache.bytes > 2000 {
-			t.Fatalf("%d bytes, the limit is 2000", l.clients.cache.bytes)
+			t.Fatalf("the cache has %d bytes, want at most 2000", l.clients.cache.bytes)
 		}
 	}
 	if held := len(l.clients.cache.results); held != 2 || cap(l.clients.cache.order) > 2*1024+2 {
-		t.Fatalf("%d results, %d places", held, len(l.clients.cache.order))
+		t.Fatalf("the cache has %d results and a queue of %d, want 2 results and little slack",
+			held, len(l.clients.cache.order))
 	}
 	r, _ = l.Lookup("a", 7, 3000)
 	wantTombstone(t, l.cfg.Cluster, r, r.N, text(500))
@@ -193,7 +195,7 @@ func TestADumpReportsMissingBatches(t *testing.T) {
 				from, p.Begin, p.End, p.Next, begin, end, next)
 		}
 		if k := len(p.Entries); (k > 0) != (begin < end) || k > 0 && (p.Entries[0].N != begin || p.Entries[k-1].N != end-1) {
-			t.Errorf("from %d: %+v", from, p.Entries)
+			t.Errorf("from %d: the entries %+v do not match the page's range", from, p.Entries)
 		}
 	}
 	want(1, 1, 11, 0)
@@ -211,7 +213,7 @@ func TestADumpReportsMissingBatches(t *testing.T) {
 	want(11, 21, 25, 0)
 	want(22, 22, 25, 0)
 	if s, err := Inspect(h.cfg, h.db); err != nil || !slices.Equal(s.History, []Range{{1, 10}, {21, 24}}) {
-		t.Errorf("on disk: %v, %v", s.History, err)
+		t.Errorf("the history on disk is %v (error %v), want batches 1 to 10 and 21 to 24", s.History, err)
 	}
 }
 
@@ -224,6 +226,7 @@ func TestAPeerThatKeepsAskingEvictsNoOtherPeersEntries(t *testing.T) {
 		s.add(3, []message.NDigest{{N: 1 + k, Digest: crypto.Digest{1, byte(k), byte(k >> 8), byte(k >> 16)}}})
 	}
 	if s.find(crypto.Digest{7}) != 7 || len(s[3]) > maxAnnounced {
-		t.Errorf("7 is at %d, and the flood left %d entries", s.find(crypto.Digest{7}), len(s[3]))
+		t.Errorf("the other peer's digest maps to batch %d and the flood left %d entries, want 7 and at most maxAnnounced",
+			s.find(crypto.Digest{7}), len(s[3]))
 	}
 }

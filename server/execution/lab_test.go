@@ -149,7 +149,7 @@ func (l *lab) one(client string, session, number uint64, data string) request.Re
 	x.Checkpoint = false
 	out := l.Execute(x)
 	if len(out.Blocks) != 1 || len(out.Blocks[0].Results) != 1 {
-		l.t.Fatalf("%d blocks", len(out.Blocks))
+		l.t.Fatalf("got %d blocks, want one block with one result", len(out.Blocks))
 	}
 	return out.Blocks[0].Results[0]
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// lives drives a host through saves, crashes, loads and state transfers in random order. It compares the host with
-// a reference engine that does none of these, and with a plain map.
+// lives drives a host through saves, crashes, loads and state transfers in random order. It compares the host with a
+// plain map, and with a reference engine that only executes batches.
 type lives struct {
 	*host
 	r     *reference
@@ -121,7 +121,7 @@ func (l *lives) post(to message.ReplicaID, m message.Message) {
 	l.queue = append(l.queue, parcel{from: 3, to: int(to), m: m})
 }
 
-// deliver delivers up to most messages of the transfer.
+// deliver delivers the queued messages of the transfer, up to the given number.
 func (l *lives) deliver(most int) {
 	for ; len(l.queue) > 0 && most > 0; most-- {
 		p := l.queue[0]
@@ -178,7 +178,8 @@ func (l *lives) sameHistory() {
 	for _, x := range l.Log(0, 1<<20) {
 		n := x.Header.N
 		if last == 0 && n != l.HistoryFirst() || n <= last || x.Digest != l.r.execs[n-1].Digest {
-			l.t.Fatalf("batch %d after %d in a history from %d on", n, last, l.HistoryFirst())
+			l.t.Fatalf("batch %d is wrong or out of order: it follows %d in a history that begins with %d",
+				n, last, l.HistoryFirst())
 		}
 		last = n
 	}
@@ -214,7 +215,8 @@ func (l *lives) finish() {
 	l.releaseBelow(n)
 	if live := l.store.Held().Values; live != long || len(l.saver.unsaved)+len(l.saver.deferred) > 0 ||
 		l.store.Held().Versions > 1 || len(l.clients.versions) > 1 {
-		l.t.Fatalf("%d long values are held, but %d exist; %+v", live, long, l.saver)
+		l.t.Fatalf("%d long values are held and %d exist, or other data was not released; the saver is %+v",
+			live, long, l.saver)
 	}
 }
 

@@ -197,13 +197,13 @@ func TestTheClientTableMatchesTheModel(t *testing.T) {
 			out := l.exec(groups...)
 			compareWithModel(t, l, out, groups, want)
 			if got := out.State.ClientsRoot; got != m.root() {
-				t.Fatalf("seed %d, batch %d: clients root %s, from scratch %s", seed, n, got, m.root())
+				t.Fatalf("seed %d, batch %d: the clients' root is %s, but the model has %s", seed, n, got, m.root())
 			}
 			for name, c := range m.clients {
 				for _, x := range m.numbers(c) {
 					if r, session := l.Lookup(name, 0, x); session != c.replies[x].session ||
 						!equalResults(r, m.outcome(c, x, session)) {
-						t.Fatalf("seed %d, batch %d: lookup of %s %d: %+v", seed, n, name, x, r)
+						t.Fatalf("seed %d, batch %d: Lookup(%s, %d) = %+v, which differs from the model", seed, n, name, x, r)
 					}
 				}
 			}

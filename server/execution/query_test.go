@@ -23,7 +23,7 @@ func TestTheSnapshotsOfTheNewestTwoCheckpointsAreKept(t *testing.T) {
 			continue
 		}
 		if got, want := snapshotRoot(l.Engine, n), s.AppRoot; got != want {
-			t.Errorf("snapshot at %d has root %s, the checkpoint %s", n, got, want)
+			t.Errorf("the snapshot at %d has root %s, but its checkpoint has %s", n, got, want)
 		}
 	}
 	if snapshotRoot(l.Engine, 6) == snapshotRoot(l.Engine, 9) {

@@ -5,11 +5,11 @@ import "github.com/pbft-go/pbft/server/statemachine"
 // Epoch returns the epoch of the next batch.
 func (e *Engine) Epoch() uint64 { return e.epochs.number(&e.cfg) }
 
-// Answer evaluates a read-only operation against the current state, for a caller who is not known. ok is false if the
+// Answer evaluates a read-only operation against the current state, for an unknown caller. ok is false if the
 // operation has to be ordered instead. The result is valid until the next read.
 func (e *Engine) Answer(op []byte) (result []byte, ok bool) { return e.AnswerFor("", op) }
 
-// AnswerFor is like Answer, for the client with the given name. The replica must have established that name itself.
+// AnswerFor is like Answer, but for the named client, whose identity this replica must have established itself.
 func (e *Engine) AnswerFor(caller string, op []byte) (result []byte, ok bool) {
 	app, ok := e.sm.(statemachine.Reader)
 	if !ok || e.CheckVersions() != nil {
@@ -51,8 +51,8 @@ func (e *Engine) keepReadBuffer(b []byte) {
 	e.readBuffer = b
 }
 
-// A quietRange is a range of batches that all ended with the same state of the application, because Apply was not
-// called after the first of them. It lies within one epoch, because a new epoch may change the application's version.
+// A quietRange is a range of batches that all ended with the same application state, because Apply was not called
+// after the first of them. It lies within one epoch, because a new epoch may change the application's version.
 type quietRange struct{ first, last, epoch uint64 }
 
 // extend records that batch n was executed.

@@ -9,10 +9,10 @@ func TestRecentKeepsTheNewerOfTwoResultsUnderOneNumber(t *testing.T) {
 	r.add("a", 1, 7, 20, []byte("behind"))
 	r.add("b", 1, 7, 30, []byte("pushes"))
 	if v, ok := r.find("a", 1, 7, 20); !ok || string(v) != "behind" {
-		t.Errorf("got %q, %v", v, ok)
+		t.Errorf("find = %q, %v, want the newer result", v, ok)
 	}
 	if r.bytes > r.limit || len(r.order) != 2 {
-		t.Errorf("%d results of %d bytes held, the limit is %d", len(r.order), r.bytes, r.limit)
+		t.Errorf("the cache holds %d results in %d bytes, want 2 results in at most %d", len(r.order), r.bytes, r.limit)
 	}
 }
 

@@ -8,11 +8,12 @@ import (
 
 // This file fires the application's timers (docs/protocol.md section 4.12). The store holds them.
 
-// settleTime corrects x.TimeUS for the batches that have fired timers, and reports whether x advances the agreed
-// time.
+// settleTime corrects x.TimeUS to account for batches that have fired timers, and reports whether x advances the
+// agreed time.
 //
-// The core advances the time only for batches with requests. An empty batch advances it too if a timer is due by its
-// proposer's clock, but only execution can tell that. The core's time may therefore lag behind the engine's.
+// The consensus core advances the time only for batches with requests. An empty batch also advances it if a timer is
+// due according to the proposer's clock, but only execution knows about timers. The core's time may therefore lag
+// behind the engine's.
 func (e *Engine) settleTime(x *consensus.Exec) (advances bool) {
 	hasRequests := x.Batch != nil && x.Batch.Header.Count > 0
 	if e.cfg.RulesVersion < rules.TimersSince {
@@ -38,7 +39,7 @@ func (e *Engine) wakeUS() int64 {
 	case !ok || e.cfg.RulesVersion < rules.TimersSince:
 		return 0
 	case atUS <= e.lastTimeUS+1:
-		return 1 // The next batch fires it, whatever the proposer's clock says.
+		return 1 // The next batch fires the timer, whatever the proposer's clock says.
 	}
 	return atUS
 }

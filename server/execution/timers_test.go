@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// alarms is an application whose operations are a key and a time, for which it sets a timer.
+// alarms is an application whose operations consist of a key and a time. Each operation sets a timer.
 type alarms struct{ calls []string }
 
 func (a *alarms) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
@@ -32,8 +32,8 @@ func (a *alarms) Apply(b *statemachine.Batch, st statemachine.State, r *statemac
 
 func version2(c *Config) { c.RulesVersion = 2 }
 
-// at executes a batch whose proposer's clock shows wallUS. It computes the time as the core does, which knows nothing
-// of timers.
+// at executes a batch whose proposer's clock shows wallUS. It computes the agreed time as the consensus core does,
+// without regard to timers.
 func (l *lab) at(wallUS int64, groups ...request.GroupView) *Output {
 	if len(groups) > 0 {
 		l.timeUS = max(l.timeUS+1, wallUS)
@@ -69,7 +69,7 @@ func TestFollowersSeeWhatATimerEmitsInAnIdleCluster(t *testing.T) {
 	l.at(5_000_001)
 	page, _ := l.Page(feed.Events, feed.Position{Batch: 1})
 	if x := page.Entries; len(x) != 1 || x[0].Batch != 2 || x[0].TimeUS != 5_000_001 || string(x[0].Value) != "a" {
-		t.Errorf("the events are %+v", x)
+		t.Errorf("the events are %+v, want one from the timer in batch 2", x)
 	}
 }
 
@@ -126,14 +126,14 @@ func TestTimersSurviveABackup(t *testing.T) {
 		t.Error("the timer has become an entry")
 	}
 	if out := next.at(5_000_000); len(out.Fired) != 1 || next.StateBytes() != 0 {
-		t.Errorf("%d timers fire, and %d bytes are left", len(out.Fired), next.StateBytes())
+		t.Errorf("%d timers fired and %d bytes are left, want 1 and 0", len(out.Fired), next.StateBytes())
 	}
 }
 
 func TestOnlyApplyMaySetTimers(t *testing.T) {
 	defer func() {
 		if v := recover(); !strings.Contains(fmt.Sprint(v), "outside Apply") {
-			t.Errorf("the panic is %v", v)
+			t.Errorf("recovered %v, want a panic about a call outside Apply", v)
 		}
 	}()
 	_ = statemachine.SetTimer(newLab(t, &echo{}, version2).appState(), nil, 1)

@@ -69,8 +69,9 @@ func addSame(m *message.Nodes, own []crypto.Digest) (all []crypto.Digest, ok boo
 // final.
 func printSeed(s *message.State) uint64 { return binary.BigEndian.Uint64(s.AppRoot[:]) }
 
-// difference returns what the peer lacks of piece i, or nil if the whole piece should be sent. cost is the number
-// of bytes to charge against the answer's limit. A bucket is charged at its full size, because all of it is read.
+// difference returns the parts of piece i that the peer lacks, or nil if the whole piece should be sent. cost is the
+// number of bytes to charge against the answer's limit. A bucket is charged at its full size, because all of it is
+// read.
 func (e *Engine) difference(
 	c *checkpoint, m *message.FetchPieces, i uint32, has merkle.Fingerprints,
 ) (d []byte, cost int) {
@@ -108,8 +109,8 @@ func clientDifference(m *clientState, since uint64) []byte {
 	return appendClient(crypto.AppendU64(nil, kept), m, since)
 }
 
-// addOutcomes completes c with the outcomes that clientDifference omitted, taking them from own, this replica's
-// state of the client. The results of numbers below kept become tombstones.
+// addOutcomes completes c with the outcomes that clientDifference omitted. It takes them from own, which is this
+// replica's copy of the client. The results of numbers below kept become tombstones.
 func (t *clientTable) addOutcomes(c *client, own *clientState, kept uint64) {
 	for i := range uint64(len(own.pages)) {
 		p := own.pages.find(own.low/pageSize + i)

@@ -48,8 +48,8 @@ func newNearlyCurrent(t *testing.T, missed int) *ring {
 	return r
 }
 
-// TestSection9_OnlyWhatDiffersIsSent checks that only the missing bucket entries and client outcomes are sent. They
-// are relative to the replica's last batch, not to its last checkpoint.
+// TestSection9_OnlyWhatDiffersIsSent checks that only the missing bucket entries and client outcomes are sent. What
+// is missing is determined from the replica's last batch, not from its last checkpoint.
 func TestSection9_OnlyWhatDiffersIsSent(t *testing.T) {
 	r := newNearlyCurrent(t, 1)
 	differences := map[message.Component]int{}
@@ -67,7 +67,8 @@ func TestSection9_OnlyWhatDiffersIsSent(t *testing.T) {
 		written += len(g.Raw)
 	}
 	if differences[message.Application] == 0 || differences[message.Clients] == 0 || r.bytes > 2*written {
-		t.Errorf("%d bytes of pieces were sent for a batch of %d, differences: %v", r.bytes, written, differences)
+		t.Errorf("%d bytes of pieces were sent for a batch of %d bytes, with differences %v; want small differences",
+			r.bytes, written, differences)
 	}
 	for i, s := range r.engines[3].sourceErrors {
 		t.Errorf("source error %d: %v", i, s)
@@ -134,7 +135,7 @@ func TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece(t *testing.T) {
 	r.install(50)
 	for w, times := range wrong {
 		if times > 1 {
-			t.Errorf("%+v: %d differences did not apply", w, times)
+			t.Errorf("%+v was sent as a bad difference %d times, want at most once", w, times)
 		}
 	}
 	// The whole pieces are at most ten buckets, seven clients and the history's frontier.

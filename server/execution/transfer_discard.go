@@ -1,6 +1,6 @@
 package execution
 
-// A fetcher holds what an engine knows about its own state transfers, including what outlives a single one.
+// A fetcher holds an engine's state transfer in progress, and the data that outlives any single transfer.
 type fetcher struct {
 	// discardedTo is 0 unless the state is known to be wrong. It is then the lowest sequence number of a state that may
 	// replace it.

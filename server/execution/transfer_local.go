@@ -12,15 +12,15 @@ import (
 // began, and whatever is already staged.
 
 const (
-	// After this many calls to digestOwn have seen new batches, it settles for the last checkpoint.
+	// busyCalls is the number of calls to digestOwn that may see new batches before it settles for the last checkpoint.
 	busyCalls = 5
-	// If batches keep arriving, the digest of the replica's own state is spread over this many of them.
+	// ownPieces is the number of batches over which the digest of this replica's state is spread, if batches arrive.
 	ownPieces = 64
 )
 
-// digestOwn sets t.own, the state that the fetched one is compared with. It uses the last checkpoint if that is the
-// current state, and otherwise digests the current state. But if batches keep arriving, the next checkpoint would
-// have to wait for that digest, so it makes do with the last checkpoint.
+// digestOwn sets t.own, the local state with which the fetched state is compared. It uses the last checkpoint if that
+// is the current state, and otherwise digests the current state. But if batches keep arriving, the next checkpoint
+// would have to wait for that digest, so digestOwn makes do with the last checkpoint.
 func (t *transfer) digestOwn() {
 	e := t.e
 	if t.own != nil || e.hashing != nil {
@@ -46,7 +46,7 @@ func (t *transfer) hasOwn() bool { return t.own != nil && t.e.hashing != t.own }
 // end ends the transfer without installing a new state.
 func (t *transfer) end() {
 	e := t.e
-	if t.hasOwn() { // Otherwise advanceDigest releases it when its digest is complete.
+	if t.hasOwn() { // Otherwise advanceDigest releases t.own once its digest is complete.
 		t.own.release(e.clients)
 	}
 	t.staged.drop()

@@ -28,7 +28,7 @@ func TestSection9_APieceHasOneForm(t *testing.T) {
 		r.engines[3].Install(r.certificate(20), four)
 		r.run(2000)
 		if r.done == nil {
-			t.Fatalf("not installed; %v", errors.Join(r.engines[3].sourceErrors...))
+			t.Fatalf("no state was installed; source errors: %v", errors.Join(r.engines[3].sourceErrors...))
 		}
 		for _, c := range r.engines[3].clients.sortedClients() {
 			kept := 0
@@ -40,7 +40,7 @@ func TestSection9_APieceHasOneForm(t *testing.T) {
 				}
 			}
 			if c.bytes != kept {
-				t.Fatalf("faulty replica %d: %s counts %d bytes of results, and has %d", faulty, c.name, c.bytes, kept)
+				t.Fatalf("faulty replica %d: client %s counts %d bytes of results, but has %d", faulty, c.name, c.bytes, kept)
 			}
 		}
 		r.same(21, puts)
@@ -82,7 +82,8 @@ func TestSection9_TheSourceOfTheClientDigestsMustSupplyTheClients(t *testing.T) 
 		e.transfer.lastSource = (faulty + 3) % 4 // The faulty source is asked first.
 		r.run(2000)
 		if r.done == nil || len(e.sourceErrors) != 1 {
-			t.Fatalf("installed %+v; %v", r.done, errors.Join(e.sourceErrors...))
+			t.Fatalf("installed %+v with the source errors %v, want a state and exactly one error",
+				r.done, errors.Join(e.sourceErrors...))
 		}
 		r.same(21, puts)
 	}
@@ -106,7 +107,7 @@ func TestSection9_ASourceThatLackedTheStateIsAskedAgain(t *testing.T) {
 	r.engines[3].Install(r.certificate(20), four)
 	r.run(20 * answerTicks)
 	if r.done == nil || len(early) != 3 {
-		t.Fatalf("not installed; early: %v", early)
+		t.Fatalf("no state was installed, or not all sources answered early: %v", early)
 	}
 	r.same(21, puts)
 }
@@ -134,7 +135,8 @@ func TestSection9_OneSourceCannotMoveTheTarget(t *testing.T) {
 		}
 		r.run(20 * answerTicks)
 		if r.done == nil || r.done.State.N != 40 || r.sent["*message.FetchNodes"] > 60 || said == 10_000 {
-			t.Fatalf("faulty replica %d: installed %+v, %d lies", faulty, r.done, said)
+			t.Fatalf("faulty replica %d: installed %+v after %d lies, want the state at 40 without many restarts",
+				faulty, r.done, said)
 		}
 	}
 }
@@ -161,7 +163,7 @@ func TestSection9_APieceComesInFullParts(t *testing.T) {
 	e.Install(r.certificate(20), four)
 	r.run(20 * answerTicks)
 	if r.done == nil || sent >= most {
-		t.Fatalf("installed %v, after %d parts of a piece", r.done != nil, sent)
+		t.Fatalf("installed is %v after %d one-byte fragments, want the source to be dropped early", r.done != nil, sent)
 	}
 	r.same(21, puts)
 }
@@ -186,7 +188,8 @@ func TestSection9_ALiarsIncompletePiecesDoNotCountAgainstOtherSources(t *testing
 	e.Install(r.certificate(20), four)
 	r.run(20 * answerTicks)
 	if r.done == nil || !held || len(e.sourceErrors) > 1 {
-		t.Fatalf("installed %v, %v", r.done != nil, errors.Join(e.sourceErrors...))
+		t.Fatalf("installed is %v with the source errors %v, want true and at most one error",
+			r.done != nil, errors.Join(e.sourceErrors...))
 	}
 	r.same(21, puts)
 }
@@ -205,7 +208,8 @@ func TestSection9_TheFullestBucketCanBeTransferred(t *testing.T) {
 	r.run(20 * answerTicks)
 	if e := r.engines[3]; r.done == nil || len(e.sourceErrors) > 0 || e.store.Size() < least ||
 		e.store.Size() > merkle.MaxBucket {
-		t.Fatalf("installed %v, %d bytes, %v", r.done != nil, e.store.Size(), errors.Join(e.sourceErrors...))
+		t.Fatalf("installed is %v with %d bytes and the source errors %v, want the full bucket and no errors",
+			r.done != nil, e.store.Size(), errors.Join(e.sourceErrors...))
 	}
 }
 
@@ -240,7 +244,8 @@ func TestSection6_3_AnInstalledStateEndsWrongAnswers(t *testing.T) {
 			want, _ := r.engines[0].Lookup(w.Client, 0, number)
 			got, _ := e.Lookup(w.Client, 0, number)
 			if !got.Tombstone && !bytes.Equal(got.Value, want.Value) {
-				t.Fatalf("%s %d: %d bytes, want %d", w.Client, number, len(got.Value), len(want.Value))
+				t.Fatalf("client %s, number %d: got a wrong result of %d bytes, want %d bytes",
+					w.Client, number, len(got.Value), len(want.Value))
 			}
 			if !want.Tombstone && len(want.Value) > cfg.MaxCachedResult {
 				whole++
@@ -248,7 +253,7 @@ func TestSection6_3_AnInstalledStateEndsWrongAnswers(t *testing.T) {
 		}
 	}
 	if whole == 0 {
-		t.Fatal("no result was long")
+		t.Fatal("no result was long enough to need the cache, so the test proves nothing")
 	}
 }
 
@@ -269,7 +274,7 @@ func TestSection9_ATransferEndsIfNobodyNeedsOrServesIt(t *testing.T) {
 	}
 	r.run(5 * answerTicks)
 	if n := e.Transferring(); n != 0 || r.done != nil {
-		t.Fatalf("the state at %d is still being fetched, installed %+v", n, r.done)
+		t.Fatalf("still fetching the state at %d, or installed %+v; want the transfer to have ended", n, r.done)
 	}
 }
 
@@ -280,7 +285,7 @@ func TestSection9_AStateComesOverASlowNetwork(t *testing.T) {
 	r.engines[3].Install(r.certificate(20), four)
 	r.run(200 * answerTicks)
 	if r.done == nil {
-		t.Fatal("not installed")
+		t.Fatal("no state was installed")
 	}
 	r.same(21, puts)
 }

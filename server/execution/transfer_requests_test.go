@@ -17,15 +17,15 @@ func TestSection9_ATransferredStateBecomesTheReplicasOwn(t *testing.T) {
 	r.engines[3].Install(r.certificate(20), four)
 	r.run(10)
 	if r.done == nil || r.done.State.N != 20 || len(r.done.Windows) != 7 {
-		t.Fatalf("installed %+v", r.done)
+		t.Fatalf("installed %+v, want the state at 20 with 7 clients", r.done)
 	}
 	if n := r.engines[3].LastExecuted(); n != 20 {
-		t.Fatalf("last executed %d", n)
+		t.Fatalf("LastExecuted() = %d, want 20", n)
 	}
 	for _, w := range r.done.Windows {
 		low, _ := r.engines[3].ClientInfo(w.Client)
 		if low != w.Low || len(w.Bits) == 0 {
-			t.Fatalf("window %+v, low is %d", w, low)
+			t.Fatalf("the reported window is %+v, but the client's low is %d", w, low)
 		}
 	}
 	r.same(21, puts)
@@ -42,7 +42,7 @@ func TestSection9_AReplicaWithMostOfTheStateFetchesOnlyTheRest(t *testing.T) {
 	e.Install(r.certificate(20), four)
 	r.run(10)
 	if r.done == nil {
-		t.Fatal("not installed")
+		t.Fatal("no state was installed")
 	}
 	part := r.bytes
 	r.same(21, puts)
@@ -51,7 +51,7 @@ func TestSection9_AReplicaWithMostOfTheStateFetchesOnlyTheRest(t *testing.T) {
 	whole.engines[3].Install(whole.certificate(20), four)
 	whole.run(10)
 	if part > whole.bytes/2 {
-		t.Fatalf("%d bytes were fetched, the whole state is %d", part, whole.bytes)
+		t.Fatalf("%d bytes were fetched, want at most half of the whole state's %d", part, whole.bytes)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestSection6_5_TheStableStateIsKeptHoweverFarExecutionProceeds(t *testing.T
 	r.engines[3].Install(r.certificate(20), four)
 	r.run(10)
 	if r.done == nil || r.done.State.N != 20 {
-		t.Fatalf("installed %+v", r.done)
+		t.Fatalf("installed %+v, want the state at 20", r.done)
 	}
 }
 
@@ -96,7 +96,7 @@ func TestSection9_ACheckpointThatIsBeingFetchedIsKept(t *testing.T) {
 	}
 	r.run(200)
 	if r.done == nil || r.done.State.N != 20 || r.engines[3].transfer != nil {
-		t.Fatalf("installed %+v", r.done)
+		t.Fatalf("installed %+v, want the state at 20", r.done)
 	}
 	for tick := uint64(200); tick < 2000; tick += 100 {
 		for _, e := range r.engines[:3] {
@@ -209,7 +209,7 @@ func TestSection9_LiarsAreLeftOut(t *testing.T) {
 				r.engines[3].Install(r.certificate(20), four)
 				r.run(2000)
 				if r.done == nil {
-					t.Fatalf("not installed; %v", errors.Join(r.engines[3].sourceErrors...))
+					t.Fatalf("no state was installed; source errors: %v", errors.Join(r.engines[3].sourceErrors...))
 				}
 				r.same(21, puts)
 			})
@@ -233,19 +233,20 @@ func TestSection9_ANewerTargetIsTakenWhenTheOldOneIsGone(t *testing.T) {
 	r.engines[3].Install(old, four)
 	r.run(300)
 	if r.done != nil || len(r.sent) != 2 || r.sent["*message.FetchManifest"] > 20 {
-		t.Fatalf("installed %+v, sent %v", r.done, r.sent)
+		t.Fatalf("installed %+v after the messages %v, want nothing installed and only a few queries for manifests",
+			r.done, r.sent)
 	}
 	r.engines[3].Install(r.certificate(80), four)
 	r.run(600)
 	if r.done == nil || r.done.State.N < 40 || *r.done.State != *r.engines[0].CheckpointState(r.done.State.N) {
-		t.Fatalf("installed %+v", r.done)
+		t.Fatalf("installed %+v, want a correct state at 40 or later", r.done)
 	}
 	r.replay(80)
 	r.same(81, puts)
 }
 
-// The replica does not need to fetch the client for its first target. It then executes the client's last request
-// itself, and switches to a newer target.
+// The client "rare" is unchanged in the replica's first target state, so it need not be fetched. The replica then
+// executes that client's last request itself, and switches to a newer target.
 func TestSection9_AClientThatExecutesBetweenTwoTargetsIsInstalledAsTheSecondHasIt(t *testing.T) {
 	fill := func(n int) *message.Batch {
 		if n == 1 || n == 21 {
@@ -284,7 +285,7 @@ func TestSection9_AClientThatExecutesBetweenTwoTargetsIsInstalledAsTheSecondHasI
 	execute(e, 45)
 	r.runFrom(10+leaseTicks+1, 5000)
 	if r.done == nil || r.done.State.N != 80 {
-		t.Fatalf("installed %+v", r.done)
+		t.Fatalf("installed %+v, want the state at 80", r.done)
 	}
 	r.same(81, fill)
 }
@@ -309,7 +310,8 @@ func TestSection9_OneTransferIsEnough(t *testing.T) {
 	}
 	r.run(10)
 	if r.done == nil || r.done.State.N != 20 || r.engines[3].Transferring() != 0 {
-		t.Fatalf("installed %+v, now at %d", r.done, r.engines[3].Transferring())
+		t.Fatalf("installed %+v and now fetching %d, want the state at 20 and no further transfer",
+			r.done, r.engines[3].Transferring())
 	}
 	r.replay(40)
 	r.same(41, puts)
@@ -328,7 +330,7 @@ func TestSection9_MessageLossOnlyDelaysATransfer(t *testing.T) {
 	r.engines[3].Install(r.certificate(20), four)
 	r.run(20_000)
 	if r.done == nil {
-		t.Fatal("not installed")
+		t.Fatal("no state was installed")
 	}
 	r.same(21, puts)
 }
@@ -344,6 +346,6 @@ func TestSection9_TheLogCanBeFaster(t *testing.T) {
 	e.finishCheckpoint()
 	r.run(10)
 	if r.done != nil || e.Transferring() != 0 || len(r.sent) != 0 || e.LastExecuted() != 22 {
-		t.Fatalf("installed %+v, last executed %d", r.done, e.LastExecuted())
+		t.Fatalf("installed %+v with batch %d executed, want no transfer and batch 22", r.done, e.LastExecuted())
 	}
 }

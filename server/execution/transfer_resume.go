@@ -17,10 +17,10 @@ const (
 	progressShare = 24
 	// progressWrites is the number of such groups that are committed together.
 	progressWrites = 8
-	// progressTicks is the longest that a piece waits to be written, and again to be committed. A crash therefore loses
-	// about a second of progress.
+	// progressTicks is the longest that a piece waits to be written, and also the longest that it then waits to be
+	// committed. A crash therefore loses about a second of progress.
 	progressTicks = 50
-	// The pieces on disk are rewritten once they number more than twice the useful ones plus progressSlack.
+	// The pieces on disk are rewritten once their number exceeds twice the number of useful pieces by progressSlack.
 	progressSlack = 1024
 )
 

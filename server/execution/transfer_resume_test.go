@@ -38,7 +38,7 @@ func (r *ring) interrupt(h *host, pieces int) {
 		h.settle()
 	}
 	if r.done != nil || came < pieces {
-		r.t.Fatalf("%d pieces came, installed %v", came, r.done != nil)
+		r.t.Fatalf("%d pieces arrived and installed is %v, want an interrupted transfer", came, r.done != nil)
 	}
 	h.crash()
 	r.engines[3], r.queue, r.lie, r.sent = h.Engine, nil, nil, map[string]int{}
@@ -49,12 +49,12 @@ func TestSection9_WhatWasVerifiedIsNotFetchedAgain(t *testing.T) {
 	r, h := interrupted(t, 12) // The state has ten buckets and seven clients.
 	r.install(50)
 	if left := 17 - 12; r.sent["*message.Piece"] > left+1 { // The extra piece is the history's frontier.
-		t.Errorf("%d pieces were sent again, %d were missing", r.sent["*message.Piece"]-left-1, left)
+		t.Errorf("%d pieces were sent again, want only the %d that were missing", r.sent["*message.Piece"]-left-1, left)
 	}
 	h.settle()
 	h.crash()
 	if h.loaded.N != 50 || h.fetched != nil || h.saver.progress.n != 0 {
-		t.Errorf("the state at %d is loaded, pieces are left: %+v", h.loaded.N, h.saver.progress)
+		t.Errorf("loaded the state at %d with the progress %+v, want 50 and no pieces left", h.loaded.N, h.saver.progress)
 	}
 	r.engines[3] = h.Engine
 	r.same(51, manyPerBucket)
@@ -65,7 +65,7 @@ func TestSection9_WhatWasVerifiedIsNotFetchedAgain(t *testing.T) {
 func TestSection9_PiecesAreNeverMistakenForTheState(t *testing.T) {
 	r, h := interrupted(t, 12)
 	if h.loaded.N != 0 || h.store.Size() != 0 {
-		t.Fatalf("the state at %d is loaded, of %d bytes", h.loaded.N, h.store.Size())
+		t.Fatalf("loaded the state at %d with %d bytes, want an empty state", h.loaded.N, h.store.Size())
 	}
 	for n := 1; n <= 50; n++ {
 		if h.fetched == nil {
@@ -77,7 +77,7 @@ func TestSection9_PiecesAreNeverMistakenForTheState(t *testing.T) {
 	}
 	h.crash()
 	if h.fetched != nil || h.saver.progress.n != 0 {
-		t.Errorf("pieces are left: %+v", h.saver.progress)
+		t.Errorf("fetched pieces are still on disk: %+v", h.saver.progress)
 	}
 	for n := int(h.LastExecuted()) + 1; n <= 50; n++ {
 		b := manyPerBucket(n)
@@ -101,7 +101,7 @@ func TestSection9_PiecesOfEarlierStatesDoNotPileUp(t *testing.T) {
 	}
 	r.install(50)
 	if left := 17 - 14; r.sent["*message.Piece"] > left+1 {
-		t.Errorf("%d pieces were sent again, %d were missing", r.sent["*message.Piece"]-left-1, left)
+		t.Errorf("%d pieces were sent again, want only the %d that were missing", r.sent["*message.Piece"]-left-1, left)
 	}
 	r.same(51, manyPerBucket)
 }

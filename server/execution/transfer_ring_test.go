@@ -72,8 +72,8 @@ func (r *ring) runFrom(first uint64, ticks int) {
 	}
 }
 
-// newRing creates four engines. All but the last execute the batches that fill returns: up to a checkpoint at batch
-// number at, and then the given number of further batches.
+// newRing creates four engines. All but the last execute the batches that fill returns. They take a checkpoint at the
+// batch numbered at, and then execute the given number of further batches.
 func newRing(t *testing.T, at, more int, fill func(n int) *message.Batch) *ring {
 	r := &ring{t: t, sent: map[string]int{}}
 	for i := range 4 {
@@ -143,12 +143,12 @@ func (r *ring) same(from int, fill func(n int) *message.Batch) {
 		r.t.Fatalf("after the transfer\n%+v\nwant\n%+v", *y, *x)
 	}
 	if got := snapshotRoot(b, y.N); got != y.AppRoot { // The engine does not rehash fetched buckets, so check them here.
-		r.t.Fatalf("the state hashes to %s, its root is %s", got, y.AppRoot)
+		r.t.Fatalf("the state hashes to %s, but its root is %s", got, y.AppRoot)
 	}
 }
 
-// putsMade holds the batches of puts by number. Dozens of tests execute the same ones, and
-// nothing modifies a batch.
+// putsMade caches the results of puts by batch number. This is safe because nothing modifies a batch, and worthwhile
+// because dozens of tests execute the same batches.
 var putsMade = map[int]*message.Batch{}
 
 // puts returns batch n of a workload with many keys, some long values, several clients, and gaps in their numbers.

@@ -132,9 +132,9 @@ func (t *transfer) chooseState() {
 
 // canContinueFrom reports whether this replica could execute the batches that follow a state.
 //
-// A replica that has no state may have a newer configuration file than the one that the cluster began with, and
-// states from before the first change do not carry their settings. So unless a state was produced under this very
-// file, it must not be older than the epoch that the certificate leads to.
+// A replica that has no state may have a newer configuration file than the cluster began with, and states from before
+// the first change do not carry their settings. Such a replica therefore accepts a state only if it was produced
+// under the replica's own file, or is no older than the epoch that the certificate leads to.
 func (t *transfer) canContinueFrom(s *message.State) bool {
 	e, v := t.e, &t.cert.Votes[0]
 	switch {

@@ -50,7 +50,7 @@ func TestSection9_ACheckpointNeedNotLiveUntilItIsAskedFor(t *testing.T) {
 			r.engines[3].Install(r.certificate(20), four)
 			r.run(500)
 			if r.done == nil || len(targets) != 1 {
-				t.Fatalf("installed %+v, fetched %v", r.done, targets)
+				t.Fatalf("installed %+v after fetching the states %v, want a single successful transfer", r.done, targets)
 			}
 			for _, e := range r.engines[:3] {
 				if len(e.leased) > 2 {
@@ -92,7 +92,8 @@ func TestSection9_NobodyCanKeepRedirectingATransfer(t *testing.T) {
 	r.engines[3].Install(cert, four)
 	r.run(30 * answerTicks)
 	if r.done == nil || len(begun) > 4 {
-		t.Fatalf("installed %+v, after %d turns: %v", r.done, turns, begun)
+		t.Fatalf("installed %+v after %d changes of offer and the targets %v, want a state after at most 4 targets",
+			r.done, turns, begun)
 	}
 }
 
@@ -103,7 +104,7 @@ func TestSection9_OneSourceIsEnoughForACertifiedState(t *testing.T) {
 	r.engines[3].Install(r.certificate(20), four)
 	r.run(10 * answerTicks)
 	if r.done == nil {
-		t.Fatal("not installed")
+		t.Fatal("no state was installed")
 	}
 	r.same(21, puts)
 }
@@ -155,7 +156,7 @@ func TestSection6_5_NobodyKeepsACheckpointForEver(t *testing.T) {
 	}
 	wait(1, 2*leaseTicks)
 	if e.CheckpointState(20) != nil || len(e.leased) > 0 {
-		t.Fatalf("the checkpoint is kept for ever, %d old ones in all", len(e.leased))
+		t.Fatalf("the checkpoint was never released; %d old checkpoints are still leased", len(e.leased))
 	}
 }
 
@@ -173,7 +174,7 @@ func TestSection9_TheSourceOfTheDigestsMayLeaveTheCluster(t *testing.T) {
 	e.Install(r.certificate(8), members)
 	r.run(2000)
 	if r.done == nil || len(members) != 3 {
-		t.Fatalf("installed: %+v, from the members %v", r.done, members)
+		t.Fatalf("installed %+v from the members %v, want a state from the three that remain", r.done, members)
 	}
 }
 
@@ -192,7 +193,7 @@ func TestSection9_FalseDigestsOfClientsAreFoundLast(t *testing.T) {
 	r.engines[3].Install(r.certificate(8), []int{0, 1, 2, 3})
 	r.run(2000)
 	if r.done == nil || !lied {
-		t.Fatalf("installed: %+v, lied: %t", r.done, lied)
+		t.Fatalf("installed %+v and lied is %t, want a state despite the lie", r.done, lied)
 	}
 	r.same(9, puts)
 }

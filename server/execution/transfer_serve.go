@@ -14,8 +14,8 @@ import (
 const (
 	// fragment is the maximum number of bytes of a piece that one message carries.
 	fragment = message.MaxFragment
-	// answerBytes limits the bytes of pieces sent in answer to one request, which bounds how much a request is
-	// amplified. The peer asks again for the rest.
+	// answerBytes limits the bytes of pieces sent in answer to one request, so that a small request cannot cause an
+	// arbitrarily large answer. The peer asks again for the rest.
 	answerBytes = 1 << 20
 	// pieceOverhead is charged against answerBytes for each message, in addition to its data.
 	pieceOverhead = 64

@@ -28,7 +28,8 @@ func TestACheckpointThatIsBeingFetchedCostsACopyOfTheState(t *testing.T) {
 	}
 	if buckets := 900; held.Buckets > 3*buckets || pages > (merkle.MaxIdle+3)*len(e.clients.sortedClients()) ||
 		held.Values > 3*buckets {
-		t.Errorf("held: %+v of %d buckets, %d clients of %d", held, buckets, pages, len(e.clients.sortedClients()))
+		t.Errorf("the store holds %+v for %d buckets, and the table holds %d copies of %d clients; want a bounded number",
+			held, buckets, pages, len(e.clients.sortedClients()))
 	}
 	if got := snapshotRoot(e, 20); got != want.AppRoot {
 		t.Fatalf("the checkpoint at 20 has changed: its root is %s", got)
@@ -37,7 +38,7 @@ func TestACheckpointThatIsBeingFetchedCostsACopyOfTheState(t *testing.T) {
 	r.engines[1], r.engines[2] = e, e
 	r.run(10)
 	if r.done == nil || *r.done.State != want {
-		t.Fatalf("installed %+v", r.done)
+		t.Fatalf("installed %+v, want the state at 20", r.done)
 	}
 }
 
@@ -61,7 +62,7 @@ func TestSection6_5_EachPeerKeepsTheCheckpointThatItFetches(t *testing.T) {
 		t.Helper()
 		for n := uint64(20); n <= 60; n += 20 {
 			if got := e.CheckpointState(n) != nil; got != slices.Contains(list, n) {
-				t.Fatalf("%s: checkpoint %d is there: %v", when, n, got)
+				t.Fatalf("%s: checkpoint %d retained = %v, want the opposite", when, n, got)
 			}
 		}
 	}
@@ -91,10 +92,10 @@ func TestSection9_DigestsAreMadeOncePerCheckpoint(t *testing.T) {
 	ask()
 	first = last
 	if allocs := testing.AllocsPerRun(5, ask); allocs > 20 { // Reading a bucket would cost one allocation.
-		t.Errorf("%v allocations", allocs)
+		t.Errorf("serving the digests again took %v allocations, want at most 20", allocs)
 	}
 	if !slices.Equal(first.Digests, last.Digests) {
-		t.Error("other digests")
+		t.Error("the second answer has different digests from the first")
 	}
 	for i, d := range first.Digests {
 		if bucketDigest(e.checkpointAt(20), i) != d {

@@ -29,8 +29,8 @@ func (t *transfer) measurePace() {
 	}
 }
 
-// patience returns the timeout of a request, in ticks. Each byte received extends the timeout by the time that it
-// would take at half of the source's share of the link.
+// patience returns the timeout of a request, in ticks. Each byte received extends the timeout by the time that the
+// byte would take to arrive if the source had half of its fair share of the link.
 func (t *transfer) patience(f *fetch) uint64 {
 	rate := min(max(t.pace.peak/uint64(2*len(t.sources)), slowBytesPerTick), fastBytesPerTick)
 	return (answerTicks+2*t.sources[f.to].delay)<<t.doublings + uint64(f.bytes)/rate

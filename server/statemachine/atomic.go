@@ -11,7 +11,7 @@ var ErrFull = errors.New("the state is full")
 
 // Undoer is implemented by states that can undo their own changes. Applications call [Atomically].
 type Undoer interface {
-	// Atomically calls f, and undoes the changes that f has made to the state as the function of the same name does.
+	// Atomically calls f, and keeps or undoes its changes as described for the function [Atomically].
 	Atomically(f func() error) error
 }
 
@@ -35,11 +35,11 @@ func Atomically(st State, f func(st State) error) error {
 	return err
 }
 
-// A recorder makes an Undoer of a state that is not one, such as a map in an application's tests.
+// A recorder adds Undoer to a state that does not implement it, such as a map in an application's tests.
 type recorder struct {
 	State
-	undo    []func() // restores what each change has overwritten, oldest first
-	emits   []func() // passes on the events, which are held back until the outermost call has ended
+	undo    []func() // each function reverts one change; oldest first
+	emits   []func() // each function emits an event that is held back until the outermost call ends
 	refused bool     // whether the innermost call of Atomically has run out of room
 }
 

@@ -12,7 +12,7 @@ func (op Op) Caller() string {
 	return name
 }
 
-// CallerView is implemented by views that know for whom they are read. Applications call [CallerOf].
+// CallerView is implemented by views that know which client is reading. Applications call [CallerOf].
 type CallerView interface {
 	// Caller returns the name of the client that is reading.
 	Caller() string
@@ -21,11 +21,11 @@ type CallerView interface {
 // CallerOf returns the name of the client for which a read is evaluated, given the view that the replica has passed
 // to the application. It is the name that [Op.Caller] would return if the read were ordered, and is as trustworthy.
 //
-// A replica does not always know who is reading: for example, it does not believe another replica that passes a read
-// on. CallerOf then returns "", and the replica discards the result and has the read ordered instead. Reads that
-// never call CallerOf are not affected.
+// A replica does not always know who is reading. For example, if another replica forwards a read, it does not trust
+// that replica's word. CallerOf then returns "", and the replica discards the result and has the read ordered
+// instead. Reads that never call CallerOf are not affected.
 //
-// In Apply and Restored, CallerOf returns "". Apply must use Op.Caller, since each operation has its own.
+// In Apply and Restored, CallerOf returns "". Apply must use Op.Caller, since each operation has its own caller.
 func CallerOf(st View) string {
 	if v, ok := find[CallerView](st); ok {
 		return v.Caller()

@@ -47,7 +47,7 @@ func TestLease(t *testing.T) {
 		b := statemachine.Batch{TimeUS: timeUS, Ops: []statemachine.Op{{Client: client, Data: []byte(name)}}}
 		Lease{}.Apply(&b, st, &r)
 		if r.Len() != 1 {
-			t.Fatalf("%d results of one operation", r.Len())
+			t.Fatalf("got %d results for one operation", r.Len())
 		}
 		return string(r.Get(0))
 	}

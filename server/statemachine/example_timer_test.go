@@ -33,7 +33,7 @@ func (Seats) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine
 	}
 }
 
-// In a cluster, the replicas call Apply when a timer is due. This example plays their part.
+// In a cluster, the replicas call Apply when a timer is due. This example calls it directly instead.
 func ExampleSetTimer() {
 	st := execution.NewStore(crypto.ClusterID{})
 	apply := func(second int64, ops ...statemachine.Op) {

@@ -2,15 +2,15 @@ package statemachine
 
 // PastReader is implemented by a [Reader] that can also answer as of an earlier batch.
 //
-// Replicas execute at slightly different times, so their answers to a read differ whenever a write affects it. A
-// client then has to order the read, unless it can ask all replicas about the same batch. A PastReader's reads
-// therefore stay unordered while writes go on. Clients can also read a large result in several pages, all as of
-// one batch, and follow the application's state from batch to batch.
+// Replicas execute at slightly different times, so their answers to a read differ whenever a concurrent write affects
+// it. A client then has to have the read ordered, unless it can ask all replicas about the same batch. With a
+// PastReader, reads therefore need not be ordered even while writes continue. Clients can also read a large result in
+// several pages, all as of one batch, and follow the application's state from batch to batch.
 type PastReader interface {
 	Reader
-	// ReadAt appends to b the result that Read would have given for op at the end of batch n. The replica has
-	// executed batch n, and st is the current state, which may reflect later batches. Apply is not called for
-	// batches without operations, so n may be a number that the application has never seen.
+	// ReadAt appends to b the result that Read would have given for op at the end of batch n. The replica has executed
+	// batch n, and st is the current state, which may reflect later batches. Apply is not called for a batch that has
+	// neither operations nor timers, so n may be a number that the application has never seen.
 	//
 	// ReadAt reports false if it no longer knows the answer, or cannot answer op at all. How far back it can answer
 	// may differ between replicas, but all replicas that report true must give the same bytes. If ReadAt reports
@@ -25,9 +25,9 @@ type Emitter interface {
 	Emit(topic string, data []byte)
 }
 
-// Emit publishes an event, which clients receive by following the application's events. The topic says what the
-// event is about, such as "transfer". Emit copies data, and does nothing unless st is an [Emitter]. Only Apply may
-// emit events, and a call of [Atomically] that fails takes back those that it has emitted.
+// Emit publishes an event, which clients receive by following the application's events. The topic says what the event
+// is about, such as "transfer". Emit copies data, and does nothing unless st is an [Emitter]. Only Apply may emit
+// events. If a call to [Atomically] fails, the events that were emitted during that call are discarded.
 //
 // Events are not part of the state. Replicas keep them with the history of executed batches, and a client accepts
 // an event only if f+1 replicas report it. Like results, events must therefore be deterministic. If a topic is

@@ -7,20 +7,20 @@ import (
 
 // Scanner is implemented by states whose entries can be listed. Applications call [Scan].
 type Scanner interface {
-	// Scan behaves as the function of the same name.
+	// Scan lists entries as described for the function [Scan].
 	Scan(prefix []byte) iter.Seq2[[]byte, []byte]
 }
 
 // Scan returns the keys that start with prefix, and their values, in ascending order of the keys. The order
 // depends on nothing but the keys, so Scan is safe to use in Apply, Read and Restored alike.
 //
-// The keys and values are copies, which the caller may keep. The body of the loop may change the state: a key that
-// it deletes is skipped, a key that it adds is not visited, and each value is read when its key is reached.
+// The keys and values are copies, which the caller may keep. The body of the loop may change the state: a key that it
+// deletes is skipped, a key that it adds is not visited, and each value is read when its key is reached.
 //
 // The state is a hash table, so every Scan looks at all keys, however few of them match. Use it to rebuild an index
 // in Restored, or for a rare operation on a small state. Do not use it for every request.
 //
-// Scan panics if st is not a [Scanner]. The states of a replica and of execution.NewStore are.
+// Scan panics if st is not a [Scanner]. Both a replica's state and the result of execution.NewStore are Scanners.
 func Scan(st View, prefix []byte) iter.Seq2[[]byte, []byte] {
 	return need[Scanner](st, "Scan").Scan(prefix)
 }
@@ -33,20 +33,20 @@ type Sizer interface {
 	Limit() int
 }
 
-// EntryOverhead is the number of bytes that an entry or a timer counts for, in addition to its key and its value.
-// The value of a timer takes 8 bytes.
+// EntryOverhead is the number of bytes that an entry or a timer adds to the size of the state, on top of its key and
+// value. The value of a timer takes 8 bytes.
 const EntryOverhead = 8
 
 // Size returns the number of bytes that the entries and timers of st take up, and the limit for that number, which is
 // the setting max_state_bytes. Both are the same on every replica. used can exceed limit if the limit was lowered.
 //
-// Size panics if st is not a [Sizer]. The states of a replica and of execution.NewStore are.
+// Size panics if st is not a [Sizer]. Both a replica's state and the result of execution.NewStore are Sizers.
 func Size(st View) (used, limit int) {
 	s := need[Sizer](st, "Size")
 	return s.Size(), s.Limit()
 }
 
-// A wrapper is a state of this package that adds something to another state.
+// A wrapper is a state, defined in this package, that wraps another state to add a feature.
 type wrapper interface{ unwrap() View }
 
 // find returns the outermost state that implements T, looking through the wrappers of this package.
@@ -61,7 +61,7 @@ func find[T any](st View) (T, bool) {
 	}
 }
 
-// need is like find, for a function that cannot do without T.
+// need is like find, but panics if no state implements T. function names the caller in the panic message.
 func need[T any](st View, function string) T {
 	t, ok := find[T](st)
 	if !ok {

@@ -5,14 +5,16 @@
 // results on every replica. It must therefore take time and randomness only from the batch, keep everything
 // that matters in the State that it is given, and depend on nothing else.
 //
-// Only [StateMachine] is required. An application may also implement [Reader], [Restorer] and [Versioned].
+// Only [StateMachine] is required. An application may also implement [Reader], [PastReader], [Restorer] and
+// [Versioned].
 //
 // Besides the methods of [State], an application can use these functions:
 //
-//   - [Scan] lists entries, and [Size] tells how full the state is.
+//   - [Scan] lists entries, and [Size] reports how full the state is.
 //   - [Atomically] undoes an operation that fails half-way.
-//   - [SetTimer] has Apply called at an agreed time, even in an idle cluster.
-//   - [CallerOf] tells who is reading, as [Op.Caller] tells who has submitted an operation.
+//   - [SetTimer] arranges for Apply to be called at an agreed time, even in an idle cluster.
+//   - [Emit] publishes an event to the clients that follow the application.
+//   - [CallerOf] identifies who is reading, just as [Op.Caller] identifies who submitted an operation.
 //
 // docs/application.md walks through an example.
 package statemachine
@@ -80,12 +82,13 @@ type Op struct {
 type State interface {
 	// Prefetch announces keys that the batch is about to access. It is only a hint, and may be ignored.
 	Prefetch(keys [][]byte)
-	// Get returns the value of key, and reports whether it exists. The value is valid until the next Put or Delete.
+	// Get returns the value of key, and reports whether it exists. The value is valid until the state next changes,
+	// whether through Put, Delete, [SetTimer], [CancelTimer] or a failed call to [Atomically].
 	Get(key []byte) (value []byte, ok bool)
-	// Put stores a copy of value under a copy of key. If the state has no room for the entry, Put changes nothing
-	// and reports false. All keys and values together may take up at most max_state_bytes, and the entries whose
-	// keys hash to the same bucket at most 64 MiB. A Put that makes an entry smaller always succeeds. Every
-	// replica gets the same answer.
+	// Put stores a copy of value under a copy of key. If the state has no room for the entry, Put changes nothing and
+	// reports false. All keys and values together may take up at most max_state_bytes, and the entries whose keys hash
+	// to the same bucket may take up at most 64 MiB. A Put that makes an entry smaller always succeeds. Every replica
+	// gets the same answer.
 	Put(key, value []byte) bool
 	// Delete removes key, if it exists.
 	Delete(key []byte)

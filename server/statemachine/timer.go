@@ -4,10 +4,10 @@ import "errors"
 
 // A Timer lets an application act at an agreed time, even if no client sends a request.
 //
-// Timers are part of the replicated state. A timer fires exactly once: the replica removes it, and passes it to
-// Apply in Batch.Timers. That happens in the first batch after the one that set the timer whose time is at least
-// AtUS, unless more than [MaxTimersPerBatch] are due. In an idle cluster, the primary proposes a batch for this
-// purpose. A timer never fires early, but it fires late while the cluster cannot order anything.
+// Timers are part of the replicated state. A timer fires exactly once: the replica removes it, and passes it to Apply
+// in Batch.Timers. It fires in the first batch whose time is at least AtUS, but never in the batch that set it. It
+// may be delayed if more than [MaxTimersPerBatch] timers are due. In an idle cluster, the primary proposes a batch
+// just to fire it. A timer never fires early, but it fires late if the cluster is unable to order batches.
 type Timer struct {
 	// Key identifies the timer. The keys of timers are separate from the keys of entries.
 	Key []byte
@@ -18,15 +18,15 @@ type Timer struct {
 const (
 	// MaxTimerKey is the maximum length of a timer's key, in bytes.
 	MaxTimerKey = 256
-	// MaxTimersPerBatch is the maximum number of timers that fire in one batch, unless the batch has more operations
-	// than that, in which case it may fire one timer for each. If more are due, the earliest ones fire, and further
-	// batches follow at once. An operation that must not succeed after a deadline should therefore compare the
-	// deadline with Batch.TimeUS, rather than rely on the timer having fired.
+	// MaxTimersPerBatch is the maximum number of timers that fire in one batch. A batch with more operations than that
+	// may fire one timer per operation. If more timers are due, the earliest ones fire, and further batches follow at
+	// once. An operation that must not succeed after a deadline should therefore compare the deadline with Batch.TimeUS,
+	// rather than rely on the timer having fired.
 	MaxTimersPerBatch = 256
 )
 
 var (
-	// ErrNoTimers means that the cluster's rules are too old for timers, or that a test's state has none.
+	// ErrNoTimers means that the cluster's rules are too old for timers, or that a test's state does not support them.
 	ErrNoTimers = errors.New("timers need rules_version 2 or later")
 	// ErrTimerKey means that the key of a timer is longer than MaxTimerKey.
 	ErrTimerKey = errors.New("the key of a timer must not be longer than 256 bytes")

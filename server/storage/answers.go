@@ -26,9 +26,9 @@ type Answers struct {
 	Blocks []uint64
 }
 
-// An AnswerLog records the Answers of the batches above the saved state, so that a replay can be checked
-// against them. It appends to one of two files, and switches to the other, emptying it, once a saved state
-// covers all of that file's batches. Only Sync may be called concurrently with the other methods.
+// An AnswerLog records the Answers of the batches above the saved state, so that a replay can be checked against
+// them. It appends to one of two files. Once a saved state covers all batches in the other file, it empties that file
+// and switches to it. Only Sync may be called concurrently with the other methods.
 type AnswerLog struct {
 	files [2]*os.File
 	// last holds the highest batch number in each file.
@@ -159,7 +159,7 @@ func (l *AnswerLog) Release(n uint64) error {
 	return l.files[other].Truncate(0)
 }
 
-// DropAbove drops the records of the batches above n, and all that were not flushed.
+// DropAbove drops the records of the batches above n, as well as any records that have not been flushed.
 func (l *AnswerLog) DropAbove(n uint64) error {
 	l.buf = l.buf[:0]
 	for i, f := range l.files {

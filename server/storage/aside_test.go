@@ -48,6 +48,6 @@ func TestDamagedDataIsSetAsideAsAWhole(t *testing.T) {
 		}
 	}
 	if open() {
-		t.Error("the new data is missing")
+		t.Error("the directory counts as new again, so its new data was lost")
 	}
 }

@@ -7,12 +7,13 @@ import (
 	"path/filepath"
 )
 
-// disputedName is the file in which a replica that stops with a doubtful state keeps the effects of its batches. It has
-// the format of the effects file. No replica ever applies these effects: they only show where the replicas diverged.
+// disputedName is the file in which a replica saves the effects of its batches if it stops while its state is in
+// doubt. It has the format of the effects file. No replica ever applies these effects: they only show where the
+// replicas diverged.
 const disputedName = "disputed"
 
-// KeepDisputed saves effects that may be wrong. If some were saved before, it keeps those instead, because a later run
-// may have used a corrected program.
+// KeepDisputed saves effects that may be wrong. If disputed effects have already been saved, it leaves them in place,
+// because the current run may be using a corrected program.
 func (s *Storage) KeepDisputed(list []Effects) error {
 	name := filepath.Join(s.o.Dir, logName, disputedName)
 	if _, err := os.Stat(name); !errors.Is(err, fs.ErrNotExist) {
@@ -26,7 +27,7 @@ func (s *Storage) DropDisputed() error {
 	return s.writeEffects(filepath.Join(s.o.Dir, logName, disputedName), nil)
 }
 
-// ReadDisputed is like ReadEffects, for what KeepDisputed has saved.
+// ReadDisputed is like ReadEffects, but returns the effects that KeepDisputed has saved.
 func (s *Storage) ReadDisputed() ([]Effects, error) {
 	return readEffects(filepath.Join(s.o.Dir, logName, disputedName))
 }

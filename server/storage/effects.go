@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// effectsName is the file that an orderly stop writes beside the write-ahead log.
+	// effectsName is the file that a graceful stop writes beside the write-ahead log.
 	effectsName  = "effects"
 	effectsMagic = "pbft effects 1\n"
 

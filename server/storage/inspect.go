@@ -73,7 +73,7 @@ func (i *Inspection) identify(m *marker) (err error) {
 	i.o.Identity.Cluster = i.Cluster
 	i.o.Limits = message.Limits{MaxBatch: c.MaxBatch, MaxBatchBytes: c.MaxBatchBytes, Signed: c.Signed()}
 	if m.Replica < 0 || m.Replica >= len(c.Nodes) {
-		return fmt.Errorf("replica %d of %d", m.Replica, len(c.Nodes))
+		return fmt.Errorf("the replica's index is %d, but the cluster has %d replicas", m.Replica, len(c.Nodes))
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func TestSegmentsLeftByACrashedReleaseAreKeptWhileNeeded(t *testing.T) {
 	d = d.Crash(crashfs.Power{})
 	l, numbers := open()
 	if numbers != last-saved {
-		t.Fatalf("%d numbers are left, so the test proves nothing", numbers)
+		t.Fatalf("only %d sequence numbers are left in the log, so the test proves nothing", numbers)
 	}
 	o := newTold()
 	w := NewWriter(l, saved, consensus.Position{LowWatermark: stable, Voted: stable}, o.options())
@@ -55,7 +55,7 @@ func TestSegmentsLeftByACrashedReleaseAreKeptWhileNeeded(t *testing.T) {
 	w.Close()
 	l, numbers = open()
 	if numbers != last-saved {
-		t.Errorf("%d of %d numbers above the state on disk are left", numbers, last-saved)
+		t.Errorf("the log has only %d of the %d sequence numbers above the saved state", numbers, last-saved)
 	}
 
 	w = NewWriter(l, saved, consensus.Position{LowWatermark: stable, Voted: stable}, o.options())
@@ -63,6 +63,6 @@ func TestSegmentsLeftByACrashedReleaseAreKeptWhileNeeded(t *testing.T) {
 	w.Close()
 	_, numbers = open()
 	if numbers > last-stable+3 { // only whole segments are released
-		t.Errorf("%d numbers are left when a newer state is on disk", numbers)
+		t.Errorf("the log still has %d sequence numbers after a newer state was saved", numbers)
 	}
 }

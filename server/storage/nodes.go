@@ -49,8 +49,9 @@ func place(n config.Node) string {
 //
 // If the configuration file names an ID, that is the answer. Otherwise c derives an ID from the addresses, which may
 // have changed. If more than f replicas still have the addresses that they had at the last start, this must be the
-// same cluster, because two clusters cannot share a port. The replica then keeps the ID in its directory, under which
-// its votes were signed. A peer that reaches a different conclusion has a different ID, and refuses the connection.
+// same cluster, because two clusters cannot share a port. The replica then continues to use the ID that is recorded
+// in its directory, under which its votes were signed. A peer that reaches a different conclusion has a different ID,
+// and refuses the connection.
 func SameCluster(dir string, c *config.Config) (crypto.ClusterID, error) {
 	m, err := readMarker(dir)
 	if err != nil || m == nil || !c.Derived() {

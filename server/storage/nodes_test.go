@@ -28,7 +28,7 @@ func TestAClusterKeepsItsIDWhileMoreThanFAddressesAreUnchanged(t *testing.T) {
 	}
 	moved := four("localhost", "00010213", "")
 	if id, err := SameCluster(dir, moved); err != nil || id != moved.ClusterID {
-		t.Errorf("without old addresses it is %s, %v", id, err)
+		t.Errorf("without recorded addresses: got cluster %s and error %v, want the configuration's ID", id, err)
 	}
 	if err := recordNodes(dir, old.Nodes); err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func TestAClusterKeepsItsIDWhileMoreThanFAddressesAreUnchanged(t *testing.T) {
 			want = old.ClusterID
 		}
 		if id, err := SameCluster(dir, tt.c); err != nil || id != want {
-			t.Errorf("%s: cluster %s, %v, want %s", tt.name, id, err, want)
+			t.Errorf("%s: got cluster %s and error %v, want %s", tt.name, id, err, want)
 		}
 	}
 }

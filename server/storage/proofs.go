@@ -15,7 +15,8 @@ import (
 
 const (
 	// proofsName is the file that holds the proofs of the epochs that changed the settings or the voters; the log keeps
-	// only the latest proof. The file stays in place when damaged data is set aside, because it says whom to trust.
+	// only the latest proof. The file stays in place when damaged data is set aside, because it determines which keys
+	// the replica trusts.
 	proofsName  = "proofs"
 	proofsMagic = "pbft proofs 1\n"
 

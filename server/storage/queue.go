@@ -83,7 +83,7 @@ func NewQueue(l log, saved uint64, at consensus.Position, o WriterOptions) *Queu
 		o.Working = func(bool) {}
 	}
 	q := &Queue{log: l, o: o, wake: func() {}, keep: newRetention(saved, at, l.Leftover())}
-	// The log may lack the record of the saved state, after a crash or if an older version saved it.
+	// The log may lack the record of the saved state, either after a crash or if an older release saved that state.
 	q.records = q.keep.Saved(nil, saved)
 	return q
 }

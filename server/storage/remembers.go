@@ -9,16 +9,17 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// remembersName is the file which says that no client had been evicted when the directory was sealed or
-// restored. It names the configuration of that time, because earlier releases copy it when they seal.
+// remembersName is the file that records that no client had been evicted when the directory was sealed or restored.
+// The file names the configuration of that time, because earlier releases copy it unchanged when they seal a
+// directory, even though it may no longer be true.
 const remembersName = "remembers"
 
 func remembersText(config crypto.Digest) string {
 	return fmt.Sprintf("No client was forgotten before the configuration %s began.\n", config.Hex())
 }
 
-// MarkRemembers records that the state with which a configuration begins has every client that the
-// cluster has ever had.
+// MarkRemembers records that the initial state of a configuration contains every client that the cluster has ever
+// had.
 func MarkRemembers(dir string, config crypto.Digest) error {
 	return file.WriteFileAtomic(filepath.Join(dir, remembersName), []byte(remembersText(config)))
 }

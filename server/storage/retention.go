@@ -77,10 +77,10 @@ func (r *retention) Floor() uint64 {
 // maxWaiting is the number of non-urgent records at which the queue is written anyway.
 const maxWaiting = 256
 
-// anyUrgent reports whether any of the records must become durable promptly. The others can safely be lost in a
-// crash, because peers will send their contents again. Bodies count as urgent because they are large. So does
-// the record of a peer's first vote in an epoch, which has no sequence number: if that peer loses its disk,
-// only this record shows that it is not new, and an idle cluster writes nothing else that would flush it.
+// anyUrgent reports whether any of the records must become durable promptly. Records that are not urgent can safely
+// be lost in a crash, because peers will send their contents again. Bodies count as urgent because they are large.
+// The record of a peer's first vote in an epoch, which has no sequence number, is urgent too. If that peer loses its
+// disk, only this record shows that it has voted before, and an idle cluster writes nothing else that would flush it.
 func anyUrgent(records []consensus.Record) bool {
 	for i := range records {
 		r := &records[i]

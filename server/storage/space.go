@@ -4,8 +4,9 @@ package storage
 // requests to be accepted. Both are in bytes.
 type Space struct{ Free, Required uint64 }
 
-// saveSpace is three times the largest volume of requests between two saves, 96 MiB. It covers the requests in
-// the next save, plus those admitted before it, which are stored both in the log and in that save.
+// saveSpace is three times 96 MiB, the largest volume of requests between two saves. One share covers the requests in
+// the next save. The other two cover the requests admitted before that save, which are stored both in the log and in
+// the save.
 const saveSpace = 3 * 96 << 20
 
 // Space returns the free and the required space, given the total size in bytes of the application's keys,

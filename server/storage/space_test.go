@@ -16,7 +16,7 @@ func TestTheSpaceThatAReplicaNeedsDependsOnItsData(t *testing.T) {
 		{64 * mib, 3 * mib, 16 * mib, 19 * mib},
 	} {
 		if got := requiredSpace(tt.total, tt.application, tt.segment); got != tt.want {
-			t.Errorf("%+v: %d MiB", tt, got/mib)
+			t.Errorf("%+v: got %d MiB", tt, got/mib)
 		}
 	}
 }
@@ -30,6 +30,6 @@ func TestADirectorysFreeSpaceIsThatOfItsFileSystem(t *testing.T) {
 	s := &Storage{State: db}
 	r, err := s.Space(1 << 50)
 	if err != nil || r.Free == 0 || r.Free >= 1<<50 || r.Required < 1<<50 {
-		t.Errorf("%+v, %v", r, err)
+		t.Errorf("Space = %+v, %v, want some free space, but less than is required", r, err)
 	}
 }

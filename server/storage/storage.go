@@ -6,6 +6,7 @@
 //	LOCK          locked while a process is using the directory
 //	SEALED        present between sealing and the start of the next epoch (seal.go)
 //	RETIRED       present once the replica has left its cluster (proofs.go)
+//	remembers     present if no client had been evicted at the last seal or restore (remembers.go)
 //	damaged/      data that was set aside as unusable (aside.go)
 //	log/          the write-ahead log of votes, bodies and view changes (package wal), and
 //	              the records that a replay is checked against (answers.go, effects.go)

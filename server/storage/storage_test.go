@@ -26,10 +26,10 @@ func TestADirectoryIsClaimedOnce(t *testing.T) {
 	dir := t.TempDir()
 	id := testIdentity()
 	if isNew, err := claim(dir, &id); err != nil || !isNew {
-		t.Fatalf("new=%t, %v", isNew, err)
+		t.Fatalf("first claim: got new=%t and error %v, want a new directory", isNew, err)
 	}
 	if isNew, err := claim(dir, &id); err != nil || isNew {
-		t.Fatalf("again: new=%t, %v", isNew, err)
+		t.Fatalf("second claim: got new=%t and error %v, want an existing directory", isNew, err)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestAnInvalidDataDirectoryIsRefused(t *testing.T) {
 		}
 		id := testIdentity()
 		if _, err := claim(dir, &id); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: error %v", name, err)
+			t.Errorf("%s: got %v, want an error that names the file", name, err)
 		}
 	}
 	dir := t.TempDir()
@@ -78,16 +78,16 @@ func TestAnInvalidDataDirectoryIsRefused(t *testing.T) {
 	id := testIdentity()
 	_, err := claim(dir, &id)
 	if err == nil || !strings.Contains(err.Error(), "damaged, or was written by a later version") {
-		t.Errorf("unknown key: error %v", err)
+		t.Errorf("a marker with an unknown key: got %v, want an error about damage or a later version", err)
 	}
 	if _, damage := errors.AsType[*file.DamageError](err); damage {
-		t.Errorf("the data would be set aside: %v", err)
+		t.Errorf("got a DamageError, which would cause the data to be set aside: %v", err)
 	}
 	if err := os.Truncate(filepath.Join(dir, markerName), 0); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := claim(dir, &id); err == nil || !strings.Contains(err.Error(), "damaged") {
-		t.Errorf("empty: error %v", err)
+		t.Errorf("an empty marker: got %v, want an error about damage", err)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestOnlyALockThatIsHeldMeansInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := lock(dir, file.Lock); err == nil || !strings.Contains(err.Error(), "is in use") {
-		t.Errorf("a lock that is held: error %v", err)
+		t.Errorf("a lock that is held: got %v, want an error that the directory is in use", err)
 	}
 	if err := held.Close(); err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func TestOnlyALockThatIsHeldMeansInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := lock(other, file.Lock); err == nil || strings.Contains(err.Error(), "in use") {
-		t.Errorf("a lock that cannot be opened: error %v", err)
+		t.Errorf("a lock that cannot be opened: got %v, want an error other than that the directory is in use", err)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestAMissingPartCountsAsDamage(t *testing.T) {
 		}
 		names, err := filepath.Glob(filepath.Join(o.Dir, gone))
 		if err != nil || len(names) == 0 {
-			t.Fatalf("%s: %q, %v", gone, names, err)
+			t.Fatalf("%s matches the files %q (error %v), want at least one", gone, names, err)
 		}
 		for _, name := range names {
 			if err := os.RemoveAll(name); err != nil {
@@ -148,7 +148,7 @@ func TestAMissingPartCountsAsDamage(t *testing.T) {
 		}
 		for range 2 { // the failed start must not recreate the missing part
 			if err := start(); err == nil || !strings.Contains(err.Error(), "damaged") {
-				t.Errorf("without %s: %v", gone, err)
+				t.Errorf("without %s: got %v, want an error about damage", gone, err)
 			}
 		}
 	}
@@ -183,7 +183,7 @@ func TestTheFormatOfAMarkerIsReadFirst(t *testing.T) {
 	}
 	if _, err := readMarker(dir); err == nil ||
 		!strings.Contains(err.Error(), "format 9, but this program reads format 1") {
-		t.Errorf("error %v", err)
+		t.Errorf("got %v, want an error about the format", err)
 	}
 }
 

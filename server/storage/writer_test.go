@@ -85,16 +85,17 @@ func TestRecordsQueuedDuringASyncShareTheNextOne(t *testing.T) {
 	}
 	l.turns <- struct{}{}
 	if k := <-o.durable; k != 1 {
-		t.Errorf("durable up to %d before the second sync", k)
+		t.Errorf("durable up to %d before the second sync, want 1", k)
 	}
 	<-l.began
 	l.turns <- struct{}{}
 	if k := <-o.durable; k != 6 {
-		t.Errorf("durable up to %d after it, want 6", k)
+		t.Errorf("durable up to %d after the second sync, want 6", k)
 	}
 	w.Close()
 	if len(l.appends) != 2 || len(l.appends[1]) != 5 || !l.closed {
-		t.Errorf("%d appends, closed=%t", len(l.appends), l.closed)
+		t.Errorf("got %d appends and closed=%t, want 2 appends, the second with 5 records, and a closed log",
+			len(l.appends), l.closed)
 	}
 }
 
@@ -142,7 +143,7 @@ func TestAStateWaitsUntilItIsStable(t *testing.T) {
 	}
 	stable(1, 8)
 	if n := <-done; n != 8 {
-		t.Errorf("the state at %d came first", n)
+		t.Errorf("the function for the state at %d ran first, want 8", n)
 	}
 	stable(2, 16)
 	<-done
@@ -183,7 +184,7 @@ func TestNothingIsDurableAfterAFailedSync(t *testing.T) {
 	w := NewWriter(l, 0, consensus.Position{}, o.options())
 	w.Persist(1, accept(1))
 	if err := <-o.failed; !errors.Is(err, l.fail) {
-		t.Errorf("error %v", err)
+		t.Errorf("Failed received %v, want the log's error", err)
 	}
 	w.Persist(2, accept(2))
 	w.After(0, func() { t.Error("something was reported durable after the log failed") })
@@ -215,12 +216,12 @@ func TestAnAppendIsBounded(t *testing.T) {
 			}
 		}
 		if bytes > maxAppend {
-			t.Errorf("%d bytes in one append", bytes)
+			t.Errorf("one append has %d bytes of bodies, want at most maxAppend", bytes)
 		}
 		n += len(a)
 	}
 	if n != len(records) || len(l.appends) < 3 {
-		t.Errorf("%d records in %d appends", n, len(l.appends))
+		t.Errorf("got %d records in %d appends, want all 10 in at least 3", n, len(l.appends))
 	}
 }
 
@@ -242,7 +243,7 @@ func (l *toldLog) Release(n uint64) error {
 	}
 	l.mu.Unlock()
 	if told < n {
-		l.t.Errorf("released up to %d, although only the state at %d was reported", n, told)
+		l.t.Errorf("released up to %d, although the log records only the state at %d", n, told)
 	}
 	return l.fakeLog.Release(n)
 }
@@ -262,7 +263,7 @@ func TestTheLogIsToldOfAStateBeforeItIsReleased(t *testing.T) {
 		t.Errorf("released %v, want from 8 to 32", l.released)
 	}
 	if len(o.durable) > 0 {
-		t.Error("the owner was told of records that are not its own")
+		t.Error("Durable was called for records that the queue had added itself")
 	}
 
 	again := &fakeLog{}

@@ -27,8 +27,8 @@ func (s bitset) count() (n int) {
 	return n
 }
 
-// pop removes up to most elements from s, in ascending order, and appends them to out. It starts at the word that
-// contains from.
+// pop removes elements from s in ascending order, and appends them to out. It starts at the word that contains from,
+// and the argument most limits how many it removes.
 func (s bitset) pop(from, most int, out []int) []int {
 	for w := from / 64; w < len(s) && most > 0; w++ {
 		for word := s[w]; word != 0 && most > 0; word &= word - 1 {

@@ -3,13 +3,13 @@ package merkle
 import "slices"
 
 // In a large state each bucket holds kilobytes, yet between two checkpoints most buckets change in only one or two
-// entries. Copying all of them would make every checkpoint cost a copy of the state. So a version first records how
-// to undo each write, and copies a bucket only once that is cheaper.
+// entries. Copying every changed bucket would make each checkpoint cost a copy of the state. So a version starts by
+// recording a patch that undoes each write, and copies the bucket only once a copy is cheaper than the patches.
 
 const (
 	// minPatched is the size, in bytes, below which a bucket is always copied rather than patched.
 	minPatched = 512
-	// maxPatches bounds the patches of a bucket in one version, and so the work to undo them.
+	// maxPatches limits the number of patches per bucket and version, and thus the work needed to undo them.
 	maxPatches = 16
 	// patchOverhead is the size of a patch in bytes, not counting its entry.
 	patchOverhead = 40
@@ -18,8 +18,8 @@ const (
 // A change is a version's record of a bucket that changed after its checkpoint: either a copy or a list of patches.
 // A bucket is patched only if it has had no long values at any time during the version.
 type change struct {
-	Bucket        // Bucket has only the index and the digest unless this is a copy.
-	last    int32 // last is the position of the newest patch, plus one, or 0 for a copy.
+	Bucket        // Bucket holds only the index and the digest, unless the change is a copy.
+	last    int32 // last is the position of the newest patch plus one, or 0 for a copy.
 	patches int32
 	bytes   int // bytes is the memory that the patches occupy.
 }
@@ -41,7 +41,7 @@ type write struct {
 	isLong bool
 }
 
-// keep preserves what the snapshots need from bucket i before a write to it.
+// keep is called before a write to bucket i, and preserves what the snapshots need from that bucket.
 func (s *Store) keep(i int, w write) {
 	first := !s.dirty.has(i)
 	if first {

@@ -87,13 +87,13 @@ func TestAVersionKeepsAboutWhatWasReplaced(t *testing.T) {
 	v := s.Checkpoint().version
 	s.Put(sameBucket[0], nil)
 	if kept := len(v.segments[0]); kept != EntryOverhead+len(sameBucket[0])+100 {
-		t.Errorf("one write to a bucket of %d bytes keeps %d", s.Size(), kept)
+		t.Errorf("one write to a bucket of %d bytes preserves %d bytes, want just the old entry", s.Size(), kept)
 	}
 	for i := range 1000 {
 		s.Put(sameBucket[0], fmt.Append(nil, i, text(200)))
 	}
 	if kept := len(v.segments[0]) + patchOverhead*len(v.patches); kept > s.Size()*3/2 {
-		t.Errorf("many writes to a bucket of %d bytes keep %d", s.Size(), kept)
+		t.Errorf("many writes to a bucket of %d bytes preserve %d bytes, want at most 1.5 times its size", s.Size(), kept)
 	}
 }
 
@@ -105,6 +105,6 @@ func TestAShrinkingBucketReleasesMemory(t *testing.T) {
 		}
 	}
 	if b := s.buckets[BucketOf(sameBucket[0])].data; len(b) == 0 || cap(b) > 2*(len(b)+maxSlack+1) {
-		t.Errorf("%d bytes of entries take %d", len(b), cap(b))
+		t.Errorf("%d bytes of entries occupy %d bytes, want at most about twice their size", len(b), cap(b))
 	}
 }

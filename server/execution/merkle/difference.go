@@ -93,8 +93,9 @@ func NextPrints(b []byte) (p Fingerprints, rest []byte) {
 	return p, b[count*p.size:]
 }
 
-// Difference encodes what a peer with these entries lacks of piece, which must be well formed. It returns false if
-// the difference would be no smaller than the piece, or larger than most bytes.
+// Difference encodes the parts of piece that a peer with these fingerprints lacks. piece must be well formed.
+// Difference returns false if the result would be no smaller than the piece, or would exceed the limit most, in
+// bytes.
 func (p Fingerprints) Difference(seed uint64, piece []byte, most int) (d []byte, ok bool) {
 	if p.Empty() {
 		return nil, false
@@ -108,7 +109,8 @@ func (p Fingerprints) Difference(seed uint64, piece []byte, most int) (d []byte,
 		places[f] = i
 	}
 	most = min(most, len(piece)-1)
-	// Of the peer's entries, those before done are covered by earlier steps, and [first, next) is the run to keep.
+	// These are indexes into the peer's entries. Earlier steps cover the entries before done, and [first, next) is the
+	// current run of entries to keep.
 	done, first, next := 0, 0, 0
 	// from is the offset in piece of the current run of entries that the peer lacks.
 	from := 0

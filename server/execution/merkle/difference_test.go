@@ -44,7 +44,7 @@ func TestADifferenceRebuildsThePieceAndHoldsOnlyWhatIsMissing(t *testing.T) {
 			}
 			p, rest := NextPrints(AppendPrints(nil, 7, own))
 			if len(rest) > 0 || p.Empty() != (len(own) == 0) {
-				t.Fatalf("%d entries: %d bytes are left", count, len(rest))
+				t.Fatalf("%d entries: the fingerprints were parsed wrongly, with %d bytes left over", count, len(rest))
 			}
 			if p.Empty() || len(want) == 0 {
 				continue
@@ -52,13 +52,14 @@ func TestADifferenceRebuildsThePieceAndHoldsOnlyWhatIsMissing(t *testing.T) {
 			d, ok := p.Difference(7, want, 1<<20)
 			if !ok {
 				if 2*changed < count {
-					t.Fatalf("%d of %d entries changed, and there is no difference", changed, count)
+					t.Fatalf("%d of %d entries changed, but Difference declined to encode them", changed, count)
 				}
 				continue
 			}
 			got, err := Apply(own, d)
 			if err != nil || !bytes.Equal(got, want) {
-				t.Fatalf("%d entries: %d bytes, want %d, error %v", count, len(got), len(want), err)
+				t.Fatalf("%d entries: Apply gave a wrong piece of %d bytes, want %d bytes; error %v",
+					count, len(got), len(want), err)
 			}
 			if most := 120*changed + 12*(changed+count/15+2); len(d) > most {
 				t.Fatalf("%d of %d entries changed: the difference has %d bytes, want at most %d", changed, count, len(d), most)
@@ -71,10 +72,10 @@ func TestADifferenceIsSentOnlyIfItIsSmaller(t *testing.T) {
 	old, changed := pieceOf(func(int) int { return 0 }, 15), pieceOf(func(int) int { return 1 }, 15)
 	p, _ := NextPrints(AppendPrints(nil, 7, old))
 	if d, ok := p.Difference(7, changed, 1<<20); ok {
-		t.Errorf("%d bytes instead of %d", len(d), len(changed))
+		t.Errorf("got a difference of %d bytes for a piece of %d, want none", len(d), len(changed))
 	}
 	if d, ok := p.Difference(7, pieceOf(func(i int) int { return i % 2 }, 15), 500); ok {
-		t.Errorf("%d bytes, want at most 500", len(d))
+		t.Errorf("got a difference of %d bytes, want none because the limit is 500", len(d))
 	}
 	if p, _ := NextPrints(AppendPrints(nil, 7, pieceOf(func(int) int { return 0 }, maxPrints+1))); !p.Empty() {
 		t.Error("a piece with too many entries has fingerprints")
@@ -92,12 +93,12 @@ func FuzzApply(f *testing.F) {
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 1, 1})
 	f.Fuzz(func(t *testing.T, d []byte) {
 		if out, err := Apply(own, d); err == nil && len(out) > len(own)+len(d) {
-			t.Errorf("%d bytes from %d and %d", len(out), len(own), len(d))
+			t.Errorf("Apply produced %d bytes from a piece of %d and a difference of %d", len(out), len(own), len(d))
 		}
 		for rest := d; len(rest) > 0; { // Also parse the same bytes as fingerprints.
 			p, rest = NextPrints(rest)
 			if _, ok := p.Difference(7, own, 1<<20); ok && p.Empty() {
-				t.Error("a difference to nothing")
+				t.Error("got a difference for an empty list of fingerprints")
 			}
 		}
 	})

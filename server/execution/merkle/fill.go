@@ -31,7 +31,7 @@ func (s *Store) fillBucket(i int, data []byte, large []ref) {
 	})
 }
 
-// wholeSize returns the wire size of the given entries, whose long values are large.
+// wholeSize returns the wire size of the entries in data. large refers to their long values.
 func wholeSize(data []byte, large []ref) int {
 	size := len(data)
 	for _, r := range large {

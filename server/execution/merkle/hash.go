@@ -18,9 +18,9 @@ type bucketTree struct {
 	values *values
 	// bucketPrefix is the prefix of the hash input of every bucket. buf is reused to avoid an allocation per digest.
 	bucketPrefix, buf []byte
-	unhashed          []unhashed        // scratch
-	work              []hashing         // scratch
-	restored          [batchSize]Bucket // scratch
+	unhashed          []unhashed        // scratch space
+	work              []hashing         // scratch space
+	restored          [batchSize]Bucket // scratch space
 	touched           uint64
 }
 
@@ -41,8 +41,8 @@ func (t *bucketTree) setLeaf(i int, d crypto.Digest) {
 	t.Set(i, d)
 }
 
-// step hashes at most limit buckets or nodes, and reports whether the root is complete. The caller passes
-// Store.changed as changed.
+// step hashes at most limit buckets or nodes, and reports whether the root is complete. The function changed is
+// always Store.changed.
 func (t *bucketTree) step(
 	buckets []chunk, changed func(i int, scratch *Bucket) (*change, []byte), limit int,
 ) (done bool) {

@@ -1,8 +1,9 @@
 package merkle
 
-// Marks are small entries that the service keeps for itself, and never deletes. Like timers, they are in a bucket in
-// which no key of the application can be. They do not count towards Size or the size limit, so clients cannot use
-// them to take room from the application. The caller must bound their number.
+// Marks are small entries that the service keeps for itself and never deletes. Like a timer, a mark is stored in a
+// different bucket from the one that its key hashes to, so it cannot collide with an entry of the application. Marks
+// do not count towards Size or the size limit, so clients cannot use them to take room from the application. The
+// caller must bound their number.
 
 func markBucket(key []byte) int { return BucketOf(key) ^ 2 }
 

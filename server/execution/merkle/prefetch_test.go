@@ -18,6 +18,6 @@ func TestPrefetchChangesNothing(t *testing.T) {
 	s.Prefetch(append(keys, []byte("gone"))) // The bucket of "gone" has been used, but is empty again.
 	s.Prefetch(nil)
 	if got := s.Checkpoint().Root(); got != before {
-		t.Errorf("root %s, was %s", got, before)
+		t.Errorf("the root is %s after Prefetch, want %s", got, before)
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// Scan returns copies of the entries whose keys start with prefix, in ascending order of the keys. It lists the keys
-// before it yields the first, so that writes during the loop cannot make the result depend on how the buckets happen
-// to be laid out. It implements statemachine.Scanner.
+// Scan returns copies of the entries whose keys start with prefix, in ascending order of key. It collects all keys
+// before it yields any, so that writes during the loop cannot make the result depend on how the buckets happen to be
+// laid out. It implements statemachine.Scanner.
 func (s *Store) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		var keys [][]byte

@@ -62,7 +62,7 @@ func (g *Staged) Install(base *Snapshot) {
 	s := g.store
 	list := s.versions.list
 	at := slices.Index(list, base.version)
-	// Roll back the buckets that have changed since base. The oldest change of each has the right digest.
+	// Roll back the buckets that have changed since base. The oldest change to a bucket holds its digest as of base.
 	for _, v := range list[at:] {
 		for k := range v.buckets {
 			c := &v.buckets[k]

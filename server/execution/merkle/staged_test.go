@@ -83,7 +83,7 @@ func TestStagedBucketsFormTheTargetState(t *testing.T) {
 		content := contentOf(now)
 		now.Release()
 		if held, want := s.Held(), fill(rnd, content).Held(); held != want {
-			t.Fatalf("round %d: %+v are kept, want %+v", round, held, want)
+			t.Fatalf("round %d: the store holds %+v, want %+v", round, held, want)
 		}
 	}
 }

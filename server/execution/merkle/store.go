@@ -331,8 +331,8 @@ func (s *Store) Checkpoint() *Snapshot {
 	return s.versions.begin(s)
 }
 
-// Digest advances the digest that Checkpoint started, hashing no more than most buckets or tree nodes. It reports
-// whether the digest is complete.
+// Digest advances the digest that Checkpoint started. The argument limits the number of buckets or tree nodes that it
+// hashes. It reports whether the digest is complete.
 func (s *Store) Digest(most int) (done bool) { return s.tree.step(s.buckets, s.changed, most) }
 
 // changed returns the record of how bucket i has changed since the last checkpoint, and the entries that it had at

@@ -132,7 +132,7 @@ func TestStoreIsAMap(t *testing.T) {
 				}
 				fits := grow <= 0 || size+grow <= s.limit
 				if s.Put(k, []byte(v)) != fits {
-					t.Fatalf("seed %d, step %d: %d bytes under %q: accepted %t", seed, step, len(v), k, !fits)
+					t.Fatalf("seed %d, step %d: Put of %d bytes under %q returned %t, want the opposite", seed, step, len(v), k, !fits)
 				}
 				if fits {
 					m[string(k)], size = v, size+grow
@@ -140,7 +140,7 @@ func TestStoreIsAMap(t *testing.T) {
 			}
 			if rnd.IntN(500) == 0 {
 				if got, want := rootOf(s), s.Checkpoint().Root(); got != want {
-					t.Fatalf("seed %d, step %d: root %s, from scratch %s", seed, step, got, want)
+					t.Fatalf("seed %d, step %d: the root is %s, but hashing from scratch gives %s", seed, step, got, want)
 				}
 			}
 		}
@@ -181,7 +181,7 @@ func TestChunksChangeNoDigest(t *testing.T) {
 	s := fill(rnd, content)
 	at := BucketOf(sameBucket[0])
 	if b := &s.buckets[at]; b.more == nil || len(b.more.parts) < 4 {
-		t.Fatalf("%+v, the test wants several parts", b)
+		t.Fatalf("the bucket is %+v, but the test needs at least 4 parts", b)
 	}
 	input := crypto.AppendU16(nil, uint16(at))
 	for _, k := range slices.Sorted(maps.Keys(content)) {
@@ -217,7 +217,7 @@ type moment struct {
 func (m *moment) check(t *testing.T) {
 	t.Helper()
 	if got := m.snapshot.Root(); got != m.root {
-		t.Fatalf("snapshot: root %s, was %s", got, m.root)
+		t.Fatalf("the snapshot's root is %s, want %s", got, m.root)
 	}
 	m.snapshot.Release()
 }
@@ -299,13 +299,13 @@ func TestPutTakesWhatGetGave(t *testing.T) {
 		want := string(v)
 		s.Put(sameBucket[i], v)
 		if got, _ := s.Get(sameBucket[i]); string(got) != want {
-			t.Fatalf("%q, want %q", got, want)
+			t.Fatalf("the copied value is %q, want %q", got, want)
 		}
 	}
 	v, _ := s.Get(sameBucket[5])
 	v = append(v, "more"...)
 	if len(v) == 0 {
-		t.Fatal("empty")
+		t.Fatal("the value is empty")
 	}
 	snapshot := s.Checkpoint()
 	if got, want := s.Root(), snapshot.Root(); got != want { // The append must not have written into the store.
@@ -321,7 +321,7 @@ func TestBucketsAreBalanced(t *testing.T) {
 			count[BucketOf(fmt.Appendf(nil, format, i))]++
 		}
 		if most := slices.Max(count); most > 5*perBucket {
-			t.Errorf("keys like %s: a bucket holds %d, the mean is %d", format, most, perBucket)
+			t.Errorf("keys like %s: the fullest bucket holds %d keys, but the mean is %d", format, most, perBucket)
 		}
 	}
 }

@@ -10,9 +10,10 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// A timer is stored like an entry whose value is its time, but in the bucket next to the one that its key belongs
-// to. No key of the application is ever in that bucket, so timers need no reserved prefix, and no earlier write can
-// have forged one. Digests, saves, state transfers and backups handle whole buckets, and so carry timers unawares.
+// A timer is stored as an entry whose value is its time, but in the bucket next to the one that its key hashes to.
+// The application can never write that key to that bucket, so timers need no reserved prefix, and no earlier write
+// can have forged a timer. Digests, saves, state transfers and backups handle whole buckets, so they include timers
+// without any special handling.
 
 func timerBucket(key []byte) int { return BucketOf(key) ^ 1 }
 
@@ -35,7 +36,7 @@ func (s *Store) SetTimer(key []byte, atUS int64) error {
 	return nil
 }
 
-// PutIn is like Put for an entry of any kind, which it stores in bucket i.
+// PutIn is like Put, but stores the entry in bucket i. The entry may be an ordinary one, a timer or a mark.
 func (s *Store) PutIn(i int, key, value []byte) bool {
 	if IsMark(i, key) {
 		return s.SetMark(key, value)
@@ -43,7 +44,7 @@ func (s *Store) PutIn(i int, key, value []byte) bool {
 	if !IsTimer(i, key) {
 		return s.put(i, key, value)
 	}
-	key = slices.Clone(key) // It may be a value from the bucket that is about to change.
+	key = slices.Clone(key) // The key may alias a value in the bucket that is about to change.
 	ok := s.put(i, key, value)
 	s.indexTimer(i, key)
 	return ok
@@ -101,7 +102,7 @@ func (s *Store) indexTimer(i int, key []byte) {
 	}
 	x := &s.timers
 	x.remove(x.byKey[string(key)])
-	// A damaged save may hold anything. It is refused later, when its root is checked.
+	// A damaged save may hold anything. Such a save is rejected later, when its root is checked.
 	if value, ok := s.get(i, key); ok && len(value) == timerBytes {
 		x.add(&timer{key: string(key), atUS: int64(binary.BigEndian.Uint64(value))})
 	}

@@ -62,8 +62,8 @@ func (s *Store) remember(i int, key []byte) {
 	j.list = append(j.list, overwritten{i, at, at + len(key), len(j.bytes), existed})
 }
 
-// undo takes back the writes from position mark of the journal onwards, newest first. It ignores the size limits: it
-// only returns to states that have existed, and those exceed the limit if the limit has been lowered.
+// undo reverts the writes from position mark of the journal onwards, newest first. It ignores the size limits,
+// because it only restores an earlier state, and that state may exceed a limit that has been lowered.
 func (s *Store) undo(mark int) {
 	j := &s.journal
 	for _, old := range slices.Backward(j.list[mark:]) {

@@ -168,9 +168,9 @@ func Surplus(n int, held func(i int) bool) (first int) {
 // outpaces new changes.
 const mergeRate = 2
 
-// merge advances the merge in progress by up to most buckets or values, moving what the older version needs out of
-// its successor. Merging everything at once would stall a batch for tens of milliseconds. Both versions remain
-// valid until the merge is complete.
+// merge advances the merge in progress, moving what the older version needs out of its successor. The argument limits
+// the number of buckets or values that it handles, because merging everything at once would stall a batch for tens of
+// milliseconds. Both versions remain valid until the merge is complete.
 func (v *versions) merge(most int) {
 	if v.merging == nil {
 		return

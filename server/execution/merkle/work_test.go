@@ -14,7 +14,7 @@ import (
 
 const workKeys = 2000
 
-// rewrite gives each of workKeys keys a new value, and calls the function after once per write.
+// rewrite gives each of workKeys keys a new value, and calls the given function after each write.
 func rewrite(s *Store, round int, after func()) {
 	for i := range workKeys {
 		s.Put(fmt.Append(nil, "k", i), fmt.Append(nil, round))
@@ -58,7 +58,7 @@ func TestVersionsAreMergedInPieces(t *testing.T) {
 	merged := 0
 	check := func() {
 		if n := len(oldest.buckets) - merged; n > 16 {
-			t.Fatalf("one call merged %d buckets", n)
+			t.Fatalf("one call merged %d buckets, want at most 16", n)
 		}
 		merged = len(oldest.buckets)
 	}

@@ -8,10 +8,10 @@
 // A value may itself be the text NOT_FOUND, which get returns as it is. The command "cas K NOT_FOUND NOT_FOUND"
 // distinguishes that from a missing key without changing anything.
 //
-// Words are separated by a single space. V and NEW extend to the end of the operation, and may contain any
-// bytes. A command that is malformed, or for which the state has no room, changes nothing and returns ERROR
-// followed by the reason. So does a command that would return a value once the results of its batch have
-// reached MaxResults bytes; otherwise a few bytes of commands could ask for gigabytes.
+// Words are separated by a single space. V and NEW extend to the end of the operation, and may contain any bytes. A
+// command that is malformed, or for which the state has no room, changes nothing and returns ERROR followed by the
+// reason. Once the results of a batch have reached MaxResults bytes, any further command that would return a value
+// gets an ERROR too. Otherwise a few bytes of commands could ask for gigabytes.
 package kv
 
 import (

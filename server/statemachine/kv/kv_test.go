@@ -38,7 +38,7 @@ func apply(t testing.TB, sm statemachine.StateMachine, st statemachine.State, co
 	var r statemachine.Results
 	sm.Apply(&b, st, &r)
 	if r.Len() != len(commands) {
-		t.Fatalf("%d results of %d commands", r.Len(), len(commands))
+		t.Fatalf("got %d results for %d commands", r.Len(), len(commands))
 	}
 	results := make([]string, r.Len())
 	for i := range results {
@@ -77,7 +77,7 @@ func TestCommands(t *testing.T) {
 		{"get k", "NOT_FOUND"},
 	} {
 		if got := apply(t, sm, st, step.command)[0]; got != step.want {
-			t.Errorf("%q: %q, want %q", step.command, got, step.want)
+			t.Errorf("%q: got %q, want %q", step.command, got, step.want)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func TestMalformedCommandsSayWhatIsAllowedAndChangeNothing(t *testing.T) {
 		st := table{"k": "old"}
 		got := apply(t, New(), st, c.command)[0]
 		if !strings.HasPrefix(got, "ERROR ") || !strings.Contains(got, c.says) {
-			t.Errorf("%.40q: %q, want ERROR with %q", c.command, got, c.says)
+			t.Errorf("%.40q: got %q, want an ERROR with %q", c.command, got, c.says)
 		}
 		if !maps.Equal(st, table{"k": "old"}) {
 			t.Errorf("%.40q changed the state", c.command)
@@ -149,7 +149,7 @@ func TestMalformedCommandsSayWhatIsAllowedAndChangeNothing(t *testing.T) {
 func TestTheLongestKeyIsAllowed(t *testing.T) {
 	key := strings.Repeat("k", MaxKey)
 	if got := apply(t, New(), table{}, "put "+key+" v", "get "+key); got[1] != "v" {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want the value that was stored", got)
 	}
 }
 
@@ -176,7 +176,7 @@ func TestABatchCannotAskForMoreThanMaxResults(t *testing.T) {
 		t.Error("a command that returns no value must not be refused")
 	}
 	if got := apply(t, New(), st, "get k")[0]; got != "small" { // the next batch has room again
-		t.Errorf("%.80q", got)
+		t.Errorf("in the next batch, get returned %.80q, want small", got)
 	}
 }
 
@@ -194,7 +194,7 @@ func FuzzApply(f *testing.F) {
 		again := append(apply(t, New(), b, string(first)), apply(t, New(), b, string(second))...)
 		for i, command := range [][]byte{first, second} {
 			if got[i] != again[i] {
-				t.Fatalf("%q: %q in one batch, %q alone", command, got[i], again[i])
+				t.Fatalf("%q gives %q in a shared batch, but %q in a batch of its own", command, got[i], again[i])
 			}
 		}
 		if !maps.Equal(a, b) {
@@ -205,7 +205,7 @@ func FuzzApply(f *testing.F) {
 		}
 		for key := range a {
 			if len(key) == 0 || len(key) > MaxKey || strings.Contains(key, " ") {
-				t.Fatalf("key %.40q of %d bytes", key, len(key))
+				t.Fatalf("the state has the invalid key %.40q of %d bytes", key, len(key))
 			}
 		}
 	})

@@ -6,21 +6,21 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// A client asks about an earlier batch only if a write has interfered with its read, which happens mostly to a few
-// busy keys. So the store keeps the recent values of just the keys that it has been asked about. The first such read
-// of a key fails and is ordered, but later ones are not, and writes cost next to nothing while nobody asks.
+// A client asks about an earlier batch only if a write has interfered with its read, which happens mostly with a few
+// busy keys. So the store keeps recent values only for the keys that it has been asked about. The first such read of
+// a key fails and has to be ordered, but later reads succeed. Writes cost next to nothing as long as nobody asks.
 
 const (
 	maxWatched    = 1024     // the maximum number of keys whose recent values are kept
 	maxPastBytes  = 16 << 20 // the maximum total size of those values
-	versionBytes  = 64       // the size charged for each of them on top of its bytes
+	versionBytes  = 64       // the bytes charged for each kept value on top of its size
 	recentBatches = 256      // values are kept for this many batches
 	watchBatches  = 8192     // a key is no longer watched if nobody has asked about it for this many batches
 )
 
-// WithPast is a [KV] that can also answer reads as of a recent batch, so that they need not be ordered while their key
-// is being written. It is what pbftd runs. It is a separate type because an application that embeds a KV and changes
-// its behaviour must not inherit ReadAt. The zero value is ready to use.
+// WithPast is a [KV] that can also answer reads as of a recent batch, so that reads of a key need not be ordered
+// while the key is being written. This is the store that pbftd runs. It is a separate type because an application
+// that embeds a KV and changes its behaviour must not inherit ReadAt. The zero value is ready to use.
 type WithPast struct {
 	KV
 	past past
@@ -47,13 +47,13 @@ type past struct {
 	sweptAt uint64
 }
 
-// A watchedKey holds the values that a key has had at the end of each batch from since on.
+// A watchedKey holds the value that a key had at the end of each batch, starting with the batch numbered since.
 type watchedKey struct {
 	since, askedAt uint64
 	earlier        []version // earlier is ordered by batch.
 }
 
-// A version is the value that a key had before batch until wrote it.
+// A version is an earlier value of a key. until is the number of the batch that overwrote it.
 type version struct {
 	until  uint64
 	value  []byte
@@ -102,7 +102,7 @@ func (p *past) watch(key []byte) *watchedKey {
 	return w
 }
 
-// remember keeps the current value of a key, if it is watched, before a command of the latest batch may change it.
+// remember saves the current value of a watched key before a command in the latest batch can change it.
 func (p *past) remember(c *command, st statemachine.View) {
 	w := p.watched[string(c.key)]
 	if w == nil || string(c.name) == "get" || len(w.earlier) > 0 && w.earlier[len(w.earlier)-1].until == p.last {
@@ -127,7 +127,7 @@ func (p *past) forget(w *watchedKey, n uint64) {
 	w.since = max(w.since, n)
 }
 
-// begin records that batch n is about to be applied, and now and then drops what has become too old.
+// begin records that batch n is about to be applied. It periodically drops old values and stops watching idle keys.
 func (p *past) begin(n uint64) {
 	p.last = n
 	if n < p.sweptAt+recentBatches {

@@ -58,7 +58,7 @@ func TestReadAtReturnsTheEarlierResultOrNothing(t *testing.T) {
 		}
 	}
 	if answered == 0 || answered == len(states)-1 {
-		t.Fatalf("%d of %d reads were answered", answered, len(states)-1)
+		t.Fatalf("%d of %d reads were answered, want some but not all", answered, len(states)-1)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestThePastIsBoundedAndEndsWithARestore(t *testing.T) {
 		applyAt(kv, st, 1+n, "put k0 "+strings.Repeat("v", 1<<20))
 	}
 	if len(kv.past.watched) > maxWatched || kv.past.bytes > maxPastBytes {
-		t.Errorf("%d keys are watched, with %d bytes", len(kv.past.watched), kv.past.bytes)
+		t.Errorf("%d keys are watched with %d bytes, which exceeds the limits", len(kv.past.watched), kv.past.bytes)
 	}
 	applyAt(kv, st, 2*watchBatches, "get k0")
 	if len(kv.past.watched) > 0 || kv.past.bytes > 0 {
@@ -82,6 +82,6 @@ func TestThePastIsBoundedAndEndsWithARestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, ok := kv.ReadAt(2*watchBatches, []byte("get k0"), plainState{}, nil); ok {
-		t.Errorf("a batch from before the restore gives %.20q", got)
+		t.Errorf("a read as of a batch before the restore returned %.20q, want no answer", got)
 	}
 }

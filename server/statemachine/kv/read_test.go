@@ -26,9 +26,9 @@ func TestReadsAnswerAsTheCommandsDo(t *testing.T) {
 		switch {
 		case !ok:
 		case string(got) != want:
-			t.Fatalf("%q in %v: %q, as a command %q", op, before, got, want)
+			t.Fatalf("%q in state %v: Read returns %q, but Apply returns %q", op, before, got, want)
 		case !maps.Equal(before, after):
-			t.Fatalf("%q is a read, and changes %v to %v", op, before, after)
+			t.Fatalf("Read answered %q, but Apply changes the state from %v to %v", op, before, after)
 		default:
 			answered++
 		}

@@ -21,11 +21,11 @@ func FuzzApply(f *testing.F) {
 			apply(b, &alone, op)
 		}
 		if together.Len() != len(ops) || alone.Len() != len(ops) {
-			t.Fatalf("%d and %d results of %d operations", together.Len(), alone.Len(), len(ops))
+			t.Fatalf("got %d results in one batch and %d in separate batches, want %d", together.Len(), alone.Len(), len(ops))
 		}
 		for i := range ops {
 			if got := string(together.Get(i)); got != strconv.Itoa(i) || got != string(alone.Get(i)) {
-				t.Fatalf("operation %d: %q in one batch, %q alone", i, got, alone.Get(i))
+				t.Fatalf("operation %d gives %q in a shared batch and %q alone, want its position", i, got, alone.Get(i))
 			}
 		}
 		if !bytes.Equal(a["length"], b["length"]) || !bytes.Equal(a["chain"], b["chain"]) {

@@ -40,7 +40,7 @@ func TestTheResultIsThePositionFromZero(t *testing.T) {
 		var r statemachine.Results
 		apply(st, &r, batch...)
 		if r.Len() != len(batch) {
-			t.Fatalf("%d results of %d operations", r.Len(), len(batch))
+			t.Fatalf("got %d results for %d operations", r.Len(), len(batch))
 		}
 		for i := range batch {
 			if got := string(r.Get(i)); got != strconv.Itoa(at) {
@@ -80,7 +80,7 @@ func TestTheStateDependsOnContentAndOrderNotOnBatches(t *testing.T) {
 	}
 	for _, other := range [][]string{{"b", "a", "c"}, {"a", "b"}, {"ab", "", "c"}} {
 		if state([]string{"a", "b", "c"}) == state(other) {
-			t.Errorf("%q has the same state", other)
+			t.Errorf("%q gives the same state as a, b, c", other)
 		}
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// BenchmarkWriteSync measures the cost of a write with each method, with GOMAXPROCS set to 1. Run alone, it
-// reports the latency of a write and the CPU time of the process. Run beside two goroutines that play ping-pong
-// over a socket, it reports how long those have to wait. Compare figures only within one run, and try both an
-// idle machine and a busy one.
+// BenchmarkWriteSync measures the cost of a write with each method, with GOMAXPROCS set to 1. The plain variants
+// report the latency of a write and the CPU time of the process. The pings variants run beside two goroutines that
+// play ping-pong over a socket, and report how long those goroutines have to wait. Compare figures only within one
+// run, and try both an idle machine and a busy one.
 func BenchmarkWriteSync(b *testing.B) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for _, size := range []int{4 << 10, 64 << 10, 1 << 20} {

@@ -22,7 +22,7 @@ func TestDirectoriesAreMadeDownToTheLast(t *testing.T) {
 	for _, name := range []string{"a", "a/b", "a/b/c"} {
 		info, err := os.Stat(filepath.Join(top, name))
 		if err != nil || info.Mode() != fs.ModeDir|0o700 {
-			t.Errorf("%s: %v, error %v", name, info.Mode(), err)
+			t.Errorf("%s has mode %v (error %v), want a directory with mode 0700", name, info.Mode(), err)
 		}
 	}
 	f := create(t, d, filepath.Join(top, "f"), 0)
@@ -60,7 +60,7 @@ func TestFilesAreListedRenamedAndRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	if names, err := d.List(dir); err != nil || !slices.Equal(names, []string{"b"}) {
-		t.Errorf("files %q, error %v", names, err)
+		t.Errorf("List = %q, %v, want only b", names, err)
 	}
 	f, err := d.Open(path("b"))
 	if err != nil {
@@ -75,7 +75,7 @@ func TestFilesAreListedRenamedAndRemoved(t *testing.T) {
 		"rename": d.Rename(path("missing"), path("x")), "remove": d.Remove(path("missing")),
 	} {
 		if !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%s of a missing file: %v", what, err)
+			t.Errorf("%s of a missing file: got %v, want ErrNotExist", what, err)
 		}
 	}
 }
@@ -103,13 +103,13 @@ func TestReadOnlyChangesNothing(t *testing.T) {
 		"remove": d.Remove(name), "make": d.MkdirAll(filepath.Join(dir, "d")), "sync": d.SyncDir(dir), "method": method,
 	} {
 		if !errors.Is(err, ErrReadOnly) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got %v, want ErrReadOnly", what, err)
 		}
 	}
 	mustRead(t, f, 0, pattern(3, 1))
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 1 {
-		t.Errorf("%v, error %v", entries, err)
+		t.Errorf("the directory has %v (error %v), want only the original file", entries, err)
 	}
 }
 
@@ -124,11 +124,11 @@ func TestAFileIsReplacedAtomically(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := os.ReadFile(name); err != nil || string(got) != text {
-			t.Errorf("%q, error %v, want %q", got, err, text)
+			t.Errorf("the file holds %q (error %v), want %q", got, err, text)
 		}
 	}
 	if names, err := OS().List(dir); err != nil || !slices.Equal(names, []string{"f"}) {
-		t.Errorf("files %q, error %v", names, err)
+		t.Errorf("List = %q, %v, want only f", names, err)
 	}
 	if err := os.Mkdir(filepath.Join(dir, "d"), 0o700); err != nil {
 		t.Fatal(err)
@@ -137,9 +137,9 @@ func TestAFileIsReplacedAtomically(t *testing.T) {
 		t.Error("a directory was replaced")
 	}
 	if names, err := OS().List(dir); err != nil || !slices.Equal(names, []string{"f"}) {
-		t.Errorf("after a failure: files %q, error %v", names, err)
+		t.Errorf("after a failure, List = %q, %v, want only f", names, err)
 	}
 	if err := WriteFileAtomic(filepath.Join(dir, "missing", "f"), nil); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("in a missing directory: %v", err)
+		t.Errorf("in a missing directory: got %v, want ErrNotExist", err)
 	}
 }

@@ -27,13 +27,13 @@ func TestAFullFileSystemLeavesNoFileBehind(t *testing.T) {
 		_, err := d.Create(filepath.Join(dir, "f"), 1<<20, nil)
 		if !errors.Is(err, syscall.ENOSPC) ||
 			!strings.Contains(err.Error(), "f of 1048576 bytes: no space left on device: free space") {
-			t.Errorf("%s: %v", m, err)
+			t.Errorf("%s: got %v, want ENOSPC with advice", m, err)
 		}
 		if err := WriteFileAtomic(filepath.Join(dir, "g"), make([]byte, 1<<20)); !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("atomic: %v", err)
+			t.Errorf("WriteFileAtomic: got %v, want ENOSPC", err)
 		}
 		if names, err := d.List(dir); err != nil || len(names) > 0 {
-			t.Errorf("%s leaves %q, error %v", m, names, err)
+			t.Errorf("%s left the files %q (error %v), want none", m, names, err)
 		}
 	}
 }

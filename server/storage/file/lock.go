@@ -44,9 +44,9 @@ func Lock(name string) (io.Closer, error) {
 	return heldLock{f}, nil
 }
 
-// LockReadOnly takes a shared lock for a process that only reads. Lock fails while it is held. LockReadOnly changes
-// nothing on disk: if the file does not exist or does not support locking, or if this user may not open it, it
-// succeeds without taking a lock.
+// LockReadOnly takes a shared lock for a process that only reads. While that lock is held, calls to Lock fail.
+// LockReadOnly changes nothing on disk: if the file does not exist or does not support locking, or if this user may
+// not open it, it succeeds without taking a lock.
 func LockReadOnly(name string) (io.Closer, error) {
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {

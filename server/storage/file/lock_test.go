@@ -65,12 +65,12 @@ func TestALockHasOneHolder(t *testing.T) {
 	want := fmt.Sprintf("process %d: stop that process, or name another directory", os.Getpid())
 	if _, err := Lock(name); !errors.Is(err, ErrLocked) ||
 		!strings.Contains(err.Error(), name+" is locked by this process, ") {
-		t.Errorf("in the same process: %v", err)
+		t.Errorf("locking again in the same process: got %v, want ErrLocked", err)
 	}
 	_, said, end := lockInChild(t, name)
 	end()
 	if !strings.HasSuffix(said, want) {
-		t.Errorf("in another process: %s, want %s", said, want)
+		t.Errorf("locking in another process: got %s, want %s", said, want)
 	}
 	if err := held.Close(); err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func TestALockEndsWithItsProcess(t *testing.T) {
 	}
 	defer held.Close()
 	if b, err := os.ReadFile(name); err != nil || string(b) != fmt.Sprintln(os.Getpid()) {
-		t.Errorf("the lock file holds %q, error %v", b, err)
+		t.Errorf("the lock file holds %q (error %v), want this process's ID", b, err)
 	}
 	if _, err := Lock(filepath.Join(name, "below")); err == nil {
 		t.Error("a lock was acquired below a regular file")
@@ -109,7 +109,7 @@ func TestALockEndsWithItsProcess(t *testing.T) {
 func TestManyReadersMayLockAnUnusedDirectory(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "LOCK")
 	if l, err := LockReadOnly(name); err != nil || l.Close() != nil {
-		t.Errorf("a file that is missing: %v", err)
+		t.Errorf("read-only lock on a missing file: %v", err)
 	}
 	if _, err := os.Stat(name); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a read-only lock created a file: %v", err)
@@ -119,7 +119,7 @@ func TestManyReadersMayLockAnUnusedDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := LockReadOnly(name); !errors.Is(err, ErrLocked) {
-		t.Errorf("while it is in use: %v", err)
+		t.Errorf("read-only lock while the file is in use: got %v, want ErrLocked", err)
 	}
 	if err := user.Close(); err != nil {
 		t.Fatal(err)
@@ -132,6 +132,6 @@ func TestManyReadersMayLockAnUnusedDirectory(t *testing.T) {
 		defer func() { _ = l.Close() }()
 	}
 	if _, err := Lock(name); !errors.Is(err, ErrLocked) {
-		t.Errorf("starting a replica while a read-only lock is held: %v", err)
+		t.Errorf("Lock while a read-only lock is held: got %v, want ErrLocked", err)
 	}
 }

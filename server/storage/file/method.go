@@ -13,9 +13,9 @@ import (
 // Method is the way in which WriteSync makes data durable.
 type Method string
 
-// Direct uses less CPU than Plain, because it bypasses the page cache. With either method, a write occupies one
-// of the GOMAXPROCS processors until the Go runtime's monitor reclaims it, which takes between 20 µs and the
-// duration of the whole write.
+// Direct uses less CPU than Plain, because it bypasses the page cache. With either method, a write occupies one of
+// the GOMAXPROCS processors until the Go runtime's monitor reclaims it. That takes at least 20 µs, and may not happen
+// before the write has finished.
 const (
 	Direct Method = "direct"    // write to a file opened with O_DIRECT and O_DSYNC
 	Plain  Method = plainMethod // write, then call fdatasync or its equivalent

@@ -16,7 +16,7 @@ func (d *Disk) Create(name string, size int64, pace func(int64)) (File, error) {
 	return d.make(name, size, true, pace)
 }
 
-// Reserve is like Create, but does not write the zeros if the file system can allocate blocks without that.
+// Reserve is like Create, but skips writing the zeros if the file system can allocate blocks without writing them.
 func (d *Disk) Reserve(name string, size int64) (File, error) { return d.make(name, size, false, nil) }
 
 func (d *Disk) make(name string, size int64, zeros bool, pace func(int64)) (File, error) {

@@ -88,7 +88,7 @@ func TestWhatIsWrittenIsReadAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := f.WriteSync(big[3*Block:][:2*Block], 10*Block); err != nil {
-			t.Fatalf("from within a buffer: %v", err)
+			t.Fatalf("writing from the middle of a buffer: %v", err)
 		}
 		closed(t, f)
 		f, err := d.Open(name)
@@ -164,13 +164,13 @@ func TestAClosedFileRejectsWrites(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := f.WriteSync(pattern(1, 1), 0); !errors.Is(err, os.ErrClosed) {
-			t.Errorf("write: %v", err)
+			t.Errorf("write after Close: got %v, want ErrClosed", err)
 		}
 		if _, err := f.ReadAt(make([]byte, 1), 0); !errors.Is(err, os.ErrClosed) {
-			t.Errorf("read: %v", err)
+			t.Errorf("read after Close: got %v, want ErrClosed", err)
 		}
 		if err := f.Close(); !errors.Is(err, os.ErrClosed) {
-			t.Errorf("close: %v", err)
+			t.Errorf("second Close: got %v, want ErrClosed", err)
 		}
 	})
 }
@@ -192,12 +192,12 @@ func TestNoWriteSucceedsAfterAFailedOne(t *testing.T) {
 		err := o.WriteSync(pattern(1, 2), Block)
 		if !errors.Is(err, syscall.ENOSPC) ||
 			!strings.Contains(err.Error(), "write 8192 bytes at 4096 of /dev/full: no space left on device: free space") {
-			t.Errorf("%s: %v", m, err)
+			t.Errorf("%s: got %v, want ENOSPC with advice", m, err)
 		}
 		o.f, o.direct = zero, nil // /dev/zero would accept any write
 		if err := o.WriteSync(pattern(1, 1), 0); !errors.Is(err, syscall.ENOSPC) ||
 			!strings.Contains(err.Error(), "after an earlier write failed") {
-			t.Errorf("%s, again: %v", m, err)
+			t.Errorf("%s, second write: got %v, want the earlier failure", m, err)
 		}
 	}
 }
@@ -242,17 +242,17 @@ func TestCreateMakesWholeNewFilesOnly(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := d.Create(name, Block, nil); !errors.Is(err, fs.ErrExist) {
-			t.Errorf("over a file: %v", err)
+			t.Errorf("creating an existing file: got %v, want ErrExist", err)
 		}
 		mustRead(t, f, 0, pattern(5, 1))
 		for _, size := range []int64{-Block, Block + 1} {
 			if _, err := d.Create(name+"2", size, nil); err == nil || !strings.Contains(err.Error(), "multiple of 4096") {
-				t.Errorf("size %d: %v", size, err)
+				t.Errorf("size %d: got %v, want an error about the block size", size, err)
 			}
 		}
 		create(t, d, name+"3", 0)
 		if names, err := d.List(dir); err != nil || !slices.Equal(names, []string{"f", "f3"}) {
-			t.Errorf("files %q, error %v", names, err)
+			t.Errorf("List = %q, %v, want f and f3", names, err)
 		}
 	})
 }
@@ -262,12 +262,12 @@ func TestAMethodThatDoesNotWorkIsReplaced(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "missing")
 	m, err := d.SyncMethod(missing)
 	if m != Plain || err == nil {
-		t.Fatalf("in a missing directory: %s, error %v", m, err)
+		t.Fatalf("in a missing directory: got method %s and error %v, want Plain and a reason", m, err)
 	}
 	if want := "direct does not work in " + missing; !strings.Contains(err.Error(), want) {
 		t.Errorf("the reason %q lacks %q", err, want)
 	}
 	if m, err := osBy(Plain).SyncMethod(missing); m != Plain || err != nil {
-		t.Errorf("by choice: %s, error %v", m, err)
+		t.Errorf("with Plain preferred: got method %s and error %v, want Plain and no error", m, err)
 	}
 }

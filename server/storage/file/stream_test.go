@@ -36,7 +36,7 @@ func TestAStreamWritesAllInOrder(t *testing.T) {
 					b[i] = byte(rnd.Uint32())
 				}
 				if n, err := s.Write(b); n != size || err != nil {
-					t.Fatalf("write of %d bytes: %d, %v", size, n, err)
+					t.Fatalf("Write of %d bytes returned %d, %v", size, n, err)
 				}
 				want = append(want, b...)
 				if rnd.IntN(2) == 0 {
@@ -65,10 +65,10 @@ func TestAStreamReportsAFullDevice(t *testing.T) {
 	defer closed(t, s)
 	if n, err := s.Write(make([]byte, streamBytes)); n != streamBytes || !errors.Is(err, syscall.ENOSPC) ||
 		!strings.Contains(err.Error(), "/dev/full at 0: no space left on device: free space") {
-		t.Errorf("%d, %v", n, err)
+		t.Errorf("Write = %d, %v, want the full count and ENOSPC with advice", n, err)
 	}
 	s.buf = s.buf[:10]
 	if err := s.Flush(); !errors.Is(err, syscall.ENOSPC) {
-		t.Errorf("flush: %v", err)
+		t.Errorf("Flush: got %v, want ENOSPC", err)
 	}
 }

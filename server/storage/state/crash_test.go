@@ -96,7 +96,7 @@ func roundOf(t *testing.T, d *DB) int {
 		return nil
 	}))
 	if keys > 0 && (keys != 1201 || c != 1) {
-		t.Fatalf("round %d with %d keys, %d in c", round, keys, c)
+		t.Fatalf("round %d has %d keys with %d in table c, want 1201 and 1", round, keys, c)
 	}
 	return round
 }
@@ -127,11 +127,11 @@ func TestASaveIsAtomicWhereverItCrashes(t *testing.T) {
 			must(t, err)
 			got := roundOf(t, d)
 			if got != round && got != round-1 {
-				t.Fatalf("round %d after a crash in round %d", got, round)
+				t.Fatalf("found the data of round %d after a crash in round %d", got, round)
 			}
 			seen[got] = true
 			if names, err := clone.List("db/save"); len(names) > 0 || err != nil {
-				t.Fatalf("left: %v %v", names, err)
+				t.Fatalf("files of an unfinished save are left: %v (error %v)", names, err)
 			}
 			must(t, write(d, got+1))
 			must(t, d.Close())
@@ -154,7 +154,7 @@ func TestWhatIsCommittedSurvives(t *testing.T) {
 		after, err := Open(Options{FS: mem.crash(nil, 0), Dir: "db", Small: true})
 		must(t, err)
 		if got := roundOf(t, after); got != round {
-			t.Fatalf("round %d after the commit of %d", got, round)
+			t.Fatalf("found the data of round %d after round %d was committed", got, round)
 		}
 		must(t, after.Close())
 	}
@@ -217,7 +217,7 @@ func TestADiskThatCannotBeginIsReported(t *testing.T) {
 	heard := make(chan error, 1)
 	d, err := Open(Options{FS: errorfs.Wrap(mem, mem), Dir: "db", Small: true, Failed: func(err error) { heard <- err }})
 	if d != nil || err == nil || len(heard) == 0 {
-		t.Fatalf("%v, and %d reports", err, len(heard))
+		t.Fatalf("Open returned %v after %d calls to Failed, want an error and a call", err, len(heard))
 	}
 	if err := <-heard; !strings.Contains(err.Error(), errDisk.Error()) {
 		t.Fatal(err)
@@ -246,7 +246,7 @@ func TestDamageIsFoundAndReported(t *testing.T) {
 		must(t, err)
 		for range 2 {
 			if err := read(d); err == nil || heard.Load() != 1 {
-				t.Fatalf("%s: %v, and %d reports", name, err, heard.Load())
+				t.Fatalf("%s: got error %v and %d calls to Failed, want an error and one call", name, err, heard.Load())
 			}
 		}
 		must(t, d.Close())
@@ -261,7 +261,7 @@ func TestAFailedDatabaseBlocksNoCaller(t *testing.T) {
 	must(t, err)
 	must(t, write(d, 0))
 	if m := d.Metrics(); m.DiskBytes == 0 || m.DiskBytes != d.DiskUsage() {
-		t.Errorf("before: %+v, %d bytes", m, d.DiskUsage())
+		t.Errorf("before the failure, the metrics are %+v and DiskUsage is %d, want the same non-zero size", m, d.DiskUsage())
 	}
 	mem.on(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileSync && strings.Contains(op.Path, "MANIFEST") {
@@ -276,7 +276,7 @@ func TestAFailedDatabaseBlocksNoCaller(t *testing.T) {
 		t.Errorf("a failed database still reports metrics: %+v, %d bytes", m, d.DiskUsage())
 	}
 	if got := roundOf(t, d); got != 0 {
-		t.Errorf("round %d could still be read", got)
+		t.Errorf("after the failure, the database has round %d, want 0", got)
 	}
 	must(t, d.Close())
 }
@@ -331,7 +331,7 @@ func TestDamageIsReportedInOneLine(t *testing.T) {
 		for _, err := range told {
 			if err == nil || !strings.Contains(err.Error(), ".sst is damaged: ") || strings.Contains(err.Error(), "\n") ||
 				strings.Contains(err.Error(), "carrier") {
-				t.Errorf("byte %d changed: %v", at, err)
+				t.Errorf("byte %d was changed: got %v, want a one-line error that names the file", at, err)
 			}
 		}
 	}

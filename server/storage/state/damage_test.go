@@ -42,7 +42,7 @@ func TestADamagedFileIsReportedWithARemedy(t *testing.T) {
 				}
 				if expendable != "" {
 					if err != nil || lost.Load() != 1 {
-						t.Errorf("%v, %d files lost", err, lost.Load())
+						t.Errorf("got error %v and %d lost files, want no error and one lost file", err, lost.Load())
 					}
 					return
 				}

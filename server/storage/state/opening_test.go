@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// TestDamageFoundWhileOpeningWaitsForTheDatabase has Pebble's background work report a damaged file
-// before there is a database to delete it from.
+// TestDamageFoundWhileOpeningWaitsForTheDatabase simulates Pebble's background work reporting a damaged file before
+// there is a database to delete it from.
 func TestDamageFoundWhileOpeningWaitsForTheDatabase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &DB{dead: make(chan struct{}), opened: make(chan struct{}), o: Options{

@@ -39,9 +39,9 @@ func (o *Options) sizes() sizes {
 	}
 }
 
-// options returns the options for Pebble. Saves bypass Pebble's own log and its memtables, so the log is
-// disabled and the memtables are as small as possible. Compactions use the cheapest compression. Saves use
-// none, because with four replicas it would cost 0.12 µs per 64-byte request, or 3 % of the total.
+// options returns the options for Pebble. Saves bypass Pebble's own log and its memtables, so the log is disabled and
+// the memtables are as small as possible. Compactions use the cheapest compression. Saves are not compressed, because
+// with four replicas that would cost 0.12 µs per 64-byte request, or 3 % of the total.
 func (d *DB) options() *pebble.Options {
 	z := d.sizes
 	o := &pebble.Options{

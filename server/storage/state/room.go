@@ -11,8 +11,8 @@ import (
 // Deleted keys take up disk space until a compaction rewrites their files. A nearly full disk has no room for a
 // compaction, so files that contain only deleted keys are removed directly.
 
-// deleteFiles removes the files, or parts of files, in the key ranges that a save has deleted. It leaves small
-// ranges to compactions, which it then enables.
+// deleteFiles removes the files, or parts of files, in the key ranges that a save has deleted. It leaves small ranges
+// to be compacted, and finally enables compactions.
 func (d *DB) deleteFiles(ranges []pebble.KeyRange) error {
 	for _, r := range ranges {
 		size, err := d.pebble.EstimateDiskUsage(r.Start, r.End)

@@ -40,7 +40,7 @@ func TestDeletedKeysTakeNoSpace(t *testing.T) {
 		return int(total.TablesSize)
 	}
 	if got := size(); got < 200*len(value) {
-		t.Fatalf("%d bytes are on disk", got)
+		t.Fatalf("only %d bytes are on disk, which is less than was written", got)
 	}
 	s = begin(t, d)
 	must(t, s.DeleteRange(key(0), key(150)), s.Commit())
@@ -48,10 +48,10 @@ func TestDeletedKeysTakeNoSpace(t *testing.T) {
 		t.Errorf("%d bytes are on disk after three quarters were deleted", got)
 	}
 	if v, ok, err := d.Get(key(150)); !ok || err != nil || !bytes.Equal(v, value) {
-		t.Errorf("the first key that is kept: %t, %v", ok, err)
+		t.Errorf("the first key after the deleted range: found %t, error %v; want its value", ok, err)
 	}
 	if v, ok, err := d.Get(key(149)); ok || err != nil {
-		t.Errorf("the last key that is deleted: %d bytes, %v", len(v), err)
+		t.Errorf("the last deleted key: got %d bytes and error %v, want it to be missing", len(v), err)
 	}
 	if n := d.Metrics().CompactedBytes; n > 0 {
 		t.Errorf("%d bytes were compacted, so the test proves nothing", n)
@@ -68,12 +68,12 @@ func TestNothingIsCompactedBeforeTheFirstSave(t *testing.T) {
 	d = open(t, mem)
 	waits, _ := d.scheduler.db.GetWaitingCompaction()
 	if m := d.Metrics(); !waits || m.CompactedBytes > 0 || m.ReadAmp < 30 {
-		t.Fatalf("a compaction is pending: %t, %+v", waits, m)
+		t.Fatalf("before the first save: compaction waiting is %t with metrics %+v, want it waiting and not run", waits, m)
 	}
 	put(t, d, "a1", "new")
 	must(t, d.pebble.Compact(t.Context(), []byte("a"), []byte("b"), false))
 	if m := d.Metrics(); m.CompactedBytes == 0 || m.ReadAmp > 2 {
-		t.Fatalf("after the first save: %+v", m)
+		t.Fatalf("after the first save, the metrics are %+v, want a compaction", m)
 	}
 	if got := content(t, d); got != "a1=new a5=29 " {
 		t.Fatal(got)
@@ -107,6 +107,6 @@ func TestAFullDiskIsOpened(t *testing.T) {
 		t.Fatal(got)
 	}
 	if _, err := Open(Options{FS: fs, Dir: "db", Small: true}); err == nil || errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("while the database is open elsewhere: %v", err)
+		t.Fatalf("opening a database that is already open: got %v, want a locking error", err)
 	}
 }

@@ -70,7 +70,7 @@ func (s *Save) Delete(key []byte) error { return s.add(opDelete, key, nil) }
 // order and must not overlap.
 func (s *Save) DeleteRange(from, to []byte) error {
 	if bytes.Compare(from, to) >= 0 || len(from) == 0 || from[0] != to[0] && (to[0] != from[0]+1 || len(to) > 1) {
-		return s.w.fail(fmt.Errorf("range from %x to %x", from, to))
+		return s.w.fail(fmt.Errorf("the range from %x to %x is empty or does not lie within one table", from, to))
 	}
 	return s.add(opDeleteRange, from, to)
 }

@@ -181,7 +181,7 @@ func damaged(info *pebble.DataCorruptionInfo) error {
 	return &file.DamageError{Path: info.Path, Found: info.Details}
 }
 
-// plain returns the result of damaged if err is about a damaged file, and err itself otherwise.
+// plain returns a one-line DamageError if err is about a damaged file, and err itself otherwise.
 func plain(err error) error {
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
 		return damaged(info)

@@ -71,20 +71,20 @@ func TestASaveIsVisibleOnceItIsCommitted(t *testing.T) {
 	s := begin(t, d)
 	must(t, s.Put([]byte("a1"), []byte("new")), s.Delete([]byte("a2")), s.Put([]byte("c"), nil))
 	if got := content(t, d); got != "a1=old a2=old b=old " {
-		t.Fatalf("before the commit: %s", got)
+		t.Fatalf("before the commit, the database has %s, want the old values", got)
 	}
 	must(t, s.Commit())
 	if got := content(t, d); got != "a1=new b=old c= " {
-		t.Fatalf("after it: %s", got)
+		t.Fatalf("after the commit, the database has %s, want the new values", got)
 	}
 	if v, ok, err := d.Get([]byte("a1")); string(v) != "new" || !ok || err != nil {
-		t.Fatalf("a1: %q %v %v", v, ok, err)
+		t.Fatalf("Get(a1) = %q, %v, %v, want the new value", v, ok, err)
 	}
 	if v, ok, err := d.Get([]byte("a2")); v != nil || ok || err != nil {
-		t.Fatalf("a2: %q %v %v", v, ok, err)
+		t.Fatalf("Get(a2) = %q, %v, %v, want it to be missing", v, ok, err)
 	}
 	if m := d.Metrics(); m.Saves != 2 || m.DiskBytes == 0 || m.Files == 0 || d.DiskUsage() != m.DiskBytes {
-		t.Fatalf("metrics %+v", m)
+		t.Fatalf("the metrics are %+v, want two saves and some files", m)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestAnAbortedSaveLeavesNothing(t *testing.T) {
 		t.Fatal(got)
 	}
 	if names, err := mem.List("db/save"); len(names) > 0 || err != nil {
-		t.Fatalf("left: %v %v", names, err)
+		t.Fatalf("files of the aborted save are left: %v (error %v)", names, err)
 	}
 	if err := s.Put([]byte("b"), nil); err == nil {
 		t.Fatal("an aborted save accepted changes")
@@ -148,7 +148,7 @@ func TestARangeIsDeletedAsItWasBeforeTheSave(t *testing.T) {
 			return nil
 		}))
 		if next != 3000 {
-			t.Fatalf("the last one is %d", next)
+			t.Fatalf("the scan ended before key %d, want 3000", next)
 		}
 	}
 	check(d)
@@ -160,7 +160,7 @@ func TestARangeIsDeletedAsItWasBeforeTheSave(t *testing.T) {
 	s = begin(t, d)
 	must(t, s.DeleteRange([]byte("a"), []byte("b")), s.Commit())
 	if got := content(t, d); got != "" {
-		t.Fatalf("%d bytes are left", len(got))
+		t.Fatalf("%d bytes are left after the whole table was deleted", len(got))
 	}
 }
 
@@ -189,7 +189,8 @@ func TestASaveThatOnlyRemovesKeepsAFarRangeApart(t *testing.T) {
 		return nil
 	}))
 	if m := d.Metrics(); keys != keep || m.CompactedBytes > uint64(saves*len(value)) {
-		t.Fatalf("%d keys, %d bytes were compacted, %d written", keys, m.CompactedBytes, saves*len(value))
+		t.Fatalf("%d keys are left and %d bytes were compacted, want 20 keys and at most the %d bytes written",
+			keys, m.CompactedBytes, saves*len(value))
 	}
 }
 
@@ -209,7 +210,7 @@ func TestKeysOfATableMustAscend(t *testing.T) {
 			s := begin(t, d)
 			must(t, s.Put([]byte("ab"), nil))
 			if err := errors.Join(wrong(s), s.Commit()); err == nil {
-				t.Fatal("committed")
+				t.Fatal("the invalid save was committed")
 			}
 			put(t, d, "a", "v") // the next save still works
 			if got := content(t, d); got != "a=v " {
@@ -239,13 +240,13 @@ func TestSavesOfDifferentTablesMayBeOpenAtOnce(t *testing.T) {
 func TestOpeningReadOnlyChangesNothing(t *testing.T) {
 	mem := vfs.NewMem()
 	if _, err := Open(Options{FS: mem, Dir: "db", ReadOnly: true}); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("an empty save: %v", err)
+		t.Fatalf("opening a missing database read-only: got %v, want ErrNotExist", err)
 	}
 	d, err := Open(Options{FS: mem, Dir: "db", Small: true})
 	must(t, err)
 	put(t, d, "a", "v")
 	if _, err := Open(Options{FS: mem, Dir: "db", ReadOnly: true}); err == nil {
-		t.Fatal("while another has it open")
+		t.Fatal("the database was opened read-only while it was open for writing")
 	}
 	must(t, d.Close())
 	if d, err = Open(Options{FS: mem, Dir: "db", ReadOnly: true}); err != nil {
@@ -255,7 +256,7 @@ func TestOpeningReadOnlyChangesNothing(t *testing.T) {
 		t.Fatal(got)
 	}
 	if _, err := d.NewSave(); err == nil {
-		t.Fatal("a save")
+		t.Fatal("a read-only database began a save")
 	}
 	must(t, d.Close())
 }
@@ -269,7 +270,7 @@ func TestAScanReturnsTheErrorOfItsCallback(t *testing.T) {
 		seen++
 		return enough
 	}); !errors.Is(err, enough) || seen != 1 {
-		t.Fatalf("%v after %d", err, seen)
+		t.Fatalf("Scan returned %v after %d keys, want the callback's error after one key", err, seen)
 	}
 }
 
@@ -303,13 +304,13 @@ func TestADamagedFileOfAnExpendableTableCostsOnlyWhatItHeld(t *testing.T) {
 		_, err = count('b')
 		_, ok, got := d.Get(first)
 		if ok || (err == nil) != (test.failed == 0) || (got == nil) != (test.failed == 0) {
-			t.Errorf("%+v: scan %v, get %v, %v", test, err, ok, got)
+			t.Errorf("%+v: unexpected outcome: Scan returned %v, and Get returned %v, %v", test, err, ok, got)
 		}
 		if !test.readOnly && test.failed == 0 {
 			must(t, write(d, 1))
 			must(t, d.pebble.Compact(t.Context(), []byte("a"), []byte("z"), false))
 			if got := roundOf(t, d); got != 1 {
-				t.Errorf("round %d", got)
+				t.Errorf("the database has round %d, want 1", got)
 			}
 		}
 		if n, err := count('a'); n != 600 || err != nil || failed.Load() != test.failed || lost.Load() != test.lost {
@@ -378,7 +379,7 @@ func TestNoFileHasKeysOfTwoTables(t *testing.T) {
 		}
 	}
 	if files < 3 {
-		t.Errorf("%d files", files)
+		t.Errorf("the database has %d files, want at least 3", files)
 	}
 	must(t, d.Close())
 }

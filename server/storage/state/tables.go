@@ -13,9 +13,9 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// tableFS is the operating system's file system, except that it writes sstables past the page cache and with
-// pauses. The pauses are needed because a goroutine that makes many short system calls keeps its processor:
-// each call ends before the Go runtime's monitor would take the processor away. Without them, a replica with
+// tableFS is the operating system's file system, except that it bypasses the page cache and pauses regularly when it
+// writes sstables. The pauses are needed because a goroutine that makes many short system calls keeps its processor:
+// each call ends before the Go runtime's monitor would take the processor away. Without the pauses, a replica with
 // GOMAXPROCS=1 stalled for 150 ms on every save.
 type tableFS struct {
 	vfs.FS

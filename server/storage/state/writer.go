@@ -153,7 +153,7 @@ func (w *writer) at(key []byte) (*table, error) {
 	return t, nil
 }
 
-// closeRange writes the deletion of the open range as far as the key to. Any remainder of the range stays open.
+// closeRange writes the deletion of the open range, up to the given key. Any remainder of the range stays open.
 func (w *writer) closeRange(t *table, to []byte) error {
 	if err := t.w.DeleteRange(t.from, to); err != nil {
 		return err

@@ -21,15 +21,15 @@ type Bodies struct {
 
 	// mu guards the fields below.
 	mu sync.Mutex
-	// above is a sequence number. Find is only called for batches above it.
+	// above is the sequence number up to which Find will no longer be asked about batches.
 	above uint64
-	// places holds the locations of the bodies of those batches, by digest.
+	// places holds the locations of the bodies of all later batches, by digest.
 	places map[crypto.Digest]body
 	// shares records how much of each segment consists of bodies, by segment number.
 	shares map[uint64]share
 	// kept is the set of segments that the history needs.
 	kept map[uint64]bool
-	// f is the open file of the segment that was read last, or nil, and of is the number of that segment.
+	// f is the open file of the segment that was read last, or nil. The field "of" holds that segment's number.
 	f  file.File
 	of uint64
 }
@@ -98,7 +98,7 @@ func (b *Bodies) Read(segment uint64, offset int64, body []byte) error {
 	}
 	size, err := b.f.Size()
 	if err == nil && (offset < 0 || offset > size-int64(len(body))) {
-		err = fmt.Errorf("the file has %d", size)
+		err = fmt.Errorf("the file has %d bytes", size)
 	}
 	if err == nil {
 		_, err = b.f.ReadAt(body, offset)
@@ -142,8 +142,8 @@ func (b *Bodies) close() {
 	}
 }
 
-// retire reports whether the history still needs a segment that the log has finished with. If it does not, Find
-// returns no further locations in that segment.
+// retire reports whether the history still needs a segment that the log has finished with. If the segment is not
+// needed, Find returns no further locations in it.
 func (b *Bodies) retire(segment uint64) bool {
 	if b == nil {
 		return false

@@ -81,7 +81,8 @@ func TestSegmentsStayAsLongAsTheHistoryNeedsTheirBodies(t *testing.T) {
 	h.save(1, 9, size)
 	must(t, r.log.Release(8))
 	if got := names(t, d, suffixHistory); len(h.at) != 8 || len(got) != 2 || len(r.log.spares) != 0 {
-		t.Fatalf("%d bodies were found, segments %v are kept, %d spares", len(h.at), got, len(r.log.spares))
+		t.Fatalf("found %d bodies, kept the segments %v and has %d spares; want 8 bodies, 2 segments and no spares",
+			len(h.at), got, len(r.log.spares))
 	}
 	if lost := h.missing(size); lost != nil {
 		t.Fatalf("the bodies of %v have moved", lost)
@@ -106,7 +107,7 @@ func TestSegmentsStayAsLongAsTheHistoryNeedsTheirBodies(t *testing.T) {
 	again.Keep(h.segments[1:], 8)
 	must(t, r.log.RecycleHistory())
 	if got := names(t, d, suffixHistory); len(got) != 1 || len(r.log.spares) != 1 {
-		t.Fatalf("of two segments, %v are kept, with %d spares", got, len(r.log.spares))
+		t.Fatalf("the history keeps the segments %v and the log has %d spares, want one of each", got, len(r.log.spares))
 	}
 }
 
@@ -121,7 +122,8 @@ func TestSegmentsOfSmallBatchesAreNotKept(t *testing.T) {
 	h.save(1, 60, 500)
 	must(t, r.log.Release(59))
 	if got := names(t, d, suffixHistory); len(h.at) != 0 || len(got) != 0 || len(r.log.spares) == 0 {
-		t.Fatalf("positions of %d batches, segments %v are kept, %d spares", len(h.at), got, len(r.log.spares))
+		t.Fatalf("found %d bodies, kept the segments %v and has %d spares; want no bodies, no segments and some spares",
+			len(h.at), got, len(r.log.spares))
 	}
 }
 
@@ -141,7 +143,7 @@ func TestASegmentThatBodiesWillFillIsNotFilledWithZerosFirst(t *testing.T) {
 			must(t, r.log.Append([]consensus.Record{prepared(1, 1)}))
 		}
 		if got := r.log.Preallocate().filled; got != tt.filled {
-			t.Errorf("operations of %d bytes: bodies fill the next segment: %v", tt.size, got)
+			t.Errorf("operations of %d bytes: Preallocation.filled = %v, want the opposite", tt.size, got)
 		}
 	}
 }
@@ -174,7 +176,7 @@ func TestACrashLosesNoBodyThatTheHistoryNeeds(t *testing.T) {
 						delete(h.at, k)
 					}
 					h.segments = slices.DeleteFunc(h.segments, func(s uint64) bool {
-						for _, x := range h.at { //maporder: looks for any
+						for _, x := range h.at { //maporder: any match gives the same result
 							if x.segment == s {
 								return false
 							}

@@ -78,9 +78,9 @@ func (s *script) goesOn(l *Log, seed uint64) error {
 	return s.live(l, rand.New(rand.NewPCG(seed, 1)), 100, 105)
 }
 
-// cuts returns the outcomes to try for the operation with the given index. By default these are
-// an eighth of allCuts. The choice rotates with the index, so that the sample still interrupts
-// every operation and tries every outcome.
+// cuts returns the outcomes to try for the operation with the given index. By default it returns an eighth of
+// allCuts. The choice rotates with the index, so that the sample still interrupts every operation and tries every
+// outcome.
 func cuts(op crashfs.Op, index uint64) map[string]crashfs.Power {
 	all := allCuts(op, index)
 	if longtest.Enabled() {
@@ -139,7 +139,7 @@ func TestACrashAtAnyOperationLosesNothingThatWasDurable(t *testing.T) {
 		}
 	}
 	if ops < 150 {
-		t.Errorf("the script has only %d operations", ops)
+		t.Errorf("the script has only %d operations, want at least 150", ops)
 	}
 }
 
@@ -236,7 +236,7 @@ func TestOldFramesAreNotMistakenForNewOnes(t *testing.T) {
 	}
 	must(t, s.track(l, func() error { return l.Release(n - 7) }))
 	if l.Stats().Spares < 2 {
-		t.Fatalf("stats %+v", l.Stats())
+		t.Fatalf("the stats are %+v, want at least 2 spares", l.Stats())
 	}
 	met := 0
 	for l.last() < 8 { // until two spares have been reused
@@ -255,7 +255,7 @@ func TestOldFramesAreNotMistakenForNewOnes(t *testing.T) {
 		}
 	}
 	if met < 7 {
-		t.Errorf("an old frame was encountered %d times", met)
+		t.Errorf("an old frame was encountered %d times, want at least 7", met)
 	}
 }
 

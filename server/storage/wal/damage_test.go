@@ -44,10 +44,10 @@ func TestAFlippedBitInAnEarlierFrameIsDamage(t *testing.T) {
 			_, err := open(options(hurt))
 			c := corrupt(t, err)
 			if c.File != name || off < c.Offset || off >= c.Offset+64<<10 {
-				t.Fatalf("bit at %d of %s: %v", off, name, err)
+				t.Fatalf("flipped a bit at %d of %s, but the error points elsewhere: %v", off, name, err)
 			}
 			if !hurt.Same(before) {
-				t.Fatalf("bit at %d of %s: opening has changed something", off, name)
+				t.Fatalf("flipped a bit at %d of %s, and Open changed the disk", off, name)
 			}
 		}
 	}
@@ -96,7 +96,8 @@ func TestMissingDataCountsAsDamage(t *testing.T) {
 	d = d.Crash(crashfs.Power{})
 	first, last := l.segs[0], l.segs[len(l.segs)-1]
 	if len(l.segs) < 4 || first.number == 1 {
-		t.Fatalf("%d segments from %d on", len(l.segs), first.number)
+		t.Fatalf("the log has %d segments from number %d on, want at least 4 and the first one released",
+			len(l.segs), first.number)
 	}
 	path := func(s segment) string { return l.o.path(s.name()) }
 	for name, c := range map[string]struct {
@@ -135,7 +136,7 @@ func TestMissingDataCountsAsDamage(t *testing.T) {
 			t.Fatalf("the loss of %s went undetected", name)
 		}
 		if got := corrupt(t, err); !strings.Contains(got.Reason, c.want) || (got.File != c.file && name != "a whole file") {
-			t.Errorf("%s is missing: %v", name, err)
+			t.Errorf("%s is missing: the error has the wrong reason or file: %v", name, err)
 		}
 		if !strings.Contains(err.Error(), "replace the disk") {
 			t.Errorf("%s is missing, but the error suggests no remedy: %v", name, err)
@@ -166,7 +167,7 @@ func TestASegmentThatReplacesAnotherIsDamage(t *testing.T) {
 	_, err = open(options(d))
 	if c := corrupt(t, err); c.Offset != 2*file.Block || !strings.Contains(c.Reason, "frame 3 is missing") ||
 		!strings.Contains(c.Reason, "but frame 9 exists at byte 0 of data/log/0000000002.log") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an error that frame 3 is missing although frame 9 exists", err)
 	}
 }
 
@@ -190,7 +191,7 @@ func TestAFrameFromADifferentHistoryIsDamage(t *testing.T) {
 	_, err := open(options(d))
 	if c := corrupt(t, err); c.Offset != 3*file.Block ||
 		!strings.Contains(c.Reason, "does not continue the preceding frame 3") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an error that the frame does not continue frame 3", err)
 	}
 }
 
@@ -202,11 +203,11 @@ func TestALostTailLooksLikeAnOlderLog(t *testing.T) {
 		must(t, l.Append([]consensus.Record{prepared(n, 1)}))
 	}
 	if lost := d.Lose(testDir, 2); lost != 2 {
-		t.Fatalf("lost %d writes", lost)
+		t.Fatalf("lost %d writes, want 2", lost)
 	}
 	r := mustOpen(t, d.Crash(crashfs.Power{}))
 	if len(r.records) != 3 || r.log.Stats().Torn {
-		t.Errorf("got%s", brief(r.records))
+		t.Errorf("got the records%s, want the first 3 and no torn write", brief(r.records))
 	}
 }
 
@@ -247,10 +248,10 @@ func TestAClientsBytesCannotPassForFrames(t *testing.T) {
 			}
 		}
 		if found < 3 {
-			t.Fatalf("%d forged frames are on disk", found)
+			t.Fatalf("%d forged frames are on disk, want at least 3", found)
 		}
 		if r, err := open(options(after)); err != nil || len(r.records) != 1 {
-			t.Errorf("id %v: got%s, %v", id, brief(r.records), err)
+			t.Errorf("id %v: got the records%s and error %v, want just the first record", id, brief(r.records), err)
 		}
 	}
 }
@@ -280,14 +281,14 @@ func TestAFailedWriteIsReportedAndFinal(t *testing.T) {
 				break
 			}
 			if !errors.Is(err, cause) || !strings.Contains(err.Error(), failed.String()) {
-				t.Fatalf("%s failed: %v", failed, err)
+				t.Fatalf("%s failed, but the error does not report that: %v", failed, err)
 			}
 			if r.log != nil {
 				staysFailed(t, d, r.log, cause)
 			}
 			d.OnOp = nil
 			if _, err := s.reopens(d.Crash(crashfs.Random(rand.New(rand.NewPCG(uint64(at), 1))))); err != nil {
-				t.Fatalf("%s failed, and the next start: %v", failed, err)
+				t.Fatalf("%s failed, and then reopening the log failed: %v", failed, err)
 			}
 		}
 	}
@@ -300,7 +301,7 @@ func staysFailed(t *testing.T, d *crashfs.Disk, l *Log, cause error) {
 		"append": l.Append([]consensus.Record{seen(1)}), "release": l.Release(1 << 40), "adopt": l.Adopt(&Preallocation{}),
 	} {
 		if !errors.Is(err, cause) || !strings.Contains(err.Error(), "restart the replica") {
-			t.Fatalf("%s after a failure: %v", what, err)
+			t.Fatalf("%s after a failure: got %v, want the original error and advice to restart", what, err)
 		}
 	}
 	must(t, l.Close())
@@ -347,7 +348,8 @@ func FuzzOpen(f *testing.F) {
 		again, err := open(l.o)
 		must(t, err)
 		if !equal(again.records, append(r.records, seen(9))) {
-			t.Errorf("first%s, then%s", brief(r.records), brief(again.records))
+			t.Errorf("the first Open read%s, but after one more append the second read%s",
+				brief(r.records), brief(again.records))
 		}
 	})
 }

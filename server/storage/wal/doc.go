@@ -20,15 +20,17 @@
 //
 // # Limits
 //
-// If a device loses writes that it reported as synced, the log ends early but looks valid. So does an old copy
-// of the directory. The absence of the clean-shutdown marker proves nothing, because a crash does not leave one
+// If a device loses writes that it reported as synced, the log ends early but looks valid. The same is true of an old
+// copy of the directory. A missing clean-shutdown marker proves nothing, because a crash does not leave a marker
 // either. However, the other replicas remember this replica's votes, and send them to it when it returns.
 //
 // # Segments
 //
-// The log consists of segment files, normally of equal size. A segment is filled with zeros or old frames before it is
-// used, so that a write changes no metadata; only when large bodies fill the log are its blocks merely reserved.
-// Segments are preallocated and reused, so that syncing a frame never has to update the file system's metadata.
+// The log consists of segment files, normally of equal size. Segments are preallocated and reused: a segment is
+// already full of zeros or old frames when it is started, so syncing a frame does not have to update the file
+// system's metadata. The exception is a log that is filling up with large bodies. The blocks of its new segments are
+// only reserved, to avoid writing every byte twice.
+//
 // Release recycles the oldest segments. Live records, such as the one for the current view, are copied to the start of
 // every segment. A record about a sequence number keeps its segment from being recycled until that number is released.
 //

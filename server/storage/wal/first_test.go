@@ -23,14 +23,14 @@ func TestADamagedFirstFrameIsNotMistakenForANewLog(t *testing.T) {
 		_, err := open(options(hurt))
 		if c := corrupt(t, err); c.File != name || c.Offset != 0 ||
 			!strings.Contains(c.Reason, "there is data at byte 4096") {
-			t.Fatalf("bit at %d: %v", off, err)
+			t.Fatalf("flipped a bit at %d: got %v, want an error about the first frame", off, err)
 		}
 		// If the damaged frame is the only one, it is indistinguishable from an interrupted write, and no records are lost.
 		hurt = alone.Copy()
 		must(t, hurt.Flip(name, off, 16))
 		must(t, mustOpen(t, hurt).log.Append([]consensus.Record{seen(2)}))
 		if r := mustOpen(t, hurt); len(r.records) != 1 {
-			t.Fatalf("bit at %d: got%s", off, brief(r.records))
+			t.Fatalf("flipped a bit at %d: got the records%s, want just one", off, brief(r.records))
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestAFirstFrameOfAnotherSegmentIsDamage(t *testing.T) {
 	must(t, other.Put(l.o.path(l.segs[0].name()), content))
 	_, err = open(options(other))
 	if c := corrupt(t, err); !strings.Contains(c.Reason, "found frame 2 of segment 2") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an error about a frame of segment 2", err)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestOnlyOneSegmentMayBeWithoutAFrame(t *testing.T) {
 	must(t, d.Put(l.o.path("0000000003.log"), make([]byte, smallSegment)))
 	_, err := open(options(d))
 	if c := corrupt(t, err); !strings.Contains(c.Reason, "but segments up to 3 exist") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an error about the surplus segments", err)
 	}
 }
 
@@ -81,11 +81,11 @@ func TestAReleaseInterruptedByACrashIsFinishedByTheNextOne(t *testing.T) {
 	d = d.Crash(crashfs.Everything())
 	l = mustOpen(t, d).log
 	if s := l.Stats(); s.Segments != 3 || s.Spares != 1 {
-		t.Fatalf("stats %+v", s)
+		t.Fatalf("after the crash, the stats are %+v, want 3 segments and 1 spare", s)
 	}
 	must(t, l.Release(0))
 	if s := l.Stats(); s.Segments != 1 {
-		t.Errorf("stats %+v", s)
+		t.Errorf("after the next release, the stats are %+v, want 1 segment", s)
 	}
 	mustOpen(t, d)
 }
@@ -102,7 +102,7 @@ func TestPaddingIsZero(t *testing.T) {
 	must(t, err)
 	for i, c := range frame[headerSize+h.length:] {
 		if c != 0 {
-			t.Fatalf("byte %d of the padding is %#x", i, c)
+			t.Fatalf("byte %d of the padding is %#x, want 0", i, c)
 		}
 	}
 }

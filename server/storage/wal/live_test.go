@@ -115,7 +115,7 @@ func TestFactsOutliveManySegmentsAndRestarts(t *testing.T) {
 	r := mustOpen(t, d)
 	must(t, s.check(r))
 	if r.log.segs[0].number < 10 {
-		t.Errorf("the log begins with segment %d", r.log.segs[0].number)
+		t.Errorf("the log begins with segment %d, want at least 10", r.log.segs[0].number)
 	}
 }
 

@@ -29,7 +29,7 @@ func TestWhatWasAppendedIsReadInOrder(t *testing.T) {
 		t.Errorf("got%s, want%s", brief(r.records), brief(want))
 	}
 	if s := r.log.Stats(); !s.Clean || s.Torn || s.Segments < 2 || s.Last != uint64(s.Segments)+40+1+1 || s.First != 1 {
-		t.Errorf("stats %+v", s)
+		t.Errorf("the stats are %+v, want a clean log of several segments with every frame counted", s)
 	}
 }
 
@@ -42,7 +42,8 @@ func TestALogThatWasNotClosedIsNotClean(t *testing.T) {
 	must(t, l.Append([]consensus.Record{seen(1)}))
 	d = d.Crash(crashfs.Power{})
 	if r := mustOpen(t, d); r.log.Stats().Clean || len(r.records) != 1 {
-		t.Errorf("%d records, stats %+v", len(r.records), r.log.Stats())
+		t.Errorf("got %d records and the stats %+v, want one record and a log that is not clean",
+			len(r.records), r.log.Stats())
 	}
 }
 
@@ -72,7 +73,7 @@ func TestAnAppendLargerThanASegmentGetsOneOfItsOwnSize(t *testing.T) {
 	must(t, l.Append([]consensus.Record{seen(2)}))
 	r := mustOpen(t, d)
 	if !equal(r.records, []consensus.Record{seen(1), big[0], seen(2)}) {
-		t.Errorf("got%s", brief(r.records))
+		t.Errorf("got the records%s, want the three that were appended", brief(r.records))
 	}
 	must(t, r.log.Release(1))
 	must(t, r.log.Append([]consensus.Record{accept(2, 1, 20<<10)}))
@@ -92,10 +93,10 @@ func TestALogOfAnotherClusterIsRefused(t *testing.T) {
 	_, err := open(o)
 	var c *CorruptError
 	if err == nil || errors.As(err, &c) || !strings.Contains(err.Error(), "the log belongs to cluster") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error about another cluster that is not a CorruptError", err)
 	}
 	if !d.Same(before) {
-		t.Error("it was changed")
+		t.Error("Open changed the log of another cluster")
 	}
 }
 
@@ -104,7 +105,7 @@ func TestAnInvalidSegmentSizeIsRefused(t *testing.T) {
 		o := options(crashfs.New())
 		o.SegmentBytes = size
 		if _, err := open(o); err == nil || !strings.Contains(err.Error(), "multiple of 4096 and at least 16384") {
-			t.Errorf("%d: %v", size, err)
+			t.Errorf("segment size %d: got %v, want an error that states the valid sizes", size, err)
 		}
 	}
 }
@@ -122,7 +123,7 @@ func TestAnErrorFromTheReaderAbortsOpening(t *testing.T) {
 	var c *CorruptError
 	if !errors.Is(err, no) || errors.As(err, &c) || !strings.Contains(err.Error(), "record 2 of 2") ||
 		!strings.Contains(err.Error(), "0000000001.log") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want the callback's error with the record's position and file", err)
 	}
 }
 
@@ -137,7 +138,7 @@ func TestAppendAllocatesNothing(t *testing.T) {
 	}
 	must(t, r.log.Append(turn))
 	if n := testing.AllocsPerRun(100, func() { must(t, r.log.Append(turn)) }); n != 0 {
-		t.Errorf("%v allocations per append", n)
+		t.Errorf("%v allocations per append, want 0", n)
 	}
 }
 
@@ -157,7 +158,7 @@ func TestReadOnlyChangesNothing(t *testing.T) {
 	d = d.Crash(crashfs.Prefix(true, 5000))
 	before := d.Copy()
 	d.OnOp = func(op crashfs.Op) error {
-		t.Errorf("%s", op)
+		t.Errorf("a read-only log performed the operation %s", op)
 		return nil
 	}
 	o := options(d)
@@ -165,14 +166,14 @@ func TestReadOnlyChangesNothing(t *testing.T) {
 	r, err := open(o)
 	must(t, err)
 	if !r.log.Stats().Torn || len(r.records) == 0 {
-		t.Errorf("%d records, stats %+v", len(r.records), r.log.Stats())
+		t.Errorf("got %d records and the stats %+v, want some records and a torn write", len(r.records), r.log.Stats())
 	}
 	for what, err := range map[string]error{
 		"append": r.log.Append([]consensus.Record{seen(1)}), "release": r.log.Release(1 << 40),
 		"adopt": r.log.Adopt(&Preallocation{}),
 	} {
 		if !errors.Is(err, file.ErrReadOnly) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got %v, want ErrReadOnly", what, err)
 		}
 	}
 	must(t, r.log.Close())
@@ -194,7 +195,7 @@ func TestReadOnlyMakesNoLog(t *testing.T) {
 	names, err := d.List(testDir)
 	must(t, err)
 	if len(r.records) != 0 || len(names) != 0 {
-		t.Errorf("%d records, files %v", len(r.records), names)
+		t.Errorf("got %d records and the files %v, want neither", len(r.records), names)
 	}
 }
 
@@ -217,10 +218,10 @@ func TestTheLogStaysSmall(t *testing.T) {
 	// A segment has 8 blocks, one of which holds its first frame. The limit allows for 20 sequence numbers of one
 	// block each, plus spares.
 	if most > 8 {
-		t.Errorf("%d files", most)
+		t.Errorf("the log had up to %d files, want at most 8", most)
 	}
 	if s := l.Stats(); s.Bytes > 8*smallSegment || s.Last < 11000 {
-		t.Errorf("stats %+v", s)
+		t.Errorf("the stats are %+v, want at most 8 segments' worth of bytes after at least 11000 frames", s)
 	}
 }
 
@@ -236,11 +237,11 @@ func TestASpareIsMadeAheadOnce(t *testing.T) {
 	names, err := d.List(testDir)
 	must(t, err)
 	if !slices.Equal(names, []string{"0000000000.spare", "0000000001.log"}) {
-		t.Errorf("files %v", names)
+		t.Errorf("the files are %v, want one spare and one segment", names)
 	}
 	d.OnOp = func(op crashfs.Op) error {
 		if op.Kind == crashfs.Create {
-			t.Errorf("%s", op)
+			t.Errorf("the log performed the operation %s although it had a spare", op)
 		}
 		return nil
 	}
@@ -248,10 +249,10 @@ func TestASpareIsMadeAheadOnce(t *testing.T) {
 		must(t, l.Append([]consensus.Record{prepared(n, 1)}))
 	}
 	if l.Stats().Segments != 1 {
-		t.Error("seven blocks and the segment's first frame must not fit into eight blocks")
+		t.Error("the first frame and seven one-block frames should fit into one segment of eight blocks")
 	}
 	must(t, l.Append([]consensus.Record{prepared(9, 1)}))
 	if s := l.Stats(); s.Segments != 2 || s.Spares != 0 {
-		t.Errorf("stats %+v", s)
+		t.Errorf("the stats are %+v, want 2 segments and no spares", s)
 	}
 }

@@ -146,31 +146,34 @@ func check(r *consensus.Record, c crypto.ClusterID) error {
 	switch m := r.Msg.(type) {
 	case *message.ViewChange:
 		if m.NewView != r.View {
-			return fmt.Errorf("record of view %d holds a view change to %d", r.View, m.NewView)
+			return fmt.Errorf("the record of view %d holds a view change to view %d", r.View, m.NewView)
 		}
 		return checkViewChange(m)
 	case *message.NewView:
 		return checkNewView(r, m, c)
 	case *message.Checkpoint:
 		if m.N != r.N || m.Digest != r.Digest {
-			return fmt.Errorf("record of %s at checkpoint %d holds a vote for %s at %d", r.Digest, r.N, m.Digest, m.N)
+			return fmt.Errorf("the record of %s at checkpoint %d holds a vote for %s at checkpoint %d",
+				r.Digest, r.N, m.Digest, m.N)
 		}
 	case *message.EpochStart:
 		if m.Number() != r.View || m.State.N != r.N || m.Certificate.N() != r.N {
-			return fmt.Errorf("record of epoch %d after %d holds the beginning of epoch %d after %d, with a certificate of %d",
+			return fmt.Errorf("the record of epoch %d after batch %d holds the beginning of epoch %d after batch %d, "+
+				"with a certificate for batch %d",
 				r.View, r.N, m.Number(), m.State.N, m.Certificate.N())
 		}
 		return checkCertificate(&m.Certificate)
 	}
 	if b := r.Batch; b != nil && (b.Header.N != r.N || b.Digest != r.Digest || int(b.Header.Bytes) != len(b.Body)) {
-		return fmt.Errorf("record of %s at %d holds batch %s of %d with %d bytes of %d",
+		return fmt.Errorf("the record of batch %s, number %d, holds batch %s, number %d, with a body of %d bytes "+
+			"and a header that declares %d",
 			r.Digest, r.N, b.Digest, b.Header.N, len(b.Body), b.Header.Bytes)
 	}
 	if r.Certificate == nil {
 		return nil
 	}
 	if r.Certificate.N() != r.N {
-		return fmt.Errorf("record of a stable checkpoint at %d holds a certificate of %d", r.N, r.Certificate.N())
+		return fmt.Errorf("the record of stable checkpoint %d holds a certificate for %d", r.N, r.Certificate.N())
 	}
 	return checkCertificate(r.Certificate)
 }
@@ -217,7 +220,7 @@ func checkShape(r *consensus.Record) error {
 
 func checkNewView(r *consensus.Record, m *message.NewView, c crypto.ClusterID) error {
 	if m.View != r.View || len(r.Set) != len(m.ViewChanges) {
-		return fmt.Errorf("record of view %d with %d view changes holds the new view %d of %d",
+		return fmt.Errorf("the record of view %d has %d view changes, but its new-view message is for view %d and lists %d",
 			r.View, len(r.Set), m.View, len(m.ViewChanges))
 	}
 	for i, v := range r.Set {

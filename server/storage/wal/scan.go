@@ -227,7 +227,7 @@ func (s *scan) begin(d *decoder, h *header, seg *segment, first bool) error {
 // oldest records the number of the first segment that must exist, which never decreases.
 func (s *scan) oldest(n uint64, seg *segment) error {
 	if n < s.l.oldest || n > seg.number {
-		return fmt.Errorf("it says that segment %d is the oldest one needed, but that was %d according to segment %d",
+		return fmt.Errorf("it says that segment %d is the oldest one needed, but that number must be between %d and %d",
 			n, s.l.oldest, seg.number)
 	}
 	s.l.oldest = n
@@ -235,8 +235,9 @@ func (s *scan) oldest(n uint64, seg *segment) error {
 }
 
 // end checks that the log really ends after the last frame that was read, and returns a CorruptError if it does not.
-// rest lists the segments from which no frame was read. One such segment is allowed: it was named but did not get its
-// first frame, and the next new segment replaces it. why describes what was found in place of the next frame.
+// rest lists the segments from which no frame was read. One such segment is allowed, because a crash can occur after
+// a segment has got its name but before its first frame is written. The next new segment replaces it. why describes
+// what was found in place of the next frame.
 func (s *scan) end(rest []segment, why string) error {
 	l := s.l
 	first, last := &l.segs[0], &l.segs[len(l.segs)-1]

@@ -108,7 +108,7 @@ func (l *Log) roll(need int64) error {
 	if l.f != nil {
 		if err := l.f.Close(); err != nil {
 			err = errors.Join(err, f.Close())
-			return l.fail(fmt.Errorf("close the segment before %d of the log: %w", number, err))
+			return l.fail(fmt.Errorf("close the predecessor of segment %d of the log: %w", number, err))
 		}
 	}
 	l.f, l.oldest = f, s.oldest
@@ -221,7 +221,7 @@ func (l *Log) Adopt(a *Preallocation) error {
 		return l.remove(namePrealloc)
 	}
 	if err := l.rename(namePrealloc, nameOf(0, suffixSpare)); err != nil {
-		return l.fail(fmt.Errorf("take a spare segment of the log: %w", err))
+		return l.fail(fmt.Errorf("add a spare segment to the log: %w", err))
 	}
 	l.spares = append(l.spares, segment{size: a.size})
 	return nil

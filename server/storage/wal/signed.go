@@ -59,7 +59,7 @@ func (d *decoder) failed() error {
 func (d *decoder) count(what string, size int) int {
 	n := d.U32()
 	if int64(n)*int64(size) > int64(d.Len()) {
-		d.fail("%d %s in %d bytes", n, what, d.Len())
+		d.fail("%d %s cannot fit in %d bytes", n, what, d.Len())
 		return 0
 	}
 	return int(n)
@@ -167,7 +167,7 @@ func checkViewChange(m *message.ViewChange) error {
 		return errors.New("a view change is missing")
 	}
 	if m.Certificate.N() != m.H {
-		return fmt.Errorf("view change of replica %d: its certificate proves %d, but h is %d",
+		return fmt.Errorf("view change of replica %d: its certificate is for checkpoint %d, but its low watermark is %d",
 			m.Replica, m.Certificate.N(), m.H)
 	}
 	return checkCertificate(&m.Certificate)

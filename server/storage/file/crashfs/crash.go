@@ -98,10 +98,10 @@ func (p *Power) settle(w *written) {
 	}
 }
 
-// Kill simulates the death of the process without a power failure, and returns the disk as the next start would
-// find it. p decides how much of each interrupted operation is visible. Unsynced changes to directories are all
-// visible. Both remain volatile, so a later Crash can still lose them. Neither d nor its open files can be used
-// afterwards. The new disk has no OnOp hook.
+// Kill simulates the death of the process without a power failure, and returns the disk as the next start would find
+// it. p decides how much of each interrupted operation is visible, whereas all completed changes to directories are
+// visible. Whatever was not synced remains volatile, so a later Crash can still lose it. Neither d nor its open files
+// can be used afterwards. The new disk has no OnOp hook.
 func (d *Disk) Kill(p Power) *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -74,7 +74,7 @@ func TestAWriteThatReturnedSurvives(t *testing.T) {
 	d = d.Crash(Power{})
 	want := slices.Concat(filled(1, 0), filled(2, 'x'), filled(1, 0))
 	if !bytes.Equal(content(t, d, "d/a"), want) {
-		t.Error("it has not")
+		t.Error("a completed write did not survive the crash")
 	}
 }
 
@@ -101,7 +101,7 @@ func TestAWriteInProgressIsCutAsRequested(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !c.want(content(t, d.Crash(c.power), "d/a")) {
-			t.Errorf("%s: something else", name)
+			t.Errorf("keeping %s: the file has unexpected contents after the crash", name)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func TestAChangeOfADirectorySurvivesOnceSynced(t *testing.T) {
 		d, _ := made(t)
 		change(d)
 		if got := names(t, d.Crash(c.power)); got != c.want {
-			t.Errorf("%s has survived: %s, want %s", name, got, c.want)
+			t.Errorf("keeping %s: the directory has %s, want %s", name, got, c.want)
 		}
 	}
 	d, _ := made(t)
@@ -167,7 +167,7 @@ func TestAnOperationUnderWayMayHaveHappened(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := names(t, d.Crash(Prefix(kept, 0))); got != map[bool]string{false: "a", true: "b"}[kept] {
-			t.Errorf("kept %t: %s", kept, got)
+			t.Errorf("kept %t: after an interrupted rename, the directory has %s", kept, got)
 		}
 		d, _ = made(t)
 		failing(d, Create, ErrCrash)
@@ -176,10 +176,10 @@ func TestAnOperationUnderWayMayHaveHappened(t *testing.T) {
 		}
 		d = d.Crash(Prefix(kept, 5000))
 		if got := names(t, d); got != map[bool]string{false: "a", true: "a b"}[kept] {
-			t.Errorf("kept %t: %s", kept, got)
+			t.Errorf("kept %t: after an interrupted create, the directory has %s", kept, got)
 		}
 		if kept && len(content(t, d, "d/b")) != 5000 {
-			t.Error("the new file has its whole size")
+			t.Error("the new file was not cut to 5000 bytes")
 		}
 	}
 }
@@ -195,10 +195,10 @@ func TestAnInjectedErrorChangesNothingElse(t *testing.T) {
 		before := d.Copy()
 		failing(d, kind, syscall.ENOSPC)
 		if err := do(); !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("kind %d: %v", kind, err)
+			t.Errorf("operation of kind %d: got %v, want ENOSPC", kind, err)
 		}
 		if !d.Same(before) || !d.Copy().Crash(Everything()).Same(before) {
-			t.Errorf("kind %d has changed something", kind)
+			t.Errorf("a failed operation of kind %d changed the disk", kind)
 		}
 	}
 }
@@ -218,7 +218,7 @@ func TestWritesOfAKilledProcessAreVisibleButNotYetDurable(t *testing.T) {
 	}
 	d := killed().Crash(Power{})
 	if content(t, d, "d/a")[file.Block] != 0 {
-		t.Error("the write is durable")
+		t.Error("the write survived a crash although it was never synced")
 	}
 	d = killed()
 	f, err := d.Open("d/a")
@@ -245,11 +245,11 @@ func TestWritesOfAKilledProcessAreVisibleButNotYetDurable(t *testing.T) {
 	}
 	d = d.Kill(Everything())
 	if names(t, d) != "c" {
-		t.Errorf("the visible contents are %s", names(t, d))
+		t.Errorf("the visible files are %s, want c", names(t, d))
 	}
 	d = d.Crash(Power{})
 	if names(t, d) != "a" {
-		t.Errorf("the durable contents are %s", names(t, d))
+		t.Errorf("the durable files are %s, want a", names(t, d))
 	}
 }
 
@@ -266,7 +266,7 @@ func TestADiskWithoutPowerDoesNothing(t *testing.T) {
 		"list":  listing, "open": opening, "read": reading, "size": size,
 	} {
 		if !errors.Is(err, ErrCrash) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got %v, want ErrCrash", what, err)
 		}
 	}
 	if content(t, after, "d/a")[0] != 0 || names(t, after) != "a" {
@@ -306,7 +306,7 @@ func TestHarm(t *testing.T) {
 	}
 	d = d.Crash(Power{})
 	if lost := d.Lose("d", 3); lost != 2 {
-		t.Errorf("%d writes were lost, but two are kept", lost)
+		t.Errorf("%d writes were lost, want the 2 that Undo allows", lost)
 	}
 	if b := content(t, d, "d/a"); b[0] != 'x' || b[file.Block] != 0 || b[2*file.Block] != 0 {
 		t.Error("the lost writes are not the newest two")

@@ -32,7 +32,7 @@ func (h *handle) ReadAt(b []byte, off int64) (int, error) {
 	case h.d.dead:
 		return 0, fmt.Errorf("read %s: %w", h.name, ErrCrash)
 	case off < 0:
-		return 0, fmt.Errorf("read at %d of %s", off, h.name)
+		return 0, fmt.Errorf("negative offset %d in a read of %s", off, h.name)
 	case off >= int64(len(h.n.data)):
 		return 0, io.EOF
 	}
