@@ -129,8 +129,8 @@ func (p *parser) checkBytes() {
 	}
 }
 
-// checkPending ensures that the largest group and the largest request fit into the queue of pending requests, of
-// which each backup may fill only one n-th.
+// checkPending ensures that the largest group and the largest request fit into the queue of pending requests. Each of
+// the n replicas is given only 1/n of that queue.
 func (p *parser) checkPending() {
 	c, n := p.config, len(p.config.Nodes)
 	if least := n * request.MaxGroup; c.MaxPending < least {

@@ -19,7 +19,8 @@ func TestOnlyClientsIgnoreTheKeysOfALaterRelease(t *testing.T) {
 	write("new_list: [a, b]\nstate_machine: kv\nnew_limit: 7\n")
 	c, ignored, err := config.LoadForClient(file)
 	if err != nil || c.StateMachine != "kv" || !slices.Equal(ignored, []string{"new_list", "new_limit"}) {
-		t.Errorf("ignored %q, with the error %v", ignored, err)
+		t.Errorf("LoadForClient ignored %q and returned error %v; want new_list and new_limit ignored, and no error",
+			ignored, err)
 	}
 	if _, err := config.Load(file); err == nil {
 		t.Error("a replica accepts keys that it does not know")

@@ -46,7 +46,8 @@ type Config struct {
 	StateMachine string
 	// ClientAuth is NoAuth or Signature.
 	ClientAuth string
-	// Admins holds the public keys of the administrators, who grant rights to clients. It requires Signature.
+	// Admins holds the public keys of the administrators, who grant rights to clients. It may be set only if ClientAuth is
+	// Signature.
 	Admins []string
 	// Epoch is the epoch that begins with this file. It is incremented when the cluster is stopped and sealed in order
 	// to change an agreed value.

@@ -77,7 +77,8 @@ func TestSampleOfTheProofOfConceptLoads(t *testing.T) {
 		t.Errorf("got  %+v\nwant %+v", c, want)
 	}
 	if c.F() != 1 || c.Window() != 40 || c.MaxOperationBytes() != 1<<20-4<<10 {
-		t.Errorf("F %d, window %d, largest operation %d", c.F(), c.Window(), c.MaxOperationBytes())
+		t.Errorf("F = %d, Window = %d, MaxOperationBytes = %d; want 1, 40 and 1020 KiB",
+			c.F(), c.Window(), c.MaxOperationBytes())
 	}
 }
 
@@ -93,7 +94,7 @@ func TestClusterIDAndDigestAreGolden(t *testing.T) {
 	}
 }
 
-// Users may change the ports in the sample file without breaking a test.
+// The test does not check the values in the sample file, so that users can change its ports without breaking a test.
 func TestTheBundledConfigurationFilesLoad(t *testing.T) {
 	if _, err := Load("../pbft.yaml"); err != nil {
 		t.Error(err)
@@ -103,21 +104,22 @@ func TestTheBundledConfigurationFilesLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(c.Nodes) != 4 || c.CheckAddresses(false) != nil || len(c.Notes) > 0 {
-		t.Errorf("the cluster on this machine is %+v", c)
+		t.Errorf("the local configuration is %+v, want four loopback nodes and no notes", c)
 	}
 }
 
 func TestOneNodeNeedsNothingElse(t *testing.T) {
 	c := parse(t, "nodes: [{host: 127.0.0.1, port: 1, peer_port: 2}]")
 	if c.F() != 0 || len(c.Notes) != 0 || c.Nodes[0].Addr() != "127.0.0.1:1" || c.Nodes[0].PeerAddr() != "127.0.0.1:2" {
-		t.Errorf("%+v", c)
+		t.Errorf("got %+v, want f = 0, no notes, and the ports 1 and 2", c)
 	}
 }
 
 func TestSixtyFourNodesWorkWithDefaults(t *testing.T) {
 	c := parse(t, nodesOnly(64))
 	if c.F() != 21 || c.CheckpointInterval >= 128 || len(c.Notes) == 0 {
-		t.Errorf("f %d, ckpt_interval %d, notes %q", c.F(), c.CheckpointInterval, c.Notes)
+		t.Errorf("got f = %d, ckpt_interval %d and notes %q; want f = 21, a lowered interval and a note",
+			c.F(), c.CheckpointInterval, c.Notes)
 	}
 	explicit := nodesOnly(64) + "ckpt_interval: " + strconv.Itoa(c.CheckpointInterval)
 	if d := parse(t, explicit); d.CheckpointInterval != c.CheckpointInterval {
@@ -144,14 +146,14 @@ cluster_id: 1234567890123456789012345678901234567890123456789012345678901234
 		c.MaxPendingBytes != 1<<30 || c.HistoryBytes != 1<<20+1 || c.StateMachine != "true" ||
 		!reflect.DeepEqual(c.AllowReplyHosts, []string{"example.com", "::1"}) ||
 		!slices.Equal(c.PublicHosts, []string{"pbft.example"}) || c.ClusterID[0] != 0x12 {
-		t.Errorf("%+v", c)
+		t.Errorf("the parsed values differ from those in the file: %+v", c)
 	}
 }
 
 func TestBatchesAreLoweredToFitTheWindow(t *testing.T) {
 	c := parse(t, nodesOnly(4)+"window_bytes: 100 MiB\ndepth: 40\n")
 	if c.MaxBatchBytes != 100<<20/256 {
-		t.Errorf("max_batch_bytes %d", c.MaxBatchBytes)
+		t.Errorf("max_batch_bytes is %d, want 400 KiB", c.MaxBatchBytes)
 	}
 	want := []string{
 		"max_batch_bytes was lowered from 1 MiB to 400 KiB, because window_bytes (100 MiB) " +
@@ -159,7 +161,7 @@ func TestBatchesAreLoweredToFitTheWindow(t *testing.T) {
 		"depth was lowered from 40 to 32, because it cannot exceed pipeline",
 	}
 	if !reflect.DeepEqual(c.Notes, want) {
-		t.Errorf("notes %q", c.Notes)
+		t.Errorf("got the notes %q, want one for max_batch_bytes and one for depth", c.Notes)
 	}
 }
 
@@ -177,7 +179,7 @@ func TestPrintedConfigurationReadsBack(t *testing.T) {
 		d := parse(t, string(out))
 		c.Notes = nil // The printed values are already adjusted, so parsing them produces no notes.
 		if !reflect.DeepEqual(c, d) {
-			t.Errorf("%s\ngives %+v\nwas   %+v", out, d, c)
+			t.Errorf("parsing the printed configuration\n%s\ngot  %+v\nwant %+v", out, d, c)
 		}
 	}
 }
@@ -233,7 +235,7 @@ func TestAddressesOutsideTheMachineNeedInsecure(t *testing.T) {
 		c := parse(t, nodesOnly(3)+"- {host: "+host+", port: 40000}\n")
 		err := c.CheckAddresses(false)
 		if (err == nil) != loopback {
-			t.Errorf("%s: %v", host, err)
+			t.Errorf("host %s: CheckAddresses returned %v, want an error if and only if it is not a loopback address", host, err)
 		}
 		if err != nil && (!strings.Contains(err.Error(), "nodes[3].host") || !strings.Contains(err.Error(), "--insecure")) {
 			t.Errorf("%s: error does not say where or what to do: %v", host, err)
@@ -248,7 +250,7 @@ func TestListeningOutsideTheMachineNeedsInsecure(t *testing.T) {
 	c := parse(t, nodesOnly(4)+"listen: 0.0.0.0\n")
 	if err := c.CheckAddresses(false); err == nil ||
 		!strings.Contains(err.Error(), `listen must be a loopback address`) {
-		t.Errorf("error %v", err)
+		t.Errorf("got %v, want an error that says that listen must be a loopback address", err)
 	}
 	if err := c.CheckAddresses(true); err != nil {
 		t.Error(err)
@@ -261,7 +263,7 @@ func TestListeningOutsideTheMachineNeedsInsecure(t *testing.T) {
 func TestLoadNamesTheFileItCannotRead(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "absent.yaml")
 	if _, err := Load(path); err == nil || !strings.Contains(err.Error(), path) {
-		t.Errorf("error %v", err)
+		t.Errorf("got %v, want an error that names the missing file", err)
 	}
 	if _, err := Load(t.TempDir()); err == nil {
 		t.Error("a directory was accepted as a configuration file")
@@ -294,7 +296,7 @@ func TestOfflineRebuildsTheConfigurationThatWroteADirectory(t *testing.T) {
 	}
 	agreed["shoe_size"] = "42"
 	if _, err := Offline(c.ClusterID, agreed); err == nil || !strings.Contains(err.Error(), "shoe_size") {
-		t.Errorf("a value from a different version: %v", err)
+		t.Errorf("Offline with an unknown value returned %v, want an error that names it", err)
 	}
 	delete(agreed, "shoe_size")
 	agreed["replicas"] = "2"

@@ -41,8 +41,8 @@ func (c *Config) LocateData(i int) (string, error) {
 	return filepath.Join(dir, strconv.Itoa(i)), nil
 }
 
-// expand replaces a leading ~ with the home directory. It rejects a path that seems to contain an unexpanded
-// variable, or that begins or ends with an odd character.
+// expand replaces a leading ~ with the home directory. It rejects a path that seems to contain an unexpanded variable,
+// or that begins or ends with an invisible or look-alike character.
 func expand(dir string) (string, error) {
 	const instead = "or create the directory first if that really is its name"
 	if dir == "~" || strings.HasPrefix(dir, "~/") {

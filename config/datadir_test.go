@@ -22,7 +22,7 @@ func TestADataDirectoryIsAFullPath(t *testing.T) {
 	} {
 		c := Config{DataDir: dir}
 		if got, err := c.LocateData(2); err != nil || got != want {
-			t.Errorf("%s is %s, %v, want %s", dir, got, err, want)
+			t.Errorf("LocateData for %s = %s, %v; want %s", dir, got, err, want)
 		}
 	}
 	for dir, want := range map[string]string{
@@ -36,7 +36,7 @@ func TestADataDirectoryIsAFullPath(t *testing.T) {
 	} {
 		c := Config{DataDir: dir}
 		if got, err := c.LocateData(2); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s is %s, %v, want an error with %q", dir, got, err, want)
+			t.Errorf("LocateData for %s = %s, %v; want an error containing %q", dir, got, err, want)
 		}
 	}
 }
@@ -52,7 +52,7 @@ func TestAnExistingDirectoryWithAnOddNameIsAccepted(t *testing.T) {
 		}
 		c := Config{DataDir: dir}
 		if got, err := c.LocateData(0); err != nil || got != filepath.Join(here, dir, "0") {
-			t.Errorf("%s is %s, %v", dir, got, err)
+			t.Errorf("LocateData for %s = %s, %v; want the existing directory", dir, got, err)
 		}
 	}
 }

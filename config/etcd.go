@@ -2,8 +2,9 @@ package config
 
 import "github.com/pbft-go/pbft/internal/rules"
 
-// etcdDefaults replace the usual defaults if state_machine is etcd. Its leases need timers, and its batches must hold
-// etcd's largest request, which has 1.5 MiB. These values must never change, because files that omit them rely on them.
+// etcdDefaults replace the usual defaults if state_machine is etcd. That application needs timers for its leases, and
+// batches that can hold etcd's largest request, which is 1.5 MiB. These values must never change, because files that
+// omit them rely on them.
 var etcdDefaults = map[string]string{
 	rules.RulesVersionName: "2",
 	"max_batch_bytes":      "2 MiB",
@@ -11,7 +12,7 @@ var etcdDefaults = map[string]string{
 	"status_budget":        "2 MiB",
 }
 
-// applyEtcdDefaults sets those of etcdDefaults that the file omits.
+// applyEtcdDefaults applies etcdDefaults to the keys that the file omits.
 func (p *parser) applyEtcdDefaults() {
 	if p.config.StateMachine != "etcd" {
 		return

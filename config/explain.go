@@ -34,8 +34,8 @@ func readShared(id crypto.ClusterID, settings []byte) (*rules.Settings, error) {
 	return nil, explainRefusal(byName, refusal)
 }
 
-// explainRefusal returns the error to show for values that the rules have refused. That is the refusal itself if the
-// values are for newer rules, or if they break a rule that does not apply to files.
+// explainRefusal returns the error to show for values that the rules have refused. It returns the refusal unchanged if
+// the values are for a newer version of the rules, or if they break a rule that does not apply to files.
 func explainRefusal(values map[string]string, refusal error) error {
 	version, _ := strconv.ParseUint(values[rules.RulesVersionName], 10, 64) // A missing version is version 0.
 	if version > rules.Latest {

@@ -31,7 +31,7 @@ func TestKeysAreAgreedValues(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !c.Keyed() || c.Nodes[2].Key != testKey(2) {
-		t.Fatalf("nodes are %+v", c.Nodes)
+		t.Fatalf("the nodes are %+v, want them to have the keys in the file", c.Nodes)
 	}
 	other, err := Parse("keyed", keyed(func(i int) string { return testKey(i + 1) }))
 	if err != nil {
@@ -52,7 +52,7 @@ func TestKeysAreAgreedValues(t *testing.T) {
 		agreed[v.Name] = v.Value
 	}
 	if agreed["nodes[3].key"] != testKey(3) {
-		t.Errorf("agreed values are %v", agreed)
+		t.Errorf("the agreed values are %v, want them to include nodes[3].key", agreed)
 	}
 	if offline, err := Offline(c.ClusterID, agreed); err != nil || offline.Digest() != c.Digest() {
 		t.Errorf("the data directory's configuration differs from the original: %v", err)
@@ -64,7 +64,7 @@ func TestKeysAreReadAsPeoplePasteThem(t *testing.T) {
 		return "|\n      -----BEGIN PUBLIC KEY-----\n      " + testKey(i) + "\n      -----END PUBLIC KEY-----"
 	}))
 	if err != nil || c.Nodes[1].Key != testKey(1) {
-		t.Errorf("%+v, %v", c, err)
+		t.Errorf("Parse = %+v, %v; want the keys from the PEM blocks", c, err)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestKeysThatCannotIdentifyAnybodyAreRefused(t *testing.T) {
 		name, key, want string
 	}{
 		{"none", "", `keyed:9: nodes[2].key is missing; either all replicas must have a key, or none`},
-		{"another's", testKey(0),
+		{"another replica's key", testKey(0),
 			`keyed:11: nodes[2].key is the same as nodes[0].key on line 5; every replica needs a key of its own`},
 		{"X25519", "MCowBQYDK2VuAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=",
 			"an X25519 key, not an Ed25519 public key"},
@@ -88,7 +88,7 @@ func TestKeysThatCannotIdentifyAnybodyAreRefused(t *testing.T) {
 			return testKey(i)
 		}))
 		if err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%s: %v, want %q", test.name, err, test.want)
+			t.Errorf("%s: got error %v, want %q", test.name, err, test.want)
 		}
 		if err != nil && strings.Contains(err.Error(), private) {
 			t.Errorf("the error reveals a private key: %v", err)
@@ -101,7 +101,7 @@ func TestSignedClientsRequireAnAdministrator(t *testing.T) {
 	admins := "admins:\n  - " + testKey(8) + "\n  - " + testKey(9) + "\n"
 	c, err := Parse("keyed", []byte(base+"client_auth: signature\n"+admins))
 	if err != nil || !c.Signed() || c.Admins[1] != testKey(9) {
-		t.Fatalf("%+v, %v", c, err)
+		t.Fatalf("Parse = %+v, %v; want signed clients and both administrators", c, err)
 	}
 	if err := c.CheckAddresses(false); err != nil {
 		t.Error(err)
@@ -128,7 +128,7 @@ func TestSignedClientsRequireAnAdministrator(t *testing.T) {
 			"max_clients must be at least 1025 while client_auth is signature, got 1024"},
 	} {
 		if _, err := Parse("keyed", []byte(test.text)); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%v, want %q", err, test.want)
+			t.Errorf("got error %v, want %q", err, test.want)
 		}
 	}
 }

@@ -20,7 +20,7 @@ type key struct {
 
 // kind reads and prints one field of a Config.
 type kind interface {
-	// read sets the field. Its error is a requirement.
+	// read sets the field. If the value is invalid, it returns a requirement that describes the valid values.
 	read(v scalar) error
 	// text returns the field as written in a file.
 	text() string
@@ -121,8 +121,8 @@ func defaults() *Config {
 	return c
 }
 
-// The names of keys that hold several values or a derived one, and of keys that are mentioned in errors about other
-// keys.
+// These constants name the keys that the code refers to directly: those that hold several values or a derived value,
+// and those that are mentioned in errors about other keys.
 const (
 	keyNodes       = "nodes"
 	keyClients     = "clients"

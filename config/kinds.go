@@ -85,7 +85,7 @@ type percent struct {
 
 func (k percent) read(v scalar) error {
 	x, err := scalar{text: strings.TrimSpace(strings.TrimSuffix(v.text, "%"))}.float()
-	if err != nil || !(x >= k.low && x <= k.high) { // also refuses NaN
+	if err != nil || !(x >= k.low && x <= k.high) { // The negated form also rejects NaN.
 		return must("be a number between %v and %v", k.low, k.high)
 	}
 	*k.field = x

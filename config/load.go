@@ -26,8 +26,8 @@ func Load(path string) (*Config, error) {
 }
 
 // LoadForClient is like Load, but ignores top-level keys that this release does not know, and returns their names. A
-// client should use it, so that it keeps working with the files of a newer cluster, and should tell its user about
-// those keys, because they may be misspelt. A replica must use Load.
+// client should use it in order to keep working with the files of a newer cluster. The client should report the ignored
+// keys to its user, because they may be misspelt. A replica must use Load.
 func LoadForClient(path string) (c *Config, ignored []string, err error) {
 	data, err := readFile(path)
 	if err != nil {
@@ -51,8 +51,8 @@ func readFile(path string) ([]byte, error) {
 	return data, nil
 }
 
-// Parse parses and validates the contents of a configuration file. The error lists the problems one per line, each
-// with its key, the value and what is required. Unless name is empty, each also begins with name and a line number.
+// Parse parses and validates the contents of a configuration file. The error lists the problems one per line, each with
+// its key, the value and what is required. Unless name is empty, each line also begins with name and a line number.
 func Parse(name string, data []byte) (*Config, error) {
 	return (&parser{file: name}).parse(data)
 }

@@ -12,7 +12,7 @@ import (
 // A requirement is the reason why a value was rejected. The code that checks a value knows what is required of it,
 // but not the key or how the value was written, so describeRejection completes the sentence.
 type requirement struct {
-	must   string // must continues the words "KEY must".
+	must   string // must completes the sentence that begins with "KEY must".
 	advice string // advice says how to correct the value, and may be empty.
 }
 
@@ -50,8 +50,8 @@ func (p *parser) problems() error {
 	return errors.Join(p.errs...)
 }
 
-// place returns the prefix that locates a problem. Line 0 stands for the whole file. A text without a file name has
-// no line numbers that the user could look up.
+// place returns the prefix that locates a problem. Line 0 stands for the whole file. If there is no file name, the
+// prefix is empty, because the user could not look up a line number.
 func (p *parser) place(line int) string {
 	switch {
 	case p.file == "":
@@ -62,7 +62,7 @@ func (p *parser) place(line int) string {
 	return fmt.Sprintf("%s:%d: ", p.file, line)
 }
 
-// onLine returns the words that refer to another line of the file, if it has line numbers.
+// onLine returns a phrase that refers to another line of the file, or "" if there is no file name.
 func (p *parser) onLine(line int) string {
 	if p.file == "" {
 		return ""
@@ -84,7 +84,8 @@ func (p *parser) reject(path string, n *yaml.Node, err error) {
 	if path == "" {
 		path = "the file"
 	}
-	// An odd character is the likely cause, and the requirement would distract from it.
+	// If the value has an invisible or look-alike character, that is the likely cause, so report it instead of the
+	// requirement.
 	if odd := firstOddity(firstText(n)); odd != "" {
 		p.fail(n.Line, "%s is %s, which contains %s", path, describe(n), odd)
 		return
@@ -92,7 +93,7 @@ func (p *parser) reject(path string, n *yaml.Node, err error) {
 	p.fail(n.Line, "%s", describeRejection(path, describe(n), err))
 }
 
-// rejectKey reports that the value of a key, which may be its default, does not fit the other values.
+// rejectKey reports that the value of a key, which may be its default, conflicts with the other values.
 func (p *parser) rejectKey(name string, r requirement) {
 	for _, k := range keysOf(p.config) {
 		if k.name != name {

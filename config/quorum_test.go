@@ -31,7 +31,7 @@ func TestAnAdminQuorumOf1IsLeftOut(t *testing.T) {
 	text, err := one.YAML()
 	if err != nil || one.Digest() != absent.Digest() || one.RulesVersion != 0 ||
 		bytes.Contains(text, []byte("admin_quorum")) {
-		t.Errorf("admin_quorum 1 shows in the digest, the version or the file: %v\n%s", err, text)
+		t.Errorf("admin_quorum 1 appears in the digest, the version or the file: %v\n%s", err, text)
 	}
 }
 
@@ -39,7 +39,7 @@ func TestAdminQuorumIsASharedValue(t *testing.T) {
 	old, raised := parse(t, withAdmins(0, 1, 2)), parse(t, withAdmins(0, 1, 2)+"admin_quorum: 2\n")
 	settings := EncodeValues(raised.Shared())
 	if got := old.Differs(settings); !slices.Equal(got, []string{"rules_version", "admin_quorum"}) {
-		t.Errorf("the files differ in %q", got)
+		t.Errorf("Differs = %q, want rules_version and admin_quorum", got)
 	}
 	next, err := old.WithShared(settings)
 	if err != nil || next.AdminQuorum != 2 || next.Digest() != raised.Digest() {
@@ -49,7 +49,8 @@ func TestAdminQuorumIsASharedValue(t *testing.T) {
 		t.Errorf("YAML loses admin_quorum: %v", err)
 	}
 	if err := old.SetAgreed("admin_quorum", "2"); err != nil || old.RulesVersion != 1 || old.Digest() != raised.Digest() {
-		t.Errorf("SetAgreed gives rules_version %d and a different digest: %v", old.RulesVersion, err)
+		t.Errorf("after SetAgreed, rules_version is %d (error: %v); want 1, and the same digest as the file",
+			old.RulesVersion, err)
 	}
 }
 

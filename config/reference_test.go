@@ -53,7 +53,7 @@ func TestTheReferenceHasEveryKey(t *testing.T) {
 	for _, name := range []string{keyNodes, keyClients, keyClusterID, keyFormerIDs, keyReplyHosts, keyPublicHosts,
 		keyAdmins, keyEpoch, keySealed} {
 		if !others[name] {
-			t.Errorf("%s lacks %s", referenceName, name)
+			t.Errorf("%s does not describe the key %s", referenceName, name)
 		}
 		delete(others, name)
 	}

@@ -215,7 +215,7 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c, err := Parse("f", []byte(tt.text))
 			if err == nil {
-				t.Fatalf("accepted: %+v", c)
+				t.Fatalf("Parse accepted the file, and returned %+v", c)
 			}
 			if c != nil {
 				t.Error("got both a configuration and an error")
@@ -230,11 +230,11 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 func TestAllProblemsAreReportedAtOnceUpToALimit(t *testing.T) {
 	_, err := Parse("f", []byte(four+"loss%: 101\ndepth: 0\nlos: 1\n"))
 	if err == nil || strings.Count(err.Error(), "\n") != 2 {
-		t.Errorf("want three lines:\n%v", err)
+		t.Errorf("want an error with three lines, got:\n%v", err)
 	}
 	_, err = Parse("f", []byte(four+strings.Repeat("los: 1\n", 100)))
 	if err == nil || !strings.HasSuffix(err.Error(), "\nf: too many problems; 80 more not shown") {
-		t.Errorf("no limit:\n%v", err)
+		t.Errorf("want the list of problems to be cut short, got:\n%v", err)
 	}
 }
 

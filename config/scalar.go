@@ -15,7 +15,7 @@ type scalar struct {
 	raw  string
 }
 
-// errKind reports that a value is not of the expected type. The caller knows the type, and words the message.
+// errKind reports that a value is not of the expected type. The caller knows the type, and supplies the message.
 var errKind = errors.New("the value has the wrong type")
 
 // decimal parses an integer in plain decimal digits.

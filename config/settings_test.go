@@ -11,7 +11,7 @@ import (
 // TestEveryAgreedKeyIsASetting guards against a key that the digest would not cover.
 func TestEveryAgreedKeyIsASetting(t *testing.T) {
 	c := defaults()
-	c.RulesVersion, c.AppVersion, c.AdminQuorum = 1, 1, 2 // Their defaults are left out.
+	c.RulesVersion, c.AppVersion, c.AdminQuorum = 1, 1, 2 // Agreed omits these keys while they have their defaults.
 	for _, k := range keysOf(c) {
 		if covered := slices.Contains(c.Agreed(), Value{k.name, k.kind.text()}); covered != k.agreed {
 			t.Errorf("%s: agreed is %v in the table of keys, but %v in package rules", k.name, k.agreed, covered)

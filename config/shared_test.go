@@ -32,7 +32,7 @@ func TestSharedValuesReplaceThoseOfAFile(t *testing.T) {
 	}
 	settings := EncodeValues(next.Shared())
 	if got := fmt.Sprint(file.Differs(settings)); got != "[nodes max_clients]" {
-		t.Errorf("the file differs in %s", got)
+		t.Errorf("Differs = %s, want nodes and max_clients", got)
 	}
 	got, err := file.WithShared(settings)
 	if err != nil {
@@ -40,13 +40,13 @@ func TestSharedValuesReplaceThoseOfAFile(t *testing.T) {
 	}
 	if got.MaxClients != 20000 || got.Present() != 5 || !got.Nodes[0].Removed || got.Nodes[4] != next.Nodes[4] ||
 		got.MaxPending != 6*256 {
-		t.Errorf("%+v", got)
+		t.Errorf("WithShared = %+v, want the new nodes and max_clients, and max_pending raised to fit", got)
 	}
 	if got.ClusterID != file.ClusterID || file.MaxClients == 20000 || file.Nodes[0].Removed {
-		t.Error("the cluster or the file has changed")
+		t.Error("WithShared changed the cluster id or modified its receiver")
 	}
 	if again := got.Differs(settings); len(again) > 0 {
-		t.Errorf("the result differs from itself in %s", again)
+		t.Errorf("the result of WithShared differs from its settings in %s", again)
 	}
 	// The new configuration is also valid as a file.
 	text, err := got.YAML()
@@ -62,7 +62,8 @@ func TestSharedValuesReplaceThoseOfAFile(t *testing.T) {
 	}
 }
 
-// The rules word their refusals in frozen texts. Users get the same explanation as for a file instead.
+// The texts with which the rules refuse values are frozen. Users do not see those texts, but get the same explanation
+// as for a mistake in a file.
 func TestRefusedSharedValuesAreExplainedLikeThoseInAFile(t *testing.T) {
 	file := keyedNodes(t, 4, "")
 	for _, tt := range []struct{ name, value, want string }{
@@ -90,7 +91,7 @@ func TestSharedValuesThatNoClusterCanHaveAreRefused(t *testing.T) {
 	} {
 		if _, err := file.WithShared(EncodeValues(change(file.Shared()))); err == nil ||
 			!strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("got error %v, want %q", err, want)
 		}
 	}
 	if _, err := DecodeValues([]byte{0xff, 0xff, 0xff, 0xff}); err == nil {
@@ -124,7 +125,7 @@ func TestAllReplicasRefuseSettingsWithTheSameWords(t *testing.T) {
 	settings := EncodeValues(append(c.Shared(), Value{"shoe", "1"}, Value{"hat", "2"}, Value{"sock", "3"}))
 	for range 50 {
 		if _, err := ParseShared(c.ClusterID, settings); err == nil || !strings.HasPrefix(err.Error(), "hat is unknown") {
-			t.Fatalf("got %v", err)
+			t.Fatalf("got %v, want an error about the first unknown name, hat", err)
 		}
 	}
 }

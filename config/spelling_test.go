@@ -36,12 +36,12 @@ func TestValuesAreReadAsPeopleWriteThem(t *testing.T) {
 		`listen: DB1.`:                   func(c *Config) bool { return c.Listen == "db1" },
 	} {
 		if c := parse(t, four+line+"\n"); !want(c) {
-			t.Errorf("%s gives %+v", line, c)
+			t.Errorf("the line %s was misread as %+v", line, c)
 		}
 	}
 	quoted := parse(t, strings.ReplaceAll(sample, "30001", `"30001"`))
 	if !reflect.DeepEqual(quoted, parse(t, sample)) {
-		t.Errorf("a port in quotes gives %+v", quoted.Nodes)
+		t.Errorf("with a port in quotes, the nodes were misread as %+v", quoted.Nodes)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestAFileMeansTheSameHoweverItIsSaved(t *testing.T) {
 		"with unusual characters in comments": sample + "#\t“as\u00a0is”\n",
 	} {
 		if c := parse(t, text); !reflect.DeepEqual(c, want) {
-			t.Errorf("when saved %s, the file gives %+v", how, c)
+			t.Errorf("when saved %s, the file was misread as %+v", how, c)
 		}
 	}
 }

@@ -31,9 +31,8 @@ func (p *parser) decode(data []byte) ([]byte, error) {
 	return yamlVersion.ReplaceAll(bytes.ToValidUTF8(text, []byte(string(utf8.RuneError))), []byte("$1#$2")), nil
 }
 
-// oddity describes a character that looks like another one or is invisible, and returns
-// "" for all others. Word processors, web pages and chats insert such characters into
-// copied text.
+// oddity describes a character that looks like another one or is invisible, and returns "" for all others. Word
+// processors, web pages and chat programs insert such characters into copied text.
 func oddity(r rune) string {
 	var name, remedy string
 	switch {
@@ -62,7 +61,7 @@ func oddity(r rune) string {
 	return fmt.Sprintf("%s (U+%04X); %s", name, r, remedy)
 }
 
-// firstOddity describes the first odd character of a text, or returns "".
+// firstOddity returns the result of oddity for the first such character in text, or "" if there is none.
 func firstOddity(text string) string {
 	for _, r := range text {
 		if odd := oddity(r); odd != "" {

@@ -42,7 +42,7 @@ func (c *Config) versions() rules.Versions {
 	return v
 }
 
-// needsVersion1 returns the name of a value that version 0 of the rules does not know, or "".
+// needsVersion1 returns the name of a key whose value requires version 1 of the rules, or "" if there is none.
 func (c *Config) needsVersion1() string {
 	switch {
 	case c.AppVersion > 0:
@@ -57,7 +57,7 @@ func (c *Config) needsVersion1() string {
 func (p *parser) checkVersions() {
 	c := p.config
 	if needed := c.versions().Rules; c.RulesVersion < needed {
-		p.note("%s was raised from %d to %d, because %s requires that",
+		p.note("%s was raised from %d to %d, because %s requires it",
 			rules.RulesVersionName, c.RulesVersion, needed, c.needsVersion1())
 		c.RulesVersion = needed
 	}

@@ -11,18 +11,19 @@ func TestVersion0IsLeftOut(t *testing.T) {
 	absent, zero := parse(t, nodesOnly(4)), parse(t, nodesOnly(4)+"rules_version: 0\napp_version: 0\n")
 	text, err := zero.YAML()
 	if err != nil || zero.Digest() != absent.Digest() || bytes.Contains(text, []byte("_version")) {
-		t.Errorf("version 0 shows in the digest or in the file: %v\n%s", err, text)
+		t.Errorf("version 0 appears in the digest or in the file: %v\n%s", err, text)
 	}
 }
 
 func TestVersionsAreSharedValues(t *testing.T) {
 	old, raised := parse(t, nodesOnly(4)), parse(t, nodesOnly(4)+"app_version: 3\n")
 	if raised.RulesVersion != 1 || raised.Digest() == old.Digest() {
-		t.Fatalf("app_version 3 gives rules_version %d and digest %s", raised.RulesVersion, raised.Digest())
+		t.Fatalf("app_version 3 gives rules_version %d and digest %s, want 1 and a new digest",
+			raised.RulesVersion, raised.Digest())
 	}
 	settings := EncodeValues(raised.Shared())
 	if got := old.Differs(settings); !slices.Equal(got, []string{"rules_version", "app_version"}) {
-		t.Errorf("the files differ in %q", got)
+		t.Errorf("Differs = %q, want rules_version and app_version", got)
 	}
 	next, err := old.WithShared(settings)
 	if err != nil || next.Digest() != raised.Digest() {
@@ -36,7 +37,7 @@ func TestVersionsAreSharedValues(t *testing.T) {
 func TestSetAgreedOnlyRaisesVersions(t *testing.T) {
 	c := parse(t, nodesOnly(4))
 	if err := c.SetAgreed("app_version", "2"); err != nil || c.AppVersion != 2 || c.RulesVersion != 1 {
-		t.Fatalf("the versions are %d and %d, %v", c.RulesVersion, c.AppVersion, err)
+		t.Fatalf("rules_version is %d and app_version is %d (error: %v), want 1 and 2", c.RulesVersion, c.AppVersion, err)
 	}
 	for _, test := range []struct{ name, value, want string }{
 		{"app_version", "1", `must be at least 2, got "1"; a version cannot be lowered`},

@@ -88,7 +88,7 @@ func (p *parser) mapping(path string, n *yaml.Node, fields []field) {
 // plausibleKey matches the names that a later release might give to a key.
 var plausibleKey = regexp.MustCompile(`^[a-z][a-z0-9_]{0,63}$`)
 
-// rejectUnknownKey reports that k is none of the fields of the mapping at path.
+// rejectUnknownKey reports that k does not match any field of the mapping at path.
 func (p *parser) rejectUnknownKey(path string, k *yaml.Node, fields []field) {
 	key := describe(k)
 	if path != "" {

@@ -17,7 +17,7 @@ func TestReaderReadsWhatWasAppended(t *testing.T) {
 	if want := []byte{
 		7, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 0, 0, 0, 0, 0, 0, 0, 4, 't', 'e', 'x', 't',
 	}; !bytes.HasPrefix(b, want) {
-		t.Fatalf("% x", b)
+		t.Fatalf("the encoding is % x, want big-endian integers and length-prefixed strings", b)
 	}
 	r := NewReader(b)
 	if r.U8() != 7 || r.U16() != 0x0102 || r.U32() != 0x03040506 || r.U64() != 0x0708090a0b0c0d0e ||
@@ -32,14 +32,14 @@ func TestReaderReadsWhatWasAppended(t *testing.T) {
 func TestReaderFailureSticks(t *testing.T) {
 	r := NewReader([]byte{0, 0, 0, 9, 1, 2, 3})
 	if r.Bytes() != nil || !errors.Is(r.Err(), ErrShort) {
-		t.Errorf("length beyond the end: %v", r.Err())
+		t.Errorf("reading a string that runs past the end: got error %v, want ErrShort", r.Err())
 	}
 	first := r.Err()
 	if r.U8() != 0 || r.U16() != 0 || r.U32() != 0 || r.U64() != 0 || r.Bytes() != nil || !r.Digest().IsZero() {
 		t.Error("reading continued after a failure")
 	}
 	if !errors.Is(r.Done(), first) {
-		t.Errorf("%v, want %v", r.Done(), first)
+		t.Errorf("Done = %v, want the first error, %v", r.Done(), first)
 	}
 }
 
@@ -56,6 +56,6 @@ func TestReaderBytesCannotBeAppendedOver(t *testing.T) {
 	r := NewReader(b)
 	_ = append(r.Bytes(), "XXXX"...)
 	if !bytes.HasSuffix(b, []byte("next")) {
-		t.Errorf("%q", b)
+		t.Errorf("appending to the result of Bytes overwrote the input, which is now %q", b)
 	}
 }

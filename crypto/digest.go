@@ -32,7 +32,7 @@ const (
 	TagRequest    Tag = "pbft1/request\x00"    // one request, for signed replies
 	TagBatch      Tag = "pbft1/batch\x00"      // a batch's header
 	TagNull       Tag = "pbft1/null\x00"       // the null batch at one sequence number
-	TagGroup      Tag = "pbft1/group\x00"      // a leaf of groups_root; also what a client signs
+	TagGroup      Tag = "pbft1/group\x00"      // leaf of groups_root; also what a client signs
 	TagBlock      Tag = "pbft1/block\x00"      // a reply block
 	TagResult     Tag = "pbft1/result\x00"     // leaf of results_root
 	TagValue      Tag = "pbft1/value\x00"      // one result's bytes

@@ -12,7 +12,7 @@ func TestHashIsOverTagClusterAndParts(t *testing.T) {
 		want := Digest(sha256.Sum256([]byte("pbft1/batch\x00" + string(testCluster[:]) + text)))
 		for _, cut := range []int{0, size / 2, size} {
 			if got := testCluster.Hash(TagBatch, []byte(text[:cut]), nil, []byte(text[cut:])); got != want {
-				t.Errorf("%d bytes cut at %d: %s, want %s", size, cut, got.Hex(), want.Hex())
+				t.Errorf("%d bytes split at %d: Hash = %s, want %s", size, cut, got.Hex(), want.Hex())
 			}
 		}
 	}
@@ -21,7 +21,7 @@ func TestHashIsOverTagClusterAndParts(t *testing.T) {
 func TestNoTagIsAPrefixOfAnother(t *testing.T) {
 	for i, a := range allTags {
 		if !strings.HasPrefix(string(a), "pbft1/") || strings.IndexByte(string(a), 0) != len(a)-1 {
-			t.Errorf("tag %q: want pbft1/, a name, one NUL", a)
+			t.Errorf("tag %q must consist of pbft1/, a name and a single NUL", a)
 		}
 		for j, b := range allTags {
 			if i != j && strings.HasPrefix(string(b), string(a)) {
@@ -34,7 +34,7 @@ func TestNoTagIsAPrefixOfAnother(t *testing.T) {
 func TestShortInputsAreHashedWithoutAllocating(t *testing.T) {
 	input := make([]byte, 400)
 	if n := testing.AllocsPerRun(10, func() { testCluster.Hash(TagNode, input) }); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations, want none", n)
 	}
 }
 
@@ -42,10 +42,10 @@ func TestTwoAtOnceHashAsEachAlone(t *testing.T) {
 	x, y := make([]byte, 700), []byte("y")
 	hash := testCluster.Hash
 	if a, b := testCluster.HashPair(TagValue, x, y); a != hash(TagValue, x) || b != hash(TagValue, y) {
-		t.Errorf("pair: %s, %s", a, b)
+		t.Errorf("HashPair = %s, %s; want the same digests as from Hash", a, b)
 	}
 	if n := testing.AllocsPerRun(10, func() { testCluster.HashPair(TagValue, x, y) }); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations, want none", n)
 	}
 }
 
@@ -53,7 +53,7 @@ func TestManyAtOnceHashAsEachAlone(t *testing.T) {
 	heads, bodies := [][]byte{{1, 2}, nil, {3}}, [][]byte{make([]byte, 700), []byte("y"), nil}
 	var sums [3]Digest
 	if n := testing.AllocsPerRun(1, func() { testCluster.HashAll(TagBucket, sums[:], heads, bodies) }); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations, want none", n)
 	}
 	for i, got := range sums {
 		if want := testCluster.Hash(TagBucket, heads[i], bodies[i]); got != want {
@@ -65,7 +65,7 @@ func TestManyAtOnceHashAsEachAlone(t *testing.T) {
 func TestDigestText(t *testing.T) {
 	d := Digest{0x01, 0x23, 0x45, 0x67, 0x89}
 	if d.String() != "01234567" || d.Hex() != "0123456789"+strings.Repeat("0", 54) || ClusterID(d).String() != "01234567" {
-		t.Errorf("%s, %s, %s", d, d.Hex(), ClusterID(d))
+		t.Errorf("String = %s, Hex = %s, ClusterID.String = %s; want 8, 64 and 8 digits", d, d.Hex(), ClusterID(d))
 	}
 	if d.IsZero() || !(Digest{}).IsZero() {
 		t.Error("IsZero must be true only for the zero digest")
@@ -83,6 +83,6 @@ func TestNullBatchesDifferByEpochAndNumber(t *testing.T) {
 		}
 	}
 	if len(seen) != 9 {
-		t.Errorf("%d digests, want 9", len(seen))
+		t.Errorf("got %d distinct digests, want 9", len(seen))
 	}
 }

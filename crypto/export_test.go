@@ -16,7 +16,7 @@ var testCluster = func() (c ClusterID) {
 	return c
 }()
 
-// allTags are the tags of version 1.
+// allTags lists the tags that the golden vectors cover.
 var allTags = []Tag{
 	TagRequest, TagBatch, TagNull, TagGroup, TagBlock, TagResult, TagValue, TagLeaf, TagNode, TagBucket,
 	TagClient, TagClientPage, TagCheckpoint, TagViewChange, TagNewView, TagReply, TagConfig, TagRejoin, TagOpen,

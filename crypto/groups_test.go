@@ -32,7 +32,7 @@ func TestGroupsGetTheSameVerdictAloneAndTogether(t *testing.T) {
 			alone := request.VerifyGroups(crypto.TestCluster, []request.GroupView{odd})
 			together := request.VerifyGroups(crypto.TestCluster, []request.GroupView{parse(good), odd})
 			if alone != nil || together != nil {
-				t.Errorf("key %s, point %s: alone %v, together %v", key, point, alone, together)
+				t.Errorf("key %s, point %s: got error %v alone and %v in a batch, want none", key, point, alone, together)
 			}
 		}
 	}

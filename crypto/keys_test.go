@@ -15,7 +15,7 @@ func TestSignaturesVerify(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !ed25519.Verify(s.Public(), append(append([]byte(TagCheckpoint), testCluster[:]...), message...), sig[:]) {
-		t.Error("honest signatures are plain Ed25519 over tag, cluster and message")
+		t.Error("the signature is not a plain Ed25519 signature of the tag, the cluster id and the message")
 	}
 }
 
@@ -40,7 +40,7 @@ func TestSignaturesOfAnythingElseDoNotVerify(t *testing.T) {
 		"not a point on the curve": Verify(bytes.Repeat([]byte{2}, 32), testCluster, TagCheckpoint, message, sig[:]),
 	} {
 		if err == nil {
-			t.Errorf("%s: verifies", name)
+			t.Errorf("%s: Verify succeeded, want an error", name)
 		}
 	}
 }
@@ -52,7 +52,7 @@ func TestDevelopmentKeysDiffer(t *testing.T) {
 		seen[string(DevelopmentSigner(ClusterID{}, index).Public())] = true
 	}
 	if len(seen) != 16 {
-		t.Errorf("%d keys, want 16", len(seen))
+		t.Errorf("got %d distinct keys, want 16", len(seen))
 	}
 }
 
@@ -120,6 +120,6 @@ func TestVerifyRefusesScalarsAboveTheOrder(t *testing.T) {
 		sig[32+i], carry = byte(sum), sum>>8
 	}
 	if err := Verify(s.Public(), testCluster, TagReply, []byte("m"), sig[:]); err == nil {
-		t.Error("s + l verifies")
+		t.Error("Verify accepted a signature whose scalar is s + l")
 	}
 }

@@ -76,15 +76,16 @@ func KindOfKey(key any) string {
 }
 
 // CheckPublicKey returns an error if a key is not a point on the curve, is not in canonical form, or has small order.
+// The error's text is worded to follow "the key is".
 func CheckPublicKey(key PublicKey) error {
 	p, err := new(edwards25519.Point).SetBytes(key)
 	switch {
 	case err != nil:
-		return errors.New("no public key: it is not on the curve")
+		return errors.New("invalid, because it is not on the curve")
 	case !bytes.Equal(p.Bytes(), key):
-		return errors.New("a key that is not in its canonical form: make a new one")
+		return errors.New("not in canonical form: generate a new key")
 	case new(edwards25519.Point).MultByCofactor(p).Equal(edwards25519.NewIdentityPoint()) == 1:
-		return errors.New("a key of small order, for which anybody can sign: make a new one")
+		return errors.New("of small order, so anybody can forge its signatures: generate a new key")
 	}
 	return nil
 }

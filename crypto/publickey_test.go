@@ -24,7 +24,7 @@ func TestPublicKeysAreReadAsPeoplePasteThem(t *testing.T) {
 		if err != nil {
 			t.Errorf("%q: %v", text, err)
 		} else if got := FormatPublicKey(key); got != line {
-			t.Errorf("%q is %s", text, got)
+			t.Errorf("%q was parsed as the wrong key %s", text, got)
 		}
 	}
 }
@@ -43,7 +43,7 @@ func TestPublicKeysThatCannotIdentifyAnybodyAreRefused(t *testing.T) {
 		{"MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZg==", "43 bytes"},
 	} {
 		if _, err := ParsePublicKey(test.text); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%q: %v, want %q", test.text, err, test.want)
+			t.Errorf("%q: got error %v, want %q", test.text, err, test.want)
 		}
 	}
 	for _, text := range []string{
@@ -52,7 +52,7 @@ func TestPublicKeysThatCannotIdentifyAnybodyAreRefused(t *testing.T) {
 			"-----END PRIVATE KEY-----",
 	} {
 		if _, err := ParsePublicKey(text); !errors.Is(err, ErrPrivateKey) {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("%q: got error %v, want ErrPrivateKey", text, err)
 		}
 	}
 	for _, point := range smallOrder {
@@ -65,7 +65,7 @@ func TestPublicKeysThatCannotIdentifyAnybodyAreRefused(t *testing.T) {
 		}
 	}
 	if err := CheckPublicKey(bytes.Repeat([]byte{2}, 32)); err == nil || !strings.Contains(err.Error(), "curve") {
-		t.Errorf("not a point on the curve: %v", err)
+		t.Errorf("CheckPublicKey = %v, want an error that says that the key is not on the curve", err)
 	}
 }
 
@@ -79,7 +79,7 @@ func FuzzParsePublicKey(f *testing.F) {
 		}
 		again, err := ParsePublicKey(FormatPublicKey(key))
 		if err != nil || !bytes.Equal(again, key) {
-			t.Errorf("%q: %x, then %x, %v", text, key, again, err)
+			t.Errorf("%q was parsed as %x, but a round trip gave %x, %v", text, key, again, err)
 		}
 	})
 }

@@ -296,7 +296,7 @@ func TestGoldenVectors(t *testing.T) {
 	t.Fatalf("%s has %d more lines than the computed vectors", vectorsFile, len(wantLines)-len(gotLines))
 }
 
-// The file must be consistent in itself: each group's canonical bytes must decode to the fields listed beside them.
+// The file must be self-consistent: each group's canonical bytes must decode to the fields listed beside them.
 func TestGoldenGroupsParse(t *testing.T) {
 	file, err := os.ReadFile(vectorsFile)
 	if err != nil {
@@ -307,7 +307,7 @@ func TestGoldenGroupsParse(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(v.Groups) == 0 {
-		t.Fatal("no groups")
+		t.Fatal("the vectors file has no groups")
 	}
 	for _, want := range v.Groups {
 		g, err := request.ParseGroup(want.Canonical)
@@ -317,14 +317,14 @@ func TestGoldenGroupsParse(t *testing.T) {
 		}
 		if string(g.Client) != want.Client || g.Session != want.Session || g.Origin != want.Origin ||
 			!bytes.Equal(g.Signature, want.Signature) || !bytes.Equal(g.Signed(), want.Signed) {
-			t.Errorf("%s: parsed %+v", want.Name, g)
+			t.Errorf("%s: the parsed group %+v differs from the vector", want.Name, g)
 		}
 		c := g.Cursor()
 		for i, w := range want.Requests {
 			var r request.Request
 			if !c.Next(&r) || r.Number != w.Number || uint8(r.Kind) != w.Kind || !bytes.Equal(r.Op, w.Op) ||
 				!bytes.Equal(crypto.AppendU64(nil, r.ClientTime), w.ClientTime) || string(r.ReplyURL) != w.ReplyURL {
-				t.Errorf("%s: request %d is %+v", want.Name, i, r)
+				t.Errorf("%s: request %d is %+v, which differs from the vector", want.Name, i, r)
 			}
 		}
 	}

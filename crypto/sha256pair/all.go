@@ -19,7 +19,7 @@ type messages struct {
 	heads, bodies [][]byte
 }
 
-// start appends the part of message i that precedes its body to b, which must be empty.
+// start appends the prefix and the head of message i to b, which must be empty.
 func (m *messages) start(b []byte, i int) []byte {
 	b = append(b, m.prefix...)
 	if m.heads != nil {

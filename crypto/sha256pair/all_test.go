@@ -24,7 +24,8 @@ func checkAll(t *testing.T, m *messages) {
 				start = append(start, m.heads[i]...)
 			}
 			if sums[i] != reference(start, body) {
-				t.Fatalf("%s: message %d of %d, with %d and %d bytes, has the wrong sum", name, i, len(sums), len(start), len(body))
+				t.Fatalf("%s: message %d of %d, with a %d-byte prefix and a %d-byte body, has the wrong sum",
+					name, i, len(sums), len(start), len(body))
 			}
 		}
 	}

@@ -5,7 +5,7 @@ package sha256pair
 import "testing"
 
 func init() {
-	if hasVectors { // test this even where SumAll would prefer the SHA instructions
+	if hasVectors { // Test sumEights even where SumAll would prefer the SHA instructions.
 		ways["eights"] = sumEights[[32]byte]
 	}
 }
@@ -16,7 +16,8 @@ func TestWithoutTheInstructionsTheSumsAreTheSame(t *testing.T) {
 	hasSHA = false
 	da, db := Sum(prefix, a, prefix, b)
 	if da != reference(prefix, a) || db != reference(prefix, b) {
-		t.Errorf("the two sums are correct: %v and %v", da == reference(prefix, a), db == reference(prefix, b))
+		t.Errorf("wrong sum (first correct: %v, second correct: %v)",
+			da == reference(prefix, a), db == reference(prefix, b))
 	}
 	if n := testing.AllocsPerRun(100, func() { Sum(prefix, a, prefix, b) }); n != 0 {
 		t.Errorf("%v allocations, want none", n)

@@ -56,7 +56,7 @@ func TestEveryLengthHashesAsItDoesAlone(t *testing.T) {
 			check := func(na, nb int) {
 				t.Helper()
 				if da, db := sum(prefix, a[:na], b[:nb]); da != wantA[na] || db != wantB[nb] {
-					t.Fatalf("prefix of %d bytes, messages of %d and %d bytes: the sums are correct: %v and %v",
+					t.Fatalf("prefix of %d bytes, messages of %d and %d bytes: wrong sum (first ok: %v, second ok: %v)",
 						p, na, nb, da == wantA[na], db == wantB[nb])
 				}
 			}
@@ -85,7 +85,7 @@ func TestLongMessagesAtAnyAddressHashAsTheyDoAlone(t *testing.T) {
 			}
 			da, db := sum(prefix, a, b)
 			if da != reference(prefix, a) || db != reference(prefix, b) {
-				t.Fatalf("prefix of %d bytes, messages of %d and %d bytes: the sums are correct: %v and %v",
+				t.Fatalf("prefix of %d bytes, messages of %d and %d bytes: wrong sum (first ok: %v, second ok: %v)",
 					len(prefix), len(a), len(b), da == reference(prefix, a), db == reference(prefix, b))
 			}
 		}
@@ -100,7 +100,7 @@ func TestEachMessageHasItsPrefix(t *testing.T) {
 		a, b := data[r.Intn(64):][:r.Intn(1000)], data[1000+r.Intn(64):][:r.Intn(900)]
 		for name, sum := range map[string]func(pa, a, pb, b []byte) (da, db [32]byte){"Sum": Sum, "crypto/sha256": sumEach} {
 			if da, db := sum(pa, a, pb, b); da != reference(pa, a) || db != reference(pb, b) {
-				t.Fatalf("%s, prefixes of %d and %d bytes, messages of %d and %d bytes: the sums are correct: %v and %v",
+				t.Fatalf("%s, prefixes of %d and %d bytes, messages of %d and %d bytes: wrong sum (first ok: %v, second ok: %v)",
 					name, len(pa), len(pb), len(a), len(b), da == reference(pa, a), db == reference(pb, b))
 			}
 		}

@@ -117,8 +117,8 @@ func (l *lane) next(m []byte) (p *byte, n int) {
 	return nil, 0
 }
 
-// finish hashes the blocks that have no counterpart in the other lane. Hashing them in
-// both lanes takes no longer than in one.
+// finish hashes the blocks that have no counterpart in the other lane. It passes them to both inputs of blocks2 and
+// discards the second result, which takes no longer than hashing them once.
 func (l *lane) finish(m []byte) {
 	var unused state
 	for p, n := l.next(m); n > 0; p, n = l.next(m) {

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// start returns a cluster with keys in which the opening has been executed.
+// start returns a cluster with keys in which the steps in opening have been executed.
 func start(t *testing.T, newApp func() statemachine.StateMachine) (context.Context, *replicatest.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

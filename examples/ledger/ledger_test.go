@@ -18,7 +18,8 @@ var opening = []step{
 	{"north", "deposit north/anna 1000", "OK"},
 }
 
-// play executes the opening and then the steps, one per second, and checks their results and their determinism.
+// play executes the steps in opening and then the given ones, one per second, and checks their results and their
+// determinism.
 func play(t *testing.T, version uint64, steps ...step) {
 	t.Helper()
 	steps = append(opening[:len(opening):len(opening)], steps...)

@@ -1,8 +1,8 @@
 // Command ledger is a server that keeps the accounts of several banks which do not trust each other. It is the example
 // of docs/application.md, and has all the flags and commands of pbftd.
 //
-// Each bank is a client of the cluster, and manages the accounts whose names start with its own and a slash, such as
-// north/anna. Operations are lines of text:
+// Each bank is a client of the cluster, and manages the accounts whose names start with the bank's name and a slash,
+// such as north/anna. Operations are lines of text:
 //
 //	open ACCOUNT                       open an empty account
 //	deposit ACCOUNT AMOUNT             add money that the bank has received outside the ledger
