@@ -21,7 +21,7 @@ func TestOnlyVotersCount(t *testing.T) {
 		{SetOf(0, 1, 5), true, true},
 	} {
 		if vouch, decide := v.Vouch(test.set), v.Decide(test.set); vouch != test.vouch || decide != test.decide {
-			t.Errorf("%v: Vouch is %v and Decide is %v", slices.Collect(test.set.All()), vouch, decide)
+			t.Errorf("wrong verdict for the set %v: Vouch = %v, Decide = %v", slices.Collect(test.set.All()), vouch, decide)
 		}
 	}
 	if everybody := ^Set(0); (Voters{}).Vouch(everybody) || (Voters{}).Decide(everybody) {
@@ -39,11 +39,11 @@ func TestAReplicaHasOneStatementInATally(t *testing.T) {
 	tally.Add(0, "new")
 	tally.Add(1, "old")
 	if s, ok := tally.Agreed(v); ok {
-		t.Fatalf("agreed on %q", s)
+		t.Fatalf("Agreed = %q, want no agreement", s)
 	}
 	tally.Add(2, "new")
 	if s, ok := tally.Agreed(v); !ok || s != "new" {
-		t.Fatalf("got %q, %v", s, ok)
+		t.Fatalf("Agreed = %q, %v; want \"new\", true", s, ok)
 	}
 	if s, ok := tally.Agreed(NewVoters(0, 1, 3, 5)); ok {
 		t.Fatalf("agreed on %q with a replica that has lost its vote", s)
@@ -57,7 +57,7 @@ func TestFaultyReplicasCannotRaiseANumber(t *testing.T) {
 		t.Errorf("got %d, %v; want 7", n, ok)
 	}
 	if n, ok := NewVoters(1, 3, 5, 6).Reached(of); ok {
-		t.Errorf("got %d from one voter", n)
+		t.Errorf("Reached = %d although only one voter has reported, want no result", n)
 	}
 }
 
@@ -76,11 +76,11 @@ func TestAskWaitsForNoSilentReplica(t *testing.T) {
 		}, func(s string) string { return s })
 	}
 	if s, err := ask("a lie", "silent", "true", "true"); s != "true" || err != nil {
-		t.Errorf("got %q, %v", s, err)
+		t.Errorf("Ask = %q, %v; want \"true\"", s, err)
 	}
 	_, err := ask("a lie", "down", "true", "down")
 	d, ok := errors.AsType[*Disagreement](err)
 	if !ok || d.Failed(func(err error) bool { return errors.Is(err, errDown) }) != SetOf(1, 3) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want a Disagreement in which replicas 1 and 3 are down", err)
 	}
 }

@@ -59,7 +59,7 @@ func Ask[T any, S comparable](
 	return none, d
 }
 
-// A Failure is the error from asking one replica. The replica may have chosen its text, which is therefore untrusted.
+// A Failure is the error from asking one replica. Its text may come from the replica, and is therefore untrusted.
 type Failure struct {
 	Replica int
 	Err     error

@@ -1,11 +1,11 @@
 package agree
 
-// A Read counts the answers to a linearizable read while writes go on (docs/protocol.md section 10).
+// A Read counts the answers to a linearizable read while writes continue (docs/protocol.md section 10).
 //
-// Each replica first answers from its current state, which is at or above its read floor, and says which batch that
-// state reflects. If the answers differ, the caller asks the replicas about the batch that [Read.Batch] returns.
-// All first answers must come from the epoch whose voters are passed in. The zero value has no answers. A Read is
-// not safe for concurrent use.
+// Each replica first answers from its current state, and says which batch that state reflects. It waits until it has
+// executed its read floor, the batch that its answer must include. If the answers differ, the caller asks the replicas
+// about the batch that [Read.Batch] returns. All first answers must come from the epoch whose voters are passed in. The
+// zero value has no answers. A Read is not safe for concurrent use.
 type Read[S comparable] struct {
 	first   Tally[uint64] // first holds the batch of each replica's first answer.
 	answers []pastAnswer[S]
@@ -35,13 +35,13 @@ func (r *Read[S]) AddPast(replica int, n uint64, result S) {
 	r.answers = append(r.answers, pastAnswer[S]{n, result, SetOf(replica)})
 }
 
-// Batch returns the earliest batch that is known to include every request that was answered before the read began,
-// or false until a quorum has answered. A faulty replica can raise it only until the correct ones have answered, so
-// a caller must ask again if it falls.
+// Batch returns the earliest batch that is known to include every request that was answered before the read began, or
+// false until a quorum has answered. A faulty replica can inflate the result, but only until the correct replicas have
+// answered. If the result then falls, the caller must ask the replicas about the new batch.
 func (r *Read[S]) Batch(v Voters) (uint64, bool) { return v.Covering(r.first.Of) }
 
-// Latest returns a result that f+1 voters have given as of one batch, which is not before Batch. One of those voters
-// is correct, so that batch is committed, and later reads will reflect it too.
+// Latest returns a result that f+1 voters have given as of the same batch, at or after the one that Batch returns. One
+// of those voters is correct, so that batch is committed, and later reads will reflect it too.
 func (r *Read[S]) Latest(v Voters) (n uint64, result S, ok bool) {
 	if floor, known := r.Batch(v); known {
 		return r.From(v, floor)
@@ -49,7 +49,7 @@ func (r *Read[S]) Latest(v Voters) (n uint64, result S, ok bool) {
 	return 0, result, false
 }
 
-// From returns a result that f+1 voters have given as of one batch, which is not before floor.
+// From returns a result that f+1 voters have given as of the same batch, at or after floor.
 func (r *Read[S]) From(v Voters, floor uint64) (n uint64, result S, ok bool) {
 	for _, a := range r.answers {
 		if a.n >= floor && v.Vouch(a.from) {

@@ -10,7 +10,7 @@ func TestAReadNeedsWitnessesAtABatchThatAQuorumDoesNotExceed(t *testing.T) {
 		batch, _ := r.Batch(v)
 		n, _, _ := r.Latest(v)
 		if batch != wantBatch || n != wantN {
-			t.Fatalf("%s: asks about batch %d and accepts batch %d, want %d and %d", when, batch, n, wantBatch, wantN)
+			t.Fatalf("%s: Batch = %d and Latest = %d, want %d and %d", when, batch, n, wantBatch, wantN)
 		}
 	}
 	r.AddCurrent(0, 5, "old")

@@ -9,8 +9,8 @@ import (
 // A Tally holds each replica's latest statement on one question. A statement must include everything that the
 // caller will rely on, since any other part of an answer may come from a single faulty replica.
 //
-// The voters are passed to each decision, so that statements collected before a change of members are judged by
-// the new members. The zero value is an empty tally. A Tally is not safe for concurrent use.
+// The voters are passed to each decision, so that statements collected before a change of members are counted against
+// the new set of voters. The zero value is an empty tally. A Tally is not safe for concurrent use.
 type Tally[S comparable] struct{ votes []vote[S] }
 
 type vote[S comparable] struct {

@@ -1,9 +1,9 @@
 // Package agree decides when enough replicas have said the same thing for it to be believed.
 //
-// Up to f voters of an epoch may lie, and so may every replica without a vote. If f+1 voters make the same
-// statement, at least one of them is therefore correct. That is enough for facts that never change, such as the
-// result of a request. A correct replica may lag, however, so a statement about the current state, such as
-// "this request has not been executed", needs a quorum.
+// Up to f voters of an epoch may lie, and so may every replica without a vote. So if f+1 voters make the same
+// statement, at least one of them is correct. That is enough for facts that never change, such as the result of a
+// request. A correct replica may lag, however, so a statement about the current state, such as "this request has not
+// been executed", needs a quorum.
 //
 // The Go client, package membership and the commands count replicas through this package only. The caller is
 // responsible for authenticating each replica, by a pinned key or a signature.
@@ -105,9 +105,9 @@ func (v Voters) Vouch(s Set) bool { return v.Count(s) >= v.Witnesses() }
 // other quorum, such as the one that committed a request.
 func (v Voters) Decide(s Set) bool { return v.Count(s) >= v.Quorum() }
 
-// Reached returns the highest number that f+1 voters have reached, which faulty replicas cannot raise. The
-// argument returns a voter's number, or false if that voter has not reported one. Reached returns false if
-// fewer than f+1 voters have reported a number.
+// Reached returns the highest number that f+1 voters have reached, which faulty replicas cannot raise. The function of
+// returns a voter's number, or false if that voter has not reported one. Reached returns false if fewer than f+1 voters
+// have reported a number.
 func (v Voters) Reached(of func(replica int) (uint64, bool)) (uint64, bool) {
 	numbers := v.appendSorted(make([]uint64, 0, protocol.MaxReplicas), of)
 	if len(numbers) < v.Witnesses() {
@@ -148,9 +148,9 @@ func (v Voters) appendSorted(numbers []uint64, of func(replica int) (uint64, boo
 	return numbers
 }
 
-// WitnessesWithNewcomer is like Witnesses, for a party whose configuration file may not say which replicas
-// vote. One of the listed replicas may have just been added and have no vote yet, and it may lie in addition to
-// f voters.
+// WitnessesWithNewcomer is like Witnesses, for a party whose configuration file may not say which replicas vote. One of
+// the listed replicas may have just been added and have no vote yet. That replica may be faulty in addition to the f
+// faulty voters.
 func (v Voters) WitnessesWithNewcomer() int {
 	const fewestVoters = 4
 	if v.Len() <= fewestVoters {

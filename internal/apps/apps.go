@@ -26,7 +26,7 @@ const defaultName = "log"
 var Builtin = Table{
 	{Name: defaultName, New: func() statemachine.StateMachine { return log.New() }},
 	{Name: "kv", New: func() statemachine.StateMachine { return new(kv.WithPast) }},
-	{Name: "etcd", New: etcd.New}, // Package config knows its defaults.
+	{Name: "etcd", New: etcd.New}, // This application's defaults are in package config.
 }
 
 // An App is an application that a program can run.
@@ -35,8 +35,8 @@ type App struct {
 	Name string
 	// New returns an instance for one replica.
 	New func() statemachine.StateMachine
-	// Settings holds the configuration keys whose usual defaults do not suit the application, and their values. They
-	// are written into the file of a new cluster, and have no effect on a file that exists.
+	// Settings holds the configuration keys whose usual defaults do not suit the application, and their values. They are
+	// written into the file of a new cluster, and have no effect on an existing file.
 	Settings map[string]string
 }
 

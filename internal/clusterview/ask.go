@@ -102,7 +102,7 @@ func GetStatus(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetStat
 func Describe(err error) string {
 	text := membership.Describe(err)
 	if strings.Contains(text, "this port speaks TLS") {
-		return "it speaks TLS, and only the configuration file has its key (pbft takes that file with -c)"
+		return "it speaks TLS, and only the configuration file has its key (pass that file to pbft with -c)"
 	}
 	return text
 }

@@ -11,15 +11,15 @@ type Shared struct {
 	// Pool holds the connections. If it is nil, the client has its own.
 	Pool *membership.Pool
 
-	// View, if it is not nil, is used by all administrative calls, which then must not run concurrently. The command
-	// sees in it whatever those calls have learned.
+	// View, if it is not nil, is used by all administrative calls, which then must not run concurrently. The calls update
+	// it, so the command sees whatever they have learned.
 	View *View
 }
 
 // These functions let other packages of this module reach into package pbftclient without adding internal types to its
 // API. That package imports this one and sets them, which is why they cannot name its types.
 var (
-	// Share makes the client that is created from options, a *pbftclient.Options, use shared.
+	// Share modifies options, which is a *pbftclient.Options, so that a client created from it uses shared.
 	Share func(options any, shared Shared)
 
 	// Open returns a View of the cluster of client, a *pbftclient.Client, and a context that also ends when the client

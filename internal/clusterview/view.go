@@ -37,7 +37,7 @@ const (
 // modifies the View.
 type View struct {
 	Dialer membership.Dialer // Dialer opens the connections. It must have a Pool.
-	Fixed  bool              // Fixed makes Resolve keep the members as they are, without asking.
+	Fixed  bool              // Fixed makes Resolve keep the members as they are, without asking the cluster.
 
 	// Resolved, if it is not nil, is called whenever Resolve has updated the View. Resolve returns its error.
 	Resolved func() error
@@ -129,7 +129,7 @@ func (v *View) ResolveWith(ctx context.Context, timeout, grace time.Duration) er
 	return v.Resolved()
 }
 
-// Config returns a configuration file with the cluster's id and its current shared values.
+// Config returns a copy of file with the cluster's id and its current shared values.
 func (v *View) Config(file *config.Config) (*config.Config, error) {
 	named := *file
 	named.ClusterID, _ = v.Known.ID()

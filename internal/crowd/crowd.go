@@ -1,6 +1,5 @@
-// Package crowd decides who gives way when a shared limit is reached. Refusing the newcomer would
-// let whoever fills the limit first lock everybody else out, so the party that holds the most
-// gives something up instead.
+// Package crowd decides who gives way when a shared limit is reached. Refusing the newcomer would let whoever fills the
+// limit first lock everybody else out, so an item of the party that holds the most is evicted instead.
 package crowd
 
 import (
@@ -28,12 +27,12 @@ func Source(a net.Addr) netip.Prefix {
 // A Claim is the share of a limit that one item takes.
 type Claim[P comparable] struct {
 	Party  P
-	Weight int64 // Weight is how much the item holds. An item without weight is never chosen.
-	Rank   int64 // Rank orders the items of one party: the highest gives way first.
+	Weight int64 // Weight is how much of the limit the item uses. An item with no weight is never chosen.
+	Rank   int64 // Rank orders the items of one party: the highest is evicted first.
 }
 
-// Choose returns the item that must give way: the one with the highest rank among those of the
-// party with the greatest total weight. It returns false if no item has any weight.
+// Choose returns the item to evict. It finds the party with the greatest total weight, and picks that party's item with
+// the highest rank. It returns false if no item has any weight.
 func Choose[T any, P comparable](items iter.Seq[T], claim func(T) Claim[P]) (chosen T, ok bool) {
 	type party struct {
 		weight, rank int64

@@ -37,6 +37,6 @@ func TestASourceIsWhatOneHostControls(t *testing.T) {
 		}
 	}
 	if got := Source(&net.UnixAddr{Name: "x"}); got.IsValid() {
-		t.Errorf("a Unix socket has the source %s", got)
+		t.Errorf("the source of a Unix socket is %s, want the zero prefix", got)
 	}
 }

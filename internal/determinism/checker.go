@@ -1,9 +1,9 @@
 // Package determinism finds the first batch that an application does not always execute in the same way.
 //
-// A [Checker] takes the place of the application. It lets many instances of the application execute each batch on the
-// same state, undoing the changes each time, and compares what they wrote, answered and emitted. It also compares that
-// with what replicas have recorded for the batch. Because there is only one state, the cost in memory is that of the
-// instances' caches.
+// A [Checker] takes the place of the application. It has many instances of the application execute each batch on the
+// same state, undoing the changes each time, and compares what they wrote, answered and emitted. It also compares these
+// outcomes with what replicas have recorded for the batch. All instances share one state, so only their caches need
+// extra memory.
 package determinism
 
 import (
@@ -15,8 +15,9 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// DefaultRuns is how often each batch is executed by default. Go iterates over a map with two entries in the same
-// order seven times out of eight, so a few runs would often miss that fault. This many miss it once in 4,500 tries.
+// DefaultRuns is the default number of times that each batch is executed. Go iterates over a map with two entries in
+// the same order seven times out of eight, so a few runs would often miss that fault. With 64 runs, the chance of
+// missing it is about 1 in 4,500.
 const DefaultRuns = 64
 
 const (
@@ -24,7 +25,7 @@ const (
 	cacheBudget = 256 << 20
 	// restoreBytesPerBatch is the number of bytes of state that are restored per batch, on average.
 	restoreBytesPerBatch = 64 << 10
-	// minRuns allows for one instance that is restored again and again, and two that are not.
+	// minRuns allows for one instance that is restored repeatedly, and two that are not.
 	minRuns = 3
 )
 
@@ -32,26 +33,27 @@ const (
 type Record struct {
 	// Name identifies the replica in reports.
 	Name string
-	// Repeat makes the recorded changes of a batch to st, and adds the recorded results to r. It reports false if the
-	// record does not include the batch.
+	// Repeat applies a batch's recorded changes to st, and adds the recorded results to r. It reports false if the record
+	// does not include the batch.
 	Repeat func(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) bool
 }
 
 // ErrUnknownBatch means that a Checker without an application has reached a batch that no Record includes.
 var ErrUnknownBatch = errors.New("no replica has recorded what the batch did")
 
-// A Checker is an application that executes batches as another one does, and checks that this is deterministic. The
-// states that it is given must implement statemachine.Undoer. Restored must be called before the first batch.
+// A Checker is an application that wraps another application, and checks that it executes batches deterministically.
+// The states that it is given must implement statemachine.Undoer. Restored must be called before the first batch.
 type Checker struct {
 	// New returns an instance of the application. If it is nil, only the records are compared.
 	New func() statemachine.StateMachine
-	// Runs is how often each batch is executed; 0 means DefaultRuns. Large states get fewer runs if the application
-	// keeps caches.
+	// Runs is the number of times that each batch is executed; 0 means DefaultRuns. Large states get fewer runs if the
+	// application keeps caches.
 	Runs    int
 	Records []Record
 
-	// instances all execute every batch. The changes of the first one are kept. Those at odd positions take turns at
-	// being replaced by a new instance, which has to rebuild its caches from the state.
+	// instances holds the copies of the application, each of which executes every batch. Only the changes of the first one
+	// are kept. The instances at odd indexes are replaced in turn by new ones, which have to rebuild their caches from the
+	// state.
 	instances []instance
 	restores  int // restores counts those replacements.
 	credit    int // credit is the number of bytes of state that may be restored now.
@@ -64,8 +66,8 @@ type instance struct {
 	name string
 }
 
-// Err returns why the check has ended, or nil. It is a *Difference if the application is not deterministic. From then
-// on, Apply leaves the state alone and gives empty results.
+// Err returns why the check has ended, or nil. It is a *Difference if the application is not deterministic. Once the
+// check has ended, Apply leaves the state alone and gives empty results.
 func (c *Checker) Err() error { return c.err }
 
 // MaxVersion implements statemachine.Versioned.
@@ -129,7 +131,7 @@ func (c *Checker) replaceOne(n uint64, st statemachine.State) error {
 	}
 	app, err := c.restore(n, st)
 	if err != nil {
-		return fmt.Errorf("the application refuses its own state after batch %d: %w", n, err)
+		return fmt.Errorf("the application cannot restore its own state after batch %d: %w", n, err)
 	}
 	at := 1 + 2*(c.restores%(len(c.instances)/2))
 	c.instances[at] = instance{app, fmt.Sprintf("this program, restored after batch %d", n)}
@@ -147,7 +149,8 @@ func (c *Checker) Apply(b *statemachine.Batch, st statemachine.State, r *statema
 	}
 }
 
-// check executes a batch in all the ways that are available, and keeps the changes and results of the last.
+// check executes a batch with every record and every instance, and compares the outcomes. It keeps the changes and
+// results of the first instance or, if there are no instances, of the last record.
 func (c *Checker) check(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) error {
 	if err := c.replaceOne(b.N-1, st); err != nil {
 		return err
@@ -182,9 +185,9 @@ func (c *Checker) check(b *statemachine.Batch, st statemachine.State, r *statema
 	return nil
 }
 
-// run has every instance execute the batch, the first one last and for good. It returns the outcome of the first
-// instance, followed by one that differs from it if there is any. It prefers an instance that was not restored, so
-// that a report blames a restore only if nothing else explains the difference.
+// run executes the batch on every instance. The first instance goes last, and its changes are kept. run returns the
+// outcome of that instance, followed by an outcome that differs from it, if there is one. It prefers an instance that
+// was not restored, so that a report blames a restore only if nothing else explains the difference.
 func (c *Checker) run(b *statemachine.Batch, st statemachine.State) []*outcome {
 	if len(c.instances) == 0 {
 		return nil

@@ -14,7 +14,8 @@ type Difference struct {
 	Batch uint64
 	// Key is the first key whose entry or timer differs. It is nil if only results or events differ.
 	Key []byte
-	// Details has several lines that say who did what. Keys and values are quoted, so it is safe to print.
+	// Details describes, on several lines, what each replica or instance did. Keys and values are quoted, so it is safe to
+	// print.
 	Details string
 }
 
@@ -58,11 +59,11 @@ type report struct {
 	batch    *statemachine.Batch
 	compared []*outcome // compared holds the outcomes in which to look for differences.
 	all      []*outcome // all holds the outcomes to show.
-	runs     []*outcome // runs holds those of them that were not recorded.
+	runs     []*outcome // runs holds the outcomes that come from instances rather than from records.
 	text     strings.Builder
 }
 
-// varies reports whether what differs among the given outcomes.
+// varies reports whether the function what returns different values for the given outcomes.
 func varies[T comparable](list []*outcome, what func(*outcome) T) bool {
 	return slices.ContainsFunc(list, func(o *outcome) bool { return what(o) != what(list[0]) })
 }
@@ -121,7 +122,7 @@ func (r *report) describeSlot(s slot) {
 		}
 	})
 	if len(r.batch.Timers) > 0 {
-		return // The timers add no results, so their writes cannot be told from those of an operation.
+		return // Timers add no results, so their writes cannot be distinguished from those of an operation.
 	}
 	if len(r.batch.Ops) == 1 {
 		fmt.Fprintf(&r.text, "it was written by %s\n", r.request(0))
@@ -129,7 +130,7 @@ func (r *report) describeSlot(s slot) {
 	}
 	for _, o := range r.runs {
 		if c, changed := o.changes[s]; changed && c.op < len(r.batch.Ops) {
-			// That is a guess, because an application need not add each result right after the operation's writes.
+			// This is only a guess, because an application need not add each result right after the operation's writes.
 			fmt.Fprintf(&r.text, "it was probably written by %s\n", r.request(c.op))
 			return
 		}
@@ -174,7 +175,7 @@ type optional[T comparable] struct {
 	present bool
 }
 
-// at returns element i of a list, which may be shorter than that.
+// at returns element i of a list, or an absent value if the list is too short.
 func at[T comparable](list []T, i int) optional[T] {
 	if i >= len(list) {
 		return optional[T]{}

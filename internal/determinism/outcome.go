@@ -84,8 +84,8 @@ func execute(source string, b *statemachine.Batch, st statemachine.State, apply 
 	return o
 }
 
-// describePanic says with what and where the application has panicked. It must be called by the deferred function that
-// has recovered v, while the frames of the panic are still on the stack.
+// describePanic describes the value and the location of a panic in the application. It must be called by the deferred
+// function that has recovered v, while the frames of the panic are still on the stack.
 func describePanic(v any) string {
 	const skip = 3 // runtime.Callers, describePanic and the deferred function
 	var callers [16]uintptr
@@ -113,8 +113,8 @@ func lend(b *statemachine.Batch) *statemachine.Batch {
 	return &lent
 }
 
-// spoil overwrites a batch from lend. An instance that has wrongly retained a part of it then behaves differently from
-// a restored one.
+// spoil overwrites a batch that lend has returned. An instance that has wrongly retained part of the batch then behaves
+// differently from a freshly restored instance.
 func spoil(b *statemachine.Batch) {
 	for _, op := range b.Ops {
 		clear(op.Data)

@@ -9,7 +9,7 @@ import (
 
 // CheckReads tries each operation of a batch as a read, on the state that the batch has left behind. If the application
 // answers it, every instance must give the result that the operation would have if it were ordered next. A replica
-// cannot check that, and a client would merely see answers that depend on whether its read was ordered.
+// cannot check this property, and a client would merely see answers that depend on whether its read was ordered.
 func (c *Checker) CheckReads(b *statemachine.Batch, st statemachine.State) error {
 	for _, op := range b.Ops {
 		if err := c.checkRead(b, op, st); err != nil {
@@ -30,10 +30,11 @@ func (c *Checker) checkRead(b *statemachine.Batch, op statemachine.Op, st statem
 			continue
 		}
 		if ordered == nil {
-			// The batch is undone, which would leave the caches of an instance wrong. It therefore gets one of its own.
+			// The trial batch is undone afterwards, which would leave the caches of an existing instance out of date. It
+			// therefore runs on a new instance.
 			app, err := c.restore(b.N, st)
 			if err != nil {
-				return fmt.Errorf("cannot be checked, because the application refuses its own state: %w", err)
+				return fmt.Errorf("cannot be checked, because the application cannot restore its own state: %w", err)
 			}
 			next := statemachine.Batch{N: b.N + 1, TimeUS: b.TimeUS + 1, Version: b.Version, Ops: []statemachine.Op{op}}
 			ordered = try("", &next, st, instance{app: app}.apply)
@@ -49,7 +50,7 @@ func (c *Checker) checkRead(b *statemachine.Batch, op statemachine.Op, st statem
 	return nil
 }
 
-// read has the instance answer an operation without ordering it, and reports whether it does.
+// read has the instance answer an operation without ordering it, and reports whether the instance answered.
 func (i instance) read(op statemachine.Op, st statemachine.View) (result string, answered bool, err error) {
 	reader, ok := i.app.(statemachine.Reader)
 	if !ok {

@@ -33,7 +33,7 @@ func Printable(s string) string {
 
 // Harmless reports whether r can neither move the cursor nor hide or reorder other text.
 func Harmless(r rune) bool {
-	const nonJoiner, joiner = '\u200c', '\u200d' // Persian, Indic scripts and emoji are spelled with these.
+	const nonJoiner, joiner = '\u200c', '\u200d' // Persian, Indic scripts and emoji are spelt with these.
 	return strconv.IsGraphic(r) || r == nonJoiner || r == joiner
 }
 

@@ -29,7 +29,7 @@ func FuzzPrintable(f *testing.F) {
 		out := Printable(in)
 		dangerous := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) }
 		if !utf8.ValidString(out) || strings.ContainsFunc(out, dangerous) || Printable(out) != out {
-			t.Errorf("Printable(%q) = %q", in, out)
+			t.Errorf("Printable(%q) = %q, which is unsafe or changes when it is escaped again", in, out)
 		}
 	})
 }
@@ -39,7 +39,7 @@ func TestShellWordIsOneWord(t *testing.T) {
 		"a/b-c.yaml": "a/b-c.yaml", "a b": "'a b'", "it's": `'it'\''s'`, "": "''", "$x": "'$x'",
 	} {
 		if got := ShellWord(in); got != want {
-			t.Errorf("%q gives %s, want %s", in, got, want)
+			t.Errorf("ShellWord(%q) = %s, want %s", in, got, want)
 		}
 	}
 }

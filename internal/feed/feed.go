@@ -26,7 +26,7 @@ type Kind int32
 const (
 	Log    Kind = 1 // the executed operations, with their results
 	Events Kind = 2 // the events that the application has emitted
-	Heads  Kind = 3 // no entries, so that pages report only how far execution has come
+	Heads  Kind = 3 // no entries, so that pages report only how far execution has progressed
 )
 
 // A Position is a place in a feed: a batch, and an index among that batch's entries.
@@ -112,7 +112,7 @@ func (e *Entry) sameSubject(o *Entry) bool {
 		e.Topic == o.Topic && bytes.Equal(e.Op, o.Op)
 }
 
-// sameValue reports whether both entries have values, and these are equal.
+// sameValue reports whether both entries have a value, and the values are equal.
 func (e *Entry) sameValue(o *Entry) bool {
 	return !e.NoResult && !o.NoResult && e.Size == o.Size && e.Digest == o.Digest && bytes.Equal(e.Value, o.Value)
 }
@@ -142,7 +142,7 @@ func (p *Page) Bytes() int {
 	return size
 }
 
-// complete reports whether the page lacks neither entries nor results.
+// complete reports whether the page has all its entries and all their results.
 func (p *Page) complete() bool {
 	return !p.Gap && !slices.ContainsFunc(p.Entries, func(e Entry) bool { return e.NoResult })
 }
@@ -160,7 +160,7 @@ func (p Page) Since(from Position) Page {
 func (p *Page) Check() error {
 	switch {
 	case !p.From.Before(p.Next):
-		return fmt.Errorf("the page from %v ends at %v", p.From, p.Next)
+		return fmt.Errorf("a page must end after it begins, but this one runs from %v to %v", p.From, p.Next)
 	case p.Gap && (len(p.Entries) > 0 || p.Next.Index != 0):
 		return errors.New("a gap must have no entries, and must end at the start of a batch")
 	}

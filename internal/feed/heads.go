@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// headsLinger is how long the streams of heads stay open after the last caller has stopped waiting.
+// headsLinger is how long the streams of the Heads feed stay open after the last caller has stopped waiting.
 const headsLinger = 10 * time.Second
 
-// A headWatch tracks how far the voters have executed. Unlike a run, it has a goroutine that keeps reading, because
-// only the newest head matters. The hub's mutex guards its fields.
+// A headWatch tracks each voter's head, the newest batch that it has executed. Unlike a run, it has a goroutine that
+// keeps reading, because only the newest head matters. The hub's mutex guards its fields.
 type headWatch struct {
 	head    uint64 // head is the newest batch that f+1 voters have executed, if known is set.
 	known   bool
@@ -19,7 +19,7 @@ type headWatch struct {
 	used    time.Time // used is when a caller last stopped waiting.
 }
 
-// AwaitHead waits until f+1 voters have executed batch n, and returns the newest batch of which that is true.
+// AwaitHead waits until f+1 voters have executed batch n, and returns the newest batch that f+1 voters have executed.
 func (h *Hub) AwaitHead(ctx context.Context, n uint64) (uint64, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -49,7 +49,7 @@ func (h *Hub) AwaitHead(ctx context.Context, n uint64) (uint64, error) {
 	}
 }
 
-// watchHeads keeps w current until it is no longer used, or fails.
+// watchHeads keeps w current until it is no longer used or an error occurs.
 func (h *Hub) watchHeads(w *headWatch) {
 	again, err := h.watchEpoch(w)
 	for again {
@@ -102,7 +102,8 @@ func (h *Hub) watchEpoch(w *headWatch) (again bool, err error) {
 	}
 }
 
-// streamHeads opens a stream of heads to each voter. Starting at batch 0 makes a replica report its head at once.
+// streamHeads opens a stream of the Heads feed to each voter. Starting at batch 0 makes a replica report its head at
+// once.
 func (h *Hub) streamHeads(ctx context.Context, m Members) <-chan report {
 	reports := make(chan report, m.Voters.Len())
 	for replica := range m.Voters.All() {
@@ -135,7 +136,8 @@ func (h *Hub) publish(w *headWatch, m Members, heads map[int]uint64) {
 	}
 }
 
-// retire reports whether nobody has used w lately. If so, later callers get a new watch.
+// retire removes w from the hub if it has not been used recently, and reports whether it did. Later callers then get a
+// new watch.
 func (h *Hub) retire(w *headWatch) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

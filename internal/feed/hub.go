@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// maxRuns limits the runs of one hub. Each has a stream to every replica, and a connection carries only 256.
+	// maxRuns limits the runs of one hub. Each has a stream to every replica, and a connection carries at most 256
+	// streams.
 	maxRuns = 32
 	// recentBytes is the size of the pages that a run keeps for those of its followers that are a little behind.
 	recentBytes = 2 << 20
@@ -21,8 +22,8 @@ const (
 //
 // Followers at about the same position share a run: one set of streams, and the last few pages that they have
 // confirmed. A run has no goroutine of its own. Whichever follower first needs its next page pulls it, so nothing is
-// fetched that nobody is ready for. A follower that falls behind its run starts another, and rejoins the older one
-// when it has caught up.
+// fetched that nobody is ready for. A follower that falls behind its run starts another, and rejoins the older run when
+// it has caught up.
 //
 // A Hub is safe for concurrent use. mu guards the list of runs and their fields, but is not held during a pull.
 type Hub struct {
@@ -39,7 +40,7 @@ type Hub struct {
 // A run follows one feed from some position on.
 type run struct {
 	puller *puller
-	recent []Page   // recent holds the last confirmed pages, without holes, up to end.
+	recent []Page   // recent holds the last confirmed pages, which are consecutive and stop at end.
 	bytes  int      // bytes is their total size.
 	end    Position // end is the first position that has not been confirmed.
 	users  int
@@ -72,10 +73,10 @@ func (h *Hub) start(f func()) {
 	}
 }
 
-// gapDelay is how long a gap is held back, so that the gaps that follow it at once are reported together with it.
+// gapDelay is how long a gap is held back, so that any gaps immediately after it can be merged with it.
 const gapDelay = 250 * time.Millisecond
 
-// Pages yields the confirmed pages of a feed, without holes, from the given position on. It ends only after an error.
+// Pages yields consecutive confirmed pages of a feed, from the given position on. It ends only after an error.
 func (h *Hub) Pages(ctx context.Context, kind Kind, from Position) iter.Seq2[Page, error] {
 	return func(yield func(Page, error) bool) {
 		f := follower{hub: h, kind: kind, at: from.Start()}
@@ -105,7 +106,7 @@ type follower struct {
 	run  *run     // run is the run that served it last, or nil.
 }
 
-// skipGaps moves past any further gaps that follow at once, and returns the new position.
+// skipGaps moves past any further gaps that follow immediately, and returns the new position.
 func (f *follower) skipGaps(ctx context.Context) Position {
 	ctx, cancel := context.WithTimeout(ctx, gapDelay)
 	defer cancel()
@@ -159,7 +160,7 @@ func (f *follower) next(ctx context.Context) (Page, error) {
 }
 
 // awaitDue releases the hub's mutex until execution has reached the follower's position. Followers that wait for
-// distant positions would otherwise take up all runs, and keep them.
+// distant positions would otherwise occupy all the runs indefinitely.
 func (f *follower) awaitDue(ctx context.Context) error {
 	f.hub.mu.Unlock()
 	defer f.hub.mu.Lock()
@@ -174,7 +175,7 @@ func (f *follower) awaitDue(ctx context.Context) error {
 	return err
 }
 
-// join makes the follower a user of r, which may be nil, and closes its previous run if nobody else uses that.
+// join makes the follower a user of r, which may be nil, and closes its previous run if no other follower uses it.
 func (f *follower) join(r *run) {
 	old := f.run
 	if r == old {

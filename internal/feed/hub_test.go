@@ -15,8 +15,8 @@ import (
 // endless is a source of four replicas. Each batch has one entry of 64 KiB, and there are batches up to last.
 type endless struct {
 	last        uint64
-	finish      chan struct{} // if it is not nil, the last batch is executed only once it is closed
-	open, pages atomic.Int64  // the number of open streams, and of the pages that they have sent
+	finish      chan struct{} // If finish is not nil, the last batch is held back until finish is closed.
+	open, pages atomic.Int64  // open counts the open streams, and pages counts the pages that were sent.
 }
 
 var largeValue = make([]byte, 64<<10)
@@ -84,7 +84,7 @@ func TestManyFollowersEndUpSharingOneStreamToEachReplica(t *testing.T) {
 			time.Sleep(time.Second)
 			synctest.Wait()
 			if open := s.open.Load(); open > 4*maxRuns {
-				t.Fatalf("%d streams are open", open)
+				t.Fatalf("%d streams are open, want at most four for each run", open)
 			}
 		}
 		close(s.finish) // Runs that have reached the same position merge after the next batch.

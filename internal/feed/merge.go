@@ -5,16 +5,16 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 )
 
-// A Merger turns the pages of single replicas into pages that can be believed. It holds at most one page for each
+// A Merger combines the pages of individual replicas into pages that can be trusted. It holds at most one page for each
 // replica, and decides one position at a time:
 //
-//   - It accepts an entry if f+1 voters report it, and passes over positions that f+1 voters report to be empty.
-//     One of them is correct, so a faulty replica can neither add nor drop an entry. As long as the correct
-//     replicas have their history, they suffice, so it cannot delay one either.
+//   - It accepts an entry if f+1 voters report it, and skips positions that f+1 voters report to be empty. One of them
+//     is correct, so a faulty replica can neither add nor drop an entry. Nor can it delay an entry, because the correct
+//     replicas suffice as long as they have their history.
 //   - Otherwise it waits until a quorum has reported on the position. A quorum includes f+1 correct replicas, so
 //     if it does not confirm anything, at least one correct replica has lost the entry or its result.
-//   - It then waits for the remaining voters if they could still make up f+1, unless its caller excuses them.
-//     Finally it passes the entry on without its result, or reports a gap.
+//   - It then waits for the remaining voters if their reports could still confirm the entry, unless the caller has
+//     excused them. Failing that, it passes the entry on without its result, or reports a gap.
 //
 // A Merger reads no clock, and is not safe for concurrent use.
 type Merger struct {
@@ -41,8 +41,8 @@ func (m *Merger) Add(replica int, p Page) {
 	}
 }
 
-// Stragglers returns the voters that the merger is waiting for although a quorum has reported, given that Next has
-// just reported false. Excusing them lets the merger go on.
+// Stragglers returns the voters that the merger is still waiting for although a quorum has reported. It must be called
+// right after Next has returned false. Excusing these voters lets the merger continue.
 func (m *Merger) Stragglers() agree.Set {
 	if !m.voters.Decide(m.heard) {
 		return 0
@@ -50,7 +50,8 @@ func (m *Merger) Stragglers() agree.Set {
 	return m.awaited()
 }
 
-// Excuse sets the voters that are not waited for, even if they might still confirm what too few others have.
+// Excuse tells the merger not to wait for the voters in s, even if they might still confirm an entry that too few
+// others have reported.
 func (m *Merger) Excuse(s agree.Set) { m.excused = s }
 
 // Next returns the positions that can be decided now as one page, or false if there are none.
@@ -105,7 +106,7 @@ func (m *Merger) entry(replica int) *Entry {
 	return nil
 }
 
-// alike returns the voters that report the same entry as e, which must include the same value if whole is set.
+// alike returns the voters that report the same entry as e. If whole is set, the value must match too.
 func (m *Merger) alike(e *Entry, whole bool) (s agree.Set) {
 	for i := range m.heard.All() {
 		if o := m.entry(i); o != nil && o.sameSubject(e) && (!whole || o.sameValue(e)) {
@@ -116,7 +117,7 @@ func (m *Merger) alike(e *Entry, whole bool) (s agree.Set) {
 }
 
 // confirmed returns the entry that f+1 voters report at the current position, or nil. Unless whole is set, they need
-// not agree on its value, but it must be an operation: an event means nothing without its data.
+// not agree on its value. In that case the entry must be an operation, because an event means nothing without its data.
 func (m *Merger) confirmed(whole bool) *Entry {
 	for i := range m.heard.All() {
 		if e := m.entry(i); e != nil && (whole || !e.isEvent()) && m.voters.Vouch(m.alike(e, whole)) {

@@ -54,8 +54,8 @@ func (c copyOfLog) pages(rnd *rand.Rand) (pages []Page) {
 	return pages
 }
 
-// merge feeds the pages of the replicas to a merger in a random order. It gives up on the silent replicas, whose
-// copies are nil, only when nothing else is left to do. waits is the number of times that it had to.
+// merge feeds the pages of the replicas to a merger in a random order. It gives up on the silent replicas, whose copies
+// are nil, only when nothing else is left to do. waits is the number of times that it gave up.
 func merge(t *testing.T, rnd *rand.Rand, copies []*copyOfLog) (got []Entry, gaps []Position, waits int) {
 	t.Helper()
 	m, queues := NewMerger(agree.Everybody(len(copies)), First), make([][]Page, len(copies))
@@ -67,7 +67,7 @@ func merge(t *testing.T, rnd *rand.Rand, copies []*copyOfLog) (got []Entry, gaps
 	for at := First; at.Batch <= testBatches; {
 		if p, ok := m.Next(); ok {
 			if err := p.Check(); err != nil || p.From != at {
-				t.Fatalf("after %v comes the page %+v: %v", at, p, err)
+				t.Fatalf("want a valid page from %v, got %+v (error: %v)", at, p, err)
 			}
 			if p.Gap {
 				gaps = append(gaps, p.From, p.Next)
@@ -125,20 +125,23 @@ func TestLiarsNeitherChangeNorDelayAFeed(t *testing.T) {
 			}
 			got, gaps, waits := merge(t, rand.New(rand.NewPCG(seed, 1)), copies)
 			if !reflect.DeepEqual(got, trueLog()) || gaps != nil || waits > 0 {
-				t.Fatalf("a liar that %s, seed %d: %d waits, gaps %v, entries %v", name, seed, waits, gaps, got)
+				t.Fatalf("a liar that %s, seed %d: wrong outcome, with %d waits, gaps %v and entries %v",
+					name, seed, waits, gaps, got)
 			}
 		}
 	}
 }
 
-// One correct replica has lost a part of the feed. Together with a liar, that makes f+1 replicas who say so.
+// One correct replica has lost a part of the feed. Together with a liar, that makes f+1 replicas that report it as
+// missing.
 func TestALiarCannotHideWhatTwoCorrectReplicasHave(t *testing.T) {
 	for name, liar := range liars {
 		for seed := range uint64(longtest.Pick(20, 2000)) {
 			lacking := []*copyOfLog{{first: 8}, {firstResult: 8}}[seed%2]
 			got, gaps, waits := merge(t, rand.New(rand.NewPCG(seed, 2)), []*copyOfLog{liar, lacking, {}, {}})
 			if !reflect.DeepEqual(got, trueLog()) || gaps != nil || waits > 0 {
-				t.Fatalf("a liar that %s, seed %d: %d waits, gaps %v, entries %v", name, seed, waits, gaps, got)
+				t.Fatalf("a liar that %s, seed %d: wrong outcome, with %d waits, gaps %v and entries %v",
+					name, seed, waits, gaps, got)
 			}
 		}
 	}
@@ -171,7 +174,7 @@ func TestWhatTooFewReplicasHaveIsMarked(t *testing.T) {
 			covered := test.first == 0 && gaps == nil ||
 				len(gaps) > 0 && gaps[0] == First && gaps[len(gaps)-1].Batch == test.first
 			if !reflect.DeepEqual(got, want) || !covered || waits != test.waits {
-				t.Fatalf("%s, seed %d: %d waits, gaps %v, entries %v", name, seed, waits, gaps, got)
+				t.Fatalf("%s, seed %d: wrong outcome, with %d waits, gaps %v and entries %v", name, seed, waits, gaps, got)
 			}
 		}
 	}
@@ -186,16 +189,16 @@ func TestMalformedPagesAreRefused(t *testing.T) {
 		return entries
 	}
 	for name, p := range map[string]Page{
-		"no progress":           {From: from, Next: from},
-		"a gap with entries":    {From: from, Next: next, Gap: true, Entries: at(from)},
-		"a gap within a batch":  {From: from, Next: from.Next(), Gap: true},
-		"an entry too early":    {From: from, Next: next, Entries: at(Position{Batch: 2})},
-		"an entry too late":     {From: from, Next: next, Entries: at(next)},
-		"the same entry twice":  {From: from, Next: next, Entries: at(from, from)},
-		"entries in descending": {From: from, Next: next, Entries: at(from.Next(), from)},
+		"no progress":          {From: from, Next: from},
+		"a gap with entries":   {From: from, Next: next, Gap: true, Entries: at(from)},
+		"a gap within a batch": {From: from, Next: from.Next(), Gap: true},
+		"an entry too early":   {From: from, Next: next, Entries: at(Position{Batch: 2})},
+		"an entry too late":    {From: from, Next: next, Entries: at(next)},
+		"the same entry twice": {From: from, Next: next, Entries: at(from, from)},
+		"entries out of order": {From: from, Next: next, Entries: at(from.Next(), from)},
 	} {
 		if p.Check() == nil {
-			t.Errorf("a page with %s passes", name)
+			t.Errorf("Check accepted a page with %s", name)
 		}
 	}
 }
@@ -207,7 +210,7 @@ func TestPositionsAreParsedAsPeopleWriteThem(t *testing.T) {
 	} {
 		p, err := ParsePosition(text)
 		if got := fmt.Sprint(p); (err != nil) != (want == "") || err == nil && got != want {
-			t.Errorf("%q is %s, %v; want %q", text, got, err, want)
+			t.Errorf("ParsePosition(%q) = %s, %v; want %q", text, got, err, want)
 		}
 	}
 }

@@ -9,11 +9,13 @@ import (
 // patience is how long a follower waits for a voter, if an entry or its result cannot be confirmed without that voter.
 const patience = 5 * time.Second
 
-// debts holds the time for which a follower has waited for each voter, less what has been paid back.
+// debts holds the time for which a follower has waited for each voter, minus the credit that the voter has earned
+// since.
 //
-// A limit on each single wait would not do: a faulty replica could send one entry at a time, always just in time, and
-// so hold up a follower for ever wherever only one correct replica has the feed. Instead the waits add up, and a
-// follower stops waiting for a voter that owes all its patience. It takes a full page of progress to pay that back.
+// A timeout for each individual wait would not be enough. Where only one correct replica has the feed, a faulty replica
+// could delay a follower indefinitely by sending one entry at a time, always just before the timeout. Instead, the
+// waits add up to a debt, and the follower stops waiting for a voter whose debt has reached patience. It takes a full
+// page of progress to clear that debt.
 type debts map[int]time.Duration
 
 // charge records a wait for the given voters.
@@ -23,8 +25,9 @@ func (d debts) charge(awaited agree.Set, waited time.Duration) {
 	}
 }
 
-// repay reduces the debts after the follower has got a page. If anything is missing from the page, only the voters
-// that have reported on it benefit, so a voter that is down costs one wait for a whole lost part of the feed.
+// repay reduces the debts after the follower has received a page. If anything is missing from the page, only the debts
+// of the voters that have reported on it are reduced. A voter that is down therefore causes only one wait, however long
+// the lost part of the feed is.
 func (d debts) repay(p *Page, reported agree.Set) {
 	if len(d) == 0 {
 		return
@@ -52,7 +55,7 @@ func (d debts) exhausted() (s agree.Set) {
 	return s
 }
 
-// left returns the time until the first of the given voters is no longer waited for.
+// left returns the time until the follower gives up on the first of the given voters.
 func (d debts) left(awaited agree.Set) time.Duration {
 	left := patience
 	for i := range awaited.All() {

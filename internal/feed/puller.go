@@ -102,7 +102,7 @@ func (p *puller) next(ctx context.Context) (Page, error) {
 	}
 }
 
-// release lets the streams go on whose pages the merger has used up.
+// release resumes each stream whose page the merger has consumed.
 func (p *puller) release() {
 	for replica := range p.held.All() {
 		if p.merger.Needs(replica) {
@@ -140,16 +140,16 @@ func (p *puller) take(r *report) error {
 		p.held = p.held.With(r.replica)
 	}
 	err := p.failures.note(p.hub.src, p.members.Voters, r)
-	// After a verdict, whoever tries again must not be refused for the same failures.
+	// Closing the streams also discards their failures, so that a retry after a verdict is not refused for the same ones.
 	if err != nil || r.err != nil && p.mayHideVerdict(r.err) {
 		p.close()
 	}
 	return err
 }
 
-// mayHideVerdict reports whether the streams should be opened again, because there would be a verdict if the held ones
-// had failed with err too. A stream reports nothing while it is held, so a follower whose right has been revoked could
-// otherwise wait for ever with a page that no other replica will confirm.
+// mayHideVerdict reports whether the streams should be reopened. That is the case if the source would give up, had the
+// held streams also failed with err. A stream reports nothing while it is held, so a follower whose right has been
+// revoked could otherwise wait for ever with a page that no other replica will confirm.
 func (p *puller) mayHideVerdict(err error) bool {
 	failed := p.failures.recent()
 	vouched := p.members.Voters.Vouch(p.members.Voters.Where(func(i int) bool { return failed[i] != nil }))

@@ -89,7 +89,7 @@ func followToEnd(t *testing.T, s scripted, from Position) (got map[uint64]bool, 
 	return got, time.Since(began)
 }
 
-// wantEvents checks that a follower has got all events from the given batch on.
+// wantEvents checks that a follower has received all events from the given batch on.
 func wantEvents(t *testing.T, got map[uint64]bool, first uint64) {
 	t.Helper()
 	for n := first; n <= lastBatch; n++ {
@@ -119,7 +119,7 @@ func TestALiarCannotSlowAFollowerDownByConfirmingOneEventAtATime(t *testing.T) {
 		got, took := followToEnd(t, scripted{correct(1), correct(1000), correct(1500), liar}, First)
 		wantEvents(t, got, 1000)
 		if took > 2*patience {
-			t.Errorf("the follower has needed %v", took)
+			t.Errorf("the follower took %v, want at most twice its patience", took)
 		}
 	})
 }
@@ -147,7 +147,7 @@ func TestAReplicaThatIsDownCostsOneWait(t *testing.T) {
 		got, took := followToEnd(t, scripted{correct(1), correct(1900), correct(1900), silent}, First)
 		wantEvents(t, got, 1900)
 		if took < patience || took > patience+time.Second {
-			t.Errorf("the follower has needed %v, want a little over %v", took, patience)
+			t.Errorf("the follower took %v, want a little over %v", took, patience)
 		}
 	})
 }

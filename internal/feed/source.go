@@ -13,9 +13,9 @@ import (
 type Source interface {
 	// Members returns the replicas whose pages count. It may wait until they are known. An error ends the follower.
 	Members(ctx context.Context) (Members, error)
-	// Stream passes one replica's pages to take, from the given position on, until take returns false or the stream
-	// ends. The pages must be consecutive, and must have passed Page.Check. Stream returns io.EOF if the replica has
-	// ended the stream in good order.
+	// Stream passes one replica's pages to take, from the given position on, until take returns false or the stream ends.
+	// The pages must be consecutive, and must have passed Page.Check. Stream returns io.EOF if the replica has ended the
+	// stream cleanly.
 	Stream(ctx context.Context, m Members, replica int, kind Kind, from Position, take func(Page) bool) error
 	// Verdict returns an error if the latest failures of the replicas' streams show that retrying is useless.
 	Verdict(voters agree.Voters, failures map[int]error) error
@@ -87,7 +87,7 @@ type failure struct {
 	at  time.Time
 }
 
-// note records a report, and returns the source's verdict if it is a failure.
+// note records a report, and if the report is a failure, returns the source's verdict.
 func (f failures) note(src Source, voters agree.Voters, r *report) error {
 	if r.err == nil {
 		delete(f, r.replica)

@@ -77,7 +77,7 @@ func checkDistinct(all []*Description) error {
 			case other == nil:
 				owners[claim] = d
 			case bytes.Equal(other.fields(), d.fields()):
-				return fmt.Errorf("%s and %s are the same description, that of %s: give each one only once",
+				return fmt.Errorf("%s and %s are the same description (for %s): pass each description only once",
 					other.Source, d.Source, d.Node.Addr())
 			default:
 				return fmt.Errorf("%s and %s both have the %s: each organisation needs its own, "+

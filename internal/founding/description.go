@@ -135,14 +135,14 @@ func Read(name string, file []byte) ([]*Description, error) {
 	blocks := identity.Blocks(file)
 	private := func(b identity.Block) bool { return strings.Contains(b.Type, "PRIVATE KEY") }
 	if bareKey.Match(file) || slices.ContainsFunc(blocks, private) {
-		return nil, fmt.Errorf("%s contains a private key, which must never leave its owner: if it was sent, "+
+		return nil, fmt.Errorf("%s contains a private key, which must never leave its owner: if the file was sent, "+
 			"its owner must make new keys in an empty directory, and send only what \"pbftd describe\" prints", name)
 	}
 	blocks = slices.DeleteFunc(blocks, func(b identity.Block) bool { return b.Type != blockType })
 	switch {
 	case len(blocks) == 0:
 		return nil, fmt.Errorf("%s has no line \"-----BEGIN %s-----\": "+
-			"save what \"pbftd describe\" has printed, as plain text", name, blockType)
+			"save what \"pbftd describe\" prints, as plain text", name, blockType)
 	case len(blocks) > config.MaxNodes:
 		return nil, fmt.Errorf("%s has %d descriptions, but a cluster has at most %d replicas", name, len(blocks),
 			config.MaxNodes)

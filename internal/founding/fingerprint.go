@@ -19,9 +19,9 @@ import (
 // OfOneHost lists the only settings that a fingerprint leaves out, because they differ between hosts.
 var OfOneHost = []string{"data_dir", "listen"}
 
-// Fingerprint returns a digest of a configuration's meaning, which does not depend on how its file is
-// formatted. It covers the local settings as well as the members and the agreed values. Otherwise, whoever
-// writes a file for others could make their replicas forget votes or call other hosts.
+// Fingerprint returns a digest of a configuration's meaning, which does not depend on how its file is formatted. It
+// covers the local settings as well as the members and the agreed values. Otherwise, whoever writes a file for others
+// could make their replicas forget votes or connect to other hosts.
 func Fingerprint(c *config.Config) (string, error) {
 	settings, err := Settings(c)
 	if err != nil {
@@ -41,7 +41,7 @@ func Fingerprint(c *config.Config) (string, error) {
 func CheckCertificates(c *config.Config, file []byte) error {
 	blocks := identity.Blocks(file)
 	if len(blocks) != 2*c.Present() {
-		return fmt.Errorf("it has %d certificates, but %d replicas have %d", len(blocks), c.Present(), 2*c.Present())
+		return fmt.Errorf("it has %d certificates, but %d replicas need %d", len(blocks), c.Present(), 2*c.Present())
 	}
 	var checked []byte
 	for i, n := range c.Nodes {
@@ -56,7 +56,7 @@ func CheckCertificates(c *config.Config, file []byte) error {
 	}
 	// Other programs may find a certificate in text that Blocks has skipped.
 	if !slices.Equal(strings.Fields(string(checked)), strings.Fields(strings.TrimPrefix(string(file), "\ufeff"))) {
-		return errors.New("it has other text beside the certificates")
+		return errors.New("it contains text other than the certificates")
 	}
 	return nil
 }

@@ -92,7 +92,7 @@ func TestADescriptionSurvivesMailAndChat(t *testing.T) {
 	} {
 		got, err := Read(name, []byte(saved))
 		if err != nil || len(got) != 1 || string(got[0].Text()) != text {
-			t.Errorf("%s: %d descriptions, %v", name, len(got), err)
+			t.Errorf("%s: got %d descriptions and error %v, want the original description", name, len(got), err)
 		}
 	}
 }
@@ -117,12 +117,12 @@ func TestADescriptionProvesBothKeysAndTheAddress(t *testing.T) {
 		{"another host", strings.Replace(text, "a.example", "c.example", 1), "edited or damaged"},
 		{"another port", strings.Replace(text, "30100", "30101", 1), "edited or damaged"},
 		{"a port that wraps around", strings.Replace(text, "30000", "95536", 1), "address is invalid"},
-		{"cut", text[:len(text)/2], "END line is missing"},
-		{"cut, before another", text[:len(text)/2] + "\n" + string(other.Text()), "END line is missing"},
+		{"truncated", text[:len(text)/2], "END line is missing"},
+		{"truncated, and followed by another", text[:len(text)/2] + "\n" + string(other.Text()), "END line is missing"},
 		{"a line is missing", strings.Replace(text, "port: 30000\n", "", 1), "does not have the lines"},
-		{"another's replica", forged(func(d *Description) { d.Node.Key = other.Node.Key }),
+		{"somebody else's replica key", forged(func(d *Description) { d.Node.Key = other.Node.Key }),
 			"replica's key is not valid"},
-		{"another's administrator", forged(func(d *Description) { d.Admin = other.Admin }),
+		{"somebody else's administrator key", forged(func(d *Description) { d.Admin = other.Admin }),
 			"administrator's key is not valid"},
 		{"one key for both", forged(func(d *Description) { d.Admin = d.Node.Key }), "same key"},
 		{"authority for another host", forged(func(d *Description) {
@@ -151,11 +151,11 @@ func TestEverybodyAssemblesTheSameCluster(t *testing.T) {
 		slices.Reverse(all)
 		again := assemble(t, all, map[string]string{"max_state_bytes": "4 GiB", "state_machine": "kv"})
 		if !bytes.Equal(c.File, again.File) || !bytes.Equal(c.Certificates, again.Certificates) {
-			t.Errorf("the order matters:\n%s\n%s", c.File, again.File)
+			t.Errorf("the result depends on the order of the descriptions:\n%s\n%s", c.File, again.File)
 		}
 		if cfg := c.Config; cfg.AdminQuorum != quorum || len(cfg.Admins) != n || !cfg.Signed() || cfg.Derived() ||
 			cfg.StateMachine != "kv" {
-			t.Errorf("%d founders:\n%s", n, c.File)
+			t.Errorf("%d founders assembled the wrong configuration:\n%s", n, c.File)
 		}
 		if err := CheckCertificates(c.Config, c.Certificates); err != nil {
 			t.Error(err)
@@ -173,7 +173,7 @@ func TestDescriptionsMustNotShareAKeyOrAnAddress(t *testing.T) {
 		{"the same description", all[0], "are the same description"},
 		{"a corrected address", describe(t, "z.example", 0, 100), "a.example.txt and z.example.txt both have the key"},
 		{"the same administrator", describe(t, "z.example", 9, 100), "both have the key"},
-		{"the same administrator", describe(t, "z.example", 9, 0), "both have the key"},
+		{"a replica's key as an administrator's", describe(t, "z.example", 9, 0), "both have the key"},
 		{"the same address", describe(t, "A.example.", 8, 9), "both have the address a.example:30000"},
 	} {
 		_, err := Assemble(append(slices.Clone(all), test.last), nil)
@@ -240,17 +240,17 @@ func TestAReceivedClusterCrtHasNoFurtherAuthority(t *testing.T) {
 		t.Errorf("saved on Windows: %v", err)
 	}
 	for name, forged := range map[string]string{
-		"added":          text + string(stranger.PEM()),
-		"replaced":       strings.Replace(text, string(all[0].Certificates[1:].PEM()), string(stranger[1:].PEM()), 1),
-		"in other words": text + strings.ToLower(string(stranger.PEM())),
+		"added":               text + string(stranger.PEM()),
+		"replaced":            strings.Replace(text, string(all[0].Certificates[1:].PEM()), string(stranger[1:].PEM()), 1),
+		"added in lower case": text + strings.ToLower(string(stranger.PEM())),
 	} {
 		if CheckCertificates(c.Config, []byte(forged)) == nil {
-			t.Errorf("%s: the file is accepted", name)
+			t.Errorf("%s: CheckCertificates accepted the forged file", name)
 		}
 	}
 }
 
-// FuzzRead checks that no edit of a description makes it say something else.
+// FuzzRead checks that an edited description is either refused or read as the original.
 func FuzzRead(f *testing.F) {
 	text := describe(f, "a.example", 1, 2).Text()
 	f.Add(text)

@@ -66,7 +66,7 @@ type Report struct {
 // ErrCutShort is the error for a history whose end too few voters confirm.
 var ErrCutShort = errors.New("the history is cut short")
 
-// A source is the state of the reading for one replica.
+// A source holds the state of one replica during a call of Read.
 type source struct {
 	page  *pbftv1.DumpResponse // page is the latest page, without the entries that have been consumed.
 	busy  bool                 // busy is set while a question is under way.
@@ -283,7 +283,7 @@ func checkPage(page *pbftv1.DumpResponse, from uint64) error {
 		last = e.GetN()
 	}
 	if !ok {
-		return fmt.Errorf("it sent an invalid page from batch %d up to %d that continues at %d",
+		return fmt.Errorf("it sent an invalid page (first batch %d, end %d, next batch %d)",
 			begin, end, next)
 	}
 	return nil

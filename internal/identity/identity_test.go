@@ -28,10 +28,10 @@ func TestAKeyFileIsReadBackAndNeverOverwritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again, err := ReadKey(name); err != nil || !again.Equal(key) {
-		t.Errorf("read back: %v", err)
+		t.Errorf("ReadKey did not return the key that was written (error: %v)", err)
 	}
 	if _, err := MakeKey(name); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("creating the key again: %v", err)
+		t.Errorf("creating the key again: got %v, want fs.ErrExist", err)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestKeyFilesThatOthersCanReadAreRefused(t *testing.T) {
 		}
 		_, err := ReadKey(name)
 		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
-			t.Errorf("mode %o: %v, want %q", test.mode, err, test.want)
+			t.Errorf("mode %o: got error %v, want %q", test.mode, err, test.want)
 		}
 	}
 }
@@ -97,7 +97,7 @@ func TestKeyFilesAreReadAsToolsAndEditorsWriteThem(t *testing.T) {
 		{strings.Repeat("x", maxKeyFile+1), "larger than the limit"},
 	} {
 		if _, err := parseKey([]byte(test.text)); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%.60q: %v, want %q", test.text, err, test.want)
+			t.Errorf("%.60q: got error %v, want %q", test.text, err, test.want)
 		}
 	}
 }
@@ -137,19 +137,19 @@ func TestACertificateIsValidOnlyForItsHost(t *testing.T) {
 		}
 		roots := x509.NewCertPool()
 		if !roots.AppendCertsFromPEM(PEM(c.Certificate[0])) {
-			t.Fatal("no PEM")
+			t.Fatal("the certificate is not valid PEM")
 		}
 		for _, name := range test.names {
 			if _, err := c.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: name}); err != nil {
-				t.Errorf("%s as %s: %v", test.host, name, err)
+				t.Errorf("the certificate for %s is not valid for %s: %v", test.host, name, err)
 			}
 		}
 		for _, name := range test.notNames {
 			if _, err := c.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: name}); err == nil {
-				t.Errorf("%s was accepted as %s", test.host, name)
+				t.Errorf("the certificate for %s was accepted for %s", test.host, name)
 			}
 			if err := vouch(t, key, c, roots, name); err == nil {
-				t.Errorf("%s vouches for %s", test.host, name)
+				t.Errorf("the certificate for %s can sign a certificate for %s", test.host, name)
 			}
 		}
 	}
@@ -217,7 +217,7 @@ func TestOnlyThePinnedKeyCounts(t *testing.T) {
 	}
 	if err := handshake(t, config, Pinned(public(other))); err == nil ||
 		!strings.Contains(err.Error(), "it presented the key "+crypto.FormatPublicKey(public(server))) {
-		t.Errorf("another key: %v", err)
+		t.Errorf("with another key pinned, got %v; want an error that names the presented key", err)
 	}
 	stolen := c
 	stolen.PrivateKey = other
@@ -282,7 +282,7 @@ func TestARenewedCertificateIsReadAgain(t *testing.T) {
 		}
 		second := write(2)
 		if !bytes.Equal(r.Get().Certificate[0], first) {
-			t.Error("the files are checked for every connection")
+			t.Error("the files were read again before lookEvery had passed")
 		}
 		time.Sleep(lookEvery) // This advances synctest's fake clock.
 		if !bytes.Equal(r.Get().Certificate[0], second) || len(failures) > 0 {
@@ -293,10 +293,10 @@ func TestARenewedCertificateIsReadAgain(t *testing.T) {
 		}
 		time.Sleep(lookEvery)
 		if !bytes.Equal(r.Get().Certificate[0], second) || len(failures) != 1 {
-			t.Errorf("a damaged key: %v", failures)
+			t.Errorf("with a damaged key, got the failures %v; want one failure, and the previous certificate", failures)
 		}
 		if _, err := NewRenewed(names[0], filepath.Join(dir, "none"), nil); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("no key file: %v", err)
+			t.Errorf("without a key file, got %v; want fs.ErrNotExist", err)
 		}
 	})
 }
@@ -314,7 +314,7 @@ func TestOneAddressMakesFewConnectionsPerSecond(t *testing.T) {
 			}
 		}
 		if waited := time.Since(began); waited > 0 {
-			t.Errorf("the first %d waited for %v", atOnce, waited)
+			t.Errorf("the first %d handshakes waited for %v, want no wait", atOnce, waited)
 		}
 		var done, refused atomic.Int32
 		var wg sync.WaitGroup
@@ -329,21 +329,22 @@ func TestOneAddressMakesFewConnectionsPerSecond(t *testing.T) {
 		}
 		for _, ip := range []string{"10.0.0.2", "fd00::1"} {
 			if err := s.wait(t.Context(), from(ip)); err != nil || time.Since(began) > 0 {
-				t.Errorf("%s: %v after %v", ip, err, time.Since(began))
+				t.Errorf("%s: got error %v after %v, want neither an error nor a wait", ip, err, time.Since(began))
 			}
 		}
 		wg.Wait()
 		if most := int32(perCore * cores() * int(maxWait/time.Second)); done.Load() > most+1 || done.Load() < most/2 ||
 			time.Since(began) > maxWait {
-			t.Errorf("%d done and %d refused in %v, want at most %d", done.Load(), refused.Load(), time.Since(began), most)
+			t.Errorf("%d handshakes were allowed and %d refused in %v, want at most %d allowed",
+				done.Load(), refused.Load(), time.Since(began), most)
 		}
 		if a, b := sourceOf(from("fd00::1")), sourceOf(from("fd00::2:1")); a != b {
-			t.Errorf("one host has %s and %s", a, b)
+			t.Errorf("two addresses of one host have the different sources %s and %s", a, b)
 		}
 	})
 }
 
-// FuzzKeyFile checks that the key in any accepted file is as good as that key on its own.
+// FuzzKeyFile checks that the key from any accepted file can be written and read back.
 func FuzzKeyFile(f *testing.F) {
 	text, err := pemOfKey(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
 	if err != nil {
@@ -361,7 +362,7 @@ func FuzzKeyFile(f *testing.F) {
 			t.Fatal(err)
 		}
 		if again, err := parseKey(alone); err != nil || !again.Equal(key) {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("the key from %q does not survive a round trip: %v", text, err)
 		}
 	})
 }

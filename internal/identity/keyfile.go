@@ -1,4 +1,4 @@
-// Package identity manages the keys of replicas and clients, and the ways in which they prove them to each other.
+// Package identity manages the keys of replicas and clients, and the ways in which each proves that it holds its key.
 // Replicas and Go clients trust pinned keys only, and ignore certificate authorities, names and dates.
 //
 // The files are:

@@ -30,8 +30,8 @@ type Certificates struct {
 	// certificate.
 	server tls.Certificate
 
-	// ecdsa is for clients without Ed25519, such as BoringSSL. It is self-signed and stored beside own
-	// instead of being issued by it, because BoringSSL cannot check name constraints on IP addresses.
+	// ecdsa is for clients without Ed25519, such as BoringSSL. It is self-signed and stored alongside own instead of being
+	// issued by it, because BoringSSL cannot check name constraints on IP addresses.
 	ecdsa tls.Certificate
 }
 
@@ -114,7 +114,7 @@ func (c *Certificates) For(h *tls.ClientHelloInfo) *tls.Certificate {
 
 // Or chooses between the replica's own certificates and another one that its operator provides. A handshake does not
 // reveal which roots the client trusts, so the choice depends on the name that the client dialled. The client gets the
-// other certificate if that one is valid for the name, or if the replica's own are not.
+// operator's certificate if it is valid for that name, or if the replica's own certificates are not.
 func (c *Certificates) Or(other *tls.Certificate, h *tls.ClientHelloInfo) *tls.Certificate {
 	if h.ServerName != ServerName && (!covers(c.server.Leaf, h) || c.prefers(other.Leaf, h)) {
 		return other
@@ -137,8 +137,8 @@ func (c *Certificates) prefers(other *x509.Certificate, h *tls.ClientHelloInfo) 
 	return slices.ContainsFunc(c.server.Leaf.IPAddresses, named) || browser && covers(other, h)
 }
 
-// covers reports whether a certificate can be valid for the host that a client has dialled. A client
-// that sends no name has dialled an IP address, and behind address translation we cannot tell which.
+// covers reports whether a certificate can be valid for the host that a client has dialled. A client that sends no name
+// has dialled an IP address, and behind address translation we cannot tell which one.
 func covers(c *x509.Certificate, h *tls.ClientHelloInfo) bool {
 	if h.ServerName == "" {
 		return len(c.IPAddresses) > 0

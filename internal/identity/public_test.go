@@ -96,18 +96,20 @@ func TestAnAddedCertificateReplacesTheReplicasOwnOnlyWhereItIsValid(t *testing.T
 		hello.SupportedProtos = test.protos
 		got := own.Or(test.other, hello)
 		if got != test.want {
-			t.Errorf("%s that calls %q beside %v gets %v, want %v", test.who, test.name, test.other.Leaf.DNSNames,
+			t.Errorf("%s dials %q, and the added certificate is for %v: got %v, want %v",
+				test.who, test.name, test.other.Leaf.DNSNames,
 				got.Leaf.Subject, test.want.Leaf.Subject)
 		}
 	}
 	byAddress := certificatesOf(t, 1, "10.0.0.1")
 	if got := byAddress.Or(web, &tls.ClientHelloInfo{SignatureSchemes: withEd25519}); got != &byAddress.server {
-		t.Errorf("a client that dials the replica's IP address gets %v", got.Leaf.Subject)
+		t.Errorf("a client that dials the replica's IP address gets %v, want the replica's own certificate", got.Leaf.Subject)
 	}
 	for host, want := range map[string]bool{"10.0.0.1": true, "10.0.0.2": false} { //maporder: each by itself
 		other := &certificatesOf(t, 2, host).server
 		if got := byAddress.Or(other, &tls.ClientHelloInfo{SignatureSchemes: withEd25519}); (got == other) != want {
-			t.Errorf("beside a certificate for %s, a client that dials 10.0.0.1 gets %v", host, got.Leaf.Subject)
+			t.Errorf("with an added certificate for %s, a client that dials 10.0.0.1 gets the wrong one, %v",
+				host, got.Leaf.Subject)
 		}
 	}
 }
@@ -120,7 +122,7 @@ func TestOnlyTheExpectedCertificatesAreStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := (Stored{edited(t, host, asReleased)}).Check(c.Key(), host); !errors.Is(err, ErrSubdomains) {
-		t.Errorf("the certificate of an earlier release: %v", err)
+		t.Errorf("the certificate of an earlier release: got %v, want ErrSubdomains", err)
 	}
 	stranger, err := deriveECDSA(newKey(t, 2))
 	if err != nil {

@@ -92,8 +92,8 @@ type sources struct {
 }
 
 const (
-	perCore    = 50  // perCore is a source's rate of handshakes per second, for each core that performs them.
-	atOnce     = 100 // atOnce is the size of a source's burst.
+	perCore    = 50  // perCore is the number of handshakes per second and core that one source may start.
+	atOnce     = 100 // atOnce is the number of handshakes that one source may start in a burst.
 	maxSources = 4096
 	maxWait    = 5 * time.Second // maxWait equals the time that a new connection has to send its first bytes.
 )

@@ -51,7 +51,7 @@ func MakeToken(key ed25519.PrivateKey, cluster crypto.ClusterID, replica crypto.
 func ParseToken(text string) (*Token, error) {
 	encoded, ok := strings.CutPrefix(strings.TrimRight(text, "="), TokenPrefix)
 	if want := base64.RawURLEncoding.EncodedLen(tokenSize); !ok || len(encoded) != want {
-		return nil, fmt.Errorf("a token must be %q followed by %d characters, got %d characters in all", TokenPrefix,
+		return nil, fmt.Errorf("a token must be %q followed by %d characters, got a total of %d characters", TokenPrefix,
 			want, len(text))
 	}
 	b, err := base64.RawURLEncoding.DecodeString(encoded)
@@ -71,11 +71,11 @@ func (t *Token) Check(replica crypto.PublicKey, now time.Time) error {
 			"make a token for each replica, from a current configuration file",
 			crypto.FormatPublicKey(t.Replica), crypto.FormatPublicKey(replica))
 	case !now.Before(t.Expires):
-		return fmt.Errorf("the token expired at %s, and it is now %s here: make a new one", stamp(t.Expires),
+		return fmt.Errorf("the token expired at %s, and the replica's time is %s: make a new one", stamp(t.Expires),
 			stamp(now))
 	case t.Expires.After(now.Add(MaxTokenLife + tokenSkew)):
 		return fmt.Errorf("a token must expire within %d seconds, "+
-			"but this one expires at second %d, and it is now %d here",
+			"but this one expires at Unix time %d, and the replica's time is %d",
 			int(MaxTokenLife.Seconds()), t.Expires.Unix(), now.Unix())
 	}
 	return nil

@@ -33,7 +33,7 @@ func TestATokenIsValidForOneReplicaAndAShortTime(t *testing.T) {
 			"signature is not valid"},
 		{"of another cluster", MakeToken(key, crypto.ClusterID{2}, replica, now.Add(time.Minute)),
 			"signature is not valid"},
-		{"cut", good[:100], "followed by 182 characters"},
+		{"truncated", good[:100], "followed by 182 characters"},
 		{"in plain base64", good[:50] + "+" + good[51:], "base64url"},
 	} {
 		token, err := ParseToken(test.text)
@@ -59,7 +59,7 @@ func FuzzToken(f *testing.F) {
 		}
 		if life := token.Expires.Sub(now); life <= 0 || life > MaxTokenLife+tokenSkew ||
 			!token.Replica.Equal(Public(key)) {
-			t.Errorf("%q is accepted for %v", text, life)
+			t.Errorf("the invalid token %q was accepted, with a lifetime of %v", text, life)
 		}
 	})
 }

@@ -201,7 +201,7 @@ func typesOf(t *testing.T, files []source) *types.Info {
 	cmd.Stderr = &failed
 	list, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("what %s imports does not compile: %v\n%s", files[0].dir(), err, failed.Bytes())
+		t.Fatalf("the imports of %s do not compile: %v\n%s", files[0].dir(), err, failed.Bytes())
 	}
 	exports := map[string]string{}
 	for line := range strings.Lines(string(list)) {

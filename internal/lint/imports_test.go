@@ -7,8 +7,8 @@ import (
 )
 
 // shared lists the packages that any package may import. They hold the protocol's common limits, the rules for when to
-// believe replicas and for who gives way at a shared limit, the escaping of text, and the types of requests, results
-// and vouchers.
+// believe replicas, the choice of whom to evict at a shared limit, the escaping of text, and the types of requests,
+// results and vouchers.
 var shared = []string{
 	"internal/agree", "internal/crowd", "internal/escape", "internal/protocol", "internal/request", "internal/voucher",
 }

@@ -39,7 +39,7 @@ func TestTheCoreIsDeterministic(t *testing.T) {
 // what the name refers to.
 var foreign = map[string]string{
 	"admin.pem":            "a file that pbftd init creates",
-	"alice.pem":            "a user's",
+	"alice.pem":            "a user's key file",
 	"cluster.crt":          "a file that pbftd init creates",
 	"replica.pem":          "a file that pbftd describe creates",
 	"run.log":              "a file that the lifecycle test writes",

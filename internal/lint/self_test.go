@@ -28,7 +28,7 @@ func want(t *testing.T, problems []string, fragments ...string) {
 	}
 	for i, p := range problems {
 		if !strings.Contains(p, fragments[i]) {
-			t.Errorf("problem %d\nis   %s\nwant %s", i+1, p, fragments[i])
+			t.Errorf("problem %d:\ngot  %s\nwant %s", i+1, p, fragments[i])
 		}
 	}
 }

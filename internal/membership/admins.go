@@ -27,12 +27,12 @@ type SettingsIndex map[crypto.Digest][]byte
 
 // History returns the settings in the party's chain of proofs.
 //
-// The addresses that the cluster began with were never signed, and are those in one replica's file.
+// The cluster's original addresses were never signed. They are taken from one replica's configuration file.
 func (c *Cluster) History() SettingsIndex {
 	id, index := c.anchor.Cluster, make(SettingsIndex)
 	for _, m := range c.chain {
 		if m.NeedsFile() {
-			_, agreed, _ := readSettings(m.File) // Verifying the proof has read it.
+			_, agreed, _ := readSettings(m.File) // This was parsed when the proof was verified.
 			index[config.DigestOf(id, agreed)] = m.File
 		}
 		index.Add(id, m.Epoch.Settings)

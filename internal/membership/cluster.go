@@ -1,5 +1,5 @@
-// Package membership answers one question for replicas, clients and commands: who is in the cluster now, with
-// which settings, and at which addresses can they be reached? The program that asks is called the party.
+// Package membership answers one question for replicas, clients and commands: who is in the cluster now, what are its
+// settings, and at which addresses can its replicas be reached? The program that asks is called the party.
 //
 // There are three sources, and each has one role. The configuration file says whom to trust at first, and how
 // this party reaches them. A replica's data directory records the settings that the cluster began with, and
@@ -49,7 +49,7 @@ type Cluster struct {
 	anchor trust.Anchor
 	chain  trust.Chain
 
-	unnamed bool // unnamed is set as long as the party does not know the cluster's id.
+	unnamed bool // unnamed is set while the party does not know the cluster's id.
 	vouched bool // vouched is set if the anchor comes from a quorum's matching reports instead of a proof.
 
 	// settings are the encoded shared values of the current epoch. They are nil as long as
@@ -73,11 +73,11 @@ type indexedAddr struct {
 // FromFile returns the cluster as a configuration file describes it.
 func FromFile(file *config.Config) (*Cluster, error) { return FromData(file, file, nil) }
 
-// FromData returns the cluster as a replica knows it from its data directory. first is the configuration that
-// the data began with, and chain holds the proofs of the changes since. The file only contributes addresses.
+// FromData returns the cluster as a replica knows it from its data directory. first is the configuration with which the
+// directory was created, and chain holds the proofs of the changes since. The file only contributes addresses.
 func FromData(file, first *config.Config, chain trust.Chain) (*Cluster, error) {
 	own, replicas := replicasOf(file.Nodes), replicasOf(first.Nodes)
-	for i := range replicas { // the cluster records no addresses before its first change
+	for i := range replicas { // The cluster records no addresses before its first change.
 		replicas[i].Addr, replicas[i].PeerAddr = "", ""
 		if i < len(own) && !first.Nodes[i].Removed {
 			replicas[i].Addr, replicas[i].PeerAddr = own[i].Addr, own[i].PeerAddr
@@ -173,7 +173,7 @@ func (c *Cluster) record(settings []byte) {
 	}
 	replicas, _, err := readSettings(settings)
 	if err != nil {
-		return // cannot happen, because verifying a proof reads its settings
+		return // This cannot happen, because the settings were parsed when the proof was verified.
 	}
 	c.settings, c.current = settings, replicas
 	if c.signed == nil {
@@ -192,7 +192,7 @@ func (c *Cluster) record(settings []byte) {
 // use private addresses, or from a faulty replica. They therefore count only for a replica whose key was
 // replaced or removed, or if the change affected nothing but addresses.
 func (c *Cluster) recordFirst(first, changed []byte) {
-	before, agreedBefore, _ := readSettings(first) // verifying the proof has read both
+	before, agreedBefore, _ := readSettings(first) // Both were parsed when the proof was verified.
 	after, agreedAfter, _ := readSettings(changed)
 	onlyMoved := slices.Equal(agreedBefore, agreedAfter)
 	for i, r := range before {

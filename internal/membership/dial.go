@@ -30,7 +30,7 @@ type Endpoint struct {
 	Addrs []string // Addrs lists the addresses in the order in which to try them. A removed replica has none.
 }
 
-// Endpoint returns how a client reaches a replica. Its addresses are those of Attempts.
+// Endpoint returns how a client reaches a replica. The addresses are those that Attempts returns.
 func (c *Cluster) Endpoint(i int) Endpoint {
 	e := Endpoint{Index: i}
 	for _, r := range c.Attempts(i) {
@@ -67,8 +67,8 @@ func (l *Link) Close() (err error) {
 	return err
 }
 
-// RoundTrip returns the round trip that was measured while connecting, or 0 if there is none
-// yet, or the replica has no key.
+// RoundTrip returns the round-trip time that was measured during the TLS handshake. It returns 0 if the link has not
+// connected yet, or if the replica has no key.
 func (l *Link) RoundTrip() time.Duration { return time.Duration(l.channel.handshake.Load()) }
 
 // Hop returns the kernel's estimate of the round trip to the other end of the TCP connection, or 0 if it is not
@@ -127,7 +127,7 @@ func (d Dialer) dial(addrs []string, secure *tls.Config) (*channel, error) {
 	options, transport := slices.Clone(d.Options), insecure.NewCredentials()
 	if secure != nil {
 		transport = credentials.NewTLS(secure)
-		options = append(options, grpc.WithReadBufferSize(0)) // TLS has a buffer of its own
+		options = append(options, grpc.WithReadBufferSize(0)) // TLS has a buffer of its own.
 	}
 	options = append(options, grpc.WithTransportCredentials(measuring{transport, ch}), grpc.WithResolvers(ch.resolver))
 	target := url.URL{Scheme: ch.resolver.Scheme(), Path: "/" + withoutZone(addrs[0])}
@@ -158,7 +158,7 @@ func (ch *channel) resolve(addrs []string) {
 	ch.resolver.UpdateState(state)
 }
 
-// withoutZone removes the zone from an IPv6 address, because it only has a meaning on this host.
+// withoutZone removes the zone from an IPv6 address, because the zone is meaningful only on this host.
 func withoutZone(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if host, _, zoned := strings.Cut(host, "%"); err == nil && zoned {

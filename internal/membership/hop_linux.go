@@ -18,7 +18,7 @@ func hopOf(conn net.Conn) (hop time.Duration) {
 	if err != nil {
 		return 0
 	}
-	_ = raw.Control(func(fd uintptr) { // after an error there is no estimate
+	_ = raw.Control(func(fd uintptr) { // If this fails, hop stays 0.
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 		if err == nil {
 			hop = time.Duration(info.Rtt) * time.Microsecond

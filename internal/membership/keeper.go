@@ -22,15 +22,15 @@ type Keeper struct {
 	follower trust.Follower
 }
 
-// NewKeeper returns a Keeper that starts from c. first is the digest of the values that the replica's data
-// began with. If store is not nil, it is called whenever the chain gains a proof that changes the settings or
-// the voters, before anybody else can see that proof.
+// NewKeeper returns a Keeper that starts from c. first is the digest of the agreed values with which the replica's data
+// directory was created. If store is not nil, it is called whenever the chain gains a proof that changes the settings
+// or the voters, before anybody else can see that proof.
 func NewKeeper(c *Cluster, first crypto.Digest, store func(trust.Chain)) *Keeper {
 	k := &Keeper{
 		store:    store,
 		follower: trust.Follower{Anchor: c.anchor, Chain: c.chain, Usable: usableWith(c.anchor.Cluster, first)},
 	}
-	if file, err := FromReplicas(c.anchor.Cluster, c.file); err == nil { // the keys of a parsed file are valid
+	if file, err := FromReplicas(c.anchor.Cluster, c.file); err == nil { // The keys of a parsed file are valid.
 		k.follower.File = file.anchor
 	}
 	k.cluster.Store(c)
@@ -41,7 +41,7 @@ func NewKeeper(c *Cluster, first crypto.Digest, store func(trust.Chain)) *Keeper
 // peer cannot pass on a genuine proof in a form that would halt the replica.
 func usableWith(id crypto.ClusterID, first crypto.Digest) func(*message.EpochStart) bool {
 	return func(m *message.EpochStart) bool {
-		if m.NeedsFile() { // the state names only the digest of these settings, which leaves out the addresses
+		if m.NeedsFile() { // The state holds only a digest of these settings, which does not cover the addresses.
 			_, err := config.ParseShared(id, m.File)
 			return err == nil
 		}
@@ -58,8 +58,8 @@ func (k *Keeper) Add(m *message.EpochStart) (err error) {
 	return err
 }
 
-// Hear processes the proofs that a peer with the key from has sent, as described at trust.Follower.Hear. epoch
-// is the latest epoch that the peer claims to know.
+// Hear processes the proofs that a peer has sent, as described at trust.Follower.Hear. from is the peer's key, and
+// epoch is the latest epoch that the peer claims to know.
 func (k *Keeper) Hear(from crypto.PublicKey, epoch uint64, proofs trust.Chain) {
 	k.update(func(f *trust.Follower) {
 		f.Hear(from, proofs)

@@ -84,7 +84,7 @@ func (r Resolution) Latest() (*Latest, error) {
 // Settings validates and encodes the shared values of next for a change. If they need newer rules than
 // next.RulesVersion, it raises that field to the oldest version that accepts them.
 func Settings(next *config.Config) ([]byte, error) {
-	if next.AppVersion > 0 || next.AdminQuorum > 1 { // version 0 of the rules knows neither
+	if next.AppVersion > 0 || next.AdminQuorum > 1 { // Version 0 of the rules supports neither value.
 		next.RulesVersion = max(next.RulesVersion, 1)
 	}
 	var first error
@@ -118,7 +118,7 @@ func (c *Cluster) firstSettings(reported []byte, witnesses map[int]*claim) ([]by
 			return nil, fmt.Errorf("%w: the replicas' files disagree on the address of replica %d, "+
 				"which does not answer; start it, or correct the files", ErrUnconfirmed, i)
 		}
-		host, port, _ := net.SplitHostPort(r.Addr) // ParseShared refuses an address that is malformed
+		host, port, _ := net.SplitHostPort(r.Addr) // ParseShared will refuse a malformed address.
 		_, peerPort, _ := net.SplitHostPort(r.PeerAddr)
 		name := "nodes[" + strconv.Itoa(i) + "]."
 		values = append(values, config.Value{Name: name + "host", Value: host},
@@ -127,9 +127,9 @@ func (c *Cluster) firstSettings(reported []byte, witnesses map[int]*claim) ([]by
 	return config.EncodeValues(values), nil
 }
 
-// commonAddress returns the entry for replica i that is most common among the witnesses, provided that at least
-// f+1 have it. The replica's own entry breaks a tie, and is also used if no entry is common enough. If the
-// replica is not a witness either, the result is the zero Replica.
+// commonAddress returns the entry for replica i that is most common among the witnesses, provided that at least f+1
+// have it. The replica's own entry breaks a tie, and is also used if no entry is common enough. If there is no common
+// entry and the replica is not a witness, the result is the zero Replica.
 func (c *Cluster) commonAddress(i int, witnesses map[int]*claim) Replica {
 	var entries agree.Tally[Replica]
 	own := witnesses[i]

@@ -59,7 +59,7 @@ func readClaim(clusterID []byte, x *pbftv1.Configuration) (*claim, error) {
 	b := crypto.AppendU64(nil, cl.epoch)
 	for k, i := range x.GetMembers() {
 		if i >= uint32(len(cl.keys)) || cl.keys[i] == nil || k > 0 && i <= x.GetMembers()[k-1] {
-			return nil, fmt.Errorf("its list of voters wrongly includes replica %d", i)
+			return nil, fmt.Errorf("its list of voters has an unknown, repeated or misplaced replica %d", i)
 		}
 		cl.voters, b = append(cl.voters, int(i)), crypto.AppendU32(b, i)
 	}
@@ -88,7 +88,7 @@ func (c *Cluster) believe(cl *claim) *Cluster {
 	if cl.settings != nil {
 		next.recorded = slices.Clone(c.recorded)
 		for i := range next.recorded {
-			next.recorded[i] = slices.Clip(next.recorded[i]) // c must not see what is appended
+			next.recorded[i] = slices.Clip(next.recorded[i]) // Appending must not modify c's slices.
 		}
 		next.signed = maps.Clone(c.signed)
 		next.record(cl.settings)
@@ -106,9 +106,9 @@ func (c *Cluster) believe(cl *claim) *Cluster {
 	return &next
 }
 
-// WithoutID returns a copy of c whose id is marked as unknown, so that a Resolver takes the id from the
-// replicas. This also applies to a party whose file derives the id from the addresses, since those may have
-// changed since the cluster was created.
+// WithoutID returns a copy of c whose id is marked as unknown, so that a Resolver takes the id from the replicas. A
+// party whose file derives the id from the addresses needs this too, since the addresses may have changed since the
+// cluster was created.
 func (c *Cluster) WithoutID() *Cluster {
 	next := *c
 	next.unnamed = true
@@ -125,7 +125,7 @@ func (c *Cluster) named(id crypto.ClusterID) *Cluster {
 	}
 	next := *c
 	next.unnamed, next.anchor.Cluster, next.anchor.Settle = false, id, settle(id)
-	next.anchor.Keys, _ = publicKeys(id, c.first) // they were parsed before
+	next.anchor.Keys, _ = publicKeys(id, c.first) // These keys have been parsed before.
 	return &next
 }
 

@@ -77,8 +77,8 @@ type Resolution struct {
 	// Unchanging lists the replicas that run a release which cannot change its members.
 	Unchanging []int
 
-	// Refused reports whether at least f+1 voters have refused the client's key. If they are no quorum, the
-	// error is not ErrDenied, because they may just not have executed its grant yet.
+	// Refused reports whether at least f+1 voters have refused the client's key. Unless they form a quorum, the error is
+	// not ErrDenied, because they may simply not have executed the key's grant yet.
 	Refused bool
 }
 
@@ -91,7 +91,7 @@ func (r Resolver) Resolve(ctx context.Context, c *Cluster) (Resolution, error) {
 	cancel()
 	s.wg.Wait()
 	for _, l := range s.links {
-		_ = l.Close() // nothing is left to send
+		_ = l.Close() // Nothing is left to send.
 	}
 	found := Resolution{Cluster: s.cluster}
 	if errors.Is(err, ErrUnconfirmed) || errors.Is(err, ErrDenied) {
@@ -155,7 +155,7 @@ func (s *search) run(ctx context.Context) error {
 		}
 		select {
 		case d := <-s.reports:
-			if ctx.Err() != nil { // the report would only repeat the context's error
+			if ctx.Err() != nil { // The report would only repeat the context's error.
 				return err
 			}
 			if err := s.take(d); err != nil {
@@ -295,7 +295,7 @@ func (s *search) follow(d delivery) error {
 				"get a current configuration file from an administrator",
 				ErrConflict, d.from.Index, d.from.Addrs[0], m.Number())
 		}
-		break // otherwise a faulty replica could make the client verify any number of signatures
+		break // Otherwise a faulty replica could make the client verify any number of signatures.
 	}
 	if next := c.Follow(d.proofs); next != c {
 		s.cluster = next

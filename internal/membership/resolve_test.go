@@ -103,7 +103,7 @@ func replicaAfter(t *testing.T, members ...string) (f fakeReplica) {
 	return f
 }
 
-// A network maps the letters of some replicas to their common behaviour. All others are down.
+// A network maps a string of letters to the behaviour of the replicas that they name. All other replicas are down.
 type network map[string]fakeReplica
 
 func (n network) resolve(t *testing.T, file *config.Config) (Resolution, error) {
@@ -184,7 +184,7 @@ func TestBeforeTheFirstChangeTheReplicasFilesMayDiffer(t *testing.T) {
 		}
 		latest, err := found.Latest()
 		if err != nil || !slices.Equal(latest.Config.Nodes, fileOf(t, "abcd").Nodes) {
-			t.Errorf("a change would start from %+v: %v", latest, err)
+			t.Errorf("Latest = %+v, %v; want the nodes without any tunnels", latest, err)
 		}
 	})
 }
@@ -192,13 +192,14 @@ func TestBeforeTheFirstChangeTheReplicasFilesMayDiffer(t *testing.T) {
 func TestAFaultyReplicaCannotTakeAClientsOwnAddressAway(t *testing.T) {
 	file, f := fileOf(t, "abcd"), replicaAfter(t, "abcd", "abce")
 	file.Nodes[0].Port = 60
-	f.chain[0].File = config.EncodeValues(file.Shared()) // no signature covers these addresses
+	f.chain[0].File = config.EncodeValues(file.Shared()) // No signature covers these addresses.
 	first, err := FromFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if c := first.Follow(f.chain); c.Epoch() != 1 || !slices.Contains(c.Endpoint(0).Addrs, "a.test:60") {
-		t.Errorf("in epoch %d the client dials %v", c.Epoch(), c.Endpoint(0).Addrs)
+		t.Errorf("in epoch %d the client dials %v, want epoch 1 and its own address among them",
+			c.Epoch(), c.Endpoint(0).Addrs)
 	}
 }
 

@@ -21,9 +21,10 @@ func (c *Cluster) Routes(i int) []Replica {
 	return []Replica{own, recorded}
 }
 
-// Attempts returns the addresses at which to dial a replica: its routes and, as a last resort, the address in
-// the party's file, unless signed settings have ever named that address. It may be a tunnel that now leads to
-// the replica's successor, or the unsigned part of a proof may have made it look out of date.
+// Attempts returns the addresses at which to dial a replica. These are its routes, followed as a last resort by the
+// address in the party's file, unless that address has ever appeared in signed settings. The file's address is worth
+// trying because it may be a tunnel that now leads to the replica's successor, or because the unsigned part of a proof
+// may have made it look out of date.
 func (c *Cluster) Attempts(i int) []Replica {
 	routes := c.Routes(i)
 	if len(routes) == 0 || i >= len(c.file) {

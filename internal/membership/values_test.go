@@ -16,7 +16,7 @@ func TestVersionsTravelOutsideTheValues(t *testing.T) {
 		}
 		x := ConfigurationOf(c)
 		if !bytes.Equal(SettingsOf(x), config.EncodeValues(c.Shared())) {
-			t.Errorf("%q: the settings change on their way through %v", versions, x)
+			t.Errorf("%q: the settings changed in a round trip through the Configuration %v", versions, x)
 		}
 		for _, v := range x.GetValues() {
 			if strings.HasSuffix(v.GetName(), "_version") {

@@ -51,7 +51,7 @@ func (c *Cluster) isNews(cl *claim) bool {
 	case !c.established(), cl.epoch > c.Epoch():
 		return true
 	case cl.epoch == c.Epoch() && c.settings == nil && !c.vouched:
-		return !cl.sameMembers(c.anchor) // proofs before the first change name no keys, so the file may have a wrong one
+		return !cl.sameMembers(c.anchor) // Proofs before the first change name no keys, so the file may be wrong.
 	}
 	return false
 }
@@ -81,7 +81,7 @@ func (s *search) verdict() error {
 	if confirming >= quorum {
 		return nil
 	}
-	// A refusal takes a quorum, because some replicas may not have executed the key's grant yet.
+	// A refusal counts only if it comes from a quorum, because some replicas may not have executed the key's grant yet.
 	if denying := s.where((*report).denied); c.Voters().Decide(denying) {
 		var reasons agree.Tally[string]
 		for i := range denying.All() {
@@ -98,7 +98,7 @@ func (s *search) verdict() error {
 	if answering := s.count(c.answered); answering < quorum {
 		return fmt.Errorf("%w: %d of %d voters answer, and a quorum is %d%s", ErrUnconfirmed, answering, voters, quorum, &b)
 	}
-	return fmt.Errorf("%w: fewer than %d of the %d voters agree on them%s", ErrUnconfirmed, quorum, voters, &b)
+	return fmt.Errorf("%w: fewer than %d of the %d voters agree on the members%s", ErrUnconfirmed, quorum, voters, &b)
 }
 
 // objection returns why a source does not confirm the epoch, or "" if it has no objection.

@@ -19,7 +19,7 @@ type Group struct {
 type bar struct {
 	mark
 	Height string
-	Second bool // Second reports whether this is the right one of its pair.
+	Second bool // Second reports whether this is the right-hand bar of its pair.
 }
 
 // caption is the label of a group.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 )
 
-// A Point is one load of a series.
+// A Point is the measurement for one level of load.
 type Point struct {
 	Label      string
 	Throughput float64 // Throughput is in requests per second.

@@ -59,7 +59,7 @@ func TestThePlotEscapesItsTexts(t *testing.T) {
 	got := Curve(`<a> & "b"`, "<c>", []Point{{"<1>", 1, 1, 1}, {"2", 1, 1, 1}})
 	checkXML(t, got)
 	if strings.Contains(string(got), "<a>") || strings.Contains(string(got), "<1>") {
-		t.Errorf("not escaped:\n%s", got)
+		t.Errorf("the drawing contains unescaped text:\n%s", got)
 	}
 }
 
@@ -72,18 +72,18 @@ func TestAxesCoverAllPoints(t *testing.T) {
 	} {
 		x, y := curveAxes(points)
 		if n := len(x.ticks); n < 4 || n > 8 || len(y.ticks) < 2 || len(y.ticks) > 14 {
-			t.Errorf("%v: ticks %v and %v", points, x.ticks, y.ticks)
+			t.Errorf("%v: too few or too many ticks: %v on the x axis and %v on the y axis", points, x.ticks, y.ticks)
 		}
 		for i := range x.ticks[1:] {
 			if x.text(x.ticks[i]) == x.text(x.ticks[i+1]) {
-				t.Errorf("%v: two ticks are %s", points, x.text(x.ticks[i]))
+				t.Errorf("%v: two ticks have the same label, %s", points, x.text(x.ticks[i]))
 			}
 		}
 		for _, p := range points {
 			for _, us := range []int64{p.P50, p.P99} {
 				if px, py := x.at(p.Throughput), y.at(us); px < plotLeft || px > plotRight ||
 					!(py >= plotTop-1e-6 && py <= plotBottom+1e-6) || math.IsNaN(px) {
-					t.Errorf("%v lies at %v, %v", p, px, py)
+					t.Errorf("the point %v lies outside the axes, at (%v, %v)", p, px, py)
 				}
 			}
 		}
@@ -111,7 +111,7 @@ func TestThousandsAreGrouped(t *testing.T) {
 	for number, want := range map[string]string{"0": "0", "999": "999", "1000": "1,000", "1234567.25": "1,234,567.25",
 		"0.001": "0.001"} {
 		if got := grouped(number); got != want {
-			t.Errorf("%s becomes %s, want %s", number, got, want)
+			t.Errorf("grouped(%s) = %s, want %s", number, got, want)
 		}
 	}
 }
@@ -126,7 +126,7 @@ func checkXML(t *testing.T, text []byte) {
 			return
 		}
 		if err != nil {
-			t.Fatalf("%d elements, then %v in\n%s", elements, err, text)
+			t.Fatalf("invalid XML after %d elements: %v\n%s", elements, err, text)
 		}
 		if _, ok := token.(xml.StartElement); ok {
 			elements++
@@ -149,11 +149,11 @@ func TestBarsStandOnTheAxisInOrderOfTheirValues(t *testing.T) {
 		top, _ := strconv.ParseFloat(string(m[1]), 64)
 		height, _ := strconv.ParseFloat(string(m[2]), 64)
 		if top < plotTop || height < 1 || math.Abs(top+height-plotBottom) > 0.2 {
-			t.Errorf("a bar starts at %v and is %v high", top, height)
+			t.Errorf("a bar starts at %v and is %v high, want it to stand on the axis", top, height)
 		}
 		heights = append(heights, height)
 	}
 	if len(heights) != 4 || !slices.IsSorted([]float64{heights[0], heights[1], heights[3], heights[2]}) {
-		t.Errorf("the bars have the heights %v", heights)
+		t.Errorf("the bars have the heights %v, want four that are ordered like their values", heights)
 	}
 }

@@ -8,7 +8,8 @@ const MaxReplicas = 64
 // MaxClients is the maximum value of the max_clients setting.
 const MaxClients = 1_000_000
 
-// M is the maximum number of distinct fresh digests that a replica accepts for one sequence number.
+// M is the maximum number of distinct fresh digests that a replica accepts for one sequence number (docs/protocol.md
+// section 7.4).
 const M = 2
 
 // MaxFaulty returns f, the number of faulty replicas that n replicas tolerate.
@@ -29,9 +30,9 @@ func WeakQuorum(n int) int { return MaxFaulty(n) + 1 }
 // Primary returns the primary of a view among n replicas.
 func Primary(view uint64, n int) int { return int(view % uint64(n)) }
 
-// FirstView returns the first view of an epoch that began while the cluster was running. members is the number
-// of replicas that vote. The first primary rotates among them from one epoch to the next; otherwise a primary
-// that starves a client would return with every epoch. Views also keep increasing across epochs, so that
+// FirstView returns the first view of an epoch that began while the cluster was running. members is the number of
+// replicas that vote. The first primary rotates among them from one epoch to the next; otherwise a primary that starves
+// a client would be back in charge at the start of every epoch. Views also keep increasing across epochs, so that
 // clients can follow them, provided that an epoch uses fewer than 100 views per replica.
 func FirstView(epoch uint64, replicas, members int) uint64 {
 	v, n := epoch*uint64(100*replicas+1), uint64(members)

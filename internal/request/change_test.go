@@ -11,11 +11,11 @@ import (
 func TestAnOperationOfAnAdministratorIsAGrantOrAChange(t *testing.T) {
 	change := &Change{From: crypto.Digest{5}, Settings: []byte("settings")}
 	if got, err := ParseConfigOp(change.AppendOp(nil)); err != nil || !reflect.DeepEqual(got.Change, change) {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("ParseConfigOp = %+v, %v; want the original change", got, err)
 	}
 	g := testGrant()
 	if got, err := ParseConfigOp(g.AppendOp(nil)); err != nil || got.Change != nil || got.Grant != g {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("ParseConfigOp = %+v, %v; want the original grant", got, err)
 	}
 	for want, op := range map[string][]byte{
 		"settings are 0 bytes":     (&Change{}).AppendOp(nil),
@@ -23,7 +23,7 @@ func TestAnOperationOfAnAdministratorIsAGrantOrAChange(t *testing.T) {
 		"change of the":            change.AppendOp(nil)[:20],
 	} {
 		if _, err := ParseConfigOp(op); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("got error %v, want %q", err, want)
 		}
 	}
 }
@@ -37,12 +37,12 @@ func TestAChangeThatNamesAVersionHasItsOwnOperationCode(t *testing.T) {
 		op := c.AppendOp(nil)
 		if got, err := ParseConfigOp(op); err != nil || op[0] != test.code ||
 			got.Versioned != (test.code == opVersionedChange) {
-			t.Errorf("%s: the code is %d, and it is read as %+v, %v", test.name, op[0], got, err)
+			t.Errorf("%s: wrong code or decoding: the code is %d, and ParseConfigOp = %+v, %v", test.name, op[0], got, err)
 		}
 	}
 	op := (&Change{Settings: []byte("settings")}).AppendOp(nil)
 	op[0] = opVersionedChange
 	if _, err := ParseConfigOp(op); err == nil {
-		t.Error("the new code is accepted for settings without a version")
+		t.Error("opVersionedChange was accepted for settings without a version")
 	}
 }

@@ -13,4 +13,5 @@
 //	proposal.go   proposals, and votes on them
 //	admin.go      the client ids of administrators
 //	rejoin.go     a replica's request to vote again
+//	retire.go     a client's request to retire one of its ids
 package request

@@ -44,7 +44,7 @@ func TestGrantsThatWouldMeanNothingAreRefused(t *testing.T) {
 		g := testGrant()
 		test.change(&g)
 		if _, err := ParseGrant(g.AppendOp(nil)); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%+v: %v, want %q", g, err, test.want)
+			t.Errorf("%+v: got error %v, want %q", g, err, test.want)
 		}
 	}
 	g := testGrant()
@@ -58,7 +58,7 @@ func TestGrantsThatWouldMeanNothingAreRefused(t *testing.T) {
 func TestRightsAreWrittenAsTheyAreRead(t *testing.T) {
 	for r := Rights(1); r <= allRights; r++ {
 		if got, err := ParseRights(strings.ToUpper(r.String())); err != nil || got != r {
-			t.Errorf("%s: %s, %v", r, got, err)
+			t.Errorf("the rights %s were read back as %s, %v", r, got, err)
 		}
 	}
 	if _, err := ParseRights("submit,write"); err == nil ||
@@ -84,7 +84,7 @@ func FuzzParseGrant(f *testing.F) {
 			return
 		}
 		if again, err := ParseGrant(g.AppendOp(nil)); err != nil || again != g {
-			t.Errorf("%x: %+v, then %+v, %v", op, g, again, err)
+			t.Errorf("%x was parsed as %+v, but a round trip gave %+v, %v", op, g, again, err)
 		}
 	})
 }

@@ -56,8 +56,7 @@ type Group struct {
 	Origin uint16
 }
 
-// AppendSigned appends the bytes that the client signs: all except the signature and
-// the origin.
+// AppendSigned appends the bytes that the client signs: everything except the signature and the origin.
 func (g *Group) AppendSigned(b []byte) []byte {
 	b = crypto.AppendString(b, g.Client)
 	b = crypto.AppendU64(b, g.Session)

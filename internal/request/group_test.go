@@ -63,13 +63,14 @@ func TestGroupsComeBackAsAppended(t *testing.T) {
 		}
 		back := ungroup(v)
 		if v.Count != len(g.Requests) || len(back.Requests) != v.Count {
-			t.Fatalf("seed %d: count %d, cursor gave %d, want %d", seed, v.Count, len(back.Requests), len(g.Requests))
+			t.Fatalf("seed %d: Count is %d and the cursor gave %d requests, want %d",
+				seed, v.Count, len(back.Requests), len(g.Requests))
 		}
 		if !bytes.Equal(back.Append(nil), raw) || !bytes.Equal(v.Raw, raw) {
 			t.Fatalf("seed %d: the group changed in a round trip", seed)
 		}
 		if !bytes.Equal(v.Signed(), g.AppendSigned(nil)) {
-			t.Fatalf("seed %d: signed part differs", seed)
+			t.Fatalf("seed %d: Signed differs from AppendSigned", seed)
 		}
 		if v.FirstNumber() != g.Requests[0].Number {
 			t.Fatalf("seed %d: first number %d, want %d", seed, v.FirstNumber(), g.Requests[0].Number)
@@ -94,7 +95,7 @@ func TestTrailingBytesOfAGroupAreRefused(t *testing.T) {
 		g := randomGroup(seed)
 		for b := range 256 {
 			if _, err := ParseGroup(append(g.Append(nil), byte(b))); err == nil {
-				t.Fatalf("seed %d: trailing byte %d accepted", seed, b)
+				t.Fatalf("seed %d: a group with the trailing byte %d was accepted", seed, b)
 			}
 		}
 	}
@@ -142,7 +143,7 @@ func TestGroupLimits(t *testing.T) {
 			`the group of client "alice" has request number 9007199254740992, but the largest allowed is 9007199254740991`},
 		"number twice": {func(g *Group) { g.Requests[1].Number = 1 },
 			`the group of client "alice" has request number 1 after 1, but the numbers must increase`},
-		"numbers fall": {func(g *Group) { g.Requests[1].Number = 0 },
+		"numbers decrease": {func(g *Group) { g.Requests[1].Number = 0 },
 			`the group of client "alice" has request number 0 after 1, but the numbers must increase`},
 		"kind 0": {func(g *Group) { g.Requests[0].Kind = 0 },
 			`group of client "alice": request 1 has unknown kind 0`},
@@ -172,7 +173,7 @@ func TestGroupLimits(t *testing.T) {
 			c.spoil(&g)
 			_, err := ParseGroup(g.Append(nil))
 			if c.want == "" && err != nil || c.want != "" && (err == nil || err.Error() != c.want) {
-				t.Errorf("%v, want %q", err, c.want)
+				t.Errorf("got error %v, want %q", err, c.want)
 			}
 		})
 	}
@@ -187,7 +188,7 @@ func TestGroupLengthsThatLieAreRefused(t *testing.T) {
 			spoiled := bytes.Clone(raw)
 			binary.BigEndian.PutUint32(spoiled[at:], length)
 			if _, err := ParseGroup(spoiled); err == nil {
-				t.Errorf("length %d at byte %d accepted", length, at)
+				t.Errorf("a group with the false length %d at byte %d was accepted", length, at)
 			}
 		}
 	}
@@ -207,7 +208,7 @@ func TestOriginIsReplacedInACopy(t *testing.T) {
 		}
 		g.Origin ^= 1
 		if got := v.WithOrigin(g.Origin); !bytes.Equal(got, g.Append(nil)) || !bytes.Equal(raw, before) {
-			t.Errorf("seed %d: wrong bytes, or the original changed", seed)
+			t.Errorf("seed %d: WithOrigin returned the wrong bytes, or modified the original", seed)
 		}
 	}
 }
@@ -242,7 +243,7 @@ func TestWalkingAGroupAllocatesNothing(t *testing.T) {
 		for r := (Request{}); c.Next(&r); {
 		}
 	}); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations, want none", n)
 	}
 }
 
@@ -261,7 +262,7 @@ func FuzzParseGroup(f *testing.F) {
 			t.Fatalf("the group changed in a round trip: %+v", g)
 		}
 		if moved := v.Rebase(bytes.Clone(b)); !bytes.Equal(moved.Signed(), g.AppendSigned(nil)) {
-			t.Fatal("rebased group differs")
+			t.Fatal("the rebased group differs from the original")
 		}
 	})
 }

@@ -92,7 +92,7 @@ func ReadProposal(r *crypto.Reader) (p Proposal) {
 	return p
 }
 
-// A Vote is an administrator's request to approve a proposal, or to withdraw its own.
+// A Vote is an administrator's request to approve a proposal, or to withdraw one of their own.
 type Vote struct {
 	Proposal ProposalID
 	Withdraw bool

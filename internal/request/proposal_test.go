@@ -38,7 +38,7 @@ func TestWhoMayUseAClientIDOfTheNameAdmin(t *testing.T) {
 	} {
 		for i, r := range rules {
 			if got := r.Allow(key, id); got != want[i] {
-				t.Errorf("%+v allow %q: %v", r, id, got)
+				t.Errorf("with the rules %+v, Allow(%q) = %v, want the opposite", r, id, got)
 			}
 		}
 	}

@@ -22,18 +22,18 @@ func TestNoBitOfAReceiptCanChange(t *testing.T) {
 		list = append(list, ReceiptSignature{i, sig[:]})
 	}
 	if signers, err := r.Verify(cluster, keys, list); err != nil || !slices.Equal(signers, []int{1, 3}) {
-		t.Fatalf("signed by %v: %v", signers, err)
+		t.Fatalf("Verify = %v, %v; want replicas 1 and 3", signers, err)
 	}
 	if _, err := r.Verify(cluster, keys, []ReceiptSignature{list[0], list[0]}); err == nil {
-		t.Error("one replica counts twice")
+		t.Error("Verify counted one replica's signature twice")
 	}
 	if _, err := r.Verify(cluster, []crypto.PublicKey{keys[0], nil, keys[2], keys[3], keys[1]}, list); err == nil {
-		t.Error("a removed replica counts")
+		t.Error("Verify counted the signature of a removed replica")
 	}
 	refused := func(what string, bit int, r Receipt, list []ReceiptSignature) {
 		t.Helper()
 		if _, err := r.Verify(cluster, keys, list); err == nil {
-			t.Errorf("%s: valid with bit %d changed", what, bit)
+			t.Errorf("%s: the receipt is still valid with bit %d flipped", what, bit)
 		}
 	}
 	for bit := range 64 {

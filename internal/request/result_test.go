@@ -26,7 +26,7 @@ func TestBlockHasherComputesTheDigestOfTheList(t *testing.T) {
 			h.Add(session, &r)
 		}
 		if got, want := h.Sum(), BlockDigest(c, list); got != want {
-			t.Fatalf("round %d: %s, the list's digest is %s", round, got, want)
+			t.Fatalf("round %d: Sum = %s, want the digest of the list, %s", round, got, want)
 		}
 	}
 }

@@ -2,9 +2,10 @@ package request
 
 import "fmt"
 
-// A client retires one of its ids by submitting RetireOp under that id with the number MaxNumber. That number ends the
-// id's useful life in any case, and an ordinary operation is valid for every release, so no peer needs to know about
-// retiring in order to accept the batch. From version 2 of the rules on, execution keeps it from the application.
+// A client retires one of its ids by submitting RetireOp under that id with the number MaxNumber. No higher number
+// exists, so the id is of no further use in any case. The request is an ordinary operation, which every release
+// considers valid, so a peer can accept the batch without knowing about retirement. From version 2 of the rules on,
+// execution does not pass it to the application.
 
 // RetireOp is the operation that retires a client id.
 const RetireOp = "pbft: retire this client id"
@@ -22,7 +23,7 @@ func CheckRetirable(id string) error {
 		return fmt.Errorf("client id %q cannot be retired, because it belongs to the administrators", id)
 	case id:
 		return fmt.Errorf("client id %q cannot be retired, because it is a name, which holds the grant: "+
-			"give a whole id of the form NAME/..., as \"pbft ids\" lists it", id)
+			"specify a full id of the form NAME/..., as listed by \"pbft ids\"", id)
 	}
 	return nil
 }

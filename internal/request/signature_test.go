@@ -40,7 +40,7 @@ func TestSignedGroupsVerifyAloneAndTogether(t *testing.T) {
 		t.Error(err)
 	}
 	if !all[3].Signer().Equal(crypto.DevelopmentSigner(testCluster, 3).Public()) {
-		t.Error("a group names another signer")
+		t.Error("Signer did not return the key that signed the group")
 	}
 	origin, err := ParseGroup(all[3].WithOrigin(2))
 	if err != nil || VerifyGroups(testCluster, []GroupView{origin}) != nil {
@@ -68,15 +68,15 @@ func TestABadSignatureIsFoundAmongGoodOnes(t *testing.T) {
 		"another session":             change(func(g *Group) { g.Session++ }),
 		"another reply URL":           change(func(g *Group) { g.Requests[0].ReplyURL = []byte("http://x") }),
 		"a flipped bit":               change(func(g *Group) { g.Signature[40] ^= 1 }),
-		"another's key":               change(func(g *Group) { copy(g.Signature, other.Signature[:32]) }),
-		"another's signature":         change(func(g *Group) { g.Signature = other.Signature }),
+		"another client's key":        change(func(g *Group) { copy(g.Signature, other.Signature[:32]) }),
+		"another client's signature":  change(func(g *Group) { g.Signature = other.Signature }),
 		"a scalar above the order":    change(func(g *Group) { g.Signature[95] |= 0xf0 }),
 		"no signature":                change(func(g *Group) { g.Signature = nil }),
 		"a signature without its key": change(func(g *Group) { g.Signature = g.Signature[32:] }),
 	} {
 		for _, groups := range [][]GroupView{{bad}, {signedGroup(t, 1, "x"), bad, signedGroup(t, 2, "y")}} {
 			if err := VerifyGroups(testCluster, groups); err == nil || !strings.Contains(err.Error(), "signature") {
-				t.Errorf("%s among %d: %v", name, len(groups), err)
+				t.Errorf("%s, among %d groups: got %v, want an error about the signature", name, len(groups), err)
 			}
 		}
 	}

@@ -20,7 +20,8 @@ func TestCanonicalUndoesAShuffle(t *testing.T) {
 func TestTheAdministratorsIDsFitIntoTheirReservation(t *testing.T) {
 	for n := 1; n <= maxAdmins; n++ {
 		if each := AdminIDsEach(n); each < 2 || n*each+2 > adminIDs {
-			t.Errorf("each of %d administrators may have %d client ids", n, each)
+			t.Errorf("each of %d administrators may have %d client ids, want at least 2 each, within the reservation",
+				n, each)
 		}
 	}
 }

@@ -92,7 +92,7 @@ func oddity(r rune) string {
 	return ""
 }
 
-// oddIn describes the first odd character of a text, or returns "".
+// oddIn returns the result of oddity for the first such character in text, or "" if there is none.
 func oddIn(text string) string {
 	for _, r := range text {
 		if odd := oddity(r); odd != "" {

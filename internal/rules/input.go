@@ -61,7 +61,7 @@ func newInput(cluster crypto.ClusterID, values map[string]string, n int) *input 
 type scalar struct {
 	given string // the value as it appears in the settings
 	value string // the value as YAML reads it back
-	bare  bool   // whether YAML reads it as a non-string, which problems show without quotes
+	bare  bool   // whether YAML reads it as a non-string, in which case error texts do not quote it
 }
 
 func newScalar(given string) *scalar {

@@ -30,7 +30,7 @@ func TestTheTablesAreThoseOfUnicode15(t *testing.T) {
 			formatCharacters.has(r) != unicode.Is(unicode.Cf, r) ||
 			quotationMarks.has(r) != unicode.In(r, unicode.Pi, unicode.Pf) ||
 			dashes.has(r) != unicode.Is(unicode.Pd, r) {
-			t.Fatalf("a table differs at %U", r)
+			t.Fatalf("a table differs from Go's at %U", r)
 		}
 	}
 }
@@ -41,6 +41,6 @@ func TestTheLimitsAreThoseOfTheProtocol(t *testing.T) {
 	frozen := [...]int{maxReplicas, freshDigests, maxGroup, maxGroupBytes}
 	current := [...]int{protocol.MaxReplicas, protocol.M, request.MaxGroup, request.MaxGroupBytes}
 	if frozen != current {
-		t.Errorf("the rules assume %v, the protocol has %v", frozen, current)
+		t.Errorf("the rules assume the limits %v, but the protocol has %v", frozen, current)
 	}
 }

@@ -93,8 +93,8 @@ func readVersion0(cluster crypto.ClusterID, values map[string]string) (*Settings
 	return v.settings, nil
 }
 
-// checkCanonical refuses values that are missing, unknown, or spelled in any other way than
-// the canonical one. Equal settings thus have equal digests.
+// checkCanonical refuses values that are missing, unknown, or not in canonical form. Equal settings thus have equal
+// digests.
 func checkCanonical(s *Settings, values map[string]string) error {
 	unknown := maps.Clone(values)
 	for _, v := range s.Agreed() {

@@ -33,7 +33,7 @@ func FuzzRead(f *testing.F) {
 		}
 		again, err := Read(cluster, encode(append(s.Agreed(), s.Addresses()...)))
 		if err != nil || !reflect.DeepEqual(again, s) {
-			t.Errorf("%+v is read again as %+v, %v", s, again, err)
+			t.Errorf("%+v was read back as %+v, %v", s, again, err)
 		}
 	})
 }

@@ -10,8 +10,8 @@ import (
 // A Text is the format of a result, or of a part of one. Its verbs are those of package fmt.
 type Text string
 
-// With returns the text with its arguments filled in. Unlike in package fmt, the characters
-// that %q escapes do not depend on the release of Go.
+// With returns the text with its arguments filled in. Unlike with fmt.Sprintf, the characters that %q escapes do not
+// depend on the release of Go.
 func (t Text) With(args ...any) string {
 	args = slices.Clone(args)
 	for i, arg := range args {

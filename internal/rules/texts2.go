@@ -5,7 +5,7 @@ package rules
 // RetiringSince is the first version of the rules in which a client can retire its ids.
 const RetiringSince = 2
 
-// RetiredPerID is the number of retired client ids that together take up one id of their name's quota. The cluster
+// RetiredPerID is the number of retired client ids that together count as one id in their name's quota. The cluster
 // remembers every retired id, so the quota has to bound that memory too.
 const RetiredPerID = 1024
 

@@ -76,7 +76,7 @@ func (v *validator) read(name string, s *scalar, parse func(text string) error) 
 	err := parse(trimSpace(s.value))
 	switch {
 	case err == nil:
-	case errors.Is(err, errPrivateKey): // The problem must not show the key.
+	case errors.Is(err, errPrivateKey): // The message must not reveal the key.
 		v.fail(name, err.Error())
 	case oddIn(s.value) != "":
 		v.fail(name, valueIs.With(s.describe(), holdsOddity.With(oddIn(s.value))))
@@ -89,8 +89,8 @@ func (v *validator) fail(name, problem string) {
 	v.problems = append(v.problems, problemLine.With(name, problem))
 }
 
-// lineNumbers matches the line numbers that the original release stripped from the problems it found in the YAML
-// file. No text contains a line number any more, but the stripping also affects the values that problems quote.
+// lineNumbers matches the line numbers that the original release stripped from the problems it found in the YAML file.
+// No text contains a line number any more, but the stripping also affects the values that the texts quote.
 var lineNumbers = regexp.MustCompile(`(agreed values):\d+| in line \d+`)
 
 // err returns the problems as one error with a line for each, or nil if there are none.

@@ -38,8 +38,8 @@ func (v Versions) Values() (values []Value) {
 	return values
 }
 
-// NewerValues returns the settings that were introduced together with or after versions, in canonical form and order.
-// They precede all other settings. An adminQuorum of 1 is omitted, as is a version of 0.
+// NewerValues returns the settings that version 0 of the rules does not have, in canonical form and order. They precede
+// all other settings. An adminQuorum of 1 is omitted, as is a version of 0.
 func NewerValues(v Versions, adminQuorum int) []Value {
 	if adminQuorum <= 1 {
 		return v.Values()

@@ -18,10 +18,9 @@ const (
 	memoryNeeded = 2 << 30
 )
 
-// Cheapen gives the write-ahead logs of this process small segments, and moves its temporary
-// directories into memory if there is room and TMPDIR names no other place. Creating and
-// syncing files otherwise takes more time than everything else in such tests. Call it from
-// TestMain. Under make long it does nothing, so that the tests also run on real disks.
+// Cheapen gives the write-ahead logs of this process small segments, and moves its temporary directories into memory if
+// there is room and TMPDIR is not set. Creating and syncing files otherwise takes more time than everything else in
+// such tests. Call it from TestMain. Under make long it does nothing, so that the tests also run on real disks.
 func Cheapen() {
 	if longtest.Enabled() {
 		return

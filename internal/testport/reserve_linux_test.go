@@ -17,10 +17,10 @@ func TestAReservedPortOutlastsItsListeners(t *testing.T) {
 		}
 		_, _ = conn.Close(), ln.Close()
 		if _, err := net.Dial("tcp", Addr(port)); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("a connection without a listener: %v, want a refusal", err)
+			t.Errorf("dialling without a listener: got %v, want ECONNREFUSED", err)
 		}
 		if _, err := reserve(t, port); !errors.Is(err, syscall.EADDRINUSE) {
-			t.Errorf("a second reservation: %v, want the address in use", err)
+			t.Errorf("reserving the port again: got %v, want EADDRINUSE", err)
 		}
 	}
 }

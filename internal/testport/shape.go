@@ -48,7 +48,7 @@ func pathOf(t testing.TB, addr string) *path {
 	p := memory.paths[portOf(addr)]
 	memory.Unlock()
 	if p == nil {
-		t.Fatalf("%s is not a port in memory: reserve it inside Simulate", addr)
+		t.Fatalf("%s is not an in-memory port: reserve it inside Simulate", addr)
 	}
 	return p
 }

@@ -31,7 +31,7 @@ func TestALinkDelaysLimitsAndCounts(t *testing.T) {
 		if _, err := io.ReadFull(server, make([]byte, 400)); err != nil {
 			t.Fatal(err)
 		}
-		// The handshake takes 2 s, sending 4 s, and the last byte travels for 1 s.
+		// The handshake takes 2 s, sending takes 4 s, and the last byte travels for 1 s.
 		if took := time.Since(began); took != 7*time.Second {
 			t.Errorf("the bytes arrived after %v, want 7s", took)
 		}

@@ -37,11 +37,11 @@ func TestBytesInMemoryArriveInOrderAndBeforeTheEnd(t *testing.T) {
 			t.Errorf("read %q, %v after %v, want all bytes after %v", got, err, time.Since(began), latency)
 		}
 		if _, err := client.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("read from a closed connection: %v", err)
+			t.Errorf("reading from a closed connection: got %v, want net.ErrClosed", err)
 		}
 		time.Sleep(latency)
 		if _, err := io.WriteString(server, "late"); !errors.Is(err, syscall.EPIPE) {
-			t.Errorf("write to a connection that the other end has closed: %v", err)
+			t.Errorf("writing to a connection that the other end has closed: got %v, want EPIPE", err)
 		}
 	})
 }
@@ -52,7 +52,7 @@ func TestAReadInMemoryEndsAtItsDeadline(t *testing.T) {
 		deadline := time.Now().Add(time.Second)
 		_ = client.SetDeadline(deadline)
 		if _, err := client.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) || !time.Now().Equal(deadline) {
-			t.Errorf("error %v at %v, want a timeout at %v", err, time.Now(), deadline)
+			t.Errorf("got error %v at %v, want a timeout at %v", err, time.Now(), deadline)
 		}
 	})
 }
@@ -63,7 +63,7 @@ func TestAPortInMemoryRefusesConnectionsUntilItListensAgain(t *testing.T) {
 		addr := ln.Addr().String()
 		ln.Close()
 		if _, err := Dial(t.Context(), addr); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("error %v, want a refusal", err)
+			t.Errorf("got error %v, want ECONNREFUSED", err)
 		}
 		connect(t, ListenOn(t, addr))
 	})

@@ -19,9 +19,9 @@ const (
 	// tracedGroups is the number of groups at the start of a batch whose arrival is traced.
 	tracedGroups = 4
 
-	// A replica that accepts more than busyBatches batches in one tick, which is 1,000 a second, traces only the
-	// multiples of busyStride for the next busyTicks ticks. All replicas thus choose the same batches. Batches that follow
-	// each other so quickly are so cheap that tracing all of them would add about 1 % to their cost.
+	// A replica that accepts more than busyBatches batches in one tick, which is 1,000 a second, traces only the multiples
+	// of busyStride for the next busyTicks ticks. All replicas thus choose the same batches. At that rate each batch is
+	// very cheap, and tracing all of them would add about 1 % to their cost.
 	busyBatches = 10
 	busyStride  = 8
 	busyTicks   = 100
@@ -58,7 +58,7 @@ type arrival struct {
 	from            int16 // from is the replica that relayed the group, or nobody if it came from its client.
 }
 
-// arrivalOf returns the group's entry in the table, and reports whether that entry is about this group. Groups that
+// arrivalOf returns the group's entry in the table, and reports whether that entry belongs to this group. Groups that
 // collide replace each other, so on a busy replica some arrivals are missing from the trace.
 func (b *batches) arrivalOf(g *request.GroupView) (a *arrival, found bool) {
 	if g.Count == 0 {
@@ -126,7 +126,8 @@ func (s *slot) add(e event) {
 	}
 }
 
-// accepted notes that the replica has accepted a batch for n in a view. The batch is nil if it was accepted before.
+// accepted notes that the replica has accepted a batch for n in a view. batch is nil if the replica had already
+// accepted it.
 func (b *batches) accepted(n, view uint64, batch *message.Batch) {
 	b.reach(n)
 	if batch != nil && batch.Header.Count > 0 {

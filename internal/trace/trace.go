@@ -30,7 +30,8 @@ type Recorder struct {
 	batches batches
 	views   views
 
-	// executedAt passes the time at which batch n was executed to the event loop, at index n modulo its length.
+	// executedAt passes execution times from the executor to the event loop. Batch n uses index n modulo the array's
+	// length.
 	executedAt [keptBatches]atomic.Int64
 }
 
@@ -92,7 +93,7 @@ const (
 
 func prefix(d *crypto.Digest) uint64 { return binary.BigEndian.Uint64(d[:]) }
 
-// Stepped records an input that the core has taken. It has the signature of driver.Loop.Stepped.
+// Stepped records an input that the core has processed. It has the signature of driver.Loop.Stepped.
 func (r *Recorder) Stepped(in *consensus.Input, _ *consensus.Effects) {
 	switch in.Kind {
 	case consensus.InFlush:

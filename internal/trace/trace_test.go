@@ -133,7 +133,7 @@ func TestEachStepOfABatchIsRecordedOnceWithItsTime(t *testing.T) {
 		h.expect(t, got.GetBatch().GetEvents(), "2:pre_prepare<0 1:request 3:prepare> 4:prepare<0 5:prepare<2 5:prepared "+
 			"6:prepare<3 7:commit> 8:commit<0 9:commit<2 9:committed 10:commit<3 10:executed")
 		if got.GetLatestBatch() != 1 || got.GetTimedBatches() != 1 || got.GetTimedUs() != 9000 {
-			t.Errorf("the latest batch is %d, and %d took %d µs; want 1, 1 and 9000",
+			t.Errorf("the latest batch is %d, and %d timed batches took %d µs; want 1, 1 and 9000",
 				got.GetLatestBatch(), got.GetTimedBatches(), got.GetTimedUs())
 		}
 	})
@@ -209,11 +209,11 @@ func TestAFaultyPeerCanNeitherEmptyTheTraceNorMakeItGrow(t *testing.T) {
 	}
 	for i := range h.batches.slots {
 		if s := &h.batches.slots[i]; len(s.events) > 12 {
-			t.Fatalf("batch %d has %d events", s.n, len(s.events))
+			t.Fatalf("batch %d has %d events, want at most 12", s.n, len(s.events))
 		}
 	}
 	if got := len(h.views.open.events); got > 2*maxAlike {
-		t.Errorf("the next view change has %d events from one peer", got)
+		t.Errorf("the next view change has %d events from one peer, want at most 2*maxAlike", got)
 	}
 }
 
@@ -231,7 +231,7 @@ func TestABusyReplicaTracesEveryEighthBatchUntilItCalmsDown(t *testing.T) {
 		return list
 	}
 	if got := len(traced(busyBatches)) + len(traced(busyBatches+1)); got != 21 {
-		t.Errorf("%d of the first 21 batches were traced", got)
+		t.Errorf("%d of the first 21 batches were traced, want all", got)
 	}
 	if got := traced(20); !slices.Equal(got, []uint64{24, 32, 40}) || h.report(0).GetLatestBatch() != 40 {
 		t.Errorf("the busy replica traced the batches %v, want 24, 32 and 40", got)
@@ -256,7 +256,7 @@ func TestTracingABatchAllocatesNothing(t *testing.T) {
 }
 
 // BenchmarkBatch measures what one replica of four spends on tracing a batch with one request. That is the worst case,
-// because every message has an iteration of the event loop, and so a reading of the clock, to itself.
+// because every message gets its own iteration of the event loop, and therefore its own reading of the clock.
 func BenchmarkBatch(b *testing.B) {
 	for _, perTick := range []uint64{busyBatches, 3 * busyBatches} {
 		b.Run(fmt.Sprint(100*perTick, "-per-second"), func(b *testing.B) {

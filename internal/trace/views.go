@@ -7,8 +7,8 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
-// maxAlike is the number of events that a view change keeps for each kind, direction and peer. A change has several if
-// the next primary fails too, and the replicas move on to a later view.
+// maxAlike is the number of events that a view change keeps for each kind, direction and peer. There can be several
+// such events if the next primary fails too, and the replicas move on to a later view.
 const maxAlike = 4
 
 // views holds the events of the last view change, and those of the next one.
@@ -29,8 +29,8 @@ type change struct {
 	events   []event
 }
 
-// add records an event, unless it is a retransmission. If the change has too many events like it, the second of them
-// is dropped, because the first says how the change began and the last how it ended.
+// add records an event, unless it is a retransmission. If the change already has maxAlike similar events, the second of
+// them is dropped. The first is kept because it shows how the change began, and the last because it shows how it ended.
 func (c *change) add(e event) {
 	var alike []int
 	for i, old := range c.events {
@@ -62,7 +62,7 @@ func (v *views) moveTo(p Position) {
 	if p.Epoch != v.position.Epoch {
 		v.open, v.resuming, v.lastHeard = change{}, false, 0
 	} else if p.View != v.position.View && v.open.begun {
-		return // A tick came between the start of the view and its report to installed.
+		return // This tick came after the view started, but before installed was called.
 	}
 	v.position = p
 }

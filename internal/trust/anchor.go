@@ -78,8 +78,8 @@ func (a Anchor) Next(m *message.EpochStart) (Anchor, error) {
 	})
 }
 
-// signers returns the number of a's voters that a proof names as its signers, given the anchor of
-// the epoch that it ends. It is left to advance to check that the votes are distinct and valid.
+// signers returns how many of a's voters a proof lists as signers. before is the anchor of the epoch that the proof
+// ends. signers does not check that the votes are distinct and valid; advance does that.
 func (a Anchor) signers(m *message.EpochStart, before *Anchor) (n int) {
 	for _, v := range m.Certificate.Votes {
 		if i := int(v.Replica); i < len(before.Keys) && a.Voter(before.Keys[i]) == i {
@@ -155,7 +155,7 @@ func (a Anchor) checkDigests(m *message.EpochStart) error {
 	case s.ConfigDigest != m.Before.ConfigDigest(a.Cluster, s.ConfigDigest):
 		return errors.New("its state belongs to a different epoch")
 	case m.Epoch.Settings == nil && settingsOf(m.Before) != nil:
-		return errors.New("it has no settings, although the epoch before it has")
+		return errors.New("it has no settings, although the previous epoch has some")
 	case !m.NeedsFile():
 		return nil
 	}
@@ -164,13 +164,14 @@ func (a Anchor) checkDigests(m *message.EpochStart) error {
 		first = m.Before.Config
 	}
 	if p, err := a.Settle(m.File); err != nil || p.ConfigDigest != first {
-		return errors.Join(errors.New("its first settings are not those that its state names"), err)
+		return errors.Join(errors.New("its original settings do not match the digest in its state"), err)
 	}
 	return nil
 }
 
-// at returns the anchor of the epoch with the given number. It uses the settings of e if there are any, and otherwise
-// first, the cluster's original settings. If neither is available, the keys have never changed, so a's keys apply.
+// at returns the anchor of the epoch with the given number. It uses the settings of e if there are any. Otherwise it
+// uses first, which holds the cluster's original settings. If neither is available, the keys have never changed, so a's
+// keys apply.
 func (a Anchor) at(number uint64, e *message.Epoch, first []byte) (Anchor, error) {
 	settings := settingsOf(e)
 	if settings == nil {

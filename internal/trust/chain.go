@@ -1,9 +1,9 @@
 // Package trust decides which epochs to believe.
 //
-// A party starts out trusting the replicas' keys in its configuration file or its data directory; these form
-// its Anchor. Every later epoch begins with a proof signed by a quorum of the previous epoch. The proofs that
-// changed members, keys or settings form a Chain, along which the party can advance its anchor no matter who
-// delivers them. A Follower does this for a running replica, and Collect fetches a long chain in pages.
+// A party, such as a replica or a client, starts out trusting the replicas' keys in its configuration file or its data
+// directory; these form its Anchor. Every later epoch begins with a proof signed by a quorum of the previous epoch. The
+// proofs that changed members, keys or settings form a Chain, along which the party can advance its anchor no matter
+// who delivers them. A Follower does this for a running replica, and Collect fetches a long chain in pages.
 //
 // The package is deterministic and does no I/O, so replicas, clients, the readers of
 // backups and the simulator all use the same rules. docs/protocol.md section 12.2 explains

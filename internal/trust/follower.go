@@ -21,10 +21,10 @@ type Follower struct {
 	// Usable, if it is not nil, rejects proofs that the replica could not start an epoch with.
 	Usable func(*message.EpochStart) bool
 
-	reports map[string]*report // reports holds what each voter has shown, by its key.
+	reports map[string]*report // reports holds what each voter has sent, by its key.
 }
 
-// A report is what one voter has shown over an authenticated connection.
+// A report is what one voter has sent over an authenticated connection.
 type report struct {
 	epoch  uint64 // epoch is the latest epoch that the voter has claimed to know.
 	proofs map[crypto.Digest]bool
@@ -46,16 +46,16 @@ func (f *Follower) Add(m *message.EpochStart) error {
 	return nil
 }
 
-// Hear processes proofs sent by the holder of the key from, who may be anybody. A proof can be accepted in four ways:
+// Hear processes proofs from a peer, who may be anybody. from is the peer's key. A proof can be accepted in four ways:
 //
 //   - A proof of a later epoch that the anchor verifies needs no other support.
-//   - Any other proof of a later epoch is accepted once a quorum of the voters has shown it.
-//     That is how a replica with a new file and an empty disk finds the current epoch.
-//   - A proof that the file would accept in one of these ways needs only f+1 voters who have
-//     signed or shown it. That is how a replica with old data and a new file gets past proofs
-//     that nobody has kept.
-//   - A proof of an earlier epoch fills a gap in the chain once f+1 voters have shown it. The
-//     replica only passes such proofs on, and their receivers verify them.
+//   - Any other proof of a later epoch is accepted once a quorum of the voters has sent it. That is how a replica with
+//     a new file and an empty disk finds the current epoch.
+//   - If the anchor File would accept a proof in one of these two ways, it is enough that f+1 voters have signed or
+//     sent it. That is how a replica with old data and a new file catches up when nobody has kept the intermediate
+//     proofs.
+//   - A proof of an earlier epoch fills a gap in the chain once f+1 voters have sent it. The replica only passes such
+//     proofs on, and their receivers verify them.
 func (f *Follower) Hear(from crypto.PublicKey, proofs Chain) {
 	if f.Usable != nil {
 		proofs = slices.DeleteFunc(slices.Clone(proofs), func(m *message.EpochStart) bool { return !f.Usable(m) })
@@ -71,7 +71,7 @@ func (f *Follower) Hear(from crypto.PublicKey, proofs Chain) {
 			continue
 		}
 		if _, err := f.Anchor.Enter(m); err != nil {
-			return // the sender has tampered with its copies
+			return // The sender has tampered with its copies.
 		}
 		f.Chain = f.Chain.With(m)
 	}
@@ -85,8 +85,8 @@ func (f *Follower) follow(proofs Chain) {
 	}
 }
 
-// followFile follows the proofs from the keys in the file. The file alone is not enough, because
-// it may be the older of the two, with keys that have all been retired.
+// followFile follows the proofs from the keys in the file. The file alone is not enough, because it may be older than
+// the anchor, and all its keys may have been retired.
 func (f *Follower) followFile(proofs Chain) {
 	if len(f.File.Voters) == 0 || sameKeys(f.File.Keys, f.Anchor.Keys) {
 		return
@@ -107,7 +107,7 @@ func (f *Follower) followFile(proofs Chain) {
 	}
 }
 
-// shown returns the latest proof of a later epoch that a quorum of a's voters has shown, or nil.
+// shown returns the latest proof of a later epoch that a quorum of a's voters has sent, or nil.
 func (f *Follower) shown(a *Anchor, proofs Chain) *message.EpochStart {
 	for _, m := range slices.Backward(proofs.After(f.Anchor.Epoch)) {
 		if f.witnesses(a, m) >= a.Quorum {
@@ -152,7 +152,7 @@ func (f *Follower) HearEpoch(from crypto.PublicKey, epoch uint64) {
 	}
 }
 
-// witnesses returns the number of a's voters that have shown a proof.
+// witnesses returns the number of a's voters that have sent a proof.
 func (f *Follower) witnesses(a *Anchor, m *message.EpochStart) int {
 	digest := m.Digest(f.Anchor.Cluster)
 	return f.count(a, func(r *report) bool { return r.proofs[digest] })

@@ -12,7 +12,7 @@ import (
 
 var cluster = crypto.ClusterID{1}
 
-// In these tests, the settings of an epoch are one letter for each replica, which names its key.
+// In these tests, the settings of an epoch consist of one letter for each replica. The letter names the replica's key.
 
 func signer(name byte) crypto.Signer {
 	seed := [ed25519.SeedSize]byte{name}
@@ -113,7 +113,7 @@ func TestRetiredKeysBelowAQuorumForgeNoEpoch(t *testing.T) {
 		// own, and then changed either to exactly the keys in the file or to others.
 		for _, next := range []string{file, "Q" + forged[1:]} {
 			if _, err := anchorOf(file).Next(history(forged, next)[0]); !errors.Is(err, ErrUntrusted) {
-				t.Errorf("%s to %s: the file %s gives %v, want ErrUntrusted", forged, next, file, err)
+				t.Errorf("forged change from %s to %s: with the file %s, got %v, want ErrUntrusted", forged, next, file, err)
 			}
 		}
 	}
@@ -148,12 +148,12 @@ func TestAProofThatCannotBeVerifiedNeedsAQuorumOfWitnesses(t *testing.T) {
 	for _, name := range []byte("ABBAzd") { // two members, each twice, and two unknown keys
 		f.Hear(key(name), latest)
 		if f.Anchor.Epoch != 0 {
-			t.Fatalf("the proof is believed after %c has shown it", name)
+			t.Fatalf("the proof is believed after %c has sent it", name)
 		}
 	}
 	f.Hear(key('c'), latest)
 	if f.Anchor.Epoch != 3 {
-		t.Error("the proof is not believed although three members have shown it")
+		t.Error("the proof is not believed although three members have sent it")
 	}
 }
 

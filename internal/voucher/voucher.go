@@ -32,8 +32,8 @@ type (
 type Issuer struct {
 	secret Key
 
-	// Every read carries its ticket, and deriving the key costs as much as computing the voucher, so recent caches
-	// keys in slots chosen by the ticket. mu guards it.
+	// Every read carries its ticket, and deriving the key costs as much as computing the voucher, so keys are cached in
+	// recent, in a slot that is chosen by the ticket. mu guards recent.
 	mu     sync.Mutex
 	recent [recentKeys]issued
 }

@@ -74,6 +74,6 @@ func TestTheSumIsHMACWithoutAllocations(t *testing.T) {
 		}
 	}
 	if n := testing.AllocsPerRun(10, func() { k.Block(1, 2, "alice", 3, crypto.Digest{}) }); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations, want none", n)
 	}
 }

@@ -28,8 +28,8 @@ func keyTable(key ed25519.PublicKey) *table {
 	return newTable(a.Negate(a), keyWindow)
 }
 
-// unconfirmed returns, in ascending order, the indexes of the signatures that the tables do not show to be
-// valid. tables[i] belongs to the key of all[i], and may be nil.
+// unconfirmed returns, in ascending order, the indexes of the signatures that cannot be confirmed with the tables.
+// tables[i] belongs to the key of all[i], and may be nil.
 func unconfirmed(all []Signed, tables []*table) (rest []int) {
 	// Encoding a point divides by its z coordinate, and one inversion serves all the points.
 	points := make([]point, len(all))

@@ -13,8 +13,8 @@ const scalarBits = 253 + 1
 // maxRows is the number of rows in a table with the narrowest window.
 const maxRows = (scalarBits + keyWindow - 1) / keyWindow
 
-// A table holds the multiples of one point P that multiply it by any scalar without doublings. A scalar is
-// written in base 2^window with signed digits, and row i holds [d * 2^(window*i)]P for each positive digit d.
+// A table holds precomputed multiples of one point P, with which P can be multiplied by any scalar without doublings. A
+// scalar is written in base 2^window with signed digits, and row i holds [d * 2^(window*i)]P for each positive digit d.
 type table struct {
 	window int
 	rows   [][]multiple
@@ -76,8 +76,8 @@ func twiceCurveConstant() *field.Element {
 	return d.Negate(d.Mult32(d, 2*121665))
 }
 
-// invertAll replaces each element by its inverse, at the cost of one inversion and three multiplications per
-// element. No element may be zero. The z coordinate of a point never is, because the curve is complete.
+// invertAll replaces each element by its inverse, at the cost of one inversion and three multiplications per element.
+// No element may be zero. The z coordinate of a point is never zero, because the curve is complete.
 func invertAll(all []field.Element) {
 	if len(all) == 0 {
 		return
@@ -100,8 +100,8 @@ func invertAll(all []field.Element) {
 func (t *table) addMultiple(p *point, s *edwards25519.Scalar) {
 	var bits [32 + 2]byte // The padding lets the last digit be read like the others.
 	copy(bits[:], s.Bytes())
-	// The table is rarely in the CPU's cache. Copying all terms first lets the loads overlap, whereas each
-	// addition would wait for its own.
+	// The table is rarely in the CPU's cache. Copying all terms first lets the loads overlap, whereas each addition would
+	// otherwise wait for its own load.
 	var terms [maxRows]multiple
 	var negative [maxRows]bool
 	count, base, carry := 0, 1<<t.window, 0

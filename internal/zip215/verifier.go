@@ -124,7 +124,7 @@ func (v *Verifier) countValid(key ed25519.PublicKey) {
 	if k == nil {
 		return
 	}
-	t := keyTable(key) // This is slow, so other signatures are verified meanwhile.
+	t := keyTable(key) // This is slow, so it runs without the lock.
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	k.table = t

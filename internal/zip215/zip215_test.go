@@ -72,7 +72,7 @@ func TestATableMultipliesLikeTheLibrary(t *testing.T) {
 	r := rand.NewChaCha8([32]byte{1})
 	one, _ := new(edwards25519.Scalar).SetCanonicalBytes(append([]byte{1}, make([]byte, 31)...))
 	scalars := []*edwards25519.Scalar{edwards25519.NewScalar(), one, new(edwards25519.Scalar).Negate(one)}
-	for _, fill := range []byte{0xff, 0x88, 0x10, 0x55} { // These carry through many digits, or just fail to.
+	for _, fill := range []byte{0xff, 0x88, 0x10, 0x55} { // These cause long carries, or just avoid them.
 		s, _ := new(edwards25519.Scalar).SetCanonicalBytes(append(bytes.Repeat([]byte{fill}, 31), 0x0f))
 		scalars = append(scalars, s)
 	}
@@ -117,7 +117,7 @@ func TestEveryFlippedBitIsRefused(t *testing.T) {
 		for bit := range 8 * len(part) {
 			part[bit/8] ^= 1 << (bit % 8)
 			if v.FirstInvalid([]Signed{s}) != 0 {
-				t.Errorf("accepted %x", s)
+				t.Errorf("accepted %x, which has a flipped bit", s)
 			}
 			part[bit/8] ^= 1 << (bit % 8)
 		}
@@ -173,7 +173,7 @@ func TestCraftedSignaturesAreAcceptedAsByZIP215(t *testing.T) {
 				k, _ := new(edwards25519.Scalar).SetUniformBytes(digest[:])
 				s := Signed{Key: key, Signature: append(bigR, k.MultiplyAdd(k, secret, nonce).Bytes()...)}
 				if v.FirstInvalid([]Signed{s}) != -1 || v.FirstInvalid([]Signed{s, s}) != -1 {
-					t.Errorf("refused %x", s)
+					t.Errorf("refused %x, which ZIP 215 accepts", s)
 				}
 				if confirmed(v, s) {
 					byTable++
@@ -182,7 +182,7 @@ func TestCraftedSignaturesAreAcceptedAsByZIP215(t *testing.T) {
 		}
 	}
 	if byTable == 0 || byTable == 2*8*8 {
-		t.Errorf("the tables confirmed %d signatures; the test must cover both ways", byTable)
+		t.Errorf("the tables confirmed %d signatures; the test must cover both the tables and the library", byTable)
 	}
 }
 

@@ -2,11 +2,12 @@
 // transactions, compaction and leases. Package op defines its operations, and docs/etcd-encoding.md its state.
 //
 // Every change to a key adds one record to the replicated state, under its position in the history. Records never
-// change, so they are both the versions of the keys and the log of events that watches read. A compaction only moves
-// a mark, and a sweep later removes the records that no read can reach, a few with each batch.
+// change, so they serve both as the versions of the keys and as the log of events that watches read. A compaction only
+// advances the compacted revision. A background sweep later removes the records that no read can reach, a few in each
+// batch.
 //
-// The ordered index of the keys, and the keys and deadlines of the leases, are caches that Restored rebuilds. What
-// they hold is a function of the state, and results depend on nothing else about them.
+// The ordered index of the keys, and the keys and deadlines of the leases, are caches that Restored rebuilds. Their
+// contents are determined by the state, and results never depend on their internal layout.
 package app
 
 import (
@@ -17,16 +18,16 @@ import (
 // A replica executes on one goroutine, and a long batch delays every client or even causes a view change. The
 // application therefore counts its work, in units of roughly 100 ns in a store of a million keys. Once a batch has used
 // batchWork units, its remaining operations get op.ErrAgain. The limits in package op bound the work of the operation
-// that crosses the line. All these numbers are part of the rules, because they affect results.
+// that exceeds the budget. All these numbers are part of the rules, because they affect results.
 const (
 	batchWork = 250_000
 
-	visitCost    = 1  // passing a key in the index
+	visitCost    = 1  // visiting a key in the index
 	getCost      = 12 // reading a record, or looking up a key
 	writeCost    = 40 // adding or removing a record, together with its entry in the index
 	bytesPerUnit = 32 // copying, comparing or hashing data
 
-	// batchKeepAlives is the number of keep-alives that a batch executes whatever else it has done, so that a flood of
+	// batchKeepAlives is the number of keep-alives that a batch executes regardless of its other work, so that a flood of
 	// other work cannot make leases expire.
 	batchKeepAlives = 4096
 )
@@ -58,13 +59,13 @@ func New() statemachine.StateMachine {
 	return a
 }
 
-// Apply implements statemachine.StateMachine. It revokes the leases that have run out, executes the operations, and
+// Apply implements statemachine.StateMachine. It revokes the leases that have expired, executes the operations, and
 // then continues the sweep.
 func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	defer a.release()
 	a.work, a.written, a.keepAlives = 0, 0, 0
 	if a.meta.timeUS == 0 {
-		a.saveMeta(st) // Claim the room for this entry before the operations can use it up.
+		a.saveMeta(st) // Reserve the space for this entry before the operations can use it up.
 	}
 	a.meta.advanceClock(b.TimeUS)
 	a.expire(st)
@@ -161,7 +162,7 @@ func (a *App) ReadAt(n uint64, data []byte, st statemachine.View, b []byte) (res
 		return b, false
 	}
 	if _, limit := statemachine.Size(st); limit != then.limit && op.KindOf(data) == op.KindStatus {
-		return b, false // The limit changes between calls of Apply, so the one at batch n is not known.
+		return b, false // The limit changes between calls of Apply, so its value at batch n is not known.
 	}
 	return a.read(data, st, then, b)
 }

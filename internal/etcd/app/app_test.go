@@ -60,7 +60,7 @@ func TestALeaseThatCouldNeverExpireIsRefused(t *testing.T) {
 	b := statemachine.Batch{N: 1, TimeUS: 1, Ops: []statemachine.Op{{Data: grant(1, 5).Encode()}}}
 	l.app.Apply(&b, withoutTimers{l.store, l.store}, &l.results)
 	if r := l.decode(l.results.Get(0)); r.Error != op.ErrNoTimers {
-		t.Errorf("got %q", r.Error)
+		t.Errorf("the grant ended with %q, want ErrNoTimers", r.Error)
 	}
 }
 
@@ -89,12 +89,12 @@ func TestRaisingTheRevisionEndsEarlierWatches(t *testing.T) {
 	to := l.do(&op.Op{Kind: op.KindRaise, Revision: 1e12}).Revision
 	for _, from := range []int64{2, 3, 1000, to - 1} {
 		if r := l.read(events(from)); r.Error != op.ErrCompacted || r.Compacted != to {
-			t.Errorf("a watch from %d got %+v", from, r)
+			t.Errorf("a watch from %d got %+v, want ErrCompacted at the new revision", from, r)
 		}
 	}
 	l.do(request(put("k", nil, 0)))
 	if r := l.read(events(to)); len(r.Events) != 1 || r.Events[0].Pair.Mod != to+1 || r.Events[0].Prev.Mod != 2 {
-		t.Errorf("a watch from the new revision got %+v", r)
+		t.Errorf("a watch from the new revision got %+v, want the last put with its previous version", r)
 	}
 }
 
@@ -159,7 +159,7 @@ func TestTheAlarmLastsFromARefusedWriteUntilThereIsRoomForIt(t *testing.T) {
 		full := func() bool { return l.read(&op.Op{Kind: op.KindStatus}).Full }
 		for i := 0; l.apply(1, request(put(fmt.Sprint("k", i), make([]byte, size), 0)))[0].Error == op.OK; i++ {
 			if full() {
-				t.Fatalf("values of %d bytes: the alarm began before a put was refused", size)
+				t.Fatalf("values of %d bytes: the alarm was raised before a put was refused", size)
 			}
 		}
 		l.restart()
@@ -169,7 +169,7 @@ func TestTheAlarmLastsFromARefusedWriteUntilThereIsRoomForIt(t *testing.T) {
 		l.do(request(del(everything)))
 		l.idle(25 * secondUS)
 		if full() {
-			t.Errorf("values of %d bytes: the alarm goes on in an empty store", size)
+			t.Errorf("values of %d bytes: the alarm is still raised in an empty store", size)
 		}
 		l.expect(op.ErrNoSpace, request(put("k", make([]byte, 1<<20), 0)))
 		if full() {
@@ -185,7 +185,7 @@ func TestHistoryMakesWayForALargeValue(t *testing.T) {
 	large := request(put("k", make([]byte, 300<<10), 0))
 	l.do(large)
 	l.do(large)
-	l.expect(op.ErrNoSpace, large) // The store is below 3/4, where it would otherwise keep its history.
+	l.expect(op.ErrNoSpace, large) // The store is under 3/4 full, so only the refusal makes it drop its history.
 	l.idle(25 * secondUS)
 	l.do(large)
 }
@@ -253,7 +253,7 @@ func TestRequestsOverALimitChangeNothing(t *testing.T) {
 	keepAlive := &op.Op{Kind: op.KindKeepAlive, Lease: 1}
 	r := l.apply(1, request(del(prefix("a"))), request(put("x", nil, 0)), keepAlive)
 	if r[0].Response.Deleted != op.MaxDeletedKeys || r[1].Error != op.ErrAgain || r[2].TTL != 60 || l.count("x") != 0 {
-		t.Fatalf("got %+v, %+v and %+v", r[0], r[1], r[2])
+		t.Fatalf("got %+v, %+v and %+v; want a full deletion, ErrAgain and a renewed lease", r[0], r[1], r[2])
 	}
 
 	// Keys that were deleted do not count towards any limit, even before they are swept.
@@ -273,7 +273,7 @@ func TestTheResultOfAWriteFitsIntoTheReplyCache(t *testing.T) {
 	q.PrevKV = true
 	r := l.do(request(q))
 	if l.results.Size() > 4<<10 {
-		t.Errorf("the result has %d bytes", l.results.Size())
+		t.Errorf("the result has %d bytes, want at most 4 KiB", l.results.Size())
 	}
 	if pages := l.complete(&q, &r.Response); pages != 3 || !bytes.Equal(r.Response.Pairs[2].Value, value) {
 		t.Errorf("got %d pairs in %d pages, want 3 in 3", len(r.Response.Pairs), pages)
@@ -285,7 +285,7 @@ func TestTheStateOfAnotherApplicationIsRefused(t *testing.T) {
 		l := newLab(t)
 		l.store.Put([]byte(entry[0]), []byte(entry[1]))
 		if err := l.app.Restored(1, l.store); err == nil || !strings.Contains(err.Error(), "state_machine") {
-			t.Errorf("with the entry %q, got %v", entry, err)
+			t.Errorf("with the entry %q, Restored = %v; want an error that mentions state_machine", entry, err)
 		}
 	}
 }

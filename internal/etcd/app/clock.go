@@ -4,9 +4,10 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// Leases and the sweep go by the lease clock, which follows the agreed time but stands still while the cluster orders
-// nothing. An outage, a view change or the restore of a backup therefore costs a lease only a second, and its holder
-// has time to renew it. While anything waits for the clock, a timer keeps it going.
+// Leases and the sweep are timed by the lease clock, which follows the agreed time but stands still while the cluster
+// orders nothing. An outage, a view change or the restore of a backup therefore costs a lease only a second, and its
+// holder has time to renew it. While a lease or the sweep is waiting for the clock, a timer triggers batches to keep it
+// running.
 const (
 	secondUS = 1_000_000
 	// maxStepUS is the most that the lease clock advances from one batch to the next.

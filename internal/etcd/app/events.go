@@ -41,8 +41,8 @@ func (r *reader) events(o *op.Op, result *op.Result) {
 	result.Next = at
 }
 
-// takeEvent adds the event of the record at the given position to result if o asks for it. It reports false if there
-// is no room.
+// takeEvent adds the event for rec, the record at the given position, to result if its key is in one of o's spans. It
+// reports false if there is no room.
 func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position, result *op.Result) bool {
 	if !slices.ContainsFunc(o.Spans, func(s op.Span) bool { return s.Contains(rec.Key) }) {
 		return true

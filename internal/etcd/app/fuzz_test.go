@@ -42,7 +42,7 @@ func (s mapState) Scan([]byte) iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// Whatever bytes a client sends, they get a result, and leave a state that can be restored and swept.
+// Any bytes that a client sends must produce a result, and must leave a state that can be restored and swept.
 func FuzzApply(f *testing.F) {
 	for _, o := range goldenOps {
 		f.Add(o.Encode(), events(1).Encode())

@@ -6,18 +6,18 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// fanout is the greatest number of items or children in a node.
+// fanout is the maximum number of items or children in a node.
 const fanout = 64
 
 // An index is a B+tree of the keys that have records. The zero value is empty.
 //
-// It is not a library's tree because each subtree knows when its last key was deleted. A walk can thus skip the keys
-// that were deleted before the position that it reads, however many of them await the sweep. This keeps the work of
-// a range in proportion to what it finds, and independent of how far the sweep has come.
+// It is a custom tree because each subtree has to record when its last key was deleted. A walk can thus skip the keys
+// that were deleted before the position that it reads, however many of them await the sweep. This keeps the work of a
+// range in proportion to what it finds, and independent of how far the sweep has progressed.
 type index struct{ root node }
 
-// A node is a leaf with items, or an inner node with children. Nodes are split when they are full, and are removed
-// when they are empty. They are not merged, which could save at most the memory that they once needed.
+// A node is a leaf with items, or an inner node with children. Nodes are split when they are full, and are removed when
+// they are empty. They are never merged, so the tree may keep memory that it needed when it was larger.
 type node struct {
 	items    []item
 	children []child
@@ -82,7 +82,7 @@ func (x *index) find(key []byte) *item {
 	return nil
 }
 
-// add appends a version to those of key. It returns the index's own copy of the key, and the previous version.
+// add records a new version of key. It returns the index's own copy of the key, and the previous version.
 func (x *index) add(key []byte, s stamp) (stored string, previous stamp) {
 	stored, previous = x.root.add(key, s)
 	if x.root.size() == fanout {
@@ -158,8 +158,8 @@ func (n *node) remove(key []byte) {
 	}
 }
 
-// walk calls visit, in ascending order, for the items in span that were not deleted for good before the stamp since.
-// It stops when visit returns false, which must not change the index.
+// walk calls visit, in ascending order, for the items in span. It skips the keys whose last version is a deletion
+// before the stamp since. It stops when visit returns false. visit must not change the index.
 func (x *index) walk(span op.Span, since stamp, visit func(*item) bool) {
 	switch {
 	case span.Single():

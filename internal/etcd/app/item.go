@@ -7,8 +7,8 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// A stamp identifies one version of a key. It packs the position of the record, and whether that is a deletion, into
-// a number that sorts in the order of the history. The zero stamp means that there is no version.
+// A stamp identifies one version of a key. It packs the position of the record, and whether the record is a deletion,
+// into a number that sorts in the order of the history. The zero stamp means that there is no version.
 type stamp uint64
 
 // never is later than all versions.
@@ -22,7 +22,8 @@ func newStamp(p op.Position, deleted bool) stamp {
 	return s
 }
 
-// stampAt returns a stamp that is above those of the records before p, and not above any other.
+// stampAt returns a stamp that is greater than those of all records before p, and no greater than those of the records
+// from p on.
 func stampAt(p op.Position) stamp { return newStamp(p, false) }
 
 func (s stamp) position() op.Position {
@@ -40,7 +41,7 @@ type item struct {
 	older []stamp
 }
 
-// until returns the deletion since which the key has not existed, or never.
+// until returns the stamp of the key's final deletion. If the key still exists, it returns the constant never.
 func (it *item) until() stamp {
 	if it.last.exists() {
 		return never
@@ -48,7 +49,8 @@ func (it *item) until() stamp {
 	return it.last
 }
 
-// around returns the last version below s, or 0, and the first one from s on, or never.
+// around returns the versions on either side of s. before is the last version below s, or 0 if there is none. next is
+// the first version at or above s, or the constant never.
 func (it *item) around(s stamp) (before, next stamp) {
 	if it.last < s {
 		return it.last, never

@@ -23,7 +23,7 @@ func newLab(t testing.TB) *lab {
 	return &lab{TB: t, app: New().(*App), store: execution.NewStore(crypto.ClusterID{}), timeUS: 1_700_000_000 * secondUS}
 }
 
-// applyEncoded executes one batch, the given time after the previous one. The results are in l.results.
+// applyEncoded executes one batch, afterUS microseconds after the previous one. The results are in l.results.
 func (l *lab) applyEncoded(afterUS int64, ops ...[]byte) {
 	l.n, l.timeUS = l.n+1, l.timeUS+max(afterUS, 1)
 	b := statemachine.Batch{N: l.n, TimeUS: l.timeUS, Timers: l.store.TakeDue(l.timeUS)}
@@ -33,7 +33,7 @@ func (l *lab) applyEncoded(afterUS int64, ops ...[]byte) {
 	l.results = statemachine.Results{}
 	l.app.Apply(&b, l.store, &l.results)
 	if l.results.Len() != len(ops) {
-		l.Fatalf("%d operations have %d results", len(ops), l.results.Len())
+		l.Fatalf("%d operations produced %d results", len(ops), l.results.Len())
 	}
 }
 
@@ -116,7 +116,7 @@ func (l *lab) count(name string) int64 {
 	return r.Response.Count
 }
 
-// idle lets time pass, in which only the timer causes batches. It returns their number.
+// idle lets time pass without any operations, and returns the number of batches that the timer triggered.
 func (l *lab) idle(forUS int64) (batches int) {
 	end := l.timeUS + forUS
 	for {

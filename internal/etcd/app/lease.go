@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// leasesPerPage is the greatest number of ids in one result.
+// leasesPerPage is the maximum number of ids in one result.
 const leasesPerPage = 50_000
 
 func (a *App) grant(id, ttl int64, st statemachine.State) op.Error {
@@ -74,8 +74,8 @@ func (a *App) sortedKeys(l *lease) []string {
 	return slices.Sorted(maps.Keys(l.keys))
 }
 
-// expire revokes the leases that have run out, in the order of their deadlines. It stops once it has used half of the
-// batch's time, and the next batch continues.
+// expire revokes the leases that have expired, in the order of their deadlines. It stops once it has used half of the
+// batch's work budget, and leaves the rest to the next batch.
 func (a *App) expire(st statemachine.State) {
 	for a.work < batchWork/2 {
 		l := a.leases.next()

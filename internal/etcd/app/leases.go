@@ -12,7 +12,7 @@ type lease struct {
 	id int64
 	// ttl is the granted time to live, in seconds.
 	ttl int64
-	// deadlineUS is when the lease runs out, on the lease clock.
+	// deadlineUS is when the lease expires, on the lease clock.
 	deadlineUS int64
 
 	// keys holds the keys that are attached to the lease, and keyBytes is their total length.
@@ -55,7 +55,7 @@ func (ls *leases) get(id int64) *lease {
 	return l
 }
 
-// next returns the lease that runs out first, or nil.
+// next returns the lease that expires first, or nil.
 func (ls *leases) next() *lease {
 	_, l, _ := ls.byExpiry.Min()
 	return l
@@ -95,8 +95,9 @@ func (ls *leases) move(key string, from, to int64) {
 	}
 }
 
-// checkRoom returns an error if the changes would make a lease too large to revoke, either within the time of a batch
-// or within the space that a state with the given limit keeps for deletions. It ignores the keys that they detach.
+// checkRoom returns an error if the changes would make a lease too large to revoke. A revocation must fit into the work
+// budget of one batch, and into the space that is reserved for deletions when the state has the given limit. Keys that
+// the changes detach from a lease are not subtracted.
 func (ls *leases) checkRoom(changes []change, limit int) op.Error {
 	type size struct{ keys, keyBytes int }
 	added := make(map[int64]size)

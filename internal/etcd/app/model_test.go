@@ -14,7 +14,7 @@ import (
 type model struct {
 	revision, compacted, clockUS int64
 
-	keys   map[int64]keys // by revision
+	keys   map[int64]keys // keys holds the contents of the store at each revision.
 	events []op.Event
 	leases map[int64]modelLease
 }
@@ -36,7 +36,7 @@ func (k keys) in(s op.Span) (pairs []op.Pair) {
 	return pairs
 }
 
-// pass lets time pass, and revokes the leases that run out.
+// pass lets time pass, and revokes the leases that expire.
 func (m *model) pass(us int64) {
 	m.clockUS += min(us, secondUS)
 	ids := slices.SortedFunc(maps.Keys(m.leases), func(a, b int64) int {

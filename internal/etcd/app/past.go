@@ -2,7 +2,8 @@ package app
 
 import "sort"
 
-// A snapshot holds what a read needs to know about a moment between two operations, besides the records.
+// A snapshot describes the store at a moment between two operations. It holds everything that a read needs apart from
+// the records.
 type snapshot struct {
 	marks
 	space

@@ -10,20 +10,21 @@ import (
 // A change is a record that is about to be written.
 type change struct {
 	record
-	// oldLease is the lease that the key has had until now.
+	// oldLease is the lease that the key had before the change.
 	oldLease int64
-	// valueFrom is the version whose value a put keeps, or 0.
+	// valueFrom is the version whose value is kept by a put with IgnoreValue, and is otherwise 0.
 	valueFrom stamp
 }
 
-// A plan finds out what a request will change, and all reasons why it could fail, without changing anything.
+// A plan works out what a request will change, and whether it will fail, without changing anything.
 //
-// As in etcd, all comparisons see the state before the request, even nested ones. Writes can be planned on that state
+// As in etcd, all comparisons, even nested ones, see the state before the request. Writes can be planned on that state
 // too, because a valid request writes no key twice.
 type plan struct {
 	*reader
 	changes []change
-	// deleted holds the keys of earlier deletions, which may overlap with later ones. It is nil until there are two.
+	// deleted holds the keys of earlier deletions, which may overlap with later ones. It is nil until a second deletion is
+	// planned.
 	deleted map[string]bool
 	deletes int // the number of deletions that have been planned
 }
@@ -81,7 +82,7 @@ func (p *plan) checkLimits() op.Error {
 	return op.OK
 }
 
-// holds evaluates a comparison. Its result is meaningless if that exceeds a limit.
+// holds evaluates a comparison. The result is meaningless if the evaluation exceeds a limit.
 func (p *plan) holds(c *op.Compare) bool {
 	found, holds := false, true
 	p.each(c.Span, op.After(p.at.revision), func(_ *item, version stamp) bool {

@@ -33,7 +33,7 @@ func (g generator) span(percentSingle int) op.Span {
 	return op.Span{Key: draw(), End: draw()}
 }
 
-// revision is mostly one that can be read, and sometimes just outside that range.
+// revision returns a revision that is usually readable, and sometimes just outside the readable range.
 func (g generator) revision() int64 {
 	return max(1, g.m.compacted-1+g.Int64N(g.m.revision-g.m.compacted+3))
 }
@@ -100,7 +100,7 @@ func (g generator) op() *op.Op {
 	return request(g.request(1))
 }
 
-// usePagesOf shrinks the pages for one test, so that most responses have several.
+// usePagesOf shrinks the pages for one test, so that most responses span several pages.
 func usePagesOf(t *testing.T, a allowance) {
 	page, write := pageAllowance, writeAllowance
 	t.Cleanup(func() { pageAllowance, writeAllowance = page, write })
@@ -245,7 +245,7 @@ func checkSweptClean(m *model, l *lab) {
 		}
 	}
 	if int64(entries) != live+1 || l.count("") != live {
-		l.Fatalf("the state has %d entries and %d keys, want %d keys and the meta", entries, l.count(""), live)
+		l.Fatalf("the state has %d entries and %d keys, want %d keys and the metadata", entries, l.count(""), live)
 	}
 	if _, set := l.store.TimerAt(timerKey); set {
 		l.Fatal("the timer is still set, although nothing is left to do")

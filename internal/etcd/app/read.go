@@ -5,26 +5,27 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// An allowance is what the responses of one operation may still use for their pairs.
+// An allowance is the number of bytes and units of work that one operation may still spend on the pairs in its
+// responses.
 type allowance struct{ bytes, work int }
 
 var (
 	// pageAllowance applies to operations that only read.
 	pageAllowance = allowance{bytes: 1 << 20, work: 100_000}
-	// writeAllowance applies to operations that may write. It keeps their results within the 4 KiB that replicas keep
-	// for clients that missed the reply. Such an operation cannot be repeated, whereas the read of a further page can.
+	// writeAllowance applies to operations that may write. It keeps their results within the 4 KiB that replicas keep for
+	// clients that missed the reply. Such an operation cannot be repeated, whereas the read of a further page can be.
 	writeAllowance = allowance{bytes: 3 << 10, work: 2000}
 )
 
 const (
-	// pairOverhead is what a pair counts for in an allowance, in addition to its key and its value.
+	// pairOverhead is the number of bytes that a pair is charged to an allowance, in addition to its key and its value.
 	pairOverhead = 24
-	// maxLaterKeys is the number of keys that a read of an earlier batch skips, because they were written only later,
-	// before it gives up.
+	// A read as of an earlier batch has to skip the keys that were written after that batch. It gives up once it has
+	// skipped more than maxLaterKeys of them.
 	maxLaterKeys = 200_000
 )
 
-// A reader answers the reading parts of one operation, as of a snapshot.
+// A reader answers the read-only parts of one operation, as of a snapshot.
 //
 // Its answers must not depend on anything that happened after the snapshot. In particular, it charges only for work
 // that it would also have done at that time, so that all replicas end a page at the same key.
@@ -36,7 +37,7 @@ type reader struct {
 	left allowance
 	// writes is set if the operation may write. A response that does not fit is then left out entirely.
 	writes bool
-	// returned is set once a pair has been returned. Until then, a read takes a pair of any size.
+	// returned is set once a pair has been returned. Until then, a read accepts a pair of any size.
 	returned bool
 
 	work      int
@@ -123,8 +124,8 @@ func (r *reader) respond(q *op.Request, response *op.Response, at op.Position) o
 	return next
 }
 
-// collect adds the pairs of the range q at the given position to response, as far as the allowance goes. It returns the
-// number of keys in the part that it covered.
+// collect adds the pairs of the range q at the given position to response, until the allowance is used up. It returns
+// the number of keys in the part of the range that it covered.
 func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (count int64) {
 	began := false
 	r.each(q.Span, at, func(it *item, version stamp) bool {
@@ -193,7 +194,7 @@ func within(v, lowest, highest int64) bool {
 
 // each calls visit for the keys in span that existed at the given position, with their version at that position, until
 // visit returns false. It also visits the keys that were changed between the position and the snapshot, so that the
-// caller can limit the work of skipping them. Their version may be absent or a deletion.
+// caller can limit the work of skipping them. For those keys, version may be 0 or a deletion.
 func (r *reader) each(span op.Span, at op.Position, visit func(it *item, version stamp) bool) {
 	r.work += getCost
 	if r.unknown || at.Compare(r.app.meta.swept) < 0 {

@@ -35,7 +35,7 @@ type scale struct {
 	longest time.Duration
 }
 
-// fullBatch is nearly the greatest number of puts that one batch executes.
+// fullBatch is close to the maximum number of puts that one batch executes.
 const fullBatch = 4000
 
 func scaleKey(i int) string { return fmt.Sprintf("/registry/objects/name-%09d", i) }
@@ -58,7 +58,7 @@ func (s *scale) report(name string) {
 	s.longest = 0
 }
 
-// batch executes ops, and then takes a checkpoint so that the next batch pays for copy-on-write.
+// batch executes ops. After every 32nd batch it takes a checkpoint, so that the next batch pays for copy-on-write.
 func (s *scale) batch(ops ...*op.Op) time.Duration {
 	encoded := encode(ops)
 	took := s.timed(func() { s.applyEncoded(1000, encoded...) })

@@ -15,12 +15,12 @@ const (
 	recordPrefix = 'r'
 )
 
-// stateFormat is the first byte of the entry that holds the meta.
+// stateFormat is the first byte of the entry that holds the metadata.
 const stateFormat = 1
 
 var metaKey = []byte{metaPrefix}
 
-// marks are the parts of the meta on which reads depend. Most are points in the history.
+// marks are the parts of the metadata on which reads depend. Most are points in the history.
 type marks struct {
 	revision int64
 	// compacted is the oldest revision that a range may ask for.
@@ -30,17 +30,18 @@ type marks struct {
 	// swept is the position of the next record to sweep. All records from there on exist, and so does the last
 	// version of each key before it.
 	swept op.Position
-	// refused is the space, in bytes, that the last put or grant needed if it was refused for lack of it, or else 0.
+	// refused is the number of bytes that the last put or grant needed, if it was refused for lack of space. Otherwise it
+	// is 0.
 	refused int64
 }
 
-// meta is the part of the state that belongs to no key or lease.
+// meta is the store's metadata: the part of the state that does not belong to any key or lease.
 type meta struct {
 	marks
 	// timeUS is the agreed time of the last batch, and clockUS is the lease clock at that time.
 	timeUS, clockUS int64
-	// aged is a revision that is old enough to be swept. The store was at the revision aging when the lease clock read
-	// agingSinceUS, so aging becomes aged once enough time has passed.
+	// aged is a revision that is old enough to be swept. aging is the revision that the store had when the lease clock
+	// read agingSinceUS. Once enough time has passed since then, its value moves to aged.
 	aged, aging, agingSinceUS int64
 }
 
@@ -101,8 +102,8 @@ const (
 	gapRecord
 )
 
-// A record is one change. A put uses all fields of the pair, a deletion Key and Mod, and a gap only Create, which holds
-// the revision after the gap. Mod is not stored, because it is part of the record's key.
+// A record is one change. A put uses all fields of the pair, and a deletion uses Key and Mod. A gap uses only Create,
+// which holds the revision after the gap. Mod is not stored, because it is part of the record's key.
 type record struct {
 	kind recordKind
 	op.Pair
@@ -128,7 +129,7 @@ func (r *record) append(b []byte) []byte {
 	return append(append(b, r.Key...), r.Value...)
 }
 
-// parseRecord reports false if b is not a record. The record refers to b.
+// parseRecord decodes a record, and reports false if b is malformed. The record aliases b.
 func parseRecord(b []byte, revision int64) (r record, ok bool) {
 	if len(b) < 2 {
 		return r, false
@@ -179,7 +180,8 @@ func leaseKey(id int64) []byte {
 	return binary.BigEndian.AppendUint64(append(make([]byte, 0, leaseKeySize), leasePrefix), uint64(id))
 }
 
-// saveLease reports false if the state has no room for a new lease. Replacing one always succeeds.
+// saveLease writes l to the state. It reports false if the state has no room for a new lease. Replacing one always
+// succeeds.
 func (a *App) saveLease(st statemachine.State, l *lease) bool {
 	a.buf = binary.BigEndian.AppendUint64(a.buf[:0], uint64(l.ttl))
 	a.buf = binary.BigEndian.AppendUint64(a.buf, uint64(l.deadlineUS))

@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// keepUS is how long, on the lease clock, records stay even if they are compacted. Watches and reads of further
-	// pages fetch them some time after they were written. Records are swept after one to two such periods.
+	// keepUS is how long, on the lease clock, records are kept even if they have been compacted. This gives watches and
+	// reads of further pages time to fetch them. Records are swept after one to two such periods.
 	keepUS = 10_000_000
 	// keepWhenTightUS replaces keepUS if writes would otherwise soon be refused.
 	keepWhenTightUS = 1_000_000
@@ -36,8 +36,9 @@ func (a *App) raise(by int64, st statemachine.State) op.Error {
 	}
 	a.work += writeCost
 	gap := change{record: record{kind: gapRecord, Pair: op.Pair{Create: to}}}
-	// The sweep passes a single missing revision by itself. Raising by 1 therefore needs no space, and gets past a
-	// revision whose record the state refuses because its bucket is full, which would otherwise block all writes.
+	// The sweep skips a single missing revision without a gap record, so raising the revision by 1 needs no space. This
+	// offers a way out if the state refuses the next revision's record because its bucket is full, which would otherwise
+	// block all writes.
 	if by > 1 && a.putRecords([]change{gap}, op.After(a.meta.revision), st) != op.OK {
 		return op.ErrNoSpace
 	}
@@ -76,8 +77,8 @@ func (a *App) sweep(st statemachine.State) {
 	}
 }
 
-// sweepRecord moves the sweep past one record, and returns the work that this took. A record makes the previous version
-// of its key unreachable, and a deletion is then of no further use either.
+// sweepRecord moves the sweep past one record, and returns the work that this took. The record has superseded the
+// previous version of its key, so that version is removed. If the record is a deletion, it is removed as well.
 func (a *App) sweepRecord(st statemachine.State) (work int) {
 	at := a.meta.swept
 	r, ok := a.record(st, at)

@@ -21,8 +21,9 @@ func (s space) full(size int) bool { return s.used+size > s.limit/8*7 }
 // exhausted reports whether even deletions of size bytes must be refused. It keeps room for the timer.
 func (s space) exhausted(size int) bool { return s.used+size > s.limit-timerSize }
 
-// alarmed reports whether the last put or grant was refused and would be again, or all of them would be. The size alone
-// would hardly ever say so, because puts are refused before they cross the line.
+// alarmed reports whether etcd's NOSPACE alarm is raised. It is raised if the last put or grant was refused and would
+// be refused again, or if the store is too full for any of them. The size alone would hardly ever raise the alarm,
+// because puts are refused before the store reaches the threshold.
 func (s snapshot) alarmed() bool { return s.full(int(s.refused)) }
 
 // write executes a request that may change keys.
@@ -69,8 +70,8 @@ func (a *App) commit(changes []change, st statemachine.State) op.Error {
 	return op.OK
 }
 
-// putRecords adds either all the records of a revision, or none. It does not need statemachine.Atomically, and saves
-// its cost, because the records are new and so deleting them undoes everything.
+// putRecords adds either all the records of a revision, or none. It avoids the cost of statemachine.Atomically: the
+// records are new, so deleting them undoes everything.
 func (a *App) putRecords(changes []change, at op.Position, st statemachine.State) op.Error {
 	var before space
 	before.used, before.limit = statemachine.Size(st)
@@ -103,8 +104,8 @@ func (a *App) putRecords(changes []change, at op.Position, st statemachine.State
 	return op.OK
 }
 
-// hasRoom reports whether a put or grant may add size bytes to s. It notes a refusal, which raises the alarm and makes
-// the sweep free the space, unless not even an empty store would have room.
+// hasRoom reports whether a put or grant may add size bytes to s. If not, it records the refusal, which raises the
+// alarm and makes the sweep free some space. A write that would not even fit into an empty store is not recorded.
 func (a *App) hasRoom(s space, size int) bool {
 	switch {
 	case !s.full(size):

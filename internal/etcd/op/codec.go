@@ -32,7 +32,7 @@ func appendFlags(b []byte, flags ...bool) []byte {
 type decoder struct {
 	b   []byte
 	err Error
-	// entries is the number of comparisons, requests or responses that transactions have announced so far.
+	// entries is the number of comparisons, requests or responses in the transactions that have been read so far.
 	entries int
 }
 

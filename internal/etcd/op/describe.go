@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Describe summarises an encoded operation and its result for people. The result may be empty. Describe returns false
-// if the operation is not one of this application's.
+// Describe summarises an encoded operation and its result in human-readable form. The result may be empty. Describe
+// returns false if the operation is not one of this application's.
 func Describe(operation, result []byte) (opText, resultText string, ok bool) {
 	var o Op
 	if o.Decode(operation) != OK || o.Kind == 0 {

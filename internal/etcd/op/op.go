@@ -25,7 +25,8 @@ const (
 	MaxTxnDepth = 16
 	// MaxTxnEntries is the number of comparisons and requests that a transaction may have in all its branches.
 	MaxTxnEntries = 8192
-	// MaxDeletedKeys is the number of keys that one operation may delete, including any that it puts.
+	// MaxDeletedKeys is the number of keys that one operation may delete. Any keys that it puts count towards this limit
+	// too.
 	MaxDeletedKeys = 10_000
 	// MaxComparedKeys is the number of keys that the comparisons of one operation may examine.
 	MaxComparedKeys = 20_000
@@ -35,9 +36,9 @@ const (
 	MaxLeaseKeys = MaxDeletedKeys
 	// MaxLeaseKeyBytes is the total size of the keys, without their values, that may be attached to one lease.
 	MaxLeaseKeyBytes = 2 << 20
-	// MinTTL is the shortest life of a lease, in seconds. Shorter ones are extended to it.
+	// MinTTL is the minimum time to live of a lease, in seconds. A shorter TTL is raised to this value.
 	MinTTL = 2
-	// MaxTTL is the longest life of a lease, in seconds.
+	// MaxTTL is the maximum time to live of a lease, in seconds.
 	MaxTTL = 9_000_000_000
 	// MaxSpans is the number of spans by which a read of events may filter.
 	MaxSpans = 1024
@@ -53,15 +54,15 @@ type Kind uint8
 const (
 	// KindRequest executes Request, which is one of etcd's Range, Put, DeleteRange and Txn. It sets Response.
 	KindRequest Kind = iota + 1
-	// KindPage continues an incomplete response: it reads the range Request as of the position At. It sets Response.
-	// It fails with ErrCompacted only once the data has been removed, which is some time after a compaction. The
-	// result's Revision is 0, so that replicas agree on it while writes go on. See [Response.NextPage].
+	// KindPage continues an incomplete response: it reads the range Request as of the position At. It sets Response. It
+	// fails with ErrCompacted only once the data has been removed, which is some time after a compaction. The result's
+	// Revision is 0, so that replicas agree on it while writes continue. See [Response.NextPage].
 	KindPage
-	// KindEvents reads the events from the cursor At onwards whose keys are in one of Spans, with the previous pairs
-	// if PrevKV is set. It sets Events, Next, More and Compacted. A cursor in the future is valid, and yields nothing.
-	// It fails with ErrCompacted only once events at the cursor have been removed, and then sets Compacted to the
-	// first revision that can still be watched. To refuse a new watch below the compacted revision, as etcd does, the
-	// caller compares with Compacted itself.
+	// KindEvents reads events, starting at the cursor At. It returns those whose keys are in one of Spans, with the
+	// previous pairs if PrevKV is set. It sets Events, Next, More and Compacted. A cursor in the future is valid, and
+	// yields nothing. It fails with ErrCompacted only once events at the cursor have been removed, and then sets Compacted
+	// to the first revision that can still be watched. To refuse a new watch below the compacted revision, as etcd does,
+	// the caller must compare the watch's revision with Compacted.
 	KindEvents
 	// KindStatus reads the state of the store. It sets Compacted, Used, Limit and Full.
 	KindStatus

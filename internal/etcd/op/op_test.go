@@ -72,12 +72,12 @@ func TestATransactionIsRefusedExactlyIfSomePathWritesAKeyTwice(t *testing.T) {
 		o := Op{Kind: KindRequest, Request: randomTxn(r, 1)}
 		want := slices.ContainsFunc(executions(o.Request), writesAKeyTwice)
 		if got := o.Validate(); got == ErrDuplicateKey != want {
-			t.Fatalf("got %q for %+v", got, o.Request)
+			t.Fatalf("Validate returned the wrong verdict %q for %+v", got, o.Request)
 		}
 		seen[want]++
 	}
 	if seen[true] < 500 || seen[false] < 500 {
-		t.Errorf("the cases are one-sided: %v", seen)
+		t.Errorf("want at least 500 transactions with (true) and without (false) a duplicate key, got %v", seen)
 	}
 }
 

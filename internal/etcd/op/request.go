@@ -40,9 +40,8 @@ type Request struct {
 
 	// Revision is the revision that a Range reads. If it is 0 or less, the Range reads the latest.
 	Revision int64
-	// Limit is the greatest number of pairs that a Range returns, if it is positive. Pairs always come in ascending
-	// order of their keys. To sort them differently, ask for all of them. To learn whether there are more than n, ask
-	// for n+1.
+	// Limit, if positive, is the maximum number of pairs that a Range returns. Pairs always come in ascending order of
+	// their keys. To sort them differently, ask for all of them. To learn whether there are more than n, ask for n+1.
 	Limit int64
 	// These four filters apply to the pairs of a Range before Limit does. They do not affect the count.
 	MinMod, MaxMod, MinCreate, MaxCreate int64

@@ -29,7 +29,8 @@ type Result struct {
 
 	// Used is the size of the replicated state, and Limit is the size that it may reach, both in bytes.
 	Used, Limit int64
-	// Full reports that the last put or grant was refused for lack of space, and would be again, or that all would be.
+	// Full reports that the store is out of space. Either the last put or grant was refused and would be refused again, or
+	// there is no room for any put or grant.
 	Full bool
 }
 
@@ -75,7 +76,7 @@ type Response struct {
 type Rest struct {
 	// At is the position as of which the remaining pairs must be read.
 	At Position
-	// From is the first key that has not been examined. If it is empty, none has.
+	// From is the first key that has not been examined. It is empty if no key has been examined.
 	From []byte
 	// Returned is the number of pairs in this response, which count towards the request's limit.
 	// DecodeResult sets it.
@@ -83,7 +84,7 @@ type Rest struct {
 }
 
 // NextPage returns the read that continues r, which must answer q, or nil if r is complete. The response to that read
-// may be incomplete too. It answers the read's own Request:
+// may be incomplete too, and is continued by passing the read's own Request to NextPage:
 //
 //	for page := r.NextPage(q); page != nil; page = r.NextPage(&page.Request) {
 //		r = &read(page).Response

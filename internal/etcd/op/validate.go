@@ -6,7 +6,7 @@ import (
 )
 
 // Validate returns the error that o causes in any state, or OK. Where etcd makes the same checks, Validate makes them
-// in the same order. The application calls it too, so a caller only saves a round trip by doing so.
+// in the same order. The application calls it too, so a client needs to call it only to save a round trip.
 func (o *Op) Validate() Error {
 	switch o.Kind {
 	case KindRequest:
@@ -118,8 +118,8 @@ type write struct {
 	step int
 }
 
-// appendWrites appends the writes in all branches of q. It reports false if one execution of q could put a key and
-// also put or delete it. Deletions may overlap, because the second finds nothing.
+// appendWrites appends the writes in all branches of q. It reports false if one execution of q could put a key and also
+// put or delete it. Deletions may overlap, because the second one finds nothing to delete.
 func (q *Request) appendWrites(writes []write) ([]write, bool) {
 	switch q.Kind {
 	case Range:
@@ -154,7 +154,8 @@ func conflict(writes []write) bool {
 		}
 		return int(b.Kind) - int(a.Kind) // A Delete comes before the Puts that it covers.
 	})
-	// Of the deletions so far, furthest reaches furthest, and runnerUp does so among those of the other steps.
+	// furthest is the deletion seen so far whose span ends last. runnerUp is the one that ends last among the deletions of
+	// all other steps.
 	var furthest, runnerUp, lastPut write
 	for _, w := range writes {
 		switch {
