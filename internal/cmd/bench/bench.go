@@ -56,7 +56,7 @@ func New(points []*Options, stdout, stderr io.Writer) (*Benchmark, error) {
 // Close closes the output files.
 func (b *Benchmark) Close() { b.out.close() }
 
-// Run measures all points in order. If one fails, it still reports those that were measured before.
+// Run measures all points in order. If a point fails, Run still reports the earlier points.
 func (b *Benchmark) Run(ctx context.Context, c Cluster) error {
 	if os.Getenv("GOGC") == "" {
 		defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))

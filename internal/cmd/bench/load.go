@@ -25,11 +25,11 @@ const (
 	maxErrorTexts = 16
 )
 
-// load is a set of clients that keep requests in flight.
+// A load is a set of clients that keep requests in flight.
 type load struct {
 	o       *Options
 	ctx     context.Context         // ctx is the context of all requests.
-	stop    context.CancelCauseFunc // stops the load, for instance with an error that dooms all requests
+	stop    context.CancelCauseFunc // stop ends the load. Its cause is the error that wait returns.
 	clients []*pbftclient.Client
 	workers []*worker
 	shards  [shards]shard

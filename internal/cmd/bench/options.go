@@ -9,8 +9,8 @@ import (
 
 // Defaults and limits of the benchmark.
 const (
-	// perClient is the default number of requests in flight per client id. A client id has a window of 1024 numbers, and
-	// using only half of it keeps one late reply from stalling the client.
+	// perClient is the default number of requests in flight per client id. A client id has a window of 1024 request
+	// numbers, and using only half of the window keeps one late reply from stalling the client.
 	perClient        = 512
 	closedInFlight   = 100
 	openInFlight     = 10_000
@@ -67,8 +67,7 @@ func (o *Options) Define(fs *pflag.FlagSet) {
 	fs.StringVar(&o.plot, "plot", "", "write an SVG plot of a series' latency against its throughput to `FILE`")
 }
 
-// complete sets defaults that depend on other flags, and validates the flags of one
-// point.
+// complete sets the defaults that depend on other flags, and validates the flags of one point.
 func (o *Options) complete() error {
 	if _, known := workloads[o.workload]; !known {
 		return fmt.Errorf("--workload must be log, kv-put, kv-get, kv-mixed, 0/0, 4/0 or 0/4, got %q", o.workload)

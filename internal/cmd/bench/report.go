@@ -124,8 +124,7 @@ func (r *Report) remarks() (all [][2]string) {
 
 func ms(us int64) string { return fmt.Sprintf("%.2f", float64(us)/1000) }
 
-// usage is the CPU time and memory that the cluster's processes, and this one, have
-// used so far.
+// usage is the CPU time and memory that the cluster's processes and this process have used so far.
 type usage struct {
 	clientUS uint64 // CPU time of this process, in microseconds
 	clientB  uint64 // peak resident memory of this process, in bytes

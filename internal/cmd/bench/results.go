@@ -107,7 +107,7 @@ func (s *results) end() error {
 		}
 	}
 	if len(drawn) < 2 {
-		return nil // The errors have already been reported.
+		return nil // A curve needs two points. The reasons why the others are missing are reported elsewhere.
 	}
 	r, labels := s.reports[0], "requests in flight"
 	if s.points[0].rates.series() {

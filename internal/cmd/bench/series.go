@@ -46,8 +46,8 @@ func parseCount(s string) (int, error) {
 
 func parseRate(s string) (float64, error) { return strconv.ParseFloat(s, 64) }
 
-// Points returns the validated options of every point of the series, or of the only one. fs is the flag set that was
-// passed to Define, after parsing.
+// Points returns the validated options of every point of the series, or a single element if there is no series. fs is
+// the flag set that was passed to Define, after parsing.
 func (o *Options) Points(fs *pflag.FlagSet) ([]*Options, error) {
 	o.sizeGiven, o.keysGiven = fs.Changed("size"), fs.Changed("keys")
 	if o.outstandings.series() && o.rates.series() {
@@ -57,7 +57,7 @@ func (o *Options) Points(fs *pflag.FlagSet) ([]*Options, error) {
 	for i := range max(1, len(o.outstandings), len(o.rates)) {
 		x := *o
 		x.outstanding, x.rate = o.outstandings.at(i), o.rates.at(i)
-		// On its own, 0 selects the default, but it is not allowed in a list.
+		// As a single value, 0 selects the default, but it is not allowed in a list.
 		switch {
 		case o.outstandings.series() && x.outstanding == 0:
 			return nil, fmt.Errorf("each value in --outstanding must be between 1 and %d, got 0", maxOutstanding)
@@ -81,7 +81,7 @@ func (o *Options) checkFiles(points int) error {
 	case o.plot == "-":
 		return errors.New("--plot cannot write to standard output: give the name of a file")
 	case o.plot == o.json:
-		return fmt.Errorf("--plot and --json name the same file %s: give each its own", o.plot)
+		return fmt.Errorf("--plot and --json name the same file %s: use two different files", o.plot)
 	}
 	return nil
 }

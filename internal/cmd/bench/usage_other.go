@@ -2,5 +2,5 @@
 
 package bench
 
-// ownUsage returns zeros, because this system does not report the usage of a process in that form.
+// ownUsage returns zeros, because this system has no getrusage call.
 func ownUsage() (cpuUS, peakB uint64) { return 0, 0 }

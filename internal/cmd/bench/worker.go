@@ -9,7 +9,7 @@ import (
 )
 
 // worker is one client of the load. Its goroutine submits requests. The replies arrive on the client library's
-// goroutines, which return each request's place to free.
+// goroutines, which put each request's place back on the free channel.
 type worker struct {
 	l      *load
 	s      *pbftclient.Session
@@ -17,7 +17,7 @@ type worker struct {
 	shard  *shard
 	ops    *workload
 	places int
-	free   chan *place        // the unused places; its capacity is places
+	free   chan *place        // free holds the unused places, and has room for all of them.
 	calls  []*pbftclient.Call // the calls that are waiting to be submitted together
 }
 
@@ -45,10 +45,10 @@ func newWorker(l *load, s *pbftclient.Session, index int) *worker {
 	return x
 }
 
-// share returns the size of part number index when total is split as evenly as possible into the given number of parts.
+// share splits total as evenly as possible into the given number of parts, and returns the size of the part at index.
 func share(total, parts, index int) int { return (total + parts - 1 - index) / parts }
 
-// answered is called by the client library and must not block.
+// answered records the outcome of a request and frees its place. The client library calls it, so it must not block.
 func (p *place) answered(*pbftclient.Call) {
 	x, err := p.worker, p.Err
 	if err == nil {

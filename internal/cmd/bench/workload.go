@@ -19,7 +19,7 @@ type workload struct {
 	digits  int
 	size    int
 	padding []byte
-	fixed   []byte // the only operation, if all are the same
+	fixed   []byte // fixed is the operation that a micro-benchmark repeats, or nil.
 }
 
 // newWorkload returns the workload of the client with the given index.
@@ -45,7 +45,7 @@ func letters(random *rand.Rand, n int) []byte {
 	return b
 }
 
-// digits returns the width of a key's number.
+// digits returns the number of digits in a key.
 func (o *Options) digits() int { return len(strconv.Itoa(o.keys - 1)) }
 
 // smallest returns the smallest size of an operation in bytes.
@@ -62,8 +62,8 @@ var workloads = map[string]string{
 	"log": "", "0/0": "", "4/0": "", "kv-put": "log", "kv-mixed": "log", "kv-get": "log", "0/4": "0/0 or 4/0",
 }
 
-// next generates an operation in buf, if that is large enough, or returns the fixed
-// one, which must not be modified.
+// next returns the next operation, reusing buf if it is large enough. If the workload has a fixed operation, next
+// returns that instead, and the caller must not modify it.
 func (w *workload) next(buf []byte) []byte {
 	if w.fixed != nil {
 		return w.fixed
@@ -84,7 +84,7 @@ func (w *workload) next(buf []byte) []byte {
 	return append(op, w.padding[len(op):]...)
 }
 
-// appendKey appends a key's number with leading zeros.
+// appendKey appends a random key number with leading zeros.
 func (w *workload) appendKey(op []byte) []byte {
 	x := w.random.IntN(w.keys)
 	op = op[:len(op)+w.digits]
@@ -98,8 +98,8 @@ func (w *workload) appendKey(op []byte) []byte {
 const (
 	// microBytes is the size that the paper calls 4 KB.
 	microBytes = 4096
-	// tinyBytes is the largest result that counts as 0 KB. It is enough for OK from the kv state machine, and for any
-	// position in the log.
+	// tinyBytes is the largest result that counts as 0 KB. It is enough for the result OK from the kv state machine, and
+	// for any position in the log.
 	tinyBytes = 20
 	// prepareTimeout bounds the time for storing the values that are read later.
 	prepareTimeout = 30 * time.Second
@@ -144,7 +144,8 @@ func (m *micro) operation(client int, text []byte) []byte {
 	return append(op, text[len(op):m.size]...)
 }
 
-// check returns an error if a result has the wrong size, as an error from the application would. m may be nil.
+// check returns an error if a result has the wrong size, which also catches the application's error messages. m may be
+// nil.
 func (m *micro) check(r *pbftclient.Result) error {
 	switch {
 	case m == nil:

@@ -11,12 +11,12 @@ import (
 	"github.com/pbft-go/pbft/config"
 )
 
-// JSONFlag adds the flag --json to a command, and returns its value.
+// JSONFlag adds the flag --json to a command, and returns a pointer to its value.
 func JSONFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("json", false, "print the result as JSON (see docs/scripting.md)")
 }
 
-// DryRunFlag adds the flag --dry-run to a command, and returns its value.
+// DryRunFlag adds the flag --dry-run to a command, and returns a pointer to its value.
 func DryRunFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("dry-run", false, "check the change and show what it would do, without making it")
 }
@@ -49,7 +49,7 @@ func List[T any](s []T) []T {
 	return s
 }
 
-// Settings returns values by name, for JSON output.
+// Settings returns a map from the name of each setting to its value, for JSON output.
 func Settings(values []config.Value) map[string]string {
 	byName := make(map[string]string, len(values))
 	for _, v := range values {
@@ -65,7 +65,7 @@ type KeyJSON struct {
 	Created bool   `json:"created"`
 }
 
-// AlwaysJSON adds --json to a command that prints JSON in any case, so that scripts can pass it to every command.
+// AlwaysJSON adds --json to a command that always prints JSON, so that scripts can pass the flag to every command.
 func AlwaysJSON(cmd *cobra.Command) {
 	cmd.Flags().Bool("json", false, "has no effect, because the output is always JSON")
 }

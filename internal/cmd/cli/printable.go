@@ -21,7 +21,7 @@ func IsTerminal(w io.Writer) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// ForOutput prepares an untrusted result for writing to w. For a terminal it escapes the result as Printable
+// ForOutput prepares an untrusted result for writing to w. For a terminal it escapes the result as escape.Printable
 // does, except for a final line break. Pipes and files get the exact bytes, because programs read them.
 func ForOutput(w io.Writer, result []byte) []byte {
 	if !IsTerminal(w) {
@@ -64,9 +64,8 @@ func (n Names) Notef(w io.Writer, format string, args ...any) {
 	fmt.Fprintf(w, "%s: %s\n", n.Short, escape.Printable(fmt.Sprintf(format, args...)))
 }
 
-// errorLines returns the printable lines of an error. Our own errors use line breaks to separate
-// causes and advice. The message of a gRPC status was chosen by the other side, so its line breaks
-// are escaped.
+// errorLines returns the printable lines of an error. Our own errors use line breaks to separate causes and advice. The
+// message of a gRPC status was chosen by the remote server, so its line breaks are escaped.
 func errorLines(err error) []string {
 	text := err.Error()
 	messages := remoteMessages(err)

@@ -24,7 +24,7 @@ import (
 const (
 	replicas     = 4
 	host         = "127.0.0.1"
-	startTimeout = 2 * time.Minute // startTimeout only turns a hang into an error.
+	startTimeout = 2 * time.Minute // startTimeout is generous, because it only guards against a hang.
 )
 
 // A cluster is the demo's temporary directory and the processes that run in it. It implements ui.Controls.
@@ -36,7 +36,7 @@ type cluster struct {
 	processes []*process
 }
 
-// newCluster creates the keys and the configuration. Unless it fails, the caller must call remove.
+// newCluster creates the keys and the configuration. If it succeeds, the caller must call remove.
 func newCluster(app apps.App) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "pbft-demo-")
 	if err != nil {
@@ -69,7 +69,7 @@ func (c *cluster) create(app apps.App) error {
 		return err
 	}
 	var id crypto.ClusterID
-	_, _ = rand.Read(id[:]) // It never fails.
+	_, _ = rand.Read(id[:]) // Read never fails.
 	text := fmt.Appendf(app.YAML(), "cluster_id: %x\n%s: %d\ndata_dir: %q\nclient_auth: %s\nadmins:\n  - %s\nnodes:\n",
 		id[:], rules.RulesVersionName, rules.Latest, filepath.Join(c.dir, "data"), config.Signature,
 		crypto.FormatPublicKey(identity.Public(c.admin)))
@@ -95,7 +95,7 @@ func (c *cluster) create(app apps.App) error {
 }
 
 // clientOptions returns the options for a client with the administrator's key. Its client id is "admin" or, if suffix
-// is not empty, "admin/" and the suffix.
+// is not empty, "admin/" followed by the suffix.
 func (c *cluster) clientOptions(suffix string) pbftclient.Options {
 	o := pbftclient.FromConfig(c.config)
 	o.Key, o.ClientID = c.admin, request.AdminClient
@@ -147,7 +147,7 @@ func (c *cluster) remove() error {
 
 // Condition implements ui.Controls.
 func (c *cluster) Condition(replica int) string {
-	if replica < 0 || replica >= len(c.processes) { // The user has added a replica, and runs it.
+	if replica < 0 || replica >= len(c.processes) { // The demo does not run replicas that the user has added.
 		return ""
 	}
 	return c.processes[replica].condition()

@@ -1,5 +1,5 @@
-// Package demo implements "pbftd demo", which runs a throwaway cluster with keys, a light load and the page of package
-// ui. Each replica is a child process that runs this same program, so stopping one is a real crash.
+// Package demo implements "pbftd demo", which runs a throwaway cluster with keys, a light load and the web page from
+// package ui. Each replica is a child process that runs this same program, so stopping one is a real crash.
 //
 // This package is an implementation detail of the pbftd command, not a supported API.
 package demo
@@ -24,10 +24,10 @@ import (
 	"github.com/pbft-go/pbft/internal/escape"
 )
 
-// maxRate is the highest rate of the load, in requests per second.
+// maxRate is the highest value of --rate, in requests per second.
 const maxRate = 1000
 
-// options holds the flags, and what follows from them.
+// options holds the flags, and the services that they ask for.
 type options struct {
 	listen   string
 	app      string
@@ -36,8 +36,8 @@ type options struct {
 	services []service
 }
 
-// A service is something that runs beside the cluster. It opens its ports and returns; run then serves until ctx ends.
-// hint is a line for the user.
+// A service sets up a server that runs alongside the cluster. It opens the server's ports, and returns a function that
+// serves until ctx ends, together with a hint that tells the user how to use the server.
 type service func(ctx context.Context, c *cluster) (run func() error, hint string, err error)
 
 // Command returns the demo command.
@@ -59,7 +59,7 @@ works. See docs/etcd.md.`,
 			if err := o.addEtcd(cmd); err != nil {
 				return err
 			}
-			// A closed pipe must not end the process either, or nothing would be cleaned up.
+			// Writing to a closed pipe must not kill the process, because nothing would be cleaned up.
 			signal.Ignore(syscall.SIGPIPE)
 			ctx, stop := signal.NotifyContext(cmd.Context(), endingSignals()...)
 			defer stop()
@@ -68,7 +68,7 @@ works. See docs/etcd.md.`,
 	}
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&o.listen, "listen", ui.DefaultAddress,
-		"serve the page at this `ADDRESS`; port 0 is any free port")
+		"serve the page at this `ADDRESS`; port 0 selects any free port")
 	cmd.Flags().StringVar(&o.app, "app", "kv", "the `NAME` of the application")
 	cmd.Flags().Float64Var(&o.rate, "rate", 4, "send `N` requests per second; 0 sends none")
 	o.defineEtcd(cmd)
@@ -77,7 +77,7 @@ works. See docs/etcd.md.`,
 
 func endingSignals() []os.Signal {
 	signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT}
-	if !signal.Ignored(syscall.SIGHUP) { // Under nohup, it must stay ignored.
+	if !signal.Ignored(syscall.SIGHUP) { // Under nohup, SIGHUP must stay ignored.
 		signals = append(signals, syscall.SIGHUP)
 	}
 	return signals

@@ -32,7 +32,7 @@ func (o *options) defineEtcd(cmd *cobra.Command) {
 	}
 }
 
-// addEtcd adds the proxy for etcd's API to the services, if the flags ask for it or for its application.
+// addEtcd adds the proxy for etcd's API to the services, if --etcd is given or --app selects the etcd application.
 func (o *options) addEtcd(cmd *cobra.Command) error {
 	switch given := cmd.Flags().Changed("etcd"); {
 	case !given && o.app != etcdproxy.Application:

@@ -15,11 +15,12 @@ func sendLoad(ctx context.Context, page *ui.Server, app string, rate float64) {
 	if rate == 0 {
 		return
 	}
-	const longestPause = 24 * 60 * 60 // in seconds
+	const longestPause = 24 * 60 * 60 // longestPause, in seconds, keeps a tiny rate from overflowing the interval.
 	ticker := time.NewTicker(time.Duration(min(1/rate, longestPause) * float64(time.Second)))
 	defer ticker.Stop()
 	for i := 0; ctx.Err() == nil; i++ {
-		// The client retries for as long as it takes, and the page shows why a cluster does not answer.
+		// The error is ignored: the client retries for as long as it takes, and the page shows why the cluster does not
+		// answer.
 		_ = page.Submit(ctx, request.AdminClient+"/load", operation(app, i))
 		select {
 		case <-ticker.C:
@@ -33,7 +34,7 @@ var (
 	weather = []string{"sunny", "cloudy", "windy", "rainy", "foggy", "clear", "stormy"}
 )
 
-// operation returns the load's ith operation for an application.
+// operation returns the i'th operation of the load for the given application.
 func operation(app string, i int) []byte {
 	city, report := cities[i%len(cities)], weather[i%len(weather)]
 	switch {

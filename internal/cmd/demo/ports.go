@@ -22,8 +22,9 @@ var (
 	ownDefaults = portRange{30000, 30199}
 )
 
-// ephemeralPorts returns the ports that the system gives to outgoing connections. One of those could take a replica's
-// port while the replica is stopped, which is why the demo does not let the system choose.
+// ephemeralPorts returns the ports that the system gives to outgoing connections. The demo avoids them, because such a
+// connection could take a replica's port while the replica is stopped. That is why it does not let the system choose
+// the ports.
 func ephemeralPorts() (r portRange) {
 	text, err := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range")
 	if err == nil {
@@ -44,8 +45,8 @@ func isFree(port int) bool {
 	return true
 }
 
-// choosePorts returns n free ports. It takes those that something else is likely to want only if there are no others.
-// It starts at a random place, so that demos that start at the same time do not choose the same ports.
+// choosePorts returns n free ports. It avoids the ports that other programs are likely to use, unless no others are
+// free. The search begins at a random port, so that demos started at the same time do not choose the same ports.
 func choosePorts(n int, ephemeral portRange, free func(port int) bool) ([]int, error) {
 	var safe, risky, ports []int
 	for port := unprivileged.first; port <= unprivileged.last; port++ {

@@ -16,25 +16,26 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/ui"
 )
 
-// A slowed process is suspended for slowPause, runs for slowTurn, and so on, like one on an overloaded host.
+// A slowed process is alternately suspended for slowPause and run for slowTurn, which mimics an overloaded host.
 const (
 	slowPause = 350 * time.Millisecond
 	slowTurn  = 25 * time.Millisecond
 )
 
-// A process runs one replica, again and again if need be. Its methods are safe for concurrent use.
+// A process manages the child process of one replica, across any number of restarts. Its methods are safe for
+// concurrent use.
 type process struct {
 	command []string
 	dir     string // dir is the working directory.
 	data    string // data is the replica's data directory.
-	log     string // log is the file that receives its output.
+	log     string // log is the file that receives the replica's output.
 
 	mu      sync.Mutex // mu is held during each action, and guards retired.
 	retired bool
 	current atomic.Pointer[run]
 }
 
-// A run lasts from the start of the process to its exit.
+// A run is one execution of the child process, from its start to its exit.
 type run struct {
 	process *os.Process
 	exited  chan struct{}
@@ -83,7 +84,7 @@ func (r *run) throttle() {
 	}
 }
 
-// wait sleeps for d, and reports whether the process is still there.
+// wait sleeps for d, and reports whether the process is still running.
 func (r *run) wait(d time.Duration) bool {
 	select {
 	case <-r.exited:
@@ -100,7 +101,7 @@ func (p *process) kill() {
 	}
 }
 
-// retire kills the process for good.
+// retire kills the process, and prevents any further restart.
 func (p *process) retire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -4,6 +4,7 @@ package demo
 
 import "syscall"
 
-// childAttributes leaves a replica in the demo's process group. These systems cannot tie a child's life to its
-// parent's, so closing the terminal must reach the replicas even if the demo has been killed.
+// childAttributes leaves a replica in the demo's process group. These systems cannot kill a child when its parent dies,
+// so the replicas must receive the terminal's signals. Closing the terminal then stops them even if the demo has been
+// killed.
 func childAttributes() *syscall.SysProcAttr { return nil }

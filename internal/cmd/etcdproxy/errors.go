@@ -12,8 +12,8 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// etcdErrors maps the application's errors to etcd's. Clients compare the texts, so these must be etcd's own values.
-// Errors that etcd does not have begin with "pbft:".
+// etcdErrors maps the application's errors to etcd's. Clients compare the error messages, so these must be etcd's own
+// error values. Errors that etcd does not have begin with "pbft:".
 var etcdErrors = map[op.Error]error{
 	op.ErrEmptyKey:         rpctypes.ErrGRPCEmptyKey,
 	op.ErrKeyNotFound:      rpctypes.ErrGRPCKeyNotFound,
@@ -31,7 +31,7 @@ var etcdErrors = map[op.Error]error{
 
 var (
 	errReadOnly = status.Error(codes.PermissionDenied,
-		"pbft: this proxy was started with --read-only; send changes to another one")
+		"pbft: this proxy was started with --read-only; send changes to another proxy")
 	errResponseTooLarge = status.Error(codes.ResourceExhausted,
 		"pbft: the responses in progress would exceed 2 GiB; read the range in parts, with a limit or with RangeStream")
 	errExecutedTooLarge = status.Error(codes.Unknown,
@@ -52,7 +52,7 @@ func statusOf(e op.Error) error {
 	return status.Errorf(codes.InvalidArgument, "pbft: %v", e)
 }
 
-// explain converts an error of the cluster's client to a gRPC status. ctx is the context of the call that failed.
+// explain converts an error from pbftclient to a gRPC status. ctx is the context of the call that failed.
 func explain(ctx context.Context, err error) error {
 	refused, isRefusal := errors.AsType[*pbftclient.RefusedError](err)
 	switch {

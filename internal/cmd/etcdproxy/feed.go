@@ -20,13 +20,14 @@ const retryPause = 100 * time.Millisecond
 //
 // Replicas keep no subscriptions. Events are read like any other data, a page at a time, and enough replicas must
 // return the same page. Even an empty page is confirmed in this way, so a faulty replica can neither add nor drop an
-// event. Each watch only remembers the first revision that it has not been sent, and gets a page only if the page
-// starts at or before that revision. That is why it sees every event exactly once, whoever has fetched it.
+// event. Each watch remembers only the next revision that it needs, and gets a page only if the page starts at or
+// before that revision. A watch therefore sees every event exactly once, no matter which goroutine has fetched the
+// page.
 //
 // Watches that are up to date are attached to the feed, which reads one page for all of them whenever the cluster has
 // executed a batch. A watch that starts in the past, or whose caller reads too slowly, is detached. Its own stream then
-// fetches pages at the caller's pace, and attaches it when it has caught up. Thus no queue grows, and no caller delays
-// another.
+// fetches pages at the caller's pace, and attaches the watch again once it has caught up. As a result, no queue grows
+// without bound, and no caller delays another.
 type feed struct {
 	store  *store
 	header func(revision int64) *pb.ResponseHeader
@@ -35,7 +36,7 @@ type feed struct {
 	due        signal        // due wakes run when there is a new head or a new watch.
 	needed     signal        // needed wakes trackHead when there is a new watch.
 	catchingUp chan struct{} // catchingUp is a semaphore for the streams that are fetching a page.
-	memory     limit         // memory counts the bytes of all watches.
+	memory     limit         // memory counts the bytes that all watches occupy.
 
 	// mu guards the fields below, and the mutable fields of all watches and watch streams. It is not held during I/O.
 	mu       sync.Mutex
@@ -55,7 +56,7 @@ func groupOf(watches map[*watch]struct{}) *group {
 	return &group{list, filterOf(list)}
 }
 
-// A signal wakes one goroutine. It remembers one call of raise.
+// A signal wakes one goroutine. If no goroutine is waiting, it remembers one call to raise.
 type signal chan struct{}
 
 func newSignal() signal { return make(signal, 1) }
@@ -89,7 +90,7 @@ func (f *feed) trackHead(ctx context.Context) {
 	for f.needed.await(ctx) {
 		for f.hasWatches() && ctx.Err() == nil {
 			head, err := f.store.client.AwaitBatch(ctx, f.head.Load()+1)
-			if err != nil { // Without a head, run reads the latest state, and so learns whether the error is final.
+			if err != nil { // With head at 0, run reads the latest state, which shows whether the error is permanent.
 				f.head.Store(0)
 				sleep(ctx, probeInterval)
 			} else {
@@ -97,7 +98,7 @@ func (f *feed) trackHead(ctx context.Context) {
 			}
 			f.due.raise()
 		}
-		f.head.Store(0) // It would be out of date when it is next needed.
+		f.head.Store(0) // The head would be out of date by the time the next watch is attached.
 	}
 }
 
@@ -131,8 +132,8 @@ func (f *feed) run(ctx context.Context) {
 	}
 }
 
-// handleFailure ends the streams of a group if its page cannot be read because of err, a gRPC status. If the cluster is
-// merely unavailable or busy, it pauses instead.
+// handleFailure handles a failure to read the page for a group. err is a gRPC status. It ends the group's streams,
+// unless the cluster is merely unavailable or busy, and then pauses before the next attempt.
 func (f *feed) handleFailure(ctx context.Context, g *group, err error) {
 	if ctx.Err() == nil && !isTemporary(err) {
 		for _, w := range g.watches {
@@ -170,7 +171,8 @@ func (f *feed) deliver(g *group, p *page) {
 	}
 }
 
-// advance queues the events of a page for a watch, unless its stream is full. f.mu must be held.
+// advance queues the events of a page for a watch. If the stream's queue is full, it detaches the watch instead. f.mu
+// must be held.
 func (f *feed) advance(w *watch, p *page) {
 	s, events := w.stream, p.eventsFor(w)
 	if len(events) > 0 && s.isFull() {
@@ -180,7 +182,8 @@ func (f *feed) advance(w *watch, p *page) {
 	w.next = max(w.next, p.next)
 	for len(events) > 0 {
 		r, size := firstResponse(w, events)
-		// Some clients resume a watch after the revision in the last header, so it must not cover events that follow.
+		// Some clients resume a watch after the revision in the last header, so a header must not cover events that are still
+		// to be sent.
 		r.Header = f.header(r.Events[len(r.Events)-1].Kv.ModRevision)
 		events = events[len(r.Events):]
 		if len(events) == 0 {
@@ -205,7 +208,7 @@ func (f *feed) attach(w *watch) {
 	f.due.raise()
 }
 
-// detach makes a watch's stream responsible for it. f.mu must be held.
+// detach makes the watch's own stream responsible for fetching its events. f.mu must be held.
 func (f *feed) detach(w *watch) {
 	f.forget(w)
 	w.stream.behind[w] = struct{}{}

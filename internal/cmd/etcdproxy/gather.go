@@ -16,14 +16,14 @@ const maxGatheredKey = 1 << 10
 // A gatherer combines reads of single keys that arrive together into one transaction, so that the replicas look up,
 // hash and send one result instead of many. It is safe for concurrent use.
 //
-// It never waits for more reads or for an earlier answer, so it adds no delay at a distance: reads gather only while
-// the proxy is too busy to send them. They stay linearizable, because a transaction is sent only after all of its reads
-// have begun.
+// It never waits for more reads or for an earlier answer, so it adds no latency, even over slow links: reads accumulate
+// only while the proxy is too busy to send them. They stay linearizable, because a transaction is sent only after all
+// of its reads have begun.
 type gatherer struct {
 	store *store
 
 	mu   sync.Mutex
-	open *gathering // open is the gathering that takes further reads, or nil.
+	open *gathering // open is the gathering that new reads join, or nil.
 }
 
 // A gathering is a set of reads that are sent together. The gatherer's mutex guards reads and waiting.
@@ -71,7 +71,7 @@ func (r *gatherer) join(q *op.Request) (g *gathering, index int) {
 	return g, len(g.reads) - 1
 }
 
-// leave ends a gathering once all its callers have given up.
+// leave records that a caller has given up, and cancels the gathering if it was the last one.
 func (r *gatherer) leave(g *gathering) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -82,7 +82,7 @@ func (r *gatherer) leave(g *gathering) {
 	}
 }
 
-// seal makes sure that g takes no further reads. r.mu must be held.
+// seal makes sure that no further reads join g. r.mu must be held.
 func (r *gatherer) seal(g *gathering) {
 	if r.open == g {
 		r.open = nil

@@ -16,18 +16,20 @@ import (
 )
 
 const (
-	// workers is the number of goroutines that gRPC keeps for calls. Reusing them saves growing a stack for each call.
+	// workers is the number of goroutines that gRPC keeps for calls. Reusing them avoids growing a new stack for each
+	// call.
 	workers = 512
 	// The flow-control windows are static, because gRPC's estimate of the right size costs a ping for each read.
 	streamWindow     = 256 << 10
 	connectionWindow = 4 << 20
-	// pingAfter is how long a connection may be idle before it is pinged, and pingTimeout is how long the answer may
-	// take. Without pings, the watches of a caller whose machine has failed would stay for ever.
+	// pingAfter is how long a connection may be idle before it is pinged, and pingTimeout is how long the answer may take.
+	// Without pings, the watches of a caller whose machine has failed would never be removed.
 	pingAfter   = 5 * time.Minute
 	pingTimeout = time.Minute
 )
 
-// newGRPCServer returns a server for the calls that the proxy supports. All others fail with advice.
+// newGRPCServer returns a server for the calls that the proxy supports. Any other call fails with an error that
+// suggests an alternative.
 func (p *proxy) newGRPCServer() *grpc.Server {
 	s := grpc.NewServer(
 		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.MaxSendMsgSize(maxResponseBytes),
@@ -84,8 +86,8 @@ func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 	}
 }
 
-// admitStream also ends a stream's context when the proxy stops, and when the cluster loses its quorum if the caller
-// has asked for that. The context's cause is then the stream's error.
+// admitStream enforces the limit on streams. It also cancels a stream's context when the proxy stops or, if the caller
+// requires a leader, when the cluster loses its quorum. The context's cause then becomes the stream's error.
 func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 	return func(srv any, stream grpc.ServerStream) error {
 		if !p.streams.take(1) {

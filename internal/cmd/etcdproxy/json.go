@@ -33,8 +33,9 @@ const (
 	healthTimeout = 5 * time.Second
 )
 
-// newHTTPServer returns the server of etcd's JSON paths. It translates each request into a gRPC call on conn, because
-// the generated handlers support streams in no other way. It has no write timeout, since a watch never ends.
+// newHTTPServer returns the server for etcd's JSON API. It translates each request into a gRPC call on conn, because
+// that is the only way in which the generated handlers support streams. It has no write timeout, since a watch never
+// ends.
 func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkHost bool) (*http.Server, error) {
 	api := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.JSONPb{
 		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
@@ -65,7 +66,7 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 	mux.HandleFunc("GET /health", p.serveHealth)
 	guard := siteGuard{next: mux}
 	if checkHost {
-		own, _ := os.Hostname() // Without a name, the other ones must do.
+		own, _ := os.Hostname() // If this fails, only the other names are accepted.
 		guard.hosts = append([]string{"localhost", own}, p.o.Config.PublicHosts...)
 	}
 	return &http.Server{
@@ -83,7 +84,8 @@ func serveAPI(api http.Handler, w http.ResponseWriter, r *http.Request) {
 		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
 		return
 	case path == "/v3/watch", path == "/v3/lease/keepalive":
-		// The caller may send more requests after the first response. This fails only for HTTP/2, which always allows it.
+		// The caller may send more requests after the first response. The call below fails only for HTTP/2, which is always
+		// full duplex.
 		_ = http.NewResponseController(w).EnableFullDuplex()
 		w.Header().Set("Connection", "close") // The generated handler may still be reading the body when it returns.
 	}
@@ -131,8 +133,8 @@ func writeJSON(w http.ResponseWriter, code int, value any) {
 	_ = json.NewEncoder(w).Encode(value) // An error means that the caller has gone.
 }
 
-// A siteGuard keeps web pages away from the proxy. A page of any site can make a browser on this machine send a request
-// to a loopback address, and that request would be signed with the proxy's key.
+// A siteGuard keeps web pages away from the proxy. A page from any site can make a browser on this machine send a
+// request to a loopback address, and that request would be signed with the proxy's key.
 type siteGuard struct {
 	next http.Handler
 	// hosts lists the names that the Host header may contain, which defeats DNS rebinding. It is nil if the header
@@ -149,7 +151,8 @@ func (g siteGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (g siteGuard) check(r *http.Request) error {
-	// The proxy serves no pages, so every page is of another site. "none" means that the user has typed the address.
+	// The proxy serves no pages, so any page must belong to another site. The value "none" means that the user has typed
+	// the address.
 	if site := r.Header.Get("Sec-Fetch-Site"); r.Header.Get("Origin") != "" || site != "" && site != "none" {
 		return status.Error(codes.PermissionDenied, "pbft: requests from web pages are not allowed, "+
 			"and this one has the header Origin or Sec-Fetch-Site")

@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// execute executes a key-value request, and returns its complete response with the header for it.
+// execute executes a key-value request, and returns its complete response and the response header.
 func (p *proxy) execute(ctx context.Context, q op.Request) (*op.Response, *pb.ResponseHeader, error) {
 	o := op.Op{Kind: op.KindRequest, Request: q}
 	j := joiner{p: p, wrote: !o.ReadOnly()}
@@ -48,7 +48,8 @@ func (p *proxy) change(ctx context.Context, o *op.Op) (*op.Result, error) {
 	return p.store.do(ctx, o)
 }
 
-// Range implements pb.KVServer. A serializable read is linearizable too, since no single replica can be trusted.
+// Range implements pb.KVServer. Even a serializable read is served as a linearizable one, since no single replica can
+// be trusted.
 func (p *proxy) Range(ctx context.Context, in *pb.RangeRequest) (*pb.RangeResponse, error) {
 	q, err := rangeRequest(in)
 	if err != nil {
@@ -110,7 +111,7 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 		return err
 	case len(q.Key) == 0:
 		return statusOf(op.ErrEmptyKey)
-	case !inKeyOrder(in): // This text and the next one are etcd's.
+	case !inKeyOrder(in): // This error message and the next one are copied from etcd.
 		return status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
 	case hasFilters(in):
 		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")

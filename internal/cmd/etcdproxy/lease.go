@@ -13,7 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// LeaseGrant implements pb.LeaseServer. If the caller leaves the id to the server, the proxy draws one.
+// LeaseGrant implements pb.LeaseServer. If the caller leaves the id to the server, the proxy picks a random one.
 func (p *proxy) LeaseGrant(ctx context.Context, in *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	for {
 		id := in.GetID()
@@ -82,7 +82,7 @@ type renewal struct {
 func (p *proxy) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	ctx := stream.Context()
 	renewals := make(chan *renewal, maxKeepAlives)
-	go p.startRenewals(stream, renewals) // It ends with the stream, at the latest.
+	go p.startRenewals(stream, renewals) // The goroutine exits no later than the stream ends.
 	for {
 		var r *renewal
 		select {
@@ -90,7 +90,7 @@ func (p *proxy) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 		case <-ctx.Done():
 			return endedBy(ctx)
 		}
-		<-r.done // The renewal has the same context.
+		<-r.done // The renewal uses ctx too, so this wait ends when ctx does.
 		if errors.Is(r.err, io.EOF) {
 			return nil
 		}
@@ -103,7 +103,8 @@ func (p *proxy) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	}
 }
 
-// startRenewals starts a renewal for each request on the stream. The last one holds the error that ended the requests.
+// startRenewals starts a renewal for each request on the stream. Once Recv fails, it queues a final renewal that holds
+// only the error.
 func (p *proxy) startRenewals(stream pb.Lease_LeaseKeepAliveServer, renewals chan<- *renewal) {
 	ctx := stream.Context()
 	for {

@@ -21,8 +21,8 @@ type Address struct {
 	Addr    string // Addr is HOST:PORT, or the path of the socket.
 }
 
-// ParseAddress parses HOST:PORT or unix:PATH, or one of the URLs that etcd's clients take as endpoints. secure says
-// whether callers will have to present a certificate. If not, the address must be out of reach of other machines.
+// ParseAddress parses HOST:PORT or unix:PATH, or one of the URLs that etcd's clients accept as endpoints. secure says
+// whether callers will have to present a certificate. If not, the address must not be reachable from other machines.
 func ParseAddress(text string, secure bool) (Address, error) {
 	scheme, rest, _ := strings.Cut(text, ":")
 	switch scheme {
@@ -64,7 +64,7 @@ func parseHostPort(text string, secure bool) (Address, error) {
 }
 
 // Listen listens at the address with the given function, which is usually net.Listen. It replaces a socket that a
-// killed proxy has left behind. A new socket is open to its owner and its group.
+// killed proxy has left behind. A new socket is accessible to its owner and its group.
 func (a Address) Listen(listen func(network, addr string) (net.Listener, error)) (net.Listener, error) {
 	if a.Network != "unix" {
 		return listen(a.Network, a.Addr)
@@ -133,8 +133,8 @@ func LoadTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 		ClientAuth:   tls.RequireAndVerifyClientCert,
 		ClientCAs:    authorities,
 		MinVersion:   tls.VersionTLS12,
-		// JSON is served over HTTP/1.1 only, so a client that speaks both protocols must get that one. gRPC clients offer
-		// nothing but h2.
+		// JSON is served over HTTP/1.1 only, so that must be the preferred protocol for a client that offers both. gRPC
+		// clients offer only h2.
 		NextProtos: []string{"http/1.1", "h2"},
 	}, nil
 }

@@ -57,11 +57,12 @@ func (p *proxy) Defragment(context.Context, *pb.DefragmentRequest) (*pb.Defragme
 	return &pb.DefragmentResponse{Header: p.header(p.revision.Load())}, nil
 }
 
-// MemberList implements pb.ClusterServer. It must not list the replicas, because clients connect to what it lists.
+// MemberList implements pb.ClusterServer. It must not list the replicas, because clients connect to the listed
+// addresses.
 func (p *proxy) MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberListResponse, error) {
 	urls := []string{p.o.URL}
 	return &pb.MemberListResponse{
-		Header:  p.header(0), // etcd leaves this revision out too.
+		Header:  p.header(0), // etcd also omits the revision here.
 		Members: []*pb.Member{{ID: p.memberID, Name: "pbft", PeerURLs: urls, ClientURLs: urls}},
 	}, nil
 }
@@ -71,7 +72,8 @@ func (p *proxy) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStat
 	return &pb.AuthStatusResponse{Header: p.header(p.revision.Load()), AuthRevision: 1}, nil
 }
 
-// Authenticate implements pb.AuthServer. Clients that have a password take this error as permission to go on without.
+// Authenticate implements pb.AuthServer. Clients that have a password take this error to mean that they can continue
+// without authenticating.
 func (p *proxy) Authenticate(context.Context, *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	return nil, rpctypes.ErrGRPCAuthNotEnabled
 }

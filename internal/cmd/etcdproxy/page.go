@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// maxFilterBytes limits the keys by which the replicas are asked to filter events, since they are sent with every
-	// read. If the watches have more, the proxy fetches the events of all keys.
+	// maxFilterBytes limits the total size of the keys in a filter, since the filter is sent to the replicas with every
+	// read. If the watched keys are larger than that, the proxy fetches the events of all keys.
 	maxFilterBytes = 8 << 10
-	// responseBytes is the size above which the events of several revisions are divided among several responses. It is
-	// far below the 4 MiB that many gRPC clients accept by default.
+	// responseBytes is the size above which the events of several revisions are split across several responses. It is far
+	// below the 4 MiB that many gRPC clients accept by default.
 	responseBytes = 1 << 20
 	// eventOverhead is an upper bound on the encoded size of an event, not counting its keys and values.
 	eventOverhead = 128
@@ -49,10 +49,10 @@ func filterOf(watches []*watch) filter {
 
 // A page holds all events that pass a filter, for a run of whole revisions.
 type page struct {
-	from, next int64 // The page covers the revisions from from up to, but not including, next.
+	from, next int64 // The page covers the revisions in the half-open range [from, next).
 	more       bool  // more is set if the store has later revisions.
-	// compacted is not 0 if the events of revision from no longer exist. It is then the first revision that can be
-	// watched, and the page is empty.
+	// compacted is non-zero if the events of the first requested revision no longer exist. It is then the first revision
+	// that can be watched, and the page is empty.
 	compacted int64
 
 	events   []op.Event
@@ -60,7 +60,7 @@ type page struct {
 	messages [][2]*mvccpb.Event // messages caches each converted event, without and with the previous pair.
 }
 
-// fetch reads the page that starts at the earliest revision that one of the watches needs. See store.readAt for batch.
+// fetch reads the page of events that starts at the given revision. See store.readAt for the meaning of batch.
 func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter) (*page, error) {
 	p := &page{from: from}
 	read := op.Op{Kind: op.KindEvents, At: op.Position{Revision: from}, Spans: f.spans, PrevKV: f.prevKV}
@@ -86,7 +86,7 @@ func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter) (
 	}
 }
 
-// firstNeeded returns the earliest revision that one of the watches has not been sent.
+// firstNeeded returns the earliest revision that any of the watches still needs.
 func firstNeeded(watches []*watch) int64 {
 	first := int64(math.MaxInt64)
 	for _, w := range watches {
@@ -103,7 +103,7 @@ func (p *page) index() {
 	slices.SortFunc(p.byKey, func(a, b int) int { return bytes.Compare(p.events[a].Pair.Key, p.events[b].Pair.Key) })
 }
 
-// eventsFor returns the events that w has yet to be sent, in the order in which they happened.
+// eventsFor returns the events that have not yet been sent to w, in the order in which they happened.
 func (p *page) eventsFor(w *watch) []*mvccpb.Event {
 	start, _ := slices.BinarySearchFunc(p.byKey, w.Key, func(i int, key []byte) int {
 		return bytes.Compare(p.events[i].Pair.Key, key)
@@ -160,8 +160,8 @@ func eventSize(e *mvccpb.Event) int {
 		len(e.GetPrevKv().GetKey()) + len(e.GetPrevKv().GetValue())
 }
 
-// firstResponse returns a response with as many of the events as belong into one, and its size. It divides a revision
-// only if the watch accepts fragments.
+// firstResponse returns a response with as many of the leading events as fit into it, and the response's size. It
+// splits the events of a single revision only if the watch accepts fragments.
 func firstResponse(w *watch, events []*mvccpb.Event) (r *pb.WatchResponse, size int) {
 	count := 0
 	for count < len(events) {

@@ -41,7 +41,7 @@ import (
 const (
 	// Application is the value of state_machine that the proxy needs.
 	Application = "etcd"
-	// version is the release of etcd that the proxy reports. Clients decide by it which features they may use.
+	// version is the release of etcd that the proxy reports. Clients use it to decide which features they may use.
 	version = "3.7.0"
 	// stopTimeout is how long calls may take to finish once the proxy is stopping.
 	stopTimeout = 5 * time.Second
@@ -115,7 +115,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 }
 
 func newProxy(stopping context.Context, s *store, o Options) *proxy {
-	host, _ := os.Hostname() // It only helps to tell proxies apart.
+	host, _ := os.Hostname() // The name only helps to tell proxies apart, so an error does not matter.
 	member := fnv.New64a()
 	fmt.Fprint(member, host, " ", o.URL)
 	p := &proxy{

@@ -37,7 +37,7 @@ func newQuorum() *quorum {
 	return q
 }
 
-// present returns a context that ends once the cluster does not answer. It may have ended already.
+// present returns a context that is cancelled when the cluster stops answering. It may have been cancelled already.
 func (q *quorum) present() context.Context {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -58,7 +58,8 @@ func (q *quorum) monitor(ctx context.Context, s *store, o Options) {
 			serving = healthv1.HealthCheckResponse_NOT_SERVING
 		}
 		q.health.SetServingStatus("", serving)
-		// A refusal of the key is an answer too. Callers must see its reason, which "no leader" would hide.
+		// If the cluster refuses the key, it has still answered. Callers need to see the reason, which "no leader" would
+		// hide.
 		lost := err != nil && !errors.As(err, new(*pbftclient.RefusedError))
 		if lost == q.lost.Load() {
 			continue

@@ -11,7 +11,8 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// This file converts etcd's requests to the application's. op.Op.Validate makes all checks that are not made here.
+// This file converts etcd's requests to the application's. Any checks that are not made here are left to
+// op.Op.Validate.
 
 func putRequest(q *pb.PutRequest) op.Request {
 	return op.Request{
@@ -24,8 +25,8 @@ func deleteRequest(q *pb.DeleteRangeRequest) op.Request {
 	return op.Request{Kind: op.Delete, Span: op.Span{Key: q.GetKey(), End: q.GetRangeEnd()}, PrevKV: q.GetPrevKv()}
 }
 
-// rangeRequest returns the range that finds the pairs from which the response to q is made. The application returns
-// pairs in the order of their keys, so for any other order it must return them all.
+// rangeRequest converts a range request. The application returns pairs only in key order, so if q asks for another
+// order, the proxy usually has to fetch all pairs, sort them, and apply the limit itself.
 func rangeRequest(q *pb.RangeRequest) (op.Request, error) {
 	_, knownOrder := pb.RangeRequest_SortOrder_name[int32(q.GetSortOrder())]
 	_, knownTarget := pb.RangeRequest_SortTarget_name[int32(q.GetSortTarget())]
@@ -54,8 +55,8 @@ func hasFilters(q *pb.RangeRequest) bool {
 	return q.GetMinModRevision()|q.GetMaxModRevision()|q.GetMinCreateRevision()|q.GetMaxCreateRevision() != 0
 }
 
-// txnRequest converts a transaction. entries counts its comparisons and requests, so that the conversion stops before a
-// transaction that is far too large has taken much memory.
+// txnRequest converts a transaction. entries counts its comparisons and requests, so that the conversion of an
+// oversized transaction stops before it has used much memory.
 func txnRequest(q *pb.TxnRequest, entries *int) (r op.Request, err error) {
 	if max(len(q.GetCompare()), len(q.GetSuccess()), len(q.GetFailure())) > op.MaxTxnOps {
 		return r, rpctypes.ErrGRPCTooManyOps

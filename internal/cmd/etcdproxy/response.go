@@ -20,7 +20,7 @@ const pairOverhead = 256
 type joiner struct {
 	p     *proxy
 	wrote bool // wrote is set if the operation may have changed the store.
-	taken int  // taken is the number of bytes that the call holds of proxy.joined.
+	taken int  // taken is the number of bytes that the call has reserved from proxy.joined.
 }
 
 func (j *joiner) release() {
@@ -126,7 +126,7 @@ func txnResponse(q *pb.TxnRequest, r *op.Response, h *pb.ResponseHeader) *pb.Txn
 	return out
 }
 
-// sortPairs sorts pairs, which are in the order of their keys. Equal ones stay in that order.
+// sortPairs sorts pairs, which must be in key order. Pairs that compare equal stay in that order.
 func sortPairs(pairs []op.Pair, by pb.RangeRequest_SortTarget, descending bool) {
 	slices.SortStableFunc(pairs, func(a, b op.Pair) int {
 		if descending {

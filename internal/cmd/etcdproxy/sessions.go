@@ -10,14 +10,14 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 )
 
-// idSuffix follows the key's name in the client ids of proxies, and is itself followed by a number.
+// idSuffix is the middle part of a proxy's client id, which has the form NAME/etcd-NUMBER.
 const idSuffix = "/etcd-"
 
 // sessions provides the session in which a proxy orders operations. It is safe for concurrent use.
 //
-// Programs that run at the same time need different client ids, but a key's name has only a few. The proxy therefore
-// claims the first id that no other proxy is using, and so takes over the one that a stopped proxy has left. Without
-// keys, ids are plentiful, and the client's random one will do.
+// Programs that run at the same time need different client ids, but a grant allows only a few. The proxy therefore
+// claims the first id that no other proxy is using, which lets it reuse the id of a proxy that has stopped. In a
+// cluster without keys, ids are plentiful, so the proxy uses the client's random id.
 type sessions struct {
 	client *pbftclient.Client
 	name   string
@@ -57,7 +57,7 @@ func (s *sessions) get(ctx context.Context) (*pbftclient.Session, error) {
 	}
 }
 
-// claim is called by the goroutine that has set s.claiming.
+// claim obtains a client id and a session for it. Only the goroutine that has set s.claiming may call it.
 func (s *sessions) claim(ctx context.Context) (err error) {
 	var session *pbftclient.Session
 	var release func()
@@ -79,8 +79,8 @@ func (s *sessions) claim(ctx context.Context) (err error) {
 	return err
 }
 
-// giveUp stops using a session whose numbers another program has taken. That can happen if the other program has
-// claimed the id while this proxy was cut off from the cluster.
+// giveUp stops using a session whose request numbers have been used by another program. That can happen if the other
+// program has claimed the id while this proxy was cut off from the cluster.
 func (s *sessions) giveUp(session *pbftclient.Session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

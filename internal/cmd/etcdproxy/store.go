@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// minTimeout is the least time for which the proxy waits for the cluster before it fails a call, and callTimeouts is
-	// that time in multiples of view_change_timeout. A caller's own deadline may be earlier.
+	// The proxy fails a call after waiting for the cluster for callTimeouts times view_change_timeout, or for minTimeout
+	// if that is longer. A caller's own deadline may be earlier.
 	minTimeout   = 30 * time.Second
 	callTimeouts = 8
 	// connectInterval is the time between two warnings that the proxy is still waiting for the cluster.
@@ -64,8 +64,8 @@ func (s *store) connect(ctx context.Context) error {
 		attempt, cancel := context.WithTimeout(ctx, connectInterval)
 		err := s.checkRight(attempt)
 		if err == nil {
-			// Only an ordered request shows whether the key's name has an id left. It also lets later reads that must be
-			// ordered use this id, instead of taking another.
+			// Only an ordered request shows whether the grant has a client id to spare. It also lets any later read that has to
+			// be ordered use this id, instead of taking up another one.
 			_, err = s.exchange(attempt, statusOp, false)
 		}
 		cancel()
@@ -81,7 +81,8 @@ func (s *store) connect(ctx context.Context) error {
 }
 
 // checkRight returns an error if the cluster says that the key lacks the right to submit. Replicas ignore the sessions
-// of such a key, so claiming an id would wait for ever, whereas they refuse a read at a batch.
+// of such a key, so claiming an id would wait for ever. They do refuse ReadAt explicitly, which is why checkRight uses
+// it.
 func (s *store) checkRight(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
 	defer cancel()
@@ -95,8 +96,8 @@ func (s *store) checkRight(ctx context.Context) error {
 	return nil
 }
 
-// do executes o, without ordering it if it changes nothing. Its error is a gRPC status, and includes the operation's
-// own failure.
+// do executes o, without ordering it if it changes nothing. The error is a gRPC status. If the application rejects the
+// operation, that is returned as an error too.
 func (s *store) do(ctx context.Context, o *op.Op) (*op.Result, error) {
 	if e := o.Validate(); e != op.OK {
 		return nil, statusOf(e)
@@ -108,7 +109,7 @@ func (s *store) do(ctx context.Context, o *op.Op) (*op.Result, error) {
 	return r, statusOf(r.Error)
 }
 
-// try is like do, but leaves the operation's own failure in the result.
+// try is like do, but leaves an error from the application in the result instead of returning it.
 func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 	encoded := o.Encode()
 	if len(encoded) > maxRequestBytes {

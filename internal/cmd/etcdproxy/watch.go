@@ -24,7 +24,7 @@ const (
 	controlSize = 256
 )
 
-// These reasons for refusing a watch are etcd's.
+// These reasons for refusing a watch are copied from etcd.
 const (
 	reasonEmptyRange  = "mvcc: watcher range is empty"
 	reasonDuplicateID = "mvcc: duplicate watch ID provided on the WatchStream"
@@ -51,7 +51,7 @@ type watch struct {
 
 func (w *watch) size() int { return watchOverhead + len(w.Key) + len(w.End) }
 
-// A watchStream is one call of Watch. Three goroutines serve it: one handles the requests, one fetches the events of
+// A watchStream is one call to Watch. Three goroutines serve it: one handles the requests, one fetches the events of
 // watches that are behind, and one sends the responses. All responses pass through one queue, so that a report of
 // progress never overtakes an event.
 type watchStream struct {
@@ -86,7 +86,7 @@ func (p *proxy) Watch(stream pb.Watch_WatchServer) error {
 	defer s.close()
 	go p.feed.catchUp(ctx, s)
 	go func() {
-		// A caller that has closed its direction keeps its watches. Over JSON, most callers do.
+		// A caller that has closed its side of the stream keeps its watches. Most JSON callers close it.
 		if err := s.readRequests(ctx, stream); !errors.Is(err, io.EOF) {
 			end(err)
 		}
@@ -143,7 +143,7 @@ func (s *watchStream) awaitRoom(ctx context.Context) bool {
 	}
 }
 
-// status reads the state of the store. A watch outlasts an outage of the cluster, so it tries until ctx ends.
+// status reads the state of the store. A watch outlasts an outage of the cluster, so status retries until ctx ends.
 func (s *watchStream) status(ctx context.Context) (*op.Result, error) {
 	for {
 		r, err := s.p.store.status(ctx)
@@ -196,7 +196,7 @@ func (s *watchStream) create(ctx context.Context, q *pb.WatchCreateRequest) erro
 }
 
 // admit adds a watch to the stream and gives it an id, or returns the reason for refusing it. The feed's mutex must be
-// held, as for all of the following methods that do not take it.
+// held. The same goes for each of the following methods that does not lock the mutex itself.
 func (s *watchStream) admit(w *watch) (reason string) {
 	switch {
 	case w.start < 0:
@@ -266,7 +266,7 @@ func (s *watchStream) requestProgress(ctx context.Context) error {
 }
 
 // reportProgress answers a request for progress once all watches have reached the same revision. Clients resume every
-// watch of the stream after the reported revision, so a watch that was further would see events twice.
+// watch of the stream after the reported revision, so a watch that was further ahead would see events twice.
 func (s *watchStream) reportProgress() {
 	if s.progressWanted == 0 {
 		return
@@ -288,7 +288,8 @@ func (s *watchStream) reportProgress() {
 	}
 }
 
-// notifyQuiet tells the watches that have asked for it, and have had no events lately, how far they have come.
+// notifyQuiet reports the current revision to each watch that has asked for progress notifications and has had no
+// recent events.
 func (s *watchStream) notifyQuiet() {
 	s.feed.mu.Lock()
 	defer s.feed.mu.Unlock()

@@ -46,8 +46,8 @@ func (c *cluster) keyedAdmin() (*pbftclient.Client, error) {
 // publicKey returns this client's public key in the format of the configuration file.
 func (c *cluster) publicKey() string { return crypto.FormatPublicKey(identity.Public(c.key)) }
 
-// refusedIfDenied gives an error the exit code of a refusal if the replicas do not accept this client's key. The
-// commands of the first releases exit with 1 in that case, and still do.
+// refusedIfDenied attaches exitRefused to err if the replicas do not accept this client's key. Commands that existed in
+// the first releases do not use it, because they have always exited with 1 in that case.
 func refusedIfDenied(err error) error {
 	if errors.Is(err, pbftclient.ErrRefused) {
 		return coded{err, exitRefused}

@@ -72,7 +72,7 @@ func (p *program) approve(ctx context.Context, c *cluster, id pbftclient.Proposa
 func (p *program) withdrawCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "withdraw ID",
-		Short: "Withdraw a proposal of your own",
+		Short: "Withdraw one of your own proposals",
 		Args:  cli.Args(1, 1, "the id of a proposal"),
 	}
 	o := defineChange(cmd)

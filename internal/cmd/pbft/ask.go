@@ -45,8 +45,9 @@ func withoutRemoved(answers []statusAnswer) []statusAnswer {
 		func(a statusAnswer) bool { return errors.Is(a.Err, clusterview.ErrRemoved) })
 }
 
-// checkQuorum fails unless a quorum has answered. It uses a larger quorum than the number of answers implies only if
-// f+1 replicas report one, which means that the command does not know all the replicas.
+// checkQuorum fails unless a quorum has answered. The size of a quorum normally follows from the number of replicas
+// that were asked. If f+1 replicas report a larger quorum, the command does not know all the replicas, and their figure
+// is used instead.
 func checkQuorum(answers []statusAnswer) error {
 	answers = withoutRemoved(answers)
 	voters := agree.Everybody(len(answers))

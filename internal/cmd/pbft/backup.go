@@ -32,7 +32,7 @@ take its time. Unless the exit code is 0, the output is incomplete.`,
 		Args: cli.Args(1, 1, "one file"),
 	}
 	stable := cmd.Flags().Bool("stable", false,
-		"take the last stable checkpoint, which may lack the newest requests, if too few replicas are left")
+		"use the last stable checkpoint, which may lack the newest requests; for a cluster with too few replicas left")
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		return p.backup(ctx, c, args[0], pbftbackup.Options{Stable: *stable, ConfigName: p.options.config}, *asJSON)

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// changeTimeout bounds the wait for a change to be ordered, and then again the wait for its epoch.
+	// changeTimeout bounds the wait for a change to be ordered, and separately the wait for its epoch to begin.
 	changeTimeout = time.Minute
 
 	// lookupTimeout bounds the check that the names of new hosts resolve.
@@ -31,7 +31,7 @@ type changeOptions struct {
 	write, force bool // write and force exist only for changes of members and settings.
 }
 
-// defineChange adds the flags that every change has to cmd.
+// defineChange adds to cmd the flags that all changes have in common.
 func defineChange(cmd *cobra.Command) *changeOptions {
 	return &changeOptions{json: cli.JSONFlag(cmd), dryRun: cli.DryRunFlag(cmd)}
 }
@@ -134,7 +134,8 @@ func (x *change) report(e pbftclient.Effect, err error) changeJSON {
 	return r
 }
 
-// say prints a line for people. With --json it prints nothing, because standard output then holds only JSON.
+// say prints a line of human-readable output. With --json it prints nothing, because standard output then holds only
+// JSON.
 func (p *program) say(o *changeOptions, format string, args ...any) error {
 	if *o.json {
 		return nil
@@ -162,8 +163,8 @@ func (p *program) showDryRun(x *change, e pbftclient.Effect) error {
 	return p.say(x.changeOptions, "%s", head)
 }
 
-// showWaiting reports a proposal that needs more approvals. For its author that is an error, and the proposal's id is
-// all that goes to standard output.
+// showWaiting reports a proposal that needs more approvals. For the command that made the proposal, this is an error,
+// and only the proposal's id goes to standard output.
 func (p *program) showWaiting(c *cluster, x *change, w *pbftclient.Waiting) error {
 	if x.write && x.After != nil {
 		p.names.Notef(p.stderr, "--write has not changed %s; once the proposal has taken effect, run \"%s\"",

@@ -26,9 +26,9 @@ const maxMessage = 16 << 20
 // A cluster is a command's view of the cluster: who the members are, the connections to them, and this client's
 // identity. withFile creates one for each command, and closes it when the command returns.
 //
-// It starts out from the configuration file or --replicas. Resolve, and every administrative call of the client that
-// admin returns, then follow the cluster's proofs to the current members. That may replace cfg, addrs and the fields of
-// the View, so a command must not hold on to those across such a call.
+// It starts out from the configuration file or --replicas. Resolve then follows the cluster's chain of proofs to the
+// current members, as does every administrative call on the client that admin returns. That may replace cfg, addrs and
+// the fields of the View, so a command must not hold on to them across such a call.
 //
 // A cluster has no lock. Several goroutines may query replicas at once, as askAll does, but only the command's own
 // goroutine may call methods that modify it. The proxy, which serves requests concurrently, wraps it in a
@@ -47,8 +47,8 @@ type cluster struct {
 
 	adminClient *pbftclient.Client // adminClient is the client that admin returns, once it has been created.
 
-	// These fields are initialised from the configuration file, and resolved brings them up to date.
-	cfg   *config.Config // cfg is the file with the cluster's id and shared values, or nil.
+	// These fields are initialised from the configuration file, and the resolved method keeps them up to date.
+	cfg   *config.Config // cfg is the file, updated with the cluster's id and shared values, or nil.
 	addrs []string       // addrs holds the preferred address of each replica, or "" if it was removed.
 }
 

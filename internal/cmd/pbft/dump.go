@@ -38,10 +38,10 @@ func (p *program) dumpCommand() *cobra.Command {
 		Use:   "dump",
 		Short: "Print or follow the executed requests, as JSON",
 		Long:  dumpHelp,
-		Args:  cli.Args(0, 0, "no argument"),
+		Args:  cli.Args(0, 0, "no arguments"),
 	}
 	cmd.Flags().IntVar(&f.replica, "replica", 0,
-		"the only replica to ask and believe, `INDEX` from 0 (default: compare all voters)")
+		"ask only the replica with this `INDEX`, and trust its answer (default: compare all voters)")
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "at the end, keep printing new entries until interrupted")
 	cmd.Flags().BoolVar(&f.events, "events", false, "print the application's events instead of the requests")
 	cmd.Flags().StringVar(&f.from, "from", "",

@@ -61,7 +61,8 @@ func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, fro
 // headTimeout is how long the replicas get to say how far they have executed.
 const headTimeout = 3 * clusterview.AskTimeout
 
-// awaitHead returns a batch that f+1 replicas have executed. It fails unless that many can be followed.
+// awaitHead returns the number of a batch that f+1 replicas have executed. It fails if too few replicas report their
+// progress within headTimeout.
 func awaitHead(ctx context.Context, client *pbftclient.Client) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, headTimeout)
 	defer cancel()
@@ -73,8 +74,8 @@ func awaitHead(ctx context.Context, client *pbftclient.Client) (uint64, error) {
 	return head, err
 }
 
-// lastAnswered returns a batch that is at or after every operation that has been answered so far, given a batch that
-// has been executed.
+// lastAnswered returns a batch number that is at least that of every operation answered so far. It starts its search at
+// last, which must be a batch that has been executed.
 func lastAnswered(ctx context.Context, client *pbftclient.Client, last uint64) (uint64, error) {
 	// The head may lag behind an answer, but the end of the history is confirmed by a quorum.
 	for x, err := range client.History(ctx, max(last, 1)) {

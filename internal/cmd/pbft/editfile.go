@@ -57,7 +57,7 @@ func plainValue(n *yaml.Node) any {
 	return all
 }
 
-// changedKeys returns the keys of the file whose effective values differ between two configurations.
+// changedKeys returns the configuration keys whose effective values differ between two configurations.
 func changedKeys(old, next *config.Config) (keys []string, err error) {
 	a, errA := mappingOf(old)
 	b, errB := mappingOf(next)
@@ -90,8 +90,8 @@ func editFile(name string, text []byte, keys []string, next *config.Config) ([]b
 	}
 	root := doc.Content[0]
 	keepEmptyLines(root, text)
-	// A value that the file omits may be derived from one that changes, as the cluster id is from the addresses. The
-	// second pass writes such values out explicitly.
+	// A value that the file omits may be derived from a value that changes. For example, the cluster id is derived from
+	// the addresses. The second pass writes such values out explicitly.
 	for range 2 {
 		for _, key := range keys {
 			setKey(root, key, lookUp(values, key))

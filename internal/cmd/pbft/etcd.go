@@ -25,10 +25,10 @@ import (
 // usualViewChangeTimeout is assumed for a cluster that is given by --replicas, without a configuration file.
 const usualViewChangeTimeout = 2 * time.Second
 
-// ballastBytes is the size of an allocation that the proxy never touches, and that only makes the garbage collector run
-// less often. The proxy's own heap is so small that it would be collected many times a second, and each collection
-// shrinks the stacks of the gRPC workers, which must then grow again. A higher GOGC would also multiply the memory that
-// a large response needs.
+// ballastBytes is the size of an allocation that the proxy never touches. Its only purpose is to make the garbage
+// collector run less often. The proxy's own heap is so small that it would be collected many times a second, and each
+// collection shrinks the stacks of the gRPC workers, which must then grow again. A higher GOGC would help too, but it
+// would multiply the memory that a large response needs.
 const ballastBytes = 32 << 20
 
 // etcdOptions are the flags of serve that concern etcd's API.
@@ -37,7 +37,7 @@ type etcdOptions struct {
 	certFile, keyFile, caFile string
 	readOnly                  bool
 
-	// check sets the remaining fields.
+	// The check method sets the remaining fields.
 	given   bool
 	address etcdproxy.Address
 	tls     *tls.Config
@@ -52,7 +52,7 @@ func (o *etcdOptions) define(fs *pflag.FlagSet) {
 	fs.StringVar(&o.caFile, "client-ca", "", "with --etcd: the `FILE` with the authorities that issue client certificates")
 }
 
-// check validates the flags without the cluster, and loads the certificates.
+// check validates the flags without contacting the cluster, and loads the certificates.
 func (o *etcdOptions) check(cmd *cobra.Command, _ []string) (err error) {
 	o.given = cmd.Flags().Changed("etcd")
 	if !o.given {
@@ -114,7 +114,7 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 	url := o.address.URL(ln, o.tls != nil)
 	return etcdproxy.Serve(ctx, ln, etcdproxy.Options{
 		Client: client, Name: name, Config: cfg, URL: url, TLS: o.tls, ReadOnly: o.readOnly, Logger: log,
-		Ready: func() { fmt.Fprintf(p.stdout, "Serving etcd's API at %s.\nStop with ctrl-c.\n", url) },
+		Ready: func() { fmt.Fprintf(p.stdout, "Serving etcd's API at %s.\nPress Ctrl-C to stop.\n", url) },
 	})
 }
 
@@ -175,7 +175,7 @@ for example 1000000000.`,
 	return cmd
 }
 
-// rehearseBump reads the store's revision, and prints the one that it would have after rising by amount.
+// rehearseBump reads the store's revision, and prints what it would be after being raised by amount.
 func (p *program) rehearseBump(ctx context.Context, c *cluster, o *submitOptions, amount int64, asJSON bool) error {
 	o.read = true
 	now, err := p.bump(ctx, c, o, &op.Op{Kind: op.KindStatus})
@@ -189,7 +189,7 @@ func (p *program) rehearseBump(ctx context.Context, c *cluster, o *submitOptions
 	return p.report(asJSON, map[string]any{"revision": now + amount, "dry_run": true}, text)
 }
 
-// bump orders raise, and returns the new revision.
+// bump submits the given operation, and returns the store's resulting revision.
 func (p *program) bump(ctx context.Context, c *cluster, o *submitOptions, raise *op.Op) (int64, error) {
 	if err := c.needsEtcd(ctx); err != nil {
 		return 0, err

@@ -42,7 +42,7 @@ func (o *options) define(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&o.replicas, "replicas", nil,
 		"use these public addresses, `HOST:PORT,…` in the order of the indexes, instead of the configured ones")
 	cli.MentionEnv(fs, "config", "key")
-	_ = cli.ReadEnv(fs, "config", "key") // It cannot fail, because these flags accept any string.
+	_ = cli.ReadEnv(fs, "config", "key") // This cannot fail, because these flags accept any string.
 }
 
 // line returns a command line of this program for the same cluster, ready to be copied.

@@ -19,7 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/escape"
 )
 
-// Results of the kv state machine.
+// These are the results of the kv state machine, or their prefixes.
 const (
 	kvOK       = "OK"
 	kvNotFound = "NOT_FOUND"
@@ -78,8 +78,8 @@ func (p *program) get(ctx context.Context, c *cluster, key string, asJSON bool) 
 	if err := c.needsKV(ctx); err != nil {
 		return err
 	}
-	// Read the value with a compare-and-swap of NOT_FOUND for itself. That changes nothing and, unlike a get, has results
-	// that cannot be confused with a value.
+	// Read the value with a compare-and-swap that replaces NOT_FOUND with NOT_FOUND. That changes nothing and, unlike a
+	// get, has results that cannot be confused with a value.
 	_, r, err := (&submitOptions{read: true}).order(ctx, c, fmt.Appendf(nil, "cas %s %s %s", key, kvNotFound, kvNotFound))
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func (p *program) get(ctx context.Context, c *cluster, key string, asJSON bool) 
 	return p.printResult(value)
 }
 
-// valueOf interprets the result of swapping NOT_FOUND for itself.
+// valueOf interprets the result of the compare-and-swap that get sends.
 func valueOf(key string, r *pbftclient.Result) ([]byte, error) {
 	if r.Gone {
 		return nil, fmt.Errorf("the value of key %q has %d bytes, which is more than the replicas keep as a result (see "+

@@ -41,7 +41,7 @@ defaults to 256.`,
 	}
 	list := cmd.Flags().String("rights", "submit,read", "what the client may do, as a `LIST` of submit, read and admin")
 	ids := cmd.Flags().Uint32("ids", 16,
-		"the `NUMBER` of client ids that it may use: one for each of its programs that run at the same time")
+		"the `NUMBER` of client ids that it may use; programs that run at the same time need one each")
 	o := defineChange(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		rights, err := request.ParseRights(*list)
@@ -66,7 +66,7 @@ defaults to 256.`,
 func (p *program) revokeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke NAME",
-		Short: "Take all rights from a client",
+		Short: "Revoke all rights of a client",
 		Long: `revoke takes all rights from NAME, with immediate effect. The requests that its holder
 has ordered remain, as do its client ids and the names that it has granted. If
 admin_quorum is above 1, an administrator's revocation is a proposal, like a grant.`,

@@ -70,7 +70,7 @@ over; 3 it refuses this key or was asked too recently; 4 no new view began in ti
 	return cmd
 }
 
-// handOver moves the lead, or checks that it could, and returns the outcome for scripts and for people.
+// handOver moves the lead, or checks that it could, and returns the outcome both for JSON output and as text.
 func handOver(ctx context.Context, client *pbftclient.Client, dryRun bool) (handoverJSON, string, error) {
 	if !dryRun {
 		next, err := client.HandOver(ctx)

@@ -40,7 +40,7 @@ func (c *cluster) identify(o *options) error {
 	return nil
 }
 
-// id returns the client id to use: given if it is not empty, and otherwise the name in the key file, or "" if the
+// id returns the client id to use. If given is empty, it falls back to the name in the key file, or to "" if the
 // cluster has no keys.
 func (c *cluster) id(given string) (string, error) {
 	if given == "" && c.key != nil && c.name == "" {

@@ -48,7 +48,7 @@ the read right. "` + p.names.Self + ` retire" gives an id back.`,
 func (p *program) retireCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retire ID...",
-		Short: "Give client ids back for good, so that their name can use new ones",
+		Short: "Retire client ids permanently, so that their owner can use new ones",
 		Long: `retire gives back client ids of the form NAME/..., which then no longer count
 towards the limit of NAME. It needs the key of NAME, and rules_version 2.
 
@@ -76,7 +76,7 @@ uses the id first. "` + p.names.Self + ` ids" lists the ids that are in use.`,
 	})
 }
 
-// clientIDCommand completes a command that runs with a client of the cluster and a timeout.
+// clientIDCommand adds --timeout to cmd, and makes it call run with a client of the cluster.
 func (p *program) clientIDCommand(
 	cmd *cobra.Command, run func(context.Context, *cluster, *pbftclient.Client, []string) error,
 ) *cobra.Command {

@@ -8,12 +8,13 @@
 //   - cluster.go, resolve.go, ask.go, identity.go, operator.go: finding the current members, querying them, and this
 //     client's key.
 //   - submit.go, get.go, sign.go, outcome.go, receipt.go, verify.go: requests and their receipts.
-//   - status*.go, watch.go, dump.go: inspecting the cluster.
+//   - status*.go, watch.go, dump*.go: inspecting the cluster.
 //   - admin.go, grant.go, proposals.go, approve.go: grants and proposals.
 //   - member*.go, change.go, editfile.go, owner_*.go: changing the members, and updating the configuration file.
 //   - backup*.go: taking and verifying backups.
-//   - handover.go, certs.go, token.go, serve.go, ui.go: the commands of the same names.
-//   - bench.go: the command around package bench.
+//   - handover.go, certs.go, token.go, ids.go, serve.go, ui.go: the commands of the same names.
+//   - etcd.go: serve --etcd and bump-revision.
+//   - bench.go: the bench command, a thin wrapper around package bench.
 //   - messages.go, post.go, replies.go: the original client.
 //
 // This package is an implementation detail of the pbft command, not a supported API.
@@ -156,7 +157,7 @@ func (p *program) command() *cobra.Command {
 	cmd.Flags().SortFlags = false
 	cmd.Flags().IntVar(&id, "client_id", 0, "act as the entry with this `ID` under clients in the configuration, "+
 		"counting from 0 (also -id)")
-	cmd.Flags().IntVar(&count, "num_messages", 10, "send this `COUNT` of messages (also -nm)")
+	cmd.Flags().IntVar(&count, "num_messages", 10, "send `COUNT` messages (also -nm)")
 	p.options.define(cmd.PersistentFlags())
 	p.names.Root(cmd, programName, examples)
 	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(),

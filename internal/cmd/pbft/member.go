@@ -51,7 +51,7 @@ type editor struct {
 	advise func(x *pbftclient.Plan, args []string) string
 }
 
-// editCommand completes a command that changes the members or the settings.
+// editCommand adds the flags and the implementation to a command that changes the members or the settings.
 func (p *program) editCommand(cmd *cobra.Command, e editor) *cobra.Command {
 	o := defineMemberChange(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
@@ -71,7 +71,7 @@ func (p *program) editCommand(cmd *cobra.Command, e editor) *cobra.Command {
 			return err
 		}
 		x := &change{Plan: plan, changeOptions: o, timeout: changeTimeout, text: messageOf}
-		if plan.Unneeded { // Unlike a grant that exists already, this has always been an error.
+		if plan.Unneeded { // Unlike a redundant grant, a redundant edit has always been an error.
 			if *o.json {
 				_ = cli.WriteJSON(p.stdout, x.report(pbftclient.Effect{}, nil)) // The command fails in any case.
 			}
@@ -164,7 +164,7 @@ the same KEY.`,
 func (p *program) memberKeyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "key INDEX [KEY]",
-		Short: "Give a replica another key",
+		Short: "Switch a replica to a new key",
 		Long: `key switches a replica to its next key. First create that key on the replica's host,
 next to the current key file and with the suffix ".next":
 "` + p.names.Other + ` key replica-INDEX.pem.next". Afterwards, rename the new file over the old one.

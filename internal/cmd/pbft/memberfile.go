@@ -12,8 +12,8 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
-// withShared returns the local settings of a file together with the id, the epoch and the shared
-// values of the cluster.
+// withShared returns a configuration that combines the local settings in file with the cluster's id, epoch and shared
+// values.
 func withShared(file, shared *config.Config) (*config.Config, error) {
 	local := *file
 	local.ClusterID = shared.ClusterID
@@ -36,7 +36,7 @@ func (c *cluster) fileForNewHost(shared *config.Config) ([]byte, error) {
 	return next.YAML()
 }
 
-// updatedFile returns what the caller's own file should say. Unlike the file for a new host, it
+// updatedFile returns the configuration that the caller's own file should contain. Unlike the file for a new host, it
 // keeps the caller's own addresses. before is the cluster's configuration before the caller's change.
 func (c *cluster) updatedFile(shared, before *config.Config) (*config.Config, error) {
 	next, err := withShared(c.file, shared)

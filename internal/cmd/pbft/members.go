@@ -53,7 +53,7 @@ func (p *program) listMembers(ctx context.Context, c *cluster, o *listOptions) e
 		return cli.Misused(errors.New("--file and --write need the configuration file: name it with -c"))
 	case needsQuorum:
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, 2*clusterview.ResolveTimeout) // Half of it is for finding a quorum.
+		ctx, cancel = context.WithTimeout(ctx, 2*clusterview.ResolveTimeout) // Finding a quorum may take half of this.
 		defer cancel()
 	case !c.CanChange():
 		return errCannotChange

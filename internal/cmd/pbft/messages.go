@@ -182,7 +182,7 @@ func (m *messenger) settle(number uint64, w *word) error {
 	return nil
 }
 
-// Delays between attempts.
+// These are the first and the longest delay between two attempts.
 const (
 	firstPause = 100 * time.Millisecond
 	maxPause   = 2 * time.Second
@@ -194,7 +194,7 @@ func (m *messenger) askNextNumber(ctx context.Context) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	for limit := time.Second; ; limit *= 2 { // Time out periodically, so that the user hears why it is waiting.
+	for limit := time.Second; ; limit *= 2 { // Time out periodically, to tell the user why the client is waiting.
 		limited, cancel := context.WithTimeout(ctx, limit)
 		next, err := s.NextNumber(limited)
 		cancel()

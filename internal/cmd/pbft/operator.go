@@ -23,8 +23,8 @@ func (c *cluster) ownReplica() int {
 	return slices.IndexFunc(c.cfg.Nodes, func(n config.Node) bool { return n.Key == line })
 }
 
-// restrictToOwn reduces a status to the operator's own replica if the key is a replica's, and the other replicas do not
-// show their status to it. It reports whether it has done so.
+// restrictToOwn removes all but the operator's own replica from s, and reports whether it has done so. It does this if
+// the client uses a replica's key, and the other replicas do not show their status to that key.
 func (c *cluster) restrictToOwn(s *pbftclient.Status) bool {
 	own := c.ownReplica()
 	at := slices.IndexFunc(s.Replicas, func(r pbftclient.ReplicaStatus) bool { return r.Index == own })

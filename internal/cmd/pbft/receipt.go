@@ -89,7 +89,7 @@ func (p *program) receipt(ctx context.Context, c *cluster, client string, number
 	return cli.WriteJSON(p.stdout, json.RawMessage(text))
 }
 
-// hasOtherKeys reports whether the replicas' keys have changed since the file was written.
+// hasOtherKeys reports whether the replicas' keys have changed since the configuration file was written.
 func (c *cluster) hasOtherKeys(ctx context.Context) bool {
 	own := c.Known.Anchor().Keys
 	return c.Resolve(ctx, clusterview.AskTimeout) == nil && !slices.EqualFunc(own, c.Known.Anchor().Keys, slices.Equal)

@@ -70,7 +70,7 @@ type tally struct {
 	data   string
 	open   bool
 	words  agree.Tally[word]
-	agreed chan word // receives the reply that f+1 replicas agree on, once
+	agreed chan word // agreed receives a single value: the reply that f+1 replicas agree on.
 }
 
 func newTally(voters agree.Voters, client uint64) *tally {
@@ -101,14 +101,14 @@ func (t *tally) add(r *reply) {
 	}
 }
 
-// Limits of the listener for replies.
+// These are the path and the limits of the listener for replies.
 const (
 	replyPath     = "/reply"
-	maxReplyBody  = 1 << 20 // in bytes; operations and results are short
+	maxReplyBody  = 1 << 20 // maxReplyBody is in bytes, and is ample because operations and results are short.
 	replyTimeout  = 10 * time.Second
 	replyIdle     = 30 * time.Second
 	maxReplyHead  = 16 << 10
-	maxReplyConns = 64 // concurrent connections; further ones wait to be accepted
+	maxReplyConns = 64 // maxReplyConns limits concurrent connections. Further ones wait to be accepted.
 )
 
 // serveReplies opens the port and serves POST /reply.

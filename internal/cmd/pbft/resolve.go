@@ -12,7 +12,7 @@ import (
 type clusterCommand func(ctx context.Context, c *cluster, args []string) error
 
 // withFile returns a command that starts from the configuration file, without contacting the cluster. It is for
-// commands that rely on a pbftclient to find the current members, or that call resolve themselves.
+// commands that rely on a pbftclient to find the current members, or that call Resolve themselves.
 func (p *program) withFile(run clusterCommand) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		// The original client always needs the configuration file, which holds the client's address.

@@ -64,7 +64,7 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 			return err
 		}
 		// The file derives the cluster's id from the addresses, which may have changed since the cluster was created, so ask
-		// the replicas.
+		// the replicas for the id.
 		if !c.knowsID() {
 			if err := c.confirm(ctx); err != nil {
 				return err
@@ -72,7 +72,7 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 		}
 	}
 	g := request.Group{
-		Client: o.client, Session: request.SessionOfData(c.cfg.ClusterID, op), // as for any request without a session
+		Client: o.client, Session: request.SessionOfData(c.cfg.ClusterID, op), // as for any sessionless request
 		Requests: []request.Request{
 			{Number: o.number, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime},
 		},

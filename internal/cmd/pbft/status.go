@@ -99,7 +99,7 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 		return err
 	}
 	for _, problem := range s.Problems {
-		if !o.json && problem.Kind != "unconfirmed" { // warnUnconfirmed has reported that one.
+		if !o.json && problem.Kind != "unconfirmed" { // warnUnconfirmed has already reported that problem.
 			p.names.Notef(p.stderr, "problem: %s", problem.Text)
 		}
 	}

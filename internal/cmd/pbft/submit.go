@@ -75,7 +75,7 @@ func (o *submitOptions) define(fs *pflag.FlagSet) {
 	fs.DurationVar(&o.timeout, "timeout", 10*time.Second, "wait this `DURATION` for the replicas")
 }
 
-// check validates the flags without the cluster.
+// check validates the flags without contacting the cluster.
 func (o *submitOptions) check(cmd *cobra.Command, _ []string) error {
 	o.numberGiven = cmd.Flags().Changed("number")
 	if o.client != "" {

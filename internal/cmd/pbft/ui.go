@@ -30,7 +30,7 @@ with every start. Whoever has the URL can read and submit with the key.`,
 		}),
 	}
 	cmd.Flags().StringVar(&listen, "listen", ui.DefaultAddress,
-		"serve the page at this `ADDRESS`; port 0 is any free port")
+		"serve the page at this `ADDRESS`; port 0 selects any free port")
 	cmd.Flags().StringVar(&name, "client", "", "submit under this client `ID` (default: the name in the key file)")
 	return cmd
 }

@@ -102,8 +102,8 @@ func (p *program) hintAtOtherKeys(cfg *config.Config, r *pbftv1.Receipt) string 
 		p.options.config, r.GetEpoch(), p.line("member", "list", "--write"))
 }
 
-// warnOfNewcomers warns if a receipt has so few signatures that it could depend on a replica that had no vote yet, and
-// that the configuration file does not mark as such.
+// warnOfNewcomers warns if a receipt has no signature to spare, and the configuration file may list a replica that had
+// no vote yet without marking it as such. The receipt could then depend on that replica's signature.
 func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 	unmarked := cfg.Signed() && (cfg.Epoch > 0 || cfg.ClusterState == config.Existing) && len(cfg.Joining) == 0
 	if unmarked && signatures < agree.Everybody(cfg.NumReplicas()).WitnessesWithNewcomer() {

@@ -52,8 +52,8 @@ func (p *program) watchStatus(ctx context.Context, c *cluster, ticks <-chan time
 }
 
 // transferText describes the progress of a replica's state transfer, or returns "" if there is none. before is the
-// replica's previous status, or nil. The rate is measured since then if possible, and otherwise since the transfer
-// began.
+// replica's previous status, or nil. The rate is measured since that status if possible, and otherwise since the
+// transfer began.
 func transferText(s, before *pbftv1.GetStatusResponse) string {
 	n, x := s.GetInstalling(), s.GetStateTransfer()
 	if n == 0 || x == nil {

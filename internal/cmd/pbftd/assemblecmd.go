@@ -86,7 +86,7 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 func (p *program) addAppSettings(settings map[string]string) {
 	app, err := p.apps.Find(cmp.Or(settings["state_machine"], p.apps[0].Name))
 	if err != nil {
-		return // assemble warns of this once it has written the files
+		return // assemble warns about the unknown application once it has written the files.
 	}
 	for key, value := range app.Initial() {
 		if _, set := settings[key]; !set {
@@ -138,7 +138,7 @@ type newFile struct {
 	text []byte
 }
 
-// writeOnce creates those of the files that are missing. If any of them already exists with different contents, it
+// writeOnce creates any of the files that do not exist yet. If any of them already exists with different contents, it
 // writes nothing and returns an error.
 func writeOnce(files ...newFile) error {
 	for _, f := range files {

@@ -64,7 +64,7 @@ func describeStorage(cfg *config.Config) string {
 		return "Nothing is kept on disk."
 	}
 	dir, err := cfg.LocateData(0)
-	if err != nil { // cannot happen, since the replicas are already using their directories
+	if err != nil { // This cannot happen, since the replicas are already using their directories.
 		return ""
 	}
 	return "The data is kept in " + escape.ShellWord(filepath.Dir(dir)) + "."

@@ -34,7 +34,7 @@ func cgroupLimit(root fs.FS) (lowest memoryLimit) {
 }
 
 func readText(root fs.FS, name string) string {
-	b, _ := fs.ReadFile(root, strings.TrimPrefix(name, "/")) // A missing file is as good as an empty one.
+	b, _ := fs.ReadFile(root, strings.TrimPrefix(name, "/")) // A missing file is treated as empty.
 	return string(b)
 }
 
@@ -63,7 +63,7 @@ func parseCgroupMount(line string) (m cgroupMount, ok bool) {
 
 func listsMemory(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
 
-// locate returns the path of the process's group below the mount point, given /proc/self/cgroup. It
+// locate returns the path of the process's group below the mount point. groups is the text of /proc/self/cgroup. It
 // reports false if the mount does not show that group.
 func (m cgroupMount) locate(groups string) (inside string, ok bool) {
 	for line := range strings.Lines(groups) {
@@ -78,7 +78,7 @@ func (m cgroupMount) locate(groups string) (inside string, ok bool) {
 	return "", false
 }
 
-// limits returns the limits of the group in dir. Those that are not numbers, such as "max", are 0.
+// limits returns the limits of the group in dir. A limit that is not a number, such as "max", is returned as 0.
 func (m cgroupMount) limits(root fs.FS, dir string) []memoryLimit {
 	read := func(name, label string) memoryLimit {
 		name = path.Join(dir, name)

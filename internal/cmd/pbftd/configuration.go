@@ -30,8 +30,8 @@ func readConfig(file string) (*config.Config, error) {
 	return cfg, nil
 }
 
-// makeConfig writes the configuration of a local cluster if all replicas are to run from the default file, and that
-// does not exist. It returns the full path of the new file, or "" if it wrote none.
+// makeConfig writes the configuration of a local cluster if --all is used with the default configuration file, and that
+// file does not exist. It returns the full path of the new file, or "" if it wrote none.
 func (p *program) makeConfig(o *options) (made string, err error) {
 	file := o.config
 	if !o.all || file != defaultConfig {

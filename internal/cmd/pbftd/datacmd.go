@@ -108,14 +108,14 @@ batches that are dropped, and the settings that differ from the cluster's.`,
 	o.host.defineDataDir(fs)
 	dryRun = cli.DryRunFlag(cmd)
 	fs.BoolVar(&replay, "replay", false,
-		"execute the batches after the last stable checkpoint again, even if an orderly stop saved them")
+		"execute the batches after the last stable checkpoint again, even if a graceful stop saved them")
 	fs.BoolVar(&borrowed, "borrowed", false, "DIR holds the data of another replica, which you trust")
 	return cmd
 }
 
 // appOrStandIn returns an instance of the named application. If this program does not contain it, the result is a
-// stand-in, which is enough to seal a replica that was stopped in an orderly way: that has saved the effects of all its
-// batches, so none of them is executed again.
+// stand-in, which is enough to seal a replica that was stopped gracefully. Such a replica has saved the effects of all
+// its batches, so none of them is executed again.
 func (p *program) appOrStandIn(name string) statemachine.StateMachine {
 	app, err := p.apps.Find(name)
 	if err != nil {

@@ -49,7 +49,7 @@ func (p *program) describe(dir, addr string, peerPort int) error {
 		return cli.Misused(fmt.Errorf("the address must be HOST or HOST:PORT, got %q", addr))
 	}
 	nodes[0].PeerPort = peerPort
-	node, err := founding.CheckAddress(nodes[0]) // validate the address before any file is written
+	node, err := founding.CheckAddress(nodes[0]) // Validate the address before any file is written.
 	if err != nil {
 		return cli.Misused(err)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // printState prints the state with which a replica begins and, unless this is a dry run, the replica's vote for it.
-// verb says how the state was made.
+// verb is "sealed" or "restored".
 func (p *program) printState(verb string, s *replica.Sealed, dryRun bool) {
 	if dryRun {
 		fmt.Fprintf(p.stdout, "dry run: the replica would be %s at %d %s in %s\n", verb, s.N, s.State.Hex(), s.Dir)
@@ -36,7 +36,7 @@ func (p *program) rehearseCluster(r *restoration, b *openBackup, dir string) (er
 	if err != nil {
 		return err
 	}
-	// Describe the cluster before it gets its keys, since the real ones, like the real id, will be different.
+	// Describe the cluster before it gets its keys, since the real cluster will have different keys and a different id.
 	cluster := clusterAsJSON(filepath.Join(dir, defaultConfig), next)
 	cluster.ClusterID = ""
 	done, _, err := r.fillCluster(b, scratch, next)

@@ -52,7 +52,7 @@ func localConfig(app apps.App) []byte {
 }
 
 // embeddedNames returns the names of a user's program, given the first word of its command line and the import path of
-// its main package. Its client is the pbft command, which need not be installed in the same directory.
+// its main package. The program's client is the pbft command, which need not be installed in the same directory.
 func embeddedNames(arg0, mainPackage string) cli.Names {
 	names := cli.As(arg0, "", "")
 	if strings.HasPrefix(names.Self, "go run ") {

@@ -43,7 +43,7 @@ Exit codes: 0 all checks passed, 1 a check failed or no key was found, 2 FILE is
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", "",
-		"the `DIR` that holds this organisation's keys (default: that of FILE, or else the current one)")
+		"the `DIR` that holds this organisation's keys (default: FILE's directory, or else the current one)")
 	return cmd
 }
 
@@ -106,8 +106,8 @@ type ownKeys struct {
 	replica, admin int // replica and admin index Nodes and Admins, or are -1 if the key file is not in dir.
 }
 
-// findOwnKeys locates the keys in dir in a configuration, and fails if it lacks one of them. A missing key file is not
-// an error, because the administrator's key is best kept on another machine.
+// findOwnKeys reads the keys in dir and looks them up in a configuration. It fails if the configuration lacks one of
+// them. A missing key file is not an error, because the administrator's key is best kept on another machine.
 func findOwnKeys(dir string, c *config.Config) (own ownKeys, err error) {
 	var replicas []string
 	for _, n := range c.Nodes {

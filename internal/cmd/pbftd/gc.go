@@ -12,8 +12,9 @@ import (
 	"github.com/pbft-go/pbft/config"
 )
 
-// These are the upper bounds on GOGC with durability memory and disk. The bound for disk is higher because saves
-// allocate more, and most of the slowest batches were found to coincide with a collection on some replica.
+// These are the upper bounds on GOGC with "durability: memory" and "durability: disk". The bound for disk is higher
+// because saves allocate more, and most of the slowest batches were found to coincide with a collection on some
+// replica.
 const (
 	gcPercent       = 50
 	gcPercentOnDisk = 100
@@ -91,7 +92,8 @@ func (p *pacer) collected() {
 	runtime.AddCleanup(new(*byte), (*pacer).collected, p)
 }
 
-// percentFor returns GOGC for a heap of live bytes, of which a collection must scan scanned bytes.
+// percentFor returns the value for GOGC, given the size of the live heap and the number of bytes that a collection must
+// scan.
 func (p *pacer) percentFor(live, scanned int64) int64 {
 	garbage := max(p.replicas*garbageBytes, live/garbageShare, scanned)
 	return min(p.maxPercent, 100*garbage/max(live, 1))

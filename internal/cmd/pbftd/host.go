@@ -25,13 +25,13 @@ import (
 // All hosts of a cluster can share one configuration file. This file applies what differs between them: the data
 // directory, the listen address, and which replica a host runs.
 
-// hostOptions holds the flags that override values of the configuration file. Empty ones override nothing.
+// hostOptions holds the flags that override values of the configuration file. An empty flag overrides nothing.
 type hostOptions struct {
 	dataDir string
 	listen  string
 }
 
-// define adds the flags to the root command's, which must already include config, index and key.
+// define adds the flags to the root command's flag set, which must already include config, index and key.
 func (h *hostOptions) define(fs *pflag.FlagSet) {
 	h.defineDataDir(fs)
 	fs.StringVar(&h.listen, "listen", "",
@@ -101,9 +101,10 @@ func (h *hostOptions) applyListen(cfg *config.Config, indices []int) error {
 // errWhichReplica is the error if nothing indicates which replica to run.
 var errWhichReplica = errors.New("specify which replica to run with -i INDEX, or run all of them with --all")
 
-// findIndex works out which replica this host runs, and sets o.Index. The replica's key decides. If the configuration
-// does not list the key, which is normal after the key was changed and the file was not updated, the data directory
-// decides. The replica then verifies the key against the members that its data records.
+// findIndex works out which replica this host runs, and sets o.Index. It normally looks up the replica's key in the
+// configuration. If the key is not listed, as happens when the key has changed and the file was not updated, it uses
+// the index of the existing data directory. The replica then verifies the key against the members that its data
+// records.
 func (o *options) findIndex(cfg *config.Config) error {
 	if !cfg.Keyed() {
 		return cli.Misused(errWhichReplica)
@@ -158,8 +159,8 @@ func (o *options) keyFiles() (files []string) {
 	return files
 }
 
-// keyOwners maps the indices of the replicas whose keys are in the files to the files' names. unreadable is the first
-// error from reading a current key.
+// keyOwners finds the replicas whose keys are in the given files, and maps each replica's index to the name of its
+// file. unreadable is the first error from reading a current key.
 func keyOwners(cfg *config.Config, files []string) (found map[int]string, unreadable error) {
 	found = map[int]string{}
 	for _, file := range files {
@@ -179,7 +180,7 @@ func keyOwners(cfg *config.Config, files []string) (found map[int]string, unread
 }
 
 // dataOwners is like keyOwners, but for the replicas that have a data directory on this host. If a key file is named
-// after one of them, the others are ignored.
+// after one of those replicas, the replicas without such a file are ignored.
 func dataOwners(cfg *config.Config, files []string) map[int]string {
 	withData, named := map[int]string{}, map[int]string{}
 	for i := range cfg.Nodes {

@@ -29,9 +29,9 @@ func adviseHugePages() {
 		return
 	}
 	b := make([]byte, hugeHeap)
-	_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // on failure, small pages still work
+	_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // If this fails, small pages still work.
 	runtime.KeepAlive(b)
-	runtime.GC() // otherwise the next collection would not start until the heap was twice that size
+	runtime.GC() // Otherwise the next collection would not start until the heap was twice the size of the slice.
 }
 
 // thpDisabled reports whether GODEBUG disables transparent huge pages. If the setting is repeated, the last value wins.

@@ -63,7 +63,7 @@ to other clients. The application that --app selects cannot be changed later.`,
 	cmd.Flags().StringVar(&appName, "app", p.apps[0].Name,
 		"the `NAME` of the application, which becomes state_machine: "+strings.Join(p.apps.Names(), ", "))
 	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "state-machine" || name == "state_machine" { // People who know the configuration key try these.
+		if name == "state-machine" || name == "state_machine" { // Accept the configuration key as an alias.
 			name = "app"
 		}
 		return pflag.NormalizedName(name)
@@ -81,14 +81,14 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s: %w; choose another directory", file, fs.ErrExist)
 	}
-	data := "" // stays empty for other hosts, whose paths are unknown
+	data := "" // data stays empty for other hosts, whose paths are unknown.
 	if hosts == nil {
 		data, err = filepath.Abs(filepath.Join(dir, "data"))
 		if err != nil {
 			return err
 		}
 	}
-	checked, err := config.Parse(file, configOf(nodes, "", data)) // validate before any file is written
+	checked, err := config.Parse(file, configOf(nodes, "", data)) // Validate before any file is written.
 	if err != nil {
 		return cli.BadConfig(err)
 	}
@@ -144,7 +144,7 @@ func nodesOf(hosts []string) ([]config.Node, error) {
 	for i, h := range hosts {
 		h = strings.TrimSpace(h)
 		host, port, err := net.SplitHostPort(h)
-		if err != nil { // the host has no port
+		if err != nil { // The entry has no port.
 			host = strings.Trim(h, "[]")
 			port = strconv.Itoa(firstPort + onHost[host])
 			onHost[host]++
@@ -163,7 +163,7 @@ func nodesOf(hosts []string) ([]config.Node, error) {
 // default one.
 func configOf(nodes []config.Node, admin, data string) []byte {
 	var id crypto.ClusterID
-	_, _ = rand.Read(id[:]) // never fails
+	_, _ = rand.Read(id[:]) // Read never fails.
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "# All replicas and clients have this file. It holds no secret.\ncluster_id: %x\n", id[:])
 	fmt.Fprintf(&b, "%s: %d\nnodes:\n", rules.RulesVersionName, rules.Latest)

@@ -19,8 +19,8 @@ import (
 
 // This file holds the output of the subcommands with --json, which docs/scripting.md describes.
 
-// reporting adds --json to each command. With that flag, what a command prints to p.stdout for people is discarded, and
-// standard output holds only the value that it passes to emit.
+// reporting adds --json to each command. With that flag, the human-readable text that a command prints to p.stdout is
+// discarded, and standard output holds only the value that the command passes to emit.
 func (p *program) reporting(commands ...*cobra.Command) []*cobra.Command {
 	for _, cmd := range commands {
 		asJSON, run := cli.JSONFlag(cmd), cmd.RunE

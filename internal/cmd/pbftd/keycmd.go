@@ -56,7 +56,7 @@ func (o *options) of(cfg *config.Config, index int) replica.Options {
 	r.Config, r.Index = cfg, index
 	if r.KeyFile == "" && cfg.Keyed() {
 		r.KeyFile = keyFile(o.config, index)
-		// A founder creates its key before it has an index, so that file's name contains none.
+		// A founder creates its key before it has an index, so the name of its key file contains no index.
 		if founded := filepath.Join(filepath.Dir(o.config), founderKey); !exists(r.KeyFile) && exists(founded) {
 			r.KeyFile = founded
 		}

@@ -50,7 +50,7 @@ func openLogs(stderr io.Writer, o *options, indices []int) (*logs, error) {
 		l.replicas = append(l.replicas, base.With("replica", i))
 	}
 	if o.logToFile && len(indices) == 1 {
-		l.process, l.out = l.replicas[0], l.files[0] // stderr stays empty, as in the original program
+		l.process, l.out = l.replicas[0], l.files[0] // Standard error stays empty, as in the original program.
 	}
 	return l, nil
 }
@@ -111,6 +111,6 @@ func (l *logFile) reopen() error {
 	old := l.f
 	l.f = f
 	l.mu.Unlock()
-	_ = old.Close() // writes are unbuffered, so nothing is lost; old is nil on the first call
+	_ = old.Close() // Writes are unbuffered, so nothing is lost. On the first call, old is nil.
 	return nil
 }

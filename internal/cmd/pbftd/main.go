@@ -2,9 +2,9 @@
 // configuration file in one process, and has subcommands that create clusters and work on stopped replicas' data. It is
 // an implementation detail of the commands cmd/pbftd and server, and of the package server/pbftd.
 //
-// embedded.go is the entry point for users' programs. main.go defines the flags, and serve.go runs the replicas,
-// with the help of host.go, signals.go, logging.go, pprof.go and banner.go. The subcommands are in the files named
-// *cmd.go, in configuration.go and in restoredir.go, and json.go and dryrun.go add their flags for scripts. memory.go,
+// embedded.go is the entry point for users' programs. main.go defines the flags, and serve.go runs the replicas, with
+// the help of host.go, signals.go, logging.go, pprof.go and banner.go. The subcommands are in the files named *cmd.go,
+// in configuration.go and in restoredir.go. json.go and dryrun.go implement the --json and --dry-run flags. memory.go,
 // cgroup.go, gc.go and hugepages_*.go adapt the process to the memory that it may use.
 package pbftd
 

@@ -33,8 +33,8 @@ type memoryLimit struct {
 
 const fromEnvironment = "GOMEMLIMIT"
 
-// chooseLimit returns the process's memory limit. If GOMEMLIMIT is set, even to "off", that is the value that the
-// runtime parsed from it. Otherwise it is the container's limit.
+// chooseLimit returns the process's memory limit. variable is the text of GOMEMLIMIT, and parsed is the value that the
+// runtime derived from it. If the variable is set, even to "off", it takes precedence over the container's limit.
 func chooseLimit(variable string, parsed int64, root fs.FS) memoryLimit {
 	switch {
 	case variable == "":

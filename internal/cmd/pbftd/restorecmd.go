@@ -118,7 +118,7 @@ func (p *program) withBackup(r *restoration, restore func(*openBackup) error) (e
 		defer func() { _ = f.Close() }()
 		in, b.name = f, r.file
 	}
-	var start bytes.Buffer // standard input cannot be read twice
+	var start bytes.Buffer // start keeps the header, because standard input cannot be read twice.
 	b.head, err = backup.NewReader(io.TeeReader(in, &start), b.from)
 	if err != nil {
 		return b.explain(err)
@@ -199,7 +199,7 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	switch {
 	case next.AdminQuorum > 1:
 		admin = fmt.Sprintf("one of %d administrators, of whom %d must approve a change", len(next.Admins), next.AdminQuorum)
-		defer p.warnOfOneParty(dir, next) // It comes last, so that it is not overlooked.
+		defer p.warnOfOneParty(dir, next) // The warning comes last, so that it is not overlooked.
 	case next.Signed():
 		admin = soleAdmin
 	}
@@ -216,7 +216,7 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	return p.emitRestored(r, b, done, new(clusterAsJSON(filepath.Join(dir, defaultConfig), next)))
 }
 
-// warnOfOneParty tells whoever restores a cluster of several organisations that it now depends on one of them.
+// warnOfOneParty warns that a cluster of several organisations is now controlled by the one party that has restored it.
 func (p *program) warnOfOneParty(dir string, next *config.Config) {
 	p.warnAll([]string{
 		fmt.Sprintf("this cluster needs %d administrators for every change, but you now hold the keys of all %d replicas, "+
@@ -227,7 +227,7 @@ func (p *program) warnOfOneParty(dir string, next *config.Config) {
 	})
 }
 
-// newConfig returns the configuration of the new cluster, without keys so far. The shared settings come from the
+// newConfig returns the configuration of the new cluster, which has no keys yet. The shared settings come from the
 // backup, where they are certified, because the old configuration file may be older or newer than the backup.
 func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, error) {
 	next, err := b.from.WithShared(config.EncodeValues(b.head.Header.Latest()))
@@ -271,7 +271,7 @@ func (r *restoration) fillCluster(
 		}
 		next.Admins = append([]string{crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey))}, next.Admins...)
 	}
-	if _, err := textOf(file, next); err != nil { // fail early, before the state is read
+	if _, err := textOf(file, next); err != nil { // Fail early, before the state is read.
 		return nil, nil, err
 	}
 	keys := make(map[int]string)

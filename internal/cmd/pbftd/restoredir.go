@@ -34,7 +34,7 @@ func openClusterDir(path string) (*clusterDir, error) {
 	if err := os.MkdirAll(path, 0o755); err != nil {
 		return nil, err
 	}
-	if _, err := d.leftovers(); err != nil { // check first, so that no mark is left among unrelated files
+	if _, err := d.leftovers(); err != nil { // Check first, so that no mark is left among unrelated files.
 		return nil, err
 	}
 	//nolint:gosec // The configuration is public.
@@ -45,7 +45,7 @@ func openClusterDir(path string) (*clusterDir, error) {
 	err = syscall.Flock(int(d.mark.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		err = fmt.Errorf("another restore is filling %s: wait for it, or name another directory", path)
-	} else { // any other error means that locks are unsupported, which opening the data directories will report
+	} else { // Any other error means that locks are unsupported, which is reported when the data directories are opened.
 		err = d.clear()
 	}
 	if err != nil {
@@ -63,7 +63,7 @@ func (d *clusterDir) leftovers() (names []string, err error) {
 	marked := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == unfinishedName })
 	for _, e := range entries {
 		name := e.Name()
-		isKey, _ := filepath.Match("replica-*.pem", name) // the pattern is valid
+		isKey, _ := filepath.Match("replica-*.pem", name) // The pattern is valid.
 		switch {
 		case name == unfinishedName || name == "lost+found":
 		case marked && (isKey || name == adminKey || name == certificates || name == dataName):

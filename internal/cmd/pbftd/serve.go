@@ -19,7 +19,7 @@ import (
 
 // runner is a replica whose ports are open.
 type runner interface {
-	// Run serves until ctx ends, when it returns nil, or until the replica halts.
+	// Run serves until ctx ends or the replica halts. It returns nil in the first case.
 	Run(ctx context.Context) error
 }
 
@@ -217,7 +217,7 @@ func (l *process) run(runners []runner, started func()) error {
 			ends <- err
 		}()
 	}
-	briefly(started) // a blocked stdout must not delay the shutdown
+	briefly(started) // A blocked standard output must not delay the shutdown.
 	var errs []error
 	for range runners {
 		errs = append(errs, <-ends)

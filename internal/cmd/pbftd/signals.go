@@ -23,7 +23,7 @@ func catchSignals() <-chan os.Signal {
 	signal.Ignore(syscall.SIGPIPE, syscall.SIGTTOU)
 	c := make(chan os.Signal, 8)
 	signal.Notify(c, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)
-	if !signal.Ignored(syscall.SIGHUP) { // under nohup, it must stay ignored
+	if !signal.Ignored(syscall.SIGHUP) { // Under nohup, SIGHUP must stay ignored.
 		signal.Notify(c, syscall.SIGHUP)
 	}
 	return c
@@ -35,7 +35,7 @@ func catchSignals() <-chan os.Signal {
 func (l *process) watchSignals(signals <-chan os.Signal) {
 	terminal := hasTerminal()
 	var stopping time.Time    // when the first terminating signal arrived, or zero
-	var exit <-chan time.Time // nil until a second one arrives
+	var exit <-chan time.Time // nil until a second terminating signal arrives
 	for {
 		select {
 		case s := <-signals:
@@ -66,7 +66,7 @@ func (l *process) handle(s os.Signal, terminal bool) bool {
 		if terminal && !hasTerminal() {
 			return true
 		}
-		go l.logs.reopen() // the disk may block
+		go l.logs.reopen() // The disk may block, so do not wait for it.
 		return false
 	case syscall.SIGUSR1:
 		go l.logs.reopen()
@@ -86,5 +86,5 @@ func hasTerminal() bool {
 
 // writeStacks writes the stacks of all goroutines.
 func writeStacks(w io.Writer) {
-	_ = pprof.Lookup("goroutine").WriteTo(w, 2) // there is nowhere to report an error
+	_ = pprof.Lookup("goroutine").WriteTo(w, 2) // There is nowhere to report an error.
 }

@@ -9,8 +9,8 @@ import (
 
 // Follow passes on the pages of a feed that f+1 replicas have confirmed, until send fails or ctx ends.
 //
-// The entries keep the cluster's client ids. Without the proxy's name, its client "web/alice" could not be told from
-// the holder of the name "alice".
+// The entries keep the cluster's client ids. If the proxy's name were stripped, its client "web/alice" would be
+// indistinguishable from the holder of the name "alice".
 func (d *proxy) Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error {
 	if kind == feed.Heads {
 		return d.followHeads(ctx, from, send)

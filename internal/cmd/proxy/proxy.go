@@ -59,7 +59,7 @@ type Options struct {
 	Complain func(ctx context.Context)
 }
 
-// Serve serves ln until ctx ends.
+// Serve runs a proxy on ln until ctx ends.
 func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	d := &proxy{o: o, ctx: ctx, began: time.Now(), places: make(chan struct{}, maxOrders)}
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
@@ -132,7 +132,7 @@ func (d *proxy) watchKey(ctx context.Context) {
 	}
 }
 
-// checkKey asks the cluster a question that needs a granted key, and that orders nothing.
+// checkKey tests the proxy's key with a query that needs a grant but orders nothing.
 func (d *proxy) checkKey(ctx context.Context) error {
 	s, release, err := d.o.Client.Borrow(d.o.Name)
 	if err != nil {
@@ -324,7 +324,7 @@ func (d *proxy) Configuration(context.Context) (*pbftv1.GetConfigurationResponse
 	return nil, d.Unserved("the configuration")
 }
 
-// AnswerReads implements gateway.Backend. The proxy is a cluster of one for its clients.
+// AnswerReads implements gateway.Backend. To its clients, the proxy is a cluster of one replica.
 func (d *proxy) AnswerReads(_ int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
 	for i, op := range ops {
 		select {
@@ -334,7 +334,7 @@ func (d *proxy) AnswerReads(_ int, ops [][]byte, answer func(i int, epoch uint64
 			continue
 		}
 		d.orders.Go(func() {
-			// If the read fails, the caller has it ordered instead, and sees any error then.
+			// If the read fails, the caller submits it as an ordered request instead, which reports any error.
 			r, ok, _ := d.o.Client.TryRead(d.ctx, op)
 			answer(i, 0, r.Value, ok)
 			<-d.places

@@ -10,12 +10,13 @@ import (
 )
 
 // Every replica times its events with its own clock, and a diagram needs them on one axis: this program's clock. Each
-// trace says what time it was when the replica answered. That moment lies between the question and the answer, which
-// confines the replica's offset to an interval as wide as one round trip.
+// trace says what time it was when the replica answered. That moment lies between the sending of the query and the
+// arrival of the answer, which confines the replica's offset to an interval as wide as one round trip.
 //
 // The offset starts as the value in that interval that is closest to zero, so clocks that appear to agree are left
 // alone. It then moves within the interval until no message arrives before it was sent. A faulty replica can therefore
-// shift a correct one's line by at most a round trip. An arrow that still points backwards is drawn upright and marked.
+// shift the line of a correct replica by at most a round trip. An arrow that still points backwards is drawn upright
+// and marked.
 
 // started is the origin of this program's clock.
 var started = time.Now()
@@ -29,7 +30,7 @@ const maxTime = 1 << 56
 // A report is a replica's trace, together with what is known about its clock.
 type report struct {
 	trace *pbftv1.GetTraceResponse
-	// Adding some value between least and most to the replica's times gives this program's.
+	// The offset that converts the replica's times to this program's clock lies between least and most.
 	least, most int64
 }
 

@@ -31,7 +31,7 @@ type Action string
 // These are the actions.
 const (
 	Stop    Action = "stop"    // Stop kills the process without warning.
-	Restart Action = "restart" // Restart kills the process if it is running, and starts it on its data.
+	Restart Action = "restart" // Restart kills the process if it is running, and starts it with its existing data.
 	Slow    Action = "slow"    // Slow lets the process run only now and then.
 	Restore Action = "restore" // Restore ends the effect of Slow.
 	Wipe    Action = "wipe"    // Wipe is like Restart, but deletes the data first.
@@ -67,11 +67,11 @@ func (s *Server) postAction(r *http.Request) (any, error) {
 	return struct{}{}, nil
 }
 
-// A wipeGuard lets only one replica at a time be without its data. If more were, the rest would not be a quorum, and
-// the demo would be stuck for good.
+// A wipeGuard lets only one replica at a time be without its data. If two lost their data at once, the others would not
+// form a quorum, and the demo would never recover.
 type wipeGuard struct {
 	mu      sync.Mutex
-	replica int       // replica is the one that was wiped last.
+	replica int       // replica is the index of the replica that was wiped last.
 	at      time.Time // at is when that happened, or zero.
 }
 

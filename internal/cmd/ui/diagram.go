@@ -92,7 +92,7 @@ var messageNames = map[pbftv1.TraceKind]string{
 	kindReply: "reply", kindViewChange: "view-change", kindNewView: "new-view",
 }
 
-// An event is a pbftv1.TraceEvent that has been checked. Its time is by the clock of its lane.
+// An event is a pbftv1.TraceEvent that has been checked. Its time was measured by the clock of its lane.
 type event struct {
 	kind        pbftv1.TraceKind
 	at          int64
@@ -114,7 +114,7 @@ type track struct {
 	events []event
 }
 
-// A sketch is a diagram in the making.
+// A sketch is a diagram that is still being built.
 type sketch struct {
 	diagram
 	voters agree.Voters
@@ -169,7 +169,8 @@ func (k *sketch) times(holds func(event) bool) func(int) (uint64, bool) {
 	}
 }
 
-// byQuorum returns the time by which a quorum had reported an event or, failing that, the time by which f+1 had.
+// byQuorum returns the time by which a quorum had reported an event or, failing that, the time by which f+1 voters had
+// reported it.
 func (k *sketch) byQuorum(holds func(event) bool) (int64, bool) {
 	if at, ok := k.voters.Covering(k.times(holds)); ok {
 		return int64(at), true

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Whoever can call this server acts with the caller's key. Two kinds of strangers can reach a loopback port: other
+// Anyone who can call this server acts with the user's key. Two kinds of strangers can reach a loopback port: other
 // users of the machine, and the scripts of any site that the browser has open. The secret in the page's URL keeps out
 // both. It travels in a header rather than a cookie, because browsers send cookies to every port of a host, and attach
 // them to requests that other sites cause. The checks of Host and Origin are a second line of defence.

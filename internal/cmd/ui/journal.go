@@ -10,7 +10,7 @@ import (
 
 const (
 	keptEntries = 60 // keptEntries bounds the journal.
-	// maxEntriesEach bounds the entries about one replica, so that one that keeps changing its story cannot push
+	// maxEntriesEach bounds the entries about one replica, so that a replica whose claims keep changing cannot push
 	// everything else out of the journal.
 	maxEntriesEach = 12
 )
@@ -20,7 +20,7 @@ type entry struct {
 	Time  time.Time `json:"time"`
 	Level string    `json:"level"`
 	Text  string    `json:"text"`
-	// ViewChange is set for the view change that began the current view, which the page has a diagram of.
+	// ViewChange is set for the view change that began the current view, for which the page has a diagram.
 	ViewChange bool `json:"viewChange"`
 
 	about agree.Set // about holds the replica whose claim this is, or is empty.
@@ -31,8 +31,8 @@ type journal struct {
 	entries []entry
 
 	states   map[int]string // states holds each member's last state.
-	current  bool           // current is set if those members were the cluster's, and not merely the file's.
-	position *position      // position is the last one that f+1 voters agreed on.
+	current  bool           // current is set if the cluster had confirmed the members in states.
+	position *position      // position is the last position that f+1 voters agreed on.
 	stopped  bool           // stopped is set while there is no quorum.
 }
 
@@ -85,7 +85,7 @@ func (j *journal) updateStates(s *snapshot) {
 		case still:
 		case j.current:
 			j.say(s, levelInfo, "Replica %d is no longer a member.", index)
-		default: // The replica was removed before the page started, so its silence is no news.
+		default: // The replica was removed before the page started, so its silence is expected.
 			j.entries = slices.DeleteFunc(j.entries, func(e entry) bool { return e.about.Has(index) })
 		}
 	}
@@ -142,7 +142,7 @@ func (j *journal) updatePosition(s *snapshot) {
 		j.add(entry{Time: s.at, Level: levelWarning, ViewChange: true, Text: fmt.Sprintf(
 			"View %d began, with replica %d as the primary in place of replica %d.", at.View, at.Primary, old.Primary)})
 	case at != *old:
-		return // Replicas that lag are in the majority for a moment.
+		return // For a moment, the agreed position may come from replicas that lag.
 	}
 	j.position = &at
 	// The reasons come from the traces, which may arrive later than the statuses.
@@ -152,7 +152,8 @@ func (j *journal) updatePosition(s *snapshot) {
 	}
 }
 
-// outdateViewChange keeps the page from announcing a primary that is no longer in office.
+// outdateViewChange clears the ViewChange flag of all entries, so that the page does not announce a primary that has
+// since been replaced.
 func (j *journal) outdateViewChange() {
 	for i := range j.entries {
 		j.entries[i].ViewChange = false

@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// logPage is the number of lines after which a response with the log ends.
+	// logPage is the maximum number of lines in one page of the log.
 	logPage = 20
-	// maxStepBack is the number of batches that one step of a search for earlier entries may read. It limits the waste
-	// when a step leads from empty batches into full ones.
+	// maxStepBack is the number of batches that one step of a search for earlier entries may read. It limits the wasted
+	// work when a step passes from empty batches into full ones.
 	maxStepBack = 128
 )
 
-// A logLine is one line of the response with the log. It is either an executed operation or a notice. A notice stands
-// at the end of its batch.
+// A logLine is one line in a page of the log. It is either an executed operation or a notice. A notice is positioned at
+// the end of its batch.
 type logLine struct {
 	Batch  uint64    `json:"batch"`
 	Index  uint32    `json:"index"`
@@ -34,7 +34,7 @@ type logLine struct {
 }
 
 // streamLog sends a page of the log, oldest first, as one line of JSON for each entry that f+1 voters confirm. The page
-// begins at the position in the parameter "from", or ends just before the one in "before".
+// begins at the position in the parameter "from", or ends just before the position in "before".
 func (s *Server) streamLog(w http.ResponseWriter, r *http.Request) {
 	read, text := s.linesFrom, r.URL.Query().Get("from")
 	if r.URL.Query().Has("before") {
@@ -48,7 +48,7 @@ func (s *Server) streamLog(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	out, flusher := json.NewEncoder(w), http.NewResponseController(w)
 	lines := 0
-	_ = flusher.Flush() // The first write reports a browser that has gone.
+	_ = flusher.Flush() // If the browser has disconnected, the first write will fail too.
 	for line := range read(r.Context(), at) {
 		lines++
 		if out.Encode(line) != nil || flusher.Flush() != nil || lines == logPage {
@@ -79,7 +79,7 @@ func (s *Server) linesFrom(ctx context.Context, from feed.Position) iter.Seq[log
 }
 
 // linesBefore yields the last page of lines before a position. The log can only be read forwards, and every epoch ends
-// with hundreds of empty batches, so it goes back in growing steps until the page is full.
+// with hundreds of empty batches, so the search goes back in ever larger steps until the page is full.
 func (s *Server) linesBefore(ctx context.Context, end feed.Position) iter.Seq[logLine] {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

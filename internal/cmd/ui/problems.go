@@ -18,7 +18,8 @@ const (
 	levelBad     = "bad"
 )
 
-// maxLead is the number of batches by which a replica may be ahead of all but f others before that is reported.
+// maxLead is the number of batches by which a replica may claim to be ahead of the batch that f+1 voters confirm before
+// the page reports it.
 const maxLead = 1024
 
 // A problem is a statement about the cluster. The replica's own words are kept apart from the page's, so that a faulty
@@ -89,7 +90,7 @@ func findProblems(s *snapshot) []problem {
 	return append(all, peerProblems(s)...)
 }
 
-// stateProblem describes a replica that is not simply working.
+// stateProblem describes the problem of a replica that is not working normally.
 func stateProblem(s *snapshot, r *replica) (p problem, ok bool) {
 	state, reason := s.state(r)
 	p = problem{Level: levelWarning, Quote: reason}

@@ -40,7 +40,8 @@ func (l *proposalList) get() proposalsView {
 	return proposalsView{Open: append([]proposalView{}, l.view.Open...), Known: l.view.Known}
 }
 
-// watchProposals lists the proposals until ctx ends. A cluster whose clients have no keys has no administrators.
+// watchProposals lists the proposals until ctx ends. It returns at once if clients have no keys, because such a cluster
+// has no administrators.
 func (s *Server) watchProposals(ctx context.Context) {
 	if s.o.Client.Key == nil {
 		return

@@ -62,7 +62,7 @@ type snapshot struct {
 	members  *membership.Cluster
 	voters   agree.Voters
 	doubt    error     // doubt says why the members are not confirmed, or is nil.
-	current  bool      // current is set once a quorum has confirmed the members. Until then, they are the file's.
+	current  bool      // current is set once a quorum has confirmed the members. Until then, they come from the file.
 	replicas []replica // replicas lists the current members, without those that were removed.
 }
 
@@ -145,7 +145,7 @@ func positionOf(status *pbftv1.GetStatusResponse) position {
 	return position{status.GetEpoch(), status.GetView(), int(status.GetPrimary())}
 }
 
-// lag returns the number of batches by which a reading trails what f+1 voters had executed when it was asked for.
+// lag returns the number of batches by which the replica was behind the frontier when it was polled.
 func (x reading) lag() uint64 { return x.frontier - min(x.frontier, x.status.GetLastExecuted()) }
 
 // window returns the first and the last of the recent readings, provided that the replica ran throughout.
@@ -158,7 +158,8 @@ func (r *replica) window() (first, last reading, ok bool) {
 		last.status.GetExecutedRequests() >= first.status.GetExecutedRequests()
 }
 
-// throughput returns the requests that a replica claims to execute in 1,000 seconds, so as to keep three decimals.
+// throughput returns the rate at which a replica claims to execute requests. The unit is requests per 1,000 seconds, so
+// that the integer keeps three decimal places.
 func throughput(r *replica) (uint64, bool) {
 	first, last, ok := r.window()
 	if !ok {

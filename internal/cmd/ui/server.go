@@ -1,5 +1,5 @@
 // Package ui serves the web page of "pbft ui" and "pbftd demo". The server is a client of the cluster: it holds the
-// caller's key, asks every replica, and compares the answers. The browser only draws what the server has concluded.
+// user's key, asks every replica, and compares the answers. The browser only draws what the server has concluded.
 //
 // No replica is trusted alone. A figure about the cluster needs f+1 voters, and anything else is shown as the claim of
 // the replica that made it. Each replica is polled by a goroutine of its own, so one that hangs delays nothing else.
@@ -11,7 +11,7 @@
 //   - diagram.go, clocks.go, request.go, viewchange.go, traces.go, stopwatch.go: the space-time diagrams.
 //   - log.go, submit.go, controls.go: the log, the form, and the buttons of the demo.
 //   - words.go: helpers for sentences and for untrusted text.
-//   - page/: the page itself, which is embedded as it is written.
+//   - page/: the page itself, which is embedded as is, without a build step.
 //
 // This package is an implementation detail of the commands, not a supported API.
 package ui
@@ -40,7 +40,7 @@ var embedded embed.FS
 
 // Options configure a Server.
 type Options struct {
-	// Client describes the cluster and the caller's key. The server opens connections of its own.
+	// Client describes the cluster and the user's key. The server opens connections of its own.
 	Client pbftclient.Options
 	// Host is a host name, other than localhost, under which browsers may ask for the page. It may be empty.
 	Host string
@@ -62,7 +62,8 @@ type Server struct {
 	wiped     wipeGuard
 }
 
-// New returns a server. It does not wait for the cluster. The caller must call Serve, which releases its resources.
+// New returns a server. It does not wait for the cluster. The caller must call Serve, which releases the server's
+// resources when it returns.
 func New(o Options) (*Server, error) {
 	s := &Server{o: o, secret: rand.Text()}
 	s.pool.Intercept = s.stopwatch.intercept

@@ -16,11 +16,12 @@ import (
 const keptRequests = 512
 
 // A stopwatch notes when this program sends each request to each replica, and when each reply arrives. No replica can
-// know those times. It watches the client's streams from the outside, and is safe for concurrent use.
+// know those times. A stopwatch observes the client's streams through a gRPC interceptor, and is safe for concurrent
+// use.
 type stopwatch struct {
 	mu sync.Mutex
-	// events holds the recent events by replica, so that a faulty one cannot displace those of the others. An event's
-	// value is the number of a request, or the batch of a reply.
+	// events holds the recent events by replica, so that a faulty replica cannot displace the events of the others. An
+	// event's value is the number of a request, or the batch of a reply.
 	events   map[int][]event
 	requests []ownRequest
 }
@@ -33,7 +34,7 @@ type ownRequest struct {
 	events        []event // events is filled in by stopwatch.find.
 }
 
-// appendBounded appends to a list that keeps only its last few elements.
+// appendBounded appends x to list, and drops the oldest elements so that at most limit remain.
 func appendBounded[T any](list []T, x T, limit int) []T {
 	return append(list[max(len(list)+1-limit, 0):], x)
 }

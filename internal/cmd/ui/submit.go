@@ -46,7 +46,7 @@ func (s *Server) postSubmit(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, explainFailure(err)
 	}
-	// A busy cluster forgets the batch before the browser can ask for it.
+	// Fetch the traces now, because a busy cluster would discard them before the browser could ask.
 	s.traces.merge(result.N, askForTraces(ctx, s.watcher.snapshot(), result.N, 0))
 	out := submission{Batch: result.N}
 	_, out.Result = s.describe(op, result.Value)
@@ -68,8 +68,8 @@ func (s *Server) submitShared(ctx context.Context, op []byte) (pbftclient.Result
 	return session.SubmitShared(ctx, op)
 }
 
-// Submit orders an operation under a client id that no other program uses. Unlike the requests of other clients, it
-// appears in the diagrams with the times at which it was sent and at which its replies arrived.
+// Submit orders an operation under a client id that no other program uses. Unlike the requests of other clients, the
+// request appears in the diagrams with the times at which it was sent and at which its replies arrived.
 func (s *Server) Submit(ctx context.Context, id string, op []byte) error {
 	session, err := s.client.Session(id)
 	if err == nil {

@@ -47,7 +47,8 @@ func (s *Server) getRequest(r *http.Request) (any, error) {
 	return requestDiagram(cluster, n, reports, s.stopwatch.find(n))
 }
 
-// askForTraces asks the replicas that are answering about a batch. It returns at most grace after a quorum has replied.
+// askForTraces asks the reachable replicas for their traces of a batch. Once a quorum has replied, it waits no longer
+// than grace for the rest.
 func askForTraces(ctx context.Context, s *snapshot, batch uint64, grace time.Duration) map[int]report {
 	ctx, cancel := context.WithTimeout(ctx, traceTimeout)
 	defer cancel()
@@ -76,7 +77,7 @@ func askForTraces(ctx context.Context, s *snapshot, batch uint64, grace time.Dur
 }
 
 // A traceCache keeps the reports about the batches that were last asked for. The page asks again when a slow replica
-// was not done with a batch, and by then the others may have forgotten it.
+// had not finished a batch, and by then the others may have forgotten it.
 type traceCache struct {
 	mu      sync.Mutex
 	batches []cachedBatch

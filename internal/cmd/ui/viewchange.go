@@ -104,7 +104,8 @@ func (c *change) summary() string {
 	return strings.TrimSpace(text + " " + c.reasons(false))
 }
 
-// reasons quotes the replicas' reasons for asking. It includes those that only followed if followers is set.
+// reasons quotes the replicas' reasons for asking for a new view. If followers is set, it also mentions the replicas
+// that only followed the others.
 func (c *change) reasons(followers bool) string {
 	var order []string
 	saying := make(map[string]agree.Set)
@@ -204,7 +205,8 @@ func (c *change) skippedViews() bool {
 	return skipped
 }
 
-// explainSuspicion adds the phases that lead up to a timeout. Other view changes have none.
+// explainSuspicion adds the phases that lead up to a timeout. A view change that was not caused by a timeout has no
+// such phases.
 func (c *change) explainSuspicion(asked int64) {
 	waiting, ok := c.byThoseWhoReport(kindRequest)
 	if !ok || waiting > asked {

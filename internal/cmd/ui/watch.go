@@ -79,7 +79,7 @@ func (w *watcher) resolve(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	found, err := membership.Resolver{
-		Dialer: w.dialer, Grace: pollInterval, // The pool lends it the connections that are already open.
+		Dialer: w.dialer, Grace: pollInterval, // The dialer's pool shares the connections that are already open.
 		Learned: func(c *membership.Cluster) { w.adopt(ctx, c) },
 	}.Resolve(limited, w.snapshot().members)
 	w.adopt(ctx, found.Cluster)
@@ -154,7 +154,8 @@ func (w *watcher) poll(ctx context.Context, m *member) {
 	}
 }
 
-// judgeAnswer returns the state and the reason for an answer that cannot be used, and otherwise empty strings.
+// judgeAnswer returns empty strings if a replica's answer can be used. Otherwise it returns the replica's state and the
+// reason for it.
 func judgeAnswer(c *membership.Cluster, index int, s *pbftv1.GetStatusResponse, err error) (state, why string) {
 	id, known := c.ID()
 	switch code := status.Code(err); {

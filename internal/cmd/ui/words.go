@@ -14,7 +14,7 @@ import (
 // maxQuoted is the number of bytes of a replica's text that the page shows.
 const maxQuoted = 400
 
-// quote makes untrusted text fit for the page: short, on one line, and without invisible characters.
+// quote makes untrusted text safe to show on the page: short, on one line, and without invisible characters.
 func quote(text string) string { return escape.Printable(shorten(text, maxQuoted)) }
 
 func shorten(text string, limit int) string {

@@ -1,4 +1,4 @@
-// Package clitest checks that a command line keeps its promises to scripts. It is for the tests of both programs.
+// Package clitest checks that a command line keeps its promises to scripts. The tests of pbft and pbftd use it.
 package clitest
 
 import (
@@ -13,8 +13,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// RequireFlag fails the test for each command below root that lacks the flag, unless it is one of the exceptions, which
-// are given by their paths without the program's name. It also fails for a command that docs/scripting.md omits.
+// RequireFlag fails the test for each command below root that lacks the flag and is not among the exceptions. An
+// exception is a command's path without the program's name. The test also fails for a command that docs/scripting.md
+// omits.
 func RequireFlag(t *testing.T, root *cobra.Command, flag string, exceptions ...string) {
 	t.Helper()
 	page := readPage(t)
@@ -79,7 +80,7 @@ func requireDocumented(t *testing.T, page string, v any) {
 			if !strings.Contains(page, "`"+key+"`") {
 				t.Errorf("docs/scripting.md does not document the key %q", key)
 			}
-			if !slices.Contains([]string{"status", "settings", "config"}, key) { // Other pages describe what these hold.
+			if !slices.Contains([]string{"status", "settings", "config"}, key) { // Other pages document their contents.
 				requireDocumented(t, page, value)
 			}
 		}
