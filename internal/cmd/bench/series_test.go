@@ -70,7 +70,8 @@ func TestAListOfLoadsIsASeriesOfPoints(t *testing.T) {
 		}
 		if !slices.Equal(outstanding, tt.outstanding) || !slices.Equal(rates, tt.rates) ||
 			!slices.Equal(clients, tt.clients) || strings.Join(labels, " ") != tt.labels {
-			t.Errorf("%s: %v in flight, rates %v, clients %v, labels %v", tt.args, outstanding, rates, clients, labels)
+			t.Errorf("%s: unexpected points: %v in flight, rates %v, clients %v, labels %v",
+				tt.args, outstanding, rates, clients, labels)
 		}
 	}
 }
@@ -83,7 +84,7 @@ func TestASeriesOnStandardOutputIsOneArray(t *testing.T) {
 	}
 	var reports []Report
 	if err := json.Unmarshal(stdout.Bytes(), &reports); err != nil || len(reports) != 2 || reports[1].Outstanding != 2 {
-		t.Errorf("%v\n%s", err, &stdout)
+		t.Errorf("want an array of two reports, got error %v and output\n%s", err, &stdout)
 	}
 }
 
@@ -94,7 +95,7 @@ func TestAnUnfinishedSeriesReportsItsPoints(t *testing.T) {
 	out := open(t, &stdout, "--outstanding 1,2,3 --json "+file)
 	bad := &Report{Workload: "log", Replicas: 4, Answered: 3, Errors: 2, ErrorTexts: map[string]uint64{"a\nb": 2}}
 	if out.next() != "bench 1/3" {
-		t.Errorf("title %q", out.next())
+		t.Errorf("the title is %q, want bench 1/3", out.next())
 	}
 	if err := errors.Join(out.add(bad), out.end()); err != nil {
 		t.Fatal(err)
@@ -102,7 +103,7 @@ func TestAnUnfinishedSeriesReportsItsPoints(t *testing.T) {
 	for _, want := range []string{"not counted, with --outstanding 1: 1 of 4 replicas",
 		"error, with --outstanding 1: 2 times a\\nb\n"} {
 		if !strings.Contains(stdout.String(), want) {
-			t.Errorf("%q lacks %q", &stdout, want)
+			t.Errorf("the output %q lacks %q", &stdout, want)
 		}
 	}
 	text, err := os.ReadFile(file)
@@ -111,6 +112,6 @@ func TestAnUnfinishedSeriesReportsItsPoints(t *testing.T) {
 	}
 	var reports []Report
 	if err := json.Unmarshal(text, &reports); err != nil || len(reports) != 1 || reports[0].Errors != 2 {
-		t.Errorf("%d reports: %v", len(reports), err)
+		t.Errorf("got %d reports and error %v, want one report with 2 errors", len(reports), err)
 	}
 }

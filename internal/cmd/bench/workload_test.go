@@ -49,21 +49,21 @@ func TestOperationsHaveTheirSizeAndForm(t *testing.T) {
 		verb, rest, _ := strings.Cut(op, " ")
 		key, value, _ := strings.Cut(rest, " ")
 		if len(key) != len("k000") || key[0] != 'k' {
-			t.Fatalf("key %q in %q", key, op)
+			t.Fatalf("got the key %q in %q, want k followed by three digits", key, op)
 		}
 		switch {
 		case verb == "get" && value == "":
 			gets++
 		case verb != "put" || len(op) != 40:
-			t.Fatalf("operation %q", op)
+			t.Fatalf("got the operation %q, want a get, or a put of 40 bytes", op)
 		}
 	}
 	if gets < 400 || gets > 600 {
-		t.Errorf("%d of 1000 operations read", gets)
+		t.Errorf("%d of 1000 operations are reads, want between 400 and 600", gets)
 	}
 	for _, op := range ops(t, "kv-put", 9, 1, 10) {
 		if len(op) != 9 || !strings.HasPrefix(op, "put k") || op[8] != ' ' {
-			t.Errorf("the smallest operation is %q", op)
+			t.Errorf("the smallest operation is %q, want a put of 9 bytes with an empty value", op)
 		}
 	}
 }
@@ -72,7 +72,7 @@ func TestOperationsCostNoAllocation(t *testing.T) {
 	w := newWorkload(&Options{workload: "kv-put", keys: 100_000, size: 64, seed: 1}, 0)
 	buf := w.next(nil)
 	if n := testing.AllocsPerRun(2000, func() { buf = w.next(buf) }); n > 0 {
-		t.Errorf("%.2f allocations per operation", n)
+		t.Errorf("got %.2f allocations per operation, want 0", n)
 	}
 }
 
@@ -90,7 +90,8 @@ func TestBenchFillsInWhatWasNotGiven(t *testing.T) {
 		o := tt.o
 		o.workload, o.keys, o.size, o.duration = "log", 10, 64, time.Second
 		if err := o.complete(); err != nil || o.outstanding != tt.outstanding || o.clients != tt.clients {
-			t.Errorf("%d in flight of %d clients, want %d of %d: %v", o.outstanding, o.clients, tt.outstanding, tt.clients, err)
+			t.Errorf("got %d requests in flight from %d clients, want %d from %d (error: %v)",
+				o.outstanding, o.clients, tt.outstanding, tt.clients, err)
 		}
 		sum := 0
 		for i := range o.clients {
@@ -101,7 +102,7 @@ func TestBenchFillsInWhatWasNotGiven(t *testing.T) {
 			sum += n
 		}
 		if sum != o.outstanding {
-			t.Errorf("shares of %d add up to %d", o.outstanding, sum)
+			t.Errorf("the clients' shares of %d requests add up to %d", o.outstanding, sum)
 		}
 	}
 }
@@ -114,7 +115,7 @@ func TestProcessesAreCountedOnce(t *testing.T) {
 		{"localhost", 8}: {1000, 100}, // started between the two samples
 	}}
 	if us, peak, started := after.cpuSince(&before); us != 80 || peak != 14 || started != 1 {
-		t.Errorf("%d us, %d bytes, %d started", us, peak, started)
+		t.Errorf("got %d us, %d bytes and %d started processes, want 80, 14 and 1", us, peak, started)
 	}
 }
 
@@ -135,10 +136,11 @@ func TestMicroBenchmarksHaveTheirSizesAndOneKeyPerClient(t *testing.T) {
 		}
 		if last := newWorkload(o, maxClients-1).next(nil); len(last) != tt.size ||
 			!strings.Contains(string(last), "k9999") {
-			t.Errorf("%s: operation of the last client is %.20q, %d bytes", tt.kind, last, len(last))
+			t.Errorf("%s: the last client has the operation %.20q of %d bytes, want the usual size and the key k9999",
+				tt.kind, last, len(last))
 		}
 		if n := testing.AllocsPerRun(100, func() { w.next(nil) }); n > 0 {
-			t.Errorf("%s: %v allocations per operation", tt.kind, n)
+			t.Errorf("%s: got %v allocations per operation, want 0", tt.kind, n)
 		}
 	}
 }

@@ -52,6 +52,6 @@ func TestEscapedJSONKeepsItsValue(t *testing.T) {
 	var back string
 	err := json.Unmarshal(b.Bytes(), &back)
 	if line := strings.TrimSuffix(b.String(), "\n"); err != nil || back != text || escape.Printable(line) != line {
-		t.Errorf("%q reads back as %q, %v", &b, back, err)
+		t.Errorf("%q decodes to %q with error %v, want printable JSON that decodes to the original", &b, back, err)
 	}
 }

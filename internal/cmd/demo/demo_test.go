@@ -14,7 +14,7 @@ import (
 func TestTheReplicasIgnoreTheSettingsOfARealOneOnThisHost(t *testing.T) {
 	got := childEnvironment([]string{"PBFT_DATA_DIR=/var/lib/pbft", "HOME=/home/a", "PBFT_LISTEN=0.0.0.0"})
 	if !slices.Equal(got, []string{"HOME=/home/a"}) {
-		t.Errorf("the replicas get the environment %q", got)
+		t.Errorf("the replicas get the environment %q, want only HOME", got)
 	}
 }
 

@@ -63,7 +63,7 @@ func TestAHealthCheckNeedsNoHostHeader(t *testing.T) {
 		defer conn.Close()
 		must(io.WriteString(conn, "GET /health HTTP/1.0\r\n\r\n"))(t)
 		if line := must(bufio.NewReader(conn).ReadString('\n'))(t); !strings.Contains(line, " 200 ") {
-			t.Errorf("got %q", line)
+			t.Errorf("got the status line %q, want 200", line)
 		}
 	})
 }

@@ -25,7 +25,8 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// The differential test in tools/etcd compares responses with etcd's. These tests cover what is the proxy's own.
+// The differential test in tools/etcd compares responses with etcd's. These tests cover the behaviour that is specific
+// to the proxy.
 
 func putOp(key string) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key)}}}
@@ -52,7 +53,8 @@ func TestLargeResponsesAreJoinedFromPages(t *testing.T) {
 			Key: from, RangeEnd: to, Limit: 3, SortTarget: pb.RangeRequest_MOD, SortOrder: pb.RangeRequest_DESCEND,
 		}))(t)
 		if keysOf(newest.Kvs) != "bda" || !newest.More || newest.Count != 4 {
-			t.Errorf("the newest three are %s of %d, more: %v", keysOf(newest.Kvs), newest.Count, newest.More)
+			t.Errorf("got the keys %s, count %d and more %v, want bda, 4 and true",
+				keysOf(newest.Kvs), newest.Count, newest.More)
 		}
 		stream := must(p.RangeStream(ctx, &pb.RangeRequest{Key: from, RangeEnd: to, Limit: 3}))(t)
 		var parts []string
@@ -62,11 +64,11 @@ func TestLargeResponsesAreJoinedFromPages(t *testing.T) {
 			parts = append(parts, keysOf(last.Kvs))
 		}
 		if len(parts) < 2 || strings.Join(parts, "") != "abc" || !last.More || last.Count != 4 || last.Header.Revision != 5 {
-			t.Errorf("the stream had the parts %q and the count %d", parts, last.Count)
+			t.Errorf("got the parts %q and the count %d, want abc in several parts and 4", parts, last.Count)
 		}
 		deleted := must(p.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: from, RangeEnd: to, PrevKv: true}))(t)
 		if keysOf(deleted.PrevKvs) != "abcd" || len(deleted.PrevKvs[3].Value) != 600<<10 {
-			t.Errorf("the deleted keys are %s", keysOf(deleted.PrevKvs))
+			t.Errorf("the deleted keys are %s, want abcd with their values", keysOf(deleted.PrevKvs))
 		}
 	})
 }
@@ -86,7 +88,7 @@ func TestARequestOverALimitChangesNothing(t *testing.T) {
 		odd := &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("k"), Result: 256}}, Success: []*pb.RequestOp{putOp("k")}}
 		wantError(t, errorOf(p.Txn(ctx, odd)), codes.InvalidArgument, "got 256")
 		if r := p.get("k"); r.Header.Revision != 1 {
-			t.Errorf("got %v", r)
+			t.Errorf("got %v, want an unchanged store at revision 1", r)
 		}
 	})
 }
@@ -109,15 +111,15 @@ func TestKeepAlivesShareARoundTripAndLeasesEndInAnIdleCluster(t *testing.T) {
 		must(0, stream.CloseSend())(t)
 		for id := range int64(leases) {
 			if r := must(stream.Recv())(t); r.ID != id+1 || r.TTL != 5 {
-				t.Fatalf("answer %d is %v", id, r)
+				t.Fatalf("answer %d is %v, want the leases in order, each with a TTL of 5", id, r)
 			}
 		}
 		if took := time.Since(renewed); took > 3*5*delay { // One write takes five delays.
-			t.Errorf("the renewals took %v", took)
+			t.Errorf("the renewals took %v, want at most the time of three writes", took)
 		}
 		e := must(w.Recv())(t).Events[0]
 		if took := time.Since(renewed); e.Type != mvccpb.Event_DELETE || took < 5*time.Second || took > 7*time.Second {
-			t.Errorf("got %v, %v after the renewal of a lease of 5 s", e, took)
+			t.Errorf("got the event %v at %v after the renewal, want a deletion after 5 to 7 s", e, took)
 		}
 	})
 }
@@ -134,12 +136,12 @@ func TestConcurrentReadsGetTheirOwnAnswers(t *testing.T) {
 			readers.Go(func() {
 				r, err := p.Range(t.Context(), &pb.RangeRequest{Key: fmt.Append(nil, i), Revision: int64(i % 7 / 6 * 99)})
 				switch {
-				case i%7 == 6: // Its error must not affect the others.
+				case i%7 == 6: // This read's error must not affect the others.
 					wantError(t, err, codes.OutOfRange, "future revision")
 				case err != nil || r.Header.Revision != 5 || (r.Count == 1) != (i < len(values)):
-					t.Errorf("key %d: count %d at %v, %v", i, r.GetCount(), r.GetHeader(), err)
+					t.Errorf("key %d: unexpected count %d, header %v or error %v", i, r.GetCount(), r.GetHeader(), err)
 				case i < len(values) && string(r.Kvs[0].Value) != values[i]:
-					t.Errorf("key %d has the value %.20q", i, r.Kvs[0].Value)
+					t.Errorf("key %d has the wrong value %.20q", i, r.Kvs[0].Value)
 				}
 			})
 		}
@@ -147,7 +149,8 @@ func TestConcurrentReadsGetTheirOwnAnswers(t *testing.T) {
 	})
 }
 
-// BenchmarkCalls measures the callers, the proxy and four replicas with keys together, without disks.
+// BenchmarkCalls measures the combined cost of the callers, the proxy and four replicas. The replicas have keys but no
+// disks.
 func BenchmarkCalls(b *testing.B) {
 	c := replicatest.StartSigned(b, 4, "state_machine: etcd")
 	o := pbftclient.FromConfig(c.Config)

@@ -92,7 +92,8 @@ func TestCallersNeedACertificateFromTheAuthority(t *testing.T) {
 				r.Body.Close()
 			}
 			if want := file == friend; (rpcErr == nil) != want || (webErr == nil && r.StatusCode == 200) != want {
-				t.Errorf("with the certificate %q, gRPC gave %v and JSON gave %v", file, rpcErr, webErr)
+				t.Errorf("with the certificate %q, gRPC gave %v and JSON gave %v; want success only for the trusted one",
+					file, rpcErr, webErr)
 			}
 		}
 	})

@@ -29,7 +29,7 @@ import (
 type lab struct {
 	*replicatest.Cluster
 	t    *testing.T
-	name string             // name is that of the proxies' key, or empty if clients have no keys.
+	name string             // name is the name granted to the proxies' key, or empty if clients have no keys.
 	key  ed25519.PrivateKey // key is shared by all proxies.
 }
 
@@ -65,7 +65,7 @@ func (l *lab) client() *pbftclient.Client {
 	return client
 }
 
-// A running is a proxy with a connection to it.
+// running is a proxy that has been started, together with a connection to it.
 type running struct {
 	pb.KVClient
 	pb.LeaseClient
@@ -119,7 +119,7 @@ func must[T any](value T, err error) func(*testing.T) T {
 	}
 }
 
-// put returns the revision of the write.
+// put writes a key, and returns the revision of the write.
 func (r *running) put(key, value string) int64 {
 	r.t.Helper()
 	return must(r.Put(r.t.Context(), &pb.PutRequest{Key: []byte(key), Value: []byte(value)}))(r.t).Header.Revision
@@ -160,7 +160,7 @@ func TestProxiesWithOneKeyNeedOneClientIDEachHoweverOftenTheyRestart(t *testing.
 		}
 		_, err := l.tryStart(Options{})
 		if !errors.As(err, new(*pbftclient.RefusedError)) {
-			t.Errorf("a proxy for which no id is left started with %v, want a refusal", err)
+			t.Errorf("starting a proxy with no client id left returned %v, want a refusal", err)
 		}
 	})
 }
@@ -210,7 +210,7 @@ func TestAProxyDoesNotStartOnAnotherApplication(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: kv"), t: t}
 		if _, err := l.tryStart(Options{}); !errors.Is(err, errOtherApplication) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want errOtherApplication", err)
 		}
 	})
 }
@@ -248,7 +248,7 @@ func TestAReadOnlyProxyChangesNothing(t *testing.T) {
 		}
 		must(p.Txn(ctx, &pb.TxnRequest{Compare: []*pb.Compare{{Key: key}}}))(t)
 		if r := p.get("k"); r.Header.Revision != 2 || string(r.Kvs[0].Value) != "v" {
-			t.Errorf("got %v", r)
+			t.Errorf("got %v, want the value v at revision 2", r)
 		}
 	})
 }
@@ -278,7 +278,7 @@ func TestOnlyOurOwnProgramsLinkEtcdsAPI(t *testing.T) {
 		return strings.Contains(string(out), "go.etcd.io/")
 	}
 	if !links(".") {
-		t.Fatal("the test does not even find etcd's API in the proxy")
+		t.Fatal("the check is broken: it does not find etcd's API among the proxy's own dependencies")
 	}
 	public := []string{
 		module + "server/pbftd", module + "server/replica/...", module + "client/pbftclient",

@@ -27,12 +27,12 @@ func (r *running) watch(ctx context.Context, q *pb.WatchCreateRequest) pb.Watch_
 	stream := must(pb.NewWatchClient(r.conn).Watch(ctx))(r.t)
 	must(0, stream.Send(create(q)))(r.t)
 	if first := must(stream.Recv())(r.t); !first.Created || first.Canceled {
-		r.t.Fatalf("the first response is %v", first)
+		r.t.Fatalf("the first response is %v, want a created watch", first)
 	}
 	return stream
 }
 
-// wantRevisions receives the events of consecutive revisions, one for each.
+// wantRevisions checks that the stream delivers exactly one event for each revision from first to last.
 func wantRevisions(t *testing.T, stream pb.Watch_WatchClient, first, last int64) {
 	t.Helper()
 	for next := first; next <= last; {
@@ -71,7 +71,7 @@ func TestAFullStreamGetsNoMoreEvents(t *testing.T) {
 		f.deliver(groupOf(f.attached), p)
 	}
 	if _, behind := s.behind[w]; len(s.queue) != 4 || w.next != 6 || !behind {
-		t.Errorf("%d responses are queued, and the watch is at revision %d (behind: %v)", len(s.queue), w.next, behind)
+		t.Errorf("got %d queued responses, next revision %d and behind %v, want 4, 6 and true", len(s.queue), w.next, behind)
 	}
 }
 
@@ -106,11 +106,11 @@ func TestAWatchOfTheFutureGetsNothingEarlier(t *testing.T) {
 		p.put("k", "3")
 		p.put("k", "4")
 		if r := must(stream.Recv())(t); len(r.Events) != 1 || r.Events[0].Kv.ModRevision != 4 {
-			t.Fatalf("the first response is %v", r)
+			t.Fatalf("the first response is %v, want the event of revision 4", r)
 		}
 		last := p.put("unwatched", "")
 		if r := must(stream.Recv())(t); len(r.Events) != 0 || r.WatchId != 0 || r.Header.Revision != last {
-			t.Errorf("the notification is %v", r)
+			t.Errorf("got %v, want a progress notification for the latest revision", r)
 		}
 	})
 }
@@ -135,7 +135,7 @@ func TestAWatchThatFallsBehindACompactionIsToldSo(t *testing.T) {
 			}
 		}
 		if r.CompactRevision != last {
-			t.Errorf("the watch ended with %v", r)
+			t.Errorf("the watch ended with %v, want the revision of the compaction", r)
 		}
 	})
 }

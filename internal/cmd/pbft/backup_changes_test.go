@@ -172,8 +172,8 @@ func TestAReplicaCannotHoldBackAStableBackup(t *testing.T) {
 	})
 }
 
-// TestABackupOfAnIdleClusterReplacesADeadPrimary begins an epoch whose first primary is down. No
-// request waits, so only the backup gives the others a reason to replace it.
+// TestABackupOfAnIdleClusterReplacesADeadPrimary begins an epoch whose first primary is down. No request is waiting, so
+// only the backup command gives the other replicas a reason to replace that primary.
 func TestABackupOfAnIdleClusterReplacesADeadPrimary(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {

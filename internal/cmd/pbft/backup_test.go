@@ -98,22 +98,22 @@ func TestABackupContainsEveryAnsweredRequest(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "state.pbft")
 		if out := r.want(t, exitOK, "backup", file); !strings.HasPrefix(out, file+": the state after batch 128, of ") ||
 			!strings.HasSuffix(out, "; 3 replicas signed it\n") {
-			t.Errorf("it says %q", out)
+			t.Errorf("backup printed %q, want a summary with batch 128 and 3 signers", out)
 		}
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := r.contents(t, b); len(got) != 1 || got["colour"] != "green" {
-			t.Errorf("it has %v", got)
+			t.Errorf("the backup holds %v, want colour=green", got)
 		}
 		if out := r.want(t, exitFailed, "backup", file); !strings.Contains(out, "already exists: name another file") {
-			t.Errorf("the same file again: %q", out)
+			t.Errorf("a second backup to the same file printed %q, want a refusal", out)
 		}
 		piped := newTestbed("")
 		piped.want(t, exitOK, "backup", "-", "-c", r.file)
 		if got := r.contents(t, piped.stdout.Bytes()); got["colour"] != "green" {
-			t.Errorf("standard output has %v", got)
+			t.Errorf("the backup on standard output holds %v, want colour=green", got)
 		}
 	})
 }
@@ -156,14 +156,14 @@ func TestAReplicaThatLiesInABackupIsNoticed(t *testing.T) {
 			one := fmt.Sprintf("%s,%s,%s,%s", addr, r.Addr(1), r.Addr(2), r.Addr(3))
 			if out := r.want(t, exitOK, "backup", file, "--replicas", one); !strings.Contains(out,
 				"backup of replica 0 at "+addr) || !strings.Contains(out, test.want) {
-				t.Errorf("%s: it says %q, want %q", test.name, out, test.want)
+				t.Errorf("%s: backup printed %q, want %q", test.name, out, test.want)
 			}
 			b, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if got := r.contents(t, b); got["colour"] != "green" {
-				t.Errorf("%s: the backup has %v", test.name, got)
+				t.Errorf("%s: the backup holds %v, want colour=green", test.name, got)
 			}
 			if files, _ := os.ReadDir(dir); len(files) != 1 {
 				t.Errorf("%s: files were left behind: %v", test.name, files)
@@ -185,7 +185,7 @@ func TestAFailedBackupLeavesNoFile(t *testing.T) {
 		dir := t.TempDir()
 		if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "state.pbft"), "--replicas",
 			strings.Join(addrs, ",")); strings.Count(out, "it is cut short here") != 4 {
-			t.Errorf("it says %q", out)
+			t.Errorf("backup printed %q, want a truncation error for each of the 4 replicas", out)
 		}
 		if files, _ := os.ReadDir(dir); len(files) > 0 {
 			t.Errorf("files were left behind: %v", files)
@@ -198,7 +198,7 @@ func TestAFailedBackupLeavesNoFile(t *testing.T) {
 		b := newTestbed("")
 		b.want(t, exitUsage, "backup", "x", "--replicas", strings.Join(addrs, ","))
 		if !strings.Contains(b.stderr.String(), "name that file with -c") {
-			t.Errorf("without a configuration, it says %q", b.stderr.String())
+			t.Errorf("without a configuration, backup printed %q, want advice to use -c", b.stderr.String())
 		}
 	})
 }
@@ -213,7 +213,7 @@ func TestABackupAfterAReplicaRejoined(t *testing.T) {
 		r.Restart(3) // With durability: memory, it has lost its votes.
 		r.WaitReady(3)
 		if s := r.Status(3); s.GetEpoch() == 0 {
-			t.Fatalf("replica 3 takes part again in epoch %d: %s", s.GetEpoch(), s.GetStatusReason())
+			t.Fatalf("replica 3 has rejoined in epoch %d, want a later epoch: %s", s.GetEpoch(), s.GetStatusReason())
 		}
 		r.want(t, exitOK, "submit", "put colour blue")
 		file := filepath.Join(t.TempDir(), "state.pbft")
@@ -223,7 +223,7 @@ func TestABackupAfterAReplicaRejoined(t *testing.T) {
 			t.Fatal(err)
 		}
 		if out := r.restore(t, b).want(t, exitOK, "get", "colour"); out != "blue" {
-			t.Errorf("the new cluster has the colour %q", out)
+			t.Errorf("the new cluster has the colour %q, want blue", out)
 		}
 	})
 }
@@ -239,7 +239,7 @@ func TestTheSurvivorsOfAClusterStillServeItsLastCheckpoint(t *testing.T) {
 		r.StopReplica(3)
 		if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "second")); !strings.Contains(out,
 			"2 of 4 voters answer, and a backup needs 3") {
-			t.Errorf("with two replicas: %s", out)
+			t.Errorf("with two replicas left, backup printed %s, want an error about the quorum", out)
 		}
 		r.want(t, exitOK, "backup", "--stable", filepath.Join(dir, "second"))
 		b, err := os.ReadFile(filepath.Join(dir, "second"))
@@ -247,7 +247,7 @@ func TestTheSurvivorsOfAClusterStillServeItsLastCheckpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := r.contents(t, b); got["colour"] != "green" {
-			t.Errorf("it has %v", got)
+			t.Errorf("the backup holds %v, want colour=green", got)
 		}
 	})
 }
@@ -263,7 +263,7 @@ func TestABackupNeedsTheReadRight(t *testing.T) {
 		r.want(t, exitOK, "grant", "writer", "--rights", "submit", strings.TrimSpace(made.stdout.String()))
 		if out := r.want(t, exitFailed, "backup", file, "--key", writer); !strings.Contains(out,
 			`client "writer" has the rights submit, but this needs read`) {
-			t.Errorf("a client without the right: %s", out)
+			t.Errorf("backup printed %s, want an error that names the missing read right", out)
 		}
 		r.want(t, exitOK, "backup", file)
 	})
@@ -294,7 +294,7 @@ func TestABackupBecomesANewCluster(t *testing.T) {
 		}
 		next := r.restore(t, b)
 		if out := next.want(t, exitOK, "get", "0/5"); out != "x" {
-			t.Errorf("a key of the old cluster has the value %q", out)
+			t.Errorf("a key of the old cluster has the value %q, want x", out)
 		}
 		if out := next.want(t, exitOK, "submit", "--client", "7", "--number", "1", "put colour green"); out != first {
 			t.Errorf("repeating a request from the old cluster returned %q, want the original answer %q", out, first)
@@ -302,14 +302,14 @@ func TestABackupBecomesANewCluster(t *testing.T) {
 		one := &pbftv1.SubmitRequest{Client: "7", Number: 2, Op: []byte("put colour blue")}
 		if got, err := pbftv1.NewClientServiceClient(next.Conn(2)).Submit(t.Context(), one); err != nil ||
 			string(got.GetResult()) != "OK" {
-			t.Errorf("a different request, as a single call: %v, %v", got, err)
+			t.Errorf("repeating another old request through Submit returned %v, %v; want OK", got, err)
 		}
 		next.want(t, exitExpired, "submit", "--client", "7", "--number", "1", "put colour red")
 		if out := next.want(t, exitOK, "get", "colour"); out != "blue" {
 			t.Errorf("a request was executed twice: the colour is %q", out)
 		}
 		if out := next.want(t, exitOK, "submit", "--client", "7", "--number", "3", "put colour grey"); out != "OK" {
-			t.Errorf("the next number: %q", out)
+			t.Errorf("a request with the next number returned %q, want OK", out)
 		}
 		again := filepath.Join(t.TempDir(), "again.pbft")
 		next.want(t, exitOK, "backup", again)

@@ -39,7 +39,7 @@ func TestAKeyValueWorkloadNeedsAKeyValueStore(t *testing.T) {
 	up := statusAnswer{Value: &pbftv1.GetStatusResponse{StateMachine: "log", Quorum: 3}}
 	answers := []statusAnswer{up, up, up, {Err: errors.New("down")}}
 	if err := checkWorkload(workloadOptions(t, "kv-put"), answers); !errors.As(err, &cli.Invalid{}) {
-		t.Errorf("error %v", err)
+		t.Errorf("got error %v, want a usage error", err)
 	}
 	if err := checkWorkload(workloadOptions(t, "log"), answers); err != nil {
 		t.Error(err)
@@ -70,6 +70,6 @@ func TestStatusReportsHowManyReplicasAnswered(t *testing.T) {
 	}}, nil)
 	if bytes.Count(table, []byte("\n")) != 3 || bytes.ContainsRune(table, '\x1b') ||
 		!bytes.Contains(table, []byte("unreachable")) {
-		t.Errorf("table:\n%s", table)
+		t.Errorf("want three lines without control characters and an unreachable replica, got:\n%s", table)
 	}
 }

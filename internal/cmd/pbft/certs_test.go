@@ -69,13 +69,13 @@ func TestAFaultyReplicaCannotAddAnAuthorityToClusterCrt(t *testing.T) {
 		c := tls.Certificate{Certificate: chain, PrivateKey: key}
 		code, stdout, stderr := r.certsWith(t, c)
 		if code != exitFailed || stdout != "" || !strings.Contains(stderr, "not restricted to the host") {
-			t.Errorf("%s: exit code %d, %s%s", name, code, stdout, stderr)
+			t.Errorf("%s: want the certificate refused, got exit code %d and output %s%s", name, code, stdout, stderr)
 		}
 	}
 	code, stdout, stderr := r.certsWith(t, tls.Certificate{Certificate: [][]byte{unrestricted}, PrivateKey: key},
 		"--partial")
 	if code != exitOK || strings.Count(stdout, "BEGIN") != 2*3 || !strings.Contains(stderr, "left out replica 3") {
-		t.Errorf("with --partial: exit code %d, %s%s", code, stdout, stderr)
+		t.Errorf("with --partial, want replica 3 left out, got exit code %d and output %s%s", code, stdout, stderr)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestAnOperatorNeedsOnlyTheReplicasKey(t *testing.T) {
 	out := r.want(t, exitOK, "--key", r.Keys[2], "status")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	if len(lines) < 2 || !strings.HasPrefix(lines[1], "2 ") || strings.Contains(out, "refuses") {
-		t.Errorf("status with the key of replica 2:\n%s", out)
+		t.Errorf("with the key of replica 2, want the status of that replica, got:\n%s", out)
 	}
 
 	roots := x509.NewCertPool()
@@ -121,6 +121,6 @@ func TestAnOperatorNeedsOnlyTheReplicasKey(t *testing.T) {
 	r.wants(t, exitUsage, "between 0 and 3, got 4", "token", "4")
 	r.wants(t, exitUsage, "between 1s and 1h, got 2h", "token", "0", "--valid", "2h")
 	if own := r.want(t, exitOK, "certs", "--replica", "2"); strings.Count(own, "BEGIN") != 2 {
-		t.Errorf("the certificates of one replica:\n%s", own)
+		t.Errorf("want two certificates for one replica, got:\n%s", own)
 	}
 }

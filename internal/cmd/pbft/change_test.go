@@ -49,11 +49,12 @@ func TestAChangeTakesNoValuesFromTheLocalFile(t *testing.T) {
 		got := r.shared(t)
 		if !slices.Equal(got.Nodes, r.Config.Nodes) || got.MaxStateBytes != r.Config.MaxStateBytes ||
 			got.MaxClients != 20000 {
-			t.Errorf("the cluster has %v, max_state_bytes %d and max_clients %d", got.Nodes, got.MaxStateBytes, got.MaxClients)
+			t.Errorf("got nodes %v, max_state_bytes %d and max_clients %d, want only max_clients changed",
+				got.Nodes, got.MaxStateBytes, got.MaxClients)
 		}
 		// Nothing listens at the file's own address for replica 3, so the command uses the one that the cluster has recorded.
 		if out := r.want(t, exitOK, "status"); strings.Count(out, "normal") != 4 {
-			t.Errorf("status:\n%s", out)
+			t.Errorf("want 4 normal replicas in the status, got:\n%s", out)
 		}
 
 		r.wants(t, exitOK, "updated max_clients, max_state_bytes in", "member", "list", "--write")
@@ -91,7 +92,7 @@ func TestOfTwoChangesAtOnceNeitherUndoesTheOther(t *testing.T) {
 		got := r.shared(t)
 		if !slices.Contains(codes[:], exitOK) || (codes[0] == exitOK) != (got.MaxClients == 20000) ||
 			(codes[1] == exitOK) != (got.MaxBatch == 77) {
-			t.Errorf("the exit codes are %v, and the cluster has max_clients %d and max_batch %d",
+			t.Errorf("the exit codes %v do not match the cluster's max_clients %d and max_batch %d, or both changes failed",
 				codes, got.MaxClients, got.MaxBatch)
 		}
 	})

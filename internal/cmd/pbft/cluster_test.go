@@ -78,7 +78,7 @@ func TestMessagesOfTheProofOfConcept(t *testing.T) {
 		dump = append(dump, fmt.Sprintf(`[[0, %d], "%d"]`, i, i))
 	}
 	if out != strings.Join(want, "\n")+"\n" {
-		t.Errorf("output:\n%s", out)
+		t.Errorf("want one line of success for each message, got:\n%s", out)
 	}
 	// So far, only two replicas are known to have executed everything. Try the replicas in turn until one of them has the
 	// whole history.
@@ -89,7 +89,7 @@ func TestMessagesOfTheProofOfConcept(t *testing.T) {
 	// A second run continues the numbering.
 	r.replies = reopen(t, r.replies)
 	if out := send("1"); out != "client 0: message 5 sent successfully\n" {
-		t.Errorf("second run:\n%s", out)
+		t.Errorf("want the second run to send message 5, got:\n%s", out)
 	}
 }
 
@@ -110,40 +110,40 @@ func TestSubmitOutcomeAndStatus(t *testing.T) {
 		}
 		for range 2 { // The second attempt gets the stored result.
 			if out := r.want(t, exitOK, "submit", "--client", "me", "--number", "7", "-"); out != "1" {
-				t.Errorf("result %q", out)
+				t.Errorf("got the result %q, want 1", out)
 			}
 		}
 		if out := r.want(t, exitReused, "submit", "--client", "me", "--number", "7", "other"); !strings.Contains(out,
 			"used by another request, and this one was not executed\nclient: \"client -c "+r.file+" outcome me 7\" shows") {
-			t.Errorf("output %q", out)
+			t.Errorf("reusing a number printed %q, want an error that suggests outcome", out)
 		}
 		if out := r.want(t, exitOK, "submit", "--client", "me", "--number", "9000", "x"); out != "2" {
-			t.Errorf("result %q", out)
+			t.Errorf("got the result %q, want 2", out)
 		}
 		if out := r.want(t, exitExpired, "submit", "--client", "me", "--number", "6", "x"); !strings.Contains(out,
 			"expired, so the operation may have been executed") ||
 			!strings.Contains(out, "dump\" shows whether it was executed;") {
-			t.Errorf("output %q", out)
+			t.Errorf("an expired number printed %q, want an error that suggests dump", out)
 		}
 		if out := r.want(t, exitExpired, "outcome", "me", "7"); !strings.HasPrefix(out, "status: EXPIRED\n") ||
 			!strings.Contains(out, "may have been executed") ||
 			!strings.Contains(out, "dump\" shows") {
-			t.Errorf("outcome of an executed request that has been forgotten: %q", out)
+			t.Errorf("the outcome of a forgotten request is %q, want EXPIRED and advice to use dump", out)
 		}
 		if out := r.want(t, exitOK, "outcome", "me", "9000"); !strings.HasPrefix(out, "status: OK\nn: ") ||
 			!strings.HasSuffix(out, "\nresult: 2\n") {
-			t.Errorf("outcome %q", out)
+			t.Errorf("the outcome is %q, want OK with the result 2", out)
 		}
 		if out := r.want(t, exitNotExecuted, "outcome", "me", "8999"); !strings.HasPrefix(out, "status: NOT_EXECUTED\n") ||
 			!strings.Contains(out, "it may still be") {
-			t.Errorf("outcome %q", out)
+			t.Errorf("the outcome is %q, want NOT_EXECUTED", out)
 		}
 		if out := r.want(t, exitRefused, "submit", strings.Repeat("x", 2<<20)); !strings.Contains(out, "2097152 bytes") {
-			t.Errorf("output %.200q", out)
+			t.Errorf("an oversized operation printed %.200q, want an error with its size", out)
 		}
 		table := r.want(t, exitOK, "status")
 		if strings.Count(table, "normal") != 4 || strings.Count(table, "3/3") != 4 {
-			t.Errorf("status:\n%s", table)
+			t.Errorf("want 4 normal replicas with 3 peers each, got:\n%s", table)
 		}
 		lines := strings.Split(strings.TrimSpace(r.want(t, exitOK, "status", "--json")), "\n")
 		for i, line := range lines {
@@ -153,11 +153,12 @@ func TestSubmitOutcomeAndStatus(t *testing.T) {
 			}
 			if err := json.Unmarshal([]byte(line), &said); err != nil || said.Index != i || said.Status.Replicas != 4 ||
 				said.Status.Quorum != 3 {
-				t.Errorf("line %s: %v", line, err)
+				t.Errorf("want the replicas in order, each with 4 replicas and a quorum of 3, got the line %s and error %v",
+					line, err)
 			}
 		}
 		if len(lines) != 4 {
-			t.Errorf("%d lines of JSON", len(lines))
+			t.Errorf("got %d lines of JSON, want 4", len(lines))
 		}
 	})
 }
@@ -200,7 +201,7 @@ func TestCommandsShareAClientID(t *testing.T) {
 			wg.Go(func() {
 				b := newTestbed("")
 				if code := b.main([]string{"submit", "--client", "cron", "x", "-c", r.file, "--timeout", "1m"}); code != exitOK {
-					t.Errorf("exit code %d, stderr %s", code, &b.stderr)
+					t.Errorf("got exit code %d, want 0; stderr: %s", code, &b.stderr)
 				}
 			})
 		}
@@ -214,21 +215,21 @@ func TestDeadReplicasAreShown(t *testing.T) {
 		r := startCluster(t, "")
 		r.StopReplica(0)
 		if out := r.want(t, exitOK, "status"); strings.Count(out, "unreachable") != 1 {
-			t.Errorf("status:\n%s", out)
+			t.Errorf("want one unreachable replica, got:\n%s", out)
 		}
 		if out := r.want(t, exitOK, "dump"); out != "[]\n" {
-			t.Errorf("dump %q", out)
+			t.Errorf("the dump is %q, want an empty list", out)
 		}
 		if out := r.want(t, exitFailed, "dump", "--replica", "0"); !strings.Contains(out, "replica 0 at "+r.Addr(0)) {
-			t.Errorf("dump of a dead replica: %q", out)
+			t.Errorf("the dump of a dead replica printed %q, want an error that names it", out)
 		}
 		r.StopReplica(1)
 		if out := r.want(t, exitUnknown, "submit", "--client", "me", "--number", "3", "--timeout", "200ms",
 			"x"); !strings.Contains(out, `"client -c `+r.file+` outcome me 3"`) {
-			t.Errorf("output %q", out)
+			t.Errorf("a timeout printed %q, want an error that suggests outcome", out)
 		}
 		if out := r.want(t, exitFailed, "status"); !strings.Contains(out, "2 of 4 replicas answered, and a quorum") {
-			t.Errorf("status:\n%s", out)
+			t.Errorf("want an error about the missing quorum, got:\n%s", out)
 		}
 	})
 }
@@ -246,7 +247,7 @@ func TestBenchMeasures(t *testing.T) {
 			all := append([]string{"bench", "--json", file, "--duration", "300ms", "--warmup", "100ms", "--keys", "50"},
 				strings.Fields(args)...)
 			if out := r.want(t, exitOK, all...); !strings.Contains(out, "throughput") {
-				t.Errorf("%s prints\n%s", args, out)
+				t.Errorf("%s: the output lacks the throughput:\n%s", args, out)
 			}
 			text, err := os.ReadFile(file)
 			if err != nil {
@@ -260,7 +261,7 @@ func TestBenchMeasures(t *testing.T) {
 			if f.Requests == 0 || f.Errors != 0 || f.Throughput <= 0 || f.CPU.Total <= 0 || f.PeakMemory == 0 ||
 				f.Answered != 4 ||
 				l.P50 <= 0 || l.P50 > l.P90 || l.P90 > l.P99 || l.P99 > l.P999 || l.P999 > l.Max {
-				t.Errorf("%s gives\n%s", args, text)
+				t.Errorf("%s: the report has errors, or missing or inconsistent figures:\n%s", args, text)
 			}
 		}
 	})
@@ -282,7 +283,7 @@ func TestAnInterruptedBenchmarkShowsItsFigures(t *testing.T) {
 			}
 			signals <- syscall.SIGINT
 			if got := <-code; got != 130 || !strings.Contains(b.stderr.String(), "stopped by interrupt") {
-				t.Fatalf("exit code %d, stderr %s", got, &b.stderr)
+				t.Fatalf("got exit code %d, want 130 and a message about the interrupt; stderr: %s", got, &b.stderr)
 			}
 			if strings.Contains(b.stdout.String(), "throughput") {
 				return

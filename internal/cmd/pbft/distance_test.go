@@ -22,7 +22,7 @@ func (r *running) wantWithin(t *testing.T, d time.Duration, delays float64, args
 	}
 	for i, after := range r.ClientTraffic() {
 		if n := after.Connections - before[i].Connections; n > 1 {
-			t.Errorf("%q opened %d connections to replica %d", args, n, i)
+			t.Errorf("%q opened %d connections to replica %d, want at most 1", args, n, i)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func TestDumpFollowsTheLogAndResumes(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startCluster(t, "")
 		if out := r.want(t, exitOK, "dump", "--json"); out != "" {
-			t.Errorf("an empty log gives %q", out)
+			t.Errorf("the dump of an empty log is %q, want no output", out)
 		}
 		r.want(t, exitOK, "submit", "grüße\x1b")
 		out, in := io.Pipe()
@@ -57,19 +57,19 @@ func TestDumpFollowsTheLogAndResumes(t *testing.T) {
 		r.want(t, exitOK, "submit", "\xff")
 		second := nextFeedLine(t, lines)
 		if *first.Op != "grüße\x1b" || *first.Result != "0" || second.Op != nil || string(second.OpBase64) != "\xff" {
-			t.Errorf("the lines are %+v and %+v", first, second)
+			t.Errorf("the lines are %+v and %+v, want the first operation as text and the second in base64", first, second)
 		}
 		signals <- syscall.SIGINT
 		_ = out.Close()
 		if code := <-ended; code != exitOK {
-			t.Errorf("an interrupt gives exit code %d: %s", code, &b.stderr)
+			t.Errorf("an interrupt gave exit code %d, want 0: %s", code, &b.stderr)
 		}
 		rest := r.want(t, exitOK, "dump", "--from", first.Next)
 		if strings.Count(rest, "\n") != 1 || !strings.HasPrefix(rest, `{"position":"`+second.Position+`"`) {
-			t.Errorf("from %s on, the log is %q", first.Next, rest)
+			t.Errorf("from %s on, the log is %q, want only the second entry", first.Next, rest)
 		}
 		if out := r.want(t, exitUsage, "dump", "--from", "latest"); !strings.Contains(out, `such as 12.3, got "latest"`) {
-			t.Errorf("a bad position gives %q", out)
+			t.Errorf("a bad position printed %q, want an example of a valid one", out)
 		}
 	})
 }
@@ -87,7 +87,7 @@ func TestDumpFollowsOnlyNewEntriesFromNow(t *testing.T) {
 		time.Sleep(time.Second) // The clock is simulated, so the command is following by then.
 		r.want(t, exitOK, "submit", "new")
 		if l := nextFeedLine(t, bufio.NewReader(out)); *l.Op != "new" {
-			t.Errorf("the first operation is %q", *l.Op)
+			t.Errorf("the first operation is %q, want new", *l.Op)
 		}
 		signals <- syscall.SIGINT
 		_ = out.Close()
@@ -111,7 +111,7 @@ func TestTheProxyStreamsTheLogUntilItsKeyIsRevoked(t *testing.T) {
 		post(t, client, "http://"+addr+"/request", `{"id":[7,0],"data":"a"}`)
 		lines := bufio.NewReader(answer.Body)
 		if l := nextFeedLine(t, lines); l.Client != "web/7" || *l.Op != "a" || *l.Result != "0" {
-			t.Errorf("the first line is %+v", l)
+			t.Errorf("the first line is %+v, want the operation a of client web/7", l)
 		}
 
 		conn, err := grpc.NewClient(wire.Target(addr),
@@ -126,13 +126,13 @@ func TestTheProxyStreamsTheLogUntilItsKeyIsRevoked(t *testing.T) {
 			page, err = stream.Recv()
 		}
 		if err != nil || string(page.GetEntries()[0].GetValue()) != "0" {
-			t.Errorf("gRPC gives %v, %v", page, err)
+			t.Errorf("Follow returned %v, %v; want an entry with the value 0", page, err)
 		}
 
 		r.want(t, exitOK, "revoke", "web")
 		r.want(t, exitOK, "submit", "--client", "admin", "secret")
 		if l := nextFeedLine(t, lines); l.Error.Code != "UNAUTHENTICATED" {
-			t.Errorf("after the revocation, the next line is %+v", l)
+			t.Errorf("after the revocation, the next line is %+v, want an UNAUTHENTICATED error", l)
 		}
 	})
 }

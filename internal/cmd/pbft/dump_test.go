@@ -216,7 +216,7 @@ func operations(t *testing.T, dump []byte) string {
 	}
 	number := func(e [2]any) float64 { return e[0].([]any)[1].(float64) }
 	if !slices.IsSortedFunc(entries, func(a, b [2]any) int { return cmp.Compare(number(a), number(b)) }) {
-		t.Errorf("not in order: %s", dump)
+		t.Errorf("the dump is not in order: %s", dump)
 	}
 	var all strings.Builder
 	for _, e := range entries {

@@ -10,7 +10,7 @@ import (
 // The tests of this package must never use the files of a cluster that the developer's shell points to.
 func init() {
 	for _, name := range []string{"PBFT_CONFIG", "PBFT_KEY"} {
-		_ = os.Unsetenv(name) // It cannot fail for these names.
+		_ = os.Unsetenv(name) // Unsetenv cannot fail for these names.
 	}
 }
 

@@ -23,7 +23,7 @@ func TestServeRefusesToStartAnEtcdProxyThatWouldBeUnsafeOrUseless(t *testing.T) 
 		} {
 			b := newTestbed("")
 			b.listen = func(string, string) (net.Listener, error) {
-				t.Errorf("%s: the proxy listens", flags)
+				t.Errorf("%s: the proxy tried to listen, want a refusal before that", flags)
 				return nil, net.ErrClosed
 			}
 			code := b.main(append([]string{"serve", "-c", r.file}, strings.Fields(flags)...))
@@ -51,12 +51,12 @@ func TestTheEtcdProxySeesABumpedRevision(t *testing.T) {
 				go func() { ended <- b.main(append([]string{"serve", "--etcd", "127.0.0.1:0", "-c", r.file}, as...)) }()
 				out := r.want(t, exitOK, append([]string{"bump-revision", "1000"}, as...)...)
 				if !strings.Contains(out, "1001") {
-					t.Errorf("bump-revision printed %q", out)
+					t.Errorf("bump-revision printed %q, want revision 1001", out)
 				}
 				client := &http.Client{Transport: testport.Transport()}
 				got := post(t, client, "http://"+ln.Addr().String()+"/v3/kv/put", `{"key":"aw=="}`)
 				if !strings.Contains(got, `"revision":"1002"`) {
-					t.Errorf("a put gave %s", got)
+					t.Errorf("a put returned %s, want revision 1002", got)
 				}
 				signals <- syscall.SIGTERM
 				if code := <-ended; code != exitOK {

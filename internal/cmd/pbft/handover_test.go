@@ -20,7 +20,7 @@ func TestAnAdministratorMovesTheLeadButCannotKeepItMoving(t *testing.T) {
 			}
 		}
 		if out := r.want(t, exitRefused, "handover"); !strings.Contains(out, "once every 1m0s; try again in") {
-			t.Errorf("the fifth handover: %s", out)
+			t.Errorf("the fifth handover printed %s, want an error about the rate limit", out)
 		}
 		r.want(t, exitOK, "submit", "--client", "admin", "between")
 		time.Sleep(time.Minute)
@@ -38,7 +38,7 @@ func TestOnlyAnAdministratorCanMoveTheLead(t *testing.T) {
 		}
 		r.wants(t, exitRefused, "the primary is replica 0", "--key", r.Keys[2], "handover")
 		if got := r.want(t, exitOK, "handover"); got != "replica 1 is the primary of view 1\n" {
-			t.Errorf("the view has changed meanwhile: %s", got)
+			t.Errorf("handover printed %s, want view 1, since refused handovers must not change the view", got)
 		}
 	})
 }
@@ -58,7 +58,7 @@ func TestThePrimaryKeepsItsViewIfNoQuorumCanFollow(t *testing.T) {
 		r.StopReplica(2)
 		r.StopReplica(3)
 		if out := r.want(t, exitFailed, "handover"); !strings.Contains(out, "a new view needs 3") {
-			t.Errorf("got %s", out)
+			t.Errorf("handover printed %s, want an error about the missing quorum", out)
 		}
 	})
 }

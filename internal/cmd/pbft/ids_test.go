@@ -26,7 +26,7 @@ func TestANameGetsARetiredIDBack(t *testing.T) {
 		r.want(t, exitOK, "member", "set", "rules_version=2")
 		alice(exitRefused, "holds the grant", "retire", "alice")
 		alice(exitRefused, "never been used", "retire", "alice/typo")
-		r.wants(t, exitRefused, "", "retire", "alice/old") // That is the administrator's key.
+		r.wants(t, exitRefused, "", "retire", "alice/old") // This uses the administrator's key, not alice's.
 		for range 2 {
 			alice(exitOK, "retired alice/old", "retire", "alice/old")
 		}

@@ -69,16 +69,16 @@ func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 	key := strings.TrimSpace(made.stdout.String())
 
 	if out := r.want(t, exitRefused, "--key", alice, "submit", "early"); !strings.Contains(out, "pbft grant alice "+key) {
-		t.Errorf("before the grant: %s", out)
+		t.Errorf("before the grant, submit printed %s, want the grant command as advice", out)
 	}
 	if out := r.want(t, exitOK, "grant", "alice", key); out != "alice: granted\n" {
-		t.Errorf("grant: %s", out)
+		t.Errorf("grant printed %s, want a confirmation", out)
 	}
 	if out := r.want(t, exitOK, "grants"); !strings.Contains(out, "alice  submit,read  16          "+key) {
-		t.Errorf("grants:\n%s", out)
+		t.Errorf("grants does not list alice with the default rights:\n%s", out)
 	}
 	if out := r.want(t, exitOK, "--key", alice, "submit", "hello"); out == "" {
-		t.Error("no result")
+		t.Error("submit printed no result")
 	}
 
 	t.Run("curl with a signed line", func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 		}
 		pool := x509.NewCertPool()
 		if !pool.AppendCertsFromPEM(text) || bytes.Count(text, []byte("BEGIN CERTIFICATE")) != 2*4 {
-			t.Fatalf("certificates:\n%s", text)
+			t.Fatalf("want two valid certificates for each replica, got:\n%s", text)
 		}
 		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}}
 		defer transport.CloseIdleConnections()
@@ -103,13 +103,13 @@ func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 				first = n
 			}
 			if !strings.HasPrefix(got, "200 ") || n != first {
-				t.Errorf("replica %d: %s, replica 0: %s", i, got, first)
+				t.Errorf("replica %d answered %s, want 200 and the same result as replica 0: %s", i, got, first)
 			}
 		}
 		forged := strings.Replace(line, `"op":"`, `"op":"AAAA`, 1)
 		if got := post(t, &http.Client{Transport: transport}, "https://"+r.Addr(0)+"/v1/submit",
 			forged); !strings.HasPrefix(got, "401 ") {
-			t.Errorf("with another operation: %s", got)
+			t.Errorf("a forged operation returned %s, want 401", got)
 		}
 	})
 
@@ -125,26 +125,26 @@ func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 		go func() { code <- b.main([]string{"serve", "--key", alice, "-c", r.file}) }()
 		url := "http://" + ln.Addr().String()
 		if got := post(t, http.DefaultClient, url+"/request", `{"id":[7,0],"data":"old"}`); !strings.HasPrefix(got, "200 ") {
-			t.Errorf("POST /request: %s", got)
+			t.Errorf("POST /request returned %s, want 200", got)
 		}
 		if got := post(t, http.DefaultClient, url+"/v1/submit",
 			`{"client":"7","number":1,"op":"bmV3"}`); !strings.HasPrefix(got, "200 ") ||
 			!strings.Contains(got, "REPLY_STATUS_OK") {
-			t.Errorf("POST /v1/submit: %s", got)
+			t.Errorf("POST /v1/submit returned %s, want 200 and REPLY_STATUS_OK", got)
 		}
 		http.DefaultClient.CloseIdleConnections()
 		signals <- syscall.SIGTERM
 		if got := <-code; got != exitOK && got != 143 {
-			t.Errorf("exit code %d: %s", got, &b.stderr)
+			t.Errorf("the proxy exited with code %d, want 0 or 143: %s", got, &b.stderr)
 		}
 		if out := r.want(t, exitOK, "dump"); !strings.Contains(out, `"alice/7", 0], "old"`) ||
 			!strings.Contains(out, `"alice/7", 1], "new"`) {
-			t.Errorf("dump: %s", out)
+			t.Errorf("the dump lacks a request of client alice/7: %s", out)
 		}
 	})
 
 	if out := r.want(t, exitOK, "revoke", "alice"); out != "alice: revoked\n" {
-		t.Errorf("revoke: %s", out)
+		t.Errorf("revoke printed %s, want a confirmation", out)
 	}
 	r.want(t, exitRefused, "--key", alice, "submit", "late")
 }

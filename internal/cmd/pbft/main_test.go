@@ -69,7 +69,7 @@ func TestAdvisedCommandLinesCanBeTypedAsTheyStand(t *testing.T) {
 		b := newTestbed("")
 		b.options = tt.given
 		if got := b.line("outcome", "till 7", uint64(3)); got != tt.want {
-			t.Errorf("%s, want %s", got, tt.want)
+			t.Errorf("got the command line %s, want %s", got, tt.want)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func TestHelpAndVersion(t *testing.T) {
 	b := newTestbed("")
 	b.want(t, exitOK, "--version")
 	if !strings.HasPrefix(b.stdout.String(), "pbft client") || strings.Count(b.stdout.String(), "\n") != 1 {
-		t.Errorf("version is %q", &b.stdout)
+		t.Errorf("--version printed %q, want one line that begins with the program's name", &b.stdout)
 	}
 	b.want(t, exitOK, "--help")
 	for _, want := range []string{"-id", "-nm", "submit", "get", "outcome", "status", "dump", "bench", "completion",

@@ -31,7 +31,7 @@ func keyFile(t *testing.T, name string) string {
 func (r *running) wants(t *testing.T, code int, text string, args ...string) {
 	t.Helper()
 	if out := r.want(t, code, args...); !strings.Contains(out, text) {
-		t.Errorf("%q says:\n%s\nwant %q", args, out, text)
+		t.Errorf("%q printed:\n%s\nwant %q", args, out, text)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
 			t.Fatal(err)
 		}
 		if cfg.MaxClients != 20000 || cfg.CheckpointInterval != 12 || len(cfg.Nodes) != 5 {
-			t.Errorf("configuration for the new replica:\n%s", text)
+			t.Errorf("the new replica's configuration lacks the changed settings or the fifth node:\n%s", text)
 		}
 		r.Join(cfg, joiner)
 		r.WaitReady(4)

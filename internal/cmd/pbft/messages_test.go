@@ -44,7 +44,7 @@ func newReplicas(
 			if q.URL.Path == "/request" {
 				var o orderRequest
 				if err := json.NewDecoder(q.Body).Decode(&o); err != nil {
-					t.Errorf("body: %v", err)
+					t.Errorf("decoding the request body: %v", err)
 				}
 				r.contents = append(r.contents, o)
 				r.times[o.Timestamp] = true
@@ -92,15 +92,15 @@ func TestASilentReplicaIsLeftAfterRetries(t *testing.T) {
 			t.Errorf("sent %s\nwant %s", got, want)
 		}
 		if len(r.times) != 3 {
-			t.Errorf("%d tries have %d timestamps", len(r.contents), len(r.times))
+			t.Errorf("%d attempts have %d distinct timestamps, want 3", len(r.contents), len(r.times))
 		}
 		if o := r.contents[0]; o.ID != [2]uint64{0, 3} || o.Data != "3" || o.ClientURL != r.url {
-			t.Errorf("request %+v", o)
+			t.Errorf("got the request %+v, want message 3 of client 0 with its reply URL", o)
 		}
 		text := r.testbed.stderr.String()
 		if strings.Count(text, "client 0: message 3 sent fail") != 2 ||
 			!strings.HasSuffix(text, "client 0: message 3 sent successfully\n") {
-			t.Errorf("log:\n%s", text)
+			t.Errorf("want two failures and then a success in the log, got:\n%s", text)
 		}
 	})
 }
@@ -113,7 +113,7 @@ func TestRepliesToAnEarlierAttemptCount(t *testing.T) {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		})
 		if err := r.sendOne(t.Context(), 3); err != nil || len(r.contents) != 1 {
-			t.Errorf("%d requests, %v", len(r.contents), err)
+			t.Errorf("got %d requests and error %v, want one request and no error", len(r.contents), err)
 		}
 	})
 }
@@ -135,7 +135,7 @@ func TestAMessageEndsOnceEnoughReplicasRefuseItPermanently(t *testing.T) {
 				want += " 2/request"
 			}
 			if got := strings.Join(r.log, " "); got != want { // There must be no request for a view change.
-				t.Errorf("status %d: sent %s", code, got)
+				t.Errorf("status %d: sent %s, want only enough requests to confirm the refusal", code, got)
 			}
 		}
 	})
@@ -159,7 +159,7 @@ func TestMessagesSkipNumbersThatOthersHaveUsed(t *testing.T) {
 		}
 		if text := r.testbed.stderr.String(); !strings.Contains(text, "message 2 was not executed") ||
 			!strings.HasSuffix(text, "message 3 sent successfully\n") {
-			t.Errorf("log:\n%s", text)
+			t.Errorf("want message 2 skipped and message 3 sent in the log, got:\n%s", text)
 		}
 	})
 }
@@ -215,6 +215,6 @@ func TestPortInUseIsNamed(t *testing.T) {
 	b.listen = func(_, addr string) (net.Listener, error) { return nil, errors.New("listen tcp " + addr + ": in use") }
 	b.want(t, exitFailed, "-c", sample, "-id", "1")
 	if !strings.Contains(b.stderr.String(), "localhost:20002: in use (is this client already running?") {
-		t.Errorf("stderr %q", &b.stderr)
+		t.Errorf("stderr is %q, want an error that names the port", &b.stderr)
 	}
 }

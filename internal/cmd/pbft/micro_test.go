@@ -25,7 +25,7 @@ func TestOnlyAGetOf4KBNeedsAKeyValueStore(t *testing.T) {
 		}
 		if kind == "0/4" && (!errors.As(err, &cli.Invalid{}) ||
 			!strings.Contains(err.Error(), "or use --workload 0/0 or 4/0")) {
-			t.Errorf("error %v", err)
+			t.Errorf("got error %v, want a usage error that suggests another workload", err)
 		}
 	}
 }
@@ -52,13 +52,13 @@ func TestBenchMeasuresTheMicroBenchmarks(t *testing.T) {
 					t.Fatal(err)
 				}
 				if f.Requests == 0 || f.Errors != 0 || f.Workload != kind || f.OperationBytes != microSizes[kind] {
-					t.Errorf("%s on %s prints\n%s", kind, tt.machine, out)
+					t.Errorf("%s on %s: the report has errors, no requests, or the wrong workload or size:\n%s", kind, tt.machine, out)
 				}
 			}
 			if tt.machine == "log" {
 				if out := r.want(t, exitUsage, "bench", "--workload", "0/4"); !strings.Contains(out,
 					`--workload 0/4 needs a key-value store, but the cluster runs the state machine "log"`) {
-					t.Errorf("output %q", out)
+					t.Errorf("bench printed %q, want an error about the state machine", out)
 				}
 			}
 		}

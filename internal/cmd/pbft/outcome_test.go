@@ -38,7 +38,7 @@ func TestTheOutcomesOfAnotherClientNeedTheRightToRead(t *testing.T) {
 			r.want(t, exitRefused, stranger, command, "alice", "1")
 		}
 		if took := time.Since(began); took > 3*time.Second {
-			t.Errorf("the commands took %v", took)
+			t.Errorf("the commands took %v, want at most 3s", took)
 		}
 	})
 }
@@ -81,6 +81,6 @@ func TestAnOperationAddsNoLinesToAReport(t *testing.T) {
 		b.Write(describeOutcome(&pbftclient.Outcome{Executed: true, Status: "OK", Value: []byte(value)}))
 	}
 	if got := b.String(); strings.Count(got, "\nresult_base64: ") != 3 || strings.Contains(got, "result: ") {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want all three results in base64", got)
 	}
 }

@@ -204,17 +204,17 @@ func TestProgramsAdministerAClusterWithPublicNames(t *testing.T) {
 		result, err := clients[0].Reconfigure(ctx, change)
 		w, waiting := result.Waiting()
 		if err != nil || !waiting || w.Approvals != 1 || w.Needed != 2 {
-			t.Fatalf("got %q, %v", result.Value, err)
+			t.Fatalf("Reconfigure returned %q, %v; want a proposal with 1 of 2 approvals", result.Value, err)
 		}
 		open, err := clients[1].Proposals(ctx, false)
 		if err != nil || len(open) != 1 || open[0].ID != w.ID || !slices.Equal(open[0].Change.Settings, change.Settings) {
-			t.Fatalf("the proposals are %+v, %v", open, err)
+			t.Fatalf("Proposals returned %+v, %v; want only the proposed change", open, err)
 		}
 		if result, err = clients[1].Approve(ctx, w.ID); err != nil || !strings.HasPrefix(string(result.Value), "epoch 2") {
-			t.Errorf("got %q, %v", result.Value, err)
+			t.Errorf("Approve returned %q, %v; want epoch 2 to begin", result.Value, err)
 		}
 		if id, err := clients[1].AdminID(ctx); err != nil || id != second.ownID(t) {
-			t.Errorf("the client id is %q, %v", id, err)
+			t.Errorf("AdminID returned %q, %v; want the second administrator's own id", id, err)
 		}
 	})
 }

@@ -51,7 +51,7 @@ func TestAReceiptProvesAnOperationOffline(t *testing.T) {
 		} {
 			forged := strings.Replace(text, change[0], change[1], 1)
 			if forged == text {
-				t.Fatalf("no %s in %s", change[0], text)
+				t.Fatalf("cannot find %s in the receipt %s", change[0], text)
 			}
 			if change[0] == `"replica":1` { // The other three signatures are enough.
 				verify(exitOK, "signed by replicas 0 2 3", forged)
@@ -182,7 +182,7 @@ func TestVerifySuspectsAnOldFile(t *testing.T) {
 		b = newTestbed(receipt)
 		b.want(t, exitOK, "verify", "-", "-c", r.file)
 		if got := b.stderr.String(); strings.Contains(got, "epoch") {
-			t.Errorf("with a current file, verify says %q", got)
+			t.Errorf("with a current file, verify printed %q, want no hint about the epoch", got)
 		}
 	})
 }

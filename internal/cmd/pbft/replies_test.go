@@ -95,7 +95,7 @@ func TestRepliesCountOnceAndMustMatchAndComeFromKnownReplicas(t *testing.T) {
 				tally.add(r)
 			}
 			if got := len(agreed) == 1; got != tt.agreed {
-				t.Errorf("agreed: %t", got)
+				t.Errorf("agreement is %t, want the opposite", got)
 			}
 		})
 	}
@@ -116,7 +116,7 @@ func TestLateRepliesAreNotCountedForTheNextMessage(t *testing.T) {
 	second := tally.start(4, "4")
 	tally.add(late)
 	if len(first) != 1 || len(second) != 0 {
-		t.Errorf("got %d replies for the first message and %d for the second", len(first), len(second))
+		t.Errorf("got %d replies for the first message and %d for the second, want 1 and 0", len(first), len(second))
 	}
 }
 

@@ -52,7 +52,7 @@ func TestCommandsPrintOnlyDocumentedJSON(t *testing.T) {
 		want(t, r.json(t, exitOK, "sign", alice, "--number=3", "x"), "client", "alice")
 		want(t, r.json(t, exitOK, "token", "2"), "replica", "2")
 		if ids := fmt.Sprint(r.json(t, exitOK, "ids", "alice")); ids != "[alice]" {
-			t.Errorf("the ids are %s", ids)
+			t.Errorf("the ids are %s, want [alice]", ids)
 		}
 
 		receipt, state := filepath.Join(dir, "receipt.json"), filepath.Join(dir, "state.pbft")
@@ -78,7 +78,7 @@ func TestADryRunPredictsTheOutcomeAndChangesNothing(t *testing.T) {
 		r := startSigned(t, "ckpt_interval: 8")
 		first := actor{r, filepath.Join(filepath.Dir(r.file), adminKey), r.Config.Admins[0]}
 		second, desk, shop := r.newActor(t, "admin"), r.newActor(t, "desk"), r.newActor(t, "shop")
-		// both runs a command as a dry run and then in earnest, and returns the real outcome.
+		// both runs a command as a dry run and then for real, and returns the real outcome.
 		both := func(by actor, code int, status string, args ...string) any {
 			t.Helper()
 			args = append(args, "--key", by.file)
@@ -101,7 +101,7 @@ func TestADryRunPredictsTheOutcomeAndChangesNothing(t *testing.T) {
 		both(first, exitApplication, "rejected", "revoke", "nobody")
 		both(first, exitOK, "done", "grant", "desk", desk.key, "--rights=admin,read", "--ids=20")
 		both(first, exitApplication, "rejected", "grant", "shop", desk.key)
-		both(first, exitApplication, "rejected", "member", "set", "max_clients=1030") // Only the state shows that.
+		both(first, exitApplication, "rejected", "member", "set", "max_clients=1030") // Only replicas can check this.
 		both(first, exitOK, "done", "member", "set", setAdmins(first, second), "admin_quorum=2")
 
 		both(desk, exitApplication, "rejected", "grant", "shop", shop.key, "--ids=21")
@@ -146,7 +146,7 @@ func TestStatusWaitsUntilEveryReplicaIsHealthy(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		r.Restart(2)
 		if got := <-code; got != exitOK {
-			t.Fatalf("exit code %d: %s", got, &b.stderr)
+			t.Fatalf("got exit code %d, want 0: %s", got, &b.stderr)
 		}
 		for _, line := range clitest.Decode(t, b.stdout.String()) {
 			clitest.Want(t, line, "state", "normal", "votes", "true", "problems", "[]")

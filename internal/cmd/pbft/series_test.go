@@ -71,23 +71,23 @@ func TestBenchMeasuresASeries(t *testing.T) {
 			out := r.bench(t, append(strings.Fields(tt.args), "--json", figures, "--plot", drawing)...)
 			lines := strings.Split(strings.TrimSpace(out), "\n")
 			if len(lines) != 2+len(tt.labels) || !strings.HasPrefix(strings.TrimSpace(lines[1]), tt.first) {
-				t.Fatalf("%s prints\n%s", tt.args, out)
+				t.Fatalf("%s: want a title, a header and one line per point, got:\n%s", tt.args, out)
 			}
 			var reports []bench.Report
 			if err := json.Unmarshal(read(t, figures), &reports); err != nil || len(reports) != len(tt.labels) {
-				t.Fatalf("%d reports: %v", len(reports), err)
+				t.Fatalf("got %d reports and error %v, want one report per point", len(reports), err)
 			}
 			svg := read(t, drawing)
 			checkXML(t, svg)
 			for i, f := range reports {
 				if f.Requests == 0 || f.Errors != 0 || f.Throughput <= 0 || f.Latency.P50 <= 0 || f.CPU.Total <= 0 ||
 					f.TargetRate != tt.rates[i] {
-					t.Errorf("point %d of %s gives %+v", i, tt.args, f)
+					t.Errorf("point %d of %s has errors, missing figures or the wrong rate: %+v", i, tt.args, f)
 				}
 				line := strings.Fields(lines[2+i])
 				if len(line) != 9 || line[0] != tt.labels[i] || line[1] != fmt.Sprintf("%.0f", f.Throughput) ||
 					line[3] != fmt.Sprintf("%.2f", float64(f.Latency.P99)/1000) || line[8] != "0" {
-					t.Errorf("line %q of %+v", line, f)
+					t.Errorf("the line %q does not match the report %+v", line, f)
 				}
 				if label := ">" + tt.labels[i] + "</text>"; !strings.Contains(string(svg), label) {
 					t.Errorf("the drawing lacks %s", label)
@@ -116,7 +116,7 @@ func checkXML(t *testing.T, text []byte) {
 			return
 		}
 		if err != nil {
-			t.Fatalf("%d elements, then %v in\n%s", elements, err, text)
+			t.Fatalf("the XML is malformed after %d elements: %v\n%s", elements, err, text)
 		}
 		if _, ok := token.(xml.StartElement); ok {
 			elements++

@@ -33,7 +33,8 @@ func TestTheProxyListensOnThisMachineOnly(t *testing.T) {
 			warned := strings.Contains(b.stderr.String(), "WARNING") &&
 				strings.Contains(b.stderr.String(), "administrator's key")
 			if !listened || warned != public {
-				t.Errorf("%s: listened %v, standard error %q", addr, listened, &b.stderr)
+				t.Errorf("%s: listened is %v and stderr is %q; want it to listen, and to warn only if the address is public",
+					addr, listened, &b.stderr)
 			}
 		}
 	})
@@ -117,7 +118,7 @@ func TestTheProxyKeepsNoIdleSessions(t *testing.T) {
 		for _, c := range r.Status(0).GetCounters() {
 			// The last session is closed along with the next message.
 			if c.GetName() == "gateway_sessions" && c.GetValue() > 3 {
-				t.Errorf("%d sessions are open at the replica", c.GetValue())
+				t.Errorf("%d sessions are open at the replica, want at most 3", c.GetValue())
 			}
 		}
 	})
@@ -129,15 +130,15 @@ func TestTheProxyReportsTheViewAndIsNotReadyOnceRevoked(t *testing.T) {
 		ask := r.startProxy(t)
 		r.want(t, exitOK, "handover")
 		if got := ask("/request", `{"id":[1,0],"data":"a"}`); !strings.Contains(got, `"view":1`) {
-			t.Errorf("the reply in view 1 is %s", got)
+			t.Errorf("the reply is %s, want view 1", got)
 		}
 		if got := ask("/readyz", ""); !strings.HasPrefix(got, "200") {
-			t.Errorf("before the revocation: %s", got)
+			t.Errorf("before the revocation, /readyz returned %s, want 200", got)
 		}
 		r.want(t, exitOK, "revoke", "web")
 		time.Sleep(10 * time.Second)
 		if got := ask("/readyz", ""); !strings.HasPrefix(got, "503") || !strings.Contains(got, "was revoked") {
-			t.Errorf("after the revocation: %s", got)
+			t.Errorf("after the revocation, /readyz returned %s, want 503 and the reason", got)
 		}
 	})
 }

@@ -34,7 +34,7 @@ func TestErrorsOfAReplicaHaveNoControlCharacters(t *testing.T) {
 		b.main(append(args, "--replicas", addr))
 		out := b.stdout.String() + b.stderr.String()
 		if strings.ContainsAny(out, "\x1b\u202e") || !strings.Contains(out, `\nforged line`) {
-			t.Errorf("%q printed %q", args, out)
+			t.Errorf("%q printed %q, want the control characters escaped", args, out)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func TestStatusReportsTheProgressOfAStateTransfer(t *testing.T) {
 	s.StatusReason = "it is late"
 	whole := &pbftclient.Status{Replicas: []pbftclient.ReplicaStatus{{Claim: s}}}
 	if got := statusRemark(whole, nil, 0); got != "it is late; fetching the state at 128: 0 %, 2.0 MB" {
-		t.Errorf("remark %q", got)
+		t.Errorf("the remark is %q, want the reason followed by the progress", got)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestWatchRepeatsTheTableUntilItIsInterrupted(t *testing.T) {
 			return statusTable(s, before), nil
 		})
 		if tables := strings.Count(b.stdout.String(), "INDEX"); err != nil || tables < 2 || withLast[0] || !withLast[1] {
-			t.Errorf("%d tables, error %v", tables, err)
+			t.Errorf("got %d tables and error %v, want at least 2, with a previous status from the second on", tables, err)
 		}
 		if bytes.Contains(b.stdout.Bytes(), []byte(clearScreen)) {
 			t.Error("the screen was cleared although the output is not a terminal")

@@ -100,7 +100,7 @@ func (p *processes) order(i, number int, data string) uint64 {
 		r, err := http.Post(fmt.Sprintf("http://127.0.0.1:%d/request", p.ports[i]), "application/json",
 			strings.NewReader(body))
 		if err != nil {
-			p.awaitReady(i) // it was not listening yet
+			p.awaitReady(i) // The replica was not listening yet.
 			continue
 		}
 		text, _ := io.ReadAll(r.Body)
@@ -117,7 +117,7 @@ func (p *processes) order(i, number int, data string) uint64 {
 		}
 		p.awaitReady(i)
 	}
-	p.t.Fatalf("request %d is not answered", number)
+	p.t.Fatalf("request %d was not answered", number)
 	return 0
 }
 
@@ -143,7 +143,7 @@ func (p *processes) awaitReady(i int) {
 			}
 		}
 	}
-	p.t.Fatalf("replica %d does not become ready: %v", i, err)
+	p.t.Fatalf("replica %d did not become ready: %v", i, err)
 }
 
 // lines copies the log of a process to the test's log.
@@ -213,12 +213,12 @@ func TestKillingAllReplicasAtOnceLosesNothing(t *testing.T) {
 	}
 	for i := range dumps {
 		if dumps[i] != dumps[0] {
-			t.Errorf("replica %d holds %s, replica 0 %s", i, dumps[i], dumps[0])
+			t.Errorf("replica %d holds %s, but replica 0 holds %s", i, dumps[i], dumps[0])
 		}
 	}
 	for k := range number {
 		if n := strings.Count(dumps[0], fmt.Sprintf("[7,%d]", k)); n != 1 {
-			t.Errorf("request %d is in the history %d times", k, n)
+			t.Errorf("request %d is in the history %d times, want once", k, n)
 		}
 	}
 }
@@ -231,7 +231,7 @@ func (p *processes) settled(i int) (dump string) {
 			return dump
 		}
 	}
-	p.t.Fatalf("replica %d does not execute the last request: %s", i, dump)
+	p.t.Fatalf("replica %d did not execute the last request: %s", i, dump)
 	return dump
 }
 

@@ -69,7 +69,7 @@ func TestNewClustersRunTheNewestVersionOfTheUsersApplication(t *testing.T) {
 	expectRun(t, all, exitOK, []string{"--all"})
 	for _, o := range all.options {
 		if _, ok := o.StateMachine.(raffle); !ok || !strings.HasPrefix(o.Version, "raffle ") {
-			t.Errorf("replica %d runs %T as %q", o.Index, o.StateMachine, o.Version)
+			t.Errorf("replica %d runs %T with the version %q, want raffle", o.Index, o.StateMachine, o.Version)
 		}
 	}
 	assemble := []string{"assemble", "--dir", "0"}
@@ -85,7 +85,7 @@ func TestNewClustersRunTheNewestVersionOfTheUsersApplication(t *testing.T) {
 	for _, file := range []string{"keyed/pbft.yaml", "pbft.yaml", "0/pbft.yaml"} {
 		c, err := config.Load(file)
 		if err != nil || c.StateMachine != "app" || c.AppVersion != 3 || c.MaxStateBytes != 2<<20 {
-			t.Errorf("%s: got %+v and error %v", file, c, err)
+			t.Errorf("%s: got %+v and error %v, want the name, version and settings of the application", file, c, err)
 		}
 	}
 	expectRun(t, stock(), exitOK, []string{"config"}, "state_machine: app", "warning", "this program runs only")
@@ -187,7 +187,8 @@ func TestCompareFindsWhereAClusterHasSplit(t *testing.T) {
 	expectRun(t, stock(), exitFailed, seal, `state_machine is "app", but this program runs only`)
 	expectRun(t, own(), exitOK, seal, "sealed at")
 
-	// After a crash there are no effects, and the results were the same. Only the votes are left.
+	// Simulate a crash, which saves no effects. All replicas returned the same results, so only their votes show the
+	// split.
 	for _, name := range []string{"disputed", "effects"} {
 		matches, _ := filepath.Glob(filepath.Join(c.DataDir(0), "*", name))
 		for _, match := range matches {

@@ -52,7 +52,7 @@ func TestFourOrganisationsFoundACluster(t *testing.T) {
 		}
 		if fingerprint == "" || !strings.Contains(out, fingerprint) || strings.Count(out, "(yours)") != 2 ||
 			!strings.Contains(out, "3 must approve") {
-			t.Errorf("%s, want %s:\n%s", org, fingerprint, out)
+			t.Errorf("%s: want %s, two own keys and an admin quorum of 3, got:\n%s", org, fingerprint, out)
 		}
 	}
 	runs(t, exitOK, fingerprint, "fingerprint", "--dir", "d", "a/pbft.yaml")
@@ -60,7 +60,7 @@ func TestFourOrganisationsFoundACluster(t *testing.T) {
 	b := newTestbed(1, untilEnd, syscall.SIGTERM)
 	code := b.main([]string{"-i", "1", "-c", "b/pbft.yaml"})
 	if code != exitOK || b.options[0].KeyFile != filepath.Join("b", founderKey) {
-		t.Errorf("the start ends with exit code %d: %s", code, b.stderr.String())
+		t.Errorf("got exit code %d, want 0 and a start with the founder's key: %s", code, b.stderr.String())
 	}
 }
 

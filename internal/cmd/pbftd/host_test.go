@@ -14,12 +14,13 @@ import (
 // The tests of this package must never use the files of a cluster that the developer's shell points to.
 func init() {
 	for _, name := range []string{"PBFT_CONFIG", "PBFT_KEY", "PBFT_INDEX", "PBFT_DATA_DIR", "PBFT_LISTEN"} {
-		_ = os.Unsetenv(name) // It cannot fail for these names.
+		_ = os.Unsetenv(name) // Unsetenv cannot fail for these names.
 	}
 }
 
 // enterHost changes to a new directory with the configuration of a cluster with keys, and with the given key files.
-// keys maps each file's name to the file of the cluster that it is copied from, or to "" for an unknown key.
+// keys maps the name of each key file to the cluster's file from which it is copied, or to "" for a key that the
+// cluster does not know.
 func enterHost(t *testing.T, keys map[string]string) {
 	t.Helper()
 	cluster := t.TempDir()
@@ -48,7 +49,7 @@ func startOne(t *testing.T, args ...string) replica.Options {
 	t.Helper()
 	b := newTestbed(1, untilEnd, syscall.SIGTERM)
 	if code := b.main(append([]string{}, args...)); code != exitOK || len(b.options) != 1 {
-		t.Fatalf("%q: exit code %d, %d replicas: %s", args, code, len(b.options), &b.stderr)
+		t.Fatalf("%q: got exit code %d and %d replicas, want 0 and 1: %s", args, code, len(b.options), &b.stderr)
 	}
 	return b.options[0]
 }
@@ -101,7 +102,7 @@ func TestAReplicaDoesNotGuessItsIndex(t *testing.T) {
 			enterHost(t, keys)
 			b := newTestbed(1, untilEnd, syscall.SIGTERM)
 			if code := b.main([]string{}); code != exitUsage || !strings.Contains(b.stderr.String(), want) {
-				t.Errorf("exit code %d: %s", code, &b.stderr)
+				t.Errorf("got exit code %d, want 2 and an explanation; stderr: %s", code, &b.stderr)
 			}
 		})
 	}
@@ -117,12 +118,14 @@ func TestFlagsOverrideTheEnvironmentWhichOverridesTheFile(t *testing.T) {
 	t.Setenv("PBFT_DATA_DIR", "env-data")
 	t.Setenv("PBFT_LISTEN", ":30000")
 	if o := startOne(t); o.Index != 1 || o.Config.DataDir != "env-data" || o.Config.Listen != "0.0.0.0" {
-		t.Errorf("environment: replica %d, data_dir %q, listen %q", o.Index, o.Config.DataDir, o.Config.Listen)
+		t.Errorf("got replica %d, data_dir %q and listen %q, want the values from the environment",
+			o.Index, o.Config.DataDir, o.Config.Listen)
 	}
 	t.Setenv("PBFT_CONFIG", "absent.yaml")
 	o := startOne(t, "-c", "shared.yaml", "--key", "flag.pem", "--data-dir", "flag-data", "--listen", "[::1]")
 	if o.Index != 3 || o.Config.DataDir != "flag-data" || o.Config.Listen != "::1" {
-		t.Errorf("flags: replica %d, data_dir %q, listen %q", o.Index, o.Config.DataDir, o.Config.Listen)
+		t.Errorf("got replica %d, data_dir %q and listen %q, want the values from the flags",
+			o.Index, o.Config.DataDir, o.Config.Listen)
 	}
 }
 
@@ -131,7 +134,7 @@ func TestAllIgnoresTheVariablesForASingleReplica(t *testing.T) {
 	t.Setenv("PBFT_KEY", "alice.pem")
 	b := newTestbed(4, untilEnd, syscall.SIGTERM)
 	if code := b.main([]string{"--all", "-c", sample}); code != exitOK || len(b.options) != 4 {
-		t.Errorf("exit code %d, %d replicas: %s", code, len(b.options), &b.stderr)
+		t.Errorf("got exit code %d and %d replicas, want 0 and 4: %s", code, len(b.options), &b.stderr)
 	}
 }
 
@@ -148,7 +151,7 @@ func TestInvalidHostSettingsAreRefused(t *testing.T) {
 			t.Setenv(tt.name, tt.value)
 			b := newTestbed(1, untilEnd, syscall.SIGTERM)
 			if code := b.main([]string{"-c", sample}); code != exitUsage || !strings.Contains(b.stderr.String(), tt.want) {
-				t.Errorf("exit code %d: %s", code, &b.stderr)
+				t.Errorf("got exit code %d, want 2 and an explanation; stderr: %s", code, &b.stderr)
 			}
 		})
 	}

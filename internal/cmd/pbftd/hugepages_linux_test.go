@@ -15,7 +15,7 @@ import (
 func TestTheHeapUsesHugePages(t *testing.T) {
 	mode, err := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled")
 	if err != nil || !bytes.Contains(mode, []byte("[madvise]")) {
-		t.Skipf("transparent huge pages are %q here (%v), not given on advice", mode, err)
+		t.Skipf("the mode of transparent huge pages is %q (error: %v), but the test needs madvise", mode, err)
 	}
 	t.Setenv("GODEBUG", "") // TestMain has turned huge pages off.
 	adviseHugePages()

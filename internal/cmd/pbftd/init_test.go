@@ -23,17 +23,17 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 	file := filepath.Join(dir, "pbft.yaml")
 	if out := b.stdout.String(); !strings.Contains(out, "private key of replica 3, which only localhost may have") ||
 		!strings.Contains(out, "--all -c "+file) {
-		t.Errorf("the output is %s", out)
+		t.Errorf("the output lacks the key files or the start command: %s", out)
 	}
 	cfg, err := config.Load(file)
 	if err != nil || !cfg.Keyed() || cfg.Derived() {
-		t.Fatalf("keyed %t, %v", cfg.Keyed(), err)
+		t.Fatalf("got keyed %t and error %v, want a configuration with keys and an explicit cluster id", cfg.Keyed(), err)
 	}
 	if cfg.RulesVersion != rules.Latest {
 		t.Errorf("rules_version is %d, want %d", cfg.RulesVersion, rules.Latest)
 	}
 	if want := filepath.Join(dir, "data"); cfg.DataDir != want {
-		t.Errorf("its data is in %s, want %s", cfg.DataDir, want)
+		t.Errorf("data_dir is %s, want %s", cfg.DataDir, want)
 	}
 	for i, n := range cfg.Nodes {
 		k := newTestbed(0, untilEnd)
@@ -47,16 +47,16 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 	}
 	for i, o := range all.options {
 		if o.KeyFile != filepath.Join(dir, "replica-"+string(rune('0'+i))+".pem") {
-			t.Errorf("replica %d has the key file %q", i, o.KeyFile)
+			t.Errorf("replica %d has the wrong key file %q", i, o.KeyFile)
 		}
 	}
 	if out := all.stdout.String(); !strings.Contains(out, "-c "+file+" submit 'hello'") {
-		t.Errorf("the output is %s", out)
+		t.Errorf("the output does not suggest a submit command: %s", out)
 	}
 	again := newTestbed(0, untilEnd)
 	if code := again.main([]string{"init", dir}); code != exitFailed ||
 		!strings.Contains(again.stderr.String(), "already exists") {
-		t.Errorf("second init: exit code %d, %s", code, again.stderr.String())
+		t.Errorf("a second init gave exit code %d, want a refusal to overwrite: %s", code, again.stderr.String())
 	}
 }
 
@@ -75,7 +75,7 @@ func TestInitChoosesTheApplication(t *testing.T) {
 	dir, b := filepath.Join(t.TempDir(), "c"), newTestbed(0, untilEnd)
 	code := b.main([]string{"init", dir, "--app", "redis"})
 	if code != cli.ExitInvalid || !strings.Contains(b.stderr.String(), `etcd, kv, log, got "redis"`) || exists(dir) {
-		t.Errorf("an unknown application gave exit code %d: %s", code, b.stderr.String())
+		t.Errorf("an unknown application gave exit code %d, want 2 and no files: %s", code, b.stderr.String())
 	}
 }
 

@@ -148,10 +148,10 @@ func TestLogToFileMeansWhatItSays(t *testing.T) {
 					t.Errorf("log_2: %v, want a file: %t", err, tt.file)
 				}
 				if tt.file && (!strings.Contains(string(text), "replica=2") || b.stderr.Len() > 0) {
-					t.Errorf("log_2 is %q, stderr %q", text, &b.stderr)
+					t.Errorf("log_2 is %q and stderr is %q, want the log in the file only", text, &b.stderr)
 				}
 				if debug := b.options[0].Logger.Enabled(t.Context(), -4); debug != tt.file {
-					t.Errorf("level debug: %t", debug)
+					t.Errorf("debug logging is %t, want it only when logging to a file", debug)
 				}
 			})
 		})
@@ -167,11 +167,12 @@ func TestOneReplicaRunsUntilASignal(t *testing.T) {
 			}
 			if len(b.options) != 1 || b.options[0].Index != 3 || b.options[0].Config.CheckpointInterval != 10 ||
 				b.options[0].Version == "" {
-				t.Errorf("options %+v", b.options)
+				t.Errorf("got the options %+v, want replica 3 with the sample configuration and a version", b.options)
 			}
 			if b.stdout.Len() > 0 || !strings.Contains(b.stderr.String(), "development keys") ||
 				!strings.Contains(b.stderr.String(), "pipeline was lowered") {
-				t.Errorf("stdout %q, stderr %q", &b.stdout, &b.stderr)
+				t.Errorf("stdout is %q and stderr is %q, want only the two notes about the configuration, on stderr",
+					&b.stdout, &b.stderr)
 			}
 		}
 	})
@@ -221,7 +222,7 @@ func TestASecondSignalEndsTheProcessOnceTheViewIsHandedOver(t *testing.T) {
 			b.exit = func(c int) { code = c; close(release) }
 			b.main([]string{"-i", "0", "-c", sample})
 			if took := time.Since(began); code != exitInterrupted || took != handOverTime {
-				t.Errorf("%v: exit code %d after %s", s, code, took)
+				t.Errorf("%v: got exit code %d after %s, want 130 after handOverTime", s, code, took)
 			}
 		})
 	}
@@ -231,7 +232,7 @@ func TestASecondSignalIsHarmlessIfTheReplicaStopsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTestbed(1, untilEnd, syscall.SIGTERM, syscall.SIGTERM)
 		if code := b.main([]string{"-i", "0", "-c", sample}); code != exitOK {
-			t.Errorf("exit code %d", code)
+			t.Errorf("got exit code %d, want 0", code)
 		}
 	})
 }
@@ -249,7 +250,7 @@ func TestASignalEndsAReplicaThatStillReadsItsDisk(t *testing.T) {
 		b.main([]string{"-i", "0", "-c", sample})
 		if s := b.stderr.String(); !strings.Contains(s, "server: exit code 0\n") ||
 			!strings.Contains(s, "signal=terminated") {
-			t.Errorf("stderr %q", s)
+			t.Errorf("stderr is %q, want the signal and exit code 0", s)
 		}
 	})
 }
@@ -264,17 +265,17 @@ func TestOneHaltedReplicaDoesNotStopTheOthers(t *testing.T) {
 		return untilEnd(ctx)
 	}, syscall.SIGTERM)
 	if code := b.main([]string{"--all", "-c", sample}); code != exitFailed {
-		t.Errorf("exit code %d", code)
+		t.Errorf("got exit code %d, want 1", code)
 	}
 	if !strings.Contains(b.stderr.String(), "server: agreement violated\n") {
-		t.Errorf("stderr %q", &b.stderr)
+		t.Errorf("stderr is %q, want the halted replica's error", &b.stderr)
 	}
 }
 
 func TestProcessEndsWhenEveryReplicaHalted(t *testing.T) {
 	b := newTestbed(1, func(context.Context) error { return errors.New("halted") })
 	if code := b.main([]string{"-i", "0", "-c", sample}); code != exitFailed {
-		t.Errorf("exit code %d", code)
+		t.Errorf("got exit code %d, want 1", code)
 	}
 }
 
@@ -289,14 +290,14 @@ func TestPortInUseIsNamed(t *testing.T) {
 	b := newTestbed(1, untilEnd)
 	b.start = func(o replica.Options) (runner, error) { return replica.New(o) }
 	if code := b.main([]string{"-i", "0", "-c", file}); code != exitFailed {
-		t.Errorf("exit code %d", code)
+		t.Errorf("got exit code %d, want 1", code)
 	}
 	if !strings.Contains(b.stderr.String(), ln.Addr().String()) {
 		t.Errorf("stderr lacks %s: %q", ln.Addr(), &b.stderr)
 	}
 	b = newTestbed(1, untilEnd)
 	if code := b.main([]string{"-i", "0", "-c", sample, "--pprof", ln.Addr().String()}); code != exitFailed {
-		t.Errorf("exit code %d for a port in use by --pprof", code)
+		t.Errorf("got exit code %d with the --pprof port in use, want 1", code)
 	}
 }
 
@@ -339,10 +340,11 @@ func TestWrongUseIsRefusedWithCode2(t *testing.T) {
 	} {
 		b := newTestbed(1, untilEnd)
 		if code := b.main(tt.args); code != exitUsage {
-			t.Errorf("%q: exit code %d", tt.args, code)
+			t.Errorf("%q: got exit code %d, want 2", tt.args, code)
 		}
 		if !strings.Contains(b.stderr.String(), tt.want) || len(b.options) > 0 {
-			t.Errorf("%q: started %d, stderr\n%s\nwant\n%s", tt.args, len(b.options), &b.stderr, tt.want)
+			t.Errorf("%q: started %d replicas and printed\n%s\nwant none started, and\n%s",
+				tt.args, len(b.options), &b.stderr, tt.want)
 		}
 	}
 }
@@ -353,7 +355,7 @@ func TestWithoutAFileAllReplicasRunAndSayWhereEverythingIs(t *testing.T) {
 	b := newTestbed(1, untilEnd)
 	if code := b.main([]string{"-i", "0"}); code != exitUsage ||
 		!strings.Contains(b.stderr.String(), "start with --all, which creates one") {
-		t.Errorf("one replica without a file: exit code %d, %s", code, &b.stderr)
+		t.Errorf("one replica without a file gave exit code %d, want 2 and advice to use --all: %s", code, &b.stderr)
 	}
 	for _, first := range []bool{true, false} {
 		b := newTestbed(4, untilEnd, syscall.SIGTERM)
@@ -362,7 +364,7 @@ func TestWithoutAFileAllReplicasRunAndSayWhereEverythingIs(t *testing.T) {
 		}
 		if says := strings.Contains(b.stdout.String(),
 			"Created "+dir+"/pbft.yaml, which describes a cluster on this machine.\n"); says != first {
-			t.Errorf("first start: %t, reports creating a file: %t", first, says)
+			t.Errorf("first start is %t, but reporting a new file is %t; want them equal", first, says)
 		}
 		if !strings.Contains(b.stdout.String(), "The data is kept in "+dir+"/data.") {
 			t.Errorf("the output does not say where the data is kept:\n%s", &b.stdout)
@@ -373,7 +375,7 @@ func TestWithoutAFileAllReplicasRunAndSayWhereEverythingIs(t *testing.T) {
 	}
 	b = newTestbed(1, untilEnd, syscall.SIGTERM)
 	if code := b.main([]string{"--all"}); code != exitOK || len(b.options) != 1 {
-		t.Errorf("the user's own file: exit code %d, %d replicas", code, len(b.options))
+		t.Errorf("with the user's own file, got exit code %d and %d replicas, want 0 and 1", code, len(b.options))
 	}
 }
 
@@ -402,7 +404,7 @@ func TestConfigPrintsWhatTakesEffect(t *testing.T) {
 		"\nmax_batch_bytes: 1 MiB ",
 	} {
 		if !strings.Contains(b.stdout.String(), want) {
-			t.Errorf("lacks %q:\n%s", want, &b.stdout)
+			t.Errorf("the output lacks %q:\n%s", want, &b.stdout)
 		}
 	}
 	printed, err := config.Parse("printed", []byte(b.stdout.String()))
@@ -420,7 +422,7 @@ func TestConfigSaysWhenAnAddressWouldBeRefused(t *testing.T) {
 		t.Fatalf("exit code %d: %s", code, &b.stderr)
 	}
 	if !strings.Contains(b.stdout.String(), `# refused without --insecure: nodes[0].host must be a loopback address`) {
-		t.Errorf("%s", &b.stdout)
+		t.Errorf("the output lacks the note about --insecure:\n%s", &b.stdout)
 	}
 }
 
@@ -431,7 +433,7 @@ func TestVersionAndHelpAreOnStdout(t *testing.T) {
 	} {
 		b := newTestbed(1, untilEnd)
 		if code := b.main(strings.Fields(args)); code != exitOK || !strings.Contains(b.stdout.String(), want) {
-			t.Errorf("%s: exit code %d, stdout %q", args, code, &b.stdout)
+			t.Errorf("%s: got exit code %d and stdout %q, want 0 and the version or help text", args, code, &b.stdout)
 		}
 	}
 }

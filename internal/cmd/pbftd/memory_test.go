@@ -89,10 +89,10 @@ func TestGOMEMLIMITWinsOverTheContainer(t *testing.T) {
 		t.Errorf("in a container of 640 MiB the runtime gets %d MiB, want 576", got/mib)
 	}
 	if got := chooseLimit("1GiB", 1024*mib, root).forRuntime(); got != 1024*mib {
-		t.Errorf("with GOMEMLIMIT=1GiB the runtime gets %d MiB", got/mib)
+		t.Errorf("with GOMEMLIMIT=1GiB the runtime gets %d MiB, want 1024", got/mib)
 	}
 	if got := chooseLimit("off", math.MaxInt64, root); got.bytes != 0 {
-		t.Errorf("with GOMEMLIMIT=off the limit is %+v", got)
+		t.Errorf("with GOMEMLIMIT=off the limit is %+v, want none", got)
 	}
 }
 
@@ -119,10 +119,11 @@ func TestALimitLowersTheDefaultCachesOrLeadsToAWarning(t *testing.T) {
 		before := cfg.Digest()
 		memoryLimit{tt.limit * mib, "a file"}.fit(cfg, tt.replicas, slog.New(slog.NewTextHandler(&out, nil)))
 		if cfg.HistoryBytes != tt.history*mib || cfg.ResultCache != tt.results*mib || cfg.Digest() != before {
-			t.Errorf("%+v: the history has %d MiB and the result cache %d", tt, cfg.HistoryBytes/mib, cfg.ResultCache/mib)
+			t.Errorf("%+v: got a history of %d MiB and a result cache of %d MiB, or the digest has changed",
+				tt, cfg.HistoryBytes/mib, cfg.ResultCache/mib)
 		}
 		if log := out.String(); strings.Contains(log, "WARN") != (tt.warning != "") || !strings.Contains(log, tt.warning) {
-			t.Errorf("%+v: the log has\n%s", tt, log)
+			t.Errorf("%+v: the log has a missing or unexpected warning:\n%s", tt, log)
 		}
 	}
 }

@@ -42,12 +42,12 @@ func TestPprofServesProfilesUntilItIsStopped(t *testing.T) {
 	}
 	defer res.Body.Close()
 	if body, err := io.ReadAll(res.Body); err != nil || !strings.HasPrefix(string(body), "goroutine profile:") {
-		t.Errorf("%v, body %.40q", err, body)
+		t.Errorf("got error %v and the body %.40q, want a goroutine profile", err, body)
 	}
 	stop()
 	if res, err := http.Get(url); err == nil {
 		res.Body.Close()
-		t.Error("serves after the stop")
+		t.Error("the server still answers after stop was called")
 	}
 }
 

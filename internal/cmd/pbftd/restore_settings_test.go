@@ -67,7 +67,7 @@ func TestRestoreTakesItsSettingsFromTheBackup(t *testing.T) {
 	wantRestore(t, exitOK, []string{dir}, "keys that have since been retired", last.Admins[0], "max_clients         20000")
 	next := mustLoad(t, filepath.Join(dir, defaultConfig))
 	if next.MaxClients != 20000 || !slices.Equal(next.Admins[1:], last.Admins) || next.RulesVersion != last.RulesVersion {
-		t.Errorf("the new cluster has %v", next.Agreed())
+		t.Errorf("the new cluster has %v, want the settings in the backup", next.Agreed())
 	}
 	wantRestore(t, exitFailed, []string{dir}, "already exists")
 
@@ -99,7 +99,7 @@ func TestRestoreLeavesOtherFilesAlone(t *testing.T) {
 		touch(t, dir, names...)
 		wantRestore(t, exitFailed, []string{dir}, "already exists")
 		if entries, err := os.ReadDir(dir); err != nil || len(entries) != len(names) {
-			t.Errorf("of %q, %v are left: %v", names, entries, err)
+			t.Errorf("the directory held %q and now holds %v (error: %v), want it unchanged", names, entries, err)
 		}
 	}
 }
@@ -129,7 +129,7 @@ func TestRestoreWarnsIfOnePartyGetsAClusterOfSeveral(t *testing.T) {
 				crypto.FormatPublicKey(identity.Public(admin)), strings.TrimPrefix(other[0], ", key: "))
 			c := replicatest.StartWith(t, t.TempDir(), files, lines, extra)
 			c.Admin = admin
-			c.RestartAll() // The new connections show that key.
+			c.RestartAll() // The new connections present the administrator's key.
 			return c
 		})
 		b := newTestbed(0, untilEnd)
@@ -137,7 +137,7 @@ func TestRestoreWarnsIfOnePartyGetsAClusterOfSeveral(t *testing.T) {
 		out, warning := b.stdout.String(), b.stderr.String()
 		if code != exitOK || !strings.Contains(out, "one of 3 administrators, of whom 2 must approve") ||
 			!strings.Contains(warning, "you now hold the keys of all 4 replicas") {
-			t.Errorf("exit code %d:\n%s%s", code, out, warning)
+			t.Errorf("got exit code %d, want 0 and a warning that one party holds all keys:\n%s%s", code, out, warning)
 		}
 	})
 }

@@ -52,7 +52,7 @@ func TestRestoreMakesAClusterThatRuns(t *testing.T) {
 		if out := b.stdout.String(); !strings.Contains(out,
 			"Start it: go run ./server --all -c "+filepath.Join(dir, "pbft.yaml")) ||
 			!strings.Contains(out, "It begins with the state after batch 128, of ") {
-			t.Errorf("it says %s", out)
+			t.Errorf("the output lacks the start command or the backup's summary: %s", out)
 		}
 		text, err := os.ReadFile(filepath.Join(dir, "pbft.yaml"))
 		if err != nil {
@@ -60,7 +60,7 @@ func TestRestoreMakesAClusterThatRuns(t *testing.T) {
 		}
 		cfg, err := config.Parse("new", text)
 		if err != nil || cfg.ClientWindow != 256 || cfg.DataDir != filepath.Join(dir, "data") {
-			t.Fatalf("%v, %s", err, text)
+			t.Fatalf("got error %v, want the backup's settings and a data_dir in the new directory:\n%s", err, text)
 		}
 		// Leave out the nodes, because the test's cluster uses different ports.
 		settings, rest, _ := strings.Cut(string(text), "nodes:\n")
@@ -93,7 +93,7 @@ func TestRestoreForHostsThatHaveKeys(t *testing.T) {
 		}
 		cfg, err := config.Load(filepath.Join(dir, "pbft.yaml"))
 		if err != nil || cfg.DataDir != "data" || len(cfg.Admins) != 2 || cfg.Nodes[3].Addr() != "d.example:30000" {
-			t.Errorf("%+v, %v", cfg, err)
+			t.Errorf("got %+v and error %v, want the given hosts, a relative data_dir and two administrators", cfg, err)
 		}
 
 		// Restoring a single replica, as its host would, yields the same state.
@@ -113,7 +113,7 @@ func TestRestoreForHostsThatHaveKeys(t *testing.T) {
 		}
 		if vote := strings.TrimSpace(one.stdout.String()); !strings.Contains(
 			string(must(os.ReadFile(filepath.Join(dir, "pbft.yaml")))), vote) {
-			t.Errorf("it printed the vote %s, which is missing from the whole cluster's file", vote)
+			t.Errorf("restore printed the vote %s, which is missing from the whole cluster's file", vote)
 		}
 	})
 }

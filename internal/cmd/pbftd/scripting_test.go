@@ -21,7 +21,7 @@ func runJSON(t *testing.T, code int, args ...string) map[string]any {
 	t.Helper()
 	values := clitest.Decode(t, runs(t, code, "", append(args, "--json")...))
 	if len(values) != 1 {
-		t.Fatalf("%q prints %d values", args, len(values))
+		t.Fatalf("%q printed %d values, want 1", args, len(values))
 	}
 	return values[0].(map[string]any)
 }
@@ -82,7 +82,7 @@ func TestDryRunsOfRestoreAndSealWriteNothing(t *testing.T) {
 		dry := runJSON(t, exitOK, append(seal, "--dry-run")...)
 		absent(cfg.DataDir)
 		if dry["vote"] != nil || !strings.Contains(fmt.Sprint(dry["differences"]), "7777") {
-			t.Errorf("the dry run says %v", dry)
+			t.Errorf("the dry run printed %v, want no vote and the changed max_clients", dry)
 		}
 		want(t, runJSON(t, exitOK, seal...), "state", dry["state"].(string), "dir", dry["dir"].(string))
 		runs(t, exitFailed, "a data_dir of its own", append(seal, "--dry-run")...)

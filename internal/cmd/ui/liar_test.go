@@ -15,7 +15,8 @@ import (
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
-// fourReplicas returns a snapshot in which all replicas agree, until lie edits the status of replica 3.
+// fourReplicas returns a snapshot in which all replicas agree, except for the changes that lie makes to the status of
+// replica 3.
 func fourReplicas(t *testing.T, lie func(*pbftv1.GetStatusResponse)) *snapshot {
 	members, err := membership.FromFile(&config.Config{Nodes: make([]config.Node, 4)})
 	if err != nil {
@@ -59,7 +60,8 @@ func TestOneReplicaCannotChangeTheFiguresAndIsNamed(t *testing.T) {
 		o := summarise(s)
 		rate, _ := s.reached(throughput)
 		if *o.Position != (position{View: 5, Primary: 1}) || *o.Executed != 200 || rate != 10000 {
-			t.Errorf("%s: the page shows %+v, batch %d and the rate %d", want, *o.Position, *o.Executed, rate)
+			t.Errorf("%s: the page shows %+v, batch %d and the rate %d, want the correct replicas' figures",
+				want, *o.Position, *o.Executed, rate)
 		}
 		if len(o.Problems) != 1 || !strings.HasPrefix(o.Problems[0].Text+" "+o.Problems[0].Quote, want) ||
 			len(o.Problems[0].Quote) > 2*maxQuoted || o.Verdict.Level != levelWarning {
@@ -158,12 +160,12 @@ func TestAnInventedTraceCannotBreakADiagramOrMoveTheOthersFar(t *testing.T) {
 			for _, a := range d.Arrows {
 				honest := a.From != liar && a.To != liar
 				if a.End < a.Start || honest && a.End-a.Start > 1000+2*20000 {
-					t.Fatalf("round %d: the diagram has the arrow %+v", round, a)
+					t.Fatalf("round %d: the arrow %+v points backwards or is too long", round, a)
 				}
 			}
 			text, err := json.Marshal(d)
 			if err != nil || strings.Contains(string(text), "script") {
-				t.Fatalf("round %d: %v: %s", round, err, text)
+				t.Fatalf("round %d: got error %v, want JSON without the liar's text: %s", round, err, text)
 			}
 		}
 	}
@@ -175,7 +177,7 @@ func TestAReplicaThatKeepsChangingItsStoryCannotFillTheJournal(t *testing.T) {
 		j.update(fourReplicas(t, func(s *pbftv1.GetStatusResponse) { s.Status = pbftv1.ReplicaStatus(4 + i%2) }))
 	}
 	if len(j.entries) != maxEntriesEach+1 || !strings.Contains(j.entries[0].Text, "started to watch") {
-		t.Errorf("the journal is %v", j.entries)
+		t.Errorf("the journal is %v, want its first entry and maxEntriesEach more", j.entries)
 	}
 }
 
@@ -192,11 +194,11 @@ func TestTheJournalReportsOnlyChangesOfMembersThatHappenWhileItWatches(t *testin
 	}
 	update(false, 4) // The file is out of date.
 	if got := update(true, 5); strings.Contains(got, "member") || strings.Contains(got, "Replica 4") {
-		t.Errorf("after the first answers, the journal is %s", got)
+		t.Errorf("after the first answers, the journal is %s, want no change of members", got)
 	}
 	got := update(true, 6)
 	if !strings.Contains(got, "Replica 6 has become a member") || !strings.Contains(got, "Replica 5 is no longer") {
-		t.Errorf("after a change, the journal is %s", got)
+		t.Errorf("after a change, the journal is %s, want replica 6 added and replica 5 removed", got)
 	}
 }
 
@@ -210,7 +212,7 @@ func TestAViewChangeIsNoLongerNewsInTheNextEpoch(t *testing.T) {
 		}
 		j.update(s)
 		if news := slices.ContainsFunc(j.entries, func(e entry) bool { return e.ViewChange }); news != (at.View == 6) {
-			t.Errorf("at %+v, the journal is %v", at, j.entries)
+			t.Errorf("at %+v, the journal is %v, want a view change flagged only in view 6", at, j.entries)
 		}
 	}
 }
@@ -226,6 +228,6 @@ func TestAReplicaAnswersAgainEvenIfItIsFirstSeenStarting(t *testing.T) {
 		j.update(s)
 	}
 	if got := fmt.Sprint(j.entries); strings.Count(got, "Replica 3 answers again") != 1 {
-		t.Errorf("the journal is %s", got)
+		t.Errorf("the journal is %s, want one entry saying that replica 3 answers again", got)
 	}
 }

@@ -136,7 +136,7 @@ func TestThePageShowsARequestAndThenAViewChange(t *testing.T) {
 				line, _ := bufio.NewReader(log).ReadString('\n')
 				_ = log.Close()
 				if !strings.Contains(line, `"op":"put \u003cb\u003e \\x1b\\u202e","result":"OK"`) {
-					t.Errorf("the log begins with %s", line)
+					t.Errorf("the log begins with %s, want the escaped operation and its result", line)
 				}
 
 				c.StopReplica(0)
@@ -145,7 +145,7 @@ func TestThePageShowsARequestAndThenAViewChange(t *testing.T) {
 				d = call[*diagram](l, "GET", "/api/view-change", "")
 				if d == nil || !strings.Contains(d.Summary, "Replica 1 took over as the primary from replica 0") ||
 					!strings.Contains(d.Summary, "the primary stepped down") {
-					t.Fatalf("the view change is %+v", d)
+					t.Fatalf("the view change is %+v, want a handover from replica 0 to replica 1", d)
 				}
 				c.StopReplica(3)
 				l.await("Only 2 of 4 replicas can be seen to vote")
@@ -207,12 +207,12 @@ func TestAReplicaThatHangsDelaysNothing(t *testing.T) {
 		began := time.Now()
 		d := l.submit("hello")
 		if took := time.Since(began); took > time.Second || !d.Lanes[4].Silent {
-			t.Errorf("the diagram took %v, and has the lanes %+v", took, d.Lanes)
+			t.Errorf("the diagram took %v and has the lanes %+v, want at most 1s and replica 3 silent", took, d.Lanes)
 		}
 		o := l.await("working with 3 of 4 replicas")
 		if len(o.Problems) != 2 || o.Problems[0].Text != "Replica 3 does not answer." ||
 			!strings.Contains(o.Problems[1].Text, "cut off only from this machine") {
-			t.Errorf("the problems are %q", o.Problems)
+			t.Errorf("the problems are %q, want replica 3 reported as silent and possibly cut off", o.Problems)
 		}
 		testport.Shape(t, c.Addr(3), testport.Link{})
 	})
