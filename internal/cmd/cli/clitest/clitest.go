@@ -37,8 +37,8 @@ func RequireFlag(t *testing.T, root *cobra.Command, flag string, exceptions ...s
 	walk(root, "")
 }
 
-// Decode returns the JSON values in a command's standard output. It fails the test unless there is at least one, each
-// is on a line of its own, and docs/scripting.md names all their keys.
+// Decode returns the JSON values in a command's standard output. It fails the test unless there is at least one value,
+// each value is on a line of its own, and docs/scripting.md names every key.
 func Decode(t *testing.T, stdout string) (values []any) {
 	t.Helper()
 	page := readPage(t)
@@ -56,8 +56,8 @@ func Decode(t *testing.T, stdout string) (values []any) {
 	return values
 }
 
-// Want fails the test unless the object v has the given values, which are pairs of a key and its value as fmt prints
-// it.
+// Want fails the test unless the JSON object v has the given fields. pairs alternates between keys and the expected
+// values, formatted as by fmt.Sprint.
 func Want(t *testing.T, v any, pairs ...string) {
 	t.Helper()
 	object, _ := v.(map[string]any)
