@@ -1,4 +1,4 @@
-// Command client is pbft under its original name.
+// Command client is the pbft command under its original name.
 package main
 
 import (

@@ -1,9 +1,9 @@
 // Package pbftbackup takes and verifies backups of a cluster, as "pbft backup" does. "pbftd restore" makes a new
 // cluster from one.
 //
-// A backup holds the application's state, the grants, and which requests of each client were executed. It comes from a
-// single replica, which need not be trusted, because the signatures of a quorum prove the state. If a replica sends
-// anything else, the next one is asked.
+// A backup holds the application's state, the grants, and the record of which requests have been executed for each
+// client. It comes from a single replica, which need not be trusted, because the signatures of a quorum prove the
+// state. If that replica sends an invalid backup, the next one is asked.
 //
 // This is a package of its own because verifying a state takes code that most users of package pbftclient do not need.
 package pbftbackup
@@ -32,7 +32,7 @@ type Options struct {
 	// new one. It is meant for a cluster that has too few replicas left to make progress. Verify ignores it.
 	Stable bool
 
-	// ConfigName is what warnings call the configuration, usually the name of its file.
+	// ConfigName is the name by which warnings refer to the configuration, usually the name of its file.
 	ConfigName string
 }
 
@@ -55,17 +55,18 @@ type Info struct {
 	Admins   []string
 	Settings []config.Value
 
-	Summary string // Summary describes the backup for people, in one line.
+	Summary string // Summary is a one-line, human-readable description of the backup.
 	Details string // Details describes its contents and why it is trusted, in several lines.
 
 	// Warnings says what the backup is known to lack, and whether the configuration is unsuitable for restoring it.
 	Warnings []string
 
-	// Failures holds the errors of the replicas that were asked first, and did not send a valid backup.
+	// Failures holds the errors of any replicas that were tried earlier and did not send a valid backup.
 	Failures []error
 }
 
-// count counts a piece of the state. keys returns the number of keys in a piece of the application's state.
+// count adds a piece of the state to i.Keys or i.Clients. It calls keys to get the number of keys in a piece of the
+// application's state.
 func (i *Info) count(kind message.Component, keys func() uint64) {
 	switch kind {
 	case message.Application:
@@ -125,8 +126,8 @@ func take(
 	return j.info, nil
 }
 
-// Verify reads a backup to its end and checks all of it, without contacting the cluster. cfg is a configuration of the
-// cluster that was backed up, whose keys must prove the state. It may be older or somewhat newer than the backup.
+// Verify reads a backup to its end and verifies all of it, without contacting the cluster. cfg is a configuration of
+// the cluster that was backed up, whose keys must prove the state. It may be older or somewhat newer than the backup.
 func Verify(in io.Reader, cfg *config.Config, o Options) (*Info, error) {
 	r, err := backup.NewReader(in, cfg)
 	if err != nil {

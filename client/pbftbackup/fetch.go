@@ -167,8 +167,8 @@ func (j *job) verify(h *backup.Header) (*backup.Proof, error) {
 	return h.Verify(j.cfg)
 }
 
-// checkFile returns warnings if the user's configuration file would not be enough to restore the backup. If the
-// header's chain of proofs is insufficient, checkFile first completes it with the proofs that this client has.
+// checkFile returns warnings if the user's configuration file would not be enough to restore the backup. If the chain
+// of proofs in the header is incomplete, checkFile first adds the proofs that this client has.
 func (j *job) checkFile(h *backup.Header) []string {
 	proof, err := h.Verify(j.file)
 	if own := j.Known.Chain().Until(h.State.Epoch); err != nil && h.Format >= 2 && len(own) > 0 {

@@ -34,9 +34,9 @@ func (j *job) save(ctx context.Context, name string) error {
 	return nil
 }
 
-// stream writes the backup to a pipe. It buffers the backup in an unlinked temporary file, because a replica will not
-// wait long for a slow reader, and because another replica can take over only as long as nothing has been written to
-// the pipe. If there is no room for that file, the backup goes directly to the pipe.
+// stream writes the backup to a pipe. It buffers the backup in an unlinked temporary file for two reasons: a replica
+// does not wait long for a slow reader, and another replica can take over only while nothing has been written to the
+// pipe. If there is no room for that file, the backup goes directly to the pipe.
 func (j *job) stream(ctx context.Context, w io.Writer) error {
 	pipe := pipeOutput{w}
 	f, err := os.CreateTemp("", "pbft-backup-*")

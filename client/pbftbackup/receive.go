@@ -23,7 +23,8 @@ const partBytes = 256 << 10
 
 // openBackup asks a replica for its backup. It calls cancel if the replica stops sending.
 func (j *job) openBackup(ctx context.Context, cancel context.CancelCauseFunc, from source) (io.Reader, error) {
-	// received counts the bytes, and waited the time spent waiting, since the last full part.
+	// received is the number of bytes that have arrived since the last full part, and waited is the time spent waiting for
+	// them.
 	var received atomic.Int64
 	var waited time.Duration
 	late := time.AfterFunc(partTimeout, func() {

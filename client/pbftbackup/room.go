@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A room is the number of bytes and of clients that the rest of a backup may still contain. The pieces of a
-// backup can be verified only once all of them have arrived, so without a limit a faulty replica could fill the disk.
+// A room limits the number of bytes and clients that the rest of a backup may contain. The pieces of a backup can be
+// verified only once all of them have arrived, so without a limit a faulty replica could fill the disk.
 type room struct{ bytes, clients int }
 
 // roomOf returns the limits in a verified header.

@@ -31,7 +31,7 @@ const (
 	quorumGrace = 3 * time.Second
 )
 
-// withoutQuorum says what to do if a cluster cannot make a checkpoint.
+// withoutQuorum is the advice that errors give if a cluster cannot create a checkpoint.
 const withoutQuorum = `If the replicas cannot be brought back, "pbftd seal" recovers the cluster from the data that ` +
 	`is left, and loses nothing: see docs/recovery.md. "pbft backup --stable" needs only one replica, but may lack the ` +
 	`newest requests`
@@ -108,8 +108,8 @@ func (j *job) stableStates(ctx context.Context) (at sources, err error) {
 		case j.Addrs[i] == "":
 		case a.Err != nil:
 			errs = append(errs, fmt.Errorf("replica %d at %s: %w", i, j.Addrs[i], a.Err))
-		// Hold the replica to the number that it claims. Otherwise it could claim a high one in order to be asked first, and
-		// then send an old state.
+		// Hold the replica to the checkpoint that it claims. Otherwise it could claim a high sequence number in order to be
+		// asked first, and then send an old state.
 		case a.Value.GetStable() > 0:
 			at.replicas = append(at.replicas, source{i, a.Value.GetStable()})
 		}
@@ -190,9 +190,9 @@ func (j *job) othersReach(answers []prepared, n uint64) bool {
 	return reached >= n
 }
 
-// covering returns a checkpoint that includes every answered request, or 0 if fewer than a quorum have named one. It
-// takes the highest checkpoint named within a quorum, because a quorum is only guaranteed to contain one replica that
-// is both correct and up to date.
+// covering returns a checkpoint that includes every answered request, or 0 if fewer than a quorum of the voters have
+// named a checkpoint. It takes the highest one named within a quorum, because a quorum may contain only one replica
+// that is both correct and up to date.
 func (j *job) covering(named *agree.Tally[uint64]) uint64 {
 	n, ok := j.Voters().Covering(named.Of)
 	if !ok {
@@ -246,7 +246,7 @@ func (j *job) checkQuorum(ctx context.Context, answers []prepared) error {
 		fmt.Errorf("%d of %d voters %s, and a backup needs %d. %s", up, len(voters), verb, quorum, withoutQuorum))...)
 }
 
-// whyIdle returns why a replica with this status cannot vote for a checkpoint, or nil if it may.
+// whyIdle returns why a replica with this status cannot vote for a checkpoint, or nil if nothing prevents it.
 func whyIdle(s *pbftv1.GetStatusResponse) error {
 	switch s.GetStatus() {
 	case pbftv1.ReplicaStatus_REPLICA_STATUS_LEARNER:

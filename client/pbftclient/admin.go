@@ -25,7 +25,7 @@ const (
 
 // A Grant gives the holder of a key rights under a name. It has these fields:
 //
-//	Name   string   // the client id, which also covers those that begin with it and a slash
+//	Name   string   // the client id; the grant also covers all ids of the form "Name/..."
 //	Key    [32]byte // the Ed25519 public key
 //	Rights Rights   // 0 revokes the name, and then Key and IDs are ignored
 //	IDs    uint32   // the number of client ids, from 1 to 65536, including the name itself
@@ -55,9 +55,9 @@ func (c *Client) Reconfigure(ctx context.Context, change Change) (Result, error)
 	return c.submitAsAdmin(ctx, change.AppendOp(nil), request.KindConfig)
 }
 
-// PlanChange fetches the cluster's latest configuration, lets edit modify it, and returns the corresponding
-// change for [Client.Reconfigure]. Only the values that all replicas share are meaningful in that
-// configuration. The cluster refuses the change if somebody else makes another one first.
+// PlanChange fetches the cluster's latest configuration, lets edit modify it, and returns the corresponding change for
+// [Client.Reconfigure]. Only the values that all replicas share are meaningful in that configuration. The cluster
+// refuses the change if somebody else changes the configuration first.
 //
 // Unlike [Client.PlanEdit], PlanChange does not check that enough replicas are running and support the change.
 func (c *Client) PlanChange(ctx context.Context, edit func(next *config.Config) error) (Change, error) {
@@ -82,9 +82,9 @@ func (c *Client) PlanChange(ctx context.Context, edit func(next *config.Config) 
 	return Change{From: latest.Digest, Settings: settings}, nil
 }
 
-// AdminID returns the client id under which this client's key acts as an administrator. While admin_quorum is
-// 1, the id is "admin". With a higher admin_quorum, it is an id that belongs to this key alone, as do all ids
-// that begin with it and a slash.
+// AdminID returns the client id under which this client's key acts as an administrator. While admin_quorum is 1, the id
+// is "admin". With a higher admin_quorum, each key has an id of its own, and also owns all ids that begin with that id
+// followed by a slash.
 func (c *Client) AdminID(ctx context.Context) (string, error) {
 	if err := c.awaitLimits(ctx); err != nil {
 		return "", err
@@ -92,7 +92,7 @@ func (c *Client) AdminID(ctx context.Context) (string, error) {
 	return c.adminID(), nil
 }
 
-// noteAdmins records, from a confirmed resolution, whether each administrator has client ids of its own.
+// noteAdmins records whether each administrator has separate client ids. found must have been confirmed by a quorum.
 func (c *Client) noteAdmins(found membership.Resolution) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,15 +133,16 @@ func (c *Client) submitAsAdmin(ctx context.Context, op []byte, kind request.Kind
 
 // adminNumber returns the client id and a free number for an administrator's next request.
 func (c *Client) adminNumber(freeNumber func(id string) (uint64, error)) (id string, number uint64, err error) {
-	// A new client learns which id is the right one while it asks for the number. Guessing saves a round trip.
+	// A new client does not know the right id until it has heard from the cluster, which happens while it asks for the
+	// number. Guessing the id saves a round trip.
 	id = c.adminID()
 	number, err = freeNumber(id)
 	if right := c.adminID(); right != id {
 		id = right
 		number, err = freeNumber(id)
 	}
-	// Under version 0 of the rules, another administrator and a faulty replica may have used up this id's numbers.
-	// The spare id is derived from the private key, so nobody else can have predicted it and done the same.
+	// Under version 0 of the rules, another administrator and a faulty replica may have colluded to use up this id's
+	// numbers. The spare id is derived from the private key, so nobody else can predict it and use up its numbers too.
 	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Reason == "INVALID" && id != request.AdminClient {
 		secret := sha256.Sum256(append(crypto.AppendString(nil, "pbft spare client id"), c.o.Key.Seed()...))
 		id = fmt.Sprintf("%s/%x", id, secret[:8])

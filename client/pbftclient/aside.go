@@ -72,8 +72,8 @@ func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
 	if errors.Is(err, ErrClosed) {
 		return Result{}, errUnsent
 	}
-	// The name has no client id to spare. The caller's own id will do if its numbers come from the clock, because
-	// the caller is then not choosing them.
+	// The name has no client id to spare. The caller's own id can be used instead if its numbers come from the clock,
+	// because that shows that the caller is not choosing them.
 	c.mu.Lock()
 	chosen := s.chosen
 	c.mu.Unlock()

@@ -61,7 +61,7 @@ func denied(err error) bool {
 	return code == codes.Unauthenticated || code == codes.PermissionDenied
 }
 
-// pause waits before a question is repeated. It fails if ctx ends or the client is closed first.
+// pause waits before a query is repeated. It fails if ctx ends or the client is closed first.
 func (c *Client) pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

@@ -22,7 +22,7 @@ type Call struct {
 
 // A Result is the outcome of an operation that was executed.
 type Result struct {
-	// Number is the number of the request. It is 0 for a read that did not use one of the session's numbers.
+	// Number is the request number. It is 0 for a read that did not use one of the session's numbers.
 	Number uint64
 
 	// N is the sequence number of the batch that executed the request. It is 0 for a read that was not ordered.
@@ -35,12 +35,12 @@ type Result struct {
 	// long time.
 	Value []byte
 
-	// Gone is set if the replicas no longer store the result because it was too large or too old. Value is then
+	// Gone is set if the replicas no longer store the result because it was too large or too old. In that case, Value is
 	// empty, and f+1 replicas have confirmed Digest instead.
 	Gone bool
 
-	Digest crypto.Digest // Digest is the digest of the result. It is set only if Gone is.
-	Size   uint64        // Size is the size of the result in bytes. It is set only if Gone is.
+	Digest crypto.Digest // Digest is the digest of the result. It is set only if Gone is true.
+	Size   uint64        // Size is the size of the result in bytes. It is set only if Gone is true.
 }
 
 // resultOf converts a replica's result to the exported type. The client's mutex must be held.

@@ -12,11 +12,11 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// This file holds the checks that keep a change from stopping the cluster. They depend on which replicas are running,
-// so the cluster cannot make them itself.
+// This file holds the checks that keep a change from stopping the cluster. The checks depend on which replicas are
+// running, so they cannot be part of the cluster's replicated rules.
 
-// checkWithout refuses a change unless the voters that take part would still form a quorum without replica i. If
-// removed is set, i ceases to be a voter, so the quorum is that of the smaller cluster.
+// checkWithout refuses a change unless the active voters would still form a quorum without replica i. If removed is
+// set, replica i ceases to be a voter, so the quorum is that of the smaller cluster.
 func (m *members) checkWithout(i int, removed bool) error {
 	n := len(m.Voters)
 	if removed {
@@ -45,9 +45,9 @@ func (m *members) checkWithout(i int, removed bool) error {
 	return nil
 }
 
-// checkAdmins refuses a new list of administrators that omits the caller, since nothing would show that anybody holds
-// the listed keys. If several administrators must approve changes, it is enough that a quorum of the current ones
-// remains.
+// checkAdmins refuses a new list of administrators that omits the caller, because there would be no evidence that
+// anybody holds the listed keys. If several administrators must approve changes, it is enough that a quorum of the
+// current administrators stays on the list.
 func (m *members) checkAdmins(next *config.Config) error {
 	if slices.Equal(next.Admins, m.Config.Admins) || slices.Contains(next.Admins, m.own) {
 		return nil
@@ -58,7 +58,7 @@ func (m *members) checkAdmins(next *config.Config) error {
 	if m.Config.AdminQuorum > 1 && rules.CountAdmins(staying) >= next.AdminQuorum {
 		return nil
 	}
-	return fmt.Errorf("admins must include your own key %s: add the new key first, and use that one to remove yours",
+	return fmt.Errorf("admins must include your own key %s: add the new key first, and then use it to remove yours",
 		m.own)
 }
 
@@ -90,7 +90,7 @@ func (m *members) checkSupport(next *config.Config, force bool) error {
 func (m *members) lacksSupport(i int, next *config.Config) string {
 	newRules, newApp := next.RulesVersion > m.Config.RulesVersion, next.AppVersion > m.Config.AppVersion
 	switch s := m.status[i]; {
-	case next.Nodes[i].Key != m.Config.Nodes[i].Key: // A liar must not be able to block its own removal.
+	case next.Nodes[i].Key != m.Config.Nodes[i].Key: // A faulty replica must not be able to block its own removal.
 		return ""
 	// Under any later version of the rules, a replica that makes this claim is lying.
 	case slices.Contains(m.unchanging, i) && m.Config.RulesVersion == 0:

@@ -17,21 +17,23 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// A program holds a client id by keeping a session of it open on its streams. To claim an id, it opens a session, and
-// then waits until a quorum has seen that session and no other. If two programs try at once, their quorums share a
-// correct replica, which has told at least one of them about the other.
+// A program holds a client id by keeping a session for that id open on its streams. To claim an id, the program opens a
+// session, and then waits until a quorum has seen that session and no other. If two programs try at the same time,
+// their quorums share a correct replica, which tells at least one program about the other.
 
 var errNoClaims = errors.New("pbftclient: the replicas are too old to say which client ids are in use: upgrade them")
 
-// Claim returns a session for the first of the client ids prefix+"0", prefix+"1" and so on that no running program
-// uses. It is meant for programs that share a key and have no lasting identity, such as the pods of a deployment.
-// However often they restart, they use only as many ids as there are programs at one time.
+// Claim returns a session for the first unused client id in the sequence prefix+"0", prefix+"1" and so on. An id is
+// unused if no running program holds it. Claim is meant for programs that share a key and have no lasting identity,
+// such as the pods of a deployment. However often they restart, they use only as many ids as there are programs running
+// at the same time.
 //
 // The id stays claimed until release is called or the program ends. All calls on the session must have ended before
 // release is called. The client must have been created with [AllStreams].
 //
-// While a program is cut off from the cluster, another one may claim its id. No request is executed twice because of
-// that, but the first program's requests then fail with [ErrExpired] or [ErrNumberReused], and it must claim again.
+// While a program is cut off from the cluster, another program may claim its id. This never causes a request to be
+// executed twice, but the first program's requests then fail with [ErrExpired] or [ErrNumberReused], and it must call
+// Claim again.
 func (c *Client) Claim(ctx context.Context, prefix string) (s *Session, release func(), err error) {
 	if c.o.Streams != AllStreams {
 		return nil, nil, errors.New("pbftclient: Claim needs Options.Streams to be AllStreams")
@@ -68,7 +70,7 @@ func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 			return s, nil
 		}
 		trip := c.unclaim(s)
-		if err == nil { // Another program is trying too. Look again once it has withdrawn, or else nobody gets the id.
+		if err == nil { // Another program is trying too. Retry the same id later, since both may give it up now.
 			err = c.pause(ctx, backoff+2*trip+rand.N(4*(backoff+trip)))
 		}
 		if err != nil {
@@ -77,8 +79,8 @@ func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 	}
 }
 
-// unclaim closes a session, and tells the replicas at once instead of with the next request. It returns the time of a
-// round trip to them.
+// unclaim closes a session, and tells the replicas immediately instead of with the next request. It returns the
+// round-trip time to the replicas.
 func (c *Client) unclaim(s *Session) time.Duration {
 	c.closeSingle(s)
 	c.mu.Lock()
@@ -92,8 +94,8 @@ func (c *Client) unclaim(s *Session) time.Duration {
 	return c.roundTrip()
 }
 
-// isFree reports whether a quorum sees no session of a client id besides the given one. If opened is set, the quorum
-// must also see that session.
+// isFree reports whether a quorum sees no session for a client id other than the given session. If opened is set, the
+// quorum must also see the given session.
 func (c *Client) isFree(ctx context.Context, id string, session uint64, opened bool) (bool, error) {
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
 		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id, Session: session})
@@ -127,7 +129,8 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened b
 				return false, &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, p.voters)}
 			}
 		}
-		// With a replica down, a single one that holds a dead program's session could block the id for a long time.
+		// While one replica is down, another that still holds the session of a dead program can prevent a decision for a long
+		// time. After a timeout, treat the id as taken.
 		switch {
 		case !p.voters.Decide(free | taken):
 			undecidedSince = time.Time{}

@@ -58,7 +58,7 @@ type Options struct {
 	// load and distance.
 	Streams Streams
 
-	// shared holds the client's connections, which the commands of this module share with it.
+	// shared holds the connections that the client shares with this module's commands.
 	shared clusterview.Shared
 }
 
@@ -110,16 +110,17 @@ type Client struct {
 	// loop checks the outstanding calls for timeouts and ended contexts, and trackMembers confirms the cluster's
 	// members. Callers queue their requests and wake a sender. Close cancels ctx and waits for wg.
 	//
-	// Locks. mu guards the mutable state of the Client, its sessions and its conns. An unexported method that
-	// touches this state either locks mu itself or expects its caller to hold it. mu is not held during network
-	// I/O, while groups are signed or blocks are hashed, or while Call.Done runs: functions collect the calls that
-	// they end in a slice named ended, which is passed to finished after unlocking. The only other lock in this
-	// package is conn.sending, which is acquired before mu. Followers are served by a feed.Hub, which has goroutines
-	// and a lock of its own, and never holds that lock while it calls the client.
+	// Locks. mu guards the mutable state of the Client, its sessions and its conns. An unexported method that touches this
+	// state either locks mu itself or expects its caller to hold it. mu is not held during network I/O, while groups are
+	// signed or blocks are hashed, or while Call.Done runs. Functions therefore collect the calls that they complete in a
+	// slice named ended, which is passed to the function finished after unlocking. The only other lock in this package is
+	// conn.sending, which is acquired before mu. Followers are served by a feed.Hub, which has goroutines and a lock of
+	// its own, and never holds that lock while it calls the client.
 	//
-	// Invariants. No request is sent until settled is set. A session's outstanding numbers fit into limits.window
-	// when they are added. conns never shrinks, has no nil entries, and connects only to voters. Until Close,
-	// outstanding and questions are the totals of Session.out.count and len(Session.queries) over all sessions.
+	// Invariants. No request is sent until the field settled is set. A number is added to a session only if it fits into
+	// limits.window together with the session's outstanding numbers. conns never shrinks, has no nil entries, and connects
+	// only to voters. Until Close is called, the fields outstanding and questions are the totals of Session.out.count and
+	// len(Session.queries) over all sessions.
 	//
 	// Throughout this package, a point in time of type int64 is a reading of Client.now.
 	//
@@ -154,7 +155,7 @@ type Client struct {
 	confirm     confirmation
 	closed      bool
 	arrived     chan struct{} // closed and replaced when a replica connects or the client learns about the cluster
-	settled     bool          // set once f+1 replicas agree on limits and cluster
+	settled     bool          // set once f+1 replicas agree on the limits and the cluster id
 	limits      clusterLimits
 	cluster     crypto.ClusterID
 	view        uint64              // the highest view that f+1 replicas have reported
@@ -162,7 +163,7 @@ type Client struct {
 	waiting     []*Session          // the sessions that have queued requests
 	clock       int64               // a cached reading of now, shared by requests that are handled together
 	oldest      int64               // when the oldest call in flight began, as of the last check
-	gaveUp      int64               // when a caller first abandoned a sent request since the last answer, or 0
+	gaveUp      int64               // when a sent request was first abandoned after the last answer, or 0
 	outstanding int                 // the number of outstanding requests in all sessions
 	questions   int                 // the number of pending outcome queries in all sessions
 	reads       map[uint64]*reading // the pending reads, by id
@@ -339,7 +340,7 @@ func (c *Client) Connected() (n int) {
 }
 
 // Session returns the session for a client id, opening it if necessary. The session stays open until the client
-// is closed, and a Client can have at most 65,536 of them. See [Client.Borrow] for temporary sessions.
+// is closed, and a Client can have at most 65,536 such sessions. See [Client.Borrow] for temporary sessions.
 func (c *Client) Session(id string) (*Session, error) {
 	if err := request.CheckClient(id); err != nil {
 		return nil, fmt.Errorf("pbftclient: %w", err)

@@ -29,8 +29,8 @@ const (
 	maxRecheck = 10 * time.Second
 )
 
-// confirmation is the state of the goroutine that follows the cluster. It is guarded by the
-// client's mutex.
+// confirmation is the state of trackMembers, the goroutine that follows changes of the cluster's members. It is guarded
+// by the client's mutex.
 type confirmation struct {
 	wake      chan struct{}
 	rounds    uint64 // rounds is the number of rounds that have begun.
@@ -40,8 +40,8 @@ type confirmation struct {
 
 	severalAdmins bool // severalAdmins is set if admin_quorum was above 1 at the last confirmation.
 
-	// refusal is the error that calls get because the last round failed, or nil. refusedIn is
-	// the number of that round.
+	// refusal is the error that calls return if the last round failed, and nil otherwise. refusedIn is the number of the
+	// round that failed.
 	refusal   error
 	refusedIn uint64
 }
@@ -69,8 +69,9 @@ func (c *Client) ahead() agree.Set {
 	return c.voters.Where(func(i int) bool { return c.conns[i].info != nil && c.conns[i].info.Epoch > c.epoch })
 }
 
-// noticeOutdated stops a client that cannot follow changes from believing any replica, once f+1 voters report a
-// later epoch with a different number of members. The client's own list may include replicas that have no vote.
+// noticeOutdated sets c.outdated if the client cannot follow changes of the members, and f+1 voters report a later
+// epoch with a different number of members. The client then stops believing any replica, because its own list may
+// include replicas that no longer vote.
 func (c *Client) noticeOutdated() {
 	others := c.voters.Where(func(i int) bool { return c.conns[i].info != nil && c.conns[i].info.Replicas != c.n })
 	c.outdated = !c.membersCanChange() && c.voters.Vouch(others&c.ahead())
@@ -174,9 +175,9 @@ func (c *Client) explainDenial(denial error) error {
 	return &RefusedError{Reason: "UNAUTHENTICATED", Message: denial.Error()}
 }
 
-// conclude applies the result of a round. before is what the client knew when the round began, and urgent says
-// whether a call or a stream was waiting for it. conclude reports whether the round has settled everything, and
-// whether the client must stop following the cluster for good.
+// conclude applies the result of a round. before is what the client knew when the round began, and urgent says whether
+// a call or a stream was waiting for the round. conclude reports whether no further round is needed, and whether the
+// client must stop following the cluster permanently.
 func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (settled, stop bool) {
 	var ended []*Call
 	defer func() { finished(ended) }()
@@ -203,8 +204,8 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 			}
 		}
 	case x.refusal == nil:
-		// The key may have been granted its rights after this round began but before a call did, so run one more
-		// round before failing any call.
+		// The key may have been granted its rights after this round began, but before one of the pending calls began. Run one
+		// more round before failing any call.
 		x.refusal, x.refusedIn, x.wanted = err, x.rounds, true
 		c.each((*Session).moved)
 		c.confirmSoon()
@@ -256,9 +257,9 @@ func (c *Client) refuseAll(err error) (ended []*Call) {
 	return ended
 }
 
-// checkRefusal returns the error with which a new call must fail if the last round failed, and otherwise nil.
-// It waits for a new round first, because the key may have been granted its rights in the meantime. It releases
-// the client's mutex while it waits, and returns nil if ctx ends or the client is closed.
+// checkRefusal returns the error that a new call must fail with if the last round failed, and nil otherwise. Before
+// returning an error, it waits for a new round, because the key may have been granted its rights in the meantime. It
+// releases the client's mutex while it waits, and returns nil if ctx ends or the client is closed.
 func (c *Client) checkRefusal(ctx context.Context) error {
 	x := &c.confirm
 	for round := x.rounds; x.refusal != nil; {

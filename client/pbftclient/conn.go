@@ -199,7 +199,7 @@ func (k *conn) stream() error {
 		return err
 	}
 	if in.Info == nil {
-		return errors.New("its first message lacks the server's information")
+		return errors.New("its first message does not contain the server information")
 	}
 	if err := k.begin(in.Info, cancel, confirmations, time.Since(opened)); err != nil {
 		return err
@@ -231,9 +231,9 @@ func (k *conn) read(g grpc.ClientStream) (*wire.SessionResponse, error) {
 	return &k.in, k.in.Parse(k.raw.Data)
 }
 
-// begin handles the first message of a stream. If the members can change, it holds the stream back unless the
-// client's epoch has been confirmed since the stream was opened. confirmations is the number of confirmations
-// that had completed before then, and trip is the time that the message took to arrive.
+// begin handles the first message of a stream. If the members can change, it holds the stream back unless the client's
+// epoch has been confirmed since the stream was opened. confirmations is the number of confirmations that had completed
+// when the stream was opened, and trip is how long the message took to arrive.
 func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmations uint64, trip time.Duration) error {
 	c := k.c
 	c.mu.Lock()

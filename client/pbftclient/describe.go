@@ -15,10 +15,11 @@ import (
 // This file describes proposals in words. Administrators base their decisions on these descriptions, and the author of
 // a proposal may be hostile, so a description must mention everything that the proposal would change.
 
-// unknownGrant completes the description of a grant if the name's current grant could not be found out.
+// unknownGrant is added to the description of a grant if the name's current grant could not be determined.
 const unknownGrant = "replace the name's current grant, if it has one: the replicas have not confirmed that"
 
-// describeGrant describes a grant or a revocation. now is the name's current grant, or zero if it has none.
+// describeGrant describes a grant or a revocation. The argument now is the name's current grant, or zero if it has
+// none.
 func describeGrant(g *Grant, now GrantInfo) []string {
 	key := crypto.FormatPublicKey(g.Key[:])
 	lines := []string{"revoke all rights of " + quoteName(g.Name)}
@@ -58,7 +59,8 @@ func quoteName(name string) string {
 	return strconv.Quote(name)
 }
 
-// describeChange describes the differences between two configurations. If from is nil, it describes all of to.
+// describeChange describes the differences between two configurations. If from is nil, it lists every shared value of
+// the new configuration.
 func describeChange(from, to *config.Config) []string {
 	if from == nil {
 		lines := []string{"replace a configuration that is no longer known with this one:"}

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// The backups do not see a request that goes straight to the primary, so they cannot notice that it is delayed.
-// A client whose requests take much longer than the distance explains therefore sends them through a backup for a
-// while. The backup relays and times them, and the primary must then order them promptly or be replaced
-// (docs/protocol.md 8.2). No request is sent twice for this.
+// The backups do not see a request that goes straight to the primary, so they cannot notice if it is delayed. If a
+// client's requests take much longer than the network latency explains, the client therefore sends them through a
+// backup for a while. This is called a detour. The backup relays and times the requests, so the primary must order them
+// promptly or be replaced (docs/protocol.md 8.2). A detour does not send any request twice.
 
 const (
 	// Requests are suspiciously slow if they take longer than three round trips plus detourSlack.
@@ -24,15 +24,16 @@ const (
 	// detourSpan is the normal length of a detour. It gives the backups time to judge the primary.
 	detourSpan = 10 * time.Second
 
-	// maxDetour is the length of a detour that turns out to be faster. After it, the client tries the primary again.
+	// maxDetour is the length of a detour that turns out to be faster than the direct route. When it is over, the client
+	// tries the primary again.
 	maxDetour = time.Minute
 
 	// The pause after a detour that did not help doubles from firstDetourPause to lastDetourPause.
 	firstDetourPause = 30 * time.Second
 	lastDetourPause  = 10 * time.Minute
 
-	// If the cluster has many clients, a client starts a detour with a chance of only one in witnessShare. A few
-	// detours are enough to expose the primary, and the delay is more likely to be caused by the clients' load.
+	// If the cluster has many clients, a client starts a detour with a probability of only 1/witnessShare. A few detours
+	// are enough to expose a slow primary, and with many clients the delay is more likely to be caused by load.
 	witnessShare = 16
 )
 
@@ -54,7 +55,7 @@ func meanWith(mean, sample time.Duration) time.Duration {
 	return mean + (sample-mean)/4
 }
 
-// weighDetour records the latency of an answered request, and begins or ends a detour if that is called for.
+// weighDetour records the latency of an answered request, and begins or ends a detour if necessary.
 func (c *Client) weighDetour(r *slot, now int64) {
 	d, took := &c.pace.detour, time.Duration(now-r.sentAt)
 	switch {

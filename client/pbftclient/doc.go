@@ -37,14 +37,15 @@
 //
 // # Administration
 //
-// The client can do what the pbft command can. [Client.Status] and [Client.WaitHealthy] report on every replica, and
+// The client can do everything that the pbft command can. [Client.Status] and [Client.WaitHealthy] report on every
+// replica, and
 // [Client.Membership], [Client.Grants] and [Client.ReviewProposals] list the members, the rights and the proposals.
-// [Client.HandOver] moves the lead. [Session.Receipt] obtains a proof that a request was executed, which
-// [VerifyReceipt] checks offline. Backups are in the package [github.com/pbft-go/pbft/client/pbftbackup].
+// [Client.HandOver] makes another replica the primary. [Session.Receipt] obtains a proof that a request was executed,
+// which [VerifyReceipt] checks offline. Backups are in the package [github.com/pbft-go/pbft/client/pbftbackup].
 //
-// Every change begins as a [Plan], which describes it in words. [Client.DryRun] asks the replicas what a plan would do,
-// and [Client.Apply] carries it out. [Client.Grant], [Client.Reconfigure], [Client.Approve] and [Client.Withdraw] send
-// the same requests without the checks and descriptions of a plan.
+// Every change begins as a [Plan], which includes a human-readable description. [Client.DryRun] asks the replicas what
+// a plan would do, and [Client.Apply] carries it out. [Client.Grant], [Client.Reconfigure], [Client.Approve] and
+// [Client.Withdraw] send the same requests without the checks and descriptions of a plan.
 //
 // # Connections
 //

@@ -19,12 +19,12 @@ import (
 // rehearsalRounds is the maximum number of times that the replicas are asked while their answers differ.
 const rehearsalRounds = 4
 
-// A forecast is one replica's answer to a rehearsal.
+// A forecast is one replica's prediction of the outcome of a dry run, which the protocol calls a rehearsal.
 type forecast struct {
 	rejection         string
 	approvals, needed int
 	denial            string // denial is the reason why the replica refuses the key, or empty.
-	outdated          bool   // outdated is set if the replica's release has no rehearsals.
+	outdated          bool   // outdated is set if the replica's release does not support rehearsals.
 }
 
 // DryRun returns what [Client.Apply] would return now, and changes nothing. The replicas check the request against
@@ -55,8 +55,8 @@ func (c *Client) DryRun(ctx context.Context, p *Plan) (Effect, error) {
 	return Effect{Waiting: w}, nil
 }
 
-// rehearse returns the forecast that f+1 voters make for an operation. That they cannot make one counts only if no f+1
-// others agree on a real one.
+// rehearse returns the forecast that f+1 voters make for an operation. If f+1 voters run a release that does not
+// support rehearsals, it reports that only if no f+1 others agree on an actual forecast.
 func rehearse(ctx context.Context, v *clusterview.View, op []byte) (forecast, error) {
 	if err := v.Resolve(ctx, clusterview.ResolveTimeout); err != nil {
 		return forecast{}, err
@@ -99,7 +99,7 @@ func rehearse(ctx context.Context, v *clusterview.View, op []byte) (forecast, er
 // A Handover describes what [Client.HandOver] would do.
 type Handover struct {
 	From Lead // From is the current view.
-	To   Lead // To is the next view. If its primary is down, the lead passes on after view_change_timeout.
+	To   Lead // To is the next view. If its primary is down, another view follows after view_change_timeout.
 
 	// Unchecked is set if the primary runs a release that cannot say in advance whether it would hand over.
 	Unchecked bool

@@ -17,9 +17,9 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// resultOfReusedNumber handles a request whose number was already used under another session. If that was for the same
-// operation, it returns the stored result. This happens when Submit chose the number, and the program crashed
-// before the reply arrived.
+// resultOfReusedNumber handles a request whose number was already used under another session. If the number was used
+// for the same operation, it returns the stored result. This happens if Submit chose the number, and the program
+// crashed before the reply arrived.
 func (s *Session) resultOfReusedNumber(ctx context.Context, number uint64, op []byte) (Result, error) {
 	o, err := s.Outcome(ctx, number)
 	if refusal, ok := errors.AsType[*RefusedError](err); ok {

@@ -27,8 +27,9 @@ type Edit struct {
 	apply func(m *members, p *Plan) error
 }
 
-// AddReplica adds the replica with the given public key at addr, which is HOST or HOST:PORT. A peerPort of 0 stands for
-// the port plus 100. The replica takes the lowest free index, and gets its vote once it has fetched the state.
+// AddReplica adds the replica with the given public key at addr, which is HOST or HOST:PORT. If peerPort is 0, the peer
+// port is the public port plus 100. The replica takes the lowest free index, and gets its vote once it has fetched the
+// state.
 func AddReplica(addr, key string, peerPort int) Edit {
 	return Edit{func(m *members, p *Plan) error {
 		if i := m.joining(); i >= 0 {
@@ -57,9 +58,9 @@ func RemoveReplica(index int) Edit {
 	})
 }
 
-// ReplaceReplica gives a replica's place to the one with the given address and public key. To move a replica with its
-// data, pass the key that it has. A peerPort of 0 keeps the peer port if the port stays the same, and otherwise stands
-// for the port plus 100.
+// ReplaceReplica replaces the replica at index with one that has the given address and public key. To move a replica
+// with its data, pass its current key. If peerPort is 0, the peer port stays the same if the public port does, and is
+// otherwise the public port plus 100.
 func ReplaceReplica(index int, addr, key string, peerPort int) Edit {
 	return editReplica(index, func(m *members, p *Plan) error {
 		next := p.After
@@ -77,8 +78,8 @@ func ReplaceReplica(index int, addr, key string, peerPort int) Edit {
 	})
 }
 
-// ChangeKey gives a replica another public key. If key is empty, it takes the next key that the replica itself reports,
-// which is the one in its key file with the suffix ".next".
+// ChangeKey gives a replica a new public key. If key is empty, ChangeKey uses the next key that the replica itself
+// reports. The replica reads that key from a file with the name of its key file plus the suffix ".next".
 func ChangeKey(index int, key string) Edit {
 	return editReplica(index, func(m *members, p *Plan) error {
 		s := &m.status[index]

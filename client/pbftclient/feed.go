@@ -43,10 +43,10 @@ type Entry struct {
 	Op       []byte
 	Result   []byte
 
-	// NoResult is set if the operation was executed, but too few replicas know its result. That is so for operations
-	// that an earlier release has executed.
+	// NoResult is set if the operation was executed, but too few replicas know its result. This is the case for operations
+	// that were executed by an earlier release.
 	NoResult bool
-	// Omitted describes a result that is larger than 4 MiB, and is otherwise nil. Result is then empty.
+	// Omitted describes the result if it is larger than 4 MiB, in which case Result is empty. Otherwise Omitted is nil.
 	Omitted *Omitted
 }
 
@@ -58,14 +58,14 @@ type Event struct {
 	Topic    string
 	Data     []byte
 
-	// Omitted describes data that is larger than 4 MiB, and is otherwise nil. Data is then empty.
+	// Omitted describes the data if it is larger than 4 MiB, in which case Data is empty. Otherwise Omitted is nil.
 	Omitted *Omitted
 }
 
 // Omitted stands for a value that was too large for the history.
 type Omitted struct {
 	Size   uint64        // Size is the size of the value in bytes.
-	Digest crypto.Digest // Digest is the value digest, as in Result.Digest.
+	Digest crypto.Digest // Digest is the digest of the value, as in Result.Digest.
 }
 
 func omitted(e *feed.Entry) *Omitted {
@@ -78,9 +78,9 @@ func omitted(e *feed.Entry) *Omitted {
 // FollowLog returns an iterator over the executed operations and their results, in order, from the given position
 // on. At the end of the log, it waits for more. If the client has a key, it needs [RightRead].
 //
-// Every entry is yielded exactly once, after f+1 replicas have confirmed it, so a faulty replica can neither add,
-// drop nor delay one. The iterator carries on through restarts, view changes and changes of the members. It fetches
-// only a bounded amount ahead of its caller, who may be as slow as it likes.
+// Every entry is yielded exactly once, after f+1 replicas have confirmed it, so a faulty replica cannot add, drop or
+// delay an entry. The iterator continues through restarts, view changes and changes of the members. It fetches only a
+// bounded amount of data in advance, so the caller may be arbitrarily slow.
 //
 // If the replicas no longer retain some batches, the iterator yields a [*GapError] and continues after them. Any
 // other error ends the iteration: it is the context's error, [ErrClosed], or a [*RefusedError]. To resume, call
@@ -94,8 +94,8 @@ func (c *Client) FollowLog(ctx context.Context, from Position) iter.Seq2[Entry, 
 	})
 }
 
-// FollowEvents is like [Client.FollowLog] for the events that the application emits. Batches that an earlier release
-// has executed count as a gap, because it did not record events.
+// FollowEvents is like [Client.FollowLog], but yields the events that the application emits. Earlier releases did not
+// record events, so the batches that they executed count as a gap.
 func (c *Client) FollowEvents(ctx context.Context, from Position) iter.Seq2[Event, error] {
 	return followFeed(ctx, c, feed.Events, from, func(e *feed.Entry) Event {
 		return Event{
@@ -127,9 +127,9 @@ func followFeed[T any](
 	}
 }
 
-// AwaitBatch waits until f+1 replicas have executed batch n, and returns the newest batch of which that is true. With
-// an n of 0, it returns such a batch as soon as f+1 replicas have answered. That batch is not necessarily the
-// cluster's latest; [Client.ReadLatest] finds one that is. All callers share one stream to each replica.
+// AwaitBatch waits until f+1 replicas have executed batch n, and returns the newest batch that f+1 replicas have
+// executed. If n is 0, it returns as soon as f+1 replicas have answered. The returned batch is not necessarily the
+// cluster's latest; use [Client.ReadLatest] to find the latest. All callers share one stream to each replica.
 func (c *Client) AwaitBatch(ctx context.Context, n uint64) (head uint64, err error) {
 	head, err = c.feeds.AwaitHead(ctx, n)
 	if err != nil && n > 0 {

@@ -41,7 +41,7 @@ func (s feedSource) Members(ctx context.Context) (feed.Members, error) {
 	}
 	if c.outdated {
 		return feed.Members{}, invalid("the cluster's members have changed, and a client without a key cannot follow " +
-			"that; create a new client from a current configuration")
+			"such changes; create a new client from a current configuration")
 	}
 	return feed.Members{Voters: c.voters, Epoch: c.epoch, Recheck: c.arrived}, nil
 }
@@ -101,7 +101,7 @@ func (feedSource) Verdict(voters agree.Voters, failures map[int]error) error {
 	case voters.Decide(denials.Heard()):
 		return &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, voters)}
 	case voters.Decide(unable):
-		return invalid("the replicas run a release that cannot be followed; upgrade them first")
+		return invalid("the replicas run a release that does not support following; upgrade them first")
 	}
 	return nil
 }

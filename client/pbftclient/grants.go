@@ -25,8 +25,8 @@ const (
 	// defaultIDs is the number of client ids that PlanGrant gives a name by default.
 	defaultIDs = 16
 
-	// holderIDs replaces defaultIDs for a grant of RightAdmin while admin_quorum is above 1. In that case the number is
-	// also the holder's quota for its own grants, and its first client would use up the usual default.
+	// holderIDs replaces defaultIDs for a grant of RightAdmin while admin_quorum is above 1. In that case, the number also
+	// limits the client ids that the holder may grant to others, and a single such grant would use up defaultIDs.
 	holderIDs = 256
 
 	// lookupTimeout limits the time that PlanGrant spends on finding the name's current grant.
@@ -163,9 +163,9 @@ func isAdmin(v *clusterview.View) bool {
 	return err == nil && slices.Contains(latest.Config.Admins, publicKey(v.Dialer.Key))
 }
 
-// lookUpGrant returns the current grant of wanted's name, which is zero if there is none, and the f+1 or more voters
-// that report it. If the grant equals wanted, it waits for a quorum of them. witnesses is empty if the grant could not
-// be found out, for example because the key lacks RightRead.
+// lookUpGrant returns the current grant for wanted.Name, or zero if there is none, and the f+1 or more voters that
+// report it. If that grant equals wanted, it waits until a quorum reports it. witnesses is empty if the grant could not
+// be determined, for example because the key lacks RightRead.
 func lookUpGrant(ctx context.Context, v *clusterview.View, wanted GrantInfo) (now GrantInfo, witnesses agree.Set) {
 	if v.Resolve(ctx, clusterview.AskTimeout) != nil {
 		return now, 0

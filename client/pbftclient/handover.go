@@ -24,11 +24,11 @@ type Lead struct {
 	Primary int
 }
 
-// ErrRefused matches the error of a call for which the replicas, or in a handover the primary, do not accept this
-// client's key. A request that the replicas refuse to order fails with a [*RefusedError] instead.
+// ErrRefused means that the replicas do not accept this client's key for a call, or that the primary does not accept it
+// for a handover. A request that the replicas refuse to order fails with a [*RefusedError] instead.
 var ErrRefused = errors.New("pbftclient: refused")
 
-// A markedError has the text of one error, and also matches a sentinel.
+// A markedError has the text of the embedded error, and also matches the sentinel error mark.
 type markedError struct {
 	error
 	mark error
@@ -36,8 +36,8 @@ type markedError struct {
 
 func (e markedError) Unwrap() []error { return []error{e.error, e.mark} }
 
-// HandOver asks the primary to give up its view, waits until a later view has begun, and returns that view. The lead
-// passes in the order of the indexes, even to a replica that is down. No request is lost.
+// HandOver asks the primary to give up its view, waits until a later view has begun, and returns that view. The next
+// primary is the next voter in index order, even if that replica is down. No request is lost.
 //
 // The client's key must be listed under admins in the configuration, or be the primary's own. The error matches
 // [ErrRefused] if the primary refuses the key or was asked too recently, and [ErrOutcomeUnknown] if the primary was
@@ -93,8 +93,8 @@ func agreedLead(ctx context.Context, v *clusterview.View) (Lead, error) {
 	return clusterview.AskAgreedOn(ctx, v, getPrimary, func(l Lead) Lead { return l })
 }
 
-// findPrimary returns the current view and its primary, and reports whether f+1 replicas agree on them. A replica's own
-// key is accepted only by that replica, so with such a key its answer alone is enough.
+// findPrimary returns the current view and its primary, and reports whether f+1 replicas agree on them. If the client
+// uses a replica's own key, only that replica accepts it, so the answer of that replica alone is enough.
 func findPrimary(ctx context.Context, v *clusterview.View) (found Lead, agreed bool, err error) {
 	if err := v.Resolve(ctx, clusterview.AskTimeout); err != nil {
 		return Lead{}, false, err

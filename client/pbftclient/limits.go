@@ -44,8 +44,8 @@ func (k *conn) limitsOf(info *wire.ServerInfo) (clusterLimits, error) {
 	return t, nil
 }
 
-// onServerInfo handles a replica's description of itself, which it sends at the start of a stream and after every
-// change. An error ends the stream.
+// onServerInfo handles a replica's description of itself, which the replica sends at the start of a stream and after
+// every change. An error ends the stream.
 func (c *Client) onServerInfo(k *conn, info *wire.ServerInfo) error {
 	if old := k.info; k == c.streams.through && (info.View != old.View || info.Epoch != old.Epoch || !info.Normal) {
 		c.useAllStreams("the primary has changed")

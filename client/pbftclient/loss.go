@@ -25,8 +25,8 @@ type pacing struct {
 	answeredAt int64  // answeredAt is when the last request was answered.
 	servedAt   int64  // servedAt is like answeredAt, but ignores requests that were sent to all replicas.
 
-	// clientWait and sessionWait are the longest recent times for which a request has waited while
-	// the client, or the request's session, got no answer at all.
+	// clientWait is the longest time that a request has recently waited while the client got no answers at all.
+	// sessionWait is the same, but considers only the answers to the request's own session.
 	clientWait, sessionWait peak
 
 	// view and epoch identify the primary under which the waits were measured. primaryAt is when the client
@@ -64,7 +64,7 @@ func (p *peak) advance(now int64, period time.Duration) {
 	}
 }
 
-// timeout returns how long a wait must last to be unusual.
+// timeout returns the time after which a wait counts as unusually long.
 func (p *peak) timeout(patience time.Duration) time.Duration {
 	return min(max(patience, max(p.current, p.previous)*3/2), maxStretch*patience)
 }
@@ -117,8 +117,8 @@ type timeouts struct {
 	// quietSince is when the client last got an answer, or when the throttle's pause ends, whichever is later.
 	quietSince int64
 
-	// ignored is set if a caller has given up, and nothing has been answered for a whole timeout since. Calls with
-	// short deadlines end before they are due for a retry, but the backups must still get to see one of them.
+	// ignored is set if a caller has given up, and nothing has been answered for a whole timeout since then. Calls with
+	// short deadlines end before they are due for a retry, but the backups must still see one of their requests.
 	ignored bool
 }
 

@@ -46,11 +46,11 @@ type members struct {
 	own        string          // own is this client's public key, or empty if it has none.
 }
 
-// Membership returns the cluster's members and settings, whatever the client's own options say. Any key with a grant
-// may call it, but the replicas report their states only to a key with [RightRead].
+// Membership returns the cluster's current members and settings, which may differ from the client's options. Any key
+// with a grant may call it, but the replicas report their states only to a key with [RightRead].
 //
-// If no quorum answers within five seconds, or within half the time until the deadline of ctx if it has one, Membership
-// returns what f+1 voters report, and sets Unconfirmed.
+// Membership waits five seconds for a quorum or, if ctx has a deadline, half of the remaining time. If no quorum has
+// answered by then, it returns what f+1 voters report, and sets Unconfirmed.
 func (c *Client) Membership(ctx context.Context) (*Membership, error) {
 	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Membership, error) {
 		timeout := clusterview.AskTimeout
@@ -81,8 +81,8 @@ func askMembers(ctx context.Context, v *clusterview.View, timeout time.Duration)
 		return nil, err
 	}
 	m := &members{status: askReplicas(ctx, v), own: publicKey(v.Dialer.Key)}
-	// Until the first change, the addresses come from the configuration files of all running replicas. If a running
-	// replica was too slow for the first attempt, ask again and wait for it.
+	// Until the members change for the first time, their addresses come from the configuration files of the running
+	// replicas. If a running replica was too slow for the first attempt, ask again and wait for it.
 	for i, x := range v.Found.Responses {
 		if x == nil && m.status[i].Err == nil && !v.Known.Changed() && v.Unconfirmed == nil {
 			if err := v.ResolveWith(ctx, timeout, clusterview.AskTimeout); err != nil {
@@ -126,7 +126,7 @@ func confirmedMembers(ctx context.Context, v *clusterview.View) (*members, error
 	return m, needQuorum(v)
 }
 
-var errNoKey = invalidf("only a cluster whose clients have keys has administrators: set Options.Key")
+var errNoKey = invalidf("a cluster has administrators only if its clients have keys: set Options.Key")
 
 // needQuorum returns an error unless a quorum has confirmed the view's members.
 func needQuorum(v *clusterview.View) error {
@@ -184,8 +184,9 @@ func (c *Client) AwaitEpoch(ctx context.Context, epoch uint64) error {
 func hasEntered(v *clusterview.View, epoch uint64) bool {
 	voters := v.Voters()
 	entered := voters.Where(func(i int) bool { return v.Found.Responses[i].GetPresent().GetEpoch() >= epoch })
-	// If the replicas run a release that keeps no proofs, too few of them may remain to confirm the epoch once one has
-	// left. But a quorum confirmed these members a moment ago, so any f+1 of them still include a correct one.
+	// If the replicas run a release that keeps no proofs, too few of them may remain to confirm the epoch after a member
+	// has left. However, a quorum confirmed these members a moment ago, so any f+1 of them still include a correct
+	// replica.
 	if v.Unconfirmed != nil && len(v.Known.Chain()) == 0 {
 		return voters.Vouch(entered)
 	}

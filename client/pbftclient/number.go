@@ -18,8 +18,8 @@ const (
 	// maxAsking is the maximum number of concurrent queries for a client id's next number.
 	maxAsking = 64
 
-	// minSpread is the number of free numbers from which a program first picks one at random, so that concurrent
-	// programs rarely pick the same one.
+	// minSpread is the initial size of the range of free numbers from which a program picks at random, so that concurrent
+	// programs rarely pick the same number.
 	minSpread = 16
 
 	// maxDoubts is the maximum number of times that a query is repeated because one replica is far ahead.
@@ -73,7 +73,7 @@ func (s *Session) takeOver() {
 // client id, or 0 if the replicas do not know the id. It needs answers from a quorum.
 func (s *Session) NextNumber(ctx context.Context) (uint64, error) { return s.c.nextNumber(ctx, s.id) }
 
-// freeNumber picks one of a client id's next unused numbers at random. spread is how many numbers it picks from.
+// freeNumber returns an unused number for a client id, picked at random from a range of at most spread numbers.
 func (c *Client) freeNumber(ctx context.Context, id string, spread uint64) (uint64, error) {
 	next, err := c.nextNumber(ctx, id)
 	if err != nil {
@@ -153,8 +153,8 @@ func (c *Client) awaitLimits(ctx context.Context) error {
 	return c.notAsked(ctx)
 }
 
-// closes reports whether high is so far above next that next, or a number picked near it, may have expired if
-// high is the client id's true next number.
+// closes reports whether high is so far above next that, if high is the true next number of the client id, the numbers
+// at and just above next may already have expired.
 func (c *Client) closes(high, next uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

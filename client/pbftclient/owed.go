@@ -13,7 +13,7 @@ import (
 // maxOwed is the maximum number of unanswered questions that a session remembers. It forgets the oldest first.
 const maxOwed = 1024
 
-// An owedAnswer is a question for the outcome of a number that one stream has not answered yet.
+// An owedAnswer records that a stream has been asked for the outcome of a number, and has not answered yet.
 type owedAnswer struct {
 	k      *conn
 	stream int64 // stream is the value of k.reopenedAt, which distinguishes k's successive streams.

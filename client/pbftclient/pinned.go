@@ -10,11 +10,11 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// While writes go on, the replicas' first answers to a read differ, because each reflects a different batch. The
-// client then pins the read to one batch, and asks all replicas again (docs/protocol.md section 10). agree.Read
-// decides which batch that is, and when a result can be believed.
+// While writes are being executed, the replicas' first answers to a read differ, because each reflects a different
+// batch. The client then pins the read to one batch, and asks all replicas again (docs/protocol.md section 10).
+// agree.Read decides which batch to use, and when a result can be trusted.
 
-// A readGoal says what a read must find out, and what happens if it cannot.
+// A readGoal specifies which result a read must return, and what happens if the replicas do not agree on it.
 type readGoal struct {
 	kind  readKind
 	at    uint64        // the batch, if kind is givenBatch
@@ -39,12 +39,12 @@ var errForgotten = errors.New("pbftclient: the application cannot answer as of t
 // pinning is the state of a read that counts its answers by batch.
 type pinning struct {
 	count   agree.Read[crypto.Digest]
-	counted int          // the number of the read's first answers that are in count
+	counted int          // how many entries of reading.answers have been added to count
 	values  []readAnswer // the answers to pinned queries that included the result
 	pending []pinnedQuery
 
 	pinned  bool      // set once the replicas have been asked about batch at
-	at      uint64    // the batch that they were asked about last
+	at      uint64    // the batch in the most recent pinned queries
 	inFull  agree.Set // the replicas that were asked for the result as of at, and not just its digest
 	unknown agree.Set // the replicas whose application cannot answer as of at
 	denied  agree.Set // the replicas that deny the client the right to read
@@ -63,8 +63,8 @@ func (c *Client) canPin(r *reading) bool {
 		c.voters.Vouch(c.voters.Where(func(i int) bool { return c.conns[i].up && c.conns[i].info.PastReads }))
 }
 
-// pin asks every replica that has not answered as of batch n yet. It asks f+1 of them for the result, so that one of
-// those is correct, and the others for its digest. It reports whether it has asked any replica.
+// pin asks every replica that has not yet answered as of batch n. It asks f+1 replicas for the full result, so that at
+// least one correct replica sends it, and asks the others for its digest. It reports whether it asked any replica.
 func (c *Client) pin(r *reading, n uint64) bool {
 	p := r.pinning
 	p.pinned, p.at, p.inFull, p.unknown = true, n, 0, 0
@@ -118,7 +118,8 @@ func (c *Client) onPinned(k *conn, r *reading, x *wire.ReadAnswer, ended []*Call
 	return c.settlePinned(r, ended)
 }
 
-// settlePinned ends a read if its answers suffice or can no longer suffice, and otherwise asks for what it lacks.
+// settlePinned ends a read if it has enough answers, or can no longer get enough. Otherwise it asks for the missing
+// answers.
 func (c *Client) settlePinned(r *reading, ended []*Call) []*Call {
 	if r.pinning == nil {
 		r.pinning = new(pinning)
@@ -178,7 +179,8 @@ func (c *Client) fetchResult(r *reading, n uint64) {
 	}
 }
 
-// awaited returns the connected replicas that have yet to answer as of p.at, or to send the result in full.
+// awaited returns the connected replicas that have yet to answer a query as of p.at. If inFull is set, it considers
+// only queries for the full result.
 func (c *Client) awaited(p *pinning, inFull bool) (s agree.Set) {
 	for _, q := range p.pending {
 		if q.at == p.at && c.conns[q.replica].up && (q.inFull || !inFull) {
@@ -188,7 +190,8 @@ func (c *Client) awaited(p *pinning, inFull bool) (s agree.Set) {
 	return s
 }
 
-// mayStillSettle reports whether a read should wait for more answers. agreed says that it lacks only the result.
+// mayStillSettle reports whether a read should wait for more answers. agreed is set if the replicas agree on the
+// digest, and only the result itself is missing.
 func (c *Client) mayStillSettle(r *reading, agreed bool) bool {
 	p, unanswered := r.pinning, c.unanswered(r)
 	most, _ := r.agreed()

@@ -45,18 +45,19 @@ func (e *RejectedError) Error() string { return e.Reason }
 // Plans are created by [Client.PlanEdit], [Client.PlanGrant], [Client.PlanApproval] and [PlanWithdrawal]. The fields
 // only describe the request: modifying them does not change it.
 type Plan struct {
-	// Changes describes in words everything that the request would change, one line for each difference.
+	// Changes is a human-readable description of everything that the request would change, with one line for each
+	// difference.
 	Changes []string
 
-	// Unneeded is set if the cluster is known to be as the request would leave it. Apply and DryRun then send nothing.
+	// Unneeded is set if the cluster is known to be in the requested state already. Apply and DryRun then send nothing.
 	Unneeded bool
 
 	// Before and After hold the shared values before and after a change of members or settings. They are nil for other
-	// requests. After has a higher rules_version than was asked for if the change needs newer rules.
+	// requests. If the change needs newer rules, After has a higher rules_version than the caller asked for.
 	Before, After *config.Config
 
-	// Replica is the index of the replica that an [Edit] adds, removes or changes, and otherwise -1. NeedsStart is set
-	// if that replica's operator has to start it once the change has taken effect.
+	// Replica is the index of the replica that an [Edit] adds, removes or changes, or -1 if there is none. NeedsStart is
+	// set if the operator must start that replica once the change has taken effect.
 	Replica    int
 	NeedsStart bool
 
@@ -80,8 +81,8 @@ type Effect struct {
 	// Message is the cluster's own answer, such as "granted". It is empty if Waiting is set, and after a dry run.
 	Message string
 
-	// Unchecked is set by a dry run if too few replicas run a release that can check requests in advance. The plan has
-	// then only passed the client's own checks.
+	// Unchecked is set by a dry run if too few replicas run a release that can check requests in advance. In that case,
+	// the plan has passed only the client's own checks.
 	Unchecked bool
 }
 
@@ -196,7 +197,8 @@ func (c *Client) Apply(ctx context.Context, p *Plan) (Effect, error) {
 	return e, nil
 }
 
-// checkPlan reports whether nothing must be sent for a plan. The error is nil if that is because the plan is unneeded.
+// checkPlan reports whether the caller should return without sending the plan's request. In that case, the error says
+// why, or is nil if the plan is unneeded.
 func (c *Client) checkPlan(p *Plan) (done bool, err error) {
 	switch {
 	case c.o.Key == nil:

@@ -24,7 +24,7 @@ type Problem struct {
 	// "other_view", "behind" or "disconnected".
 	Kind string
 
-	// Text describes the problem for people, in one printable line. It may quote the replica.
+	// Text is a human-readable description of the problem, on one printable line. It may quote the replica.
 	Text string
 }
 
@@ -77,7 +77,7 @@ func (r *ReplicaStatus) takesPart() bool {
 		(state == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL || state == pbftv1.ReplicaStatus_REPLICA_STATUS_CHANGING)
 }
 
-// ownProblem returns the problem that the replica's answer shows by itself. kind is empty if there is none.
+// ownProblem returns the problem that is evident from the replica's answer alone. kind is empty if there is none.
 func (r *ReplicaStatus) ownProblem(known *membership.Cluster) (kind, text string) {
 	x, reason := r.Claim, ""
 	if x.GetStatusReason() != "" {
@@ -108,8 +108,8 @@ func (r *ReplicaStatus) ownProblem(known *membership.Cluster) (kind, text string
 	return "", ""
 }
 
-// problemAmong returns the problem that shows when the replica is compared with the others. kind is empty if there is
-// none.
+// problemAmong returns the problem that is evident from comparing the replica with the others. kind is empty if there
+// is none.
 func (r *ReplicaStatus) problemAmong(s *Status, behind, answering agree.Set) (kind, text string) {
 	x := r.Claim
 	switch {
@@ -122,7 +122,7 @@ func (r *ReplicaStatus) problemAmong(s *Status, behind, answering agree.Set) (ki
 		return "behind", fmt.Sprintf("is behind: it has executed up to batch %d, and the cluster up to batch %d",
 			x.GetLastExecuted(), s.Agreed.Executed)
 	}
-	// A peer that does not answer this client either is reported once, rather than by every other replica.
+	// A peer that is also unreachable for this client is reported once, rather than once for every other replica.
 	for _, peer := range x.GetPeers() {
 		if !peer.GetConnected() && answering.Has(int(peer.GetIndex())) {
 			return "disconnected", fmt.Sprintf("says that it is not connected to replica %d", peer.GetIndex())

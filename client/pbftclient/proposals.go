@@ -55,8 +55,8 @@ type Proposal struct {
 	Enacted          time.Time // Enacted is zero unless the proposal has taken effect.
 }
 
-// Waiting describes a proposal that needs more approvals. It has Approvals of them so far, and takes effect
-// once it has Needed.
+// Waiting describes a proposal that needs more approvals. Approvals is the number that it has so far, and Needed is the
+// number at which it takes effect.
 type Waiting struct {
 	ID                ProposalID
 	Approvals, Needed int
@@ -181,7 +181,7 @@ func newListing() *listing {
 	return &listing{named: make(map[uint64]agree.Set), versions: make(map[string]*version)}
 }
 
-// fail records a replica's error. It returns a *RefusedError once a quorum has refused the client's key. Fewer
+// fail records a replica's error. It returns a *RefusedError once a quorum has refused the client's key. Fewer refusals
 // prove nothing, because a replica may not have executed the key's grant yet.
 func (l *listing) fail(voters agree.Voters, replica int, err error) error {
 	l.failures = append(l.failures, agree.Failure{Replica: replica, Err: err})

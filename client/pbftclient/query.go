@@ -23,8 +23,8 @@ type Outcome struct {
 	Value   []byte // Value is the application's result.
 	Gone    bool   // Gone is set if the replicas no longer store the result, in which case Value is empty.
 
-	Digest crypto.Digest // Digest is the digest of the result. It is set only if Gone is.
-	Size   uint64        // Size is the size of the result in bytes. It is set only if Gone is.
+	Digest crypto.Digest // Digest is the digest of the result. It is set only if Gone is true.
+	Size   uint64        // Size is the size of the result in bytes. It is set only if Gone is true.
 }
 
 // A query is a pending call of Session.Outcome. It accepts an outcome under any session.
@@ -43,8 +43,8 @@ func (q *query) fail(err error) {
 	close(q.done)
 }
 
-// Outcome reports what became of the request with the given number under the session's client id, whichever
-// program sent it. It does not order anything. A key with [RightRead] may ask in the session of any client id.
+// Outcome reports what became of the request with the given number under the session's client id, whichever program
+// sent it. It does not order anything. A key with [RightRead] may call it on a session for any client id.
 //
 // An execution is confirmed by f+1 replicas, and NOT_EXECUTED by a quorum. A request that is still in flight
 // may be executed after Outcome has reported NOT_EXECUTED. To settle the matter, call [Session.SubmitNumber]

@@ -17,8 +17,8 @@ import (
 // section 10).
 
 const (
-	// readHedge is how long a read waits, beyond the time that the distance explains, before it also asks the
-	// replicas that it left out.
+	// readHedge is how long a read waits, in addition to the expected network latency, before it also asks the remaining
+	// replicas.
 	readHedge = 50 * time.Millisecond
 
 	// slowFor is how long a replica remains the last choice for reads after it was late, as a multiple of
@@ -70,9 +70,9 @@ type readAnswer struct {
 // like [Session.Submit]: the result reflects every operation that was answered, to any client, before Read was
 // called.
 //
-// Read normally does not order the operation. If no quorum of replicas gives the same answer, and the application
-// cannot answer as of one batch either, it falls back on ordering. Result.N is then the batch that executed the
-// operation. Read returns the same errors as Submit.
+// Read normally does not order the operation. It falls back on ordering if no quorum of replicas gives the same answer,
+// and the application cannot answer as of a given batch either. Result.N is then the batch that executed the operation.
+// Read returns the same errors as Submit.
 func (s *Session) Read(ctx context.Context, op []byte) (Result, error) {
 	w := s.c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
@@ -282,7 +282,8 @@ func (c *Client) onRead(k *conn, x *wire.ReadAnswer, ended []*Call) []*Call {
 	return ended
 }
 
-// finishRead ends a read with its result, which is that as of batch n if the caller has asked for the batch.
+// finishRead ends a read with its result. n is the batch that the result reflects, and is reported only if the caller
+// asked for it.
 func (c *Client) finishRead(r *reading, n uint64, result []byte, ended []*Call) []*Call {
 	delete(c.reads, r.id)
 	defer r.release()

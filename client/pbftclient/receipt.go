@@ -23,16 +23,16 @@ const (
 	// receiptPause is the pause between two attempts to collect a receipt.
 	receiptPause = 100 * time.Millisecond
 
-	// receiptGrace is how long to wait for further signatures once there are enough. With more of
-	// them, a receipt stays valid through more changes of members.
+	// receiptGrace is how long to wait for further signatures once there are enough. The more signatures a receipt has,
+	// the more changes of members it remains valid through.
 	receiptGrace = 500 * time.Millisecond
 )
 
 // Receipt returns proof that the request with the given number was executed, signed by at least f+1 voters.
 // [VerifyReceipt] checks the proof without contacting the cluster.
 //
-// Receipts require replicas with keys, and a replica signs one only while it still knows the request's outcome
-// and holds its batch. A key with [RightRead] may request the receipts of any client id.
+// Receipts require replicas with keys. A replica signs a receipt only while it still knows the request's outcome and
+// holds its batch. A key with [RightRead] may request the receipts of any client id.
 //
 // Receipt returns an error that matches [ErrNotExecuted] if the request has not been executed, and can also
 // return the errors of [Session.Outcome].
@@ -150,7 +150,7 @@ func checkSignature(
 	}
 	list := x.GetSignatures()
 	if len(list) != 1 || int(list[0].GetReplica()) != replica {
-		return signedReceipt{}, errors.New("its receipt lacks its signature")
+		return signedReceipt{}, errors.New("its receipt must have exactly one signature, its own")
 	}
 	signed := r.Append(nil, cluster)
 	err = crypto.Verify(key, cluster, crypto.TagReply, signed, list[0].GetSignature())

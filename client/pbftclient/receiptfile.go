@@ -9,8 +9,8 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// MaxReceipt is the maximum size of a receipt in JSON, in bytes. It exceeds the encoding of the largest answer that a
-// client accepts from a replica.
+// MaxReceipt is the maximum size of a receipt in JSON, in bytes. It is large enough for the JSON form of the largest
+// response that a client accepts from a replica.
 const MaxReceipt = 96 << 20
 
 // maxCommas is the maximum number of commas in a receipt, and is enough for the signatures of the largest cluster. It

@@ -22,7 +22,7 @@ const (
 	// refusals are conclusive on their own. Replicas of earlier releases refuse without catching up first.
 	refusalGrace = 2 * time.Second
 
-	// maxReason is the maximum length to which the text of a refusal is kept, in bytes.
+	// maxReason is the length to which the text of a refusal is truncated, in bytes.
 	maxReason = 2048
 )
 
@@ -134,8 +134,7 @@ func (s *Session) unknownAfter(number uint64, refusal *RefusedError) *UnknownErr
 	}
 }
 
-// refuseQueries counts a replica's final refusal of an outcome query, and fails the query once a quorum has
-// refused it.
+// refuseQueries counts a replica's final refusal of an outcome query, and fails the query once a quorum has refused it.
 func (s *Session) refuseQueries(replica int, x *wire.Refusal) {
 	for _, q := range slices.Clone(s.queries) {
 		if q.number != x.First || q.number != x.Last {

@@ -14,8 +14,8 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// ErrStillCounted means that [Client.RetireID] has closed a client id, but has not freed its place. The cluster
-// remembers every retired id, and charges the name one id for every 1024 of them.
+// ErrStillCounted means that [Client.RetireID] has retired a client id, but that the id still counts towards the limit
+// of its name. The cluster remembers every retired id, so it counts one in every 1024 of them towards that limit.
 var ErrStillCounted = errors.New("the id is closed, but still counts towards its name's limit, as one retired id in " +
 	"every 1024 does: retire another one, or ask an administrator for more (pbft grant --ids)")
 
@@ -32,12 +32,12 @@ func (c *Client) IDs(ctx context.Context, name string) (ids []string, err error)
 	return ids, nil
 }
 
-// RetireID gives back a client id of the form "name/...", so that the name can start using another one. The client
-// must have the name's key, and the cluster must have rules_version 2 or later.
+// RetireID gives up a client id of the form "name/...", so that the name can use a new id in its place. The client must
+// have the name's key, and the cluster must have rules_version 2 or later.
 //
-// An id is retired for good. No request under it is ever executed again, whenever it was signed, and the outcomes of
-// its past requests are reported as expired. So stop the program that uses the id first, and settle any request whose
-// outcome is unknown. Retiring an id that is already retired is not an error.
+// Retirement is permanent. No request under the id is ever executed again, no matter when it was signed, and the
+// outcomes of its past requests are reported as expired. Before calling RetireID, stop the program that uses the id,
+// and resolve any request whose outcome is unknown. Retiring an id that is already retired is not an error.
 func (c *Client) RetireID(ctx context.Context, id string) error { return c.retireID(ctx, id, false) }
 
 // DryRunRetireID makes the checks that [Client.RetireID] makes before it sends its request, and changes nothing. It
@@ -48,7 +48,7 @@ func (c *Client) DryRunRetireID(ctx context.Context, id string) error {
 
 func (c *Client) retireID(ctx context.Context, id string, dryRun bool) error {
 	if c.o.Key == nil {
-		return invalid("client ids need not be retired in a cluster whose clients have no keys, because it forgets idle ones")
+		return invalid("there is no need to retire client ids if clients have no keys: the cluster forgets idle ids")
 	}
 	if err := errors.Join(request.CheckClient(id), request.CheckRetirable(id)); err != nil {
 		return invalid("%v", err)
@@ -80,7 +80,7 @@ func (c *Client) retireID(ctx context.Context, id string, dryRun bool) error {
 	}
 	r, err := s.SubmitNumber(ctx, request.MaxNumber, []byte(request.RetireOp))
 	switch {
-	case errors.Is(err, ErrExpired): // Only a retired id has closed the last number.
+	case errors.Is(err, ErrExpired): // The highest number expires only once the id has been retired.
 		return nil
 	case err != nil:
 		return err
@@ -90,7 +90,8 @@ func (c *Client) retireID(ctx context.Context, id string, dryRun bool) error {
 	return nil
 }
 
-// describeID returns an answer about a client id on whose rules version and list of ids f+1 replicas agree.
+// describeID asks the replicas about a client id. It returns a response once f+1 of them agree on the rules version
+// and, if list is set, on the list of ids.
 func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.GetClientInfoResponse, error) {
 	if err := request.CheckClient(id); err != nil {
 		return nil, invalid("%v", err)

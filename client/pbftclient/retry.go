@@ -13,8 +13,8 @@ const (
 	// checkInterval is how often the retry loop checks the outstanding requests, unless Options.Retry is very short.
 	checkInterval = 20 * time.Millisecond
 
-	// longCheckInterval replaces checkInterval while a client with one stream has nothing to detect but a late
-	// answer. There can be very many such clients, and at checkInterval they would check more often than they send.
+	// longCheckInterval replaces checkInterval while a client uses one stream and needs to check only for late answers. A
+	// cluster can have very many such clients, and at checkInterval they would check more often than they send.
 	longCheckInterval = 100 * time.Millisecond
 
 	// maxBackoff bounds the exponential backoff, as a multiple of Client.patience.
@@ -102,7 +102,7 @@ func (c *Client) checkDeadlines() (ended []*Call, next time.Duration) {
 	defer c.mu.Unlock()
 	now := c.now()
 	for _, k := range c.conns {
-		// A replica that has not accepted the previous retransmissions yet is not sent any more.
+		// A replica that has not accepted the previous retransmissions yet gets no further ones.
 		k.behind = !k.up || len(k.resend) > 0
 	}
 	c.oldest, c.retryLoop.longWait = now, c.streams.phase == vouched && c.questions == 0 && !c.retryLoop.contexts.Load()
@@ -165,8 +165,8 @@ func (s *Session) checkDeadlines(t *timeouts, ended []*Call) []*Call {
 	return ended
 }
 
-// redirect queues an overdue request again if new requests now go to a different replica than it did. It leaves
-// out requests that were sent to all replicas, because the backups forward those.
+// redirect queues an overdue request again if it was sent to a different replica from the current target. It skips
+// requests that were sent to all replicas, because the backups forward them.
 func (s *Session) redirect(r *slot, target *conn) {
 	if r.overdue && r.inFlight > 0 && !r.sentToAll() && target != nil && r.to != target.index {
 		r.lost = false
@@ -217,8 +217,8 @@ func (s *Session) retry(r *slot, t *timeouts) {
 	}
 }
 
-// sendElsewhere has the requests that were sent on k's failed stream sent again. If k is the primary, they
-// count as lost, so the oldest of them go to all replicas and make the backups start their timers.
+// sendElsewhere arranges to resend the requests that were sent on k's failed stream. If k is the primary, they count as
+// lost, so the oldest of them go to all replicas and make the backups start their timers.
 func (s *Session) sendElsewhere(k *conn) {
 	c := s.c
 	wasPrimary := c.settled && c.members[c.view%uint64(len(c.members))] == k.index

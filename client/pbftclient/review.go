@@ -18,13 +18,14 @@ import (
 // listTimeout bounds the wait for the list of proposals.
 const listTimeout = 30 * time.Second
 
-// A Review is a proposal together with what an administrator needs to know in order to decide on it. Unlike in
-// [Client.Proposals], its State takes the client's clock into account, so an open proposal has not expired.
+// A Review is a proposal together with the information that an administrator needs to decide on it. In contrast to
+// [Client.Proposals], its State takes the client's clock into account, so a proposal that has expired is never reported
+// as open.
 type Review struct {
 	Proposal
 
-	// Changes describes in words everything that the proposal changes, one line for each difference. The lines include
-	// names that the proposal's author has chosen.
+	// Changes is a human-readable description of everything that the proposal changes, with one line for each difference.
+	// The lines include names that were chosen by the proposal's author.
 	Changes []string
 
 	Needed int    // Needed is the number of approvals that an open proposal needs. It is 0 for other proposals.

@@ -34,7 +34,7 @@ type roundTrips struct {
 	samples [6]time.Duration
 	count   int           // count is the total number of measurements, of which samples holds the latest.
 	least   time.Duration // least is the shortest sample. It is the best estimate, since queuing only adds delay.
-	hop     time.Duration // see membership.Link.Hop
+	hop     time.Duration // hop is the latest value of membership.Link.Hop.
 
 	probing   bool          // probing is set while a probe is in flight.
 	pause     time.Duration // pause is the current interval between probes.
@@ -49,17 +49,17 @@ func (t *roundTrips) add(d time.Duration) {
 	t.least = slices.Min(t.samples[:min(t.count, len(t.samples))])
 }
 
-// These are the values of mayBeNear's doubt, from strict to lenient.
+// These are the values for the doubt parameter of mayBeNear, from strict to lenient.
 const (
 	likely      = 4
 	possible    = 8
 	conceivable = 16
 )
 
-// mayBeNear reports whether the replica may be nearby. On a host that is short of CPU every round trip is long,
-// and that is exactly when one stream helps most. Such round trips vary widely, however, whereas distance adds
-// the same delay to each. mayBeNear therefore assumes that the true round trip may be below the shortest sample
-// by doubt times the spread of the samples.
+// mayBeNear reports whether the replica may be nearby. On a host that is short of CPU, every round trip is long, and
+// that is exactly when one stream helps most. Such round trips vary widely, however, whereas distance adds the same
+// delay to each. mayBeNear therefore estimates the true round trip as the shortest sample minus a margin. The margin is
+// the spread of the samples multiplied by doubt.
 func (t *roundTrips) mayBeNear(doubt time.Duration) bool {
 	switch {
 	case t.least <= nearby:
@@ -80,8 +80,8 @@ func (t *roundTrips) mayBeNear(doubt time.Duration) bool {
 // isDistant reports whether enough measurements show that the replica is not nearby.
 func (t *roundTrips) isDistant() bool { return t.count > 2*startSamples && !t.mayBeNear(conceivable) }
 
-// isNear reports whether the primary and a quorum seem to be nearby. The detour through the primary
-// is at most one round trip to it, so for the others the kernel's estimate is good enough.
+// isNear reports whether the primary and a quorum seem to be nearby. Routing vouchers through the primary adds at most
+// one round trip to the primary, so the kernel's estimate is good enough for the other replicas.
 func (c *Client) isNear(primary *conn) bool {
 	near := 0
 	for _, i := range c.members {
@@ -100,7 +100,7 @@ func (k *conn) measured(d time.Duration) {
 }
 
 // updateRoundTrip recomputes the round trip to the nearest quorum. As long as a quorum of correct replicas is
-// connected, faulty replicas cannot push it above the round trip to the furthest of those.
+// connected, faulty replicas cannot raise the result above the round trip to the furthest correct replica.
 func (c *Client) updateRoundTrip() {
 	var all []time.Duration
 	for _, i := range c.members {

@@ -45,9 +45,9 @@ func (k *conn) send(ctx context.Context, g grpc.ClientStream) error {
 	return ctx.Err()
 }
 
-// yieldToCallers lets the goroutines that are ready run before a sender that has just been woken, if the client is
-// busy. The scheduler would otherwise run the sender as soon as the caller that woke it blocks. Many callers with one
-// call each would then get a message and a signature per call, which every replica has to verify.
+// yieldToCallers lets other runnable goroutines go first when a sender has just been woken and the client is busy.
+// Otherwise the scheduler would run the sender as soon as the caller that woke it blocks. With many concurrent callers,
+// each call would then get its own message and its own signature, which every replica has to verify.
 func (c *Client) yieldToCallers() {
 	c.mu.Lock()
 	busy := c.outstanding+len(c.reads) > 1
@@ -71,9 +71,9 @@ func (k *conn) sendMessage() (more bool, err error) {
 
 // sendAndUnlock arranges for the calls that were just placed to be sent, and releases the client's mutex.
 //
-// If the client has one stream and this is its only call, the calling goroutine sends it, which saves waking
-// the sender. That does not block the caller: gRPC only makes it wait behind earlier messages, and the replica
-// must have read those, because it has answered all earlier calls.
+// If the client has one stream and only one call in flight, the calling goroutine sends the message itself, which saves
+// waking the sender. This does not block the caller. gRPC blocks only behind earlier messages, and the replica must
+// have read all of those, because it has answered all earlier calls.
 func (c *Client) sendAndUnlock() {
 	c.retryLoop.wake()
 	s, k := &c.streams, c.streams.through

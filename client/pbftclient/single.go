@@ -95,8 +95,8 @@ func (s *Session) submitAlone(
 	return one.wait(ctx, op, &number)
 }
 
-// skipNumber keeps Submit from using a number that was picked for another request of the session's client id, such as
-// a grant. Before the first call of Submit, takeOver sees to that instead.
+// skipNumber keeps Submit from using a number that was picked for another request under the same client id, such as a
+// grant. If Submit has not been called yet, takeOver skips the used numbers instead.
 func (s *Session) skipNumber(number uint64) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()

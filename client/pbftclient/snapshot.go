@@ -22,7 +22,7 @@ type Snapshot struct {
 var ErrNoAnswer = errors.New("pbftclient: the replicas cannot answer this read as of that batch")
 
 const (
-	// latestAttempts is how often ReadLatest tries to do without ordering.
+	// latestAttempts is the number of times that ReadLatest tries to read without ordering.
 	latestAttempts = 3
 	// A read that the replicas could not answer yet is repeated after a pause, which doubles up to maxReadPause.
 	firstReadPause = 5 * time.Millisecond
@@ -31,11 +31,12 @@ const (
 	maxReadSlack = time.Minute
 )
 
-// ReadLatest is like [Session.Read], but also says which batch the result reflects. Pass that batch to
-// [Session.ReadAt] to read more of the same state, or to [Session.Follow] to follow it from there.
+// ReadLatest is like [Session.Read], but also returns the batch that the result reflects. Pass that batch to
+// [Session.ReadAt] to read more of the same state, or to [Session.Follow] to follow later changes.
 //
-// While writes go on, this needs an application that is a statemachine.PastReader, and otherwise ReadLatest may
-// return [ErrNoAnswer]. As a last resort, ReadLatest orders the operation and reads as of the batch that executed it.
+// While writes are being executed, ReadLatest may return [ErrNoAnswer] unless the application implements
+// statemachine.PastReader. As a last resort, ReadLatest orders the operation and reads as of the batch that executed
+// it.
 func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
 	for range latestAttempts {
 		got, err := s.readOnce(ctx, op, readGoal{kind: latestBatch})
@@ -74,13 +75,14 @@ func (s *Session) ReadAt(ctx context.Context, n uint64, op []byte) (Snapshot, er
 	}
 }
 
-// Follow returns an iterator that reads from the application each time the cluster has executed further batches,
-// beginning with those after the given one. It yields what [Session.ReadAt] returns for the operation that query
-// returns, as of the newest batch that f+1 replicas have executed. A caller that is slow therefore skips batches.
+// Follow returns an iterator that reads from the application whenever the cluster has executed new batches, beginning
+// with the first batch above after. Each step calls query to get an operation, and yields the result of
+// [Session.ReadAt] for that operation as of the newest batch that f+1 replicas have executed. A slow caller therefore
+// skips batches.
 //
-// This follows any statemachine.PastReader without gaps, if its operations can ask for everything since a cursor:
-// the loop's body advances the cursor, and query encodes it. [Client.FollowEvents] is simpler for most applications.
-// The iteration ends after the first error.
+// Follow can track a statemachine.PastReader without gaps if the application has an operation that returns everything
+// since a cursor. The loop body advances the cursor, and query encodes it. For most applications, [Client.FollowEvents]
+// is simpler. The iteration ends after the first error.
 func (s *Session) Follow(ctx context.Context, after uint64, query func() []byte) iter.Seq2[Snapshot, error] {
 	return func(yield func(Snapshot, error) bool) {
 		for last := after; ; {
@@ -112,7 +114,8 @@ func (c *Client) Follow(ctx context.Context, after uint64, query func() []byte) 
 	return c.first.Follow(ctx, after, query)
 }
 
-// readOnce makes one attempt at a read that must name its batch. It returns errOrder if another attempt may succeed.
+// readOnce makes one attempt at a read whose result is tied to a batch. It returns errOrder if another attempt may
+// succeed.
 func (s *Session) readOnce(ctx context.Context, op []byte, goal readGoal) (Snapshot, error) {
 	c := s.c
 	if err := c.awaitLimits(ctx); err != nil {
@@ -136,12 +139,13 @@ func (s *Session) readOnce(ctx context.Context, op []byte, goal readGoal) (Snaps
 	return Snapshot{N: got.N, Value: got.Value}, err
 }
 
-// preparePinned returns an error if a read that names its batch cannot succeed. Vouchers name no batch, so it also
-// makes the client keep a stream to every replica from now on, and waits a little for those that are reopening.
+// preparePinned returns an error if a read whose result is tied to a batch cannot succeed. Vouchers for reads do not
+// include the batch, so preparePinned also makes the client keep a stream to every replica from now on, and waits
+// briefly for the streams that are reopening.
 func (c *Client) preparePinned(ctx context.Context, op []byte) error {
 	c.streams.needsAll = true
 	if c.streams.phase != direct {
-		c.useAllStreams("a read names its batch")
+		c.useAllStreams("a read is tied to a batch")
 		reopening, cancel := context.WithTimeout(ctx, c.patience())
 		defer cancel()
 		for c.upMembers() < c.quorum() && c.awaitNews(reopening) {

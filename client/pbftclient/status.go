@@ -12,7 +12,8 @@ import (
 	"github.com/pbft-go/pbft/internal/clusterview"
 )
 
-// A Status describes a cluster at one moment. It keeps what is proven or agreed apart from what single replicas claim.
+// A Status describes a cluster at one moment. It separates proven or agreed facts from the claims of individual
+// replicas.
 type Status struct {
 	// Epoch and Voters are the latest epoch that the client could verify, and the replicas that vote in it.
 	Epoch  uint64
@@ -34,8 +35,8 @@ type Status struct {
 	Problems []Problem
 }
 
-// Healthy reports whether there are no problems. This means that every member answers, votes, is ready for requests,
-// is connected to the others and has caught up with them. A faulty replica can claim all of that falsely for itself.
+// Healthy reports whether there are no problems. This means that every member answers, votes, is ready for requests, is
+// connected to the others and has caught up with them. Note that a faulty replica can falsely claim to be healthy.
 func (s *Status) Healthy() bool { return len(s.Problems) == 0 }
 
 // An AgreedStatus holds values that at least f+1 voters report, so that at least one correct replica vouches for each.
@@ -48,7 +49,7 @@ type AgreedStatus struct {
 	Executed   uint64 // Executed is the last batch that f+1 voters have executed.
 	Checkpoint uint64 // Checkpoint is the last stable checkpoint that f+1 voters have reached.
 
-	// RulesVersion and AppVersion are the versions in force of the service's rules and of the application's.
+	// RulesVersion is the version of the service's rules that is in force, and AppVersion is the application's version.
 	RulesVersion, AppVersion uint64
 
 	// StateMachine is the name of the application, or empty if the voters disagree about it.
@@ -60,14 +61,14 @@ type ReplicaStatus struct {
 	Index int
 	Addr  string // Addr is the address at which this client reaches the replica.
 	Key   string // Key is the replica's public key, or empty if the replicas have no keys.
-	Votes bool   // Votes is false for a member that has been added and has not got its vote yet.
+	Votes bool   // Votes is false for a member that has been added and does not vote yet.
 
-	// State is one word for the state of the replica. If it has answered, the word is its own claim: "starting",
-	// "normal", "changing", "learner" or "halted". Otherwise it is "unreachable", or "refuses" if the replica does not
-	// accept this client's key.
+	// State describes the replica in one word. If the replica has answered, State is its own claim: "starting", "normal",
+	// "changing", "learner" or "halted". Otherwise State is "unreachable", or "refuses" if the replica does not accept
+	// this client's key.
 	State string
 
-	// Claim is the replica's answer, which nobody has checked. It is nil if Err is not.
+	// Claim is the replica's unverified answer. It is nil if Err is not nil.
 	Claim *pbftv1.GetStatusResponse
 	Err   error
 
@@ -81,8 +82,8 @@ const catchUpPause = 100 * time.Millisecond
 
 // Status asks every member for its status, and compares the answers. If the client has a key, it needs [RightRead].
 //
-// Status works without a quorum: replicas that do not answer are reported in the result, and are not an error. It
-// waits about five seconds for each, or until the deadline of ctx if that comes first.
+// Status works without a quorum. Replicas that do not answer are reported in the result, and do not cause an error.
+// Status waits about five seconds for each replica, or until the deadline of ctx if that comes first.
 func (c *Client) Status(ctx context.Context) (*Status, error) { return withView(ctx, c, askStatus) }
 
 func askStatus(ctx context.Context, v *clusterview.View) (*Status, error) {
@@ -196,8 +197,8 @@ const healthPause = 250 * time.Millisecond
 // ErrUnhealthy means that [Client.WaitHealthy] gave up while the cluster still had problems.
 var ErrUnhealthy = errors.New("the cluster is not healthy")
 
-// WaitHealthy asks for the status until it is [Status.Healthy], and returns that status. If the deadline of ctx passes
-// first, it returns the last status together with an error that matches [ErrUnhealthy] and lists the problems.
+// WaitHealthy polls the status until [Status.Healthy] reports true, and returns that status. If the deadline of ctx
+// passes first, it returns the last status together with an error that matches [ErrUnhealthy] and lists the problems.
 //
 // If a quorum refuses to show its status to the client's key, waiting would not help. WaitHealthy then returns at once,
 // with an error that matches [ErrRefused].

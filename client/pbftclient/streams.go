@@ -12,9 +12,9 @@ import (
 // stream to the primary, which forwards the other replicas' vouchers (docs/protocol.md 4.10). Anything unusual
 // makes the client reopen all streams, so there is only one way of handling faults.
 
-// Streams determines how many replicas a client stays connected to. A single stream is cheaper for a cluster
-// with many clients. The other replicas then vouch for each result through that stream, so the client does not
-// trust any single replica in either case. It must always be able to reach all replicas.
+// Streams determines how many replicas a client stays connected to. A single stream is cheaper for a cluster with many
+// clients. The other replicas then vouch for each result through that stream, so the client does not trust any single
+// replica in either case. Whatever the setting, the client must be able to reach all replicas.
 type Streams int
 
 // Values of Streams.
@@ -40,10 +40,10 @@ const (
 	// replica has to keep a subscription for each of them.
 	maxVouchedSessions = 256
 
-	// A client keeps all streams for firstHold at first, which is longer than a short-lived program runs. This
-	// time doubles, up to maxHold, whenever the client soon has to abandon its single stream, so a faulty replica
-	// can only rarely delay it. It is at least longHold if a new epoch was the cause, and AutoStreams also waits
-	// that long for a missing replica.
+	// The hold is the time for which a client keeps all streams before it switches to one. It starts at firstHold, which
+	// is longer than a short-lived program runs. It doubles, up to maxHold, whenever the client has to abandon its single
+	// stream soon after switching, so that a faulty replica can only rarely delay the client. If a new epoch was the
+	// cause, the hold is at least longHold. AutoStreams also waits up to longHold for a missing replica.
 	firstHold = 250 * time.Millisecond
 	longHold  = 10 * time.Second
 	maxHold   = time.Minute
@@ -65,16 +65,16 @@ const (
 // streams is the state of the switch between all streams and one. It is guarded by the client's mutex.
 type streams struct {
 	phase   phase
-	since   int64         // when the direct or the entering phase last began, or adopt restarted the hold
+	since   int64         // when the direct or entering phase last began, or when adopt restarted the hold
 	through *conn         // the replica that forwards vouchers; nil in the direct phase
-	tickets []wire.Ticket // the other replicas' tickets, as given to through
+	tickets []wire.Ticket // the other replicas' tickets, as sent to the forwarding replica
 	hold    time.Duration // the minimum time to stay in the direct phase
 	lost    time.Duration // the total time that callers have waited before giving up
 
 	// needsAll is set once the client has made a read that one stream cannot answer; see preparePinned.
 	needsAll bool
 
-	// served is set once through has forwarded a valid voucher, which shows that it has read the tickets and
+	// served is set once the forwarding replica has sent a valid voucher, which shows that it has read the tickets and
 	// everything that was sent before them.
 	served bool
 }
@@ -169,8 +169,8 @@ func (c *Client) countLost(begun int64) {
 	}
 }
 
-// useAllStreams reopens the streams to all replicas, unless the client is already using or reopening them. why
-// is the reason for the log.
+// useAllStreams reopens the streams to all replicas, unless the client is already using or reopening them. It logs why
+// as the reason.
 func (c *Client) useAllStreams(why string) {
 	s := &c.streams
 	if s.phase != entering && s.phase != vouched {

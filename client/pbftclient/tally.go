@@ -23,8 +23,8 @@ type tally struct {
 	// rings[i][n%recent] is the vote of replica i for batch n. rings[i] is nil until the replica first votes.
 	rings [][]blockVote
 
-	// starved is a batch for which f+1 replicas have sent the same digest but none the results, or 0 if there is
-	// no such batch. since is when it got into that state.
+	// starved is a batch for which f+1 replicas have sent the same digest but no replica has sent the results, or 0 if
+	// there is no such batch. since is when the batch entered that state.
 	starved uint64
 	since   int64
 }

@@ -27,8 +27,8 @@ const (
 	minInFlight = 4 << 10
 	maxInFlight = 64 << 20
 
-	// calmRounds determines when the limit starts to grow quickly again: after this many times the limit has been
-	// answered without a refusal.
+	// calmRounds determines when the limit starts to grow quickly again. That happens once requests totalling calmRounds
+	// times the limit have been answered without a refusal.
 	calmRounds = 4
 )
 

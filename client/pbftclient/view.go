@@ -61,7 +61,7 @@ func withView[T any](
 // package pbftv1. It presents this client's key, checks the replica's key, and follows the replica if it moves or is
 // replaced. It need not be closed.
 //
-// Whatever arrives on the connection is the claim of that replica alone, which may be faulty.
+// Any response on the connection is the unverified claim of one replica, which may be faulty.
 func (c *Client) ReplicaConn(index int) grpc.ClientConnInterface { return replicaConn{c, index} }
 
 // A replicaConn looks up its replica anew for each call.

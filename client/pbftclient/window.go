@@ -36,7 +36,7 @@ type slot struct {
 
 	queued bool   // set while it is in the session's queue
 	sent   bool   // set once it has been sent to any replica
-	to     int    // the replica that got it when it was last sent to a single one
+	to     int    // the replica to which it was last sent individually
 	votes  *votes // the individual replies and refusals; nil until Session.ask is called
 }
 

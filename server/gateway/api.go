@@ -214,8 +214,8 @@ func (a api) ListGrants(ctx context.Context, in *pbftv1.ListGrantsRequest) (*pbf
 	return a.withManagers(ctx, out)
 }
 
-// mayList checks that the caller has the right to read, and returns the limit to apply to a list. That is v, which must
-// not exceed most, or usual if v is 0.
+// mayList checks that the caller has the right to read, and returns the limit to apply to a list. v is the requested
+// limit, and must not exceed most. If v is 0, the limit is usual.
 func (a api) mayList(ctx context.Context, field string, v uint32, usual, most int) (int, error) {
 	if err := a.mayRead(ctx); err != nil {
 		return 0, err

@@ -21,7 +21,7 @@ import (
 type Backend interface {
 	// Info returns the replica's view, epoch and limits. It is cheap.
 	Info() wire.ServerInfo
-	// Ready returns nil while the replica orders requests, and the reason otherwise.
+	// Ready returns nil while the replica is ordering requests. Otherwise it returns the reason why it is not.
 	Ready() error
 	// Accepts returns nil if it is worthwhile for calls to wait for their outcome at this replica. Unlike Ready, it keeps
 	// returning nil during a short view change and during faults that the other replicas tolerate.
@@ -42,10 +42,10 @@ type Backend interface {
 	// session under which the request was executed.
 	Lookup(ctx context.Context, client string,
 		session, number uint64) (view, realSession uint64, r request.Result, err error)
-	// AnswerReads evaluates read-only operations without ordering them. It calls answer once for each of ops, with this
-	// replica's own result and its epoch, or with ok false if the operation must be ordered instead. asker is the replica
-	// whose clients are waiting. AnswerReads retains ops and does not block. answer must neither block nor retain the
-	// result.
+	// AnswerReads evaluates read-only operations without ordering them. It calls answer once for each operation, with this
+	// replica's own result and its epoch, or with ok set to false if the operation must be ordered instead. asker is the
+	// replica whose clients are waiting. AnswerReads retains ops and does not block. answer must neither block nor retain
+	// the result.
 	AnswerReads(asker int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool))
 	// ClientInfo returns the lowest open number of a client, its highest executed
 	// number plus one, and the last executed sequence number.
@@ -110,7 +110,8 @@ type standIn interface {
 	Forward(g request.GroupView, decided func(refusal error)) consensus.Reason
 }
 
-// serves returns nil if the backend is a replica. what names the data that the caller asks for.
+// serves returns nil if the backend is a replica, and an error if it is a standIn. The argument names the requested
+// data, for use in that error.
 func (s *Server) serves(what string) error {
 	if b, ok := s.backend.(standIn); ok {
 		return b.Unserved(what)

@@ -49,8 +49,8 @@ func readBody(w http.ResponseWriter, r *http.Request, l *load, limit int) ([]byt
 	return nil, false
 }
 
-// maxKept bounds the total size of the receive buffers that session streams keep for reuse, in bytes. Idle
-// streams hold on to them, and a stream without one merely allocates, so the bound is small.
+// maxKept bounds the total size of the receive buffers that session streams keep for reuse, in bytes. The bound is
+// small because even idle streams hold on to their buffers, and a stream without a buffer merely has to allocate one.
 const maxKept = 32 << 20
 
 // keep returns b if the stream may reuse it for its next message, or nil.

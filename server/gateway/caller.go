@@ -88,8 +88,8 @@ func (s *Server) holderOf(key crypto.PublicKey) principal {
 	}
 	c := principal{key: key, operator: s.tls.isOwnKey(key)}
 	c.name, c.rights = s.auth.Rights(key)
-	// A key with rights but no name is an administrator's, from the configuration. Each administrator gets a name,
-	// and so separate limits, so that one cannot crowd out the others.
+	// A key that has rights but no name belongs to an administrator who is listed in the configuration. Each administrator
+	// gets a name, and therefore separate limits, so that none can crowd out the others.
 	if c.name == "" && c.rights != 0 {
 		c.name = request.AdminID(request.Key(key))
 	}
@@ -189,8 +189,8 @@ func (s *Server) owner(all int) func(net.Conn) (string, int) {
 	return func(c net.Conn) (string, int) { return s.connQuota(s.holderOf(keyShown(c)), all) }
 }
 
-// connQuota returns the name under which a caller's connections are counted, and how many it may have out of the port's
-// total, all. Strangers share the empty name.
+// connQuota returns the name under which a caller's connections are counted, and how many connections the caller may
+// have. all is the limit for the whole port. Strangers share the empty name.
 func (s *Server) connQuota(c principal, all int) (name string, most int) {
 	share := max(all/4, 1)
 	switch {

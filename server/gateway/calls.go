@@ -32,9 +32,9 @@ const (
 	maxClientCalls = maxCalls / 2
 )
 
-// A policy says who may begin a call, and how much it may send. It is applied before the request is
-// read, for gRPC and JSON alike. The zero policy admits small requests of callers who are not
-// strangers, and leaves the exact rights to the handler.
+// A policy says who may begin a call, and how much the caller may send. It is applied before the request is read, for
+// gRPC and JSON alike. The zero policy admits small requests from callers who are not strangers, and leaves the exact
+// check of rights to the handler.
 type policy struct {
 	open     bool           // open admits strangers, and leaves any refusal to the handler.
 	members  bool           // members also admits the keys of all replicas.
@@ -47,7 +47,7 @@ type policy struct {
 var policies = map[string]policy{
 	// The request's own signature determines whether it is allowed.
 	pbftv1.ClientService_Submit_FullMethodName: {open: true, large: true},
-	// This replica may not have executed the client's grant yet, or the client may need to be told it has none.
+	// This replica may not have executed the client's grant yet, or the client may need to be told that it has none.
 	pbftv1.ClientService_Session_FullMethodName: {open: true, large: true},
 	// These handlers give better refusals, which name the client id and the command that grants it.
 	pbftv1.ClientService_GetClientInfo_FullMethodName: {open: true},
@@ -104,7 +104,7 @@ type call struct {
 	limit   int   // limit is the size limit of a message, in bytes.
 }
 
-// admitCall decides on a gRPC call before any of its messages is read. The caller must end the call.
+// admitCall admits or refuses a gRPC call before any of its messages is read. The caller must end the call.
 func (s *Server) admitCall(ctx context.Context, method string) (context.Context, *call, error) {
 	ctx, err := s.withToken(ctx, metadata.ValueFromIncomingContext(ctx, "authorization"), &connOf(ctx).tokens)
 	if err != nil {

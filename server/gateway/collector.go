@@ -158,7 +158,7 @@ func (c *collector) deliver(m *message.Reply) {
 			continue // The request may still be in progress.
 		}
 		if v.outcome.Status == request.StatusRejected && w.session == 0 {
-			continue // This rejects some other caller's request, and is not the number's outcome.
+			continue // The rejection concerns another caller's request, and is not the outcome of the number.
 		}
 		c.cast(w, v)
 		if a, ok := c.agreed(w, &v); ok {
@@ -179,8 +179,8 @@ func (c *collector) cast(w *waiter, v vote) {
 	w.votes[i] = c.keep(w, v)
 }
 
-// keep returns v with its own copy of the result. It keeps only the digest if an equal
-// vote has the result already, or if too many bytes are held.
+// keep returns v with its own copy of the result. It keeps only the digest if a matching vote already holds the result,
+// or if the collector holds too many bytes.
 func (c *collector) keep(w *waiter, v vote) vote {
 	if v.result.Tombstone {
 		return v

@@ -15,8 +15,8 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// A grant is confirmed once f+1 replicas have executed it, and this one may not be among them. A
-// refusal for lack of rights is final, so the replica first makes sure that its state is current.
+// A grant is confirmed once f+1 replicas have executed it, and this replica may not be among them. A refusal for lack
+// of rights is final, so the replica makes sure that its state is current before it refuses.
 
 const (
 	// maxRechecks bounds the number of refusals that are waiting for the replica to catch up. Further callers get
@@ -59,8 +59,8 @@ func (s *Server) recheck(ctx context.Context, check func() error) error {
 	return check()
 }
 
-// recheckCaller is like recheck for the rights of the caller's key. It does not catch up for a caller without a key,
-// whom no grant could help.
+// recheckCaller is like recheck, for the rights of the caller's key. It does not catch up if the caller has no key,
+// because no grant could change the result.
 func (s *Server) recheckCaller(ctx context.Context, check func() error) error {
 	if callerOf(ctx) == nil {
 		return check()

@@ -34,7 +34,7 @@ func withDetails(code codes.Code, text string, details ...protoadapt.MessageV1) 
 	return s.Err()
 }
 
-// clip shortens s to about most bytes.
+// clip truncates s if it is longer than most bytes, and marks the cut with an ellipsis.
 func clip(s string, most int) string {
 	if len(s) <= most {
 		return s
@@ -47,7 +47,7 @@ func invalid(field, format string, args ...any) error {
 	return violation(codes.InvalidArgument, field, fmt.Sprintf(format, args...))
 }
 
-// maxErrorText bounds error messages: they quote values and are sent in a header.
+// maxErrorText limits the length of error messages, because they quote the caller's values and are sent in a header.
 const maxErrorText = 1024
 
 // violation returns an error about one field of the request.
@@ -76,8 +76,8 @@ type coreRefusal struct {
 // may merely be ahead of this replica, because it moves on as soon as f+1 others have answered.
 const aBatch = 10 * time.Millisecond
 
-// refusalFor translates the core's reason. Reasons that only concern messages of peers
-// do not occur.
+// refusalFor translates the core's reason for refusing a request. It need not handle the reasons that apply only to
+// messages from peers.
 func (s *Server) refusalFor(r consensus.Reason) coreRefusal {
 	switch r {
 	case consensus.NotReady:
@@ -140,7 +140,7 @@ func errNotReady(why error) error {
 // errUnavailable returns the error for a query that the backend could not answer. If the backend returned a gRPC status
 // of its own, that status is passed on.
 func errUnavailable(ctx context.Context, err error) error {
-	_, isStatus := err.(interface{ GRPCStatus() *status.Status }) // A wrapped status is another server's.
+	_, isStatus := err.(interface{ GRPCStatus() *status.Status }) // A wrapped status comes from another server.
 	switch {
 	case isStatus && ctx.Err() == nil:
 		return err
@@ -200,7 +200,7 @@ func writeError(w http.ResponseWriter, err error) {
 // refuse responds with an error and the given HTTP status.
 func refuse(w http.ResponseWriter, httpCode int, s *status.Status) {
 	for _, d := range s.Details() {
-		if info, ok := d.(*errdetails.RetryInfo); ok { // The function later adds this detail.
+		if info, ok := d.(*errdetails.RetryInfo); ok { // Temporary errors carry this detail.
 			seconds := math.Ceil(info.GetRetryDelay().AsDuration().Seconds())
 			w.Header().Set("Retry-After", strconv.Itoa(int(seconds)))
 		}

@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// maxFollowerBytes limits the large pages that are being sent to followers, in bytes. A client may use at most as
-	// much as it leaves free. This is separate from the limit on requests, so that slow followers cannot block those.
+	// maxFollowerBytes limits the total size of the large pages that are being sent to followers, in bytes. A client may
+	// hold no more than the amount that remains free. The limit is separate from maxBodies, so that slow followers cannot
+	// block requests.
 	maxFollowerBytes = 256 << 20
 
 	// recheckFollowers is how often the rights of a follower are checked while it receives nothing.
@@ -75,7 +76,8 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 	return err
 }
 
-// rightToFollow returns the rights of which a follower needs one. The log and the events reveal what all clients do.
+// rightToFollow returns a set of rights, any one of which allows a caller to follow the feed. The log and the events
+// need the right to read, because they reveal what all clients do.
 func rightToFollow(kind feed.Kind) request.Rights {
 	if kind == feed.Heads {
 		return anyRight
@@ -86,12 +88,12 @@ func rightToFollow(kind feed.Kind) request.Rights {
 // admit returns nil if the caller may begin to follow a feed.
 func (f *followService) admit(ctx context.Context, kind feed.Kind) error {
 	if _, ok := f.s.backend.(feedSource); !ok {
-		return status.Error(codes.Unimplemented, "this server cannot be followed")
+		return status.Error(codes.Unimplemented, "this server does not support following")
 	}
 	return f.s.may(ctx, rightToFollow(kind))
 }
 
-// serve sends a feed until that fails, the caller goes away or loses its right, or the server stops. It calls send
+// serve sends a feed until sending fails, the caller goes away or loses its right, or the server stops. It calls send
 // on another goroutine. If interrupt is not nil, it must make send return, and serve then waits for that goroutine.
 func (f *followService) serve(
 	caller context.Context, kind feed.Kind, from feed.Position, interrupt func(), send func(*feed.Page) error,
@@ -100,7 +102,7 @@ func (f *followService) serve(
 	account := s.accounts.of(s.caller(caller))
 	ctx, cancel := context.WithCancel(caller)
 	defer cancel()
-	if kind != feed.Heads { // From batch 0, a follower gets the head even if nothing has been executed.
+	if kind != feed.Heads { // Heads may start at batch 0, so that one is sent even before anything is executed.
 		from = from.Start()
 	}
 	ended := make(chan error, 1)
@@ -137,7 +139,7 @@ func (f *followService) serve(
 	return err
 }
 
-// sendCounted sends a page, and counts it against the limit for as long as the follower is not ready for it.
+// sendCounted sends a page. A large page counts towards maxFollowerBytes until the follower has accepted it.
 func (f *followService) sendCounted(a *account, p *feed.Page, send func(*feed.Page) error) error {
 	size := int64(p.Bytes())
 	if size <= smallBody {

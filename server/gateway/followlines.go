@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// headerDelay is how long the header of a feed without entries is held back. If the cluster refuses a proxy in that
-	// time, the caller gets a proper HTTP status.
+	// headerDelay is how long the response header is held back while a feed has no entries. If this server is a proxy and
+	// the cluster refuses it within that time, the caller still gets an HTTP error status.
 	headerDelay = time.Second
-	// lastLineTimeout is how long a follower gets to read why its stream ends.
+	// lastLineTimeout is how long a follower has to read the last line, which says why its stream has ended.
 	lastLineTimeout = time.Second
 )
 
@@ -76,17 +76,17 @@ func withTopic(p *feed.Page, prefix string) *feed.Page {
 	return out
 }
 
-// A lineWriter writes a response that has no end, and so cannot have the server's deadline for a whole response. It is
-// safe for concurrent use.
+// A lineWriter writes an endless response. It sets a deadline for each write, because the server's deadline for a whole
+// response cannot apply. It is safe for concurrent use.
 type lineWriter struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
 
-	turn         chan struct{} // turn holds a token while w, begun and ended are in use.
+	turn         chan struct{} // turn acts as a mutex for w, begun and ended.
 	begun, ended bool
 }
 
-// write sends lines at once. It fails if the caller does not read them in time.
+// write writes lines and flushes them. It fails if the caller does not read them in time.
 func (l *lineWriter) write(lines []byte) error {
 	l.turn <- struct{}{}
 	defer func() { <-l.turn }()
@@ -124,7 +124,7 @@ func (l *lineWriter) flush(lines []byte, timeout time.Duration) error {
 	return l.control.Flush()
 }
 
-// interrupt makes a write that is blocked fail.
+// interrupt causes a blocked write to fail.
 func (l *lineWriter) interrupt() {
 	_ = l.control.SetWriteDeadline(time.Now()) // This fails only if the connection is already closed.
 }

@@ -19,8 +19,8 @@ type handle struct {
 	digests bool
 	tickets []wire.Ticket // tickets holds at most one ticket per member.
 	vouched *subscription // vouched is the session's subscription to vouchers, or nil.
-	closed  bool          // closed is set if the caller had no right to the client id when last checked.
-	counted bool          // counted is set while a known client's closed handle holds a sessions.reserve slot.
+	closed  bool          // closed is set if the caller had no right to the client id at the last check.
+	counted bool          // counted is set while a closed handle of a known client is counted by sessions.reserve.
 }
 
 // open opens a session on the stream. If the session cannot be opened, the client gets a refusal, and later another for
@@ -67,8 +67,8 @@ func (t *stream) open(in *wire.Open) error {
 	return nil
 }
 
-// add adds a handle, or replaces an open one of the same session. It returns false if too many
-// sessions are open at this replica.
+// add adds a handle, or replaces an open handle for the same session. It returns false if too many sessions are open at
+// this replica.
 func (t *stream) add(number uint32, h *handle) bool {
 	h.counted = h.closed && !t.stranger
 	if h.counted && !t.s.sessions.reserve(int(t.account.handles.Load())) {

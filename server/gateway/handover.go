@@ -13,9 +13,9 @@ import (
 )
 
 // handoverPause is the minimum average time between the handovers that administrators can cause in a cluster. Each of
-// the n replicas obeys them once in n such pauses. Administrators can therefore make any replica the primary without
-// delay, but cannot keep the cluster busy with view changes. A replica's own key is not limited, because its holder
-// could stop the replica anyway.
+// the n replicas accepts one such handover every n*handoverPause. Administrators can therefore make any replica the
+// primary without delay, but cannot keep the cluster busy with view changes. The limit does not apply to a replica's
+// own key, because the holder of that key could stop the replica anyway.
 const handoverPause = 15 * time.Second
 
 // leader is implemented by a Backend that can give up its view.
@@ -24,7 +24,7 @@ type leader interface {
 	Primary(ctx context.Context) (view uint64, primary int, err error)
 	// CanHandOver returns why the replica cannot give up the view now, or nil.
 	CanHandOver(view uint64) error
-	// HandOver gives up the view if the replica still leads it, and waits for a later one.
+	// HandOver gives up the view if the replica is still its primary, and waits for a later view.
 	HandOver(ctx context.Context, view uint64) (next uint64, primary int, err error)
 }
 
@@ -34,7 +34,7 @@ type handoverService struct {
 	s *Server
 
 	mu       sync.Mutex
-	lastAt   time.Time // lastAt is when an administrator last had this replica hand over.
+	lastAt   time.Time // lastAt is when an administrator last made this replica hand over.
 	lastView uint64    // lastView is the view that the replica gave up at that time.
 }
 
@@ -50,8 +50,8 @@ func (h *handoverService) leader(ctx context.Context) (leader, error) {
 	return l, nil
 }
 
-// mayAsk returns nil if the caller has this replica's key, or one that is listed under admins. The "admin" right is not
-// enough: its holders only look after clients, and could use up the administrators' allowance.
+// mayAsk returns nil if the caller has this replica's key, or a key that is listed under admins. The "admin" right is
+// not enough, because its holders only manage clients, and could use up the administrators' allowance of handovers.
 func (h *handoverService) mayAsk(ctx context.Context) error {
 	c := h.s.caller(ctx)
 	switch {

@@ -13,8 +13,8 @@ import (
 	"github.com/pbft-go/pbft/wire/descriptor"
 )
 
-// watchInterval is the polling interval for changes that nobody reports through
-// Changed, such as connections to peers.
+// watchInterval is the interval at which watch polls for changes that are not reported through Changed, such as changes
+// in the connections to peers.
 const watchInterval = 200 * time.Millisecond
 
 // registerGeneric adds the health service, and both versions of the reflection service,

@@ -200,9 +200,9 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.serveCall(w, call, &rt)
 }
 
-// serveCall reads the body and makes the call. The generated code logs each unknown Content-Type
-// and each failed write, so clients could fill the log. Therefore it always sees application/json
-// and successful writes.
+// serveCall reads the body and makes the call. The generated code logs each unknown Content-Type and each failed write,
+// which would let clients fill the log. serveCall therefore always sets the type to application/json, and hides write
+// errors.
 func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *route) {
 	p := policyOf(rt.rpc)
 	if r.Method == http.MethodPost {

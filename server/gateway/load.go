@@ -14,7 +14,7 @@ import (
 
 const (
 	// maxBodies bounds the total size of known clients' requests that are being read or handled, in bytes. A client may
-	// use at most as much as it leaves free; further requests are refused.
+	// hold no more than the amount that remains free; further requests are refused.
 	maxBodies = 256 << 20
 	// minLobby is the corresponding bound for strangers, unless max_batch_bytes requires more. When it is exceeded, the
 	// oldest request from the address that holds the most bytes is evicted.
@@ -79,7 +79,8 @@ func (l *load) release() int {
 	return int(n)
 }
 
-// lobbyBytes returns how many bytes strangers' requests may hold. It leaves room for several of the largest size.
+// lobbyBytes returns the limit on the total size of strangers' requests, in bytes. It leaves room for several requests
+// of the maximum size.
 func (s *Server) lobbyBytes() int64 { return max(minLobby, 4*int64(s.maxMessage)) }
 
 type loadKey struct{}
@@ -89,8 +90,8 @@ func withLoad(ctx context.Context, l *load) context.Context {
 	return context.WithValue(ctx, loadKey{}, l)
 }
 
-// signedBy moves a stranger's request to the account of the client whose signature it carries, so
-// that other strangers cannot end it while it waits for its outcome.
+// signedBy moves a stranger's request to the account of the client that signed it, so that other strangers cannot cause
+// it to be evicted while it waits for its outcome.
 func (s *Server) signedBy(ctx context.Context, signer principal) error {
 	l, ok := ctx.Value(loadKey{}).(*load)
 	if !ok || l.account != nil {
@@ -110,8 +111,8 @@ func (l *load) moveTo(a *account) {
 	_ = l.add(n)
 }
 
-// A lobby tracks the large requests of strangers. Anybody may send one, because its signature cannot be checked until
-// all of it has arrived.
+// A lobby tracks the large requests of strangers. Anybody may send such a request, because its signature cannot be
+// checked until the whole request has arrived.
 type lobby struct {
 	mu       sync.Mutex
 	loads    map[*load]struct{}

@@ -87,7 +87,7 @@ func (p portFigures) Collect(to chan<- prometheus.Metric) {
 		float64(s.crossSite.Load()), nil)
 }
 
-// Waiting returns the number of callers that wait for an outcome.
+// Waiting returns the number of callers that are waiting for an outcome.
 func (s *Server) Waiting() int { return s.collector.waiting() }
 
 // Counters returns the gateway's counters for GetStatus, sorted by name.

@@ -14,8 +14,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Executing a request closes all of its client's numbers that are at least client_window below its own. A number near
-// the maximum would therefore close nearly all of them for good.
+// Executing a request closes all of the client's numbers that are at least client_window below the request's number, so
+// that they can no longer be used. A number near the maximum would therefore close nearly all of them permanently.
 const (
 	// leapsEnd is the middle of the range of numbers. Below it, a client may use any number. A client that numbers its
 	// requests with microseconds since 1970 reaches it in the year 2112.
@@ -84,10 +84,6 @@ func (s *Server) freeNumbers(ctx context.Context, client string, used uint64) st
 // responses therefore show the low 53 bits of a session id, and both JSON and gRPC callers may use those bits to name
 // the session.
 
-// Session ids have 64 bits, but many JSON parsers keep only the first 53, and some
-// refuse larger numbers. So JSON shows the low 53 bits of a session, and both JSON and
-// gRPC callers may use them to name it.
-
 // short returns the low 53 bits of a session id.
 func short(session uint64) uint64 { return session & request.MaxNumber }
 
@@ -112,8 +108,8 @@ func sessionOfCall(named, ofOp uint64) uint64 {
 // half returns the upper half of a derived session id, which depends only on the caller's session.
 func half(named uint64) uint64 { return (named ^ named<<32) &^ math.MaxUint32 }
 
-// isUnder reports whether a request that was ordered under the session real belongs to the session that a caller names.
-// The request may have arrived in a single call or on a stream.
+// isUnder reports whether a request that was ordered under the session id real belongs to the session id named, which
+// the caller has supplied. The request may have arrived in a single call or on a stream.
 func isUnder(real, named uint64) bool {
 	return named == 0 || real == named || short(real) == named || real&^math.MaxUint32 == half(named)
 }
@@ -142,9 +138,9 @@ func (s *Server) anyOutcome(ctx context.Context, client string, number uint64) (
 	return s.collect(ctx, waitKey{client, number}, 0, func() error { ask(); return nil }, ask)
 }
 
-// asOnStream handles a single call that was refused for reusing a number, but may be the retry of a request that was
-// first sent on a session stream. A stream uses its session id unchanged, so the two sessions differ. asOnStream
-// returns the stored outcome if the operation is the same, and the error refused otherwise.
+// asOnStream handles a single call that was refused for reusing a number. The call may be the retry of a request that
+// was first sent on a session stream, because a stream uses its session id unchanged, whereas a single call derives
+// one. asOnStream returns the stored outcome if the operation is the same, and otherwise the original error, refused.
 func (s *Server) asOnStream(ctx context.Context, o *order, refused error) (agreement, error) {
 	ctx, cancel := withWait(ctx)
 	defer cancel()

@@ -27,11 +27,11 @@ const (
 // minOverloadPause is the shortest time that a caller is asked to wait after a refusal for overload.
 const minOverloadPause = 200 * time.Millisecond
 
-// measuredBackend is a Backend that measures the cluster.
+// measuredBackend is a Backend that measures the cluster's load and latency.
 type measuredBackend interface {
 	// RetryAfter returns how long it will take until the backend's queue has room again.
 	RetryAfter() time.Duration
-	// RoundTrip returns the time in which a quorum can answer, or 0 if it is unknown.
+	// RoundTrip returns how long a quorum takes to answer, or 0 if that is unknown.
 	RoundTrip() time.Duration
 }
 
@@ -59,7 +59,7 @@ type order struct {
 	named  uint64 // named is the session that the caller named, or 0.
 	number uint64
 	op     []byte
-	known  uint64 // known is the last batch that the check of the client's rights reflects.
+	known  uint64 // known is the batch as of which the client's rights were checked.
 }
 
 // fieldNames holds the names that an API uses for the fields of a request, for use in errors.
@@ -232,7 +232,8 @@ func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 	}
 }
 
-// withWait limits a call to its own deadline, at most maxWait, or to defaultWait.
+// withWait limits how long a call may wait. A call with a deadline waits at most maxWait, and a call without one waits
+// defaultWait.
 func withWait(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return context.WithTimeout(ctx, maxWait)

@@ -16,8 +16,9 @@ const (
 	// outboxBytes bounds the size of the replies that are queued for one stream. If a client falls this far behind, its
 	// stream is closed. It then opens another one and asks for what it missed.
 	outboxBytes = 32 << 20
-	// maxOutboxes bounds the size of the queued replies of all streams. A client may use at most as much as it leaves
-	// free, so k slow readers get 1/(k+1) each, which leaves the same amount for everybody else.
+	// maxOutboxes bounds the total size of the replies that are queued for all streams. A client may hold no more than the
+	// amount that remains free. If there are k slow readers, each gets 1/(k+1) of the total, and the same share is left
+	// for everybody else.
 	maxOutboxes = 256 << 20
 	// strangerOutboxBytes and maxStrangerOutboxes are the same limits for strangers, who get
 	// nothing but refusals.
@@ -45,7 +46,7 @@ type outbox struct {
 	quota   outboxQuota
 	info    *wire.ServerInfo // info is the latest ServerInfo that is waiting to be sent, or nil.
 	waiting []response
-	usual   int   // usual is the size of the previous response, which is the capacity for the next.
+	usual   int   // usual is the size of the previous response, and the initial capacity of the next.
 	bytes   int   // bytes counts what is queued, or taken but not yet sent.
 	err     error // err is the reason why the stream must end, or nil.
 }
@@ -216,8 +217,8 @@ func (o *outbox) signal() {
 	}
 }
 
-// take returns all queued messages, each as a list of parts, or the reason why the
-// stream must end. Their bytes count until release.
+// take returns all queued messages, each as a list of parts, or the reason why the stream must end. A message counts
+// towards the quota until it is passed to release.
 func (o *outbox) take() (messages [][][]byte, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -22,18 +22,18 @@ const (
 	maxReadResults = 64 << 20
 )
 
-// A read waits for readTimeout plus readTrips round trips to the nearest quorum. While that round
-// trip is unknown, it waits for maxReadTimeout.
+// A read times out after readTimeout plus readTrips round trips to the nearest quorum. While the round-trip time is
+// unknown, it times out after maxReadTimeout.
 const (
 	readTimeout    = 250 * time.Millisecond
 	readTrips      = 4
 	maxReadTimeout = 5 * time.Second
 )
 
-// A read first asks the peers that were fastest last time. It also asks the others if those disagree or are late.
+// A read first asks the peers that were fastest last time. If they disagree or are late, it also asks the other peers.
 const (
-	// readHedge is the interval between checks for late reads. It is also the slack: a read is late once it has taken this
-	// much longer than the round trip accounts for.
+	// readHedge is the interval between checks for late reads. It is also the margin by which a read must exceed its
+	// expected duration to count as late.
 	readHedge = 25 * time.Millisecond
 	// On average, one in readsPerProbe reads asks all peers, in order to find the fastest. Probes are chosen at random, so
 	// that a faulty replica cannot be fast only when it is probed.
@@ -53,7 +53,7 @@ type quorumReads struct {
 	bytes   int    // bytes is the total size of the results that the reads in byID hold.
 	fastest uint64 // fastest is the set of peers that formed the quorum when all were last asked.
 
-	// roundTrip is how long enough peers take to answer, if measured is set.
+	// roundTrip is how long it takes for enough peers to answer. It is valid only if measured is set.
 	roundTrip time.Duration
 	measured  bool
 }
@@ -138,7 +138,7 @@ func (q *quorumReads) admit(r *quorumRead) bool {
 	return true
 }
 
-// ask sends the query to those of the given peers that have not been asked yet.
+// ask sends the query to each of the given peers that has not been asked yet.
 func (q *quorumReads) ask(r *quorumRead, peers uint64) {
 	for _, t := range r.tickets {
 		if (peers&^r.asked)&(1<<t.Replica) == 0 || t.Replica == q.s.index || !slices.Contains(*r.members, t.Replica) {
@@ -210,7 +210,7 @@ func (q *quorumReads) end(r *quorumRead, ok bool) {
 	r.done(r, ok)
 }
 
-// watch looks for late reads while there are any, until the server stops.
+// watch checks for late reads whenever any reads are pending. It returns when the server stops.
 func (q *quorumReads) watch() {
 	for {
 		select {
@@ -229,7 +229,7 @@ func (q *quorumReads) watch() {
 	}
 }
 
-// expire extends the reads that are late to all peers, and ends those that have waited too long. It reports whether any
+// expire sends the reads that are late to all peers, and ends the reads that have timed out. It reports whether any
 // reads are left.
 func (q *quorumReads) expire(now time.Time) bool {
 	q.mu.Lock()

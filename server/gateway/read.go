@@ -22,8 +22,8 @@ type queryAnswerer interface {
 	AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.ReadAnswer))
 }
 
-// smallResult is the size, in bytes, up to which a pinned read gets the result even if it asks for the digest. That
-// costs little, and spares the client from waiting for one particular replica.
+// smallResult is the size, in bytes, up to which a pinned read gets the full result even if it asks for the digest.
+// This costs little, and saves the client from waiting for one particular replica.
 const smallResult = 4 << 10
 
 // read answers a read from a client that compares the replicas' answers itself. It blocks only to catch up before it
@@ -32,7 +32,7 @@ func (t *stream) read(q *wire.ReadQuery) {
 	refusal := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true, N: q.At, Pinned: q.Pinned}
 	h := t.handles[q.Handle]
 	if h == nil || t.s.checkOp("op", len(q.Op)) != nil {
-		t.out.addRead(refusal) // When the client submits it for ordering, the refusal gives the reason.
+		t.out.addRead(refusal) // The client learns the reason when it submits the operation for ordering.
 		return
 	}
 	// Check the right for each read, because no later execution would notice that it has been revoked.
@@ -129,7 +129,7 @@ func errCannotOrder(raced bool) error {
 			"the value is being written: a retry may work, and pbft serve orders such reads", readAttempts)
 	}
 	return status.Error(codes.FailedPrecondition, "the operation is not a read, or this replica cannot answer reads now, "+
-		"and it cannot order in a client's name: sign and submit the operation, or read through pbft serve")
+		"and it cannot order on a client's behalf: sign and submit the operation, or read through pbft serve")
 }
 
 // readAttempts is how many times a read is tried if it cannot be ordered. An attempt can fail merely because it raced
@@ -138,7 +138,7 @@ const readAttempts = 8
 
 var (
 	errNoAgreement = errors.New("no quorum gives the same answer")
-	errNoResult    = errors.New("this replica has no result without ordering")
+	errNoResult    = errors.New("this replica cannot answer without ordering")
 	errFewAnswers  = errors.New("too few replicas have answered the read in time")
 )
 

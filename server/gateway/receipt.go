@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// maxReceipts is the number of receipts that a replica signs per second. Each one may have to read a batch from disk,
-// which holds up execution.
+// maxReceipts is the maximum number of receipts that a replica signs per second. Each one may have to read a batch from
+// disk, which holds up execution.
 const maxReceipts = 100
 
 // GetReceipt returns this replica's signed statement of an executed request's outcome.

@@ -19,8 +19,8 @@ import (
 // plainReadBuffer is the size of the read buffer of a connection without TLS, in bytes.
 const plainReadBuffer = 32 << 10
 
-// recvListener is a listener that tracks what gRPC holds for its connections. They must carry plain HTTP/2, so TLS must
-// already have been terminated.
+// recvListener is a listener that tracks the memory that gRPC holds for each accepted connection. The connections must
+// carry plain HTTP/2, so TLS must already have been terminated.
 type recvListener struct {
 	net.Listener
 	s *Server
@@ -56,9 +56,9 @@ type recvConn struct {
 	discards []discard              // discards lists what gRPC may still hold for cancelled calls, oldest first.
 	unsent   int                    // unsent is the sum of the streams' unsent bytes and the discards.
 	held     int                    // held is the sum of the streams' unread bytes.
-	since    time.Time              // since is when the oldest unread data arrived, or a later time.
-	first    int                    // first is the value that held had at the time since.
-	taken    int                    // taken is how much of held has been read since then.
+	since    time.Time              // since is no earlier than the arrival of the oldest unread data.
+	first    int                    // first is the value that c.held had at c.since.
+	taken    int                    // taken is the number of bytes that have been read after c.since.
 	gone     bool
 }
 

@@ -36,7 +36,7 @@ const (
 	// maxCalls bounds the open gRPC calls of all connections, because even an idle call takes about 30 KiB. Above the
 	// limit, the connection with the most calls is closed. A call is open until its response has been written.
 	maxCalls = 16384
-	// maxStrangerCalls is maxCalls for strangers. It includes health watches and reflection.
+	// maxStrangerCalls is the equivalent of maxCalls for strangers. Health watches and reflection calls count towards it.
 	maxStrangerCalls = 2048
 )
 
@@ -98,14 +98,14 @@ func (s *Server) claim(c *recvConn, who principal) {
 	s.claimConn(c.Conn, who)
 }
 
-// A party is who is held responsible for a connection: a known client, or the address of a stranger.
+// A party is the entity that is held responsible for a connection: a known client, or the address of a stranger.
 type party struct {
 	name   string
 	source netip.Prefix
 }
 
-// enforce closes connections of a pool until r is within its limit. share returns how much of r
-// closing a connection would free, and its rank among the connections of its party.
+// enforce closes connections in a pool until r is within its limit. For each connection, share returns how much of r
+// would be freed by closing it, and its rank among the connections of the same party.
 func (u *recvLimit) enforce(p *pool, r *resource, share func(*recvConn) (weight, rank int64)) {
 	if r.Load() <= r.most {
 		return

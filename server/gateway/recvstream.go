@@ -20,9 +20,9 @@ type recvStream struct {
 	unsent int
 }
 
-// A discard is the data of a call that its client has cancelled. gRPC drops that data on the goroutine that writes to
-// the connection, so a client that does not read can delay it. That goroutine works in order: once it writes a frame
-// of a stream that began after the cancellation, the data is gone.
+// A discard is the buffered data of a call that its client has cancelled. gRPC drops that data on the goroutine that
+// writes to the connection, so a client that does not read can keep the data in memory. That goroutine works in order:
+// once it writes a frame for a stream that began after the cancellation, the data is gone.
 type discard struct {
 	bytes  int
 	latest uint32 // latest is the id of the last stream that began before the cancellation.

@@ -54,7 +54,7 @@ func (r rehearsalService) Rehearse(ctx context.Context, in *pbftv1.RehearseReque
 	return &pbftv1.RehearseResponse{Approvals: uint32(x.Approvals), Needed: uint32(x.Needed)}, nil
 }
 
-// RehearseHandOver makes the checks of HandOver, without handing over and without using up the caller's allowance.
+// RehearseHandOver performs the same checks as HandOver, but does not hand over or use up the caller's allowance.
 func (r rehearsalService) RehearseHandOver(
 	ctx context.Context, in *pbftv1.RehearseHandOverRequest,
 ) (*pbftv1.RehearseHandOverResponse, error) {

@@ -12,13 +12,13 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// revokeGrace is how long a stream stays open after its key has lost rights, so that the replies
-// up to the batch that took them away can still be sent.
+// revokeGrace is how long a stream stays open after its key has lost rights, so that the replies up to and including
+// the revoking batch can still be sent.
 const revokeGrace = time.Second
 
-// A pass holds the rights with which a session stream was admitted. If its key loses any of them other than the right
-// to read, the stream receives nothing from later batches, and ends. The client may then open a new stream with
-// whatever rights it has left.
+// A pass holds the rights with which a session stream was admitted. If the key loses any of these rights, other than
+// the right to read, the stream receives nothing from later batches, and ends. The client may then open a new stream
+// with whatever rights it has left.
 type pass struct {
 	s     *Server
 	out   *outbox
@@ -32,7 +32,7 @@ type passes struct {
 	all map[*pass]struct{}
 }
 
-// issuePass issues the pass for the stream of a client with a key. The stream must hand it back.
+// issuePass issues a pass for the stream of a client with a key. The stream must call handBack when it ends.
 func (s *Server) issuePass(who principal, out *outbox) *pass {
 	p := &pass{s: s, out: out, who: who}
 	s.passes.mu.Lock()
@@ -51,7 +51,7 @@ func (p *pass) handBack() {
 	delete(p.s.passes.all, p)
 }
 
-// valid reports whether the key has kept its rights. A nil pass has none to lose.
+// valid reports whether the key has kept its rights. A nil pass is always valid.
 func (p *pass) valid() bool {
 	if p == nil {
 		return true

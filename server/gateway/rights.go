@@ -10,7 +10,7 @@ import (
 )
 
 // checkSigned validates a group if clients have keys. It checks everything except the signature itself. known is the
-// last batch that the check of the client's rights reflects.
+// batch as of which the client's rights were checked.
 func (s *Server) checkSigned(ctx context.Context, g *request.GroupView) (known uint64, err error) {
 	if s.auth == nil {
 		return 0, nil
@@ -35,7 +35,7 @@ func (s *Server) checkSigned(ctx context.Context, g *request.GroupView) (known u
 func tooManyIDs(id string, most int) error {
 	remedy := "give one back (pbft ids, pbft retire), or ask an administrator for more (pbft grant --ids)"
 	if request.NameOf(id) == request.AdminClient {
-		remedy = "use one of those again, or grant the program a name of its own (pbft grant)"
+		remedy = "reuse one of them, or grant the program a name of its own (pbft grant)"
 	}
 	return fmt.Errorf("client id %q is one too many: %q has already used all of its %d client ids; %s",
 		id, request.OwnerOf(id), most, remedy)
@@ -48,7 +48,7 @@ const (
 	maxLate    = 16 // maxLate bounds the concurrent delays. Further responses wait for a free slot.
 )
 
-// verify returns nil if every group has a valid signature of the key that it names.
+// verify returns nil if every group is validly signed by the key that the group names.
 func (s *Server) verify(ctx context.Context, groups []request.GroupView) error {
 	err := s.auth.Verify(groups)
 	if err == nil {

@@ -50,8 +50,9 @@ const messageBytes = 4 << 20
 //   - recvLimit.mu guards the set of gRPC connections, and recvConn.mu the counters of one connection.
 //   - lobby.mu guards strangers' large requests, passes.mu the streams' passes, and poster.mu the webhook queues.
 //
-// Locks nest in these orders: sessions.mu, subscriptions.mu, outbox.mu; quorumReads.mu, outbox.mu; and recvLimit.mu,
-// recvConn.mu. Backend.Info and Options.Send are called with locks held, so they must not call back into the Server.
+// Locks nest in three orders: sessions.mu before subscriptions.mu before outbox.mu; quorumReads.mu before outbox.mu;
+// and recvLimit.mu before recvConn.mu. Backend.Info and Options.Send are called with locks held, so they must not call
+// back into the Server.
 //
 // The following invariants hold:
 //   - A call is admitted before its request is read, and the request counts against a limit while it is handled.
@@ -220,8 +221,8 @@ func (s *Server) newGRPC() error {
 func (s *Server) Serve(ln net.Listener) error {
 	open, silent := maxConns(openFiles(), max(cmp.Or(s.o.ReplicasInProcess, s.o.Together), 1))
 	s.maxOpen = open
-	// One address may use all the room for new connections, because a proxy or a busy program opens hundreds at once.
-	// It gives way as soon as another address needs room.
+	// One address may take all of the slots for new connections, because a proxy or a busy program opens hundreds at once.
+	// Its connections are evicted as soon as another address needs a slot.
 	mux := oneport.New(ln, oneport.Options{
 		MaxOpen: open, Max: silent, MaxSource: silent, Secure: s.tls.handshake, Owner: s.owner(open),
 		AcceptFailed: func(err error) {
@@ -282,10 +283,9 @@ func (s *Server) Stop(ctx context.Context) error {
 	return err
 }
 
-// maxConns derives the limits for open connections, and for those that have not sent
-// anything yet, from the process's file descriptor limit. A replica halts if it cannot
-// open its next log segment, so half of the descriptors are reserved for the disk,
-// peers and webhooks. The replicas in this process share the other half.
+// maxConns derives two limits from the process's file descriptor limit: one for open connections, and one for
+// connections that have not sent anything yet. A replica halts if it cannot open its next log segment, so half of the
+// descriptors are reserved for the disk, peers and webhooks. The replicas in this process share the other half.
 func maxConns(files uint64, replicas int) (open, silent int) {
 	share := files / 2 / uint64(replicas)
 	silent = int(min(share/5, oneport.DefaultMax))

@@ -18,8 +18,7 @@ const (
 	maxClientHandles = 2 * maxHandles
 	// maxStrangerHandles bounds the sessions on a stranger's stream. Exceeding it ends the stream.
 	maxStrangerHandles = 64
-	// maxSessions bounds the sessions on all streams. One client may have at most as
-	// many as are still free.
+	// maxSessions bounds the sessions on all streams. A client may have no more sessions than the number that remain free.
 	maxSessions = 1 << 20
 	// maxSubscribers bounds the streams on which one session is open. A client has
 	// several when it reconnects before this replica notices the lost connection, or
@@ -69,8 +68,8 @@ func (s *sessions) quit(o *outbox) {
 	delete(s.streams, o)
 }
 
-// reserve counts a handle that is not subscribed. has is the number of sessions that its client already has. reserve
-// returns false if too many sessions are open.
+// reserve counts a handle that is not subscribed. The argument is the number of sessions that the handle's client
+// already has. reserve returns false if too many sessions are open.
 func (s *sessions) reserve(has int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,9 +87,9 @@ func (s *sessions) unreserve() {
 	s.closed--
 }
 
-// open subscribes a stream to a session, or updates its subscription. has is the number of sessions that the stream's
-// client already has. open returns false if too many sessions are open. If the session has too many streams, the oldest
-// is unsubscribed, because the newest is certain to be alive.
+// open subscribes a stream to a session, or updates its subscription. The last argument is the number of sessions that
+// the stream's client already has. open returns false if too many sessions are open. If the session has too many
+// streams, the oldest is unsubscribed, because only the newest is certain to be alive.
 func (s *sessions) open(key sessionKey, sub subscriber, has int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

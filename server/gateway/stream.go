@@ -77,8 +77,7 @@ func (a api) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.Se
 	return t.out.cause()
 }
 
-// newStream returns the stream of an admitted call. It has the limits of a stranger until its key
-// has rights.
+// newStream returns the stream for an admitted call. The stream has a stranger's limits until its key has rights.
 func (s *Server) newStream(g grpc.ServerStream) *stream {
 	t := &stream{
 		s: s, g: g, out: newOutbox(&s.strangerReplies), handles: map[uint32]*handle{},
@@ -229,7 +228,7 @@ func (t *stream) submit(groups []wire.Group) error {
 }
 
 // check validates a group and adds it to the offers, or sends a refusal. The group's origin is 0, so each replica
-// replies on its own stream from the client.
+// replies directly on the stream that the client has opened to it.
 func (t *stream) check(in *wire.Group) {
 	refusal := wire.Refusal{Handle: in.Handle, Reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID}
 	if n := len(in.Requests); n > 0 {

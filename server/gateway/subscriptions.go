@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// manyClients is the number of streams at which it becomes cheaper for each client to use a single stream than one to
-	// every replica.
+	// manyClients is the number of streams from which it is cheaper for each client to use a single stream instead of a
+	// stream to every replica.
 	manyClients = 16
 	// maxSubscriptions bounds the sessions for which one replica collects vouchers. Further sessions get no vouchers, so
 	// their clients connect to all replicas.

@@ -15,9 +15,9 @@ import (
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
-// A stranger can forge tokens that fail only the signature check, and can make valid ones for keys without rights. One
-// connection may cause futileBurst such futile checks, and then one every futileEvery. The limit is per connection, so
-// that a stranger cannot use up the allowance of others.
+// A stranger can forge tokens that fail only the signature check, and can make valid tokens for keys without rights.
+// Checking either kind is futile. A connection may cause a burst of futileBurst such checks, and after that one check
+// per futileEvery. The limit is per connection, so that a stranger cannot use up the allowance of others.
 const (
 	futileBurst = 4
 	futileEvery = time.Second
@@ -81,7 +81,7 @@ func (s *Server) checkToken(text string, shown *tokens) (crypto.PublicKey, error
 			"too many tokens on this connection had an invalid signature, or a key without rights")
 	}
 	err = t.Verify(s.cluster)
-	// As in TLS, a key without rights is still proven: its grant may be on its way to this replica.
+	// As in TLS, a key counts as proven even if it has no rights, because its grant may be on its way to this replica.
 	if err != nil || s.holderOf(t.Client).stranger() {
 		if shown.futile == nil {
 			shown.futile = rate.NewLimiter(rate.Every(futileEvery), futileBurst)

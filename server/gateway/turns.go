@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// turns shares a rate among callers. While the rate is used up, each caller may have one call
-// waiting, and they are served in order. A caller that asks without pause therefore delays another
-// one by a single turn. At most a second's worth of calls wait; further ones are refused.
+// turns shares a rate limit fairly among callers. While the limit is exhausted, each caller may have one call waiting,
+// and the waiting calls are served in order. A caller that sends calls continuously therefore delays another caller by
+// only one turn. At most one second's worth of calls may wait; further calls are refused.
 type turns struct {
 	limiter *rate.Limiter
 

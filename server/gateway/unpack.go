@@ -12,12 +12,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A few kilobytes of gzip can unpack to megabytes, which then have to be parsed. Strangers must pay
-// for that work with traffic, or else share a small allowance.
+// A few kilobytes of gzip can decompress to megabytes, which then have to be parsed. Strangers may cause such work only
+// in proportion to the bytes that they send. Anything more comes out of a small allowance that they all share.
 const (
-	// freeExpansion is the factor by which a stranger's request may always grow, beyond smallBody.
+	// freeExpansion limits what a stranger's request may decompress to without using the allowance. The limit is smallBody
+	// plus freeExpansion times the compressed size.
 	freeExpansion = 4
-	// strangerUnpackRate is how many further bytes are unpacked per second for all strangers together.
+	// strangerUnpackRate is the allowance that all strangers share, in decompressed bytes per second.
 	strangerUnpackRate = 4 << 20
 )
 

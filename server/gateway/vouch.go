@@ -42,7 +42,8 @@ func (s *Server) Linked(peer int) {
 
 func (s *Server) send(to int, m message.Message) bool { return s.o.Send != nil && s.o.Send(to, m) }
 
-// vouching vouches for this replica's answers to clients that are connected to another one (docs/protocol.md 4.10).
+// vouching issues vouchers for this replica's answers to clients that are connected to another replica
+// (docs/protocol.md 4.10).
 type vouching struct {
 	s      *Server
 	issuer *voucher.Issuer

@@ -272,7 +272,7 @@ type Posting struct {
 func (s *Server) PostReply(p Posting) {
 	u, err := s.hosts.parse("", string(p.URL))
 	if err != nil {
-		return // A replica with a different allow-list admitted the request, or a faulty one did.
+		return // The replica that admitted the request is faulty, or has a different allow-list.
 	}
 	x := post{url: u, body: p.body(s.index)}
 	if name := request.NameOf(p.Client); s.auth != nil && name != request.AdminClient {
