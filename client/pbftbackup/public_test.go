@@ -22,7 +22,7 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// must returns value. An error panics, which fails the test and shows the line.
+// must returns value, or panics if err is not nil. The panic fails the test and shows the calling line.
 func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
@@ -39,8 +39,8 @@ func connect(t *testing.T, cfg *config.Config, key ed25519.PrivateKey, id string
 	return c
 }
 
-// TestAnotherModuleCanAdministerACluster uses only public names, apart from the fake clock that it runs on. Its clients
-// keep the configuration that the cluster began with.
+// TestAnotherModuleCanAdministerACluster uses only the public API, apart from the fake clock that it runs on. Its
+// clients keep using the cluster's initial configuration.
 func TestAnotherModuleCanAdministerACluster(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		cluster := replicatest.StartSigned(t, 4, "state_machine: kv\nckpt_interval: 8")
@@ -60,7 +60,7 @@ func TestAnotherModuleCanAdministerACluster(t *testing.T) {
 		}
 		second := connect(t, cfg, secondKey, "admin")
 		if m := must(second.Membership(ctx)); m.Config.AdminQuorum != 2 || len(m.Replicas) != 4 || m.Unconfirmed != nil {
-			t.Fatalf("the membership is %+v", m)
+			t.Fatalf("the membership is %+v, want 4 confirmed replicas and an admin_quorum of 2", m)
 		}
 
 		public, key := newKey("archive")
@@ -72,30 +72,30 @@ func TestAnotherModuleCanAdministerACluster(t *testing.T) {
 		must(second.Apply(ctx, must(second.PlanApproval(ctx, waiting.ID, false))))
 		want := []pbftclient.GrantInfo{{Name: "archive", Key: public, Rights: pbftclient.RightRead, IDs: 16}}
 		if got := must(first.Grants(ctx)); !slices.Equal(got, want) {
-			t.Errorf("the grants are %+v", got)
+			t.Errorf("the grants are %+v, want only the grant for archive", got)
 		}
 		_, err := first.Apply(ctx, pbftclient.PlanWithdrawal(waiting.ID))
 		if !errors.As(err, new(*pbftclient.RejectedError)) {
-			t.Errorf("withdrawing a proposal that has taken effect: %v", err)
+			t.Errorf("withdrawing a proposal that has taken effect: got %v, want a RejectedError", err)
 		}
 		if _, err := first.PlanEdit(ctx, pbftclient.RemoveReplica(9), false); !errors.Is(err, pbftclient.ErrInvalid) {
-			t.Errorf("removing a replica that does not exist: %v", err)
+			t.Errorf("removing a replica that does not exist: got %v, want ErrInvalid", err)
 		}
 		must(first.SubmitAsAdmin(ctx, []byte("put colour green")))
 
 		archive := connect(t, cfg, key, "archive")
 		if _, err := archive.HandOver(ctx); !errors.Is(err, pbftclient.ErrRefused) {
-			t.Errorf("a handover without an administrator's key: %v", err)
+			t.Errorf("a handover without an administrator's key: got %v, want ErrRefused", err)
 		}
 		lead := must(first.HandOver(ctx))
 		if s := must(archive.WaitHealthy(ctx)); s.Agreed.Primary != lead.Primary || s.Epoch != 1 {
-			t.Errorf("after a handover to %+v, the status is %+v", lead, s.Agreed)
+			t.Errorf("after a handover to %+v, the status is %+v, want the same primary in epoch 1", lead, s.Agreed)
 		}
 		checkReplicaConn(t, archive)
 		down := (lead.Primary + 2) % 4
 		cluster.StopReplica(down)
 		if p := must(archive.Status(ctx)).Problems; len(p) != 1 || p[0].Replica != down || p[0].Kind != "unreachable" {
-			t.Errorf("replica %d is down, and the problems are %+v", down, p)
+			t.Errorf("replica %d is down: got the problems %+v, want only that it is unreachable", down, p)
 		}
 		checkBackups(t, archive, cfg, filepath.Join(dir, "state.pbft"))
 	})
@@ -121,17 +121,17 @@ func checkBackups(t *testing.T, c *pbftclient.Client, cfg *config.Config, file s
 	data := must(os.ReadFile(file))
 	if got := must(pbftbackup.Verify(bytes.NewReader(data), cfg, o)); got.Keys != 1 || got.N != saved.N ||
 		len(got.Admins) != 2 || saved.Size != int64(len(data)) {
-		t.Errorf("saved %+v, and verified %+v", saved, got)
+		t.Errorf("saved %+v and verified %+v, want the same batch, 1 key, 2 administrators and the file's size", saved, got)
 	}
 	if _, err := pbftbackup.Verify(bytes.NewReader(data[:len(data)-1]), cfg, o); err == nil {
 		t.Error("a truncated backup passed verification")
 	}
 	if _, err := pbftbackup.Save(t.Context(), c, cfg, file, o); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("saving over a file: %v", err)
+		t.Errorf("saving over an existing file: got %v, want fs.ErrExist", err)
 	}
 	_ = c.Close()
 	if _, err := pbftbackup.Write(t.Context(), c, cfg, io.Discard, o); !errors.Is(err, pbftclient.ErrClosed) {
-		t.Errorf("a backup with a closed client: %v", err)
+		t.Errorf("a backup with a closed client: got %v, want ErrClosed", err)
 	}
 }
 

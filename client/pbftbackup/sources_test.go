@@ -17,7 +17,7 @@ func TestALiarAndALaggingReplicaCannotLowerTheCheckpointOfABackup(t *testing.T) 
 	}
 	j := &job{View: &clusterview.View{Known: known}}
 	var named agree.Tally[uint64]
-	for i, n := range []uint64{16, 8, 8} { // Only replica 0 admits that it has the answered request.
+	for i, n := range []uint64{16, 8, 8} { // Only replica 0 reports a checkpoint that includes the answered request.
 		named.Add(i, n)
 	}
 	if n := j.covering(&named); n != 16 {

@@ -9,7 +9,7 @@ import (
 )
 
 func TestOpenSessionsStayUsableAtTheLimit(t *testing.T) {
-	silent := testport.Listen(t) // No replica needs to hear of these sessions.
+	silent := testport.Listen(t) // The test needs no working replica.
 	defer silent.Close()
 	k, err := pbftclient.New(pbftclient.Options{Replicas: []string{silent.Addr().String()}, ClientID: "first"})
 	if err != nil {
@@ -20,10 +20,10 @@ func TestOpenSessionsStayUsableAtTheLimit(t *testing.T) {
 		_, err = k.Session(strconv.Itoa(i))
 	}
 	if err == nil {
-		t.Fatal("sessions have no limit")
+		t.Fatal("the number of sessions is not limited")
 	}
 	if _, err := k.Session("first"); err != nil {
-		t.Errorf("a session that is open: %v", err)
+		t.Errorf("getting an open session at the limit failed: %v", err)
 	}
 }
 
@@ -43,7 +43,7 @@ func TestBorrowersShareASessionUntilTheLastReleasesIt(t *testing.T) {
 	first, releaseFirst := borrow()
 	_, releaseSecond := borrow()
 	releaseFirst()
-	releaseFirst() // This must not count as the second borrower's.
+	releaseFirst() // The repeated call must not release the second borrower's reference.
 	third, releaseThird := borrow()
 	if third != first {
 		t.Error("the session ended while it was borrowed")

@@ -20,11 +20,11 @@ func TestAnOldReleaseSupportsOnlyChangesThatRaiseNoVersion(t *testing.T) {
 		status: []ReplicaStatus{upgraded, upgraded, old, old},
 	}
 	if err := m.checkSupport(&config.Config{Nodes: now.Nodes, MaxClients: 7}, false); err != nil {
-		t.Errorf("a new limit: %v", err)
+		t.Errorf("a change that only sets a limit was refused: %v", err)
 	}
 	if err := m.checkSupport(&config.Config{Nodes: now.Nodes, RulesVersion: 1}, true); err == nil ||
 		!strings.Contains(err.Error(), "needs a quorum of 3") {
-		t.Errorf("a new version: %v", err)
+		t.Errorf("raising rules_version: got %v, want an error that it needs a quorum of 3", err)
 	}
 }
 
@@ -52,14 +52,14 @@ func TestADescriptionMentionsEveryValueThatDiffers(t *testing.T) {
 			}
 			checked++
 			if !strings.Contains(strings.Join(describeChange(from, to), "\n"), other) {
-				t.Errorf("%s=%s is described as %q", v.Name, other, describeChange(from, to))
+				t.Errorf("%s=%s is described as %q, which does not mention the new value", v.Name, other, describeChange(from, to))
 			}
 		}
 	}
 	if checked < len(from.Shared()) {
-		t.Errorf("only %d changes were valid", checked)
+		t.Errorf("only %d changes were valid, want at least as many as there are shared values", checked)
 	}
 	if got := quoteName("\u0430lice\n"); got != `"`+"\u0430"+`lice\n" ("\u0430lice\n")` {
-		t.Errorf("a name that imitates another is shown as %s", got)
+		t.Errorf("a name that imitates another is shown as %s, want it also with escapes", got)
 	}
 }

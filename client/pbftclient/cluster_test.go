@@ -43,7 +43,7 @@ func TestSubmitReturnsTheResultThatReplicasAgreeOn(t *testing.T) {
 			t.Fatal(err)
 		}
 		if string(r.Value) != strconv.Itoa(i) {
-			t.Fatalf("result %q, want %d: the position in the log", r.Value, i)
+			t.Fatalf("got the result %q, want the request's position in the log, %d", r.Value, i)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func TestOverloadIsPushedBackAndLosesNothing(t *testing.T) {
 				return
 			}
 		}
-		t.Fatalf("the primary refused nothing: %v", c.Status(0).GetCounters())
+		t.Fatalf("the primary refused no request as overloaded; its counters are %v", c.Status(0).GetCounters())
 	})
 }
 
@@ -151,7 +151,7 @@ func TestAPrimaryThatStopsHandsOver(t *testing.T) {
 			t.Errorf("the requests took %v of simulated time: the backups waited for their timeout", took)
 		}
 		if s := c.Status(1); s.GetView() == 0 {
-			t.Fatalf("still in view 0: %v", s)
+			t.Fatalf("the backup is still in view 0, want a later view; its status is %v", s)
 		}
 	})
 }
@@ -180,7 +180,7 @@ func TestOutcomeUnknownWhenTimeIsUp(t *testing.T) {
 		defer cancel()
 		_, err := k.Submit(ctx, []byte("x"))
 		if !errors.Is(err, pbftclient.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("error %v", err)
+			t.Fatalf("got %v, want ErrOutcomeUnknown and DeadlineExceeded", err)
 		}
 	})
 }
@@ -197,24 +197,24 @@ func TestNumberReusedAndOutcome(t *testing.T) {
 		}
 		again, err := s.SubmitNumber(deadline(t), 7, []byte("first"))
 		if err != nil || again.N != r.N || string(again.Value) != string(r.Value) {
-			t.Fatalf("the repeated request returned %+v, %v; the first returned %+v", again, err, r)
+			t.Fatalf("the repeated request returned %+v, %v; want the first result, %+v", again, err, r)
 		}
 		other, _ := two.Session("shared")
 		if _, err := other.SubmitNumber(deadline(t), 7, []byte("second")); !errors.Is(err, pbftclient.ErrNumberReused) {
-			t.Fatalf("error %v", err)
+			t.Fatalf("reusing a number for another operation: got %v, want ErrNumberReused", err)
 		}
 		o, err := other.Outcome(deadline(t), 7)
 		if err != nil || !o.Executed || o.N != r.N {
-			t.Fatalf("outcome %+v %v", o, err)
+			t.Fatalf("outcome of the executed request: got %+v, %v; want its original batch", o, err)
 		}
 		if o, err = other.Outcome(deadline(t), 8); err != nil || o.Executed || o.Status != "NOT_EXECUTED" {
-			t.Fatalf("outcome of an unused number: %+v, %v", o, err)
+			t.Fatalf("outcome of an unused number: got %+v, %v; want NOT_EXECUTED", o, err)
 		}
 		if _, err := s.SubmitNumber(deadline(t), 7000, []byte("far ahead")); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.SubmitNumber(deadline(t), 8, []byte("too late")); !errors.Is(err, pbftclient.ErrExpired) {
-			t.Fatalf("error %v", err)
+			t.Fatalf("a number below the window: got %v, want ErrExpired", err)
 		}
 	})
 }
@@ -231,10 +231,10 @@ func TestCloseEndsCalls(t *testing.T) {
 		s.Go(t.Context(), []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
 		_ = k.Close()
 		if err := <-got; !errors.Is(err, pbftclient.ErrClosed) {
-			t.Fatalf("error %v", err)
+			t.Fatalf("a call that was pending at Close: got %v, want ErrClosed", err)
 		}
 		if _, err := k.Submit(t.Context(), []byte("x")); !errors.Is(err, pbftclient.ErrClosed) {
-			t.Fatalf("error %v", err)
+			t.Fatalf("a call after Close: got %v, want ErrClosed", err)
 		}
 	})
 }

@@ -51,7 +51,7 @@ func TestADetourThatDoesNotHelpIsNotRepeatedSoon(t *testing.T) {
 			t.Errorf("%d requests went through a backup, want at most %d", detours, most)
 		}
 		if view := c.Status(1).GetView(); view != 0 {
-			t.Errorf("the view is %d: a correct primary was deposed", view)
+			t.Errorf("the view is %d, want 0: a correct primary was replaced", view)
 		}
 	})
 }
@@ -73,7 +73,7 @@ func TestABackupThatRefusesEndsTheDetour(t *testing.T) {
 		})
 		for i := range 20 {
 			if took := timed(flood(t, k, 1, 10)); took > 2*latency {
-				t.Errorf("request %d took %v, and the primary needs only %v", i, took, latency)
+				t.Errorf("request %d took %v, want at most twice the primary's latency of %v", i, took, latency)
 			}
 		}
 		c.do(func() {

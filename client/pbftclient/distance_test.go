@@ -51,7 +51,7 @@ func TestADistantClientKeepsAllStreamsAndSendsNothingTwice(t *testing.T) {
 					}
 				}
 				if got := c.ClientTraffic()[1].In - before[1].In; got > 10*kib {
-					t.Errorf("a backup received %d bytes from clients", got)
+					t.Errorf("a backup received %d bytes from clients, want at most 10 KiB", got)
 				}
 			})
 		})
@@ -78,13 +78,13 @@ func TestReadsGoToTheNearestQuorum(t *testing.T) {
 			}
 			c.do(func() {
 				if asked > 0 {
-					t.Errorf("the distant replica %d was asked %d times", far, asked)
+					t.Errorf("the distant replica %d was asked %d times, want 0", far, asked)
 				}
 				c.replicas[(far+1)%4].read = noAnswer
 			})
 			hedged, next := delaysOf(t, d, k.Read, "x"), delaysOf(t, d, k.Read, "x")
 			if hedged > 6.5 || next > 2.5 || c.executed() > 0 {
-				t.Errorf("with a silent replica, reads took %.1f and then %.1f delays, and %d were ordered",
+				t.Errorf("with a silent replica, reads took %.1f and %.1f delays, and %d were ordered; want at most 6.5, 2.5 and 0",
 					hedged, next, c.executed())
 			}
 		}
@@ -116,7 +116,7 @@ func TestADistantProgramContinuesAboveTheNumbersOfItsPredecessor(t *testing.T) {
 		}
 		k := c.client(func(o *pbftclient.Options) { o.Retry, o.ClientID = 0, "successor" })
 		if r := submit(t, k, "x"); r.Number < used {
-			t.Errorf("it began with number %d, want at least %d", r.Number, uint64(used))
+			t.Errorf("the first request has number %d, want at least %d", r.Number, uint64(used))
 		}
 	})
 }

@@ -37,11 +37,11 @@
 //
 // # Administration
 //
-// The client can do everything that the pbft command can. [Client.Status] and [Client.WaitHealthy] report on every
-// replica, and
-// [Client.Membership], [Client.Grants] and [Client.ReviewProposals] list the members, the rights and the proposals.
-// [Client.HandOver] makes another replica the primary. [Session.Receipt] obtains a proof that a request was executed,
-// which [VerifyReceipt] checks offline. Backups are in the package [github.com/pbft-go/pbft/client/pbftbackup].
+// The client can perform the same administrative tasks as the pbft command. [Client.Status] and [Client.WaitHealthy]
+// report on every replica, and [Client.Membership], [Client.Grants] and [Client.ReviewProposals] list the members, the
+// rights and the proposals. [Client.HandOver] makes another replica the primary. [Session.Receipt] obtains a proof that
+// a request was executed, which [VerifyReceipt] checks offline. Backups are in the package
+// [github.com/pbft-go/pbft/client/pbftbackup].
 //
 // Every change begins as a [Plan], which includes a human-readable description. [Client.DryRun] asks the replicas what
 // a plan would do, and [Client.Apply] carries it out. [Client.Grant], [Client.Reconfigure], [Client.Approve] and

@@ -59,9 +59,10 @@ func Example_keys() {
 	// green
 }
 
-// To restart safely under the same client id, a program stores each operation with a number of its own choice before
-// it sends it, and repeats the unfinished ones after a crash. An operation that was already executed returns its
-// original result. The program must not call Submit under this id, because that would expire the small numbers.
+// To restart safely under the same client id, a program chooses a number for each operation, and stores both before
+// sending the operation. After a crash, it repeats the unfinished operations. An operation that was already executed
+// returns its original result. The program must not call Submit under this id, because that would make its small
+// numbers expire.
 func ExampleSession_SubmitNumber() {
 	defer runExampleCluster()() // This stands in for "pbftd init ." and "pbftd --all".
 	ctx := context.Background()
@@ -78,7 +79,7 @@ func ExampleSession_SubmitNumber() {
 	}
 	run(1, "put order new")
 	run(2, "cas order new paid") // Suppose that the program crashes before it has stored this result.
-	run(2, "cas order new paid") // Executing this again would be a mismatch, but the first result comes back.
+	run(2, "cas order new paid") // The cas is not executed again; the original result is returned.
 	run(2, "cas order paid sent")
 	// Output:
 	// 1 OK

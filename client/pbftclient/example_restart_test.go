@@ -9,9 +9,10 @@ import (
 	"github.com/pbft-go/pbft/config"
 )
 
-// A program that must not pay twice, even if it crashes, stores each operation with its number before sending it.
-// After a restart, it sends the unfinished ones again under the same numbers. Those that were already executed return
-// their original results. It never calls Submit under this client id, because that would expire the small numbers.
+// A program that must not pay twice, even if it crashes, stores each operation with its number before sending it. After
+// a restart, it sends the unfinished operations again under the same numbers. Those that were already executed return
+// their original results. The program never calls Submit under this client id, because that would make its small
+// numbers expire.
 func ExampleSession_SubmitNumber_restart() {
 	c, err := pbftclient.New(pbftclient.Options{Replicas: []string{"localhost:30000"}})
 	if err != nil {
@@ -39,7 +40,7 @@ func ExampleSession_SubmitNumber_restart() {
 	}
 }
 
-// In a cluster with keys, a client needs the configuration file and a key that an administrator has granted rights.
+// In a cluster with keys, a client needs the configuration file and a key to which an administrator has granted rights.
 func ExampleClient_Read_withKey() {
 	cfg, _, err := config.LoadForClient("pbft.yaml")
 	if err != nil {

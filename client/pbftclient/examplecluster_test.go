@@ -14,8 +14,8 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// runExampleCluster starts a key-value store with keys, and changes to a directory with its pbft.yaml and admin.pem.
-// The function that it returns undoes both.
+// runExampleCluster starts a key-value store whose replicas and clients have keys, and changes to a directory that
+// contains its pbft.yaml and admin.pem. The returned function stops the cluster and restores the working directory.
 func runExampleCluster() (stop func()) {
 	t := &exampleT{}
 	dir, before := t.TempDir(), must(os.Getwd())

@@ -37,7 +37,8 @@ func TestAChosenNumberCanBeUsedForOnlyOneOperation(t *testing.T) {
 				}
 			}
 			if r, err := s.SubmitNumber(deadline(t), 1, []byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
-				t.Errorf("program %d: another operation: %q, %v", program, r.Value, err)
+				t.Errorf("program %d reused the number for another operation: got %q, %v; want ErrNumberReused",
+					program, r.Value, err)
 			}
 		}
 		sameDumps(t, c, []int{0}, 1)
@@ -59,7 +60,7 @@ func TestTheResultOfSubmitIsStoredUnderItsNumber(t *testing.T) {
 		}
 		if r, err := s.SubmitNumber(deadline(t), first.Number,
 			[]byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
-			t.Errorf("a different operation: %q, %v", r.Value, err)
+			t.Errorf("a different operation: got %q, %v; want ErrNumberReused", r.Value, err)
 		}
 	})
 }
@@ -78,10 +79,10 @@ func TestAPossiblyExecutedRequestIsNeverReportedAsNotExecuted(t *testing.T) {
 		o, err := s.Outcome(deadline(t), 1)
 		if !errors.Is(err, pbftclient.ErrExpired) || o.Status != "EXPIRED" ||
 			!strings.Contains(err.Error(), "may have been executed") {
-			t.Errorf("outcome %+v, %v", o, err)
+			t.Errorf("outcome of an expired number: got %+v, %v; want EXPIRED and ErrExpired", o, err)
 		}
 		if o, err := s.Outcome(deadline(t), 4999); err != nil || o.Status != "NOT_EXECUTED" {
-			t.Errorf("outcome of a free number %+v, %v", o, err)
+			t.Errorf("outcome of an unused number: got %+v, %v; want NOT_EXECUTED", o, err)
 		}
 	})
 }
@@ -119,7 +120,7 @@ func TestASharedClientIDNeedsAllButFReplicas(t *testing.T) {
 		_, err := session(t, c.client(nil), "cron").SubmitShared(ctx, []byte("x"))
 		if !errors.Is(err, pbftclient.ErrNotSent) || !strings.Contains(err.Error(), "before enough replicas answered") ||
 			!strings.Contains(err.Error(), "3 needed") {
-			t.Errorf("error %v", err)
+			t.Errorf("got %v, want ErrNotSent with the explanation that 3 replicas are needed", err)
 		}
 	})
 }
@@ -146,7 +147,7 @@ func TestReplicasThatLagHideNoUsedNumber(t *testing.T) {
 		})
 		if r, err := session(t, c.client(nil), "cron").SubmitShared(deadline(t), []byte("y")); err != nil ||
 			r.Number <= used {
-			t.Errorf("number %d, %v", r.Number, err)
+			t.Errorf("SubmitShared returned number %d, %v; want a number above the one already used", r.Number, err)
 		}
 	})
 }
@@ -160,10 +161,10 @@ func TestAClockThatWasAheadLocksNobodyOut(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := session(t, dial(t, c), "shop").Submit(deadline(t), []byte("x")); err != nil || r.Number <= ahead {
-			t.Errorf("Submit: number %d, %v", r.Number, err)
+			t.Errorf("Submit returned number %d, %v; want a number above the one already used", r.Number, err)
 		}
 		if r, err := session(t, dial(t, c), "shop").SubmitShared(deadline(t), []byte("x")); err != nil || r.Number <= ahead {
-			t.Errorf("SubmitShared: number %d, %v", r.Number, err)
+			t.Errorf("SubmitShared returned number %d, %v; want a number above the one already used", r.Number, err)
 		}
 	})
 }
@@ -194,11 +195,11 @@ func TestAnAbandonedRequestIsSentAgain(t *testing.T) {
 		s := session(t, k, k.ID())
 		if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 5")); err != nil ||
 			string(r.Value) != "done pay 5" {
-			t.Errorf("the same operation: %q, %v", r.Value, err)
+			t.Errorf("the same operation: got %q, %v; want the original result", r.Value, err)
 		}
 		if r, err := s.SubmitNumber(deadline(t), unknown.Number,
 			[]byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
-			t.Errorf("a different operation: %q, %v", r.Value, err)
+			t.Errorf("a different operation: got %q, %v; want ErrNumberReused", r.Value, err)
 		}
 		c.do(func() {
 			for _, f := range c.replicas[1:] { // a single replica that remembers is not enough, since it may lie
@@ -206,12 +207,12 @@ func TestAnAbandonedRequestIsSentAgain(t *testing.T) {
 			}
 		})
 		if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 5")); !errors.Is(err, pbftclient.ErrExpired) {
-			t.Errorf("after the operation was forgotten: %q, %v", r.Value, err)
+			t.Errorf("after the operation was forgotten: got %q, %v; want ErrExpired", r.Value, err)
 		}
 	})
 }
 
-// A replica replies to only some of the programs unprompted, but to all of those that ask.
+// A replica sends unsolicited replies to only some of the programs, but answers every program that asks.
 func TestManyProgramsSendTheSameRequest(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -221,13 +222,13 @@ func TestManyProgramsSendTheSameRequest(t *testing.T) {
 			s := session(t, c.client(nil), "leader")
 			wg.Go(func() {
 				if r, err := s.SubmitNumber(deadline(t), 7, []byte("elect")); err != nil || string(r.Value) != "done elect" {
-					t.Errorf("program %d: %q, %v", i, r.Value, err)
+					t.Errorf("program %d: got %q, %v; want the result of the shared request", i, r.Value, err)
 				}
 			})
 		}
 		wg.Wait()
 		if n := c.executed(); n != 1 {
-			t.Errorf("executed %d requests", n)
+			t.Errorf("%d requests were executed, want 1", n)
 		}
 	})
 }
@@ -242,7 +243,7 @@ func TestNumbersOfDifferentOperationsRunSideBySide(t *testing.T) {
 			wg.Go(func() {
 				op := fmt.Sprint("op ", i/2) // pairs of requests have the same operation, and so share a session
 				if r, err := s.SubmitNumber(deadline(t), uint64(i), []byte(op)); err != nil || string(r.Value) != "done "+op {
-					t.Errorf("number %d: %q, %v", i, r.Value, err)
+					t.Errorf("number %d: got %q, %v; want the result of its own operation", i, r.Value, err)
 				}
 			})
 		}

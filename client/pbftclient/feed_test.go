@@ -21,7 +21,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// shouter answers each operation in upper case, and emits it as an event. It reads who the caller is.
+// shouter answers each operation in upper case, and emits it as an event. A read returns the caller's name.
 type shouter struct{}
 
 func newShouter() statemachine.StateMachine { return shouter{} }
@@ -77,7 +77,7 @@ func tailEvents(t *testing.T, c *pbftclient.Client, from pbftclient.Position) *t
 	})
 }
 
-// within returns the lines as soon as there are count of them, or once the time has passed on the fake clock.
+// within returns the lines as soon as there are at least count of them, or once d has passed on the fake clock.
 func (l *tail) within(d time.Duration, count int) []string {
 	for deadline := time.Now().Add(d); ; time.Sleep(time.Millisecond) {
 		l.mu.Lock()
@@ -137,7 +137,7 @@ func TestAFollowerSeesEveryEntryOnceThroughStopsViewsAndEpochs(t *testing.T) {
 		step("after all have restarted")
 		resume, seen := log.last.Next(), len(w.sent)
 		files, lines := replicatest.MakeKeys(t, 3)
-		for i := range files { // No stream of the first epoch can make up f+1 afterwards.
+		for i := range files { // Afterwards, fewer than f+1 streams of the first epoch are left.
 			if err := os.Rename(files[i], cluster.Keys[i]+".next"); err != nil {
 				t.Fatal(err)
 			}
@@ -255,13 +255,13 @@ func TestFollowingNeedsTheRightToReadAndEndsWithIt(t *testing.T) {
 		admin.grant(t, "shop", shop, request.RightSubmit)
 		refused("with the right to submit", tailEvents(t, shop.Client, pbftclient.Position{}), 0)
 		if _, err := shop.AwaitBatch(deadline(t), 1); err != nil {
-			t.Errorf("heads with the right to submit: %v", err)
+			t.Errorf("AwaitBatch failed with the right to submit: %v", err)
 		}
 		admin.grant(t, "shop", shop, request.RightRead)
 		log := tailLog(t, shop.Client, pbftclient.Position{})
 		log.expect(t, "with the right to read", time.Minute, w.sent)
 		if _, err := shop.ReadAt(deadline(t), 1, nil); !errors.As(err, new(*pbftclient.RefusedError)) {
-			t.Errorf("a read without the right to submit: %v", err)
+			t.Errorf("a read without the right to submit: got %v, want a RefusedError", err)
 		}
 		admin.grant(t, "shop", nil, 0)
 		w.write(1)
@@ -290,9 +290,9 @@ func TestAFollowerEndsWithItsContextOrItsClient(t *testing.T) {
 	})
 }
 
-// BenchmarkFollowers measures how long after its reply an entry reaches 100 followers. They either share one client,
-// as they do behind "pbft serve", or have a client each. A follower can get an entry before the writer gets its reply,
-// so the benchmark also reports the time from submitting until all followers have the entry.
+// BenchmarkFollowers measures the time from the writer's reply until an entry reaches 100 followers. The followers
+// either share one client, as they do behind "pbft serve", or have a client each. A follower can get an entry before
+// the writer gets its reply, so the benchmark also reports the time from submitting until all followers have the entry.
 func BenchmarkFollowers(b *testing.B) {
 	const followers = 100
 	for _, clients := range []int{1, followers} {

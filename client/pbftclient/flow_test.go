@@ -39,7 +39,7 @@ func TestRequestsGoToThePrimaryThatMoreThanFReplicasName(t *testing.T) {
 		c.connected()
 		submit(t, k, "x")
 		if m := c.replicas[2].next(deadline(t), hasGroups); m.Groups[0].Alone || m.Groups[0].Retry {
-			t.Errorf("group %+v", m.Groups[0])
+			t.Errorf("the primary received the group %+v, want neither Alone nor Retry", m.Groups[0])
 		}
 	})
 }
@@ -53,7 +53,7 @@ func TestWithoutThePrimaryAnotherReplicaIsAskedToRelay(t *testing.T) {
 		c.connected()
 		submit(t, k, "x")
 		if m := c.replicas[1].next(deadline(t), hasGroups); !m.Groups[0].Alone || m.Groups[0].Retry {
-			t.Errorf("group %+v", m.Groups[0])
+			t.Errorf("the backup received the group %+v, want Alone without Retry", m.Groups[0])
 		}
 	})
 }
@@ -71,7 +71,7 @@ func TestNoAnswerSendsARequestToAll(t *testing.T) {
 		for range 2 {
 			for _, f := range c.replicas {
 				if m := f.next(deadline(t), hasRetry); string(m.Groups[0].Requests[0].Op) != "x" {
-					t.Errorf("replica %d got %+v", f.index, m.Groups)
+					t.Errorf("replica %d received %+v, want a retry of the operation x", f.index, m.Groups)
 				}
 			}
 		}
@@ -84,7 +84,7 @@ func TestNoAnswerSendsARequestToAll(t *testing.T) {
 			t.Error(err)
 		}
 		if n := c.executed(); n != 1 {
-			t.Errorf("executed %d times", n)
+			t.Errorf("the request was executed %d times, want 1", n)
 		}
 	})
 }
@@ -199,11 +199,11 @@ func TestGroupsKeepTheClustersLimits(t *testing.T) {
 			}
 			canonical := request.Group{Client: "c", Requests: g.Requests}
 			if n := len(canonical.Append(nil)); len(g.Requests) > 1 && n > 4096 {
-				t.Errorf("group of %d bytes", n)
+				t.Errorf("got a group of %d bytes, want at most 4096", n)
 			}
 			for i := 1; i < len(g.Requests); i++ {
 				if g.Requests[i].Number <= g.Requests[i-1].Number {
-					t.Errorf("number %d follows %d", g.Requests[i].Number, g.Requests[i-1].Number)
+					t.Errorf("number %d follows %d in a group, want ascending numbers", g.Requests[i].Number, g.Requests[i-1].Number)
 				}
 			}
 			return nil
@@ -222,7 +222,7 @@ func TestGroupsKeepTheClustersLimits(t *testing.T) {
 			calls = append(calls, &pbftclient.Call{Op: op, Tag: i, Done: func(call *pbftclient.Call) {
 				defer wg.Done()
 				if call.Err != nil || string(call.Result.Value) != string(resultOf(call.Op)) {
-					t.Errorf("operation %d: %v", call.Tag, call.Err)
+					t.Errorf("operation %d failed or has the wrong result: %v", call.Tag, call.Err)
 				}
 			}})
 		}
@@ -231,7 +231,7 @@ func TestGroupsKeepTheClustersLimits(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if most := slices.Max(sizes); most > 16 || len(sizes) > 40 {
-			t.Errorf("groups of %v requests", sizes)
+			t.Errorf("got groups of %v requests, want at most 40 groups of at most 16", sizes)
 		}
 	})
 }
@@ -244,14 +244,14 @@ func TestOperationsThatNoReplicaWouldAcceptAreRefusedAtOnce(t *testing.T) {
 		var refused *pbftclient.RefusedError
 		if _, err := k.Submit(deadline(t), make([]byte, 10_001)); !errors.As(err, &refused) ||
 			refused.Message != "the operation of 10001 bytes exceeds the limit of 10000" {
-			t.Errorf("error %v", err)
+			t.Errorf("an oversized operation: got %v, want a RefusedError that names the limit", err)
 		}
 		s, _ := k.Session("a")
 		if _, err := s.SubmitNumber(deadline(t), 1<<53, nil); !errors.As(err, &refused) {
-			t.Errorf("error %v", err)
+			t.Errorf("SubmitNumber with number 2^53: got %v, want a RefusedError", err)
 		}
 		if _, err := s.Outcome(deadline(t), 1<<53); !errors.As(err, &refused) {
-			t.Errorf("error %v", err)
+			t.Errorf("Outcome with number 2^53: got %v, want a RefusedError", err)
 		}
 		submit(t, k, "x") // the client still works
 	})
@@ -309,11 +309,11 @@ func TestAFullWindowWaitsForItsContext(t *testing.T) {
 		cancel()
 		if _, err := k.Submit(ctx, []byte("second")); !errors.Is(err, pbftclient.ErrNotSent) ||
 			!errors.Is(err, context.Canceled) {
-			t.Errorf("error %v", err)
+			t.Errorf("the call that waited for the window: got %v, want ErrNotSent and Canceled", err)
 		}
 		_ = k.Close()
 		if err := <-got; !errors.Is(err, pbftclient.ErrClosed) {
-			t.Errorf("error %v", err)
+			t.Errorf("the call that was pending at Close: got %v, want ErrClosed", err)
 		}
 	})
 }
@@ -338,19 +338,19 @@ func TestAnUnknownOutcomeUsesItsNumberUp(t *testing.T) {
 		var unknown *pbftclient.UnknownError
 		if err := <-errs; !errors.As(err, &unknown) || !errors.Is(err, pbftclient.ErrOutcomeUnknown) ||
 			unknown.Client != "me" {
-			t.Fatalf("error %v", err)
+			t.Fatalf("got %v, want an UnknownError for the client id me", err)
 		}
 		c.do(func() { silent = false })
 		if r := submit(t, k, "second"); r.Number <= unknown.Number {
-			t.Errorf("number %d follows %d", r.Number, unknown.Number)
+			t.Errorf("the next request has number %d, want one above %d", r.Number, unknown.Number)
 		}
 		s, _ := k.Session("me")
 		o, err := s.Outcome(deadline(t), unknown.Number)
 		if err != nil || !o.Executed || string(o.Value) != "done first" {
-			t.Errorf("outcome %+v, %v", o, err)
+			t.Errorf("outcome of the abandoned request: got %+v, %v; want its result", o, err)
 		}
 		if o, err = s.Outcome(deadline(t), 3); err != nil || o.Executed || o.Status != "NOT_EXECUTED" {
-			t.Errorf("outcome of a number never used: %+v, %v", o, err)
+			t.Errorf("outcome of an unused number: got %+v, %v; want NOT_EXECUTED", o, err)
 		}
 	})
 }
@@ -365,10 +365,10 @@ func TestANumberUsedByAnotherProgramIsNotAnswered(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := one.SubmitNumber(deadline(t), 7, []byte("first")); err != nil || string(r.Value) != "done first" {
-			t.Errorf("again: %+v, %v", r, err)
+			t.Errorf("repeating the request: got %+v, %v; want the original result", r, err)
 		}
 		if _, err := two.SubmitNumber(deadline(t), 7, []byte("second")); !errors.Is(err, pbftclient.ErrNumberReused) {
-			t.Errorf("error %v", err)
+			t.Errorf("another program's operation under the same number: got %v, want ErrNumberReused", err)
 		}
 	})
 }
@@ -397,12 +397,12 @@ func TestResultsThatAreGoneAreVouchedForByDigest(t *testing.T) {
 		r, err := k.Submit(deadline(t), []byte("x"))
 		for err == nil && !r.Gone { // replica 2 may be among the f+1 for the first batch
 			if string(r.Value) != "done x" {
-				t.Fatalf("result %q", r.Value)
+				t.Fatalf("got the result %q, want \"done x\"", r.Value)
 			}
 			r, err = k.Submit(deadline(t), []byte("x"))
 		}
 		if err != nil || r.Size != 6 || r.Digest != c.id.ValueDigest([]byte("done x")) || r.Value != nil {
-			t.Fatalf("%+v, %v", r, err)
+			t.Fatalf("got %+v, %v; want only the digest and the size of the result", r, err)
 		}
 	})
 }
@@ -424,10 +424,10 @@ func TestNothingIsSentWithoutMoreThanFReplicas(t *testing.T) {
 		}()
 		_, err := k.Submit(ctx, []byte("x"))
 		if !errors.Is(err, pbftclient.ErrNotSent) || !strings.Contains(err.Error(), "of 4 replicas connected, 2 needed") {
-			t.Errorf("error %v", err)
+			t.Errorf("got %v, want ErrNotSent with the explanation that 2 replicas are needed", err)
 		}
 		if c.executed() != 0 {
-			t.Error("a request was executed")
+			t.Error("a request was executed, although fewer than f+1 replicas were connected")
 		}
 	})
 }
@@ -442,7 +442,7 @@ func TestOptionsThatCannotWorkAreRefused(t *testing.T) {
 		},
 	} {
 		if _, err := pbftclient.New(o); err == nil || err.Error() != "pbftclient: "+want {
-			t.Errorf("error %v, want %s", err, want)
+			t.Errorf("got the error %v, want %s", err, want)
 		}
 	}
 }
@@ -463,7 +463,7 @@ func TestRequestsThatEndUnsentLeaveNothingBehind(t *testing.T) {
 			s.Go(ctx, []byte("never sent"), func(_ pbftclient.Result, err error) { got <- err })
 			cancel()
 			if err := <-got; !errors.Is(err, context.Canceled) {
-				t.Fatalf("error %v", err)
+				t.Fatalf("got %v, want context.Canceled", err)
 			}
 		}
 		for _, f := range c.replicas {

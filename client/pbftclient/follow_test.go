@@ -79,7 +79,8 @@ func TestAClientFindsTheClusterAfterAllKeysHaveChanged(t *testing.T) {
 	})
 }
 
-// A replica that was just added could be one more faulty replica than the cluster tolerates.
+// A replica that has just been added has no vote, and may be faulty in addition to the f voters that the cluster
+// tolerates.
 func TestOnlyReplicasWithAVoteAreAsked(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -127,7 +128,7 @@ func TestRepliesAreBelievedOnlyAfterAQuorumHasConfirmedTheEpoch(t *testing.T) {
 		cluster.StopReplica(0)
 		cluster.StopReplica(1)
 		if err := outcome(old); err != nil {
-			t.Errorf("on the streams that stayed open: %v", err)
+			t.Errorf("the query failed on the streams that stayed open: %v", err)
 		}
 		for i := 2; i < 4; i++ {
 			cluster.StopReplica(i)
@@ -137,13 +138,13 @@ func TestRepliesAreBelievedOnlyAfterAQuorumHasConfirmedTheEpoch(t *testing.T) {
 		for _, m := range []*member{old, fresh} {
 			if err := outcome(m); !errors.Is(err, pbftclient.ErrOutcomeUnknown) ||
 				!strings.Contains(err.Error(), "3 needed to confirm") {
-				t.Errorf("on new streams to two replicas: %v", err)
+				t.Errorf("on new streams to only two replicas: got %v, want ErrOutcomeUnknown for lack of a quorum", err)
 			}
 		}
 		cluster.Restart(1)
 		for _, m := range []*member{old, fresh} {
 			if err := outcome(m); err != nil {
-				t.Errorf("with a quorum: %v", err)
+				t.Errorf("the query failed although a quorum is running: %v", err)
 			}
 		}
 	})
@@ -163,15 +164,15 @@ func TestAKeyIsRefusedAtOnceAndWorksRightAfterItsGrant(t *testing.T) {
 		_, asked := s.Outcome(t.Context(), 1)
 		for _, err := range []error{submitted, asked} {
 			if _, ok := errors.AsType[*pbftclient.RefusedError](err); !ok || !strings.Contains(err.Error(), "pbft grant shop") {
-				t.Errorf("before the grant: %v", err)
+				t.Errorf("before the grant: got %v, want a RefusedError that suggests pbft grant", err)
 			}
 		}
 		if took := time.Since(began); took > 500*time.Millisecond {
-			t.Errorf("the refusals took %v", took)
+			t.Errorf("the refusals took %v, want at most 500ms", took)
 		}
 		admin.grant(t, "shop", shop, request.RightSubmit)
 		if _, err := s.SubmitNumber(t.Context(), 1, []byte("x")); err != nil {
-			t.Errorf("after the grant: %v", err)
+			t.Errorf("the request failed after the grant: %v", err)
 		}
 	})
 }

@@ -93,7 +93,7 @@ func pass[M any](f *front, receive func() (M, error), change *func(M), send func
 	}
 }
 
-// streamLog is a log handler that follows a client's choice of streams.
+// streamLog is a log handler that tracks a client's switches between one stream and all streams.
 type streamLog struct {
 	slog.Handler
 	returns  atomic.Int64 // how often the client has returned to all streams

@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// A client with the right keys is served. If one of its keys belongs to a different replica, it rejects only
-// the replica whose key is wrong.
+// A client with the right keys for all replicas is served. If the key that it has for one replica is wrong, it rejects
+// only that replica.
 func TestAClientTrustsTheKeysOfTheConfigurationAlone(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestAClientTrustsTheKeysOfTheConfigurationAlone(t *testing.T) {
 		defer cancel()
 		if _, err := c.Submit(ctx, []byte("plaintext")); err == nil ||
 			!strings.Contains(err.Error(), "this port speaks TLS") {
-			t.Errorf("without keys: %v", err)
+			t.Errorf("without keys: got %v, want an error that the port speaks TLS", err)
 		}
 	})
 }
@@ -59,7 +59,7 @@ func TestInvalidKeysAreRefused(t *testing.T) {
 	} {
 		o.Keys = test.keys
 		if _, err := pbftclient.New(o); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%q: %v, want %q", test.keys, err, test.want)
+			t.Errorf("keys %q: got %v, want %q", test.keys, err, test.want)
 		}
 	}
 }

@@ -116,7 +116,7 @@ func TestOneReplicaIsNotMany(t *testing.T) {
 		})
 		a := <-got
 		if a.err != nil || string(a.r.Value) != "done x" {
-			t.Fatalf("%+v, %v", a.r, a.err)
+			t.Fatalf("got %+v, %v; want the result of the correct replicas", a.r, a.err)
 		}
 	})
 }
@@ -142,7 +142,7 @@ func TestAnswersForAnotherSessionDoNotCount(t *testing.T) {
 		}
 		cancel()
 		if err := <-got; !errors.Is(err, pbftclient.ErrOutcomeUnknown) || !errors.Is(err, context.Canceled) {
-			t.Fatalf("error %v", err)
+			t.Fatalf("got %v, want ErrOutcomeUnknown and Canceled", err)
 		}
 	})
 }
@@ -162,7 +162,7 @@ func TestDigestsWithoutResultsMoveToAnotherSource(t *testing.T) {
 		next := c.replicas[(source+1)%4]
 		m := next.next(deadline(t), func(m *wire.SessionRequest) bool { return len(m.Opens) > 0 && !m.Opens[0].Digests })
 		if len(m.Outcomes) == 0 {
-			t.Error("the client asked for results that had already arrived")
+			t.Error("the client did not ask the new source for the results that it had missed")
 		}
 	})
 }
@@ -281,12 +281,12 @@ func TestRefusalsOfMoreThanFReplicasCount(t *testing.T) {
 		_, err := c.client(nil).Submit(deadline(t), []byte("x"))
 		var refused *pbftclient.RefusedError
 		if !errors.As(err, &refused) || refused.Reason != "INVALID" || refused.Message != "the operation is too short" {
-			t.Fatalf("error %v", err)
+			t.Fatalf("got %v, want a RefusedError with the replicas' reason and message", err)
 		}
 	})
 }
 
-// lines is a log that tests can wait for.
+// lines is a log destination from which a test can receive each line.
 type lines chan string
 
 // Write implements io.Writer.
@@ -320,7 +320,7 @@ func TestAServerWithTheWrongKeyIsRejected(t *testing.T) {
 				}
 			}
 			if n := len(c.replicas[0].got); n > 0 {
-				t.Errorf("%s: the replica received %d messages", want, n)
+				t.Errorf("%s: the rejected replica received %d messages, want 0", want, n)
 			}
 		}
 	})

@@ -68,7 +68,7 @@ func TestRequestsThatOnlyQueueAreNotSentAgain(t *testing.T) {
 		c, k := startRoomy(t)
 		testport.Shape(t, c.replicas[0].addr, testport.Link{BytesPerSecond: 200 * kib})
 		if took := timed(flood(t, k, 1000, kib)); took < 5*time.Second {
-			t.Fatalf("the requests took only %v, so none has waited for long", took)
+			t.Fatalf("the requests took only %v, so none waited long enough for this test", took)
 		}
 		if got := c.replicas[1].received(); got > 2*kib {
 			t.Errorf("a backup received %d bytes, although the primary kept answering", got)
@@ -108,7 +108,8 @@ func TestASilentClusterGetsFewRetries(t *testing.T) {
 		})
 		time.Sleep(100 * time.Millisecond)
 		if n, got := c.executed(), c.replicas[2].received()-before; n < 800 || got > 20*kib {
-			t.Errorf("after the view change %d requests were executed and a backup received %d bytes", n, got)
+			t.Errorf("in the new view, %d requests were executed and a backup got %d bytes; want at least 800, at most 20 KiB",
+				n, got)
 		}
 		wait()
 	})
@@ -158,7 +159,7 @@ func TestAPrimaryThatOrdersOnlyRelayedRequestsDoesNotStretchTheTimeout(t *testin
 		}
 		// The budget grows, since requests only get through by way of the backups.
 		if took := timed(flood(t, k, 1000, kib)); took > 7*time.Second {
-			t.Errorf("1,000 requests took %v", took)
+			t.Errorf("1,000 requests took %v, want at most 7s", took)
 		}
 	})
 }
@@ -209,10 +210,10 @@ func TestTheHintOfThePrimaryIsObeyed(t *testing.T) {
 		})
 		took := timed(flood(t, k, 500, kib))
 		if took > hint*3/2 || early > 500 {
-			t.Errorf("500 requests took %v, and the primary had to refuse %d", took, early)
+			t.Errorf("500 requests took %v, and the primary refused %d; want at most 3s and 500 refusals", took, early)
 		}
 		if got := c.replicas[1].received(); got > 2*kib {
-			t.Errorf("a backup received %d bytes", got)
+			t.Errorf("a backup received %d bytes, want at most 2 KiB", got)
 		}
 	})
 }
@@ -258,11 +259,13 @@ func TestARefusedClientSlowsDownAndKeepsThePrimaryBusy(t *testing.T) {
 		testport.Shape(t, c.replicas[0].addr, testport.Link{Delay: 25 * time.Millisecond})
 		c.queueAtPrimary(300, perRequest)
 		if took := timed(func() { flood(t, k, count, kib)() }); took > count*perRequest*11/10 {
-			t.Errorf("the requests took %v, and the primary needs only %v", took, count*perRequest)
+			t.Errorf("the requests took %v, want at most a tenth more than the %v that the primary needs",
+				took, count*perRequest)
 		}
 		primary, backup := c.replicas[0].received()/kib, c.replicas[1].received()/kib
 		if primary > count*3/2 || backup > 2 {
-			t.Errorf("for %d KiB of requests the primary received %d KiB and a backup %d", count, primary, backup)
+			t.Errorf("for %d KiB of requests, the primary received %d KiB and a backup %d KiB; want at most 4500 and 2",
+				count, primary, backup)
 		}
 	})
 }
@@ -280,11 +283,11 @@ func TestNoHintStallsTheClient(t *testing.T) {
 			}
 		})
 		if took := timed(flood(t, k, 1000, 100)); took > 100*time.Millisecond {
-			t.Errorf("the hints of a backup have delayed the requests by %v", took)
+			t.Errorf("with a backup that sends long hints, the requests took %v, want at most 100ms", took)
 		}
 		c.do(func() { c.replicas[0].refuse = func(*wire.Group) *wire.Refusal { return overloaded(time.Hour) } })
 		if took := timed(flood(t, k, 100, 100)); took > 7*time.Second+noticed {
-			t.Errorf("the hints of the primary have delayed the requests by %v", took)
+			t.Errorf("with a primary that sends long hints, the requests took %v, want at most about 8s", took)
 		}
 	})
 }
@@ -304,7 +307,7 @@ func TestAPauseEndsWhenAnotherReplicaTakesOver(t *testing.T) {
 			}
 		})
 		if took := timed(wait); took > 100*time.Millisecond {
-			t.Errorf("the request waited for another %v", took)
+			t.Errorf("the request waited for another %v, want at most 100ms", took)
 		}
 	})
 }

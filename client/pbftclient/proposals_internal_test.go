@@ -64,7 +64,7 @@ func TestAnAdministratorWhoseNumbersAreUsedUpHasASpareID(t *testing.T) {
 	}
 	first, number, err := c.adminNumber(freeNumber)
 	if err != nil || number != 7 || !strings.HasPrefix(first, own+"/") || request.CheckClient(first) != nil {
-		t.Fatalf("got number %d of %q, %v", number, first, err)
+		t.Fatalf("got number %d of %q, %v; want number 7 of a valid spare id", number, first, err)
 	}
 	if again, _, _ := c.adminNumber(freeNumber); again != first {
 		t.Errorf("the spare id is first %q and then %q, which would use up the key's quota", first, again)
@@ -77,7 +77,7 @@ func TestOnlyAQuorumRefusesTheListOfProposals(t *testing.T) {
 		return l.fail(voters, replica, status.Error(codes.PermissionDenied, why))
 	}
 	if first, second := deny(0, "no right"), deny(1, "no right"); first != nil || second != nil {
-		t.Fatalf("two replicas refused for the cluster: %v, %v", first, second)
+		t.Fatalf("two refusals returned %v and %v, want no error without a quorum", first, second)
 	}
 	err := deny(2, "send me your key")
 	if err == nil || !strings.Contains(err.Error(), "no right") || strings.Contains(err.Error(), "send me") {

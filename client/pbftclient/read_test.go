@@ -40,8 +40,8 @@ func otherRead(a *wire.ReadAnswer) bool {
 	return true
 }
 
-// With one lying replica, a read is answered without ordering, unless that replica was the one to send the full
-// result. With two, the read is ordered.
+// With one lying replica, a read is answered without ordering, unless that replica was chosen to send the full result.
+// With two, the read is ordered.
 func TestReadsNeedAQuorumOfEqualAnswers(t *testing.T) {
 	t.Parallel()
 	for name, lie := range map[string]func(*wire.ReadAnswer) bool{ //maporder: each for itself
@@ -62,12 +62,12 @@ func TestReadsNeedAQuorumOfEqualAnswers(t *testing.T) {
 					return string(r.Value)
 				}
 				if got := ask(); got != "read x" {
-					t.Errorf("all are correct: %q", got)
+					t.Errorf("all replicas are correct: got %q, want the result of an unordered read", got)
 				}
 				for liar := range 4 {
 					c.do(func() { c.replicas[liar].read = lie })
 					if got := ask(); got != "read x" && got != "done x" {
-						t.Errorf("replica %d lies: %q", liar, got)
+						t.Errorf("replica %d lies: got %q, want a correct result", liar, got)
 					}
 					c.do(func() { c.replicas[liar].read = nil })
 				}
@@ -76,7 +76,7 @@ func TestReadsNeedAQuorumOfEqualAnswers(t *testing.T) {
 					t.Errorf("two replicas lie: got %q, want the result of an ordered operation", got)
 				}
 				if _, ok, err := k.TryRead(deadline(t), []byte("x")); ok || err != nil {
-					t.Errorf("two replicas lie, but the read did not ask to be ordered: %v", err)
+					t.Errorf("two replicas lie: TryRead returned a result or an error (%v), want neither", err)
 				}
 			})
 		})
@@ -112,7 +112,7 @@ func TestReadsOfAnOlderClusterAreOrdered(t *testing.T) {
 		}
 		r, err := c.client(nil).Read(deadline(t), []byte("x"))
 		if err != nil || string(r.Value) != "done x" {
-			t.Errorf("got %q, %v", r.Value, err)
+			t.Errorf("got %q, %v; want the result of an ordered operation", r.Value, err)
 		}
 	})
 }

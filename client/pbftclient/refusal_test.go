@@ -71,17 +71,18 @@ func TestOnlyAReplicaWithACurrentStateRefusesAKey(t *testing.T) {
 		admin.grant(t, "shop", shop, request.RightSubmit)
 		if far, near := cluster.Status(0).GetLastExecuted(),
 			max(cluster.Status(1).GetLastExecuted(), cluster.Status(2).GetLastExecuted()); far >= near {
-			t.Fatalf("replica 0 has executed %d of %d batches, and does not lag", far, near)
+			t.Fatalf("replica 0 has executed %d of %d batches, but the test needs it to lag", far, near)
 		}
 		if granted, stranger := ask(shop), ask(eve); granted != codes.OK || stranger != codes.Unauthenticated {
-			t.Errorf("a replica that lags answers %v to the key that was granted, and %v to another", granted, stranger)
+			t.Errorf("a lagging replica returned %v for the granted key and %v for another, want OK and Unauthenticated",
+				granted, stranger)
 		}
 		for i := range 4 { // so that replica 0 cannot fetch the state
 			cluster.StopReplica(i)
 		}
 		cluster.Restart(0)
 		if code := ask(shop); code != codes.Unavailable {
-			t.Errorf("a replica that has lost its state answers %v", code)
+			t.Errorf("a replica that has lost its state returned %v, want Unavailable", code)
 		}
 	})
 }
@@ -215,7 +216,7 @@ func TestOneSilentReplicaDoesNotPreventARefusal(t *testing.T) {
 		}
 		c.replicas[2].say = func(*wire.SessionResponse) bool { return false }
 		if _, err := c.client(nil).Submit(deadline(t), []byte("x")); !isRefusal(err) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want a RefusedError", err)
 		}
 	})
 }
@@ -242,7 +243,7 @@ func TestOneLiarCannotChooseTheTextOfARefusal(t *testing.T) {
 		}
 		_, err := c.client(nil).Submit(deadline(t), []byte("x"))
 		if refused, ok := errors.AsType[*pbftclient.RefusedError](err); !ok || refused.Message != "not known here" {
-			t.Errorf("%q", err)
+			t.Errorf("got %q, want a RefusedError with the correct replicas' message", err)
 		}
 	})
 }
@@ -265,10 +266,10 @@ func TestCloseReportsWhetherARequestWasSent(t *testing.T) {
 		err := <-sent
 		if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); !ok || unknown.Number != number ||
 			!errors.Is(err, pbftclient.ErrClosed) {
-			t.Errorf("request %d was sent: %v", number, err)
+			t.Errorf("request %d was sent: got %v, want an UnknownError that matches ErrClosed", number, err)
 		}
 		if err := <-unsent; !errors.Is(err, pbftclient.ErrNotSent) || !errors.Is(err, pbftclient.ErrClosed) {
-			t.Errorf("the request was not sent: %v", err)
+			t.Errorf("the request was not sent: got %v, want ErrNotSent and ErrClosed", err)
 		}
 	})
 }

@@ -34,7 +34,8 @@ func TestOneStreamIsRarelyCheckedUntilSomethingIsDue(t *testing.T) {
 		c.event(s)
 		woken := len(k.retryLoop.hurried) > 0
 		if _, next := k.checkDeadlines(); woken != c.due || (next == checkInterval) != c.due {
-			t.Errorf("%s: checked at once: %v, and then in %v", name, woken, next)
+			t.Errorf("%s: woken is %v and the next check is in %v; want an early check only if something is due",
+				name, woken, next)
 		}
 	}
 }

@@ -61,14 +61,14 @@ func TestClientsOrderWhatIsGrantedToThem(t *testing.T) {
 			_, err := m.Submit(t.Context(), []byte("put a b"))
 			var r *pbftclient.RefusedError
 			if !errors.As(err, &r) || r.Reason != "UNAUTHENTICATED" || !strings.Contains(r.Message, want) {
-				t.Fatalf("%s: %v, want %q", who, err, want)
+				t.Fatalf("%s: got %v, want a refusal with %q", who, err, want)
 			}
 		}
 		refused("alice, before", alice, `client "alice" is not known here`)
 		admin.grant(t, "alice", alice, request.RightSubmit)
 		for i := range 20 {
 			if r, err := alice.Submit(t.Context(), []byte("put a b")); err != nil || r.N == 0 {
-				t.Fatalf("request %d: %+v, %v", i, r, err)
+				t.Fatalf("request %d: got %+v, %v; want it to be executed", i, r, err)
 			}
 		}
 		second, err := alice.Session("alice/2")
@@ -76,14 +76,14 @@ func TestClientsOrderWhatIsGrantedToThem(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := second.SubmitNumber(t.Context(), 7, []byte("get a")); err != nil || string(r.Value) != "b" {
-			t.Errorf("under another id of the name: %q, %v", r.Value, err)
+			t.Errorf("under another client id of the same name: got %q, %v; want b", r.Value, err)
 		}
 		refused("eve as alice", eve, `client "alice" is registered with a key other than`)
 		admin.grant(t, "alice", nil, 0)
 		refused("alice, afterwards", alice, `is not known here`)
 		for i := range 4 {
 			if v := cluster.Status(i).GetView(); v != 0 {
-				t.Errorf("replica %d is in view %d: a client's fault cost the primary its view", i, v)
+				t.Errorf("replica %d is in view %d, want 0: a client's fault must not cause a view change", i, v)
 			}
 		}
 	})
@@ -108,12 +108,12 @@ func TestARevokedClientReadsNoMoreOnItsOpenStreams(t *testing.T) {
 		admin, alice := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "alice", nil)
 		admin.grant(t, "alice", alice, request.RightSubmit)
 		if r, err := alice.Read(t.Context(), []byte("get a")); err != nil || string(r.Value) != "NOT_FOUND" {
-			t.Fatalf("before: %q, %v", r.Value, err)
+			t.Fatalf("before the revocation: got %q, %v; want NOT_FOUND", r.Value, err)
 		}
 		admin.grant(t, "alice", nil, 0)
 		var refused *pbftclient.RefusedError
 		if r, err := alice.Read(t.Context(), []byte("get a")); !errors.As(err, &refused) {
-			t.Errorf("afterwards: %q, %v", r.Value, err)
+			t.Errorf("after the revocation: got %q, %v; want a RefusedError", r.Value, err)
 		}
 	})
 }

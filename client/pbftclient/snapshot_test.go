@@ -16,8 +16,8 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// calendar is a PastReader whose answer as of batch n is n, padded to the size that the operation gives. It forgets
-// the batches below 3.
+// calendar is a PastReader whose answer as of batch n is the number n, padded to the size that the operation specifies.
+// It cannot answer as of the batches below 3.
 type calendar struct{ last uint64 }
 
 func newCalendar() statemachine.StateMachine { return new(calendar) }
@@ -50,8 +50,8 @@ func eachRead(f func(*pbftv1.ReadAnswer)) func(*pbftv1.SessionResponse) {
 	}
 }
 
-// Replica 0 lags: its first answers are truthful, but reflect the batch before. So no quorum gives equal answers
-// without the liar, and every read needs a second round.
+// Replica 0 lags: its first answers are truthful, but reflect the previous batch. Without the liar, no quorum gives
+// matching answers, so every read needs a second round.
 func TestReadsStayUnorderedBesideALiarAndALaggingReplica(t *testing.T) {
 	t.Parallel()
 	lies := map[string]func(*pbftv1.SessionResponse){
@@ -82,15 +82,15 @@ func TestReadsStayUnorderedBesideALiarAndALaggingReplica(t *testing.T) {
 				past, pastErr := c.ReadAt(deadline(t), 3, []byte(op))
 				if err := errors.Join(err, latestErr, pastErr); err != nil || plain.N != 0 || latest.N != 5 ||
 					string(plain.Value) != want || string(latest.Value) != want || string(past.Value) != dated(3, op) {
-					t.Fatalf("with a liar that %s: %.9q ordered in %d, %.9q as of %d, %.9q as of 3: %v",
+					t.Fatalf("with a liar that %s: Read gave %.9q (batch %d), ReadLatest %.9q (batch %d), ReadAt(3) %.9q; error: %v",
 						name, plain.Value, plain.N, latest.Value, latest.N, past.Value, err)
 				}
 				if took := time.Since(began); took > 250*time.Millisecond {
-					t.Errorf("with a liar that %s, three reads took %v", name, took)
+					t.Errorf("with a liar that %s, three reads took %v, want at most 250ms", name, took)
 				}
 			}
 			if _, err := c.ReadAt(deadline(t), 2, nil); !errors.Is(err, pbftclient.ErrNoAnswer) {
-				t.Errorf("with a liar that %s, a batch that is forgotten: %v", name, err)
+				t.Errorf("with a liar that %s, reading as of a forgotten batch: got %v, want ErrNoAnswer", name, err)
 			}
 		}
 	})
@@ -115,7 +115,7 @@ func TestFollowReadsAsOfEachNewHead(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		if got, err := c.ReadAt(ctx, 5, nil); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("a batch that has not been executed gives %q, %v", got.Value, err)
+			t.Fatalf("reading as of a batch that has not been executed: got %q, %v; want DeadlineExceeded", got.Value, err)
 		}
 		next := uint64(4)
 		for got, err := range c.Follow(deadline(t), 0, func() []byte { return nil }) {
@@ -139,7 +139,7 @@ func TestAReadKnowsItsCaller(t *testing.T) {
 		plain, err := c.Read(deadline(t), []byte("x"))
 		latest, latestErr := c.ReadLatest(deadline(t), []byte("x"))
 		if got := strings.Join([]string{string(plain.Value), string(latest.Value)}, " "); got != "north north" {
-			t.Errorf("the application saw the callers %q: %v, %v", got, err, latestErr)
+			t.Errorf("the application saw the callers %q, want north twice; errors: %v, %v", got, err, latestErr)
 		}
 	})
 }

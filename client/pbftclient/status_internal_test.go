@@ -38,12 +38,12 @@ func TestOneReplicaCanSpoilOnlyItsOwnStatus(t *testing.T) {
 		lie(s.Replicas[3].Claim)
 		s.Agreed = agreedStatus(known.Voters(), s.Replicas)
 		if *s.Agreed != (AgreedStatus{View: 5, Primary: 1, Executed: 10, Checkpoint: 8}) {
-			t.Errorf("%s: the agreed status is %+v", want, s.Agreed)
+			t.Errorf("%s: the agreed status is %+v, want that of the correct replicas", want, s.Agreed)
 		}
 		behind := known.Voters().Where(func(i int) bool { return s.Replicas[i].Claim.GetLastExecuted() < 10 })
 		got := findProblems(&clusterview.View{Known: known}, s, behind)
 		if len(got) != 1 || got[0].Replica != 3 || got[0].Kind != want || strings.ContainsAny(got[0].Text, "\n\x1b") {
-			t.Errorf("%s: the problems are %+v", want, got)
+			t.Errorf("%s: the problems are %+v, want one printable problem of that kind for replica 3", want, got)
 		}
 	}
 }

@@ -88,7 +88,7 @@ func (k *fronted) await(streams int, do func()) (returns int64) {
 			return returns
 		}
 	}
-	k.t.Fatalf("%d streams, want %d", k.streams(), streams)
+	k.t.Fatalf("the client has %d streams, want %d", k.streams(), streams)
 	return 0
 }
 
@@ -105,7 +105,7 @@ func TestOneStreamServesWritesAndReads(t *testing.T) {
 				}
 			}
 			if ordered > 0 {
-				t.Errorf("%d replicas: %d of 20 reads were ordered", n, ordered)
+				t.Errorf("%d replicas: %d of 20 reads were ordered, want 0", n, ordered)
 			}
 			large := strings.Repeat("x", 20_000)
 			k.expect(k.Submit, "put large "+large, "OK")
@@ -165,7 +165,7 @@ func TestOthersTakeOverFromAConnectedReplicaThatLies(t *testing.T) {
 	for name := range liesOfThePrimary() { //maporder: each for itself
 		for _, first := range []string{"write", "read"} {
 			if testing.Short() && first == "read" {
-				continue // The other case reads, too, and the race detector makes each cluster slow.
+				continue // The write case also reads, and the race detector makes each cluster slow.
 			}
 			t.Run(name+", "+first, func(t *testing.T) {
 				t.Parallel()
@@ -178,7 +178,7 @@ func TestOthersTakeOverFromAConnectedReplicaThatLies(t *testing.T) {
 					}
 					k.read()
 					if k.log.returns.Load() == before {
-						t.Error("the client has not noticed")
+						t.Error("the client did not return to all streams")
 					}
 				})
 			})
@@ -209,7 +209,7 @@ func TestOthersTakeOverWhenCallersGiveUpEarly(t *testing.T) {
 							return
 						}
 					}
-					t.Errorf("no call of %v was answered within %v", patience, inTime)
+					t.Errorf("no call with a timeout of %v was answered within %v", patience, inTime)
 				})
 			})
 		}
@@ -235,7 +235,7 @@ func TestAbandonedCallsWithTheirOwnNumbersReachTheBackups(t *testing.T) {
 				return
 			}
 		}
-		t.Errorf("no call of %v was answered within %v: %v", patience, inTime, err)
+		t.Errorf("no call with a timeout of %v was answered within %v: %v", patience, inTime, err)
 	})
 }
 
@@ -257,7 +257,7 @@ func TestADeadlineHoldsWhileTheConnectedReplicaReadsNothing(t *testing.T) {
 			cancel()
 		}
 		if !stuck.Stop() {
-			t.Error("a call has waited for the replica, beyond its deadline")
+			t.Error("a call waited for the replica beyond its deadline")
 		}
 	})
 }
@@ -345,7 +345,7 @@ func TestOthersTakeOverFromAConnectedReplicaThatDies(t *testing.T) {
 	})
 }
 
-// pbft serve submits in this way: each request has a session, and so a subscription, of its own.
+// pbft serve submits requests in this way: each request has its own session, and therefore its own subscription.
 func TestOneStreamServesRequestsWithNumbersOfTheirOwn(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -380,7 +380,7 @@ func TestOneStreamEndsWhenAStoredResultIsNeeded(t *testing.T) {
 		}
 		k.await(1, k.put)
 		if o, err := s.Outcome(deadline(t), 1); err != nil || !o.Executed {
-			t.Errorf("outcome %+v, %v", o, err)
+			t.Errorf("got the outcome %+v, %v; want an executed request", o, err)
 		}
 	})
 }
@@ -414,6 +414,6 @@ func TestAClientChoosesItsStreamsByTheLoad(t *testing.T) {
 func TestUnknownStreamsAreRefused(t *testing.T) {
 	_, err := pbftclient.New(pbftclient.Options{Replicas: []string{"127.0.0.1:1"}, Streams: 7})
 	if err == nil || !strings.Contains(err.Error(), "OneStream or AllStreams, got 7") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error that lists the valid values of Streams", err)
 	}
 }

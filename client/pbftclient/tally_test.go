@@ -11,7 +11,8 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// settled returns a client of n replicas that has no real connections but is ready to send, and its default session.
+// settled returns a client for n replicas that has no real connections but is ready to send, and a session of that
+// client.
 func settled(t testing.TB, n int) (*Client, *Session) {
 	t.Helper()
 	o := Options{Replicas: make([]string, n)}
@@ -55,7 +56,8 @@ func TestRequestAheadOfThePrimaryIsSentAgainAtOnceButNotForEver(t *testing.T) {
 	for i := range quickRetries + 1 {
 		s.onRefusal(primary, &wire.Refusal{First: 1, Last: 1, Reason: pbftv1.RefusalReason_REFUSAL_REASON_WINDOW}, nil)
 		if sent, _ := primary.gather(); (len(sent) > 0) != (i < quickRetries) {
-			t.Errorf("after refusal %d: sent %d bytes", i+1, len(sent))
+			t.Errorf("after refusal %d, the client sent %d bytes; want a retry only for the first quickRetries refusals",
+				i+1, len(sent))
 		}
 	}
 	if pause := c.pace.throttle.pausedUntil - c.now(); pause > int64(minBackoff*5/4) {
@@ -70,7 +72,7 @@ func full(n, number uint64, value string) wire.Block {
 	}}
 }
 
-// say has replica i send a block, either in full or as a digest.
+// say makes replica i send a block, either in full or as a digest. It returns the number of calls that this ends.
 func (c *Client) say(t testing.TB, i int, b wire.Block, inFull bool) int {
 	t.Helper()
 	if !inFull {
@@ -97,22 +99,23 @@ func TestBlocksCountOncePerReplica(t *testing.T) {
 		s.testCall(t, 7)
 		for range 3 {
 			if f > 0 && c.say(t, 0, full(5, 7, "x"), true) > 0 {
-				t.Errorf("n = %d: one replica is believed", n)
+				t.Errorf("n = %d: the client accepted the answer of a single replica", n)
 			}
 		}
 		for i := 1; i < f; i++ {
 			if c.say(t, i, full(5, 7, "x"), false) > 0 {
-				t.Errorf("n = %d: %d replicas are believed", n, i+1)
+				t.Errorf("n = %d: the client accepted the answer of only %d replicas", n, i+1)
 			}
 		}
 		if c.say(t, f, full(5, 7, "x"), f == 0) != 1 {
-			t.Errorf("n = %d: %d replicas are not believed", n, f+1)
+			t.Errorf("n = %d: the client did not accept the answer of %d replicas", n, f+1)
 		}
 		for i := range n {
 			c.say(t, i, full(5, 7, "x"), false)
 		}
 		if s.tally.starved != 0 || c.conns[0].held != 0 {
-			t.Errorf("n = %d: batch %d is starved by late digests, with %d bytes held", n, s.tally.starved, c.conns[0].held)
+			t.Errorf("n = %d: after late digests, the starved batch is %d and %d bytes are held, want 0 and 0",
+				n, s.tally.starved, c.conns[0].held)
 		}
 	}
 }
@@ -130,7 +133,7 @@ func TestAReplicaThatChangesItsMindHasOneVote(t *testing.T) {
 		t.Error("a single digest marked the batch as starved")
 	}
 	if c.say(t, 2, full(5, 7, "x"), false) != 0 || s.tally.starved != 5 {
-		t.Errorf("with f+1 digests and no results, the starved batch is %d", s.tally.starved)
+		t.Errorf("with f+1 digests and no results, the starved batch is %d, want 5", s.tally.starved)
 	}
 	if c.say(t, 0, full(5, 7, "x"), true) != 1 || s.tally.starved != 0 {
 		t.Error("the results arrived, but were not accepted")
@@ -152,13 +155,13 @@ func TestHeldResultsAreBounded(t *testing.T) {
 		}
 	}
 	if c.conns[3].held < maxHeld/2 {
-		t.Errorf("%d bytes are held: the test proves nothing", c.conns[3].held)
+		t.Errorf("only %d bytes are held, which is too few to test the limit", c.conns[3].held)
 	}
 	for n := range uint64(3 * recent) {
 		c.say(t, 3, full(n+1, n, "small"), true)
 	}
 	if held := c.conns[3].held; held > recent*200 {
-		t.Errorf("%d bytes are still held", held)
+		t.Errorf("%d bytes are still held after small results have replaced the large ones", held)
 	}
 }
 
@@ -220,7 +223,7 @@ func TestRequestsCostNoAllocations(t *testing.T) {
 		}
 	})
 	if perBatch > batch/4 {
-		t.Errorf("%v allocations for %d requests", perBatch, batch)
+		t.Errorf("got %v allocations for %d requests, want at most one for every four", perBatch, batch)
 	}
 }
 

@@ -27,7 +27,7 @@ func TestWindowFindsWhatIsOutstanding(t *testing.T) {
 			w.add(x).call = model[x]
 		}
 		if w.count != len(model) {
-			t.Fatalf("%d outstanding, want %d", w.count, len(model))
+			t.Fatalf("%d numbers are outstanding, want %d", w.count, len(model))
 		}
 		if len(model) == 0 {
 			continue
@@ -36,23 +36,23 @@ func TestWindowFindsWhatIsOutstanding(t *testing.T) {
 		for x, call := range model {
 			want = append(want, x)
 			if s := w.at(x); s == nil || s.call != call {
-				t.Fatalf("number %d is lost", x)
+				t.Fatalf("the window has lost number %d", x)
 			}
 		}
 		w.each(func(s *slot) { got = append(got, s.number) })
 		slices.Sort(want)
 		if !slices.Equal(got, want) {
-			t.Fatalf("outstanding %v, want %v", got, want)
+			t.Fatalf("the outstanding numbers are %v, want %v", got, want)
 		}
 		if w.low != want[0] || w.high != want[len(want)-1]+1 || w.high-w.low > span {
-			t.Fatalf("bounds %d and %d of %v", w.low, w.high, want)
+			t.Fatalf("got the bounds %d and %d for the numbers %v, want tight bounds within the span", w.low, w.high, want)
 		}
 		if w.at(w.low-1) != nil || w.at(w.high) != nil || w.at(w.low+uint64(len(w.slots))) != nil {
 			t.Fatal("found a number that is not outstanding")
 		}
 	}
 	if len(w.slots) > 128 {
-		t.Errorf("the ring has %d slots for a span of %d", len(w.slots), span)
+		t.Errorf("the ring has %d slots for a span of %d, want at most 128", len(w.slots), span)
 	}
 }
 
@@ -64,6 +64,6 @@ func TestWindowEndsWhileItIsWalked(t *testing.T) {
 	n := 0
 	w.each(func(s *slot) { n++; w.remove(s) })
 	if n != 40 || w.count != 0 {
-		t.Errorf("%d of 40 walked, %d left", n, w.count)
+		t.Errorf("each visited %d slots and left %d, want 40 and 0", n, w.count)
 	}
 }

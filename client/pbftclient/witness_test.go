@@ -20,7 +20,7 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// Replica 1 sends the right digest with another size, and is the second to answer.
+// Replica 1 sends the right digest with a wrong size, and is the second to answer.
 func TestTheSizeOfAResultThatIsGoneIsConfirmed(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -66,7 +66,7 @@ func TestAReplicaWithoutAVoteIsNotAWitness(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		if r, err := c.client(nil).Submit(ctx, []byte("x")); err == nil {
-			t.Errorf("the client accepts %q", r.Value)
+			t.Errorf("the client accepted %q, want an error", r.Value)
 		}
 	})
 }
@@ -91,7 +91,7 @@ func TestAnAnsweredRequestIsNeverReportedAsNotExecuted(t *testing.T) {
 			c.replicas[3].say = func(*wire.SessionResponse) bool { return time.Now().After(late) }
 		})
 		if o, err := session(t, k, k.ID()).Outcome(deadline(t), r.Number); err != nil || !o.Executed {
-			t.Errorf("got %+v, %v", o, err)
+			t.Errorf("got %+v, %v; want an executed request", o, err)
 		}
 	})
 }
@@ -126,17 +126,17 @@ func TestALateAnswerDoesNotCountForTheNextQuery(t *testing.T) {
 		}
 		time.Sleep(time.Second) // All streams are up after this.
 		if o, err := s.Outcome(deadline(t), 1); err != nil || o.Executed {
-			t.Fatalf("before the request: %+v, %v", o, err)
+			t.Fatalf("before the request: got %+v, %v; want NOT_EXECUTED", o, err)
 		}
 		time.Sleep(100 * time.Millisecond)
 		c.do(func() { executed, truthAt = true, time.Now().Add(time.Second/2) })
 		if o, err := s.Outcome(deadline(t), 1); err != nil || !o.Executed {
-			t.Errorf("after the request: %+v, %v", o, err)
+			t.Errorf("after the request: got %+v, %v; want an executed request", o, err)
 		}
 	})
 }
 
-// The primary has the client's only stream. It orders each request, and invents a verdict on it.
+// The client's only stream goes to the primary. The primary orders each request, but reports an invented outcome.
 func TestTheConnectedReplicaAloneDecidesNothing(t *testing.T) {
 	t.Parallel()
 	single := func(b *pbftv1.BlockReply, r *pbftv1.Reply) []*pbftv1.SingleReply {
@@ -196,7 +196,7 @@ func TestARetryWaitsForTheSameNumberInFlight(t *testing.T) {
 		for range 3 {
 			wg.Go(func() {
 				if r, err := s.SubmitNumber(deadline(t), 1, []byte("pay 5")); err != nil || string(r.Value) != "done pay 5" {
-					t.Errorf("got %q, %v", r.Value, err)
+					t.Errorf("got %q, %v; want the result of the shared request", r.Value, err)
 				}
 			})
 		}
@@ -262,26 +262,26 @@ func TestHistoryAndReceiptsNeedNoCommandLine(t *testing.T) {
 			ops = append(ops, string(x.Op))
 		}
 		if !slices.Equal(ops, []string{"pay 0", "pay 1", "pay 2"}) {
-			t.Errorf("the history is %q", ops)
+			t.Errorf("the history is %q, want the three payments in order", ops)
 		}
 		var last error
 		for _, last = range shop.History(deadline(t), 0) {
 			continue
 		}
 		if !isRefusal(last) {
-			t.Errorf("without the right to read: %v", last)
+			t.Errorf("History without the right to read: got %v, want a RefusedError", last)
 		}
 		r, err := own.Receipt(deadline(t), 1)
 		if signers, invalid := pbftclient.VerifyReceipt(cluster.Config, r); err != nil || invalid != nil ||
 			len(signers) != 4 {
-			t.Fatalf("signed by %v: %v, %v", signers, err, invalid)
+			t.Fatalf("the receipt is signed by %v, want all 4 replicas; errors: %v, %v", signers, err, invalid)
 		}
 		r.Kind += 256
 		if _, err := pbftclient.VerifyReceipt(cluster.Config, r); err == nil {
-			t.Error("a receipt with another kind is valid")
+			t.Error("a receipt with an altered kind passed verification")
 		}
 		if _, err := own.Receipt(deadline(t), 3); !errors.Is(err, pbftclient.ErrNotExecuted) {
-			t.Errorf("the receipt of a free number: %v", err)
+			t.Errorf("the receipt for an unused number: got %v, want ErrNotExecuted", err)
 		}
 	})
 }

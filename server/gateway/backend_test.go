@@ -42,7 +42,7 @@ type fake struct {
 	table   map[waitKey]executed
 	low     uint64                                        // low is the lowest number that is still open.
 	admit   func(request.GroupView) consensus.Reason      // admit decides on each group. Nil admits all.
-	replies func(m message.Reply, to func(message.Reply)) // replies sends a reply. If nil, all four replicas do.
+	replies func(m message.Reply, to func(message.Reply)) // replies sends a reply. If nil, all four reply.
 	full    bool                                          // full makes the inbox refuse every group.
 	stuck   bool                                          // stuck admits groups but never orders them.
 	forgets bool                                          // forgets leaves executed requests out of the log.

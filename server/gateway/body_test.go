@@ -27,11 +27,11 @@ func TestBodiesOverTheLimitAreRefused(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		if a.status != 413 || !strings.Contains(a.body, "2097152") {
-			t.Errorf("%s: %d %s", name, a.status, a.body)
+			t.Errorf("%s: got %d %s, want 413 with the limit", name, a.status, a.body)
 		}
 	}
 	if a := p.curl(t, "/request", `{"id":[1,2],"data":"x"}`); a.status != 200 {
-		t.Errorf("afterwards: %d %s", a.status, a.body)
+		t.Errorf("a valid request afterwards: got %d %s, want 200", a.status, a.body)
 	}
 	if n := p.server.bodies.Load(); n != 0 {
 		t.Errorf("%d bytes of bodies are still counted", n)
@@ -60,7 +60,7 @@ func TestLargeBodyIsAnsweredBeforeItIsRead(t *testing.T) {
 		}
 		resp.Body.Close()
 		if resp.StatusCode != 413 {
-			t.Errorf("%s: %s", name, resp.Status)
+			t.Errorf("%s: got %s, want 413", name, resp.Status)
 		}
 	}
 }
@@ -70,11 +70,11 @@ func TestTheTotalSizeOfBodiesIsBounded(t *testing.T) {
 	p.server.bodies.Store(maxBodies)
 	a := p.curl(t, "/request", `{"id":[1,2],"data":"x"}`)
 	if a.status != 429 || a.header.Get("Retry-After") != "1" {
-		t.Errorf("got %d %v %s", a.status, a.header, a.body)
+		t.Errorf("got %d %v %s, want 429 with Retry-After: 1", a.status, a.header, a.body)
 	}
 	p.server.bodies.Store(0)
 	if a := p.curl(t, "/request", `{"id":[1,2],"data":"x"}`); a.status != 200 {
-		t.Errorf("afterwards: %d %s", a.status, a.body)
+		t.Errorf("after the memory was freed: got %d %s, want 200", a.status, a.body)
 	}
 }
 
@@ -85,7 +85,8 @@ func TestLargeBodiesLeaveRoomForSmallOnes(t *testing.T) {
 	for _, c := range []struct{ size, status int }{{700 << 10, 429}, {400 << 10, 200}, {1, 200}} {
 		body := `{"id":[1,2],"data":"x"}` + strings.Repeat(" ", c.size)
 		if a := p.curl(t, "/request", body); a.status != c.status {
-			t.Errorf("body of %d bytes: %d %s", len(body), a.status, a.body)
+			t.Errorf("body of %d bytes: got %d %s, want 429 only if it takes more than half of the free space",
+				len(body), a.status, a.body)
 		}
 	}
 }

@@ -112,7 +112,7 @@ func TestCollectorAnswersEverybodyWhoWaits(t *testing.T) {
 		}
 	}
 	if len(odd.done) != 0 || k.waiting() != 1 {
-		t.Errorf("%d callers left, want the one of another session", k.waiting())
+		t.Errorf("%d callers are still waiting, want only the one with another session", k.waiting())
 	}
 }
 
@@ -124,7 +124,7 @@ func TestCollectorCopiesWhatItKeeps(t *testing.T) {
 	m.Result.Value[0] = 'y' // The transport reuses the frame's memory.
 	k.deliver(say(1, request.StatusOK, "x"))
 	if a := <-w.done; string(a.result.Value) != "x" {
-		t.Errorf("value %q", a.result.Value)
+		t.Errorf("got the value %q, want x", a.result.Value)
 	}
 }
 
@@ -137,7 +137,7 @@ func TestCollectorKeepsDigestsOnlyWhereTooMuchIsHeld(t *testing.T) {
 	k.deliver(say(1, request.StatusOK, "x"))
 	if a := <-w.done; !a.result.Tombstone || a.result.Size != 1 ||
 		a.result.Digest != testCluster.ValueDigest([]byte("x")) {
-		t.Errorf("%+v", a.result)
+		t.Errorf("got %+v, want a tombstone with the result's size and digest", a.result)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestALiarsResultsDisplaceNoOthers(t *testing.T) {
 	k.deliver(say(0, request.StatusOK, "41"))
 	k.deliver(say(1, request.StatusOK, "41"))
 	if a := <-w.done; string(a.result.Value) != "41" {
-		t.Errorf("the caller gets %+v, not the result", a.result)
+		t.Errorf("the caller got %+v, want the full result", a.result)
 	}
 }
 
@@ -177,6 +177,6 @@ func TestCollectorIsBounded(t *testing.T) {
 		}
 	}
 	if _, ok := k.wait("b", 5, 7, false); ok {
-		t.Error("too many callers")
+		t.Error("more than maxWaiters callers were accepted")
 	}
 }

@@ -28,7 +28,7 @@ func TestABurstOfConnectionsFromOneAddressIsServed(t *testing.T) {
 		for i, c := range conns {
 			fmt.Fprint(c, "GET /healthz HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
 			if answer, err := io.ReadAll(c); !strings.HasPrefix(string(answer), "HTTP/1.1 200") {
-				t.Fatalf("connection %d: %q, %v", i, answer, err)
+				t.Fatalf("connection %d: got %q, %v; want status 200", i, answer, err)
 			}
 		}
 	})
@@ -44,7 +44,7 @@ func TestALateBodyIsRefusedWithTheTimeLimit(t *testing.T) {
 		fmt.Fprint(c, "POST /v1/submit HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{")
 		answer, _ := io.ReadAll(c)
 		if text := string(answer); !strings.HasPrefix(text, "HTTP/1.1 408") || !strings.Contains(text, "within 30s") {
-			t.Errorf("got %s", text)
+			t.Errorf("got %s, want status 408 with the time limit", text)
 		}
 	})
 }

@@ -10,7 +10,8 @@ func TestClientsGetHalfOfTheFilesAtMost(t *testing.T) {
 		for _, replicas := range []int{1, 4, 10} {
 			open, silent := maxConns(files, replicas)
 			if open < 1 || silent < 1 || uint64(replicas*(open+silent)) > files/2 {
-				t.Errorf("%d files, %d replicas: %d connections and %d silent ones each", files, replicas, open, silent)
+				t.Errorf("%d files, %d replicas: the limits are %d open and %d silent connections each; "+
+					"want positive limits that use at most half of the files", files, replicas, open, silent)
 			}
 		}
 	}

@@ -34,11 +34,11 @@ func TestAFollowerGetsPastTheLargestOperation(t *testing.T) {
 		t.Fatal(err)
 	}
 	if page, err := stream.Recv(); err != nil || len(page.GetEntries()) != 1 {
-		t.Errorf("the follower gets %d entries: %v", len(page.GetEntries()), err)
+		t.Errorf("the follower got %d entries, want 1; error: %v", len(page.GetEntries()), err)
 	}
 }
 
-// An ownedConn remembers whose limit on connections it counts towards.
+// An ownedConn records the name under which the connection is counted.
 type ownedConn struct {
 	net.Conn
 	owner string

@@ -98,23 +98,23 @@ func TestAdminLimits(t *testing.T) {
 	c := pbftv1.NewAdminServiceClient(p.dial(t))
 	d, err := c.Dump(t.Context(), &pbftv1.DumpRequest{})
 	if err != nil || d.GetNext() != defaultDump {
-		t.Errorf("dump asked for %d bytes, %v", d.GetNext(), err)
+		t.Errorf("Dump asked the backend for %d bytes, want the default; error: %v", d.GetNext(), err)
 	}
 	l, err := c.ListLog(t.Context(), &pbftv1.ListLogRequest{From: 5})
 	if err != nil || len(l.GetEntries()) != defaultLogLimit || l.GetEntries()[0].GetHeader().GetN() != 5 {
-		t.Errorf("log has %d entries, %v", len(l.GetEntries()), err)
+		t.Errorf("ListLog returned %d entries, want the default number, starting at 5; error: %v", len(l.GetEntries()), err)
 	}
 	if _, err := c.Dump(t.Context(),
 		&pbftv1.DumpRequest{LimitBytes: maxDump + 1}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("got %v", err)
+		t.Errorf("Dump with too high a limit: got %v, want InvalidArgument", err)
 	}
 	if _, err := c.ListLog(t.Context(),
 		&pbftv1.ListLogRequest{Limit: maxLogLimit + 1}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("got %v", err)
+		t.Errorf("ListLog with too high a limit: got %v, want InvalidArgument", err)
 	}
 	s, err := c.GetStatus(t.Context(), &pbftv1.GetStatusRequest{})
 	if err != nil || s.GetIndex() != 2 {
-		t.Errorf("status %v, %v", s, err)
+		t.Errorf("got the status %v, %v; want that of replica 2", s, err)
 	}
 	if !slices.IsSortedFunc(s.GetCounters(),
 		func(a, b *pbftv1.Counter) int { return strings.Compare(a.GetName(), b.GetName()) }) {
@@ -127,10 +127,10 @@ func TestOrderOverGRPC(t *testing.T) {
 	c := pbftv1.NewCompatServiceClient(p.dial(t))
 	out, err := c.Order(t.Context(), &pbftv1.OrderRequest{Id: []uint64{1, 2}, Data: proto.String("x")})
 	if err != nil || out.GetResult() != "1:x" || out.GetStatus() != "OK" {
-		t.Errorf("%v, %v", out, err)
+		t.Errorf("got %v, %v; want OK with the result 1:x", out, err)
 	}
 	if _, err := c.Order(t.Context(), &pbftv1.OrderRequest{}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("empty: %v", err)
+		t.Errorf("an empty request: got %v, want InvalidArgument", err)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestAStopEndsABackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	if part, err := s.Recv(); err != nil || len(part.GetData()) == 0 {
-		t.Fatalf("%d bytes, %v", len(part.GetData()), err)
+		t.Fatalf("the first part has %d bytes, want some data; error: %v", len(part.GetData()), err)
 	}
 	p.server.beginStop()
 	if _, err := s.Recv(); status.Code(err) != codes.Unavailable {

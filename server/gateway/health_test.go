@@ -29,7 +29,7 @@ func TestOldToolsFindTheServices(t *testing.T) {
 	}
 	var out reflectionv1.ServerReflectionResponse
 	if err := s.RecvMsg(&out); err != nil || len(out.GetFileDescriptorResponse().GetFileDescriptorProto()) == 0 {
-		t.Errorf("%v, %v", &out, err)
+		t.Errorf("got %v, %v; want a file descriptor", &out, err)
 	}
 }
 
@@ -62,10 +62,10 @@ func TestHealthOfOneService(t *testing.T) {
 	} {
 		if out, err := c.Check(t.Context(), &healthv1.HealthCheckRequest{Service: name}); err != nil ||
 			out.GetStatus() != want {
-			t.Errorf("%s: %v, %v", name, out, err)
+			t.Errorf("%s: got %v, %v; want only the admin service to be serving", name, out, err)
 		}
 	}
 	if _, err := c.Check(t.Context(), &healthv1.HealthCheckRequest{Service: "x"}); status.Code(err) != codes.NotFound {
-		t.Errorf("no such service: %v", err)
+		t.Errorf("an unknown service: got %v, want NotFound", err)
 	}
 }

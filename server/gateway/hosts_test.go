@@ -14,7 +14,7 @@ func TestTheHostThatIsCalledIsOnTheList(t *testing.T) {
 		"http://hoo\u212as.mysite.example/reply": false,
 	} {
 		if _, err := list.parse("reply_url", raw); (err == nil) != allowed {
-			t.Errorf("%s: %v", raw, err)
+			t.Errorf("%s: got %v, want an error only for hosts that are not on the list", raw, err)
 		}
 	}
 }
@@ -23,7 +23,7 @@ func TestPagesOfOtherSitesGetNothingButHealth(t *testing.T) {
 	p := start(t)
 	for path, want := range map[string]int{"/v1/clients/7": 403, "/v1/status": 403, "/metrics": 403, "/healthz": 200} {
 		if got := p.send(t, http.MethodGet, path, nil, "Sec-Fetch-Site", "cross-site"); got.status != want {
-			t.Errorf("%s from another site: %d, want %d", path, got.status, want)
+			t.Errorf("%s from another site: got %d, want %d", path, got.status, want)
 		}
 		r, _ := http.NewRequest(http.MethodGet, "http://"+p.addr+path, nil)
 		r.Host = "rebound.example"
@@ -34,7 +34,7 @@ func TestPagesOfOtherSitesGetNothingButHealth(t *testing.T) {
 		}
 		got.Body.Close()
 		if got.StatusCode != want {
-			t.Errorf("%s under another name: %d, want %d", path, got.StatusCode, want)
+			t.Errorf("%s under another host name: got %d, want %d", path, got.StatusCode, want)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func TestOrderAnswersWithTheAgreedResult(t *testing.T) {
 		t.Errorf("got %d %s, want 200 %s", a.status, a.body, want)
 	}
 	if ct := a.header.Get("Content-Type"); ct != "application/json" {
-		t.Errorf("Content-Type %q", ct)
+		t.Errorf("Content-Type is %q, want application/json", ct)
 	}
 }
 
@@ -32,7 +32,7 @@ func TestOrderTakesJSONWhateverTheContentType(t *testing.T) {
 	for i, ct := range []string{"", "application/json", "text/plain", "application/x-www-form-urlencoded", "nonsense;;"} {
 		a := p.send(t, "POST", "/request", strings.NewReader(fmt.Sprintf(`{"id":[1,%d],"data":"x"}`, i)), "Content-Type", ct)
 		if a.status != 200 {
-			t.Errorf("Content-Type %q: %d %s", ct, a.status, a.body)
+			t.Errorf("Content-Type %q: got %d %s, want 200", ct, a.status, a.body)
 		}
 	}
 }
@@ -43,7 +43,7 @@ func TestAResultThatIsNotTextIsReturnedInBase64(t *testing.T) {
 	p.locked(func() { p.replies = cutResults })
 	a := p.curl(t, "/request", `{"id":[1,1],"data":"é"}`)
 	if got := a.field(t, "result_base64"); got != "MTrD" || a.field(t, "result") != nil {
-		t.Errorf("got %s", a.body)
+		t.Errorf("got %s, want only result_base64, with the value MTrD", a.body)
 	}
 }
 
@@ -80,7 +80,8 @@ func TestSameRequestWithAnotherTimestampIsAnsweredAgain(t *testing.T) {
 	first := p.curl(t, "/request", `{"id":[1,7],"timestamp":1,"data":"x"}`)
 	again := p.curl(t, "/request", `{"id":[1,7],"timestamp":2.5,"data":"x"}`)
 	if again.status != 200 || again.body != first.body {
-		t.Errorf("first %s, again %d %s", first.body, again.status, again.body)
+		t.Errorf("the first response was %s, and the second %d %s; want them to be equal",
+			first.body, again.status, again.body)
 	}
 }
 
@@ -166,7 +167,7 @@ func TestBadRequestsAreRefusedByFieldAndTheServerSurvives(t *testing.T) {
 				}
 			}
 			if ct := a.header.Get("Content-Type"); ct != "application/json" {
-				t.Errorf("Content-Type %q", ct)
+				t.Errorf("Content-Type is %q, want application/json", ct)
 			}
 		})
 	}
@@ -175,7 +176,7 @@ func TestBadRequestsAreRefusedByFieldAndTheServerSurvives(t *testing.T) {
 		t.Error("the error repeats a password")
 	}
 	if a := p.curl(t, "/request", `{"id":[1,2],"data":"x"}`); a.status != 200 {
-		t.Errorf("afterwards: %d %s", a.status, a.body)
+		t.Errorf("a valid request afterwards: got %d %s, want 200", a.status, a.body)
 	}
 }
 
@@ -185,7 +186,7 @@ func TestErrorsCarryTheFieldAsDetail(t *testing.T) {
 		a := p.curl(t, "/request", body)
 		d := fmt.Sprint(a.field(t, "details"))
 		if !strings.Contains(d, "google.rpc.BadRequest") || !strings.Contains(d, "field:id[1]") {
-			t.Errorf("%s: details %s", body, d)
+			t.Errorf("%s: the details are %s, want a BadRequest for id[1]", body, d)
 		}
 	}
 }
@@ -255,13 +256,13 @@ func TestPagesOfOtherSitesAreRefused(t *testing.T) {
 		{200, []string{"Sec-Fetch-Site", "same-origin", "Origin", "https://behind.a.proxy"}},
 	} {
 		if got := order(i, c.header...); got != c.want {
-			t.Errorf("%q: %d, want %d", c.header, got, c.want)
+			t.Errorf("%q: got %d, want %d", c.header, got, c.want)
 		}
 	}
 	for _, path := range []string{"/view_change_request", "/v1/submit"} {
 		a := p.send(t, "POST", path, strings.NewReader(`{}`), "Origin", "http://evil.example")
 		if a.status != 403 || !strings.Contains(a.body, "evil.example") {
-			t.Errorf("%s: %d %s", path, a.status, a.body)
+			t.Errorf("%s: got %d %s, want 403 naming the origin", path, a.status, a.body)
 		}
 	}
 	p.locked(func() {
@@ -270,7 +271,7 @@ func TestPagesOfOtherSitesAreRefused(t *testing.T) {
 		}
 	})
 	if got := p.server.Counters()[0]; got.GetValue() != 7 {
-		t.Errorf("counted %v", got)
+		t.Errorf("the counter of refusals is %v, want 7", got)
 	}
 }
 
@@ -279,7 +280,7 @@ func TestViewChangeRequest(t *testing.T) {
 	p.locked(func() { p.info.View = 3 })
 	a := p.curl(t, "/view_change_request", `{"action": "view change"}`)
 	if a.status != 200 || strings.TrimSpace(a.body) != `{"status":"ACCEPTED","view":3}` {
-		t.Errorf("%d %s", a.status, a.body)
+		t.Errorf("got %d %s, want 200 with ACCEPTED and view 3", a.status, a.body)
 	}
 	for body, want := range map[string]string{
 		`{"action":"stop"}`: `"stop"`,
@@ -290,10 +291,10 @@ func TestViewChangeRequest(t *testing.T) {
 	} {
 		a := p.curl(t, "/view_change_request", body)
 		if len(a.body) > 4096 {
-			t.Errorf("an error of %d bytes", len(a.body))
+			t.Errorf("the error has %d bytes, want at most 4096", len(a.body))
 		}
 		if m := fmt.Sprint(a.field(t, "message")); a.status != 400 || !strings.Contains(m, want) {
-			t.Errorf("%s: %d %s", body, a.status, a.body)
+			t.Errorf("%s: got %d %s, want 400 naming the bad value", body, a.status, a.body)
 		}
 	}
 	p.locked(func() {
@@ -308,20 +309,20 @@ func TestUnaryCallsAsJSON(t *testing.T) {
 	submit := `{"client":"a b:c","number":7,"op":"aGk="}`
 	a := p.send(t, "POST", "/v1/submit", strings.NewReader(submit), "Content-Type", "application/json; charset=utf-8")
 	if a.status != 200 || a.field(t, "result") != "MTpoaQ==" || a.field(t, "status") != "REPLY_STATUS_OK" {
-		t.Fatalf("submit: %d %s", a.status, a.body)
+		t.Fatalf("submit: got %d %s, want 200 with the result", a.status, a.body)
 	}
 	a = p.send(t, "GET", "/v1/clients/a%20b:c", nil)
 	if a.status != 200 || fmt.Sprint(a.field(t, "next")) != "8" || a.field(t, "client") != "a b:c" {
-		t.Errorf("client info: %d %s", a.status, a.body)
+		t.Errorf("client info: got %d %s, want 200 with the client id and the next number 8", a.status, a.body)
 	}
 	a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/7", nil)
 	if a.status != 200 || a.field(t, "result") != "MTpoaQ==" {
-		t.Errorf("outcome: %d %s", a.status, a.body)
+		t.Errorf("outcome: got %d %s, want 200 with the result", a.status, a.body)
 	}
 	a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/007", nil)
 	if a.status != 200 ||
 		fmt.Sprint(a.field(t, "number")) != "7" {
-		t.Errorf("outcome of a number with leading zeros: %d %s", a.status, a.body)
+		t.Errorf("outcome of a number with leading zeros: got %d %s, want 200 with number 7", a.status, a.body)
 	}
 	a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/010", nil)
 	if fmt.Sprint(a.field(t, "number")) != "10" {
@@ -329,15 +330,15 @@ func TestUnaryCallsAsJSON(t *testing.T) {
 	}
 	a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/8?session=5", nil)
 	if a.status != 200 || a.field(t, "status") != "REPLY_STATUS_NOT_EXECUTED" {
-		t.Errorf("outcome of an unknown request: %d %s", a.status, a.body)
+		t.Errorf("outcome of an unknown request: got %d %s, want 200 with NOT_EXECUTED", a.status, a.body)
 	}
 	a = p.send(t, "GET", "/v1/dump?from=3&limit_bytes=77", nil)
 	if a.status != 200 || fmt.Sprint(a.field(t, "first")) != "3" || fmt.Sprint(a.field(t, "next")) != "77" {
-		t.Errorf("dump: %d %s", a.status, a.body)
+		t.Errorf("dump: got %d %s, want 200 with first 3 and next 77", a.status, a.body)
 	}
 	a = p.send(t, "GET", "/v1/status", nil)
 	if a.status != 200 || fmt.Sprint(a.field(t, "index")) != "2" {
-		t.Errorf("status: %d %s", a.status, a.body)
+		t.Errorf("status: got %d %s, want 200 with index 2", a.status, a.body)
 	}
 	for path, want := range map[string]string{
 		"/v1/log?limit=257":                       "257",
@@ -363,7 +364,7 @@ func TestUnaryCallsAsJSON(t *testing.T) {
 		"application/x-protobuf": 415} {
 		a = p.send(t, "POST", "/v1/submit", strings.NewReader(submit), "Content-Type", ct)
 		if a.status != want || want == 415 && !strings.Contains(a.body, ct) {
-			t.Errorf("%s: %d %s", ct, a.status, a.body)
+			t.Errorf("%s: got %d %s, want 415 for protobuf and otherwise 200", ct, a.status, a.body)
 		}
 	}
 }
@@ -372,7 +373,7 @@ func TestLargeLogEntriesLeaveRoomForFewer(t *testing.T) {
 	p := start(t)
 	a := p.send(t, "GET", "/v1/log?limit=256", nil)
 	if n := len(a.field(t, "entries").([]any)); a.status != 200 || n < 1 || n*64<<10 > maxLogBytes {
-		t.Errorf("%d entries of 64 KiB", n)
+		t.Errorf("got %d entries of 64 KiB, want at least one, and no more than fit into maxLogBytes", n)
 	}
 }
 
@@ -380,21 +381,21 @@ func TestHealthReadinessAndDocument(t *testing.T) {
 	p := start(t)
 	if a := p.send(t, "GET", "/healthz", nil); a.status != 200 || a.field(t, "status") != "alive" ||
 		a.field(t, "version") != "v0" {
-		t.Errorf("healthz: %d %s", a.status, a.body)
+		t.Errorf("healthz: got %d %s, want 200 with the status and the version", a.status, a.body)
 	}
 	if a := p.send(t, "GET", "/readyz?verbose", nil); a.status != 200 || a.field(t, "status") != "ready" {
-		t.Errorf("readyz: %d %s", a.status, a.body)
+		t.Errorf("readyz: got %d %s, want 200", a.status, a.body)
 	}
 	p.locked(func() { p.ready = errors.New("2 of 4 replicas connected") })
 	a := p.send(t, "GET", "/readyz", nil)
 	if a.status != 503 || !strings.Contains(a.body, "2 of 4") || a.header.Get("Retry-After") == "" {
-		t.Errorf("readyz: %d %s", a.status, a.body)
+		t.Errorf("readyz while not ready: got %d %s, want 503 with the reason and Retry-After", a.status, a.body)
 	}
 	if a := p.send(t, "GET", "/healthz", nil); a.status != 200 {
-		t.Errorf("healthz while not ready: %d", a.status)
+		t.Errorf("healthz while not ready: got %d, want 200", a.status)
 	}
 	if a := p.send(t, "GET", "/openapi.json", nil); a.status != 200 || a.field(t, "swagger") != "2.0" {
-		t.Errorf("openapi: %d %.80s", a.status, a.body)
+		t.Errorf("openapi: got %d %.80s, want 200 with a Swagger 2.0 document", a.status, a.body)
 	}
 }
 
@@ -410,7 +411,7 @@ func TestGarbageOnTheSocketIsHarmless(t *testing.T) {
 		c.Close()
 	}
 	if a := p.curl(t, "/request", `{"id":[1,2],"data":"x"}`); a.status != 200 {
-		t.Errorf("afterwards: %d %s", a.status, a.body)
+		t.Errorf("a valid request afterwards: got %d %s, want 200", a.status, a.body)
 	}
 }
 
@@ -419,14 +420,14 @@ func TestEveryPathOfOpenAPIIsServed(t *testing.T) {
 	p := start(t)
 	var api struct{ Paths map[string]map[string]any }
 	if err := json.Unmarshal(docs.OpenAPI(), &api); err != nil || len(api.Paths) < 10 {
-		t.Fatalf("%d paths, %v", len(api.Paths), err)
+		t.Fatalf("the OpenAPI document has %d paths, want at least 10; error: %v", len(api.Paths), err)
 	}
 	for path, methods := range api.Paths { //maporder: each for itself
 		for method := range methods { //maporder: likewise
 			real := strings.NewReplacer("{client}", "me", "{number}", "1").Replace(path)
 			a := p.send(t, strings.ToUpper(method), real, strings.NewReader("{}"))
 			if strings.Contains(a.body, "nothing at") || a.status == http.StatusMethodNotAllowed {
-				t.Errorf("%s %s: %d %s", method, path, a.status, a.body)
+				t.Errorf("%s %s is not served: got %d %s", method, path, a.status, a.body)
 			}
 		}
 	}

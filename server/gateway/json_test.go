@@ -23,26 +23,26 @@ func TestASessionSurvivesJSONReadersThatUseFloatingPoint(t *testing.T) {
 		a := p.send(t, "POST", "/v1/submit", strings.NewReader(fmt.Sprintf(`{"client":"js","number":%d,"op":"eA=="}`, n)))
 		var read struct{ Session float64 }
 		if err := json.Unmarshal([]byte(a.body), &read); err != nil || read.Session == 0 || read.Session > request.MaxNumber {
-			t.Fatalf("session %v, %v: %s", read.Session, err, a.body)
+			t.Fatalf("got the session %v, want one between 1 and 2^53-1; error: %v; body: %s", read.Session, err, a.body)
 		}
 		session := fmt.Sprintf("%.0f", read.Session)
 		o := p.send(t, "GET", fmt.Sprintf("/v1/clients/js/outcomes/%d?session=%s", n, session), nil)
 		if o.field(t, "status") != "REPLY_STATUS_OK" || fmt.Sprint(o.field(t, "session")) != session {
-			t.Errorf("outcome: %s", o.body)
+			t.Errorf("got the outcome %s, want OK under the same session", o.body)
 		}
 		again := p.send(t, "POST", "/v1/submit",
 			strings.NewReader(fmt.Sprintf(`{"client":"js","session":"%s","number":"%d","op":"eA=="}`, session, n)))
 		if again.status != 200 || again.field(t, "result") != a.field(t, "result") {
-			t.Errorf("sent again: %d %s", again.status, again.body)
+			t.Errorf("the repeated request: got %d %s, want 200 with the same result", again.status, again.body)
 		}
 		out, err := pbftv1.NewClientServiceClient(p.dial(t)).GetOutcome(t.Context(),
 			&pbftv1.GetOutcomeRequest{Client: "js", Number: uint64(n), Session: uint64(read.Session)})
 		if err != nil || out.GetStatus() != pbftv1.ReplyStatus_REPLY_STATUS_OK {
-			t.Errorf("over gRPC: %v, %v", out, err)
+			t.Errorf("the outcome over gRPC: got %v, %v; want OK", out, err)
 		}
 	}
 	if o := p.send(t, "GET", "/v1/clients/js/outcomes/0?session=5", nil); o.field(t, "status") != "REPLY_STATUS_REJECTED" {
-		t.Errorf("another session: %s", o.body)
+		t.Errorf("the outcome under another session: got %s, want REJECTED", o.body)
 	}
 }
 
@@ -51,7 +51,7 @@ func TestOutcomeIsAskedWithTheWholeSessionToo(t *testing.T) {
 	c := pbftv1.NewClientServiceClient(p.dial(t))
 	out, err := c.Submit(t.Context(), &pbftv1.SubmitRequest{Client: "a", Number: 1, Op: []byte("x")})
 	if err != nil || out.GetSession() != request.SessionOfData(p.server.cluster, []byte("x")) {
-		t.Fatalf("%v, %v", out, err)
+		t.Fatalf("got %v, %v; want the session that is derived from the operation", out, err)
 	}
 	a := p.send(t, "GET", fmt.Sprintf("/v1/clients/a/outcomes/1?session=%d", out.GetSession()), nil)
 	if a.field(t, "status") != "REPLY_STATUS_OK" {
@@ -81,19 +81,19 @@ func TestTheAnswerIsAboutTheNamedClient(t *testing.T) {
 			t.Fatal(err)
 		}
 		if a := p.send(t, "POST", "/v1/submit", bytes.NewReader(b)); a.status != 200 {
-			t.Fatalf("%q: %s", c.id, a.body)
+			t.Fatalf("submitting as client %q failed: %s", c.id, a.body)
 		}
 		a := p.send(t, "GET", "/v1/clients/"+c.path, nil)
 		if a.status != 200 || a.field(t, "client") != c.id || fmt.Sprint(a.field(t, "next")) != fmt.Sprint(i+1) {
-			t.Errorf("%s: %d %s", c.path, a.status, a.body)
+			t.Errorf("client info for %s: got %d %s, want 200 with that client's id and next number", c.path, a.status, a.body)
 		}
 		a = p.send(t, "GET", fmt.Sprintf("/v1/clients/%s/outcomes/%d", c.path, i), nil)
 		if a.status != 200 || a.field(t, "client") != c.id || a.field(t, "status") != "REPLY_STATUS_OK" {
-			t.Errorf("%s: %d %s", c.path, a.status, a.body)
+			t.Errorf("outcome for %s: got %d %s, want 200 with that client's id and OK", c.path, a.status, a.body)
 		}
 	}
 	if a := p.send(t, "GET", "/v1/clients//outcomes/1", nil); a.status != 400 || !strings.Contains(a.body, "client") {
-		t.Errorf("no id: %d %s", a.status, a.body)
+		t.Errorf("an empty client id: got %d %s, want 400", a.status, a.body)
 	}
 }
 
@@ -130,23 +130,24 @@ func TestDNSRebindingIsRefused(t *testing.T) {
 		a := ask("POST", "/request", c.host, page...)
 		if a.status != c.want ||
 			c.want == 403 && (!strings.Contains(a.body, c.host) || !strings.Contains(a.body, "public_hosts")) {
-			t.Errorf("%s orders: %d %s", c.host, a.status, a.body)
+			t.Errorf("a browser's order at %s: got %d %s, want 403 with advice only for an unknown name",
+				c.host, a.status, a.body)
 		}
 		if a := ask("POST", "/request", c.host); a.status != 200 {
-			t.Errorf("a program that knows the replica as %s: %d %s", c.host, a.status, a.body)
+			t.Errorf("a program that knows the replica as %s: got %d %s, want 200", c.host, a.status, a.body)
 		}
 		for _, path := range []string{"/v1/dump", "/v1/log", "/v1/clients/1", "/v1/status"} {
 			if a := ask("GET", path, c.host, "Accept-Language", "en"); a.status != c.want {
-				t.Errorf("%s reads %s: %d", c.host, path, a.status)
+				t.Errorf("a browser at %s reads %s: got %d, want 403 only for an unknown name", c.host, path, a.status)
 			}
 			for _, program := range [][]string{nil, {"Accept-Language", "*", "Sec-Fetch-Mode", "cors"}} { // curl, Node.js
 				if a := ask("GET", path, c.host, program...); a.status != 200 {
-					t.Errorf("%s for a program that knows the replica as %s: %d", path, c.host, a.status)
+					t.Errorf("%s for a program that knows the replica as %s: got %d, want 200", path, c.host, a.status)
 				}
 			}
 		}
 		if a := ask("GET", "/healthz", c.host, "Accept-Language", "en"); a.status != 200 {
-			t.Errorf("health at %s: %d", c.host, a.status)
+			t.Errorf("healthz at %s: got %d, want 200", c.host, a.status)
 		}
 	}
 }
@@ -163,7 +164,7 @@ func TestSubmitTakesProtobufsOwnJSON(t *testing.T) {
 		}
 		if a := p.curl(t, "/v1/submit", string(b)); a.status != 200 ||
 			fmt.Sprint(a.field(t, "session")) != fmt.Sprint(in.GetSession()) {
-			t.Errorf("%s: %d %s", b, a.status, a.body)
+			t.Errorf("%s: got %d %s, want 200 with the same session", b, a.status, a.body)
 		}
 	}
 }
@@ -201,7 +202,7 @@ func TestBodiesInOtherForms(t *testing.T) {
 	} {
 		a := p.curl(t, "/request", c.body, "Content-Encoding", c.encoding)
 		if a.status != c.status || !strings.Contains(a.body, c.want) {
-			t.Errorf("%s: %d %s", name, a.status, a.body)
+			t.Errorf("%s: got the unexpected response %d %s", name, a.status, a.body)
 		}
 		if n := p.server.bodies.Load(); n != 0 {
 			t.Errorf("%s: %d bytes of bodies are still counted", name, n)
@@ -214,7 +215,7 @@ func TestOnlyTransientErrorsAreRetried(t *testing.T) {
 	p.locked(func() { p.ready = Permanent(errors.New("replica 2 is learner")) })
 	for _, a := range []answered{p.curl(t, "/request", `{"id":[1,1],"data":"x"}`), p.send(t, "GET", "/readyz", nil)} {
 		if a.status != 503 || a.header.Get("Retry-After") != "" || !strings.Contains(a.body, "ask another one") {
-			t.Errorf("%d, Retry-After %q: %s", a.status, a.header.Get("Retry-After"), a.body)
+			t.Errorf("got %d, Retry-After %q, %s; want 503 without Retry-After", a.status, a.header.Get("Retry-After"), a.body)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func startGuarded(t *testing.T) *guardedPort {
 	return p
 }
 
-// keyOf returns the key of a person in a test.
+// keyOf derives a private key from the name of a person in a test.
 func keyOf(person string) ed25519.PrivateKey {
 	seed := make([]byte, ed25519.SeedSize)
 	copy(seed, person)

@@ -21,7 +21,7 @@ func TestCompressedCalls(t *testing.T) {
 	for n := range uint64(3) {
 		out, err := c.Submit(t.Context(), &pbftv1.SubmitRequest{Client: "z", Number: n, Op: make([]byte, 500<<10)}, zip)
 		if err != nil || len(out.GetResult()) < 500<<10 {
-			t.Errorf("%d bytes, %v", len(out.GetResult()), err)
+			t.Errorf("got a result of %d bytes, want at least 500 KiB; error: %v", len(out.GetResult()), err)
 		}
 	}
 	if n := p.server.bodies.Load(); n != 0 {
@@ -30,7 +30,7 @@ func TestCompressedCalls(t *testing.T) {
 	p.server.bodies.Store(maxBodies)
 	if _, err := c.Submit(t.Context(), &pbftv1.SubmitRequest{Client: "z", Number: 9},
 		zip); status.Code(err) != codes.ResourceExhausted {
-		t.Errorf("beyond the bound: %v", err)
+		t.Errorf("beyond the limit on bodies: got %v, want ResourceExhausted", err)
 	}
 	p.server.bodies.Store(0)
 	w, err := healthv1.NewHealthClient(cc).Watch(t.Context(),
@@ -39,7 +39,7 @@ func TestCompressedCalls(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := w.Recv(); status.Code(err) != codes.ResourceExhausted {
-		t.Errorf("a large message on a stream for small ones: %v", err)
+		t.Errorf("a large message for a method that takes only small ones: got %v, want ResourceExhausted", err)
 	}
 }
 

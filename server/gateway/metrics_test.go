@@ -13,14 +13,14 @@ func TestMetricsDescribeThePortAndTheProcess(t *testing.T) {
 	p.send(t, http.MethodPost, "/request", strings.NewReader(`{}`), "Origin", "http://evil.example")
 	a := p.send(t, http.MethodGet, "/metrics", nil)
 	if ct := a.header.Get("Content-Type"); a.status != 200 || !strings.HasPrefix(ct, "text/plain") {
-		t.Fatalf("%d %q: %s", a.status, ct, a.body)
+		t.Fatalf("got %d, Content-Type %q, want 200 and text/plain; body: %s", a.status, ct, a.body)
 	}
 	for _, want := range []string{
 		"pbft_cross_site_refused_total 1\n", "pbft_sessions 0\n", `pbft_reply_posts_total{outcome="dropped"} 0` + "\n",
 		"go_goroutines ", "process_resident_memory_bytes ",
 	} {
 		if !strings.Contains(a.body, want) {
-			t.Errorf("no %q", want)
+			t.Errorf("the metrics do not contain %q", want)
 		}
 	}
 }
@@ -28,11 +28,11 @@ func TestMetricsDescribeThePortAndTheProcess(t *testing.T) {
 func TestMetricsAreOnlyRead(t *testing.T) {
 	p := start(t)
 	if a := p.send(t, http.MethodHead, "/metrics", nil); a.status != 200 || a.body != "" {
-		t.Errorf("HEAD: %d %q", a.status, a.body)
+		t.Errorf("HEAD: got %d %q, want 200 without a body", a.status, a.body)
 	}
 	a := p.send(t, http.MethodPost, "/metrics", strings.NewReader(`{}`))
 	if a.status != 405 || a.header.Get("Allow") != "GET, HEAD, OPTIONS" {
-		t.Errorf("POST: %d, allowed %q", a.status, a.header.Get("Allow"))
+		t.Errorf("POST: got %d, Allow %q; want 405 and GET, HEAD, OPTIONS", a.status, a.header.Get("Allow"))
 	}
 }
 
@@ -41,11 +41,11 @@ func TestMoreScrapesThanAllowedAreRefused(t *testing.T) {
 	p.server.scrapes.Store(maxScrapes)
 	a := p.send(t, http.MethodGet, "/metrics", nil)
 	if a.status != 429 || a.header.Get("Retry-After") == "" || a.field(t, "code") != "RESOURCE_EXHAUSTED" {
-		t.Errorf("%d %v %s", a.status, a.header, a.body)
+		t.Errorf("got %d %v %s, want 429 with Retry-After", a.status, a.header, a.body)
 	}
 	p.server.scrapes.Store(0)
 	if a := p.send(t, http.MethodGet, "/metrics", nil); a.status != 200 {
-		t.Errorf("afterwards %d %s", a.status, a.body)
+		t.Errorf("after the other scrapes have ended: got %d %s, want 200", a.status, a.body)
 	}
 }
 
@@ -53,6 +53,6 @@ func TestAnExistingNameIsAnError(t *testing.T) {
 	s := start(t).server
 	taken := prometheus.NewGauge(prometheus.GaugeOpts{Name: "pbft_sessions", Help: "Another."})
 	if _, err := s.newMetrics(taken); err == nil || !strings.Contains(err.Error(), "pbft_sessions") {
-		t.Errorf("error %v", err)
+		t.Errorf("got %v, want an error that names the duplicate metric", err)
 	}
 }

@@ -21,7 +21,7 @@ func TestARefusedNumberSaysWhichOnesAreFree(t *testing.T) {
 			a := p.curl(t, "/request", fmt.Sprintf(`{"id":[900,%d],%s"data":"y"}`, number, url))
 			if !strings.Contains(a.body, want) ||
 				!strings.Contains(a.body, "use 8 or higher, or an unused number from 5 on") {
-				t.Errorf("number %d: %d %s", number, a.status, a.body)
+				t.Errorf("number %d: got %d %s, want an explanation and the free numbers", number, a.status, a.body)
 			}
 		}
 	}
@@ -44,7 +44,8 @@ func TestNoRequestUsesUpItsClientsNumbers(t *testing.T) {
 	} {
 		a := p.curl(t, "/request", fmt.Sprintf(`{"id":[900,%d],"data":"x"}`, x.number))
 		if a.status != x.status || x.status == 400 && !strings.Contains(a.body, "the highest number allowed now is") {
-			t.Errorf("number %d: %d %s", x.number, a.status, a.body)
+			t.Errorf("number %d: got %d %s, want 400 with the limit only if the number leaps too far",
+				x.number, a.status, a.body)
 		}
 	}
 }
@@ -60,6 +61,6 @@ func TestNoStreamUsesUpItsClientsNumbers(t *testing.T) {
 	s.receive()
 	if len(s.in.Refusals) != 1 ||
 		!strings.Contains(s.in.Refusals[0].Message, "the highest number allowed now is 4503599627370495") {
-		t.Errorf("got %+v", s.in)
+		t.Errorf("got %+v, want one refusal that names the highest number allowed", s.in)
 	}
 }

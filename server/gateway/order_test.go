@@ -32,7 +32,7 @@ func cutResults(m message.Reply, to func(message.Reply)) {
 	}
 }
 
-// only returns a function for fake.replies under which only the given replicas reply.
+// only returns a value for fake.replies that makes only the given replicas reply.
 func only(replicas ...message.ReplicaID) func(message.Reply, func(message.Reply)) {
 	return func(m message.Reply, to func(message.Reply)) {
 		for _, i := range replicas {
@@ -47,11 +47,11 @@ func TestAcceptedIsAnsweredAtOnce(t *testing.T) {
 	p.locked(func() { p.stuck = true })
 	a := p.curl(t, "/request", `{"id":[1,7],"client_url":"http://localhost:1/reply","timestamp":1700000000.5,"data":"x"}`)
 	if a.status != 200 || strings.TrimSpace(a.body) != `{"id":[1,7],"status":"ACCEPTED","index":2}` {
-		t.Errorf("%d %s", a.status, a.body)
+		t.Errorf("got %d %s, want 200 with ACCEPTED", a.status, a.body)
 	}
 	p.locked(func() {
 		if want := (consensus.Source{Alone: true, JSON: true}); !slices.Equal(p.sources, []consensus.Source{want}) {
-			t.Errorf("sources %+v", p.sources)
+			t.Errorf("the sources are %+v, want one with Alone and JSON", p.sources)
 		}
 	})
 }
@@ -66,7 +66,7 @@ func TestReplyHostsThatAreAllowed(t *testing.T) {
 		p.locked(func() { p.stuck = true })
 		a := p.curl(t, "/request", fmt.Sprintf(`{"id":[1,%d],"client_url":%q,"data":"x"}`, i, url))
 		if a.status != 200 {
-			t.Errorf("%s: %d %s", url, a.status, a.body)
+			t.Errorf("%s: got %d %s, want 200", url, a.status, a.body)
 		}
 	}
 }
@@ -87,7 +87,7 @@ func TestNumberThatWasUsedOrClosed(t *testing.T) {
 	} {
 		a := p.curl(t, "/request", c.body)
 		if a.status != c.status || a.field(t, "code") != c.code {
-			t.Errorf("%s: %d %s", c.body, a.status, a.body)
+			t.Errorf("%s: got %d %s, want 409 for a used number and 410 for a closed one", c.body, a.status, a.body)
 		}
 	}
 }
@@ -114,15 +114,16 @@ func TestRefusalsByTheCore(t *testing.T) {
 			a := p.curl(t, "/request", `{"id":[1,7],`+url+`"data":"x"}`)
 			if a.status != c.status || a.field(t, "code") != c.code || a.header.Get("Retry-After") != c.retry ||
 				!strings.Contains(a.body, c.want) {
-				t.Errorf("%v: %d, Retry-After %q, %s", c.reason, a.status, a.header.Get("Retry-After"), a.body)
+				t.Errorf("%v: got the unexpected response %d, Retry-After %q, %s",
+					c.reason, a.status, a.header.Get("Retry-After"), a.body)
 			}
 			if hint := strings.Contains(a.body, "google.rpc.RetryInfo"); hint != (c.retry != "") {
-				t.Errorf("%v: RetryInfo %v", c.reason, hint)
+				t.Errorf("%v: the presence of RetryInfo is %v, want it to match that of Retry-After", c.reason, hint)
 			}
 		}
 	}
 	if n := p.server.collector.waiting(); n != 0 {
-		t.Errorf("%d callers left behind", n)
+		t.Errorf("%d callers are still waiting, want 0", n)
 	}
 }
 
@@ -130,7 +131,7 @@ func TestFullInboxIsOverload(t *testing.T) {
 	p := start(t)
 	p.locked(func() { p.full = true })
 	if a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`); a.status != 429 || a.header.Get("Retry-After") != "1" {
-		t.Errorf("%d %s", a.status, a.body)
+		t.Errorf("got %d %s, want 429 with Retry-After: 1", a.status, a.body)
 	}
 }
 
@@ -141,12 +142,12 @@ func TestWithoutAQuorumNothingIsOrdered(t *testing.T) {
 		a := p.curl(t, "/request", `{"id":[1,7],`+url+`"data":"x"}`)
 		if a.status != 503 || a.field(t, "code") != "UNAVAILABLE" || a.header.Get("Retry-After") == "" ||
 			!strings.Contains(a.body, "2 of 4") {
-			t.Errorf("%d %s", a.status, a.body)
+			t.Errorf("got %d %s, want 503 with the reason and Retry-After", a.status, a.body)
 		}
 	}
 	p.locked(func() {
 		if p.next != 0 {
-			t.Error("something was ordered")
+			t.Error("a request was ordered although the replica was not ready")
 		}
 	})
 }
@@ -157,10 +158,10 @@ func TestDeadlineLeavesTheOutcomeUnknown(t *testing.T) {
 		p.locked(func() { p.stuck = true })
 		a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`, "Grpc-Timeout", "20m")
 		if a.status != 504 || a.field(t, "code") != "DEADLINE_EXCEEDED" || !strings.Contains(a.body, "outcome is unknown") {
-			t.Errorf("%d %s", a.status, a.body)
+			t.Errorf("got %d %s, want 504 with an unknown outcome", a.status, a.body)
 		}
 		if a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`, "Grpc-Timeout", "soon"); a.status != 400 {
-			t.Errorf("odd timeout: %d %s", a.status, a.body)
+			t.Errorf("an invalid timeout: got %d %s, want 400", a.status, a.body)
 		}
 	})
 }
@@ -171,7 +172,7 @@ func TestOneReplicaIsNotEnough(t *testing.T) {
 		p.locked(func() { p.replies = only(2, 2, 2) })
 		a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`, "Grpc-Timeout", "20m")
 		if a.status != 504 {
-			t.Errorf("%d %s", a.status, a.body)
+			t.Errorf("got %d %s, want 504", a.status, a.body)
 		}
 	})
 }
@@ -190,7 +191,7 @@ func TestALiarDoesNotDecide(t *testing.T) {
 	})
 	a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`)
 	if a.status != 200 || a.field(t, "result") != "1:x" {
-		t.Errorf("%d %s", a.status, a.body)
+		t.Errorf("got %d %s, want 200 with the result 1:x", a.status, a.body)
 	}
 }
 
@@ -209,11 +210,11 @@ func TestCallerAsksAllReplicasAgain(t *testing.T) {
 		})
 		a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`)
 		if a.status != 200 || a.field(t, "result") != "1:x" {
-			t.Errorf("%d %s", a.status, a.body)
+			t.Errorf("got %d %s, want 200 with the result 1:x", a.status, a.body)
 		}
 		p.locked(func() {
 			if p.relayed == 0 || p.asked == 0 {
-				t.Errorf("relayed %d times, asked %d times", p.relayed, p.asked)
+				t.Errorf("the gateway relayed %d times and asked %d times, want at least once each", p.relayed, p.asked)
 			}
 		})
 	})
@@ -242,7 +243,7 @@ func TestStopNotifiesWaitingCallers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a := <-got; a.status != 504 || !strings.Contains(a.body, "stopping, so the outcome is unknown") {
-		t.Errorf("%d %s", a.status, a.body)
+		t.Errorf("got %d %s, want 504 because the replica is stopping", a.status, a.body)
 	}
 }
 
@@ -263,15 +264,15 @@ func TestSubmitByStub(t *testing.T) {
 	}
 	in.Session, in.Op = 77, []byte("y")
 	if _, err := c.Submit(t.Context(), in); status.Code(err) != codes.AlreadyExists {
-		t.Errorf("number reused: %v", err)
+		t.Errorf("reusing the number: got %v, want AlreadyExists", err)
 	}
 	got, err := c.GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{Client: "alice", Number: 3})
 	if err != nil || got.GetSession() != want.GetSession() || string(got.GetResult()) != "1:x\xff" {
-		t.Errorf("outcome %v, %v", got, err)
+		t.Errorf("got the outcome %v, %v; want the original session and result", got, err)
 	}
 	got, err = c.GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{Client: "alice", Number: 3, Session: 77})
 	if err != nil || got.GetStatus() != pbftv1.ReplyStatus_REPLY_STATUS_REJECTED {
-		t.Errorf("outcome under another session %v, %v", got, err)
+		t.Errorf("the outcome under another session: got %v, %v; want REJECTED", got, err)
 	}
 }
 
@@ -303,16 +304,16 @@ func TestSubmitRefusesBadFields(t *testing.T) {
 		_, err := c.Submit(t.Context(), x.in)
 		s := status.Convert(err)
 		if s.Code() != x.code || !strings.Contains(s.Message(), x.want) {
-			t.Errorf("%s: %v", x.field, err)
+			t.Errorf("a bad %s: got the unexpected error %v", x.field, err)
 			continue
 		}
 		bad, ok := s.Details()[0].(*errdetails.BadRequest)
 		if !ok || bad.GetFieldViolations()[0].GetField() != x.field {
-			t.Errorf("%s: details %v", x.field, s.Details())
+			t.Errorf("%s: the details are %v, want a BadRequest for that field", x.field, s.Details())
 		}
 	}
 	if _, err := c.Submit(t.Context(),
 		&pbftv1.SubmitRequest{Client: "c", Number: 1, Signature: make([]byte, 64)}); err != nil {
-		t.Errorf("a signature of 64 bytes: %v", err)
+		t.Errorf("a signature of 64 bytes was refused: %v", err)
 	}
 }

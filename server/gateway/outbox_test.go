@@ -41,10 +41,11 @@ func TestOutboxIsCutIntoMessages(t *testing.T) {
 	}
 	want := []string{"true 1 0 0", "false 1 0 0", "false 1 0 0", "false 1 0 0", "false 0 4096 0", "false 0 1 1"}
 	if !slices.Equal(got, want) || o.bytes != 0 {
-		t.Errorf("info, blocks, refusals and singles per message %q, want %q; %d bytes left", got, want, o.bytes)
+		t.Errorf("the info, blocks, refusals and singles per message are %q, want %q; %d bytes are left, want 0",
+			got, want, o.bytes)
 	}
 	if messages, err := o.take(); len(messages) > 0 || err != nil {
-		t.Errorf("then %v, %v", messages, err)
+		t.Errorf("the second take returned %v, %v; want nothing", messages, err)
 	}
 }
 
@@ -79,7 +80,7 @@ func TestAnItemNeverExceedsItsReportedSize(t *testing.T) {
 			{"refusal", refusalSize(&refusal), wire.SessionResponse{Refusals: []wire.Refusal{refusal}}},
 		} {
 			if got := len(x.item.Append(nil)); got > x.size {
-				t.Errorf("%s with %d bytes takes %d, its size says %d", x.name, n, got, x.size)
+				t.Errorf("a %s with a value of %d bytes takes %d bytes, want at most %d", x.name, n, got, x.size)
 			}
 		}
 	}
@@ -91,7 +92,8 @@ func TestRefusalTextIsBounded(t *testing.T) {
 	messages, _ := o.take()
 	m := parsed(t, messages[0]).Refusals[0].Message
 	if len(m) > maxRefusalText+len("…") || strings.Trim(m, "é") != "…" {
-		t.Errorf("%d bytes, ends in %q", len(m), m[len(m)-4:])
+		t.Errorf("the message has %d bytes and ends in %q, want it cut at a character boundary within the limit",
+			len(m), m[len(m)-4:])
 	}
 }
 
@@ -103,7 +105,7 @@ func TestOutboxKeepsTheFirstError(t *testing.T) {
 	o.addSingle(wire.Single{})
 	messages, err := o.take()
 	if !errors.Is(err, first) || len(messages) > 0 {
-		t.Errorf("%v, %v", err, messages)
+		t.Errorf("take returned the error %v and the messages %v, want only the first error", err, messages)
 	}
 }
 
@@ -124,7 +126,7 @@ func TestStreamsThatAreNotReadLeaveRoomForOthers(t *testing.T) {
 	o := newOutbox(&all)
 	o.addBlock(wire.Block{Results: []request.Result{{Status: request.StatusOK, Value: make([]byte, 1000)}}})
 	if err := o.cause(); err != nil {
-		t.Errorf("a client that reads: %v", err)
+		t.Errorf("the stream of a client that reads was closed: %v", err)
 	}
 	for _, o := range append(stuck, o) {
 		o.ended(errors.New("over"))

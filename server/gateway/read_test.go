@@ -26,10 +26,10 @@ func TestReadsOnAStream(t *testing.T) {
 		c.in = wire.SessionResponse{}
 	}
 	if a := got[7]; string(a.Result) != "read x" || a.Order || a.Handle != 3 {
-		t.Errorf("result: %+v", a)
+		t.Errorf("a read of the result: got %+v, want \"read x\" under handle 3", a)
 	}
 	if a := got[8]; a.Digest != p.server.cluster.ValueDigest([]byte("read x")) || len(a.Result) > 0 {
-		t.Errorf("digest: %+v", a)
+		t.Errorf("a read of the digest: got %+v, want only the digest", a)
 	}
 	if !got[9].Order || !got[10].Order {
 		t.Errorf("a write and a read without a session gave %+v and %+v, want both to be ordered", got[9], got[10])
@@ -45,7 +45,7 @@ func TestJSONReads(t *testing.T) {
 		} {
 			a := p.send(t, "POST", "/v1/read", strings.NewReader(`{"op":"`+op+`"}`))
 			if a.status != 200 || strings.TrimSpace(a.body) != want {
-				t.Errorf("%s: %d %s, want %s", op, a.status, a.body, want)
+				t.Errorf("%s: got %d %s, want %s", op, a.status, a.body, want)
 			}
 		}
 	})
@@ -54,12 +54,12 @@ func TestJSONReads(t *testing.T) {
 func TestOnlyAReadThatFoundNoAgreementIsWorthARetry(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		s, _ := withPeers(t)
-		go s.reads.watch()                                                 // No peer answers, so it ends the read.
+		go s.reads.watch()                                                 // No peer answers, so watch ends the read.
 		for op, want := range map[string]bool{"x": true, "write": false} { //maporder: each for itself
 			_, err := s.readQuorum(t.Context(), []byte(op))
 			text := errCannotOrder(errors.Is(err, errNoAgreement)).Error()
 			if err == nil || strings.Contains(text, "a retry may work") != want {
-				t.Errorf("%s: the error %v becomes %q", op, err, text)
+				t.Errorf("%s: the error %v becomes %q, want a retry to be suggested only for a read", op, err, text)
 			}
 		}
 	})

@@ -193,12 +193,12 @@ func TestMessagesThatWereTakenAreNotHeld(t *testing.T) {
 		c.block()
 		for _, held := range p.openConns() {
 			if held != 0 {
-				t.Errorf("after a message of %d bytes %d are held", size, held)
+				t.Errorf("after a message of %d bytes, %d bytes are held, want 0", size, held)
 			}
 		}
 	}
 	if n := p.server.recvLimit.bytes.Load(); n != 0 {
-		t.Errorf("%d bytes in all", n)
+		t.Errorf("%d bytes are held in total, want 0", n)
 	}
 }
 

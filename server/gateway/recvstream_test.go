@@ -99,7 +99,7 @@ func TestCancelledResponsesCountOnlyWhileTheConnectionIsStuck(t *testing.T) {
 		gone := c.gone
 		c.mu.Unlock()
 		if gone != stuck {
-			t.Errorf("stuck is %t, but closed is %t", stuck, gone)
+			t.Errorf("stuck is %t, but closed is %t; want only a stuck connection to be closed", stuck, gone)
 		}
 		if !gone {
 			_ = c.Close()

@@ -49,12 +49,12 @@ func TestTheRightToReadOutcomesIsCheckedForEachQuery(t *testing.T) {
 	s.send(opens("alice", 0, 1))
 	s.send(query)
 	if x := s.single(); x.Client != "alice" || x.Result.Number != 7 {
-		t.Errorf("got %+v", x)
+		t.Errorf("got %+v, want the outcome of alice's request 7", x)
 	}
 	p.grant("auditor", "auditor", request.RightSubmit)
 	s.send(query)
 	if r := s.refusal(); r.Reason != pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED || r.First != 7 {
-		t.Errorf("got %+v", r)
+		t.Errorf("got %+v, want an UNAUTHENTICATED refusal of number 7", r)
 	}
 }
 

@@ -93,11 +93,11 @@ func TestAKeyedReplicaServesHTTPSAndGRPCOnOnePort(t *testing.T) {
 	}
 	if body, err := get(&tls.Config{RootCAs: other, ServerName: "others.example"}); err != nil ||
 		!strings.Contains(body, "alive") {
-		t.Errorf("by the other certificate: %q, %v", body, err)
+		t.Errorf("trusting the other certificate: got %q, %v; want a health response", body, err)
 	}
 	public := key.Public().(ed25519.PublicKey)
 	if body, err := get(identity.Pinned(public)); err != nil || !strings.Contains(body, "alive") {
-		t.Errorf("by the replica's key: %q, %v", body, err)
+		t.Errorf("trusting the replica's key: got %q, %v; want a health response", body, err)
 	}
 	conn, err := grpc.NewClient("passthrough:///"+addr,
 		grpc.WithTransportCredentials(credentials.NewTLS(identity.Pinned(public))))
@@ -106,7 +106,7 @@ func TestAKeyedReplicaServesHTTPSAndGRPCOnOnePort(t *testing.T) {
 	}
 	defer conn.Close()
 	if s, err := pbftv1.NewAdminServiceClient(conn).GetStatus(t.Context(), &pbftv1.GetStatusRequest{}); err != nil {
-		t.Errorf("gRPC: %v, %v", s, err)
+		t.Errorf("GetStatus over gRPC failed: %v, %v", s, err)
 	}
 }
 
@@ -117,6 +117,6 @@ func TestACertificateNeedsAKeyedReplica(t *testing.T) {
 	}
 	if _, err := New(Options{Config: c, Certificate: "tls.crt", CertificateKey: "tls.key"}, nil); err == nil ||
 		!strings.Contains(err.Error(), "does not use TLS, because the configuration has no keys") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an error that the port does not use TLS", err)
 	}
 }

@@ -19,19 +19,19 @@ func TestOnlyTheSameOperationGetsTheStoredOutcome(t *testing.T) {
 		in := &pbftv1.SubmitRequest{Client: "shop", Session: session, Number: 1, Op: []byte("pay 5")}
 		first, err := c.Submit(t.Context(), in)
 		if err != nil || session != 0 && first.GetSession() != session {
-			t.Fatalf("session %d: %v, %v", session, first, err)
+			t.Fatalf("session %d: got %v, %v; want a response under that session", session, first, err)
 		}
 		// Retry with the original session, and with the session that the response names.
 		for _, again := range []uint64{session, first.GetSession()} {
 			in.Session = again
 			if out, err := c.Submit(t.Context(), in); err != nil || string(out.GetResult()) != "1:pay 5" || out.GetN() != 1 {
-				t.Errorf("session %d: the same request again: %v, %v", again, out, err)
+				t.Errorf("session %d: repeating the request: got %v, %v; want the original result", again, out, err)
 			}
 		}
 		in.Session, in.Op = session, []byte("pay 700")
 		if out, err := c.Submit(t.Context(), in); status.Code(err) != codes.AlreadyExists ||
 			!strings.Contains(err.Error(), "use 2 or higher") {
-			t.Errorf("session %d: another operation under the number: %v, %v", session, out, err)
+			t.Errorf("session %d: another operation under the same number: got %v, %v; want AlreadyExists", session, out, err)
 		}
 		p.locked(func() {
 			if len(p.table) != 1 {
@@ -55,7 +55,7 @@ func TestOutcomesAreFoundUnderTheSessionThatACallNamed(t *testing.T) {
 	} {
 		out, err := c.GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{Client: "shop", Session: session, Number: 1})
 		if err != nil || out.GetStatus() != want || out.GetN() != 1 || session != 0 && out.GetSession() != session {
-			t.Errorf("session %d: %v, %v", session, out, err)
+			t.Errorf("session %d: got %v, %v; want batch 1, and REJECTED only for another session", session, out, err)
 		}
 	}
 }
@@ -73,20 +73,20 @@ func TestACallRepeatsWhatItsProgramSentOnAStream(t *testing.T) {
 	in := &pbftv1.SubmitRequest{Client: "shop", Number: 1, Op: []byte("pay 5")}
 	for _, in.Session = range []uint64{0, 77} {
 		if out, err := c.Submit(t.Context(), in); err != nil || string(out.GetResult()) != "1:pay 5" {
-			t.Errorf("the same request: %v, %v", out, err)
+			t.Errorf("the same request: got %v, %v; want the original result", out, err)
 		}
 	}
 	in.Session = 78
 	if _, err := c.Submit(t.Context(), in); status.Code(err) != codes.AlreadyExists {
-		t.Errorf("another program's request: %v", err)
+		t.Errorf("another program's request: got %v, want AlreadyExists", err)
 	}
 	in.Session, in.Op = 77, []byte("pay 700")
 	if _, err := c.Submit(t.Context(), in); status.Code(err) != codes.AlreadyExists {
-		t.Errorf("another operation: %v", err)
+		t.Errorf("another operation: got %v, want AlreadyExists", err)
 	}
 	p.locked(func() { p.forgets = true })
 	if _, err := c.Submit(t.Context(), in); status.Code(err) != codes.OutOfRange ||
 		!strings.Contains(err.Error(), "may have been executed") {
-		t.Errorf("after the operation was forgotten: %v", err)
+		t.Errorf("after the operation was forgotten: got %v, want OutOfRange", err)
 	}
 }

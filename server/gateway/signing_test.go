@@ -24,7 +24,7 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// A vector holds the values of one block of test vectors by name, without white space.
+// A vector maps the names in one block of test vectors to their values, with white space removed.
 type vector map[string]string
 
 func readVectors(t *testing.T) (all []vector) {
@@ -51,7 +51,7 @@ func (v vector) bytes(t *testing.T, name string) []byte {
 	t.Helper()
 	b, err := hex.DecodeString(v[name])
 	if err != nil || len(b) == 0 {
-		t.Fatalf("%s is %q: %v", name, v[name], err)
+		t.Fatalf("%s is %q, want hexadecimal bytes; error: %v", name, v[name], err)
 	}
 	return b
 }

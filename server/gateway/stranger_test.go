@@ -105,7 +105,7 @@ func TestAStreamGainsTheLimitsOfItsGrant(t *testing.T) {
 		t.Fatal(err, s.in.Refusals)
 	}
 	if u := &p.server.recvLimit; u.calls.Load() != 1 || u.strangers.calls.Load() != 0 {
-		t.Errorf("%d calls of clients and %d of strangers, want 1 and 0", u.calls.Load(), u.strangers.calls.Load())
+		t.Errorf("got %d calls of clients and %d of strangers, want 1 and 0", u.calls.Load(), u.strangers.calls.Load())
 	}
 }
 
@@ -120,7 +120,7 @@ func TestSessionsOfOneKeyAreBoundedAcrossItsStreams(t *testing.T) {
 	}
 	second.send(opens("somebody", 0, 1))
 	if r := second.refusal(); !strings.Contains(r.Message, "this key has reached its limit") {
-		t.Errorf("got %+v", r)
+		t.Errorf("got %+v, want a refusal because the key has reached its limit", r)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestTheKeyIsCheckedBeforeTheRequestIsRead(t *testing.T) {
 	p := startGuarded(t)
 	for _, path := range []string{"/request", "/view_change_request", "/v1/read"} {
 		if got := p.curl(t, path, "this is no gzip", "Content-Encoding", "gzip"); got.status != http.StatusUnauthorized {
-			t.Errorf("%s: %d %s", path, got.status, got.body)
+			t.Errorf("%s: got %d %s, want 401", path, got.status, got.body)
 		}
 	}
 	// These calls never send a message, so they get a response only if the server does not wait for one.
@@ -144,7 +144,7 @@ func TestTheKeyIsCheckedBeforeTheRequestIsRead(t *testing.T) {
 				err = s.RecvMsg(new(pbftv1.GetStatusResponse))
 			}
 			if status.Code(err) != codes.Unauthenticated {
-				t.Errorf("%s: %v", method, err)
+				t.Errorf("%s: got %v, want Unauthenticated", method, err)
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func TestStrangersShareAnAllowanceForUnpacking(t *testing.T) {
 	zip, zeros := grpc.UseCompressor(gzip.Name), make([]byte, 100<<10)
 	anonymous := pbftv1.NewClientServiceClient(p.dialAs(t, ""))
 	if _, err := anonymous.Submit(t.Context(), p.signed("alice", 0, zeros), zip); err != nil {
-		t.Errorf("within the allowance: %v", err)
+		t.Errorf("a request within the allowance failed: %v", err)
 	}
 
 	p.server.unpacking.SetLimit(rate.Limit(0))
@@ -165,16 +165,16 @@ func TestStrangersShareAnAllowanceForUnpacking(t *testing.T) {
 	wantCode(t, err, codes.ResourceExhausted, "send it uncompressed")
 	got := p.curl(t, "/v1/submit", packed(t, asJSON(p.signed("alice", 1, zeros))), "Content-Encoding", "gzip")
 	if got.status != http.StatusTooManyRequests {
-		t.Errorf("JSON: %d %s", got.status, got.body)
+		t.Errorf("a JSON request beyond the allowance: got %d %s, want 429", got.status, got.body)
 	}
 
 	if _, err := pbftv1.NewClientServiceClient(p.dialAs(t, "alice")).Submit(t.Context(), p.signed("alice", 2, zeros),
 		zip); err != nil {
-		t.Errorf("with a key: %v", err)
+		t.Errorf("a request from a caller with a key failed: %v", err)
 	}
 	if got := p.curl(t, "/v1/submit", packed(t, asJSON(p.signed("alice", 3, []byte("small")))), "Content-Encoding",
 		"gzip"); got.status != http.StatusOK {
-		t.Errorf("a small request: %d %s", got.status, got.body)
+		t.Errorf("a small request: got %d %s, want 200", got.status, got.body)
 	}
 }
 
@@ -191,7 +191,7 @@ func TestStalledUploadsGiveWayToASignedRequest(t *testing.T) {
 	for p.server.lobby.size() < size {
 		p.send(t, http.MethodGet, "/healthz", nil)
 	}
-	elsewhere := &load{s: p.server, abort: func() { t.Error("an address that holds less gives way") }}
+	elsewhere := &load{s: p.server, abort: func() { t.Error("the request of an address that holds less was evicted") }}
 	p.server.lobby.mu.Lock()
 	p.server.lobby.bytes += p.server.lobbyBytes() - size - 2*smallBody
 	p.server.lobby.mu.Unlock()
@@ -200,10 +200,10 @@ func TestStalledUploadsGiveWayToASignedRequest(t *testing.T) {
 	}
 
 	if got := p.curl(t, "/v1/submit", asJSON(p.signed("alice", 0, make([]byte, size/2)))); got.status != http.StatusOK {
-		t.Errorf("the signed request: %d %.200s", got.status, got.body)
+		t.Errorf("the signed request: got %d %.200s, want 200", got.status, got.body)
 	}
 	if answer, _ := io.ReadAll(stalled); !bytes.Contains(answer, []byte(" 429 ")) {
-		t.Errorf("the stalled upload: %s", answer)
+		t.Errorf("the stalled upload: got %s, want 429", answer)
 	}
 }
 
@@ -226,10 +226,10 @@ func TestStrangersCloseNoConnectionOfAClient(t *testing.T) {
 	first := watch(stranger)
 	_, _ = healthv1.NewHealthClient(stranger).Check(t.Context(), &healthv1.HealthCheckRequest{}) // This is one too many.
 	if _, err := first.Recv(); status.Code(err) != codes.Unavailable {
-		t.Errorf("the stranger's watch: %v", err)
+		t.Errorf("the stranger's watch: got %v, want Unavailable", err)
 	}
 	if n := p.server.recvLimit.calls.Load(); n != 5 {
-		t.Errorf("the client has %d of its 5 calls", n)
+		t.Errorf("the client has %d open calls, want 5", n)
 	}
 }
 
@@ -264,7 +264,7 @@ func TestLongListsAreRefusedBeforeTheyAreParsed(t *testing.T) {
 	wantCode(t, err, codes.InvalidArgument, "too many numbers")
 	got := p.curl(t, "/request", `{"id":[`+strings.Repeat("0,", wire.MaxItems+1)+`and the rest is never read`)
 	if got.status != http.StatusBadRequest || !strings.Contains(got.body, "the list must have at most") {
-		t.Errorf("%d %s", got.status, got.body)
+		t.Errorf("got %d %s, want 400 because the list is too long", got.status, got.body)
 	}
 }
 
@@ -282,6 +282,6 @@ func TestALongHandshakeIsRefused(t *testing.T) {
 	defer func() { _ = conn.Close() }()
 	fmt.Fprint(conn, "GET /healthz HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
 	if answer, _ := io.ReadAll(conn); len(answer) > 0 {
-		t.Errorf("got %s", answer)
+		t.Errorf("got %s, want the connection to be closed without a response", answer)
 	}
 }

@@ -36,7 +36,7 @@ func (p *port) session(t *testing.T) *caller {
 	c := &caller{t: t, ClientStream: s, cancel: cancel}
 	c.receive()
 	if c.in.Info == nil || c.in.Info.Replicas != 4 || c.in.Info.Index != 2 {
-		t.Fatalf("first message %+v, want the server's info", c.in)
+		t.Fatalf("the first message is %+v, want the server's info", c.in)
 	}
 	return c
 }
@@ -129,11 +129,11 @@ func TestSessionGetsBlocksInFullOrByDigest(t *testing.T) {
 	})
 	b := c.block()
 	if b.Handle != 1 || b.N != 1 || len(b.Results) != 2 || string(b.Results[1].Value) != "1:6" {
-		t.Errorf("first block %+v", b)
+		t.Errorf("the first block is %+v, want two full results for handle 1 in batch 1", b)
 	}
 	b = c.block()
 	if b.Handle != 2 || b.N != 2 || b.Results != nil || b.Digest.IsZero() {
-		t.Errorf("second block %+v", b)
+		t.Errorf("the second block is %+v, want only a digest for handle 2 in batch 2", b)
 	}
 	var list []byte
 	for _, x := range many {
@@ -161,7 +161,7 @@ func TestSessionGroupsHaveNoOrigin(t *testing.T) {
 	view := <-got
 	want := request.Group{Client: "a", Session: 11, Requests: g.Requests, Signature: g.Signature}
 	if string(view.Raw) != string(want.Append(nil)) {
-		t.Errorf("canonical bytes differ: %+v", view)
+		t.Errorf("the core received the group %+v, want the canonical encoding without an origin", view)
 	}
 	p.locked(func() {
 		if want := (consensus.Source{Alone: true, Retry: true}); p.sources[0] != want {
@@ -180,7 +180,7 @@ func TestRepliesGoToEveryStreamOfTheSession(t *testing.T) {
 	open.Groups = []wire.Group{group(1, 1)}
 	a.send(open)
 	if x, y := a.block(), b.block(); x.N != y.N {
-		t.Errorf("blocks %+v and %+v", x, y)
+		t.Errorf("the streams received the blocks %+v and %+v, want the same batch", x, y)
 	}
 }
 
@@ -204,13 +204,13 @@ func TestOutcomeQueries(t *testing.T) {
 		s := c.single()
 		if s.Result.Status != x.status || s.Session != x.session || s.Replica != 2 || s.Client != "a" ||
 			s.Result.Number != x.query.Number {
-			t.Errorf("%+v: %+v", x.query, s)
+			t.Errorf("query %+v: got the unexpected answer %+v", x.query, s)
 		}
 	}
 	for _, q := range []wire.OutcomeQuery{{Handle: 3, Number: 1}, {Handle: 1, Number: 1 << 53}} {
 		c.send(wire.SessionRequest{Outcomes: []wire.OutcomeQuery{q}})
 		if r := c.refusal(); r.First != q.Number || r.Reason != pbftv1.RefusalReason_REFUSAL_REASON_INVALID {
-			t.Errorf("%+v: %+v", q, r)
+			t.Errorf("query %+v: got %+v, want an INVALID refusal of that number", q, r)
 		}
 	}
 }
@@ -227,7 +227,7 @@ func TestOwnRepliesReachTheSession(t *testing.T) {
 	m.Replica = 2
 	p.server.DeliverReply(&m)
 	if s := c.single(); s.Replica != 2 || s.View != 3 || s.Result.N != 9 || string(s.Result.Value) != "x" {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v, want the reply of replica 2", s)
 	}
 }
 
@@ -273,12 +273,12 @@ func TestSessionRefusals(t *testing.T) {
 		r := c.refusal()
 		if r.Reason != invalid || r.First != x.first || r.Last != x.last || !strings.Contains(r.Message, x.want) ||
 			r.RetryAfter != 0 {
-			t.Errorf("%s: %+v", x.name, r)
+			t.Errorf("%s: got the unexpected refusal %+v", x.name, r)
 		}
 	}
 	c.send(wire.SessionRequest{Groups: []wire.Group{group(1, 7)}})
 	if b := c.block(); b.Results[0].Status != request.StatusOK {
-		t.Errorf("afterwards: %+v", b)
+		t.Errorf("a valid group afterwards: got %+v, want OK", b)
 	}
 }
 
@@ -300,13 +300,13 @@ func TestSessionHearsTheCoresReasons(t *testing.T) {
 		hint := want != pbftv1.RefusalReason_REFUSAL_REASON_INVALID &&
 			want != pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
 		if r.Reason != want || r.First != 7 || r.Last != 9 || (r.RetryAfter > 0) != hint {
-			t.Errorf("%v: %+v", reason, r)
+			t.Errorf("%v: got the unexpected refusal %+v", reason, r)
 		}
 	}
 	p.locked(func() { p.full = true })
 	c.send(wire.SessionRequest{Groups: []wire.Group{group(1, 7)}})
 	if r := c.refusal(); r.Reason != pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED || r.RetryAfter == 0 {
-		t.Errorf("full inbox: %+v", r)
+		t.Errorf("full inbox: got %+v, want OVERLOADED with a retry delay", r)
 	}
 }
 
@@ -318,10 +318,10 @@ func TestClosedHandleGetsNothing(t *testing.T) {
 	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 2, Client: "b", Session: 13}}, Closes: []uint32{1, 99}})
 	c.send(wire.SessionRequest{Groups: []wire.Group{group(1, 1), group(2, 1)}})
 	if r := c.refusal(); r.Handle != 1 {
-		t.Errorf("%+v", r)
+		t.Errorf("got the refusal %+v, want one for handle 1", r)
 	}
 	if b := c.block(); b.Handle != 2 {
-		t.Errorf("%+v", b)
+		t.Errorf("got the block %+v, want one for handle 2", b)
 	}
 	p.server.sessions.each(sessionKey{"a", 12}, func(subscriber) { t.Error("a replaced session is still open") })
 	if streams, open := p.server.sessions.size(); streams != 1 || open != 1 {
@@ -347,12 +347,12 @@ func TestOpeningAgainChangesTheForm(t *testing.T) {
 	for _, digests := range []bool{false, true, false} {
 		send(digests, 30)
 		if b := c.block(); (b.Results == nil) != digests {
-			t.Errorf("digests %v: %+v", digests, b)
+			t.Errorf("digests is %v: got %+v, want results only if it is false", digests, b)
 		}
 	}
 	send(true, 3)
 	if b := c.block(); len(b.Results) != 3 {
-		t.Errorf("a digest is all that came of three short results: %+v", b)
+		t.Errorf("three short results: got %+v, want them in full", b)
 	}
 	if _, n := p.server.sessions.size(); n != 1 {
 		t.Errorf("%d sessions open, want 1", n)

@@ -27,7 +27,7 @@ func TestSessionIsOpenOnFewStreams(t *testing.T) {
 		c.single()
 	}
 	if r := oldest.refusal(); r.Reason != pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA || r.Handle != 1 {
-		t.Errorf("%+v", r)
+		t.Errorf("got %+v, want a CLIENT_QUOTA refusal for handle 1", r)
 	}
 	if _, n := p.server.sessions.size(); n != maxSubscribers {
 		t.Errorf("%d sessions open, want %d", n, maxSubscribers)
@@ -48,7 +48,7 @@ func TestStreamWithManySessionsLeavesRoomForOthers(t *testing.T) {
 		greedy.send(wire.SessionRequest{Opens: []wire.Open{{Handle: handle, Client: "a", Session: 1 + uint64(handle)}}})
 	}
 	if r := greedy.refusal(); r.Handle != 3 || r.Reason != pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED {
-		t.Errorf("refusal %+v", r)
+		t.Errorf("got %+v, want an OVERLOADED refusal for handle 3", r)
 	}
 	modest.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "b", Session: 1}},
 		Groups: []wire.Group{group(1, 5)}})
@@ -75,7 +75,7 @@ func TestMalformedStreamIsClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.tryReceive(); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want InvalidArgument", err)
 	}
 }
 
@@ -86,12 +86,12 @@ func TestOversizedMessageIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.tryReceive(); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "5242880") {
-		t.Errorf("got %v", err)
+		t.Errorf("an oversized stream message: got %v, want ResourceExhausted with the size", err)
 	}
 	client := pbftv1.NewClientServiceClient(p.dial(t))
 	_, err := client.Submit(t.Context(), &pbftv1.SubmitRequest{Client: "a", Op: make([]byte, 5<<20)})
 	if status.Code(err) != codes.ResourceExhausted {
-		t.Errorf("got %v", err)
+		t.Errorf("an oversized unary request: got %v, want ResourceExhausted", err)
 	}
 }
 
@@ -112,7 +112,7 @@ func TestStreamWhoseClientDoesNotReadIsClosed(t *testing.T) {
 		err = c.tryReceive()
 	}
 	if status.Code(err) != codes.ResourceExhausted {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ResourceExhausted", err)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestStreamWhoseClientNeverReadsHoldsNothing(t *testing.T) {
 	}
 	p.server.streams.Wait() // The client has stopped reading, but stays connected.
 	if streams, open := p.server.sessions.size(); streams != 0 || open != 0 || p.server.replies.Load() != 0 {
-		t.Errorf("%d streams, %d sessions, %d bytes left", streams, open, p.server.replies.Load())
+		t.Errorf("%d streams, %d sessions and %d bytes are left, want none", streams, open, p.server.replies.Load())
 	}
 }
 
@@ -140,7 +140,7 @@ func TestStopEndsStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.tryReceive(); status.Code(err) != codes.Unavailable {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want Unavailable", err)
 	}
 }
 
@@ -152,13 +152,13 @@ func TestStreamThatEndsLeavesNothingBehind(t *testing.T) {
 	c.block()
 	c.cancel()
 	if err := c.tryReceive(); status.Code(err) != codes.Canceled {
-		t.Fatalf("got %v", err)
+		t.Fatalf("got %v, want Canceled", err)
 	}
 	if err := p.server.Stop(t.Context()); err != nil { // Stop waits for the readers.
 		t.Fatal(err)
 	}
 	if streams, open := p.server.sessions.size(); streams != 0 || open != 0 {
-		t.Errorf("%d streams, %d sessions left", streams, open)
+		t.Errorf("%d streams and %d sessions are left, want none", streams, open)
 	}
 }
 
@@ -171,7 +171,7 @@ func TestHalfClosedStreamStillGetsReplies(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b := c.block(); b.N != 1 {
-		t.Errorf("%+v", b)
+		t.Errorf("got %+v, want the block of batch 1", b)
 	}
 }
 
@@ -202,10 +202,10 @@ func TestSessionByGeneratedStub(t *testing.T) {
 		blocks = in.GetBlocks()
 	}
 	if info.GetIndex() != 2 || info.GetMaxOperationBytes() != 1044480 {
-		t.Errorf("info %v", info)
+		t.Errorf("got the info %v, want index 2 and an operation limit of 1044480", info)
 	}
 	if r := blocks[0].GetResults(); blocks[0].GetHandle() != 4 || len(r) != 2 || string(r[1].GetResult()) != "1:y" {
-		t.Errorf("blocks %v", blocks)
+		t.Errorf("got the blocks %v, want two results for handle 4", blocks)
 	}
 }
 

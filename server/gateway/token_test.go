@@ -128,11 +128,11 @@ func TestATokenProvesAKeyForOneCall(t *testing.T) {
 		check := func(name, authorization, refusal string) {
 			a, err := p.get(t, "/v1/status", authorization), p.status(t, authorization)
 			if refusal == "" && (a.status != http.StatusOK || err != nil) {
-				t.Errorf("%s: HTTP says %s, gRPC %v", name, a.body, err)
+				t.Errorf("%s: got %s over HTTP and %v over gRPC, want success", name, a.body, err)
 			}
 			if refusal != "" && (a.status != http.StatusUnauthorized || !strings.Contains(a.body, refusal) ||
 				status.Code(err) != codes.Unauthenticated || !strings.Contains(err.Error(), refusal)) {
-				t.Errorf("%s: HTTP says %s, gRPC %v, want %q", name, a.body, err, refusal)
+				t.Errorf("%s: got %s over HTTP and %v over gRPC, want a refusal with %q", name, a.body, err, refusal)
 			}
 		}
 		check("valid", good, "")
@@ -185,18 +185,18 @@ func TestForgedTokensUseUpOnlyTheirOwnConnection(t *testing.T) {
 				checked++
 			case codes.ResourceExhausted:
 			default:
-				t.Fatalf("a forged token gets %v", err)
+				t.Fatalf("a forged token: got %v, want Unauthenticated or ResourceExhausted", err)
 			}
 		}
 		if checked != futileBurst {
 			t.Errorf("%d signatures were checked, want %d", checked, futileBurst)
 		}
 		if a := p.get(t, "/v1/status", p.bearer(alicesKey, replicaKey)); a.status != http.StatusOK {
-			t.Errorf("alice on another connection gets %s", a.body)
+			t.Errorf("alice on another connection: got %s, want status 200", a.body)
 		}
 		time.Sleep(futileEvery)
 		if err := p.status(t, p.bearer(alicesKey, replicaKey)); err != nil {
-			t.Errorf("alice on the same connection, later: %v", err)
+			t.Errorf("alice's later call on the same connection failed: %v", err)
 		}
 	})
 }
@@ -209,7 +209,7 @@ func TestAReplicasOwnKeyReadsItsStatusAndMetricsOnly(t *testing.T) {
 			"/v1/clients/alice": false,
 		} {
 			if a := p.get(t, path, own); (a.status == http.StatusOK) != allowed {
-				t.Errorf("%s: status %d, %.100s", path, a.status, a.body)
+				t.Errorf("%s: got %d %.100s, want 200 only for the status and the metrics", path, a.status, a.body)
 			}
 		}
 		if err := p.status(t, own); err != nil {
@@ -219,7 +219,7 @@ func TestAReplicasOwnKeyReadsItsStatusAndMetricsOnly(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := p.status(t, p.bearer(replicaKey, strangersKey)); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("the retired key gets %v", err)
+			t.Errorf("the retired key: got %v, want Unauthenticated", err)
 		}
 	})
 }

@@ -25,7 +25,7 @@ func TestOneCallerCannotUseUpAllReceipts(t *testing.T) {
 		for range 10 {
 			began := time.Now()
 			if ok := shared.take(ctx, "modest"); !ok || time.Since(began) > 3*time.Second/maxReceipts {
-				t.Errorf("take returned %v after %v", ok, time.Since(began))
+				t.Errorf("take returned %v after %v, want true within three turns", ok, time.Since(began))
 			}
 		}
 		cancel()

@@ -57,7 +57,7 @@ func TestAClientIsWokenOnceForABlockAndItsVouchers(t *testing.T) {
 			s.Receive(step.from, &message.Voucher{ID: x.id, N: step.n})
 		}
 		if woken := len(out.wake) > 0; woken != step.wakes {
-			t.Fatalf("step %d: woken: %t", i, woken)
+			t.Fatalf("step %d: woken is %t, want the opposite", i, woken)
 		} else if woken {
 			<-out.wake
 		}
@@ -72,7 +72,8 @@ func TestVouchersForBatchesThatNeverComeAreBounded(t *testing.T) {
 		s.Receive(0, &message.Voucher{ID: x.id, N: n + 1})
 	}
 	if out.bytes > maxAhead*voucherSize || out.cause() != nil {
-		t.Errorf("%d bytes are queued: %v", out.bytes, out.cause())
+		t.Errorf("%d bytes are queued and the stream's error is %v, want at most maxAhead vouchers and no error",
+			out.bytes, out.cause())
 	}
 }
 
@@ -110,7 +111,7 @@ func TestSubscriptionsOfAPeerAreBoundedAndEndWithItsLink(t *testing.T) {
 		&message.Subscribe{ID: 6, Client: "0"}) // This ends an earlier subscription, and must not affect the new one.
 	s.DeliverBlock(1, 0, &execution.Block{Client: "0"})
 	if len(*sent) != 2 || len(s.vouching.routes) != maxSubscriptions {
-		t.Errorf("%d vouchers for two peers, %d sessions", len(*sent), len(s.vouching.routes))
+		t.Errorf("got %d vouchers and %d sessions, want 2 and maxSubscriptions", len(*sent), len(s.vouching.routes))
 	}
 	s.subscriptions.open(sessionKey{"alice", 1}, newOutbox(&s.replies), 0, tickets)
 	*sent = nil
@@ -151,7 +152,7 @@ func TestAReadForOneCallerNeedsAQuorum(t *testing.T) {
 			}
 			s.reads.expire(time.Now().Add(2 * maxReadTimeout))
 			if len(got) != 1 || got[0] != c.want || s.reads.bytes != 0 {
-				t.Errorf("%s: %v, want %t once; %d bytes are held", c.name, got, c.want, s.reads.bytes)
+				t.Errorf("%s: got %v, want %t exactly once; %d bytes are held, want 0", c.name, got, c.want, s.reads.bytes)
 			}
 		}
 	})
@@ -221,6 +222,6 @@ func TestVouchersOfManyReadsKeepTheLimitsOfAMessage(t *testing.T) {
 		vouchers += len(m.Vouchers)
 	}
 	if err != nil || vouchers != 3*wire.MaxItems {
-		t.Errorf("%d vouchers, %v", vouchers, err)
+		t.Errorf("got %d vouchers, want three per read; error: %v", vouchers, err)
 	}
 }

@@ -29,7 +29,8 @@ func listen(t *testing.T) *listener {
 	l.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(r.Body)
 		if err != nil || r.Method != http.MethodPost || r.Header.Get("Content-Type") != "application/json" {
-			t.Errorf("%s %q: %v", r.Method, r.Header.Get("Content-Type"), err)
+			t.Errorf("got a %s with Content-Type %q, want a POST of JSON; error: %v",
+				r.Method, r.Header.Get("Content-Type"), err)
 		}
 		l.bodies <- r.URL.Path + " " + string(b)
 	}))
@@ -52,7 +53,7 @@ func TestReplyIsPostedWithTheRequestAsItWasSent(t *testing.T) {
 	// A retransmission has a new timestamp, which its reply echoes.
 	p.curl(t, "/request", strings.Replace(body, "1795545436.8101048", "1800000000", 1))
 	if got := <-l.bodies; got != strings.Replace(want, "1795545436.8101048", "1800000000", 1) {
-		t.Errorf("again: %s", got)
+		t.Errorf("the reply to the retransmission is %s, want the new timestamp", got)
 	}
 	// If the request has no timestamp, neither does the reply.
 	p.curl(t, "/request", fmt.Sprintf(`{"id":[1,8],"client_url":"%s/reply","data":""}`, l.URL))
@@ -103,7 +104,7 @@ func TestHostsThatAreNotAllowedAreNotCalled(t *testing.T) {
 	p.server.poster.mu.Lock()
 	defer p.server.poster.mu.Unlock()
 	if n := len(p.server.poster.hosts); n != 0 {
-		t.Errorf("%d hosts are being called", n)
+		t.Errorf("%d hosts are being called, want 0", n)
 	}
 }
 
@@ -142,7 +143,8 @@ func TestSilentHostHoldsUpNobodyElse(t *testing.T) {
 	defer p.mu.Unlock()
 	if h := p.hosts[postKey(make(silent.Addr().String(), 0).url)]; h.active != maxHostPosts ||
 		len(h.queue) != 100-maxHostPosts {
-		t.Errorf("silent host: %d under way, %d waiting", h.active, len(h.queue))
+		t.Errorf("the silent host has %d POSTs in flight and %d queued, want maxHostPosts and the rest",
+			h.active, len(h.queue))
 	}
 }
 
@@ -189,7 +191,8 @@ func TestAllQueuesTogetherAreBounded(t *testing.T) {
 	}
 	p.mu.Lock()
 	if p.bytes > maxPostBytes || len(p.hosts["localhost:1"].queue) != 1 || p.dropped != 6 {
-		t.Errorf("%d bytes are queued, %d dropped", p.bytes, p.dropped)
+		t.Errorf("%d bytes are queued and %d POSTs were dropped; want at most maxPostBytes, and only 6 large POSTs dropped",
+			p.bytes, p.dropped)
 	}
 	p.active = 0
 	p.mu.Unlock()
@@ -201,7 +204,7 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 	defer s.Close()
 	p, mk := newSink(t)
 	if err := p.deliver(mk(s.Listener.Addr().String(), 1)); err == nil || !strings.Contains(err.Error(), "307") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error with status 307", err)
 	}
 	if len(l.bodies) != 0 {
 		t.Error("the redirect was followed")
@@ -236,7 +239,8 @@ func TestHostsAreForgottenWhenIdle(t *testing.T) {
 	p.wg.Wait()
 	sent, failed, dropped := p.counts()
 	if len(p.hosts) != 0 || p.bytes != 0 || p.active != 0 || sent != 50 || failed+dropped != 0 {
-		t.Errorf("hosts %v, %d bytes, %d active, %d sent, %d failed, %d dropped", p.hosts, p.bytes, p.active, sent, failed,
+		t.Errorf("got hosts %v, %d bytes, %d active, %d sent, %d failed and %d dropped; want 50 sent and nothing else",
+			p.hosts, p.bytes, p.active, sent, failed,
 			dropped)
 	}
 }
@@ -255,6 +259,6 @@ func TestStopCutsDeliveriesOff(t *testing.T) {
 	p.stop()
 	p.add(mk(s.Listener.Addr().String(), 2))
 	if _, failed, _ := p.counts(); failed != 1 || len(p.hosts) != 0 || p.ctx.Err() != context.Canceled {
-		t.Errorf("%d failed, hosts %v", failed, p.hosts)
+		t.Errorf("%d POSTs failed and the hosts are %v, want 1 and none", failed, p.hosts)
 	}
 }
