@@ -99,7 +99,7 @@ func TestParsingAllocatesByFrameNotByRequest(t *testing.T) {
 			}
 		})
 		if n > 3 {
-			t.Errorf("%s: %v allocations, want 3 at most", name, n)
+			t.Errorf("%s: got %v allocations, want at most 3", name, n)
 		}
 	}
 }

@@ -45,11 +45,11 @@ func TestRawIsOneFreshSlice(t *testing.T) {
 	in.Free()
 	clear(received) // Simulate the pool's next user overwriting the buffer.
 	if string(m.Data) != "abcdefgh" {
-		t.Errorf("%q", m.Data)
+		t.Errorf("Unmarshal gave %q, want abcdefgh", m.Data)
 	}
 	out, err := Codec().Marshal(&m)
 	if err != nil || string(out.Materialize()) != "abcdefgh" {
-		t.Errorf("%q, %v", out.Materialize(), err)
+		t.Errorf("Marshal returned %q, %v; want abcdefgh", out.Materialize(), err)
 	}
 }
 
@@ -61,10 +61,10 @@ func TestCodecTakesGeneratedMessages(t *testing.T) {
 	}
 	got := new(pbftv1.GetOutcomeRequest)
 	if err := Codec().Unmarshal(out, got); err != nil || !proto.Equal(got, want) {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("the round trip gave %v, %v; want the original message", got, err)
 	}
 	if name := Codec().Name(); name != "proto" {
-		t.Errorf("name %q would change the content type of calls", name)
+		t.Errorf("the codec's name is %q, want proto; any other name changes the content type of calls", name)
 	}
 }
 
@@ -187,12 +187,13 @@ func TestGeneratedStubsSpeakWithHandWrittenEnds(t *testing.T) {
 	}
 
 	if len(byStub.GetRefusals()) != len(ops) || len(byHand.Refusals) != len(ops) {
-		t.Fatalf("%d and %d answers, want %d", len(byStub.GetRefusals()), len(byHand.Refusals), len(ops))
+		t.Fatalf("the stub got %d answers and the hand-written codec got %d, want %d each",
+			len(byStub.GetRefusals()), len(byHand.Refusals), len(ops))
 	}
 	for i, op := range ops {
 		a, b := byStub.GetRefusals()[i], byHand.Refusals[i]
 		if a.GetMessage() != string(op) || b.Message != string(op) || a.GetHandle() != uint32(i) || b.Handle != uint32(i) {
-			t.Errorf("answer %d differs", i)
+			t.Errorf("answer %d does not echo its group", i)
 		}
 	}
 }

@@ -113,7 +113,7 @@ func TestJSONReplacesTheMessage(t *testing.T) {
 	m := &pbftv1.OrderRequest{Id: []uint64{1}, Data: new("old")}
 	if err := (Marshaler{}).Unmarshal([]byte(`{"id":[2]}`), m); err != nil ||
 		!proto.Equal(m, &pbftv1.OrderRequest{Id: []uint64{2}}) {
-		t.Errorf("%v, %v", m, err)
+		t.Errorf("got %v, %v; want only the id [2]", m, err)
 	}
 }
 
@@ -234,7 +234,7 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 func TestJSONRefusesTwoMembersOfAOneof(t *testing.T) {
 	err := decode(`{"result":"","tombstone":{}}`, new(pbftv1.Result))
 	if want := "tombstone: cannot be combined with result"; err == nil || err.Error() != want {
-		t.Errorf("%v, want %s", err, want)
+		t.Errorf("got error %v, want %s", err, want)
 	}
 }
 
@@ -242,7 +242,7 @@ func TestJSONBoolAcceptsOnlyTrueAndFalse(t *testing.T) {
 	for _, body := range []string{`{"normal":1}`, `{"normal":"true"}`} {
 		err := decode(body, new(pbftv1.ServerInfo))
 		if err == nil || !strings.Contains(err.Error(), "must be true or false, got ") {
-			t.Errorf("%s: %v", body, err)
+			t.Errorf("%s: got error %v, want one that asks for true or false", body, err)
 		}
 	}
 }
@@ -251,11 +251,11 @@ func TestBodyRemembersTheFieldError(t *testing.T) {
 	body := &Body{ReadCloser: io.NopCloser(strings.NewReader(`{"id":["x"]}`))}
 	err := Marshaler{}.NewDecoder(body).Decode(new(pbftv1.OrderRequest))
 	if err == nil || body.Err == nil || body.Err.Field != "id[0]" || body.Err.Error() != err.Error() {
-		t.Errorf("%v, remembered %v", err, body.Err)
+		t.Errorf("Decode returned %v and Body.Err is %v, want both to be the error for id[0]", err, body.Err)
 	}
 	body = &Body{ReadCloser: io.NopCloser(strings.NewReader(`{}`))}
 	if err := (Marshaler{}).NewDecoder(body).Decode(new(pbftv1.OrderRequest)); err != nil || body.Err != nil {
-		t.Errorf("%v, remembered %v", err, body.Err)
+		t.Errorf("Decode returned %v and Body.Err is %v, want both to be nil", err, body.Err)
 	}
 }
 
@@ -266,7 +266,7 @@ func (r failingReader) Read([]byte) (int, error) { return 0, r.err }
 func TestDecoderPassesReadErrorsOn(t *testing.T) {
 	want := errors.New("body is over the limit")
 	if err := (Marshaler{}).NewDecoder(failingReader{want}).Decode(new(pbftv1.OrderRequest)); !errors.Is(err, want) {
-		t.Errorf("%v, want %v", err, want)
+		t.Errorf("got error %v, want %v", err, want)
 	}
 }
 
@@ -312,14 +312,14 @@ func TestJSONRefusesToWriteWhatItCannotRepresent(t *testing.T) {
 		"json: pbft.v1.OrderResponse.status is not valid UTF-8": &pbftv1.OrderResponse{Status: "\xff"},
 	} {
 		if b, err := (Marshaler{}).Marshal(m); err == nil || err.Error() != want {
-			t.Errorf("%s, %v, want %s", b, err, want)
+			t.Errorf("Marshal returned %s, %v; want the error %s", b, err, want)
 		}
 	}
 }
 
 func TestJSONTakesMessagesOnly(t *testing.T) {
 	if err := (Marshaler{}).Unmarshal([]byte("{}"), new(struct{})); err == nil {
-		t.Error("decoded into a struct")
+		t.Error("Unmarshal accepted a struct that is not a protobuf message")
 	}
 	if got := (Marshaler{}).ContentType(nil); got != "application/json" {
 		t.Error(got)
@@ -396,13 +396,13 @@ func FuzzJSON(f *testing.F) {
 			if err := (Marshaler{}).Unmarshal(body, m); err != nil {
 				var fe *FieldError
 				if !errors.As(err, &fe) || fe.Description == "" {
-					t.Fatalf("%T: %#v", m, err)
+					t.Fatalf("%T: got %#v, want a *FieldError with a description", m, err)
 				}
 				continue
 			}
 			want := m.ProtoReflect().New().Interface()
 			if err := protojson.Unmarshal(body, want); err == nil && !proto.Equal(m, want) {
-				t.Fatalf("%T: %v, protojson %v", m, m, want)
+				t.Fatalf("%T: got %v, but protojson reads %v", m, m, want)
 			}
 			b, err := Marshaler{}.Marshal(m)
 			if err != nil {
@@ -410,10 +410,10 @@ func FuzzJSON(f *testing.F) {
 			}
 			again := m.ProtoReflect().New().Interface()
 			if err := (Marshaler{}).Unmarshal(b, again); err != nil || !proto.Equal(again, m) {
-				t.Fatalf("%s: %v, want %v; %v", b, again, m, err)
+				t.Fatalf("%s: read back as %v, want %v (error %v)", b, again, m, err)
 			}
 			if err := protojson.Unmarshal(b, again); err != nil || !proto.Equal(again, m) {
-				t.Fatalf("%s: protojson %v, want %v; %v", b, again, m, err)
+				t.Fatalf("%s: protojson reads %v, want %v (error %v)", b, again, m, err)
 			}
 		}
 	})

@@ -130,7 +130,7 @@ func TestEveryOptionSetHasStaticWindows(t *testing.T) {
 			dialing, serving := exchange(t, l.server, l.dial)
 			for end, f := range map[string]flow{"dialing": dialing, "serving": serving} {
 				if f.pings > 0 {
-					t.Errorf("%s end: %d pings: its window is not static", end, f.pings)
+					t.Errorf("the %s end sent %d pings, so its window is not static", end, f.pings)
 				}
 				window := l.link.streamWindow
 				if end == "dialing" {
@@ -152,7 +152,7 @@ func TestEveryOptionSetHasStaticWindows(t *testing.T) {
 func TestGRPCsOwnOptionsPing(t *testing.T) {
 	dialing, serving := exchange(t, []grpc.ServerOption{grpc.ForceServerCodecV2(Codec())}, nil)
 	if dialing.pings == 0 || serving.pings == 0 {
-		t.Errorf("%d and %d pings: bandwidth estimation is no longer seen in pings", dialing.pings, serving.pings)
+		t.Errorf("the ends sent %d and %d pings, want both to ping for bandwidth estimation", dialing.pings, serving.pings)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestMessagesAboveTheLimitAreRefused(t *testing.T) {
 				_, err = stream.Recv()
 			}
 			if got := status.Code(err); got != codes.ResourceExhausted {
-				t.Errorf("%v, want %v", err, codes.ResourceExhausted)
+				t.Errorf("got error %v, want %v", err, codes.ResourceExhausted)
 			}
 		})
 	}
@@ -183,7 +183,7 @@ func TestClientCallsFailAtOnceWithoutAConnection(t *testing.T) {
 	cc := connect(t, testport.Addr(testport.Reserve(t)), DialOptions(1<<20)...) // Nobody listens on this port.
 	_, err := pbftv1.NewClientServiceClient(cc).GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{})
 	if got := status.Code(err); got != codes.Unavailable {
-		t.Errorf("%v, want %v", err, codes.Unavailable)
+		t.Errorf("got error %v, want %v", err, codes.Unavailable)
 	}
 }
 
@@ -216,7 +216,7 @@ func TestPeerCallsWaitForTheConnection(t *testing.T) {
 	go func() { served <- s.Serve(ln) }()
 	close(ready)
 	if got := status.Code(<-answered); got != codes.Unimplemented { // The sessions service lacks this method.
-		t.Errorf("code %v, want %v", got, codes.Unimplemented)
+		t.Errorf("got code %v, want %v", got, codes.Unimplemented)
 	}
 	s.Stop()
 	if err := <-served; err != nil {

@@ -26,7 +26,7 @@ func checkRequest(t *testing.T, b []byte) {
 		pbErr = requestBounds(pb)
 	}
 	if (err == nil) != (pbErr == nil) {
-		t.Fatalf("parsed by hand: %v; by the generated code, within bounds: %v", err, pbErr)
+		t.Fatalf("Parse returned %v, but the generated code with the same limits returned %v", err, pbErr)
 	}
 	if err != nil {
 		return
@@ -50,7 +50,7 @@ func checkResponse(t *testing.T, b []byte) {
 		pbErr = responseBounds(pb)
 	}
 	if (err == nil) != (pbErr == nil) {
-		t.Fatalf("parsed by hand: %v; by the generated code, within bounds: %v", err, pbErr)
+		t.Fatalf("Parse returned %v, but the generated code with the same limits returned %v", err, pbErr)
 	}
 	if err != nil {
 		return
@@ -363,7 +363,7 @@ func TestSessionMessagesAreBounded(t *testing.T) {
 				err = new(SessionResponse).Parse(c.response.Append(nil))
 			}
 			if err == nil || err.Error() != c.want {
-				t.Errorf("%v, want %s", err, c.want)
+				t.Errorf("got error %v, want %s", err, c.want)
 			}
 		})
 	}
@@ -404,7 +404,7 @@ func TestSessionErrorsNameTheField(t *testing.T) {
 		"session request: opens[0]: form is 3, but must be between 0 and 2":         {0x0a, 2, 0x20, 3},
 	} {
 		if err := new(SessionRequest).Parse(b); err == nil || err.Error() != want {
-			t.Errorf("%v, want %s", err, want)
+			t.Errorf("got error %v, want %s", err, want)
 		}
 	}
 	for want, b := range map[string][]byte{
@@ -419,7 +419,7 @@ func TestSessionErrorsNameTheField(t *testing.T) {
 		"session response: blocks[0]: malformed protobuf 2 bytes before the end of the message": {0x12, 2, 0x0a, 9},
 	} {
 		if err := new(SessionResponse).Parse(b); err == nil || err.Error() != want {
-			t.Errorf("%v, want %s", err, want)
+			t.Errorf("got error %v, want %s", err, want)
 		}
 	}
 }
@@ -427,11 +427,11 @@ func TestSessionErrorsNameTheField(t *testing.T) {
 func TestParseForgetsWhatWasThere(t *testing.T) {
 	request := *newSource(3).request()
 	if err := request.Parse(nil); err != nil || len(request.Append(nil)) != 0 {
-		t.Errorf("%+v, %v", request, err)
+		t.Errorf("parsing an empty request gave %+v, %v; want an empty message", request, err)
 	}
 	response := *newSource(3).response()
 	if err := response.Parse(nil); err != nil || len(response.Append(nil)) != 0 {
-		t.Errorf("%+v, %v", response, err)
+		t.Errorf("parsing an empty response gave %+v, %v; want an empty message", response, err)
 	}
 }
 
@@ -447,7 +447,7 @@ func TestRetryAfterIsRoundedUp(t *testing.T) {
 		in := SessionResponse{Refusals: []Refusal{{RetryAfter: d}}}
 		var out SessionResponse
 		if err := out.Parse(in.Append(nil)); err != nil || out.Refusals[0].RetryAfter != want {
-			t.Errorf("%v: %v, %v, want %v", d, out.Refusals, err, want)
+			t.Errorf("RetryAfter %v was parsed as %v, %v; want %v", d, out.Refusals, err, want)
 		}
 	}
 }
@@ -461,7 +461,7 @@ func TestNumbersOnTheWireMatchPackageCrypto(t *testing.T) {
 		request.KindRejoin:    pbftv1.RequestKind_REQUEST_KIND_REJOIN,
 	} {
 		if int32(kind) != int32(want) {
-			t.Errorf("kind %d is %v", kind, want)
+			t.Errorf("kind %d does not have the same number as %v", kind, want)
 		}
 	}
 	for s, want := range map[request.Status]pbftv1.ReplyStatus{
@@ -471,7 +471,7 @@ func TestNumbersOnTheWireMatchPackageCrypto(t *testing.T) {
 		request.StatusNotExecuted: pbftv1.ReplyStatus_REPLY_STATUS_NOT_EXECUTED,
 	} {
 		if int32(s) != int32(want) || want.String() != "REPLY_STATUS_"+s.String() {
-			t.Errorf("status %v is %v", s, want)
+			t.Errorf("status %v does not have the same number and name as %v", s, want)
 		}
 	}
 }

@@ -41,11 +41,11 @@ func TestOnlyTheHolderOfANameMayUseIt(t *testing.T) {
 	} {
 		known, err := a.Speaks(signer(test.key).Public(), test.id)
 		if (err == nil) != (test.refuse == "") || err != nil && !strings.Contains(err.Error(), test.refuse) || known != 5 {
-			t.Errorf("key %d as %q: %d, %v, want %q", test.key, test.id, known, err, test.refuse)
+			t.Errorf("Speaks(key %d, %q) = %d, %v; want batch 5 and error %q", test.key, test.id, known, err, test.refuse)
 		}
 	}
 	if _, err := a.Speaks(nil, "alice"); err == nil || !strings.Contains(err.Error(), "pbft serve") {
-		t.Errorf("without a key: %v", err)
+		t.Errorf("Speaks without a key returned %v, want an error that mentions pbft serve", err)
 	}
 }
 
@@ -54,21 +54,21 @@ func TestALaterGrantTakesTheKeyOfANameAway(t *testing.T) {
 	a.Change(1, []request.Grant{grantTo("alice", 1, request.RightSubmit)}, nil)
 	a.Change(2, []request.Grant{grantTo("alice", 2, request.RightRead)}, nil)
 	if name, r := a.Rights(signer(1).Public()); name != "" || r != 0 {
-		t.Errorf("the old key is %q with %s", name, r)
+		t.Errorf("the old key has the name %q and the rights %s, want neither", name, r)
 	}
 	if name, r := a.Rights(signer(2).Public()); name != "alice" || r != request.RightRead {
-		t.Errorf("the new key is %q with %s", name, r)
+		t.Errorf("the new key has the name %q and the rights %s, want alice with the read right", name, r)
 	}
 	a.Change(3, []request.Grant{{Name: "alice"}}, nil)
 	if _, r := a.Rights(signer(2).Public()); r != 0 {
 		t.Errorf("the revoked client still has the rights %s", r)
 	}
 	if _, err := a.Speaks(signer(2).Public(), "alice/7"); err == nil || !strings.Contains(err.Error(), "was revoked") {
-		t.Errorf("the revoked client is told: %v", err)
+		t.Errorf("Speaks for a revoked client returned %v, want an error that says it was revoked", err)
 	}
 	a.Replace(9, []request.Grant{grantTo("bob", 1, request.RightRead)}, nil)
 	if all := a.Grants("", 10); len(all) != 1 || all[0].Name != "bob" {
-		t.Errorf("the grants of another state are %+v", all)
+		t.Errorf("after Replace, the grants are %+v, want only the grant to bob", all)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestGrantsComeInPages(t *testing.T) {
 		}
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("got %v", got)
+		t.Errorf("the pages list %v, want all 25 names in order", got)
 	}
 }
 
@@ -127,10 +127,10 @@ func TestASignatureIsVerifiedOnce(t *testing.T) {
 		}
 	}
 	if valid, known, invalid := a.Signatures(); valid != 2 || known != 3 || invalid != 2 {
-		t.Errorf("%d valid, %d known, %d invalid", valid, known, invalid)
+		t.Errorf("Signatures() = %d, %d, %d; want 2, 3, 2", valid, known, invalid)
 	}
 	if err := (*Auth)(nil).Verify([]request.GroupView{bad}); err != nil {
-		t.Errorf("in a cluster without client keys: %v", err)
+		t.Errorf("Verify in a cluster without client keys returned %v, want nil", err)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestWhatIsRememberedIsBounded(t *testing.T) {
 		v.add([]crypto.Digest{{byte(i), byte(i >> 8), byte(i >> 16)}})
 	}
 	if n := len(v.now) + len(v.before); n > 2*maxVerified {
-		t.Errorf("%d digests", n)
+		t.Errorf("the cache holds %d digests, want at most 2*maxVerified", n)
 	}
 }
 
@@ -175,7 +175,7 @@ func TestTheRightAdminAdmitsOnlyGrantsAndRevocations(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := a.Admits(&view); (err == nil) != test.want {
-			t.Errorf("case %d: %v", i, err)
+			t.Errorf("case %d: Admits returned %v, want the opposite decision", i, err)
 		}
 	}
 }

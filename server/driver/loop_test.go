@@ -89,7 +89,7 @@ func TestSection5_1_AVoteIsSentOnceItsRecordIsDurable(t *testing.T) {
 			l.Step(consensus.Input{Kind: consensus.InMessage, From: 0, Msg: &message.PrePrepare{Batch: batchOf(t, 1)}})
 			l.Perform()
 			if got := slices.Contains(r.did, "send prepare"); got != durable || !slices.Contains(r.did, "persist") {
-				t.Fatalf("%v, and the record is durable: %t", r.did, durable)
+				t.Fatalf("the calls were %v with durable=%t; want a persist, and a prepare only if durable", r.did, durable)
 			}
 			if !durable {
 				l.Step(consensus.Input{Kind: consensus.InDurable, K: 1})
@@ -111,7 +111,7 @@ func TestSection5_2_RequiredStateIsKnownBeforeTheNextBatch(t *testing.T) {
 	l.out.Install = &message.Certificate{Votes: []message.Checkpoint{{N: 1}}}
 	l.Perform()
 	if !slices.Equal(r.did, []string{"install", "execute"}) {
-		t.Fatalf("%v", r.did)
+		t.Fatalf("the calls were %v, want install and then execute", r.did)
 	}
 }
 
@@ -136,14 +136,14 @@ func TestEachCallerGetsTheResultOfItsOwnGroup(t *testing.T) {
 	ask("b", 1)
 	l.Perform()
 	if len(heard) != 2 || heard[0] == "a ok" || heard[1] != "b "+consensus.OK.String() {
-		t.Fatalf("%q", heard)
+		t.Fatalf("the callers were told %q, want a to be refused and b to be admitted", heard)
 	}
 	r.deadBy = "execute"
 	l.out.Execs = []consensus.Exec{{N: 1}}
 	ask("c", 1)
 	l.Perform()
 	if len(heard) != 2 {
-		t.Fatalf("a dead replica answers: %q", heard)
+		t.Fatalf("a caller was answered after the replica had died: %q", heard)
 	}
 }
 
@@ -161,10 +161,10 @@ func TestAPeerWithManyRefusedRelaysIsPaused(t *testing.T) {
 	refuse(2, maxRefused-1)
 	refuse(3, maxRefused-1)
 	if len(r.did) > 0 {
-		t.Fatalf("too early: %v", r.did)
+		t.Fatalf("the calls were %v, want none before a peer reaches maxRefused", r.did)
 	}
 	refuse(3, 1)
 	if want := fmt.Sprintf("no relays of 3 for %d ticks", relayPause); !slices.Equal(r.did, []string{want}) {
-		t.Fatalf("%v, want %s", r.did, want)
+		t.Fatalf("the calls were %v, want %s", r.did, want)
 	}
 }

@@ -47,10 +47,10 @@ func TestTheExecutorGetsTheAnswersToItsQueries(t *testing.T) {
 		l.Stepped = func(*consensus.Input, *consensus.Effects) { stepped++ }
 		l.Take(&Item{From: int(tt.from), Messages: []message.Message{tt.m, tt.m}})
 		if len(r.did) != tt.taken || stepped != 2-tt.taken {
-			t.Errorf("%s: the executor got %q, and the core %d of two", tt.name, r.did, stepped)
+			t.Errorf("%s: wrong routing: the executor got %q, and the core got %d of the 2 copies", tt.name, r.did, stepped)
 		}
 	}
 	if !slices.Equal(bodies.Digests, []crypto.Digest{a.Digest, b.Digest}) {
-		t.Error("the query changed while it was sent")
+		t.Error("the query was modified after it had been sent")
 	}
 }

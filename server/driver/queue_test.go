@@ -37,7 +37,7 @@ func TestQueriesHoldABoundedNumberOfRequestBytes(t *testing.T) {
 		held += size
 	}
 	if held > queryBytes/6 {
-		t.Errorf("one of three peers has %d bytes queued, out of a total of %d", held, queryBytes)
+		t.Errorf("one of three peers has %d bytes queued, want at most a sixth of %d", held, queryBytes)
 	}
 	if !q.Ask(3, queryBytes, func() {}) {
 		t.Error("another peer's first query is refused")
@@ -55,7 +55,7 @@ func TestAPeerHasFewStateQueriesWaiting(t *testing.T) {
 		work(q)
 	}
 	if answered != 2*stateQueries {
-		t.Errorf("%d were answered, want %d", answered, 2*stateQueries)
+		t.Errorf("%d state queries were answered, want %d", answered, 2*stateQueries)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestQueriesGetTheirShareUnderAConstantLoadOfBatches(t *testing.T) {
 		q.Took(&x, map[bool]int64{true: 1, false: queryTime - 1}[x.Query])
 	}
 	if answered < 250 || answered > 350 {
-		t.Errorf("%d queries were answered beside %d batches that took three times as long", answered, batches)
+		t.Errorf("%d queries were answered during %d batches, want between 250 and 350", answered, batches)
 	}
 }
 
@@ -119,7 +119,7 @@ func TestTheQueueReusesItsMemory(t *testing.T) {
 		x.Do()
 	}
 	if cap(q.tasks) > 16 {
-		t.Errorf("there is room for %d tasks, but two had to wait", cap(q.tasks))
+		t.Errorf("the queue has a capacity of %d tasks, although at most two were ever waiting", cap(q.tasks))
 	}
 }
 
@@ -134,7 +134,7 @@ func TestQueriesAreAnsweredRoundRobin(t *testing.T) {
 	q.Ask(0, 0, func() { own = answered })
 	work(q)
 	if own > 2 {
-		t.Errorf("the local caller waited behind %d queries from two peers", own)
+		t.Errorf("the local caller waited behind %d queries from two peers, want at most 2", own)
 	}
 }
 
@@ -151,6 +151,6 @@ func TestAQuerySeesTheBatchesBeforeIt(t *testing.T) {
 	q.allowed = 1 << 40 // Queries have time to spare, even though a batch is waiting.
 	work(q)
 	if executed != 1 || q.waiting != 0 {
-		t.Errorf("%d batches were executed, and %d queries are waiting", executed, q.waiting)
+		t.Errorf("%d batches were executed and %d queries are waiting, want 1 and 0", executed, q.waiting)
 	}
 }

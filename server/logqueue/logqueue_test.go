@@ -41,7 +41,8 @@ func TestNobodyWaitsForALogThatNobodyReads(t *testing.T) {
 	}
 	dropped := q.Dropped()
 	if dropped < more || dropped > more+1 { // the line that is being written may already have left the queue
-		t.Errorf("%d lines dropped of %d, the queue holds %d", dropped, mostLines+1+more, mostLines)
+		t.Errorf("%d of %d lines were dropped, want only those that do not fit in a queue of %d",
+			dropped, mostLines+1+more, mostLines)
 	}
 	p.reading.Unlock()
 	q.Flush(time.Minute)
@@ -54,7 +55,7 @@ func TestNobodyWaitsForALogThatNobodyReads(t *testing.T) {
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	if last := lines[len(lines)-2:]; !strings.Contains(last[0], "log lines were dropped") ||
 		!strings.Contains(last[0], "lines=10") || !strings.Contains(last[1], "read again") {
-		t.Errorf("the log ends with %q", last)
+		t.Errorf("the log ends with %q, want a count of the dropped lines and then the new line", last)
 	}
 }
 
@@ -66,13 +67,13 @@ func TestALogWithoutAReaderOnlyLosesLines(t *testing.T) {
 		q.Flush(time.Minute)
 	}
 	if n := q.Dropped(); n != 3 {
-		t.Errorf("%d lines counted, want 3", n)
+		t.Errorf("Dropped() = %d, want 3", n)
 	}
 	p.gone = false
 	log.Info("a reader")
 	q.Flush(time.Minute)
 	if s := p.text.String(); !strings.Contains(s, "lines=3") || !strings.Contains(s, "a reader") {
-		t.Errorf("the reader gets %q", s)
+		t.Errorf("the log is %q, want a report of 3 dropped lines and the new line", s)
 	}
 }
 
@@ -86,7 +87,7 @@ func TestFlushGivesUpOnALogThatHangs(t *testing.T) {
 		began := time.Now()
 		q.Flush(time.Second)
 		if took := time.Since(began); took != time.Second {
-			t.Errorf("it took %s", took)
+			t.Errorf("Flush took %s, want 1s", took)
 		}
 		close(hang)
 		q.Flush(time.Second)
@@ -109,11 +110,11 @@ func TestDerivedLoggersShareTheQueueAndKeepTheirAttributes(t *testing.T) {
 	log, q := logTo(&p)
 	child, same := New(log.With("replica", 2).WithGroup("disk"))
 	if same != q {
-		t.Error("a queue behind a queue")
+		t.Error("New created a second queue for a logger that already had one")
 	}
 	child.Info("full", "free", 0)
 	q.Flush(time.Minute)
 	if s := p.text.String(); !strings.Contains(s, "replica=2 disk.free=0") {
-		t.Errorf("line %q", s)
+		t.Errorf("the line is %q, want it to contain replica=2 disk.free=0", s)
 	}
 }

@@ -21,10 +21,10 @@ func TestBatchSurvivesTheWire(t *testing.T) {
 			t.Fatalf("%d groups: %v", len(groups), err)
 		}
 		if got.Digest != made.Digest || got.Header != made.Header || !reflect.DeepEqual(got.Groups, made.Groups) {
-			t.Errorf("%d groups: parsed %+v, made %+v", len(groups), got, made)
+			t.Errorf("%d groups: ParseBatch returned %+v, want %+v", len(groups), got, made)
 		}
 		if int(made.Header.Bytes) != len(made.Body) {
-			t.Errorf("header says %d bytes of %d", made.Header.Bytes, len(made.Body))
+			t.Errorf("the header says %d bytes, but the body has %d", made.Header.Bytes, len(made.Body))
 		}
 	}
 }
@@ -40,7 +40,8 @@ func TestNewBatchCopiesItsGroups(t *testing.T) {
 		t.Error(err)
 	}
 	if string(b.Groups[0].Client) != "alice" || b.Groups[0].FirstNumber() != 1 {
-		t.Errorf("group 0 is of %q from %d", b.Groups[0].Client, b.Groups[0].FirstNumber())
+		t.Errorf("group 0 has the client %q and the first number %d, want alice and 1",
+			b.Groups[0].Client, b.Groups[0].FirstNumber())
 	}
 }
 
@@ -114,7 +115,7 @@ func TestParseBatchRefuses(t *testing.T) {
 			}
 			_, err := ParseBatch(testCluster, test.limits, b.Header, b.Body)
 			if err == nil || !strings.Contains(err.Error(), test.want) {
-				t.Errorf("error is %v, want one with %q", err, test.want)
+				t.Errorf("got error %v, want one that contains %q", err, test.want)
 			}
 		})
 	}

@@ -62,17 +62,17 @@ func TestSection12_AnEpochIsProvenByTheReplicasOfTheOneBefore(t *testing.T) {
 			t.Fatal(err)
 		}
 		if v.Epoch != m.Number() || v.Members[1].Incarnation != m.Epoch.Replicas[1].Number {
-			t.Errorf("epoch %d: %+v", m.Number(), v)
+			t.Errorf("epoch %d: the verifier has the wrong epoch or incarnation: %+v", m.Number(), v)
 		}
 		if err := v.Certificate(&m.Certificate); err != nil {
-			t.Errorf("epoch %d cannot begin with its first state: %v", m.Number(), err)
+			t.Errorf("epoch %d rejects the certificate of its own first state: %v", m.Number(), err)
 		}
 		later := m.Certificate
 		later.Votes = append([]Checkpoint(nil), later.Votes...)
 		for i := range later.Votes {
 			later.Votes[i].N += 64
 		}
-		refused(t, "a later state, by votes of the epoch before", v.Certificate(&later), "epoch")
+		refused(t, "a later state that the previous epoch certified", v.Certificate(&later), "epoch")
 	}
 }
 
@@ -94,7 +94,7 @@ func TestSection12_AFalseProofOfAnEpochIsRefused(t *testing.T) {
 		m := testEpochStart(nil, 1, 64)
 		change(m)
 		if _, err := epochVerifier().EpochStart(m); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("got error %v, want one that contains %q", err, want)
 		}
 	}
 }
@@ -137,7 +137,7 @@ func settling(v *Verifier) *Verifier {
 	return v
 }
 
-// changed returns the proof that an epoch with new settings follows the epoch before.
+// changed returns the proof for an epoch with new settings. The argument before is the previous epoch.
 func changed(before *Epoch, number, n uint64, settings string, signers ...int) *EpochStart {
 	e := Epoch{Number: number, Boundary: n, Config: testCluster.ValueDigest([]byte(settings)), Settings: []byte(settings)}
 	for _, has := range settings {
@@ -172,21 +172,21 @@ func TestSection12_AnEpochWithOtherMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if next.Quorum != 5 || len(next.Members) != 7 {
-		t.Errorf("seven replicas: %+v", next)
+		t.Errorf("got the verifier %+v, want 7 members and a quorum of 5", next)
 	}
 	last, err := next.EpochStart(second)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if last.Quorum != 4 || !last.Members[0].Mute {
-		t.Errorf("six replicas: %+v", last)
+		t.Errorf("got the verifier %+v, want a quorum of 4 and no vote for replica 0", last)
 	}
 	// A verifier that knows only the first four replicas cannot tell whether the seven are members.
 	if _, err := settling(epochVerifier()).EpochStart(second); !errors.Is(err, ErrUnknownSigners) {
-		t.Errorf("a proof by unknown members: %v", err)
+		t.Errorf("a proof signed by unknown members gave %v, want ErrUnknownSigners", err)
 	}
 	few := changed(&first.Epoch, 2, 192, "-123456", 0, 3, 4, 5)
 	if _, err := next.EpochStart(few); err == nil || !strings.Contains(err.Error(), "4 votes") {
-		t.Errorf("four of seven replicas: %v", err)
+		t.Errorf("a proof signed by four of seven replicas gave %v, want an error about too few votes", err)
 	}
 }

@@ -11,7 +11,7 @@ import (
 func refused(t *testing.T, name string, err error, want string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("%s: error is %v, want one with %q", name, err, want)
+		t.Errorf("%s: got error %v, want one that contains %q", name, err, want)
 	}
 }
 
@@ -34,7 +34,7 @@ func TestVerifierAcceptsWhatMembersSign(t *testing.T) {
 func TestGenesisCertificateIsValid(t *testing.T) {
 	v, c := testVerifier(), Certificate{}
 	if err := v.Certificate(&c); err != nil || c.N() != 0 {
-		t.Errorf("certificate of %d: %v", c.N(), err)
+		t.Errorf("the genesis certificate has the number %d and the error %v, want 0 and nil", c.N(), err)
 	}
 	if err := v.ViewChange(signViewChange(&ViewChange{Epoch: testEpoch, Replica: 1, NewView: 1})); err != nil {
 		t.Error(err)
@@ -45,7 +45,7 @@ func TestVerifierRefusesCheckpoint(t *testing.T) {
 	for _, test := range []struct {
 		name   string
 		change func(*Checkpoint)
-		again  bool // again signs the message again after the change.
+		again  bool // again is set if the message is signed again after the change.
 		want   string
 	}{
 		{"another epoch", func(m *Checkpoint) { m.Epoch = 2 }, true, "epoch 2, but this replica is in epoch 1"},

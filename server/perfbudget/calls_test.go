@@ -34,8 +34,8 @@ var callBudgets = []struct {
 	{"Advance of the transfer", work{allocated: 8 << 20}},
 }
 
-// checkCalls rewrites the whole state and lets the replica fetch it under load. No call of either
-// engine may do more than a small piece of that work.
+// checkCalls rewrites the whole state and lets the replica fetch it under load. No single call to either engine may do
+// more than a small piece of that work.
 //
 // Hashing and merging cannot be counted from outside the engine. They are covered by the tests in
 // server/execution/merkle/work_test.go and by TestTheClientsPagesAreHashedInPieces.
@@ -62,7 +62,7 @@ func checkCalls(t *testing.T, keys int) {
 	}
 	l.call = func(what string, f func()) {
 		if what == "Execute" {
-			f() // This is not measured, because the batches of write are ten times as large as those under load.
+			f() // This is not measured, because write uses batches ten times as large as those under load.
 		} else {
 			measure(what, f)
 		}
@@ -75,7 +75,7 @@ func checkCalls(t *testing.T, keys int) {
 		t.Logf("%s: at most %+v", b.call, w)
 		switch {
 		case !ok:
-			t.Errorf("nothing was measured as %s", b.call)
+			t.Errorf("no call of %s was measured", b.call)
 		case w.allocated > b.most.allocated || w.written > b.most.written || w.posted > b.most.posted:
 			t.Errorf("calls of %s did up to %+v, want at most %+v", b.call, w, b.most)
 		}
@@ -83,7 +83,7 @@ func checkCalls(t *testing.T, keys int) {
 	// Nearly all buckets change between any two of these checkpoints.
 	t.Logf("the digests took %v calls", l.digests)
 	if len(l.digests) < 3 || slices.Min(l.digests) < interval/4 {
-		t.Errorf("the digests took %v calls, want three digests or more of at least %d calls each", l.digests, interval/4)
+		t.Errorf("the digests took %v calls, want at least three digests of %d or more calls each", l.digests, interval/4)
 	}
 }
 

@@ -44,7 +44,7 @@ func (p *requestPath) handle() {
 			err = message.CheckGroup(&view, false)
 		}
 		if err != nil || view.Count != groupSize {
-			p.tb.Fatalf("a group of %d requests, error %v; want %d and none", view.Count, err, groupSize)
+			p.tb.Fatalf("got a group of %d requests and error %v, want %d requests and no error", view.Count, err, groupSize)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func (p *proposalPath) handle() {
 		p.tb.Fatal(err)
 	}
 	if b.Digest != p.batch.Digest {
-		p.tb.Fatalf("digest %s, want %s", b.Digest, p.batch.Digest)
+		p.tb.Fatalf("the digest is %s, want %s", b.Digest, p.batch.Digest)
 	}
 }
 
@@ -104,7 +104,7 @@ func (p *replyPath) handle() {
 			p.tb.Fatal(err)
 		}
 		if n := len(p.in.Blocks[0].Results); n != groupSize {
-			p.tb.Fatalf("%d results, want %d", n, groupSize)
+			p.tb.Fatalf("got %d results, want %d", n, groupSize)
 		}
 	}
 }

@@ -71,13 +71,14 @@ func (p *executePath) handle() {
 // check checks the last result of each block.
 func (p *executePath) check(x *consensus.Exec, out *execution.Output) {
 	if out.Executed.N != x.N || len(out.Blocks) != clients {
-		p.tb.Fatalf("batch %d gave %d blocks as batch %d, want %d", x.N, len(out.Blocks), out.Executed.N, clients)
+		p.tb.Fatalf("batch %d gave %d blocks and was reported as batch %d, want %d blocks",
+			x.N, len(out.Blocks), out.Executed.N, clients)
 	}
 	for i := range out.Blocks {
 		results := out.Blocks[i].Results
 		if r := &results[len(results)-1]; len(results) != groupSize || r.Status != request.StatusOK ||
 			string(r.Value) != "OK" {
-			p.tb.Fatalf("batch %d, client %s: %d results, the last one of status %d: %q",
+			p.tb.Fatalf("batch %d, client %s: got %d results, ending with status %d and value %q; want a full group and OK",
 				x.N, out.Blocks[i].Client, len(results), r.Status, r.Value)
 		}
 	}

@@ -180,7 +180,7 @@ func (h *host) send(s *consensus.Send) {
 // execute reports a batch as executed.
 func (h *host) execute(x *consensus.Exec) {
 	if x.N != h.p.n || x.Batch == nil || x.Batch.Header.Count != batchSize {
-		h.p.tb.Fatalf("replica %d: executes batch %d, want %d with %d requests", h.self, x.N, h.p.n, batchSize)
+		h.p.tb.Fatalf("replica %d executes batch %d, want batch %d with %d requests", h.self, x.N, h.p.n, batchSize)
 	}
 	h.executed = consensus.Executed{N: x.N, Windows: h.p.windows}
 	h.put(consensus.Input{Kind: consensus.InExecuted, Executed: &h.executed})

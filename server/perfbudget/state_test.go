@@ -60,7 +60,7 @@ func (l *lagging) fetchUnderLoad() *fetching {
 	x := l.beginFetch()
 	for batch := 1; !x.done; batch++ {
 		if batch == 32*interval {
-			l.tb.Fatalf("nothing is installed after %d batches", batch)
+			l.tb.Fatalf("no state was installed after %d batches", batch)
 		}
 		b := l.batch(1000, func(i int) uint64 { return uint64(batch*1000+i) * 0x9E3779B97F4A7C15 >> 20 % uint64(l.keys) })
 		b.Checkpoint, b.Stable = b.N%interval == 0, max(x.state.N, (b.N-interval/2)/interval*interval)
@@ -75,7 +75,7 @@ func (l *lagging) fetchUnderLoad() *fetching {
 	return x
 }
 
-// execute lets the source execute a batch.
+// execute makes the source execute a batch.
 func (l *lagging) execute(b *consensus.Exec) {
 	var digested *message.State
 	l.call("Execute", func() { digested = l.source.Execute(b).State })
@@ -85,7 +85,7 @@ func (l *lagging) execute(b *consensus.Exec) {
 	}
 }
 
-// advance lets the source do a piece of its background work.
+// advance makes the source do a piece of its background work.
 func (l *lagging) advance() {
 	var digested *message.State
 	l.call("Advance", func() { digested = l.source.Advance() })

@@ -65,7 +65,7 @@ func (l *lagging) fetch() *fetching {
 			return x
 		}
 	}
-	l.tb.Fatalf("nothing is installed after %d messages", x.messages)
+	l.tb.Fatalf("no state was installed after %d messages", x.messages)
 	return nil
 }
 

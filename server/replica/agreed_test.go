@@ -23,7 +23,7 @@ func TestConfigAgreesWithTheCore(t *testing.T) {
 	for _, v := range c.Agreed() {
 		if n, ok := want[v.Name]; ok {
 			if v.Value != n {
-				t.Errorf("%s is %s in the configuration, %s in the code", v.Name, v.Value, n)
+				t.Errorf("%s is %s in the configuration, but %s in the code", v.Name, v.Value, n)
 			}
 			delete(want, v.Name)
 		}

@@ -335,7 +335,7 @@ func TestANewerFileBridgesAGapInTheChain(t *testing.T) {
 		l.start(0, 1, 2)
 		l.awaitVotes(2, 0, 1, 2)
 		if got := l.replicas[0].ProvenEpochs(); !slices.Equal(got, []uint64{2}) {
-			t.Fatalf("the test needs a gap, but replica 0 has the proofs of the epochs %v", got)
+			t.Fatalf("the test needs a gap, but replica 0 has the proofs for epochs %v", got)
 		}
 		l.startWith(l.present, 3)
 		l.awaitVotes(2, 3)
@@ -352,7 +352,7 @@ func TestAReplicaThatWasAddedAgainDoesNotRetire(t *testing.T) {
 		if err := l.awaitEnd(3); err != nil {
 			t.Fatal(err)
 		}
-		// Without the mark, it is as if the process had been stopped before it handed over the proof.
+		// Without the marker file, it is as if the process had been stopped before it handed over the proof.
 		if err := os.Remove(filepath.Join(l.file.ReplicaDir(3), "RETIRED")); err != nil {
 			t.Fatal(err)
 		}

@@ -24,8 +24,8 @@ func (l lines) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// low returns a replica with normal status and a stub disk, for tests of low disk space, and the counts of its log
-// lines.
+// low returns a replica for tests of low disk space, which has normal status and a stub disk. It also returns the
+// counts of the replica's log lines.
 func low(t *testing.T) (*Replica, lines) {
 	r, l := started(t), lines{}
 	r.disk, r.log = &disk{r: r, dir: "/data/0"}, slog.New(l)
@@ -46,18 +46,18 @@ func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 		r.updateSpace(storage.Space{Free: step.free, Required: 128 * mib})
 		err := r.checkSpace()
 		if (err != nil) != step.refused || (submit() == consensus.NotReady) != step.refused {
-			t.Errorf("step %d, %d MiB free: %v", i, step.free/mib, err)
+			t.Errorf("step %d: wrong admission decision with %d MiB free; checkSpace returned %v", i, step.free/mib, err)
 		}
 	}
 	err := r.checkSpace()
 	for _, want := range []string{"replica 0", "/data/0", "5 MiB free", "needs 128 MiB",
 		"free some space there", "history_keep"} {
 		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%q lacks %q", err, want)
+			t.Errorf("the error %q does not contain %q", err, want)
 		}
 	}
 	if told["requests are refused"] != 2 || told["the disk has room again, so requests are accepted"] != 1 {
-		t.Errorf("the log says %v", told)
+		t.Errorf("the log line counts are %v, want two refusals and one recovery", told)
 	}
 	before := r.inbox.waiting()
 	backend{r}.RelayAll(request.GroupView{})
@@ -96,7 +96,7 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 			now = now.Add(checkInterval)
 		}
 		if yields > 1 || (yields == 1) != tt.want {
-			t.Errorf("%s: yields %d times", name, yields)
+			t.Errorf("%s: the replica stepped down %d times, which is not the expected number", name, yields)
 		}
 	}
 }

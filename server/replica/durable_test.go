@@ -49,7 +49,7 @@ func TestAClusterThatWasStoppedGoesOn(t *testing.T) {
 		c.RestartAll()
 		if s := c.Status(0); s.GetDurability() != "disk" || s.GetLogBytes() == 0 || s.GetDataDir() == "" ||
 			len(s.GetSyncs().GetCounts()) == 0 {
-			t.Errorf("status says durability %q, data in %q, %d bytes of log",
+			t.Errorf("the status has durability %q, data in %q and %d bytes of log; want disk, a log and some syncs",
 				s.GetDurability(), s.GetDataDir(), s.GetLogBytes())
 		}
 		for number := range uint64(12) {
@@ -105,7 +105,7 @@ func TestAClusterKeepsItsDataWhenAnAddressChanges(t *testing.T) {
 		c.RestartAll()
 		submit(t, c, 2, 5)
 		// Replica 2 may still be behind, because f+1 others can answer first.
-		until(t, "all requests are there", func() bool { return len(c.Dump(2)) == 6 })
+		until(t, "replica 2 has executed all 6 requests", func() bool { return len(c.Dump(2)) == 6 })
 	})
 }
 
@@ -119,7 +119,7 @@ func TestADataDirectoryIsExaminedAndDumped(t *testing.T) {
 	dir := c.Config.ReplicaDir(0)
 	var out bytes.Buffer
 	if err := replica.Check(dir, &out); err == nil || !strings.Contains(err.Error(), "in use") {
-		t.Errorf("a directory in use: %v", err)
+		t.Errorf("Check of a directory in use returned %v, want an error that says so", err)
 	}
 	c.StopReplica(0)
 	out.Reset()
@@ -139,26 +139,26 @@ func TestADataDirectoryIsExaminedAndDumped(t *testing.T) {
 	}
 	for _, want := range []string{"replica 0 of 1", "orderly stop", "committed up to 6"} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("check lacks %q:\n%s", want, &out)
+			t.Errorf("the output of Check does not contain %q:\n%s", want, &out)
 		}
 	}
 	out.Reset()
 	missing, err := replica.Dump(dir, &out)
 	if err != nil || missing != nil || !strings.HasPrefix(out.String(), `[[["me", 0], "op 0"], `) ||
 		!strings.HasSuffix(out.String(), `[["me", 5], "op 5"]]`+"\n") {
-		t.Errorf("dump without %v: %s, %v", missing, &out, err)
+		t.Errorf("Dump reported %v as missing, wrote %s and returned %v; want all six requests", missing, &out, err)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "log", "*.log"))
 	if err != nil || len(files) != 1 {
-		t.Fatalf("log files %v, %v", files, err)
+		t.Fatalf("found the log files %v (error %v), want exactly one", files, err)
 	}
 	harm(t, files[0], 3*4096+200)
 	if err := replica.Check(dir, &out); err == nil || !strings.Contains(err.Error(), files[0]) {
-		t.Errorf("a damaged log: %v", err)
+		t.Errorf("Check of a damaged log returned %v, want an error that names the file", err)
 	}
 	if _, err := replica.New(replica.Options{Config: c.Config, Index: 0}); err == nil ||
 		!strings.Contains(err.Error(), files[0]) {
-		t.Errorf("a replica started on a damaged log: %v", err)
+		t.Errorf("New with a damaged log returned %v, want an error that names the file", err)
 	}
 }
 

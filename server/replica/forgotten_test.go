@@ -34,7 +34,7 @@ func TestRaisingMaxClientsHidesNoEviction(t *testing.T) {
 					order(t, old, 0, client, 1, "pay")
 				}
 				backup := old.Backup(0)
-				until(t, "all have executed the same", func() bool {
+				until(t, "all replicas have executed the same batches", func() bool {
 					n := old.Status(0).GetLastExecuted()
 					return old.Status(1).GetLastExecuted() == n && old.Status(2).GetLastExecuted() == n &&
 						old.Status(3).GetLastExecuted() == n

@@ -19,7 +19,7 @@ func TestAFoundersNextKeyMayHaveEitherName(t *testing.T) {
 		}
 		r := &keyring{index: 2, keyFile: filepath.Join(dir, identity.FounderKey)}
 		if line, problem := r.nextKey(); (line == publicLine(key)) != found || problem != "" {
-			t.Errorf("with %s, the next key is %q, and the problem %q", name, line, problem)
+			t.Errorf("with the file %s, nextKey unexpectedly returned %q, %q", name, line, problem)
 		}
 	}
 }

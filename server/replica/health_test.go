@@ -37,7 +37,7 @@ func TestAReplicaSaysWhichPartHasStalled(t *testing.T) {
 		r.loopState.Store(&p)
 		err := r.stalled()
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: error %v", want, err)
+			t.Errorf("want a stall that mentions %q (or none, if that is empty), got %v", want, err)
 		}
 	}
 }
@@ -64,10 +64,10 @@ func TestAReplicaWhoseStateDiffersIsNotReportedAsNormal(t *testing.T) {
 		r.publish(time.Now(), &info)
 		s, why := r.effectiveStatus()
 		if s != message.Halted || !strings.Contains(why, want) {
-			t.Errorf("%s: %s", s, why)
+			t.Errorf("the status is %s with the reason %s, want halted because of the state", s, why)
 		}
 		if err := (backend{r}).Ready(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("ready: %v", err)
+			t.Errorf("Ready returned %v, want an error about the state", err)
 		}
 		if (backend{r}).Info().Normal {
 			t.Error("clients are told that the replica's status is normal")
@@ -90,7 +90,7 @@ func TestAPanicOfTheApplicationIsTracedToItsLine(t *testing.T) {
 		for _, want := range []string{"the application panicked at ", "health_test.go:",
 			"batch 812, of 2 operations", "index out of range"} {
 			if !strings.Contains(s, want) {
-				t.Errorf("%q lacks %q", s, want)
+				t.Errorf("the panic %q does not contain %q", s, want)
 			}
 		}
 		if w.age() != 0 {

@@ -129,7 +129,7 @@ func TestHostileRequestsAreRefusedByReason(t *testing.T) {
 				codes.Unauthenticated, "signature of 64 bytes"},
 			{"a flipped bit",
 				alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature[50] ^= 1 }), codes.Unauthenticated, "does not verify"},
-			{"a second signature of the first", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature[95] |= 0xf0 }),
+			{"a non-canonical signature", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature[95] |= 0xf0 }),
 				codes.Unauthenticated, "does not verify"},
 			{"another operation", alice, changed(func(r *pbftv1.SubmitRequest) { r.Op = []byte("pay eve 1") }),
 				codes.Unauthenticated, "does not verify"},
@@ -159,16 +159,16 @@ func TestHostileRequestsAreRefusedByReason(t *testing.T) {
 		} {
 			r, err := test.by.submit(test.r)
 			if status.Code(err) != test.code || !strings.Contains(status.Convert(err).Message(), test.want) {
-				t.Errorf("%s: %v, %v, want %v with %q", test.name, r, err, test.code, test.want)
+				t.Errorf("%s: got %v, %v; want %v with %q", test.name, r, err, test.code, test.want)
 			}
 		}
 		if r, err := eve.submit(good); err != nil || r.GetN() != 3 { // someone else replays what Alice signed
 			t.Errorf("a replayed request: got %v, %v; want the original result", r, err)
 		}
 		for i := range 4 {
-			until(t, "all have executed alice's request, and no other", func() bool { return len(c.Dump(i)) == 1 })
+			until(t, "each replica has executed only alice's request", func() bool { return len(c.Dump(i)) == 1 })
 			if s := c.Status(i); s.GetView() != 0 {
-				t.Errorf("replica %d is in view %d: a client's fault cost the primary its view", i, s.GetView())
+				t.Errorf("replica %d is in view %d, want 0: a faulty client must not cause a view change", i, s.GetView())
 			}
 		}
 	})
@@ -200,7 +200,7 @@ func TestReadingNeedsTheReadRight(t *testing.T) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			return r.StatusCode
 		}
-		until(t, "the asked replica has executed the grants, too",
+		until(t, "replica 1 has executed the grants",
 			func() bool { return get(bob, "/v1/status", true) == http.StatusOK })
 		for path, want := range map[string][4]int{ // the status for bob, alice, a stranger, and a caller without a key
 			"/v1/status":                   {200, 403, 401, 401},
@@ -217,7 +217,7 @@ func TestReadingNeedsTheReadRight(t *testing.T) {
 		} {
 			if got := [4]int{get(bob, path, true), get(alice, path, true), get(nobody, path, true),
 				get(bob, path, false)}; got != want {
-				t.Errorf("%s: %v, want %v", path, got, want)
+				t.Errorf("%s: got the status codes %v, want %v", path, got, want)
 			}
 		}
 	})

@@ -15,7 +15,7 @@ func TestSmallFramesAreChargedForTheirMemory(t *testing.T) {
 		(*handler)(r).Receive(3, 0, []message.Message{&message.Status{Status: message.Normal}}, bytes)
 	}
 	if got := r.inbox.waiting().Peers.Bytes; got < frames*driver.MessageCost {
-		t.Errorf("%d bytes are counted for %d messages", got, frames)
+		t.Errorf("%d bytes are counted for %d messages, want at least MessageCost for each", got, frames)
 	}
 }
 
@@ -49,18 +49,18 @@ func TestNobodyWaitsBehindAFloodOfAnotherPeer(t *testing.T) {
 			}
 			for _, m := range items[i].Messages {
 				if n := m.(*message.Prepare).N; n != got {
-					t.Fatalf("turn %d: got message %d, want %d", turn, n, got)
+					t.Fatalf("iteration %d: got message %d, want %d", turn, n, got)
 				}
 				got++
 				taken++
 			}
 		}
 		if taken == 0 || taken > driver.PeerWork {
-			t.Fatalf("turn %d took %d messages of the flood, want at most %d", turn, taken, driver.PeerWork)
+			t.Fatalf("iteration %d took %d messages of the flood, want at most %d", turn, taken, driver.PeerWork)
 		}
 		if turn == 1 {
 			if others != 1 {
-				t.Error("another peer's message waits for the flood")
+				t.Error("another peer's message had to wait behind the flood")
 			}
 			flood(1) // must queue behind the messages that are already waiting
 		}
@@ -79,7 +79,8 @@ func TestATurnTakesFewerOfTheExpensiveItems(t *testing.T) {
 	(*handler)(r).Receive(3, 0, frame, 1<<18)
 	items, _ := r.inbox.take(nil)
 	if len(items) != 1 || len(items[0].Messages) > 8 {
-		t.Errorf("one turn takes %d frames, the first with %d queries for bodies", len(items), len(items[0].Messages))
+		t.Errorf("one iteration took %d items, the first with %d queries; want 1 with at most 8",
+			len(items), len(items[0].Messages))
 	}
 }
 
@@ -97,7 +98,7 @@ func TestAPeerWithAFullQueueIsNoLongerRead(t *testing.T) {
 		items, _ := b.take(nil)
 		total += len(items)
 		if len(items) > 1 {
-			t.Fatalf("one turn did the work of %d turns", len(items))
+			t.Fatalf("one iteration took %d items, want at most 1", len(items))
 		}
 		if f := b.waiting(); f.Peers.Bytes > driver.PeerShare {
 			t.Fatalf("%d bytes are queued, but the share is %d", f.Peers.Bytes, driver.PeerShare)

@@ -59,7 +59,7 @@ func TestAReplicaStartsOnlyWithItsOwnKey(t *testing.T) {
 	} {
 		if _, err := New(Options{Config: test.cfg, Index: 2, KeyFile: test.file}); err == nil ||
 			!strings.Contains(err.Error(), test.want) {
-			t.Errorf("%s: %v, want %q", test.file, err, test.want)
+			t.Errorf("key file %s: got error %v, want one that contains %q", test.file, err, test.want)
 		}
 	}
 }

@@ -29,8 +29,7 @@ import (
 //	far         proposes once, at the end of the window, to a single other replica
 //	questions   sends the others as many queries as it can
 //
-// They correspond, in order, to these faults in docs/simulator.md: B1 and B2; B18; B14 and B36; B11; B33; B31; B9; B11;
-// B5; B5; B36.
+// docs/simulator.md lists the simulated fault that corresponds to each of these.
 type liar struct {
 	replica *Replica
 	flooded uint64 // flooded counts the requests that "flood" has sent.

@@ -46,16 +46,16 @@ func TestAReplicaListensWhereItsPeersCanReachIt(t *testing.T) {
 		if err != nil {
 			log.WriteString(err.Error())
 		} else if got := fmt.Sprint(texts(addrs)); got != tt.want {
-			t.Errorf("listen %q, host %s: %s, want %s", tt.listen, tt.host, got, tt.want)
+			t.Errorf("listen %q, host %s: got the addresses %s, want %s", tt.listen, tt.host, got, tt.want)
 		}
 		if (log.Len() > 0) != (tt.says != "") || !strings.Contains(log.String(), tt.says) {
-			t.Errorf("listen %q, host %s: it says %q, want %q", tt.listen, tt.host, &log, tt.says)
+			t.Errorf("listen %q, host %s: got the message %q, want %q", tt.listen, tt.host, &log, tt.says)
 		}
 	}
 	delete(hosts, "localhost")
 	if addrs, err := listenAddresses("", "localhost", lookup, slog.New(slog.DiscardHandler)); err != nil ||
 		!reflect.DeepEqual(texts(addrs), []string{"127.0.0.1"}) {
-		t.Errorf("localhost, on a machine that cannot resolve it: %v, %v", addrs, err)
+		t.Errorf("on a machine that cannot resolve localhost, got %v, %v; want 127.0.0.1", addrs, err)
 	}
 }
 
@@ -75,10 +75,10 @@ func TestOneWorkingAddressIsEnough(t *testing.T) {
 	}{
 		{"both", nil, nil, nil},
 		{"no IPv6", nil, syscall.EADDRNOTAVAIL, nil},
-		{"another machine's", syscall.EADDRNOTAVAIL, nil, nil},
+		{"the first address belongs to another machine", syscall.EADDRNOTAVAIL, nil, nil},
 		{"the second address is in use", nil, syscall.EADDRINUSE, nil},
 		{"the first address is in use", syscall.EADDRINUSE, nil, syscall.EADDRINUSE},
-		{"none here", syscall.EADDRNOTAVAIL, syscall.EADDRNOTAVAIL, syscall.EADDRNOTAVAIL},
+		{"neither address belongs to this machine", syscall.EADDRNOTAVAIL, syscall.EADDRNOTAVAIL, syscall.EADDRNOTAVAIL},
 	} {
 		errs := []error{tt.first, tt.second}
 		ln, err := listenOn(addrs, 1, func(string, string) (net.Listener, error) {
@@ -90,7 +90,7 @@ func TestOneWorkingAddressIsEnough(t *testing.T) {
 			return net.Listen("tcp", "127.0.0.1:0")
 		}, slog.New(slog.DiscardHandler))
 		if !errors.Is(err, tt.want) || (ln == nil) != (err != nil) {
-			t.Errorf("%s: %v, want %v", tt.name, err, tt.want)
+			t.Errorf("%s: got error %v, want %v", tt.name, err, tt.want)
 		}
 		if ln != nil {
 			_ = ln.Close()
@@ -121,7 +121,7 @@ func TestAPortIsServedOnEveryAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got.LocalAddr().String() != ln.Addr().String() {
-			t.Errorf("connection %d came over %s", i, got.LocalAddr())
+			t.Errorf("connection %d was accepted on %s, not on the address that was dialled", i, got.LocalAddr())
 		}
 		c.Close()
 		got.Close()
@@ -130,9 +130,9 @@ func TestAPortIsServedOnEveryAddress(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := j.Accept(); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("Accept after Close returned %v, want net.ErrClosed", err)
 	}
 	if _, port, _ := net.SplitHostPort(j.Addr().String()); port != strconv.Itoa(all[0].Addr().(*net.TCPAddr).Port) {
-		t.Errorf("address %s", j.Addr())
+		t.Errorf("Addr() = %s, want the address of the first listener", j.Addr())
 	}
 }

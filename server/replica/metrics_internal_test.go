@@ -37,17 +37,17 @@ func TestLagIsWhatFPlusOnePeersSayOrACertificateProves(t *testing.T) {
 		f    int
 		want uint64
 	}{
-		{"all alike", words(7, 0, 7, 7, 7), 1, 0},
+		{"all replicas are level", words(7, 0, 7, 7, 7), 1, 0},
 		{"one liar cannot raise the lag", words(7, 0, lie, 7, 7), 1, 0},
 		{"two replicas report 9", words(7, 0, 9, 3, 9), 1, 2},
 		{"one liar cannot hide the lag", words(7, 0, 0, 9, 9), 1, 2},
-		{"the lower of the two highest counts", words(7, 0, 8, lie, 0), 1, 1},
+		{"the second-highest report counts", words(7, 0, 8, lie, 0), 1, 1},
 		{"two liars out of seven cannot raise the lag", words(7, 0, lie, lie, 7, 7, 7, 7), 2, 0},
 		{"three out of seven report 9", words(7, 0, 9, 9, 9, 0, 0, 0), 2, 2},
 		{"the others are behind", words(7, 0, 1, 1, 1), 1, 0},
-		{"nothing was heard", words(7, 0, 0, 0, 0), 1, 0},
+		{"no peer has reported", words(7, 0, 0, 0, 0), 1, 0},
 		{"a certificate", words(7, 20, 7, 7, 7), 1, 13},
-		{"alone", words(7, 5), 0, 0},
+		{"a single replica", words(7, 5), 0, 0},
 	} {
 		if got := lag(c.info, 0, c.f); got != c.want {
 			t.Errorf("%s: lag %d, want %d", c.what, got, c.want)
@@ -71,13 +71,13 @@ func TestTheWindowClockRunsWhileRequestsWaitForACheckpoint(t *testing.T) {
 	step(1, 0, 9)
 	step(0, 0, 10) // no request is waiting
 	if c.full != 0 {
-		t.Fatalf("full for %s", c.full)
+		t.Fatalf("the window was full for %s, want 0s", c.full)
 	}
 	step(1, 0, 10)
 	step(5, 0, 10)
 	step(5, 10, 11) // a checkpoint has opened the window
 	if c.full != 2*time.Second {
-		t.Errorf("full for %s, want 2s", c.full)
+		t.Errorf("the window was full for %s, want 2s", c.full)
 	}
 }
 
@@ -96,7 +96,7 @@ func TestBatchSizesFallIntoTheirBucket(t *testing.T) {
 		(*outlet)(x).Executed(&consensus.Exec{Batch: b}, &execution.Output{})
 	}
 	if h := snapshot(x.sizes); h.GetSampleCount() != 2 || h.GetSampleSum() != 5 {
-		t.Errorf("%d batches, %v requests", h.GetSampleCount(), h.GetSampleSum())
+		t.Errorf("the histogram has %d batches and %v requests, want 2 and 5", h.GetSampleCount(), h.GetSampleSum())
 	}
 }
 
@@ -111,7 +111,7 @@ func TestDurationsFallIntoTheBucketsOfGetStatus(t *testing.T) {
 		got := h.status()
 		if len(got.GetCounts()) != 21 || slices.Index(got.GetCounts()[1:], 1) != want-1 ||
 			got.GetLongestUs() != uint64(d.Microseconds()) {
-			t.Errorf("%s: %v, want it in bucket %d", d, got, want)
+			t.Errorf("%s: got %v, want it in bucket %d", d, got, want)
 		}
 	}
 }
@@ -134,7 +134,7 @@ func TestMetricsKeepTheirFormerNames(t *testing.T) {
 			a, b := got[name], got[former]
 			if a == nil || b == nil || a.GetType() != b.GetType() ||
 				!slices.EqualFunc(a.GetMetric(), b.GetMetric(), func(x, y *dto.Metric) bool { return proto.Equal(x, y) }) {
-				t.Errorf("%s is %v, %s is %v", name, a, former, b)
+				t.Errorf("%s is %v and %s is %v, want equal values", name, a, former, b)
 			}
 		}
 	})
@@ -152,7 +152,7 @@ func TestTheInboxReportsItsContentsByClass(t *testing.T) {
 	}
 	b.take(nil)
 	if got := b.waiting(); got != (driver.Waiting{}) {
-		t.Errorf("after the swap %+v", got)
+		t.Errorf("after take, the inbox holds %+v, want nothing", got)
 	}
 }
 
@@ -200,7 +200,7 @@ func TestAScrapeOfAStuckReplicaReportsWhatItCanAndThatItIsStuck(t *testing.T) {
 	got := gather(t, idle(t), time.Millisecond)
 	for _, m := range got["pbft_scrape_answered"].GetMetric() {
 		if m.GetGauge().GetValue() != 0 {
-			t.Errorf("answered: %v", m)
+			t.Errorf("pbft_scrape_answered is %v, want 0", m)
 		}
 	}
 	for name, want := range map[string]bool{
@@ -210,7 +210,7 @@ func TestAScrapeOfAStuckReplicaReportsWhatItCanAndThatItIsStuck(t *testing.T) {
 		"pbft_batch_size_requests": false,
 	} {
 		if found := got[name] != nil; found != want {
-			t.Errorf("%s: in the scrape: %t, want %t", name, found, want)
+			t.Errorf("%s: present in the scrape is %t, want %t", name, found, want)
 		}
 	}
 }
@@ -220,16 +220,16 @@ func TestAScrapeOfAStuckReplicaReportsWhatItCanAndThatItIsStuck(t *testing.T) {
 func TestAScrapeKnowsEveryCause(t *testing.T) {
 	for c := consensus.NoProgress; c <= consensus.PassedOver+1; c++ {
 		if name := c.String(); (name == "unknown" || name == "") != (c > consensus.PassedOver) {
-			t.Errorf("cause %d is called %q", c, name)
+			t.Errorf("cause %d has the name %q, want a name for exactly the causes up to PassedOver", c, name)
 		}
 	}
 }
 
 func TestOnlyEventsAboutAPeerNameOne(t *testing.T) {
 	if got := eventAttrs(&consensus.Event{Kind: consensus.EvViewChange}, 1); slices.Contains(got, "peer") {
-		t.Errorf("a view change is logged with %v", got)
+		t.Errorf("a view change is logged with %v, want no peer", got)
 	}
 	if got := eventAttrs(&consensus.Event{Kind: consensus.EvAccused}, 1); !slices.Equal(got[:2], []any{"peer", 0}) {
-		t.Errorf("an accusation of replica 0 is logged with %v", got)
+		t.Errorf("an accusation of replica 0 is logged with %v, want it to name peer 0", got)
 	}
 }

@@ -30,7 +30,7 @@ func scrape(t *testing.T, url string) figures {
 	defer resp.Body.Close()
 	if ct := resp.Header.Get("Content-Type"); resp.StatusCode != 200 ||
 		!strings.HasPrefix(ct, "text/plain; version=0.0.4") {
-		t.Fatalf("status %d, Content-Type %q", resp.StatusCode, ct)
+		t.Fatalf("got status %d and Content-Type %q, want 200 and the Prometheus text format", resp.StatusCode, ct)
 	}
 	p := expfmt.NewTextParser(model.LegacyValidation)
 	f, err := p.TextToMetricFamilies(resp.Body)
@@ -114,12 +114,13 @@ func TestAScrapeCountsViewChangesByCause(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "")
 		c.StopReplica(0) // the primary hands over when it stops
-		until(t, "replica 1 leads", func() bool { return c.Status(1).GetView() == 1 })
+		until(t, "replica 1 is the primary", func() bool { return c.Status(1).GetView() == 1 })
 		f := scrape(t, c.URL(1, "/metrics"))
 		sum := f.value(t, "pbft_view_changes_total", "cause", "abdication") +
 			f.value(t, "pbft_view_changes_total", "cause", "joined")
 		if sum == 0 || f.value(t, "pbft_view") == 0 || f.value(t, "pbft_new_views_total") == 0 {
-			t.Errorf("view %v, view changes %v", f["pbft_view"], f["pbft_view_changes_total"])
+			t.Errorf("the view is %v and the view changes are %v, want the handover to be counted",
+				f["pbft_view"], f["pbft_view_changes_total"])
 		}
 	})
 }
@@ -129,7 +130,7 @@ func TestALearnerShowsInAScrape(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "")
 		post(t, c.URL(0, "/request"), `{"id":[1,0],"data":"x"}`)
-		until(t, "replica 3 has executed", func() bool { return c.Status(3).GetLastExecuted() == 1 })
+		until(t, "replica 3 has executed the request", func() bool { return c.Status(3).GetLastExecuted() == 1 })
 		learnerFor(t, c, 3)
 		f := scrape(t, c.URL(3, "/metrics"))
 		f.want(t, 1, "pbft_status", "status", "learner")

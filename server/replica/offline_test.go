@@ -98,16 +98,16 @@ func TestADirectoryReportsTheGapsInItsHistory(t *testing.T) {
 
 	var out bytes.Buffer
 	if err := Check(dir, &out); err != nil || !strings.Contains(out.String(), "\nhistory: batches 1 to 2, 9 to 10, ") {
-		t.Errorf("check: %v\n%s", err, &out)
+		t.Errorf("Check returned %v, want a history of batches 1 to 2 and 9 to 10; it printed:\n%s", err, &out)
 	}
 	out.Reset()
 	missing, err := Dump(dir, &out)
 	if err != nil || !slices.Equal(missing, []execution.Range{{First: 3, Last: 8}}) {
-		t.Errorf("missing %v, %v", missing, err)
+		t.Errorf("Dump returned %v, %v; want batches 3 to 8 to be missing", missing, err)
 	}
 	if want := `[[["me", 1], "op 1"], [["me", 2], "op 2"], [["me", 9], "op 9"], [["me", 10], "op 10"]]` +
 		"\n"; out.String() != want {
-		t.Errorf("dump %s, want %s", &out, want)
+		t.Errorf("Dump wrote %s, want %s", &out, want)
 	}
 }
 
@@ -126,7 +126,7 @@ func install(t *testing.T, own, other *execution.Engine, cluster crypto.ClusterI
 	}
 	for tick := uint64(0); own.LastExecuted() < n; tick++ {
 		if tick == 100 {
-			t.Fatal("the state does not come")
+			t.Fatal("the state was not installed within 100 ticks")
 		}
 		own.Tick(tick, ask)
 		for len(asked) > 0 {

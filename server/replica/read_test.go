@@ -38,12 +38,12 @@ func TestReadsSeeEveryAnsweredWriteWithoutBeingOrdered(t *testing.T) {
 			}
 			got, err := reader.Read(t.Context(), []byte("get k"))
 			if err != nil || string(got.Value) != fmt.Sprint(i) {
-				t.Fatalf("read %q after put %d, %v", got.Value, i, err)
+				t.Fatalf("read %q after writing %d (error %v)", got.Value, i, err)
 			}
 			if got.N == 0 {
 				unordered++
 			} else if got.N <= r.N {
-				t.Errorf("ordered as batch %d, after batch %d", got.N, r.N)
+				t.Errorf("the read was ordered in batch %d, want a batch after the write in batch %d", got.N, r.N)
 			}
 			a, err := web.Post(c.URL(i%4, "/v1/read"), "application/json", strings.NewReader(`{"op":"Z2V0IGs="}`)) // get k
 			if err != nil {
@@ -60,7 +60,7 @@ func TestReadsSeeEveryAnsweredWriteWithoutBeingOrdered(t *testing.T) {
 			t.Errorf("only %d of %d reads were answered without ordering", unordered, rounds)
 		}
 		if n, err := reader.Read(t.Context(), []byte("put k x")); err != nil || n.N == 0 {
-			t.Errorf("a write that claims to be a read is ordered: batch %d, %v", n.N, err)
+			t.Errorf("a write passed to Read gave batch %d and error %v, want it to be ordered", n.N, err)
 		}
 	})
 }

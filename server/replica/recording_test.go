@@ -84,7 +84,7 @@ func TestEffectsBeyondTheLimitAreDroppedWhole(t *testing.T) {
 	outcomeOf(c, textBatch(1, putsOf(2, 1)...))
 	outcomeOf(c, textBatch(2, putsOf(20, 1)...))
 	if len(c.effects) != 1 || c.fresh < 200 {
-		t.Errorf("the effects of %d batches are kept, and %d bytes count towards a save", len(c.effects), c.fresh)
+		t.Errorf("%d batches are kept and %d bytes count towards a save, want 1 and at least 200", len(c.effects), c.fresh)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestTheDiskReserveHasRoomForTheEffects(t *testing.T) {
 		t.Fatal(err)
 	}
 	if list, err := store.ReadEffects(); err != nil || len(list) != 3 {
-		t.Fatalf("read %d records, %v", len(list), err)
+		t.Fatalf("ReadEffects returned %d records and error %v, want 3 records", len(list), err)
 	}
 	info, err := os.Stat(filepath.Join(dir, "log", "effects"))
 	if err != nil {

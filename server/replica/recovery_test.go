@@ -96,7 +96,7 @@ func (l *epochLab) count(from, to int) {
 	time.Sleep(200 * time.Millisecond)
 }
 
-// crash stops replicas, and removes what only an orderly stop writes.
+// crash stops replicas, and removes what only a graceful stop writes.
 func (l *epochLab) crash(which ...int) {
 	l.t.Helper()
 	l.stop(which...)
@@ -117,18 +117,18 @@ func (l *epochLab) wantSilence(which []int, words ...string) {
 		})
 		b, ctx := l.replicas[i].Backend(), l.t.Context()
 		if _, _, r, err := b.Lookup(ctx, "admin", 0, 1); err == nil {
-			l.t.Errorf("replica %d gave the outcome %+v", i, r)
+			l.t.Errorf("replica %d returned the outcome %+v, want a refusal", i, r)
 		}
 		if _, _, err := b.Receipt(ctx, "admin", 1); err == nil {
-			l.t.Errorf("replica %d looked for a receipt", i)
+			l.t.Errorf("replica %d served a request for a receipt, want a refusal", i)
 		}
 		if err := b.ReadBackup(ctx, 0, func([]byte) error { return nil }); err == nil {
-			l.t.Errorf("replica %d gave a backup", i)
+			l.t.Errorf("replica %d served a backup, want a refusal", i)
 		}
 		read := make(chan bool, 1)
 		b.AnswerReads(i, [][]byte{[]byte("get")}, func(_ int, _ uint64, _ []byte, ok bool) { read <- ok })
 		if <-read {
-			l.t.Errorf("replica %d answered a read", i)
+			l.t.Errorf("replica %d answered a read, want a refusal", i)
 		}
 		if s, err := b.Status(ctx); err != nil || message.ReplicaStatus(s.GetStatus()) != message.Halted {
 			l.t.Errorf("replica %d has the status %v, %v, want halted", i, s.GetStatus(), err)
@@ -176,7 +176,7 @@ func TestAnotherProgramKeepsTheAnswersFromBeforeAnOrderlyStop(t *testing.T) {
 		l.start(0, 1, 2)
 		l.awaitVotes(0, 0, 1, 2)
 		if err := l.replicas[0].Backend().ReadBackup(t.Context(), 0, func([]byte) error { return nil }); err != nil {
-			t.Errorf("the stable checkpoint has no backup: %v", err)
+			t.Errorf("cannot back up the stable checkpoint: %v", err)
 		}
 		l.start(3)
 		l.wantResult("add", 16)
@@ -225,7 +225,7 @@ func TestAReplayThatChangesAnAnswerServesNothing(t *testing.T) {
 		l.crash(everyone...)
 		l.app = steps(10)
 		if s := l.seal(1, ownData, nil); s.ChangedAt != 1 || !strings.Contains(s.Changed, "batch 1 gives another answer") {
-			t.Errorf("seal reported %+v, want the change of batch 1", s)
+			t.Errorf("seal reported %+v, want a changed answer in batch 1", s)
 		}
 		l.start(everyone...)
 		l.wantResult("get", 30)
@@ -284,7 +284,7 @@ func TestASplitClusterRefusesRequestsUntilItIsSealed(t *testing.T) {
 		l.app = steps(1)
 		l.start(0)
 		if err := l.awaitEnd(0); err == nil || !strings.Contains(err.Error(), "pbftd seal") {
-			t.Errorf("the corrected program ended with %v, want it to name seal", err)
+			t.Errorf("the corrected program ended with %v, want an error that mentions pbftd seal", err)
 		}
 		if s := l.seal(1, ownData, nil); s.ChangedAt != 0 || s.Lacks != 0 {
 			t.Errorf("seal reported %+v, want no change and no loss", s)
@@ -364,7 +364,7 @@ func TestSealKeepsSavedAnswersUnlessToldToReplay(t *testing.T) {
 		l.app = steps(10)
 		s := l.seal(1, ownData, func(o *replica.SealOptions) { o.Replay = true })
 		if s.ChangedAt != 5 {
-			t.Errorf("seal reported %+v, want the first batch after the certified state", s)
+			t.Errorf("seal reported %+v, want a change at batch 5, the first after the certified state", s)
 		}
 		l.start(everyone...)
 		l.wantResult("get", 24)
@@ -382,7 +382,7 @@ func TestSealCountsTheBatchesThatItLacks(t *testing.T) {
 		l.count(1, 4)
 		l.stop(everyone...)
 		if s := l.seal(1, map[int]int{3: 3}, nil); s.Executed != 1 || s.Lacks != 3 {
-			t.Errorf("seal reported %+v, want batch 1, and 3 that it lacks", s)
+			t.Errorf("seal reported %+v, want Executed = 1 and Lacks = 3", s)
 		}
 	})
 }

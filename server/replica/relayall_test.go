@@ -27,7 +27,7 @@ func TestASingleCallReachesThePrimaryThroughTheOthersAfterARevocation(t *testing
 			return !isRelay || to != 0 || in.From != 1
 		})
 		if _, err := alice.submit(alice.sign("alice", 1, request.KindOperation, []byte("put a b"))); err != nil {
-			t.Errorf("%v:%s", err, l)
+			t.Errorf("the request failed with %v:%s", err, l)
 		}
 		if info := l.info(1); info.View != 0 || info.Status != message.Normal {
 			t.Errorf("replica 1 has left view 0:%s", l)

@@ -66,8 +66,8 @@ func TestAReleasedClusterWithKeysGoesOn(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) { testKeyedCluster(t, sample) })
 }
 
-// The replicas replay proposals, approvals and a withdrawal under version 1 of the rules. One of
-// them was stopped in order, and starts from its record of effects instead.
+// The replicas replay proposals, approvals and a withdrawal under version 1 of the rules. One replica was stopped
+// gracefully, and starts from its record of effects instead.
 func TestAClusterOfRulesVersion1GoesOn(t *testing.T) {
 	t.Parallel()
 	sample := keyedSample{archive: "version1.tgz", checkpoint: 92, receipts: []sampleReceipt{
@@ -77,7 +77,7 @@ func TestAClusterOfRulesVersion1GoesOn(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) { testKeyedCluster(t, sample) })
 }
 
-// The replicas also replay the retirement of a client id, whose mark is in the backup.
+// The replicas also replay the retirement of a client id, which the backup also records.
 func TestAClusterOfRulesVersion2GoesOn(t *testing.T) {
 	t.Parallel()
 	sample := keyedSample{archive: "version2.tgz", checkpoint: 92, retired: "alice/old", receipts: []sampleReceipt{
@@ -262,7 +262,7 @@ func (c *keyedCluster) checkAnswers(receipts []*pbftv1.Receipt) {
 				ask := &pbftv1.GetReceiptRequest{Client: old.GetClient(), Number: old.GetNumber()}
 				answer, err := pbftv1.NewReceiptServiceClient(conn).GetReceipt(c.t.Context(), ask)
 				if got := answer.GetReceipt().GetResult(); err == nil && string(got) != string(old.GetResult()) {
-					return fmt.Errorf("replica %d answers %q, the release answered %q", i, got, old.GetResult())
+					return fmt.Errorf("replica %d answers %q, but the release answered %q", i, got, old.GetResult())
 				}
 				return err
 			})
@@ -270,7 +270,7 @@ func (c *keyedCluster) checkAnswers(receipts []*pbftv1.Receipt) {
 	}
 }
 
-// submit orders an operation of alice, whose grant is in the replayed part of the log.
+// submit submits an operation as alice, whose grant is in the replayed part of the log.
 func (c *keyedCluster) submit(number uint64, op, want string) {
 	c.t.Helper()
 	id := c.current.ClusterID
@@ -289,7 +289,7 @@ func (c *keyedCluster) submit(number uint64, op, want string) {
 	})
 }
 
-// verifyBackup reads the backup to its end, which proves it by the replicas' signatures.
+// verifyBackup reads the backup to its end, which verifies it against the replicas' signatures.
 func (c *keyedCluster) verifyBackup(checkpoint uint64) {
 	f, err := os.Open(filepath.Join(c.dir, "backup.pbft"))
 	c.must(err)

@@ -59,7 +59,7 @@ func TestDataOfReleasedVersionsOpens(t *testing.T) {
 			for op, want := range r.answers { //maporder: reads
 				number++
 				if got := order(t, c, int(number%4), "text", number, op); got != want {
-					t.Errorf("%s: %q, want %q", op, got, want)
+					t.Errorf("%s: got %q, want %q", op, got, want)
 				}
 			}
 			for i := range 4 {
@@ -68,7 +68,7 @@ func TestDataOfReleasedVersionsOpens(t *testing.T) {
 				})
 			}
 			if got := order(t, c, 0, "0", 0, r.first); got != "OK" {
-				t.Errorf("repeating a request that the old release answered: %q", got)
+				t.Errorf("repeating a request that the old release answered gave %q, want OK", got)
 			}
 		})
 	}
@@ -92,7 +92,8 @@ func TestDumpsAreThoseOfTheReleasesThatWroteTheData(t *testing.T) {
 		sum := sha256.New()
 		if missing, err := replica.Dump(dir, sum); err != nil || len(missing) > 0 ||
 			fmt.Sprintf("%x", sum.Sum(nil)) != c.dump {
-			t.Errorf("%s, replica %s: dump %x without %v, %v", c.archive, c.replica, sum.Sum(nil), missing, err)
+			t.Errorf("%s, replica %s: the dump differs: hash %x, missing %v, error %v",
+				c.archive, c.replica, sum.Sum(nil), missing, err)
 		}
 	}
 }
@@ -123,7 +124,7 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 			}
 			err = replica.Check(dir, io.Discard)
 			if err == nil || !strings.Contains(err.Error(), name+" is damaged: ") {
-				t.Errorf("%s: %v", filepath.Base(name), err)
+				t.Errorf("%s: Check returned %v, want an error that names the file", filepath.Base(name), err)
 			}
 			if err != nil &&
 				strings.Count(err.Error(), "the replica continues without")+strings.Count(err.Error(), "replace the disk") != 1 {
@@ -134,7 +135,7 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 			history++
 			next := nextEpoch(t, lines, released[0].config+"epoch: 1\n")
 			if _, err := replica.Seal(replica.SealOptions{Dir: dir, Config: next, Index: 0, KeyFile: files[0]}); err != nil {
-				t.Errorf("%s of the history is damaged: %v", filepath.Base(name), err)
+				t.Errorf("cannot seal while the history file %s is damaged: %v", filepath.Base(name), err)
 			}
 		}
 		if err := os.WriteFile(name, whole, 0o600); err != nil {
@@ -142,7 +143,7 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 		}
 	}
 	if history == 0 || history == len(tables) {
-		t.Errorf("%d of %d files belong to the history", history, len(tables))
+		t.Errorf("%d of %d files belong to the history, want some but not all", history, len(tables))
 	}
 }
 
@@ -154,7 +155,7 @@ func TestAReplicaWithADamagedStateRejoinsAtItsFirstStart(t *testing.T) {
 	damageState(t, dir, "2")
 	c := replicatest.StartOn(t, dir, 4, released[0].config)
 	if got := order(t, c, 2, "text", 100, "get city"); got != "Basel" {
-		t.Errorf("get city: %q", got)
+		t.Errorf("get city returned %q, want Basel", got)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "2", "damaged")); err != nil {
 		t.Errorf("nothing was set aside: %v", err)
@@ -172,7 +173,7 @@ func TestAClusterWhoseDisksAreAllDamagedDoesNotStartEmpty(t *testing.T) {
 			c.Restart(i)
 		}
 		for i := range 4 {
-			until(t, "it says that too many lost their data", func() bool {
+			until(t, "the replica reports that too many replicas lost their data", func() bool {
 				return strings.Contains(c.Status(i).GetStatusReason(), "replicas lost their data")
 			})
 		}

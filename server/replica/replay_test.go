@@ -17,7 +17,7 @@ func (l *epochLab) logFile(i int, name string) string {
 }
 
 // The certified state repairs the first answer that changed, but the same program would go on to change the later ones.
-// Repeated on one replica after another, that would rewrite them across the whole cluster.
+// If that happened on one replica after another, those answers would change across the whole cluster.
 func TestAFetchedStateMustCoverAllEarlierAnswers(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
@@ -27,7 +27,7 @@ func TestAFetchedStateMustCoverAllEarlierAnswers(t *testing.T) {
 		l.start(3)
 		time.Sleep(5 * time.Second)
 		if l.replicas[3].Backend().Accepts() == nil {
-			t.Fatalf("replica 3 has executed batches 5 and 6 with another program, and serves:%s", l)
+			t.Fatalf("replica 3 has executed batches 5 and 6 with another program, but accepts requests:%s", l)
 		}
 		l.count(6, 8)
 		l.await("replica 3 serves", func() bool { return l.replicas[3].Backend().Ready() == nil })
@@ -62,7 +62,7 @@ func TestWhatWasSavedForOtherBatchesIsIgnored(t *testing.T) {
 		l.count(1, 2)
 		l.stop(everyone...)
 
-		l.file.DataDir = data // Seal believes the log rather than the answers to other batches.
+		l.file.DataDir = data // Seal trusts the log, and ignores answers that belong to other batches.
 		other := l.logFile(0, "answers.0")
 		l.file.DataDir = old
 		if b, err := os.ReadFile(l.logFile(0, "answers.0")); err != nil || os.WriteFile(other, b, 0o600) != nil {
@@ -124,7 +124,7 @@ func TestAReplayThatContradictsAVoteRecordsNoAnswers(t *testing.T) {
 			t.Error("the replica ended without an error")
 		}
 		if b, err := os.ReadFile(answers); err != nil || len(b) > 0 {
-			t.Errorf("the wrong program left %d bytes of answers, %v", len(b), err)
+			t.Errorf("the wrong program left %d bytes of answers (error %v), want none", len(b), err)
 		}
 	})
 }

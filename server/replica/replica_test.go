@@ -186,14 +186,14 @@ func TestRetransmissionIsAnsweredAgainNotExecutedAgain(t *testing.T) {
 	post(t, c.URL(0, "/request"), oldRequest(l, id, 2, "same"))
 	l.wait(t, id, 2, "same", 4)
 	if code, m := post(t, c.URL(0, "/request"), oldRequest(l, id, 3, "other")); code != 409 {
-		t.Fatalf("different data under the same id: %d %v", code, m)
+		t.Fatalf("different data under the same id gave %d %v, want 409", code, m)
 	}
 	code, m := post(t, c.URL(2, "/request"), `{"id":[5,1],"data":"same"}`)
 	if code != 200 || m["status"] != "OK" || m["seq"] != 1.0 || m["result"] != "0" {
-		t.Fatalf("without a URL: %d %v", code, m)
+		t.Fatalf("a retransmission without a URL gave %d %v, want the original result", code, m)
 	}
 	if d := c.Dump(1); len(d) != 1 {
-		t.Fatalf("executed %d times", len(d))
+		t.Fatalf("the request was executed %d times, want once", len(d))
 	}
 }
 
@@ -229,7 +229,7 @@ func TestCheckpointsAreEqualAndDropTheLog(t *testing.T) {
 			a, b := c.Status(0).GetCheckpoint(), c.Status(i).GetCheckpoint()
 			if !bytes.Equal(a.GetDigest(), b.GetDigest()) || !bytes.Equal(a.GetAppRoot(), b.GetAppRoot()) ||
 				len(b.GetAppRoot()) != 32 {
-				t.Fatalf("checkpoints of replicas 0 and %d: %v, %v", i, a, b)
+				t.Fatalf("the checkpoints of replicas 0 and %d differ: %v and %v", i, a, b)
 			}
 		}
 	})
@@ -259,7 +259,7 @@ func TestNoQuorumIs503AndTheReplicaSaysWhy(t *testing.T) {
 			b, _ := io.ReadAll(resp.Body)
 			_ = resp.Body.Close()
 			if resp.StatusCode == 503 && !strings.Contains(string(b), "reaches 2 of 4 replicas") {
-				t.Fatalf("readyz: %s", b)
+				t.Fatalf("/readyz says %s, want it to report 2 of 4 replicas", b)
 			}
 			return resp.StatusCode == 503
 		})
@@ -276,7 +276,7 @@ func until(t *testing.T, what string, f func() bool) {
 	end := time.Now().Add(limit)
 	for pause := 5 * time.Millisecond; !f(); pause = min(2*pause, 100*time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", limit, what)
+			t.Fatalf("timed out after %v waiting for this condition: %s", limit, what)
 		}
 		time.Sleep(pause)
 	}
@@ -290,7 +290,7 @@ func learnerFor(t *testing.T, c *replicatest.Cluster, i int) {
 		pbftv1.ReplicaStatus_REPLICA_STATUS_LEARNER} {
 		c.StopReplica(i)
 		c.Restart(i)
-		until(t, fmt.Sprintf("replica %d has %s", i, want), func() bool { return c.Status(i).GetStatus() == want })
+		until(t, fmt.Sprintf("replica %d is in %s", i, want), func() bool { return c.Status(i).GetStatus() == want })
 	}
 }
 
@@ -304,7 +304,8 @@ func TestReplicaThatLostItsMemoryStaysSilentAndSaysSo(t *testing.T) {
 		until(t, "replica 3 has executed 3 batches", func() bool { return c.Status(3).GetLastExecuted() >= 3 })
 		learnerFor(t, c, 3)
 		if s := c.Status(3); !strings.Contains(s.GetStatusReason(), "vote") {
-			t.Fatalf("status %s: %s", s.GetStatus(), s.GetStatusReason())
+			t.Fatalf("the status is %s with the reason %s, want a reason that mentions its vote",
+				s.GetStatus(), s.GetStatusReason())
 		}
 		resp, err := web.Get(c.URL(3, "/readyz")) //nolint:noctx // bounded by the server
 		if err != nil {
@@ -313,14 +314,14 @@ func TestReplicaThatLostItsMemoryStaysSilentAndSaysSo(t *testing.T) {
 		b, _ := io.ReadAll(resp.Body)
 		_ = resp.Body.Close()
 		if resp.StatusCode != 503 || !strings.Contains(string(b), "learner") {
-			t.Fatalf("readyz: %d %s", resp.StatusCode, b)
+			t.Fatalf("/readyz returned %d %s, want 503 because the replica is a learner", resp.StatusCode, b)
 		}
 		if code, m := post(t, c.URL(0, "/request"), `{"id":[1,9],"data":"after"}`); code != 200 {
 			t.Fatal(code, m)
 		}
 		until(t, "replica 3 follows", func() bool { return c.Status(3).GetLastExecuted() >= 4 })
 		if code, m := post(t, c.URL(3, "/request"), `{"id":[1,10],"data":"x"}`); code != 503 {
-			t.Fatalf("a learner admits a request: %d %v", code, m)
+			t.Fatalf("a request to a learner gave %d %v, want 503", code, m)
 		}
 	})
 }
@@ -334,7 +335,7 @@ func TestReadinessCountsOnlyVoters(t *testing.T) {
 			t.Fatal(code, m)
 		}
 		for _, i := range []int{2, 3} {
-			until(t, "it has voted", func() bool { return c.Status(i).GetLastExecuted() >= 1 })
+			until(t, "the replica has voted", func() bool { return c.Status(i).GetLastExecuted() >= 1 })
 		}
 		c.StopReplica(2)
 		c.StopReplica(3)
@@ -379,7 +380,7 @@ func TestAReplicaBeyondTheLogFetchesTheState(t *testing.T) {
 		for n := range 4 {
 			put(40 + n)
 		}
-		until(t, "replica 3 digests what the others digest", func() bool {
+		until(t, "replica 3 has the same checkpoint as the others", func() bool {
 			a, b := c.Status(0).GetCheckpoint(), c.Status(3).GetCheckpoint()
 			return a.GetN() >= 44 && a.GetN() == b.GetN() && len(b.GetAppRoot()) > 0 &&
 				string(a.GetAppRoot()) == string(b.GetAppRoot()) && string(a.GetClientsRoot()) == string(b.GetClientsRoot())
@@ -389,7 +390,8 @@ func TestAReplicaBeyondTheLogFetchesTheState(t *testing.T) {
 		}
 		d, err := pbftv1.NewAdminServiceClient(c.Conn(3)).Dump(t.Context(), &pbftv1.DumpRequest{From: 1})
 		if err != nil || d.GetBegin() < 2 || d.GetBegin() != d.GetFirst() || d.GetEnd() < 45 {
-			t.Fatalf("its dump has batches %d up to %d, and begins with %d: %v", d.GetBegin(), d.GetEnd(), d.GetFirst(), err)
+			t.Fatalf("the dump has the wrong range: batches %d to %d, history from %d, error %v",
+				d.GetBegin(), d.GetEnd(), d.GetFirst(), err)
 		}
 	})
 }
@@ -411,7 +413,7 @@ func TestComplaintIsCounted(t *testing.T) {
 			t.Fatal(code, m)
 		}
 		if got := c.Status(1).GetComplaints(); got != 1 {
-			t.Fatalf("%d complaints counted", got)
+			t.Fatalf("%d complaints were counted, want 1", got)
 		}
 	})
 }
@@ -430,10 +432,10 @@ func TestIndexOutOfRangeAndPortInUseAreNamed(t *testing.T) {
 	}
 	if _, err := replica.New(replica.Options{Config: cfg, Index: 1}); err == nil ||
 		!strings.Contains(err.Error(), "index 1 is out of range") {
-		t.Fatalf("error %v", err)
+		t.Fatalf("got error %v, want one about the index", err)
 	}
 	if _, err := replica.New(replica.Options{Config: cfg}); err == nil ||
 		!strings.Contains(err.Error(), ln.Addr().String()) {
-		t.Fatalf("error %v", err)
+		t.Fatalf("got error %v, want one that names the address in use", err)
 	}
 }

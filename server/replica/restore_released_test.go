@@ -28,7 +28,8 @@ func TestAReleasedBackupIsRestored(t *testing.T) {
 		KeyFiles: map[int]string{1: files[0]}})
 	c.must(err)
 	if len(done.Differences) > 0 || done.Replicas[0].N <= keyedCheckpoint {
-		t.Errorf("restored at %d, with the differences %q", done.Replicas[0].N, done.Differences)
+		t.Errorf("restored at batch %d with the differences %q, want a batch after the backup and no differences",
+			done.Replicas[0].N, done.Differences)
 	}
 	c.must(replica.Check(done.Replicas[0].Dir, t.Output()))
 }

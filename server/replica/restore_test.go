@@ -119,7 +119,7 @@ func TestAnApplicationOfAProgramMovesToANewCluster(t *testing.T) {
 			if _, err := replica.Restore(replica.RestoreOptions{Backup: bytes.NewReader(file), From: old.config,
 				Config: parse(test.settings), KeyFiles: map[int]string{0: ""}}); err == nil ||
 				!strings.Contains(err.Error(), test.want) {
-				t.Errorf("%q: %v, want %q", test.settings, err, test.want)
+				t.Errorf("%q: got error %v, want one that contains %q", test.settings, err, test.want)
 			}
 		}
 		next := parse(settings)
@@ -131,7 +131,7 @@ func TestAnApplicationOfAProgramMovesToANewCluster(t *testing.T) {
 		var report bytes.Buffer
 		if err := replica.Check(done.Replicas[0].Dir, &report); err != nil ||
 			!strings.HasSuffix(report.String(), "log: none yet, epoch 1 begins with this state\n") {
-			t.Errorf("a check of the new directory: %v, %s", err, &report)
+			t.Errorf("Check of the new directory returned %v and printed %s, want a state without a log", err, &report)
 		}
 		next.Sealed = []string{done.Replicas[0].Vote}
 		if got := startAlone(t, next).submit(t, 3); got != "4" {
@@ -164,7 +164,7 @@ func TestAReplicaServesFewBackupsAtATime(t *testing.T) {
 		if _, err := service.PrepareBackup(ctx, &pbftv1.PrepareBackupRequest{}); err != nil {
 			t.Fatal(err)
 		}
-		until(t, "a third one is refused", func() bool {
+		until(t, "a third backup is refused", func() bool {
 			err := read()
 			return err != nil && strings.Contains(err.Error(), "replica 0 is already sending 2 backups: ask another replica")
 		})

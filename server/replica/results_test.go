@@ -55,7 +55,7 @@ type vectorRun struct {
 	file   *config.Config
 	params message.Params
 	engine *execution.Engine
-	number uint64 // number is that of the last request.
+	number uint64 // number is the number of the last request.
 	signer int    // signer is the index of the key that signs the requests.
 	client string // client is the client ID that the requests carry.
 	waitUS int64  // waitUS is the time waited so far, in addition to one microsecond per batch.
@@ -263,7 +263,7 @@ func (r *vectorRun) checkTheReplicaCanFollow(settings []byte) {
 	ofEngine, err := r.params.Settle(settings)
 	ofCore.Settle, ofEngine.Settle = nil, nil // Functions cannot be compared.
 	if err != nil || !reflect.DeepEqual(ofCore, ofEngine) {
-		r.t.Errorf("the core has %+v, the engine %+v, %v", ofCore, ofEngine, err)
+		r.t.Errorf("the core has %+v, but the engine has %+v (error %v)", ofCore, ofEngine, err)
 	}
 }
 

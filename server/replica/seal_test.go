@@ -37,7 +37,7 @@ func standing(t *testing.T) string {
 	r := released[0]
 	dir := unpack(t, filepath.Join("testdata", "released", r.archive))
 	c := replicatest.StartOn(t, dir, 4, r.config)
-	until(t, "all have executed the same", func() bool {
+	until(t, "all replicas have executed the same batches", func() bool {
 		n := c.Status(0).GetLastExecuted()
 		for i := range 4 {
 			if s := c.Status(i); s.GetLastExecuted() != n || s.GetLastCommitted() != n {
@@ -73,7 +73,7 @@ func TestReleasedDataGoesIntoAClusterWithKeys(t *testing.T) {
 					t.Fatal(err)
 				}
 				if got := fmt.Sprint(s.N, s.State); i > first && got != state {
-					t.Fatalf("replica %d seals %s, the others %s", i, got, state)
+					t.Fatalf("replica %d sealed %s, but the others sealed %s", i, got, state)
 				} else {
 					state = got
 				}
@@ -86,11 +86,11 @@ func TestReleasedDataGoesIntoAClusterWithKeys(t *testing.T) {
 			for op, want := range r.answers { //maporder: reads
 				number++
 				if got := order(t, c, 0, fmt.Sprint("epoch", epoch), number, op); got != want {
-					t.Errorf("epoch %d: %s: %q, want %q", epoch, op, got, want)
+					t.Errorf("epoch %d: %s: got %q, want %q", epoch, op, got, want)
 				}
 			}
 			if got := order(t, c, 1, "0", 0, "put key0 0"); got != "OK" {
-				t.Errorf("repeating a request that was answered in epoch 0: %q", got)
+				t.Errorf("repeating a request that was answered in epoch 0 gave %q, want OK", got)
 			}
 			for i := first; i < 4; i++ {
 				until(t, fmt.Sprintf("replica %d has the whole history", i), func() bool {
@@ -138,7 +138,7 @@ func TestOneReplicaWithTheSealedStateIsEnough(t *testing.T) {
 		for op, want := range r.answers { //maporder: reads
 			number++
 			if got := order(t, c, 0, "reader", number, op); got != want {
-				t.Errorf("%s: %q, want %q", op, got, want)
+				t.Errorf("%s: got %q, want %q", op, got, want)
 			}
 		}
 	})
@@ -172,7 +172,7 @@ func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 		}
 		if _, err := seal(0, next); err == nil ||
 			!strings.Contains(err.Error(), "already exists: give the next epoch a data_dir of its own") {
-			t.Errorf("sealed twice: %v", err)
+			t.Errorf("sealing twice returned %v, want an error that the directory already exists", err)
 		}
 		// This configuration has a different first checkpoint.
 		later := nextEpoch(t, lines, strings.Replace(r.config, "ckpt_interval: 8", "ckpt_interval: 64", 1)+"epoch: 1\n")
@@ -196,7 +196,7 @@ func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 				Config: next, Index: 0, KeyFile: files[0], PublicListener: testport.Listen(t), PeerListener: testport.Listen(t),
 			})
 			if err == nil || !strings.Contains(err.Error(), test.want) {
-				t.Errorf("%d votes: %v, want %q", len(test.sealed), err, test.want)
+				t.Errorf("%d votes: got error %v, want one that contains %q", len(test.sealed), err, test.want)
 			}
 		}
 		for _, test := range []struct{ extra, want string }{
@@ -206,12 +206,12 @@ func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 		} {
 			if _, err := seal(0, nextEpoch(t, lines, r.config+test.extra)); err == nil ||
 				!strings.Contains(err.Error(), test.want) {
-				t.Errorf("%q: %v, want %q", test.extra, err, test.want)
+				t.Errorf("%q: got error %v, want one that contains %q", test.extra, err, test.want)
 			}
 		}
 		if _, err := seal(0, nextEpoch(t, lines, "epoch: 1\n")); err == nil ||
 			!strings.Contains(err.Error(), "keep this one, add the line \"cluster_id: ") {
-			t.Errorf("another cluster: %v", err)
+			t.Errorf("sealing for another cluster returned %v, want advice to set cluster_id", err)
 		}
 		if _, err := os.Stat(filepath.Join(dir, "0", "log")); err != nil {
 			t.Errorf("the old directory has changed: %v", err)

@@ -130,13 +130,13 @@ func TestAStateThatLostItsLastSavesIsFound(t *testing.T) {
 		says  string // what Check prints if it succeeds
 		lacks bool   // the log does not connect to the surviving state
 	}{
-		"whole":                     {kept{}, 8, "low watermark 8", false},
-		"the last save":             {kept{}, 4, "", true},
-		"all saves":                 {kept{}, 0, "", true},
-		"the log still leads there": {kept{batches: true}, 4, "lost the state that was saved after batch 8", false},
-		"the log was not told":      {kept{untold: true}, 4, "low watermark 8", false},
+		"nothing is lost":           {kept{}, 8, "low watermark 8", false},
+		"the last save is lost":     {kept{}, 4, "", true},
+		"all saves are lost":        {kept{}, 0, "", true},
+		"the log has the batches":   {kept{batches: true}, 4, "lost the state that was saved after batch 8", false},
+		"the log records no saves":  {kept{untold: true}, 4, "low watermark 8", false},
 		"another state is fetched":  {kept{behind: 40}, 8, "low watermark 40", false},
-		"and the replica's own state lost a save": {kept{behind: 40}, 4, "", true},
+		"a save is lost in a fetch": {kept{behind: 40}, 4, "", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -148,7 +148,7 @@ func TestAStateThatLostItsLastSavesIsFound(t *testing.T) {
 			err := Check(s.dir, &out)
 			if !strings.Contains(out.String(), fmt.Sprintf("state: after batch %d,", tt.back)) ||
 				!strings.Contains(out.String(), tt.says) {
-				t.Errorf("check prints\n%s", &out)
+				t.Errorf("Check printed the wrong state or position:\n%s", &out)
 			}
 			s.judge(t, "check", err, tt.lacks, tt.back)
 
@@ -167,7 +167,7 @@ func (s *saves) judge(t *testing.T, who string, err error, want bool, back uint6
 	case !want && err != nil:
 		t.Errorf("%s: %v", who, err)
 	case want && err == nil:
-		t.Errorf("%s finds nothing", who)
+		t.Errorf("%s succeeded, want an error about the lost save", who)
 	case want:
 		for _, part := range []string{s.dir, fmt.Sprintf("after batch %d was saved", lastSave),
 			fmt.Sprintf("only reach batch %d", back), "replace the disk"} {
@@ -232,7 +232,7 @@ func (s *saves) change(t *testing.T) {
 		value[len(value)-1] ^= 1
 		return save.Put(bytes.Clone(key), value)
 	}); err != nil || changed == 0 {
-		t.Fatalf("%d entries changed, %v", changed, err)
+		t.Fatalf("changed %d entries with error %v, want one entry and no error", changed, err)
 	}
 	if err := errors.Join(save.Commit(), db.Close()); err != nil {
 		t.Fatal(err)

@@ -187,7 +187,7 @@ func TestSealRaisesVersionsAndNeverLowersThem(t *testing.T) {
 		l := newEpochLab(t, shortEpochs+"app_version: 1\n")
 		l.startJournals(l.file, 2, 0, 1, 2, 3)
 		l.wantJournal("1")
-		l.await("all have executed the request", func() bool {
+		l.await("all replicas have executed the request", func() bool {
 			n := l.info(0).LastExecuted
 			return l.info(1).LastExecuted == n && l.info(2).LastExecuted == n && l.info(3).LastExecuted == n
 		})

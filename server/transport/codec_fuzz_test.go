@@ -36,7 +36,7 @@ func FuzzHotMessages(f *testing.F) {
 			t.Fatalf("sent\n%v\nthe generated code reads\n%v", want, &w)
 		}
 		if n := proto.Size(want); n != len(b) {
-			t.Fatalf("%d bytes, the generated code writes %d", len(b), n)
+			t.Fatalf("the frame has %d bytes, but the generated code writes %d", len(b), n)
 		}
 	})
 }
@@ -57,7 +57,7 @@ func FuzzHello(f *testing.F) {
 			return
 		}
 		if p, err := tr.checkCaller(h); err == nil && (p == nil || p.index == tr.self) {
-			t.Error("a caller is this replica itself")
+			t.Error("checkCaller accepted a caller that is not one of this replica's peers")
 		} else if err == nil {
 			_ = tr.checkConfig(tr.epoch.Load(), h, p.index)
 		}

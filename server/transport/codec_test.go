@@ -49,7 +49,7 @@ func decodeAll(t *testing.T, b []byte) []message.Message {
 	d, refused := testDecoder()
 	msgs, err := d.frame(b)
 	if err != nil || len(*refused) > 0 {
-		t.Fatalf("error %v, refused %v", err, *refused)
+		t.Fatalf("got error %v and refusals %v, want neither", err, *refused)
 	}
 	return msgs
 }
@@ -60,20 +60,20 @@ func TestRelaysAreDroppedUnreadInAPause(t *testing.T) {
 	count := func() int {
 		msgs, err := d.frame(b)
 		if err != nil || len(*refused) > 0 {
-			t.Fatalf("error %v, refused %v", err, *refused)
+			t.Fatalf("got error %v and refusals %v, want neither", err, *refused)
 		}
 		return len(msgs)
 	}
 	if n := count(); n != 2 {
-		t.Errorf("%d messages of 2 before", n)
+		t.Errorf("got %d messages before the pause, want 2", n)
 	}
 	d.relays.Store(time.Now().Add(time.Hour).UnixNano())
 	if n := count(); n != 1 {
-		t.Errorf("%d messages, want the vote alone", n)
+		t.Errorf("got %d messages during the pause, want only the vote", n)
 	}
 	d.relays.Store(time.Now().Add(-time.Millisecond).UnixNano())
 	if n := count(); n != 2 {
-		t.Errorf("%d messages of 2 after", n)
+		t.Errorf("got %d messages after the pause, want 2", n)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestGeneratedCodeUnderstandsFrames(t *testing.T) {
 			t.Errorf("%T: the generated code writes different bytes (error: %v)", m, err)
 		}
 		if !proto.Equal(&w, wholeFrame(testEpoch, m)) {
-			t.Errorf("%T: sent %+v, the generated code reads %v", m, m, &w)
+			t.Errorf("%T: sent %+v, but the generated code reads %v", m, m, &w)
 		}
 	}
 }
@@ -144,7 +144,7 @@ func TestUnusualEncodingsAreUnderstood(t *testing.T) {
 		"unknown fields of a message": inFrame(epoch, inMessage(unknownKind, field, unknownKind)),
 	} {
 		if got := decodeAll(t, b); len(got) != 1 || !reflect.DeepEqual(got[0], vote) {
-			t.Errorf("%s: got %+v", name, got)
+			t.Errorf("%s: got %+v, want only the vote", name, got)
 		}
 	}
 }
@@ -157,7 +157,7 @@ func TestPingAndPongAreNotDeliveredAsMessages(t *testing.T) {
 	urgent := appendNonce(appendNonce(nil, kindPing, 1), kindPong, math.MaxUint64)
 	msgs, err := d.frame(bytes.Join(partsOf(testEpoch, urgent), nil))
 	if err != nil || len(msgs) > 0 || len(*refused) > 0 {
-		t.Fatalf("messages %v, error %v, refused %v", msgs, err, *refused)
+		t.Fatalf("got messages %v, error %v and refusals %v, want none", msgs, err, *refused)
 	}
 	if want := []string{"ping 1", "pong 18446744073709551615"}; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -188,7 +188,7 @@ func TestSmallBodyDoesNotKeepALargeFrame(t *testing.T) {
 		at := bytes.Index(frame, body)
 		frame[at]++
 		if shared := body[0] != before; shared != (i == 1) {
-			t.Errorf("body of %d bytes: part of the frame is %v", len(body), shared)
+			t.Errorf("body of %d bytes: aliasing the frame is %v, want true only for the large body", len(body), shared)
 		}
 		frame[at]--
 	}
@@ -200,7 +200,7 @@ func TestSizesAreUpperBounds(t *testing.T) {
 	for _, m := range append(everyMessage(), largestMessages()...) {
 		_, size := encode(m)
 		if got, most := len(frameOf(0, m)), size+frameRoom; got > most {
-			t.Errorf("%T: %d bytes, counted as %d", m, got, most)
+			t.Errorf("%T takes %d bytes, but is counted as only %d", m, got, most)
 		}
 	}
 }

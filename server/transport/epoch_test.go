@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// nextEpoch returns the proof that the epoch after the first one began.
+// nextEpoch returns the proof that the epoch after testEpoch has begun.
 func nextEpoch() *message.EpochStart {
 	v := testVerifier()
 	m := &message.EpochStart{Epoch: message.Epoch{Number: testEpoch + 1, Boundary: 128, Config: v.Config}}
@@ -40,7 +40,7 @@ func TestAReplicaThatLeavesHandsItsProofOver(t *testing.T) {
 	for _, n := range []*node{nodes[0], nodes[2]} { // The leaving replica dials one, and is dialled by the other.
 		proof := <-n.epochs
 		if leaving.HandedOver() {
-			t.Fatal("handed over before f+1 replicas have followed")
+			t.Fatal("HandedOver is true before f+1 replicas have followed")
 		}
 		if err := n.SetEpoch(proof); err != nil {
 			t.Fatal(err)

@@ -32,20 +32,20 @@ func FuzzDecodeFrame(f *testing.F) {
 		if proto.Unmarshal(b, &w) == nil {
 			want := votesOfGenerated(w.GetFrame())
 			if !contains(want, got) || len(*refused) == 0 && len(got) != len(want) {
-				t.Errorf("%x: votes %v, by the generated code %v, refused %v", b, got, want, *refused)
+				t.Errorf("%x: got the votes %v, but the generated code finds %v (refused: %v)", b, got, want, *refused)
 			}
 		} else if len(msgs) > 0 && len(*refused) == 0 {
 			t.Errorf("%x: accepted, although the generated code refuses it", b)
 		}
 		if len(*refused) == 0 {
 			if same := decodeAll(t, rewritten(t, b)); !reflect.DeepEqual(same, msgs) {
-				t.Errorf("%x: read %+v, by the generated code %+v", b, msgs, same)
+				t.Errorf("%x: decoded %+v, but the generated code reads %+v", b, msgs, same)
 			}
 		}
 		msgs = delivered(msgs)
 		if again := decodeAll(t, frameOf(testEpoch, msgs...)); len(again) != len(msgs) ||
 			!reflect.DeepEqual(votesOf(again), got) {
-			t.Errorf("%x: %d messages, after encoding %d", b, len(msgs), len(again))
+			t.Errorf("%x: re-encoding changed the messages: %d before, %d after", b, len(msgs), len(again))
 		}
 	})
 }

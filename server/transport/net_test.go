@@ -73,7 +73,7 @@ func (n *node) next(t *testing.T, pending *[]message.Message, from message.Repli
 	for len(*pending) == 0 {
 		r := <-n.frames
 		if r.from != from {
-			t.Fatalf("message of replica %d, want one of %d", r.from, from)
+			t.Fatalf("got a message from replica %d, want one from replica %d", r.from, from)
 		}
 		*pending = r.msgs
 	}

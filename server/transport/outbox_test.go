@@ -38,7 +38,7 @@ func TestOutboxKeepsOrderAcrossClasses(t *testing.T) {
 		}
 	}
 	if len(taken) != 1000 || o.queued() != 0 {
-		t.Errorf("%d taken, %d bytes left", len(taken), o.queued())
+		t.Errorf("took %d messages and left %d bytes, want 1000 and 0", len(taken), o.queued())
 	}
 }
 
@@ -51,11 +51,11 @@ func TestFullClassDropsItsOldestMessages(t *testing.T) {
 		o.put(&message.Prepare{N: i}, size)
 	}
 	if dropped.Load() != 12 || o.queued() != maxQueued[control]+10 {
-		t.Errorf("%d dropped, %d bytes left", dropped.Load(), o.queued())
+		t.Errorf("dropped %d messages and kept %d bytes, want 12 dropped and a full queue", dropped.Load(), o.queued())
 	}
 	_, taken := o.take(nil)
 	if got := numbers(taken); got[0] != 99 || got[1] != 12 {
-		t.Errorf("the remaining messages are %v", got)
+		t.Errorf("the remaining messages are %v, want 99 and then 12 onwards", got)
 	}
 }
 
@@ -83,11 +83,11 @@ func TestUrgentFieldsComeFirstAndAreBounded(t *testing.T) {
 	}
 	urgent, taken := o.take(nil)
 	if string(urgent) != strings.Repeat("pong", maxUrgent/4) || len(taken) != 1 {
-		t.Errorf("%d bytes urgent, %d messages", len(urgent), len(taken))
+		t.Errorf("took %d urgent bytes and %d messages, want maxUrgent bytes and 1 message", len(urgent), len(taken))
 	}
 	urgent, taken = o.take(nil)
 	if len(urgent)+len(taken) > 0 {
-		t.Errorf("%q, %d messages are left", urgent, len(taken))
+		t.Errorf("%q and %d messages are left, want nothing", urgent, len(taken))
 	}
 }
 
@@ -101,7 +101,7 @@ func TestOutboxReusesItsMemory(t *testing.T) {
 		_, buf = o.take(buf)
 	})
 	if n != 0 || cap(o.queues[control].entries) > 16 {
-		t.Errorf("%v allocations, room for %d", n, cap(o.queues[control].entries))
+		t.Errorf("got %v allocations and a capacity of %d, want 0 and at most 16", n, cap(o.queues[control].entries))
 	}
 }
 
@@ -117,15 +117,15 @@ func TestLogLinesAreLimited(t *testing.T) {
 		return lines, hidden
 	}
 	if lines, _ := allowed(100); lines != logBurst {
-		t.Errorf("%d lines at once", lines)
+		t.Errorf("%d lines were allowed at once, want logBurst", lines)
 	}
 	now = now.Add(logEvery)
 	if lines, hidden := allowed(100); lines != 1 || hidden != 100-logBurst {
-		t.Errorf("%d lines after a pause, %d reported as left out", lines, hidden)
+		t.Errorf("after a pause, %d lines were allowed and %d suppressed; want 1 and 100-logBurst", lines, hidden)
 	}
 	now = now.Add(time.Hour)
 	if lines, _ := allowed(100); lines != logBurst {
-		t.Errorf("%d lines after an hour", lines)
+		t.Errorf("%d lines were allowed after an hour, want logBurst", lines)
 	}
 }
 
@@ -134,7 +134,7 @@ func TestALinkThatDoesNotAnswerAPingIsDetected(t *testing.T) {
 		l := newLink(&peer{}, "", nil, nil)
 		l.ponged(1) // an unsolicited pong
 		if l.answers() {
-			t.Error("nobody answered")
+			t.Error("answers returned true, although the ping was never answered")
 		}
 		go l.close(errStopping)
 		if l.answers() {

@@ -61,7 +61,7 @@ func refusal(t *testing.T, frame []byte) *rejection {
 	d, refused := testDecoder()
 	msgs, err := d.frame(frame)
 	if err != nil || len(delivered(msgs)) > 0 || len(*refused) != 1 {
-		t.Fatalf("messages %v, error %v, refused %v", msgs, err, *refused)
+		t.Fatalf("got messages %v, error %v and refusals %v; want only one refusal", msgs, err, *refused)
 	}
 	return &rejection{reasonOf((*refused)[0]), (*refused)[0]}
 }
@@ -203,7 +203,7 @@ func TestMessagesAboveTheSizeOfTheirKindAreRefused(t *testing.T) {
 		frame := frameOfFields(field(protowire.Number(kind), make([]byte, limit+1)))
 		if r := refusal(t, frame); r.reason != TooLarge ||
 			!strings.Contains(r.err.Error(), fmt.Sprintf("the limit of %d", limit)) {
-			t.Errorf("kind %d: %v: %v", kind, r.reason, r.err)
+			t.Errorf("kind %d: got %v: %v; want too_large and the limit", kind, r.reason, r.err)
 		}
 	}
 	for _, m := range append(everyMessage(), largestMessages()...) {
@@ -215,7 +215,7 @@ func TestMessagesAboveTheSizeOfTheirKindAreRefused(t *testing.T) {
 		f := protobuf.Read(inner)
 		f.Next()
 		if kind, v, err := kindOf(f.Data()); err != nil || len(v) > maxSize(kind, testLimits) {
-			t.Errorf("%T of %d bytes is above the limit %d of its kind: %v", m, len(v), maxSize(kind, testLimits), err)
+			t.Errorf("%T of %d bytes exceeds the limit of %d for its kind: %v", m, len(v), maxSize(kind, testLimits), err)
 		}
 	}
 }
@@ -224,7 +224,7 @@ func TestGoodMessagesOfAFrameWithBadOnesAreDelivered(t *testing.T) {
 	d, refused := testDecoder()
 	msgs, err := d.frame(frameOf(testEpoch, &message.Prepare{N: 1}, &message.FetchReply{}, &message.Prepare{N: 2}))
 	if err != nil || len(msgs) != 2 || len(*refused) != 1 {
-		t.Errorf("messages %v, error %v, refused %v", msgs, err, *refused)
+		t.Errorf("got messages %v, error %v and refusals %v; want two messages and one refusal", msgs, err, *refused)
 	}
 }
 
@@ -251,7 +251,7 @@ func TestBrokenFramesEndTheStream(t *testing.T) {
 		msgs, err := d.frame(b)
 		wantStatus(t, err, codes.InvalidArgument, want)
 		if len(msgs) > 0 || len(*refused) != 1 {
-			t.Errorf("%s: messages %v, refused %v", name, msgs, *refused)
+			t.Errorf("%s: got messages %v and refusals %v, want only one refusal", name, msgs, *refused)
 		}
 	}
 }
@@ -263,7 +263,7 @@ func TestAFrameIsAbandonedWhenThePeerIsDisconnected(t *testing.T) {
 	d.refuse = func(error) error { calls++; return stop }
 	if _, err := d.frame(frameOf(testEpoch, &message.FetchReply{}, &message.FetchReply{})); !errors.Is(err, stop) ||
 		calls != 1 {
-		t.Errorf("error %v after %d refusals", err, calls)
+		t.Errorf("got error %v after %d refusals, want the ban after the first", err, calls)
 	}
 }
 
@@ -271,7 +271,7 @@ func TestEveryReasonHasAName(t *testing.T) {
 	seen := make(map[string]bool)
 	for r := range numReasons + 1 {
 		if r.String() == "" || seen[r.String()] {
-			t.Errorf("reason %d is called %q", r, r.String())
+			t.Errorf("reason %d has the name %q, which is empty or a duplicate", r, r.String())
 		}
 		seen[r.String()] = true
 	}
@@ -284,10 +284,10 @@ func TestTheCoreHearsThatAProposalWasInvalid(t *testing.T) {
 	d, refused := testDecoder()
 	msgs, err := d.frame(frame)
 	if err != nil || len(*refused) != 1 || len(msgs) != 1 {
-		t.Fatalf("messages %v, error %v, refused %v", msgs, err, *refused)
+		t.Fatalf("got messages %v, error %v and refusals %v; want one message and one refusal", msgs, err, *refused)
 	}
 	if p, ok := msgs[0].(*message.PrePrepare); !ok || p.View != 3 || p.Batch != nil {
-		t.Fatalf("%+v", msgs[0])
+		t.Fatalf("got %+v, want a pre-prepare for view 3 without a batch", msgs[0])
 	}
 }
 
@@ -298,7 +298,8 @@ func TestAFrameWithTooManyMessagesIsRefused(t *testing.T) {
 		d, refused := testDecoder()
 		msgs, err := d.frame(frameOf(testEpoch, slices.Repeat([]message.Message{status}, c.messages)...))
 		if (err != nil) != (c.taken == 0) || len(msgs) != c.taken || len(*refused) > 1 {
-			t.Errorf("%d messages: got %d, %v, refused %v", c.messages, len(msgs), err, *refused)
+			t.Errorf("a frame of %d messages unexpectedly gave %d messages, error %v and refusals %v",
+				c.messages, len(msgs), err, *refused)
 		}
 	}
 }

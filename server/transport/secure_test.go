@@ -47,7 +47,7 @@ func TestReplicasWithKeysTalkOverTLS(t *testing.T) {
 	nodes[2].Send(0, &message.Prepare{N: 7})
 	var pending []message.Message
 	if m := nodes[0].next(t, &pending, 2); m.(*message.Prepare).N != 7 {
-		t.Errorf("%+v", m)
+		t.Errorf("got %+v, want the Prepare for 7", m)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 		})
 		if err == nil { // In TLS 1.3, the client learns of a refusal only after completing its side of the handshake.
 			if _, err = c.Read(make([]byte, 1)); err == nil {
-				t.Errorf("%s: served", test.name)
+				t.Errorf("%s: the caller was served, want a refusal", test.name)
 			}
 			_ = c.Close()
 		}
@@ -118,7 +118,7 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 	}
 	plain := dialStranger(t, n.addr)
 	if _, err := plain.client.Connect(t.Context(), grpc.WaitForReady(false)); err == nil {
-		t.Error("plaintext is served")
+		t.Error("a plaintext caller was served, want a refusal")
 	}
 	n.log.await(t, "plaintext", "first record does not look like a TLS handshake")
 	if len(n.ups) > 0 || len(n.frames) > 0 {
@@ -144,7 +144,7 @@ func TestAReplicaCannotSpeakAsAnother(t *testing.T) {
 		call := s.open(false, frameWith(newHello(o, 0)))
 		if want == "" {
 			if _, err := readHello(call); err != nil {
-				t.Errorf("with its own index: %v", err)
+				t.Errorf("a replica that claimed its own index was refused: %v", err)
 			}
 			continue
 		}
@@ -210,7 +210,7 @@ func TestASlowCallerLearnsWhyItIsRefused(t *testing.T) {
 			_, err = c.Read(make([]byte, 1))
 		}
 		if err == nil || !strings.Contains(err.Error(), "remote error: tls: ") {
-			t.Errorf("%v, want the alert", err)
+			t.Errorf("got error %v, want a TLS alert", err)
 		}
 	})
 }

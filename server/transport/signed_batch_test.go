@@ -59,11 +59,11 @@ func TestAProposalWithOneBadSignatureIsInvalid(t *testing.T) {
 		}
 		msgs, err := d.frame(frameOf(testEpoch, m))
 		if err != nil || len(msgs) != 1 {
-			t.Fatalf("%s: %d messages, %v", test.name, len(msgs), err)
+			t.Fatalf("%s: got %d messages and error %v, want one message", test.name, len(msgs), err)
 		}
 		valid := msgs[0].(*message.PrePrepare).Batch != nil
 		if valid != (test.why == "") || !valid && (len(*refused) != 1 || !strings.Contains((*refused)[0].Error(), test.why)) {
-			t.Errorf("%s: valid %t, refused %v", test.name, valid, *refused)
+			t.Errorf("%s: wrong outcome: valid is %t, and the refusals are %v", test.name, valid, *refused)
 		}
 	}
 }
@@ -87,7 +87,8 @@ func TestABodyOfAnEarlierEpochNeedsNoSignatures(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, ok := msgs[0].(*message.Body); ok != (invalid == 1) || len(*refused) != invalid {
-			t.Errorf("epoch %d: %T, refused %v", epoch, msgs[0], *refused)
+			t.Errorf("epoch %d: got %T and refusals %v, want only a body from an earlier epoch to be accepted",
+				epoch, msgs[0], *refused)
 		}
 	}
 }

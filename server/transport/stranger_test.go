@@ -59,7 +59,7 @@ func TestStrangersAreRefusedByValue(t *testing.T) {
 			err := end(dialStranger(t, n.addr).open(bulk, frameWith(h)))
 			wantStatus(t, err, c.code, c.want)
 			if t.Failed() {
-				t.Fatalf("%s, bulk %v", name, bulk)
+				t.Fatalf("the failing case is %s, with bulk=%v", name, bulk)
 			}
 		}
 	}
@@ -68,7 +68,7 @@ func TestStrangersAreRefusedByValue(t *testing.T) {
 	}
 	if log := n.log.String(); !strings.Contains(log, "stranger on the peer port refused") ||
 		!strings.Contains(log, "remote=127.0.0.1:") {
-		t.Errorf("log: %s", log)
+		t.Errorf("the log does not report the refusal and the caller's address:\n%s", log)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestFirstFrameMustBeAHello(t *testing.T) {
 		wantStatus(t, end(dialStranger(t, n.addr).open(false, first)), codes.InvalidArgument, want)
 	}
 	if len(n.frames) > 0 {
-		t.Error("a message came before the hello")
+		t.Error("a message was delivered without a valid hello")
 	}
 }
 
@@ -125,7 +125,7 @@ func TestGarbageOnThePeerPortIsClosedAndLogged(t *testing.T) {
 	var pending []message.Message
 	nodes[0].next(t, &pending, 1)
 	if log := nodes[0].log.String(); !strings.Contains(log, "no replica introduced itself") {
-		t.Errorf("log: %s", log)
+		t.Errorf("the log does not report the closed connections:\n%s", log)
 	}
 }
 
@@ -144,7 +144,7 @@ func TestSecondConnectionIsRefusedWhileTheFirstLives(t *testing.T) {
 		nodes[1].Send(0, &message.Prepare{N: 7})
 		var pending []message.Message
 		if m := nodes[0].next(t, &pending, 1); m.(*message.Prepare).N != 7 || len(nodes[0].downs) > 0 {
-			t.Errorf("got %+v; %d links broke", m, len(nodes[0].downs))
+			t.Errorf("got %+v and %d broken links, want the Prepare for 7 and none", m, len(nodes[0].downs))
 		}
 	})
 }
@@ -160,7 +160,7 @@ func TestSecondConnectionReplacesOneThatDoesNotAnswer(t *testing.T) {
 		var pending []message.Message
 		n.next(t, &pending, 1)
 		if a, down, b := <-n.ups, <-n.downs, <-n.ups; a != 1 || down != 1 || b != 1 {
-			t.Errorf("up %d, down %d, up %d", a, down, b)
+			t.Errorf("the link events were up %d, down %d and up %d, want peer 1 each time", a, down, b)
 		}
 	})
 }
@@ -184,7 +184,7 @@ func TestPingIsAnsweredBeforeEverythingElse(t *testing.T) {
 	}
 	w := &pbftv1.ConnectResponse{}
 	if err := proto.Unmarshal(raw.Data, w); err != nil || w.GetFrame().GetMessages()[0].GetPong().GetNonce() != 5 {
-		t.Errorf("%v, %v", w, err)
+		t.Errorf("got %v, %v; want a pong with nonce 5", w, err)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestOversizedFrameEndsTheStreamAndIsCounted(t *testing.T) {
 	wantStatus(t, end(call), codes.ResourceExhausted, "larger than max")
 	<-n.downs
 	if p := n.Peers()[0]; p.Reasons[TooLarge] != 1 {
-		t.Errorf("state: %+v", p)
+		t.Errorf("the peer's state is %+v, want one message refused as too large", p)
 	}
 }
 
@@ -248,11 +248,11 @@ func TestAPeerThatSendsTooManyInvalidMessagesIsBanned(t *testing.T) {
 		wantStatus(t, end(s.open(false, frameWith(helloOf(t, 1)))), codes.ResourceExhausted, "try again in")
 		if p := n.Peers()[0]; p.Rejected != maxInvalid+1 || p.Reasons[Malformed] != maxInvalid+1 ||
 			!strings.Contains(p.LastError, "try again") {
-			t.Errorf("state: %+v", p)
+			t.Errorf("the peer's state is %+v, want maxInvalid+1 malformed messages and a ban", p)
 		}
 		s.connect(false, helloOf(t, 2)) // Other peers are still admitted.
 		if peer := <-n.ups; peer != 2 {
-			t.Errorf("replica %d was admitted", peer)
+			t.Errorf("replica %d was admitted, want replica 2", peer)
 		}
 	})
 }
@@ -276,7 +276,7 @@ func TestPenaltyGrowsAndIsForgotten(t *testing.T) {
 	}
 	now = now.Add(penaltyMost + penaltyMemory + time.Second)
 	if ban := fill(); ban != penaltyFirst {
-		t.Errorf("after a long pause, the peer was banned for %v", ban)
+		t.Errorf("after a long pause, the peer was banned for %v, want penaltyFirst", ban)
 	}
 	for i := range 3 * maxInvalid { // These are too infrequent to cause a ban.
 		now = now.Add(invalidWindow/maxInvalid + time.Millisecond)
@@ -290,7 +290,7 @@ func TestPenaltyGrowsAndIsForgotten(t *testing.T) {
 		}
 	}
 	if ban := p.count(WrongSender, "", now); ban == 0 {
-		t.Error("speaks for others and may stay")
+		t.Error("a peer that sent a message in another replica's name was not banned")
 	}
 }
 
@@ -337,7 +337,7 @@ func TestConnectionsOfThePeerPortAreBounded(t *testing.T) {
 	n.conns.mu.Lock()
 	defer n.conns.mu.Unlock()
 	if _, stays := n.conns.open[conns[1].LocalAddr().String()]; !stays || len(n.conns.open) > 2 {
-		t.Errorf("the open connections are %v", n.conns.open)
+		t.Errorf("the open connections are %v, want only the two newest", n.conns.open)
 	}
 }
 
@@ -415,7 +415,7 @@ func TestConnectionWithoutLinkExpires(t *testing.T) {
 		}
 		n.conns.mu.Unlock()
 		if len(open) != 2 {
-			t.Fatalf("%d connections", len(open))
+			t.Fatalf("%d connections are open, want 2", len(open))
 		}
 		for _, c := range open {
 			c.expire()
@@ -426,7 +426,7 @@ func TestConnectionWithoutLinkExpires(t *testing.T) {
 		n.conns.mu.Lock()
 		defer n.conns.mu.Unlock()
 		if len(n.conns.open) != 1 {
-			t.Errorf("%d connections remain open", len(n.conns.open))
+			t.Errorf("%d connections remain open, want 1", len(n.conns.open))
 		}
 	})
 }

@@ -63,7 +63,7 @@ func TestFourReplicasExchangeEveryMessage(t *testing.T) {
 	}
 	for _, p := range nodes[0].Peers() {
 		if !p.Connected || p.Rejected != 0 || p.Dropped != 0 || p.QueuedBytes != 0 || p.LastError != "" {
-			t.Errorf("state of peer %d: %+v", p.Index, p)
+			t.Errorf("the state of peer %d is %+v, want it connected with no errors or queued messages", p.Index, p)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func TestLinkComesBackAfterEitherSideRestarts(t *testing.T) {
 		for i, n := range nodes {
 			var pending []message.Message
 			if got := n.next(t, &pending, message.ReplicaID(1-i)); !reflect.DeepEqual(got, want) {
-				t.Errorf("round %d: replica %d got %+v", round, i, got)
+				t.Errorf("round %d: replica %d got %+v, want the Prepare of this round", round, i, got)
 			}
 		}
 	}
@@ -120,7 +120,7 @@ func TestSendWithoutLinkDropsTheMessage(t *testing.T) {
 		n.Send(to, &message.Prepare{})
 	}
 	if p := n.Peers()[0]; p.Connected || p.QueuedBytes != 0 {
-		t.Errorf("state: %+v", p)
+		t.Errorf("the peer's state is %+v, want no link and nothing queued", p)
 	}
 }
 
@@ -138,7 +138,7 @@ func TestSimulatedLossSkipsSingleMessages(t *testing.T) {
 		nodes[0].Send(1, &message.Commit{N: n})
 	}
 	if lost := count - len(want); lost < count*percent/100-200 || lost > count*percent/100+200 {
-		t.Fatalf("%d of %d lost", lost, count)
+		t.Fatalf("%d of %d messages were lost, want about 30 per cent", lost, count)
 	}
 	var pending []message.Message
 	for _, n := range want {
@@ -163,7 +163,8 @@ func TestPeerThatDoesNotReadFillsABoundedQueue(t *testing.T) {
 	}
 	s := nodes[0].Peers()[0]
 	if s.Dropped == 0 || s.QueuedBytes > maxQueued[proposals] {
-		t.Errorf("%d messages dropped, %d bytes queued of at most %d", s.Dropped, s.QueuedBytes, maxQueued[proposals])
+		t.Errorf("dropped %d messages and queued %d bytes, want some dropped and at most %d bytes",
+			s.Dropped, s.QueuedBytes, maxQueued[proposals])
 	}
 	last := &message.Prepare{N: 1 << 40}
 	nodes[0].Send(1, last) // votes have a queue of their own
@@ -176,7 +177,7 @@ func TestPeerThatDoesNotReadFillsABoundedQueue(t *testing.T) {
 			continue
 		}
 		if !reflect.DeepEqual(m, last) {
-			t.Fatalf("got %+v", m)
+			t.Fatalf("got %+v, want a proposal or the last vote", m)
 		}
 		votes++
 	}
@@ -192,10 +193,10 @@ func TestMessageTooLargeToSendIsDroppedAndCounted(t *testing.T) {
 	nodes[0].Send(1, reply, vote)
 	var pending []message.Message
 	if got := nodes[1].next(t, &pending, 0); !reflect.DeepEqual(got, vote) {
-		t.Errorf("got %+v", got)
+		t.Errorf("got %+v, want the vote", got)
 	}
 	if s := nodes[0].Peers()[0]; s.Dropped != 1 || !strings.Contains(nodes[0].log.String(), "too large to send") {
-		t.Errorf("%d dropped, log: %s", s.Dropped, nodes[0].log)
+		t.Errorf("dropped %d messages, want 1 and a warning in the log:\n%s", s.Dropped, nodes[0].log)
 	}
 }
 
@@ -225,7 +226,7 @@ func TestConfigMismatchIsReportedOnceEnoughPeersAgree(t *testing.T) {
 			}
 			if got := strings.Join(r.differing, "; "); !strings.Contains(got, `ckpt_interval is 64 here and "128" there`) ||
 				!strings.Contains(got, `max_batch is 1000 here and "8192" there`) {
-				t.Errorf("differing: %s", got)
+				t.Errorf("the differences are %s, want ckpt_interval and max_batch", got)
 			}
 		})
 	}
@@ -234,11 +235,11 @@ func TestConfigMismatchIsReportedOnceEnoughPeersAgree(t *testing.T) {
 func TestNewRefusesInvalidOptions(t *testing.T) {
 	o := Options{Config: testConfig(t, ""), Index: 4, Verifier: testVerifier(), Limits: testLimits}
 	if _, err := New(o, nil); err == nil {
-		t.Error("index out of range")
+		t.Error("New accepted an index that is out of range")
 	}
 	o.Index, o.Addrs = 0, []string{"a"}
 	if _, err := New(o, nil); err == nil {
-		t.Error("one address for four replicas")
+		t.Error("New accepted one address for four replicas")
 	}
 }
 

@@ -49,7 +49,7 @@ func TestWhatWasVerifiedIsNotVerifiedAgain(t *testing.T) {
 		frame := frameOf(testEpoch, c.m)
 		got := l.paid(func() {
 			if msgs, err := d.frame(frame); err != nil || len(msgs) != 1 {
-				t.Fatalf("%s: messages %v, error %v", c.name, msgs, err)
+				t.Fatalf("%s: got messages %v and error %v, want one message", c.name, msgs, err)
 			}
 		})
 		if got != c.want {
@@ -118,7 +118,7 @@ func TestViewChangesOfAllReplicasPassAtOnce(t *testing.T) {
 	for range protocol.MaxReplicas { // Each view change has a certificate with no cached votes.
 		for range protocol.MaxReplicas + 1 {
 			if wait := w.ReserveN(now, 1).DelayFrom(now); wait > 0 {
-				t.Fatalf("a signature waits for %s", wait)
+				t.Fatalf("a signature had to wait for %s, want no delay", wait)
 			}
 		}
 	}

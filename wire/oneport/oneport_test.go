@@ -109,7 +109,7 @@ func dial(t *testing.T, m *Mux) net.Conn {
 func wantClosed(t *testing.T, c net.Conn) {
 	t.Helper()
 	if n, err := io.Copy(io.Discard, c); n > 0 || isTimeout(err) {
-		t.Fatalf("read %d bytes, %v: want a closed connection", n, err)
+		t.Fatalf("read %d bytes with error %v, want a closed connection", n, err)
 	}
 }
 
@@ -147,7 +147,7 @@ func TestBothProtocolsOnOnePort(t *testing.T) {
 	defer cc.Close()
 	answer, err := healthpb.NewHealthClient(cc).Check(ctx, &healthpb.HealthCheckRequest{})
 	if err != nil || answer.GetStatus() != healthpb.HealthCheckResponse_SERVING {
-		t.Errorf("health: %v, %v", answer, err)
+		t.Errorf("the health check returned %v, %v; want SERVING", answer, err)
 	}
 	for _, method := range []string{"GET", "POST", "PUT", "PATCH"} { // Some of these share a first letter with PRI.
 		req, err := http.NewRequestWithContext(ctx, method, "http://"+m.HTTP.Addr().String(), strings.NewReader("{}"))
@@ -161,7 +161,7 @@ func TestBothProtocolsOnOnePort(t *testing.T) {
 		body, err := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		if want := method + " by HTTP/1.1"; err != nil || string(body) != want {
-			t.Errorf("%s: %q, %v, want %q", method, body, err, want)
+			t.Errorf("%s: got %q, %v; want %q", method, body, err, want)
 		}
 	}
 }
@@ -179,7 +179,7 @@ func TestFirstBytesMayComeOneByOne(t *testing.T) {
 	}
 	answer, err := io.ReadAll(c)
 	if err != nil || !strings.HasSuffix(string(answer), "GET by HTTP/1.0") {
-		t.Errorf("%q, %v", answer, err)
+		t.Errorf("got %q, %v; want the answer to a GET by HTTP/1.0", answer, err)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestTimeoutEndsWithTheFirstBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadFull(accepted, got[2:]); err != nil || string(got) != "GET" {
-		t.Fatalf("read %q, %v", got, err)
+		t.Fatalf("read %q, %v; want GET", got, err)
 	}
 	read := make(chan error, 1)
 	go func() {
@@ -233,14 +233,14 @@ func TestTheOldestSilentConnectionIsEvicted(t *testing.T) {
 			third := dial(t, m)
 			wantClosed(t, first)
 			if got := get(t, third); got != "GET by HTTP/1.1" {
-				t.Errorf("newest: %q", got)
+				t.Errorf("the newest connection got %q, want the greeting", got)
 			}
 			if got := get(t, second); got != "GET by HTTP/1.1" {
-				t.Errorf("second: %q", got)
+				t.Errorf("the second connection got %q, want the greeting", got)
 			}
 			fourth := dial(t, m) // No connection is pending any more.
 			if got := get(t, fourth); got != "GET by HTTP/1.1" {
-				t.Errorf("after the flood: %q", got)
+				t.Errorf("a connection after the flood got %q, want the greeting", got)
 			}
 		})
 	}
@@ -288,7 +288,7 @@ func TestCloseEndsSilentConnectionsOnly(t *testing.T) {
 	}
 	wantClosed(t, silent)
 	if got := get(t, served); got != "GET by HTTP/1.1" {
-		t.Errorf("connection that was handed over: %q", got)
+		t.Errorf("after Close, an accepted connection got %q, want the greeting", got)
 	}
 	if c, err := net.Dial("tcp", m.HTTP.Addr().String()); err == nil {
 		c.Close()
@@ -314,7 +314,7 @@ func TestServeAndAcceptEndWithClose(t *testing.T) {
 	}
 	for range cap(accepts) {
 		if err := <-accepts; !errors.Is(err, net.ErrClosed) {
-			t.Errorf("accept: %v, want %v", err, net.ErrClosed)
+			t.Errorf("Accept returned %v, want %v", err, net.ErrClosed)
 		}
 	}
 }
@@ -323,7 +323,7 @@ func TestServeFailsWhenTheListenerIsClosedByOthers(t *testing.T) {
 	m := listen(t, Options{})
 	m.listener.Close()
 	if err := m.Serve(); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("%v, want %v", err, net.ErrClosed)
+		t.Errorf("Serve returned %v, want %v", err, net.ErrClosed)
 	}
 }
 
@@ -412,7 +412,7 @@ func TestTheBusiestSourceGivesWay(t *testing.T) {
 		w.add(c)
 	}
 	if quiet.closed || !busy.closed {
-		t.Errorf("pending: the quiet source was closed: %v, the busy one: %v", quiet.closed, busy.closed)
+		t.Errorf("pending connections closed: quiet source %v, busy source %v; want false, true", quiet.closed, busy.closed)
 	}
 
 	o := open{max: 3, conns: map[*conn]struct{}{}, owners: map[string]int{}}
@@ -421,7 +421,7 @@ func TestTheBusiestSourceGivesWay(t *testing.T) {
 		o.add(&conn{raw: c, source: crowd.Source(c.RemoteAddr()), open: &o}, 3)
 	}
 	if quiet.closed || !busy.closed {
-		t.Errorf("open: the quiet source was closed: %v, the busy one: %v", quiet.closed, busy.closed)
+		t.Errorf("open connections closed: quiet source %v, busy source %v; want false, true", quiet.closed, busy.closed)
 	}
 }
 
@@ -449,7 +449,7 @@ func TestAConnectionWithANewOwnerIsNoLongerAnonymous(t *testing.T) {
 	c.SetOwner("alice", 1)
 	o.add(&conn{raw: &fakeConn{}, open: &o}, 1)
 	if raw.closed || o.owners["alice"] != 1 || o.owners[""] != 1 {
-		t.Errorf("closed: %v, owners: %v", raw.closed, o.owners)
+		t.Errorf("closed is %v and the owners are %v, want false, with one connection for each owner", raw.closed, o.owners)
 	}
 }
 

@@ -31,16 +31,16 @@ func TestStrangersMakeWay(t *testing.T) {
 		add(step.come)
 		if step.come == "carol1" { // Alice and Bob have two each, so either may lose one.
 			if len(closed) != 1 || closed["carol1"] {
-				t.Errorf("%s closes %v", step.come, closed)
+				t.Errorf("adding %s closed %v, want one connection of another owner", step.come, closed)
 			}
 			continue
 		}
 		if want := step.closes; len(closed) > 1 || want != "" && !closed[want] || want == "" && len(closed) > 0 {
-			t.Errorf("%s closes %v, want %q", step.come, closed, want)
+			t.Errorf("adding %s closed %v, want %q", step.come, closed, want)
 		}
 	}
 	if len(o.conns) != 4 {
-		t.Errorf("%d connections are open", len(o.conns))
+		t.Errorf("%d connections are open, want 4", len(o.conns))
 	}
 }
 

@@ -50,7 +50,7 @@ func startTLS(t *testing.T) (*Mux, *tls.Config) {
 func TestBothProtocolsOverTLSOnOnePort(t *testing.T) {
 	m, config := startTLS(t)
 	if got := get(t, tls.Client(dial(t, m), config)); got != "GET by HTTP/1.1" {
-		t.Errorf("HTTP: %q", got)
+		t.Errorf("HTTP over TLS returned %q, want the greeting", got)
 	}
 	conn, err := grpc.NewClient("passthrough:///"+m.GRPC.Addr().String(),
 		grpc.WithTransportCredentials(credentials.NewTLS(config)))
@@ -59,7 +59,7 @@ func TestBothProtocolsOverTLSOnOnePort(t *testing.T) {
 	}
 	defer conn.Close()
 	if _, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{}); err != nil {
-		t.Errorf("gRPC: %v", err)
+		t.Errorf("gRPC over TLS failed: %v", err)
 	}
 }
 
@@ -73,7 +73,7 @@ func TestPlaintextIsToldToUseTLS(t *testing.T) {
 	answer, err := io.ReadAll(c)
 	if err != nil || !strings.HasPrefix(string(answer), "HTTP/1.1 400 ") ||
 		!strings.HasSuffix(string(answer), "this port speaks TLS: use https\n") {
-		t.Errorf("HTTP: %q, %v", answer, err)
+		t.Errorf("plaintext HTTP returned %q, %v; want status 400 and advice to use https", answer, err)
 	}
 	conn, err := grpc.NewClient("passthrough:///"+m.GRPC.Addr().String(),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -83,7 +83,7 @@ func TestPlaintextIsToldToUseTLS(t *testing.T) {
 	defer conn.Close()
 	if _, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{}); err == nil ||
 		!strings.Contains(err.Error(), "this port speaks TLS") {
-		t.Errorf("gRPC: %v", err)
+		t.Errorf("plaintext gRPC returned %v, want an error that says the port speaks TLS", err)
 	}
 }
 

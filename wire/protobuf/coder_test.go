@@ -34,7 +34,8 @@ func TestAListAboveItsLimitIsRefusedAndNotHeld(t *testing.T) {
 		var limit *protobuf.LimitError
 		if !errors.As(err, &limit) || err.Error() != name+": 1048576 exceeds the limit of 3" || len(m.list) > 3 ||
 			len(m.nums) > 3 {
-			t.Errorf("%s: %v, %d and %d elements", name, err, len(m.list), len(m.nums))
+			t.Errorf("%s: got error %v with %d and %d elements, want a LimitError and at most 3",
+				name, err, len(m.list), len(m.nums))
 		}
 	}
 }
@@ -44,6 +45,6 @@ func TestRepeatedMessagesMerge(t *testing.T) {
 	var m outer
 	b := append(bytes.Repeat([]byte{1<<3 | protobuf.Bytes, 2, 1 << 3, 7}, 1<<20), 1<<3|protobuf.Bytes, 0)
 	if err := protobuf.Decode(b, &m, outerFields); err != nil || m.one.n != 7 {
-		t.Errorf("%+v, %v", m.one, err)
+		t.Errorf("got %+v, %v; want n = 7", m.one, err)
 	}
 }

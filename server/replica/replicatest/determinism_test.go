@@ -122,7 +122,7 @@ func expectFailure(t *testing.T, name string, want []string, test func(testing.T
 	}
 	for _, part := range want {
 		if !strings.Contains(f.text, part) {
-			t.Errorf("%s: the report lacks %q:\n%s", name, part, f.text)
+			t.Errorf("%s: the report does not contain %q:\n%s", name, part, f.text)
 		}
 	}
 }
