@@ -84,7 +84,7 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 		{"host empty", "nodes:\n- host: ''\n  port: 1\n",
 			`f:2: nodes[0].host must be a host name or an IP address, without a port or brackets, got ""`},
 		{"host null", "nodes:\n- host:\n  port: 1\n",
-			`f:2: nodes[0].host must have a value, got nothing; if it has a default, omit the line to use that`},
+			`f:2: nodes[0].host must have a value, got nothing; if it has a default, omit the line to use the default`},
 		{"host unspecified", "nodes:\n- host: 0.0.0.0\n  port: 1\n",
 			`f:2: nodes[0].host must be an address that others can connect to, got "0.0.0.0"; to listen on all ` +
 				`addresses, set listen to 0.0.0.0`},
@@ -115,7 +115,7 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 		{"mapping for a number", four + "ckpt_interval:\n  a: 1\n",
 			`f:7: ckpt_interval must be a single value, got a mapping`},
 		{"missing number", four + "ckpt_interval:\n",
-			`f:6: ckpt_interval must have a value, got nothing; if it has a default, omit the line to use that`},
+			`f:6: ckpt_interval must have a value, got nothing; if it has a default, omit the line to use the default`},
 		{"alias", four + "depth: &x 1\nckpt_interval: *x\n",
 			`f:7: ckpt_interval must be a single value, got the alias *x`},
 		{"fraction for a whole number", four + "ckpt_interval: 1.5\n",

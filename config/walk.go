@@ -142,7 +142,7 @@ func (p *parser) value(read func(scalar) error) reader {
 // size does not need them.
 func (p *parser) scalar(path string, n *yaml.Node) (scalar, bool) {
 	if isNull(n) && n.Value == "" {
-		p.reject(path, n, must("have a value").withAdvice("if it has a default, omit the line to use that"))
+		p.reject(path, n, must("have a value").withAdvice("if it has a default, omit the line to use the default"))
 		return scalar{}, false
 	}
 	if n.Kind != yaml.ScalarNode || isNull(n) {

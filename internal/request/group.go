@@ -147,7 +147,7 @@ func checkRequests(b, client []byte, count int) (rest []byte, err error) {
 		number, kind := binary.BigEndian.Uint64(b), Kind(b[8])
 		switch {
 		case number > MaxNumber:
-			return nil, fmt.Errorf("the group of client %q has request number %d, but the largest allowed is %d",
+			return nil, fmt.Errorf("the group of client %q has request number %d, which exceeds the limit of %d",
 				client, number, uint64(MaxNumber))
 		case i > 0 && number <= last:
 			return nil, fmt.Errorf("the group of client %q has request number %d after %d, but the numbers must increase",

@@ -140,7 +140,7 @@ func TestGroupLimits(t *testing.T) {
 			`the group of client "alice" has 0 requests, but must have between 1 and 256`},
 		"largest number": {func(g *Group) { g.Requests[1].Number = 1<<53 - 1 }, ""},
 		"number too large": {func(g *Group) { g.Requests[1].Number = 1 << 53 },
-			`the group of client "alice" has request number 9007199254740992, but the largest allowed is 9007199254740991`},
+			`the group of client "alice" has request number 9007199254740992, which exceeds the limit of 9007199254740991`},
 		"number twice": {func(g *Group) { g.Requests[1].Number = 1 },
 			`the group of client "alice" has request number 1 after 1, but the numbers must increase`},
 		"numbers decrease": {func(g *Group) { g.Requests[1].Number = 0 },

@@ -20,8 +20,8 @@ func (p *program) backupVerifyCommand() *cobra.Command {
 its --from file. It prints what the backup holds, and which keys were trusted. It
 makes no connections and writes no files. If FILE is -, it reads standard input.
 
-Exit codes: 0 the backup is valid; 1 it is damaged, or the configuration does not
-prove it; 2 the command line or the configuration is wrong.`,
+Exit codes: 0 the backup is valid; 1 it is damaged, or cannot be verified with the
+configuration; 2 the command line or the configuration is wrong.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			// Do not fall back to taking a backup named "verify": a script with an empty variable would then conclude that its
 			// backup is valid.

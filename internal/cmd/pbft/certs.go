@@ -25,11 +25,11 @@ func (p *program) certsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "certs [FILE]",
 		Short: "Write the replicas' certificates to a file for curl and other programs",
-		Long: `certs asks every replica for its certificates and writes them all into FILE (default:
-standard output): curl --cacert FILE, grpcurl -cacert FILE. It accepts only
-certificates that come from the replica's key and are restricted to its host. Run it
-again whenever a replica is added, moves or changes its key. All voters must answer,
-unless --partial or --replica is given.`,
+		Long: `certs asks every replica for its certificates and writes them all to FILE (default:
+standard output), for use with curl --cacert FILE or grpcurl -cacert FILE. It accepts
+only certificates that come from the replica's key and are restricted to its host.
+Run it again whenever a replica is added, moves or changes its key. All voters must
+answer, unless --partial or --replica is given.`,
 		Args: cli.Args(0, 1, "one file"),
 	}
 	asJSON := cli.JSONFlag(cmd)

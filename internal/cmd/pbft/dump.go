@@ -16,21 +16,22 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-const dumpHelp = `dump prints every executed request that f+1 replicas still hold and agree on, in
-order, as the original program wrote its dump files: [[[client, number], "data"], …].
-Client ids that are not numbers are strings; data that is not UTF-8 is
-{"base64": "…"}. Standard error names the batches that are missing, and the
-replicas that contradict the others.
+const dumpHelp = `dump prints, in order, every executed request that f+1 replicas still hold and agree
+on. The format is that of the original program: [[[client, number], "data"], …].
+Client ids that are not numbers are printed as strings, and data that is not UTF-8
+as {"base64": "…"}. Missing batches, and replicas that contradict the others, are
+reported on standard error.
 
 If too few replicas answer to confirm the rest of the history, it prints the claim of
 a single replica, and says on standard error where that begins. With --replica, the
 whole output is one replica's claim, which nobody has checked.
 
-With --json, --follow, --events or --from, it prints one JSON object per line instead,
-which includes the result, and only what f+1 replicas confirm. To resume, pass the last
-line's "next" to --from. docs/clients.md describes the lines.
+With --json, --follow, --events or --from, it prints one JSON object per line instead.
+These lines include the results, and show only what f+1 replicas confirm. To resume,
+pass the last line's "next" to --from. docs/clients.md describes the format.
 
-Exit codes: 0 done, 1 no replica answers, or those that have more stop answering.`
+Exit codes: 0 done; 1 no replica answers, or the replicas that hold the rest of the
+history stop answering.`
 
 func (p *program) dumpCommand() *cobra.Command {
 	var f dumpFlags

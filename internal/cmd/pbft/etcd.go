@@ -145,8 +145,8 @@ func (p *program) bumpCommand() *cobra.Command {
 
 Run it after restoring a backup, before etcd's clients connect again. Clients that
 cache keys, such as Kubernetes, would otherwise mistake the restored data for changes
-that they have already seen. Choose more than the number of writes since the backup,
-for example 1000000000.`,
+that they have already seen. Choose an AMOUNT that exceeds the number of writes since
+the backup, for example 1000000000.`,
 		Args:    cli.Args(1, 1, "one number"),
 		PreRunE: o.check,
 	}

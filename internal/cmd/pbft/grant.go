@@ -35,8 +35,8 @@ metrics) and admin (grant and revoke).
 If admin_quorum is above 1, an administrator's grant is a proposal: the command prints
 its id, and exits with code 10. A holder of the admin right needs no approval, but can
 only grant submit and read to new names, and change the names that it has granted.
-Together, those may have as many client ids as the holder itself, for whom --ids
-defaults to 256.`,
+The holder's own --ids, which defaults to 256, limits the total number of client ids
+that it may hand out.`,
 		Args: cli.Args(2, 2, "a name and a key"),
 	}
 	list := cmd.Flags().String("rights", "submit,read", "what the client may do, as a `LIST` of submit, read and admin")
@@ -67,8 +67,8 @@ func (p *program) revokeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke NAME",
 		Short: "Revoke all rights of a client",
-		Long: `revoke takes all rights from NAME, with immediate effect. The requests that its holder
-has ordered remain, as do its client ids and the names that it has granted. If
+		Long: `revoke removes all rights of NAME, with immediate effect. The requests that NAME has
+already submitted remain, as do its client ids and the names that it has granted. If
 admin_quorum is above 1, an administrator's revocation is a proposal, like a grant.`,
 		Args: cli.Args(1, 1, "a name"),
 	}

@@ -37,9 +37,9 @@ then wait for view_change_timeout (2 s by default) before the following replica 
 over, so check the replicas' status first.
 
 handover needs a key that is listed under admins or, with --key, the primary's own.
-Each replica obeys administrators at most once every 15 seconds times the number of
-replicas, which is enough to move the lead to any replica without delay. There is no
-such limit for its own key.
+In a cluster of n replicas, each replica accepts a handover from administrators at
+most once every 15*n seconds. That still lets you move the lead to any replica without
+waiting. The limit does not apply to the replica's own key.
 
 Exit codes: 0 another view has begun; 1 the primary cannot be reached or cannot hand
 over; 3 it refuses this key or was asked too recently; 4 no new view began in time.`,

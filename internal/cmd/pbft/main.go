@@ -113,7 +113,7 @@ Exit codes:
   8    the request was executed, and the application answered with an error
   9    the key that was asked for does not exist
   10   the change is a proposal, and is waiting for other administrators
-  130  SIGINT (143 for SIGTERM); what had been sent may be executed
+  130  SIGINT (143 for SIGTERM); requests already sent may still be executed
 
 "completion --help" explains how to set up completion in your shell.`
 

@@ -31,8 +31,8 @@ its index or its address. It takes the place of a client certificate:
   grpcurl -cacert cluster.crt -H "authorization: Bearer $(` + p.names.Self + ` token 0)" \
       HOST:PORT pbft.v1.AdminService/GetStatus
 
-Until it expires, whoever has the token can read at that replica whatever the key may
-read. Other replicas refuse it, and it signs no request.`,
+Until the token expires, anyone who holds it has the key's read access at that
+replica. Other replicas refuse the token, and it cannot be used to sign requests.`,
 		Args: cli.Args(1, 1, "one replica, by index or address"),
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			return p.token(ctx, c, args[0], valid, *asJSON)

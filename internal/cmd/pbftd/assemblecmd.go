@@ -24,10 +24,10 @@ func (p *program) assembleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "assemble FILE...",
 		Short: "Build the configuration of a new cluster from the organisations' descriptions",
-		Long: `assemble reads the descriptions that "` + p.names.Self + ` describe" has printed at all
-organisations, including this one, and writes ` + defaultConfig + ` and ` + certificates + `. The
-files may come in any order, and may be saved mails or chats with one description or
-several. A FILE of - means standard input. Nothing is overwritten.
+		Long: `assemble reads the descriptions that "` + p.names.Self + ` describe" has printed at each
+organisation, including this one, and writes ` + defaultConfig + ` and ` + certificates + `. The
+files may come in any order, and may be saved emails or chats that contain one or more
+descriptions. A FILE of - means standard input. Nothing is overwritten.
 
 Every organisation gets one replica and one administrator, and a change needs a quorum
 of the administrators. The same descriptions and settings always give the same files,

@@ -69,9 +69,10 @@ seal prints the digest of the state, which must be the same on all hosts, and a 
 it. List the votes of a quorum under "sealed" in FILE, and start the replicas with it.
 
 seal can also recover a cluster that has lost too many disks, or whose replicas
-disagree (docs/recovery.md). Batches that no orderly stop has saved are executed
-again by this program. Standard error names the first answer that changes, the
-batches that are dropped, and the settings that differ from the cluster's.`,
+disagree (docs/recovery.md). Any batches whose effects were not saved by a graceful
+stop are executed again by this program. On standard error, seal reports the first
+answer that changes, the batches that are dropped, and the settings that differ from
+the cluster's.`,
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("index") || !cmd.Flags().Changed("config") {

@@ -29,8 +29,8 @@ func (p *program) fingerprintCommand() *cobra.Command {
 		Long: `fingerprint checks that the configuration FILE (default: ` + defaultConfig + `) contains this
 organisation's keys, ` + founderKey + ` and ` + adminKey + `. It prints the members, every setting
 that differs from its default, and the fingerprint that "` + p.names.Self + ` assemble" prints.
-That covers all of the configuration except ` + strings.Join(founding.OfOneHost, " and ") + `. If there is a
-` + certificates + ` beside FILE, it must have the replicas' certificates and no others.
+The fingerprint covers everything except ` + strings.Join(founding.OfOneHost, " and ") + `. If there is a
+` + certificates + ` beside FILE, it must contain the replicas' certificates and no others.
 
 Exit codes: 0 all checks passed, 1 a check failed or no key was found, 2 FILE is invalid.`,
 		Args: cli.Args(0, 1, "one file"),

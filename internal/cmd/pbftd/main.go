@@ -109,7 +109,7 @@ Exit codes:
   1    a port or data directory was in use, or a replica had to halt, has left
        its cluster, or has a state that differs from the others'
   2    the command line or the configuration is wrong
-  130  a second signal arrived before the stop was complete`
+  130  a second signal arrived before the shutdown was complete`
 
 // examples are command lines without the program's name.
 var examples = [][2]string{

@@ -47,10 +47,10 @@ replicas and a key for one additional administrator. The replicas run on this ma
 unless --hosts is given. Clients keep their keys and their request numbers.
 
 Whoever runs this holds all keys, so it does not suit a cluster of several organisations.
-If no key may leave its host, copy OLD to NEW. Give it the new nodes, epoch: 1, a
-cluster_id of its own, the old one under former_ids, and the settings that
+If no key may leave its host, copy OLD to NEW. In NEW, set the new nodes, epoch: 1, a
+new cluster_id, the old cluster_id under former_ids, and the settings that
 "` + p.names.Other + ` backup verify FILE" prints. Compare what "` + p.names.Self + ` fingerprint NEW" prints
-on each host, and then run there
+on each host, and then run this on each of them:
 
   restore FILE --from OLD -c NEW -i INDEX
 
