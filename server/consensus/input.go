@@ -26,7 +26,8 @@ const (
 	InExecuted
 	// InCheckpointReady delivers the State that resulted from an Exec with Checkpoint set.
 	InCheckpointReady
-	// InFlush reports that the host has no more inputs in this event-loop iteration.
+	// InFlush reports that the host has no more inputs in this event-loop iteration. If WallUS is not 0, it also
+	// advances the wall clock, so that the batches proposed now are not dated before their requests arrived.
 	InFlush
 	// InComplaint reports that a client has asked for a view change.
 	InComplaint

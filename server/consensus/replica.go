@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -96,7 +97,7 @@ type Replica struct {
 	measurements
 
 	tick    uint64 // tick is the monotonic clock as of the last InTick.
-	wallUS  int64  // wallUS is the wall clock as of the last InTick, in microseconds.
+	wallUS  int64  // wallUS is the wall clock as of the last InTick or InFlush, in microseconds.
 	timers  timers
 	outage  outage
 	probe   probe
@@ -207,6 +208,7 @@ func (r *Replica) Step(in *Input, out *Effects) {
 	case InStateInstalled:
 		r.onStateInstalled(in.State, in.Executed)
 	case InFlush:
+		r.wallUS = cmp.Or(in.WallUS, r.wallUS)
 		r.proposeBatches()
 	case InComplaint:
 		r.onComplaint()

@@ -69,6 +69,9 @@ type Loop struct {
 	Filter func(*consensus.Input) bool
 	// Stepped is called after each input, with the effects of this iteration so far. It may be nil.
 	Stepped func(*consensus.Input, *consensus.Effects)
+	// WallUS is the wall clock, in microseconds since 1970. The host sets it before each call of Perform, to a time
+	// that is no earlier than the arrival of the items. If it is 0, batches carry the time of the last tick.
+	WallUS int64
 
 	in      consensus.Input
 	out     consensus.Effects
@@ -147,7 +150,7 @@ func (l *Loop) Step(in consensus.Input) {
 // as records become durable immediately.
 func (l *Loop) Perform() {
 	for {
-		l.Step(consensus.Input{Kind: consensus.InFlush})
+		l.Step(consensus.Input{Kind: consensus.InFlush, WallUS: l.WallUS})
 		out := &l.out
 		var durable consensus.PersistID
 		if out.K != 0 && l.Env.Persist(out.K, out.Records) {

@@ -28,13 +28,14 @@ func (r *Replica) loop() {
 	if lying {
 		l.Filter = func(in *consensus.Input) bool { return !r.lies.ignores(in) }
 	}
-	l.tick(time.Now())
+	started := time.Now()
+	l.tick(started)
 	l.step(consensus.Input{Kind: consensus.InStart})
 	if r.loaded != nil { // resume from the state and the log on disk
 		l.step(consensus.Input{Kind: consensus.InCheckpointReady, State: r.loaded})
 	}
 	r.replaying = []consensus.Exec{}
-	l.perform()
+	l.perform(started)
 	r.exec.logged <- r.replaying
 	r.replaying = nil
 	var spare []driver.Item
@@ -49,7 +50,7 @@ func (r *Replica) loop() {
 			case <-clock.C:
 				began := time.Now()
 				l.tick(began)
-				l.perform()
+				l.perform(began)
 				r.iterations.observe(time.Since(began))
 			}
 			spare = items
@@ -57,14 +58,14 @@ func (r *Replica) loop() {
 		}
 		began := time.Now()
 		select {
-		case now := <-clock.C: // keep ticking even if the inbox is never empty
-			l.tick(now)
+		case <-clock.C: // keep ticking even if the inbox is never empty
+			l.tick(began)
 		default:
 		}
 		for i := range items {
 			l.Take(&items[i])
 		}
-		l.perform()
+		l.perform(began)
 		r.iterations.observe(time.Since(began))
 		clear(items)
 		spare = items
@@ -82,8 +83,9 @@ func (r *Replica) reportPanic() {
 }
 
 // perform ends an iteration: it publishes the core's verdict on the state, and then performs the effects.
-func (l *eventLoop) perform() {
+func (l *eventLoop) perform(began time.Time) {
 	l.r.judge()
+	l.WallUS = began.UnixMicro()
 	l.Perform()
 }
 

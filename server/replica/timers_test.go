@@ -3,6 +3,7 @@ package replica_test
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"testing"
 	"time"
 
@@ -63,6 +64,41 @@ func TestTimersFireOnceAfterANewEpochAndARestart(t *testing.T) {
 		time.Sleep(70 * time.Second)
 		if got, want := submit("list"), "first(0 s late)second(0 s late)"; got != want {
 			t.Errorf("the timers that have fired are %q, want %q", got, want)
+		}
+	})
+}
+
+// stopwatch answers every operation with the agreed time of its batch.
+type stopwatch struct{}
+
+func (stopwatch) Apply(b *statemachine.Batch, _ statemachine.State, r *statemachine.Results) {
+	for range b.Ops {
+		r.Add(fmt.Append(nil, b.TimeUS))
+	}
+}
+
+// Applications compute deadlines from the agreed time. If that time preceded the request, a lease or a hold would end
+// before its owner expects.
+func TestTheAgreedTimeIsNeverEarlierThanTheRequest(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.StartApp(t, func() statemachine.StateMachine { return stopwatch{} },
+			replicatest.Options{Keys: true})
+		client := c.Client("alice")
+		for range 10 {
+			time.Sleep(3 * time.Millisecond) // Most requests then arrive between two ticks.
+			sent := time.Now()
+			r, err := client.Submit(t.Context(), []byte("now"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			agreedUS, err := strconv.ParseInt(string(r.Value), 10, 64)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if early := sent.Sub(time.UnixMicro(agreedUS)); early > 0 {
+				t.Errorf("the batch's time is %v before its request was sent", early)
+			}
 		}
 	})
 }

@@ -62,6 +62,7 @@ func (h *host) iterate() {
 	for i := range items {
 		h.loop.Take(&items[i])
 	}
+	h.loop.WallUS = h.clock()
 	h.loop.Perform()
 	clear(items)
 	h.spare = items
