@@ -82,7 +82,7 @@ func (r *Replica) isProposalOnItsWay(s *slot) bool {
 	if s.fetch.tries > 0 || !expected || !r.normal() || r.bodySize <= smallBytes {
 		return false
 	}
-	wait := r.c.RetryFirst + min(r.transferTime(r.bodySize), r.timeout()/4)
+	wait := max(r.c.RetryFirst, min(r.transferTime(r.bodySize), r.timeout()/4))
 	// A faulty primary can let proposals trickle in, so limit the wait if the others need this replica's vote.
 	needed := !s.committed || r.lastCommitted >= r.h+2*r.c.Interval
 	return r.tick < max(x.proposalAt, s.fetch.since)+wait && (!needed || r.tick < s.fetch.since+r.timeout())
@@ -239,6 +239,9 @@ func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 		return
 	}
 	p.silences, x.fetched = 0, s.n
+	if f.tries == 1 && f.source == int(from) { // Otherwise it is unknown which query this answers.
+		r.noteTransfer(size, r.tick-f.askedAt)
+	}
 	if gap := min(r.tick-max(p.owesSince, f.since), r.timeout()); size > smallBytes && gap >= r.recentGap() {
 		x.gap, x.gapAt = gap, r.tick
 	}

@@ -13,7 +13,7 @@ type timers struct {
 	slow         uint64 // slow is the tick of the next slow retransmission, or 0 if it is not armed.
 	slowEvery    uint64 // slowEvery is the current interval between slow retransmissions.
 	quick        uint64 // quick is the tick of the next quick retransmission, or 0 if it is not armed.
-	quickEvery   uint64 // quickEvery is the current interval between quick retransmissions.
+	quickEvery   uint64 // quickEvery is the interval that follows the next quick retransmission.
 	relay        uint64 // relay is the earliest tick at which starved requests are relayed again.
 	latency      uint64 // latency is eight times the mean time from accepting a batch to executing it.
 	newView      uint64 // newView is the deadline for the new view, or 0 if it is not armed.
@@ -69,7 +69,8 @@ func (r *Replica) retransmitAfter() uint64 {
 
 // quickRetransmit exchanges Status with all peers as soon as execution has stalled for longer than a batch normally
 // takes. A lost vote therefore costs only that much time, rather than the interval between two periodic Status
-// messages. It repeats with exponential backoff.
+// messages. A repair takes several messages, any of which may be lost too, so the second attempt comes after the same
+// time. Later attempts back off exponentially.
 func (r *Replica) quickRetransmit() {
 	t := &r.timers
 	if t.quick == 0 {
@@ -79,8 +80,8 @@ func (r *Replica) quickRetransmit() {
 	if r.tick < t.quick {
 		return
 	}
-	t.quickEvery = min(2*t.quickEvery, r.busyInterval())
 	t.quick = r.tick + t.quickEvery
+	t.quickEvery = min(2*t.quickEvery, r.busyInterval())
 	t.status = r.tick + r.busyInterval()
 	r.sendStatus(true)
 	r.relayPending(0)

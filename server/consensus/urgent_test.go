@@ -33,7 +33,9 @@ func TestSection4_1_3_AnImpatientClientCostsLittle(t *testing.T) {
 	if sent > 6 {
 		t.Errorf("two groups caused %d relays within one tick, want at most 6", sent)
 	}
-	l.want(l.ticks(int(l.Replica.c.RetryFirst)), "send 0: relay a#1 count=30")
+	for range 2 { // The quick retransmission backs off only after its second attempt.
+		l.want(l.ticks(int(l.Replica.c.RetryFirst)), "send 0: relay a#1 count=30")
+	}
 	l.wantNone(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)}), "relay") // The previous copy is still in transit.
 	l.ticks(int(l.Replica.c.RetryFirst))
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)}), "send 0: relay a#1 count=30")

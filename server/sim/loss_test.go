@@ -24,7 +24,8 @@ func (c lossCase) meanLatency(t *testing.T, seed uint64) int64 {
 	const requests = 1000
 	p := draw(1)
 	plain(p)
-	p.Net, p.Limits.MaxBatchBytes, p.MaxTimeout = NetPlan{Delay: c.delay, FIFO: true}, 8<<10, p.Timeout
+	p.Net, p.MaxTimeout = NetPlan{Delay: c.delay, FIFO: true}, p.Timeout
+	p.Limits.MaxBatchBytes = max(8<<10, c.opBytes*11/10)
 	p.Clients[0] = ClientPlan{
 		Mode: c.mode, Window: 1, Group: 1, Requests: requests, Pause: 1000, OpBytes: c.opBytes, OneReplica: true,
 	}
@@ -40,29 +41,30 @@ func (c lossCase) meanLatency(t *testing.T, seed uint64) int64 {
 }
 
 // TestLostMessagesAreRepairedQuickly has a client send one request after another while a tenth of the
-// messages between replicas are lost. The baseline is the mean latency, in microseconds, of replicas that
-// resent everything at fixed intervals instead of waiting for evidence of loss. The client must not wait
-// longer than that. The margin allows for chance, since any change to the protocol alters which messages are
-// lost. Single runs differ by up to a fifth, so the full sweep averages several.
+// messages between replicas are lost. The baseline is the latency, in microseconds and averaged over 24 seeds, of
+// replicas that resent everything at fixed intervals instead of waiting for evidence of loss. The client must not wait
+// longer than that. The margin allows for chance, since any change to the protocol alters which messages are lost.
+// It is smaller in the full sweep, which averages more runs.
 func TestLostMessagesAreRepairedQuickly(t *testing.T) {
 	t.Parallel()
+	runs, marginPercent := longtest.Pick(1, 24), int64(longtest.Pick(15, 3))
 	for _, c := range []lossCase{
-		{mode: ModeStream, delay: 500, before: 205_000},
-		{mode: ModeUnary, delay: 500, before: 255_000},
-		{mode: ModeStream, delay: 25_000, before: 336_000},
-		{mode: ModeUnary, delay: 25_000, before: 401_000},
-		{mode: ModeStream, delay: 500, opBytes: 6000, before: 188_000},
-		{mode: ModeUnary, delay: 25_000, opBytes: 6000, before: 394_000},
-	}[:longtest.Pick(2, 6)] {
+		{mode: ModeStream, delay: 500, opBytes: 6000, before: 187_500},
+		{mode: ModeUnary, delay: 500, before: 227_900},
+		{mode: ModeStream, delay: 500, before: 187_500},
+		{mode: ModeStream, delay: 25_000, before: 323_000},
+		{mode: ModeUnary, delay: 25_000, before: 407_000},
+		{mode: ModeUnary, delay: 25_000, opBytes: 6000, before: 408_200},
+		{mode: ModeStream, delay: 500, opBytes: 25_000, before: 189_000},
+	}[:longtest.Pick(2, 7)] {
 		var total int64
-		runs := longtest.Pick(1, 8)
 		for seed := range runs {
 			total += c.meanLatency(t, uint64(seed+1))
 		}
 		got := total / int64(runs)
 		t.Logf("%+v: %.2f times the baseline", c, float64(got)/float64(c.before))
-		if got > c.before*115/100 {
-			t.Errorf("%+v: the mean latency is %d microseconds", c, got)
+		if limit := c.before * (100 + marginPercent) / 100; got > limit {
+			t.Errorf("%+v: the mean latency is %d microseconds, want at most %d", c, got, limit)
 		}
 	}
 }
