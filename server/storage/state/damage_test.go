@@ -73,3 +73,23 @@ func replace(mem *vfs.MemFS, name string, content []byte) error {
 	_, err = f.Write(content)
 	return errors.Join(err, f.Close())
 }
+
+// The iterator merges several levels, and finds the damage in one of them before it has delivered the keys of the others.
+func TestAScanDeliversTheIntactKeysOnBothSidesOfADamagedFile(t *testing.T) {
+	for _, readOnly := range []bool{false, true} {
+		mem := vfs.NewMem()
+		d, err := Open(Options{FS: mem, Dir: "db", Small: true})
+		must(t, err)
+		put(t, d, "b1", "x", "b2", "x", "b8", "x")
+		put(t, d, "b4", "x", "b5", "x")
+		name, _ := fileOf(t, d, 'b')
+		must(t, d.Close())
+		harm(t, mem, name, 5)
+		d, err = Open(Options{FS: mem, Dir: "db", Small: true, ReadOnly: readOnly, Expendable: []byte("b")})
+		must(t, err)
+		if got, want := content(t, d), "b1=x b2=x b8=x "; got != want {
+			t.Errorf("with ReadOnly set to %t, the scan delivered %q, want %q", readOnly, got, want)
+		}
+		must(t, d.Close())
+	}
+}

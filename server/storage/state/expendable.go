@@ -26,22 +26,19 @@ func (d *DB) expendable(info *pebble.DataCorruptionInfo) bool {
 	return len(first) > 0 && len(last) > 0 && first[0] == last[0] && bytes.IndexByte(d.o.Expendable, first[0]) >= 0
 }
 
-// skipDamaged deletes the damaged file that caused err, and returns the first key after it. If err is not about
-// an expendable file, it returns err.
-func (d *DB) skipDamaged(err error) (next []byte, _ error) {
+// dropDamaged deletes the damaged file that caused err, and returns the range of keys that it covered. If err is not
+// about an expendable file, it returns err.
+func (d *DB) dropDamaged(err error) (pebble.KeyRange, error) {
 	info := pebble.ExtractDataCorruptionInfo(err)
 	if info == nil || !d.expendable(info) {
-		return nil, err
+		return pebble.KeyRange{}, err
 	}
-	if err := d.excise(info); err != nil {
-		return nil, err
-	}
-	return after(info), nil
+	return rangeOf(info), d.excise(info)
 }
 
-// after returns the first key after the range of a damaged file.
-func after(info *pebble.DataCorruptionInfo) []byte {
-	return append(bytes.Clone(info.Bounds.End.Key), 0)
+// rangeOf returns the range of keys that a damaged file covers. Its end is exclusive.
+func rangeOf(info *pebble.DataCorruptionInfo) pebble.KeyRange {
+	return pebble.KeyRange{Start: info.Bounds.Start, End: append(bytes.Clone(info.Bounds.End.Key), 0)}
 }
 
 // excise reports a damaged file to Options.Lost and deletes it. In a read-only database, it only reports the file.
@@ -54,8 +51,7 @@ func (d *DB) excise(info *pebble.DataCorruptionInfo) error {
 			return nil
 		}
 		return d.guard(func() error {
-			keys := pebble.KeyRange{Start: info.Bounds.Start, End: after(info)}
-			if err := d.pebble.Excise(context.Background(), keys); err != nil {
+			if err := d.pebble.Excise(context.Background(), rangeOf(info)); err != nil {
 				return fmt.Errorf("state: delete %s, which is damaged: %w", info.Path, err)
 			}
 			return nil

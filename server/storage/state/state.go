@@ -235,7 +235,7 @@ func (d *DB) Get(key []byte) (value []byte, ok bool, err error) {
 	if err == nil {
 		return value, true, nil
 	}
-	if _, err := d.skipDamaged(err); err != nil {
+	if _, err := d.dropDamaged(err); err != nil {
 		return nil, false, d.fail(fmt.Errorf("state: read of %x: %w", key, plain(err)))
 	}
 	return nil, false, nil
@@ -260,20 +260,31 @@ var errEnough = errors.New("enough")
 // Scan calls f for every key in [from, to), in order. The key and value are valid only until f returns. If f
 // returns an error, Scan stops and returns that error.
 func (d *DB) Scan(from, to []byte, f func(key, value []byte) error) error {
-	for {
-		done, err := d.scan(from, to, f)
+	from = bytes.Clone(from)
+	visit := func(key, value []byte) error {
+		from = append(append(from[:0], key...), 0)
+		return f(key, value)
+	}
+	inRange := func(key []byte) bool { return to == nil || bytes.Compare(key, to) < 0 }
+	for inRange(from) {
+		done, err := d.scan(from, to, visit)
 		if err == nil || done {
 			return err
 		}
-		next, err := d.skipDamaged(err)
-		if err == nil && bytes.Compare(next, from) <= 0 {
+		lost, err := d.dropDamaged(err)
+		if err == nil && (bytes.Compare(lost.End, from) <= 0 || !inRange(lost.Start)) {
 			err = errors.New("a deleted file was read again")
 		}
 		if err != nil {
 			return d.fail(fmt.Errorf("state: scan from %x: %w", from, plain(err)))
 		}
-		from = next
+		// The iterator reads ahead in every level, so it may have failed before it delivered the keys below the file.
+		if err := d.Scan(from, lost.Start, f); err != nil {
+			return err
+		}
+		from = lost.End
 	}
+	return nil
 }
 
 // scan makes one pass for Scan. done is set if the error came from f rather than from the disk, in which case
