@@ -29,7 +29,8 @@ var errNoClaims = errors.New("pbftclient: the replicas are too old to say which 
 // at the same time.
 //
 // The id stays claimed until release is called or the program ends. All calls on the session must have ended before
-// release is called. The client must have been created with [AllStreams].
+// release is called. The client must have been created with [AllStreams]. If its key lacks the right to submit,
+// Claim returns a [*RefusedError].
 //
 // While a program is cut off from the cluster, another program may claim its id. This never causes a request to be
 // executed twice, but the first program's requests then fail with [ErrExpired] or [ErrNumberReused], and it must call
@@ -106,7 +107,7 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened b
 		if err != nil {
 			return false, err
 		}
-		var free, taken, old agree.Set
+		var free, taken, unopened, old agree.Set
 		var denials agree.Tally[string]
 		for a := range agree.Poll(ctx, p.voters, asking(p, ask)) {
 			switch {
@@ -119,6 +120,8 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened b
 				taken = taken.With(a.Replica)
 			case a.Value.GetSessionOpen() || !opened:
 				free = free.With(a.Replica)
+			default:
+				unopened = unopened.With(a.Replica)
 			}
 			switch {
 			case p.voters.Decide(free), p.voters.Vouch(taken):
@@ -127,6 +130,11 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened b
 				return false, errNoClaims
 			case p.voters.Decide(denials.Heard()):
 				return false, &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, p.voters)}
+			}
+		}
+		if p.voters.Vouch(unopened) {
+			if err := c.checkRightToSubmit(ctx, p.timeout); err != nil {
+				return false, err
 			}
 		}
 		// While one replica is down, another that still holds the session of a dead program can prevent a decision for a long
@@ -143,4 +151,20 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened b
 			return false, c.notAsked(ctx)
 		}
 	}
+}
+
+// checkRightToSubmit returns a *RefusedError if the replicas say that the key lacks the right to submit, and nil if
+// they do not say so within the timeout. Replicas silently ignore the sessions of such a key, but they do refuse a read
+// as of a batch.
+func (c *Client) checkRightToSubmit(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	head, err := c.AwaitBatch(ctx, 0)
+	if err == nil && head > 0 { // A cluster without batches has granted no keys.
+		_, err = c.ReadAt(ctx, head, nil)
+	}
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
+		return refused
+	}
+	return nil
 }

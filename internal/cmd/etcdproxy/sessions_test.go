@@ -1,11 +1,28 @@
 package etcdproxy
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
 )
+
+func TestClaimIsRefusedWithoutTheRightToSubmit(t *testing.T) {
+	withKeys(t, 2, func(t *testing.T, l *lab) {
+		l.grant(pbftclient.RightRead, 3)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, _, err := l.client().Claim(ctx, "web/")
+		if !errors.As(err, new(*pbftclient.RefusedError)) || !strings.Contains(err.Error(), "submit") {
+			t.Errorf("got %v, want a refusal that names the right", err)
+		}
+	})
+}
 
 func TestProgramsThatStartTogetherClaimDifferentIDsAndReleaseThemAtOnce(t *testing.T) {
 	const programs = 5

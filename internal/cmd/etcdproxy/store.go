@@ -62,12 +62,9 @@ func CheckApplication(name string) error {
 func (s *store) connect(ctx context.Context) error {
 	for ctx.Err() == nil {
 		attempt, cancel := context.WithTimeout(ctx, connectInterval)
-		err := s.checkRight(attempt)
-		if err == nil {
-			// Only an ordered request shows whether the grant has a client id to spare. It also lets any later read that has to
-			// be ordered use this id, instead of taking up another one.
-			_, err = s.exchange(attempt, statusOp, false)
-		}
+		// Only an ordered request shows whether the grant has a client id to spare. It also lets any later read that has to
+		// be ordered use this id, instead of taking up another one.
+		_, err := s.exchange(attempt, statusOp, false)
 		cancel()
 		switch {
 		case err == nil, errors.Is(err, errOtherApplication), errors.As(err, new(*pbftclient.RefusedError)):
@@ -76,22 +73,6 @@ func (s *store) connect(ctx context.Context) error {
 			s.log.Warn("waiting for the cluster", "err", err)
 			sleep(ctx, probeInterval)
 		}
-	}
-	return nil
-}
-
-// checkRight returns an error if the cluster says that the key lacks the right to submit. Replicas ignore the sessions
-// of such a key, so claiming an id would wait for ever. They do refuse ReadAt explicitly, which is why checkRight uses
-// it.
-func (s *store) checkRight(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
-	defer cancel()
-	head, err := s.client.AwaitBatch(ctx, 0)
-	if err == nil && head > 0 { // A cluster without batches has granted no keys.
-		_, err = s.client.ReadAt(ctx, head, statusOp)
-	}
-	if errors.As(err, new(*pbftclient.RefusedError)) {
-		return err
 	}
 	return nil
 }
