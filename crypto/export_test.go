@@ -16,10 +16,11 @@ var testCluster = func() (c ClusterID) {
 	return c
 }()
 
-// allTags lists the tags that the golden vectors cover.
+// allTags lists every tag.
 var allTags = []Tag{
 	TagRequest, TagBatch, TagNull, TagGroup, TagBlock, TagResult, TagValue, TagLeaf, TagNode, TagBucket,
 	TagClient, TagClientPage, TagCheckpoint, TagViewChange, TagNewView, TagReply, TagConfig, TagRejoin, TagOpen,
+	TagBlockVoucher, TagReadVoucher,
 }
 
 func testLeaves(n int) []Digest {

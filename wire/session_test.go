@@ -453,7 +453,7 @@ func TestRetryAfterIsRoundedUp(t *testing.T) {
 }
 
 // The hand-written codecs convert between these enums by copying the number, so the numbers must match.
-func TestNumbersOnTheWireMatchPackageCrypto(t *testing.T) {
+func TestNumbersOnTheWireMatchPackageRequest(t *testing.T) {
 	for kind, want := range map[request.Kind]pbftv1.RequestKind{
 		request.KindOperation: pbftv1.RequestKind_REQUEST_KIND_OPERATION,
 		request.KindRead:      pbftv1.RequestKind_REQUEST_KIND_READ,

@@ -271,7 +271,7 @@ func TestASinglePermanentRefusalDoesNotCount(t *testing.T) {
 	})
 }
 
-func TestRefusalsOfMoreThanFReplicasCount(t *testing.T) {
+func TestARequestThatEveryReplicaRefusesFails(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)
@@ -298,7 +298,7 @@ func (l lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestAServerWithTheWrongKeyIsRejected(t *testing.T) {
+func TestAServerThatDoesNotMatchTheConfigurationIsRejected(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		for want, change := range map[string]func(*wire.ServerInfo){

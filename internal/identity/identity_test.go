@@ -48,7 +48,7 @@ func TestKeyFilesThatOthersCanReadAreRefused(t *testing.T) {
 		{0o600, ""}, {0o400, ""},
 		{0o644, "has mode 0644, so others can read it: run chmod 600"}, {0o601, "others"},
 		{0o660, map[bool]string{true: "its group can write or execute it: run chmod 640",
-			false: "its group can read it: chmod 600"}[ofRoot]},
+			false: "its group can read it: run chmod 600"}[ofRoot]},
 		{0o640, map[bool]string{true: "", false: "its group"}[ofRoot]}, // Kubernetes mounts Secrets like this.
 	} {
 		if err := os.Chmod(name, test.mode); err != nil {

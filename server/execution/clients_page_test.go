@@ -20,9 +20,10 @@ func TestPagesReclaimTheSpaceOfClosedAndTombstonedResults(t *testing.T) {
 				size, live = size+cap(p.buf), live+int(p.live)
 			}
 		}
-		if size > 2*limit || live > l.cfg.ReplyBytes+l.cfg.ClientWindow*tombstoneSize || c.bytes > l.cfg.ReplyBytes {
-			t.Fatalf("after request %d: %d bytes of buffers, %d in use, %d of results; the limit is %d",
-				x, size, live, c.bytes, limit)
+		maxLive := l.cfg.ReplyBytes + l.cfg.ClientWindow*tombstoneSize
+		if size > 2*limit || live > maxLive || c.bytes > l.cfg.ReplyBytes {
+			t.Fatalf("after request %d, the buffers have %d bytes, of which %d are in use and %d are results; "+
+				"want at most %d, %d and %d", x, size, live, c.bytes, 2*limit, maxLive, l.cfg.ReplyBytes)
 		}
 	}
 	for _, p := range c.pages {

@@ -426,7 +426,7 @@ func TestEveryPathOfOpenAPIIsServed(t *testing.T) {
 		for method := range methods { //maporder: likewise
 			real := strings.NewReplacer("{client}", "me", "{number}", "1").Replace(path)
 			a := p.send(t, strings.ToUpper(method), real, strings.NewReader("{}"))
-			if strings.Contains(a.body, "nothing at") || a.status == http.StatusMethodNotAllowed {
+			if strings.Contains(a.body, "there is no route") || a.status == http.StatusMethodNotAllowed {
 				t.Errorf("%s %s is not served: got %d %s", method, path, a.status, a.body)
 			}
 		}
