@@ -31,9 +31,8 @@ func (s Strain) String() string {
 func drawStrain(p *Plan) {
 	r := rand.New(rand.NewPCG(p.Seed, strainStream))
 	// Automatic depth matters only when round trips are long.
-	p.AutoDepth = r.IntN(4) == 0 && (p.distant() || p.Race.Kind != NoRace)
+	p.AutoDepth = r.IntN(4) == 0 && p.distant()
 	switch {
-	case p.Race.Kind != NoRace:
 	case r.IntN(48) == 0:
 		planStrain(r, p, pick(r, 4, 4, 7), pick(r, Overload, Overload, MissedBatches, MissedState))
 	case r.IntN(8) == 0:

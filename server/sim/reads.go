@@ -44,6 +44,7 @@ func (p *Plan) hasReaders() bool {
 // ReadsBesideLiars reports whether the run of a seed has both liars and readers.
 func ReadsBesideLiars(seed uint64) bool {
 	p := draw(seed)
+	drawRace(p)
 	return len(p.Liars) > 0 && p.hasReaders()
 }
 
