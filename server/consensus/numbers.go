@@ -2,7 +2,8 @@ package consensus
 
 // numbers maps a client's request numbers to their pending groups. A client's numbers are nearly consecutive, so
 // the table is indexed by the number modulo its size, and grows until no two numbers collide. If a client skips so
-// far ahead that they collide even at maxSlots, the overflow goes into a map.
+// far ahead that they collide even at maxSlots, the overflow goes into a map. Using a map for all numbers would
+// double the core's CPU time when a client has thousands of requests in flight.
 type numbers struct {
 	slots []numbered // The length of slots is zero or a power of two.
 	rest  map[uint64]*group
