@@ -70,7 +70,7 @@ func parseNumber(what, text string) (int64, error) {
 
 func (t teller) open(name string) error {
 	if !accountName.MatchString(name) || bankOf(name) != t.bank {
-		return fmt.Errorf("the account's name must be %s/ and up to 40 letters or digits, got %+q", t.bank, name)
+		return fmt.Errorf("the account's name must be %s/ and up to 40 letters, digits or any of _.-, got %+q", t.bank, name)
 	}
 	if _, err := findAccount(t.st, name); err == nil {
 		return fmt.Errorf("account %s already exists", name)

@@ -210,7 +210,7 @@ func TestAnswersAboveAFetchedStateAreStillCompared(t *testing.T) {
 		l.app = steps(10)
 		l.start(3)
 		time.Sleep(10 * time.Second)
-		l.wantSilence([]int{3}, "gives another answer")
+		l.wantSilence([]int{3}, "gives a different answer")
 		l.count(6, 8)
 		l.await("replica 3 serves", func() bool { return l.replicas[3].Backend().Ready() == nil })
 	})

@@ -214,7 +214,7 @@ func TestAReplayThatChangesAnAnswerServesNothing(t *testing.T) {
 		l.crash(everyone...)
 		l.app = steps(10)
 		l.start(everyone...)
-		l.wantSilence(everyone, "batch 1 gives another answer", `client "admin`, "pbftd seal")
+		l.wantSilence(everyone, "batch 1 gives a different answer", `client "admin`, "pbftd seal")
 		l.stop(everyone...)
 
 		l.app = steps(1) // the wrong program must have left no trace
@@ -224,7 +224,7 @@ func TestAReplayThatChangesAnAnswerServesNothing(t *testing.T) {
 
 		l.crash(everyone...)
 		l.app = steps(10)
-		if s := l.seal(1, ownData, nil); s.ChangedAt != 1 || !strings.Contains(s.Changed, "batch 1 gives another answer") {
+		if s := l.seal(1, ownData, nil); s.ChangedAt != 1 || !strings.Contains(s.Changed, "batch 1 gives a different answer") {
 			t.Errorf("seal reported %+v, want a changed answer in batch 1", s)
 		}
 		l.start(everyone...)
@@ -262,7 +262,7 @@ func TestAReplicaThatAloneDiffersFetchesTheCertifiedState(t *testing.T) {
 		l.crash(3) // and now its replay differs
 		glitch.Store(true)
 		l.start(3)
-		l.wantSilence([]int{3}, "gives another answer")
+		l.wantSilence([]int{3}, "gives a different answer")
 		l.count(8, 13)
 		repaired(1)
 

@@ -72,7 +72,8 @@ func changedAnswer(earlier *storage.Answers, blocks []execution.Block) string {
 		if n := len(b.Results); n > 1 {
 			which = fmt.Sprintf("one of the %d requests from %d to %d", n, b.Results[0].Number, b.Results[n-1].Number)
 		}
-		return fmt.Sprintf("batch %d gives another answer than it did before, to %s of client %q", earlier.N, which, b.Client)
+		return fmt.Sprintf("batch %d gives a different answer than it did before, to %s of client %q",
+			earlier.N, which, b.Client)
 	}
 	if len(blocks) < len(earlier.Blocks) {
 		return fmt.Sprintf("batch %d answers fewer clients than it did before", earlier.N)

@@ -47,9 +47,9 @@ func (r *Replica) distrust() string {
 			"the application breaks a rule of docs/application.md, "+
 			"or the number of faulty replicas exceeds the limit of %d; %s", p.info.Split, r.config().F(), sealRemedy)
 	case disputed > 0:
-		return fmt.Sprintf("more than %d other replicas have signed a different state at checkpoint %d, so this replica is "+
+		return fmt.Sprintf("at least %d other replicas have signed a different state at checkpoint %d, so this replica is "+
 			"waiting for a quorum to agree on one. If none does, %s",
-			r.config().F(), disputed, sealRemedy)
+			r.config().F()+1, disputed, sealRemedy)
 	}
 	return ""
 }

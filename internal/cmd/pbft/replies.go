@@ -123,7 +123,7 @@ func (p *program) serveReplies(addr string, t *tally) (*http.Server, error) {
 		WriteTimeout: replyTimeout, IdleTimeout: replyIdle, MaxHeaderBytes: maxReplyHead,
 		ErrorLog: log.New(io.Discard, "", 0), // Discard complaints about connections from strangers.
 	}
-	go s.Serve(netutil.LimitListener(ln, maxReplyConns)) //nolint:errcheck // ends with an error always, at the end
+	go s.Serve(netutil.LimitListener(ln, maxReplyConns)) //nolint:errcheck // Serve always returns an error once it is closed
 	return s, nil
 }
 

@@ -23,7 +23,7 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 		return nil, fmt.Errorf("--pprof: %w: choose another address", err)
 	}
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second} // It serves http.DefaultServeMux.
-	go server.Serve(ln)                                         //nolint:errcheck // ends with an error always, at the stop
+	go server.Serve(ln)                                         //nolint:errcheck // Serve returns an error once closed
 	log.Info("serving profiles", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
 	return func() { _ = server.Close() }, nil
 }
