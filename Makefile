@@ -43,7 +43,7 @@ vuln: ## look for known vulnerabilities, using the pinned database
 fuzz: ## run every fuzz target on FUZZTIME new inputs (default: 500000x)
 	FUZZEXPLORE=true FUZZTIME=$(FUZZTIME) bash .ci/run fuzz
 
-sim: ## simulate SEEDS=20000 clusters starting at seed FIRST=0, or keep going FOR=10m; READS=1 selects those with liars and reads
+sim: ## simulate SEEDS=20000 clusters starting at seed FIRST=0, or run for a time with FOR=10m; READS=1 selects the seeds with liars and reads
 	go run ./server/sim/explore $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),20000)) -first $(or $(FIRST),0) $(if $(READS),-reads)
 
 mutations: ## disable each safety rule in turn, and check that the simulator notices
@@ -57,7 +57,7 @@ platforms: ## compile the programs for 32-bit Linux, macOS and Windows
 	GOOS=darwin GOARCH=arm64 go build ./cmd/pbft ./cmd/pbftd
 	GOOS=windows GOARCH=amd64 go build -o /dev/null ./cmd/pbft
 
-lifecycle: ## take SEEDS=8 real clusters through random operations, starting at seed FIRST=0, or keep going FOR=30m (needs Linux)
+lifecycle: ## take SEEDS=8 real clusters through random operations, starting at seed FIRST=0, or run for a time with FOR=30m (needs Linux)
 	go -C tools run ./lifecycle $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),8)) -first $(or $(FIRST),0)
 
 wan: ## measure a cluster across emulated links; SCENARIOS="overload catchup" selects scenarios (needs Linux and root)
@@ -66,13 +66,13 @@ wan: ## measure a cluster across emulated links; SCENARIOS="overload catchup" se
 browser: ## type-check and lint the web page, and test it in headless Chromium
 	bash .ci/run browser
 
-pictures: ## draw the screenshot and the diagrams in docs again, from a running demo (needs npm and Chromium)
+pictures: ## redraw the screenshot and the diagrams in docs from a running demo (needs npm and Chromium)
 	bash tools/browser/run pictures
 
 examples: ## run the clients in Python and Node.js against a cluster with keys (needs python3 and npm)
 	bash examples/run
 
-etcd-diff: ## compare the answers of etcd's API with those of etcd, for SEEDS=10 new seeds (needs Linux)
+etcd-diff: ## compare this service's answers through etcd's API with those of etcd itself, for SEEDS=10 new seeds (needs Linux)
 	go -C tools/etcd test -count=1 -v -timeout 0 ./diff -run Proxy -seed 0 -seeds $(or $(SEEDS),10) -ops 4000
 
 etcd-faults: ## check long histories of etcd's calls and watches while replicas crash or lie; SEED=1 selects the calls (needs Linux)

@@ -1,9 +1,9 @@
-# An image with nothing but the two programs. Build it in the root of the repository:
+# This image contains nothing but the two programs. Build it from the root of the repository:
 #
 #   make release TARGETS=linux/amd64
 #   docker build -f deploy/Dockerfile -t pbft dist
 #
-# It takes the programs from the release, so that their checksums match those in dist/SHA256SUMS.
+# The programs come from the release, so that their checksums match those in dist/SHA256SUMS.
 FROM scratch
 ARG TARGETARCH
 
@@ -15,7 +15,8 @@ LABEL org.opencontainers.image.title="pbft" \
 COPY linux_${TARGETARCH}/pbftd linux_${TARGETARCH}/pbft /usr/bin/
 COPY linux_${TARGETARCH}/LICENSE linux_${TARGETARCH}/THIRD-PARTY-LICENSES /usr/share/doc/pbft/
 
-# There is no shell to create a directory with, so COPY creates it. A new volume inherits its owner.
+# The image has no shell, so COPY creates the data directory. A new volume inherits the directory's
+# owner.
 COPY --chown=65532:65532 linux_${TARGETARCH}/LICENSE /var/lib/pbft/.keep
 VOLUME /var/lib/pbft
 WORKDIR /var/lib/pbft

@@ -79,7 +79,7 @@ func get(t *testing.T, url string, certificates ...tls.Certificate) *http.Respon
 // series maps the name of each metric, as a query would write it, to its samples.
 type series map[string][]*dto.Metric
 
-// scrape returns the metrics of a backup, which has all that the primary has.
+// scrape returns the metrics of a backup, which reports every metric that the primary does.
 func scrape(t *testing.T, c *replicatest.Cluster) series {
 	t.Helper()
 	certificate, err := identity.ClientCertificate(c.Admin, request.AdminClient)
@@ -156,7 +156,7 @@ func TestAlertsAndDashboardNameOnlyMetricsThatExist(t *testing.T) {
 		const misspelt = `sum by (job) (rate(pbft_veiw[5m])) or pbft_status{job="pbft", status=~"normal|nromal"}`
 		want := []string{"pbft_veiw", `pbft_status{status="nromal"}`}
 		if got := metrics.missing(misspelt); !slices.Equal(got, want) {
-			t.Errorf("in a misspelt query, the test finds %q, want %q", got, want)
+			t.Errorf("the unknown names in a misspelt query are %q, want %q", got, want)
 		}
 	})
 }

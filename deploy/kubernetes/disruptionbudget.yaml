@@ -1,5 +1,5 @@
-# Four replicas tolerate one that is down. Keep the limit at 1 in a larger cluster too, so that draining
-# nodes does not use up its tolerance for real faults.
+# A cluster of four replicas tolerates one that is down. Keep the limit at 1 in a larger cluster too, so
+# that draining nodes does not use up the cluster's tolerance for real faults.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

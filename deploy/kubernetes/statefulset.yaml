@@ -9,12 +9,12 @@ metadata:
 spec:
   serviceName: pbft
   replicas: 4
-  # No replica is ready until a quorum runs, so the default of starting them one by one would never get
-  # past the first. Updates still replace one pod at a time, and wait until it is ready.
+  # No replica is ready until a quorum is running, so the default policy of starting the pods one by one
+  # would never get past the first. Updates still replace one pod at a time, and wait until it is ready.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # A restarted replica is ready as soon as it votes. This gives it time to catch up as well.
+  # A restarted replica is ready as soon as it votes. This delay gives it time to catch up as well.
   minReadySeconds: 15
   selector:
     matchLabels:
@@ -109,7 +109,7 @@ spec:
         - name: keys
           secret:
             secretName: pbft-keys
-            # The replica refuses a key that other users can read. It reads this one through fsGroup.
+            # The replica refuses a key that other users can read. fsGroup gives it access to this file.
             defaultMode: 0440
   volumeClaimTemplates:
     - metadata:

@@ -1,7 +1,7 @@
 # Alerts for pbft clusters. docs/monitoring.md lists them, and alerts_test.yml tests them.
 #
-# They work whether Prometheus scrapes all replicas of a cluster or only your own. An alert with an
-# instance label repeats what that one replica says, which may be false if the replica is faulty.
+# The alerts work whether Prometheus scrapes all replicas of a cluster or only your own. An alert with
+# an instance label repeats what that one replica says, which may be false if the replica is faulty.
 groups:
   - name: pbft-cluster
     rules:

@@ -20,7 +20,7 @@ export function launch() {
   const candidates = ["chromium", "chromium-browser"].flatMap((name) => directories.map((dir) => join(dir, name)));
   const executablePath = process.env.CHROMIUM ?? candidates.find((file) => existsSync(file));
   if (!executablePath) throw new Error("Chromium is not on the PATH; install it, or set CHROMIUM to its path");
-  // Playwright already turns off most of the browser's own traffic. The rule keeps the rest on this machine.
+  // Playwright already turns off most of the browser's own traffic. The resolver rule keeps the rest on this machine.
   const args = ["--disable-gpu", "--disable-quic", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
   return chromium.launch({ executablePath, args, timeout: patience });
 }
@@ -91,7 +91,7 @@ export function see(page, selector, hasText) {
 }
 
 /**
- * Waits until all replicas are well, and returns the index of the primary.
+ * Waits until all replicas are healthy, and returns the index of the primary.
  * @param {Page} page
  */
 export async function healthy(page) {

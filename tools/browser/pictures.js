@@ -40,7 +40,7 @@ function standalone(panel) {
       `<text x="13" y="4" font-size="11" fill="#596275">${item.textContent}</text></g>`);
     x += Math.round(36 + 5.2 * (item.textContent?.length ?? 0));
   }
-  // The band of a short phase has room only for its number.
+  // The band of a short phase has room only for its number, so the phases are also listed below the legend.
   const phases = [...panel.querySelectorAll(".phases h3")].map((heading) => {
     const [step, took] = [".step", ".took"].map((selector) => heading.querySelector(selector));
     const colour = getComputedStyle(step ?? heading).backgroundColor;

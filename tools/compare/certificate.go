@@ -19,8 +19,8 @@ import (
 // keySuffix is appended to the name of a certificate file to get the name of its key file.
 const keySuffix = ".key"
 
-// writeCertificate writes a self-signed certificate to file, and its new Ed25519 key next to it. All of etcd's nodes
-// and clients present this certificate and trust no other. The handshakes cost the same as with a certificate for each.
+// writeCertificate writes a self-signed certificate to file, and a new Ed25519 key next to it. All of etcd's nodes and
+// clients present this certificate and trust no other. The handshakes cost the same as if each had its own certificate.
 func writeCertificate(file string) error {
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {

@@ -23,7 +23,7 @@ const (
 	pollEvery    = 100 * time.Millisecond
 )
 
-// cluster holds the processes of one system. Each writes its log to a file in dir.
+// cluster holds the processes of one system. Each process writes its log to a file in dir.
 type cluster struct {
 	dir   string
 	nodes []*process.Process

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-const members = 3 // Three nodes tolerate one that stops.
+const members = 3 // Three nodes tolerate one crash.
 
 // etcd is a cluster of etcd nodes.
 type etcd struct {

@@ -142,7 +142,7 @@ func (w *worker) request(ctx context.Context) error {
 	return err
 }
 
-// watch starts to watch all keys, on a connection of its own.
+// watch starts a watch on all keys, using a separate connection.
 func (w *worker) watch(ctx context.Context, t *target) error {
 	client, err := connect(t.Certificate, t.Endpoint)
 	if err != nil {

@@ -8,10 +8,10 @@
 //	go -C tools/compare run . --rounds 1 --duration 1s     a quick check that it works
 //	go -C tools/compare run . --json /tmp/figures.json --plot /tmp/plot.svg
 //
-// Each cluster tolerates one faulty node: the four replicas tolerate one that lies, and the three etcd nodes one that
-// stops. Both use their default settings, sync every write to disk, and use mutual TLS between nodes and with clients.
-// The replicas' clients also sign every request. Every node runs as a separate process on this machine, and so does the
-// load generator.
+// Each cluster tolerates one faulty node: the four replicas tolerate one that lies, and the three etcd nodes tolerate
+// one that crashes. Both systems use their default settings, sync every write to disk, and use mutual TLS between nodes
+// and with clients. The replicas' clients also sign every request. Every node runs as a separate process on this
+// machine, and so does the load generator.
 //
 // There are two sets of loads. In the first, the replicas run kv and are driven by "pbft bench", while etcd gets an
 // equivalent closed loop through its Go client, clientv3. In the second, whose names start with "clientv3", that same
@@ -21,9 +21,9 @@
 // On a machine with fewer than four CPUs, all processes of both systems run with GOMAXPROCS=1 and a timer slack of 1
 // ms. The flag --tune=false leaves those settings alone.
 //
-// Other work on the machine can affect a single measurement more than the two systems differ. The systems therefore
-// take turns, and the table shows medians over all rounds, and ratios that are computed within each round. It also
-// shows the CPU time per request, summed over all of a system's processes and its load generator.
+// Other work on the machine can affect a single measurement more than the difference between the two systems does. The
+// systems therefore take turns, and the table shows medians over all rounds, and ratios that are computed within each
+// round. It also shows the CPU time per request, summed over all of a system's processes and its load generator.
 //
 // The data is kept in a temporary directory; set TMPDIR to move it to another disk. To leave some CPUs free for other
 // work, run: taskset -c 0-3 go -C tools/compare run .
@@ -62,7 +62,7 @@ type options struct {
 func (o *options) define(fs *flag.FlagSet) {
 	fs.IntVar(&o.rounds, "rounds", 5, "number of times that each load is run on each system")
 	fs.DurationVar(&o.duration, "duration", 5*time.Second, "length of the measured part of a load")
-	fs.DurationVar(&o.warmup, "warmup", 4*time.Second, "length of the unmeasured part before it")
+	fs.DurationVar(&o.warmup, "warmup", 4*time.Second, "length of the unmeasured warm-up before each load")
 	fs.StringVar(&o.json, "json", "", "write all figures to this `FILE`; a relative path starts from tools/compare")
 	fs.StringVar(&o.plot, "plot", "", "plot the throughput to this SVG `FILE`; for the clientv3 loads, add --only")
 	fs.BoolVar(&o.tls, "tls", true, "use keys and TLS in both systems; without them, a replica can impersonate others")

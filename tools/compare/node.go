@@ -39,8 +39,8 @@ func runNode(arg string) error {
 	c.Name, c.Dir, c.InitialCluster, c.QuotaBackendBytes = m.Name, m.Name, m.Cluster, quota
 	c.ListenClientUrls, c.AdvertiseClientUrls = []url.URL{*client}, []url.URL{*client}
 	c.ListenPeerUrls, c.AdvertisePeerUrls = []url.URL{*peer}, []url.URL{*peer}
-	// This is --listen-client-http-urls. If HTTP and gRPC share a TLS port, etcd serves gRPC through
-	// net/http, which halves its speed.
+	// This sets --listen-client-http-urls, which gives HTTP its own port. If HTTP and gRPC share a TLS port, etcd serves
+	// gRPC through net/http, which halves its speed.
 	c.ListenClientHttpUrls = []url.URL{*http}
 	if m.Certificate != "" {
 		c.ClientTLSInfo, c.PeerTLSInfo = mutualTLS(m.Certificate), mutualTLS(m.Certificate)

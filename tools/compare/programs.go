@@ -22,14 +22,14 @@ import (
 // main thread, which lives as long as the program.
 func init() { runtime.LockOSThread() }
 
-// command prepares a child process that has as many threads as this program's environment says; see shareCPUs.
+// command prepares a child process that inherits this program's GOMAXPROCS setting; see shareCPUs.
 func command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, args...)
 	cmd.Env = []string{"GOMAXPROCS=" + os.Getenv("GOMAXPROCS")}
 	return cmd
 }
 
-// subcommand prepares a copy of this program that runs one of the parts, with the given argument.
+// subcommand prepares a copy of this program that runs one of the subcommands in parts, with the given argument.
 func subcommand(part string, argument any) (*exec.Cmd, error) {
 	text, err := json.Marshal(argument)
 	if err != nil {
@@ -59,8 +59,8 @@ func output(ctx context.Context, limit time.Duration, cmd *exec.Cmd) ([]byte, er
 	return stdout.Bytes(), nil
 }
 
-// endWithGoRun asks the kernel to send SIGTERM to this process when its parent "go run" exits, because "go run" dies of
-// that signal without passing it on.
+// endWithGoRun asks the kernel to send SIGTERM to this process when its parent "go run" exits. This is needed because
+// "go run" exits on SIGTERM without passing the signal on.
 func endWithGoRun() {
 	parent, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", os.Getppid()))
 	if string(parent) == "go\n" {

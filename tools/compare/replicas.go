@@ -96,7 +96,7 @@ func (c *pbft) newKey(ctx context.Context, program, file string) (string, error)
 	return string(bytes.TrimSpace(key)), err
 }
 
-// The load generator or the proxy is an ordinary client, with this name and key file.
+// These are the client name and the key file of the load generator or the proxy, which is an ordinary client.
 const clientName, clientFile = "bench", "bench.pem"
 
 // grant gives the load generator access, with enough client IDs for every shape.
@@ -110,8 +110,8 @@ func (c *pbft) grant(ctx context.Context) error {
 	return err
 }
 
-// fill stores values under nearly all keys, so that reads find one. "pbft bench" draws its keys at random, so it takes
-// seven puts per key to leave only about one key in a thousand empty.
+// fill stores values under nearly all keys, so that reads find a value. "pbft bench" draws its keys at random, so it
+// takes seven puts per key to leave only about one key in a thousand empty.
 func (c *pbft) fill(ctx context.Context) error {
 	const puts, limit = 7 * keys, time.Minute
 	since := time.Now()

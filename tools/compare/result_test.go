@@ -91,7 +91,7 @@ func TestReportHasAllFigures(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(got.Loads) != 2 || got.Loads[1].Systems["etcd"].Rounds[1].Errors != 3 {
-		t.Errorf("got %s", text)
+		t.Errorf("got the report %s, want two loads, with 3 errors in etcd's second round of the second", text)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestPlotIsXML(t *testing.T) {
 	}
 	for _, part := range []string{">500<", ">5,000<", ">200 puts<", ">200 connections<", "</svg>"} {
 		if !bytes.Contains(text, []byte(part)) {
-			t.Errorf("no %s in\n%s", part, text)
+			t.Errorf("the plot lacks %s:\n%s", part, text)
 		}
 	}
 }

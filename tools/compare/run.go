@@ -81,8 +81,8 @@ func prepare(ctx context.Context, s system, dir string) error {
 	return nil
 }
 
-// compare measures either the proxied shapes or the others. If any are selected, it starts the first system in dir, and
-// stops it afterwards.
+// compare measures either the proxied shapes or the direct ones. If any of them are selected, it starts the first
+// system in dir, and stops that system afterwards.
 func compare(ctx context.Context, o *options, proxied bool, systems [2]system, dir string) ([]*result, error) {
 	var results []*result
 	for _, s := range shapesNamed(o.only) {

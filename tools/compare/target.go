@@ -20,7 +20,8 @@ const (
 	askTimeout = 5 * time.Second
 )
 
-// A target is a system that speaks etcd's API. Both etcd and the proxy are filled and measured through one.
+// A target is a system that serves etcd's API: either etcd itself or the proxy. Both are filled and measured through
+// this type.
 type target struct {
 	Endpoint    string
 	Certificate string // Certificate names the file for TLS, and is empty without TLS.

@@ -14,9 +14,9 @@ import (
 // default of 50 µs, the monitor thread of every Go process wakes up many thousands of times a second.
 const timerSlack = time.Millisecond
 
-// shareCPUs tunes all later child processes, of both systems and their load generators, for a machine on which they
-// outnumber the CPUs. On such a machine, a second thread finds no idle CPU, and waking it only takes time from the
-// other processes. It reports whether the machine is that small; if not, it changes nothing.
+// shareCPUs tunes all later child processes, of both systems and their load generators, for a machine that has fewer
+// CPUs than processes. On such a machine, a second thread finds no idle CPU, and waking it only takes time from the
+// other processes. shareCPUs reports whether the machine is that small; if it is not, nothing is changed.
 //
 // The caller must be the thread that starts the children, because they inherit its timer slack.
 func shareCPUs() (bool, error) {

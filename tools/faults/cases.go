@@ -36,8 +36,8 @@ type fault struct {
 	// slowest limits the median, over all runs, of each run's slowest request. Zero means no limit.
 	slowest time.Duration
 
-	// steps are applied while the load runs. Their target is the replica whose index is place higher than the primary's,
-	// or than mountedReplica if mounts is set.
+	// steps are applied while the load runs. The index of their target is the primary's index plus place. If mounts is
+	// set, place counts from mountedReplica instead.
 	steps  []action
 	place  int
 	inTurn bool // inTurn applies the steps to every replica, one after the other.
@@ -79,10 +79,10 @@ var faults = []fault{
 		rate: 20_000, runs: 5, slowest: 300 * time.Millisecond, steps: []action{terminate},
 	},
 
-	liarsOfSeven("equivocate", "propose one batch to half of the others and another one to the rest, and vote for both"),
+	liarsOfSeven("equivocate", "propose one batch to half of the replicas and another to the rest, and vote for both"),
 	liarsOfSeven("silent", "send nothing to one other replica"),
-	liarsOfSeven("votes", "vote for what nobody proposed, and claim to be far ahead"),
-	liarsOfSeven("starve", "never propose what one client asks for"),
+	liarsOfSeven("votes", "vote for batches that nobody proposed, and claim to be far ahead"),
+	liarsOfSeven("starve", "never propose the requests of one client"),
 	liarsOfSeven("replies", "answer with wrong results"),
 	liarsOfSeven("flood", "relay 20,000 requests/s each from clients that do not exist"),
 
@@ -105,7 +105,7 @@ var faults = []fault{
 		settings: kv, ownLoad: testRollingRestarts,
 	},
 	{
-		name: "disk-full", what: "the primary's disk becomes full, and has room again later",
+		name: "disk-full", what: "the primary's disk fills up, and space is freed later",
 		mounts: true, durationFactor: 3, load: []string{"--size", "4096"},
 		steps: []action{fillDisk, endsWith("no space left on device"), rest(0.2), freeDisk, restart},
 	},
@@ -131,7 +131,7 @@ var faults = []fault{
 		place: 1, steps: []action{kill, copyData, restart, rest(0.2), kill, removeData, restoreCopy, restartAndRejoin},
 	},
 	{
-		name: "disk-damaged", what: "a byte of a backup's log is changed: it sets its data aside and rejoins",
+		name: "disk-damaged", what: "a byte of a backup's log is corrupted, so the backup sets its data aside and rejoins",
 		durationFactor: 2, place: 1, steps: []action{kill, damageLog},
 	},
 	{
@@ -139,12 +139,12 @@ var faults = []fault{
 		long: true, limit: boundedLimit, settings: shortHistory, ownLoad: testBounds,
 	},
 	{
-		name: "turns", what: "a million keys, and puts on them: no iteration of a replica's event loop is long",
+		name: "turns", what: "puts on a million keys: every iteration of a replica's event loop stays short",
 		long: true, limit: loopLimit, settings: shortHistory, ownLoad: testLoopLatency,
 	},
 
 	liarOfFour("victim", "proposes to only one other replica, and joins each view change"),
-	liarOfFour("unwatched", "never proposes what one client asks for, and prevents the others from watching its requests"),
+	liarOfFour("unwatched", "never proposes one client's requests, and prevents the others from watching them"),
 	liarOfFour("questions", "floods the others with queries"),
 	liarOfFour("far", "sends one proposal far ahead to only one other replica, and joins each view change"),
 }

@@ -36,7 +36,7 @@ func TestFlagsMayFollowCases(t *testing.T) {
 	o.define(fs)
 	names, err := parse(fs, strings.Fields("--seed 7 crash --rounds 5 kill --keep"))
 	if err != nil || !slices.Equal(names, []string{"crash", "kill"}) || o.seed != 7 || o.rounds != 5 || !o.keep {
-		t.Errorf("cases %q, flags %+v, %v", names, o, err)
+		t.Errorf("got cases %q, flags %+v and error %v; want crash, kill and three flags set", names, o, err)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestTheLongestSinceABaselineIsBounded(t *testing.T) {
 		{"the first class", histogram{Counts: []uint64{6, 3, 0, 1}, LongestUS: 100}, 0, 16 * time.Microsecond},
 	} {
 		if over, most := tt.after.since(before); over != tt.over || most != tt.most {
-			t.Errorf("%s: over %v, at most %v, want %v, %v", tt.name, over, most, tt.over, tt.most)
+			t.Errorf("%s: got the bounds %v and %v, want %v and %v", tt.name, over, most, tt.over, tt.most)
 		}
 	}
 }
@@ -88,7 +88,7 @@ func TestDamageIsReportedByFileAndOffset(t *testing.T) {
 		"0000000001.log is damaged: at byte 60000",
 	} {
 		if checkDamageReport(bad, name, at) == nil {
-			t.Errorf("%q passed", bad)
+			t.Errorf("%q was accepted as a report of the damage", bad)
 		}
 	}
 }
@@ -107,14 +107,14 @@ func TestTheMiddleOfALogIsWhereSomethingWasWritten(t *testing.T) {
 	}
 	name, at, err := middleOfLog(dir)
 	if err != nil || filepath.Base(name) != "0000000002.log" || at != 100_000 {
-		t.Errorf("got %s at %d, %v", name, at, err)
+		t.Errorf("got %s at offset %d (error %v), want 0000000002.log at offset 100000", name, at, err)
 	}
 	for _, want := range []byte{0xff, 0} {
 		if err := invert(name, at); err != nil {
 			t.Fatal(err)
 		}
 		if b, err := os.ReadFile(name); err != nil || b[at] != want {
-			t.Errorf("the byte is %x, want %x, %v", b[at], want, err)
+			t.Errorf("the byte is %x, want %x (error %v)", b[at], want, err)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func TestALearnersDumpMayBeginLate(t *testing.T) {
 		{"with a hole", []entry{d[0], d[2]}, false},
 	} {
 		if p := endDifference(tt.other, d); (p == "") != tt.good {
-			t.Errorf("%s: %q", tt.name, p)
+			t.Errorf("%s: got the difference %q, want one only if the dump is not a suffix of the full dump", tt.name, p)
 		}
 	}
 }

@@ -88,5 +88,5 @@ func freePorts(n int) ([]int, error) {
 			return ports, nil
 		}
 	}
-	return nil, fmt.Errorf("no %d free ports between %d and %d", n, lowestPort, end)
+	return nil, fmt.Errorf("cannot find %d free ports between %d and %d", n, lowestPort, end)
 }

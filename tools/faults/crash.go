@@ -101,7 +101,7 @@ func (k *crash) round(ctx context.Context) error {
 	return nil
 }
 
-// killReplicas kills and restarts replicas at least once, and possibly more often while the load is still running.
+// killReplicas kills and restarts replicas at least once. It may do so again, as long as the load is still running.
 func (k *crash) killReplicas(ctx context.Context, rec *recording, think time.Duration) (kills []killing, err error) {
 	wait := k.upTo(100*time.Millisecond + 40*think)
 	for range 1 + k.random.IntN(killsPerRound) {
@@ -118,7 +118,7 @@ func (k *crash) killReplicas(ctx context.Context, rec *recording, think time.Dur
 		}
 		if i := all[0]; k.random.IntN(4) == 0 {
 			if err := k.c.check(ctx, i); err != nil {
-				return nil, fmt.Errorf("replica %d was killed, and then: %w", i, err)
+				return nil, fmt.Errorf("check the data of replica %d after it was killed: %w", i, err)
 			}
 		}
 		for _, i := range all {

@@ -94,7 +94,7 @@ func readDump(r io.Reader) ([]entry, error) {
 	case err != nil:
 		return nil, err
 	case t != json.Delim('['):
-		return nil, fmt.Errorf("begins with %v, want [", t)
+		return nil, fmt.Errorf("the dump begins with %v, want [", t)
 	}
 	var entries []entry
 	for dec.More() {
@@ -113,8 +113,8 @@ func readDump(r io.Reader) ([]entry, error) {
 }
 
 // checkDumps compares the dumps with each other and with the acknowledged operations, and returns the problems that it
-// finds. The probe's operations, acks, are checked one by one. Those of pbft bench, which are recognised by their
-// client names, are only counted: there must be at least benched of them.
+// finds. The probe's operations, which are listed in acks, are checked one by one. The operations of pbft bench are
+// recognised by their client names and are only counted: there must be at least benched of them.
 func checkDumps(dumps map[int][]entry, acks []ack, benched uint64) (problems []string) {
 	if len(dumps) == 0 {
 		return nil

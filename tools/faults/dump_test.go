@@ -93,13 +93,13 @@ func TestThePauseIsTheLongestTimeWithoutAnAcknowledgement(t *testing.T) {
 	} {
 		p := probe{begin: begin, acks: tt.acks}
 		if got := p.pause(begin.Add(10 * time.Second)); got != tt.want {
-			t.Errorf("%v: %v, want %v", tt.acks, got, tt.want)
+			t.Errorf("the longest pause in %v is %v, want %v", tt.acks, got, tt.want)
 		}
 	}
 }
 
 func TestTheMedianOfFiveIsTheThird(t *testing.T) {
 	if m := median([]time.Duration{5, 1, 9, 3, 7}); m != 5 {
-		t.Errorf("median %d", m)
+		t.Errorf("the median is %d, want 5", m)
 	}
 }

@@ -42,7 +42,7 @@ func testLoopLatency(ctx context.Context, c *cluster) error {
 	r := c.result
 	report, err := b.report(ctx)
 	r.check(err)
-	r.note = fmt.Sprintf("%d requests in %v, longest iterations in ms, under load, and since the start:",
+	r.note = fmt.Sprintf("%d requests in %v; longest iteration in ms, under load and since the start:",
 		report.Requests, length)
 	for i, now := range c.statuses(ctx) {
 		was := &before[i]

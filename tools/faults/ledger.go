@@ -85,8 +85,8 @@ func (l *ledger) check(ops []operation, dump []entry) (problems []string) {
 }
 
 // replay applies the new entries of a dump to the model. Each operation must have been requested, must occur only once,
-// and must produce the recorded result. The order must also respect real time: an operation may not follow one that was
-// requested only after it had been answered.
+// and must produce the recorded result. The order must also respect real time: if A was answered before B was
+// requested, A must come before B.
 func (l *ledger) replay(asked map[string]operation, dump []entry) (executed map[string]bool, problems []string) {
 	var twice, strange, wrong, late findings
 	executed = make(map[string]bool, len(dump))

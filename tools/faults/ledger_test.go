@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// round returns the operations of three clients on one key, in an order that their
-// times allow. The outcome of one is unknown.
+// round returns the operations of three clients on one key, in an order that is consistent with their times. The
+// outcome of one operation is unknown.
 func round() []operation {
 	return []operation{
 		{Client: "a", Number: 1, Op: "put k x", Call: 10, Return: 20, Known: true, Result: "OK"},
@@ -61,12 +61,12 @@ func TestTheLedgerDetectsEachKindOfViolation(t *testing.T) {
 		problems := newLedger().check(ops, tt.dump)
 		if tt.says == "" {
 			if len(problems) > 0 {
-				t.Errorf("%s: %q", tt.name, problems)
+				t.Errorf("%s: got the problems %q, want none", tt.name, problems)
 			}
 			continue
 		}
 		if !slices.ContainsFunc(problems, func(p string) bool { return strings.Contains(p, tt.says) }) {
-			t.Errorf("%s: found %q, not %q", tt.name, problems, tt.says)
+			t.Errorf("%s: got the problems %q, want one that contains %q", tt.name, problems, tt.says)
 		}
 	}
 }
@@ -87,7 +87,7 @@ func TestTheLedgerFindsAChangedPast(t *testing.T) {
 			t.Fatal(p)
 		}
 		if p := l.check(nil, tt.dump); len(p) != 1 || !strings.Contains(p[0], tt.says) {
-			t.Errorf("%s: found %q, not %q", tt.name, p, tt.says)
+			t.Errorf("%s: got the problems %q, want exactly one, which contains %q", tt.name, p, tt.says)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestAnOperationWithoutAnAnswerMayComeInALaterRound(t *testing.T) {
 		t.Error(p)
 	}
 	if len(l.open) > 0 {
-		t.Errorf("still open: %v", l.open)
+		t.Errorf("these operations are still open, want none: %v", l.open)
 	}
 }
 
@@ -146,7 +146,7 @@ func TestOnlyLinearizableResultsPass(t *testing.T) {
 		},
 	} {
 		if p := checkLinear(tt.before, tt.ops); (len(p) == 0) != tt.good {
-			t.Errorf("%s: %q", tt.name, p)
+			t.Errorf("%s: got the problems %q, want some only if the history is not linearizable", tt.name, p)
 		}
 	}
 }
@@ -167,7 +167,7 @@ func TestTheModelIsTheServersStore(t *testing.T) {
 	} {
 		result, next := step(v, tt.op)
 		if result != tt.result {
-			t.Errorf("%s of %q is %q, want %q", tt.op, v, result, tt.result)
+			t.Errorf("%s on the value %q returned %q, want %q", tt.op, v, result, tt.result)
 		}
 		v = next
 	}

@@ -44,7 +44,7 @@ type oneLiar struct {
 
 func testOneLiar(ctx context.Context, c *cluster) error {
 	l := &oneLiar{cluster: c, p: newProbe(c.addrs[1:]), length: c.o.duration / time.Duration(len(phases))}
-	// A client that switched replicas would get its request to all of them, which is just what the liar tries to prevent.
+	// A client that switched replicas would get its request to all of them, which is what the liar is trying to prevent.
 	l.p.sticky = true
 	l.p.paused.Store(true)
 	l.p.start(ctx)
@@ -126,9 +126,9 @@ func (l *oneLiar) restartOthers(ctx context.Context) error {
 	return nil
 }
 
-// slowestAnswer returns the longest time that a probe request waited, both in total and counted from the last restart
-// during that request. Restarts are excused because more than f replicas are then unavailable, and because the
-// restarted replica forgets how long it has been waiting.
+// slowestAnswer returns the longest time that a probe request waited. all is the full wait, and undisturbed counts only
+// from the last restart during that request. Restarts are excused because more than f replicas are then unavailable,
+// and because the restarted replica forgets how long it has been waiting.
 func (l *oneLiar) slowestAnswer() (all, undisturbed time.Duration) {
 	for _, a := range l.p.acks {
 		since := a.asked

@@ -14,13 +14,13 @@ func TestAWaitCountsFromTheLastRestart(t *testing.T) {
 	l := &oneLiar{
 		p: &probe{acks: []ack{
 			{asked: at(0), at: at(3)},
-			{asked: at(4), at: at(20)}, // replicas came back at 5 and 12
+			{asked: at(4), at: at(20)}, // Replicas came back at 5 s and 12 s.
 			{asked: at(21), at: at(27)},
 		}},
 		restarted: []time.Time{at(5), at(12), at(30)},
 	}
 	if all, undisturbed := l.slowestAnswer(); all != 16*time.Second || undisturbed != 8*time.Second {
-		t.Errorf("the longest wait is %v, %v of it without restarts, want 16s and 8s", all, undisturbed)
+		t.Errorf("the longest wait is %v in total and %v since a restart, want 16s and 8s", all, undisturbed)
 	}
 }
 

@@ -38,7 +38,7 @@ func testLosses(ctx context.Context, c *cluster) error {
 		}
 		started := time.Now()
 		if err := restartAndRejoin(ctx, c, i); err != nil {
-			return fmt.Errorf("loss %d: %w", n+1, err)
+			return fmt.Errorf("data loss %d: %w", n+1, err)
 		}
 		longest = max(longest, time.Since(started))
 	}

@@ -83,8 +83,8 @@ func (o *options) define(fs *flag.FlagSet) {
 	})
 	fs.StringVar(&o.dir, "dir", "", "`DIR` in which to keep configurations and logs (default: a temporary directory)")
 	fs.IntVar(&o.rounds, "rounds", 200, "number of rounds in the case crash")
-	fs.Uint64Var(&o.seed, "seed", 0, "random seed for the cases crash and rolling-disk (default: "+
-		"a new one, which is printed)")
+	fs.Uint64Var(&o.seed, "seed", 0, "random seed for the cases crash, rolling-disk, disks-lost and members (default: "+
+		"a new one, which the first two of these print)")
 	fs.Uint64Var(&o.requests, "requests", 10_000_000, "number of requests in the case bounded")
 	fs.BoolVar(&o.inside, "inside", false, "internal: this process runs one case in its own network namespace")
 	fs.Usage = func() {

@@ -30,7 +30,7 @@ const (
 // keyedCluster is a cluster whose membership changes. All its replicas and its single administrator have keys.
 type keyedCluster struct {
 	*cluster
-	file  string   // file is the latest configuration file. A file works while it lists f+1 current members.
+	file  string   // file is the latest configuration file. A file is usable if it lists f+1 current members.
 	procs []*keyed // procs is indexed by replica.
 }
 
@@ -154,7 +154,7 @@ func (k *keyedCluster) newHost(ctx context.Context, i int, suffix string) (key, 
 		_ = peer.Close()
 		return strings.TrimSpace(made.stdout.String()), fmt.Sprintf("127.0.0.1:%d", ports[0]), nil
 	}
-	return "", "", errors.New("no free pair of ports")
+	return "", "", errors.New("cannot find a free pair of ports")
 }
 
 func (k *keyedCluster) startMember(i int, file string) error {

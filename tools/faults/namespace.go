@@ -31,7 +31,7 @@ func runInNamespace(ctx context.Context, o *options, f *fault) bool {
 	cmd.WaitDelay = 10 * time.Second
 	if err := cmd.Start(); err != nil {
 		var r result
-		r.fail("cannot create a network namespace: %v; run this tool as root", err)
+		r.fail("cannot create a network or mount namespace: %v; run this tool as root", err)
 		r.print(f)
 		return false
 	}

@@ -72,7 +72,8 @@ func (p *probe) end() {
 	p.http.CloseIdleConnections()
 }
 
-// client runs one client until the context running ends. Its requests use ctx, so the last one can still complete.
+// client runs one client until running is cancelled. Its requests use ctx instead, so that the last one can still
+// complete.
 func (p *probe) client(ctx, running context.Context, index int) {
 	replica := index % len(p.addrs)
 	for number := 0; process.Sleep(running, thinkTime) == nil; {
@@ -149,8 +150,8 @@ func (p *probe) attempt(ctx context.Context, addr string, body []byte) (again bo
 	return again, fmt.Errorf("%s from %s: %s", resp.Status, addr, bytes.TrimSpace(text))
 }
 
-// pause returns the longest interval without an acknowledgement between the start of the probe and end, or the last
-// acknowledgement if that came later.
+// pause returns the longest interval without an acknowledgement. It considers the time from the start of the probe
+// until end, or until the last acknowledgement if that came later.
 func (p *probe) pause(end time.Time) time.Duration {
 	at := []int64{end.UnixNano()}
 	for _, a := range p.acks {

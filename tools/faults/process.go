@@ -15,9 +15,9 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// The kernel kills a child process when the thread that started it exits, and fails to do so if the child execs a
-// program from any thread but its first. The main goroutine is therefore locked to the first thread, which lives as
-// long as the process.
+// The kernel kills a child process when the thread that started it exits, but fails to do so if the child execs a
+// program from any thread other than its first. This program is both a parent and such a child (see launch), so the
+// main goroutine is locked to the first thread, which lives as long as the process.
 func init() { runtime.LockOSThread() }
 
 // program is a process other than a replica, together with its output.

@@ -29,11 +29,11 @@ func TestARecordingReadsAsItIsWritten(t *testing.T) {
 		{Client: "recorder-2", Number: 8, Op: "delete key0", Call: 6, Return: 7, Error: "late", Failed: true},
 	}
 	if !slices.Equal(ops, want) {
-		t.Errorf("got %+v", ops)
+		t.Errorf("read the operations %+v, want the two that were written", ops)
 	}
 	if p := failures(ops); len(p) != 1 ||
 		!strings.Contains(p[0], `1 operations failed; the first is: ["recorder-2", 8] delete key0: late`) {
-		t.Errorf("failures are %q", p)
+		t.Errorf("got the failures %q, want only the delete of recorder-2", p)
 	}
 }
 

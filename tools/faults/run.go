@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// maxPause bounds the interruption by a view change.
+	// maxPause is the longest that a view change may interrupt the service.
 	maxPause = 2 * viewTimeout
 	// viewTimeout is the default view change timeout.
 	viewTimeout = 2 * time.Second

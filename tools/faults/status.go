@@ -49,7 +49,8 @@ func (s *replicaStatus) connected() (n int) {
 	return n
 }
 
-// statusClient does not reuse connections, because one to a disconnected replica would block.
+// statusClient does not reuse connections, because a request on an old connection to a disconnected replica would
+// block.
 var statusClient = &http.Client{Timeout: statusTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 
 func (c *cluster) status(ctx context.Context, i int) (s replicaStatus) {
@@ -142,7 +143,7 @@ func (c *cluster) waitForReplica(ctx context.Context, i int) error {
 		if s.Status == normal {
 			return "", nil
 		}
-		return fmt.Sprintf("replica %d should be normal, but is %s %s (%v)", i, s.Status, s.Reason, s.err), nil
+		return fmt.Sprintf("replica %d should have the normal status, but has %s %s (%v)", i, s.Status, s.Reason, s.err), nil
 	}); err != nil {
 		return err
 	}
@@ -204,8 +205,8 @@ const shortestClass = 16 * time.Microsecond
 
 func (s *histogram) longest() time.Duration { return time.Duration(s.LongestUS) * time.Microsecond }
 
-// since returns bounds on the longest duration recorded since the snapshot before: it is greater than low and at most
-// high. If it is the longest ever recorded, it is known exactly, and low equals high.
+// since returns bounds on the longest duration that was recorded after the earlier snapshot, before. That duration is
+// greater than low and at most high. If it is the longest ever recorded, it is known exactly, and low equals high.
 func (s *histogram) since(before *histogram) (low, high time.Duration) {
 	if s.LongestUS > before.LongestUS {
 		return s.longest(), s.longest()

@@ -119,7 +119,7 @@ func (c *cluster) oldData() string { return filepath.Join(c.data(), "old") }
 // without its data.
 func damageLog(ctx context.Context, c *cluster, i int) error {
 	if err := c.check(ctx, i); err != nil {
-		return fmt.Errorf("replica %d was killed, and then: %w", i, err)
+		return fmt.Errorf("check the data of replica %d after it was killed: %w", i, err)
 	}
 	name, at, err := middleOfLog(c.dataOf(i))
 	if err != nil {
@@ -161,7 +161,7 @@ func middleOfLog(dir string) (name string, at int64, err error) {
 	}
 	end := len(strings.TrimRight(string(b), "\x00"))
 	if end < 100_000 {
-		return "", 0, fmt.Errorf("%s has %d bytes, too few to have a middle", name, end)
+		return "", 0, fmt.Errorf("%s has only %d bytes, which is too few to damage in the middle", name, end)
 	}
 	return name, int64(end / 2), nil
 }
@@ -190,12 +190,12 @@ var offsets = regexp.MustCompile(`\d+`)
 func checkDamageReport(text, name string, at int64) error {
 	_, after, found := strings.Cut(text, filepath.Base(name))
 	if !found {
-		return fmt.Errorf("it does not name the file %s: %s", filepath.Base(name), strings.TrimSpace(text))
+		return fmt.Errorf("the report does not name the file %s: %s", filepath.Base(name), strings.TrimSpace(text))
 	}
 	for _, word := range offsets.FindAllString(after, 3) {
 		if n, err := strconv.ParseInt(word, 10, 64); err == nil && n <= at && at-n < damageDistance {
 			return nil
 		}
 	}
-	return fmt.Errorf("it names no offset before byte %d, which was changed: %s", at, strings.TrimSpace(text))
+	return fmt.Errorf("the report names no offset shortly before the damaged byte %d: %s", at, strings.TrimSpace(text))
 }

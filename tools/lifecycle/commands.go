@@ -106,8 +106,8 @@ func (r *run) replicaKey(ctx context.Context, m *model, i int, file string) erro
 	return err
 }
 
-// clientKey creates a client's key file, as a copy of the file existing if that is not empty, and records the public
-// key.
+// clientKey creates a client's key file and records the public key. If existing is not empty, it names a key file that
+// is copied instead of generating a new key.
 func (r *run) clientKey(ctx context.Context, m *model, key int, name, existing string) error {
 	file := filepath.Join(r.dir, "keys", fmt.Sprint(key), name+".pem")
 	err := os.MkdirAll(filepath.Dir(file), 0o700)
@@ -122,8 +122,8 @@ func (r *run) clientKey(ctx context.Context, m *model, key int, name, existing s
 	return err
 }
 
-// change runs the administrator's command that takes the cluster from one model to another,
-// under the circumstances of a step.
+// change runs the administrator's command that takes the cluster from one model to another. The step says how the
+// command is run, for example whether it is delayed.
 func (r *run) change(ctx context.Context, s *step, from, to *model, args ...string) error {
 	file := filepath.Join(r.dir, "admin.yaml")
 	if err := copyFile(r.file(s.file), file); err != nil {
@@ -184,9 +184,9 @@ func (r *run) settleOutcome(ctx context.Context, m *model, want facts, line []st
 	})
 }
 
-// checkFile compares a file that pbft has written with a model. If the caller's file named
-// tunnels, the new one must still do so. The tunnels to replicas that have moved since may stay or
-// go, because the file does not say whether they were entered before or after the move.
+// checkFile compares a file that pbft has written with a model. If tunnels is set, the command's original file pointed
+// at tunnels, and the new file must still do so. For the replicas in moved, it may keep or drop the tunnel, because the
+// original file does not say whether that address was entered before or after the move.
 func (r *run) checkFile(path string, m *model, tunnels bool, moved ...int) error {
 	f, err := readConfig(path)
 	if err != nil {

@@ -41,7 +41,7 @@ func (f facts) addGrant(name, key, rights string, ids int) {
 	f["grant "+name] = fmt.Sprintf("key %s rights %s ids %d", key, rights, ids)
 }
 
-// names maps the numbers of a model to what they stand for in a run.
+// names maps the numbers that a model uses for hosts and keys to the addresses and keys of a run.
 type names struct {
 	subnet   string         // subnet holds the first three bytes of the hosts' addresses.
 	keys     map[int]string // keys holds the public keys.
@@ -98,7 +98,7 @@ func (o *observation) facts() facts {
 	nodes := map[string]string{}
 	for _, v := range present.Values {
 		switch {
-		case v.Name == "epoch": // This is not a setting, but the epoch that the last seal or restore began.
+		case v.Name == "epoch": // This is not a setting. It is the epoch that the last seal or restore began.
 		case strings.HasPrefix(v.Name, "admins["):
 			admins = append(admins, v.Value)
 		case strings.HasPrefix(v.Name, "nodes["):
@@ -163,7 +163,7 @@ func inBytes(value string) string {
 	return strconv.Itoa(n << (10 * power))
 }
 
-// alarming matches the log lines that no operation of the manual may cause.
+// alarming matches the log lines that none of the operations in the manual may cause.
 var alarming = regexp.MustCompile(`(?m)^.*(diverged|split at|replica halts|the core failed|equivocation of|` +
 	`is damaged|panic|fatal error|DATA RACE).*$`)
 

@@ -33,7 +33,7 @@ func (f configFile) write(path string) error {
 	return os.WriteFile(path, text, 0o644)
 }
 
-// nodes returns the entries of the replicas. Changing one changes the file.
+// nodes returns the entries of the replicas. Modifying an entry modifies f.
 func (f configFile) nodes() []map[string]any { return listOf[map[string]any](f["nodes"]) }
 
 func (f configFile) admins() []string { return listOf[string](f["admins"]) }

@@ -21,8 +21,8 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// Every host has a loopback address of its own and uses the same ports. They lie below the
-// kernel's range for outgoing connections, which could take a port while its replica is down.
+// Every host has its own loopback address, and all hosts use the same ports. The ports lie below the kernel's range for
+// outgoing connections, so that such a connection cannot take a port while its replica is down.
 const (
 	publicPort = 12000
 	peerPort   = publicPort + 100
@@ -51,7 +51,7 @@ type daemon struct {
 	mayEnd atomic.Bool
 }
 
-// startDaemon starts cmd, and appends its standard error to the log of that name.
+// startDaemon starts cmd, and appends its standard error to the log file with the given name.
 func (r *run) startDaemon(name string, cmd *exec.Cmd) (*daemon, error) {
 	path := filepath.Join(r.dir, name+".log")
 	log, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)

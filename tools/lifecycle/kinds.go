@@ -18,7 +18,7 @@ type kind struct {
 	run      func(*run, context.Context, *step) error // run does what an operator would.
 
 	command   string // command is the subcommand of pbft that orders the change, if there is one.
-	faults    int    // faults is the number of replicas that the operation itself takes away for a while.
+	faults    int    // faults is the number of replicas that the operation itself makes unavailable for a while.
 	growth    int    // growth is the change in the number of replicas.
 	forgets   bool   // forgets is true if the target starts without its current data.
 	offline   bool   // offline is true if the whole cluster stops.
@@ -212,13 +212,13 @@ func planSeal(p *planner, s *step) {
 	}
 }
 
-// planSealLostDisks loses the smallest number of disks that leaves no quorum.
+// planSealLostDisks plans a seal after the loss of just enough disks to leave no quorum.
 func planSealLostDisks(p *planner, s *step) {
 	s.lost = p.some(s.before.indexes(), s.before.size()-s.before.quorum()+1)
 	planSeal(p, s)
 }
 
-// planSealBorrowed loses every disk but that of the target.
+// planSealBorrowed plans a seal after the loss of every disk except the target's.
 func planSealBorrowed(p *planner, s *step) {
 	p.chooseTarget(s)
 	planSeal(p, s)

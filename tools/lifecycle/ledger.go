@@ -81,8 +81,8 @@ func (l *ledger) finish(q *request, result string) error {
 	return nil
 }
 
-// remembered is the number of a client's latest requests whose results replicas must still have.
-// It is well within client_window and reply_bytes.
+// remembered is the number of recent requests per client whose results the replicas must still have. It is well within
+// the limits client_window and reply_bytes.
 const remembered = 256
 
 // sample returns up to n answered requests of a client, spread evenly from the newest to the

@@ -16,7 +16,8 @@ import (
 // thinkTime is the pause between two requests of the Go client.
 const thinkTime = 100 * time.Millisecond
 
-// The Go client has one session that numbers its requests, and one that leaves that to the library.
+// The Go client has one session whose requests are numbered by the test, and one whose requests are numbered by the
+// library.
 const (
 	numberedSession = libraryClient + "/numbered"
 	plainSession    = libraryClient + "/plain"

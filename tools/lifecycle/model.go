@@ -27,16 +27,16 @@ type model struct {
 	raised   bool // raised is true if rules_version is the newest one, and false if it is 0.
 	halfway  bool // halfway is true while rules_version is 1, on the way from 0 to the newest.
 
-	// firstFile is the oldest file from which a newcomer can reach the current epoch. Older files are useless after a seal
-	// or a restore, which begin a new chain of proofs, after an upgrade, because the old release kept no proofs, and after
-	// a renumbering, which changes every address.
+	// firstFile is the oldest file from which a newcomer can reach the current epoch. Three things make older files
+	// useless: a seal or a restore, which begins a new chain of proofs; an upgrade, because the old release kept no
+	// proofs; and a renumbering, which changes every address.
 	firstFile int
 }
 
-// A member is a replica on its host. The zero value is an index whose replica was removed.
+// A member is a replica on its host. The zero value marks an index whose replica was removed.
 type member struct {
 	host, key int
-	firstFile int  // firstFile is the oldest file that fits the replica's data directory.
+	firstFile int  // firstFile is the oldest file that is compatible with the replica's data directory.
 	file      int  // file is the file that the replica starts with.
 	oldDisk   bool // oldDisk is true if the host has an earlier copy of the data directory.
 }

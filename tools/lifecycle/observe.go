@@ -72,7 +72,7 @@ func (r *run) httpClient(c caller) (*http.Client, error) {
 		InsecureSkipVerify: true, // There is no certificate authority; VerifyConnection pins the key instead.
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if got := base64.StdEncoding.EncodeToString(s.PeerCertificates[0].RawSubjectPublicKeyInfo); got != want {
-				return fmt.Errorf("it shows the key %s, want %s", got, want)
+				return fmt.Errorf("the server presents the key %s, want %s", got, want)
 			}
 			return nil
 		},

@@ -229,7 +229,7 @@ func (r *run) upgrade(ctx context.Context, s *step) error {
 	return r.publish(ctx, s)
 }
 
-// raise switches to the newest rules. In odd steps it goes by way of version 1.
+// raise switches to the newest rules. In odd-numbered steps, it first switches to version 1.
 func (r *run) raise(ctx context.Context, s *step) error {
 	var force []string
 	if len(s.down) > 0 {

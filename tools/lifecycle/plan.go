@@ -69,7 +69,7 @@ func (p *planner) next() *step {
 	s := &step{number: len(p.history), kind: p.chooseKind(m), before: m, after: m.clone(), target: -1, copyDisk: -1}
 	s.kind.plan(p, s)
 	if m.released {
-		// The old release has known bugs in all the harder circumstances, so none of them is chosen.
+		// The old release has known bugs under all the harder circumstances, such as outages, so none is chosen.
 		s.file, s.checkFile = s.number-1, s.number
 	} else {
 		p.chooseOutage(s)
@@ -110,8 +110,8 @@ func (p *planner) chooseKind(m *model) *kind {
 	return pick(p, lots...)
 }
 
-// chooseOutage picks the replicas that are down during the step. Together with those that the operation itself takes
-// away, they never exceed f.
+// chooseOutage picks the replicas that are down during the step. Together with the replicas that the operation itself
+// makes unavailable, they never number more than f.
 func (p *planner) chooseOutage(s *step) {
 	spare := min(s.before.f(), s.after.f()) - s.kind.faults
 	if s.kind.offline || spare <= 0 {
@@ -152,8 +152,8 @@ func (p *planner) chooseClients(s *step) {
 }
 
 // usableFile picks a file from before the step that still leads to the cluster, because it has the address of a replica
-// that stays up. If own is not the zero member, the file is for a replica that has lost its data. It must then also
-// have the running replica's current key, and an entry that matches own.
+// that stays up. If own is not the zero member, the file is meant for a replica that has lost its data. The file must
+// then also have the current key of the replica that stays up, and an entry that matches own.
 func (p *planner) usableFile(s *step, own member) int {
 	var files []int
 	for n := s.before.firstFile; n < s.number; n++ {
@@ -181,7 +181,7 @@ func (p *planner) chooseRestart(s *step) {
 	s.kill = p.chance(2)
 	for _, i := range s.restart {
 		r := &s.after.members[i]
-		if i != s.target && !slices.Contains(s.down, i) { // Those keep the file that they have just started with.
+		if i != s.target && !slices.Contains(s.down, i) { // Those replicas keep the file that they just started with.
 			r.file = pick(p, r.file, r.firstFile, r.firstFile+p.IntN(s.number-r.firstFile+1), s.number)
 		}
 	}

@@ -106,7 +106,7 @@ func TestTheSeedsOfCICoverEverything(t *testing.T) {
 	t.Errorf("the seeds of .ci/run never try %q", missing)
 	for first := range 100_000 {
 		if len(uncovered(first, seeds, steps)) == 0 {
-			t.Fatalf("use -first %d", first)
+			t.Fatalf("to cover everything, use -first %d in .ci/run", first)
 		}
 	}
 }

@@ -29,9 +29,9 @@ func (o *options) program(m *model, name string) string {
 	return o.newPrograms[name]
 }
 
-// findPrograms uses the programs in the directory ready, if one is given, and builds the rest into the directory into.
-// Only the loader may be missing from ready. It calls source, which returns the root of the module, only if there is
-// something to build.
+// findPrograms locates the programs. If ready is not empty, it names a directory with prebuilt programs, from which
+// only the loader may be missing. Anything else is built into the directory into. source returns the root of the
+// module, and is called only if there is something to build.
 func findPrograms(ctx context.Context, ready, into string, source func() (string, error)) (programs, error) {
 	loader, err := filepath.Abs(loaderSource)
 	if err != nil {

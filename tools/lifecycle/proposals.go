@@ -19,7 +19,7 @@ const (
 	exitProposed = 10
 )
 
-// partnerKeys are the keys of the other organisations' administrators, whom no step removes. Their numbers are higher
+// partnerKeys are the keys of the other organisations' administrators, which no step removes. Their numbers are higher
 // than any that a plan draws.
 var partnerKeys = []int{1001, 1002, 1003}
 
@@ -68,8 +68,8 @@ func (r *run) decidingLine(ctx context.Context, m *model, want facts, file strin
 
 var proposalID = regexp.MustCompile(`proposal ([0-9a-f]{64})`)
 
-// propose has one administrator make a proposal, and a second one approve it. The author approves it as well,
-// which must not count twice. All of these commands are safe to repeat.
+// propose has one administrator make a proposal, and a second one approve it. The author also approves it explicitly,
+// which must not count as a further approval. All of these commands are safe to repeat.
 func (r *run) propose(ctx context.Context, m *model, author, second int, file string,
 	args ...string) (proposal, error) {
 	p := proposal{State: "PROPOSAL_STATE_OPEN", Approvals: []string{r.keys[author], r.keys[second]}}
@@ -90,7 +90,7 @@ func (r *run) propose(ctx context.Context, m *model, author, second int, file st
 	return p, nil
 }
 
-// leaveProposalOpen proposes to revoke the Go client's rights, and leaves the proposal one approval short for good.
+// leaveProposalOpen proposes to revoke the Go client's rights, and leaves the proposal permanently one approval short.
 func (r *run) leaveProposalOpen(ctx context.Context, m *model, file string) error {
 	if m.partners == nil {
 		return nil
@@ -100,7 +100,8 @@ func (r *run) leaveProposalOpen(ctx context.Context, m *model, file string) erro
 	return err
 }
 
-// checkProposals waits until every running replica lists all proposals of the run as they should be.
+// checkProposals waits until every running replica lists all of the run's proposals with the expected states and
+// approvals.
 func (r *run) checkProposals(ctx context.Context, s *step) error {
 	if len(r.proposals) == 0 {
 		return nil

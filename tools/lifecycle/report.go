@@ -72,7 +72,7 @@ func describe(steps []*step) string {
 	return b.String()
 }
 
-// repeat returns the command that runs a seed up to a step again.
+// repeat returns the command that runs a seed again, up to the given step.
 func (o *options) repeat(seed uint64, steps int) string {
 	line := fmt.Sprintf("go -C tools run ./lifecycle -first %d -seeds 1 -steps %d", seed, max(1, steps))
 	if o.bin != "" {

@@ -214,7 +214,7 @@ func (r *run) audit(ctx context.Context, s *step) error {
 		return err
 	}
 	if s.kind.offline {
-		// Clients need the new file, and what the new cluster lists must be right, too.
+		// Clients need the new file. The file that the new cluster lists must be correct too.
 		if err := r.startLoader(ctx, s.after, s.number); err != nil {
 			return err
 		}

@@ -12,7 +12,7 @@ type step struct {
 	number        int // number counts from 1.
 	kind          *kind
 	before, after *model
-	filed         *model // filed is the model that the commands' file describes.
+	filed         *model // filed is the model described by the file that the commands use.
 
 	target int      // target is the index of the replica that the operation is about, or -1.
 	client string   // client is the name in a grant or a revocation.
@@ -49,8 +49,8 @@ const (
 	asleep loadMode = "suspended client" // The Go client misses the whole operation.
 )
 
-// movedSinceFile returns the replicas that earlier steps have moved with their disks since the
-// commands' file was written, and that this step leaves where they are.
+// movedSinceFile returns the replicas that have moved, together with their disks, since the file that the commands use
+// was written. It leaves out any replica that this step moves again.
 func (s *step) movedSinceFile() (moved []int) {
 	for _, i := range s.before.indexes() {
 		was, is := s.filed.member(i), s.before.members[i]

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// eachFile calls add for each file in dir, in the order of their names. It passes on nothing that depends on when or
-// by whom the file was written.
+// eachFile calls add for each file in dir, in the order of their names. It passes on no metadata that depends on when
+// or by whom the file was written.
 func eachFile(dir string, add func(name string, mode fs.FileMode, data []byte) error) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

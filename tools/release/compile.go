@@ -23,8 +23,8 @@ func (t target) mainPackages() []string {
 	return []string{"./cmd/pbft", "./cmd/pbftd"}
 }
 
-// goCommand returns a go command for the target. It overrides the user's settings that would change the programs.
-// Without cgo, they need no C library.
+// goCommand returns a go command for the target. It overrides any of the user's settings that would change the
+// programs, and disables cgo so that the programs need no C library.
 func (t target) goCommand(args ...string) *exec.Cmd {
 	cmd := exec.Command("go", args...)
 	cmd.Env = append(os.Environ(), "GOOS="+t.os, "GOARCH="+t.arch, "CGO_ENABLED=0",
@@ -41,7 +41,7 @@ func (s source) compile(t target, dir string) error {
 	if _, err := output(t.goCommand(args...)); err != nil {
 		return err
 	}
-	// An image gets the programs with these modes, and runs them as another user, so the umask must not apply.
+	// A container image keeps these file modes and runs the programs as another user, so the umask must not apply.
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		err = errors.Join(err, os.Chmod(filepath.Join(dir, e.Name()), 0o755))
@@ -52,8 +52,8 @@ func (s source) compile(t target, dir string) error {
 // licenceFile matches the names of the files in which a module states its terms.
 var licenceFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice)([.-].*)?$`)
 
-// writeLicences writes this project's licence to dir, and the licences of all modules that the target's programs
-// contain. Most of them require that when a program is distributed.
+// writeLicences writes this project's licence to dir, together with the licences of all modules that the target's
+// programs contain. Most of those licences must be included when a program is distributed.
 func writeLicences(t target, dir string) error {
 	const format = `{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}}{{"\t"}}{{.Dir}}{{end}}{{end}}`
 	list, err := output(t.goCommand(append([]string{"list", "-deps", "-f", format}, t.mainPackages()...)...))

@@ -44,8 +44,8 @@ func (r *release) writePackage(t target, programs string) error {
 	return writeFile(filepath.Join(r.dir, deb.Default.ConventionalFileName(info)), b.Bytes())
 }
 
-// writeCompletions writes the shells' completion scripts to dir, as PROGRAM.SHELL. The programs print these scripts
-// themselves, so it needs a build of them for this machine.
+// writeCompletions writes the shell completion scripts to dir, as PROGRAM.SHELL. The programs print these scripts
+// themselves, so they must be built for this machine too.
 func (r *release) writeCompletions(dir string) error {
 	host := target{runtime.GOOS, runtime.GOARCH}
 	programs := filepath.Join(r.dir, host.String())

@@ -23,8 +23,8 @@ type source struct {
 // validVersion matches the versions that both semantic versioning and Debian accept.
 var validVersion = regexp.MustCompile(`^\d+\.\d+\.\d+(-[0-9A-Za-z.]+)?(\+[0-9A-Za-z.]+)?$`)
 
-// describeSource identifies the commit in the working directory. If version is not empty, it takes the place of the
-// version that git's tags give.
+// describeSource identifies the commit in the working directory. If version is not empty, it overrides the version that
+// is derived from git's tags.
 func describeSource(version string) (s source, err error) {
 	s.version = strings.TrimPrefix(version, "v")
 	seconds := os.Getenv("SOURCE_DATE_EPOCH")
@@ -54,8 +54,9 @@ func describeSource(version string) (s source, err error) {
 	return s, err
 }
 
-// versionOfCommit returns the version in the commit's tag. For a commit without one, it returns the last version,
-// followed by the commit's time and hash. Debian sorts that after the last version and before the next one.
+// versionOfCommit returns the version in the commit's tag. For an untagged commit, it returns the latest tagged
+// version, followed by the commit's time and hash. Debian sorts such a version after the tagged one and before the
+// next.
 func versionOfCommit(revision, committed string) string {
 	describe := []string{"describe", "--tags", "--match=v[0-9]*.[0-9]*.[0-9]*", "--abbrev=0"}
 	tag, err := git(append(describe, "--exact-match")...)

@@ -35,7 +35,7 @@ func TestLayOut(t *testing.T) {
 		}
 	}
 	if err := layOut(dst, src, reports); err == nil {
-		t.Error("a directory that is in use was accepted")
+		t.Error("layOut accepted a directory that is not empty")
 	}
 }
 
@@ -50,7 +50,7 @@ func TestReadReportsRefuses(t *testing.T) {
 			dir := t.TempDir()
 			write(t, filepath.Join(dir, file.name), file.text)
 			if _, err := readReports(dir); err == nil {
-				t.Error("no error")
+				t.Error("readReports succeeded, want an error")
 			}
 		})
 	}

@@ -55,7 +55,7 @@ func TestJudge(t *testing.T) {
 func TestReadRefusesInputThatIsNotAScan(t *testing.T) {
 	for _, in := range []string{"", "govulncheck: no such file", `{"progress":{"message":"x"}}`} {
 		if _, err := read(strings.NewReader(in)); err == nil {
-			t.Errorf("read(%q) found no fault", in)
+			t.Errorf("read(%q) succeeded, want an error", in)
 		}
 	}
 }

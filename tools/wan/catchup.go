@@ -13,7 +13,7 @@ import (
 // catchUp measures what a replica receives after it was down while the state grew to 50 MB.
 func catchUp(ctx context.Context, c *cluster, r *report) error {
 	lagging, d := c.replicas-1, c.d
-	c.setDistance(time.Millisecond) // The state grows faster that way.
+	c.setDistance(time.Millisecond) // The state grows faster with a short delay.
 	if _, err := c.timeClient(ctx, "submit", "put a b"); err != nil {
 		return err
 	}

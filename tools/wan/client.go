@@ -63,7 +63,7 @@ func (c *cluster) startBench(flags string) (*command, error) {
 	return c.startClient(strings.Fields("bench --json - --workload kv-put " + flags)...)
 }
 
-// finishBench waits for a load to end, and returns its figures. A request that failed is an error.
+// finishBench waits for a load to end, and returns its figures. It returns an error if any request failed.
 func (c *cluster) finishBench(ctx context.Context, cmd *command) (*load, error) {
 	if err := cmd.wait(ctx, c.length+3*time.Minute); err != nil {
 		return nil, err

@@ -20,7 +20,8 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// port is the public port of every replica. Each has its own network namespace, so none of the machine's ports is used.
+// port is the public port of every replica. Each replica has its own network namespace, so none of the machine's ports
+// is used.
 const port = ":26000"
 
 // A cluster is a set of replicas that use keys, store their data on disk, and otherwise have the default settings.
@@ -123,7 +124,7 @@ func (c *cluster) limitReplicas(mbit float64) {
 	}
 }
 
-// get asks a replica for a page, from the replica's own host.
+// get fetches a path from a replica. It connects from the replica's own host, so there is no delay.
 func (c *cluster) get(ctx context.Context, replica int, path string) (string, error) {
 	h := c.hosts[replica]
 	client := http.Client{

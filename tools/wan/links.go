@@ -21,11 +21,11 @@ const (
 // subnet holds the first three bytes of every host's address. The last byte is the host's index plus one.
 var subnet = []byte{10, 88, 0}
 
-// links is the model of the network: it decides when each packet arrives. It does no I/O and has no clock.
+// links models the network by deciding when each packet arrives. It does no I/O and has no clock.
 type links struct {
 	sites    []site
 	inFlight packetHeap
-	sent     uint64 // sent counts the packets, to keep those that are due together in order.
+	sent     uint64 // sent counts the packets, so that packets that are due at the same time stay in order.
 }
 
 // A site is one host's connection to the network.
@@ -39,7 +39,7 @@ type site struct {
 // A shaper is one direction of a site's link.
 type shaper struct {
 	mbit float64       // mbit is the rate in Mbit/s, or zero if there is no limit.
-	free time.Duration // free is when everything that is queued will have passed.
+	free time.Duration // free is the time at which the queue will be empty.
 }
 
 // pass returns when a packet that enters the link at the given time will have passed through it. It reports false if
@@ -104,7 +104,7 @@ func wireSize(b []byte) int {
 	return len(ip) + (segments-1)*headers
 }
 
-// deliver calls arrive for each packet that is due, and returns how long it is until the next one.
+// deliver calls arrive for each packet that is due, and returns the time until the next packet is due.
 func (l *links) deliver(now time.Duration, arrive func(*packet)) time.Duration {
 	for len(l.inFlight) > 0 {
 		if l.inFlight[0].due > now {

@@ -10,7 +10,7 @@
 // rate. The hosts use the kernel's own TCP, so handshakes, slow start and loss cost as much as they do between real
 // sites. No traffic leaves these namespaces. The tool needs root, /dev/net/tun and the ip command.
 //
-// Each scenario prints its figures beside their limits. They are measurements, not tests: if the emulator
+// Each scenario prints its figures beside their limits. The figures are measurements, not tests: if the emulator
 // reports that its packets were more than a few milliseconds late, the machine was too busy.
 //
 // The exit code is 0 if all figures are within their limits, 1 if not, and 2 for an invalid command line.
@@ -88,7 +88,7 @@ func (o *options) choose(names []string) ([]scenario, error) {
 	for _, name := range names {
 		i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("there is no scenario %q; -h lists them, and flags come before their names", name)
+			return nil, fmt.Errorf("there is no scenario %q; -h lists the scenarios, and flags must come first", name)
 		}
 		chosen = append(chosen, scenarios[i])
 	}
@@ -118,7 +118,7 @@ func run(ctx context.Context, o *options, chosen []scenario) error {
 	return errors.Join(failures...)
 }
 
-// programs returns the directory of pbftd and pbft. Unless one is given, it builds them into scratch.
+// programs returns the directory that holds pbftd and pbft. If given is empty, it builds them into scratch.
 func programs(ctx context.Context, given, scratch string) (string, error) {
 	if given != "" {
 		return filepath.Abs(given)

@@ -69,7 +69,7 @@ func (n *network) step(devices []unix.PollFd, buffer []byte) time.Duration {
 	wait := n.links.deliver(now, func(p *packet) {
 		n.late += time.Since(n.began) - p.due
 		n.delivered++
-		_, _ = unix.Write(n.hosts[p.to].tun, p.data) // A failure is a lost packet.
+		_, _ = unix.Write(n.hosts[p.to].tun, p.data) // A failed write counts as a lost packet.
 	})
 	return max(0, now+wait-time.Since(n.began))
 }
@@ -99,7 +99,7 @@ func (n *network) received(host int) int {
 	return n.links.sites[host].received
 }
 
-// lateness returns how late the emulator has delivered a packet on average.
+// lateness returns the mean time by which the emulator has delivered packets after they were due.
 func (n *network) lateness() time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()

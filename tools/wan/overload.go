@@ -14,7 +14,7 @@ import (
 // overload offers more load than the links can carry, then kills the client and checks that the cluster recovers.
 func overload(ctx context.Context, c *cluster, r *report) error {
 	const mbit, length = 20, 20 * time.Second
-	// The primary sends each put to every backup, in segments that carry 1,448 of their 1,500 bytes.
+	// The primary sends each put to every backup, in 1,500-byte segments that carry 1,448 bytes of payload.
 	limit := mbit * 1e6 / 8 * 1448 / 1500 / 1024 / float64(c.replicas-1)
 	c.limitReplicas(mbit)
 	bench, err := c.startBench("--size 1024 --keys 1000 --outstanding 1000 --warmup 0s --duration 1m")
@@ -55,12 +55,12 @@ func starved(ctx context.Context, c *cluster, r *report) error {
 	if err != nil {
 		return err
 	}
-	r.atLeast("throughput with 1,000 in flight, against 100", many.Throughput/few.Throughput, 0.8)
+	r.atLeast("throughput with 1,000 in flight, relative to 100", many.Throughput/few.Throughput, 0.8)
 	return noViewChange(ctx, c, r)
 }
 
-// throttle lets each process run for 10 ms in every 100, as a container's CPU quota would, until ctx ends. The
-// processes take turns, so that they do not compete for a CPU in their short time.
+// throttle lets each process run for 10 ms in every 100 ms, as a container's CPU quota would, until ctx ends. The
+// processes take turns, so that they do not compete for a CPU during their short time slices.
 func throttle(ctx context.Context, all []*process.Process) {
 	const period, share = 100 * time.Millisecond, 10 * time.Millisecond
 	var running sync.WaitGroup

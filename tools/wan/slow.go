@@ -58,7 +58,7 @@ func slowPrimary(ctx context.Context, c *cluster, r *report, timing string,
 	if err != nil {
 		return err
 	}
-	r.atLeast("throughput, against the healthy cluster", slow.Throughput/healthy.Throughput, 0.7)
+	r.atLeast("throughput, relative to the healthy cluster", slow.Throughput/healthy.Throughput, 0.7)
 	view, err := c.highest(ctx, "pbft_view")
 	r.show("view at the end", view)
 	return err

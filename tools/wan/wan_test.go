@@ -67,7 +67,7 @@ func TestNothingLeavesTheSubnet(t *testing.T) {
 		l.send(0, 0, b)
 	}
 	if got := arrivals(l); len(got) != 0 {
-		t.Errorf("%d packets arrived", len(got))
+		t.Errorf("%d packets arrived, want none", len(got))
 	}
 }
 

@@ -15,10 +15,10 @@ import (
 
 func TestMain(m *testing.M) { cluster.Main(m) }
 
-// A target is a proxy of a cluster that has a fault.
+// A target is the proxy of a cluster into which a fault is injected.
 type target struct {
 	addr string
-	// disturb is to be called halfway through a test. It kills the primary, unless a replica is lying already.
+	// disturb must be called halfway through a test. It kills the primary, unless a replica is already lying.
 	disturb func()
 }
 
@@ -47,7 +47,7 @@ func skipUnlessAsked(t *testing.T) {
 	}
 }
 
-// need returns the path of an outside program. The environment variable, if it is set, overrides the usual name.
+// need returns the path of an external program. If the environment variable is set, it overrides the usual name.
 func need(t *testing.T, variable, name, source string) string {
 	t.Helper()
 	skipUnlessAsked(t)

@@ -151,7 +151,8 @@ const (
 	events     = "/api/v1/namespaces/compat/events"
 )
 
-// changeAndWatch creates 25 objects, and returns the first page of their list from before it changed two of them.
+// changeAndWatch creates 25 objects, changes two of them, and checks the events of a watch. It returns the first page
+// of the list of objects, as it was before the changes.
 func (k *kube) changeAndWatch(path string, disturb func()) object {
 	for i := range 25 {
 		k.want(http.StatusCreated, "POST", path, named(fmt.Sprintf("o%02d", i)))
@@ -200,7 +201,7 @@ func TestKubeAPIServer(t *testing.T) {
 		old := k.changeAndWatch(secrets, to.disturb)
 		k.changeAndWatch(configMaps, func() {})
 
-		// After a write to another resource, only a report of progress can show that the cache is fresh.
+		// After a write to another resource, only a progress notification can show that the cache is up to date.
 		before := k.listsFromCache()
 		for i := range 5 {
 			k.want(http.StatusCreated, "POST", configMaps, named(fmt.Sprint("p", i)))
@@ -221,7 +222,7 @@ func TestKubeAPIServer(t *testing.T) {
 			t.Error("the largest secret has changed")
 		}
 		k.want(http.StatusCreated, "POST", events, `{"metadata":{"name":"e"},"involvedObject":{"namespace":"compat"}}`)
-		k.awaitStatus(events+"/e", http.StatusNotFound) // It ends with its lease.
+		k.awaitStatus(events+"/e", http.StatusNotFound) // The event expires with its lease.
 
 		k.Kill()
 		k.start("2s")

@@ -89,7 +89,7 @@ func (n *patroniNode) crash() {
 	first, _, _ := strings.Cut(string(text), "\n")
 	if pid, err := strconv.Atoi(first); err == nil && pid > 1 {
 		_ = syscall.Kill(pid, syscall.SIGQUIT) // It may have ended by itself.
-		_ = os.Remove(file)                    // The number may soon belong to another process.
+		_ = os.Remove(file)                    // The process ID may soon be reused.
 	}
 }
 

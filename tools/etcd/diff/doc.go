@@ -5,6 +5,6 @@
 //	go -C tools/etcd test ./diff -seed 7                repeats a failure
 //	go -C tools/etcd test ./diff -v -seed 0 -seeds 20   twenty new seeds, as in "make etcd-diff"
 //
-// A second test shows that the first can fail: it compares etcd with an etcd whose messages are falsified, in a
-// different way each time. The function normalize and the type generator say what is not compared.
+// A second test shows that the first one can fail. It compares etcd with another etcd whose messages are falsified, in
+// a different way each time. The comments on normalize and generator say what is not compared.
 package diff

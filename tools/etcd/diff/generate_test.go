@@ -15,7 +15,7 @@ import (
 
 // A generator draws requests. They depend only on the seed, and on responses that both sides agreed on.
 //
-// It leaves out requests whose outcome in etcd 3.7 is an accident:
+// It leaves out requests whose outcome in etcd 3.7 is an accident of the implementation:
 //   - A range with a limit and a sort target but no sort order, which etcd cuts off before it sorts.
 //   - A transaction that puts and deletes the same key in a way that etcd's check for duplicates misses.
 //   - A negative revision inside a transaction, and a compaction at revision 0.
@@ -23,7 +23,7 @@ type generator struct {
 	*rand.Rand
 	rev       int64
 	compacted int64
-	// known holds the pairs of a recent range. Comparisons are drawn from them, so that many hold.
+	// known holds the pairs that a recent range returned. Comparisons are based on them, so that many succeed.
 	known []*mvccpb.KeyValue
 }
 

@@ -19,7 +19,7 @@ type mistake struct {
 	name string
 	// part is the part of the comparison that must notice the mistake.
 	part func(*session)
-	// falsify gets every message, and the address of every error.
+	// falsify is called with every message, and with a pointer to every error.
 	falsify func(any)
 }
 
@@ -127,7 +127,7 @@ func (s falseStream) RecvMsg(response any) error {
 }
 
 func TestTheComparisonNoticesMistakes(t *testing.T) {
-	// The first case makes no mistake, which shows that the others fail because of theirs.
+	// The first case makes no mistake. It shows that the other cases fail because of their mistakes and nothing else.
 	none := mistake{"none", func(t *session) { t.random(300); t.fresh() }, func(any) {}}
 	for _, m := range append([]mistake{none}, mistakes...) {
 		t.Run(m.name, func(t *testing.T) {
@@ -135,7 +135,7 @@ func TestTheComparisonNoticesMistakes(t *testing.T) {
 			first, second := startEtcd(t), startEtcd(t)
 			found := newSession(1, connect(t, first), connect(t, second, m.intercept()...)).run(m.part)
 			if (found == "") != (m.name == none.name) {
-				t.Errorf("the comparison found %q", found)
+				t.Errorf("the comparison found %q, want a difference if and only if there is a mistake", found)
 			}
 			where, _, _ := strings.Cut(string(found), "\n")
 			t.Log(where)

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// normalize removes the parts of a response that the API leaves open. Everything else must be equal.
+// normalize removes the parts of a response that the API leaves unspecified. Everything else must be equal.
 func normalize(request, response proto.Message) {
 	if m, ok := response.(interface{ GetHeader() *pb.ResponseHeader }); ok && m.GetHeader() != nil {
 		h := m.GetHeader()

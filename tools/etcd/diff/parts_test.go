@@ -19,7 +19,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// streams covers several watches on one stream: their ids, their cancellation, and a client that closes its direction.
+// streams covers several watches on one stream: their ids, their cancellation, and a client that half-closes the
+// stream.
 func (t *session) streams() {
 	streams := map[*side]*stream{}
 	for _, s := range t.sides {
@@ -98,13 +99,13 @@ func (t *session) many() {
 	t.closeWatch(0)
 }
 
-// The remaining parts run on each side independently, and leave the two at different revisions.
+// The remaining parts run on each side independently, and leave the two sides at different revisions.
 func (t *session) fresh()  { t.must("fresh", nil, fresh) }
 func (t *session) locks()  { t.must("locks", nil, locks) }
 func (t *session) expiry() { t.must("expiry", nil, expiry) }
 
-// fresh reads while others write. The revision in a header must cover every call that ended earlier, whichever key that
-// call wrote, and the pairs must be those of that revision.
+// fresh reads while other clients write. The revision in a response's header must be at least that of every call that
+// ended earlier, whichever key that call wrote. The pairs must be those of that revision.
 func fresh(ctx context.Context, s *side) (proto.Message, error) {
 	var ended atomic.Int64
 	note := func(rev int64) {

@@ -86,7 +86,7 @@ func (t *session) send(request any) proto.Message {
 		if err != nil {
 			return nil, err
 		}
-		// The answer must arrive even though the client has closed its direction, as JSON clients always do.
+		// The answer must arrive even though the client has half-closed the stream, as JSON clients always do.
 		err = errors.Join(stream.Send(request.(*pb.LeaseKeepAliveRequest)), stream.CloseSend())
 		if err != nil && !errors.Is(err, io.EOF) {
 			return nil, err

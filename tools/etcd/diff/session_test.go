@@ -61,7 +61,7 @@ func newSession(seed uint64, reference, candidate *side) *session {
 	return &session{generator: newGenerator(seed), sides: [2]*side{reference, candidate}, seen: map[string]int{}}
 }
 
-// A difference describes how the candidate deviated from the reference. It ends the session as a panic.
+// A difference describes how the candidate deviated from the reference. The session ends by panicking with it.
 type difference string
 
 func (t *session) fail(format string, args ...any) {

@@ -19,7 +19,8 @@ type watch struct {
 	streams   map[*side]*stream
 }
 
-// A stream buffers the responses of a watch, and checks the rules that hold however the server groups the events.
+// A stream buffers the responses of a watch. It checks the rules that must hold regardless of how the server groups the
+// events.
 type stream struct {
 	pb.Watch_WatchClient
 	cancel   context.CancelFunc

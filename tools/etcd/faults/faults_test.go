@@ -19,7 +19,7 @@ var (
 	callsPerFault = int64(longtest.Pick(150, 2000))
 )
 
-// settings make epochs end soon after a change, and make view changes quick.
+// settings makes epochs end soon after a change, and makes view changes quick.
 const settings = "ckpt_interval: 16\nview_change_timeout: 1\nclient_retry: 0.5\nsync_interval: 0.1"
 
 func TestMain(m *testing.M) { cluster.Main(m) }
@@ -69,7 +69,7 @@ func underEachLoad(t *testing.T, o cluster.Options, faults func(*run)) {
 
 func TestCallsAndWatchesSurviveCrashes(t *testing.T) {
 	underEachLoad(t, cluster.Options{}, func(r *run) {
-		// After a change of settings, a replica without data must fetch a state. It could otherwise replay the history.
+		// After a change of settings, a replica without data must fetch a state instead of replaying the history.
 		r.Set("max_clients=20000")
 		r.AwaitHealthy()
 		for range longtest.Pick(1, 3) {

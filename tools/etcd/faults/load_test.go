@@ -68,7 +68,7 @@ type history struct {
 
 func startHistory(t *testing.T, endpoints []string) load {
 	h := &history{t: t, client: cluster.Client(t, endpoints...), began: time.Now()}
-	for _, endpoint := range endpoints { // These must resume by themselves if their proxy restarts.
+	for _, endpoint := range endpoints { // These watches must resume by themselves if their proxy restarts.
 		client := cluster.Client(t, endpoint)
 		h.watchers = append(h.watchers, watch(t, client, allKeys, 2), watch(t, client, 0, 2))
 	}

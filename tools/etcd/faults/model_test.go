@@ -10,7 +10,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// keyCount is small, so that the clients often meet on one key.
+// keyCount is small, so that the clients often contend for the same key.
 const keyCount = 4
 
 type kind int
@@ -45,7 +45,7 @@ type answer struct {
 	seen     [keyCount]entry // seen holds the keys that the call has read, or has replaced.
 }
 
-// An event is a change that a watch reports. For a deletion, now has only the field mod.
+// An event is a change that a watch reports. For a deletion, only the mod field of now is set.
 type event struct {
 	key       int
 	now, prev entry

@@ -17,7 +17,7 @@ import (
 	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
 )
 
-// sessionTTL is so long, in seconds, that no lease ends because the machine is slow.
+// sessionTTL is the lifetime of a lease, in seconds. It is long enough that no lease expires on a slow machine.
 const sessionTTL = 3600
 
 // A recipe is one way to increment a counter without losing an update.
@@ -103,8 +103,8 @@ func asLeader(ctx context.Context, r *recipe, s *concurrency.Session) error {
 	return r.incrementAlone(ctx, s.Client(), clientv3.Compare(clientv3.CreateRevision(e.Key()), "=", e.Rev()))
 }
 
-// incrementAlone relies on mutual exclusion. The comparison only stops a write whose outcome is unknown from taking
-// effect after the lock has passed on.
+// incrementAlone increments the counter, relying on mutual exclusion. The comparison, holds, only keeps a write with an
+// unknown outcome from taking effect after the lock has passed to another worker.
 func (r *recipe) incrementAlone(ctx context.Context, client *clientv3.Client, holds clientv3.Cmp) error {
 	defer r.inside.Add(-1)
 	if r.inside.Add(1) > 1 {

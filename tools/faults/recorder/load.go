@@ -39,7 +39,8 @@ func load(ctx context.Context, c *config.Config) error {
 	return errors.Join(errs...)
 }
 
-// loadEvery stores one client's share of the keys: the key with index from, and the following ones in steps of loaders.
+// loadEvery stores one client's share of the keys, namely those with the indexes from, from+loaders, from+2*loaders and
+// so on.
 func loadEvery(ctx context.Context, s *pbftclient.Session, from int) error {
 	digits := len(strconv.Itoa(*toLoad - 1))
 	padding := strings.Repeat("x", *size)

@@ -11,7 +11,7 @@ function cutOff(cause) {
   throw new CallError("The program that serves this page does not answer. It may have been stopped.", { cause });
 }
 
-/** The secret from the page's URL. It moves from the address bar to storage that only this origin can read. */
+/** The secret from the page's URL. It is moved from the address bar to storage that only this origin can read. */
 let secret = "";
 
 export function readSecret() {
@@ -56,7 +56,7 @@ export async function post(path, body = "") {
 }
 
 /**
- * Yields the values of a response that has one line of JSON for each, as they arrive.
+ * Yields the values of a streamed response as they arrive. The response has one line of JSON for each value.
  * @param {string} path
  * @param {AbortSignal} signal
  * @returns {AsyncGenerator<unknown>}
@@ -74,7 +74,8 @@ export async function* lines(path, signal) {
 }
 
 /**
- * Returns the text for an error. Anything but a failed call is a bug in the page, and also goes to the console.
+ * Returns the text to show for an error. Any error other than a failed call is a bug in the page, and is also reported
+ * to the console.
  * @param {unknown} error
  */
 export function explain(error) {

@@ -57,7 +57,7 @@ export function drawChart(series, samples, format) {
 }
 
 /**
- * Returns the smallest of 1, 2, 5, 10, 20 and so on that is not below a value.
+ * Rounds a value up to the next number in the series 1, 2, 5, 10, 20 and so on.
  * @param {number} value
  */
 function roundUp(value) {

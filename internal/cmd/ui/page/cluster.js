@@ -5,7 +5,7 @@ import { byId, clock, html, number, refresh, setText, span } from "./dom.js";
 
 /** @import {Entry, Level, Overview, Position, Proposal, ReplicaView} from "./types.js" */
 
-/** How long a view change is mentioned at the top of the page. */
+/** How long a view change is mentioned at the top of the page, in milliseconds. */
 const newsMs = 60000;
 
 /** @param {Overview} o */
@@ -30,7 +30,7 @@ export function showCluster(o) {
 }
 
 /**
- * Says that the page has lost its source, and dims what it still shows.
+ * Reports that the page cannot get new data, and dims the old data that it still shows.
  * @param {string} text
  */
 export function showFailure(text) {
@@ -73,7 +73,7 @@ const states = {
 let actionErrorTimer;
 
 /**
- * Says why a button had no effect. The reason soon stops being true, so the text disappears again.
+ * Explains why a button had no effect. The reason soon becomes outdated, so the text disappears after a while.
  * @param {string} text
  */
 function showActionError(text) {

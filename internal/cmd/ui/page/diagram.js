@@ -28,7 +28,7 @@ export class DiagramPanel {
    * @param {string} otherwise is shown if there is no diagram.
    */
   show(d, otherwise) {
-    // The alignment of the clocks varies a little from one answer to the next, which is no reason to start afresh.
+    // The alignment of the clocks varies a little from one response to the next, which is no reason to redraw.
     const doubts = d?.arrows.filter((a) => a.doubt).length;
     const key = d ? JSON.stringify([d.title, d.summary, d.marks.length, d.arrows.length, doubts]) : otherwise;
     if (key === this.key) return;
@@ -82,7 +82,7 @@ export class DiagramPanel {
 }
 
 /**
- * Returns the diagram as a table, for those who cannot see or point at it.
+ * Returns the diagram as a table, for users who cannot see the picture or hover over it.
  * @param {Diagram} d
  */
 function table(d) {

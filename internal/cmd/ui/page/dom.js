@@ -57,7 +57,8 @@ export function inputById(id) {
 }
 
 /**
- * Sets an element's text unless it is unchanged, which keeps selections and does not make screen readers repeat it.
+ * Sets an element's text only if it has changed. That preserves selections, and keeps screen readers from repeating the
+ * text.
  * @param {Element} element
  * @param {string} text
  */

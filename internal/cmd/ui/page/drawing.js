@@ -38,11 +38,12 @@ export function arrowTime(a) {
   }[a.doubt];
 }
 
-/** The phases that hold the votes. Other replicas confirm their times, so no single one can stretch them. */
+/** The voting phases. Their times are confirmed by several replicas, so no single replica can stretch them. */
 const voting = ["prepare", "commit", "view-change", "new-view"];
 
 /**
- * The time between two events. Its length is the room that it gets, which is less than its duration if it is cut short.
+ * The time between two events. Its length is the space that it gets in the diagram, which is less than its duration if
+ * it is cut short.
  * @typedef {{start: number, end: number, length: number}} Stretch
  */
 
@@ -67,7 +68,8 @@ function cutPauses(times) {
 
 /**
  * Divides a diagram's time into stretches. A faulty replica could invent so many events that no gap between them looks
- * like a pause. As long as the votes have too little room, the longest other part therefore becomes one stretch.
+ * like a pause. To counter that, the parts outside the voting phases are each collapsed into a single stretch, longest
+ * first, until the voting phases have enough space.
  * @param {Diagram} d
  */
 function divideTime(d) {
@@ -221,7 +223,7 @@ function drawAxis(d, f) {
     const at = f.along(time);
     if (at - taken < (f.upright ? 14 : 62)) return [];
     taken = at;
-    // After a long pause, three digits would give all the later labels the same text.
+    // After a long pause, three significant digits would give all the later labels the same text.
     const text = time === 0 ? "0" : time >= 1e6 && time < 1e8 ? `${(time / 1e6).toFixed(3)} s` : span(time);
     const label = f.upright ? f.point(at + 4, f.near - 8) : f.point(Math.min(at, f.end - 4), f.far + 18);
     return [

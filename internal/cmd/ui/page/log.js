@@ -11,7 +11,7 @@ const pageSize = 20;
 /** @type {Record<string, string>} */
 const examples = { kv: "put colour green", log: "hello" };
 
-/** Shows a page of the log, with the newest entry at the top. While it follows the log, it keeps moving on. */
+/** Shows a page of the log, with the newest entry at the top. In follow mode, the page advances with the log. */
 export class Log {
   /** @param {(batch: number) => void} draw shows the diagram of a batch. */
   constructor(draw) {
@@ -19,7 +19,7 @@ export class Log {
     this.body = byId("log");
     /** @type {LogLine[]} The lines on the page, oldest first. */
     this.shown = [];
-    this.position = "1"; // the position that the current page was asked for at
+    this.position = "1"; // the position from which the current page was requested
     this.executed = 0; // the last batch that has been executed
     this.head = 0; // the last batch that is known to hold a request
     this.following = true;
@@ -32,9 +32,9 @@ export class Log {
     byId("newer").addEventListener("click", () => void this.browse("from", this.next()));
     this.onSubmit("jump", () => this.browse("from", `${inputById("batch").valueAsNumber}`));
     this.onSubmit("submit", () => this.submit());
-    // Rows must not move away from under the keyboard's focus.
+    // Rows must not move while one of them has the keyboard focus.
     this.body.addEventListener("focusin", () => this.following && this.pause());
-    // A browser allows only a few connections to one server, so hidden tabs give theirs up.
+    // A browser allows only a few connections to one server, so a hidden tab closes its connection.
     document.addEventListener("visibilitychange", () => {
       if (document.hidden) this.reading?.abort();
       else if (this.following && this.reading) void this.follow();

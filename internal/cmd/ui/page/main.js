@@ -16,11 +16,12 @@ const log = new Log((batch) => {
   void showRequest(batch);
 });
 
-/** Counts the calls of showRequest, so that a slow answer does not replace a later one. */
+/** Counts the calls to showRequest, so that a slow response does not replace the response to a later call. */
 let requestsShown = 0;
 
 /**
- * Draws a batch, or the latest one. It asks a few more times if a slow replica has not finished with the batch.
+ * Draws the given batch, or the latest one if none is given. If a slow replica has not finished the batch yet, the
+ * diagram is requested a few more times.
  * @param {number} [batch]
  */
 async function showRequest(batch) {

@@ -1,4 +1,4 @@
-// The formats in which the server answers. The Go types of the same names explain the fields.
+// The formats of the server's responses. The Go types of the same names document the fields.
 
 /**
  * @typedef {"good" | "info" | "warning" | "bad"} Level

@@ -40,8 +40,8 @@ const peerPortOffset = 100
 type Options struct {
 	// Settings is YAML that is appended to the configuration.
 	Settings string
-	// Lie, if it is not empty, makes replica Liar faulty. It then falsifies all reads and pages of events, and also
-	// misbehaves in the way that this value of PBFT_LIE selects; see server/replica/lie_on.go.
+	// Lie, if it is not empty, makes replica Liar faulty. That replica then falsifies all reads and pages of events. It
+	// also runs with PBFT_LIE set to this value, which selects a further misbehaviour; see server/replica/lie_on.go.
 	Lie  string
 	Liar int
 }
@@ -89,7 +89,7 @@ func Start(t testing.TB, o Options) *Cluster {
 	return c
 }
 
-// administer repeats a command of pbft until it succeeds, because it may time out on a slow machine.
+// administer runs a pbft command, and repeats it until it succeeds, because it may time out on a slow machine.
 func (c *Cluster) administer(args ...string) {
 	c.t.Helper()
 	Await(c.t, func() error {

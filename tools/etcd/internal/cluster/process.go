@@ -16,7 +16,8 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// Patience only turns a hang into a failure. Nothing should take nearly as long, even on a slow machine.
+// Patience is a timeout that only turns a hang into a failure. Nothing should take nearly as long, even on a slow
+// machine.
 const Patience = 5 * time.Minute
 
 const (
@@ -24,7 +25,7 @@ const (
 	testModule = mainModule + "/tools/etcd"
 )
 
-// programs says in which module, and with which arguments of "go build", each program is built.
+// programs lists, for each program, the module that it is built in and the arguments for "go build".
 var programs = map[string]struct {
 	module string
 	args   []string
@@ -55,7 +56,7 @@ func Main(m *testing.M) {
 }
 
 // Program returns the path of pbft, pbftd, liar, etcd or etcdctl. It builds the program on first use, unless the
-// directory that the environment variable PBFT_BIN names contains it.
+// program exists in the directory named by the environment variable PBFT_BIN.
 func Program(t testing.TB, name string) string {
 	t.Helper()
 	built.Lock()
@@ -117,7 +118,7 @@ func Background(t testing.TB, cmd *exec.Cmd) *Process {
 
 // Log returns the output of the process so far.
 func (p *Process) Log() string {
-	text, _ := os.ReadFile(p.log) // A log that cannot be read lacks whatever the caller is looking for.
+	text, _ := os.ReadFile(p.log) // An unreadable log is treated as empty.
 	return string(text)
 }
 
