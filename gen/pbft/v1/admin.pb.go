@@ -67,7 +67,7 @@ type GetStatusResponse struct {
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	// The cluster id, 32 bytes.
 	ClusterId []byte `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Version of the program.
+	// The version of the replica's program.
 	Version string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	// The replica's epoch.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -77,7 +77,7 @@ type GetStatusResponse struct {
 	View uint64 `protobuf:"varint,6,opt,name=view,proto3" json:"view,omitempty"`
 	// The index of the view's primary.
 	Primary uint32 `protobuf:"varint,7,opt,name=primary,proto3" json:"primary,omitempty"`
-	// Whether and how the replica takes part.
+	// Whether and how the replica takes part in ordering.
 	Status ReplicaStatus `protobuf:"varint,8,opt,name=status,proto3,enum=pbft.v1.ReplicaStatus" json:"status,omitempty"`
 	// The reason for the status, unless it is NORMAL.
 	StatusReason string `protobuf:"bytes,9,opt,name=status_reason,json=statusReason,proto3" json:"status_reason,omitempty"`
@@ -85,13 +85,13 @@ type GetStatusResponse struct {
 	Replicas uint32 `protobuf:"varint,10,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	// The number of faulty replicas that the cluster tolerates.
 	MaxFaulty uint32 `protobuf:"varint,11,opt,name=max_faulty,json=maxFaulty,proto3" json:"max_faulty,omitempty"`
-	// Size of a quorum.
+	// The number of voters that make up a quorum.
 	Quorum uint32 `protobuf:"varint,12,opt,name=quorum,proto3" json:"quorum,omitempty"`
 	// The low watermark, which is the sequence number of the last stable checkpoint.
 	LowWatermark uint64 `protobuf:"varint,13,opt,name=low_watermark,json=lowWatermark,proto3" json:"low_watermark,omitempty"`
 	// The high watermark, which is the highest sequence number that the replica currently accepts.
 	HighWatermark uint64 `protobuf:"varint,14,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
-	// Last executed sequence number.
+	// The sequence number of the last executed batch.
 	LastExecuted uint64 `protobuf:"varint,15,opt,name=last_executed,json=lastExecuted,proto3" json:"last_executed,omitempty"`
 	// All batches up to this number are known to be committed.
 	LastCommitted uint64 `protobuf:"varint,16,opt,name=last_committed,json=lastCommitted,proto3" json:"last_committed,omitempty"`
@@ -103,7 +103,7 @@ type GetStatusResponse struct {
 	PendingBytes uint64 `protobuf:"varint,19,opt,name=pending_bytes,json=pendingBytes,proto3" json:"pending_bytes,omitempty"`
 	// The number of requests executed since the replica started, not counting duplicates.
 	ExecutedRequests uint64 `protobuf:"varint,20,opt,name=executed_requests,json=executedRequests,proto3" json:"executed_requests,omitempty"`
-	// Smallest sequence number in the history.
+	// The lowest sequence number in the history.
 	HistoryFirst uint64 `protobuf:"varint,21,opt,name=history_first,json=historyFirst,proto3" json:"history_first,omitempty"`
 	// The number of clients in the client table.
 	Clients uint64 `protobuf:"varint,22,opt,name=clients,proto3" json:"clients,omitempty"`
@@ -115,15 +115,15 @@ type GetStatusResponse struct {
 	Counters []*Counter `protobuf:"bytes,25,rep,name=counters,proto3" json:"counters,omitempty"`
 	// The time since the replica started, in seconds.
 	UptimeS uint64 `protobuf:"varint,26,opt,name=uptime_s,json=uptimeS,proto3" json:"uptime_s,omitempty"`
-	// CPU time of the process in user mode, in microseconds.
+	// The CPU time that the process has spent in user mode, in microseconds.
 	CpuUserUs uint64 `protobuf:"varint,27,opt,name=cpu_user_us,json=cpuUserUs,proto3" json:"cpu_user_us,omitempty"`
-	// CPU time of the process in the kernel, in microseconds.
+	// The CPU time that the process has spent in the kernel, in microseconds.
 	CpuSystemUs uint64 `protobuf:"varint,28,opt,name=cpu_system_us,json=cpuSystemUs,proto3" json:"cpu_system_us,omitempty"`
-	// Resident memory of the process in bytes.
+	// The resident memory of the process, in bytes.
 	ResidentBytes uint64 `protobuf:"varint,29,opt,name=resident_bytes,json=residentBytes,proto3" json:"resident_bytes,omitempty"`
-	// Peak resident memory of the process in bytes.
+	// The peak resident memory of the process, in bytes.
 	ResidentPeakBytes uint64 `protobuf:"varint,30,opt,name=resident_peak_bytes,json=residentPeakBytes,proto3" json:"resident_peak_bytes,omitempty"`
-	// Process id. Replicas in one process share the CPU and memory figures.
+	// The process id. Replicas that run in the same process report the same CPU and memory figures.
 	Pid uint32 `protobuf:"varint,31,opt,name=pid,proto3" json:"pid,omitempty"`
 	// Where votes and state are stored: memory or disk.
 	Durability string `protobuf:"bytes,32,opt,name=durability,proto3" json:"durability,omitempty"`
@@ -143,11 +143,11 @@ type GetStatusResponse struct {
 	Turns *Durations `protobuf:"bytes,39,opt,name=turns,proto3" json:"turns,omitempty"`
 	// The durations of synced writes to the write-ahead log. It is empty if durability is memory.
 	Syncs *Durations `protobuf:"bytes,40,opt,name=syncs,proto3" json:"syncs,omitempty"`
-	// Sequence number of the newest state on disk.
+	// The sequence number of the newest state on disk.
 	Saved uint64 `protobuf:"varint,41,opt,name=saved,proto3" json:"saved,omitempty"`
-	// Size of the write-ahead log in bytes.
+	// The size of the write-ahead log, in bytes.
 	LogBytes uint64 `protobuf:"varint,42,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
-	// Size of the state and the history on disk in bytes.
+	// The size of the state and the history on disk, in bytes.
 	StateBytes uint64 `protobuf:"varint,43,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
 	// The data directory.
 	DataDir string `protobuf:"bytes,44,opt,name=data_dir,json=dataDir,proto3" json:"data_dir,omitempty"`
@@ -641,10 +641,10 @@ func (x *StateTransfer) GetElapsedMs() uint64 {
 // Durations is a histogram of durations.
 type Durations struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Entry 0 counts durations up to 16 us. The upper bound doubles with each
-	// entry; the last one counts all longer durations.
+	// The number of durations in each bucket. Entry 0 counts durations of up to 16 microseconds. The
+	// upper bound doubles with each entry, and the last entry counts all longer durations.
 	Counts []uint64 `protobuf:"varint,1,rep,packed,name=counts,proto3" json:"counts,omitempty"`
-	// Longest duration in microseconds.
+	// The longest duration, in microseconds.
 	LongestUs     uint64 `protobuf:"varint,2,opt,name=longest_us,json=longestUs,proto3" json:"longest_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -699,7 +699,7 @@ type CheckpointInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The sequence number, or 0 before the first checkpoint.
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
-	// Digest that the quorum signed, 32 bytes.
+	// The digest that the quorum signed, 32 bytes.
 	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	// Root of the application's state, 32 bytes.
 	AppRoot []byte `protobuf:"bytes,3,opt,name=app_root,json=appRoot,proto3" json:"app_root,omitempty"`
@@ -790,17 +790,17 @@ type PeerInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The peer's index.
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// The address of the peer's port for replicas.
+	// The address on which the peer accepts connections from other replicas.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	// Whether a stream is open.
+	// Whether a stream to the peer is open.
 	Connected bool `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
-	// The peer's view as of its last status.
+	// The view that the peer last reported.
 	View uint64 `protobuf:"varint,4,opt,name=view,proto3" json:"view,omitempty"`
-	// The peer's status as of its last status.
+	// The status that the peer last reported.
 	Status ReplicaStatus `protobuf:"varint,5,opt,name=status,proto3,enum=pbft.v1.ReplicaStatus" json:"status,omitempty"`
-	// The peer's last executed number as of its last status.
+	// The last executed sequence number that the peer has reported.
 	LastExecuted uint64 `protobuf:"varint,6,opt,name=last_executed,json=lastExecuted,proto3" json:"last_executed,omitempty"`
-	// The peer's last stable checkpoint as of its last status.
+	// The last stable checkpoint that the peer has reported.
 	LowWatermark uint64 `protobuf:"varint,7,opt,name=low_watermark,json=lowWatermark,proto3" json:"low_watermark,omitempty"`
 	// The number of messages from the peer that were rejected.
 	Rejected uint64 `protobuf:"varint,8,opt,name=rejected,proto3" json:"rejected,omitempty"`
@@ -1043,7 +1043,7 @@ func (x *ListLogRequest) GetLimit() uint32 {
 // ListLogResponse holds the selected batches.
 type ListLogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Smallest sequence number in the history.
+	// The lowest sequence number in the history.
 	First uint64 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
 	// The batches, in order. A gap in the numbers means that the replica lacks those batches.
 	Entries       []*LogEntry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
@@ -1102,11 +1102,11 @@ type LogEntry struct {
 	Header *Header `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// Batch digest, 32 bytes.
 	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
-	// View in which this replica saw it committed.
+	// The view in which this replica saw the batch committed.
 	View uint64 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`
-	// Agreed time in microseconds.
+	// The agreed time of the batch, in microseconds.
 	TimeUs int64 `protobuf:"varint,4,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
-	// Requests in the order of the batch.
+	// The requests, in the order in which they appear in the batch.
 	Requests      []*LoggedRequest `protobuf:"bytes,5,rep,name=requests,proto3" json:"requests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1347,11 +1347,11 @@ func (x *DumpRequest) GetLimitBytes() uint32 {
 // between.
 type DumpResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Smallest sequence number in the history.
+	// The lowest sequence number in the history.
 	First uint64 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
 	// The sequence number at which to continue, or 0 if this is the last page.
 	Next uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
-	// Requests in order.
+	// The requests, in the order in which they were executed.
 	Entries []*DumpEntry `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
 	// Sequence number of the first batch that is listed.
 	Begin uint64 `protobuf:"varint,4,opt,name=begin,proto3" json:"begin,omitempty"`

@@ -139,8 +139,8 @@ type ReadBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The smallest sequence number that the checkpoint may have.
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
-	// The newest version of the file format that the caller can read; 0 means 1. A replica
-	// sends the newest version that both know.
+	// The newest version of the file format that the caller can read; 0 means 1. The replica sends
+	// the newest version that both it and the caller support.
 	Format        uint32 `protobuf:"varint,2,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

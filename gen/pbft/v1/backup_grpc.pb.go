@@ -32,8 +32,8 @@ const (
 // BackupService serves the state at a checkpoint to clients that have the read right.
 type BackupServiceClient interface {
 	// PrepareBackup asks for a checkpoint that includes every request answered so far. If the cluster
-	// is idle, the primary orders empty batches to reach it. Call it on all replicas: the checkpoint
-	// to wait for is the (f+1)-th highest n in their responses.
+	// is idle, the primary orders empty batches to reach that checkpoint. Call PrepareBackup on all
+	// replicas: the checkpoint to wait for is the (f+1)-th highest n in their responses.
 	PrepareBackup(ctx context.Context, in *PrepareBackupRequest, opts ...grpc.CallOption) (*PrepareBackupResponse, error)
 	// ReadBackup sends the state at a stable checkpoint together with its proof, in the format of the
 	// file that "pbft backup" writes (docs/backup.md). The caller must verify it.
@@ -84,8 +84,8 @@ type BackupService_ReadBackupClient = grpc.ServerStreamingClient[ReadBackupRespo
 // BackupService serves the state at a checkpoint to clients that have the read right.
 type BackupServiceServer interface {
 	// PrepareBackup asks for a checkpoint that includes every request answered so far. If the cluster
-	// is idle, the primary orders empty batches to reach it. Call it on all replicas: the checkpoint
-	// to wait for is the (f+1)-th highest n in their responses.
+	// is idle, the primary orders empty batches to reach that checkpoint. Call PrepareBackup on all
+	// replicas: the checkpoint to wait for is the (f+1)-th highest n in their responses.
 	PrepareBackup(context.Context, *PrepareBackupRequest) (*PrepareBackupResponse, error)
 	// ReadBackup sends the state at a stable checkpoint together with its proof, in the format of the
 	// file that "pbft backup" writes (docs/backup.md). The caller must verify it.

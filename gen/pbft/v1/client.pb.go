@@ -272,8 +272,8 @@ type SubmitResponse struct {
 	Status ReplyStatus `protobuf:"varint,4,opt,name=status,proto3,enum=pbft.v1.ReplyStatus" json:"status,omitempty"`
 	// The sequence number at which the request was executed.
 	N uint64 `protobuf:"varint,5,opt,name=n,proto3" json:"n,omitempty"`
-	// The view of the answering replica. Its primary is the voting member at position view modulo the
-	// number of members.
+	// The view of the answering replica. The primary's position among the voting members is the view
+	// modulo the number of those members.
 	View uint64 `protobuf:"varint,6,opt,name=view,proto3" json:"view,omitempty"`
 	// The result.
 	Result []byte `protobuf:"bytes,7,opt,name=result,proto3" json:"result,omitempty"`
@@ -464,8 +464,8 @@ func (x *SessionRequest) GetReads() []*ReadQuery {
 // replies.
 type Open struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A number that identifies the session on this stream, chosen by the client. Opening the same
-	// handle again replaces its session.
+	// A number that identifies the session on this stream, chosen by the client. Opening a handle
+	// that is already in use replaces the earlier session.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Client id, 1 to 64 bytes of UTF-8.
 	Client string `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
@@ -473,7 +473,7 @@ type Open struct {
 	Session uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
 	// The form in which this replica should reply.
 	Form ReplyForm `protobuf:"varint,4,opt,name=form,proto3,enum=pbft.v1.ReplyForm" json:"form,omitempty"`
-	// Unused. A stream proves that it holds its key with a client certificate or a token.
+	// Unused. The client proves that it holds its key with a client certificate or a token instead.
 	Signature []byte `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
 	// Tickets from other replicas. If there are any, this replica passes on those replicas' vouchers,
 	// so the client needs no other stream.
@@ -618,7 +618,7 @@ type Group struct {
 	Requests []*Request `protobuf:"bytes,2,rep,name=requests,proto3" json:"requests,omitempty"`
 	// The client's signature over the group's canonical bytes, as defined in docs/signing.md.
 	Signature []byte `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`
-	// Set if the client is sending this group to this replica only.
+	// Set if the client is sending this group to no other replica.
 	Alone bool `protobuf:"varint,4,opt,name=alone,proto3" json:"alone,omitempty"`
 	// Set if the client has sent this group before, to any replica.
 	Retry         bool `protobuf:"varint,5,opt,name=retry,proto3" json:"retry,omitempty"`
@@ -1145,14 +1145,15 @@ type ReadAnswer struct {
 	Id uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
 	// Epoch in which the replica answers.
 	Epoch uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The digest of the result, if the query asked for only that.
+	// The digest of the result, if the query asked only for the digest.
 	Digest []byte `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The result.
 	Result []byte `protobuf:"bytes,5,opt,name=result,proto3" json:"result,omitempty"`
 	// Set if the replica cannot answer, so that the operation must be ordered instead.
 	Order bool `protobuf:"varint,6,opt,name=order,proto3" json:"order,omitempty"`
-	// The batch that the result reflects, if ServerInfo.reads_at is set and the query was not vouched.
-	// The answer to a pinned query always repeats its batch.
+	// The sequence number of the batch that the result reflects. It is set if ServerInfo.reads_at is
+	// set and the query did not ask for vouchers. The answer to a pinned query always repeats the
+	// batch that the query named.
 	N uint64 `protobuf:"varint,7,opt,name=n,proto3" json:"n,omitempty"`
 	// Set if this answers a pinned query.
 	Pinned bool `protobuf:"varint,8,opt,name=pinned,proto3" json:"pinned,omitempty"`
@@ -1272,25 +1273,26 @@ type ServerInfo struct {
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	// The number of voting members.
 	Replicas uint32 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`
-	// The replica's view. Its primary is the voting member at position view modulo the number of
-	// members.
+	// The replica's view. The primary's position among the voting members is the view modulo the
+	// number of those members.
 	View uint64 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`
 	// The replica's epoch.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The cluster id, 32 bytes.
 	ClusterId []byte `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The numbers of a client's outstanding requests must span less than this.
+	// The size of the client window. The numbers of a client's outstanding requests must span less
+	// than this.
 	ClientWindow uint64 `protobuf:"varint,6,opt,name=client_window,json=clientWindow,proto3" json:"client_window,omitempty"`
-	// Maximum number of requests in a group.
+	// The maximum number of requests in a group.
 	MaxGroup uint32 `protobuf:"varint,7,opt,name=max_group,json=maxGroup,proto3" json:"max_group,omitempty"`
-	// Maximum size in bytes of a group with more than one request.
+	// The maximum size of a group that has more than one request, in bytes.
 	MaxGroupBytes uint32 `protobuf:"varint,8,opt,name=max_group_bytes,json=maxGroupBytes,proto3" json:"max_group_bytes,omitempty"`
-	// Maximum size in bytes of an operation.
+	// The maximum size of an operation, in bytes.
 	MaxOperationBytes uint32 `protobuf:"varint,9,opt,name=max_operation_bytes,json=maxOperationBytes,proto3" json:"max_operation_bytes,omitempty"`
 	// Whether the replica takes part in ordering.
 	Normal bool `protobuf:"varint,10,opt,name=normal,proto3" json:"normal,omitempty"`
-	// Whether the replica answers reads without ordering, for the operations for which the
-	// application supports that.
+	// Whether the replica answers reads without ordering them. This applies only to operations that
+	// the application can answer in that way.
 	Reads bool `protobuf:"varint,11,opt,name=reads,proto3" json:"reads,omitempty"`
 	// A ticket of 16 bytes, with which another replica can ask this one for vouchers on the client's
 	// behalf.
@@ -1302,8 +1304,8 @@ type ServerInfo struct {
 	ManyClients bool `protobuf:"varint,14,opt,name=many_clients,json=manyClients,proto3" json:"many_clients,omitempty"`
 	// Whether the replica understands pinned reads, and says which batch each answer reflects.
 	ReadsAt bool `protobuf:"varint,15,opt,name=reads_at,json=readsAt,proto3" json:"reads_at,omitempty"`
-	// Whether the application can answer as of a batch even after later batches have changed its
-	// state.
+	// Whether the application can answer a read as of an earlier batch, even after later batches have
+	// changed its state.
 	PastReads     bool `protobuf:"varint,16,opt,name=past_reads,json=pastReads,proto3" json:"past_reads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1799,10 +1801,11 @@ type GetClientInfoRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	// If this is not 0, the response says whether this session is open, and whether others are.
+	// If this is not 0, the response says whether this session is open, and whether any other session
+	// of the client id is.
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
-	// If this is set, the response lists the client ids that belong to the same name, starting with
-	// the id in this request.
+	// If this is set, the response lists the client ids that belong to the same name as the id in
+	// this request, starting with that id.
 	ListIds       bool `protobuf:"varint,3,opt,name=list_ids,json=listIds,proto3" json:"list_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1869,13 +1872,13 @@ type GetClientInfoResponse struct {
 	Low uint64 `protobuf:"varint,2,opt,name=low,proto3" json:"low,omitempty"`
 	// One more than the highest request number that has been executed, or 0 if there is none.
 	Next uint64 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
-	// Last sequence number that this replica executed.
+	// The last sequence number that this replica has executed.
 	LastExecuted uint64 `protobuf:"varint,4,opt,name=last_executed,json=lastExecuted,proto3" json:"last_executed,omitempty"`
 	// Whether the session in the request is open on a stream to this replica. It is absent if the
 	// request names none.
 	SessionOpen *bool `protobuf:"varint,5,opt,name=session_open,json=sessionOpen,proto3,oneof" json:"session_open,omitempty"`
-	// Whether any other session of the client id is open there. It is absent if the request names no
-	// session.
+	// Whether any other session of the client id is open on a stream to this replica. It is absent if
+	// the request names no session.
 	OthersOpen *bool `protobuf:"varint,6,opt,name=others_open,json=othersOpen,proto3,oneof" json:"others_open,omitempty"`
 	// Up to 1024 client ids in ascending order, if the request asks for them.
 	Ids []string `protobuf:"bytes,7,rep,name=ids,proto3" json:"ids,omitempty"`
@@ -2049,10 +2052,11 @@ type GetOutcomeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	// If the query named a session, this repeats it. Otherwise it is the id under which the replicas
-	// store the executed request. For a request from Submit, that id is derived from both its session
-	// and its operation, so it differs from the session that was sent. Either one identifies the
-	// request in GetOutcome, but a retry of Submit must use the original.
+	// If the query named a session, this field repeats it. Otherwise it holds the session id under
+	// which the replicas store the executed request. For a request that was sent with Submit, the
+	// stored id is derived from both the session and the operation, so it differs from the session
+	// that was sent. GetOutcome accepts either id, but a retry of Submit must use the original
+	// session.
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
 	// Number of the request.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`

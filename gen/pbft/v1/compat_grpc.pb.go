@@ -36,8 +36,9 @@ type CompatServiceClient interface {
 	// replicas agree on the result.
 	Order(ctx context.Context, in *OrderRequest, opts ...grpc.CallOption) (*OrderResponse, error)
 	// RequestViewChange complains about the primary. This replica then relays its waiting requests to
-	// all the others, which replace the primary if it does not order them. If no requests are
-	// waiting, the primary must propose an empty batch instead. A working primary is not replaced.
+	// all other replicas, which replace the primary if it does not order those requests. If no
+	// requests are waiting, the primary must propose an empty batch instead. A working primary is not
+	// replaced.
 	RequestViewChange(ctx context.Context, in *RequestViewChangeRequest, opts ...grpc.CallOption) (*RequestViewChangeResponse, error)
 }
 
@@ -80,8 +81,9 @@ type CompatServiceServer interface {
 	// replicas agree on the result.
 	Order(context.Context, *OrderRequest) (*OrderResponse, error)
 	// RequestViewChange complains about the primary. This replica then relays its waiting requests to
-	// all the others, which replace the primary if it does not order them. If no requests are
-	// waiting, the primary must propose an empty batch instead. A working primary is not replaced.
+	// all other replicas, which replace the primary if it does not order those requests. If no
+	// requests are waiting, the primary must propose an empty batch instead. A working primary is not
+	// replaced.
 	RequestViewChange(context.Context, *RequestViewChangeRequest) (*RequestViewChangeResponse, error)
 	mustEmbedUnimplementedCompatServiceServer()
 }

@@ -78,8 +78,8 @@ type GetConfigurationResponse struct {
 	Present *Configuration `protobuf:"bytes,2,opt,name=present,proto3" json:"present,omitempty"`
 	// The configuration of the next epoch, if one has been ordered.
 	Next *Configuration `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`
-	// The proofs of the epochs that changed the settings or the voters, and that of the latest
-	// epoch, in canonical bytes and sorted by epoch.
+	// The proofs of the epochs that changed the settings or the voters, and the proof of the latest
+	// epoch. They are in canonical bytes and sorted by epoch.
 	Proofs [][]byte `protobuf:"bytes,4,rep,name=proofs,proto3" json:"proofs,omitempty"`
 	// Whether more proofs follow the last one in this response.
 	MoreProofs    bool `protobuf:"varint,5,opt,name=more_proofs,json=moreProofs,proto3" json:"more_proofs,omitempty"`

@@ -29,12 +29,12 @@ type Feed int32
 const (
 	// Not set. It is treated as FEED_LOG.
 	Feed_FEED_UNSPECIFIED Feed = 0
-	// The executed operations with their results. It needs the read right.
+	// The executed operations with their results. The caller needs the read right.
 	Feed_FEED_LOG Feed = 1
-	// The events that the application has emitted. It needs the read right.
+	// The events that the application has emitted. The caller needs the read right.
 	Feed_FEED_EVENTS Feed = 2
-	// No entries. Each response's next position is the first batch that has not been executed. Any
-	// right will do.
+	// A feed without entries, which only reports progress: the "next" field of each response names
+	// the first batch that has not been executed. The caller may have any right.
 	Feed_FEED_HEADS Feed = 3
 )
 
@@ -200,8 +200,8 @@ func (x *FollowRequest) GetLimitBytes() uint32 {
 	return 0
 }
 
-// FollowResponse covers the positions from the previous response's next position, or else from the
-// request's, up to its own next position.
+// FollowResponse covers a range of positions. The range begins where the previous response ended,
+// or at the requested position in the first response, and ends just before "next".
 type FollowResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// All entries in that range, in order. There may be none.
@@ -287,7 +287,7 @@ type FeedEntry struct {
 	NoResult bool `protobuf:"varint,8,opt,name=no_result,json=noResult,proto3" json:"no_result,omitempty"`
 	// The size of a value that was omitted because it exceeds 4 MiB, or 0.
 	OmittedSize uint64 `protobuf:"varint,9,opt,name=omitted_size,json=omittedSize,proto3" json:"omitted_size,omitempty"`
-	// The value digest of an omitted value, 32 bytes.
+	// The digest of an omitted value, 32 bytes.
 	OmittedDigest []byte `protobuf:"bytes,10,opt,name=omitted_digest,json=omittedDigest,proto3" json:"omitted_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

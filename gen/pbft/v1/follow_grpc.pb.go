@@ -31,9 +31,9 @@ const (
 // FollowService streams the ordered log with its results, or the application's events.
 type FollowServiceClient interface {
 	// Follow streams a feed from a given position, and waits for new entries when it reaches the end.
-	// A replica sends its own account, which the client must either trust or compare with those of
-	// other replicas. "pbft serve" sends only what f+1 replicas confirm. To resume after an error,
-	// call Follow again from the last response's next position.
+	// A replica sends its own version of the feed, which the client must either trust or compare with
+	// the versions of other replicas. "pbft serve" sends only what f+1 replicas confirm. To resume
+	// after an error, call Follow again from the position in the last response's "next" field.
 	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
 }
 
@@ -71,9 +71,9 @@ type FollowService_FollowClient = grpc.ServerStreamingClient[FollowResponse]
 // FollowService streams the ordered log with its results, or the application's events.
 type FollowServiceServer interface {
 	// Follow streams a feed from a given position, and waits for new entries when it reaches the end.
-	// A replica sends its own account, which the client must either trust or compare with those of
-	// other replicas. "pbft serve" sends only what f+1 replicas confirm. To resume after an error,
-	// call Follow again from the last response's next position.
+	// A replica sends its own version of the feed, which the client must either trust or compare with
+	// the versions of other replicas. "pbft serve" sends only what f+1 replicas confirm. To resume
+	// after an error, call Follow again from the position in the last response's "next" field.
 	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
 	mustEmbedUnimplementedFollowServiceServer()
 }

@@ -35,10 +35,11 @@ type HandoverServiceClient interface {
 	// GetPrimary reports which replica is the primary, as far as this one knows.
 	GetPrimary(ctx context.Context, in *GetPrimaryRequest, opts ...grpc.CallOption) (*GetPrimaryResponse, error)
 	// HandOver asks this replica to give up a view in which it is the primary, and waits for a later
-	// view to begin. If one has already begun, HandOver simply returns it, so the call is safe to
-	// repeat. FAILED_PRECONDITION means that the replica is not the primary of the view, or that the
-	// others could not take over. RESOURCE_EXHAUSTED, which comes with RetryInfo, means that an
-	// administrator has already asked this replica too recently.
+	// view to begin. If a later view has already begun, HandOver simply returns that view, so the
+	// call is safe to repeat. FAILED_PRECONDITION means that the replica is not the primary of the
+	// view, or that the others could not take over. RESOURCE_EXHAUSTED, which comes with RetryInfo,
+	// means that too little time has passed since an administrator last asked this replica to hand
+	// over.
 	HandOver(ctx context.Context, in *HandOverRequest, opts ...grpc.CallOption) (*HandOverResponse, error)
 }
 
@@ -80,10 +81,11 @@ type HandoverServiceServer interface {
 	// GetPrimary reports which replica is the primary, as far as this one knows.
 	GetPrimary(context.Context, *GetPrimaryRequest) (*GetPrimaryResponse, error)
 	// HandOver asks this replica to give up a view in which it is the primary, and waits for a later
-	// view to begin. If one has already begun, HandOver simply returns it, so the call is safe to
-	// repeat. FAILED_PRECONDITION means that the replica is not the primary of the view, or that the
-	// others could not take over. RESOURCE_EXHAUSTED, which comes with RetryInfo, means that an
-	// administrator has already asked this replica too recently.
+	// view to begin. If a later view has already begun, HandOver simply returns that view, so the
+	// call is safe to repeat. FAILED_PRECONDITION means that the replica is not the primary of the
+	// view, or that the others could not take over. RESOURCE_EXHAUSTED, which comes with RetryInfo,
+	// means that too little time has passed since an administrator last asked this replica to hand
+	// over.
 	HandOver(context.Context, *HandOverRequest) (*HandOverResponse, error)
 	mustEmbedUnimplementedHandoverServiceServer()
 }

@@ -38,7 +38,7 @@ const (
 	// The replica has lost its votes or has just been added. It executes what the others order, but
 	// does not vote.
 	ReplicaStatus_REPLICA_STATUS_LEARNER ReplicaStatus = 4
-	// The replica has stopped because of a contradiction or a disk failure.
+	// The replica has stopped because it found an inconsistency or its disk failed.
 	ReplicaStatus_REPLICA_STATUS_HALTED ReplicaStatus = 5
 )
 
@@ -415,8 +415,8 @@ type Hello struct {
 	ConfigDigest []byte `protobuf:"bytes,6,opt,name=config_digest,json=configDigest,proto3" json:"config_digest,omitempty"`
 	// The settings themselves, so that an error message can say which one differs.
 	Values []*ConfigValue `protobuf:"bytes,7,rep,name=values,proto3" json:"values,omitempty"`
-	// The proof that the sender's epoch began, in canonical bytes. If it is empty, the epoch is the
-	// one that the configuration file defines.
+	// The proof that the sender's epoch began, in canonical bytes. If this field is empty, the sender
+	// is in the epoch that the configuration file defines.
 	EpochStart []byte `protobuf:"bytes,8,opt,name=epoch_start,json=epochStart,proto3" json:"epoch_start,omitempty"`
 	// Whether the sender understands Subscribe, PeerRead and PeerVoucher.
 	Vouches       bool `protobuf:"varint,9,opt,name=vouches,proto3" json:"vouches,omitempty"`
@@ -931,17 +931,17 @@ type PeerMessage_Commit struct {
 }
 
 type PeerMessage_Checkpoint struct {
-	// Signed checkpoint vote.
+	// A signed vote for a checkpoint.
 	Checkpoint *Checkpoint `protobuf:"bytes,4,opt,name=checkpoint,proto3,oneof"`
 }
 
 type PeerMessage_ViewChange struct {
-	// Signed view change.
+	// A signed request for a new view.
 	ViewChange *ViewChange `protobuf:"bytes,5,opt,name=view_change,json=viewChange,proto3,oneof"`
 }
 
 type PeerMessage_NewView struct {
-	// Signed new view.
+	// The new primary's signed announcement of its view.
 	NewView *NewView `protobuf:"bytes,6,opt,name=new_view,json=newView,proto3,oneof"`
 }
 
@@ -1056,7 +1056,7 @@ type PeerMessage_Voucher struct {
 }
 
 type PeerMessage_Pace struct {
-	// Times the primary and the backups.
+	// Measures the response times of the primary and the backups.
 	Pace *Pace `protobuf:"bytes,29,opt,name=pace,proto3,oneof"`
 }
 
@@ -1125,11 +1125,11 @@ type Status struct {
 	View uint64 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
 	// The sender's status.
 	Status ReplicaStatus `protobuf:"varint,2,opt,name=status,proto3,enum=pbft.v1.ReplicaStatus" json:"status,omitempty"`
-	// Highest view for which the sender sent a view change.
+	// The highest view for which the sender has sent a view change.
 	VcView uint64 `protobuf:"varint,3,opt,name=vc_view,json=vcView,proto3" json:"vc_view,omitempty"`
-	// Last stable checkpoint.
+	// The sequence number of the sender's last stable checkpoint.
 	H uint64 `protobuf:"varint,4,opt,name=h,proto3" json:"h,omitempty"`
-	// Last executed sequence number.
+	// The last sequence number that the sender has executed.
 	LastExecuted uint64 `protobuf:"varint,5,opt,name=last_executed,json=lastExecuted,proto3" json:"last_executed,omitempty"`
 	// All batches up to this number are known to be committed.
 	LastCommitted uint64 `protobuf:"varint,6,opt,name=last_committed,json=lastCommitted,proto3" json:"last_committed,omitempty"`
@@ -1143,7 +1143,7 @@ type Status struct {
 	// Entry i holds the first 8 bytes of the digest that the sender accepted at last_committed+1+i,
 	// or 0 if it accepted none. There are at most 64 entries.
 	Accepted []uint64 `protobuf:"fixed64,10,rep,packed,name=accepted,proto3" json:"accepted,omitempty"`
-	// A bitmap of the replicas whose view changes for vc_view the sender has.
+	// A bitmap of the replicas from which the sender has a view change for vc_view.
 	ViewChanges uint64 `protobuf:"fixed64,11,opt,name=view_changes,json=viewChanges,proto3" json:"view_changes,omitempty"`
 	// Whether the sender already has a NewView for vc_view, and is waiting to install it.
 	HasNewView bool `protobuf:"varint,12,opt,name=has_new_view,json=hasNewView,proto3" json:"has_new_view,omitempty"`
@@ -1340,15 +1340,16 @@ func (x *Status) GetEcho() uint64 {
 	return 0
 }
 
-// Pace is the message with which backups time the primary and each other.
+// Pace is the message with which backups measure the response times of the primary and of each
+// other.
 type Pace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The sender's view.
 	View uint64 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
 	// Whether the sender wants the primary of that view to be replaced.
 	Slow bool `protobuf:"varint,2,opt,name=slow,proto3" json:"slow,omitempty"`
-	// The time that the sender would allow a primary that is as far away as the other backups, in
-	// 64ths of a tick, or 0 if it has not measured them.
+	// The response time that the sender would allow a primary that is as far away as the other
+	// backups. It is given in 64ths of a tick, and is 0 if the sender has not measured the backups.
 	Reach uint64 `protobuf:"varint,3,opt,name=reach,proto3" json:"reach,omitempty"`
 	// A nonce that the receiver should return at once, or 0.
 	Ask uint64 `protobuf:"fixed64,4,opt,name=ask,proto3" json:"ask,omitempty"`
@@ -1358,7 +1359,7 @@ type Pace struct {
 	Echo uint64 `protobuf:"fixed64,6,opt,name=echo,proto3" json:"echo,omitempty"`
 	// The last sequence number that the sender has proposed, if it is the primary.
 	Proposed uint64 `protobuf:"varint,7,opt,name=proposed,proto3" json:"proposed,omitempty"`
-	// Up to 256 KiB of arbitrary bytes, which measure the link's bandwidth.
+	// Up to 256 KiB of arbitrary bytes, which are used to measure the link's bandwidth.
 	Padding       []byte `protobuf:"bytes,8,opt,name=padding,proto3" json:"padding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1453,12 +1454,13 @@ func (x *Pace) GetPadding() []byte {
 // Relay forwards a group of requests.
 type Relay struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The group in canonical bytes, which identify the replica that admitted it.
+	// The group in canonical bytes. The encoding also identifies the replica that admitted the group.
 	Group []byte `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// Asks the receiver to forward the group to the primary, and to start its own timer for it.
+	// Asks the receiver to forward the group to the primary, and to start its own timer for the
+	// group.
 	Watch bool `protobuf:"varint,2,opt,name=watch,proto3" json:"watch,omitempty"`
-	// Set if a client sent the group again as JSON. Replicas that have already executed it then send
-	// their replies to its reply_url.
+	// Set if a client has sent the group again as JSON. Replicas that have already executed the group
+	// then send their replies to its reply_url.
 	Answer        bool `protobuf:"varint,3,opt,name=answer,proto3" json:"answer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1946,7 +1948,8 @@ type Subscribe struct {
 	Client string `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
 	// The client's session.
 	Session uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
-	// The ticket that the receiver gave the client, 16 bytes. All zeros ends the subscription.
+	// The ticket that the receiver gave the client, 16 bytes. A ticket of all zeros ends the
+	// subscription.
 	Ticket        []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2019,7 +2022,8 @@ type PeerRead struct {
 	Nonce uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// The operation, at most 4 KiB.
 	Op []byte `protobuf:"bytes,3,opt,name=op,proto3" json:"op,omitempty"`
-	// The ticket that the receiver gave the client, 16 bytes. All zeros means that no MAC is needed.
+	// The ticket that the receiver gave the client, 16 bytes. A ticket of all zeros means that no MAC
+	// is needed.
 	Ticket        []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2092,8 +2096,8 @@ type PeerVoucher struct {
 	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
 	// The sender's epoch.
 	Epoch uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The digest of the block or of the read's result, 32 bytes. All zeros means that the read must
-	// be ordered instead.
+	// The digest of the block or of the read's result, 32 bytes. A digest of all zeros means that the
+	// read must be ordered instead.
 	Digest []byte `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The MAC for the client to check, 16 bytes.
 	Mac           []byte `protobuf:"bytes,5,opt,name=mac,proto3" json:"mac,omitempty"`
@@ -2237,7 +2241,7 @@ type Manifest struct {
 	HistoryRoot []byte `protobuf:"bytes,5,opt,name=history_root,json=historyRoot,proto3" json:"history_root,omitempty"`
 	// The number of leaves in the history tree.
 	HistorySize uint64 `protobuf:"varint,6,opt,name=history_size,json=historySize,proto3" json:"history_size,omitempty"`
-	// Agreed time of the last batch that had requests or fired timers, in microseconds.
+	// The agreed time of the last batch that had requests or fired timers, in microseconds.
 	LastTimeUs int64 `protobuf:"varint,7,opt,name=last_time_us,json=lastTimeUs,proto3" json:"last_time_us,omitempty"`
 	// Digest of this epoch's configuration, 32 bytes.
 	ConfigDigest []byte `protobuf:"bytes,8,opt,name=config_digest,json=configDigest,proto3" json:"config_digest,omitempty"`
@@ -2357,14 +2361,15 @@ type FetchNodes struct {
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
 	// The component whose tree is being fetched.
 	Component Component `protobuf:"varint,2,opt,name=component,proto3,enum=pbft.v1.Component" json:"component,omitempty"`
-	// For the application, the level of the parent nodes. This is 3, the level above the buckets, or
-	// it may be 2 if the manifest has differences set. It is not used for the client table.
+	// For the application's tree, the level of the parent nodes. This is normally 3, the level above
+	// the buckets. It may also be 2 if the manifest's "differences" field is set. The level is not
+	// used for the client table.
 	Level uint32 `protobuf:"varint,3,opt,name=level,proto3" json:"level,omitempty"`
 	// Between 1 and 256 indexes. For the application, they select nodes in that level. For the client
 	// table, an index selects a chunk of 4096 clients, sorted by id.
 	Indexes []uint32 `protobuf:"varint,4,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
-	// The first two bytes of each requested digest in the sender's own state. If it is empty, all
-	// digests are sent.
+	// The first two bytes of each requested digest, as it is in the sender's own state. The receiver
+	// leaves out the digests that match. If this field is empty, it sends all digests.
 	Prints        []byte `protobuf:"bytes,5,opt,name=prints,proto3" json:"prints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2448,8 +2453,8 @@ type Nodes struct {
 	Digests [][]byte `protobuf:"bytes,4,rep,name=digests,proto3" json:"digests,omitempty"`
 	// The first of the requested indexes.
 	First uint32 `protobuf:"varint,5,opt,name=first,proto3" json:"first,omitempty"`
-	// A bitmap, lowest bits first, of the digests that are left out because they match the query's
-	// prints. If it is empty, none is left out.
+	// A bitmap, lowest bits first, of the digests that are left out because they match the "prints"
+	// field of the query. If the bitmap is empty, no digest is left out.
 	Same []byte `protobuf:"bytes,6,opt,name=same,proto3" json:"same,omitempty"`
 	// The requested indexes, if they are not consecutive.
 	Indexes       []uint32 `protobuf:"varint,7,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
@@ -2551,8 +2556,8 @@ type FetchPieces struct {
 	// Fingerprints of the entries that the sender already has in each bucket, encoded as
 	// docs/encoding.md describes. It may be empty, and holds at most 64 KiB.
 	Prints []byte `protobuf:"bytes,5,opt,name=prints,proto3" json:"prints,omitempty"`
-	// The last batch for which the sender already has the clients' outcomes, or 0 to ask for all of
-	// them.
+	// The last batch for which the sender already has the outcomes of the clients' requests, or 0 to
+	// ask for all outcomes.
 	Since         uint64 `protobuf:"varint,6,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

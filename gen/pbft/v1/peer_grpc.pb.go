@@ -34,8 +34,8 @@ const (
 type PeerServiceClient interface {
 	// Connect carries the protocol's votes, proposals, checkpoints and gossip.
 	Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConnectRequest, ConnectResponse], error)
-	// Bulk carries large proposals and relays, bodies and pieces of state, so that they do not delay
-	// votes.
+	// Bulk carries large proposals, large relayed groups, the bodies of batches and pieces of state,
+	// so that they do not delay votes.
 	Bulk(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BulkRequest, BulkResponse], error)
 }
 
@@ -82,8 +82,8 @@ type PeerService_BulkClient = grpc.BidiStreamingClient[BulkRequest, BulkResponse
 type PeerServiceServer interface {
 	// Connect carries the protocol's votes, proposals, checkpoints and gossip.
 	Connect(grpc.BidiStreamingServer[ConnectRequest, ConnectResponse]) error
-	// Bulk carries large proposals and relays, bodies and pieces of state, so that they do not delay
-	// votes.
+	// Bulk carries large proposals, large relayed groups, the bodies of batches and pieces of state,
+	// so that they do not delay votes.
 	Bulk(grpc.BidiStreamingServer[BulkRequest, BulkResponse]) error
 	mustEmbedUnimplementedPeerServiceServer()
 }

@@ -28,9 +28,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ProofService is served on the peer port. It lets replicas that have no link, because one of
-// them missed a change of keys or addresses, bring each other up to date. A proof carries its
-// own signatures, so it is accepted from any caller.
+// ProofService is served on the peer port. Two replicas may have no link because one of them has
+// missed a change of keys or addresses, and this service lets them bring each other up to date. A
+// proof carries its own signatures, so it is accepted from any caller.
 type ProofServiceClient interface {
 	// ExchangeProofs delivers proofs to a replica, and fetches the ones that the caller lacks.
 	ExchangeProofs(ctx context.Context, in *ExchangeProofsRequest, opts ...grpc.CallOption) (*ExchangeProofsResponse, error)
@@ -58,9 +58,9 @@ func (c *proofServiceClient) ExchangeProofs(ctx context.Context, in *ExchangePro
 // All implementations must embed UnimplementedProofServiceServer
 // for forward compatibility.
 //
-// ProofService is served on the peer port. It lets replicas that have no link, because one of
-// them missed a change of keys or addresses, bring each other up to date. A proof carries its
-// own signatures, so it is accepted from any caller.
+// ProofService is served on the peer port. Two replicas may have no link because one of them has
+// missed a change of keys or addresses, and this service lets them bring each other up to date. A
+// proof carries its own signatures, so it is accepted from any caller.
 type ProofServiceServer interface {
 	// ExchangeProofs delivers proofs to a replica, and fetches the ones that the caller lacks.
 	ExchangeProofs(context.Context, *ExchangeProofsRequest) (*ExchangeProofsResponse, error)

@@ -29,15 +29,16 @@ type ProposalState int32
 const (
 	// Not used.
 	ProposalState_PROPOSAL_STATE_UNSPECIFIED ProposalState = 0
-	// It is waiting for approvals.
+	// The proposal is waiting for approvals.
 	ProposalState_PROPOSAL_STATE_OPEN ProposalState = 1
-	// It has taken effect.
+	// The proposal has taken effect.
 	ProposalState_PROPOSAL_STATE_ENACTED ProposalState = 2
-	// Its author has withdrawn it.
+	// The author has withdrawn the proposal.
 	ProposalState_PROPOSAL_STATE_WITHDRAWN ProposalState = 3
-	// It did not get enough approvals in time.
+	// The proposal did not get enough approvals in time.
 	ProposalState_PROPOSAL_STATE_EXPIRED ProposalState = 4
-	// The state on which it was based has changed, or its author is no longer an administrator.
+	// The state on which the proposal was based has changed, or its author is no longer an
+	// administrator.
 	ProposalState_PROPOSAL_STATE_VOID ProposalState = 5
 )
 

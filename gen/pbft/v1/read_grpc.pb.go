@@ -36,9 +36,9 @@ type ReadServiceClient interface {
 	// them.
 	//
 	// If the application cannot answer without ordering, and clients have no keys, the replica orders
-	// the operation under a client id of its own. An operation that changes the state is then
-	// executed, and is executed again by a retry, so send only reads. If clients have keys, the call
-	// fails with FAILED_PRECONDITION instead.
+	// the operation under a client id of its own. An operation that changes the state would then be
+	// executed, and a retry would execute it again, so send only reads. If clients have keys, the
+	// call fails with FAILED_PRECONDITION instead.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 }
 
@@ -72,9 +72,9 @@ type ReadServiceServer interface {
 	// them.
 	//
 	// If the application cannot answer without ordering, and clients have no keys, the replica orders
-	// the operation under a client id of its own. An operation that changes the state is then
-	// executed, and is executed again by a retry, so send only reads. If clients have keys, the call
-	// fails with FAILED_PRECONDITION instead.
+	// the operation under a client id of its own. An operation that changes the state would then be
+	// executed, and a retry would execute it again, so send only reads. If clients have keys, the
+	// call fails with FAILED_PRECONDITION instead.
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	mustEmbedUnimplementedReadServiceServer()
 }

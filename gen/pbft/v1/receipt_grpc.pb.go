@@ -31,8 +31,9 @@ const (
 // ReceiptService signs the outcomes of requests. It requires replicas with keys.
 type ReceiptServiceClient interface {
 	// GetReceipt returns the receipt for an executed request, signed by this replica. A receipt
-	// becomes a proof once it has the signatures of f+1 replicas. The receipts from correct replicas
-	// agree in their other fields, except that some may have a tombstone instead of the result.
+	// becomes a proof once it has the signatures of f+1 replicas. Apart from the signatures, the
+	// receipts from correct replicas are identical, except that some may have a tombstone instead of
+	// the result.
 	GetReceipt(ctx context.Context, in *GetReceiptRequest, opts ...grpc.CallOption) (*GetReceiptResponse, error)
 }
 
@@ -61,8 +62,9 @@ func (c *receiptServiceClient) GetReceipt(ctx context.Context, in *GetReceiptReq
 // ReceiptService signs the outcomes of requests. It requires replicas with keys.
 type ReceiptServiceServer interface {
 	// GetReceipt returns the receipt for an executed request, signed by this replica. A receipt
-	// becomes a proof once it has the signatures of f+1 replicas. The receipts from correct replicas
-	// agree in their other fields, except that some may have a tombstone instead of the result.
+	// becomes a proof once it has the signatures of f+1 replicas. Apart from the signatures, the
+	// receipts from correct replicas are identical, except that some may have a tombstone instead of
+	// the result.
 	GetReceipt(context.Context, *GetReceiptRequest) (*GetReceiptResponse, error)
 	mustEmbedUnimplementedReceiptServiceServer()
 }

@@ -72,9 +72,10 @@ func (x *RehearseRequest) GetOperation() []byte {
 // RehearseResponse says what executing the operation would do.
 type RehearseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The reason why the operation would be rejected. It is empty if it would be accepted.
+	// The reason why the operation would be rejected, or empty if the operation would be accepted.
 	Rejection string `protobuf:"bytes,1,opt,name=rejection,proto3" json:"rejection,omitempty"`
-	// If the operation would leave a proposal waiting, the number of approvals that it would have.
+	// If the operation would leave a proposal waiting, the number of approvals that the proposal
+	// would have.
 	Approvals uint32 `protobuf:"varint,2,opt,name=approvals,proto3" json:"approvals,omitempty"`
 	// The number of approvals that such a proposal needs, or 0 if nothing would be left waiting.
 	Needed        uint32 `protobuf:"varint,3,opt,name=needed,proto3" json:"needed,omitempty"`

@@ -44,7 +44,8 @@ const (
 	TraceKind_TRACE_KIND_COMMITTED TraceKind = 6
 	// A batch was executed, and its replies were about to be sent. The value is its sequence number.
 	TraceKind_TRACE_KIND_EXECUTED TraceKind = 7
-	// The last message from the primary arrived before this replica asked for a new view.
+	// A message arrived from the primary, and it was the last one before this replica asked for a new
+	// view.
 	TraceKind_TRACE_KIND_LAST_HEARD TraceKind = 8
 	// The replica asked for a new view.
 	TraceKind_TRACE_KIND_ASKED TraceKind = 9
@@ -180,7 +181,7 @@ type GetTraceResponse struct {
 	NowUs int64 `protobuf:"varint,1,opt,name=now_us,json=nowUs,proto3" json:"now_us,omitempty"`
 	// The sequence number of the last executed batch that was traced and held a request, or 0.
 	LatestBatch uint64 `protobuf:"varint,2,opt,name=latest_batch,json=latestBatch,proto3" json:"latest_batch,omitempty"`
-	// The number of such batches since the replica started.
+	// The number of traced batches with requests that the replica has executed since it started.
 	TimedBatches uint64 `protobuf:"varint,3,opt,name=timed_batches,json=timedBatches,proto3" json:"timed_batches,omitempty"`
 	// The total time that those batches took, in microseconds. Each is timed from the arrival of its
 	// requests, or of its pre-prepare, to its execution.
@@ -454,7 +455,8 @@ type TraceEvent struct {
 	View uint64 `protobuf:"varint,5,opt,name=view,proto3" json:"view,omitempty"`
 	// A value whose meaning depends on the kind.
 	Value uint64 `protobuf:"fixed64,6,opt,name=value,proto3" json:"value,omitempty"`
-	// For TRACE_KIND_ASKED, the reason, as in the label of the metric pbft_view_changes_total.
+	// For TRACE_KIND_ASKED, the reason for the view change, as it appears in the "cause" label of the
+	// metric pbft_view_changes_total.
 	Cause         string `protobuf:"bytes,7,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

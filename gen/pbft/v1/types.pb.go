@@ -151,8 +151,8 @@ func (ReplyStatus) EnumDescriptor() ([]byte, []int) {
 	return file_pbft_v1_types_proto_rawDescGZIP(), []int{1}
 }
 
-// Header describes a batch. The batch digest is the hash of the header. It covers the body through
-// groups_root, but does not cover the view.
+// Header describes a batch. The batch digest is the hash of the header. The digest covers the body
+// through groups_root, but does not cover the view.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the epoch. The first one is 0.
@@ -449,7 +449,7 @@ type Checkpoint struct {
 	N uint64 `protobuf:"varint,4,opt,name=n,proto3" json:"n,omitempty"`
 	// Digest of the state after n, 32 bytes.
 	Digest []byte `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
-	// Last sequence number of the epoch if it is known at n, otherwise 0.
+	// The last sequence number of the epoch, or 0 if it is not yet known at batch n.
 	Boundary uint64 `protobuf:"varint,6,opt,name=boundary,proto3" json:"boundary,omitempty"`
 	// Ed25519 signature over the canonical bytes, 64 bytes.
 	Signature     []byte `protobuf:"bytes,7,opt,name=signature,proto3" json:"signature,omitempty"`
@@ -589,7 +589,7 @@ type PQEntry struct {
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
 	// Batch digest, 32 bytes.
 	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
-	// View in which the sender prepared (P) or last pre-prepared (Q) it.
+	// The view in which the sender prepared the batch (in P), or last pre-prepared it (in Q).
 	View          uint64 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -661,9 +661,9 @@ type ViewChange struct {
 	H uint64 `protobuf:"varint,5,opt,name=h,proto3" json:"h,omitempty"`
 	// The certificate that proves h. It is absent for checkpoint 0.
 	Certificate *Certificate `protobuf:"bytes,6,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	// Prepared batches above h, sorted by n, one per n.
+	// The prepared batches above h, sorted by n. There is at most one entry for each n.
 	P []*PQEntry `protobuf:"bytes,7,rep,name=p,proto3" json:"p,omitempty"`
-	// Pre-prepared batches above h, sorted by n, then digest.
+	// The pre-prepared batches above h, sorted by n and then by digest.
 	Q []*PQEntry `protobuf:"bytes,8,rep,name=q,proto3" json:"q,omitempty"`
 	// Ed25519 signature over the canonical bytes, 64 bytes.
 	Signature     []byte `protobuf:"bytes,9,opt,name=signature,proto3" json:"signature,omitempty"`
@@ -769,7 +769,7 @@ type ViewChangeRef struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sender of the view change.
 	Replica uint32 `protobuf:"varint,1,opt,name=replica,proto3" json:"replica,omitempty"`
-	// Digest of its canonical bytes, 32 bytes.
+	// The digest of the view change's canonical bytes, 32 bytes.
 	Digest        []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -923,8 +923,8 @@ func (x *NewView) GetSignature() []byte {
 // on its behalf.
 type Reply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The sender's view. Its primary is the voting member at position view modulo the number of
-	// members.
+	// The sender's view. The primary's position among the voting members is the view modulo the
+	// number of those members.
 	View uint64 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
 	// The sequence number at which the request was executed, or 0 if it has expired.
 	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
@@ -945,7 +945,7 @@ type Reply struct {
 	//	*Reply_Result
 	//	*Reply_Tombstone
 	Outcome isReply_Outcome `protobuf_oneof:"outcome"`
-	// Unused. A receiver accepts either nothing or 64 bytes here, and ignores them.
+	// Unused. A receiver accepts this field if it is empty or has 64 bytes, and ignores its contents.
 	Signature     []byte `protobuf:"bytes,10,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
