@@ -2,7 +2,11 @@ package state
 
 import (
 	"errors"
+	"fmt"
 	"io"
+	"maps"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -74,7 +78,7 @@ func replace(mem *vfs.MemFS, name string, content []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// The iterator merges several levels, and finds the damage in one of them before it has delivered the keys of the others.
+// The iterator merges several levels, and finds the damage in one before it has delivered the keys of the others.
 func TestAScanDeliversTheIntactKeysOnBothSidesOfADamagedFile(t *testing.T) {
 	for _, readOnly := range []bool{false, true} {
 		mem := vfs.NewMem()
@@ -92,4 +96,66 @@ func TestAScanDeliversTheIntactKeysOnBothSidesOfADamagedFile(t *testing.T) {
 		}
 		must(t, d.Close())
 	}
+}
+
+// Deleting a damaged file also trims the files that overlap it, so the scan can meet further damage at a key that it
+// has already delivered.
+func TestAScanOfSeveralDamagedFilesDeliversEachIntactKeyOnce(t *testing.T) {
+	for seed := range uint64(12) {
+		for _, readOnly := range []bool{false, true} {
+			mem := vfs.NewMem()
+			intact := damageSome(t, mem, rand.New(rand.NewPCG(seed, 1)))
+			d, err := Open(Options{FS: mem, Dir: "db", Small: true, ReadOnly: readOnly, Expendable: []byte("b")})
+			must(t, err)
+			last := ""
+			must(t, d.Scan([]byte("b"), []byte("c"), func(key, _ []byte) error {
+				if string(key) <= last {
+					t.Errorf("seed %d: the scan delivered %s after %s", seed, key, last)
+				}
+				last = string(key)
+				delete(intact, last)
+				return nil
+			}), d.Close())
+			if len(intact) > 0 {
+				t.Errorf("seed %d: the scan skipped the intact keys %v", seed, intact)
+			}
+		}
+	}
+}
+
+// damageSome creates a database from saves that overlap, and damages about half of its files. It returns the keys that
+// are outside the ranges of those files.
+func damageSome(t *testing.T, mem *vfs.MemFS, r *rand.Rand) (intact map[string]bool) {
+	t.Helper()
+	d, err := Open(Options{FS: mem, Dir: "db", Small: true})
+	must(t, err)
+	intact = map[string]bool{}
+	for save := range 2 + r.IntN(2) {
+		var pairs []string
+		first := r.IntN(30)
+		for k, last := first, first+r.IntN(30); k <= last; k++ {
+			if k == first || r.IntN(2) == 0 {
+				key, value := fmt.Sprintf("b%02d", k), make([]byte, 1+r.IntN(3000))
+				for i := range value {
+					value[i] = byte(r.Uint32())
+				}
+				pairs, intact[key] = append(pairs, key, fmt.Sprint(save)+string(value)), true
+			}
+		}
+		put(t, d, pairs...)
+	}
+	must(t, d.Close())
+	d, err = Open(Options{FS: mem, Dir: "db", Small: true, ReadOnly: true}) // No compaction may replace the files now.
+	must(t, err)
+	levels, err := d.pebble.SSTables()
+	must(t, err, d.Close())
+	for _, f := range slices.Concat(levels...) {
+		if f.Smallest.UserKey[0] == 'b' && r.IntN(2) == 0 {
+			harm(t, mem, fmt.Sprintf("%06d.sst", f.FileNum), int64(r.IntN(int(f.Size))))
+			maps.DeleteFunc(intact, func(key string, _ bool) bool {
+				return string(f.Smallest.UserKey) <= key && key <= string(f.Largest.UserKey)
+			})
+		}
+	}
+	return intact
 }

@@ -267,12 +267,13 @@ func (d *DB) Scan(from, to []byte, f func(key, value []byte) error) error {
 	}
 	inRange := func(key []byte) bool { return to == nil || bytes.Compare(key, to) < 0 }
 	for inRange(from) {
+		began := bytes.Clone(from)
 		done, err := d.scan(from, to, visit)
 		if err == nil || done {
 			return err
 		}
 		lost, err := d.dropDamaged(err)
-		if err == nil && (bytes.Compare(lost.End, from) <= 0 || !inRange(lost.Start)) {
+		if err == nil && (bytes.Compare(lost.End, began) <= 0 || !inRange(lost.Start)) {
 			err = errors.New("a deleted file was read again")
 		}
 		if err != nil {
@@ -282,7 +283,9 @@ func (d *DB) Scan(from, to []byte, f func(key, value []byte) error) error {
 		if err := d.Scan(from, lost.Start, f); err != nil {
 			return err
 		}
-		from = lost.End
+		if bytes.Compare(lost.End, from) > 0 {
+			from = lost.End
+		}
 	}
 	return nil
 }
