@@ -29,8 +29,8 @@ var errNoClaims = errors.New("pbftclient: the replicas are too old to say which 
 // at the same time.
 //
 // The id stays claimed until release is called or the program ends. All calls on the session must have ended before
-// release is called. The client must have been created with [AllStreams]. If its key lacks the right to submit,
-// Claim returns a [*RefusedError].
+// release is called. The client must have been created with [AllStreams]. If clients have keys, the key needs the
+// right to submit, and prefix must begin with the key's name and a slash. Otherwise Claim returns a [*RefusedError].
 //
 // While a program is cut off from the cluster, another program may claim its id. This never causes a request to be
 // executed twice, but the first program's requests then fail with [ErrExpired] or [ErrNumberReused], and it must call
@@ -58,7 +58,7 @@ func (c *Client) Claim(ctx context.Context, prefix string) (s *Session, release 
 func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 	for backoff := redialFirst; ; backoff = min(2*backoff, redialMost) {
 		session := random()
-		free, err := c.isFree(ctx, id, session, false)
+		free, err := c.isFree(ctx, id, session, nil)
 		if err != nil || !free {
 			return nil, err
 		}
@@ -66,7 +66,7 @@ func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 		if err != nil {
 			return nil, err
 		}
-		free, err = c.isFree(ctx, id, session, true)
+		free, err = c.isFree(ctx, id, session, s)
 		if free {
 			return s, nil
 		}
@@ -95,9 +95,9 @@ func (c *Client) unclaim(s *Session) time.Duration {
 	return c.roundTrip()
 }
 
-// isFree reports whether a quorum sees no session for a client id other than the given session. If opened is set, the
-// quorum must also see the given session.
-func (c *Client) isFree(ctx context.Context, id string, session uint64, opened bool) (bool, error) {
+// isFree reports whether a quorum sees no session for a client id other than the given session. If opened is not
+// nil, it is that session, and the quorum must also see it.
+func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *Session) (bool, error) {
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
 		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id, Session: session})
 	}
@@ -118,7 +118,7 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened b
 				old = old.With(a.Replica)
 			case a.Value.GetOthersOpen(), a.Value.GetNext() > request.MaxNumber: // The id is in use, or retired.
 				taken = taken.With(a.Replica)
-			case a.Value.GetSessionOpen() || !opened:
+			case a.Value.GetSessionOpen() || opened == nil:
 				free = free.With(a.Replica)
 			default:
 				unopened = unopened.With(a.Replica)
@@ -129,11 +129,11 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened b
 			case p.voters.Vouch(old):
 				return false, errNoClaims
 			case p.voters.Decide(denials.Heard()):
-				return false, &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, p.voters)}
+				return false, notClaimable(id, agree.Explain(&denials, p.voters))
 			}
 		}
 		if p.voters.Vouch(unopened) {
-			if err := c.checkRightToSubmit(ctx, p.timeout); err != nil {
+			if err := opened.checkRightToSubmit(ctx, p.timeout); err != nil {
 				return false, err
 			}
 		}
@@ -153,18 +153,28 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened b
 	}
 }
 
-// checkRightToSubmit returns a *RefusedError if the replicas say that the key lacks the right to submit, and nil if
-// they do not say so within the timeout. Replicas silently ignore the sessions of such a key, but they do refuse a read
-// as of a batch.
-func (c *Client) checkRightToSubmit(ctx context.Context, timeout time.Duration) error {
+// checkRightToSubmit returns a *RefusedError if the replicas say that the key may not submit as the session's client,
+// and nil if they do not say so within the timeout. Replicas silently ignore such a session, but they do refuse its
+// reads as of a batch.
+func (s *Session) checkRightToSubmit(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	head, err := c.AwaitBatch(ctx, 0)
+	head, err := s.c.AwaitBatch(ctx, 0)
 	if err == nil && head > 0 { // A cluster without batches has granted no keys.
-		_, err = c.ReadAt(ctx, head, nil)
+		_, err = s.ReadAt(ctx, head, nil)
 	}
-	if refused, ok := errors.AsType[*RefusedError](err); ok {
-		return refused
+	if errors.As(err, new(*RefusedError)) {
+		return notClaimable(s.id, "")
 	}
 	return nil
+}
+
+// notClaimable returns the error for an id that the key may not use. reason is what the replicas said, if anything.
+func notClaimable(id, reason string) error {
+	text := fmt.Sprintf("cannot claim the client id %q: the key needs the submit right, and the id must begin with "+
+		"the key's name and a slash", id)
+	if reason != "" {
+		text += "; the replicas say: " + reason
+	}
+	return &RefusedError{Reason: "UNAUTHENTICATED", Message: text}
 }

@@ -12,14 +12,24 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 )
 
-func TestClaimIsRefusedWithoutTheRightToSubmit(t *testing.T) {
+func TestClaimIsRefusedIfTheKeyMayNotUseTheID(t *testing.T) {
 	withKeys(t, 2, func(t *testing.T, l *lab) {
-		l.grant(pbftclient.RightRead, 3)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		_, _, err := l.client().Claim(ctx, "web/")
-		if !errors.As(err, new(*pbftclient.RefusedError)) || !strings.Contains(err.Error(), "submit") {
-			t.Errorf("got %v, want a refusal that names the right", err)
+		for _, c := range []struct {
+			rights pbftclient.Rights
+			prefix string
+		}{
+			{pbftclient.RightRead, "web/"},
+			{pbftclient.RightSubmit, "shop/"},
+			{pbftclient.RightSubmit | pbftclient.RightRead, "shop/"},
+			{pbftclient.RightSubmit | pbftclient.RightRead, "web"},
+		} {
+			l.grant(c.rights, 3)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			_, _, err := l.client().Claim(ctx, c.prefix)
+			cancel()
+			if !errors.As(err, new(*pbftclient.RefusedError)) || !strings.Contains(err.Error(), c.prefix+"0") {
+				t.Errorf("%+v: got %v, want a refusal that names the id", c, err)
+			}
 		}
 	})
 }
