@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -34,8 +36,8 @@ const (
 // Receipts require replicas with keys. A replica signs a receipt only while it still knows the request's outcome and
 // holds its batch. A key with [RightRead] may request the receipts of any client id.
 //
-// Receipt returns an error that matches [ErrNotExecuted] if the request has not been executed, and can also
-// return the errors of [Session.Outcome].
+// Receipt returns an error that matches [ErrNotExecuted] if the request has not been executed, and one that
+// matches [ErrExpired] if it is too old. It can also return the errors of [Session.Outcome].
 func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, error) {
 	if s.c.o.Keys == nil {
 		return nil, invalid("a receipt needs replicas with keys: set Options.Keys")
@@ -54,8 +56,8 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 			return nil, ErrClosed
 		}
 		r, err := s.collectReceipt(ctx, p, number)
-		if err == nil {
-			return r, nil
+		if err == nil || errors.Is(err, ErrExpired) {
+			return r, err
 		}
 		if failure == nil || ctx.Err() == nil {
 			failure = err
@@ -66,6 +68,13 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 		}
 	}
 }
+
+// tooOld says that a request is too old for a receipt. It matches ErrExpired, whose own text does not fit a request
+// that is known to have been executed.
+type tooOld string
+
+func (e tooOld) Error() string      { return string(e) }
+func (tooOld) Is(target error) bool { return target == ErrExpired }
 
 // A signedReceipt is one replica's receipt, with a valid signature.
 type signedReceipt struct {
@@ -82,6 +91,9 @@ func (s *Session) collectReceipt(ctx context.Context, p *panel, number uint64) (
 	})
 	ask := func(ctx context.Context, i int) (signedReceipt, error) {
 		x, err := fetch(ctx, i)
+		if status.Code(err) == codes.OutOfRange {
+			return signedReceipt{}, tooOld(membership.Describe(err))
+		}
 		if err != nil {
 			return signedReceipt{}, errors.New(membership.Describe(err))
 		}
@@ -100,6 +112,10 @@ func (s *Session) collectReceipt(ctx context.Context, p *panel, number uint64) (
 	for a := range agree.Poll(ctx, p.voters, ask) {
 		if a.Err != nil {
 			d.Failures = append(d.Failures, agree.Failure{Replica: a.Replica, Err: a.Err})
+			if p.voters.Decide(d.Failed(func(err error) bool { return errors.Is(err, ErrExpired) })) {
+				return nil, tooOld(fmt.Sprintf("pbftclient: request %d of client %q is too old for a receipt: "+
+					"the replicas no longer hold its batch (see history_keep), or it precedes a restore", number, s.id))
+			}
 			continue
 		}
 		r := a.Value

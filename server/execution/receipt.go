@@ -29,6 +29,6 @@ func (e *Engine) Receipt(client string, number uint64) (r request.Receipt, resul
 			}
 		}
 	}
-	return r, result, fmt.Errorf("batch %d is no longer in this replica's history (see history_keep), so it cannot tell "+
-		"which operation had number %d", result.N, number)
+	return r, result, fmt.Errorf("this replica cannot tell which operation had number %d, because batch %d is not in "+
+		"its history, which is limited by history_keep and begins anew after a restore", number, result.N)
 }

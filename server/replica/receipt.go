@@ -3,6 +3,9 @@ package replica
 import (
 	"context"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
@@ -21,8 +24,8 @@ func (b backend) Receipt(ctx context.Context, client string, number uint64) (*pb
 		a.receipt, a.result, a.err = e.Receipt(client, number)
 		return a
 	})
-	if err == nil {
-		err = a.err
+	if err == nil && a.err != nil {
+		err = status.Error(codes.OutOfRange, a.err.Error()) // The batch is gone, so asking again would not help.
 	}
 	if err != nil || a.result.Status != request.StatusOK {
 		return nil, a.result, err

@@ -1,11 +1,15 @@
 package pbftd
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testport"
@@ -51,7 +55,7 @@ func TestRestoreMakesAClusterThatRuns(t *testing.T) {
 		}
 		if out := b.stdout.String(); !strings.Contains(out,
 			"Start it: go run ./server --all -c "+filepath.Join(dir, "pbft.yaml")) ||
-			!strings.Contains(out, "It begins with the state after batch 128, of ") {
+			!strings.Contains(out, "The new cluster begins with the state after batch 128, of ") {
 			t.Errorf("the output lacks the start command or the backup's summary: %s", out)
 		}
 		text, err := os.ReadFile(filepath.Join(dir, "pbft.yaml"))
@@ -77,7 +81,25 @@ func TestRestoreMakesAClusterThatRuns(t *testing.T) {
 				t.Errorf("%s: %v, %v, want %s", op, r, err, want)
 			}
 		}
+		wantReceiptsOnlyAfterTheBackup(t, c)
 	})
+}
+
+// wantReceiptsOnlyAfterTheBackup checks the receipts of client 7, whose request 1 precedes the backup.
+func wantReceiptsOnlyAfterTheBackup(t *testing.T, c *replicatest.Cluster) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	s, err := c.Client("auditor").Session("7")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Receipt(ctx, 1); !errors.Is(err, pbftclient.ErrExpired) {
+		t.Errorf("the receipt of a request before the backup: got %v, want ErrExpired", err)
+	}
+	if _, err := s.Receipt(ctx, 2); err != nil {
+		t.Errorf("the receipt of a request after the backup: %v", err)
+	}
 }
 
 func TestRestoreForHostsThatHaveKeys(t *testing.T) {

@@ -204,7 +204,7 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 		admin = soleAdmin
 	}
 	p.printMade(dir, next.Nodes, admin, r.hosts != nil, next.StateMachine)
-	fmt.Fprintf(p.stdout, "\nIt begins with %s.\nThese settings come from the backup:\n\n%s", done.Backup,
+	fmt.Fprintf(p.stdout, "\nThe new cluster begins with %s.\nThese settings come from the backup:\n\n%s", done.Backup,
 		b.head.Header.DescribeSettings())
 	if next.Signed() {
 		fmt.Fprintf(p.stdout, "\n%s is the key of an additional administrator, %s.\n", adminKey, next.Admins[0])
