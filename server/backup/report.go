@@ -65,7 +65,7 @@ func (r *Reader) DescribeTrust(file string) string {
 		return fmt.Sprintf("the keys in %s, which lead by %s to the keys of %s",
 			file, count(uint64(p.Followed), "proof", "proofs"), replicas(p.Signers))
 	}
-	return fmt.Sprintf("the keys in %s, which has those of %d of the %d signers", file, p.Known, len(p.Signers))
+	return fmt.Sprintf("the keys in %s, which lists %d of the %d signers", file, p.Known, len(p.Signers))
 }
 
 // Warnings returns the warnings to show to anyone who relies on the backup. They concern the keys that were trusted

@@ -158,7 +158,7 @@ func errUnknown(cause error, client string, number uint64) error {
 	code, what := codes.DeadlineExceeded, "the deadline passed"
 	switch {
 	case errors.Is(cause, errStopping):
-		what = "the replica is stopping"
+		what = errStopping.Error()
 	case errors.Is(cause, context.Canceled):
 		code, what = codes.Canceled, "the caller cancelled the call"
 	}
@@ -166,7 +166,7 @@ func errUnknown(cause error, client string, number uint64) error {
 		"/v1/clients/CLIENT/outcomes/NUMBER) or send the same request again", number, client, what)
 }
 
-var errStopping = errors.New("the replica is stopping")
+var errStopping = errors.New("the server is stopping")
 
 // permanentError is an error that a retry does not fix.
 type permanentError struct{ error }

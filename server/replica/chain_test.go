@@ -198,7 +198,7 @@ func TestAReplacedHostHandsItsProofOverAfterARestart(t *testing.T) {
 		l.start(1, 0, 2, 3)
 		l.awaitVotes(1, 0, 2, 3)
 		ended := l.awaitEnd(1)
-		if ended == nil || !strings.Contains(ended.Error(), "holds a retired one") {
+		if ended == nil || !strings.Contains(ended.Error(), "holds a retired key") {
 			t.Fatalf("the old host ended with %v, want it to say that its key is retired", ended)
 		}
 		l.wantAnswer("put a 2")

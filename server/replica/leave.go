@@ -81,10 +81,9 @@ func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
 		return depart(true, &RemovedError{i, epoch})
 	}
 	if key, err := r.keyFor(c); err != nil && r.isRetired(key) {
-		return depart(true, fmt.Errorf("replica %d has had the key %s since epoch %d or earlier, "+
-			"and %s holds a retired one: "+
+		return depart(true, fmt.Errorf("%s holds a retired key, and replica %d uses %s as of epoch %d: "+
 			"if this host was replaced, destroy that file; otherwise put the new key there",
-			i, c.Nodes[i].Key, epoch, r.o.KeyFile))
+			r.o.KeyFile, i, c.Nodes[i].Key, epoch))
 	}
 	if to, moved := r.movedTo(known); moved {
 		return depart(false, fmt.Errorf("replica %d has moved from %s (peers: %s) to %s (peers: %s) by epoch %d: "+

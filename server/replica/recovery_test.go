@@ -224,7 +224,8 @@ func TestAReplayThatChangesAnAnswerServesNothing(t *testing.T) {
 
 		l.crash(everyone...)
 		l.app = steps(10)
-		if s := l.seal(1, ownData, nil); s.ChangedAt != 1 || !strings.Contains(s.Changed, "batch 1 gives a different answer") {
+		s := l.seal(1, ownData, nil)
+		if s.ChangedAt != 1 || !strings.Contains(s.Changed, "batch 1 gives a different answer") {
 			t.Errorf("seal reported %+v, want a changed answer in batch 1", s)
 		}
 		l.start(everyone...)

@@ -22,9 +22,9 @@ Client ids that are not numbers are printed as strings, and data that is not UTF
 as {"base64": "…"}. Missing batches, and replicas that contradict the others, are
 reported on standard error.
 
-If too few replicas answer to confirm the rest of the history, it prints the claim of
-a single replica, and says on standard error where that begins. With --replica, the
-whole output is one replica's claim, which nobody has checked.
+If too few replicas answer to confirm the rest of the history, it prints what a
+single replica reports, unchecked, and says on standard error where that begins. With
+--replica, the whole output comes from that replica and is unchecked.
 
 With --json, --follow, --events or --from, it prints one JSON object per line instead.
 These lines include the results, and show only what f+1 replicas confirm. To resume,

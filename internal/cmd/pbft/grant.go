@@ -29,8 +29,8 @@ begin with NAME and a slash. KEY is what "` + p.names.Self + ` key FILE" prints.
 has a key, the new key replaces it. A grant takes effect at once, and needs an
 administrator's key.
 
-The rights are submit (order operations), read (see the status, log, history and
-metrics) and admin (grant and revoke).
+The rights are submit (order operations), read (see the status and the metrics, and all
+data through the log, feeds and backups) and admin (grant and revoke).
 
 If admin_quorum is above 1, an administrator's grant is a proposal: the command prints
 its id, and exits with code 10. A holder of the admin right needs no approval, but can

@@ -38,8 +38,9 @@ over, so check the replicas' status first.
 
 handover needs a key that is listed under admins or, with --key, the primary's own.
 In a cluster of n replicas, each replica accepts a handover from administrators at
-most once every 15*n seconds. That still lets you move the lead to any replica without
-waiting. The limit does not apply to the replica's own key.
+most once every 15*n seconds. Each handover asks a different replica, so you can pass
+the lead once around the cluster without waiting. The limit does not apply to the
+replica's own key.
 
 Exit codes: 0 another view has begun; 1 the primary cannot be reached or cannot hand
 over; 3 it refuses this key or was asked too recently; 4 no new view began in time.`,

@@ -123,7 +123,7 @@ func (p *program) serveReplies(addr string, t *tally) (*http.Server, error) {
 		WriteTimeout: replyTimeout, IdleTimeout: replyIdle, MaxHeaderBytes: maxReplyHead,
 		ErrorLog: log.New(io.Discard, "", 0), // Discard complaints about connections from strangers.
 	}
-	go s.Serve(netutil.LimitListener(ln, maxReplyConns)) //nolint:errcheck // Serve always returns an error once it is closed
+	go s.Serve(netutil.LimitListener(ln, maxReplyConns)) //nolint:errcheck // Serve returns an error once closed
 	return s, nil
 }
 

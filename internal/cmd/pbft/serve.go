@@ -75,7 +75,7 @@ func (p *program) serve(ctx context.Context, c *cluster, listen, name string) er
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --listen)", err)
 	}
-	fmt.Fprintf(p.stdout, "Programs without keys can submit requests at http://%s, as client %q.\nPress Ctrl-C to stop.\n",
+	fmt.Fprintf(p.stdout, "Programs without keys can use the API at http://%s, as client %q.\nPress Ctrl-C to stop.\n",
 		ln.Addr(), name)
 	replicas := &proxiedCluster{c: c}
 	return proxy.Serve(ctx, ln, proxy.Options{
