@@ -102,3 +102,18 @@ func TestAFarNetworkOrdersBatches(t *testing.T) {
 		t.Error(w.check.violations)
 	}
 }
+
+// TestAnImpostorsRequestsAreNotExecuted has the primary propose requests in the name of a client, signed with another
+// key. Few random seeds combine this lie with clients that have keys.
+func TestAnImpostorsRequestsAreNotExecuted(t *testing.T) {
+	t.Parallel()
+	p := draw(1)
+	plain(p)
+	p.Limits.Signed = true
+	p.Liars = []LiarPlan{{Replica: 0, Behaviours: []string{"B46 another client's name with its own key"}}}
+	w := newWorld(p, &Options{})
+	wantNoViolation(t, w)
+	if w.cover["lie: B46 proposal with another client's name and its own key"] == 0 {
+		t.Errorf("the lie was never told\n%s", w.cover)
+	}
+}

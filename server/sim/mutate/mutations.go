@@ -195,7 +195,7 @@ var mutations = []mutation{
 	{id: "m71", what: "a proposal is refused if it is older than max_drift", scenario: "TestAFarNetworkOrdersBatches", patches: []patch{
 		{timeFile, "age <= oldest", "age <= min(oldest, r.c.MaxDriftUS)"},
 	}},
-	{id: "m72", what: "any key may sign for a client", patches: []patch{
+	{id: "m72", what: "any key may sign for a client", scenario: "TestAnImpostorsRequestsAreNotExecuted", patches: []patch{
 		{grantsFile, " || c.grant.Key != key", " || c.grant.Key != key && false"},
 	}},
 	{id: "m72a", what: "an administrator's second approval counts", scenario: "TestARogueAdministratorChangesNothingAndHindersNobody", patches: []patch{
