@@ -30,7 +30,8 @@ var errNoClaims = errors.New("pbftclient: the replicas are too old to say which 
 //
 // The id stays claimed until release is called or the program ends. All calls on the session must have ended before
 // release is called. The client must have been created with [AllStreams]. If clients have keys, the key needs the
-// right to submit, and prefix must begin with the key's name and a slash. Otherwise Claim returns a [*RefusedError].
+// right to submit, and prefix must begin with the key's name and a slash. If the key lacks that right or the
+// prefix does not match, Claim returns a [*RefusedError].
 //
 // While a program is cut off from the cluster, another program may claim its id. This never causes a request to be
 // executed twice, but the first program's requests then fail with [ErrExpired] or [ErrNumberReused], and it must call
@@ -95,8 +96,8 @@ func (c *Client) unclaim(s *Session) time.Duration {
 	return c.roundTrip()
 }
 
-// isFree reports whether a quorum sees no session for a client id other than the given session. If opened is not
-// nil, it is that session, and the quorum must also see it.
+// isFree reports whether a quorum agrees that no session other than the given one is using the client id. If opened
+// is not nil, it is the given session, and the quorum must also confirm that it is open.
 func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *Session) (bool, error) {
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
 		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id, Session: session})
@@ -153,9 +154,9 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 	}
 }
 
-// checkRightToSubmit returns a *RefusedError if the replicas say that the key may not submit as the session's client,
-// and nil if they do not say so within the timeout. Replicas silently ignore such a session, but they do refuse its
-// reads as of a batch.
+// checkRightToSubmit returns a *RefusedError if the replicas say that the key may not submit as the session's client.
+// It returns nil if no such refusal arrives within the timeout. Replicas silently ignore a session that lacks the
+// right, but they explicitly refuse its ReadAt calls, so the check uses ReadAt.
 func (s *Session) checkRightToSubmit(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

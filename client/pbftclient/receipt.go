@@ -69,8 +69,8 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 	}
 }
 
-// tooOld says that a request is too old for a receipt. It matches ErrExpired, whose own text does not fit a request
-// that is known to have been executed.
+// tooOld is the error for a request that is too old for a receipt. It matches ErrExpired but has its own message,
+// because the message of ErrExpired would be misleading for a request that is known to have been executed.
 type tooOld string
 
 func (e tooOld) Error() string      { return string(e) }

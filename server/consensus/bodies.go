@@ -239,7 +239,7 @@ func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 		return
 	}
 	p.silences, x.fetched = 0, s.n
-	if f.tries == 1 && f.source == int(from) { // Otherwise it is unknown which query this answers.
+	if f.tries == 1 && f.source == int(from) { // Only then do we know which query this body answers.
 		r.noteTransfer(size, r.tick-f.askedAt)
 	}
 	if gap := min(r.tick-max(p.owesSince, f.since), r.timeout()); size > smallBytes && gap >= r.recentGap() {

@@ -70,8 +70,8 @@ func (r *Replica) noteDelivery(bytes int, ticks uint64) {
 	r.noteTransfer(bytes, ticks-min(ticks, r.ticksToQuorum()*3/2)) // Deduct the three message delays of the protocol.
 }
 
-// noteTransfer updates linkRate, given the size of a message and a number of ticks within which it crossed a link.
-// Without the samples from fetched bodies, a backup that has no clients would have to assume the slowest of links.
+// noteTransfer updates linkRate, given the size of a message and an upper bound on its transfer time, in ticks.
+// Without the samples from fetched bodies, a backup that has no clients would have to assume the slowest possible link.
 func (r *Replica) noteTransfer(bytes int, ticks uint64) {
 	if bytes > smallBytes {
 		r.linkRate = max(bytes/int(ticks+1), r.linkRate-r.linkRate/8)

@@ -69,8 +69,8 @@ func (r *Replica) retransmitAfter() uint64 {
 
 // quickRetransmit exchanges Status with all peers as soon as execution has stalled for longer than a batch normally
 // takes. A lost vote therefore costs only that much time, rather than the interval between two periodic Status
-// messages. A repair takes several messages, any of which may be lost too, so the second attempt comes after the same
-// time. Later attempts back off exponentially.
+// messages. A repair takes several messages, any of which may be lost too, so the second attempt follows after the same
+// delay as the first. Later attempts back off exponentially.
 func (r *Replica) quickRetransmit() {
 	t := &r.timers
 	if t.quick == 0 {

@@ -41,10 +41,10 @@ func (c lossCase) meanLatency(t *testing.T, seed uint64) int64 {
 }
 
 // TestLostMessagesAreRepairedQuickly has a client send one request after another while a tenth of the
-// messages between replicas are lost. The baseline is the latency, in microseconds and averaged over 24 seeds, of
-// replicas that resent everything at fixed intervals instead of waiting for evidence of loss. The client must not wait
-// longer than that. The margin allows for chance, since any change to the protocol alters which messages are lost.
-// It is smaller in the full sweep, which averages more runs.
+// messages between replicas are lost. The baseline was measured with replicas that resent everything at fixed intervals
+// instead of waiting for evidence of loss. It is their latency in microseconds, averaged over 24 seeds, and the client
+// must not wait longer than that. A margin allows for chance, since any change to the protocol alters which messages
+// are lost. The margin is smaller in the full sweep, which averages more runs.
 func TestLostMessagesAreRepairedQuickly(t *testing.T) {
 	t.Parallel()
 	runs, marginPercent := longtest.Pick(1, 24), int64(longtest.Pick(15, 3))

@@ -85,7 +85,7 @@ func TestRestoreMakesAClusterThatRuns(t *testing.T) {
 	})
 }
 
-// wantReceiptsOnlyAfterTheBackup checks the receipts of client 7, whose request 1 precedes the backup.
+// wantReceiptsOnlyAfterTheBackup checks the receipts of client 7, whose request 1 was executed before the backup.
 func wantReceiptsOnlyAfterTheBackup(t *testing.T, c *replicatest.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

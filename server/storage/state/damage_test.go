@@ -78,7 +78,8 @@ func replace(mem *vfs.MemFS, name string, content []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// The iterator merges several levels, and finds the damage in one before it has delivered the keys of the others.
+// The iterator merges several levels, so it can find damage in one level before it has delivered the keys from the
+// other levels.
 func TestAScanDeliversTheIntactKeysOnBothSidesOfADamagedFile(t *testing.T) {
 	for _, readOnly := range []bool{false, true} {
 		mem := vfs.NewMem()
@@ -123,8 +124,8 @@ func TestAScanOfSeveralDamagedFilesDeliversEachIntactKeyOnce(t *testing.T) {
 	}
 }
 
-// damageSome creates a database from saves that overlap, and damages about half of its files. It returns the keys that
-// are outside the ranges of those files.
+// damageSome creates a database from saves with overlapping key ranges, and damages about half of its files. It
+// returns the keys that are outside the ranges of the damaged files.
 func damageSome(t *testing.T, mem *vfs.MemFS, r *rand.Rand) (intact map[string]bool) {
 	t.Helper()
 	d, err := Open(Options{FS: mem, Dir: "db", Small: true})

@@ -279,7 +279,8 @@ func (d *DB) Scan(from, to []byte, f func(key, value []byte) error) error {
 		if err != nil {
 			return d.fail(fmt.Errorf("state: scan from %x: %w", from, plain(err)))
 		}
-		// The iterator reads ahead in every level, so it may have failed before it delivered the keys below the file.
+		// The iterator reads ahead in every level, so it may have failed before delivering the keys that precede
+		// the damaged file.
 		if err := d.Scan(from, lost.Start, f); err != nil {
 			return err
 		}
