@@ -45,14 +45,21 @@ func (k *conn) send(ctx context.Context, g grpc.ClientStream) error {
 	return ctx.Err()
 }
 
+// enoughToSign is the number of queued requests at which a sender stops waiting for more.
+const enoughToSign = 8
+
 // yieldToCallers lets other runnable goroutines go first when a sender has just been woken and the client is busy.
 // Otherwise the scheduler would run the sender as soon as the caller that woke it blocks. With many concurrent callers,
 // each call would then get its own message and its own signature, which every replica has to verify.
+//
+// If several requests are already queued, their caller does not wait for each answer. Yielding would then collect
+// nothing more, and would only delay those requests until the client has handled the answers that are waiting.
 func (c *Client) yieldToCallers() {
 	c.mu.Lock()
 	busy := c.outstanding+len(c.reads) > 1
+	collected := len(c.waiting) > 0 && len(c.waiting[0].queue) >= enoughToSign
 	c.mu.Unlock()
-	if busy {
+	if busy && !collected {
 		runtime.Gosched()
 	}
 }
