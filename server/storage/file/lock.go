@@ -63,7 +63,7 @@ func LockReadOnly(name string) (io.Closer, error) {
 	case err != nil:
 		return io.NopCloser(nil), f.Close()
 	}
-	return f, nil
+	return sharedLock{f}, nil
 }
 
 // flock locks f without blocking.
@@ -98,8 +98,17 @@ func holder(f *os.File) string {
 type heldLock struct{ f *os.File }
 
 func (l heldLock) Close() error {
-	return errors.Join(l.f.Truncate(0), l.f.Close())
+	return errors.Join(l.f.Truncate(0), unlockAndClose(l.f))
 }
+
+// sharedLock is a shared lock that this process holds.
+type sharedLock struct{ f *os.File }
+
+func (l sharedLock) Close() error { return unlockAndClose(l.f) }
+
+// unlockAndClose releases the lock on f. Closing f would not be enough, because a child process that is just starting
+// shares the open file, and would keep it locked until it executes its program.
+func unlockAndClose(f *os.File) error { return errors.Join(flock(f, syscall.LOCK_UN), f.Close()) }
 
 // LockToLook is the former name of [LockReadOnly].
 //
