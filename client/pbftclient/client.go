@@ -124,10 +124,11 @@ type Client struct {
 	//
 	// Throughout this package, a point in time of type int64 is a reading of Client.now.
 	//
-	// Files. A request passes through call.go, session.go, send.go, receive.go and tally.go. When and where to
-	// send it again is decided in retry.go, loss.go, budget.go, throttle.go and detour.go. The streams are managed
-	// in conn.go and streams.go, and the members are tracked in confirm.go and members.go. Reads are in read.go
-	// and pinned.go, and outcome queries in query.go.
+	// Files. The name of a file begins with its subject. A request passes through submit_*.go, session*.go, conn*.go
+	// and reply_*.go, and retry*.go decides when and where to send it again. Reads are in read*.go, outcome queries in
+	// outcome*.go, receipts in receipt*.go, and the feeds in follow*.go. cluster_*.go tracks the members and the
+	// limits, and asks all replicas at once on behalf of admin_*.go and status*.go. client*.go sets the client up,
+	// and errors.go declares its errors.
 
 	o       Options
 	log     *slog.Logger

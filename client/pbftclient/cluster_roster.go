@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
-// A cluster's members, and their addresses and keys, can change while it runs. confirm.go detects such changes,
+// A cluster's members, and their addresses and keys, can change while it runs. cluster_confirm.go detects that,
 // and this file updates the client's connections to match.
 
 // A roster is what a client knows about the cluster's members. The client's mutex guards it.

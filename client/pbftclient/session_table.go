@@ -4,8 +4,8 @@ package pbftclient
 const maxSessions = 65536
 
 // A sessionTable holds a client's sessions, and assigns the handles by which the replicas refer to them. Permanent
-// sessions have the handles below maxSessions, and temporary ones (see single.go) have the rest. The client's mutex
-// guards the table.
+// sessions have the handles below maxSessions, and temporary ones (submit_number.go) have the rest. The client's
+// mutex guards the table.
 type sessionTable struct {
 	sessions []*Session             // sessions holds the permanent sessions, by handle.
 	byID     map[string]*Session    // byID holds the permanent sessions, by client id.

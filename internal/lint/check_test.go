@@ -415,3 +415,20 @@ func receiver(t ast.Expr) string {
 	}
 	return ""
 }
+
+// mappedFile matches a file name or a pattern such as api_*.go in a comment.
+var mappedFile = regexp.MustCompile(`\b[a-z][a-z0-9_*]*\.go\b`)
+
+// checkFileMap reports the files among paths that the text of the file mapFile does not mention, by name or by pattern.
+func checkFileMap(mapFile, text string, paths []string) (problems []string) {
+	patterns := append(mappedFile.FindAllString(text, -1), path.Base(mapFile), "doc.go", "*_test.go")
+	for _, file := range paths {
+		if !slices.ContainsFunc(patterns, func(pattern string) bool {
+			ok, _ := path.Match(pattern, path.Base(file))
+			return ok
+		}) {
+			problems = append(problems, file+": give the file one of the prefixes in "+mapFile+", or list it there")
+		}
+	}
+	return problems
+}

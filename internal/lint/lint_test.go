@@ -139,3 +139,24 @@ func notOurs(dir string) bool {
 func production(sources []source, dir string) []source {
 	return slices.DeleteFunc(slices.Clone(sources), func(s source) bool { return s.dir() != dir || s.test() })
 }
+
+// fileMaps lists, for each large package, the file whose comment tells a reader which file holds which subject.
+var fileMaps = []string{
+	"client/pbftclient/client.go", "server/consensus/doc.go", "server/execution/doc.go", "server/gateway/doc.go",
+	"server/replica/replica.go",
+}
+
+func TestEveryFileIsInTheMapOfItsPackage(t *testing.T) {
+	t.Chdir(root)
+	for _, file := range fileMaps {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		paths, err := filepath.Glob(filepath.Join(filepath.Dir(file), "*.go"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		report(t, checkFileMap(file, string(text), paths))
+	}
+}

@@ -46,6 +46,11 @@ func TestCheckImports(t *testing.T) {
 	want(t, checkImports(snippet(t, "a/x.go", "package x\nimport _ \"os\""), may))
 }
 
+func TestCheckFileMap(t *testing.T) {
+	files := []string{"a/doc.go", "a/api.go", "a/api_read.go", "a/loop.go", "a/loop_test.go", "a/aside.go"}
+	want(t, checkFileMap("a/doc.go", "// api.go and api_*.go serve; eventloop.go runs.", files), "a/loop.go", "a/aside.go")
+}
+
 func TestCheckSequential(t *testing.T) {
 	problems := checkSequential(snippet(t, "a/x.go", `package x
 func f(c chan int) {

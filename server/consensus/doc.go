@@ -64,7 +64,7 @@
 //
 //	Requests and clients (4.1)           request.go, pending.go, clients.go, numbers.go, revocations.go
 //	Pre-prepare, prepare, commit (4.2)   batch.go, preprepare.go, prepare.go, commit.go, log.go
-//	Execution and agreed time (4.6)      execute.go, proposaltime.go; replies are built in server/execution
+//	Execution and agreed time (4.6)      execute.go, proposaltime.go, wake.go; replies are built in server/execution
 //	Garbage collection (4.3)             checkpoint.go, fill.go
 //	View changes (4.4)                   viewchange.go, newview.go, views.go
 //	Deciding a new view (TOCS figure 4)  decide.go

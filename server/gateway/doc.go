@@ -14,20 +14,20 @@
 // small limits of their own, so they take nothing from known clients. Each known client has an account, so that it
 // cannot starve the others.
 //
-// The files, by subject:
-//   - Set-up: server.go, backend.go, secure.go (TLS), health.go and metrics.go.
-//   - Service methods: api.go, backup.go, follow.go, handover.go, proposals.go, read.go and receipt.go.
-//   - Single requests: order.go submits them, collector.go counts the replies, and numbers.go handles request numbers
-//     and session ids.
-//   - Session streams: stream.go reads them, handles.go and sessions.go track their sessions, and outbox.go queues
-//     their replies.
-//   - Clients with one connection: subscriptions.go and quorumread.go collect vouchers, and vouch.go issues them.
-//   - HTTP: http.go, body.go, followlines.go, hosts.go (allowed hosts) and webhook.go. errors.go builds the errors of
-//     all protocols.
-//   - Access: caller.go and token.go identify callers, calls.go admits calls, rights.go checks signed groups,
-//     current.go catches up before refusing, and revoke.go ends the streams of keys that lose their rights.
-//   - Limits: account.go, load.go (requests in memory), unpack.go (gzip), recvlimit.go, recvconn.go,
-//     recvstream.go and frames.go (gRPC's buffers), turns.go (shared rates) and files_*.go (file descriptors).
+// The name of a file begins with its subject:
+//
+//	server.go, server_*.go   starting and stopping, TLS, health checks and metrics
+//	backend.go               what the gateway needs from its replica
+//	api.go, api_*.go         the methods of the services
+//	order.go, order_*.go     ordering a single request, and counting its replies
+//	stream.go, stream_*.go   session streams, their sessions and their queues of replies
+//	vouch.go, vouch_*.go     vouchers for clients with one connection
+//	http.go, http_*.go       JSON routes, allowed hosts and webhooks
+//	access_*.go              identifying callers, and checking their rights
+//	limit_*.go               limits on memory, rates and file descriptors
+//	errors.go                the errors of all protocols
+//
+// The limits on gRPC's own buffers are in recvlimit.go, recvconn.go, recvstream.go and recvframes.go.
 //
 // This package is an implementation detail, not a supported API.
 package gateway

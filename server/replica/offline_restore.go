@@ -20,7 +20,7 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// A backup begins a new cluster in the same way as a sealed state begins an epoch (seal.go): each replica gets a data
+// A backup begins a new cluster in the same way as a sealed state begins an epoch (see Seal): each replica gets a data
 // directory with the state, and a quorum of votes for that state is the first certificate. The new cluster has its own
 // ID, so no vote, signature or digest from the old cluster is valid in it.
 

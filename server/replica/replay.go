@@ -14,8 +14,8 @@ import (
 )
 
 // A replica must give the same answers after a restart as it did before. After a graceful stop, it applies the saved
-// effects (effects.go). After a crash, it has to execute the log again, and compares the results with the fingerprints
-// that it wrote to the answer log before sending each answer.
+// effects. After a crash, it has to execute the log again, and compares the results with the fingerprints that it wrote
+// to the answer log before sending each answer.
 
 // past holds a replica's records of the batches above its saved state. Only the executor uses it.
 type past struct {

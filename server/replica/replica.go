@@ -20,18 +20,19 @@
 //
 // # Files
 //
-//   - Starting and stopping: replica.go, stop.go, configfile.go, keyring.go, keys.go, listen.go, peerport.go,
-//     application.go.
-//   - The two main goroutines: loop.go, executor.go.
-//   - Calls from the gateway: backend.go, read.go, current.go, receipt.go, backup.go, handover.go, proposals.go,
-//     configuration.go.
-//   - The data directory: durable.go, diskspace.go.
-//   - Giving the same answers after a restart, and withholding answers if the state is in doubt: effects.go,
-//     recording.go, replay.go, withhold.go.
-//   - Epochs: members.go, settings.go, versions.go, leave.go.
-//   - Monitoring: health.go, status.go, metrics.go, events.go, commits.go, trace.go.
-//   - Tools for stopped replicas: offline.go, compare.go, seal.go, finish.go, restore.go, restoredir.go.
-//   - Deliberately faulty replicas, built only with the tag liar: lie_on.go, lie_views.go.
+// The name of a file begins with its subject:
+//
+//	replica.go, stop.go      creating, running and stopping a replica
+//	start_*.go               the configuration file, the keys and the listeners
+//	application.go           checking and hosting the application
+//	loop.go, executor.go     the two main goroutines
+//	serve_*.go               calls from the gateway
+//	disk.go, disk_*.go       the data directory
+//	replay.go, replay_*.go   giving the same answers after a restart, and withholding them if the state is in doubt
+//	epoch_*.go               the members, settings and versions of an epoch, and leaving the cluster
+//	monitor_*.go             health, status, metrics, log messages and traces
+//	offline_*.go             tools for stopped replicas
+//	lie_*.go                 deliberately faulty replicas, built only with the tag liar
 package replica
 
 import (
