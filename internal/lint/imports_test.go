@@ -41,6 +41,7 @@ var mayImport = map[string][]string{
 		"internal/etcd/app", "internal/rules", "server/statemachine", "server/statemachine/kv",
 		"server/statemachine/log",
 	},
+	"internal/backends":        {"gen/...", "internal/feed", "server/consensus", "server/execution", "wire/..."},
 	"internal/clusterview":     {"config", "gen/...", "internal/membership"},
 	"internal/cmd/bench":       {"client/pbftclient", "gen/...", "internal/cmd/cli", "internal/plot"},
 	"internal/cmd/cli":         {"config", "internal/rules"},
@@ -62,8 +63,8 @@ var mayImport = map[string][]string{
 		"server/execution", "server/logqueue", "server/replica", "server/statemachine/...", "server/storage",
 	},
 	"internal/cmd/proxy": {
-		"client/pbftclient", "config", "crypto", "gen/...", "internal/feed", "server/consensus", "server/gateway",
-		"server/message", "wire/...",
+		"client/pbftclient", "config", "crypto", "gen/...", "internal/backends", "internal/feed", "server/consensus",
+		"server/gateway", "server/message", "wire/...",
 	},
 	"internal/cmd/ui": {
 		"client/pbftclient", "gen/...", "internal/clusterview", "internal/etcd/op", "internal/feed",
@@ -106,16 +107,17 @@ var mayImport = map[string][]string{
 	},
 	"server/execution/merkle": {"crypto", "server/statemachine"},
 	"server/gateway": {
-		"config", "crypto", "docs", "gen/...", "internal/feed", "internal/identity", "server/auth", "server/consensus",
-		"server/execution", "server/message", "wire/...",
+		"config", "crypto", "docs", "gen/...", "internal/backends", "internal/feed", "internal/identity", "server/auth",
+		"server/consensus", "server/execution", "server/message", "wire/...",
 	},
 	"server/logqueue":   {},
 	"server/message":    {"crypto"},
 	"server/pbftd":      {"internal/apps", "internal/cmd/pbftd", "server/statemachine"},
 	"server/perfbudget": {},
 	"server/replica": {
-		"config", "crypto", "gen/...", "internal/apps", "internal/determinism", "internal/feed", "internal/identity",
-		"internal/membership", "internal/rules", "internal/trace", "internal/trust", "server/...", "wire/...",
+		"config", "crypto", "gen/...", "internal/apps", "internal/backends", "internal/determinism", "internal/feed",
+		"internal/identity", "internal/membership", "internal/rules", "internal/trace", "internal/trust", "server/...",
+		"wire/...",
 	},
 	"server/replica/...": {
 		"client/pbftclient", "config", "crypto", "gen/...", "internal/apps", "internal/determinism",

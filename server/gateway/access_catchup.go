@@ -40,12 +40,6 @@ type catchUpLimit struct {
 	peerRounds *rate.Limiter // peerRounds limits how often the peers are queried.
 }
 
-// A catcher is a Backend whose state can lag behind that of the cluster.
-type catcher interface {
-	// CatchUp waits until the replica has executed every batch that it has prepared so far.
-	CatchUp(context.Context) error
-}
-
 // recheck runs a check of rights and returns its result. If the check fails, recheck catches up with the cluster and
 // runs it again. If it cannot catch up, it returns UNAVAILABLE.
 func (s *Server) recheck(ctx context.Context, check func() error) error {
@@ -71,8 +65,7 @@ func (s *Server) recheckCaller(ctx context.Context, check func() error) error {
 // catchUp waits until the replica's record of rights is current. Set askPeers if the caller relies on this replica's
 // answer alone, because the messages about the latest batches may still be on their way here.
 func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
-	backend, ok := s.backend.(catcher)
-	if !ok {
+	if !s.hasReplica { // Nothing else has a state that can lag.
 		return nil
 	}
 	defer s.catchUps.waiting.Add(-1)
@@ -86,7 +79,7 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 		_, _ = s.outcome(round, request.AdminClient, 0, rand.N[uint64](request.MaxNumber))
 		cancel()
 	}
-	if err := backend.CatchUp(ctx); err != nil {
+	if err := s.backend.CatchUp(ctx); err != nil {
 		return later(codes.Unavailable, time.Second,
 			"the replica does not know of this right, but cannot tell whether it was granted recently: %v", err)
 	}
@@ -113,7 +106,7 @@ func (t *stream) authorize(check func() error) (pbftv1.RefusalReason, error) {
 // answerLater starts answering a query in the background if the replica must catch up first, and reports whether it
 // did. Answering such a query inline would hold up the stream's requests for a round of agreement.
 func (t *stream) answerLater(ctx context.Context, q wire.OutcomeQuery, client string) bool {
-	if _, lags := t.s.backend.(catcher); !lags || q.Session != 0 {
+	if !t.s.hasReplica || q.Session != 0 {
 		return false
 	}
 	const someSession = 1 // A lookup under a specific session never waits.
@@ -138,11 +131,7 @@ func (t *stream) answerLater(ctx context.Context, q wire.OutcomeQuery, client st
 
 // refresh catches up with the cluster, so that a list includes every change that has already been confirmed. A replica
 // that cannot catch up still shows what it has.
-func (s *Server) refresh(ctx context.Context) {
-	if backend, ok := s.backend.(catcher); ok {
-		_ = backend.CatchUp(ctx)
-	}
-}
+func (s *Server) refresh(ctx context.Context) { _ = s.backend.CatchUp(ctx) }
 
 // checkSigner is like checkSigned for a single call. It catches up before refusing, and its error is a gRPC status.
 func (s *Server) checkSigner(ctx context.Context, g *request.GroupView) (known uint64, err error) {

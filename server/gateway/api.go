@@ -14,7 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// api implements the methods of all services except the handover service.
+// api implements the methods of all services except those for following, handovers and rehearsals.
 type api struct {
 	pbftv1.UnimplementedCompatServiceServer
 	pbftv1.UnimplementedClientServiceServer
@@ -25,6 +25,8 @@ type api struct {
 	pbftv1.UnimplementedProposalServiceServer
 	pbftv1.UnimplementedReceiptServiceServer
 	pbftv1.UnimplementedReadServiceServer
+	pbftv1.UnimplementedTraceServiceServer
+	pbftv1.UnimplementedClusterServiceServer
 	*Server
 	json bool // json is set on the instance that serves JSON callers.
 }
@@ -114,12 +116,6 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 	return out, nil
 }
 
-// A prover is a Backend that keeps the proofs of earlier epochs.
-type prover interface {
-	// Proofs returns a page of the proofs of the epochs after the given one, and reports whether more follow.
-	Proofs(after uint64) (proofs [][]byte, more bool)
-}
-
 // GetConfiguration returns the configurations of the current epoch and the next one, and any proofs that the caller
 // asks for.
 func (a api) GetConfiguration(ctx context.Context,
@@ -128,8 +124,8 @@ func (a api) GetConfiguration(ctx context.Context,
 		return nil, err
 	}
 	out, err := answer(ctx, a.backend.Configuration)
-	if p, ok := a.backend.(prover); ok && err == nil && in.ProofsAfter != nil {
-		out.Proofs, out.MoreProofs = p.Proofs(in.GetProofsAfter())
+	if err == nil && in.ProofsAfter != nil {
+		out.Proofs, out.MoreProofs = a.backend.Proofs(in.GetProofsAfter())
 	}
 	return out, err
 }

@@ -9,12 +9,6 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// backupFormats is implemented by a Backend that can write backups in formats newer than the first.
-type backupFormats interface {
-	// ReadBackupAs is like ReadBackup, for a caller that understands all formats up to the given one.
-	ReadBackupAs(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error
-}
-
 // PrepareBackup requests a checkpoint that includes every request that has been answered so far.
 func (a api) PrepareBackup(ctx context.Context,
 	in *pbftv1.PrepareBackupRequest) (*pbftv1.PrepareBackupResponse, error) {
@@ -41,7 +35,7 @@ func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingSe
 		case <-ctx.Done():
 		}
 	})
-	var err, revoked error
+	var revoked error
 	send := func(part []byte) error {
 		revoked = a.mayNow(ctx, request.RightRead)
 		if revoked != nil {
@@ -49,11 +43,7 @@ func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingSe
 		}
 		return out.Send(&pbftv1.ReadBackupResponse{Data: part})
 	}
-	if b, ok := a.backend.(backupFormats); ok {
-		err = b.ReadBackupAs(ctx, in.GetN(), in.GetFormat(), send)
-	} else {
-		err = a.backend.ReadBackup(ctx, in.GetN(), send)
-	}
+	err := a.backend.ReadBackupAs(ctx, in.GetN(), in.GetFormat(), send)
 	if revoked != nil {
 		return revoked
 	}

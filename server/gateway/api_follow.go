@@ -32,12 +32,6 @@ var (
 	errEnoughSent = errors.New("the follower has received as many bytes as it asked for")
 )
 
-// A feedSource is a Backend that can be followed.
-type feedSource interface {
-	// Follow passes consecutive pages to send, starting at from, until send fails or ctx ends. It returns the cause.
-	Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error
-}
-
 // followService serves the feeds, over gRPC and as lines of JSON.
 type followService struct {
 	pbftv1.UnimplementedFollowServiceServer
@@ -55,7 +49,7 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 	default:
 		return invalid("feed", "must be FEED_LOG, FEED_EVENTS or FEED_HEADS, got %d", kind)
 	}
-	if err := f.admit(out.Context(), kind); err != nil {
+	if err := f.s.may(out.Context(), rightToFollow(kind)); err != nil {
 		return err
 	}
 	sent, limit := 0, int(in.GetLimitBytes())
@@ -85,14 +79,6 @@ func rightToFollow(kind feed.Kind) request.Rights {
 	return request.RightRead
 }
 
-// admit returns nil if the caller may begin to follow a feed.
-func (f *followService) admit(ctx context.Context, kind feed.Kind) error {
-	if _, ok := f.s.backend.(feedSource); !ok {
-		return status.Error(codes.Unimplemented, "this server does not support following")
-	}
-	return f.s.may(ctx, rightToFollow(kind))
-}
-
 // serve sends a feed until sending fails, the caller goes away or loses its right, or the server stops. It calls send
 // on another goroutine. If interrupt is not nil, it must make send return, and serve then waits for that goroutine.
 func (f *followService) serve(
@@ -107,7 +93,7 @@ func (f *followService) serve(
 	}
 	ended := make(chan error, 1)
 	s.streams.Go(func() {
-		ended <- s.backend.(feedSource).Follow(ctx, kind, from, func(p *feed.Page) error {
+		ended <- s.backend.Follow(ctx, kind, from, func(p *feed.Page) error {
 			// The page may come from the very batch that revoked the right.
 			if err := s.mayNow(ctx, right); err != nil {
 				return err

@@ -18,16 +18,6 @@ import (
 // own key, because the holder of that key could stop the replica anyway.
 const handoverPause = 15 * time.Second
 
-// leader is implemented by a Backend that can give up its view.
-type leader interface {
-	// Primary returns the replica's view and the index of its primary.
-	Primary(ctx context.Context) (view uint64, primary int, err error)
-	// CanHandOver returns why the replica cannot give up the view now, or nil.
-	CanHandOver(view uint64) error
-	// HandOver gives up the view if the replica is still its primary, and waits for a later view.
-	HandOver(ctx context.Context, view uint64) (next uint64, primary int, err error)
-}
-
 // handoverService implements pbftv1.HandoverServiceServer.
 type handoverService struct {
 	pbftv1.UnimplementedHandoverServiceServer
@@ -38,16 +28,12 @@ type handoverService struct {
 	lastView uint64    // lastView is the view that the replica gave up at that time.
 }
 
-// leader returns the backend if the caller may ask it to hand over.
-func (h *handoverService) leader(ctx context.Context) (leader, error) {
-	if err := h.s.recheckCaller(ctx, func() error { return h.mayAsk(ctx) }); err != nil {
-		return nil, err
+// permit returns nil if the caller may ask this server to hand over.
+func (h *handoverService) permit(ctx context.Context) error {
+	if !h.s.hasReplica {
+		return errNoReplica
 	}
-	l, ok := h.s.backend.(leader)
-	if !ok {
-		return nil, status.Error(codes.Unimplemented, "this server is not a replica: ask the primary itself")
-	}
-	return l, nil
+	return h.s.recheckCaller(ctx, func() error { return h.mayAsk(ctx) })
 }
 
 // mayAsk returns nil if the caller has this replica's key, or a key that is listed under admins. The "admin" right is
@@ -68,12 +54,11 @@ func (h *handoverService) mayAsk(ctx context.Context) error {
 func (h *handoverService) GetPrimary(
 	ctx context.Context, _ *pbftv1.GetPrimaryRequest,
 ) (*pbftv1.GetPrimaryResponse, error) {
-	l, err := h.leader(ctx)
-	if err != nil {
+	if err := h.permit(ctx); err != nil {
 		return nil, err
 	}
 	return answer(ctx, func(ctx context.Context) (*pbftv1.GetPrimaryResponse, error) {
-		view, primary, err := l.Primary(ctx)
+		view, primary, err := h.s.backend.Primary(ctx)
 		return &pbftv1.GetPrimaryResponse{View: view, Primary: uint32(primary)}, err
 	})
 }
@@ -87,8 +72,7 @@ func (h *handoverService) HandOver(ctx context.Context, in *pbftv1.HandOverReque
 	if now.GetView() > in.GetView() {
 		return &pbftv1.HandOverResponse{View: now.GetView(), Primary: now.GetPrimary()}, nil
 	}
-	l := h.s.backend.(leader)
-	if err := l.CanHandOver(in.GetView()); err != nil {
+	if err := h.s.backend.CanHandOver(in.GetView()); err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	c := h.s.caller(ctx)
@@ -99,7 +83,7 @@ func (h *handoverService) HandOver(ctx context.Context, in *pbftv1.HandOverReque
 	}
 	h.s.log.Info("asked to hand over", "view", in.GetView(), "client", c.name, "own_key", c.operator)
 	return answer(ctx, func(ctx context.Context) (*pbftv1.HandOverResponse, error) {
-		view, primary, err := l.HandOver(ctx, in.GetView())
+		view, primary, err := h.s.backend.HandOver(ctx, in.GetView())
 		return &pbftv1.HandOverResponse{View: view, Primary: uint32(primary)}, err
 	})
 }

@@ -9,21 +9,13 @@ import (
 // maxListedIDs is the maximum number of client ids in one response.
 const maxListedIDs = 1024
 
-// An idLister is a backend that can list client ids.
-type idLister interface {
-	// IDsFrom returns up to limit of the ids that belong to the same name as first, starting at first. It also returns
-	// the version of the rules in force.
-	IDsFrom(ctx context.Context, first string, limit int) (ids []string, rulesVersion uint64, err error)
-}
-
 // listIDs adds a page of client ids to out, if the request asks for one and the backend can provide it.
 func (a api) listIDs(ctx context.Context, in *pbftv1.GetClientInfoRequest, out *pbftv1.GetClientInfoResponse) error {
-	backend, ok := a.backend.(idLister)
-	if !ok || !in.GetListIds() {
+	if !a.hasReplica || !in.GetListIds() {
 		return nil
 	}
 	a.refresh(ctx)
-	ids, version, err := backend.IDsFrom(ctx, in.GetClient(), maxListedIDs+1)
+	ids, version, err := a.backend.IDsFrom(ctx, in.GetClient(), maxListedIDs+1)
 	if err != nil {
 		return errUnavailable(ctx, err)
 	}

@@ -16,12 +16,6 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// A queryAnswerer is a Backend that can tell the application who is reading, and can answer as of a given batch.
-type queryAnswerer interface {
-	// AnswerQuery is like Backend.AnswerReads for a single read. The answer has the result, never just its digest.
-	AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.ReadAnswer))
-}
-
 // smallResult is the size, in bytes, up to which a pinned read gets the full result even if it asks for the digest.
 // This costs little, and saves the client from waiting for one particular replica.
 const smallResult = 4 << 10
@@ -42,19 +36,16 @@ func (t *stream) read(q *wire.ReadQuery) {
 		reason, err = t.authorize(func() error { return t.mayListen(h.key.client) })
 		refusal.Denied = err != nil && reason == pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
 	}
-	backend, answersQueries := t.s.backend.(queryAnswerer)
 	query := *q
 	query.Op = slices.Clone(q.Op)
 	switch {
-	case err != nil, q.Pinned && (q.Vouched || !answersQueries):
+	case err != nil, q.Pinned && q.Vouched:
 		t.out.addRead(refusal)
 	case q.Vouched:
 		t.readVouched(&query, h.tickets)
-	case answersQueries:
-		digestOnly := q.Digest
-		backend.AnswerQuery(request.NameOf(h.key.client), query, func(a wire.ReadAnswer) { t.sendRead(a, digestOnly) })
 	default:
-		t.readPlain(&query)
+		digestOnly := q.Digest
+		t.s.backend.AnswerQuery(request.NameOf(h.key.client), query, func(a wire.ReadAnswer) { t.sendRead(a, digestOnly) })
 	}
 }
 
@@ -64,18 +55,6 @@ func (t *stream) sendRead(a wire.ReadAnswer, digestOnly bool) {
 		a.Digest, a.Result = t.s.cluster.ValueDigest(a.Result), nil
 	}
 	t.out.addRead(a)
-}
-
-// readPlain answers a read through a backend that is not a queryAnswerer. It retains q.Op.
-func (t *stream) readPlain(q *wire.ReadQuery) {
-	out, digestOnly := wire.ReadAnswer{Handle: q.Handle, ID: q.ID}, q.Digest
-	t.s.backend.AnswerReads(t.s.index, [][]byte{q.Op}, func(_ int, epoch uint64, result []byte, ok bool) {
-		out.Epoch, out.Order = epoch, !ok
-		if ok {
-			out.Result = result
-		}
-		t.sendRead(out, digestOnly)
-	})
 }
 
 // readVouched answers a read together with the vouchers of the other replicas. It retains q.Op.

@@ -12,11 +12,6 @@ import (
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// A rehearser is a Backend that can check an administrative operation without executing it.
-type rehearser interface {
-	Rehearse(ctx context.Context, op *request.ConfigOp, signer request.Key) (execution.Rehearsal, error)
-}
-
 // rehearsalService implements pbftv1.RehearsalServiceServer.
 type rehearsalService struct {
 	pbftv1.UnimplementedRehearsalServiceServer
@@ -26,9 +21,8 @@ type rehearsalService struct {
 
 // Rehearse reports what an administrative operation would do if the caller submitted it now.
 func (r rehearsalService) Rehearse(ctx context.Context, in *pbftv1.RehearseRequest) (*pbftv1.RehearseResponse, error) {
-	backend, ok := r.s.backend.(rehearser)
-	if !ok {
-		return nil, status.Error(codes.Unimplemented, "this server is not a replica: ask the replicas themselves")
+	if !r.s.hasReplica {
+		return nil, errNoReplica
 	}
 	key := r.s.caller(ctx).key
 	if key == nil {
@@ -40,7 +34,7 @@ func (r rehearsalService) Rehearse(ctx context.Context, in *pbftv1.RehearseReque
 	}
 	r.s.refresh(ctx)
 	x, err := answer(ctx, func(ctx context.Context) (*execution.Rehearsal, error) {
-		x, err := backend.Rehearse(ctx, &op, request.Key(key))
+		x, err := r.s.backend.Rehearse(ctx, &op, request.Key(key))
 		return &x, err
 	})
 	switch {
@@ -58,11 +52,10 @@ func (r rehearsalService) Rehearse(ctx context.Context, in *pbftv1.RehearseReque
 func (r rehearsalService) RehearseHandOver(
 	ctx context.Context, in *pbftv1.RehearseHandOverRequest,
 ) (*pbftv1.RehearseHandOverResponse, error) {
-	l, err := r.handover.leader(ctx)
-	if err != nil {
+	if err := r.handover.permit(ctx); err != nil {
 		return nil, err
 	}
-	if err := l.CanHandOver(in.GetView()); err != nil {
+	if err := r.s.backend.CanHandOver(in.GetView()); err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	if !r.s.caller(ctx).operator {

@@ -16,8 +16,9 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// Backend is what the gateway needs from its replica. All methods are safe for
-// concurrent use.
+// Backend is the least that the gateway needs from its replica. All methods are safe for concurrent use.
+//
+// This interface has been released and cannot grow. Further methods are declared in the package internal/backends.
 type Backend interface {
 	// Info returns the replica's view, epoch and limits. It is cheap.
 	Info() wire.ServerInfo
@@ -102,27 +103,19 @@ type Options struct {
 	Metrics prometheus.Collector
 }
 
-// A standIn is a Backend that is not a replica, but passes requests on to a cluster.
-type standIn interface {
-	// Unserved returns the gRPC status for something that only a replica can provide.
-	Unserved(what string) error
-	// Forward is like Backend.Submit, but can also report the cluster's refusal, as a gRPC status.
-	Forward(g request.GroupView, decided func(refusal error)) consensus.Reason
-}
-
-// serves returns nil if the backend is a replica, and an error if it is a standIn. The argument names the requested
+// serves returns nil if the backend is a replica, and an error if it is a stand-in. The argument names the requested
 // data, for use in that error.
 func (s *Server) serves(what string) error {
-	if b, ok := s.backend.(standIn); ok {
-		return b.Unserved(what)
+	if s.standIn != nil {
+		return s.standIn.Unserved(what)
 	}
 	return nil
 }
 
 // submitGroup is like Backend.Submit, but reports the decision as a gRPC status, or nil.
 func (s *Server) submitGroup(g request.GroupView, src consensus.Source, decided func(refusal error)) consensus.Reason {
-	if b, ok := s.backend.(standIn); ok {
-		return b.Forward(g, decided)
+	if s.standIn != nil {
+		return s.standIn.Forward(g, decided)
 	}
 	return s.backend.Submit(g, src, func(r consensus.Reason) {
 		if r == consensus.OK {

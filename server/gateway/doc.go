@@ -16,16 +16,16 @@
 //
 // The name of a file begins with its subject:
 //
-//	server.go, server_*.go   starting and stopping, TLS, health checks and metrics
-//	backend.go               what the gateway needs from its replica
-//	api.go, api_*.go         the methods of the services
-//	order.go, order_*.go     ordering a single request, and counting its replies
-//	stream.go, stream_*.go   session streams, their sessions and their queues of replies
-//	vouch.go, vouch_*.go     vouchers for clients with one connection
-//	http.go, http_*.go       JSON routes, allowed hosts and webhooks
-//	access_*.go              identifying callers, and checking their rights
-//	limit_*.go               limits on memory, rates and file descriptors
-//	errors.go                the errors of all protocols
+//	server.go, server_*.go     starting and stopping, TLS, health checks and metrics
+//	backend.go, backend_*.go   what the gateway needs from its replica
+//	api.go, api_*.go           the methods of the services
+//	order.go, order_*.go       ordering a single request, and counting its replies
+//	stream.go, stream_*.go     session streams, their sessions and their queues of replies
+//	vouch.go, vouch_*.go       vouchers for clients with one connection
+//	http.go, http_*.go         JSON routes, allowed hosts and webhooks
+//	access_*.go                identifying callers, and checking their rights
+//	limit_*.go                 limits on memory, rates and file descriptors
+//	errors.go                  the errors of all protocols
 //
 // The limits on gRPC's own buffers are in recvlimit.go, recvconn.go, recvstream.go and recvframes.go.
 //

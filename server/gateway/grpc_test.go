@@ -40,10 +40,9 @@ func TestReflectionListsServicesWithComments(t *testing.T) {
 	}
 	want := []string{"grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection",
 		"grpc.reflection.v1alpha.ServerReflection", "pbft.v1.AccessService", "pbft.v1.AdminService",
-		"pbft.v1.BackupService", "pbft.v1.ClientService", "pbft.v1.CompatService", "pbft.v1.ConfigurationService",
-		"pbft.v1.FollowService", "pbft.v1.HandoverService", "pbft.v1.ProposalService", "pbft.v1.ReadService",
-		"pbft.v1.ReceiptService",
-		"pbft.v1.RehearsalService", "pbft.v1.TraceService"}
+		"pbft.v1.BackupService", "pbft.v1.ClientService", "pbft.v1.ClusterService", "pbft.v1.CompatService",
+		"pbft.v1.ConfigurationService", "pbft.v1.FollowService", "pbft.v1.HandoverService", "pbft.v1.ProposalService",
+		"pbft.v1.ReadService", "pbft.v1.ReceiptService", "pbft.v1.RehearsalService", "pbft.v1.TraceService"}
 	slices.Sort(names)
 	if !slices.Equal(names, want) {
 		t.Errorf("services %q, want %q", names, want)
@@ -69,7 +68,8 @@ func TestReflectionListsServicesWithComments(t *testing.T) {
 func TestHealthFollowsReadiness(t *testing.T) {
 	p := start(t)
 	c := healthv1.NewHealthClient(p.dial(t))
-	w, err := c.Watch(t.Context(), &healthv1.HealthCheckRequest{})
+	ctx, _ := patient(t)
+	w, err := c.Watch(ctx, &healthv1.HealthCheckRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,7 +44,7 @@ func (f *followService) serveLines(w http.ResponseWriter, r *http.Request, kind 
 			return
 		}
 	}
-	if err := f.admit(r.Context(), kind); err != nil {
+	if err := f.s.may(r.Context(), rightToFollow(kind)); err != nil {
 		writeError(w, err)
 		return
 	}

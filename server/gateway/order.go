@@ -27,30 +27,14 @@ const (
 // minOverloadPause is the shortest time that a caller is asked to wait after a refusal for overload.
 const minOverloadPause = 200 * time.Millisecond
 
-// measuredBackend is a Backend that measures the cluster's load and latency.
-type measuredBackend interface {
-	// RetryAfter returns how long it will take until the backend's queue has room again.
-	RetryAfter() time.Duration
-	// RoundTrip returns how long a quorum takes to answer, or 0 if that is unknown.
-	RoundTrip() time.Duration
-}
-
 // firstRetry returns how long a caller's request may take before all replicas are asked. A request that enters at a
 // backup needs two and a half round trips even if nothing is lost.
 func (s *Server) firstRetry() time.Duration {
-	if b, ok := s.backend.(measuredBackend); ok {
-		return max(s.config().ClientRetry, 4*b.RoundTrip())
-	}
-	return s.config().ClientRetry
+	return max(s.config().ClientRetry, 4*s.backend.RoundTrip())
 }
 
 // overloadPause returns how long a caller should wait after a refusal for overload.
-func (s *Server) overloadPause() time.Duration {
-	if b, ok := s.backend.(measuredBackend); ok {
-		return max(b.RetryAfter(), minOverloadPause)
-	}
-	return minOverloadPause
-}
+func (s *Server) overloadPause() time.Duration { return max(s.backend.RetryAfter(), minOverloadPause) }
 
 // order is one request of a unary or JSON caller.
 type order struct {

@@ -127,7 +127,7 @@ func (s *Server) outcome(ctx context.Context, client string, named, number uint6
 // anyOutcome returns the outcome of a number under any session.
 func (s *Server) anyOutcome(ctx context.Context, client string, number uint64) (agreement, error) {
 	// A stand-in's answer is already confirmed, and its error carries the cause.
-	if _, ok := s.backend.(standIn); ok {
+	if s.standIn != nil {
 		_, session, r, err := s.backend.Lookup(ctx, client, 0, number)
 		if err != nil {
 			return agreement{}, errUnavailable(ctx, err)

@@ -20,6 +20,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/wire"
 	"github.com/pbft-go/pbft/wire/oneport"
@@ -63,10 +64,13 @@ const messageBytes = 4 << 20
 type Server struct {
 	o       Options
 	present atomic.Pointer[config.Config] // present is the current configuration. Reconfigure replaces it.
-	backend Backend
 	log     *slog.Logger
 	index   int
 	cluster crypto.ClusterID
+
+	backend    completeBackend
+	hasReplica bool             // hasReplica is false if backend is an adapter.
+	standIn    backends.StandIn // standIn is nil unless the backend passes requests on to a cluster.
 
 	auth     *auth.Auth // auth is nil if clients have no keys.
 	tls      tlsPort
@@ -111,7 +115,7 @@ type Server struct {
 func New(o Options, b Backend) (*Server, error) {
 	log := cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{
-		o: o, backend: b, log: log, index: o.Index, cluster: o.Config.ClusterID, auth: o.Auth,
+		o: o, log: log, index: o.Index, cluster: o.Config.ClusterID, auth: o.Auth,
 		hosts:     newHosts(o.Config, o.Config.AllowReplyHosts),
 		poster:    newPoster(o.Config.NetworkTimeout, log),
 		collector: newCollector(o.Config.ClusterID, len(o.Config.Nodes), o.Config.Present()),
@@ -127,6 +131,7 @@ func New(o Options, b Backend) (*Server, error) {
 
 		recvLimit: recvLimit{log: log, conns: make(map[*recvConn]struct{})},
 	}
+	s.setBackend(b)
 	s.setConfig(o.Config)
 	s.members.Store(&[]int{o.Index})
 	s.vouching, s.subscriptions, s.reads = newVouching(s), newSubscriptions(s), newQuorumReads(s)
@@ -208,7 +213,8 @@ func (s *Server) newGRPC() error {
 	pbftv1.RegisterProposalServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterReceiptServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterReadServiceServer(s.grpc, api{Server: s})
-	pbftv1.RegisterTraceServiceServer(s.grpc, traceService{s: s})
+	pbftv1.RegisterTraceServiceServer(s.grpc, api{Server: s})
+	pbftv1.RegisterClusterServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterFollowServiceServer(s.grpc, s.following)
 	handover := &handoverService{s: s}
 	pbftv1.RegisterHandoverServiceServer(s.grpc, handover)

@@ -267,8 +267,8 @@ func (t *stream) offer(o *offer) {
 		t.out.addRefusal(refusal)
 	}
 	var r consensus.Reason
-	if b, ok := t.s.backend.(standIn); ok {
-		r = b.Forward(o.view, func(err error) {
+	if t.s.standIn != nil {
+		r = t.s.standIn.Forward(o.view, func(err error) {
 			if err != nil {
 				refuse(forwardedRefusal(err))
 			}

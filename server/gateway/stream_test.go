@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
@@ -23,11 +25,24 @@ type caller struct {
 	cancel context.CancelFunc
 }
 
+// patient returns a context for a stream. It is cancelled if the test hangs, so that a wait for a message fails. It has
+// no deadline, which the server would see.
+func patient(t *testing.T) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(t.Context())
+	timer := time.AfterFunc(testport.Patience, func() {
+		if ctx.Err() == nil {
+			t.Errorf("a stream is still open after %v", testport.Patience)
+		}
+		cancel()
+	})
+	t.Cleanup(func() { timer.Stop() })
+	return ctx, cancel
+}
+
 func (p *port) session(t *testing.T) *caller {
 	t.Helper()
 	conn := p.dial(t, wire.DialOptions(64<<20)...)
-	ctx, cancel := context.WithCancel(t.Context())
-	t.Cleanup(cancel)
+	ctx, cancel := patient(t)
 	desc := &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
 	s, err := conn.NewStream(ctx, desc, pbftv1.ClientService_Session_FullMethodName)
 	if err != nil {

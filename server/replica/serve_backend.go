@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -16,7 +17,12 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// backend implements gateway.Backend.
+var _ interface {
+	gateway.Backend
+	backends.Replica
+} = backend{}
+
+// backend is the replica as the gateway sees it.
 type backend struct{ *Replica }
 
 // Info describes the replica to a client.

@@ -21,6 +21,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -99,6 +100,8 @@ func alone(c *config.Config, addr net.Addr) *config.Config {
 	one.Nodes = []config.Node{node}
 	return &one
 }
+
+var _ backends.StandIn = (*proxy)(nil)
 
 // proxy is the gateway's backend.
 type proxy struct {

@@ -1,0 +1,92 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/backends"
+	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/wire"
+)
+
+// A completeBackend has every method that the gateway calls.
+type completeBackend interface {
+	Backend
+	backends.Replica
+}
+
+// setBackend is the only place that asks what kind of backend b is.
+func (s *Server) setBackend(b Backend) {
+	if s.backend, s.hasReplica = b.(completeBackend); s.hasReplica {
+		return
+	}
+	s.standIn, _ = b.(backends.StandIn)
+	source, _ := b.(backends.Feed)
+	s.backend = adapter{Backend: b, feed: source, index: s.index}
+}
+
+var errNoReplica = status.Error(codes.Unimplemented, "this server is not a replica: ask the replicas themselves")
+
+// An adapter completes a Backend that is not a replica. It uses the Backend's own methods where they suffice, and
+// answers errNoReplica otherwise.
+type adapter struct {
+	Backend
+	feed  backends.Feed // feed is nil if the Backend cannot be followed.
+	index int
+}
+
+func (a adapter) Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error {
+	if a.feed == nil {
+		return errNoReplica
+	}
+	return a.feed.Follow(ctx, kind, from, send)
+}
+
+func (a adapter) AnswerQuery(_ string, q wire.ReadQuery, answer func(wire.ReadAnswer)) {
+	out := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true}
+	if q.Pinned {
+		out.N, out.Pinned = q.At, true
+		answer(out)
+		return
+	}
+	a.AnswerReads(a.index, [][]byte{q.Op}, func(_ int, epoch uint64, result []byte, ok bool) {
+		out.Epoch, out.Order = epoch, !ok
+		if ok {
+			out.Result = result
+		}
+		answer(out)
+	})
+}
+
+func (a adapter) ReadBackupAs(ctx context.Context, n uint64, _ uint32, send func(part []byte) error) error {
+	return a.ReadBackup(ctx, n, send)
+}
+
+func (adapter) RetryAfter() time.Duration                            { return 0 }
+func (adapter) RoundTrip() time.Duration                             { return 0 }
+func (adapter) CatchUp(context.Context) error                        { return nil }
+func (adapter) Proofs(uint64) ([][]byte, bool)                       { return nil, false }
+func (adapter) Managers(context.Context, []string) ([]string, error) { return nil, nil }
+
+func (adapter) Primary(context.Context) (uint64, int, error)                { return 0, 0, errNoReplica }
+func (adapter) CanHandOver(uint64) error                                    { return errNoReplica }
+func (adapter) HandOver(context.Context, uint64) (uint64, int, error)       { return 0, 0, errNoReplica }
+func (adapter) Proposals(context.Context, bool) ([]request.Proposal, error) { return nil, errNoReplica }
+
+func (adapter) IDsFrom(context.Context, string, int) ([]string, uint64, error) {
+	return nil, 0, errNoReplica
+}
+
+func (adapter) Trace(context.Context, *pbftv1.GetTraceRequest) (*pbftv1.GetTraceResponse, error) {
+	return nil, errNoReplica
+}
+
+func (adapter) Rehearse(context.Context, *request.ConfigOp, request.Key) (execution.Rehearsal, error) {
+	return execution.Rehearsal{}, errNoReplica
+}
