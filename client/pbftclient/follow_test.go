@@ -45,9 +45,10 @@ func (m *member) change(t *testing.T, cluster *replicatest.Cluster, edit func(*c
 		t.Fatalf("change: %s, %v", r.Value, err)
 	}
 	behind := func(x *pbftv1.GetConfigurationResponse) bool { return x.GetPresent().GetEpoch() <= before.Epoch }
-	for _, all := latest(); slices.ContainsFunc(all, behind); _, all = latest() {
-		time.Sleep(50 * time.Millisecond)
-	}
+	testport.Until(t, "all replicas have entered the next epoch", func() bool {
+		_, all := latest()
+		return !slices.ContainsFunc(all, behind)
+	})
 }
 
 // keyIn returns the public key in a line from replicatest.MakeKeys.

@@ -136,9 +136,7 @@ func TestARefusalAfterAnExecutionLeavesTheOutcomeUnknown(t *testing.T) {
 			})
 			got := make(chan error, 1)
 			k.Go(deadline(t), []byte("pay 5"), func(_ pbftclient.Result, err error) { got <- err })
-			for c.executed() == 0 {
-				time.Sleep(time.Millisecond)
-			}
+			testport.Until(t, "the request is executed", func() bool { return c.executed() > 0 })
 			for _, f := range c.replicas {
 				if reconnect {
 					f.stop()

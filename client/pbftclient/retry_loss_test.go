@@ -23,13 +23,15 @@ const (
 func startRoomy(t *testing.T) (*fakes, *pbftclient.Client) {
 	c := startFakes(t, 4)
 	c.info.ClientWindow, c.info.MaxGroup, c.info.MaxGroupBytes = 1024, 256, 256*kib
-	for {
+	for range 100 {
 		k := c.client(func(o *pbftclient.Options) { o.Retry = 0 })
 		if c.connected() != 0 {
 			return c, k
 		}
 		_ = k.Close()
 	}
+	t.Fatal("every client chose the primary for its results")
+	return nil, nil
 }
 
 // flood submits count operations of size bytes at once. The function that it returns waits for them.

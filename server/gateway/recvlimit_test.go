@@ -3,7 +3,9 @@ package gateway
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"net"
+	"os"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -31,6 +34,9 @@ func (p *port) dribbler(t *testing.T) *dribbler {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
+	if err := c.SetDeadline(time.Now().Add(testport.Patience)); err != nil {
+		t.Fatal(err)
+	}
 	d := &dribbler{t: t, Conn: c, Framer: http2.NewFramer(c, c)}
 	if _, err := c.Write([]byte(http2.ClientPreface)); err != nil {
 		t.Fatal(err)
@@ -88,8 +94,11 @@ func (d *dribbler) begin(method string, size int) {
 
 // closed waits until the server has closed the connection.
 func (d *dribbler) closed() {
+	d.t.Helper()
 	for {
-		if _, err := d.ReadFrame(); err != nil {
+		if _, err := d.ReadFrame(); errors.Is(err, os.ErrDeadlineExceeded) {
+			d.t.Fatal("the server has not closed the connection")
+		} else if err != nil {
 			return
 		}
 	}
@@ -153,9 +162,10 @@ func TestCallsThatEndedAreNotCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	conn.Close()
-	for p.server.recvLimit.calls.Load() > 0 { // The server may not have noticed the closed connection yet.
-		time.Sleep(time.Millisecond)
+	// The connection is still open, because closing it would release every call. A call stops being counted before its
+	// status is written, so there is nothing to wait for.
+	if n := p.server.recvLimit.calls.Load(); n != 0 {
+		t.Errorf("%d calls are still counted after they have ended", n)
 	}
 }
 

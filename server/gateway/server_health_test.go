@@ -36,7 +36,8 @@ func TestOldToolsFindTheServices(t *testing.T) {
 func TestHealthOfOneService(t *testing.T) {
 	p := start(t)
 	c := healthv1.NewHealthClient(p.dial(t))
-	w, err := c.Watch(t.Context(), &healthv1.HealthCheckRequest{Service: "pbft.v1.ClientService"})
+	ctx, _ := patient(t)
+	w, err := c.Watch(ctx, &healthv1.HealthCheckRequest{Service: "pbft.v1.ClientService"})
 	if err != nil {
 		t.Fatal(err)
 	}

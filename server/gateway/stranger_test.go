@@ -20,6 +20,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -188,9 +189,7 @@ func TestStalledUploadsGiveWayToASignedRequest(t *testing.T) {
 	defer func() { _ = stalled.Close() }()
 	const size = 100 << 10
 	fmt.Fprintf(stalled, "POST /v1/submit HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", size+1, make([]byte, size))
-	for p.server.lobby.size() < size {
-		p.send(t, http.MethodGet, "/healthz", nil)
-	}
+	testport.Until(t, "the server has read the stalled upload", func() bool { return p.server.lobby.size() >= size })
 	elsewhere := &load{s: p.server, abort: func() { t.Error("the request of an address that holds less was evicted") }}
 	p.server.lobby.mu.Lock()
 	p.server.lobby.bytes += p.server.lobbyBytes() - size - 2*smallBody

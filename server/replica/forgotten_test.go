@@ -20,9 +20,10 @@ func TestRaisingMaxClientsHidesNoEviction(t *testing.T) {
 	for _, test := range []struct {
 		restore bool
 		most    int
-		want    string
+		want    pbftv1.ReplyStatus
 	}{
-		{false, 2, "EXPIRED"}, {false, 5, "NOT_EXECUTED"}, {true, 2, "EXPIRED"}, {true, 5, "NOT_EXECUTED"},
+		{false, 2, pbftv1.ReplyStatus_REPLY_STATUS_EXPIRED}, {false, 5, pbftv1.ReplyStatus_REPLY_STATUS_NOT_EXECUTED},
+		{true, 2, pbftv1.ReplyStatus_REPLY_STATUS_EXPIRED}, {true, 5, pbftv1.ReplyStatus_REPLY_STATUS_NOT_EXECUTED},
 	} {
 		t.Run(fmt.Sprint(test), func(t *testing.T) {
 			t.Parallel()
@@ -77,7 +78,7 @@ func TestRaisingMaxClientsHidesNoEviction(t *testing.T) {
 				}
 				in := &pbftv1.GetOutcomeRequest{Client: "till", Number: number}
 				got, err := pbftv1.NewClientServiceClient(c.Conn(0)).GetOutcome(t.Context(), in)
-				if !strings.Contains(fmt.Sprint(got.GetStatus(), err), test.want) {
+				if err != nil || got.GetStatus() != test.want {
 					t.Errorf("the outcome is %v, %v; want %s", got, err, test.want)
 				}
 			})

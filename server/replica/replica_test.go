@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -269,18 +268,7 @@ func TestNoQuorumIs503AndTheReplicaSaysWhy(t *testing.T) {
 	})
 }
 
-// until polls f until it returns true. The limit only turns a hang into a failure.
-func until(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	const limit = 3 * time.Minute
-	end := time.Now().Add(limit)
-	for pause := 5 * time.Millisecond; !f(); pause = min(2*pause, 100*time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out after %v waiting for this condition: %s", limit, what)
-		}
-		time.Sleep(pause)
-	}
-}
+var until = testport.Until
 
 // learnerFor turns a diskless replica into a learner by restarting it twice. A replica that has just rejoined must wait
 // ten seconds before it can rejoin again, so the test must run on a fake clock.

@@ -71,11 +71,15 @@ func (n *node) Connected(peer message.ReplicaID, up bool) {
 func (n *node) next(t *testing.T, pending *[]message.Message, from message.ReplicaID) message.Message {
 	t.Helper()
 	for len(*pending) == 0 {
-		r := <-n.frames
-		if r.from != from {
-			t.Fatalf("got a message from replica %d, want one from replica %d", r.from, from)
+		select {
+		case r := <-n.frames:
+			if r.from != from {
+				t.Fatalf("got a message from replica %d, want one from replica %d", r.from, from)
+			}
+			*pending = r.msgs
+		case <-time.After(testport.Patience):
+			t.Fatalf("no message has arrived from replica %d", from)
 		}
-		*pending = r.msgs
 	}
 	m := (*pending)[0]
 	*pending = (*pending)[1:]

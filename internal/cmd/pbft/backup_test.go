@@ -13,7 +13,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -350,9 +349,7 @@ func (r *running) writeDuring(t *testing.T, f func()) (before [3]int) {
 		})
 	}
 	for w := range answered {
-		for answered[w].Load() < 100 {
-			time.Sleep(5 * time.Millisecond)
-		}
+		testport.Until(t, "each writer has 100 answers", func() bool { return answered[w].Load() >= 100 })
 	}
 	for w := range answered {
 		before[w] = int(answered[w].Load())

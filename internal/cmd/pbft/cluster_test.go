@@ -11,7 +11,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/bench"
@@ -82,9 +81,14 @@ func TestMessagesOfTheProofOfConcept(t *testing.T) {
 	}
 	// So far, only two replicas are known to have executed everything. Try the replicas in turn until one of them has the
 	// whole history.
-	for i, found := 0, false; !found; i = (i + 1) % 4 {
-		found = strings.HasPrefix(r.want(t, exitOK, "dump", "--replica", fmt.Sprint(i)),
-			"["+strings.Join(dump, ", ")+"]\nclient: this is the claim")
+	next := 0
+	testport.Until(t, "a replica dumps the whole history", func() bool {
+		out = r.want(t, exitOK, "dump", "--replica", fmt.Sprint(next%4))
+		next++
+		return strings.HasPrefix(out, "["+strings.Join(dump, ", ")+"]\n")
+	})
+	if !strings.Contains(out, "this is the claim") {
+		t.Errorf("want a warning that the dump is one replica's claim, got:\n%s", out)
 	}
 	// A second run continues the numbering.
 	r.replies = reopen(t, r.replies)
@@ -278,9 +282,9 @@ func TestAnInterruptedBenchmarkShowsItsFigures(t *testing.T) {
 			code := make(chan int, 1)
 			from := r.Status(0).GetLastExecuted()
 			go func() { code <- b.main([]string{"bench", "-c", r.file, "--warmup", "0s", "--duration", "1h"}) }()
-			for r.Status(0).GetLastExecuted() < from+batches && len(code) == 0 {
-				time.Sleep(5 * time.Millisecond)
-			}
+			testport.Until(t, "the benchmark has run for a while, or has ended", func() bool {
+				return r.Status(0).GetLastExecuted() >= from+batches || len(code) > 0
+			})
 			signals <- syscall.SIGINT
 			if got := <-code; got != 130 || !strings.Contains(b.stderr.String(), "stopped by interrupt") {
 				t.Fatalf("got exit code %d, want 130 and a message about the interrupt; stderr: %s", got, &b.stderr)
