@@ -71,12 +71,12 @@ func rehearse(ctx context.Context, v *clusterview.View, op []byte) (forecast, er
 		switch {
 		case status.Code(err) == codes.Unimplemented:
 			return forecast{outdated: true}, nil
-		case denied(err):
+		case clusterview.Denied(err):
 			return forecast{denial: cmp.Or(clusterview.Describe(err), "this key is not allowed to do that")}, nil
 		}
 		return forecast{rejection: r.GetRejection(), approvals: int(r.GetApprovals()), needed: int(r.GetNeeded())}, err
 	}
-	ask := func(ctx context.Context, i int) (forecast, error) { return clusterview.AskOne(ctx, v, i, query) }
+	ask := clusterview.Asking(v, query)
 	for round := 1; ; round++ {
 		var tally agree.Tally[forecast]
 		d := &agree.Disagreement{Needed: v.Voters().Witnesses()}

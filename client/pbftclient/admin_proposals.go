@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
@@ -106,20 +107,20 @@ func (c *Client) Proposals(ctx context.Context, enacted bool) ([]Proposal, error
 		return nil, err
 	}
 	for round := 1; ; round++ {
-		p, err := c.panel()
+		v, err := c.votersView()
 		if err != nil {
 			return nil, err
 		}
-		l, err := askProposals(ctx, p, enacted)
+		l, err := c.askProposals(ctx, v, enacted)
 		if err != nil {
 			return nil, err
 		}
-		confirmed, complete := l.confirmed(p.voters)
+		confirmed, complete := l.confirmed(v.Voters())
 		switch {
-		case complete, round == listingRounds && p.voters.Decide(l.heard):
+		case complete, round == listingRounds && v.Voters().Decide(l.heard):
 			return decodeProposals(confirmed)
 		case round == listingRounds:
-			return nil, fmt.Errorf("pbftclient: %w", &agree.Disagreement{Needed: p.voters.Witnesses(), Failures: l.failures})
+			return nil, fmt.Errorf("pbftclient: %w", &agree.Disagreement{Needed: v.Voters().Witnesses(), Failures: l.failures})
 		}
 		if err := c.pause(ctx, redialFirst<<round); err != nil {
 			return nil, err
@@ -129,31 +130,31 @@ func (c *Client) Proposals(ctx context.Context, enacted bool) ([]Proposal, error
 
 // askProposals asks all voters once. It returns as soon as a quorum has given identical answers. If a quorum
 // has answered but disagrees, it waits up to Options.Retry for the remaining voters.
-func askProposals(ctx context.Context, p *panel, enacted bool) (*listing, error) {
-	ask := asking(p, func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListProposalsResponse, error) {
+func (c *Client) askProposals(ctx context.Context, v *clusterview.View, enacted bool) (*listing, error) {
+	ask := func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListProposalsResponse, error) {
 		in := &pbftv1.ListProposalsRequest{Enacted: enacted}
 		return pbftv1.NewProposalServiceClient(conn).ListProposals(ctx, in, grpc.MaxCallRecvMsgSize(maxListing))
-	})
+	}
 	polling, cancel := context.WithCancel(ctx)
 	defer cancel()
 	l := newListing()
 	var grace *time.Timer
-	for a := range agree.Poll(polling, p.voters, ask) {
+	for a := range clusterview.Poll(polling, v, ask) {
 		if a.Err != nil {
-			if err := l.fail(p.voters, a.Replica, a.Err); err != nil {
+			if err := l.fail(v.Voters(), a.Replica, a.Err); err != nil {
 				return nil, err
 			}
 			continue
 		}
 		l.add(a.Replica, a.Value.GetProposals())
-		if !p.voters.Decide(l.heard) {
+		if !v.Voters().Decide(l.heard) {
 			continue
 		}
 		if l.unanimous() {
 			break
 		}
 		if grace == nil {
-			grace = time.AfterFunc(p.c.o.Retry, cancel)
+			grace = time.AfterFunc(c.o.Retry, cancel)
 		}
 	}
 	if grace != nil {
@@ -185,7 +186,7 @@ func newListing() *listing {
 // prove nothing, because a replica may not have executed the key's grant yet.
 func (l *listing) fail(voters agree.Voters, replica int, err error) error {
 	l.failures = append(l.failures, agree.Failure{Replica: replica, Err: err})
-	if denied(err) {
+	if clusterview.Denied(err) {
 		l.denials.Add(replica, membership.Describe(err))
 	}
 	if voters.Decide(l.denials.Heard()) {

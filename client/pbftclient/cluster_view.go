@@ -3,6 +3,7 @@ package pbftclient
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -55,6 +56,33 @@ func withView[T any](
 	}
 	defer done()
 	return f(ctx, v)
+}
+
+// votersView returns a view of the current voters, or errUnsent if the client is closed. It borrows the connections of
+// the client's streams, so it costs little, and must be neither resolved nor closed.
+func (c *Client) votersView() (*clusterview.View, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		return nil, errUnsent
+	}
+	v := &clusterview.View{Known: c.known, Patience: 2 * c.patience()}
+	for _, k := range c.conns {
+		v.Conns = append(v.Conns, k.grpc)
+	}
+	return v, nil
+}
+
+// pause waits before a query is repeated. It fails if ctx ends or the client is closed first.
+func (c *Client) pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-c.ctx.Done():
+		return ErrClosed
+	}
 }
 
 // ReplicaConn returns a connection to the replica with the given index, for use with the generated gRPC clients of

@@ -10,8 +10,8 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/history"
-	"github.com/pbft-go/pbft/internal/membership"
 )
 
 // An Executed is a request in the cluster's history, as yielded by [Client.History].
@@ -55,16 +55,17 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 	if err := c.awaitLimits(ctx); err != nil {
 		return err
 	}
-	p, err := c.panel()
+	v, err := c.votersView()
 	if err != nil {
 		return ErrClosed
 	}
 	r := history.Reader{
-		Voters: p.voters,
+		Voters: v.Voters(),
 		Fetch: func(ctx context.Context, replica int, from uint64) (*pbftv1.DumpResponse, error) {
-			return asking(p, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
+			dump := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
 				return pbftv1.NewAdminServiceClient(g).Dump(ctx, &pbftv1.DumpRequest{From: from})
-			})(ctx, replica)
+			}
+			return clusterview.AskOne(ctx, v, replica, dump)
 		},
 		Batch: func(requests []*pbftv1.DumpEntry) error {
 			for _, e := range requests {
@@ -83,14 +84,14 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 	var denials agree.Tally[string]
 	errs := []error{fmt.Errorf("pbftclient: no quorum confirms that the history ends before batch %d", report.Next)}
 	for _, f := range report.Failures {
-		why := membership.Describe(f.Err)
-		if denied(f.Err) {
+		why := f.Err.Error()
+		if clusterview.Denied(f.Err) {
 			denials.Add(f.Replica, why)
 		}
 		errs = append(errs, fmt.Errorf("replica %d: %s", f.Replica, why))
 	}
-	if p.voters.Decide(denials.Heard()) {
-		return &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, p.voters)}
+	if v.Voters().Decide(denials.Heard()) {
+		return &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, v.Voters())}
 	}
 	return errors.Join(errs...)
 }

@@ -10,6 +10,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/wire"
@@ -91,7 +92,7 @@ func (feedSource) Verdict(voters agree.Voters, failures map[int]error) error {
 	var denials agree.Tally[string]
 	var unable agree.Set
 	for replica, err := range failures {
-		if denied(err) {
+		if clusterview.Denied(err) {
 			denials.Add(replica, membership.Describe(err))
 		} else if status.Code(err) == codes.Unimplemented {
 			unable = unable.With(replica)

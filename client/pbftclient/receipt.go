@@ -17,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -51,11 +52,11 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 	}
 	var failure error
 	for {
-		p, err := s.c.panel()
+		v, err := s.c.votersView()
 		if err != nil {
 			return nil, ErrClosed
 		}
-		r, err := s.collectReceipt(ctx, p, number)
+		r, err := s.collectReceipt(ctx, v, number)
 		if err == nil || errors.Is(err, ErrExpired) {
 			return r, err
 		}
@@ -83,24 +84,24 @@ type signedReceipt struct {
 }
 
 // collectReceipt asks each voter for its signature once.
-func (s *Session) collectReceipt(ctx context.Context, p *panel, number uint64) (*pbftv1.Receipt, error) {
+func (s *Session) collectReceipt(ctx context.Context, v *clusterview.View, number uint64) (*pbftv1.Receipt, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	fetch := asking(p, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetReceiptResponse, error) {
+	fetch := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetReceiptResponse, error) {
 		return pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, &pbftv1.GetReceiptRequest{Client: s.id, Number: number})
-	})
+	}
 	ask := func(ctx context.Context, i int) (signedReceipt, error) {
-		x, err := fetch(ctx, i)
+		x, err := clusterview.AskOne(ctx, v, i, fetch)
 		if status.Code(err) == codes.OutOfRange {
-			return signedReceipt{}, tooOld(membership.Describe(err))
+			return signedReceipt{}, tooOld(err.Error())
 		}
 		if err != nil {
-			return signedReceipt{}, errors.New(membership.Describe(err))
+			return signedReceipt{}, err
 		}
 		if r := x.GetReceipt(); r.GetClient() != s.id || r.GetNumber() != number {
 			return signedReceipt{}, errors.New("its receipt is for another request")
 		}
-		return checkSignature(s.c.clusterID(), i, p.known.Anchor().Keys[i], x.GetReceipt())
+		return checkSignature(s.c.clusterID(), i, v.Known.Anchor().Keys[i], x.GetReceipt())
 	}
 	type statement struct {
 		signed crypto.Digest
@@ -108,11 +109,11 @@ func (s *Session) collectReceipt(ctx context.Context, p *panel, number uint64) (
 	}
 	var tally agree.Tally[statement]
 	var signers agree.Set
-	receipts, d := map[int]*pbftv1.Receipt{}, &agree.Disagreement{Needed: p.voters.Witnesses()}
-	for a := range agree.Poll(ctx, p.voters, ask) {
+	receipts, d := map[int]*pbftv1.Receipt{}, &agree.Disagreement{Needed: v.Voters().Witnesses()}
+	for a := range agree.Poll(ctx, v.Voters(), ask) {
 		if a.Err != nil {
 			d.Failures = append(d.Failures, agree.Failure{Replica: a.Replica, Err: a.Err})
-			if p.voters.Decide(d.Failed(func(err error) bool { return errors.Is(err, ErrExpired) })) {
+			if v.Voters().Decide(d.Failed(func(err error) bool { return errors.Is(err, ErrExpired) })) {
 				return nil, tooOld(fmt.Sprintf("pbftclient: request %d of client %q is too old for a receipt: "+
 					"the replicas no longer hold its batch (see history_keep), or it precedes a restore", number, s.id))
 			}
@@ -121,7 +122,7 @@ func (s *Session) collectReceipt(ctx context.Context, p *panel, number uint64) (
 		r := a.Value
 		receipts[a.Replica] = r.Receipt
 		equal := tally.Add(a.Replica, statement{r.signed, uint64(len(r.GetResult())) + r.GetTombstone().GetSize()})
-		if !p.voters.Vouch(equal) {
+		if !v.Voters().Vouch(equal) {
 			continue
 		}
 		if signers == 0 {

@@ -13,7 +13,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -104,16 +104,16 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 	}
 	var undecidedSince time.Time
 	for {
-		p, err := c.panel()
+		v, err := c.votersView()
 		if err != nil {
 			return false, err
 		}
 		var free, taken, unopened, old agree.Set
 		var denials agree.Tally[string]
-		for a := range agree.Poll(ctx, p.voters, asking(p, ask)) {
+		for a := range clusterview.Poll(ctx, v, ask) {
 			switch {
-			case denied(a.Err):
-				denials.Add(a.Replica, membership.Describe(a.Err))
+			case clusterview.Denied(a.Err):
+				denials.Add(a.Replica, a.Err.Error())
 			case a.Err != nil:
 			case a.Value.OthersOpen == nil:
 				old = old.With(a.Replica)
@@ -125,27 +125,27 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 				unopened = unopened.With(a.Replica)
 			}
 			switch {
-			case p.voters.Decide(free), p.voters.Vouch(taken):
-				return p.voters.Decide(free), nil
-			case p.voters.Vouch(old):
+			case v.Voters().Decide(free), v.Voters().Vouch(taken):
+				return v.Voters().Decide(free), nil
+			case v.Voters().Vouch(old):
 				return false, errNoClaims
-			case p.voters.Decide(denials.Heard()):
-				return false, notClaimable(id, agree.Explain(&denials, p.voters))
+			case v.Voters().Decide(denials.Heard()):
+				return false, notClaimable(id, agree.Explain(&denials, v.Voters()))
 			}
 		}
-		if p.voters.Vouch(unopened) {
-			if err := opened.checkRightToSubmit(ctx, p.timeout); err != nil {
+		if v.Voters().Vouch(unopened) {
+			if err := opened.checkRightToSubmit(ctx, v.Timeout()); err != nil {
 				return false, err
 			}
 		}
 		// While one replica is down, another that still holds the session of a dead program can prevent a decision for a long
 		// time. After a timeout, treat the id as taken.
 		switch {
-		case !p.voters.Decide(free | taken):
+		case !v.Voters().Decide(free | taken):
 			undecidedSince = time.Time{}
 		case undecidedSince.IsZero():
 			undecidedSince = time.Now()
-		case time.Since(undecidedSince) > p.timeout:
+		case time.Since(undecidedSince) > v.Timeout():
 			return false, nil
 		}
 		if c.pause(ctx, redialFirst) != nil && ctx.Err() != nil {

@@ -10,7 +10,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -172,7 +172,7 @@ func (c *Client) notAsked(ctx context.Context) error {
 
 // askNext asks the voters once for a client's next number, and returns as soon as a quorum has answered.
 func (c *Client) askNext(ctx context.Context, id string) (*agree.Tally[uint64], agree.Voters, error) {
-	p, err := c.panel()
+	v, err := c.votersView()
 	if err != nil {
 		return nil, agree.Voters{}, err
 	}
@@ -181,19 +181,19 @@ func (c *Client) askNext(ctx context.Context, id string) (*agree.Tally[uint64], 
 	}
 	var numbers agree.Tally[uint64]
 	var denials agree.Tally[string]
-	for a := range agree.Poll(ctx, p.voters, asking(p, ask)) {
+	for a := range clusterview.Poll(ctx, v, ask) {
 		if a.Err == nil {
 			numbers.Add(a.Replica, a.Value.GetNext())
-		} else if denied(a.Err) {
-			denials.Add(a.Replica, membership.Describe(a.Err))
+		} else if clusterview.Denied(a.Err) {
+			denials.Add(a.Replica, a.Err.Error())
 		}
 		// A refusal takes a quorum, because some replicas may not have executed the key's grant yet.
-		if p.voters.Decide(denials.Heard()) {
-			return nil, p.voters, &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, p.voters)}
+		if v.Voters().Decide(denials.Heard()) {
+			return nil, v.Voters(), &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, v.Voters())}
 		}
-		if p.voters.Decide(numbers.Heard()) {
+		if v.Voters().Decide(numbers.Heard()) {
 			break
 		}
 	}
-	return &numbers, p.voters, nil
+	return &numbers, v.Voters(), nil
 }

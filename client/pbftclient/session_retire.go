@@ -10,6 +10,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 )
@@ -107,18 +108,18 @@ func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.
 		return s
 	}
 	for backoff := redialFirst; ; backoff = min(2*backoff, time.Second) {
-		p, err := c.panel()
+		v, err := c.votersView()
 		if err != nil {
 			return nil, err
 		}
-		x, err := agree.Ask(ctx, p.voters, asking(p, ask), statement)
+		x, err := agree.Ask(ctx, v.Voters(), clusterview.Asking(v, ask), statement)
 		d, unsettled := errors.AsType[*agree.Disagreement](err)
 		switch {
 		case err == nil && x.RulesVersion == nil:
 			return nil, errors.New("pbftclient: the replicas are too old to list or retire client ids: upgrade them")
 		case !unsettled:
 			return x, err
-		case p.voters.Decide(d.Failed(denied)):
+		case v.Voters().Decide(d.Failed(clusterview.Denied)):
 			return nil, &RefusedError{Reason: "UNAUTHENTICATED", Message: d.Error()}
 		}
 		if cause := c.pause(ctx, backoff); cause != nil {

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/health"
 )
 
 // A Status describes a cluster at one moment. It separates proven or agreed facts from the claims of individual
@@ -31,13 +31,16 @@ type Status struct {
 	// Replicas holds each member's own claim, in the order of their indexes. Removed replicas are left out.
 	Replicas []ReplicaStatus
 
-	// Problems lists everything that is wrong, beginning with what affects the whole cluster.
+	// Problems lists everything that is wrong, beginning with what affects the whole cluster. It includes warnings.
 	Problems []Problem
 }
 
-// Healthy reports whether there are no problems. This means that every member answers, votes, is ready for requests, is
-// connected to the others and has caught up with them. Note that a faulty replica can falsely claim to be healthy.
-func (s *Status) Healthy() bool { return len(s.Problems) == 0 }
+// Healthy reports whether there are no problems other than warnings. This means that every member answers, votes, is
+// ready for requests, is connected to the others, has caught up with them and reports the same state. Note that a
+// faulty replica can falsely claim to be healthy.
+func (s *Status) Healthy() bool {
+	return !slices.ContainsFunc(s.Problems, func(p Problem) bool { return !p.Warning })
+}
 
 // An AgreedStatus holds values that at least f+1 voters report, so that at least one correct replica vouches for each.
 type AgreedStatus struct {
@@ -96,21 +99,20 @@ func askStatus(ctx context.Context, v *clusterview.View) (*Status, error) {
 	if err := v.Resolve(resolving, clusterview.AskTimeout); err != nil {
 		return nil, err
 	}
-	voters, all := v.Voters(), askReplicas(ctx, v)
+	replicas := slices.DeleteFunc(askReplicas(ctx, v), func(r ReplicaStatus) bool {
+		return errors.Is(r.Err, clusterview.ErrRemoved)
+	})
+	c := examine(v, replicas, 0)
 	s := &Status{
-		Epoch: v.Known.Epoch(), Voters: slices.Collect(voters.All()), MaxFaulty: v.Known.F(), Quorum: voters.Quorum(),
-		Unconfirmed: v.Unconfirmed, Agreed: agreedStatus(voters, all),
+		Epoch: v.Known.Epoch(), Voters: slices.Collect(c.Voters.All()), MaxFaulty: v.Known.F(), Quorum: c.Voters.Quorum(),
+		Unconfirmed: v.Unconfirmed, Agreed: agreedStatus(c), Replicas: replicas,
 	}
-	for i := range all {
-		r := &all[i]
-		if r.Err == nil && s.Agreed != nil {
-			r.Lag = s.Agreed.Executed - min(s.Agreed.Executed, r.Claim.GetLastExecuted())
-		}
-		if !errors.Is(r.Err, clusterview.ErrRemoved) {
-			s.Replicas = append(s.Replicas, *r)
+	for i, r := range replicas {
+		if r.Err == nil {
+			replicas[i].Lag = c.Progress(r.Index).Lag()
 		}
 	}
-	s.Problems = findProblems(v, s, stillBehind(ctx, v, s))
+	s.Problems = findProblems(v, s, stillAdrift(ctx, *v, c))
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return nil, context.Cause(ctx)
 	}
@@ -122,73 +124,57 @@ func askReplicas(ctx context.Context, v *clusterview.View) []ReplicaStatus {
 	answers := clusterview.AskAll(ctx, v, clusterview.GetStatus)
 	all := make([]ReplicaStatus, len(answers))
 	for i, a := range answers {
-		r := ReplicaStatus{Index: i, Addr: v.Addrs[i], Key: v.Known.Endpoint(i).Key, Votes: v.Voters().Has(i), Err: a.Err}
-		switch {
-		case errors.Is(a.Err, clusterview.ErrDenied):
-			r.State = "refuses"
-		case a.Err != nil:
-			r.State = "unreachable"
-		default:
-			r.Claim = a.Value
-			r.State = strings.ToLower(strings.TrimPrefix(a.Value.GetStatus().String(), "REPLICA_STATUS_"))
+		all[i] = ReplicaStatus{
+			Index: i, Addr: v.Addrs[i], Key: v.Known.Endpoint(i).Key, Votes: v.Voters().Has(i),
+			State: (&health.Replica{Claim: a.Value, Err: a.Err}).State(), Claim: a.Value, Err: a.Err,
 		}
-		all[i] = r
 	}
 	return all
 }
 
-// agreedStatus returns what f+1 voters report, or nil if fewer have answered. all is indexed by replica.
-func agreedStatus(voters agree.Voters, all []ReplicaStatus) *AgreedStatus {
-	type claim = pbftv1.GetStatusResponse
-	var leads agree.Tally[Lead]
-	var machines agree.Tally[string]
-	for _, r := range all {
-		if r.Err == nil {
-			leads.Add(r.Index, Lead{r.Claim.GetView(), int(r.Claim.GetPrimary())})
-			machines.Add(r.Index, r.Claim.GetStateMachine())
-		}
-	}
-	if !voters.Vouch(leads.Heard()) {
+// takesPart reports whether the replica is a voter and claims to be taking part in the protocol.
+func (r *ReplicaStatus) takesPart() bool {
+	return r.Votes && (r.State == health.Normal || r.State == health.Changing)
+}
+
+// agreedStatus returns what f+1 voters report, or nil if fewer have answered.
+func agreedStatus(c *health.Cluster) *AgreedStatus {
+	view, ok := c.Reached((*health.Claim).GetView)
+	if !ok {
 		return nil
 	}
-	reached := func(field func(*claim) uint64) uint64 {
-		n, _ := voters.Reached(func(i int) (uint64, bool) { return field(all[i].Claim), all[i].Err == nil })
-		return n
+	a := &AgreedStatus{View: view, Primary: -1, Executed: c.Executed()}
+	if at := c.Position; at != nil {
+		a.View, a.Primary = at.View, at.Primary
 	}
-	a := &AgreedStatus{
-		View: reached((*claim).GetView), Primary: -1,
-		Executed: reached((*claim).GetLastExecuted), Checkpoint: reached((*claim).GetLowWatermark),
-		RulesVersion: reached((*claim).GetRulesVersion), AppVersion: reached((*claim).GetAppVersion),
-	}
-	if lead, ok := leads.Agreed(voters); ok {
-		a.View, a.Primary = lead.View, lead.Primary
-	}
-	a.StateMachine, _ = machines.Agreed(voters)
+	a.Checkpoint, _ = c.Reached((*health.Claim).GetLowWatermark)
+	a.RulesVersion, _ = c.Reached((*health.Claim).GetRulesVersion)
+	a.AppVersion, _ = c.Reached((*health.Claim).GetAppVersion)
+	a.StateMachine, _ = health.Agreed(c, (*health.Claim).GetStateMachine)
 	return a
 }
 
-// stillBehind returns the replicas that lag, and that have still not executed the missing batches after a pause. Under
-// load, some replica is nearly always a few batches behind, so the first answers alone do not show a problem.
-func stillBehind(ctx context.Context, v *clusterview.View, s *Status) agree.Set {
-	var lagging []int
-	for _, r := range s.Replicas {
-		if r.Lag > 0 && r.Claim.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL {
-			lagging = append(lagging, r.Index)
+// stillAdrift returns the replicas that are out of step in the first answers, and still are after a pause.
+func stillAdrift(ctx context.Context, v clusterview.View, first *health.Cluster) (adrift agree.Set) {
+	for i := range first.InState(health.Normal).All() {
+		if health.Adrift(first.Progress(i), first.Progress(i)) {
+			adrift = adrift.With(i)
 		}
 	}
-	behind := agree.SetOf(lagging...)
-	if behind == 0 || sleep(ctx, catchUpPause) != nil {
-		return behind
+	if adrift == 0 || sleep(ctx, catchUpPause) != nil {
+		return adrift
 	}
-	ask := func(ctx context.Context, i int) (*pbftv1.GetStatusResponse, error) {
-		return clusterview.AskOne(ctx, v, i, clusterview.GetStatus)
+	v.Conns = slices.Clone(v.Conns)
+	for i := range first.InState(health.Unreachable).All() { // Waiting for these once is enough.
+		v.Conns[i] = nil
 	}
-	for a := range agree.Poll(ctx, agree.NewVoters(lagging...), ask) {
-		if a.Value.GetLastExecuted() >= s.Agreed.Executed {
-			behind = behind.Without(a.Replica)
+	second := examine(&v, askReplicas(ctx, &v), 0)
+	for i := range adrift.All() {
+		if !health.Adrift(first.Progress(i), second.Progress(i)) {
+			adrift = adrift.Without(i)
 		}
 	}
-	return behind
+	return adrift
 }
 
 // healthPause is the interval at which WaitHealthy asks for the status.
@@ -199,6 +185,7 @@ var ErrUnhealthy = errors.New("the cluster is not healthy")
 
 // WaitHealthy polls the status until [Status.Healthy] reports true, and returns that status. If the deadline of ctx
 // passes first, it returns the last status together with an error that matches [ErrUnhealthy] and lists the problems.
+// Warnings do not delay it, and appear only in the status.
 //
 // If a quorum refuses to show its status to the client's key, waiting would not help. WaitHealthy then returns at once,
 // with an error that matches [ErrRefused].
@@ -225,7 +212,9 @@ func (c *Client) WaitHealthy(ctx context.Context) (*Status, error) {
 		if err != nil {
 			errs := []error{ErrUnhealthy}
 			for _, p := range last.Problems {
-				errs = append(errs, errors.New(p.Text))
+				if !p.Warning {
+					errs = append(errs, errors.New(p.Text))
+				}
 			}
 			return last, errors.Join(errs...)
 		}
@@ -236,7 +225,7 @@ func (c *Client) WaitHealthy(ctx context.Context) (*Status, error) {
 func (s *Status) refused() bool {
 	var refusing agree.Set
 	for _, r := range s.Replicas {
-		if r.State == "refuses" {
+		if r.State == health.Refuses {
 			refusing = refusing.With(r.Index)
 		}
 	}

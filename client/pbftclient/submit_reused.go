@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -60,11 +61,11 @@ func (s *Session) checkOperation(ctx context.Context, number, n uint64, op []byt
 		return status.Code(err) == codes.ResourceExhausted || status.Code(err) == codes.NotFound
 	}
 	for began := time.Now(); ; {
-		p, err := s.c.panel()
+		v, err := s.c.votersView()
 		if err != nil {
 			return s.unknown(number, ErrClosed)
 		}
-		executed, err := agree.Ask(ctx, p.voters, asking(p, ask), isOp)
+		executed, err := agree.Ask(ctx, v.Voters(), clusterview.Asking(v, ask), isOp)
 		d, unsettled := errors.AsType[*agree.Disagreement](err)
 		switch {
 		case !unsettled && isOp(executed):
@@ -75,7 +76,7 @@ func (s *Session) checkOperation(ctx context.Context, number, n uint64, op []byt
 		if err := s.c.pause(ctx, redialFirst); err != nil {
 			return s.unknown(number, err)
 		}
-		if d.Failed(passes) == 0 || time.Since(began) > p.timeout {
+		if d.Failed(passes) == 0 || time.Since(began) > v.Timeout() {
 			return ErrExpired
 		}
 	}
@@ -85,7 +86,7 @@ func (s *Session) checkOperation(ctx context.Context, number, n uint64, op []byt
 // to read the log, it falls back on the receipt, which a client may always request for its own requests.
 func (s *Session) fetchOperation(ctx context.Context, g grpc.ClientConnInterface, number, n uint64) ([]byte, error) {
 	log, err := pbftv1.NewAdminServiceClient(g).ListLog(ctx, &pbftv1.ListLogRequest{From: n, Limit: 1})
-	if denied(err) {
+	if clusterview.Denied(err) {
 		x, err := pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, &pbftv1.GetReceiptRequest{Client: s.id, Number: number})
 		return x.GetReceipt().GetOp(), err
 	}

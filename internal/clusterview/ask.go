@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"strings"
 	"sync"
 	"time"
@@ -36,10 +37,21 @@ var ErrRemoved = errors.New("it was removed from the cluster")
 // ErrDenied matches the error of a replica that refuses this client's key.
 var ErrDenied = errors.New("the replica refuses this client's key")
 
-// A deniedError is a replica's refusal of this client's key, in the replica's own words.
-type deniedError struct{ error }
+// An askError describes a failed query in one printable line. It keeps the gRPC status code of its cause.
+type askError struct {
+	text  string
+	cause error
+}
 
-func (deniedError) Is(target error) bool { return target == ErrDenied }
+func (e askError) Error() string        { return e.text }
+func (e askError) Unwrap() error        { return e.cause }
+func (e askError) Is(target error) bool { return target == ErrDenied && Denied(e.cause) }
+
+// Denied reports whether a replica has refused a call for lack of rights.
+func Denied(err error) bool {
+	code := status.Code(err)
+	return code == codes.Unauthenticated || code == codes.PermissionDenied
+}
 
 // AskAll queries all replicas concurrently, each as AskOne does, and returns their answers by index.
 func AskAll[T any](ctx context.Context, v *View, ask Query[T]) []Answer[T] {
@@ -52,26 +64,35 @@ func AskAll[T any](ctx context.Context, v *View, ask Query[T]) []Answer[T] {
 	return answers
 }
 
-// AskOne queries replica i. It waits for AskTimeout, plus an allowance for network round trips.
+// AskOne queries replica i. It waits for v.Timeout, plus an allowance for network round trips.
 func AskOne[T any](ctx context.Context, v *View, i int, ask Query[T]) (T, error) {
 	if v.Conns[i] == nil {
 		var none T
 		return none, ErrRemoved
 	}
-	limited, cancel := WithTrips(ctx, AskTimeout, AskTrips, v.Conns[i].RoundTrip)
+	limited, cancel := WithTrips(ctx, v.Timeout(), AskTrips, v.Conns[i].RoundTrip)
 	defer cancel()
 	value, err := ask(limited, v.Conns[i])
-	switch code := status.Code(err); {
+	switch {
 	case err == nil, errors.Is(limited.Err(), context.Canceled):
 		return value, err
-	case code == codes.Unauthenticated, code == codes.PermissionDenied:
-		return value, deniedError{errors.New(Describe(err))}
-	case ctx.Err() != nil, code == codes.DeadlineExceeded && limited.Err() == nil:
-		return value, errors.New("no answer in time")
+	case Denied(err):
+	case ctx.Err() != nil, status.Code(err) == codes.DeadlineExceeded && limited.Err() == nil:
+		return value, askError{"no answer in time", err}
 	case limited.Err() != nil:
-		return value, fmt.Errorf("no answer within %v", AskTimeout)
+		return value, askError{fmt.Sprintf("no answer within %v", v.Timeout()), err}
 	}
-	return value, errors.New(Describe(err))
+	return value, askError{Describe(err), err}
+}
+
+// Asking returns AskOne for one query, in the form that package agree expects.
+func Asking[T any](v *View, ask Query[T]) func(context.Context, int) (T, error) {
+	return func(ctx context.Context, i int) (T, error) { return AskOne(ctx, v, i, ask) }
+}
+
+// Poll queries the voters, and yields their answers as they arrive.
+func Poll[T any](ctx context.Context, v *View, ask Query[T]) iter.Seq[agree.Answer[T]] {
+	return agree.Poll(ctx, v.Voters(), Asking(v, ask))
 }
 
 // AskAgreed queries the voters, and returns an answer as soon as f+1 of them have given it.
@@ -85,8 +106,7 @@ func AskAgreed[T proto.Message](ctx context.Context, v *View, ask Query[T]) (T, 
 // AskAgreedOn is like AskAgreed, but compares only the part of each answer that statement extracts. The rest of the
 // returned answer comes from a single replica, and is not confirmed.
 func AskAgreedOn[T any, S comparable](ctx context.Context, v *View, ask Query[T], statement func(T) S) (T, error) {
-	one := func(ctx context.Context, i int) (T, error) { return AskOne(ctx, v, i, ask) }
-	value, err := agree.Ask(ctx, v.Voters(), one, statement)
+	value, err := agree.Ask(ctx, v.Voters(), Asking(v, ask), statement)
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 		return value, context.Cause(ctx)
 	}
@@ -95,7 +115,8 @@ func AskAgreedOn[T any, S comparable](ctx context.Context, v *View, ask Query[T]
 
 // GetStatus is the query for a replica's status.
 func GetStatus(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetStatusResponse, error) {
-	return pbftv1.NewAdminServiceClient(g).GetStatus(ctx, &pbftv1.GetStatusRequest{})
+	const limit = 1 << 20 // A correct replica's status is far smaller.
+	return pbftv1.NewAdminServiceClient(g).GetStatus(ctx, &pbftv1.GetStatusRequest{}, grpc.MaxCallRecvMsgSize(limit))
 }
 
 // Describe returns the text of a gRPC error as one printable line, without gRPC's own prefixes.

@@ -1,5 +1,5 @@
-// Package clusterview puts questions to all members of a cluster, including those without a vote. The administrative
-// calls of the Go client, its backups and the pbft command are built on it.
+// Package clusterview puts questions to all members of a cluster, including those without a vote. The unary calls of
+// the Go client, its backups, the pbft command and the web page are built on it.
 //
 // This package is an implementation detail, not a supported API.
 package clusterview
@@ -34,10 +34,12 @@ const (
 // must not hold on to those across a call to Resolve. Addrs and Conns have the same length, and are indexed by replica.
 //
 // A View has no lock. Several goroutines may query replicas at once, as AskAll does, but not while another one
-// modifies the View.
+// modifies the View. A copy of a View is not affected by later changes, except that its connections may be closed.
 type View struct {
 	Dialer membership.Dialer // Dialer opens the connections. It must have a Pool.
 	Fixed  bool              // Fixed makes Resolve keep the members as they are, without asking the cluster.
+
+	Patience time.Duration // Patience is added to AskTimeout for each query.
 
 	// Resolved, if it is not nil, is called whenever Resolve has updated the View. Resolve returns its error.
 	Resolved func() error
@@ -52,6 +54,9 @@ type View struct {
 
 // Voters returns the replicas whose answers count towards agreement.
 func (v *View) Voters() agree.Voters { return v.Known.Voters() }
+
+// Timeout returns the time limit for one query, before the allowance for network round trips is added.
+func (v *View) Timeout() time.Duration { return AskTimeout + v.Patience }
 
 // CanChange reports whether the cluster's members can change while it runs, which requires clients to have keys.
 func (v *View) CanChange() bool { return !v.Fixed && v.Dialer.Key != nil }

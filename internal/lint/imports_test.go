@@ -25,8 +25,8 @@ var mayImport = map[string][]string{
 		"client/pbftclient", "config", "crypto", "gen/...", "internal/clusterview", "server/backup", "server/message",
 	},
 	"client/pbftclient": {
-		"config", "crypto", "gen/...", "internal/clusterview", "internal/feed", "internal/history", "internal/identity",
-		"internal/membership", "internal/rules", "internal/trust", "wire/...",
+		"config", "crypto", "gen/...", "internal/clusterview", "internal/feed", "internal/health", "internal/history",
+		"internal/identity", "internal/membership", "internal/rules", "internal/trust", "wire/...",
 	},
 	"cmd/pbft":          {"internal/cmd/cli", "internal/cmd/pbft"},
 	"cmd/pbftd":         {"internal/cmd/cli", "internal/cmd/demo", "internal/cmd/pbftd"},
@@ -67,7 +67,7 @@ var mayImport = map[string][]string{
 		"server/gateway", "server/message", "wire/...",
 	},
 	"internal/cmd/ui": {
-		"client/pbftclient", "gen/...", "internal/clusterview", "internal/etcd/op", "internal/feed",
+		"client/pbftclient", "gen/...", "internal/clusterview", "internal/etcd/op", "internal/feed", "internal/health",
 		"internal/membership", "wire",
 	},
 	"internal/crowd":       {},
@@ -77,6 +77,7 @@ var mayImport = map[string][]string{
 	"internal/etcd/op":     {},
 	"internal/feed":        {"crypto"},
 	"internal/founding":    {"config", "crypto", "internal/identity", "internal/rules"},
+	"internal/health":      {"gen/...", "internal/clusterview", "internal/membership"},
 	"internal/history":     {"crypto", "gen/..."},
 	"internal/identity":    {"crypto"},
 	"internal/longtest":    {},

@@ -102,7 +102,7 @@ test("stopping the primary by keyboard leads to a view change, which the page ex
   const primary = await healthy(page);
   await page.getByRole("button", { name: `Stop replica ${primary}` }).focus();
   await page.keyboard.press("Enter");
-  await see(page, "#problems", `Replica ${primary} does not answer`);
+  await see(page, "#problems", new RegExp(`Replica ${primary} .*does not answer`));
   await see(page, "#verdict", "working with 3 of 4 replicas");
   await see(page, "#journal", `You stopped replica ${primary}`);
   await see(page, "#change .summary", new RegExp(`as the primary from replica ${primary}\\. Replica.* that `));

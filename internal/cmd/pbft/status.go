@@ -41,6 +41,7 @@ replica's key (--key), which needs no grant, it shows only that replica.
 With --wait, status waits until every replica is healthy: it answers, votes, is ready
 for requests, is connected to the others and has caught up with them. If that takes
 longer than --timeout, status fails and says which replicas are not healthy, and why.
+A warning, such as that a replica has once contradicted itself, does not delay it.
 
 Exit codes: 0 a quorum answered or, with --wait, every replica is healthy; 3 with
 --wait, the cluster refuses the key; 1 otherwise.`,
@@ -79,7 +80,7 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 	}
 	switch {
 	case o.wait:
-		return p.waitHealthy(ctx, client, o.timeout, show)
+		return p.waitHealthy(ctx, client, o, show)
 	case o.watch:
 		p.noteClaims(o)
 		second := time.NewTicker(time.Second)
@@ -98,12 +99,21 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 	if err := p.printStatus(s, show); err != nil {
 		return err
 	}
+	p.noteProblems(s, o)
+	return c.checkVoters(s)
+}
+
+// noteProblems describes the problems on standard error, unless the JSON or another message already has them.
+func (p *program) noteProblems(s *pbftclient.Status, o *statusOptions) {
 	for _, problem := range s.Problems {
-		if !o.json && problem.Kind != "unconfirmed" { // warnUnconfirmed has already reported that problem.
+		switch {
+		case o.json:
+		case problem.Warning:
+			p.names.Notef(p.stderr, "warning: %s", problem.Text)
+		case !o.wait:
 			p.names.Notef(p.stderr, "problem: %s", problem.Text)
 		}
 	}
-	return c.checkVoters(s)
 }
 
 // noteClaims reminds the user that the replicas' answers have not been checked.
@@ -122,17 +132,16 @@ func (p *program) printStatus(s *pbftclient.Status, show statusView) error {
 }
 
 // waitHealthy waits until every replica is healthy, and prints the last status even if that does not happen.
-func (p *program) waitHealthy(
-	ctx context.Context, client *pbftclient.Client, timeout time.Duration, show statusView,
-) error {
-	limited, cancel := context.WithTimeout(ctx, timeout)
+func (p *program) waitHealthy(ctx context.Context, client *pbftclient.Client, o *statusOptions, show statusView) error {
+	limited, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 	s, err := client.WaitHealthy(limited)
 	if errors.Is(err, pbftclient.ErrUnhealthy) {
-		err = fmt.Errorf("after %v, %w", timeout, err)
+		err = fmt.Errorf("after %v, %w", o.timeout, err)
 	} else if err != nil {
 		return refusedIfDenied(err)
 	}
+	defer p.noteProblems(s, o)
 	return cmp.Or(p.printStatus(s, show), err)
 }
 

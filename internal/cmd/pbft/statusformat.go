@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
@@ -20,8 +22,9 @@ func statusTable(s, before *pbftclient.Status) []byte {
 	fmt.Fprintln(w, "INDEX\tADDRESS\tSTATUS\tVIEW\tPRIMARY\tH\tEXECUTED\tCOMMITTED\tPENDING\t"+
 		"PEERS\tCLIENTS\tRULES\tAPP\tREASON")
 	for _, r := range s.Replicas {
+		remark := statusRemark(s, before, &r)
 		if r.Err != nil {
-			fmt.Fprintf(w, "%d\t%s\t%s\t-\t-\t-\t-\t-\t-\t-\t-\t-\t-\t%s\n", r.Index, r.Addr, r.State, printable(r.Err.Error()))
+			fmt.Fprintf(w, "%d\t%s\t%s\t-\t-\t-\t-\t-\t-\t-\t-\t-\t-\t%s\n", r.Index, r.Addr, r.State, remark)
 			continue
 		}
 		x, connected := r.Claim, 0
@@ -33,8 +36,7 @@ func statusTable(s, before *pbftclient.Status) []byte {
 		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d/%d\t%d\t%d/%d\t%d/%d\t%s\n", r.Index, r.Addr, r.State,
 			x.GetView(), x.GetPrimary(), x.GetLowWatermark(), x.GetLastExecuted(), x.GetLastCommitted(),
 			x.GetPendingRequests(), connected, len(x.GetPeers()), x.GetClients(),
-			x.GetRulesVersion(), x.GetMaxRulesVersion(), x.GetAppVersion(), x.GetMaxAppVersion(),
-			statusRemark(s, before, r.Index))
+			x.GetRulesVersion(), x.GetMaxRulesVersion(), x.GetAppVersion(), x.GetMaxAppVersion(), remark)
 	}
 	_ = w.Flush() // Writing to memory cannot fail.
 	return trailing.ReplaceAll(b.Bytes(), []byte("\n"))
@@ -43,20 +45,23 @@ func statusTable(s, before *pbftclient.Status) []byte {
 // trailing matches the spaces that an empty last column leaves at the end of a line.
 var trailing = regexp.MustCompile(` +\n`)
 
-// statusRemark returns the last column of replica i's row. If the answer names the wrong cluster or index, it says so.
-// Otherwise it holds the replica's own reason for its status, and the progress of any state transfer.
-func statusRemark(s, before *pbftclient.Status, i int) string {
+// remarkable holds the kinds of problems that the other columns of the table do not reveal.
+var remarkable = []string{"misconfigured", "diverged", "equivocation", "accuses"}
+
+// statusRemark returns the last column of a replica's row: what the other columns do not reveal, the replica's own
+// reason for its status or the reason why it has none, and the progress of any state transfer.
+func statusRemark(s, before *pbftclient.Status, r *pbftclient.ReplicaStatus) string {
+	var parts []string
 	for _, problem := range s.Problems {
-		if problem.Replica == i && problem.Kind == "misconfigured" {
-			return problem.Text
+		if problem.Replica == r.Index && slices.Contains(remarkable, problem.Kind) {
+			parts = append(parts, problem.Text)
 		}
 	}
-	claim := claimOf(s, i)
-	remark, transfer := printable(claim.GetStatusReason()), transferText(claim, claimOf(before, i))
-	if remark != "" && transfer != "" {
-		remark += "; "
+	if r.Err != nil {
+		parts = append(parts, r.Err.Error())
 	}
-	return remark + transfer
+	parts = append(parts, r.Claim.GetStatusReason(), transferText(r.Claim, claimOf(before, r.Index)))
+	return printable(strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; "))
 }
 
 // claimOf returns the answer of replica i in a status, or nil if there is no such answer or no status.
@@ -102,8 +107,9 @@ type agreedJSON struct {
 }
 
 type problemJSON struct {
-	Kind string `json:"kind"`
-	Text string `json:"text"`
+	Kind    string `json:"kind"`
+	Text    string `json:"text"`
+	Warning bool   `json:"warning"`
 }
 
 // problemsOf returns the problems of one replica, or those of the whole cluster if replica is -1.
@@ -111,7 +117,7 @@ func problemsOf(s *pbftclient.Status, replica int) []problemJSON {
 	list := []problemJSON{}
 	for _, problem := range s.Problems {
 		if problem.Replica == replica {
-			list = append(list, problemJSON{problem.Kind, problem.Text})
+			list = append(list, problemJSON{problem.Kind, problem.Text, problem.Warning})
 		}
 	}
 	return list

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/clusterview"
 )
 
 // Every replica times its events with its own clock, and a diagram needs them on one axis: this program's clock. Each
@@ -34,14 +35,20 @@ type report struct {
 	least, most int64
 }
 
-func getTrace(ctx context.Context, conn grpc.ClientConnInterface, in *pbftv1.GetTraceRequest) (report, error) {
-	asked := now()
-	trace, err := pbftv1.NewTraceServiceClient(conn).GetTrace(ctx, in, grpc.MaxCallRecvMsgSize(maxReading))
-	if err != nil {
-		return report{}, err
+// maxTrace bounds the size of a trace, in bytes.
+const maxTrace = 256 << 10
+
+// getTrace returns the query for a replica's trace.
+func getTrace(in *pbftv1.GetTraceRequest) clusterview.Query[report] {
+	return func(ctx context.Context, conn grpc.ClientConnInterface) (report, error) {
+		asked := now()
+		trace, err := pbftv1.NewTraceServiceClient(conn).GetTrace(ctx, in, grpc.MaxCallRecvMsgSize(maxTrace))
+		if err != nil {
+			return report{}, err
+		}
+		claimed := min(max(trace.GetNowUs(), 0), maxTime)
+		return report{trace: trace, least: asked - claimed, most: now() - claimed}, nil
 	}
-	claimed := min(max(trace.GetNowUs(), 0), maxTime)
-	return report{trace: trace, least: asked - claimed, most: now() - claimed}, nil
 }
 
 // A clock is the offset of one line of a diagram, and the interval that it may move in.

@@ -78,9 +78,9 @@ type wipeGuard struct {
 func (g *wipeGuard) allow(s *snapshot, replica int, wipe func() error) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	last := s.find(g.replica).last()
+	last := s.polled[g.replica].last()
 	recovered := last.asked.After(g.at) && last.status.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL
-	if !g.at.IsZero() && replica != g.replica && !recovered && s.voters.Has(g.replica) {
+	if !g.at.IsZero() && replica != g.replica && !recovered && s.Voters.Has(g.replica) {
 		return failure{http.StatusConflict, fmt.Sprintf("Wait until replica %d votes again. If two replicas lose their "+
 			"disks at once, too few remember their votes, and the cluster cannot recover by itself.", g.replica)}
 	}

@@ -122,10 +122,10 @@ type sketch struct {
 }
 
 func newSketch(s *snapshot) *sketch {
-	k := &sketch{voters: s.voters, tracks: make(map[int]*track)}
+	k := &sketch{voters: s.Voters, tracks: make(map[int]*track)}
 	k.diagram = diagram{Lanes: []lane{}, Arrows: []arrow{}, Marks: []mark{}, Phases: []phase{}, Notes: []string{}}
-	for _, r := range s.replicas {
-		k.Lanes = append(k.Lanes, lane{ID: r.index})
+	for _, r := range s.Replicas {
+		k.Lanes = append(k.Lanes, lane{ID: r.Index})
 	}
 	return k
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/health"
 )
 
 const (
@@ -30,10 +31,10 @@ type entry struct {
 type journal struct {
 	entries []entry
 
-	states   map[int]string // states holds each member's last state.
-	current  bool           // current is set if the cluster had confirmed the members in states.
-	position *position      // position is the last position that f+1 voters agreed on.
-	stopped  bool           // stopped is set while there is no quorum.
+	states   map[int]string   // states holds each member's last state.
+	current  bool             // current is set if the cluster had confirmed the members in states.
+	position *health.Position // position is the last position that f+1 voters agreed on.
+	stopped  bool             // stopped is set while there is no quorum.
 }
 
 func (j *journal) add(e entry) {
@@ -64,21 +65,20 @@ func (j *journal) update(s *snapshot) {
 
 func (j *journal) updateStates(s *snapshot) {
 	states := make(map[int]string)
-	for i := range s.replicas {
-		r := &s.replicas[i]
-		state, _ := s.state(r)
-		old, known := j.states[r.index]
-		if state == stateChanging { // A view change gets an entry of its own.
-			state = stateNormal
+	for _, r := range s.Replicas {
+		state := s.State(&r)
+		old, known := j.states[r.Index]
+		if state == health.Changing { // A view change gets an entry of its own.
+			state = health.Normal
 		}
 		if !known && j.current {
-			j.say(s, levelInfo, "Replica %d has become a member.", r.index)
+			j.say(s, levelInfo, "Replica %d has become a member.", r.Index)
 		}
-		states[r.index] = state
-		if state == old || state == stateUnknown || state == stateNormal && (!known || old == stateUnknown) {
+		states[r.Index] = state
+		if state == old || state == health.Connecting || state == health.Normal && (!known || old == health.Connecting) {
 			continue
 		}
-		j.addChange(s, r, old, state)
+		j.addChange(s, r.Index, old, state)
 	}
 	for index := range j.states {
 		switch _, still := states[index]; {
@@ -93,41 +93,42 @@ func (j *journal) updateStates(s *snapshot) {
 }
 
 // addChange describes a replica's move from one state to another.
-func (j *journal) addChange(s *snapshot, r *replica, old, state string) {
+func (j *journal) addChange(s *snapshot, index int, old, state string) {
 	add := func(level, text string) {
-		j.add(entry{Time: s.at, Level: level, Text: text, about: agree.SetOf(r.index)})
+		j.add(entry{Time: s.at, Level: level, Text: text, about: agree.SetOf(index)})
 	}
-	wasJoining := old == stateLearner || old == stateStarting
-	if old == stateUnreachable && s.status(r.index) != nil || state == stateNormal && !wasJoining {
-		add(levelGood, fmt.Sprintf("Replica %d answers again.", r.index))
+	wasJoining := old == health.Learner || old == health.Starting
+	if old == health.Unreachable && s.Claim(index) != nil || state == health.Normal && !wasJoining {
+		add(levelGood, fmt.Sprintf("Replica %d answers again.", index))
 	}
-	switch p, troubled := stateProblem(s, r); {
-	case troubled && state != stateNormal:
+	problems := s.Problems()
+	switch i := slices.IndexFunc(problems, func(p health.Problem) bool { return p.Replica == index }); {
+	case i >= 0 && state != health.Normal:
+		p := problemOf(problems[i])
 		add(p.Level, p.Text)
 	case wasJoining:
-		add(levelGood, fmt.Sprintf("Replica %d has started to vote.", r.index))
+		add(levelGood, fmt.Sprintf("Replica %d has started to vote.", index))
 	}
 }
 
 func (j *journal) updateQuorum(s *snapshot) {
-	stopped := !s.voters.Decide(s.inState(stateNormal) | s.inState(stateChanging))
+	stopped := !s.Voters.Decide(s.InState(health.Normal, health.Changing))
 	if j.position == nil || stopped == j.stopped {
 		return
 	}
 	j.stopped = stopped
 	if stopped {
-		j.say(s, levelBad, "Fewer than %d replicas can be seen to vote, which is not a quorum.", s.voters.Quorum())
+		j.say(s, levelBad, "Fewer than %d replicas can be seen to vote, which is not a quorum.", s.Voters.Quorum())
 	} else {
 		j.say(s, levelGood, "A quorum votes again.")
 	}
 }
 
 func (j *journal) updatePosition(s *snapshot) {
-	at, ok := agreed(s, positionOf)
-	if !ok {
+	at, old := s.Position, j.position
+	if at == nil {
 		return
 	}
-	old := j.position
 	switch {
 	case old == nil:
 		j.say(s, levelInfo, "The page started to watch the cluster. Replica %d is the primary of view %d.",
@@ -141,10 +142,10 @@ func (j *journal) updatePosition(s *snapshot) {
 		j.outdateViewChange()
 		j.add(entry{Time: s.at, Level: levelWarning, ViewChange: true, Text: fmt.Sprintf(
 			"View %d began, with replica %d as the primary in place of replica %d.", at.View, at.Primary, old.Primary)})
-	case at != *old:
+	case *at != *old:
 		return // For a moment, the agreed position may come from replicas that lag.
 	}
-	j.position = &at
+	j.position = at
 	// The reasons come from the traces, which may arrive later than the statuses.
 	i := slices.IndexFunc(j.entries, func(e entry) bool { return e.ViewChange })
 	if c := lastChange(s); i >= 0 && c != nil && !c.open && c.epoch == at.Epoch && c.newView == at.View {

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/health"
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
@@ -22,48 +25,50 @@ func fourReplicas(t *testing.T, lie func(*pbftv1.GetStatusResponse)) *snapshot {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &snapshot{at: time.Now(), members: members, voters: members.Voters()}
+	id, _ := members.ID()
+	polled := make(map[int]replica)
 	for i := range 4 {
-		r := replica{index: i}
+		var r replica
 		for k := range 2 {
 			status := &pbftv1.GetStatusResponse{
+				Index: uint32(i), ClusterId: id[:],
 				Status: pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL, View: 5, Primary: 1, LastExecuted: 200,
 				ExecutedRequests: uint64(1000 + 10*k), Checkpoint: &pbftv1.CheckpointInfo{N: 128, Digest: []byte{1}},
 			}
 			if i == 3 {
 				lie(status)
 			}
-			at := s.at.Add(time.Duration(k-1) * time.Second)
+			at := time.Unix(int64(k), 0)
 			r.readings = append(r.readings, reading{asked: at, answered: at, status: status, frontier: 200})
 		}
-		s.replicas = append(s.replicas, r)
+		polled[i] = r
 	}
-	return s
+	return newSnapshot(&clusterview.View{Known: members, Addrs: []string{"a", "b", "c", "d"}}, polled, false)
 }
 
 func TestOneReplicaCannotChangeTheFiguresAndIsNamed(t *testing.T) {
 	type status = pbftv1.GetStatusResponse
 	for want, lie := range map[string]func(*status){
-		"Replica 3 disagrees with the others. It claims view 7":   func(s *status) { s.View, s.Primary = 7, 3 },
-		"Replica 3 claims to have executed batch 184467440737":    func(s *status) { s.LastExecuted = math.MaxUint64 },
-		"Replica 3 is 150 batches behind":                         func(s *status) { s.LastExecuted = 50 },
-		"Replica 3 reports a state at checkpoint 128 that differ": func(s *status) { s.Checkpoint.Digest = []byte{2} },
-		"Replica 3 reports a status that this program does not":   func(s *status) { s.Status = 99 },
-		`Replica 3 says that it is not ready. a\nb\u202e`: func(s *status) {
+		"is in view 7 with replica 3":                    func(s *status) { s.View, s.Primary = 7, 3 },
+		"claims to have executed batch 184467440737":     func(s *status) { s.LastExecuted = math.MaxUint64 },
+		"is behind: it has executed up to batch 50":      func(s *status) { s.LastExecuted = 50 },
+		"reports a state at checkpoint 128 that differs": func(s *status) { s.Checkpoint.Digest = []byte{2} },
+		"reports a status that this program does not":    func(s *status) { s.Status = 99 },
+		`says that it is not ready. a\nb\u202e`: func(s *status) {
 			s.StatusReason, s.ExecutedRequests = "a\nb\u202e"+strings.Repeat("x", 1e5), s.ExecutedRequests*1e9
 		},
-		"Replica 3 says that replica 1 has sent contradictory": func(s *status) {
+		"says that it has received contradictory messages from replica 1": func(s *status) {
 			s.Peers = []*pbftv1.PeerInfo{{Index: 1, Connected: true, Equivocations: 1}, {Index: 1 << 31}}
 		},
 	} {
 		s := fourReplicas(t, lie)
 		o := summarise(s)
 		rate, _ := s.reached(throughput)
-		if *o.Position != (position{View: 5, Primary: 1}) || *o.Executed != 200 || rate != 10000 {
+		if *o.Position != (health.Position{View: 5, Primary: 1}) || *o.Executed != 200 || rate != 10000 {
 			t.Errorf("%s: the page shows %+v, batch %d and the rate %d, want the correct replicas' figures",
 				want, *o.Position, *o.Executed, rate)
 		}
-		if len(o.Problems) != 1 || !strings.HasPrefix(o.Problems[0].Text+" "+o.Problems[0].Quote, want) ||
+		if len(o.Problems) != 1 || !strings.HasPrefix(o.Problems[0].Text+" "+o.Problems[0].Quote, "Replica 3 at d "+want) ||
 			len(o.Problems[0].Quote) > 2*maxQuoted || o.Verdict.Level != levelWarning {
 			t.Errorf("the verdict is %q and the problems are %.200q, want %q", o.Verdict, o.Problems, want)
 		}
@@ -150,7 +155,7 @@ func TestAnInventedTraceCannotBreakADiagramOrMoveTheOthersFar(t *testing.T) {
 				events = nonsense(random)
 			}
 			r.trace.LastViewChange = &pbftv1.ViewChangeTrace{NewView: 1, NewPrimary: 1, Events: events}
-			s.replicas[i].readings[1].report = r
+			s.polled[i].readings[1].report = r
 		}
 		batch, err := requestDiagram(s, 1, reports, nil)
 		if err != nil {
@@ -187,7 +192,7 @@ func TestTheJournalReportsOnlyChangesOfMembersThatHappenWhileItWatches(t *testin
 		s := fourReplicas(t, func(*pbftv1.GetStatusResponse) {})
 		s.current = current
 		for _, i := range members {
-			s.replicas = append(s.replicas, replica{index: i, state: stateUnreachable})
+			s.Replicas = append(s.Replicas, health.Replica{Index: i, Err: errors.New("down")})
 		}
 		j.update(s)
 		return fmt.Sprint(j.entries)
@@ -204,12 +209,9 @@ func TestTheJournalReportsOnlyChangesOfMembersThatHappenWhileItWatches(t *testin
 
 func TestAViewChangeIsNoLongerNewsInTheNextEpoch(t *testing.T) {
 	var j journal
-	for _, at := range []position{{0, 5, 1}, {0, 6, 2}, {1, 401, 1}} {
+	for _, at := range []health.Position{{View: 5, Primary: 1}, {View: 6, Primary: 2}, {Epoch: 1, View: 401, Primary: 1}} {
 		s := fourReplicas(t, func(*pbftv1.GetStatusResponse) {})
-		for _, r := range s.replicas {
-			status := r.last().status
-			status.Epoch, status.View, status.Primary = at.Epoch, at.View, uint32(at.Primary)
-		}
+		s.Position = &at
 		j.update(s)
 		if news := slices.ContainsFunc(j.entries, func(e entry) bool { return e.ViewChange }); news != (at.View == 6) {
 			t.Errorf("at %+v, the journal is %v, want a view change flagged only in view 6", at, j.entries)
@@ -223,7 +225,7 @@ func TestAReplicaAnswersAgainEvenIfItIsFirstSeenStarting(t *testing.T) {
 	for i, status := range []pbftv1.ReplicaStatus{normal, starting, normal} {
 		s := fourReplicas(t, func(s *pbftv1.GetStatusResponse) { s.Status = status })
 		if i == 0 {
-			s.replicas[3].state = stateUnreachable
+			s = newSnapshot(s.view, map[int]replica{3: {err: errors.New("down")}}, false)
 		}
 		j.update(s)
 	}

@@ -3,7 +3,7 @@ package ui
 import (
 	"encoding/hex"
 
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/health"
 )
 
 // An overview is everything on the page except the diagrams and the log. page/types.js describes the same format.
@@ -18,9 +18,9 @@ type overview struct {
 	Problems []problem `json:"problems"`
 
 	// These fields are nil unless f+1 voters vouch for them.
-	Position *position `json:"position"`
-	Executed *uint64   `json:"executed"`
-	Latest   *uint64   `json:"latest"` // Latest is the last batch that held a request, as far as the traces say.
+	Position *health.Position `json:"position"`
+	Executed *uint64          `json:"executed"`
+	Latest   *uint64          `json:"latest"` // Latest is the last batch that held a request, as far as the traces say.
 
 	Voters    int           `json:"voters"`
 	Quorum    int           `json:"quorum"`
@@ -43,7 +43,7 @@ type replicaView struct {
 
 // A claim is what a replica says about itself.
 type claim struct {
-	position
+	health.Position
 	Executed   uint64  `json:"executed"`
 	Lag        uint64  `json:"lag"`
 	Pending    uint64  `json:"pending"`
@@ -71,28 +71,27 @@ func (s *Server) overview() *overview {
 // summarise returns the parts of the overview that follow from the replicas' answers.
 func summarise(s *snapshot) *overview {
 	o := &overview{
-		Voters: s.voters.Len(), Quorum: s.voters.Quorum(), Tolerated: s.members.F(),
-		Problems: findProblems(s), Replicas: []replicaView{},
+		Voters: s.Voters.Len(), Quorum: s.Voters.Quorum(), Tolerated: s.view.Known.F(), Position: s.Position,
+		Problems: []problem{}, Replicas: []replicaView{}, // The page expects lists, even empty ones.
+	}
+	for _, p := range s.Problems() {
+		o.Problems = append(o.Problems, problemOf(p))
 	}
 	o.Verdict = verdict(s, o.Problems)
-	if id, known := s.members.ID(); known {
+	if id, known := s.view.Known.ID(); known {
 		o.Cluster = hex.EncodeToString(id[:4])
 	}
-	if name, ok := agreed(s, (*pbftv1.GetStatusResponse).GetStateMachine); ok {
-		o.Application = quote(name)
-	}
-	o.Position, o.Executed = optional(agreed(s, positionOf)), optional(s.executed())
-	o.Latest = optional(s.reached(func(r *replica) (uint64, bool) {
+	application, _ := health.Agreed(s.Cluster, (*health.Claim).GetStateMachine)
+	o.Application, o.Executed = quote(application), optional(s.Reached((*health.Claim).GetLastExecuted))
+	o.Latest = optional(s.reached(func(r replica) (uint64, bool) {
 		n := r.last().report.trace.GetLatestBatch()
 		return n, n != 0
 	}))
-	for i := range s.replicas {
-		r := &s.replicas[i]
-		v := replicaView{Index: r.index, Address: quote(r.address), Votes: s.voters.Has(r.index)}
-		v.State, _ = s.state(r)
-		if s.status(r.index) != nil {
-			v.Claim = claimOf(r.last())
-			v.Claim.Differs = o.Position != nil && v.Claim.position != *o.Position
+	for _, r := range s.Replicas {
+		v := replicaView{Index: r.Index, Address: quote(r.Addr), Votes: s.Voters.Has(r.Index), State: s.State(&r)}
+		if s.Claim(r.Index) != nil {
+			v.Claim = claimOf(s.polled[r.Index].last())
+			v.Claim.Differs = o.Position != nil && v.Claim.Position != *o.Position
 		}
 		o.Replicas = append(o.Replicas, v)
 	}
@@ -108,7 +107,7 @@ func optional[T any](value T, ok bool) *T {
 
 func claimOf(x reading) *claim {
 	c := &claim{
-		position: positionOf(x.status), Executed: x.status.GetLastExecuted(), Lag: x.lag(),
+		Position: health.PositionOf(x.status), Executed: x.status.GetLastExecuted(), Lag: x.progress().Lag(),
 		Pending: x.status.GetPendingRequests(), Checkpoint: x.status.GetLowWatermark(), Peers: len(x.status.GetPeers()),
 		RoundTrip: x.answered.Sub(x.asked).Seconds() * 1e3, Version: quote(x.status.GetVersion()),
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/health"
 )
 
 // requestDiagram draws how batch n was ordered. own is this program's request in that batch, or nil if it has none.
@@ -45,14 +46,14 @@ func requestDiagram(s *snapshot, n uint64, reports map[int]report, own *ownReque
 	b.explain()
 	if others := digests.Heard() &^ digests.Saying(digest); others != 0 {
 		k.notef("%s %s to have committed a different batch under this number than %s did.",
-			subject(others), pick(others.Len(), "claims", "claim"), names(digests.Saying(digest)))
+			subject(others), pick(others.Len(), "claims", "claim"), health.Names(digests.Saying(digest)))
 	}
 	if silent := k.silent(); silent != 0 {
 		k.notef("%s reported nothing about this batch. The protocol does not wait for more than %d replicas.",
 			subject(silent), k.voters.Quorum())
 	}
 	for i := range k.voters.All() {
-		if _, done := k.first(i, is(kindExecuted)); !done && s.status(i) != nil {
+		if _, done := k.first(i, is(kindExecuted)); !done && s.Claim(i) != nil {
 			k.Partial = true
 		}
 	}

@@ -6,8 +6,8 @@
 //
 // The files are:
 //   - server.go, address.go, guard.go: the HTTP interface, and the checks that keep strangers away from the key.
-//   - watch.go, readings.go: following the members, and polling them.
-//   - overview.go, problems.go, journal.go, proposals.go: the state of the cluster, in figures and in words.
+//   - watch.go, readings.go: polling the members. Package health judges their answers.
+//   - overview.go, verdict.go, journal.go, proposals.go: the state of the cluster, in figures and in words.
 //   - diagram.go, clocks.go, request.go, viewchange.go, traces.go, stopwatch.go: the space-time diagrams.
 //   - log.go, submit.go, controls.go: the log, the form, and the buttons of the demo.
 //   - words.go: helpers for sentences and for untrusted text.
@@ -55,7 +55,7 @@ type Server struct {
 
 	pool      membership.Pool
 	client    *pbftclient.Client
-	watcher   *watcher
+	watcher   watcher
 	stopwatch stopwatch
 	traces    traceCache
 	proposals proposalList
@@ -75,13 +75,6 @@ func New(o Options) (*Server, error) {
 		return nil, err
 	}
 	s.client = client
-	_, view, done, err := clusterview.Open(context.Background(), s.client)
-	if err != nil {
-		_ = s.client.Close()
-		return nil, err
-	}
-	defer done()
-	s.watcher = &watcher{dialer: view.Dialer, members: view.Known}
 	return s, nil
 }
 
@@ -97,22 +90,28 @@ func (s *Server) URL(listening net.Addr) string {
 
 // Serve watches the cluster and serves the page on ln until ctx ends. It must be called exactly once.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
+	defer s.client.Close()
+	ctx, view, done, err := clusterview.Open(ctx, s.client)
+	if err != nil {
+		return err
+	}
+	defer done()
+	s.watcher.view, s.watcher.polled = new(*view), make(map[int]replica)
 	ctx, cancel := context.WithCancel(ctx)
 	server := &http.Server{
 		Handler: s.handler(), BaseContext: func(net.Listener) context.Context { return ctx },
 		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
 	}
 	var wg sync.WaitGroup
-	wg.Go(func() { s.watcher.run(ctx) })
+	wg.Go(func() { s.watcher.run(ctx, view) })
 	wg.Go(func() { s.watchProposals(ctx) })
 	wg.Go(func() {
 		<-ctx.Done()
 		_ = server.Close()
 	})
-	err := server.Serve(ln)
+	err = server.Serve(ln)
 	cancel()
 	wg.Wait()
-	_ = s.client.Close()
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}

@@ -210,8 +210,8 @@ func TestAReplicaThatHangsDelaysNothing(t *testing.T) {
 			t.Errorf("the diagram took %v and has the lanes %+v, want at most 1s and replica 3 silent", took, d.Lanes)
 		}
 		o := l.await("working with 3 of 4 replicas")
-		if len(o.Problems) != 2 || o.Problems[0].Text != "Replica 3 does not answer." ||
-			!strings.Contains(o.Problems[1].Text, "cut off only from this machine") {
+		if len(o.Problems) != 1 || !strings.HasPrefix(o.Problems[0].Text, "Replica 3 at "+c.Addr(3)+" does not answer") ||
+			!strings.Contains(o.Problems[0].Text, "cut off only from this machine") {
 			t.Errorf("the problems are %q, want replica 3 reported as silent and possibly cut off", o.Problems)
 		}
 		testport.Shape(t, c.Addr(3), testport.Link{})
@@ -230,7 +230,7 @@ func TestAKeyWithoutTheReadRightSeesNothing(t *testing.T) {
 		}
 		l := newLab(t, c, func(o *Options) { o.Client.Key, o.Client.ClientID = key, "alice" })
 		l.await("The cluster refuses this key")
-		_, err = getTrace(t.Context(), l.server.client.ReplicaConn(0), nil)
+		_, err = getTrace(nil)(t.Context(), l.server.client.ReplicaConn(0))
 		if err == nil || !strings.Contains(err.Error(), "PermissionDenied") {
 			t.Errorf("asking for the trace returned %v, want PermissionDenied", err)
 		}

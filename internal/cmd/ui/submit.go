@@ -10,9 +10,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/escape"
 	etcdop "github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/health"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -109,7 +109,7 @@ func explainFailure(err error) error {
 
 // describe turns an operation and its result into text.
 func (s *Server) describe(op, result []byte) (opText, resultText string) {
-	application, _ := agreed(s.watcher.snapshot(), (*pbftv1.GetStatusResponse).GetStateMachine)
+	application, _ := health.Agreed(s.watcher.snapshot().Cluster, (*health.Claim).GetStateMachine)
 	if application == "etcd" { // Its operations and results are binary.
 		a, b, ok := etcdop.Describe(op, result)
 		if ok {

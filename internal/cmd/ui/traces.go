@@ -11,6 +11,8 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/health"
 )
 
 const (
@@ -35,7 +37,7 @@ func (s *Server) getRequest(r *http.Request) (any, error) {
 	cluster := s.watcher.snapshot()
 	if n == 0 { // The last poll is too old for a busy cluster, whose traces reach back only a fraction of a second.
 		reports := askForTraces(r.Context(), cluster, 0, 0)
-		n, _ = cluster.voters.Reached(func(i int) (uint64, bool) {
+		n, _ = cluster.Voters.Reached(func(i int) (uint64, bool) {
 			latest := reports[i].trace.GetLatestBatch()
 			return latest, latest != 0
 		})
@@ -53,14 +55,12 @@ func askForTraces(ctx context.Context, s *snapshot, batch uint64, grace time.Dur
 	ctx, cancel := context.WithTimeout(ctx, traceTimeout)
 	defer cancel()
 	var asked []int
-	for i := range s.replicas {
-		if state, _ := s.state(&s.replicas[i]); state != stateUnreachable && state != stateStranger {
-			asked = append(asked, s.replicas[i].index)
+	for _, r := range s.Replicas {
+		if state := s.State(&r); state != health.Unreachable && state != health.Stranger {
+			asked = append(asked, r.Index)
 		}
 	}
-	ask := func(ctx context.Context, i int) (report, error) {
-		return getTrace(ctx, s.find(i).link, &pbftv1.GetTraceRequest{Batch: batch})
-	}
+	ask := clusterview.Asking(s.view, getTrace(&pbftv1.GetTraceRequest{Batch: batch}))
 	reports := make(map[int]report)
 	var heard agree.Set
 	for a := range agree.Poll(ctx, agree.NewVoters(asked...), ask) {
@@ -68,7 +68,7 @@ func askForTraces(ctx context.Context, s *snapshot, batch uint64, grace time.Dur
 			continue
 		}
 		reports[a.Replica] = a.Value
-		if !s.voters.Decide(heard) && s.voters.Decide(heard.With(a.Replica)) {
+		if !s.Voters.Decide(heard) && s.Voters.Decide(heard.With(a.Replica)) {
 			defer time.AfterFunc(grace, cancel).Stop()
 		}
 		heard = heard.With(a.Replica)

@@ -8,6 +8,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/health"
 )
 
 // lateAfter is how long after the start of a view its diagram ends, in microseconds. A replica that was down learns of
@@ -48,25 +49,25 @@ func lastChange(s *snapshot) *change {
 }
 
 func findChange(s *snapshot, open bool, of func(*pbftv1.GetTraceResponse) *pbftv1.ViewChangeTrace) *change {
-	var targets agree.Tally[position]
-	for _, r := range s.replicas {
+	var targets agree.Tally[health.Position]
+	for _, r := range s.Replicas {
 		// What a replica said about a completed change remains true after it has stopped answering.
-		if x := of(r.last().report.trace); x != nil && (!open || s.status(r.index) != nil) {
-			targets.Add(r.index, position{x.GetEpoch(), x.GetNewView(), int(x.GetNewPrimary())})
+		if x := of(s.polled[r.Index].last().report.trace); x != nil && (!open || s.Claim(r.Index) != nil) {
+			targets.Add(r.Index, health.Position{Epoch: x.GetEpoch(), View: x.GetNewView(), Primary: int(x.GetNewPrimary())})
 		}
 	}
-	target, ok := targets.Agreed(s.voters)
+	target, ok := targets.Agreed(s.Voters)
 	if !ok {
 		return nil
 	}
 	c := &change{sketch: newSketch(s), open: open, epoch: target.Epoch, newView: target.View, newPrimary: target.Primary}
 	var old agree.Tally[int]
 	for i := range targets.Saying(target).All() {
-		r := s.find(i).last().report
+		r := s.polled[i].last().report
 		c.addTrack(i, r, of(r.trace).GetEvents())
 		old.Add(i, int(of(r.trace).GetOldPrimary()))
 	}
-	c.oldPrimary, c.knowsOld = old.Agreed(s.voters)
+	c.oldPrimary, c.knowsOld = old.Agreed(s.Voters)
 	c.dropLateEvents()
 	return c
 }
@@ -137,7 +138,7 @@ func viewChangeDiagram(s *snapshot) *diagram {
 		return nil
 	}
 	c.Title, c.Summary, c.Partial = fmt.Sprintf("View %d", c.newView), c.summary(), c.open
-	if at, ok := agreed(s, positionOf); ok && at.Epoch > c.epoch {
+	if at := s.Position; at != nil && at.Epoch > c.epoch {
 		c.Title += fmt.Sprintf(" of epoch %d", c.epoch)
 	}
 	if c.knowsOld {

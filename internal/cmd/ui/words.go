@@ -2,13 +2,13 @@ package ui
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/health"
 )
 
 // maxQuoted is the number of bytes of a replica's text that the page shows.
@@ -27,24 +27,8 @@ func shorten(text string, limit int) string {
 	return text[:limit] + "…"
 }
 
-// names returns a phrase such as "replica 1" or "replicas 0, 2 and 3".
-func names(s agree.Set) string {
-	var words []string
-	for i := range s.All() {
-		words = append(words, strconv.Itoa(i))
-	}
-	switch last := len(words) - 1; last {
-	case -1:
-		return "no replica"
-	case 0:
-		return "replica " + words[0]
-	default:
-		return "replicas " + strings.Join(words[:last], ", ") + " and " + words[last]
-	}
-}
-
-// subject is like names, for the beginning of a sentence.
-func subject(s agree.Set) string { return capital(names(s)) }
+// subject names replicas at the beginning of a sentence.
+func subject(s agree.Set) string { return capital(health.Names(s)) }
 
 func capital(text string) string {
 	if text == "" || text[0] >= utf8.RuneSelf {
