@@ -3,12 +3,12 @@ package pbftclient
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/health"
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
@@ -18,29 +18,15 @@ import (
 // checkWithout refuses a change unless the active voters would still form a quorum without replica i. If removed is
 // set, replica i ceases to be a voter, so the quorum is that of the smaller cluster.
 func (m *members) checkWithout(i int, removed bool) error {
-	n := len(m.Voters)
-	if removed {
-		n--
-	}
-	var silent []string
-	up := 0
-	for _, k := range m.Voters {
-		switch {
-		case k == i:
-		case m.status[k].takesPart():
-			up++
-		default:
-			silent = append(silent, strconv.Itoa(k))
-		}
-	}
-	if n < 4 {
+	voters := agree.NewVoters(slices.DeleteFunc(slices.Clone(m.Voters), func(k int) bool { return removed && k == i })...)
+	up := voters.Where(func(k int) bool { return k != i && m.status[k].takesPart() })
+	if n := voters.Len(); n < 4 {
 		return fmt.Errorf("%d replicas would be left, and it takes 4 to tolerate a faulty one: add a replica first", n)
 	}
-	if q := protocol.Quorum(n); up < q {
-		return notYetError{
-			fmt.Errorf("without replica %d, %d replicas take part, and a quorum needs %d: start replica %s first",
-				i, up, q, strings.Join(silent, " and ")),
-		}
+	if !voters.Decide(up) {
+		silent := voters.Where(func(k int) bool { return k != i && !up.Has(k) })
+		return notYetError{fmt.Errorf("without replica %d, %d replicas take part, and a quorum needs %d: start %s first",
+			i, up.Len(), voters.Quorum(), health.Names(silent))}
 	}
 	return nil
 }
@@ -68,21 +54,23 @@ func (m *members) checkAdmins(next *config.Config) error {
 // identically.
 func (m *members) checkSupport(next *config.Config, force bool) error {
 	var lacking []string
-	for _, i := range m.Voters {
-		if why := m.lacksSupport(i, next); why != "" {
+	voters := agree.NewVoters(m.Voters...)
+	supporting := voters.Where(func(i int) bool {
+		why := m.lacksSupport(i, next)
+		if why != "" {
 			lacking = append(lacking, fmt.Sprintf("replica %d %s", i, why))
 		}
-	}
-	supporting, quorum := len(m.Voters)-len(lacking), protocol.Quorum(len(m.Voters))
+		return why == ""
+	})
 	switch list := strings.Join(lacking, "; "); {
-	case len(lacking) == 0, force && supporting >= quorum:
+	case len(lacking) == 0, force && voters.Decide(supporting):
 		return nil
-	case supporting >= quorum:
+	case voters.Decide(supporting):
 		return fmt.Errorf("every voter must support this change, but %s\nupgrade and start them first, or pass --force, "+
 			"after which a replica without support stops working until it is upgraded", list)
 	default:
 		return fmt.Errorf("%d voters support this change, and even --force needs a quorum of %d: "+
-			"%s\nupgrade and start them first", supporting, quorum, list)
+			"%s\nupgrade and start them first", supporting.Len(), voters.Quorum(), list)
 	}
 }
 

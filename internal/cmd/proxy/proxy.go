@@ -21,8 +21,8 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/backends"
-	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/gateway"
@@ -195,11 +195,14 @@ func (d *proxy) Ready() error {
 	return d.connected()
 }
 
+// voters has the size of the cluster, from which the thresholds follow. The indexes of its members may differ.
+func (d *proxy) voters() agree.Voters { return agree.Everybody(d.o.Client.Members()) }
+
 // connected returns nil if a quorum of the replicas is connected.
 func (d *proxy) connected() error {
-	n := d.o.Client.Members()
-	if up, need := d.o.Client.Connected(), protocol.Quorum(n); up < need {
-		return fmt.Errorf("%d of %d replicas are connected, but %d are needed", up, n, need)
+	voters := d.voters()
+	if up := d.o.Client.Connected(); up < voters.Quorum() {
+		return fmt.Errorf("%d of %d replicas are connected, but %d are needed", up, voters.Len(), voters.Quorum())
 	}
 	return nil
 }
@@ -207,7 +210,7 @@ func (d *proxy) connected() error {
 // Accepts implements gateway.Backend. It fails while fewer than f+1 replicas are connected, except just after start-up,
 // so that callers do not wait for an answer that cannot come.
 func (d *proxy) Accepts() error {
-	if time.Since(d.began) < connectTime || d.o.Client.Connected() >= protocol.WeakQuorum(d.o.Client.Members()) {
+	if time.Since(d.began) < connectTime || d.o.Client.Connected() >= d.voters().Witnesses() {
 		return nil
 	}
 	return d.connected()
