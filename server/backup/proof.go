@@ -10,6 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/trust"
@@ -201,7 +202,7 @@ func (h *Header) errUntrusted(known, needed int) error {
 		"which are only what the backup claims, and put them into a copy of your file:")
 	for _, v := range h.Agreed {
 		if key, err := crypto.ParsePublicKey(v.Value); err == nil && isKey(v.Name) {
-			fmt.Fprintf(&b, "\n  %s: %s", printable(v.Name), crypto.FormatPublicKey(key))
+			fmt.Fprintf(&b, "\n  %s: %s", escape.Printable(v.Name), crypto.FormatPublicKey(key))
 		}
 	}
 	return errors.New(b.String())

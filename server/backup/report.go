@@ -2,9 +2,10 @@ package backup
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/escape"
 )
 
 // Describe returns a one-line summary of what has been read.
@@ -27,16 +28,17 @@ func (h *Header) when() string {
 	return "of " + time.UnixMicro(h.State.LastTimeUS).UTC().Format(time.RFC3339)
 }
 
-// DescribeSettings lists the administrators, limits and versions in Latest, one per line.
+// DescribeSettings lists the administrators, limits and versions in Latest, one per line. The text is escaped, because
+// anyone can forge a backup of a cluster that has no keys.
 func (h *Header) DescribeSettings() string {
 	var b strings.Builder
 	line := func(name, value string) { fmt.Fprintf(&b, "  %-19s %s\n", name, value) }
 	for _, key := range h.Admins() {
-		line("administrator", printable(key))
+		line("administrator", escape.Printable(key))
 	}
 	limits := Limits(h.Latest())
 	for _, v := range limits {
-		line(printable(v.Name), printable(v.Value))
+		line(escape.Printable(v.Name), escape.Printable(v.Value))
 	}
 	for _, name := range []string{"rules_version", "app_version"} {
 		if valueOf(limits, name) == "" {
@@ -44,15 +46,6 @@ func (h *Header) DescribeSettings() string {
 		}
 	}
 	return b.String()
-}
-
-// printable quotes s if it contains characters that could disturb a terminal. The text cannot be trusted, because
-// anyone can forge a backup of a cluster that has no keys.
-func printable(s string) string {
-	if quoted := strconv.Quote(s); quoted[1:len(quoted)-1] != s {
-		return quoted
-	}
-	return s
 }
 
 // DescribeTrust explains why the state is trusted. file is the name of the trusted configuration.
@@ -75,7 +68,7 @@ func (r *Reader) Warnings(file string) []string {
 	for _, key := range r.Proof.Unlisted {
 		list = append(list, fmt.Sprintf("the backup has the administrator %s, and %s does not. If that key was removed "+
 			"after the backup, remove it from the restored cluster again, with \"pbft member set admins=…\"",
-			printable(key), file))
+			escape.Printable(key), file))
 	}
 	return list
 }
