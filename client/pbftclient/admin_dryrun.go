@@ -76,11 +76,10 @@ func rehearse(ctx context.Context, v *clusterview.View, op []byte) (forecast, er
 		}
 		return forecast{rejection: r.GetRejection(), approvals: int(r.GetApprovals()), needed: int(r.GetNeeded())}, err
 	}
-	ask := clusterview.Asking(v, query)
 	for round := 1; ; round++ {
 		var tally agree.Tally[forecast]
 		d := &agree.Disagreement{Needed: v.Voters().Witnesses()}
-		for a := range agree.Poll(ctx, v.Voters(), ask) {
+		for a := range clusterview.Poll(ctx, v, query) {
 			if a.Err != nil {
 				d.Failures = append(d.Failures, agree.Failure{Replica: a.Replica, Err: a.Err})
 			} else if v.Voters().Vouch(tally.Add(a.Replica, a.Value)) && !a.Value.outdated {

@@ -119,7 +119,7 @@ func findOwnPrimary(ctx context.Context, v *clusterview.View, disagreement error
 	for i, a := range answers {
 		if errors.Is(a.Err, clusterview.ErrDenied) {
 			denied = a.Err
-		} else if a.Err != nil && a.Err.Error() == errNoHandover.Error() { // AskAll keeps only the text of an error.
+		} else if errors.Is(a.Err, errNoHandover) {
 			outdated = outdated.With(i)
 		}
 	}

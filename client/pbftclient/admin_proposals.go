@@ -15,7 +15,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 )
@@ -187,7 +186,7 @@ func newListing() *listing {
 func (l *listing) fail(voters agree.Voters, replica int, err error) error {
 	l.failures = append(l.failures, agree.Failure{Replica: replica, Err: err})
 	if clusterview.Denied(err) {
-		l.denials.Add(replica, membership.Describe(err))
+		l.denials.Add(replica, err.Error())
 	}
 	if voters.Decide(l.denials.Heard()) {
 		return &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&l.denials, voters)}

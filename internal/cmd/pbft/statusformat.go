@@ -22,8 +22,9 @@ func statusTable(s, before *pbftclient.Status) []byte {
 	fmt.Fprintln(w, "INDEX\tADDRESS\tSTATUS\tVIEW\tPRIMARY\tH\tEXECUTED\tCOMMITTED\tPENDING\t"+
 		"PEERS\tCLIENTS\tRULES\tAPP\tREASON")
 	for _, r := range s.Replicas {
-		remark := statusRemark(s, before, &r)
+		remark := statusRemark(s, before, r.Index)
 		if r.Err != nil {
+			remark = strings.TrimSuffix(printable(r.Err.Error())+"; "+remark, "; ")
 			fmt.Fprintf(w, "%d\t%s\t%s\t-\t-\t-\t-\t-\t-\t-\t-\t-\t-\t%s\n", r.Index, r.Addr, r.State, remark)
 			continue
 		}
@@ -48,19 +49,17 @@ var trailing = regexp.MustCompile(` +\n`)
 // remarkable holds the kinds of problems that the other columns of the table do not reveal.
 var remarkable = []string{"misconfigured", "diverged", "equivocation", "accuses"}
 
-// statusRemark returns the last column of a replica's row: what the other columns do not reveal, the replica's own
-// reason for its status or the reason why it has none, and the progress of any state transfer.
-func statusRemark(s, before *pbftclient.Status, r *pbftclient.ReplicaStatus) string {
+// statusRemark returns the last column of replica i's row: what the other columns do not reveal, the replica's own
+// reason for its status, and the progress of any state transfer.
+func statusRemark(s, before *pbftclient.Status, i int) string {
 	var parts []string
 	for _, problem := range s.Problems {
-		if problem.Replica == r.Index && slices.Contains(remarkable, problem.Kind) {
+		if problem.Replica == i && slices.Contains(remarkable, problem.Kind) {
 			parts = append(parts, problem.Text)
 		}
 	}
-	if r.Err != nil {
-		parts = append(parts, r.Err.Error())
-	}
-	parts = append(parts, r.Claim.GetStatusReason(), transferText(r.Claim, claimOf(before, r.Index)))
+	claim := claimOf(s, i)
+	parts = append(parts, claim.GetStatusReason(), transferText(claim, claimOf(before, i)))
 	return printable(strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; "))
 }
 
