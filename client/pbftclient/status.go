@@ -109,7 +109,7 @@ func askStatus(ctx context.Context, v *clusterview.View) (*Status, error) {
 	}
 	for i, r := range replicas {
 		if r.Err == nil {
-			replicas[i].Lag = c.Progress(r.Index).Lag()
+			replicas[i].Lag = health.Progress{Own: r.Claim.GetLastExecuted(), Agreed: c.Executed()}.Lag()
 		}
 	}
 	s.Problems = findProblems(v, s, stillAdrift(ctx, *v, c))

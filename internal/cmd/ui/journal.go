@@ -103,6 +103,8 @@ func (j *journal) addChange(s *snapshot, index int, old, state string) {
 	}
 	problems := s.Problems()
 	switch i := slices.IndexFunc(problems, func(p health.Problem) bool { return p.Replica == index }); {
+	case state == health.Unreachable: // The diagnosis would cite peers that have not yet noticed a crash.
+		add(levelBad, fmt.Sprintf("Replica %d does not answer.", index))
 	case i >= 0 && state != health.Normal:
 		p := problemOf(problems[i])
 		add(p.Level, p.Text)
