@@ -5,7 +5,7 @@ BUF      := go tool -modfile=tools/go.mod buf
 FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
-.PHONY: help build release test long race lint generate breaking vuln fuzz sim mutations faults
+.PHONY: help build release test long race lint generate api breaking vuln fuzz sim mutations faults
 .PHONY: browser pictures platforms lifecycle wan examples etcd-diff etcd-faults etcd-compat compare ci run
 
 help: ## list these targets
@@ -33,6 +33,9 @@ lint: ## run gofmt, go vet, buf lint and golangci-lint
 generate: ## regenerate gen, docs/api and wire/descriptor from proto
 	$(BUF) generate
 	$(BUF) build --as-file-descriptor-set --exclude-imports -o wire/descriptor/pbft.binpb
+
+api: ## record the names that were exported since the last release in api/next.txt
+	go test -count=1 ./api -run Listed -update
 
 breaking: ## check that the protobuf API is compatible with that of the branch main
 	bash .ci/run breaking
