@@ -7,16 +7,40 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pbft-go/pbft/server/pbftd"
+	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // asExample is the environment variable that makes this test binary act as the program of ExampleMain.
 const asExample = "PBFT_TEST_AS_EXAMPLE"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asExample) != "" {
+	switch os.Getenv(asExample) {
+	case "1":
 		ExampleMain()
+	case "mistaken":
+		pbftd.Main(pbftd.Application{Name: "mistaken", New: func() statemachine.StateMachine { return mistaken{} }})
 	}
 	m.Run()
+}
+
+type mistaken struct{ statemachine.StateMachine }
+
+func (mistaken) Restored(statemachine.State) error { return nil }
+
+func TestAProgramWithAMistakenMethodCreatesNoCluster(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "cluster")
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "init", dir)
+	cmd.Env = append(os.Environ(), asExample+"=mistaken")
+	output, _ := cmd.CombinedOutput() // The exit code is -1 if the program could not be started.
+	const want = "pbftd_test.mistaken has a method Restored"
+	if code := cmd.ProcessState.ExitCode(); code != 2 || !strings.Contains(string(output), want) {
+		t.Errorf("want exit code 2 and %q, got %d and:\n%s", want, code, output)
+	}
+	if _, err := os.Stat(dir); err == nil {
+		t.Errorf("the program has created %s", dir)
+	}
 }
 
 func TestTheExampleIsACompleteProgram(t *testing.T) {

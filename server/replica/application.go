@@ -69,8 +69,12 @@ func CheckStateMachine(name string) error {
 	return err
 }
 
-// stateMachine returns a new instance of a built-in application.
-func stateMachine(name string) (statemachine.StateMachine, error) {
+// stateMachine returns the program's own application after checking its methods. If own is nil, it returns a new
+// instance of the built-in application with the given name.
+func stateMachine(own statemachine.StateMachine, name string) (statemachine.StateMachine, error) {
+	if own != nil {
+		return own, apps.CheckMethods(own)
+	}
 	app, err := apps.Builtin.Find(name)
 	if err != nil {
 		return nil, err

@@ -59,6 +59,11 @@ func Compare(o CompareOptions) (result *Comparison, err error) {
 	if len(o.Dirs) == 0 {
 		return nil, errors.New("there are no data directories to compare")
 	}
+	if o.New != nil {
+		if err := apps.CheckMethods(o.New()); err != nil {
+			return nil, err
+		}
+	}
 	c := &comparer{o: o}
 	defer func() {
 		for _, w := range c.witnesses {

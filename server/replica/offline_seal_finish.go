@@ -34,12 +34,10 @@ type finisher struct {
 // run executes the batches in the data directory's log, followed by null batches up to the next checkpoint, and saves
 // the result as a state of the next epoch.
 func (f *finisher) run(dir string) (err error) {
-	first, sm := f.old.Config, f.o.StateMachine
-	if sm == nil {
-		sm, err = stateMachine(first.StateMachine)
-		if err != nil {
-			return err
-		}
+	first := f.old.Config
+	sm, err := stateMachine(f.o.StateMachine, first.StateMachine)
+	if err != nil {
+		return err
 	}
 	if err := (rules.Versions{
 		Rules: f.o.Config.RulesVersion, App: f.o.Config.AppVersion,

@@ -259,12 +259,9 @@ func (r *Replica) build() error {
 	if err := r.listen(); err != nil {
 		return err
 	}
-	sm := r.o.StateMachine
-	if sm == nil {
-		sm, err = stateMachine(r.cfg.StateMachine)
-		if err != nil {
-			return err
-		}
+	sm, err := stateMachine(r.o.StateMachine, r.cfg.StateMachine)
+	if err != nil {
+		return err
 	}
 	_, r.hasReads = sm.(statemachine.Reader)
 	_, r.readsPast = sm.(statemachine.PastReader)

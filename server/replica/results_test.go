@@ -214,7 +214,7 @@ func (r *vectorRun) start(application string, options []string) string {
 		unsigned.ClientAuth = config.NoAuth
 		c.Settle = params(&unsigned).Settle
 	}
-	sm, err := stateMachine(application)
+	sm, err := stateMachine(nil, application)
 	if err == nil {
 		r.engine, err = execution.New(c, sm)
 	}

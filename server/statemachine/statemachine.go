@@ -6,7 +6,8 @@
 // that matters in the State that it is given, and depend on nothing else.
 //
 // Only [StateMachine] is required. An application may also implement [Reader], [PastReader], [Restorer] and
-// [Versioned].
+// [Versioned]. A replica refuses an application that has one of their methods with the wrong signature, or on a
+// pointer receiver although the application is passed as a value.
 //
 // Besides the methods of [State], an application can use these functions:
 //

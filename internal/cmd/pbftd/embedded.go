@@ -32,6 +32,9 @@ func checkApp(app apps.App) error {
 	case app.New == nil || app.New() == nil:
 		return errors.New("the application needs a function New that returns an instance of it")
 	}
+	if err := apps.CheckMethods(app.New()); err != nil {
+		return err
+	}
 	cfg, err := config.Parse("", localConfig(app))
 	if err != nil {
 		return fmt.Errorf("the application's Name or Settings are not valid: %w", err)

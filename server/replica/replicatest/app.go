@@ -41,6 +41,7 @@ func StartApp(t testing.TB, newApp func() statemachine.StateMachine, o Options) 
 	if o.Replicas < 0 {
 		t.Fatalf("Options.Replicas must not be negative, got %d", o.Replicas)
 	}
+	checkMethods(t, newApp)
 	settings := map[string]string{
 		"durability": config.Disk, rules.RulesVersionName: fmt.Sprint(rules.Latest),
 		"view_change_timeout": "2", // The test may stop the replica that is next in line to be the primary.
@@ -53,6 +54,13 @@ func StartApp(t testing.TB, newApp func() statemachine.StateMachine, o Options) 
 		return startSigned(c, n, extra)
 	}
 	return start(c, t.TempDir(), make([]string, n), extra)
+}
+
+func checkMethods(t testing.TB, newApp func() statemachine.StateMachine) {
+	t.Helper()
+	if err := apps.CheckMethods(newApp()); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // clientIDs is the number of client ids that Cluster.Client grants to a name.

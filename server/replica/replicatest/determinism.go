@@ -39,6 +39,7 @@ func Batch(client string, ops ...string) statemachine.Batch {
 // on the date. [Cluster.CheckDeterminism] and the compare command of pbftd also check what real replicas have done.
 func CheckDeterminism(t testing.TB, newApp func() statemachine.StateMachine, batches ...statemachine.Batch) []string {
 	t.Helper()
+	checkMethods(t, newApp)
 	store := execution.NewStore(crypto.ClusterID{})
 	checker := &determinism.Checker{New: newApp}
 	var previous statemachine.Batch
