@@ -70,6 +70,8 @@ func (c *Config) WithShared(settings []byte) (*Config, error) {
 }
 
 // Present is the former name of [Config.NumReplicas].
+//
+// Deprecated: Use NumReplicas.
 func (c *Config) Present() int { return c.NumReplicas() }
 
 // NumReplicas returns the number of replicas, not counting those that have been removed.

@@ -68,7 +68,9 @@ type RefusedError struct {
 	// Message explains what was wrong with the request.
 	Message string
 
-	// RetryAfter is always zero, because the client handles temporary refusals itself.
+	// RetryAfter is always zero.
+	//
+	// Deprecated: The client handles temporary refusals itself.
 	RetryAfter time.Duration
 }
 

@@ -40,8 +40,8 @@ func Fingerprint(c *config.Config) (string, error) {
 // nothing else. Anyone who manages to add a certificate to that file can pose as any replica.
 func CheckCertificates(c *config.Config, file []byte) error {
 	blocks := identity.Blocks(file)
-	if len(blocks) != 2*c.Present() {
-		return fmt.Errorf("it has %d certificates, but %d replicas need %d", len(blocks), c.Present(), 2*c.Present())
+	if n := c.NumReplicas(); len(blocks) != 2*n {
+		return fmt.Errorf("it has %d certificates, but %d replicas need %d", len(blocks), n, 2*n)
 	}
 	var checked []byte
 	for i, n := range c.Nodes {

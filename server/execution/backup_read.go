@@ -114,4 +114,6 @@ func (r *Reading) size(c message.Component) int {
 }
 
 // Read is the former name of OpenSnapshot.
+//
+// Deprecated: Use OpenSnapshot.
 func (e *Engine) Read(n uint64) *Reading { return e.OpenSnapshot(n) }

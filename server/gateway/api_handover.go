@@ -103,7 +103,7 @@ func (h *handoverService) admit(view uint64) error {
 
 // checkRate returns an error if it is too soon for administrators to ask for another handover. h.mu must be held.
 func (h *handoverService) checkRate(view uint64) error {
-	pause := time.Duration(h.s.config().Present()) * handoverPause
+	pause := time.Duration(h.s.config().NumReplicas()) * handoverPause
 	wait := pause - time.Since(h.lastAt)
 	if h.lastAt.IsZero() || view == h.lastView || wait <= 0 {
 		return nil

@@ -118,7 +118,7 @@ func New(o Options, b Backend) (*Server, error) {
 		o: o, log: log, index: o.Index, cluster: o.Config.ClusterID, auth: o.Auth,
 		hosts:     newHosts(o.Config, o.Config.AllowReplyHosts),
 		poster:    newPoster(o.Config.NetworkTimeout, log),
-		collector: newCollector(o.Config.ClusterID, len(o.Config.Nodes), o.Config.Present()),
+		collector: newCollector(o.Config.ClusterID, len(o.Config.Nodes), o.Config.NumReplicas()),
 		sessions:  &sessions{byKey: map[sessionKey][]subscriber{}, streams: map[*outbox]struct{}{}},
 		health:    health.NewServer(),
 		changed:   make(chan struct{}, 1),

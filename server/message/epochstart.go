@@ -96,6 +96,8 @@ func ReadEpochStart(r *crypto.Reader) (*EpochStart, error) {
 var ErrUnknownSigners = errors.New("the members that certified it are not those that this replica knows")
 
 // ErrStrangers is the former name of ErrUnknownSigners.
+//
+// Deprecated: Use ErrUnknownSigners.
 var ErrStrangers = ErrUnknownSigners
 
 // EpochStart verifies the proof that an epoch has begun, and returns the verifier for that epoch. If the error is

@@ -161,7 +161,7 @@ func (r *Replica) enterEpoch(m *message.EpochStart, before *epochConfig) error {
 		return r.transport.Load().SetEpoch(m)
 	}
 	r.log.Info("the configuration has changed",
-		"epoch", m.Number(), "replicas", now.cfg.Present(), "with_a_vote", len(now.members))
+		"epoch", m.Number(), "replicas", now.cfg.NumReplicas(), "with_a_vote", len(now.members))
 	next, err := r.newTransport(m)
 	if err != nil {
 		return err

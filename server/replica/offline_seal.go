@@ -244,7 +244,7 @@ func (r *Replica) firstState() (*message.Certificate, error) {
 			c.Votes = append(c.Votes, m)
 		}
 	}
-	if q := protocol.Quorum(r.cfg.Present()); len(c.Votes) < q {
+	if q := protocol.Quorum(r.cfg.NumReplicas()); len(c.Votes) < q {
 		return nil, fmt.Errorf("epoch %d needs the votes of %d replicas for its first state, but the configuration has %d: "+
 			"list the votes that the seal command printed under \"sealed\", and keep them there",
 			r.cfg.Epoch, q, len(c.Votes))

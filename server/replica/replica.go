@@ -79,6 +79,8 @@ type Options struct {
 	// ReplicasInProcess is the number of replicas in this process, which share its limit on open files. Zero means one.
 	ReplicasInProcess int
 	// Together is the former name of ReplicasInProcess, and is used if that is zero.
+	//
+	// Deprecated: Use ReplicasInProcess.
 	Together int
 	// KeyFile names the file with this replica's private key. It is required if Config lists keys.
 	KeyFile string
@@ -351,7 +353,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 	})
 	r.log.Info("replica started", "addr", r.Addr().String(), "peer_addr", r.o.PeerListener.Addr().String(),
-		"replicas", r.config().Present(), "cluster", r.cluster.String(),
+		"replicas", r.config().NumReplicas(), "cluster", r.cluster.String(),
 		"state_machine", r.cfg.StateMachine, "durability", r.cfg.Durability)
 	var err error
 	select {

@@ -16,8 +16,11 @@ import (
 // Departed describes a replica that was removed, or a key that a replica no longer has.
 type Departed struct {
 	Index int
-	Addr  string // Addr is the address of its peer port. It is unused: a departed replica asks for the proofs itself.
-	Key   crypto.PublicKey
+	// Addr is the address of its peer port.
+	//
+	// Deprecated: Addr is ignored, because a departed replica asks for the proofs itself.
+	Addr string
+	Key  crypto.PublicKey
 }
 
 // hasDeparted reports whether a key belongs to a departed replica, and returns that replica's index.

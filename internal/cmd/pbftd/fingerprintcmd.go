@@ -152,7 +152,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 	}
 	yours := map[bool]string{true: "  (yours)"}
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "%d replicas, of which %d may be faulty:\n", c.Present(), c.F())
+	fmt.Fprintf(&b, "%d replicas, of which %d may be faulty:\n", c.NumReplicas(), c.F())
 	for i, n := range c.Nodes {
 		if !n.Removed {
 			fmt.Fprintf(&b, "  %d  %s  %s, peer port %d%s\n", i, n.Key, n.Addr(), n.PeerPort, yours[i == own.replica])
@@ -203,7 +203,7 @@ func warningsOf(c *config.Config, own ownKeys) (warnings []string) {
 	if !c.Signed() {
 		return append(warnings, "clients need no keys in this cluster, so anybody can submit and read")
 	}
-	n, approvals := c.Present(), max(c.AdminQuorum, 1)
+	n, approvals := c.NumReplicas(), max(c.AdminQuorum, 1)
 	warn(len(c.Admins) != n, "there are %d administrators for %d replicas, so the organisations do not have one each",
 		len(c.Admins), n)
 	warn(approvals < protocol.Quorum(n), "admin_quorum is %d, so fewer administrators than a quorum of %d can "+

@@ -236,7 +236,7 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 	}
 	hosts := r.hosts
 	if hosts == nil {
-		hosts = slices.Repeat([]string{"localhost"}, next.Present())
+		hosts = slices.Repeat([]string{"localhost"}, next.NumReplicas())
 	}
 	nodes, err := nodesOf(hosts)
 	if err != nil {

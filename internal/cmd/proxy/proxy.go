@@ -169,11 +169,8 @@ func explain(err error) error {
 		return err
 	}
 	code := codes.InvalidArgument
-	switch {
-	case refused.Reason == "UNAUTHENTICATED":
+	if refused.Reason == "UNAUTHENTICATED" {
 		code = codes.Unauthenticated
-	case refused.RetryAfter > 0:
-		code = codes.Unavailable
 	}
 	return status.Error(code, "the cluster refuses this proxy's request: "+refused.Message)
 }

@@ -69,6 +69,8 @@ type Fingerprints struct {
 }
 
 // Prints is the former name of Fingerprints.
+//
+// Deprecated: Use Fingerprints.
 type Prints = Fingerprints
 
 // Empty reports whether the peer sent no fingerprints.

@@ -8,6 +8,8 @@ import (
 
 // Spread adds a one-way delay to the links between replicas, and between replicas and clients. The cluster must be
 // running inside testport.Simulate.
+//
+// Deprecated: Only this module's own tests can run a cluster in that way.
 func (c *Cluster) Spread(delay time.Duration) {
 	for _, n := range c.Config.Nodes {
 		testport.Shape(c.t, n.Addr(), testport.Link{Delay: delay})
@@ -17,6 +19,8 @@ func (c *Cluster) Spread(delay time.Duration) {
 
 // ClientTraffic returns the traffic that the public port of each replica in Config has carried, by index. The cluster
 // must be running inside testport.Simulate.
+//
+// Deprecated: Only this module's own tests can run a cluster in that way.
 func (c *Cluster) ClientTraffic() (all []testport.Traffic) {
 	for _, n := range c.Config.Nodes {
 		all = append(all, testport.TrafficOf(c.t, n.Addr()))
