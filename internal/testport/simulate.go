@@ -30,8 +30,15 @@ const hangAfter = 10 * time.Minute
 // by the whole process.
 func Simulate(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
+	SimulateAt(t, time.Time{}, f)
+}
+
+// SimulateAt is like Simulate, but first advances the fake clock, which begins in the year 2000, to the given time.
+func SimulateAt(t *testing.T, start time.Time, f func(t *testing.T)) {
+	t.Helper()
 	testhook.SetDialer(Dial)
 	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(start))
 		simulated.Store(t, true)
 		watchdog := time.AfterFunc(hangAfter, func() {
 			debug.SetTraceback("all")

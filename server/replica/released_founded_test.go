@@ -1,0 +1,259 @@
+package replica_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftbackup"
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/testhook"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// A foundedSample is an archive with a cluster that four organisations founded with the programs of 727abc05.
+// testdata/released/README.md describes each one.
+type foundedSample struct {
+	archive string
+	app     statemachine.StateMachine // app is nil for a built-in application.
+	resume  time.Time                 // resume is the time at which the tests start the cluster again.
+}
+
+// A foundedCluster is an unpacked foundedSample.
+type foundedCluster struct {
+	foundedSample
+	t      *testing.T
+	ctx    context.Context // ctx limits every wait.
+	dir    string
+	cfg    *config.Config // cfg is the configuration of the running cluster.
+	backup *pbftbackup.Info
+}
+
+// run unpacks the sample, verifies its backup, and calls f on the fake clock. The test must not be parallel, because
+// listen replaces the dialer of the whole process.
+func (s foundedSample) run(t *testing.T, f func(c *foundedCluster)) {
+	skipIfShort(t)
+	testport.SimulateAt(t, s.resume, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		dir := filepath.Dir(unpack(t, filepath.Join("testdata", "released", s.archive)))
+		c := &foundedCluster{foundedSample: s, t: t, ctx: ctx, dir: dir}
+		var err error
+		c.backup, err = pbftbackup.Verify(bytes.NewReader(c.read("backup.pbft")), c.load("pbft.yaml"), pbftbackup.Options{})
+		c.must(err)
+		f(c)
+	})
+}
+
+func (c *foundedCluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *foundedCluster) read(name string) []byte {
+	c.t.Helper()
+	text, err := os.ReadFile(filepath.Join(c.dir, name))
+	c.must(err)
+	return text
+}
+
+func (c *foundedCluster) load(name string) *config.Config {
+	c.t.Helper()
+	cfg, err := config.Load(filepath.Join(c.dir, name))
+	c.must(err)
+	cfg.DataDir = filepath.Join(c.dir, "data")
+	return cfg
+}
+
+// start starts the replicas on the release's data, with the file that they were founded with. It checks that each of
+// them arrives at the state that the release certified last, which is the one in the backup.
+func (c *foundedCluster) start() {
+	var keyFiles []string
+	for i := range 4 {
+		keyFiles = append(keyFiles, filepath.Join(c.dir, fmt.Sprintf("replica-%d.pem", i)))
+	}
+	c.serve(c.load("pbft.yaml"), keyFiles)
+	status, err := c.client("admin-0").WaitHealthy(c.ctx)
+	c.must(err)
+	for _, r := range status.Replicas {
+		if r.Claim.GetLastExecuted() < c.backup.N || r.Claim.GetLowWatermark() < c.backup.N {
+			c.t.Errorf("replica %d is behind the checkpoint at batch %d: %v", r.Index, c.backup.N, r.Claim)
+		}
+		for _, counter := range r.Claim.GetCounters() {
+			if name := counter.GetName(); (name == "diverged" || name == "states_installed") && counter.GetValue() > 0 {
+				c.t.Errorf("replica %d did not arrive at the certified state by itself: %v", r.Index, counter)
+			}
+		}
+	}
+}
+
+// restore starts a new cluster from the release's backup.
+func (c *foundedCluster) restore() {
+	old := c.load("current.yaml")
+	files, lines := replicatest.MakeKeys(c.t, len(old.Nodes))
+	next, keyFiles := *old, map[int]string{}
+	next.ClusterID, next.FormerIDs = crypto.ClusterID{1}, []crypto.ClusterID{old.ClusterID}
+	next.Epoch, next.DataDir, next.Nodes = 1, c.t.TempDir(), slices.Clone(old.Nodes)
+	for i := range next.Nodes {
+		next.Nodes[i].Key, keyFiles[i] = strings.TrimPrefix(lines[i], ", key: "), files[i]
+	}
+	done, err := replica.Restore(replica.RestoreOptions{
+		Backup: bytes.NewReader(c.read("backup.pbft")), From: old, Config: &next, KeyFiles: keyFiles,
+	})
+	c.must(err)
+	if len(done.Differences) > 0 {
+		c.t.Errorf("the backup's settings differ from the release's last file: %q", done.Differences)
+	}
+	for _, r := range done.Replicas {
+		next.Sealed = append(next.Sealed, r.Vote)
+	}
+	c.serve(&next, files)
+}
+
+// serve runs all replicas of a configuration until the test ends.
+func (c *foundedCluster) serve(cfg *config.Config, keyFiles []string) {
+	c.cfg = cfg
+	listeners := c.listen()
+	var running sync.WaitGroup
+	c.t.Cleanup(running.Wait)
+	logger := slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	for i, node := range cfg.Nodes {
+		r, err := replica.New(replica.Options{
+			Config: cfg, Index: i, KeyFile: keyFiles[i], StateMachine: c.app, Logger: logger.With("replica", i),
+			PublicListener: listeners[node.Addr()], PeerListener: listeners[node.PeerAddr()],
+		})
+		c.must(err)
+		running.Go(func() {
+			if err := r.Run(c.t.Context()); err != nil {
+				c.t.Errorf("replica %d: %v", i, err)
+			}
+		})
+	}
+}
+
+// listen returns an in-memory listener for each address in the configuration, and routes connections to them. The
+// addresses are part of the replicated state, so the test cannot choose others.
+func (c *foundedCluster) listen() map[string]net.Listener {
+	listeners := map[string]net.Listener{}
+	for _, node := range c.cfg.Nodes {
+		listeners[node.Addr()], listeners[node.PeerAddr()] = testport.Listen(c.t), testport.Listen(c.t)
+	}
+	testhook.SetDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+		if ln := listeners[addr]; ln != nil {
+			return testport.Dial(ctx, ln.Addr().String())
+		}
+		return nil, fmt.Errorf("%s is not an address of the sample", addr)
+	})
+	c.t.Cleanup(func() { testhook.SetDialer(testport.Dial) })
+	return listeners
+}
+
+func (c *foundedCluster) key(name string) ed25519.PrivateKey {
+	key, _, err := pbftclient.ReadKey(filepath.Join(c.dir, name+".pem"))
+	c.must(err)
+	return key
+}
+
+// client returns a client with the key alice, bob or admin-N.
+func (c *foundedCluster) client(name string) *pbftclient.Client {
+	o := pbftclient.FromConfig(c.cfg)
+	o.Key = c.key(name)
+	o.ClientID, _, _ = strings.Cut(name, "-")
+	client, err := pbftclient.New(o)
+	c.must(err)
+	c.t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+// enactProposal gives the open proposal its third approval, and returns the client to which it grants access.
+func (c *foundedCluster) enactProposal() *pbftclient.Client {
+	id, err := pbftclient.ParseProposalID(strings.TrimSpace(string(c.read("proposal.txt"))))
+	c.must(err)
+	admin := c.client("admin-3")
+	open, err := admin.ReviewProposals(c.ctx, false)
+	c.must(err)
+	if len(open) != 1 || open[0].ID != id || len(open[0].Approvals) != 2 || open[0].Needed != 3 {
+		c.t.Fatalf("the proposals are %+v, want only %v, with 2 of 3 approvals", open, id)
+	}
+	plan, err := admin.PlanApproval(c.ctx, id, false)
+	c.must(err)
+	effect, err := admin.Apply(c.ctx, plan)
+	if err != nil || effect.Message != "granted" {
+		c.t.Fatalf("the third approval had the effect %+v and the error %v, want a grant", effect, err)
+	}
+	return c.client("bob")
+}
+
+// A feedLine holds the fields of a line of "pbft dump --json" or "pbft dump --events".
+type feedLine struct {
+	Position, Client, Topic string
+	Time                    time.Time
+	Number                  uint64
+	Op                      []byte `json:"op_base64"`
+	Result                  []byte `json:"result_base64"`
+	Data                    []byte `json:"data_base64"`
+}
+
+// expectFeed checks that a feed begins with the lines that the release printed to the named file.
+func (c *foundedCluster) expectFeed(name string, next func() feedLine) {
+	c.t.Helper()
+	lines := slices.Collect(bytes.Lines(c.read(name)))
+	if len(lines) == 0 {
+		c.t.Fatalf("%s is empty", name)
+	}
+	for _, line := range lines {
+		var want feedLine
+		c.must(json.Unmarshal(line, &want))
+		if got := next(); fmt.Sprint(got) != fmt.Sprint(want) {
+			c.t.Fatalf("the feed has %+v where the release had %s", got, line)
+		}
+	}
+}
+
+// checkLog checks that followers get the operations and results that the release reported.
+func (c *foundedCluster) checkLog(client *pbftclient.Client) {
+	next, stop := iter.Pull2(client.FollowLog(c.ctx, pbftclient.Position{}))
+	defer stop()
+	c.expectFeed("log.json", func() feedLine {
+		e, err, _ := next()
+		c.must(err)
+		return feedLine{
+			Position: e.Position.String(), Time: e.Time.UTC(), Client: e.Client, Number: e.Number, Op: e.Op, Result: e.Result,
+		}
+	})
+}
+
+// checkReceipt verifies the release's receipt, and checks that the replicas can still sign the same statement.
+func (c *foundedCluster) checkReceipt() {
+	old, err := pbftclient.ParseReceipt(c.read("receipt.json"))
+	c.must(err)
+	_, err = pbftclient.VerifyReceipt(c.load("current.yaml"), old)
+	c.must(err)
+	session, err := c.client("alice").Session(old.GetClient())
+	c.must(err)
+	fresh, err := session.Receipt(c.ctx, old.GetNumber())
+	c.must(err)
+	if fresh.GetN() != old.GetN() || !bytes.Equal(fresh.GetOp(), old.GetOp()) ||
+		!bytes.Equal(fresh.GetResult(), old.GetResult()) {
+		c.t.Errorf("the replicas sign the receipt %v, but the release signed %v", fresh, old)
+	}
+}
