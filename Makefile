@@ -17,8 +17,8 @@ build: ## compile everything
 release: ## build reproducible programs and packages into dist; TARGETS=linux/amd64 selects platforms, VERSION=1.2.0 sets the version
 	go -C tools/release run . -root ../.. -targets "$(TARGETS)" -version "$(VERSION)"
 
-test: ## run all tests, with a sample of each exhaustive sweep
-	go test ./...
+test: ## run all tests, including the slow ones, with a sample of each exhaustive sweep
+	go test -run . ./...
 
 long: ## run all tests with the exhaustive sweeps in full, and then all cluster tests under the race detector
 	PBFT_LONG=1 go test -timeout 60m ./...

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/wire"
@@ -134,6 +135,7 @@ func TestAReplicaThatComesBackGetsWhatIsOutstanding(t *testing.T) {
 
 // The client has more sessions than a single message can open.
 func TestSessionsAreOpenBeforeTheyAreUsed(t *testing.T) {
+	longtest.Slow(t)
 	if testing.Short() {
 		t.Skip("thousands of sessions are slow under the race detector")
 	}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math/rand"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 // eachWay runs the test with every implementation that this build has.
@@ -43,6 +45,7 @@ func TestSumOfAbcIsThePublishedOne(t *testing.T) {
 }
 
 func TestEveryLengthHashesAsItDoesAlone(t *testing.T) {
+	longtest.Slow(t)
 	const most = 1100
 	a, b, prefixes := random(1, most), random(2, most), random(3, 200)
 	others := []int{0, 1, 20, 55, 84, 256, 300, 1000}

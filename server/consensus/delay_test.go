@@ -3,11 +3,14 @@ package consensus
 import (
 	"fmt"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 // The primary proposes a batch, and then the network is down for longer than clocks may differ. The primary did
 // nothing wrong, so it must keep its view.
 func TestSection3_3_Rule7_AnOutageCostsNoView(t *testing.T) {
+	longtest.Slow(t)
 	for _, seconds := range []int{4, 6, 60, 3600} {
 		t.Run(fmt.Sprint(seconds, " s"), func(t *testing.T) {
 			c := newCluster(t, 4, nil)

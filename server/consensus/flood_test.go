@@ -117,6 +117,7 @@ func floodMessages(next floodMaker, first, size int) (msgs []message.Message) {
 // answer. The rest may only look at the entries that they name, must cause neither answers nor signatures, and may
 // allocate only a small multiple of their own size.
 func TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers(t *testing.T) {
+	longtest.Slow(t)
 	size := longtest.Pick(share/16, share)
 	for _, n := range []int{4, 64} {
 		for name, next := range floods(n) { //maporder: the subtests are independent

@@ -76,6 +76,7 @@ func (n *node) lastTime() int64 {
 // TestSection5_5_RandomRestarts crashes replicas between any two batches of records, sometimes all at once, and
 // restarts them from their durable records.
 func TestSection5_5_RandomRestarts(t *testing.T) {
+	longtest.Slow(t)
 	seeds := longtest.Pick(12, 60) // 12 seeds combine each size with each depth.
 	for seed := range seeds {
 		n := []int{4, 1, 4, 7}[seed%4]

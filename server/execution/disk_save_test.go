@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -212,6 +213,7 @@ func TestAnEvictedClientIsGoneFromDisk(t *testing.T) {
 }
 
 func TestTheHistoryOnDiskIsTrimmed(t *testing.T) {
+	longtest.Slow(t)
 	const keep = 100_000
 	h, _ := quietHost(t, func(c *Config) { c.HistoryKeep, c.SaveBytes = keep, 2000 })
 	for i := range 400 {

@@ -34,6 +34,7 @@ func busy(r *ring, batches int) {
 // Under load, the checkpoint of the newest certificate is gone from all sources before a query for it arrives. A
 // single transfer must still be enough.
 func TestSection9_ACheckpointNeedNotLiveUntilItIsAskedFor(t *testing.T) {
+	longtest.Slow(t)
 	for _, delay := range []uint64{1, 5, 20} {
 		t.Run(fmt.Sprint(delay, " ticks"), func(t *testing.T) {
 			r := newRing(t, 20, 0, puts)

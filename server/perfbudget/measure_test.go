@@ -5,6 +5,8 @@ import (
 	"runtime/debug"
 	"strconv"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 // path is one stage of the work that every request causes.
@@ -60,6 +62,7 @@ func allocated() counts {
 func per(count uint64, times int) float64 { return float64(count) / float64(times) }
 
 func TestABatchAllocatesWithinItsBudget(t *testing.T) {
+	longtest.Slow(t)
 	for i := range budgets {
 		b := &budgets[i]
 		t.Run(b.path, func(t *testing.T) {

@@ -24,6 +24,7 @@ const (
 
 // TestALargeState measures how many bytes it takes to fetch a large state, and how long that holds up other work.
 func TestALargeState(t *testing.T) {
+	longtest.Slow(t)
 	if race {
 		t.Skip("the race detector allocates too, and takes a minute for a million keys")
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/replica"
@@ -312,6 +313,7 @@ func TestAPanicInAReadFailsOnlyThatRead(t *testing.T) {
 
 // TestSealContinuesAChangedClusterThatLostThreeDisks also raises a version, and replaces the program.
 func TestSealContinuesAChangedClusterThatLostThreeDisks(t *testing.T) {
+	longtest.Slow(t)
 	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))

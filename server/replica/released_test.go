@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -101,6 +102,7 @@ func TestDumpsAreThoseOfTheReleasesThatWroteTheData(t *testing.T) {
 // Check must name every damaged file of the state and of the history, even though a replica can continue without the
 // latter. After damage to the history, the remaining data can still be sealed.
 func TestCheckNamesEveryDamagedFile(t *testing.T) {
+	longtest.Slow(t)
 	skipIfShort(t)
 	t.Parallel()
 	dir := filepath.Join(standing(t), "0")

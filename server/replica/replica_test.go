@@ -16,6 +16,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testdisk"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica"
@@ -339,6 +340,7 @@ func TestReadinessCountsOnlyVoters(t *testing.T) {
 
 // A learner whose peers have discarded the batches that it lacks installs a certified state, and follows from there.
 func TestAReplicaBeyondTheLogFetchesTheState(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "ckpt_interval: 2\nstate_machine: kv\nhistory_bytes: 1 MiB\n")

@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
 // This test covers both the Go client, which compares the answers of several replicas, and plain HTTP callers.
 func TestReadsSeeEveryAnsweredWriteWithoutBeingOrdered(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "state_machine: kv\n")

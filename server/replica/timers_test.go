@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -42,6 +43,7 @@ func (reminders) Apply(b *statemachine.Batch, st statemachine.State, r *statemac
 
 // The first timer is in the state that is saved when an epoch ends. The second one is only in the recorded effects.
 func TestTimersFireOnceAfterANewEpochAndARestart(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartApp(t, func() statemachine.StateMachine { return reminders{} },

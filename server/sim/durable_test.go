@@ -15,6 +15,7 @@ var durableSeedsFlag = flag.Uint64("durable-seeds", 0,
 // TestDurableRunsAreDeterministic checks that the database's goroutines have no visible effect (I24): a seed
 // gives the same result whether it runs alone or in parallel with others.
 func TestDurableRunsAreDeterministic(t *testing.T) {
+	longtest.Slow(t)
 	edit := func(p *Plan) {
 		p.Durable, p.SaveBytes, p.HistoryKeep = true, 2<<10, 4<<10
 		for i := range p.N {
@@ -59,6 +60,7 @@ func TestDurableRunsAreDeterministic(t *testing.T) {
 
 // TestDamagedHistoryIsRefilled checks that replicas recover lost batch bodies, despite restarts and liars.
 func TestDamagedHistoryIsRefilled(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	refilled := 0
 	for seed := range uint64(8) {
@@ -91,6 +93,7 @@ func TestASaveOfFetchedPiecesLeavesTheStateOnDisk(t *testing.T) { judge(t, Run(2
 // their batch. Then power fails everywhere, and the slow replica comes back without its disk. It must not be
 // taken for a new replica.
 func TestAnIdleClusterRemembersWhoVoted(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	p := draw(1)
 	plain(p)

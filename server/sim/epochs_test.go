@@ -3,6 +3,7 @@ package sim
 import (
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -11,6 +12,7 @@ import (
 // starves a client, while the other keeps rejoining to start new epochs. Each epoch must begin with a
 // different primary.
 func TestNoFaultyPrimaryIsBackWithEveryEpoch(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	// The client calls only a correct replica, so its requests reach the liar only as relays.
 	deaf := &scripted{receive: func(_ *Liar, _ int, m message.Message) bool {

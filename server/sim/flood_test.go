@@ -11,6 +11,7 @@ import (
 // the cluster's capacity. The other clients need less than half of that capacity. During the flood, they must
 // get at least 80 % as many answers as without it.
 func TestL7AFloodLeavesTheOthersTheirShare(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	for _, urgent := range []bool{false, true} {
 		for seed := range longtest.Pick[uint64](1, 4) {

@@ -21,6 +21,7 @@ func (f *forgetful) Tick(l *Liar) {
 
 // TestALiarMayRestart checks that a behaviour can restart its replica, and is not limited to changing messages.
 func TestALiarMayRestart(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	for seed := range longtest.Pick[uint64](2, 6) {
 		p := draw(seed)

@@ -1,6 +1,10 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
+)
 
 // liesA lists the behaviours that lie about proposals, requests and votes.
 var liesA = []lieTest{
@@ -73,4 +77,7 @@ func leadingLiars(p *Plan, n int, name string) {
 
 // TestLiarsA runs each behaviour in liesA with f liars. They must violate no invariant, and have the expected
 // effects.
-func TestLiarsA(t *testing.T) { runLies(t, liesA, 4, leadingLiars) }
+func TestLiarsA(t *testing.T) {
+	longtest.Slow(t)
+	runLies(t, liesA, 4, leadingLiars)
+}

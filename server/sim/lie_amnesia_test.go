@@ -29,12 +29,16 @@ func forgettingLiars(p *Plan, n int, name string) {
 }
 
 // TestLiarsC runs each behaviour in liesC with f liars.
-func TestLiarsC(t *testing.T) { runLies(t, liesC, 12, forgettingLiars) }
+func TestLiarsC(t *testing.T) {
+	longtest.Slow(t)
+	runLies(t, liesC, 12, forgettingLiars)
+}
 
 // TestSection5_6_ReplicasThatLostDataRejoin makes a replica lose the end of its log, or restart from an old
 // copy of its disk. In most cases it must learn of the loss from its peers, and vote again only in a later
 // epoch.
 func TestSection5_6_ReplicasThatLostDataRejoin(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	for _, kind := range []FaultKind{LostTail, OldBackup} {
 		total, runs := Coverage{}, 0

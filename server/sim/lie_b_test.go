@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/protocol"
 )
 
@@ -83,4 +84,7 @@ func anyLiars(p *Plan, n int, name string) {
 }
 
 // TestLiarsB runs each behaviour in liesB with f liars.
-func TestLiarsB(t *testing.T) { runLies(t, liesB, *liarSeedsFlag, anyLiars) }
+func TestLiarsB(t *testing.T) {
+	longtest.Slow(t)
+	runLies(t, liesB, *liarSeedsFlag, anyLiars)
+}

@@ -46,6 +46,7 @@ func (c lossCase) meanLatency(t *testing.T, seed uint64) int64 {
 // must not wait longer than that. A margin allows for chance, since any change to the protocol alters which messages
 // are lost. The margin is smaller in the full sweep, which averages more runs.
 func TestLostMessagesAreRepairedQuickly(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	runs, marginPercent := longtest.Pick(1, 24), int64(longtest.Pick(15, 3))
 	for _, c := range []lossCase{

@@ -3,6 +3,8 @@ package sim
 import (
 	"fmt"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 // fillingWorld returns a world of n replicas, of which the first f have the filling behaviour and share the
@@ -33,6 +35,7 @@ func fillingWorld(n int, far bool, victims ...int) *world {
 // leave some of the others with no room for a fresh batch at any sequence number of the window. The first
 // correct primary must still be able to order requests.
 func TestFilledReplicasStopNoCorrectPrimary(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	for k := range 6 {
 		victims := []int{6, 5, 4, 3, 2}[:k]

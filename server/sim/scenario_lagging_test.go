@@ -11,6 +11,7 @@ import (
 // TestALaggingReplicaCatchesUpInOneTransfer disconnects a replica until it needs a state transfer, and
 // reconnects it under load. New checkpoints appear faster than a query crosses the network.
 func TestALaggingReplicaCatchesUpInOneTransfer(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	p := planLagging()
 	if !longtest.Enabled() { // The load need only last until the replicas are compared.
@@ -34,6 +35,7 @@ func TestALaggingReplicaCatchesUpInOneTransfer(t *testing.T) {
 // TestALaggingReplicaTakesNothingWrong corrupts a value in the first bucket that a lagging replica receives.
 // The replica must not install the wrong value.
 func TestALaggingReplicaTakesNothingWrong(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	p := planLagging()
 	p.Clients[0].Requests, p.End = 3500, 7_000_000

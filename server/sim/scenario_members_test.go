@@ -4,6 +4,7 @@ import (
 	"flag"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -106,6 +107,7 @@ func TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt(t *testing.T) {
 // TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain crashes a replica after it has written the
 // epoch that removes it to disk, but before it has entered that epoch.
 func TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	for seed := range uint64(20) { // Not every run gets as far as a removal.
 		p := draw(11248)

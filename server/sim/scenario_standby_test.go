@@ -3,6 +3,8 @@ package sim
 import (
 	"flag"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 var standbySeedsFlag = flag.Uint64("standby-seeds", 6,
@@ -25,6 +27,7 @@ func hastenFaults(p *Plan) {
 
 // TestStandbysUnderFaultsAndLiars speeds up random plans, because few of them are fast enough to use standbys.
 func TestStandbysUnderFaultsAndLiars(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	total := Coverage{}
 	for seed := range *standbySeedsFlag {
@@ -47,6 +50,7 @@ func TestStandbysUnderFaultsAndLiars(t *testing.T) {
 // TestAStandbyTakesOverFromAReplicaOfTheQuorum stops or slows a replica of the quorum. The cluster must keep
 // most of its throughput.
 func TestAStandbyTakesOverFromAReplicaOfTheQuorum(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	run := func(faults ...Fault) (answered, deferring int) {
 		p := draw(1)

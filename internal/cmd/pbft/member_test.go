@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
@@ -38,6 +39,7 @@ func (r *running) wants(t *testing.T, code int, text string, args ...string) {
 // TestMembersChangeWhileTheClusterRuns follows the tasks in docs/members.md: a limit changes, a replica joins, another
 // gets a new key, and a third leaves. The configuration file is never updated.
 func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli/clitest"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
@@ -73,6 +74,7 @@ func TestCommandsPrintOnlyDocumentedJSON(t *testing.T) {
 }
 
 func TestADryRunPredictsTheOutcomeAndChangesNothing(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "ckpt_interval: 8")

@@ -21,6 +21,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
@@ -166,6 +167,7 @@ const rounds, perRound = 5, 8 // rounds of killing, and requests per round
 // four, between acknowledged requests. All replicas must then have each request once,
 // in the same order.
 func TestKillingAllReplicasAtOnceLosesNothing(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	p := newProcesses(t, "ckpt_interval: 4\nview_change_timeout: 1\nsync_interval: 0.1\n")
 	rng := rand.New(rand.NewPCG(8, 8))

@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -118,6 +119,7 @@ func TestTwoRestoresDoNotShareADirectory(t *testing.T) {
 }
 
 func TestRestoreWarnsIfOnePartyGetsAClusterOfSeveral(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		file, from := backedUp(t, func(t testing.TB, n int, extra string) *replicatest.Cluster {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/cli/clitest"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -40,6 +41,7 @@ func TestFoundingACommandAtATimeWithJSON(t *testing.T) {
 }
 
 func TestDryRunsOfRestoreAndSealWriteNothing(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		file, from := backedUp(t, replicatest.Start)

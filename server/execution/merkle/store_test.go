@@ -223,6 +223,7 @@ func (m *moment) check(t *testing.T) {
 }
 
 func TestSnapshotsAreUnaffectedByLaterWrites(t *testing.T) {
+	longtest.Slow(t)
 	rnd := rand.New(rand.NewPCG(4, 4))
 	s := New(testCluster)
 	var moments []moment

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -29,6 +30,7 @@ func (tally) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine
 }
 
 func TestAnApplicationSurvivesRestartsAndUpgrades(t *testing.T) {
+	longtest.Slow(t)
 	for _, keys := range []bool{false, true} {
 		t.Run(fmt.Sprint("keys=", keys), func(t *testing.T) {
 			testport.Simulate(t, func(t *testing.T) {

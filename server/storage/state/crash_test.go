@@ -103,6 +103,7 @@ func roundOf(t *testing.T, d *DB) int {
 
 // The test simulates crashes at a sample of the file operations of a save and its commit.
 func TestASaveIsAtomicWhereverItCrashes(t *testing.T) {
+	longtest.Slow(t)
 	step := longtest.Pick(17, 5)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	mem := &disk{MemFS: vfs.NewCrashableMem()}
