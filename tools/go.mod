@@ -68,6 +68,7 @@ require (
 	github.com/moby/moby/client v0.6.2 // indirect
 	github.com/opencontainers/go-digest v1.0.0 // indirect
 	github.com/opencontainers/image-spec v1.1.1 // indirect
+	github.com/pbft-go/pbft/tools/internal/cluster v0.0.0
 	github.com/pbft-go/pbft/tools/internal/process v0.0.0
 	github.com/petermattis/goid v0.0.0-20260918085751-abfca077860b // indirect
 	github.com/quic-go/qpack v0.6.0 // indirect
@@ -112,3 +113,5 @@ require (
 )
 
 replace github.com/pbft-go/pbft/tools/internal/process => ./internal/process
+
+replace github.com/pbft-go/pbft/tools/internal/cluster => ./internal/cluster

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // wantError fails the test unless err contains text, or is nil if text is empty.
@@ -220,11 +222,13 @@ func TestADaemonMustNeitherEndNorRaiseAnAlarm(t *testing.T) {
 		r.abort = abort
 		cmd := exec.Command("sh", "-c", "cat >&2")
 		cmd.Stdin = strings.NewReader(output + "\n")
-		if _, err := r.startDaemon("host-1", cmd); err != nil {
+		p, err := cluster.StartProcess(cmd, filepath.Join(r.dir, "host-1.log"))
+		if err != nil {
 			t.Fatal(err)
 		}
+		r.watch("host-1", p)
 		<-ctx.Done()
-		wantError(t, context.Cause(ctx), "host-1 ended unexpectedly")
+		wantError(t, context.Cause(ctx), "host-1: sh -c cat >&2 ended unexpectedly")
 		wantError(t, r.checkLogs(), alarm)
 	}
 }

@@ -3,7 +3,7 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // slowStart is how long a slow command waits for its first answers. It exceeds the time
@@ -30,7 +30,7 @@ type commandError struct {
 }
 
 func (e *commandError) Error() string {
-	return fmt.Sprintf("%s: exit code %d: %s", e.line, e.code, process.Tail(e.stderr))
+	return fmt.Sprintf("%s: exit code %d: %s", e.line, e.code, cluster.Tail(e.stderr))
 }
 
 // These are the exit codes with which pbft may report a timeout.
@@ -50,27 +50,24 @@ func timedOut(err error) bool {
 
 // execute runs a command line in a directory, and returns its standard output.
 func (r *run) execute(ctx context.Context, dir string, line ...string) (string, error) {
-	var stdout, stderr bytes.Buffer
 	cmd := exec.Command(line[0], line[1:]...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &stdout, &stderr
+	cmd.Dir = dir
 	text := strings.ReplaceAll(strings.Join(line, " "), r.dir+"/", "")
-	p, err := process.Start(cmd)
+	p, err := cluster.StartProcess(cmd, "")
 	if err != nil {
 		return "", err
 	}
 	err = p.Wait(ctx, 2*r.patience) // The command's own timeouts expire first.
-	r.logf("%s: %v\n%.300s%s", text, cmd.ProcessState, &stdout, &stderr)
+	r.logf("%s: %v\n%.300s%s", text, cmd.ProcessState, &p.Stdout, &p.Stderr)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return "", &commandError{text, stderr.String(), exit.ExitCode()}
-	} else if err != nil {
-		return "", fmt.Errorf("%s: %w", text, err)
+		return "", &commandError{text, p.Stderr.String(), exit.ExitCode()}
 	}
-	return stdout.String(), checkLog(text, stderr.Bytes())
+	return p.Stdout.String(), cmp.Or(err, checkLog(text, p.Stderr.Bytes()))
 }
 
 // insist runs a command, and repeats it for as long as it times out. The command must be safe to repeat.
 func (r *run) insist(ctx context.Context, line ...string) (out string, err error) {
-	err = process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
+	err = cluster.Poll(ctx, pollInterval, r.patience, func() (string, error) {
 		out, err = r.execute(ctx, r.dir, line...)
 		if timedOut(err) {
 			r.timeouts.Add(1)
@@ -149,25 +146,31 @@ func (r *run) change(ctx context.Context, s *step, from, to *model, args ...stri
 		})
 		defer func() { <-resumed }()
 	}
-	line, err := r.decidingLine(ctx, from, r.facts(to), file, args...)
-	if err != nil {
-		return err
-	}
-	_, err = r.execute(ctx, r.dir, line...)
-	switch {
-	case timedOut(err):
-		return r.settleOutcome(ctx, to, r.facts(to), line, err)
-	case err == nil && write:
+	atOnce, err := r.decide(ctx, from, to, r.facts(to), file, args...)
+	if atOnce && write {
 		return r.checkFile(file, to, s.slow == tunneled, s.movedSinceFile()...)
 	}
 	return err
+}
+
+// decide runs the command that makes a change, after which the facts in want hold. It reports whether the command
+// succeeded at the first attempt.
+func (r *run) decide(ctx context.Context, from, to *model, want facts, file string, args ...string) (bool, error) {
+	line, err := r.decidingLine(ctx, from, want, file, args...)
+	if err != nil {
+		return false, err
+	}
+	if _, err = r.execute(ctx, r.dir, line...); timedOut(err) {
+		return false, r.settleOutcome(ctx, to, want, line, err)
+	}
+	return err == nil, err
 }
 
 // settleOutcome repeats a command that has timed out, until a replica reports the wanted facts. The first attempt may
 // still be executed, in which case a later one is rightly refused. A refusal therefore ends the retries, and is an
 // error only if the change never shows up.
 func (r *run) settleOutcome(ctx context.Context, m *model, want facts, line []string, last error) error {
-	return process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
+	return cluster.Poll(ctx, pollInterval, r.patience, func() (string, error) {
 		for _, i := range r.running(m) {
 			if o, err := r.observe(ctx, m, i); err == nil && differences(o.facts(), want) == "" {
 				return "", nil
@@ -188,16 +191,16 @@ func (r *run) settleOutcome(ctx context.Context, m *model, want facts, line []st
 // at tunnels, and the new file must still do so. For the replicas in moved, it may keep or drop the tunnel, because the
 // original file does not say whether that address was entered before or after the move.
 func (r *run) checkFile(path string, m *model, tunnels bool, moved ...int) error {
-	f, err := readConfig(path)
+	f, err := cluster.ReadConfig(path)
 	if err != nil {
 		return err
 	}
-	for i, node := range f.nodes() {
+	for i, node := range f.Nodes() {
 		if slices.Contains(moved, i) && node["port"] == tunnelPort {
 			node["host"] = r.address(m.members[i].host)
 		}
 	}
-	if tunnels && f.replacePort(tunnelPort, publicPort) == 0 {
+	if tunnels && replacePort(f, tunnelPort, cluster.Port) == 0 {
 		return fmt.Errorf("%s has lost the addresses of its tunnels", path)
 	}
 	if diff := fileDifferences(f, r.facts(m)); diff != "" {

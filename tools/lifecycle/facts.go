@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // facts describes a cluster in a common form, so that the model, a replica's answers and a configuration file can be
@@ -78,7 +80,7 @@ func (n *names) facts(m *model) facts {
 		want[name] = strconv.Itoa(value)
 	}
 	for _, i := range m.indexes() {
-		want.addReplica(i, n.address(m.members[i].host), publicPort, peerPort, n.keys[m.members[i].key])
+		want.addReplica(i, n.address(m.members[i].host), cluster.Port, cluster.PeerPort, n.keys[m.members[i].key])
 	}
 	want.addAdmins(n.adminKeys(m))
 	for name, g := range m.grants {
@@ -122,10 +124,10 @@ func (o *observation) facts() facts {
 }
 
 // fileDifferences compares a configuration file with the facts that such a file can hold.
-func fileDifferences(f configFile, want facts) string {
+func fileDifferences(f cluster.Config, want facts) string {
 	want = maps.Clone(want)
 	maps.DeleteFunc(want, func(name, _ string) bool { return strings.HasPrefix(name, "grant ") })
-	got := facts{"replicas": strconv.Itoa(len(f.nodes())), "rules_version": "0", "app_version": "0"}
+	got := facts{"replicas": strconv.Itoa(len(f.Nodes())), "rules_version": "0", "app_version": "0"}
 	for name, value := range want {
 		if written, ok := f[name]; ok {
 			got[name] = inBytes(fmt.Sprint(written))
@@ -133,12 +135,13 @@ func fileDifferences(f configFile, want facts) string {
 			got[name] = value
 		}
 	}
-	for i, node := range f.nodes() {
+	for i, node := range f.Nodes() {
 		if host, ok := node["host"].(string); ok {
-			got.addReplica(i, host, node["port"], cmp.Or(node["peer_port"], any(peerPort)), fmt.Sprint(node["key"]))
+			peerPort := cmp.Or(node["peer_port"], any(cluster.PeerPort))
+			got.addReplica(i, host, node["port"], peerPort, fmt.Sprint(node["key"]))
 		}
 	}
-	got.addAdmins(f.admins())
+	got.addAdmins(cluster.ListOf[string](f["admins"]))
 	return differences(got, want)
 }
 

@@ -7,80 +7,34 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"sync/atomic"
 	"syscall"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
-// Every host has its own loopback address, and all hosts use the same ports. The ports lie below the kernel's range for
-// outgoing connections, so that such a connection cannot take a port while its replica is down.
-const (
-	publicPort = 12000
-	peerPort   = publicPort + 100
-	tunnelPort = publicPort + 50
-	leasePort  = publicPort - 1
+// maxHost is the highest number of a host, which is also the last byte of its address.
+const maxHost = 254
 
-	maxHost = 254
-)
-
-// leaseSubnet reserves the addresses 127.A.B.* for one run, so that no other run on the machine uses them. The lease is
-// a listening socket, so it never outlives the process.
-func leaseSubnet() (subnet string, lease io.Closer, err error) {
-	for range 100 {
-		subnet = fmt.Sprintf("127.%d.%d", 64+rand.IntN(128), rand.IntN(256))
-		lease, err = net.Listen("tcp", fmt.Sprintf("%s.1:%d", subnet, leasePort))
-		if err == nil {
-			return subnet, lease, nil
-		}
-	}
-	return "", nil, fmt.Errorf("cannot reserve loopback addresses: %w", err)
-}
-
-// A daemon is a process that fails the run if it exits while mayEnd is not set.
-type daemon struct {
-	*process.Process
-	mayEnd atomic.Bool
-}
-
-// startDaemon starts cmd, and appends its standard error to the log file with the given name.
-func (r *run) startDaemon(name string, cmd *exec.Cmd) (*daemon, error) {
+// watch fails the run if a process ends unexpectedly, and has checkLogs read the log with the given name.
+func (r *run) watch(name string, p *cluster.Process) {
 	path := filepath.Join(r.dir, name+".log")
-	log, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = log.Close() }() // The process has its own copy of the descriptor.
-	fmt.Fprintf(log, "=== step %d: %s\n", r.stepNumber, cmd)
-	cmd.Stderr = log
-	p, err := process.Start(cmd)
-	if err != nil {
-		return nil, err
-	}
-	d := &daemon{Process: p}
-	r.daemons = append(r.daemons, d)
 	if _, known := r.logs[path]; !known {
 		r.logs[path] = 0
 	}
 	go func() {
-		<-d.Done
-		if !d.mayEnd.Load() {
-			text, _ := os.ReadFile(path)
-			r.abort(fmt.Errorf("%s ended unexpectedly (%v): %s", name, d.Cmd.ProcessState, process.Tail(string(text))))
+		<-p.Done
+		if !p.MayEnd.Load() {
+			r.abort(fmt.Errorf("%s: %w", name, p.Check()))
 		}
 	}()
-	return d, nil
 }
 
-// checkLogs checks what the daemons have logged since the last call.
+// checkLogs checks what the watched processes have logged since the last call.
 func (r *run) checkLogs() error {
 	for path, checked := range r.logs {
 		text, err := os.ReadFile(path)
@@ -98,11 +52,22 @@ func (r *run) checkLogs() error {
 func hostName(host int) string { return fmt.Sprint("host-", host) }
 func keyName(i int) string     { return fmt.Sprintf("replica-%d.pem", i) }
 
-func (r *run) endpoint(host int) string { return fmt.Sprintf("%s:%d", r.address(host), publicPort) }
+func (r *run) endpoint(host int) string { return fmt.Sprintf("%s:%d", r.address(host), cluster.Port) }
 
 // onHost returns a path in the directory of a host.
 func (r *run) onHost(host int, path ...string) string {
 	return filepath.Join(r.dir, hostName(host), filepath.Join(path...))
+}
+
+// file returns the path of the file that describes the cluster after step n.
+func (r *run) file(n int) string { return filepath.Join(r.dir, "files", fmt.Sprintf("%d.yaml", n)) }
+
+func copyFile(from, to string) error {
+	text, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(to, text, 0o600)
 }
 
 // disk returns the data directory of replica i.
@@ -125,11 +90,12 @@ func (r *run) start(m *model, indexes ...int) error {
 		}
 		cmd := exec.Command(r.program(m, "pbftd"), "-i", strconv.Itoa(i))
 		cmd.Dir = r.onHost(host)
-		d, err := r.startDaemon(hostName(host), cmd)
+		p, err := r.cluster.Spawn(host, hostName(host), cmd)
 		if err != nil {
 			return err
 		}
-		r.replicas[host] = d
+		r.watch(hostName(host), p)
+		r.replicas[host] = p
 	}
 	return nil
 }
@@ -158,20 +124,20 @@ func (r *run) stop(ctx context.Context, m *model, kill bool, indexes ...int) err
 
 // expectEnd allows replica i to exit without failing the run.
 func (r *run) expectEnd(m *model, i int) {
-	if d := r.replicas[m.members[i].host]; d != nil {
-		d.mayEnd.Store(true)
+	if p := r.replicas[m.members[i].host]; p != nil {
+		p.MayEnd.Store(true)
 	}
 }
 
 // awaitEnd waits until replica i has exited. If clean is true, its exit code must be 0.
 func (r *run) awaitEnd(ctx context.Context, m *model, i int, clean bool) error {
 	host := m.members[i].host
-	d := r.replicas[host]
-	if d == nil {
+	p := r.replicas[host]
+	if p == nil {
 		return nil
 	}
 	delete(r.replicas, host)
-	err := d.Wait(ctx, r.patience)
+	err := p.Wait(ctx, r.patience)
 	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && (clean || !exited) {
 		return fmt.Errorf("replica %d on host-%d should stop: %w", i, host, err)
 	}
@@ -180,7 +146,7 @@ func (r *run) awaitEnd(ctx context.Context, m *model, i int, clean bool) error {
 
 // signalAll sends a signal to all running replicas.
 func (r *run) signalAll(s syscall.Signal) {
-	for _, d := range r.replicas {
-		_ = d.Signal(s) // startDaemon reports an unexpected exit.
+	for _, p := range r.replicas {
+		_ = p.Signal(s) // watch reports an unexpected exit.
 	}
 }

@@ -6,17 +6,14 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // A request is one operation of the load.
 type request struct {
-	Client string `json:"client"`
-	Number uint64 `json:"number,omitempty"` // Number is 0 if the client library picks it.
-	Op     string `json:"op"`
-	Read   bool   `json:"read,omitempty"`
-
-	least  int // least is the lowest position that the log may give to the request.
-	result string
+	cluster.Operation
+	least int // least is the lowest position that the log may give to the request.
 }
 
 // A ledger generates the requests of the load and checks their results. Each client has at most one request in flight.
@@ -45,7 +42,8 @@ func (l *ledger) begin(client string) *request {
 	defer l.mu.Unlock()
 	l.sent++
 	n := len(l.answered[client])
-	q := &request{Client: client, Number: uint64(n + 1), least: l.next, Op: fmt.Sprintf("cas %s %d %d", client, n, n+1)}
+	q := &request{least: l.next}
+	q.Client, q.Number, q.Op = client, uint64(n+1), fmt.Sprintf("cas %s %d %d", client, n, n+1)
 	if n == 0 {
 		q.Op = fmt.Sprintf("put %s 1", client)
 	}
@@ -56,7 +54,7 @@ func (l *ledger) begin(client string) *request {
 func (l *ledger) finish(q *request, result string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	q.result, l.answered[q.Client] = result, append(l.answered[q.Client], q)
+	q.Result, l.answered[q.Client] = result, append(l.answered[q.Client], q)
 	if l.machine == "kv" {
 		if result != "OK" {
 			return fmt.Errorf("%q returned %q: an answered request was lost, or this one was executed twice", q.Op, result)
@@ -101,9 +99,9 @@ func (l *ledger) sample(client string, n int) (some []*request) {
 
 // checkRepeat checks the result of sending an answered request again.
 func checkRepeat(q *request, result string) error {
-	if result != q.result {
+	if result != q.Result {
 		return fmt.Errorf("an answer changed: request %d of %s, %q, returned %q at first and %q now",
-			q.Number, q.Client, q.Op, q.result, result)
+			q.Number, q.Client, q.Op, q.Result, result)
 	}
 	return nil
 }

@@ -3,14 +3,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"os/exec"
 	"strings"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // thinkTime is the pause between two requests of the Go client.
@@ -23,53 +22,29 @@ const (
 	plainSession    = libraryClient + "/plain"
 )
 
-// A loader is the process that runs the long-lived Go client. Its source is in the loader directory.
-type loader struct {
-	*daemon
-	requests *json.Encoder
-	replies  *json.Decoder
-}
-
 // startLoader starts the Go client with the given configuration file, replacing any previous one. The load must be
 // paused.
-func (r *run) startLoader(ctx context.Context, m *model, file int) error {
+func (r *run) startLoader(ctx context.Context, m *model, file int) (err error) {
 	if r.loader != nil {
-		r.loader.mayEnd.Store(true)
 		r.loader.Kill()
 	}
-	cmd := exec.Command(r.program(m, "loader"), r.file(file), r.keyFiles[m.grants[libraryClient].key])
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		return err
+	r.loader, err = r.cluster.StartLoader(r.program(m, "loader"), r.file(file), r.keyFiles[m.grants[libraryClient].key])
+	if err == nil {
+		r.watch("loader", r.loader.Process)
+		context.AfterFunc(ctx, r.loader.Kill)
 	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	d, err := r.startDaemon("loader", cmd)
-	if err != nil {
-		return err
-	}
-	context.AfterFunc(ctx, d.Kill)
-	r.loader = &loader{d, json.NewEncoder(in), json.NewDecoder(out)}
-	return nil
+	return err
 }
 
 // ask sends a request through the Go client. The client never gives up, so the caller needs a watchdog. Aborting the
 // run kills the process, which makes this call return.
-func (l *loader) ask(q *request) (string, error) {
-	var reply struct{ Result, Error string }
-	err := l.requests.Encode(q)
-	if err == nil {
-		err = l.replies.Decode(&reply)
+func (r *run) ask(q cluster.Operation) (string, error) {
+	op, err := r.loader.Do(q)
+	if err == nil && (!op.Known || op.Gone) {
+		reason := cmp.Or(op.Error, "the result is no longer kept")
+		err = fmt.Errorf("the Go client failed request %d of %s, %q: %s", q.Number, q.Client, q.Op, reason)
 	}
-	if err != nil {
-		return "", fmt.Errorf("the Go client has ended (see loader.log): %w", err)
-	}
-	if reply.Error != "" {
-		return "", fmt.Errorf("the Go client failed request %d of %s, %q: %s", q.Number, q.Client, q.Op, reply.Error)
-	}
-	return reply.Result, nil
+	return op.Result, err
 }
 
 // order sends the next request of a session of the Go client, and checks its result.
@@ -78,7 +53,7 @@ func (r *run) order(session string) error {
 	if session == plainSession {
 		q.Number = 0
 	}
-	result, err := r.loader.ask(q)
+	result, err := r.ask(q.Operation)
 	if err != nil {
 		return err
 	}
@@ -90,7 +65,7 @@ func (r *run) read(client string) error {
 	if r.ledger.machine != "kv" {
 		return nil
 	}
-	result, err := r.loader.ask(&request{Client: plainSession, Op: "get " + client, Read: true})
+	result, err := r.ask(cluster.Operation{Client: plainSession, Op: "get " + client, Read: true})
 	if err != nil {
 		return err
 	}
@@ -99,7 +74,7 @@ func (r *run) read(client string) error {
 
 // generateLoad sends requests through the Go client whenever it can take the token from r.turn, until ctx ends.
 func (r *run) generateLoad(ctx context.Context) {
-	for n := 0; process.Sleep(ctx, thinkTime) == nil; n++ {
+	for n := 0; cluster.Sleep(ctx, thinkTime) == nil; n++ {
 		select {
 		case <-r.turn:
 		case <-ctx.Done():
@@ -191,7 +166,7 @@ func (r *run) checkRequests(ctx context.Context, s *step) error {
 		func() { r.abort(fmt.Errorf("the Go client got no answer within %v", r.patience)) })
 	defer watchdog.Stop()
 	for _, q := range r.ledger.sample(numberedSession, 8) {
-		result, err := r.loader.ask(q)
+		result, err := r.ask(q.Operation)
 		if err == nil {
 			err = checkRepeat(q, result)
 		}

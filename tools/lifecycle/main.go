@@ -23,15 +23,18 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"os/signal"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // maxSteps limits a plan to the hosts that fit into one subnet. A single step may move every replica to a new host.
 const maxSteps = (maxHost - minReplicas) / maxReplicas
+
+// defaultRelease is the commit from which upgrades start, unless -release names another.
+const defaultRelease = "d59798c"
 
 type options struct {
 	seeds, first    uint64
@@ -39,10 +42,11 @@ type options struct {
 	duration        time.Duration
 	patience        time.Duration
 	bin, old        string
+	release         string
 	released        bool
 	keep, planOnly  bool
 
-	newPrograms, oldPrograms programs
+	newPrograms, oldPrograms cluster.Programs
 }
 
 func parseFlags() (*options, error) {
@@ -54,8 +58,9 @@ func parseFlags() (*options, error) {
 	flag.IntVar(&o.parallel, "parallel", 4, "`number` of seeds that run at the same time")
 	flag.DurationVar(&o.patience, "patience", 2*time.Minute, "fail a seed if any wait exceeds this `duration`")
 	flag.StringVar(&o.bin, "bin", "", "`directory` with pbftd and pbft (default: build them)")
-	flag.StringVar(&o.old, "old", "",
-		"`directory` with pbftd and pbft of commit "+release+" (default: build them from the history)")
+	flag.StringVar(&o.old, "old", "", "`directory` with pbftd and pbft of the old release (default: build them)")
+	flag.StringVar(&o.release, "release", defaultRelease,
+		"`commit` of the old release, from which its Go client is built, and its programs unless -old names them")
 	flag.BoolVar(&o.released, "released", false,
 		"test the programs of -old throughout, without the commands that they lack")
 	flag.BoolVar(&o.keep, "keep", false, "also keep the directories of seeds that pass")
@@ -78,25 +83,11 @@ func parseFlags() (*options, error) {
 
 func main() {
 	o, err := parseFlags()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "lifecycle:", err)
-		os.Exit(2)
-	}
-	if o.planOnly {
+	if err == nil && o.planOnly {
 		printPlans(o)
 		return
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err = runAll(ctx, o)
-	interrupted := ctx.Err() != nil
-	stop()
-	switch {
-	case interrupted:
-		os.Exit(130)
-	case err != nil:
-		fmt.Fprintln(os.Stderr, "lifecycle:", err)
-		os.Exit(1)
-	}
+	cluster.Main("lifecycle", err, o.runAll)
 }
 
 func printPlans(o *options) {
@@ -106,13 +97,32 @@ func printPlans(o *options) {
 	}
 }
 
-func runAll(ctx context.Context, o *options) error {
-	temp, err := os.MkdirTemp("", "lifecycle-programs-")
-	if err != nil {
-		return err
+// program returns the path of a program in the version that a model runs.
+func (o *options) program(m *model, name string) string {
+	if m.released || o.released {
+		return o.oldPrograms[name]
 	}
-	defer func() { _ = os.RemoveAll(temp) }()
-	if err := o.prepare(ctx, temp); err != nil {
+	return o.newPrograms[name]
+}
+
+// prepare finds or builds the programs that the seeds need.
+func (o *options) prepare(ctx context.Context, scratch string) (err error) {
+	names := []string{"pbftd", "pbft", "loader"}
+	if !o.released {
+		o.newPrograms, err = cluster.Source{Prebuilt: o.bin}.Programs(ctx, scratch, names...)
+	}
+	needsOld := o.released
+	for n := range min(o.seeds, uint64(themes)) {
+		needsOld = needsOld || theme(o.first+n)%themes == upgrading
+	}
+	if err == nil && needsOld {
+		o.oldPrograms, err = cluster.Source{Prebuilt: o.old, Commit: o.release}.Programs(ctx, scratch, names...)
+	}
+	return err
+}
+
+func (o *options) runAll(ctx context.Context, scratch string) error {
+	if err := o.prepare(ctx, scratch); err != nil {
 		return err
 	}
 	total, begin := newTally(), time.Now()

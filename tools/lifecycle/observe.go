@@ -4,16 +4,11 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
-	"encoding/base64"
-	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"slices"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 const (
@@ -24,14 +19,8 @@ const (
 // An observation holds the answers of one replica. The test asks replicas directly, over
 // HTTPS, so that it sees each of them and does not rely on the client that it tests.
 type observation struct {
-	index  int
-	status struct {
-		Status          string
-		Reason          string `json:"status_reason"`
-		Epoch           int
-		LastExecuted    int `json:"last_executed"`
-		MaxRulesVersion int `json:"max_rules_version"`
-	}
+	index         int
+	status        cluster.Status
 	configuration struct {
 		Present epoch
 		Next    *epoch
@@ -54,55 +43,12 @@ type epoch struct {
 	AdminQuorum  int `json:"admin_quorum"`
 }
 
-// A caller is a client's key together with the key that it expects a replica to have.
-type caller struct{ key, replicaKey int }
-
-// httpClient returns a client that authenticates with c.key, and accepts only a server that presents c.replicaKey.
-func (r *run) httpClient(c caller) (*http.Client, error) {
-	if client := r.callers[c]; client != nil {
-		return client, nil
-	}
-	own, err := tls.LoadX509KeyPair(r.keyFiles[c.key], r.keyFiles[c.key])
-	if err != nil {
-		return nil, err
-	}
-	want := r.keys[c.replicaKey]
-	r.callers[c] = &http.Client{Timeout: queryTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{
-		Certificates:       []tls.Certificate{own},
-		InsecureSkipVerify: true, // There is no certificate authority; VerifyConnection pins the key instead.
-		VerifyConnection: func(s tls.ConnectionState) error {
-			if got := base64.StdEncoding.EncodeToString(s.PeerCertificates[0].RawSubjectPublicKeyInfo); got != want {
-				return fmt.Errorf("the server presents the key %s, want %s", got, want)
-			}
-			return nil
-		},
-	}}}
-	return r.callers[c], nil
-}
-
 // get sends a GET request to a replica, authenticated with the given key, and decodes the response into answer.
 func (r *run) get(ctx context.Context, replica member, key int, path string, answer any) error {
-	client, err := r.httpClient(caller{key, replica.key})
-	if err != nil {
-		return err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+r.endpoint(replica.host)+path, nil)
-	if err != nil {
-		return err
-	}
-	resp, err := client.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	switch {
-	case err != nil:
-		return err
-	case resp.StatusCode != http.StatusOK:
-		return fmt.Errorf("%s: %s: %s", path, resp.Status, body)
-	}
-	return json.Unmarshal(body, answer)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	from := cluster.Caller{Endpoint: r.endpoint(replica.host), ReplicaKey: r.keys[replica.key], KeyFile: r.keyFiles[key]}
+	return r.cluster.Call(ctx, from, path, nil, answer)
 }
 
 // observe queries replica i of a model. It asks for the status first, so the other answers are at least as recent.
@@ -124,7 +70,7 @@ func (r *run) observe(ctx context.Context, m *model, i int) (*observation, error
 // await polls the running replicas of a model until they all answer and the function missing returns "".
 func (r *run) await(ctx context.Context, m *model,
 	missing func([]*observation) string) (all []*observation, err error) {
-	err = process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
+	err = cluster.Poll(ctx, pollInterval, r.patience, func() (string, error) {
 		if err := r.checkLogs(); err != nil {
 			return "", err
 		}
@@ -147,13 +93,13 @@ func (r *run) await(ctx context.Context, m *model,
 func unsettled(all []*observation, f, executed int) string {
 	ahead := 0
 	for _, o := range all {
-		present, changing := &o.configuration.Present, o.status.Status == "REPLICA_STATUS_CHANGING"
+		present, changing := &o.configuration.Present, o.status.State == cluster.Changing
 		if changing {
 			ahead++
 		}
 		switch {
-		case changing && ahead > f, !changing && o.status.Status != "REPLICA_STATUS_NORMAL":
-			return fmt.Sprintf("replica %d has the status %s: %s", o.index, o.status.Status, o.status.Reason)
+		case changing && ahead > f, !changing && o.status.State != cluster.Normal:
+			return fmt.Sprintf("replica %d has the status %s: %s", o.index, o.status.State, o.status.Reason)
 		case o.configuration.Next != nil:
 			return fmt.Sprintf("replica %d has not begun epoch %d", o.index, o.configuration.Next.Epoch)
 		case o.status.Epoch != present.Epoch || present.Epoch != all[0].status.Epoch:

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // This file holds the operations that create a cluster or stop all of its replicas.
@@ -28,12 +30,15 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 	if err := r.distribute(ctx, m, made); err != nil {
 		return err
 	}
-	f, err := readConfig(filepath.Join(made, "pbft.yaml"))
+	f, err := cluster.ReadConfig(filepath.Join(made, "pbft.yaml"))
 	if err != nil {
 		return err
 	}
 	for name, value := range m.settings {
 		f[name] = value
+	}
+	if !m.raised {
+		delete(f, "rules_version") // The plan raises it from 0 later, whichever rules the old release begins with.
 	}
 	if m.partners != nil {
 		if err := r.makePartners(ctx, m); err != nil {
@@ -43,7 +48,7 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 	}
 	// Short timeouts make the run faster. A slow machine only sees more retries and view changes.
 	f["state_machine"], f["view_change_timeout"], f["client_retry"], f["sync_interval"] = m.machine, 1, 0.5, 0.25
-	if err := f.write(r.file(0)); err != nil {
+	if err := f.Write(r.file(0)); err != nil {
 		return err
 	}
 	if err := r.start(m, m.indexes()...); err != nil {
@@ -104,18 +109,18 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 	if err := r.stop(ctx, s.before, s.kill, s.before.indexes()...); err != nil {
 		return err
 	}
-	f, err := readConfig(r.file(s.number - 1))
+	f, err := cluster.ReadConfig(r.file(s.number - 1))
 	if err != nil {
 		return err
 	}
 	for _, i := range s.after.indexes() {
 		host := s.after.members[i].host
-		f.nodes()[i]["host"] = r.address(host)
+		f.Nodes()[i]["host"] = r.address(host)
 		if err := os.Rename(r.onHost(s.before.members[i].host), r.onHost(host)); err != nil {
 			return err
 		}
 	}
-	if err := f.write(r.file(s.number)); err != nil {
+	if err := f.Write(r.file(s.number)); err != nil {
 		return err
 	}
 	if err := r.start(s.after, s.after.indexes()...); err != nil {
@@ -131,15 +136,7 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 		args := []string{
 			"member", "replace", strconv.Itoa(i), r.endpoint(s.after.members[i].host), r.keys[s.after.members[i].key],
 		}
-		line, err := r.decidingLine(ctx, s.after, r.facts(recorded), r.file(s.number), args...)
-		if err != nil {
-			return err
-		}
-		_, err = r.execute(ctx, r.dir, line...)
-		if timedOut(err) {
-			err = r.settleOutcome(ctx, s.after, r.facts(recorded), line, err)
-		}
-		if err != nil {
+		if _, err := r.decide(ctx, s.after, s.after, r.facts(recorded), r.file(s.number), args...); err != nil {
 			return err
 		}
 	}
@@ -193,7 +190,7 @@ func (r *run) restoreByHost(ctx context.Context, s *step) error {
 	if err != nil {
 		return err
 	}
-	f, err := readConfig(r.file(s.number - 1))
+	f, err := cluster.ReadConfig(r.file(s.number - 1))
 	if err != nil {
 		return err
 	}
@@ -202,24 +199,25 @@ func (r *run) restoreByHost(ctx context.Context, s *step) error {
 		if err := r.replicaKey(ctx, s.after, i, keyName(i)); err != nil {
 			return err
 		}
-		nodes = append(nodes, map[string]any{"host": r.address(replica.host), "port": publicPort, "key": r.keys[replica.key]})
+		host, key := r.address(replica.host), r.keys[replica.key]
+		nodes = append(nodes, map[string]any{"host": host, "port": cluster.Port, "key": key})
 	}
 	var id [32]byte
 	_, _ = rand.Read(id[:]) // never fails
-	f["former_ids"] = append([]any{f["cluster_id"]}, listOf[any](f["former_ids"])...)
+	f["former_ids"] = append([]any{f["cluster_id"]}, cluster.ListOf[any](f["former_ids"])...)
 	f["cluster_id"], f["nodes"], f["epoch"] = hex.EncodeToString(id[:]), nodes, 1
 	return r.beginEpoch(ctx, s, f, func(int) []string { return []string{"restore", backup, "--from", r.file(s.file)} })
 }
 
 // beginEpoch has every host run a command that creates its data directory for the new file and prints a vote. It then
 // adds the votes to the file, and starts the replicas.
-func (r *run) beginEpoch(ctx context.Context, s *step, f configFile, command func(i int) []string) error {
+func (r *run) beginEpoch(ctx context.Context, s *step, f cluster.Config, command func(i int) []string) error {
 	delete(f, "sealed")
 	f["data_dir"] = s.after.dataDir
 	var votes []string
 	for _, i := range s.after.indexes() {
 		host := s.after.members[i].host
-		if err := f.write(r.onHost(host, "new.yaml")); err != nil {
+		if err := f.Write(r.onHost(host, "new.yaml")); err != nil {
 			return err
 		}
 		out, err := r.pbftd(ctx, s.after, host, append(command(i), "-i", strconv.Itoa(i), "-c", "new.yaml")...)
@@ -229,7 +227,7 @@ func (r *run) beginEpoch(ctx context.Context, s *step, f configFile, command fun
 		votes = append(votes, strings.TrimPrefix(strings.TrimSpace(out), "- "))
 	}
 	f["sealed"] = votes
-	if err := f.write(r.file(s.number)); err != nil {
+	if err := f.Write(r.file(s.number)); err != nil {
 		return err
 	}
 	return r.start(s.after, s.after.indexes()...)
@@ -273,7 +271,7 @@ func (r *run) sealWith(ctx context.Context, s *step, command func(i int) []strin
 	if err := r.stop(ctx, s.before, s.kill, s.before.indexes()...); err != nil {
 		return err
 	}
-	f, err := readConfig(r.file(s.number - 1))
+	f, err := cluster.ReadConfig(r.file(s.number - 1))
 	if err != nil {
 		return err
 	}

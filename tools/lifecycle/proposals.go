@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // This file holds the operations and checks for a cluster whose changes need the approval of several administrators.
@@ -106,7 +106,7 @@ func (r *run) checkProposals(ctx context.Context, s *step) error {
 	if len(r.proposals) == 0 {
 		return nil
 	}
-	return process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
+	return cluster.Poll(ctx, pollInterval, r.patience, func() (string, error) {
 		return r.missingProposals(ctx, s.after, r.proposals...), nil
 	})
 }

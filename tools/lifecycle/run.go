@@ -7,13 +7,14 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // A run carries out the plan of one seed in its own directory. A single goroutine drives it. The load and the
@@ -21,20 +22,19 @@ import (
 type run struct {
 	*options
 	names
-	dir   string
-	log   *log.Logger
-	abort context.CancelCauseFunc // abort fails the run from any goroutine.
+	dir     string
+	cluster *cluster.Cluster
+	log     *log.Logger
+	abort   context.CancelCauseFunc // abort fails the run from any goroutine.
 
 	stepNumber int
-	keyFiles   map[int]string  // keyFiles holds the files of the clients' keys.
-	replicas   map[int]*daemon // replicas holds the running replicas by host.
-	daemons    []*daemon       // daemons holds everything that was ever started.
-	logs       map[string]int  // logs holds the number of bytes that have been checked, by path.
-	callers    map[caller]*http.Client
-	proposals  []proposal // proposals holds what every replica must list.
+	keyFiles   map[int]string           // keyFiles holds the files of the clients' keys.
+	replicas   map[int]*cluster.Process // replicas holds the running replicas by host.
+	logs       map[string]int           // logs holds the number of bytes that have been checked, by path.
+	proposals  []proposal               // proposals holds what every replica must list.
 
 	ledger     *ledger
-	loader     *loader
+	loader     *cluster.Loader
 	turn       chan struct{} // turn holds a token while nobody uses the loader.
 	loadPaused bool          // loadPaused is true while the driving goroutine has the token.
 	background sync.WaitGroup
@@ -44,7 +44,7 @@ type run struct {
 func newRun(o *options, dir string, first *model) *run {
 	return &run{
 		options: o, dir: dir, names: names{keys: map[int]string{}},
-		keyFiles: map[int]string{}, replicas: map[int]*daemon{}, logs: map[string]int{}, callers: map[caller]*http.Client{},
+		keyFiles: map[int]string{}, replicas: map[int]*cluster.Process{}, logs: map[string]int{},
 		ledger: newLedger(first.machine), turn: make(chan struct{}, 1), loadPaused: true,
 	}
 }
@@ -64,15 +64,15 @@ func (r *run) carryOut(ctx context.Context, first *model, steps []*step) error {
 	}
 	defer func() { _ = logFile.Close() }()
 	r.log = log.New(logFile, "", log.Ltime|log.Lmicroseconds)
-	subnet, lease, err := leaseSubnet()
-	if err != nil {
+	if r.cluster, err = cluster.New(ctx, cluster.Options{Dir: r.dir}); err != nil {
 		return err
 	}
-	defer lease.Close()
-	r.subnet = subnet
+	defer r.cluster.Close()
+	r.subnet = r.cluster.Subnet
 
 	ctx, r.abort = context.WithCancelCause(ctx)
-	defer r.shutDown()
+	defer r.background.Wait()
+	defer r.abort(nil)
 	err = r.initialize(ctx, first)
 	if err == nil {
 		err = r.startLoader(ctx, first, 0)
@@ -82,19 +82,6 @@ func (r *run) carryOut(ctx context.Context, first *model, steps []*step) error {
 		err = r.step(ctx, steps[i])
 	}
 	return cmp.Or(context.Cause(ctx), err, r.checkLogs())
-}
-
-// shutDown ends everything that the run has started.
-func (r *run) shutDown() {
-	r.abort(nil)
-	for _, d := range r.daemons {
-		d.mayEnd.Store(true)
-		d.Kill()
-	}
-	r.background.Wait()
-	for _, client := range r.callers {
-		client.CloseIdleConnections()
-	}
 }
 
 func (r *run) step(ctx context.Context, s *step) error {
@@ -144,7 +131,7 @@ func (r *run) operate(ctx context.Context, s *step) error {
 		return s.kind.run(r, ctx, s)
 	}
 	if s.load == asleep {
-		_ = r.loader.Signal(syscall.SIGSTOP) // startDaemon reports an unexpected exit.
+		_ = r.loader.Signal(syscall.SIGSTOP) // watch reports an unexpected exit.
 		defer func() { _ = r.loader.Signal(syscall.SIGCONT) }()
 	}
 	wait := r.startSubmit(ctx, s.before, s.file, commandClient)

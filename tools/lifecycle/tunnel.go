@@ -9,14 +9,16 @@ import (
 	"net"
 	"sync"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
+const tunnelPort = cluster.Port + 50
+
 // replacePort changes the public port from old to port wherever it occurs, and returns the number of replicas changed.
-func (f configFile) replacePort(old, port int) (n int) {
-	for _, node := range f.nodes() {
+func replacePort(f cluster.Config, old, port int) (n int) {
+	for _, node := range f.Nodes() {
 		if node["port"] == old {
-			node["port"], node["peer_port"] = port, peerPort
+			node["port"], node["peer_port"] = port, cluster.PeerPort
 			n++
 		}
 	}
@@ -26,12 +28,12 @@ func (f configFile) replacePort(old, port int) (n int) {
 // openTunnels opens a tunnel to each replica in a configuration file, and rewrites the file to point at the tunnels.
 // They forward nothing until slowStart has passed.
 func openTunnels(ctx context.Context, path string) (closeAll func(), err error) {
-	f, err := readConfig(path)
+	f, err := cluster.ReadConfig(path)
 	if err != nil {
 		return nil, err
 	}
-	f.replacePort(publicPort, tunnelPort)
-	if err := f.write(path); err != nil {
+	replacePort(f, cluster.Port, tunnelPort)
+	if err := f.Write(path); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -46,10 +48,10 @@ func openTunnels(ctx context.Context, path string) (closeAll func(), err error) 
 	}
 	open := make(chan struct{})
 	wg.Go(func() {
-		_ = process.Sleep(ctx, slowStart)
+		_ = cluster.Sleep(ctx, slowStart)
 		close(open)
 	})
-	for _, node := range f.nodes() {
+	for _, node := range f.Nodes() {
 		host, ok := node["host"].(string)
 		if !ok {
 			continue // The replica was removed.
@@ -64,7 +66,7 @@ func openTunnels(ctx context.Context, path string) (closeAll func(), err error) 
 			for c, err := l.Accept(); err == nil; c, err = l.Accept() {
 				wg.Go(func() {
 					<-open
-					forward(ctx, c, fmt.Sprintf("%s:%d", host, publicPort))
+					forward(ctx, c, fmt.Sprintf("%s:%d", host, cluster.Port))
 				})
 			}
 		})

@@ -1,0 +1,95 @@
+//go:build linux
+
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// Programs maps the names of programs to their paths.
+type Programs map[string]string
+
+// recipes holds the directory that each program is built in, followed by the arguments for "go build".
+var recipes = map[string][]string{
+	"pbft":      {".", "./cmd/pbft"},
+	"pbftd":     {".", "./cmd/pbftd"},
+	"liar":      {".", "-tags", "liar", "./cmd/pbftd"},
+	"loader":    {"."}, // Its source is always the current one, whichever client library it is built with.
+	"etcd":      {"tools/etcd", "go.etcd.io/etcd/server/v3"},
+	"etcdctl":   {"tools/etcd", "go.etcd.io/etcd/etcdctl/v3"},
+	"etcd-liar": {"tools/etcd", "-tags", "liar", "./internal/liar"},
+}
+
+// formerNames holds the other names that prebuilt programs may have.
+var formerNames = map[string]string{"pbft": "client", "pbftd": "server", "liar": "liar-server"}
+
+// A Source says where programs come from.
+type Source struct {
+	// Prebuilt, if it is not empty, is a directory with programs. Only the loader may be missing from it.
+	Prebuilt string
+	// Commit, if it is not empty, is built from the history in place of the working tree.
+	Commit string
+}
+
+// Programs finds the named programs, or builds them in the directory scratch.
+func (s Source) Programs(ctx context.Context, scratch string, names ...string) (Programs, error) {
+	found := Programs{}
+	for _, name := range names {
+		path, err := s.prebuilt(name)
+		if s.Prebuilt == "" || err != nil && name == "loader" {
+			path = filepath.Join(scratch, "bin"+s.Commit, name)
+			err = s.build(ctx, scratch, name, path)
+		}
+		if err != nil {
+			return nil, err
+		}
+		found[name] = path
+	}
+	return found, nil
+}
+
+func (s Source) prebuilt(name string) (string, error) {
+	for _, file := range []string{name, cmp.Or(formerNames[name], name)} {
+		if info, err := os.Stat(filepath.Join(s.Prebuilt, file)); err == nil && !info.IsDir() {
+			return filepath.Abs(filepath.Join(s.Prebuilt, file))
+		}
+	}
+	return "", fmt.Errorf("the directory %s lacks the program %s", s.Prebuilt, name)
+}
+
+func (s Source) build(ctx context.Context, scratch, name, path string) error {
+	root, err := repository()
+	if err != nil {
+		return err
+	}
+	dir, args := recipes[name][0], recipes[name][1:]
+	if name == "loader" {
+		args = []string{filepath.Join(root, "tools/internal/cluster/loader/main.go")}
+	}
+	if s.Commit != "" {
+		tree := filepath.Join(scratch, s.Commit)
+		const extract = `[ -d "$3" ] || { git -C "$1" archive -o "$3.tar" "$2"; mkdir "$3"; tar -xf "$3.tar" -C "$3"; }`
+		if err := System(ctx, "sh", "-ec", extract, "sh", root, s.Commit, tree); err != nil {
+			return fmt.Errorf("%w\nfetch the whole history, or supply the programs of %s", err, s.Commit)
+		}
+		root = tree
+	}
+	build := []string{"-C", filepath.Join(root, dir), "build", "-buildvcs=false", "-ldflags=-s -w", "-o", path}
+	return System(ctx, "go", slices.Concat(build, args)...)
+}
+
+// repository returns the root of the repository that contains the working directory.
+func repository() (string, error) {
+	for dir, err := os.Getwd(); err == nil && dir != "/"; dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "tools/internal/cluster")); err == nil {
+			return dir, nil
+		}
+	}
+	return "", errors.New("cannot build the programs outside the repository; change to it, or supply prebuilt ones")
+}

@@ -1,0 +1,178 @@
+//go:build linux
+
+package cluster
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A Caller makes HTTP requests to one replica.
+type Caller struct {
+	From       int    // From is the host that the requests come from.
+	Endpoint   string // Endpoint is the address of the replica's public port.
+	ReplicaKey string // ReplicaKey is the only key that the replica may present. If it is empty, TLS is not used.
+	KeyFile    string // KeyFile holds the key with which the caller authenticates.
+}
+
+// An HTTPError is an answer with a status other than 200.
+type HTTPError struct {
+	Code int
+	text string
+}
+
+func (e *HTTPError) Error() string { return e.text }
+
+// callLimit turns a call that hangs into a failure.
+const callLimit = 20 * time.Second
+
+// Call sends a GET request, or a POST request if body is not nil. It decodes the JSON in the response into answer, or
+// stores the whole response if answer is a *string.
+func (c *Cluster) Call(ctx context.Context, from Caller, path string, body []byte, answer any) error {
+	method, scheme := http.MethodGet, "https://"
+	if body != nil {
+		method = http.MethodPost
+	}
+	if from.ReplicaKey == "" {
+		scheme = "http://"
+	}
+	request, err := http.NewRequestWithContext(ctx, method, scheme+from.Endpoint+path, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	client, _ := c.callers.LoadOrStore(from, c.httpClient(from))
+	response, err := client.(*http.Client).Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	switch whole, wanted := answer.(*string); {
+	case err != nil:
+		return err
+	case response.StatusCode != http.StatusOK:
+		return &HTTPError{response.StatusCode, fmt.Sprintf("%s: %s: %s", request.URL, response.Status, Tail(string(text)))}
+	case wanted:
+		*whole = string(text)
+		return nil
+	}
+	return json.Unmarshal(text, answer)
+}
+
+func (c *Cluster) httpClient(from Caller) *http.Client {
+	dial := func(ctx context.Context, network, address string) (conn net.Conn, err error) {
+		err = c.on(from.From, func() error {
+			conn, err = (&net.Dialer{Timeout: callLimit}).DialContext(ctx, network, address)
+			return err
+		})
+		return conn, err
+	}
+	pinned := &tls.Config{
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			own, err := tls.LoadX509KeyPair(from.KeyFile, from.KeyFile)
+			return &own, err
+		},
+		InsecureSkipVerify: true, // There is no certificate authority; VerifyConnection pins the key instead.
+		VerifyConnection: func(s tls.ConnectionState) error {
+			if got := base64.StdEncoding.EncodeToString(s.PeerCertificates[0].RawSubjectPublicKeyInfo); got != from.ReplicaKey {
+				return fmt.Errorf("the server presents the key %s, want %s", got, from.ReplicaKey)
+			}
+			return nil
+		},
+	}
+	return &http.Client{
+		Timeout: callLimit, Transport: &http.Transport{DialContext: dial, TLSClientConfig: pinned, MaxIdleConnsPerHost: 16},
+	}
+}
+
+// Caller returns the administrator's caller of replica i, as the configuration file describes that replica now. It
+// calls from the replica's own host, so emulated links do not affect it.
+func (c *Cluster) Caller(i int) (Caller, error) {
+	f, err := ReadConfig(c.Path("pbft.yaml"))
+	if err != nil {
+		return Caller{}, err
+	}
+	key, _ := f.Nodes()[i]["key"].(string)
+	return Caller{i, fmt.Sprintf("%v:%d", f.Nodes()[i]["host"], Port), key, c.Path("admin.pem")}, nil
+}
+
+// Get fetches a path from replica i; see Call.
+func (c *Cluster) Get(ctx context.Context, i int, path string, answer any) error {
+	from, err := c.Caller(i)
+	if err != nil {
+		return err
+	}
+	return c.Call(ctx, from, path, nil, answer)
+}
+
+// Metric returns the value of a replica's metric that has no labels.
+func (c *Cluster) Metric(ctx context.Context, i int, name string) (float64, error) {
+	var page string
+	err := c.Get(ctx, i, "/metrics", &page)
+	for line := range strings.Lines(page) {
+		if value, ok := strings.CutPrefix(line, name+" "); ok {
+			return strconv.ParseFloat(strings.TrimSpace(value), 64)
+		}
+	}
+	return 0, cmp.Or(err, fmt.Errorf("replica %d has no metric %s", i, name))
+}
+
+// These are values of Status.State.
+const (
+	Normal   = "REPLICA_STATUS_NORMAL"
+	Changing = "REPLICA_STATUS_CHANGING"
+)
+
+// Status is the part of the answer to GET /v1/status that the tools use.
+type Status struct {
+	State                string `json:"status"`
+	Reason               string `json:"status_reason"`
+	Epoch, View, Primary int
+	LastExecuted         int    `json:"last_executed"`
+	Requests             uint64 `json:"executed_requests"`
+	MaxRulesVersion      int    `json:"max_rules_version"`
+	Peers                []struct{ Connected bool }
+}
+
+// AwaitReady waits until every replica takes part in ordering, is connected to all its peers, and says that it is
+// ready.
+func (c *Cluster) AwaitReady(ctx context.Context) error {
+	return c.Await(ctx, func() error {
+		for i, p := range c.Procs {
+			var s Status
+			err := cmp.Or(c.Get(ctx, i, "/v1/status", &s), c.Get(ctx, i, "/readyz", new(string)))
+			peers := len(slices.DeleteFunc(s.Peers, func(p struct{ Connected bool }) bool { return !p.Connected }))
+			if err != nil || s.State != Normal || peers < len(c.Procs)-1 {
+				return fmt.Errorf("replica %d is %s with %d peers (%v): %s", i, s.State, peers, err, Tail(p.Log()))
+			}
+		}
+		return nil
+	})
+}
+
+// Await calls ready until it returns nil, for at most c.StartLimit. It gives up at once if one of c.Procs has ended.
+func (c *Cluster) Await(ctx context.Context, ready func() error) error {
+	return Poll(ctx, 100*time.Millisecond, c.StartLimit, func() (string, error) {
+		for _, p := range c.Procs {
+			if err := p.Check(); err != nil {
+				return "", err
+			}
+		}
+		if err := ready(); err != nil {
+			return err.Error(), nil
+		}
+		return "", nil
+	})
+}
