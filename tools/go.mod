@@ -12,7 +12,6 @@ tool (
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	go.yaml.in/yaml/v3 v3.0.5
 	golang.org/x/sys v0.51.0
 	golang.org/x/vulndb v0.0.0-20261105234957-e22db6528018
 )
@@ -69,7 +68,6 @@ require (
 	github.com/opencontainers/go-digest v1.0.0 // indirect
 	github.com/opencontainers/image-spec v1.1.1 // indirect
 	github.com/pbft-go/pbft/tools/internal/cluster v0.0.0
-	github.com/pbft-go/pbft/tools/internal/process v0.0.0
 	github.com/petermattis/goid v0.0.0-20260918085751-abfca077860b // indirect
 	github.com/quic-go/qpack v0.6.0 // indirect
 	github.com/quic-go/quic-go v0.64.0 // indirect
@@ -95,6 +93,7 @@ require (
 	go.opentelemetry.io/otel/trace v1.47.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	go.uber.org/zap v1.28.0 // indirect
+	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	golang.org/x/crypto v0.61.0 // indirect
 	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f // indirect
 	golang.org/x/mod v0.44.0 // indirect
@@ -111,7 +110,5 @@ require (
 	mvdan.cc/xurls/v2 v2.6.0 // indirect
 	pluginrpc.com/pluginrpc v0.6.0 // indirect
 )
-
-replace github.com/pbft-go/pbft/tools/internal/process => ./internal/process
 
 replace github.com/pbft-go/pbft/tools/internal/cluster => ./internal/cluster

@@ -6,61 +6,78 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
+	"os"
 	"strings"
+
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 const members = 3 // Three nodes tolerate one crash.
 
 // etcd is a cluster of etcd nodes.
 type etcd struct {
-	cluster
-	tls         bool
-	certificate string // certificate names the file for TLS, and is empty without TLS.
-	endpoints   []string
+	target
+	endpoints []string
 }
 
-// startAll starts the nodes. Each is a copy of this program that runs the subcommand "node".
-func (c *etcd) startAll(ctx context.Context) error {
-	ports, err := freePorts(3 * members)
-	if err != nil {
-		return err
-	}
-	scheme := "http://"
-	if c.tls {
-		scheme, c.certificate = "https://", filepath.Join(c.dir, "etcd.pem")
-		if err := writeCertificate(c.certificate); err != nil {
-			return err
+// quota is etcd's storage limit, in bytes. etcd keeps old values too, so with the default of 2 GB it would soon refuse
+// puts.
+const quota = 64 << 30
+
+// etcdFlags leaves everything at its default, except for the addresses and the quota. HTTP has a port of its own: if it
+// shares a TLS port with gRPC, etcd serves gRPC through net/http, which halves its speed.
+const etcdFlags = `--name n%d --initial-cluster n0=%s,n1=%s,n2=%s --quota-backend-bytes %d --listen-client-http-urls %s
+	--listen-client-urls %[7]s --advertise-client-urls %[7]s --listen-peer-urls %[8]s --initial-advertise-peer-urls %[8]s`
+
+const etcdTLSFlags = ` --cert-file etcd.pem --key-file etcd.pem.key --trusted-ca-file etcd.pem --client-cert-auth
+	--peer-cert-file etcd.pem --peer-key-file etcd.pem.key --peer-trusted-ca-file etcd.pem --peer-client-cert-auth`
+
+// startEtcd starts the nodes, all on one host.
+func startEtcd(ctx context.Context, c *cluster.Cluster) (system, error) {
+	e, scheme, flags := &etcd{}, "http", etcdFlags
+	if !c.NoKeys {
+		scheme, flags, e.Certificate = "https", etcdFlags+etcdTLSFlags, c.Path("etcd.pem")
+		if err := writeCertificate(e.Certificate, c.Address(0)); err != nil {
+			return nil, err
 		}
 	}
-	var all []member
-	var names []string
+	const client, http, peer = cluster.Port, cluster.Port + members, cluster.PeerPort // These are the ports of node 0.
+	url := func(port int) string { return fmt.Sprintf("%s://%s:%d", scheme, c.Address(0), port) }
 	for i := range members {
-		m := member{
-			Name: fmt.Sprint("n", i), Certificate: c.certificate,
-			Client: scheme + address(ports[3*i]), HTTP: scheme + address(ports[3*i+1]), Peer: scheme + address(ports[3*i+2]),
-		}
-		all, names, c.endpoints = append(all, m), append(names, m.Name+"="+m.Peer), append(c.endpoints, m.Client)
-	}
-	for _, m := range all {
-		m.Cluster = strings.Join(names, ",")
-		cmd, err := subcommand("node", m)
-		if err != nil {
-			return err
-		}
-		if err := c.start(cmd); err != nil {
-			return err
+		e.endpoints = append(e.endpoints, url(client+i))
+		line := fmt.Sprintf(flags, i, url(peer), url(peer+1), url(peer+2), int64(quota),
+			url(http+i), url(client+i), url(peer+i))
+		if err := e.start(c, fmt.Sprint("n", i), c.Command("etcd", strings.Fields(line)...)); err != nil {
+			return nil, err
 		}
 	}
-	return c.waitUntilReady(ctx, func(ctx context.Context) error {
-		_, err := c.leader(ctx)
+	return e, c.Await(ctx, func() (err error) {
+		e.Endpoint, err = e.leader(ctx)
 		return err
 	})
 }
 
+// keySuffix is appended to the name of a certificate file to get the name of its key file.
+const keySuffix = ".key"
+
+// writeCertificate writes a self-signed certificate to file, and a new Ed25519 key next to it. All of etcd's nodes and
+// clients present this certificate and trust no other. The handshakes cost the same as if each had its own certificate.
+func writeCertificate(file, host string) error {
+	key, err := identity.MakeKey(file + keySuffix)
+	if err != nil {
+		return err
+	}
+	own, err := identity.Certificate(key, host)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, identity.PEM(own.Certificate[0]), 0o600)
+}
+
 // leader returns the leader's endpoint. It fails unless every node knows of a leader.
 func (c *etcd) leader(ctx context.Context) (endpoint string, err error) {
-	client, err := connect(c.certificate, c.endpoints...)
+	client, err := connect(c.Certificate, c.endpoints...)
 	if err != nil {
 		return "", err
 	}
@@ -84,24 +101,10 @@ func (c *etcd) leader(ctx context.Context) (endpoint string, err error) {
 	return endpoint, nil
 }
 
-// target returns the leader. All clients talk to it, which spares the followers the work of forwarding requests.
-func (c *etcd) target(ctx context.Context) (*target, error) {
-	leader, err := c.leader(ctx)
-	return &target{Endpoint: leader, Certificate: c.certificate, Processes: c.pids()}, err
-}
-
-func (c *etcd) fill(ctx context.Context) error {
-	t, err := c.target(ctx)
-	if err != nil {
-		return err
-	}
-	return t.fill(ctx)
-}
-
-func (c *etcd) measure(ctx context.Context, l *load) (*figures, error) {
-	t, err := c.target(ctx)
-	if err != nil {
+// measure sends the load to the current leader, which spares the followers the work of forwarding requests.
+func (c *etcd) measure(ctx context.Context, l *load) (f *figures, err error) {
+	if c.Endpoint, err = c.leader(ctx); err != nil {
 		return nil, err
 	}
-	return t.measure(ctx, l)
+	return c.target.measure(ctx, l)
 }

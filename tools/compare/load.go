@@ -14,9 +14,12 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // etcdLoad is a load together with the system that it is sent to.
@@ -90,6 +93,18 @@ func (l *etcdLoad) run(clients []*clientv3.Client) (*figures, error) {
 	cancel()
 	running.Wait()
 	return summarize(workers, took, after-before), errors.Join(err1, err2)
+}
+
+// cpuTime returns the CPU time that this process and the given ones have used so far.
+func cpuTime(pids []int) (time.Duration, error) {
+	var own syscall.Rusage
+	errs := syscall.Getrusage(syscall.RUSAGE_SELF, &own)
+	sum := time.Duration(own.Utime.Nano() + own.Stime.Nano())
+	for _, pid := range pids {
+		used, _, err := cluster.Usage(pid)
+		sum, errs = sum+used, errors.Join(errs, err)
+	}
+	return sum, errs
 }
 
 // A worker keeps one request in flight.
@@ -191,13 +206,13 @@ func summarize(workers []*worker, took, used time.Duration) *figures {
 			f.Errors += n
 		}
 	}
-	f.Requests = len(all)
+	f.Requests = uint64(len(all))
 	if f.Requests == 0 {
 		return f
 	}
 	slices.Sort(all)
 	f.Throughput = float64(len(all)) / took.Seconds()
-	f.Latency = latency{P50: quantile(all, 0.5), P99: quantile(all, 0.99)}
+	f.Latency.P50, f.Latency.P99 = quantile(all, 0.5), quantile(all, 0.99)
 	f.CPU.Total = microseconds(used) / float64(len(all))
 	return f
 }

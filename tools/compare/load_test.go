@@ -16,7 +16,7 @@ func TestSummarizeAddsUpAllWorkers(t *testing.T) {
 		w.latencies = append(w.latencies, time.Duration(100-i)*time.Microsecond)
 	}
 	f := summarize([]*worker{a, b}, 2*time.Second, 5*time.Millisecond)
-	if f.Requests != 100 || f.Throughput != 50 || f.Latency != (latency{50, 99}) || f.CPU.Total != 50 {
+	if f.Requests != 100 || f.Throughput != 50 || f.Latency.P50 != 50 || f.Latency.P99 != 99 || f.CPU.Total != 50 {
 		t.Errorf("got the figures %+v, want 100 requests at 50/s, latencies of 50 and 99 µs, and 50 µs of CPU", f)
 	}
 	if f.Errors != 4 || f.ErrorTexts["x"] != 3 {
@@ -30,31 +30,6 @@ func TestBothSystemsGetOperationsOfTheSameSize(t *testing.T) {
 	}
 	if len(key(keys-1)) != len(key(0)) {
 		t.Errorf("keys %s and %s differ in length", key(0), key(keys-1))
-	}
-}
-
-func TestParseFigures(t *testing.T) {
-	f, err := parseFigures([]byte(`{"workload": "kv-put", "requests": 7, "throughput_per_s": 3.5,
-		"latency_us": {"p50": 12, "p90": 13, "p99": 14}, "cpu_us_per_request": {"client": 1, "replicas": 2, "total": 3}}`))
-	if err != nil || f.Requests != 7 || f.Throughput != 3.5 || f.Latency != (latency{12, 14}) || f.CPU.Total != 3 {
-		t.Errorf("parseFigures returned %+v and the error %v, want the figures of the report", f, err)
-	}
-	for _, text := range []string{"", "throughput 7/s", `{"requests": 0, "errors": 2}`} {
-		if _, err := parseFigures([]byte(text)); err == nil {
-			t.Errorf("%q was accepted", text)
-		}
-	}
-}
-
-func TestParseStat(t *testing.T) {
-	used, err := parseStat([]byte("42 (a) b 1 2) S 1 42 42 0 -1 4194560 9 0 0 0 150 25 7 7 20 0 8 0 99 1 2\n"))
-	if err != nil || used != 1750*time.Millisecond {
-		t.Errorf("parseStat returned %v and the error %v, want 1.75s", used, err)
-	}
-	for _, text := range []string{"", "42 (a) S 1", "42 (a) S 1 42 42 0 -1 4194560 9 0 0 0 x 25"} {
-		if _, err := parseStat([]byte(text)); err == nil {
-			t.Errorf("%q was accepted", text)
-		}
 	}
 }
 

@@ -32,19 +32,13 @@
 package main
 
 import (
-	"context"
 	"flag"
 	"fmt"
+	"log"
 	"os"
-	"os/signal"
-	"syscall"
 	"time"
-)
 
-const (
-	exitFailed = 1
-	exitUsage  = 2
-	exitSignal = 130
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // options holds the command-line flags.
@@ -57,6 +51,7 @@ type options struct {
 	tls      bool
 	tune     bool
 	only     string
+	programs cluster.Programs
 }
 
 func (o *options) define(fs *flag.FlagSet) {
@@ -93,36 +88,15 @@ func (o *options) check(args []string) error {
 }
 
 func main() {
-	if len(os.Args) == 3 {
-		if part, ok := parts[os.Args[1]]; ok {
-			exit(part(os.Args[2]))
+	if len(os.Args) == 3 && os.Args[1] == "load" { // This is the load generator; see target.measure.
+		if err := runLoad(os.Args[2]); err != nil {
+			log.Fatal(err)
 		}
+		return
 	}
 	var o options
 	fs := flag.NewFlagSet("compare", flag.ExitOnError)
 	o.define(fs)
 	_ = fs.Parse(os.Args[1:]) // The flag set exits the program on an error.
-	if err := o.check(fs.Args()); err != nil {
-		fmt.Fprintln(os.Stderr, "compare:", err)
-		os.Exit(exitUsage)
-	}
-	endWithGoRun()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	defer stop()
-	err := run(ctx, &o)
-	if ctx.Err() != nil {
-		os.Exit(exitSignal)
-	}
-	exit(err)
-}
-
-// parts lists the subcommands that this program runs in child processes. Each takes one argument, in JSON.
-var parts = map[string]func(string) error{"node": runNode, "load": runLoad}
-
-func exit(err error) {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "compare:", err)
-		os.Exit(exitFailed)
-	}
-	os.Exit(0)
+	cluster.Main("compare", o.check(fs.Args()), o.run)
 }

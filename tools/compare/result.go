@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 
 	"github.com/pbft-go/pbft/internal/plot"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // result holds the measurements of one shape.
@@ -35,7 +36,7 @@ func mediansOf(rounds []*figures) medians {
 		for _, f := range rounds {
 			all = append(all, value(f))
 		}
-		return median(all)
+		return cluster.Median(all)
 	}
 	return medians{
 		Throughput: of(throughput), P50: of(p50),
@@ -46,13 +47,6 @@ func mediansOf(rounds []*figures) medians {
 
 func throughput(f *figures) float64 { return f.Throughput }
 func p50(f *figures) float64        { return f.Latency.P50 }
-
-// median returns the middle value, or the mean of the two middle values.
-func median(values []float64) float64 {
-	sorted := slices.Sorted(slices.Values(values))
-	n := len(sorted)
-	return (sorted[(n-1)/2] + sorted[n/2]) / 2
-}
 
 // ratio summarises pbft's value divided by etcd's, which is computed separately for each round.
 type ratio struct {
@@ -66,7 +60,7 @@ func (r *result) ratio(value func(*figures) float64) ratio {
 	for i, f := range r.Rounds[0] {
 		all = append(all, value(f)/value(r.Rounds[1][i]))
 	}
-	return ratio{median(all), slices.Min(all), slices.Max(all)}
+	return ratio{cluster.Median(all), slices.Min(all), slices.Max(all)}
 }
 
 func (r ratio) String() string { return fmt.Sprintf("%.2f (%.2f-%.2f)", r.Median, r.Least, r.Greatest) }

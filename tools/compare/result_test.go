@@ -13,30 +13,14 @@ import (
 	"time"
 )
 
-func TestMedian(t *testing.T) {
-	for _, c := range []struct {
-		values []float64
-		want   float64
-	}{
-		{[]float64{7}, 7},
-		{[]float64{9, 1}, 5},
-		{[]float64{9, 1, 2}, 2},
-		{[]float64{4, 1, 100, 2}, 3},
-	} {
-		if got := median(c.values); got != c.want {
-			t.Errorf("median(%v) = %v, want %v", c.values, got, c.want)
-		}
-	}
-}
-
 // measured returns a result with the given throughputs, one pair for each round.
 func measured(name string, rounds ...[2]float64) *result {
 	r := &result{shape: shape{Name: name}}
 	for _, round := range rounds {
 		for system, v := range round {
-			r.Rounds[system] = append(r.Rounds[system], &figures{
-				Requests: int(v), Throughput: v, Latency: latency{P50: 1e6 / v, P99: 2e6 / v}, CPU: cpu{Total: 3e6 / v},
-			})
+			f := &figures{Requests: uint64(v), Throughput: v}
+			f.Latency.P50, f.Latency.P99, f.CPU.Total = 1e6/v, 2e6/v, 3e6/v
+			r.Rounds[system] = append(r.Rounds[system], f)
 		}
 	}
 	return r

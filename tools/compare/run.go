@@ -8,82 +8,75 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // system is one of the clusters that are compared.
 type system interface {
-	startAll(context.Context) error
 	fill(context.Context) error
 	measure(context.Context, *load) (*figures, error)
-	close()
 }
 
 // names holds the names of the systems, in the order used in results.
 var names = [2]string{"pbft", "etcd"}
 
 // run starts the systems, measures them and reports the results. It leaves no process or data behind.
-func run(ctx context.Context, o *options) error {
+func (o *options) run(ctx context.Context, dir string) (err error) {
 	for _, name := range []string{o.json, o.plot} {
 		if err := tryFile(name); err != nil {
 			return err
 		}
 	}
-	dir, err := os.MkdirTemp("", "compare-")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = os.RemoveAll(dir) }()
 	warnOfMemory(dir)
-	bin := filepath.Join(dir, "bin")
-	progress("building pbftd and pbft")
-	if err := build(ctx, bin); err != nil {
+	progress("building pbftd, pbft and etcd")
+	if o.programs, err = (cluster.Source{}).Programs(ctx, dir, "pbftd", "pbft", "etcd"); err != nil {
 		return err
 	}
 	if o.tune {
-		o.tune, err = shareCPUs()
-		if err != nil {
+		if o.tune, err = shareCPUs(); err != nil {
 			return err
 		}
 	}
-	in := func(name string) cluster { return cluster{dir: filepath.Join(dir, name)} }
-	reference := &etcd{cluster: in("etcd"), tls: o.tls}
-	defer reference.close()
-	if err := prepare(ctx, reference, reference.dir); err != nil {
-		return err
-	}
-	direct := &pbft{cluster: in("pbft-kv"), bin: bin, tls: o.tls, app: "kv"}
-	results, err := compare(ctx, o, false, [2]system{direct, reference}, direct.dir)
-	if err != nil {
-		return err
-	}
-	behindProxy := &proxied{pbft: pbft{cluster: in("pbft-etcd"), bin: bin, tls: o.tls, app: "etcd"}}
-	more, err := compare(ctx, o, true, [2]system{behindProxy, reference}, behindProxy.dir)
-	if err != nil {
-		return err
-	}
-	return write(o, append(results, more...))
+	return o.with(ctx, filepath.Join(dir, "etcd"), "", startEtcd, func(reference system) error {
+		direct, err := o.compare(ctx, dir, false, reference)
+		if err != nil {
+			return err
+		}
+		proxied, err := o.compare(ctx, dir, true, reference)
+		if err != nil {
+			return err
+		}
+		return write(o, append(direct, proxied...))
+	})
 }
 
-// prepare starts a system in the given directory, and stores a value under every key.
-func prepare(ctx context.Context, s system, dir string) error {
+// with starts a system in the given directory, stores a value under every key, calls use, and stops the system.
+func (o *options) with(ctx context.Context, dir, app string,
+	start func(context.Context, *cluster.Cluster) (system, error), use func(system) error) error {
 	name := filepath.Base(dir)
 	progress("%s: starting, and storing %d keys", name, keys)
-	err := os.Mkdir(dir, 0o755)
-	if err == nil {
-		err = s.startAll(ctx)
+	c, err := cluster.New(ctx, cluster.Options{
+		Dir: dir, Programs: o.programs, Replicas: replicas, App: app, NoKeys: !o.tls, Env: threads(),
+		StartLimit: 30 * time.Second,
+	})
+	if err != nil {
+		return err
 	}
+	defer c.Close()
+	s, err := start(ctx, c)
 	if err == nil {
 		err = s.fill(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	return nil
+	return use(s)
 }
 
-// compare measures either the proxied shapes or the direct ones. If any of them are selected, it starts the first
-// system in dir, and stops that system afterwards.
-func compare(ctx context.Context, o *options, proxied bool, systems [2]system, dir string) ([]*result, error) {
+// compare measures either the proxied shapes or the direct ones. It starts replicas only if any of them are selected.
+func (o *options) compare(ctx context.Context, dir string, proxied bool, reference system) ([]*result, error) {
 	var results []*result
 	for _, s := range shapesNamed(o.only) {
 		if s.Proxied == proxied {
@@ -93,11 +86,13 @@ func compare(ctx context.Context, o *options, proxied bool, systems [2]system, d
 	if len(results) == 0 {
 		return nil, nil
 	}
-	defer systems[0].close()
-	if err := prepare(ctx, systems[0], dir); err != nil {
-		return nil, err
+	app, start := "kv", startReplicas
+	if proxied {
+		app, start = "etcd", startProxied
 	}
-	return results, measureAll(ctx, o, systems, results)
+	return results, o.with(ctx, filepath.Join(dir, "pbft-"+app), app, start, func(own system) error {
+		return measureAll(ctx, o, [2]system{own, reference}, results)
+	})
 }
 
 // measureAll measures every shape on both systems in every round. The system that goes first alternates from round to

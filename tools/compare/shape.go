@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 const (
@@ -59,22 +61,5 @@ type load struct {
 // limit returns how long a load generator may run. It includes time to connect and to wait for the last answers.
 func (l *load) limit() time.Duration { return l.Warmup + l.Duration + 30*time.Second }
 
-// figures holds the measurements of one load. It is a subset of the report of "pbft bench".
-type figures struct {
-	Requests   int            `json:"requests"`
-	Errors     int            `json:"errors"`
-	ErrorTexts map[string]int `json:"error_texts,omitempty"`
-	Throughput float64        `json:"throughput_per_s"`
-	Latency    latency        `json:"latency_us"`
-	CPU        cpu            `json:"cpu_us_per_request"`
-}
-
-type latency struct {
-	P50 float64 `json:"p50"`
-	P99 float64 `json:"p99"`
-}
-
-// cpu is the CPU time per request of all processes, including the load generator, in microseconds.
-type cpu struct {
-	Total float64 `json:"total"`
-}
+// figures holds the measurements of one load.
+type figures = cluster.Report

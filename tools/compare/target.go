@@ -4,13 +4,18 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"os/exec"
 	"strings"
 	"time"
 
+	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 const (
@@ -26,19 +31,6 @@ type target struct {
 	Endpoint    string
 	Certificate string // Certificate names the file for TLS, and is empty without TLS.
 	Processes   []int  // Processes holds the IDs of the system's processes, for measuring their CPU time.
-}
-
-// check returns an error unless the target answers a read.
-func (t *target) check(ctx context.Context) error {
-	client, err := connect(t.Certificate, t.Endpoint)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = client.Close() }()
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	_, err = client.Get(ctx, key(0))
-	return err
 }
 
 // fill stores a value under every key.
@@ -66,15 +58,27 @@ func (t *target) fill(ctx context.Context) error {
 
 // measure puts a load on the target, using this program's subcommand "load".
 func (t *target) measure(ctx context.Context, l *load) (*figures, error) {
-	cmd, err := subcommand("load", etcdLoad{load: *l, target: *t})
+	text, _ := json.Marshal(etcdLoad{load: *l, target: *t}) // Marshalling these fields cannot fail.
+	cmd := exec.Command("/proc/self/exe", "load", string(text))
+	cmd.Env = threads()
+	p, err := cluster.StartProcess(cmd, "")
 	if err != nil {
 		return nil, err
 	}
-	text, err := output(ctx, l.limit(), cmd)
+	return p.Report(ctx, l.limit())
+}
+
+// start starts a process that serves etcd's API, and counts it and the replicas as the target's processes.
+func (t *target) start(c *cluster.Cluster, name string, cmd *exec.Cmd) error {
+	p, err := c.Spawn(cluster.Clients, name, cmd)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return parseFigures(text)
+	c.Procs = append(c.Procs, p)
+	for _, p := range c.Procs[len(t.Processes):] {
+		t.Processes = append(t.Processes, p.Cmd.Process.Pid)
+	}
+	return nil
 }
 
 // connect returns a client of etcd's API, which uses TLS unless certificate is empty.
@@ -82,8 +86,8 @@ func connect(certificate string, endpoints ...string) (*clientv3.Client, error) 
 	config := clientv3.Config{Endpoints: endpoints, DialTimeout: askTimeout, Logger: zap.NewNop()}
 	if certificate != "" {
 		var err error
-		config.TLS, err = mutualTLS(certificate).ClientConfig()
-		if err != nil {
+		files := transport.TLSInfo{CertFile: certificate, KeyFile: certificate + keySuffix, TrustedCAFile: certificate}
+		if config.TLS, err = files.ClientConfig(); err != nil {
 			return nil, err
 		}
 	}

@@ -29,3 +29,6 @@ func shareCPUs() (bool, error) {
 	}
 	return true, os.Setenv("GOMAXPROCS", "1")
 }
+
+// threads returns the environment with which a child process inherits this program's GOMAXPROCS setting.
+func threads() []string { return []string{"GOMAXPROCS=" + os.Getenv("GOMAXPROCS")} }

@@ -12,7 +12,7 @@ tool (
 require (
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/pbft-go/pbft v0.0.0
-	github.com/pbft-go/pbft/tools/internal/process v0.0.0
+	github.com/pbft-go/pbft/tools/internal/cluster v0.0.0
 	go.etcd.io/etcd/api/v3 v3.7.4
 	go.etcd.io/etcd/client/v3 v3.7.4
 	go.uber.org/zap v1.27.1
@@ -102,6 +102,7 @@ require (
 	go.opentelemetry.io/proto/otlp v1.11.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	go.yaml.in/yaml/v2 v2.4.4 // indirect
+	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	golang.org/x/crypto v0.58.0 // indirect
 	golang.org/x/exp v0.0.0-20261014143641-f0251eb4aa3e // indirect
 	golang.org/x/net v0.62.0 // indirect
@@ -117,6 +118,6 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
-replace github.com/pbft-go/pbft/tools/internal/process => ../internal/process
+replace github.com/pbft-go/pbft/tools/internal/cluster => ../internal/cluster
 
 replace github.com/pbft-go/pbft => ../..

@@ -18,6 +18,7 @@ type fault struct {
 	settings []string // settings holds extra lines for pbft.yaml.
 	loss     float64  // loss is the percentage of messages between replicas that are dropped.
 	network  bool     // network gives each replica its own network namespace.
+	noKeys   bool     // noKeys runs the cluster without keys, TLS or signatures.
 	mounts   bool     // mounts gives mountedReplica its own file system.
 	lie      string   // lie names the behaviour of the faulty replicas; see server/replica/lie_on.go.
 	liars    []int    // liars lists the faulty replicas. With two of them, the cluster has seven replicas.
@@ -25,13 +26,12 @@ type fault struct {
 	// rate is the load in requests per second. Zero selects the --rate flag.
 	rate float64
 	// load holds extra flags for pbft bench.
-	load []string
+	load string
 	// duration is the default for --duration. Zero selects usualDuration.
 	duration time.Duration
 	// durationFactor multiplies the duration of the load. Zero means 1.
 	durationFactor int
-	// runs is the number of times that the case runs, each time on a new cluster. Zero means 1. A case that sets network
-	// can run only once.
+	// runs is the number of times that the case runs, each time on a new cluster. Zero means 1.
 	runs int
 	// slowest limits the median, over all runs, of each run's slowest request. Zero means no limit.
 	slowest time.Duration
@@ -42,9 +42,8 @@ type fault struct {
 	place  int
 	inTurn bool // inTurn applies the steps to every replica, one after the other.
 	// ownLoad, if set, runs in place of the standard load and the steps. The case fails if it returns an error.
-	ownLoad func(ctx context.Context, c *cluster) error
+	ownLoad func(ctx context.Context, c *trial) error
 	limit   time.Duration // limit extends the time limit of the case, for an ownLoad that needs longer.
-	bare    bool          // bare is set if ownLoad starts the replicas itself.
 }
 
 var (
@@ -53,7 +52,7 @@ var (
 	shortHistory = append([]string{fmt.Sprintf("history_keep: %d MiB", boundedKeep), "history_bytes: 64 MiB"}, kv...)
 )
 
-var cutOff = []action{link("down"), rest(1), link("up"), catchUp}
+var cutOff = []action{cut(true), rest(1), cut(false), catchUp}
 
 // suspended returns the steps that suspend a replica for a while, resume it, and wait for it to catch up.
 func suspended(share float64) []action {
@@ -85,6 +84,11 @@ var faults = []fault{
 	liarsOfSeven("starve", "never propose the requests of one client"),
 	liarsOfSeven("replies", "answer with wrong results"),
 	liarsOfSeven("flood", "relay 20,000 requests/s each from clients that do not exist"),
+	{
+		// With signatures, invented requests are refused. Only a cluster without keys has to order them.
+		name: "lie-flood-keyless", what: "the same, in a cluster without keys", lie: "flood", liars: []int{0, 3},
+		noKeys: true,
+	},
 
 	// The following cases test what replicas keep, or lose, when they stop.
 	{
@@ -101,12 +105,12 @@ var faults = []fault{
 		limit: 4 * time.Hour, settings: append([]string{"ckpt_interval: 16"}, kv...), ownLoad: testCrashes,
 	},
 	{
-		name: "rolling-disk", what: "each replica in turn shuts down and restarts",
-		settings: kv, ownLoad: testRollingRestarts,
+		name: "rolling-disk", what: "each replica in turn shuts down and restarts; then members, keys and limits change",
+		limit: rollingLimit, settings: kv, ownLoad: testRollingRestarts,
 	},
 	{
 		name: "disk-full", what: "the primary's disk fills up, and space is freed later",
-		mounts: true, durationFactor: 3, load: []string{"--size", "4096"},
+		mounts: true, durationFactor: 3, load: "--size 4096",
 		steps: []action{fillDisk, endsWith("no space left on device"), rest(0.2), freeDisk, restart},
 	},
 	{
@@ -122,17 +126,12 @@ var faults = []fault{
 		limit: lossLimit, settings: kv, ownLoad: testLosses,
 	},
 	{
-		name: "members",
-		what: "a cluster grows from four replicas to seven and back, a host is replaced, keys and limits change",
-		bare: true, limit: membersLimit, settings: kv, ownLoad: testMembers,
-	},
-	{
 		name: "disk-old", what: "a backup restarts with an old copy of its directory", durationFactor: 2,
 		place: 1, steps: []action{kill, copyData, restart, rest(0.2), kill, removeData, restoreCopy, restartAndRejoin},
 	},
 	{
 		name: "disk-damaged", what: "a byte of a backup's log is corrupted, so the backup sets its data aside and rejoins",
-		durationFactor: 2, place: 1, steps: []action{kill, damageLog},
+		durationFactor: 2, place: 1, steps: []action{kill, checkData, damageLog},
 	},
 	{
 		name: "bounded", what: "ten million puts on the same keys (--requests): disk and memory stay bounded",

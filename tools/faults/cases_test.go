@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 func TestCasesHaveOneNameAndOneBody(t *testing.T) {
@@ -34,16 +36,13 @@ func TestFlagsMayFollowCases(t *testing.T) {
 	fs := flag.NewFlagSet("faults", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
 	o.define(fs)
-	names, err := parse(fs, strings.Fields("--seed 7 crash --rounds 5 kill --keep"))
+	chosen, err := cluster.Parse(fs, strings.Fields("--seed 7 crash --rounds 5 kill --keep"), faults, describe)
+	var names []string
+	for _, f := range chosen {
+		names = append(names, f.name)
+	}
 	if err != nil || !slices.Equal(names, []string{"crash", "kill"}) || o.seed != 7 || o.rounds != 5 || !o.keep {
 		t.Errorf("got cases %q, flags %+v and error %v; want crash, kill and three flags set", names, o, err)
-	}
-}
-
-func TestALaterSettingOverridesAnEarlierOne(t *testing.T) {
-	got := merge([]string{"a: 1", "ab: 2"}, nil, []string{"c: 3", "a: 4"})
-	if want := []string{"ab: 2", "c: 3", "a: 4"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // These constants shape the random choices of the crash case.
@@ -24,13 +24,13 @@ const (
 	crashLimit = 3 * time.Minute
 )
 
-// thinkTimes lists the mean pauses between a recorder client's operations, from which each round picks one. With no
+// thinkTimes lists the mean pauses between a client's operations, from which each round picks one. With no
 // pause, a round is over almost at once; with the longest, it takes several seconds.
 var thinkTimes = []time.Duration{0, 5 * time.Millisecond, 15 * time.Millisecond, 30 * time.Millisecond}
 
 // crash is a series of rounds in which replicas are killed at random.
 type crash struct {
-	c      *cluster
+	c      *trial
 	random *rand.Rand
 	ledger *ledger
 
@@ -46,7 +46,7 @@ type killing struct {
 	started  time.Time // started is when the last of them was restarted.
 }
 
-func testCrashes(ctx context.Context, c *cluster) error {
+func testCrashes(ctx context.Context, c *trial) error {
 	o, r := c.o, c.result
 	k := &crash{c: c, random: rand.New(rand.NewPCG(o.seed, 0)), ledger: newLedger()}
 	for n := range o.rounds {
@@ -75,24 +75,22 @@ func (k *crash) report(rounds int) {
 	}
 	if len(k.recoveries) > 0 {
 		r.note += fmt.Sprintf(", recovered after %.2f s at the median, %.2f s at most",
-			median(k.recoveries).Seconds(), slices.Max(k.recoveries).Seconds())
+			cluster.Median(k.recoveries).Seconds(), slices.Max(k.recoveries).Seconds())
 	}
 }
 
 // round kills replicas under load, and checks the result.
 func (k *crash) round(ctx context.Context) error {
 	think := thinkTimes[k.random.IntN(len(thinkTimes))]
-	rec, err := k.c.startRecording(args("-seed %d -ops %d -keys %d -think %v -hasty %v",
-		k.random.Uint64(), opsPerRound, crashKeys, think, abandonedShare))
+	rec, err := k.c.startRecording(workload{k.random.Uint64(), opsPerRound, crashKeys, think, abandonedShare})
 	if err != nil {
 		return err
 	}
-	defer rec.Kill()
 	kills, err := k.killReplicas(ctx, rec, think)
 	if err != nil {
 		return err
 	}
-	ops, err := rec.result(ctx, crashLimit)
+	ops, err := rec.result(ctx)
 	if err != nil {
 		return err
 	}
@@ -105,27 +103,23 @@ func (k *crash) round(ctx context.Context) error {
 func (k *crash) killReplicas(ctx context.Context, rec *recording, think time.Duration) (kills []killing, err error) {
 	wait := k.upTo(100*time.Millisecond + 40*think)
 	for range 1 + k.random.IntN(killsPerRound) {
-		if err := process.Sleep(ctx, wait); err != nil {
+		if err := cluster.Sleep(ctx, wait); err != nil {
 			return nil, err
 		}
-		if len(kills) > 0 && !rec.Running() {
+		if len(kills) > 0 && rec.left.Load() <= 0 {
 			break
 		}
 		all := k.victims()
 		k.c.kill(all...)
-		if err := process.Sleep(ctx, k.upTo(500*time.Millisecond)); err != nil {
-			return nil, err
-		}
+		time.Sleep(k.upTo(500 * time.Millisecond))
 		if i := all[0]; k.random.IntN(4) == 0 {
-			if err := k.c.check(ctx, i); err != nil {
+			if err := checkData(ctx, k.c, i); err != nil {
 				return nil, fmt.Errorf("check the data of replica %d after it was killed: %w", i, err)
 			}
 		}
 		for _, i := range all {
-			if err := process.Sleep(ctx, k.upTo(100*time.Millisecond)); err != nil {
-				return nil, err
-			}
-			if err := k.c.start(i); err != nil {
+			time.Sleep(k.upTo(100 * time.Millisecond))
+			if err := start(ctx, k.c, i); err != nil {
 				return nil, err
 			}
 		}
@@ -140,7 +134,7 @@ func (k *crash) killReplicas(ctx context.Context, rec *recording, think time.Dur
 
 // victims chooses the replicas to kill, in random order. With a probability of one in three, it chooses all of them.
 func (k *crash) victims() []int {
-	n := len(k.c.procs)
+	n := len(k.c.Procs)
 	all := k.random.Perm(n)
 	if k.random.IntN(3) == 0 {
 		return all
@@ -162,7 +156,7 @@ func (k *crash) count(ops []operation, kills []killing) {
 	k.wait = max(k.wait, longestWait(ops))
 	at := answers(ops)
 	for i, s := range kills {
-		if len(s.replicas) < len(k.c.procs) {
+		if len(s.replicas) < len(k.c.Procs) {
 			continue
 		}
 		k.allKilled++
@@ -178,11 +172,11 @@ func (k *crash) count(ops []operation, kills []killing) {
 // checkStopped stops all replicas gracefully and checks their data directories.
 func (k *crash) checkStopped(ctx context.Context) {
 	c, r := k.c, k.c.result
-	for i := range c.procs {
+	for i := range c.Procs {
 		r.check(terminate(ctx, c, i))
 	}
-	for i := range c.procs {
-		r.check(c.check(ctx, i))
+	for i := range c.Procs {
+		r.check(checkData(ctx, c, i))
 		d, err := c.stored(ctx, i)
 		r.check(err)
 		if p := difference(d, k.ledger.entries[:min(len(d), len(k.ledger.entries))]); p != "" {

@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // entry is one executed operation, as JSON text.
@@ -27,38 +27,35 @@ type entry struct {
 const longOp = 256
 
 // dump returns the operations that replica i has executed, as reported by pbft dump.
-func (c *cluster) dump(ctx context.Context, i int) ([]entry, error) {
-	if err := c.ended(i); err != nil {
+func (c *trial) dump(ctx context.Context, i int) ([]entry, error) {
+	p, err := c.Run(ctx, "pbft", "dump", "--replica", strconv.Itoa(i))
+	if err := cmp.Or(c.Procs[i].Check(), err); err != nil {
 		return nil, err
 	}
-	p, err := c.output(ctx, "client", "dump", "-c", c.config(), "--replica", strconv.Itoa(i))
-	if err != nil {
-		return nil, err
+	if strings.Contains(p.Stderr.String(), "are missing") && !c.forgot[i] {
+		return nil, fmt.Errorf("the dump of replica %d is not complete: %s", i, cluster.Tail(p.Stderr.String()))
 	}
-	if strings.Contains(p.stderr.String(), "are missing") && !c.forgot[i] {
-		return nil, fmt.Errorf("the dump of replica %d is not complete: %s", i, process.Tail(p.stderr.String()))
-	}
-	return readDump(&p.stdout)
+	return readDump(&p.Stdout)
 }
 
 // stored returns the operations that pbftd dump finds in the data directory of replica i. The replica must be stopped.
-func (c *cluster) stored(ctx context.Context, i int) ([]entry, error) {
-	p, err := c.output(ctx, "server", "dump", c.dataOf(i))
+func (c *trial) stored(ctx context.Context, i int) ([]entry, error) {
+	p, err := c.Run(ctx, "pbftd", "dump", c.Data(i))
 	if err != nil {
 		return nil, err
 	}
-	return readDump(&p.stdout)
+	return readDump(&p.Stdout)
 }
 
-// check runs pbftd check on the data directory of replica i. The replica must be stopped.
-func (c *cluster) check(ctx context.Context, i int) error {
-	_, err := c.output(ctx, "server", "check", c.dataOf(i))
+// checkData runs pbftd check on the data directory of replica i. The replica must be stopped.
+func checkData(ctx context.Context, c *trial, i int) error {
+	_, err := c.Run(ctx, "pbftd", "check", c.Data(i))
 	return err
 }
 
 // dumps returns the dumps of all running replicas that have the complete history. The dump of a replica that lost its
 // data is checked here instead of being returned: it may start late, but it must end like the others.
-func (c *cluster) dumps(ctx context.Context) map[int][]entry {
+func (c *trial) dumps(ctx context.Context) map[int][]entry {
 	dumps := map[int][]entry{}
 	var longest []entry
 	for _, i := range c.included() {
@@ -113,9 +110,9 @@ func readDump(r io.Reader) ([]entry, error) {
 }
 
 // checkDumps compares the dumps with each other and with the acknowledged operations, and returns the problems that it
-// finds. The probe's operations, which are listed in acks, are checked one by one. The operations of pbft bench are
+// finds. The probe's operations, which are listed in probed, are checked one by one. The operations of pbft bench are
 // recognised by their client names and are only counted: there must be at least benched of them.
-func checkDumps(dumps map[int][]entry, acks []ack, benched uint64) (problems []string) {
+func checkDumps(dumps map[int][]entry, probed []operation, benched uint64) (problems []string) {
 	if len(dumps) == 0 {
 		return nil
 	}
@@ -130,7 +127,7 @@ func checkDumps(dumps map[int][]entry, acks []ack, benched uint64) (problems []s
 			}
 			problems = append(problems, fmt.Sprintf("replica %d differs from replica %d: %s", i, longest, other))
 		}
-		for _, p := range checkDump(d, acks, benched) {
+		for _, p := range checkDump(d, probed, benched) {
 			problems = append(problems, fmt.Sprintf("replica %d: %s", i, p))
 		}
 	}
@@ -151,7 +148,7 @@ func difference(a, b []entry) string {
 }
 
 // checkDump looks for repeated and missing operations.
-func checkDump(d []entry, acks []ack, benched uint64) (problems []string) {
+func checkDump(d []entry, probed []operation, benched uint64) (problems []string) {
 	ops := make(map[string]string, len(d))
 	var twice, others uint64
 	for _, e := range d {
@@ -160,7 +157,7 @@ func checkDump(d []entry, acks []ack, benched uint64) (problems []string) {
 			continue
 		}
 		ops[e.id] = e.op
-		if strings.HasPrefix(e.id, `"bench-`) {
+		if strings.Contains(e.id, "bench") {
 			others++
 		}
 	}
@@ -168,8 +165,8 @@ func checkDump(d []entry, acks []ack, benched uint64) (problems []string) {
 		problems = append(problems, fmt.Sprintf("%d operations were executed twice", twice))
 	}
 	missing := 0
-	for _, a := range acks {
-		if ops[a.id] != a.op {
+	for _, a := range probed {
+		if a.Known && ops[idOf(a)] != strconv.Quote(a.Op) {
 			missing++
 		}
 	}

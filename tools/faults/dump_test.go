@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-const dumpText = `[[[7000, 0], "probe 0 of 7000"], [["bench-a-0", 5], "x"], [["bench-a-0", 6], {"base64": "/w=="}]]`
+const dumpText = `[[["app/7", 0], "probe 0 of 7"], [["bench-a-0", 5], "x"], [["bench-a-0", 6], {"base64": "/w=="}]]`
 
 func read(t *testing.T, text string) []entry {
 	t.Helper()
@@ -21,7 +21,9 @@ func read(t *testing.T, text string) []entry {
 }
 
 func TestAPrintedDumpCanBeParsed(t *testing.T) {
-	want := []entry{{"7000, 0", `"probe 0 of 7000"`}, {`"bench-a-0", 5`, `"x"`}, {`"bench-a-0", 6`, `{"base64": "/w=="}`}}
+	want := []entry{
+		{`"app/7", 0`, `"probe 0 of 7"`}, {`"bench-a-0", 5`, `"x"`}, {`"bench-a-0", 6`, `{"base64": "/w=="}`},
+	}
 	if got := read(t, dumpText); !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
@@ -34,13 +36,13 @@ func TestAPrintedDumpCanBeParsed(t *testing.T) {
 
 func TestFaultsInDumpsAreDetected(t *testing.T) {
 	good := read(t, dumpText)
-	acks := []ack{{id: "7000, 0", op: `"probe 0 of 7000"`}}
+	acks := []operation{{Client: "app/7", Op: "probe 0 of 7", Known: true}}
 	other := slices.Clone(good)
 	other[1].op = `"y"`
 	for _, tt := range []struct {
 		name  string
 		dumps map[int][]entry
-		acks  []ack
+		acks  []operation
 		bench uint64
 		says  []string
 	}{
@@ -55,11 +57,11 @@ func TestFaultsInDumpsAreDetected(t *testing.T) {
 		{"executed twice", map[int][]entry{0: append(slices.Clone(good), good[0])}, acks, 2, []string{
 			"replica 0: 1 operations were executed twice",
 		}},
-		{"lost", map[int][]entry{0: good, 1: good}, []ack{{id: "7000, 1", op: `"probe 1 of 7000"`}}, 3, []string{
+		{"lost", map[int][]entry{0: good, 1: good}, []operation{{Client: "app/7", Number: 1, Known: true}}, 3, []string{
 			"replica 0: 1 acknowledged operations of the probe are missing or differ",
 			"replica 0: the dump has 2 operations from pbft bench, which received 3 replies",
 		}},
-		{"acknowledged with other data", map[int][]entry{0: good}, []ack{{id: "7000, 0", op: `"z"`}}, 2, []string{
+		{"other data", map[int][]entry{0: good}, []operation{{Client: "app/7", Op: "z", Known: true}}, 2, []string{
 			"replica 0: 1 acknowledged operations of the probe are missing or differ",
 		}},
 		{"no dump", nil, acks, 2, nil}, // The failure to get a dump is reported elsewhere.
@@ -74,14 +76,14 @@ func TestFaultsInDumpsAreDetected(t *testing.T) {
 
 func TestThePauseIsTheLongestTimeWithoutAnAcknowledgement(t *testing.T) {
 	begin := time.Unix(1000, 0)
-	at := func(s ...int) (acks []ack) {
+	at := func(s ...int) (acks []operation) {
 		for _, x := range s {
-			acks = append(acks, ack{at: begin.Add(time.Duration(x) * time.Second)})
+			acks = append(acks, operation{Known: true, Return: begin.Add(time.Duration(x) * time.Second).UnixNano()})
 		}
 		return acks
 	}
 	for _, tt := range []struct {
-		acks []ack
+		acks []operation
 		want time.Duration
 	}{
 		{nil, 10 * time.Second},
@@ -91,15 +93,9 @@ func TestThePauseIsTheLongestTimeWithoutAnAcknowledgement(t *testing.T) {
 		{at(1, 2), 8 * time.Second},    // The longest pause is after the last one.
 		{at(2, 4, 6, 8, 10, 30), 20 * time.Second},
 	} {
-		p := probe{begin: begin, acks: tt.acks}
+		p := probe{begin: begin, ops: tt.acks}
 		if got := p.pause(begin.Add(10 * time.Second)); got != tt.want {
 			t.Errorf("the longest pause in %v is %v, want %v", tt.acks, got, tt.want)
 		}
-	}
-}
-
-func TestTheMedianOfFiveIsTheThird(t *testing.T) {
-	if m := median([]time.Duration{5, 1, 9, 3, 7}); m != 5 {
-		t.Errorf("the median is %d, want 5", m)
 	}
 }

@@ -3,8 +3,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"strings"
+	"sync"
 	"time"
 )
 
@@ -20,12 +24,8 @@ const (
 
 // testLoopLatency checks that no iteration of a replica's event loop takes too long. Any work on the million keys must
 // be done outside the loop, or in small pieces.
-func testLoopLatency(ctx context.Context, c *cluster) error {
-	loading, err := c.run(recorderProgram, append(args("-load %d -size %d -c", loopKeys, loopOpSize), c.config())...)
-	if err != nil {
-		return err
-	}
-	if err := loading.end(ctx, loadTimeout); err != nil {
+func testLoopLatency(ctx context.Context, c *trial) error {
+	if err := c.storeKeys(ctx); err != nil {
 		return err
 	}
 	if err := c.waitForAgreement(ctx); err != nil {
@@ -33,17 +33,13 @@ func testLoopLatency(ctx context.Context, c *cluster) error {
 	}
 	before := c.statuses(ctx)
 	length := loopLoadFactor * c.o.duration
-	load := args("--workload kv-put --keys %d --size %d", loopKeys, loopOpSize)
-	b, err := c.startBench(length, 10*c.o.rate, load...)
-	if err != nil {
+	load := fmt.Sprintf("--workload kv-put --keys %d --size %d", loopKeys, loopOpSize)
+	if err := c.startBench(length, 10*c.o.rate, load); err != nil {
 		return err
 	}
-	defer b.Kill()
 	r := c.result
-	report, err := b.report(ctx)
-	r.check(err)
-	r.note = fmt.Sprintf("%d requests in %v; longest iteration in ms, under load and since the start:",
-		report.Requests, length)
+	requests, _ := c.finishBench(ctx, length)
+	r.note = fmt.Sprintf("%d requests in %v; longest iteration in ms, under load and since the start:", requests, length)
 	for i, now := range c.statuses(ctx) {
 		was := &before[i]
 		if now.err != nil || was.err != nil {
@@ -61,6 +57,33 @@ func testLoopLatency(ctx context.Context, c *cluster) error {
 		}
 	}
 	return nil
+}
+
+// storeKeys stores each of the keys that pbft bench uses.
+func (c *trial) storeKeys(ctx context.Context) error {
+	const clients, inFlight = 4, 2048
+	loader, err := c.startLoader()
+	if err != nil {
+		return err
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	context.AfterFunc(ctx, loader.Kill)
+	var wg sync.WaitGroup
+	for first := range inFlight {
+		wg.Go(func() {
+			op := operation{Client: fmt.Sprintf("%s/load-%d", c.Client, first%clients)}
+			for key := first; key < loopKeys && ctx.Err() == nil; key += inFlight {
+				op.Op = fmt.Sprintf("put k%06d %s", key, strings.Repeat("x", loopOpSize))[:loopOpSize]
+				if done, err := loader.Do(op); !done.Known {
+					fail(cmp.Or(err, errors.New(done.Error)))
+				}
+			}
+		})
+	}
+	defer time.AfterFunc(loadTimeout, func() { fail(fmt.Errorf("storing the keys took over %v", loadTimeout)) }).Stop()
+	wg.Wait()
+	return context.Cause(ctx)
 }
 
 func millis(d time.Duration) string { return fmt.Sprintf("%.1f", d.Seconds()*1000) }

@@ -55,7 +55,7 @@ func (l *ledger) check(ops []operation, dump []entry) (problems []string) {
 	asked := maps.Clone(l.open)
 	for _, o := range ops {
 		if o.Number != 0 { // An operation without a number was never sent for ordering.
-			asked[o.id()] = o
+			asked[idOf(o)] = o
 		}
 	}
 	before := maps.Clone(l.values)
@@ -64,8 +64,8 @@ func (l *ledger) check(ops []operation, dump []entry) (problems []string) {
 
 	var missing findings
 	for _, o := range ops {
-		if o.Known && !o.Read && !executed[o.id()] {
-			missing.add("[%s] %s", o.id(), o.Op)
+		if o.Known && !o.Read && !executed[idOf(o)] {
+			missing.add("[%s] %s", idOf(o), o.Op)
 		}
 	}
 	problems = missing.appendTo(problems, "acknowledged operations are missing")

@@ -25,7 +25,7 @@ func round() []operation {
 // dumpOf returns a dump of the operations at these positions of a round.
 func dumpOf(ops []operation, places ...int) (d []entry) {
 	for _, i := range places {
-		d = append(d, entry{ops[i].id(), fmt.Sprintf("%q", ops[i].Op)})
+		d = append(d, entry{idOf(ops[i]), fmt.Sprintf("%q", ops[i].Op)})
 	}
 	return d
 }

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 const (
@@ -33,17 +33,21 @@ var phases = []phase{{}, {load: true, restarts: true}, {load: true, restarts: tr
 
 // oneLiar is one run of a case with a single liar.
 type oneLiar struct {
-	*cluster
+	*trial
 	p         *probe
 	length    time.Duration // length is the duration of each phase.
 	benched   uint64
 	slowest   time.Duration // slowest is the duration of the slowest request of pbft bench.
-	restarted []time.Time   // restarted records when each restarted replica was back in service.
+	restarted []int64       // restarted records when each restarted replica was back in service.
 	note      string        // note reports the CPU usage in the phases without restarts.
 }
 
-func testOneLiar(ctx context.Context, c *cluster) error {
-	l := &oneLiar{cluster: c, p: newProbe(c.addrs[1:]), length: c.o.duration / time.Duration(len(phases))}
+func testOneLiar(ctx context.Context, c *trial) error {
+	p, err := c.newProbe(1)
+	if err != nil {
+		return err
+	}
+	l := &oneLiar{trial: c, p: p, length: c.o.duration / time.Duration(len(phases))}
 	// A client that switched replicas would get its request to all of them, which is what the liar is trying to prevent.
 	l.p.sticky = true
 	l.p.paused.Store(true)
@@ -68,18 +72,15 @@ func (l *oneLiar) runPhase(ctx context.Context, now phase) error {
 	if !now.load {
 		return follow(ctx)
 	}
-	b, err := l.startBench(l.length, l.o.rate)
-	if err != nil {
+	if err := l.startBench(l.length, l.o.rate, ""); err != nil {
 		return err
 	}
-	defer b.Kill()
 	if err := follow(ctx); err != nil {
 		return err
 	}
-	report, err := b.report(ctx)
-	l.benched += report.Requests
-	l.slowest = max(l.slowest, report.slowest())
-	return err
+	requests, slowest := l.finishBench(ctx, l.length)
+	l.benched, l.slowest = l.benched+requests, max(l.slowest, slowest)
+	return nil
 }
 
 // checkViewsStable checks that view changes cease during a phase, and notes the CPU usage of the correct replicas.
@@ -89,14 +90,14 @@ func (l *oneLiar) checkViewsStable(ctx context.Context) error {
 		return err
 	}
 	first := min(answerLimit, l.length/2) // Timeouts grow exponentially, so a later check might miss view changes.
-	if err := process.Sleep(ctx, first); err != nil {
+	if err := cluster.Sleep(ctx, first); err != nil {
 		return err
 	}
-	view := l.highestView(ctx)
-	if err := process.Sleep(ctx, l.length-first); err != nil {
+	view := l.ahead(ctx).View
+	if err := cluster.Sleep(ctx, l.length-first); err != nil {
 		return err
 	}
-	if now := l.highestView(ctx); now != view {
+	if now := l.ahead(ctx).View; now != view {
 		l.result.fail("views are still changing: %v after a restart or a pause the view was %d, and %v later it was %d",
 			first, view, l.length-first, now)
 	}
@@ -115,13 +116,10 @@ func (l *oneLiar) checkViewsStable(ctx context.Context) error {
 // restartOthers restarts every correct replica in turn, as an operator does.
 func (l *oneLiar) restartOthers(ctx context.Context) error {
 	for _, i := range l.included() {
-		if err := process.Sleep(ctx, rollingRest); err != nil {
+		if err := l.apply(ctx, i, settle, terminate, restart); err != nil {
 			return err
 		}
-		if err := rollingRestart(ctx, l.cluster, i); err != nil {
-			return err
-		}
-		l.restarted = append(l.restarted, time.Now())
+		l.restarted = append(l.restarted, time.Now().UnixNano())
 	}
 	return nil
 }
@@ -130,14 +128,14 @@ func (l *oneLiar) restartOthers(ctx context.Context) error {
 // from the last restart during that request. Restarts are excused because more than f replicas are then unavailable,
 // and because the restarted replica forgets how long it has been waiting.
 func (l *oneLiar) slowestAnswer() (all, undisturbed time.Duration) {
-	for _, a := range l.p.acks {
-		since := a.asked
+	for _, op := range l.p.ops {
+		since := op.Call
 		for _, t := range l.restarted {
-			if t.After(since) && t.Before(a.at) {
+			if t > since && t < op.Return {
 				since = t
 			}
 		}
-		all, undisturbed = max(all, a.at.Sub(a.asked)), max(undisturbed, a.at.Sub(since))
+		all, undisturbed = max(all, time.Duration(op.Return-op.Call)), max(undisturbed, time.Duration(op.Return-since))
 	}
 	return all, undisturbed
 }
@@ -145,9 +143,7 @@ func (l *oneLiar) slowestAnswer() (all, undisturbed time.Duration) {
 // report makes the final checks on clients and replicas, and summarises the run.
 func (l *oneLiar) report(ctx context.Context) error {
 	longest, undisturbed := l.slowestAnswer()
-	if took := max(l.slowest, undisturbed); took >= answerLimit {
-		l.result.fail("a request took %v, but the limit is %v", took.Round(time.Millisecond), answerLimit)
-	}
+	l.result.limit("a request took", max(l.slowest, undisturbed), answerLimit)
 	l.checkReplicas(ctx, l.p, l.benched)
 	r := l.result
 	r.note = fmt.Sprintf("slowest request %d ms, %d ms without restarts, %d requests, view %d, back after %.1f s%s",

@@ -18,31 +18,25 @@
 //
 // The exit code is 0 if every case passed, 1 if one failed, 2 for an invalid command line, and 130 after a signal.
 //
-// The cases that disconnect a replica need the ip command and network namespaces, and therefore either root or a kernel
-// that lets ordinary users create namespaces. All their addresses live inside namespaces, which disappear when the
-// processes in them exit.
+// Every cluster but one has keys, TLS and signed requests. The cases that disconnect a replica need the ip command and
+// network namespaces, and therefore root; an ordinary user can run them under "unshare -rn" if the kernel allows that.
 //
 // To add a case, start with the table in cases.go and the actions in steps.go. run.go runs a case and judges it.
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"slices"
-	"syscall"
+	"strings"
 	"time"
-)
 
-const (
-	exitFailed = 1
-	exitUsage  = 2
-	exitSignal = 130
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // options holds the command-line flags.
@@ -54,24 +48,14 @@ type options struct {
 	rate     float64
 	settings []string
 	rounds   int    // rounds is the number of rounds in the crash case.
-	seed     uint64 // seed drives the random choices of the cases that use the recorder.
+	seed     uint64 // seed drives the random choices of the cases that record every operation.
 	requests uint64 // requests is the number of requests in the bounded case.
-	inside   bool   // inside is set if this process already runs in a case's namespace.
-}
 
-// args returns the flags to pass to a copy of this program that runs in a namespace.
-func (o *options) args() []string {
-	flags := args("--inside --duration=%v --rate=%g --seed=%d --keep=%t", o.duration, o.rate, o.seed, o.keep)
-	for _, line := range o.settings {
-		flags = append(flags, "--set", line)
-	}
-	return append(flags, "--bin", o.bin, "--dir", o.dir)
+	programs cluster.Programs
 }
 
 func (o *options) define(fs *flag.FlagSet) {
-	fs.StringVar(&o.bin, "bin", "",
-		"`DIR` with the prebuilt programs server, client, recorder and, for cases with liars, liar-server (default: "+
-			"build them)")
+	fs.StringVar(&o.bin, "bin", "", "`DIR` with pbftd, pbft and, for cases with liars, liar (default: build them)")
 	fs.BoolVar(&o.keep, "keep", false, "keep the configurations, logs and data, and print their location")
 	fs.DurationVar(&o.duration, "duration", 0, fmt.Sprintf("duration of each case's load, at least 10s; some cases take "+
 		"several times as long (default %v, or %v for cases with one liar)", usualDuration, liarDuration))
@@ -83,66 +67,29 @@ func (o *options) define(fs *flag.FlagSet) {
 	})
 	fs.StringVar(&o.dir, "dir", "", "`DIR` in which to keep configurations and logs (default: a temporary directory)")
 	fs.IntVar(&o.rounds, "rounds", 200, "number of rounds in the case crash")
-	fs.Uint64Var(&o.seed, "seed", 0, "random seed for the cases crash, rolling-disk, disks-lost and members (default: "+
+	fs.Uint64Var(&o.seed, "seed", 0, "random seed for the cases crash, rolling-disk and disks-lost (default: "+
 		"a new one, which the first two of these print)")
 	fs.Uint64Var(&o.requests, "requests", 10_000_000, "number of requests in the case bounded")
-	fs.BoolVar(&o.inside, "inside", false, "internal: this process runs one case in its own network namespace")
-	fs.Usage = func() {
-		fmt.Fprintln(fs.Output(), "usage: go -C tools run ./faults [flags] [CASE…]\n\ncases:")
-		for _, f := range faults {
-			long := ""
-			if f.long {
-				long = " (slow: runs only if named)"
-			}
-			fmt.Fprintf(fs.Output(), "  %-12s %s%s\n", f.name, f.what, long)
-		}
-		fmt.Fprintln(fs.Output(), "\nflags:")
-		fs.PrintDefaults()
-	}
 }
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == launchArg {
-		fail(launch(os.Args[2:])) // launch returns only if it fails.
-	}
 	var o options
 	fs := flag.NewFlagSet("faults", flag.ExitOnError)
 	o.define(fs)
-	names, _ := parse(fs, os.Args[1:]) // The flag set exits the program on an error.
-	chosen, err := choose(names)
-	if err == nil {
-		err = o.check()
+	chosen, err := cluster.Parse(fs, os.Args[1:], faults, describe)
+	if chosen == nil {
+		chosen = slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return f.long })
 	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "faults:", err)
-		os.Exit(exitUsage)
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	ok, err := runAll(ctx, &o, chosen)
-	interrupted := ctx.Err() != nil
-	stop()
-	switch {
-	case interrupted:
-		os.Exit(exitSignal)
-	case err != nil:
-		fail(err)
-	case !ok:
-		os.Exit(exitFailed)
-	}
+	cluster.Main("faults", cmp.Or(err, o.check()), func(ctx context.Context, scratch string) error {
+		return runAll(ctx, &o, chosen, scratch)
+	})
 }
 
-// parse parses the flags and returns the names of the cases. Flags may come before, between or after the names.
-func parse(fs *flag.FlagSet, args []string) (names []string, err error) {
-	for {
-		if err := fs.Parse(args); err != nil {
-			return nil, err
-		}
-		args = fs.Args()
-		if len(args) == 0 {
-			return names, nil
-		}
-		names, args = append(names, args[0]), args[1:]
+func describe(f fault) (name, about string) {
+	if f.long {
+		return f.name, f.what + " (slow: runs only if named)"
 	}
+	return f.name, f.what
 }
 
 func (o *options) check() error {
@@ -162,79 +109,31 @@ func (o *options) check() error {
 	return nil
 }
 
-func fail(err error) {
-	fmt.Fprintln(os.Stderr, "faults:", err)
-	os.Exit(exitFailed)
-}
-
-// choose returns the named cases. If no names are given, it returns all cases except the long ones.
-func choose(names []string) ([]fault, error) {
-	if len(names) == 0 {
-		return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return f.long }), nil
+// runAll runs the cases one after the other.
+func runAll(ctx context.Context, o *options, chosen []fault, scratch string) (err error) {
+	if o.dir == "" && o.keep {
+		o.dir = scratch + "-kept"
+		defer fmt.Println("logs are in", o.dir)
 	}
-	var chosen []fault
-	for _, name := range names {
-		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
-		if i < 0 {
-			return nil, fmt.Errorf("unknown case %q; -h lists the cases", name)
-		}
-		chosen = append(chosen, faults[i])
+	if o.dir, err = filepath.Abs(cmp.Or(o.dir, scratch)); err != nil {
+		return err
 	}
-	return chosen, nil
-}
-
-// runAll runs the cases one after the other and reports whether all succeeded.
-func runAll(ctx context.Context, o *options, chosen []fault) (bool, error) {
-	if o.dir == "" {
-		dir, err := os.MkdirTemp("", "faults-")
-		if err != nil {
-			return false, err
-		}
-		o.dir = dir
-		if o.keep {
-			defer fmt.Println("logs are in", dir)
-		} else {
-			defer func() { _ = os.RemoveAll(dir) }()
-		}
+	names := []string{"pbftd", "pbft", "loader"}
+	if slices.ContainsFunc(chosen, func(f fault) bool { return f.lie != "" }) {
+		names = append(names, "liar")
 	}
-	if o.bin == "" {
-		o.bin = o.dir
-		if err := build(ctx, o.bin); err != nil {
-			return false, err
-		}
+	o.programs, err = cluster.Source{Prebuilt: o.bin}.Programs(ctx, scratch, names...)
+	if err := cmp.Or(err, os.MkdirAll(o.dir, 0o755)); err != nil {
+		return err
 	}
-	bin, err := filepath.Abs(o.bin) // A relative name without a slash would be looked up in PATH.
-	if err != nil {
-		return false, err
-	}
-	o.bin = bin
-	ok := true
+	var failed []string
 	for _, f := range chosen {
-		run := runCase
-		if (f.network || f.mounts) && !o.inside {
-			run = runInNamespace
+		if ctx.Err() == nil && !runCase(ctx, o, &f) {
+			failed = append(failed, f.name)
 		}
-		passed := run(ctx, o, &f)
-		if ctx.Err() != nil {
-			return false, nil
-		}
-		ok = passed && ok
 	}
-	return ok, nil
-}
-
-// build builds the server, the client, the lying server and the recorder from the main module.
-func build(ctx context.Context, into string) error {
-	for _, args := range [][]string{
-		{"-C", "..", "build", "-o", into + "/", "./server", "./client"},
-		{"-C", "..", "build", "-tags", "liar", "-o", filepath.Join(into, liarProgram), "./server"},
-		append([]string{"-C", "..", "build", "-o", filepath.Join(into, recorderProgram)}, recorderSources...),
-	} {
-		if out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput(); err != nil {
-			return fmt.Errorf("go build: %w\n%sstart this tool with go -C tools run ./faults, or name prebuilt programs with "+
-				"--bin",
-				err, out)
-		}
+	if failed != nil {
+		return fmt.Errorf("these cases failed: %s", strings.Join(failed, " "))
 	}
 	return nil
 }

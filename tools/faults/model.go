@@ -35,7 +35,7 @@ func step(v value, op string) (result string, next value) {
 	case words[0] == "cas":
 		return "MISMATCH " + string(v), v
 	}
-	panic("the recorder asked for " + op)
+	panic("the load asked for " + op)
 }
 
 func keyOf(op string) string { return strings.Fields(op)[1] }

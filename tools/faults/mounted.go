@@ -9,13 +9,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
-	"unsafe"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"golang.org/x/sys/unix"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // mountedReplica is the replica that gets its own file system. It is the first primary.
@@ -44,36 +46,48 @@ func cannotMount() string {
 	return ""
 }
 
-func (c *cluster) image() string { return filepath.Join(c.data(), "image") }
+func (c *trial) image() string { return c.Path("data", "image") }
 
-func (c *cluster) ballast() string { return filepath.Join(c.dataOf(mountedReplica), "ballast") }
+func (c *trial) ballast() string { return filepath.Join(c.Data(mountedReplica), "ballast") }
 
-// mountOne gives mountedReplica its own ext4 file system, backed by a file. This process has its own mount namespace,
-// so the mount disappears when it exits.
-func (c *cluster) mountOne() error {
-	return command("sh", "-ec", `
-		mount --make-rprivate /
-		mkdir -m 700 -p "$1"
-		truncate -s "$3" "$2"
-		mkfs.ext4 -q -F -m 0 "$2"
-		mount -o loop "$2" "$1"
-		rmdir "$1/lost+found" # a new data directory must be empty
-	`, "sh", c.dataOf(mountedReplica), c.image(), strconv.Itoa(diskSize))
+// withOwnDisk gives mountedReplica its own ext4 file system, backed by a file, and calls test. Only the goroutine that
+// runs test and the processes that it starts see the mount, which disappears when they have ended.
+func (c *trial) withOwnDisk(ctx context.Context, test func(context.Context) error) error {
+	result := make(chan error)
+	go func() {
+		runtime.LockOSThread() // The thread is never unlocked, so it ends with this goroutine.
+		err := os.NewSyscallError("unshare", syscall.Unshare(syscall.CLONE_NEWNS))
+		if err == nil {
+			err = cluster.System(ctx, "sh", "-ec", `
+				mount --make-rprivate /
+				mkdir -m 700 -p "$1"
+				truncate -s "$3" "$2"
+				mkfs.ext4 -q -F -m 0 "$2"
+				mount -o loop "$2" "$1"
+				rmdir "$1/lost+found" # a new data directory must be empty
+			`, "sh", c.Data(mountedReplica), c.image(), strconv.Itoa(diskSize))
+		}
+		if err == nil {
+			err = test(ctx)
+		}
+		result <- err
+	}()
+	return <-result
 }
 
-func mountAgain(_ context.Context, c *cluster, i int) error {
-	return command("sh", "-ec", `umount "$1"; mount -o loop "$2" "$1"`, "sh", c.dataOf(i), c.image())
+func mountAgain(ctx context.Context, c *trial, i int) error {
+	return cluster.System(ctx, "sh", "-ec", `umount "$1"; mount -o loop "$2" "$1"`, "sh", c.Data(i), c.image())
 }
 
 // fillDisk takes up all but diskRoom bytes of the file system, so that the load soon fills the rest.
-func fillDisk(_ context.Context, c *cluster, i int) error {
+func fillDisk(_ context.Context, c *trial, i int) error {
 	var s syscall.Statfs_t
-	if err := syscall.Statfs(c.dataOf(i), &s); err != nil {
+	if err := syscall.Statfs(c.Data(i), &s); err != nil {
 		return err
 	}
 	size := int64(s.Bavail)*s.Bsize - diskRoom
 	if size <= 0 {
-		return fmt.Errorf("%s is almost full before the load: %d bytes are free", c.dataOf(i), size+diskRoom)
+		return fmt.Errorf("%s is almost full before the load: %d bytes are free", c.Data(i), size+diskRoom)
 	}
 	file, err := os.Create(c.ballast())
 	if err != nil {
@@ -82,7 +96,7 @@ func fillDisk(_ context.Context, c *cluster, i int) error {
 	return errors.Join(syscall.Fallocate(int(file.Fd()), 0, 0, size), file.Close())
 }
 
-func freeDisk(_ context.Context, c *cluster, _ int) error { return os.Remove(c.ballast()) }
+func freeDisk(_ context.Context, c *trial, _ int) error { return os.Remove(c.ballast()) }
 
 // shutdown is the ioctl FS_IOC_SHUTDOWN from linux/fs.h, _IOR('X', 125, __u32). shutdownAtOnce is the flag that stops
 // the file system without flushing anything.
@@ -92,39 +106,34 @@ const (
 )
 
 // shutDownDisk makes all reads and writes of the disk fail, as if the device were gone.
-func shutDownDisk(_ context.Context, c *cluster, i int) error {
-	dir, err := os.Open(c.dataOf(i))
+func shutDownDisk(_ context.Context, c *trial, i int) error {
+	dir, err := os.Open(c.Data(i))
 	if err != nil {
 		return err
 	}
-	how := uint32(shutdownAtOnce)
-	_, _, errno := syscall.Syscall(syscall.SYS_IOCTL, dir.Fd(), shutdown, uintptr(unsafe.Pointer(&how)))
-	if err := dir.Close(); err != nil {
-		return err
-	}
-	switch errno {
-	case 0:
-		return nil
-	case syscall.ENOTTY, syscall.EOPNOTSUPP:
-		c.result.skipped = "skipped: this kernel's ext4 cannot be shut down: " + errno.Error()
+	defer func() { _ = dir.Close() }()
+	err = unix.IoctlSetPointerInt(int(dir.Fd()), shutdown, shutdownAtOnce)
+	if errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EOPNOTSUPP) {
+		c.result.skipped = "skipped: this kernel's ext4 cannot be shut down: " + err.Error()
 		return nil
 	}
-	return fmt.Errorf("shut down the file system: %w", errno)
+	return os.NewSyscallError("shut down the file system", err)
 }
 
 // endsWith returns an action that waits for a replica to exit because its disk has failed. One line of its log must
 // give both the reason and the name of a file in the data directory.
 func endsWith(reason string) action {
-	return func(ctx context.Context, c *cluster, i int) error {
-		log, err := c.waitForFailure(ctx, i, diskFailureTimeout)
-		if err != nil {
-			return err
+	return func(ctx context.Context, c *trial, i int) error {
+		c.stopped[i] = true
+		if err := c.Procs[i].Wait(ctx, diskFailureTimeout); c.Procs[i].Cmd.ProcessState.ExitCode() <= 0 {
+			return errors.Join(fmt.Errorf("replica %d should exit with an error within %v", i, diskFailureTimeout), err)
 		}
+		log := c.Procs[i].Log()
 		for line := range strings.Lines(log) {
-			if strings.Contains(line, reason) && strings.Contains(line, c.dataOf(i)+"/") {
+			if strings.Contains(line, reason) && strings.Contains(line, c.Data(i)+"/") {
 				return nil
 			}
 		}
-		return fmt.Errorf("replica %d did not log %q about a file in %s: %s", i, reason, c.dataOf(i), process.Tail(log))
+		return fmt.Errorf("replica %d did not log %q about a file in %s: %s", i, reason, c.Data(i), cluster.Tail(log))
 	}
 }

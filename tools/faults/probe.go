@@ -3,24 +3,28 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
+	"crypto/ed25519"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/binary"
+	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 const (
 	// probeClients provides two clients for each of the four replicas.
 	probeClients = 2 * replicas
-	firstClient  = 7000
 	thinkTime    = 50 * time.Millisecond
 	// attemptTimeout is how long one replica may take before the next one is tried.
 	attemptTimeout = time.Second
@@ -32,29 +36,61 @@ const (
 // probe is a set of JSON clients that record when each operation was acknowledged. Each client has one operation in
 // flight. After an error, a client moves on to the next replica, unless sticky is set.
 type probe struct {
-	addrs  []string
+	*cluster.Cluster
+	name      string // name is the prefix of the clients' ids.
+	replicas  []cluster.Caller
+	key       ed25519.PrivateKey // key is nil if the cluster has no keys.
+	clusterID []byte
+
 	sticky bool
 	paused atomic.Bool // While paused is set, clients send no new requests.
-	http   http.Client
-	stop   func() // stop makes each client exit after its current request.
+	stop   func()      // stop makes each client exit after its current request.
 	wg     sync.WaitGroup
 	begin  time.Time
 
-	mu     sync.Mutex
-	acks   []ack
-	errors []string
+	mu  sync.Mutex
+	ops []operation
 }
 
-// ack is an acknowledged operation.
-type ack struct {
-	id, op    string // id and op have the same format as in dumps.
-	at, asked time.Time
+func probeClient(name string, index int) string { return fmt.Sprintf("%s/probe-%d", name, index) }
+
+// newProbe returns a probe of the replicas from index first on.
+func (c *trial) newProbe(first int) (*probe, error) {
+	p := &probe{Cluster: c.Cluster, name: c.f.client(), begin: time.Now()}
+	file := c.Path(c.Client + ".pem")
+	for i := first; i < len(c.Procs); i++ {
+		to, err := c.Caller(i)
+		if err != nil {
+			return nil, err
+		}
+		to.From, to.KeyFile = cluster.Clients, file
+		p.replicas = append(p.replicas, to)
+	}
+	if c.NoKeys {
+		return p, nil
+	}
+	own, err1 := tls.LoadX509KeyPair(file, file)
+	f, err2 := cluster.ReadConfig(c.Path("pbft.yaml"))
+	id, err3 := hex.DecodeString(fmt.Sprint(f["cluster_id"]))
+	p.key, _ = own.PrivateKey.(ed25519.PrivateKey)
+	p.clusterID = id
+	return p, cmp.Or(err1, err2, err3)
 }
 
-func newProbe(addrs []string) *probe {
-	p := &probe{addrs: addrs, begin: time.Now()}
-	p.http.Transport = &http.Transport{MaxIdleConnsPerHost: probeClients}
-	return p
+// sign returns the signature of a request without a session, as docs/signing.md defines it for other languages.
+func (p *probe) sign(op operation) []byte {
+	if p.key == nil {
+		return nil
+	}
+	const kindOperation, noClientTime = 1, 0x7ff8000000000001
+	u32 := func(n int) []byte { return binary.BigEndian.AppendUint32(nil, uint32(n)) }
+	u64 := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
+	sized := func(s string) []byte { return append(u32(len(s)), s...) }
+	session := sha256.Sum256(slices.Concat([]byte("pbft1/value\x00"), p.clusterID, []byte(op.Op)))
+	session[0] |= 0x80
+	signed := slices.Concat([]byte("pbft1/group\x00"), p.clusterID, sized(op.Client), session[:8], u32(1),
+		u64(op.Number), []byte{kindOperation}, sized(op.Op), u64(noClientTime), sized(""))
+	return slices.Concat(p.key.Public().(ed25519.PublicKey), ed25519.Sign(p.key, signed))
 }
 
 func (p *probe) start(ctx context.Context) {
@@ -69,94 +105,71 @@ func (p *probe) start(ctx context.Context) {
 func (p *probe) end() {
 	p.stop()
 	p.wg.Wait()
-	p.http.CloseIdleConnections()
 }
 
 // client runs one client until running is cancelled. Its requests use ctx instead, so that the last one can still
 // complete.
 func (p *probe) client(ctx, running context.Context, index int) {
-	replica := index % len(p.addrs)
-	for number := 0; process.Sleep(running, thinkTime) == nil; {
+	replica := index % len(p.replicas)
+	for number := uint64(0); cluster.Sleep(running, thinkTime) == nil; {
 		if p.paused.Load() {
 			continue
 		}
-		asked, client := time.Now(), firstClient+index
-		op := fmt.Sprintf("probe %d of %d", number, client)
-		var err error
-		replica, err = p.submit(ctx, replica, client, number, op)
-		now := time.Now()
+		op := operation{Client: probeClient(p.name, index), Number: number, Call: time.Now().UnixNano()}
+		op.Op = fmt.Sprintf("probe %d of %d", number, index)
+		err := p.submit(ctx, &replica, op)
+		op.Return, op.Known, op.Failed, op.Error = time.Now().UnixNano(), err == nil, err != nil, fmt.Sprint(err)
 		p.mu.Lock()
-		if err != nil {
-			p.errors = append(p.errors, fmt.Sprintf("operation %d of client %d: %v", number, client, err))
-		} else {
-			p.acks = append(p.acks, ack{fmt.Sprintf("%d, %d", client, number), fmt.Sprintf("%q", op), now, asked})
-		}
+		p.ops = append(p.ops, op)
 		p.mu.Unlock()
 		number++
 	}
 }
 
-// submit sends one operation and retries it under the same number until it is acknowledged. It returns the replica that
-// acknowledged it.
-func (p *probe) submit(ctx context.Context, replica, client, number int, op string) (int, error) {
-	body, err := json.Marshal(map[string]any{"id": []int{client, number}, "data": op})
-	if err != nil {
-		return replica, err
-	}
+// submit sends one operation and retries it under the same number until it is acknowledged. It updates replica to the
+// one that it tried last.
+func (p *probe) submit(ctx context.Context, replica *int, op operation) error {
+	body, _ := json.Marshal(map[string]any{ // Marshalling these values cannot fail.
+		"client": op.Client, "number": op.Number, "op": []byte(op.Op), "signature": p.sign(op),
+	})
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	for {
-		again, err := p.attempt(ctx, p.addrs[replica], body)
+		again, err := p.attempt(ctx, p.replicas[*replica], body)
 		if err == nil || !again {
-			return replica, err
+			return err
 		}
 		if !p.sticky {
-			replica = (replica + 1) % len(p.addrs)
+			*replica = (*replica + 1) % len(p.replicas)
 		}
-		if process.Sleep(ctx, retryAfter) != nil {
-			return replica, fmt.Errorf("not acknowledged within %v; the last error was: %w", probeTimeout, err)
+		if cluster.Sleep(ctx, retryAfter) != nil {
+			return fmt.Errorf("not acknowledged within %v; the last error was: %w", probeTimeout, err)
 		}
 	}
 }
 
 // attempt sends the operation to one replica. After an error, it reports whether
 // another replica may succeed.
-func (p *probe) attempt(ctx context.Context, addr string, body []byte) (again bool, err error) {
+func (p *probe) attempt(ctx context.Context, to cluster.Caller, body []byte) (again bool, err error) {
 	if !p.sticky {
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+"/request", bytes.NewReader(body))
-	if err != nil {
-		return false, err
+	var answer struct{ Status string }
+	err = p.Call(ctx, to, "/v1/submit", body, &answer)
+	if refusal, ok := errors.AsType[*cluster.HTTPError](err); ok {
+		return refusal.Code >= 500 || refusal.Code == http.StatusTooManyRequests, err
 	}
-	resp, err := p.http.Do(r)
-	if err != nil {
-		return true, err
+	if err == nil && answer.Status != "REPLY_STATUS_OK" {
+		return false, fmt.Errorf("%s answered with the status %s", to.Endpoint, answer.Status)
 	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	if err != nil {
-		return true, err
-	}
-	var answer struct {
-		Status string `json:"status"`
-	}
-	if resp.StatusCode == http.StatusOK && json.Unmarshal(text, &answer) == nil && answer.Status == "OK" {
-		return false, nil
-	}
-	again = resp.StatusCode >= 500 || resp.StatusCode == http.StatusTooManyRequests
-	return again, fmt.Errorf("%s from %s: %s", resp.Status, addr, bytes.TrimSpace(text))
+	return true, err
 }
 
 // pause returns the longest interval without an acknowledgement. It considers the time from the start of the probe
 // until end, or until the last acknowledgement if that came later.
 func (p *probe) pause(end time.Time) time.Duration {
-	at := []int64{end.UnixNano()}
-	for _, a := range p.acks {
-		at = append(at, a.at.UnixNano())
-	}
-	slices.Sort(at)
+	at := answers(append(slices.Clip(p.ops), operation{Known: true, Return: end.UnixNano()}))
 	return longestGap(at, p.begin.UnixNano(), at[len(at)-1])
 }

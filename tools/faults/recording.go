@@ -3,91 +3,130 @@
 package main
 
 import (
-	"bufio"
+	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
+	"math"
+	"math/rand/v2"
 	"slices"
-	"syscall"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
-// recorderProgram is the name of the program that records every operation. Its source is in the recorder directory.
-const recorderProgram = "recorder"
+type operation = cluster.Operation
 
-// recorderSources lists the recorder's source files, relative to the root of the repository.
-var recorderSources = []string{"tools/faults/recorder/main.go", "tools/faults/recorder/load.go"}
-
-// operation records one operation as a client of the recorder saw it. Times are in nanoseconds since 1970.
-type operation struct {
-	Client string `json:"client"`
-	Number uint64 `json:"number"`
-	Op     string `json:"op"`
-	Call   int64  `json:"call"`
-	Return int64  `json:"return"`
-	Known  bool   `json:"known"`  // Known is set if the operation was executed. Otherwise it may or may not have been.
-	Read   bool   `json:"read"`   // Read is set if it was not ordered, so that it has no number and is in no dump.
-	Gone   bool   `json:"gone"`   // Gone is set if it was executed but its result is no longer kept.
-	Result string `json:"result"` // Result is valid only if Known is set.
-	Error  string `json:"error"`  // Error says why the outcome is not known.
-	Unsent bool   `json:"unsent"` // Unsent is set if it was never sent, and so will never be executed.
-	Failed bool   `json:"failed"` // Failed is set if it should have been answered but was not.
-}
-
-// id returns the operation's ID in the format that dumps use.
-func (o *operation) id() string { return fmt.Sprintf("%q, %d", o.Client, o.Number) }
-
-// recording is a run of the recorder.
-type recording struct {
-	*program
-	out string
-}
+// idOf returns an operation's ID in the format that dumps use.
+func idOf(o operation) string { return fmt.Sprintf("%q, %d", o.Client, o.Number) }
 
 const (
-	recorderClients = 16
+	recordingClients = 16
 	// answerTimeout is the time after which an operation counts as failed.
 	answerTimeout = 30 * time.Second
 )
 
-// startRecording starts the recorder with these flags.
-func (c *cluster) startRecording(flags []string) (*recording, error) {
-	out := filepath.Join(c.dir, "recorded.jsonl")
-	flags = append(flags, args("-clients %d -timeout %v", recorderClients, answerTimeout)...)
-	p, err := c.run(recorderProgram, append(flags, "-c", c.config(), "-o", out)...)
-	return &recording{p, out}, err
+// A workload describes the load of the cases that check every single operation. Its clients use the client library to
+// work on a few keys of the key-value store, each with its own connections and one operation in flight.
+type workload struct {
+	seed  uint64
+	ops   int64 // ops is the total number of operations. Zero means that the load runs until it is stopped.
+	keys  int
+	think time.Duration // think is the mean pause of a client between two operations.
+	hasty float64       // hasty is the fraction of the operations that are abandoned early, whatever their outcome.
+}
+
+// A recording is a run of a workload.
+type recording struct {
+	workload
+	loader  *cluster.Loader
+	left    atomic.Int64 // left is the number of operations that may still be started.
+	clients sync.WaitGroup
+	records [recordingClients][]operation
+}
+
+func (c *trial) startLoader() (*cluster.Loader, error) {
+	return c.StartLoader(c.Programs["loader"], c.Path("pbft.yaml"), c.Path(c.Client+".pem"))
+}
+
+func (c *trial) startRecording(w workload) (r *recording, err error) {
+	r = &recording{workload: w}
+	if r.loader, err = c.startLoader(); err != nil {
+		return nil, err
+	}
+	r.left.Store(cmp.Or(w.ops, math.MaxInt64))
+	for i := range recordingClients {
+		r.clients.Go(func() { r.runClient(i, fmt.Sprintf("%s/%d", c.Client, i)) })
+	}
+	return r, nil
+}
+
+func (r *recording) runClient(index int, id string) {
+	random := rand.New(rand.NewPCG(r.seed, uint64(index)))
+	seen := make([]value, r.keys) // seen holds the last value that the client saw for each key.
+	for r.left.Add(-1) >= 0 {
+		key, giveUp := random.IntN(r.keys), random.Float64() < r.hasty
+		// Each value is written only once, so a value identifies the operation that wrote it.
+		fresh := fmt.Sprintf("%d.%d.%d", index, r.seed%1_000_000, len(r.records[index]))
+		op := operation{Connection: index, Client: id, Op: draw(random, key, seen[key], fresh), Timeout: answerTimeout}
+		op.Read, op.Try = strings.HasPrefix(op.Op, "get") && random.IntN(2) == 0, true
+		if giveUp {
+			op.Timeout = 1 + time.Duration(random.ExpFloat64()*float64(5*time.Millisecond))
+		}
+		op, err := r.loader.Do(op)
+		if err != nil {
+			return // result reports why the loader has ended.
+		}
+		if op.Failed = op.Failed || !op.Known && !giveUp; op.Failed {
+			r.left.Store(0)
+		} else if op.Known && !op.Gone {
+			seen[key] = valueAfter(op)
+		}
+		r.records[index] = append(r.records[index], op)
+		time.Sleep(time.Duration(min(random.ExpFloat64(), 10) * float64(r.think)))
+	}
+}
+
+// draw returns a random operation on a key. A compare-and-swap expects the value that the client saw last.
+func draw(random *rand.Rand, key int, seen value, fresh string) string {
+	switch x := random.IntN(100); {
+	case x < 35:
+		return fmt.Sprintf("put key%d %s", key, fresh)
+	case x < 70 && seen != "":
+		return fmt.Sprintf("cas key%d %s %s", key, seen, fresh)
+	case x < 95:
+		return fmt.Sprintf("get key%d", key)
+	}
+	return fmt.Sprintf("delete key%d", key)
+}
+
+// valueAfter returns the value that the result of an operation implies for its key.
+func valueAfter(op operation) value {
+	switch {
+	case op.Result == notFound || strings.HasPrefix(op.Op, "delete"):
+		return ""
+	case op.Result == "OK":
+		return value(op.Op[strings.LastIndexByte(op.Op, ' ')+1:])
+	}
+	return value(strings.TrimPrefix(op.Result, "MISMATCH "))
 }
 
 // stop lets the clients finish their current operations and returns all records.
 func (r *recording) stop(ctx context.Context) ([]operation, error) {
-	_ = r.Signal(syscall.SIGTERM) // It may already have exited.
-	return r.result(ctx, answerTimeout+10*time.Second)
+	r.left.Store(0)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout+10*time.Second)
+	defer cancel()
+	return r.result(ctx)
 }
 
-// result waits for the recorder to exit and returns the operations that it recorded.
-func (r *recording) result(ctx context.Context, limit time.Duration) ([]operation, error) {
-	if err := r.end(ctx, limit); err != nil {
-		return nil, err
-	}
-	return readRecording(r.out)
-}
-
-func readRecording(name string) ([]operation, error) {
-	file, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = file.Close() }()
-	var ops []operation
-	for dec := json.NewDecoder(bufio.NewReader(file)); dec.More(); {
-		var o operation
-		if err := dec.Decode(&o); err != nil {
-			return nil, fmt.Errorf("%s, operation %d: %w", name, len(ops), err)
-		}
-		ops = append(ops, o)
-	}
-	return ops, nil
+// result waits for the clients to finish, or until ctx ends, and returns the operations that they recorded.
+func (r *recording) result(ctx context.Context) ([]operation, error) {
+	defer r.loader.Kill()
+	defer context.AfterFunc(ctx, r.loader.Kill)()
+	r.clients.Wait()
+	return slices.Concat(r.records[:]...), cmp.Or(context.Cause(ctx), r.loader.Check())
 }
 
 // answers returns the times at which ordered operations were acknowledged, in order.
@@ -135,7 +174,7 @@ func failures(ops []operation) (problems []string) {
 	var failed findings
 	for i := range ops {
 		if ops[i].Failed {
-			failed.add("[%s] %s: %s", ops[i].id(), ops[i].Op, ops[i].Error)
+			failed.add("[%s] %s: %s", idOf(ops[i]), ops[i].Op, ops[i].Error)
 		}
 	}
 	return failed.appendTo(nil, "operations failed")

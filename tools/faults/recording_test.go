@@ -3,37 +3,32 @@
 package main
 
 import (
-	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
+	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
 )
 
-func TestARecordingReadsAsItIsWritten(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "recorded.jsonl")
-	text := `{"client":"recorder-1","number":7,"op":"get key1","call":5,"return":9,"known":true,"result":"v"}
-{"client":"recorder-2","number":8,"op":"delete key0","call":6,"return":7,"known":false,"error":"late","failed":true}
-`
-	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	ops, err := readRecording(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := []operation{
-		{Client: "recorder-1", Number: 7, Op: "get key1", Call: 5, Return: 9, Known: true, Result: "v"},
-		{Client: "recorder-2", Number: 8, Op: "delete key0", Call: 6, Return: 7, Error: "late", Failed: true},
-	}
-	if !slices.Equal(ops, want) {
-		t.Errorf("read the operations %+v, want the two that were written", ops)
+func TestOnlyFailedOperationsAreReported(t *testing.T) {
+	ops := []operation{
+		{Client: "app/1", Number: 7, Op: "get key1", Known: true, Result: "v"},
+		{Client: "app/2", Number: 8, Op: "delete key0", Error: "late", Failed: true},
+		{Client: "app/3", Number: 9, Op: "delete key0", Error: "abandoned"},
 	}
 	if p := failures(ops); len(p) != 1 ||
-		!strings.Contains(p[0], `1 operations failed; the first is: ["recorder-2", 8] delete key0: late`) {
-		t.Errorf("got the failures %q, want only the delete of recorder-2", p)
+		!strings.Contains(p[0], `1 operations failed; the first is: ["app/2", 8] delete key0: late`) {
+		t.Errorf("got the failures %q, want only the delete of app/2", p)
+	}
+}
+
+func TestAClientLearnsTheValueThatTheModelHas(t *testing.T) {
+	random, v := rand.New(rand.NewPCG(1, 0)), value("")
+	for i := range 1000 {
+		op := operation{Op: draw(random, 0, []value{v, "stale"}[i%2], fmt.Sprint(i))}
+		if op.Result, v = step(v, op.Op); valueAfter(op) != v {
+			t.Fatalf("after %q returned %q, the client expects %q, but the value is %q", op.Op, op.Result, valueAfter(op), v)
+		}
 	}
 }
 
@@ -56,13 +51,5 @@ func TestPausesAreMeasuredOverAllClientsAndOverEachOne(t *testing.T) {
 	}
 	if got := longestWait(ops); got != 90*time.Nanosecond {
 		t.Errorf("longest wait of a client is %d, want 90", got)
-	}
-}
-
-// The recorder is built as part of the main module, so go build ./... in the tools module does not cover it.
-func TestTheRecorderCompiles(t *testing.T) {
-	args := append([]string{"-C", "../..", "vet"}, recorderSources...)
-	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
-		t.Errorf("go vet of the recorder: %v\n%s", err, out)
 	}
 }

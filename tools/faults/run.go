@@ -6,13 +6,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path/filepath"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 const (
@@ -32,7 +28,7 @@ type result struct {
 	slowest  []time.Duration // slowest holds the duration of each run's slowest request.
 	requests uint64
 	caughtUp time.Duration // caughtUp is the longest time that a replica took to catch up.
-	view     uint64        // view is the highest view that was reached.
+	view     int           // view is the highest view that was reached.
 	note     string        // note, if set, is printed in place of the figures above.
 	skipped  string        // skipped, if set, says why the case could not run.
 	failures []string
@@ -49,6 +45,13 @@ func (r *result) check(err error) {
 	}
 }
 
+// limit records a failure if something took too long. what is the start of a sentence that the duration ends.
+func (r *result) limit(what string, took, limit time.Duration) {
+	if took >= limit {
+		r.fail("%s %v, but the limit is %v", what, took.Round(time.Millisecond), limit)
+	}
+}
+
 // runCase runs a case, prints its result, and reports whether it passed.
 func runCase(ctx context.Context, o *options, f *fault) bool {
 	own := *o
@@ -58,86 +61,61 @@ func runCase(ctx context.Context, o *options, f *fault) bool {
 		r.skipped = cannotMount()
 	}
 	for i := 0; i < max(f.runs, 1) && r.skipped == ""; i++ {
-		dir := filepath.Join(o.dir, f.name)
-		if f.runs > 1 {
-			dir = filepath.Join(dir, strconv.Itoa(i+1))
-		}
-		r.check(newCluster(dir, &own, f, &r).test(ctx))
+		r.check(runTrial(ctx, &own, f, &r))
 		if ctx.Err() != nil {
 			return false
 		}
 	}
 	if len(r.slowest) > 0 && f.slowest > 0 {
-		if m := median(r.slowest); m >= f.slowest {
-			r.fail("the median of the slowest requests is %v, but the limit is %v", m.Round(time.Millisecond), f.slowest)
-		}
+		r.limit("the median of the slowest requests is", cluster.Median(r.slowest), f.slowest)
 	}
 	r.print(f)
 	return len(r.failures) == 0
 }
 
-// test runs the case on this cluster, and then kills the cluster's processes.
-func (c *cluster) test(ctx context.Context) error {
+// test starts the cluster and runs the case on it.
+func (c *trial) test(ctx context.Context) error {
 	length := c.o.duration * time.Duration(max(c.f.durationFactor, 1))
 	ctx, cancel := context.WithTimeout(ctx, max(length+caseTimeout, c.f.limit))
 	defer cancel()
-	defer c.close()
-	if c.f.bare {
-		return c.f.ownLoad(ctx, c)
-	}
-	if err := c.startAll(ctx); err != nil {
+	if err := c.Start(ctx); err != nil {
 		return err
+	}
+	if name := c.f.client(); name != c.Client {
+		if err := c.Grant(ctx, name, "--ids", "1000"); err != nil {
+			return err
+		}
 	}
 	if c.f.ownLoad != nil {
 		return c.f.ownLoad(ctx, c)
 	}
-	var err error
-	if c.bench, err = c.startBench(length, cmp.Or(c.f.rate, c.o.rate), c.f.load...); err != nil {
+	p, err := c.newProbe(0)
+	if err := cmp.Or(err, c.startBench(length, cmp.Or(c.f.rate, c.o.rate), c.f.load)); err != nil {
 		return err
 	}
-	defer c.bench.Kill()
-	p := newProbe(c.addrs)
 	p.start(ctx)
-	if err = process.Sleep(ctx, c.o.duration/5); err == nil {
+	if err = cluster.Sleep(ctx, c.o.duration/5); err == nil {
 		err = c.inject(ctx)
 	}
-	c.result.check(err)
-	report, err := c.bench.report(ctx)
+	r := c.result
+	r.check(err)
+	requests, slowest := c.finishBench(ctx, length)
 	end := time.Now()
 	p.end()
-	c.result.check(err)
-	c.checkLoad(p.pause(end), report.slowest())
-	c.checkReplicas(ctx, p, report.Requests)
+	r.pause, r.slowest = max(r.pause, p.pause(end)), append(r.slowest, slowest)
+	r.limit("nothing was acknowledged for", p.pause(end), maxPause)
+	r.limit("a request took", slowest, maxPause)
+	c.checkReplicas(ctx, p, requests)
 	return nil
 }
 
-// checkLoad checks how long clients waited.
-func (c *cluster) checkLoad(pause, slowest time.Duration) {
-	r := c.result
-	r.pause = max(r.pause, pause)
-	if pause >= maxPause {
-		r.fail("nothing was acknowledged for %v, but the limit is %v", pause.Round(time.Millisecond), maxPause)
-	}
-	r.slowest = append(r.slowest, slowest)
-	if slowest >= maxPause {
-		r.fail("a request took %v, but the limit is %v", slowest.Round(time.Millisecond), maxPause)
-	}
-}
-
 // checkReplicas checks that, after a load, every replica has executed all the operations that were acknowledged.
-func (c *cluster) checkReplicas(ctx context.Context, p *probe, benched uint64) {
+func (c *trial) checkReplicas(ctx context.Context, p *probe, benched uint64) {
 	r := c.result
-	r.requests += uint64(len(p.acks)) + benched
-	if n := len(p.errors); n > 0 {
-		r.fail("the probe had %d errors; the first was: %s", n, p.errors[0])
-	}
+	r.requests += uint64(len(answers(p.ops))) + benched
+	r.failures = append(r.failures, failures(p.ops)...)
 	r.check(c.waitForAgreement(ctx))
-	dumps := c.dumps(ctx)
-	r.failures = append(r.failures, checkDumps(dumps, p.acks, benched)...)
-}
-
-func median(all []time.Duration) time.Duration {
-	return slices.Sorted(slices.Values(all))[len(all)/2]
+	r.failures = append(r.failures, checkDumps(c.dumps(ctx), p.ops, benched)...)
 }
 
 // print prints one line with the result of a case, followed by its failures.
@@ -149,19 +127,19 @@ func (r *result) print(f *fault) {
 	case r.skipped != "":
 		verdict = "skip"
 	}
-	fmt.Printf("%-12s %-4s  %s\n", f.name, verdict, cmp.Or(r.skipped, r.note, r.figures()))
+	fmt.Printf("%-17s %-4s  %s\n", f.name, verdict, cmp.Or(r.skipped, r.note, r.figures()))
 	for _, text := range r.failures {
 		fmt.Println("    " + text)
 	}
 }
 
 func (r *result) figures() string {
-	var slowest []string
+	var slowest []int64
 	for _, d := range r.slowest {
-		slowest = append(slowest, strconv.FormatInt(d.Milliseconds(), 10))
+		slowest = append(slowest, d.Milliseconds())
 	}
-	line := fmt.Sprintf("pause %4d ms, slowest request %s ms, %d requests, view %d",
-		r.pause.Milliseconds(), strings.Join(slowest, " "), r.requests, r.view)
+	line := fmt.Sprintf("pause %4d ms, slowest request %v ms, %d requests, view %d",
+		r.pause.Milliseconds(), slowest, r.requests, r.view)
 	if r.caughtUp > 0 {
 		line += fmt.Sprintf(", back after %.1f s", r.caughtUp.Seconds())
 	}

@@ -3,8 +3,8 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,37 +15,46 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // action is one step of a case. It injects a fault into replica i, removes the fault, or waits.
-type action func(ctx context.Context, c *cluster, i int) error
+type action func(ctx context.Context, c *trial, i int) error
 
 // inject performs the steps of the case. It stops early if a step finds that it cannot run on this machine.
-func (c *cluster) inject(ctx context.Context) error {
+func (c *trial) inject(ctx context.Context) error {
 	if len(c.f.steps) == 0 {
 		return nil
 	}
-	first, err := c.primary(ctx)
-	if err != nil {
-		return err
+	s := c.ahead(ctx)
+	if s.err != nil {
+		return s.err
 	}
+	first := s.Primary
 	if c.f.mounts {
 		first = mountedReplica
 	}
 	count := 1
 	if c.f.inTurn {
-		count = len(c.procs)
+		count = len(c.Procs)
 	}
 	for n := range count {
-		i := (first + c.f.place + n) % len(c.procs)
+		i := (first + c.f.place + n) % len(c.Procs)
 		if !c.bench.Running() {
 			return fmt.Errorf("the load ended before replica %d was due to fail: give a longer --duration", i)
 		}
-		for _, do := range c.f.steps {
-			if err := do(ctx, c, i); err != nil || c.result.skipped != "" {
-				return err
-			}
+		if err := c.apply(ctx, i, c.f.steps...); err != nil || c.result.skipped != "" {
+			return err
+		}
+	}
+	return nil
+}
+
+// apply applies steps to replica i, until one of them fails or finds that it cannot run on this machine.
+func (c *trial) apply(ctx context.Context, i int, steps ...action) error {
+	for _, do := range steps {
+		if err := do(ctx, c, i); err != nil || c.result.skipped != "" {
+			return err
 		}
 	}
 	return nil
@@ -53,82 +62,84 @@ func (c *cluster) inject(ctx context.Context) error {
 
 // rest returns an action that waits for the given share of a fault's usual duration, which is a third of --duration.
 func rest(share float64) action {
-	return func(ctx context.Context, c *cluster, _ int) error {
-		return process.Sleep(ctx, time.Duration(share*float64(c.o.duration/3)))
+	return func(ctx context.Context, c *trial, _ int) error {
+		return cluster.Sleep(ctx, time.Duration(share*float64(c.o.duration/3)))
 	}
 }
 
 // send returns an action that sends a signal. The signal must not end the process.
 func send(s syscall.Signal) action {
-	return func(_ context.Context, c *cluster, i int) error { return c.procs[i].Signal(s) }
+	return func(_ context.Context, c *trial, i int) error { return c.Procs[i].Signal(s) }
 }
 
-func catchUp(ctx context.Context, c *cluster, i int) error {
+// cut returns an action that disconnects a replica from all other hosts, or reconnects it.
+func cut(off bool) action {
+	return func(_ context.Context, c *trial, i int) error {
+		c.SetCut(i, off)
+		return nil
+	}
+}
+
+func catchUp(ctx context.Context, c *trial, i int) error {
 	return c.waitForCatchUp(ctx, i, time.Now())
 }
 
-func kill(_ context.Context, c *cluster, i int) error {
-	if err := c.ended(i); err != nil {
-		return err
-	}
-	c.kill(i)
-	return nil
+func kill(_ context.Context, c *trial, i int) error {
+	defer c.kill(i)
+	return c.Procs[i].Check() // The replica must not have ended by itself.
 }
 
 // terminate stops a replica gracefully.
-func terminate(ctx context.Context, c *cluster, i int) error {
-	c.excluded[i] = true
-	err := c.procs[i].Signal(syscall.SIGTERM)
-	if err == nil {
-		err = c.procs[i].Wait(ctx, stopTimeout)
-	}
-	if err != nil {
-		return fmt.Errorf("replica %d after SIGTERM: %w; its log: %s", i, err, c.lastLogLine(i))
-	}
-	return nil
+func terminate(ctx context.Context, c *trial, i int) error {
+	c.stopped[i] = true
+	return cmp.Or(c.Procs[i].Check(), c.Procs[i].Signal(syscall.SIGTERM), c.Procs[i].Wait(ctx, stopTimeout))
 }
 
 // restart starts a replica again with its data directory, and waits until it has caught up.
-func restart(ctx context.Context, c *cluster, i int) error {
-	if err := c.start(i); err != nil {
+func restart(ctx context.Context, c *trial, i int) error {
+	began := time.Now()
+	if err := c.apply(ctx, i, start, awaitVote); err != nil {
 		return err
 	}
-	return c.waitForReplica(ctx, i)
+	return c.waitForCatchUp(ctx, i, began)
+}
+
+// start starts a replica with whatever data it has.
+func start(_ context.Context, c *trial, i int) error {
+	c.stopped[i] = false
+	return c.StartReplica(i)
 }
 
 // restartAndRejoin restarts a replica that has lost votes, and waits until it votes again.
-func restartAndRejoin(ctx context.Context, c *cluster, i int) error {
+func restartAndRejoin(ctx context.Context, c *trial, i int) error {
 	c.forgot[i] = true
 	return restart(ctx, c, i)
 }
 
-func removeData(_ context.Context, c *cluster, i int) error { return os.RemoveAll(c.dataOf(i)) }
+func removeData(_ context.Context, c *trial, i int) error { return os.RemoveAll(c.Data(i)) }
 
 // copyData saves a copy of a replica's data directory. The copy will lack any votes that the replica casts later.
-func copyData(_ context.Context, c *cluster, i int) error {
-	return os.CopyFS(c.oldData(), os.DirFS(c.dataOf(i)))
+func copyData(_ context.Context, c *trial, i int) error {
+	return os.CopyFS(c.oldData(), os.DirFS(c.Data(i)))
 }
 
-func restoreCopy(_ context.Context, c *cluster, i int) error {
-	return os.Rename(c.oldData(), c.dataOf(i))
+func restoreCopy(_ context.Context, c *trial, i int) error {
+	return os.Rename(c.oldData(), c.Data(i))
 }
 
-func (c *cluster) oldData() string { return filepath.Join(c.data(), "old") }
+func (c *trial) oldData() string { return c.Path("data", "old") }
 
 // damageLog corrupts one byte in the middle of a replica's log. The replica must report the damage, and then rejoin
 // without its data.
-func damageLog(ctx context.Context, c *cluster, i int) error {
-	if err := c.check(ctx, i); err != nil {
-		return fmt.Errorf("check the data of replica %d after it was killed: %w", i, err)
-	}
-	name, at, err := middleOfLog(c.dataOf(i))
+func damageLog(ctx context.Context, c *trial, i int) error {
+	name, at, err := middleOfLog(c.Data(i))
 	if err != nil {
 		return err
 	}
 	if err := invert(name, at); err != nil {
 		return err
 	}
-	found := c.check(ctx, i)
+	found := checkData(ctx, c, i)
 	if found == nil {
 		return fmt.Errorf("pbftd check found nothing wrong after byte %d of %s was changed", at, name)
 	}
@@ -138,7 +149,7 @@ func damageLog(ctx context.Context, c *cluster, i int) error {
 	if err := restartAndRejoin(ctx, c, i); err != nil {
 		return err
 	}
-	if err := checkDamageReport(c.newLog(i), name, at); err != nil {
+	if err := checkDamageReport(c.Procs[i].Log(), name, at); err != nil {
 		return fmt.Errorf("replica %d: %w", i, err)
 	}
 	return nil
@@ -168,16 +179,12 @@ func middleOfLog(dir string) (name string, at int64, err error) {
 
 // invert flips every bit of the byte at the given offset in a file.
 func invert(name string, at int64) error {
-	file, err := os.OpenFile(name, os.O_RDWR, 0)
+	b, err := os.ReadFile(name)
 	if err != nil {
 		return err
 	}
-	var b [1]byte
-	if _, err = file.ReadAt(b[:], at); err == nil {
-		b[0] = ^b[0]
-		_, err = file.WriteAt(b[:], at)
-	}
-	return errors.Join(err, file.Close())
+	b[at] = ^b[at]
+	return os.WriteFile(name, b, 0o600)
 }
 
 // damageDistance bounds the distance in bytes between the reported offset and the damaged byte. The two differ because

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,9 +63,10 @@ func (r *run) onHost(host int, path ...string) string {
 // file returns the path of the file that describes the cluster after step n.
 func (r *run) file(n int) string { return filepath.Join(r.dir, "files", fmt.Sprintf("%d.yaml", n)) }
 
+// copyFile copies a file, and creates the directory for the copy if necessary.
 func copyFile(from, to string) error {
 	text, err := os.ReadFile(from)
-	if err != nil {
+	if err := cmp.Or(err, os.MkdirAll(filepath.Dir(to), 0o700)); err != nil {
 		return err
 	}
 	return os.WriteFile(to, text, 0o600)

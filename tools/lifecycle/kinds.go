@@ -27,7 +27,7 @@ type kind struct {
 
 var kinds = []*kind{
 	{
-		name: "add", theme: growing, possible: canGrow, plan: planAdd, run: (*run).add, command: "member", growth: 1,
+		name: "add", theme: growing, possible: canGrow, plan: planAdd, run: add, command: "member", growth: 1,
 		onRelease: true,
 	},
 	{
@@ -38,16 +38,16 @@ var kinds = []*kind{
 		name: "remove-dead", theme: growing, possible: canShrink, plan: planRemove, run: afterDeath((*run).remove),
 		command: "member", growth: -1, faults: 1,
 	},
-	{name: "replace", theme: hosts, plan: planReplace, run: (*run).replace, command: "member", faults: 1},
-	{name: "replace-dead", theme: hosts, plan: planReplace, run: afterDeath((*run).replace), command: "member", faults: 1},
-	{name: "move", theme: disks, plan: planMove, run: afterDeath((*run).move), command: "member", faults: 1},
-	{name: "move-running", theme: hosts, plan: planMove, run: (*run).move, command: "member", faults: 1},
+	{name: "replace", theme: hosts, plan: planReplace, run: replace, command: "member", faults: 1},
+	{name: "replace-dead", theme: hosts, plan: planReplace, run: afterDeath(replace), command: "member", faults: 1},
+	{name: "move", theme: disks, plan: planMove, run: afterDeath(move), command: "member", faults: 1},
+	{name: "move-running", theme: hosts, plan: planMove, run: move, command: "member", faults: 1},
 	{name: "renumber", theme: upgrading, plan: planRenumber, run: (*run).renumber, offline: true},
 	{
 		name: "rotate", theme: upgrading, plan: planRotate, run: (*run).rotate, command: "member", faults: 1,
 		onRelease: true,
 	},
-	{name: "lose-key", theme: disks, plan: planLoseKey, run: afterDeath((*run).loseKey), command: "member", faults: 1},
+	{name: "lose-key", theme: disks, plan: planLoseKey, run: loseKey, command: "member", faults: 1},
 	{name: "set", theme: upgrading, plan: planSet, run: (*run).set, command: "member", onRelease: true},
 	{name: "admins", theme: hosts, plan: planAdmins, run: (*run).changeAdmins, command: "member"},
 	{name: "grant", theme: upgrading, plan: planGrant, run: (*run).grant, command: "grant", onRelease: true},
@@ -55,9 +55,9 @@ var kinds = []*kind{
 		name: "revoke", theme: upgrading, possible: canRevoke, plan: planRevoke, run: (*run).revoke, command: "revoke",
 		onRelease: true,
 	},
-	{name: "lose-disk", theme: disks, plan: planLoseDisk, run: afterDeath((*run).loseDisk), faults: 1, forgets: true},
+	{name: "lose-disk", theme: disks, plan: planLoseDisk, run: loseDisk, faults: 1, forgets: true},
 	{
-		name: "old-disk", theme: disks, possible: hasOldDisk, plan: planOldDisk, run: afterDeath((*run).returnWithOldDisk),
+		name: "old-disk", theme: disks, possible: hasOldDisk, plan: planOldDisk, run: returnWithOldDisk,
 		faults: 1, forgets: true,
 	},
 	{name: "restore", theme: disks, plan: planRestore, run: (*run).restore, offline: true},

@@ -150,10 +150,7 @@ func (r *run) submit(ctx context.Context, m *model, file int, client string) err
 func (r *run) checkRequests(ctx context.Context, s *step) error {
 	for _, q := range r.ledger.sample(commandClient, 1) {
 		result, err := r.insist(ctx, r.submitLine(s.after, s.checkFile, q)...)
-		if err == nil {
-			err = checkRepeat(q, result)
-		}
-		if err != nil {
+		if err := cmp.Or(err, checkRepeat(q, result)); err != nil {
 			return err
 		}
 	}
@@ -167,10 +164,7 @@ func (r *run) checkRequests(ctx context.Context, s *step) error {
 	defer watchdog.Stop()
 	for _, q := range r.ledger.sample(numberedSession, 8) {
 		result, err := r.ask(q.Operation)
-		if err == nil {
-			err = checkRepeat(q, result)
-		}
-		if err != nil {
+		if err := cmp.Or(err, checkRepeat(q, result)); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -12,7 +13,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -103,13 +103,16 @@ func (r *run) distribute(ctx context.Context, m *model, made string) error {
 	return r.clientKey(ctx, m, m.admin(), "admin", filepath.Join(made, "admin.pem"))
 }
 
+// stopAll stops all replicas, and returns their configuration for the operator to edit.
+func (r *run) stopAll(ctx context.Context, s *step, kill bool) (cluster.Config, error) {
+	f, err := cluster.ReadConfig(r.file(s.number - 1))
+	return f, cmp.Or(err, r.stop(ctx, s.before, kill, s.before.indexes()...))
+}
+
 // renumber moves all replicas to new addresses at once, by editing their configuration files. If the cluster has a
 // record of the old addresses, it then corrects that record.
 func (r *run) renumber(ctx context.Context, s *step) error {
-	if err := r.stop(ctx, s.before, s.kill, s.before.indexes()...); err != nil {
-		return err
-	}
-	f, err := cluster.ReadConfig(r.file(s.number - 1))
+	f, err := r.stopAll(ctx, s, s.kill)
 	if err != nil {
 		return err
 	}
@@ -143,25 +146,21 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 	return nil
 }
 
-// abandon takes a last backup of the cluster, and destroys it.
-func (r *run) abandon(ctx context.Context, s *step) (backup string, err error) {
+// abandon takes a last backup of the cluster, and destroys it. It returns the backup and the old configuration.
+func (r *run) abandon(ctx context.Context, s *step) (backup string, f cluster.Config, err error) {
 	backup = filepath.Join(r.dir, "backups", fmt.Sprintf("before-%d.pbft", s.number))
 	if _, err := r.insist(ctx, r.pbft(s.before, r.file(s.file), "backup", backup)...); err != nil {
-		return "", err
+		return "", nil, err
 	}
-	if err := r.stop(ctx, s.before, true, s.before.indexes()...); err != nil {
-		return "", err
-	}
+	f, err = r.stopAll(ctx, s, true)
 	for _, i := range s.before.indexes() {
-		if err := os.RemoveAll(r.onHost(s.before.members[i].host)); err != nil {
-			return "", err
-		}
+		err = cmp.Or(err, os.RemoveAll(r.onHost(s.before.members[i].host)))
 	}
-	return backup, nil
+	return backup, f, err
 }
 
 func (r *run) restore(ctx context.Context, s *step) error {
-	backup, err := r.abandon(ctx, s)
+	backup, _, err := r.abandon(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -186,11 +185,7 @@ func (r *run) restore(ctx context.Context, s *step) error {
 
 // restoreByHost restores a backup on each host separately, so that no private key leaves its host.
 func (r *run) restoreByHost(ctx context.Context, s *step) error {
-	backup, err := r.abandon(ctx, s)
-	if err != nil {
-		return err
-	}
-	f, err := cluster.ReadConfig(r.file(s.number - 1))
+	backup, f, err := r.abandon(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -268,10 +263,7 @@ func (r *run) sealWith(ctx context.Context, s *step, command func(i int) []strin
 	if err != nil {
 		return err
 	}
-	if err := r.stop(ctx, s.before, s.kill, s.before.indexes()...); err != nil {
-		return err
-	}
-	f, err := cluster.ReadConfig(r.file(s.number - 1))
+	f, err := r.stopAll(ctx, s, s.kill)
 	if err != nil {
 		return err
 	}
@@ -298,19 +290,11 @@ func (r *run) sealWith(ctx context.Context, s *step, command func(i int) []strin
 
 // copyProofs copies a surviving replica's proofs, if it has any, to a replica that lost its disk.
 func (r *run) copyProofs(s *step, to int) error {
-	all := s.before.indexes()
-	survivor := all[slices.IndexFunc(all, func(i int) bool { return !slices.Contains(s.lost, i) })]
-	proofs, err := os.ReadFile(filepath.Join(r.disk(s.before, survivor), "proofs"))
-	if errors.Is(err, fs.ErrNotExist) {
+	proofs := filepath.Join(r.disk(s.before, s.before.indexes(s.lost...)[0]), "proofs")
+	if _, err := os.Stat(proofs); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(r.disk(s.before, to), 0o700); err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(r.disk(s.before, to), "proofs"), proofs, 0o600)
+	return copyFile(proofs, filepath.Join(r.disk(s.before, to), "proofs"))
 }
 
 // sealLostDisks recovers from the loss of so many disks that no quorum is left. The empty

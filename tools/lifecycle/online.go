@@ -15,19 +15,56 @@ import (
 
 type operation = func(*run, context.Context, *step) error
 
-// afterDeath returns an operation that stops the step's target and then runs op.
-func afterDeath(op operation) operation {
+// inOrder returns an operation that runs the given parts, until one of them fails.
+func inOrder(parts ...operation) operation {
 	return func(r *run, ctx context.Context, s *step) error {
-		if err := r.stop(ctx, s.before, s.kill, s.target); err != nil {
-			return err
+		for _, part := range parts {
+			if err := part(r, ctx, s); err != nil {
+				return err
+			}
 		}
-		return op(r, ctx, s)
+		return nil
 	}
 }
 
-// member runs a subcommand of "pbft member", and publishes the new file.
-func (r *run) member(ctx context.Context, s *step, args ...string) error {
-	if err := r.change(ctx, s, s.before, s.after, append([]string{"member"}, args...)...); err != nil {
+// afterDeath returns an operation that stops the step's target and then runs the given parts.
+func afterDeath(parts ...operation) operation { return inOrder((*run).stopTarget, inOrder(parts...)) }
+
+var (
+	add     = inOrder((*run).makeKey, (*run).addMember, (*run).startTarget)
+	replace = inOrder((*run).makeKey, (*run).reassign, (*run).startTarget, (*run).awaitOldHost)
+	// move takes a replica to a new address together with its disk and its key.
+	move = inOrder((*run).reassign, (*run).awaitOldHost, (*run).moveHost, (*run).startTarget)
+	// loseKey gives a new key to a replica that has lost its key file but not its data.
+	loseKey           = afterDeath((*run).removeKey, (*run).makeKey, (*run).announceKey, (*run).startTarget)
+	loseDisk          = afterDeath((*run).removeDisk, (*run).startTarget, (*run).publish)
+	returnWithOldDisk = afterDeath((*run).removeDisk, (*run).mountOldDisk, (*run).startTarget, (*run).publish)
+)
+
+func (r *run) stopTarget(ctx context.Context, s *step) error {
+	return r.stop(ctx, s.before, s.kill, s.target)
+}
+func (r *run) startTarget(_ context.Context, s *step) error { return r.start(s.after, s.target) }
+func (r *run) removeKey(_ context.Context, s *step) error   { return os.Remove(r.targetKey(s)) }
+func (r *run) removeDisk(_ context.Context, s *step) error {
+	return os.RemoveAll(r.disk(s.after, s.target))
+}
+
+func (r *run) targetKey(s *step) string {
+	return r.onHost(s.after.members[s.target].host, keyName(s.target))
+}
+
+func (r *run) makeKey(ctx context.Context, s *step) error {
+	return r.replicaKey(ctx, s.after, s.target, keyName(s.target))
+}
+
+func (r *run) awaitOldHost(ctx context.Context, s *step) error {
+	return r.awaitEnd(ctx, s.before, s.target, false)
+}
+
+// administer runs the command that makes the step's change, and publishes the new file.
+func (r *run) administer(ctx context.Context, s *step, args ...string) error {
+	if err := r.change(ctx, s, s.before, s.after, args...); err != nil {
 		return err
 	}
 	return r.publish(ctx, s)
@@ -37,65 +74,37 @@ func (r *run) member(ctx context.Context, s *step, args ...string) error {
 func (r *run) reassign(ctx context.Context, s *step) error {
 	next := s.after.members[s.target]
 	r.expectEnd(s.before, s.target)
-	return r.member(ctx, s, "replace", strconv.Itoa(s.target), r.endpoint(next.host), r.keys[next.key])
+	return r.administer(ctx, s, "member", "replace", strconv.Itoa(s.target), r.endpoint(next.host), r.keys[next.key])
 }
 
-func (r *run) add(ctx context.Context, s *step) error {
-	if err := r.replicaKey(ctx, s.after, s.target, keyName(s.target)); err != nil {
-		return err
-	}
+func (r *run) addMember(ctx context.Context, s *step) error {
 	next := s.after.members[s.target]
-	if err := r.member(ctx, s, "add", r.endpoint(next.host), r.keys[next.key]); err != nil {
-		return err
-	}
-	return r.start(s.after, s.target)
+	return r.administer(ctx, s, "member", "add", r.endpoint(next.host), r.keys[next.key])
 }
 
 func (r *run) remove(ctx context.Context, s *step) error {
 	r.expectEnd(s.before, s.target)
-	if err := r.member(ctx, s, "remove", strconv.Itoa(s.target)); err != nil {
+	if err := r.administer(ctx, s, "member", "remove", strconv.Itoa(s.target)); err != nil {
 		return err
 	}
 	return r.awaitEnd(ctx, s.before, s.target, true)
 }
 
-func (r *run) replace(ctx context.Context, s *step) error {
-	if err := r.replicaKey(ctx, s.after, s.target, keyName(s.target)); err != nil {
-		return err
-	}
-	if err := r.reassign(ctx, s); err != nil {
-		return err
-	}
-	if err := r.start(s.after, s.target); err != nil {
-		return err
-	}
-	return r.awaitEnd(ctx, s.before, s.target, false)
-}
-
-// move takes a replica to a new address together with its disk and its key.
-func (r *run) move(ctx context.Context, s *step) error {
-	if err := r.reassign(ctx, s); err != nil {
-		return err
-	}
-	if err := r.awaitEnd(ctx, s.before, s.target, false); err != nil {
-		return err
-	}
+func (r *run) moveHost(ctx context.Context, s *step) error {
 	host := s.after.members[s.target].host
 	if err := os.Rename(r.onHost(s.before.members[s.target].host), r.onHost(host)); err != nil {
 		return err
 	}
-	if _, err := r.pbftd(ctx, s.after, host, "check", r.disk(s.after, s.target)); err != nil {
-		return err
-	}
-	return r.start(s.after, s.target)
+	_, err := r.pbftd(ctx, s.after, host, "check", r.disk(s.after, s.target))
+	return err
 }
 
 func (r *run) rotate(ctx context.Context, s *step) error {
-	file := r.onHost(s.after.members[s.target].host, keyName(s.target))
+	file := r.targetKey(s)
 	if err := r.replicaKey(ctx, s.after, s.target, file+".next"); err != nil {
 		return err
 	}
-	if err := r.member(ctx, s, "key", strconv.Itoa(s.target)); err != nil {
+	if err := r.administer(ctx, s, "member", "key", strconv.Itoa(s.target)); err != nil {
 		return err
 	}
 	if s.before.released {
@@ -107,28 +116,15 @@ func (r *run) rotate(ctx context.Context, s *step) error {
 	return os.Rename(file+".next", file) // This destroys the old key.
 }
 
-// loseKey gives a new key to a replica that has lost its key file but not its data.
-func (r *run) loseKey(ctx context.Context, s *step) error {
-	if err := os.Remove(r.onHost(s.after.members[s.target].host, keyName(s.target))); err != nil {
-		return err
-	}
-	if err := r.replicaKey(ctx, s.after, s.target, keyName(s.target)); err != nil {
-		return err
-	}
-	var err error
+func (r *run) announceKey(ctx context.Context, s *step) error {
 	if s.byKey {
-		err = r.member(ctx, s, "key", strconv.Itoa(s.target), r.keys[s.after.members[s.target].key])
-	} else {
-		err = r.reassign(ctx, s)
+		return r.administer(ctx, s, "member", "key", strconv.Itoa(s.target), r.keys[s.after.members[s.target].key])
 	}
-	if err != nil {
-		return err
-	}
-	return r.start(s.after, s.target)
+	return r.reassign(ctx, s)
 }
 
 func (r *run) set(ctx context.Context, s *step) error {
-	return r.member(ctx, s, append([]string{"set"}, s.values...)...)
+	return r.administer(ctx, s, append([]string{"member", "set"}, s.values...)...)
 }
 
 // changeAdmins adds the new administrator, and then uses the new key to remove the others.
@@ -165,44 +161,18 @@ func (r *run) grant(ctx context.Context, s *step) error {
 	if err != nil {
 		return err
 	}
-	if err := r.change(ctx, s, s.before, s.after, args...); err != nil {
-		return err
-	}
-	return r.publish(ctx, s)
+	return r.administer(ctx, s, args...)
 }
 
 func (r *run) revoke(ctx context.Context, s *step) error {
-	if err := r.change(ctx, s, s.before, s.after, "revoke", s.client); err != nil {
-		return err
-	}
-	return r.publish(ctx, s)
-}
-
-func (r *run) loseDisk(ctx context.Context, s *step) error {
-	if err := os.RemoveAll(r.disk(s.after, s.target)); err != nil {
-		return err
-	}
-	if err := r.start(s.after, s.target); err != nil {
-		return err
-	}
-	return r.publish(ctx, s)
+	return r.administer(ctx, s, "revoke", s.client)
 }
 
 // oldDisk is the name of the earlier copy of a data directory on its host.
 const oldDisk = "old-disk"
 
-func (r *run) returnWithOldDisk(ctx context.Context, s *step) error {
-	disk := r.disk(s.after, s.target)
-	if err := os.RemoveAll(disk); err != nil {
-		return err
-	}
-	if err := os.Rename(r.onHost(s.after.members[s.target].host, oldDisk), disk); err != nil {
-		return err
-	}
-	if err := r.start(s.after, s.target); err != nil {
-		return err
-	}
-	return r.publish(ctx, s)
+func (r *run) mountOldDisk(_ context.Context, s *step) error {
+	return os.Rename(r.onHost(s.after.members[s.target].host, oldDisk), r.disk(s.after, s.target))
 }
 
 // upgrade restarts one replica after the other with the new program. The commands of both

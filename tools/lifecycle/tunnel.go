@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
@@ -38,19 +39,11 @@ func openTunnels(ctx context.Context, path string) (closeAll func(), err error) 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	var listeners []net.Listener
 	closeAll = func() {
 		cancel()
-		for _, l := range listeners {
-			l.Close()
-		}
 		wg.Wait()
 	}
-	open := make(chan struct{})
-	wg.Go(func() {
-		_ = cluster.Sleep(ctx, slowStart)
-		close(open)
-	})
+	opening := time.Now().Add(slowStart)
 	for _, node := range f.Nodes() {
 		host, ok := node["host"].(string)
 		if !ok {
@@ -61,11 +54,11 @@ func openTunnels(ctx context.Context, path string) (closeAll func(), err error) 
 			closeAll()
 			return nil, err
 		}
-		listeners = append(listeners, l)
+		context.AfterFunc(ctx, func() { l.Close() })
 		wg.Go(func() {
 			for c, err := l.Accept(); err == nil; c, err = l.Accept() {
 				wg.Go(func() {
-					<-open
+					_ = cluster.Sleep(ctx, time.Until(opening)) // If ctx ends, forward gives up at once.
 					forward(ctx, c, fmt.Sprintf("%s:%d", host, cluster.Port))
 				})
 			}

@@ -5,12 +5,13 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // latency measures latencies as multiples of the one-way delay. PBFT needs five delays for a write, and two for a read.
-func latency(ctx context.Context, c *cluster, r *report) error {
+func latency(ctx context.Context, c *trial, r *report) error {
 	const many = "--rate 50 --clients 25 --connections 25 --outstanding 250 --warmup 5s --duration 8s"
 	for _, m := range []struct {
 		name, flags string
@@ -25,7 +26,7 @@ func latency(ctx context.Context, c *cluster, r *report) error {
 		if err != nil {
 			return err
 		}
-		r.atMost(m.name, float64(l.median())/float64(c.d), m.limit)
+		r.atMost(m.name, l.Latency.P50/1e6/c.d.Seconds(), m.limit)
 	}
 	for _, args := range [][]string{{"submit", "put a b"}, {"get", "a"}} {
 		times := make([]time.Duration, 3)
@@ -35,8 +36,7 @@ func latency(ctx context.Context, c *cluster, r *report) error {
 				return err
 			}
 		}
-		slices.Sort(times)
-		r.atMost("pbft "+args[0]+" from a cold start, d", float64(times[1])/float64(c.d), 15)
+		r.atMost("pbft "+args[0]+" from a cold start, d", float64(cluster.Median(times))/float64(c.d), 15)
 	}
 	return nil
 }
@@ -52,24 +52,24 @@ var roundTrips = [4][4]time.Duration{
 
 // unequal checks that a correct primary is not replaced even though it is far away. The clients are in Virginia, and
 // their load alternates between light and heavy.
-func unequal(ctx context.Context, c *cluster, r *report) error {
+func unequal(ctx context.Context, c *trial, r *report) error {
 	site := func(host int) int {
-		if host == c.replicas {
+		if host == c.Replicas {
 			return 1
 		}
 		return host % len(roundTrips)
 	}
-	c.setDelays(func(from, to int) time.Duration { return roundTrips[site(from)][site(to)] * time.Millisecond / 2 })
+	c.SetDelays(func(from, to int) time.Duration { return roundTrips[site(from)][site(to)] * time.Millisecond / 2 })
 	loads := []string{"--outstanding 1", "--outstanding 100 --clients 10", "--outstanding 1000"}
-	part := min(c.length/time.Duration(len(loads)), 20*time.Second)
-	for i := 0; time.Duration(i)*part < c.length-part/2; i++ {
+	part := min(c.o.length/time.Duration(len(loads)), 20*time.Second)
+	for i := 0; time.Duration(i)*part < c.o.length-part/2; i++ {
 		flags := loads[i%len(loads)]
 		l, err := c.bench(ctx, fmt.Sprintf("%s --warmup 0s --duration %v", flags, part))
 		if err != nil {
 			return err
 		}
 		if i < len(loads) {
-			r.show("write with "+flags+", ms", l.median().Seconds()*1000)
+			r.show("write with "+flags+", ms", l.Latency.P50/1000)
 		}
 	}
 	return noViewChange(ctx, c, r)

@@ -6,28 +6,28 @@
 //	go -C tools run ./wan overload catchup    two of them
 //	go -C tools run ./wan -for 10m unequal    ten minutes at unequal distances
 //
-// Each host is a network namespace, and this program carries the IP packets between them with a delay and at a limited
-// rate. The hosts use the kernel's own TCP, so handshakes, slow start and loss cost as much as they do between real
-// sites. No traffic leaves these namespaces. The tool needs root, /dev/net/tun and the ip command.
+// Each host is a network namespace with the kernel's own TCP, and this program carries the IP packets between them with
+// a delay and at a limited rate. No traffic leaves these namespaces. The tool needs root, /dev/net/tun and the ip
+// command.
 //
 // Each scenario prints its figures beside their limits. The figures are measurements, not tests: if the emulator
 // reports that its packets were more than a few milliseconds late, the machine was too busy.
 //
-// The exit code is 0 if all figures are within their limits, 1 if not, and 2 for an invalid command line.
+// The exit code is 0 if all figures are within their limits, 1 if not, 2 for an invalid command line, and 130 after a
+// signal.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"os/signal"
 	"path/filepath"
-	"slices"
-	"syscall"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // options holds the command-line flags.
@@ -37,72 +37,41 @@ type options struct {
 	replicas int
 	delay    time.Duration
 	length   time.Duration
+	programs cluster.Programs
 }
 
 func main() {
 	var o options
-	flag.StringVar(&o.bin, "bin", "", "`DIR` with the programs pbftd and pbft (default: build them)")
-	flag.StringVar(&o.settings, "settings", "", "`YAML` to add to pbft.yaml")
-	flag.IntVar(&o.replicas, "replicas", 4, "`number` of replicas")
-	flag.DurationVar(&o.delay, "delay", 0, "one-way delay between any two hosts (default: that of the scenario)")
-	flag.DurationVar(&o.length, "for", time.Minute, "length of the scenario \"unequal\"")
-	flag.Usage = usage
-	flag.Parse()
-	chosen, err := o.choose(flag.Args())
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "wan:", err)
-		os.Exit(2)
+	fs := flag.NewFlagSet("wan", flag.ExitOnError)
+	fs.StringVar(&o.bin, "bin", "", "`DIR` with the programs pbftd and pbft (default: build them)")
+	fs.StringVar(&o.settings, "settings", "", "`YAML` to add to pbft.yaml")
+	fs.IntVar(&o.replicas, "replicas", 4, "`number` of replicas")
+	fs.DurationVar(&o.delay, "delay", 0, "one-way delay between any two hosts (default: that of the scenario)")
+	fs.DurationVar(&o.length, "for", time.Minute, "length of the scenario \"unequal\"")
+	chosen, err := cluster.Parse(fs, os.Args[1:], scenarios, func(s scenario) (string, string) { return s.name, s.about })
+	if chosen == nil {
+		chosen = scenarios
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	err = run(ctx, &o, chosen)
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "wan:", err)
-		os.Exit(1)
-	}
+	cluster.Main("wan", cmp.Or(err, o.check()), func(ctx context.Context, scratch string) error {
+		return run(ctx, &o, chosen, scratch)
+	})
 }
 
-func usage() {
-	w := flag.CommandLine.Output()
-	fmt.Fprint(w, "usage: go -C tools run ./wan [flags] [scenario ...]\n\nscenarios:\n")
-	for _, s := range scenarios {
-		fmt.Fprintf(w, "  %-10s %s\n", s.name, s.about)
-	}
-	fmt.Fprint(w, "\nflags:\n")
-	flag.PrintDefaults()
-}
-
-// choose checks the flags, and returns the scenarios with the given names, or all of them.
-func (o *options) choose(names []string) ([]scenario, error) {
+func (o *options) check() error {
 	switch {
 	case o.replicas < 4 || o.replicas > 16:
-		return nil, fmt.Errorf("-replicas must be between 4 and 16, got %d", o.replicas)
+		return fmt.Errorf("-replicas must be between 4 and 16, got %d", o.replicas)
 	case o.delay < 0 || o.delay > time.Second:
-		return nil, fmt.Errorf("-delay must be between 0 and 1s, got %v", o.delay)
+		return fmt.Errorf("-delay must be between 0 and 1s, got %v", o.delay)
 	case o.length < time.Second:
-		return nil, fmt.Errorf("-for must be at least 1s, got %v", o.length)
-	case len(names) == 0:
-		return scenarios, nil
+		return fmt.Errorf("-for must be at least 1s, got %v", o.length)
 	}
-	var chosen []scenario
-	for _, name := range names {
-		i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == name })
-		if i < 0 {
-			return nil, fmt.Errorf("there is no scenario %q; -h lists the scenarios, and flags must come first", name)
-		}
-		chosen = append(chosen, scenarios[i])
-	}
-	return chosen, nil
+	return nil
 }
 
 // run runs each scenario on a network and a cluster of its own.
-func run(ctx context.Context, o *options, chosen []scenario) error {
-	dir, err := os.MkdirTemp("", "wan-")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = os.RemoveAll(dir) }()
-	if o.bin, err = programs(ctx, o.bin, dir); err != nil {
+func run(ctx context.Context, o *options, chosen []scenario, dir string) (err error) {
+	if o.programs, err = (cluster.Source{Prebuilt: o.bin}).Programs(ctx, dir, "pbftd", "pbft"); err != nil {
 		return err
 	}
 	var failures []error
@@ -116,16 +85,4 @@ func run(ctx context.Context, o *options, chosen []scenario) error {
 		}
 	}
 	return errors.Join(failures...)
-}
-
-// programs returns the directory that holds pbftd and pbft. If given is empty, it builds them into scratch.
-func programs(ctx context.Context, given, scratch string) (string, error) {
-	if given != "" {
-		return filepath.Abs(given)
-	}
-	output, err := exec.CommandContext(ctx, "go", "-C", "..", "build", "-o", scratch+"/", "./cmd/...").CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("build the programs (start this tool with \"go -C tools run ./wan\"): %w\n%s", err, output)
-	}
-	return scratch, nil
 }

@@ -8,20 +8,20 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // overload offers more load than the links can carry, then kills the client and checks that the cluster recovers.
-func overload(ctx context.Context, c *cluster, r *report) error {
+func overload(ctx context.Context, c *trial, r *report) error {
 	const mbit, length = 20, 20 * time.Second
 	// The primary sends each put to every backup, in 1,500-byte segments that carry 1,448 bytes of payload.
-	limit := mbit * 1e6 / 8 * 1448 / 1500 / 1024 / float64(c.replicas-1)
+	limit := mbit * 1e6 / 8 * 1448 / 1500 / 1024 / float64(c.Replicas-1)
 	c.limitReplicas(mbit)
 	bench, err := c.startBench("--size 1024 --keys 1000 --outstanding 1000 --warmup 0s --duration 1m")
 	if err != nil {
 		return err
 	}
-	if err := process.Sleep(ctx, length); err != nil {
+	if err := cluster.Sleep(ctx, length); err != nil {
 		return err
 	}
 	bench.Kill()
@@ -39,10 +39,10 @@ func overload(ctx context.Context, c *cluster, r *report) error {
 }
 
 // starved checks that more requests in flight do not lower the throughput of replicas that are short of CPU.
-func starved(ctx context.Context, c *cluster, r *report) error {
+func starved(ctx context.Context, c *trial, r *report) error {
 	throttling, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	running.Go(func() { throttle(throttling, c.processes) })
+	running.Go(func() { throttle(throttling, c.Procs) })
 	defer running.Wait()
 	defer stop()
 	const flags = "--size 4096 --keys 1000 --warmup 5s --duration 15s --outstanding "
@@ -61,7 +61,7 @@ func starved(ctx context.Context, c *cluster, r *report) error {
 
 // throttle lets each process run for 10 ms in every 100 ms, as a container's CPU quota would, until ctx ends. The
 // processes take turns, so that they do not compete for a CPU during their short time slices.
-func throttle(ctx context.Context, all []*process.Process) {
+func throttle(ctx context.Context, all []*cluster.Process) {
 	const period, share = 100 * time.Millisecond, 10 * time.Millisecond
 	var running sync.WaitGroup
 	for i, p := range all {

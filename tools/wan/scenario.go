@@ -11,14 +11,14 @@ import (
 	"os"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // A scenario is one experiment on a new cluster.
 type scenario struct {
 	name, about string
 	delay       time.Duration // delay is the one-way delay between the hosts, unless a flag overrides it.
-	run         func(context.Context, *cluster, *report) error
+	run         func(context.Context, *trial, *report) error
 }
 
 var scenarios = []scenario{
@@ -32,22 +32,24 @@ var scenarios = []scenario{
 }
 
 // runIn runs the scenario with its files in dir, and leaves nothing behind.
-func (s *scenario) runIn(ctx context.Context, o *options, dir string) error {
-	n, err := newNetwork(o.replicas + 1)
+func (s *scenario) runIn(ctx context.Context, o *options, dir string) (err error) {
+	defer func() { _ = os.RemoveAll(dir) }()
+	c := &trial{o: o}
+	c.Cluster, err = cluster.New(ctx, cluster.Options{
+		Dir: dir, Programs: o.programs, Replicas: o.replicas, App: "kv", Settings: []string{o.settings}, Emulated: true,
+		StartLimit: time.Minute, Env: []string{"GOMAXPROCS="}, // Each process has as many threads as it would by default.
+	})
 	if err != nil {
 		return err
 	}
-	defer n.close()
-	defer func() { _ = os.RemoveAll(dir) }()
-	c := &cluster{network: n, options: o, dir: dir, processes: make([]*process.Process, o.replicas)}
-	defer c.stop()
+	defer c.Close()
 	c.setDistance(cmp.Or(o.delay, s.delay))
-	if err := c.startReplicas(ctx); err != nil {
+	if err := c.Start(ctx); err != nil {
 		return err
 	}
 	r := report{out: os.Stdout}
 	err = s.run(ctx, c, &r)
-	r.show("mean lateness of the emulator, ms", n.lateness().Seconds()*1000)
+	r.show("mean lateness of the emulator, ms", c.Lateness().Seconds()*1000)
 	return errors.Join(append(r.missed, err)...)
 }
 
@@ -78,7 +80,7 @@ func (r *report) judge(name string, value float64, met bool, limit string) {
 }
 
 // noViewChange reports the cluster's view, which must still be the first.
-func noViewChange(ctx context.Context, c *cluster, r *report) error {
+func noViewChange(ctx context.Context, c *trial, r *report) error {
 	view, err := c.highest(ctx, "pbft_view")
 	if err == nil {
 		r.atMost("view changes", view, 0)

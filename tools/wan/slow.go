@@ -6,10 +6,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
-func slowAtOnce(ctx context.Context, c *cluster, r *report) error {
+func slowAtOnce(ctx context.Context, c *trial, r *report) error {
 	return slowPrimary(ctx, c, r, "--warmup 32s --duration 20s", func(time.Duration) time.Duration {
 		return 800 * time.Millisecond
 	})
@@ -17,7 +17,7 @@ func slowAtOnce(ctx context.Context, c *cluster, r *report) error {
 
 // slowByDegrees slows the primary down gradually, so that there is no sudden change for a timeout to notice. It
 // measures the whole run, including the time in which the primary is slow but has not been replaced yet.
-func slowByDegrees(ctx context.Context, c *cluster, r *report) error {
+func slowByDegrees(ctx context.Context, c *trial, r *report) error {
 	return slowPrimary(ctx, c, r, "--warmup 2s --duration 60s", func(since time.Duration) time.Duration {
 		return since / 100
 	})
@@ -25,7 +25,7 @@ func slowByDegrees(ctx context.Context, c *cluster, r *report) error {
 
 // slowPrimary compares the throughput of a healthy cluster with that of one whose first primary sends everything late.
 // extra returns the additional delay, given the time since the fault began.
-func slowPrimary(ctx context.Context, c *cluster, r *report, timing string,
+func slowPrimary(ctx context.Context, c *trial, r *report, timing string,
 	extra func(time.Duration) time.Duration) error {
 	const flags = "--outstanding 100 --clients 10 "
 	healthy, err := c.bench(ctx, flags+"--warmup 2s --duration 8s")
@@ -40,17 +40,17 @@ func slowPrimary(ctx context.Context, c *cluster, r *report, timing string,
 	if err != nil {
 		return err
 	}
-	if err := process.Sleep(ctx, 2*time.Second); err != nil {
+	if err := cluster.Sleep(ctx, 2*time.Second); err != nil {
 		return err
 	}
 	for began := time.Now(); bench.Running() && time.Since(began) < 2*time.Minute; {
-		c.setDelays(func(from, _ int) time.Duration {
+		c.SetDelays(func(from, _ int) time.Duration {
 			if from == 0 {
 				return c.d + extra(time.Since(began))
 			}
 			return c.d
 		})
-		if err := process.Sleep(ctx, 100*time.Millisecond); err != nil {
+		if err := cluster.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -70,7 +70,7 @@ func underEachLoad(t *testing.T, o cluster.Options, faults func(*run)) {
 func TestCallsAndWatchesSurviveCrashes(t *testing.T) {
 	underEachLoad(t, cluster.Options{}, func(r *run) {
 		// After a change of settings, a replica without data must fetch a state instead of replaying the history.
-		r.Set("max_clients=20000")
+		r.Administer("member", "set", "max_clients=20000", "--write")
 		r.AwaitHealthy()
 		for range longtest.Pick(1, 3) {
 			r.crashPrimary()
@@ -133,7 +133,7 @@ func TestALiarFalsifiesNoResultOrEvent(t *testing.T) {
 	underEachLoad(t, cluster.Options{Lie: "replies", Liar: liar}, func(r *run) {
 		r.awaitLies(liar)
 		for _, primary := r.Lead(); primary != liar; _, primary = r.Lead() {
-			r.HandOver()
+			r.Administer("handover")
 		}
 		r.progress()
 		r.crashProxy()

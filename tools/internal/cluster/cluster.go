@@ -178,7 +178,7 @@ func (c *Cluster) Spawn(host int, name string, cmd *exec.Cmd) (p *Process, err e
 }
 
 // commandLimit turns a command that hangs into a failure.
-const commandLimit = 2 * time.Minute
+const commandLimit = time.Minute
 
 // Run runs one of the programs on the clients' host to completion. The process that it returns holds the output.
 func (c *Cluster) Run(ctx context.Context, program string, args ...string) (*Process, error) {

@@ -4,8 +4,9 @@ package cluster
 
 import (
 	"bytes"
-	"container/heap"
 	"encoding/binary"
+	"slices"
+	"sort"
 	"time"
 )
 
@@ -24,8 +25,7 @@ var subnet = []byte{10, 88, 0}
 // links models the network by deciding when each packet arrives. It does no I/O and has no clock.
 type links struct {
 	sites    []site
-	inFlight packetHeap
-	sent     uint64 // sent counts the packets, so that packets that are due at the same time stay in order.
+	inFlight []*packet // inFlight is sorted by the time at which the packets are due.
 }
 
 // A site is one host's connection to the network.
@@ -58,7 +58,6 @@ func (s *shaper) pass(at time.Duration, size int) (time.Duration, bool) {
 
 type packet struct {
 	due     time.Duration
-	order   uint64
 	to      int
 	size    int  // size is the number of bytes that the packet would take on a wire.
 	arrived bool // arrived reports whether the packet has entered the receiver's link.
@@ -89,8 +88,7 @@ func (l *links) send(now time.Duration, from int, b []byte) {
 		return
 	}
 	s.lastArrival[to] = max(s.lastArrival[to], left+s.delay[to]) // Lowering a delay must not reorder packets.
-	l.sent++
-	heap.Push(&l.inFlight, &packet{due: s.lastArrival[to], order: l.sent, to: to, size: size, data: bytes.Clone(b)})
+	l.schedule(&packet{due: s.lastArrival[to], to: to, size: size, data: bytes.Clone(b)})
 }
 
 // wireSize returns the size of a packet after it has been split into segments, each with its own headers.
@@ -111,7 +109,8 @@ func (l *links) deliver(now time.Duration, arrive func(*packet)) time.Duration {
 		if l.inFlight[0].due > now {
 			return l.inFlight[0].due - now
 		}
-		p := heap.Pop(&l.inFlight).(*packet)
+		p := l.inFlight[0]
+		l.inFlight[0], l.inFlight = nil, l.inFlight[1:]
 		s := &l.sites[p.to]
 		if p.arrived {
 			s.received += p.size
@@ -120,26 +119,14 @@ func (l *links) deliver(now time.Duration, arrive func(*packet)) time.Duration {
 		}
 		p.due, p.arrived = s.down.pass(p.due, p.size)
 		if p.arrived {
-			heap.Push(&l.inFlight, p)
+			l.schedule(p)
 		}
 	}
 	return time.Hour
 }
 
-// A packetHeap has the packet that is due first at its top.
-type packetHeap []*packet
-
-func (h packetHeap) Len() int      { return len(h) }
-func (h packetHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *packetHeap) Push(x any)   { *h = append(*h, x.(*packet)) }
-
-func (h packetHeap) Less(i, j int) bool {
-	return h[i].due < h[j].due || h[i].due == h[j].due && h[i].order < h[j].order
-}
-
-func (h *packetHeap) Pop() any {
-	last := len(*h) - 1
-	p := (*h)[last]
-	(*h)[last], *h = nil, (*h)[:last]
-	return p
+// schedule queues a packet behind all those that are due no later.
+func (l *links) schedule(p *packet) {
+	behind := sort.Search(len(l.inFlight), func(i int) bool { return l.inFlight[i].due > p.due })
+	l.inFlight = slices.Insert(l.inFlight, behind, p)
 }

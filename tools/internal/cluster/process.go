@@ -108,9 +108,9 @@ func (p *Process) Wait(ctx context.Context, limit time.Duration) (err error) {
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w: %s", p, err, Tail(p.Stdout.String()+p.Stderr.String()+p.Log()))
+		err = fmt.Errorf("%s: %w: %s", p, err, Tail(p.Stdout.String()+p.Stderr.String()+p.Log()))
 	}
-	return nil
+	return err
 }
 
 // Log returns what the process has written to its log file so far.

@@ -146,16 +146,24 @@ type Status struct {
 	Peers                []struct{ Connected bool }
 }
 
-// AwaitReady waits until every replica takes part in ordering, is connected to all its peers, and says that it is
-// ready.
+// Votes returns an error unless replica i is among the voters and takes part in ordering. It also returns the status.
+func (c *Cluster) Votes(ctx context.Context, i int) (s Status, err error) {
+	var epochs struct{ Present struct{ Members []int } }
+	err = cmp.Or(c.Get(ctx, i, "/v1/status", &s), c.Get(ctx, i, "/v1/configuration", &epochs))
+	if err == nil && (s.State != Normal || !slices.Contains(epochs.Present.Members, i)) {
+		err = fmt.Errorf("the status is %s %s, and the voters are %v", s.State, s.Reason, epochs.Present.Members)
+	}
+	return s, err
+}
+
+// AwaitReady waits until every replica votes, is connected to all its peers, and says that it is ready.
 func (c *Cluster) AwaitReady(ctx context.Context) error {
 	return c.Await(ctx, func() error {
 		for i, p := range c.Procs {
-			var s Status
-			err := cmp.Or(c.Get(ctx, i, "/v1/status", &s), c.Get(ctx, i, "/readyz", new(string)))
+			s, err := c.Votes(ctx, i)
 			peers := len(slices.DeleteFunc(s.Peers, func(p struct{ Connected bool }) bool { return !p.Connected }))
-			if err != nil || s.State != Normal || peers < len(c.Procs)-1 {
-				return fmt.Errorf("replica %d is %s with %d peers (%v): %s", i, s.State, peers, err, Tail(p.Log()))
+			if err = cmp.Or(err, c.Get(ctx, i, "/readyz", new(string))); err != nil || peers < len(c.Procs)-1 {
+				return fmt.Errorf("replica %d is not ready (%v), and has %d peers: %s", i, err, peers, Tail(p.Log()))
 			}
 		}
 		return nil

@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/signal"
@@ -43,16 +44,28 @@ func Main(tool string, invalid error, run func(ctx context.Context, scratch stri
 	os.Exit(0)
 }
 
-// Choose returns the entries of a tool's table that have the given names.
-func Choose[T any](table []T, names []string, nameOf func(T) string) (chosen []T, err error) {
-	for _, name := range names {
-		i := slices.IndexFunc(table, func(entry T) bool { return nameOf(entry) == name })
-		if i < 0 {
-			return nil, fmt.Errorf("unknown name %q; -h lists the names", name)
-		}
-		chosen = append(chosen, table[i])
+// Parse parses a tool's command line, on which flags may come before, between or after the names of entries of the
+// tool's table. It returns the named entries. describe returns the name of an entry, and its line in the help text.
+func Parse[T any](fs *flag.FlagSet, args []string, table []T, describe func(T) (name, about string)) ([]T, error) {
+	byName, help := map[string]T{}, ""
+	for _, entry := range table {
+		name, about := describe(entry)
+		byName[name], help = entry, help+fmt.Sprintf("  %-17s %s\n", name, about)
 	}
-	return chosen, nil
+	fs.Usage = func() {
+		fmt.Fprintf(fs.Output(), "usage: go -C tools run ./%s [flags] [NAME…]\n\nnames:\n%s\nflags:\n", fs.Name(), help)
+		fs.PrintDefaults()
+	}
+	for chosen := []T(nil); ; args = fs.Args()[1:] {
+		if err := fs.Parse(args); err != nil || fs.NArg() == 0 {
+			return chosen, err
+		}
+		entry, known := byName[fs.Arg(0)]
+		if !known {
+			return nil, fmt.Errorf("unknown name %q; -h lists the names", fs.Arg(0))
+		}
+		chosen = append(chosen, entry)
+	}
 }
 
 // Median returns the middle value, or the mean of the two middle values.

@@ -1,44 +1,26 @@
 //go:build linux
 
-// Package cluster runs a cluster of the etcd application for a test, in the way that a user would: four processes of
-// pbftd with keys and disks, and processes of "pbft serve --etcd" that share one granted key. All listen on 127.0.0.1.
+// Package cluster adapts the harness to tests of the etcd application. A cluster has four processes of pbftd with keys
+// and disks, and processes of "pbft serve --etcd" that share one granted key. All listen on loopback addresses.
 package cluster
 
 import (
-	"crypto/ed25519"
-	"crypto/tls"
-	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"testing"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
+	harness "github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // Replicas is the number of replicas in a cluster.
 const Replicas = 4
 
-// peerPortOffset is the distance between a replica's two ports.
-const peerPortOffset = 100
-
 // Options configure a cluster.
 type Options struct {
-	// Settings is YAML that is appended to the configuration.
+	// Settings is YAML that overrides the configuration.
 	Settings string
 	// Lie, if it is not empty, makes replica Liar faulty. That replica then falsifies all reads and pages of events. It
 	// also runs with PBFT_LIE set to this value, which selects a further misbehaviour; see server/replica/lie_on.go.
@@ -48,161 +30,77 @@ type Options struct {
 
 // A Cluster is a running cluster. It stops when the test ends. Only the test's own goroutine may call its methods.
 type Cluster struct {
-	t        testing.TB
-	o        Options
-	dir      string
-	config   *config.Config
-	adminKey ed25519.PrivateKey
-	admin    *pbftclient.Client
-	replicas [Replicas]*Process
+	t       testing.TB
+	c       *harness.Cluster
+	proxies int // proxies counts the proxies, each of which has a host of its own.
 }
 
-// Start creates a cluster with "pbftd init", starts it, and grants the proxies' key the right to submit.
+// Start starts a cluster, and grants the proxies' key the right to submit.
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t, o: o, dir: t.TempDir()}
-	var hosts []string
-	for range Replicas {
-		hosts = append(hosts, testport.Addr(testport.ReservePair(t, peerPortOffset)))
+	options := harness.Options{
+		Dir: t.TempDir(), Programs: harness.Programs{"pbft": Program(t, "pbft"), "pbftd": Program(t, "pbftd")},
+		App: "etcd", Settings: []string{o.Settings}, StartLimit: Patience, Env: []string{"PBFT_LIE=" + o.Lie},
 	}
-	Output(t, c.command("pbftd", "init", ".", "--app", "etcd", "--hosts", strings.Join(hosts, ",")))
-	file := filepath.Join(c.dir, "pbft.yaml")
-	text, err := os.ReadFile(file)
-	c.check(err)
-	c.check(os.WriteFile(file, fmt.Appendf(text, "data_dir: %q\n%s\n", filepath.Join(c.dir, "data"), o.Settings), 0o644))
-	c.config, err = config.Load(file)
-	c.check(err)
-	for i := range Replicas {
-		c.StartReplica(i)
+	if o.Lie != "" {
+		options.Liars, options.Programs["liar"] = []int{o.Liar}, Program(t, "etcd-liar")
 	}
-	options := pbftclient.FromConfig(c.config)
-	c.adminKey, options.ClientID, err = pbftclient.ReadKey(filepath.Join(c.dir, "admin.pem"))
-	c.check(err)
-	options.Key = c.adminKey
-	c.admin, err = pbftclient.New(options)
-	c.check(err)
-	t.Cleanup(func() { c.admin.Close() })
-	public, err := c.command("pbft", "key", "proxy.pem").Output()
-	c.check(err)
-	c.AwaitHealthy()
-	c.administer("grant", "proxy", strings.TrimSpace(string(public)), "--rights", "submit")
-	return c
+	h, err := harness.New(t.Context(), options)
+	check(t, err)
+	t.Cleanup(h.Close)
+	check(t, h.Start(t.Context()))
+	for _, p := range h.Procs {
+		untilEnd(t, p)
+	}
+	Await(t, func() error { return h.Grant(t.Context(), "proxy", "--rights", "submit") })
+	return &Cluster{t: t, c: h}
 }
 
-// administer runs a pbft command, and repeats it until it succeeds, because it may time out on a slow machine.
-func (c *Cluster) administer(args ...string) {
+// Administer runs a pbft command, and repeats it until it succeeds, because it may time out on a slow machine.
+func (c *Cluster) Administer(args ...string) {
 	c.t.Helper()
 	Await(c.t, func() error {
-		if out, err := c.command("pbft", args...).CombinedOutput(); err != nil {
-			return fmt.Errorf("pbft %s: %w: %s", args[0], err, out)
-		}
-		return nil
+		_, err := c.c.Run(c.t.Context(), "pbft", args...)
+		return err
 	})
-}
-
-func (c *Cluster) check(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-func (c *Cluster) command(program string, args ...string) *exec.Cmd {
-	cmd := exec.Command(Program(c.t, program), args...)
-	cmd.Dir = c.dir
-	return cmd
 }
 
 // StartReplica starts a replica that is not running.
 func (c *Cluster) StartReplica(i int) {
-	program := "pbftd"
-	if c.o.Lie != "" && c.o.Liar == i {
-		program = "liar"
-	}
-	cmd := c.command(program, "-i", strconv.Itoa(i))
-	cmd.Env = []string{"PBFT_LIE=" + c.o.Lie}
-	c.replicas[i] = Background(c.t, cmd)
+	check(c.t, c.c.StartReplica(i))
+	untilEnd(c.t, c.Replica(i))
 }
 
 // Replica returns the latest process of a replica.
-func (c *Cluster) Replica(i int) *Process { return c.replicas[i] }
+func (c *Cluster) Replica(i int) *harness.Process { return c.c.Procs[i] }
 
 // Wipe deletes the data of a replica that is not running.
-func (c *Cluster) Wipe(i int) { c.check(os.RemoveAll(c.config.ReplicaDir(i))) }
+func (c *Cluster) Wipe(i int) { check(c.t, os.RemoveAll(c.c.Data(i))) }
 
 // AwaitHealthy waits until all replicas vote and take part in ordering.
-func (c *Cluster) AwaitHealthy() {
-	c.t.Helper()
-	Await(c.t, func() error {
-		s, err := c.admin.Status(c.t.Context())
-		if err != nil {
-			return err
-		}
-		for _, r := range s.Replicas {
-			if r.State != "normal" || !r.Votes {
-				return errors.Join(fmt.Errorf("replica %d is %s (votes: %v)", r.Index, r.State, r.Votes), r.Err)
-			}
-		}
-		return nil
-	})
-}
+func (c *Cluster) AwaitHealthy() { check(c.t, c.c.AwaitReady(c.t.Context())) }
 
 // Lead returns the current view and its primary, as f+1 replicas report them.
-func (c *Cluster) Lead() (view uint64, primary int) {
+func (c *Cluster) Lead() (view, primary int) {
 	c.t.Helper()
 	Await(c.t, func() error {
-		s, err := c.admin.Status(c.t.Context())
-		if err != nil {
-			return err
+		reports := map[[2]int]int{}
+		for i := range Replicas {
+			if s, err := c.c.Votes(c.t.Context(), i); err == nil {
+				view, primary = s.View, s.Primary
+				if reports[[2]int{view, primary}]++; reports[[2]int{view, primary}] > (Replicas-1)/3 {
+					return nil
+				}
+			}
 		}
-		if s.Agreed == nil || s.Agreed.Primary < 0 {
-			return fmt.Errorf("the replicas do not agree on a primary: %v", s.Problems)
-		}
-		view, primary = s.Agreed.View, s.Agreed.Primary
-		return nil
+		return fmt.Errorf("the replicas do not agree on a view and its primary: %v", reports)
 	})
 	return view, primary
 }
 
-// HandOver makes the primary give up its view.
-func (c *Cluster) HandOver() {
-	c.t.Helper()
-	c.administer("handover")
-}
-
-// Set changes a setting, given as NAME=VALUE, while the cluster runs. That begins a new epoch.
-func (c *Cluster) Set(assignment string) {
-	c.t.Helper()
-	c.administer("member", "set", assignment, "--write")
-}
-
 // Metric returns the value of a replica's metric that has no labels.
 func (c *Cluster) Metric(i int, name string) (float64, error) {
-	node := c.config.Nodes[i]
-	key, err := crypto.ParsePublicKey(node.Key)
-	c.check(err)
-	own, err := identity.ClientCertificate(c.adminKey, request.AdminClient)
-	c.check(err)
-	pinned := identity.Pinned(key)
-	pinned.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil }
-	pinned.NextProtos = []string{"http/1.1"}
-	transport := &http.Transport{TLSClientConfig: pinned, DisableKeepAlives: true}
-	client := http.Client{Transport: transport, Timeout: time.Minute}
-	r, err := client.Get("https://" + node.Addr() + "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	defer r.Body.Close()
-	text, err := io.ReadAll(r.Body)
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(text)) {
-		if value, ok := strings.CutPrefix(line, name+" "); ok {
-			return strconv.ParseFloat(strings.TrimSpace(value), 64)
-		}
-	}
-	return 0, fmt.Errorf("replica %d has no metric %s (%s)", i, name, r.Status)
+	return c.c.Metric(c.t.Context(), i, name)
 }
 
 // A Proxy is a process of "pbft serve --etcd".
@@ -215,7 +113,8 @@ type Proxy struct {
 // StartProxy starts another proxy, and waits until it serves.
 func (c *Cluster) StartProxy() *Proxy {
 	c.t.Helper()
-	p := &Proxy{Addr: testport.Addr(testport.Reserve(c.t)), cluster: c}
+	p := &Proxy{Addr: c.c.Endpoint(Replicas + c.proxies), cluster: c}
+	c.proxies++
 	p.Start()
 	return p
 }
@@ -224,7 +123,7 @@ func (c *Cluster) StartProxy() *Proxy {
 func (p *Proxy) Start() {
 	c := p.cluster
 	c.t.Helper()
-	p.Process = Background(c.t, c.command("pbft", "--key", "proxy.pem", "serve", "--etcd", p.Addr))
+	p.Process = Background(c.t, c.c.AsClient("serve", "--etcd", p.Addr))
 	p.AwaitLog(c.t, "Serving etcd's API")
 }
 
@@ -232,9 +131,7 @@ func (p *Proxy) Start() {
 func Client(t testing.TB, endpoints ...string) *clientv3.Client {
 	t.Helper()
 	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop(), MaxCallSendMsgSize: 8 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	t.Cleanup(func() { _ = client.Close() })
 	return client
 }

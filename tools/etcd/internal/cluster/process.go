@@ -3,7 +3,7 @@
 package cluster
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,33 +13,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/tools/internal/process"
+	harness "github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // Patience is a timeout that only turns a hang into a failure. Nothing should take nearly as long, even on a slow
 // machine.
 const Patience = 5 * time.Minute
 
-const (
-	mainModule = "github.com/pbft-go/pbft"
-	testModule = mainModule + "/tools/etcd"
-)
-
-// programs lists, for each program, the module that it is built in and the arguments for "go build".
-var programs = map[string]struct {
-	module string
-	args   []string
-}{
-	"pbft":    {mainModule, []string{"./cmd/pbft"}},
-	"pbftd":   {mainModule, []string{"./cmd/pbftd"}},
-	"liar":    {testModule, []string{"-tags", "liar", "./internal/liar"}},
-	"etcd":    {testModule, []string{"go.etcd.io/etcd/server/v3"}},
-	"etcdctl": {testModule, []string{"go.etcd.io/etcd/etcdctl/v3"}},
-}
-
 var built struct {
 	sync.Mutex
-	dir string
+	dir      string
+	programs harness.Programs
 }
 
 // Main runs the tests of a package that uses this one, and then removes the programs that were built for them.
@@ -49,13 +33,13 @@ func Main(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	built.dir = dir
+	built.dir, built.programs = dir, harness.Programs{}
 	code := m.Run()
 	_ = os.RemoveAll(dir) // It is only a temporary directory.
 	os.Exit(code)
 }
 
-// Program returns the path of pbft, pbftd, liar, etcd or etcdctl. It builds the program on first use, unless the
+// Program returns the path of pbft, pbftd, etcd-liar, etcd or etcdctl. It builds the program on first use, unless the
 // program exists in the directory named by the environment variable PBFT_BIN.
 func Program(t testing.TB, name string) string {
 	t.Helper()
@@ -64,17 +48,22 @@ func Program(t testing.TB, name string) string {
 	if built.dir == "" {
 		t.Fatal("TestMain must call cluster.Main")
 	}
-	for _, dir := range []string{os.Getenv("PBFT_BIN"), built.dir} {
-		_, err := os.Stat(filepath.Join(dir, name))
-		if dir != "" && err == nil {
-			return filepath.Join(dir, name)
+	if built.programs[name] == "" {
+		found, err := harness.Source{Prebuilt: os.Getenv("PBFT_BIN")}.Programs(t.Context(), built.dir, name)
+		if err != nil && os.Getenv("PBFT_BIN") != "" {
+			found, err = harness.Source{}.Programs(t.Context(), built.dir, name)
 		}
+		check(t, err)
+		built.programs[name] = found[name]
 	}
-	path := filepath.Join(built.dir, name)
-	build := exec.Command("go", append([]string{"build", "-buildvcs=false", "-o", path}, programs[name].args...)...)
-	build.Dir = strings.TrimSpace(Output(t, exec.Command("go", "list", "-m", "-f", "{{.Dir}}", programs[name].module)))
-	Output(t, build)
-	return path
+	return built.programs[name]
+}
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 // Output runs a command to its end and returns what it has printed. The test fails if the command does.
@@ -88,38 +77,24 @@ func Output(t testing.TB, cmd *exec.Cmd) string {
 }
 
 // A Process is a program that runs in the background until the test ends. Its output goes to a file.
-type Process struct {
-	*process.Process
-	log string
-}
+type Process struct{ *harness.Process }
 
 // Background starts a command. If the test fails, the end of the command's output is logged.
 func Background(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
-	log, err := os.CreateTemp(built.dir, "log-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = log.Close() }() // The child has its own descriptor.
-	cmd.Stdout, cmd.Stderr = log, log
-	started, err := process.Start(cmd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &Process{started, log.Name()}
+	p, err := harness.StartProcess(cmd, filepath.Join(t.TempDir(), "log"))
+	check(t, err)
+	return untilEnd(t, p)
+}
+
+func untilEnd(t testing.TB, p *harness.Process) *Process {
 	t.Cleanup(func() {
 		p.Kill()
 		if t.Failed() {
-			t.Logf("%s:\n%s", cmd, process.Tail(p.Log()))
+			t.Logf("%s:\n%s", p, harness.Tail(p.Log()))
 		}
 	})
-	return p
-}
-
-// Log returns the output of the process so far.
-func (p *Process) Log() string {
-	text, _ := os.ReadFile(p.log) // An unreadable log is treated as empty.
-	return string(text)
+	return &Process{p}
 }
 
 // AwaitLog waits until the process has printed text.
@@ -137,18 +112,15 @@ func (p *Process) AwaitLog(t testing.TB, text string) {
 	})
 }
 
-// Await calls check until it returns nil. The test fails if that takes longer than Patience.
-func Await(t testing.TB, check func() error) {
+// Await calls ready until it returns nil. The test fails if that takes longer than Patience.
+func Await(t testing.TB, ready func() error) {
 	t.Helper()
-	end := time.Now().Add(Patience)
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
-		err := check()
-		if err == nil {
-			return
+	err := harness.Poll(context.Background(), 50*time.Millisecond, Patience, func() (string, error) {
+		err := ready()
+		if err == nil || t.Failed() {
+			return "", err
 		}
-		if t.Failed() || time.Now().After(end) {
-			t.Fatal(errors.Join(errors.New("gave up waiting"), err))
-		}
-		time.Sleep(pause)
-	}
+		return err.Error(), nil
+	})
+	check(t, err)
 }
