@@ -158,13 +158,17 @@ func (p *probe) attempt(ctx context.Context, to cluster.Caller, body []byte) (ag
 	}
 	var answer struct{ Status string }
 	err = p.Call(ctx, to, "/v1/submit", body, &answer)
-	if refusal, ok := errors.AsType[*cluster.HTTPError](err); ok {
-		return refusal.Code >= 500 || refusal.Code == http.StatusTooManyRequests, err
-	}
 	if err == nil && answer.Status != "REPLY_STATUS_OK" {
 		return false, fmt.Errorf("%s answered with the status %s", to.Endpoint, answer.Status)
 	}
-	return true, err
+	return transient(ctx, err), err
+}
+
+// transient reports whether an attempt that ended with err may be repeated. Once ctx has ended, the error says nothing
+// about the request: closing a TLS connection takes a moment, in which the replica may answer that the caller has left.
+func transient(ctx context.Context, err error) bool {
+	refusal, refused := errors.AsType[*cluster.HTTPError](err)
+	return !refused || ctx.Err() != nil || refusal.Code >= 500 || refusal.Code == http.StatusTooManyRequests
 }
 
 // pause returns the longest interval without an acknowledgement. It considers the time from the start of the probe
