@@ -22,6 +22,7 @@ type fault struct {
 	mounts   bool     // mounts gives mountedReplica its own file system.
 	lie      string   // lie names the behaviour of the faulty replicas; see server/replica/lie_on.go.
 	liars    []int    // liars lists the faulty replicas. With two of them, the cluster has seven replicas.
+	banned   []int    // banned lists the liars whose links the others will cut.
 
 	// rate is the load in requests per second. Zero selects the --rate flag.
 	rate float64
@@ -51,6 +52,8 @@ var (
 	// shortHistory lets replicas delete old batches.
 	shortHistory = append([]string{fmt.Sprintf("history_keep: %d MiB", boundedKeep), "history_bytes: 64 MiB"}, kv...)
 )
+
+const flood = "two of seven replicas relay 20,000 requests/s each from clients that do not exist"
 
 var cutOff = []action{cut(true), rest(1), cut(false), catchUp}
 
@@ -83,12 +86,10 @@ var faults = []fault{
 	liarsOfSeven("votes", "vote for batches that nobody proposed, and claim to be far ahead"),
 	liarsOfSeven("starve", "never propose the requests of one client"),
 	liarsOfSeven("replies", "answer with wrong results"),
-	liarsOfSeven("flood", "relay 20,000 requests/s each from clients that do not exist"),
-	{
-		// With signatures, invented requests are refused. Only a cluster without keys has to order them.
-		name: "lie-flood-keyless", what: "the same, in a cluster without keys", lie: "flood", liars: []int{0, 3},
-		noKeys: true,
-	},
+	// With keys, the invented requests lack a signature, so the others ban their senders. Only a cluster without keys
+	// has to order them.
+	{name: "lie-flood", what: flood, lie: "flood", liars: []int{0, 3}, banned: []int{0, 3}},
+	{name: "lie-flood-keyless", what: flood + ", without keys", lie: "flood", liars: []int{0, 3}, noKeys: true},
 
 	// The following cases test what replicas keep, or lose, when they stop.
 	{

@@ -46,7 +46,7 @@ func runTrial(ctx context.Context, o *options, f *fault, r *result) error {
 		Dir: dir, Programs: o.programs, Replicas: max(replicas, 3*len(f.liars)+1), StartLimit: startTimeout,
 		Settings: slices.Concat([]string{fmt.Sprint("loss%: ", f.loss), completeHistory}, f.settings, o.settings),
 		NoKeys:   f.noKeys, Emulated: f.network,
-		Liars: f.liars, Env: []string{"PBFT_LIE=" + f.lie, "PBFT_VICTIM=" + probeClient(f.client(), 0)},
+		Liars: f.liars, Banned: f.banned, Env: []string{"PBFT_LIE=" + f.lie, "PBFT_VICTIM=" + probeClient(f.client(), 0)},
 	})
 	if err != nil {
 		return err

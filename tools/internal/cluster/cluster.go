@@ -42,6 +42,8 @@ type Options struct {
 	StartLimit time.Duration
 	// Liars lists the replicas that run the program "liar". Env selects their lie; see server/replica/lie_on.go.
 	Liars []int
+	// Banned lists the liars that the others will soon refuse to talk to. Nobody waits for them or their links.
+	Banned []int
 }
 
 // A Cluster is a set of hosts and the processes on them. Replica i runs on host i.

@@ -162,7 +162,10 @@ func (c *Cluster) AwaitReady(ctx context.Context) error {
 		for i, p := range c.Procs {
 			s, err := c.Votes(ctx, i)
 			peers := len(slices.DeleteFunc(s.Peers, func(p struct{ Connected bool }) bool { return !p.Connected }))
-			if err = cmp.Or(err, c.Get(ctx, i, "/readyz", new(string))); err != nil || peers < len(c.Procs)-1 {
+			if err == nil && c.Liars == nil { // A liar can make the others report that they are not ready.
+				err = c.Get(ctx, i, "/readyz", new(string))
+			}
+			if !slices.Contains(c.Banned, i) && (err != nil || peers < len(c.Procs)-1-len(c.Banned)) {
 				return fmt.Errorf("replica %d is not ready (%v), and has %d peers: %s", i, err, peers, Tail(p.Log()))
 			}
 		}
