@@ -152,7 +152,8 @@ func checkDump(d []entry, probed []operation, benched uint64) (problems []string
 	ops := make(map[string]string, len(d))
 	var twice, others uint64
 	for _, e := range d {
-		if _, known := ops[e.id]; known {
+		// A flood invents more clients than the cluster remembers, and a forgotten client without a key is a new one.
+		if _, known := ops[e.id]; known && !strings.HasPrefix(e.id, `"invented `) {
 			twice++
 			continue
 		}

@@ -57,6 +57,9 @@ func TestFaultsInDumpsAreDetected(t *testing.T) {
 		{"executed twice", map[int][]entry{0: append(slices.Clone(good), good[0])}, acks, 2, []string{
 			"replica 0: 1 operations were executed twice",
 		}},
+		{"invented twice", map[int][]entry{
+			0: append(slices.Clone(good), entry{id: `"invented 0/1", 1`}, entry{id: `"invented 0/1", 1`}),
+		}, acks, 2, nil},
 		{"lost", map[int][]entry{0: good, 1: good}, []operation{{Client: "app/7", Number: 1, Known: true}}, 3, []string{
 			"replica 0: 1 acknowledged operations of the probe are missing or differ",
 			"replica 0: the dump has 2 operations from pbft bench, which received 3 replies",
