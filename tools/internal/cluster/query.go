@@ -165,8 +165,11 @@ func (c *Cluster) AwaitReady(ctx context.Context) error {
 			if err == nil && c.Liars == nil { // A liar can make the others report that they are not ready.
 				err = c.Get(ctx, i, "/readyz", new(string))
 			}
-			if !slices.Contains(c.Banned, i) && (err != nil || peers < len(c.Procs)-1-len(c.Banned)) {
-				return fmt.Errorf("replica %d is not ready (%v), and has %d peers: %s", i, err, peers, Tail(p.Log()))
+			if err == nil && peers < len(c.Procs)-1-len(c.Banned) {
+				err = fmt.Errorf("it is connected to only %d peers", peers)
+			}
+			if err != nil && !slices.Contains(c.Banned, i) {
+				return fmt.Errorf("replica %d is not ready: %w: %s", i, err, Tail(p.Log()))
 			}
 		}
 		return nil
