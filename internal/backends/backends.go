@@ -26,6 +26,8 @@ type Feed interface {
 // A Replica is a backend that is a member of the cluster.
 type Replica interface {
 	Feed
+	Archive
+	Auditor
 
 	// RetryAfter returns how long it will take until the replica's queue has room again.
 	RetryAfter() time.Duration

@@ -41,6 +41,7 @@ var mayImport = map[string][]string{
 		"internal/etcd/app", "internal/rules", "server/statemachine", "server/statemachine/kv",
 		"server/statemachine/log",
 	},
+	"internal/archive":         {"crypto", "server/message", "server/statemachine"},
 	"internal/backends":        {"gen/...", "internal/feed", "server/consensus", "server/execution", "wire/..."},
 	"internal/clusterview":     {"config", "gen/...", "internal/membership"},
 	"internal/cmd/bench":       {"client/pbftclient", "gen/...", "internal/cmd/cli", "internal/plot"},

@@ -14,6 +14,9 @@ const Latest = 2
 // TimersSince is the first version of the rules in which applications can set timers.
 const TimersSince = 2
 
+// OutputsSince is the first version of the rules in which the history tree covers all results and events.
+const OutputsSince = 3
+
 // MaxVersion is the largest version that settings may name.
 const MaxVersion = 1_000_000_000
 

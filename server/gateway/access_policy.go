@@ -62,6 +62,9 @@ var policies = map[string]policy{
 	pbftv1.AccessService_ListGrants_FullMethodName:      {right: request.RightRead},
 	pbftv1.ProposalService_ListProposals_FullMethodName: {right: request.RightRead},
 	pbftv1.TraceService_GetTrace_FullMethodName:         {right: request.RightRead},
+	pbftv1.ClusterService_ListActs_FullMethodName:       {right: request.RightRead},
+	pbftv1.ClusterService_ReadHistory_FullMethodName:    {right: request.RightRead},
+	pbftv1.ClusterService_AttestHistory_FullMethodName:  {right: request.RightRead},
 	pbftv1.BackupService_PrepareBackup_FullMethodName:   {right: request.RightRead},
 	pbftv1.BackupService_ReadBackup_FullMethodName:      {right: request.RightRead},
 

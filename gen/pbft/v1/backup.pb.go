@@ -236,6 +236,154 @@ func (x *ReadBackupResponse) GetData() []byte {
 	return nil
 }
 
+// ReadHistoryRequest names a range of batches.
+type ReadHistoryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadHistoryRequest) Reset() {
+	*x = ReadHistoryRequest{}
+	mi := &file_pbft_v1_backup_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadHistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadHistoryRequest) ProtoMessage() {}
+
+func (x *ReadHistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_backup_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadHistoryRequest.ProtoReflect.Descriptor instead.
+func (*ReadHistoryRequest) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_backup_proto_rawDescGZIP(), []int{4}
+}
+
+// ReadHistoryResponse holds the next part of the range.
+type ReadHistoryResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadHistoryResponse) Reset() {
+	*x = ReadHistoryResponse{}
+	mi := &file_pbft_v1_backup_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadHistoryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadHistoryResponse) ProtoMessage() {}
+
+func (x *ReadHistoryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_backup_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadHistoryResponse.ProtoReflect.Descriptor instead.
+func (*ReadHistoryResponse) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_backup_proto_rawDescGZIP(), []int{5}
+}
+
+// AttestHistoryRequest names a range of batches.
+type AttestHistoryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AttestHistoryRequest) Reset() {
+	*x = AttestHistoryRequest{}
+	mi := &file_pbft_v1_backup_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttestHistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttestHistoryRequest) ProtoMessage() {}
+
+func (x *AttestHistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_backup_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttestHistoryRequest.ProtoReflect.Descriptor instead.
+func (*AttestHistoryRequest) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_backup_proto_rawDescGZIP(), []int{6}
+}
+
+// AttestHistoryResponse holds a replica's signature for the range.
+type AttestHistoryResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AttestHistoryResponse) Reset() {
+	*x = AttestHistoryResponse{}
+	mi := &file_pbft_v1_backup_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttestHistoryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttestHistoryResponse) ProtoMessage() {}
+
+func (x *AttestHistoryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_backup_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttestHistoryResponse.ProtoReflect.Descriptor instead.
+func (*AttestHistoryResponse) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_backup_proto_rawDescGZIP(), []int{7}
+}
+
 var File_pbft_v1_backup_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_backup_proto_rawDesc = "" +
@@ -251,7 +399,11 @@ const file_pbft_v1_backup_proto_rawDesc = "" +
 	"\x01n\x18\x01 \x01(\x04R\x01n\x12\x16\n" +
 	"\x06format\x18\x02 \x01(\rR\x06format\"(\n" +
 	"\x12ReadBackupResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data2\xa8\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\x14\n" +
+	"\x12ReadHistoryRequest\"\x15\n" +
+	"\x13ReadHistoryResponse\"\x16\n" +
+	"\x14AttestHistoryRequest\"\x17\n" +
+	"\x15AttestHistoryResponse2\xa8\x01\n" +
 	"\rBackupService\x12N\n" +
 	"\rPrepareBackup\x12\x1d.pbft.v1.PrepareBackupRequest\x1a\x1e.pbft.v1.PrepareBackupResponse\x12G\n" +
 	"\n" +
@@ -269,12 +421,16 @@ func file_pbft_v1_backup_proto_rawDescGZIP() []byte {
 	return file_pbft_v1_backup_proto_rawDescData
 }
 
-var file_pbft_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_pbft_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_pbft_v1_backup_proto_goTypes = []any{
 	(*PrepareBackupRequest)(nil),  // 0: pbft.v1.PrepareBackupRequest
 	(*PrepareBackupResponse)(nil), // 1: pbft.v1.PrepareBackupResponse
 	(*ReadBackupRequest)(nil),     // 2: pbft.v1.ReadBackupRequest
 	(*ReadBackupResponse)(nil),    // 3: pbft.v1.ReadBackupResponse
+	(*ReadHistoryRequest)(nil),    // 4: pbft.v1.ReadHistoryRequest
+	(*ReadHistoryResponse)(nil),   // 5: pbft.v1.ReadHistoryResponse
+	(*AttestHistoryRequest)(nil),  // 6: pbft.v1.AttestHistoryRequest
+	(*AttestHistoryResponse)(nil), // 7: pbft.v1.AttestHistoryResponse
 }
 var file_pbft_v1_backup_proto_depIdxs = []int32{
 	0, // 0: pbft.v1.BackupService.PrepareBackup:input_type -> pbft.v1.PrepareBackupRequest
@@ -299,7 +455,7 @@ func file_pbft_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_backup_proto_rawDesc), len(file_pbft_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

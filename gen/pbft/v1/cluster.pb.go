@@ -26,13 +26,29 @@ var File_pbft_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x15pbft/v1/cluster.proto\x12\apbft.v12\x10\n" +
-	"\x0eClusterServiceB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"\x15pbft/v1/cluster.proto\x12\apbft.v1\x1a\x13pbft/v1/audit.proto\x1a\x14pbft/v1/backup.proto2\xed\x01\n" +
+	"\x0eClusterService\x12?\n" +
+	"\bListActs\x12\x18.pbft.v1.ListActsRequest\x1a\x19.pbft.v1.ListActsResponse\x12J\n" +
+	"\vReadHistory\x12\x1b.pbft.v1.ReadHistoryRequest\x1a\x1c.pbft.v1.ReadHistoryResponse0\x01\x12N\n" +
+	"\rAttestHistory\x12\x1d.pbft.v1.AttestHistoryRequest\x1a\x1e.pbft.v1.AttestHistoryResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
-var file_pbft_v1_cluster_proto_goTypes = []any{}
+var file_pbft_v1_cluster_proto_goTypes = []any{
+	(*ListActsRequest)(nil),       // 0: pbft.v1.ListActsRequest
+	(*ReadHistoryRequest)(nil),    // 1: pbft.v1.ReadHistoryRequest
+	(*AttestHistoryRequest)(nil),  // 2: pbft.v1.AttestHistoryRequest
+	(*ListActsResponse)(nil),      // 3: pbft.v1.ListActsResponse
+	(*ReadHistoryResponse)(nil),   // 4: pbft.v1.ReadHistoryResponse
+	(*AttestHistoryResponse)(nil), // 5: pbft.v1.AttestHistoryResponse
+}
 var file_pbft_v1_cluster_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
+	0, // 0: pbft.v1.ClusterService.ListActs:input_type -> pbft.v1.ListActsRequest
+	1, // 1: pbft.v1.ClusterService.ReadHistory:input_type -> pbft.v1.ReadHistoryRequest
+	2, // 2: pbft.v1.ClusterService.AttestHistory:input_type -> pbft.v1.AttestHistoryRequest
+	3, // 3: pbft.v1.ClusterService.ListActs:output_type -> pbft.v1.ListActsResponse
+	4, // 4: pbft.v1.ClusterService.ReadHistory:output_type -> pbft.v1.ReadHistoryResponse
+	5, // 5: pbft.v1.ClusterService.AttestHistory:output_type -> pbft.v1.AttestHistoryResponse
+	3, // [3:6] is the sub-list for method output_type
+	0, // [0:3] is the sub-list for method input_type
 	0, // [0:0] is the sub-list for extension type_name
 	0, // [0:0] is the sub-list for extension extendee
 	0, // [0:0] is the sub-list for field type_name
@@ -43,6 +59,8 @@ func file_pbft_v1_cluster_proto_init() {
 	if File_pbft_v1_cluster_proto != nil {
 		return
 	}
+	file_pbft_v1_audit_proto_init()
+	file_pbft_v1_backup_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -9,13 +9,22 @@
 package pbftv1
 
 import (
+	context "context"
 	grpc "google.golang.org/grpc"
+	codes "google.golang.org/grpc/codes"
+	status "google.golang.org/grpc/status"
 )
 
 // This is a compile-time assertion to ensure that this generated file
 // is compatible with the grpc package it is being compiled against.
 // Requires gRPC-Go v1.64.0 or later.
 const _ = grpc.SupportPackageIsVersion9
+
+const (
+	ClusterService_ListActs_FullMethodName      = "/pbft.v1.ClusterService/ListActs"
+	ClusterService_ReadHistory_FullMethodName   = "/pbft.v1.ClusterService/ReadHistory"
+	ClusterService_AttestHistory_FullMethodName = "/pbft.v1.ClusterService/AttestHistory"
+)
 
 // ClusterServiceClient is the client API for ClusterService service.
 //
@@ -28,6 +37,14 @@ const _ = grpc.SupportPackageIsVersion9
 // example in a mock, embed the generated interface or the generated base type, so that your program
 // still compiles with a later release.
 type ClusterServiceClient interface {
+	// ListActs returns a page of the audit trail, which lists the acts that changed who may do what.
+	// The answer is the word of one replica; "pbft audit" has f+1 replicas confirm it.
+	ListActs(ctx context.Context, in *ListActsRequest, opts ...grpc.CallOption) (*ListActsResponse, error)
+	// ReadHistory sends executed batches, with their results and events, for a backup. The caller
+	// must have them confirmed with AttestHistory.
+	ReadHistory(ctx context.Context, in *ReadHistoryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadHistoryResponse], error)
+	// AttestHistory signs a digest of a range of this replica's history.
+	AttestHistory(ctx context.Context, in *AttestHistoryRequest, opts ...grpc.CallOption) (*AttestHistoryResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -36,6 +53,45 @@ type clusterServiceClient struct {
 
 func NewClusterServiceClient(cc grpc.ClientConnInterface) ClusterServiceClient {
 	return &clusterServiceClient{cc}
+}
+
+func (c *clusterServiceClient) ListActs(ctx context.Context, in *ListActsRequest, opts ...grpc.CallOption) (*ListActsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListActsResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ListActs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) ReadHistory(ctx context.Context, in *ReadHistoryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadHistoryResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[0], ClusterService_ReadHistory_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ReadHistoryRequest, ReadHistoryResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_ReadHistoryClient = grpc.ServerStreamingClient[ReadHistoryResponse]
+
+func (c *clusterServiceClient) AttestHistory(ctx context.Context, in *AttestHistoryRequest, opts ...grpc.CallOption) (*AttestHistoryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AttestHistoryResponse)
+	err := c.cc.Invoke(ctx, ClusterService_AttestHistory_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 // ClusterServiceServer is the server API for ClusterService service.
@@ -49,6 +105,14 @@ func NewClusterServiceClient(cc grpc.ClientConnInterface) ClusterServiceClient {
 // example in a mock, embed the generated interface or the generated base type, so that your program
 // still compiles with a later release.
 type ClusterServiceServer interface {
+	// ListActs returns a page of the audit trail, which lists the acts that changed who may do what.
+	// The answer is the word of one replica; "pbft audit" has f+1 replicas confirm it.
+	ListActs(context.Context, *ListActsRequest) (*ListActsResponse, error)
+	// ReadHistory sends executed batches, with their results and events, for a backup. The caller
+	// must have them confirmed with AttestHistory.
+	ReadHistory(*ReadHistoryRequest, grpc.ServerStreamingServer[ReadHistoryResponse]) error
+	// AttestHistory signs a digest of a range of this replica's history.
+	AttestHistory(context.Context, *AttestHistoryRequest) (*AttestHistoryResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -59,6 +123,15 @@ type ClusterServiceServer interface {
 // pointer dereference when methods are called.
 type UnimplementedClusterServiceServer struct{}
 
+func (UnimplementedClusterServiceServer) ListActs(context.Context, *ListActsRequest) (*ListActsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListActs not implemented")
+}
+func (UnimplementedClusterServiceServer) ReadHistory(*ReadHistoryRequest, grpc.ServerStreamingServer[ReadHistoryResponse]) error {
+	return status.Error(codes.Unimplemented, "method ReadHistory not implemented")
+}
+func (UnimplementedClusterServiceServer) AttestHistory(context.Context, *AttestHistoryRequest) (*AttestHistoryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AttestHistory not implemented")
+}
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
 
@@ -80,13 +153,75 @@ func RegisterClusterServiceServer(s grpc.ServiceRegistrar, srv ClusterServiceSer
 	s.RegisterService(&ClusterService_ServiceDesc, srv)
 }
 
+func _ClusterService_ListActs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListActsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ListActs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ListActs_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ListActs(ctx, req.(*ListActsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_ReadHistory_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ReadHistoryRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ClusterServiceServer).ReadHistory(m, &grpc.GenericServerStream[ReadHistoryRequest, ReadHistoryResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_ReadHistoryServer = grpc.ServerStreamingServer[ReadHistoryResponse]
+
+func _ClusterService_AttestHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AttestHistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).AttestHistory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_AttestHistory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).AttestHistory(ctx, req.(*AttestHistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
 var ClusterService_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "pbft.v1.ClusterService",
 	HandlerType: (*ClusterServiceServer)(nil),
-	Methods:     []grpc.MethodDesc{},
-	Streams:     []grpc.StreamDesc{},
-	Metadata:    "pbft/v1/cluster.proto",
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "ListActs",
+			Handler:    _ClusterService_ListActs_Handler,
+		},
+		{
+			MethodName: "AttestHistory",
+			Handler:    _ClusterService_AttestHistory_Handler,
+		},
+	},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "ReadHistory",
+			Handler:       _ClusterService_ReadHistory_Handler,
+			ServerStreams: true,
+		},
+	},
+	Metadata: "pbft/v1/cluster.proto",
 }
