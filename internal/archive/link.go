@@ -43,6 +43,9 @@ func (l *Link) Leaf(c crypto.ClusterID, epoch, n uint64, batch crypto.Digest, ti
 	return c.Hash(crypto.TagLeaf, b)
 }
 
+// Size returns the size of the link's encoding, in bytes.
+func (l *Link) Size() int { return (2+len(l.Merged))*len(crypto.Digest{}) + 4 + len(l.Answers) }
+
 // Append appends the link's encoding.
 func (l *Link) Append(b []byte) []byte {
 	b = append(append(b, l.ResultsRoot[:]...), l.Outputs[:]...)

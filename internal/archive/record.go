@@ -73,6 +73,15 @@ func (r *Record) Digest() crypto.Digest {
 	return r.Header.Digest(r.Cluster)
 }
 
+// Size returns roughly the size of the record's encoding, in bytes.
+func (r *Record) Size() int {
+	size := 128 + len(r.Body) + len(r.Outcomes) + len(r.Results) + len(r.Events)
+	if r.Link != nil {
+		size += r.Link.Size()
+	}
+	return size
+}
+
 // Parse checks the body against the header, and returns the batch, or nil for a null batch. Marks cover the body only
 // through the header, so no record may be believed until Parse has succeeded.
 func (r *Record) Parse() (*message.Batch, error) {

@@ -41,7 +41,7 @@ var mayImport = map[string][]string{
 		"internal/etcd/app", "internal/rules", "server/statemachine", "server/statemachine/kv",
 		"server/statemachine/log",
 	},
-	"internal/archive":         {"crypto", "server/message", "server/statemachine"},
+	"internal/archive":         {"crypto", "internal/rules", "server/message", "server/statemachine"},
 	"internal/backends":        {"gen/...", "internal/feed", "server/consensus", "server/execution", "wire/..."},
 	"internal/clusterview":     {"config", "gen/...", "internal/membership"},
 	"internal/cmd/bench":       {"client/pbftclient", "gen/...", "internal/cmd/cli", "internal/plot"},
@@ -87,6 +87,7 @@ var mayImport = map[string][]string{
 	},
 	"internal/plot":     {},
 	"internal/protocol": {},
+	"internal/refill":   {"crypto", "internal/archive", "server/message"},
 	"internal/request":  {"crypto", "internal/zip215"},
 	"internal/rules":    {"crypto"},
 	"internal/testdisk": {"internal/longtest", "internal/testhook"},
@@ -104,8 +105,8 @@ var mayImport = map[string][]string{
 	"server/consensus": {"crypto", "server/message"},
 	"server/driver":    {"crypto", "server/consensus", "server/execution", "server/message"},
 	"server/execution": {
-		"crypto", "internal/feed", "internal/rules", "server/consensus", "server/execution/...", "server/message",
-		"server/statemachine",
+		"crypto", "internal/archive", "internal/feed", "internal/refill", "internal/rules", "server/consensus",
+		"server/execution/...", "server/message", "server/statemachine",
 	},
 	"server/execution/merkle": {"crypto", "server/statemachine"},
 	"server/gateway": {

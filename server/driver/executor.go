@@ -20,7 +20,7 @@ type Outlet interface {
 	View() uint64
 	// Send sends a message to another replica.
 	Send(to int, m message.Message)
-	// Await tells the event loop to pass the answers to q on to the executor. It is called before q is sent.
+	// Await is never called; see Query.
 	Await(q *Query)
 
 	// Answer sends the results of batch n to a client's streams. The block is valid only during the call.

@@ -7,7 +7,7 @@
 //   - [Loop] takes inputs from an [Inbox], steps the core, and performs the effects on an [Env] (loop.go,
 //     inbox.go). It also delays messages to standbys (standby.go).
 //   - [Executor] takes work from a [Queue], calls the engine, and reports to an [Outlet] (executor.go, queue.go).
-//     It also answers reads (read.go), transfers states (state.go) and repairs damaged history (query.go).
+//     It also answers reads (read.go), transfers states (state.go) and refills the history (history.go).
 //
 // None of these types is safe for concurrent use, so the host must guard the two queues with locks.
 //
@@ -34,7 +34,7 @@ type Env interface {
 	Execute(x *consensus.Exec)
 	Resend(s *consensus.Resend)
 	Serve(s *consensus.Serve)
-	// Answered receives a peer's answer to the executor's query. The host delivers it to Executor.Answered.
+	// Answered is never called; see Query.
 	Answered(from message.ReplicaID, m message.Message)
 
 	// BeginEpoch moves the links to the other replicas to a new epoch. Messages from the previous epoch may still
@@ -79,7 +79,6 @@ type Loop struct {
 	durable consensus.PersistID       // durable is the newest durable batch of records.
 	callers []func(consensus.Reason)  // callers holds the callback for each entry in out.Admitted.
 	refused map[message.ReplicaID]int // refused counts, by peer, the relays that were refused as over quota.
-	awaited awaited
 	standby standby
 	reads   consensus.ReadFloor // reads is the floor that was last passed to Env.ReadFrom.
 }
@@ -102,10 +101,6 @@ func (l *Loop) Take(it *Item) {
 		it.Run()
 		return
 	}
-	if it.Query != nil {
-		l.awaited = it.Query.answers()
-		return
-	}
 	for _, m := range it.Messages {
 		l.take(consensus.Input{Kind: consensus.InMessage, From: message.ReplicaID(it.From), Msg: m}, nil)
 	}
@@ -114,14 +109,10 @@ func (l *Loop) Take(it *Item) {
 	}
 }
 
-// take passes an input to the core, unless it is filtered out or meant for the executor. If decided is not nil, it
-// is called at the end of the iteration with the core's decision on the client's group.
+// take passes an input to the core, unless it is filtered out. If decided is not nil, it is called at the end of the
+// iteration with the core's decision on the client's group.
 func (l *Loop) take(in consensus.Input, decided func(consensus.Reason)) {
 	if l.Filter != nil && !l.Filter(&in) {
-		return
-	}
-	if l.awaited.any() && l.awaited.takes(&in) {
-		l.Env.Answered(in.From, in.Msg)
 		return
 	}
 	if decided != nil {

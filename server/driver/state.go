@@ -25,7 +25,7 @@ func (x *Executor) Tick(k uint64) {
 	x.refuseLateReads()
 }
 
-// ServeState answers a peer that is fetching the state.
+// ServeState answers a peer that is fetching the state or a part of the history.
 func (x *Executor) ServeState(from message.ReplicaID, m message.Message) {
 	x.Engine.Serve(from, m, x.send)
 }

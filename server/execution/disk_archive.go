@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -35,17 +36,10 @@ const (
 	outcomesAllOK = 1 // nothing, because all requests were executed
 	outcomesEach  = 2 // the outcome of each request
 	inLog         = 4 // a flag, set if the segment and offset of the body come first
+	ofFormer      = 8 // a flag, set if the id of a former cluster comes next
 )
 
-// outcomeOf encodes the outcome of a request: its status, and whether this batch executed it.
-func outcomeOf(status request.Status, executed bool) byte {
-	if executed {
-		return byte(status)<<1 | 1
-	}
-	return byte(status) << 1
-}
-
-var executedOK = outcomeOf(request.StatusOK, true)
+var executedOK = archive.Outcome(request.StatusOK, true)
 
 // logPlace is the location of a body in the write-ahead log. A segment of 0 means that the body is not in the log.
 type logPlace struct {
@@ -59,18 +53,20 @@ func appendEntry(b []byte, x *LogEntry, in logPlace) []byte {
 	b = crypto.AppendU64(b, uint64(x.TimeUS))
 	b = append(b, x.Digest[:]...)
 	b = x.Header.Append(b)
-	if x.batch == nil {
-		return append(b, outcomesNone)
-	}
-	kind := byte(outcomesAllOK)
-	if slices.ContainsFunc(x.outcomes, func(o byte) bool { return o != executedOK }) {
+	at, kind := len(b), byte(outcomesAllOK)
+	if x.null {
+		kind = outcomesNone
+	} else if slices.ContainsFunc(x.outcomes, func(o byte) bool { return o != executedOK }) {
 		kind = outcomesEach
 	}
-	if in.segment == 0 {
-		b = append(b, kind)
-	} else {
-		b = crypto.AppendU64(append(b, kind|inLog), in.segment)
-		b = crypto.AppendU64(b, uint64(in.offset))
+	b = append(b, kind)
+	if in.segment != 0 {
+		b[at] |= inLog
+		b = crypto.AppendU64(crypto.AppendU64(b, in.segment), uint64(in.offset))
+	}
+	if x.former != nil {
+		b[at] |= ofFormer
+		b = append(b, x.former[:]...)
 	}
 	if kind == outcomesEach {
 		b = append(b, x.outcomes...)
@@ -91,20 +87,20 @@ var (
 )
 
 // scan calls f for each batch on disk in [from, to), in order, until f returns false. If bodies is set, it reads and
-// verifies each body; otherwise the entries have neither bodies nor outcomes. Batches that cannot be read back are
+// verifies each body; otherwise the entries have no bodies. Batches that cannot be read back are
 // reported and skipped, because the state does not depend on old batches. Refill fetches them from other replicas.
 func (s *saver) scan(from, to uint64, bodies bool, f func(x *LogEntry) bool) error {
 	err := s.db.Scan(keyOf(nil, tableHistory, from), keyOf(nil, tableHistory, to), func(key, value []byte) error {
-		x, outcomes, err := parseEntry(key, value)
-		if err == nil && bodies && outcomes != nil {
-			err = s.addBody(x, outcomes)
+		x, err := parseEntry(&s.e.cfg, key, value)
+		if err == nil && bodies && !x.null {
+			err = s.addBody(x)
 		}
 		switch {
 		case errors.Is(err, errTrimmed):
 			return nil
 		case errors.Is(err, ErrHistory):
 			s.lost(x.place.segment, err)
-			s.noteDamage(x, outcomes)
+			s.noteDamage(x.Header.N, archive.Batch)
 			return nil
 		case err == nil && !f(x):
 			return errStop
@@ -117,24 +113,34 @@ func (s *saver) scan(from, to uint64, bodies bool, f func(x *LogEntry) bool) err
 	return err
 }
 
-// parseEntry decodes an entry of the history on disk. outcomes aliases value, and is nil for the null batch.
-func parseEntry(key, value []byte) (x *LogEntry, outcomes []byte, err error) {
+// parseEntry decodes an entry of the history on disk. After an error, the entry has only its number.
+func parseEntry(c *Config, key, value []byte) (*LogEntry, error) {
 	k, r := crypto.NewReader(key[1:]), crypto.NewReader(value)
 	n := k.U64()
-	x = &LogEntry{View: r.U64(), TimeUS: int64(r.U64()), Digest: r.Digest(), Header: message.ReadHeader(&r)}
+	x := &LogEntry{View: r.U64(), TimeUS: int64(r.U64()), Digest: r.Digest(), Header: message.ReadHeader(&r)}
 	kind := r.U8()
 	if kind&inLog != 0 {
-		x.place, kind = logPlace{r.U64(), int64(r.U64())}, kind&^inLog
+		x.place = logPlace{r.U64(), int64(r.U64())}
 	}
-	rest := value[len(value)-r.Len():]
+	if kind&ofFormer != 0 {
+		x.former = new(crypto.ClusterID(r.Digest()))
+	}
+	kind &^= inLog | ofFormer
+	x.null = kind == outcomesNone
+	rest, listed := value[len(value)-r.Len():], 0
+	if kind == outcomesEach {
+		listed = int(x.Header.Count)
+	}
 	switch {
-	case k.Done() != nil || r.Err() != nil || x.Header.N != n || kind > outcomesEach ||
-		kind != outcomesEach && len(rest) > 0:
-		return &LogEntry{}, nil, damagedHistory("the entry of batch %d is malformed", n)
-	case kind == outcomesNone:
-		return x, nil, nil
+	case k.Done() != nil || r.Err() != nil || x.Header.N != n || kind > outcomesEach || len(rest) != listed ||
+		!x.null && x.Digest != x.Header.Digest(x.cluster(c)):
+		return &LogEntry{Header: message.Header{N: n}}, damagedHistory("the entry of batch %d is malformed", n)
+	case kind == outcomesEach:
+		x.outcomes = bytes.Clone(rest)
+	case kind == outcomesAllOK:
+		x.outcomes = bytes.Repeat([]byte{executedOK}, int(x.Header.Count))
 	}
-	return x, rest, nil
+	return x, nil
 }
 
 func (s *saver) readBody(x *LogEntry) ([]byte, error) {
@@ -159,38 +165,20 @@ func (s *saver) readBody(x *LogEntry) ([]byte, error) {
 	return nil, damagedHistory("batch %d has no body", n)
 }
 
-// addBody reads and verifies the body of an entry, and attaches it and the outcomes to the entry.
-func (s *saver) addBody(x *LogEntry, outcomes []byte) error {
+// addBody reads and verifies the body of an entry, and attaches it to the entry.
+func (s *saver) addBody(x *LogEntry) error {
 	body, err := s.readBody(x)
 	if err != nil {
 		return err
 	}
-	return s.verifyBody(x, outcomes, body)
-}
-
-// verifyBody checks that body matches the entry's digest, and attaches it and the outcomes to the entry.
-func (s *saver) verifyBody(x *LogEntry, outcomes, body []byte) (err error) {
-	n, place := x.Header.N, ""
-	if p := x.place; p.segment != 0 {
-		place = fmt.Sprintf(", at %d in segment %d of the log,", p.offset, p.segment)
-	}
 	limits := message.Limits{MaxBatch: math.MaxInt, MaxBatchBytes: math.MaxInt, Past: true}
-	x.batch, err = message.ParseBatch(s.e.cfg.Cluster, limits, x.Header, body)
-	if err != nil {
-		return damagedHistory("batch %d%s: %w", n, place, err)
+	if x.batch, err = message.ParseBatch(x.cluster(&s.e.cfg), limits, x.Header, body); err == nil {
+		return nil
 	}
-	if x.batch.Digest != x.Digest {
-		return damagedHistory("batch %d%s hashes to %s, but was executed as %s",
-			n, place, x.batch.Digest.Hex(), x.Digest.Hex())
+	if p := x.place; p.segment != 0 {
+		return damagedHistory("batch %d, at %d in segment %d of the log: %w", x.Header.N, p.offset, p.segment, err)
 	}
-	x.outcomes = bytes.Clone(outcomes)
-	if len(outcomes) == 0 {
-		x.outcomes = bytes.Repeat([]byte{executedOK}, int(x.Header.Count))
-	}
-	if len(x.outcomes) != int(x.Header.Count) {
-		return damagedHistory("batch %d has %d requests and %d outcomes", n, x.Header.Count, len(outcomes))
-	}
-	return nil
+	return damagedHistory("batch %d: %w", x.Header.N, err)
 }
 
 // keepLogSegments tells the log which segments the history refers to.

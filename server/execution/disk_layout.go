@@ -7,11 +7,12 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/server/message"
 )
 
 // This file defines the layout of the state on disk. A save updates all tables atomically, and records in
-// tablePosition which batch the state belongs to. Any change to the layout requires a new layoutVersion. In version
+// tablePosition which batch the state belongs to. An incompatible change requires a new layoutVersion. In version
 // 1, all bodies are in table 'i' and the position lists no segments. In version 2, the position has no epochs. A
 // state without epochs is still written as version 2, so that older programs can read it.
 //
@@ -20,9 +21,11 @@ import (
 //	c u64 id                a client: its name, low, last execution and grant, if any
 //	h u64 n                 a batch of the history, without its body
 //	i u64 n                 the batch's body, unless the write-ahead log holds it
+//	l u64 n                 the batch's link to the history tree; older programs ignore this table
 //	p u64 id, u64 index     a page of the client's outcomes
 //	r u64 n                 the results and events of a batch of the history; older programs ignore this table
 //	s                       the position
+//	s h                     the inventory of the history; older programs ignore it
 //	t u64 number            a piece of another state that is being fetched: that state's batch number (u64),
 //	                        the component (u8), the bucket (u32), the digest and the piece
 //	v u16 bucket, digest    a long value of the bucket, stored once even if several keys have it
@@ -31,6 +34,7 @@ const (
 	tableClients  = 'c'
 	tableHistory  = 'h'
 	tableBodies   = 'i'
+	tableLinks    = 'l'
 	tablePages    = 'p'
 	tableOutputs  = 'r'
 	tablePosition = 's'
@@ -42,7 +46,7 @@ const (
 )
 
 // Expendable lists the tables that a replica can afford to lose: the history and the fetched pieces.
-var Expendable = []byte{tableHistory, tableBodies, tableFetched, tableOutputs}
+var Expendable = []byte{tableHistory, tableBodies, tableFetched, tableOutputs, tableLinks}
 
 func keyOf(b []byte, table byte, id uint64) []byte { return crypto.AppendU64(append(b[:0], table), id) }
 
@@ -70,6 +74,10 @@ type position struct {
 	epochs   epochs
 	history  []span    // oldest first
 	segments []segment // the log segments that the history refers to, in ascending order
+
+	// These fields are stored in the inventory.
+	counted archive.Ranges // the batches whose sizes are included in the spans, even if they are damaged
+	floor   uint64         // HistoryKeep leaves no room for the batches below this number
 }
 
 // segment identifies a segment of the write-ahead log that holds bodies of the history. last is the highest batch

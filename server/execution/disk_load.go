@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/refill"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -53,6 +54,9 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 		if loaded.Fetched, err = e.saver.loadFetched(); err != nil {
 			return nil, nil, err
 		}
+		if err := e.saver.loadInventory(); err != nil {
+			return nil, nil, err
+		}
 		e.saver.keepLogSegments()
 		e.store.TrackUnsaved()
 		e.history.unsavedFrom = e.lastN + 1
@@ -74,11 +78,11 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	e.clients = newClientTable(&e.cfg)
 	e.history = history{limit: c.HistoryBytes, unsavedFrom: math.MaxUint64}
 	e.history.clear()
+	e.refiller = &refill.Refiller{Cluster: c.Cluster, Self: int(c.Self), Store: historyStore{e}}
 	if db == nil {
 		return e, nil
 	}
 	s := &saver{e: e, db: db, large: make([]bool, merkle.NumBuckets), headStart: int(c.Self % saveTurns)}
-	s.refill = refill{source: int(c.Self+1) % max(c.N, 1), below: math.MaxUint64}
 	s.lost = func(_ uint64, err error) {
 		if c.Lost != nil {
 			c.Lost(err)
@@ -111,7 +115,7 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	}
 	e.replaceState(at, clients)
 	e.executed, e.clients.nextID = p.executed, p.nextID
-	s.disk, s.startedAt = *p, p.state.N
+	s.disk, s.startedAt, s.executed = *p, p.state.N, p.executed
 	return e, nil
 }
 
@@ -247,7 +251,7 @@ func Inspect(c Config, db StateStore) (s Summary, err error) {
 		} else {
 			s.History = append(s.History, Range{x.Header.N, x.Header.N})
 		}
-		e.outputsOf(x) // This call reports any damage to the outputs.
+		e.record(x) // This call reports any damage to the outputs and the link.
 		s.HistoryBatches++
 		s.HistoryBytes += int64(x.Header.Bytes)
 		return true

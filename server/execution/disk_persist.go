@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
@@ -77,9 +78,14 @@ type saver struct {
 	readErr   error        // the error from reading the history on disk, or nil
 	// lost is called for each batch that cannot be read back intact. segment is the log segment that should hold the
 	// batch, or 0 if the database should.
-	lost     func(segment uint64, err error)
-	refill   refill // restores such batches from other replicas
-	executed int    // the bytes executed since the last call to Refill
+	lost func(segment uint64, err error)
+
+	held     archive.Holdings // the parts of the history that are intact on disk, as far as is known
+	scrub    scrub
+	intake   intake
+	refilled archive.Ranges // the batches that have been fetched but not reported yet
+	gaveUp   bool           // whether unverifiable batches have been reported
+	executed uint64         // the value of Engine.executed at the last call to Refill
 
 	progress progress // the fetched pieces of a state transfer
 
@@ -95,11 +101,11 @@ type saver struct {
 // PendingSave is a save that has been gathered but is not yet durable.
 type PendingSave struct {
 	disk     position
-	bytes    int  // the bytes executed since the previous save
-	full     bool // the save replaces the whole state on disk
-	required bool // checkpoint votes are waiting for the save; see saver.requiredN
-	aside    bool // the save changes only the history or fetched pieces, not the state on disk
-	refilled []uint64
+	bytes    int              // the bytes executed since the previous save
+	full     bool             // the save replaces the whole state on disk
+	required bool             // checkpoint votes are waiting for the save; see saver.requiredN
+	aside    bool             // the save changes only the history or fetched pieces, not the state on disk
+	gained   archive.Holdings // what the save adds to the history
 	save     Save
 	err      error
 }
@@ -164,8 +170,10 @@ func (e *Engine) Saved(p *PendingSave) {
 		panic(fmt.Sprintf("execution: state %d is durable, but it was not pending (a bug: please report it)", p.N()))
 	}
 	s.pending, s.taken = nil, false
-	s.disk = p.disk
-	s.endRefill(p.refilled)
+	s.disk, s.held = p.disk, s.heldAfter(p)
+	if p.aside {
+		s.refilled = s.refilled.Union(p.gained[archive.Batch])
+	}
 	for len(s.unsaved) > 0 && s.unsaved[0].Header.N <= p.N() {
 		s.unsaved = s.unsaved[1:]
 	}
@@ -211,12 +219,6 @@ func (e *Engine) SavedN() uint64 {
 // afterBatch advances the save in progress by one step, or starts a save if one is due. state belongs to the
 // checkpoint whose digest has just been completed, or is nil. afterBatch returns the checkpoint to report, or nil.
 func (s *saver) afterBatch(x *consensus.Exec, state *message.State) *message.State {
-	bytes := batchOverhead
-	if x.Batch != nil {
-		bytes += len(x.Batch.Body)
-	}
-	s.bytes += bytes
-	s.executed += bytes
 	s.spill()
 	switch {
 	case s.gathering != nil:
@@ -280,9 +282,9 @@ func (s *saver) report(state *message.State) *message.State {
 func (s *saver) abortSave(n uint64) {
 	s.unsaved = append(s.unsaved, s.e.history.from(s.disk.state.N+1)...)
 	s.unsaved = slices.DeleteFunc(s.unsaved, func(x *LogEntry) bool { return x.Header.N > n })
-	if s.e.Discarded() { // The results and events came from a wrong state, so followers must not get them later.
+	if s.e.Discarded() { // The results and events came from a wrong state, so the right ones have to be fetched.
 		for _, x := range s.unsaved {
-			x.outputs = nil
+			x.outputs, x.link = nil, nil
 		}
 	}
 	if s.gathering != nil {

@@ -85,7 +85,7 @@ func (s *saver) gather(units int) {
 	}
 	if w.err == nil {
 		w.disk.state, w.disk.frontier, w.disk.epochs = *w.checkpoint.state, w.checkpoint.frontier, w.checkpoint.epochs
-		w.err = w.disk.put(w.save, &s.e.cfg)
+		w.err = s.putPosition(&w.PendingSave)
 	}
 	if w.err != nil {
 		w.err = fmt.Errorf("execution: saving the state after batch %d: %w", w.checkpoint.state.N, w.err)
@@ -127,6 +127,7 @@ func (s *saver) open(w *save) (err error) {
 		clear(s.large)
 	}
 	w.disk.history, w.disk.segments = slices.Clone(s.disk.history), slices.Clone(s.disk.segments)
+	w.disk.counted, w.disk.floor = s.disk.counted, max(w.disk.floor, s.disk.floor)
 	if last := len(w.entries) - 1; last >= 0 {
 		added := span{w.entries[0].Header.N, w.entries[last].Header.N, w.added}
 		list, keep := w.disk.history, s.e.cfg.HistoryKeep

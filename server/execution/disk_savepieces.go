@@ -129,7 +129,7 @@ func (s *saver) saveClient(w *save, c clientSave) (units int, err error) {
 
 // saveEntry writes one batch of the history. It includes the body unless the write-ahead log holds it.
 func (s *saver) saveEntry(w *save, x *LogEntry) (units int, err error) {
-	units, err = s.saveOutputs(w, x)
+	units, err = s.saveAttachments(&w.PendingSave, x)
 	if err != nil {
 		return 1, err
 	}

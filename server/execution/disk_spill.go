@@ -40,7 +40,7 @@ func (s *saver) withBody(x *LogEntry) *LogEntry {
 		return x
 	}
 	whole := *x
-	if err := s.addBody(&whole, x.outcomes); err != nil {
+	if err := s.addBody(&whole); err != nil {
 		s.lost(x.place.segment, err)
 		return nil
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/pbft-go/pbft/internal/archive"
 )
 
 // The history on disk has a maximum size. Its oldest part is deleted by a separate save before anything new is
@@ -38,11 +40,14 @@ func (s *saver) chooseEntries(w *save) {
 	}
 	w.entries, w.added = slices.Concat(s.unsaved, later), int64(w.bytes)
 	if keep := s.e.cfg.HistoryKeep; keep >= 0 && w.added > keep {
-		size := func(x *LogEntry) int64 { return batchOverhead + int64(x.Header.Bytes) + int64(x.outputsCharge()) }
-		if last := len(w.entries) - 1; last >= 0 {
-			keep = max(keep, size(w.entries[last]))
+		all := w.entries
+		if last := len(all) - 1; last >= 0 {
+			keep = max(keep, all[last].diskSize())
 		}
-		w.entries, w.added = newest(w.entries, keep, size)
+		w.entries, w.added = newest(all, keep, (*LogEntry).diskSize)
+		if dropped := len(all) - len(w.entries); dropped > 0 {
+			w.disk.floor = all[dropped-1].Header.N + 1
+		}
 	}
 }
 
@@ -69,15 +74,17 @@ func (s *saver) trimTo(history []span) *PendingSave {
 		to = history[0].first
 	}
 	p.disk.history = history
+	p.disk.floor = max(s.disk.floor, s.disk.counted.Intersect(p.disk.trimmed()).Bounds().Last+1)
 	p.disk.segments = slices.DeleteFunc(slices.Clone(s.disk.segments), func(x segment) bool { return x.last < to })
 	p.save, p.err = s.db.NewSave()
 	if p.err == nil {
 		p.err = cmp.Or(
 			p.save.DeleteRange(keyOf(nil, tableHistory, from), keyOf(nil, tableHistory, to)),
 			p.save.DeleteRange(keyOf(nil, tableBodies, from), keyOf(nil, tableBodies, to)),
-			// An older program does not trim this table, so there may be outputs from before the history.
+			// An older program does not trim these tables, so they may have keys from before the history.
 			p.save.DeleteRange(keyOf(nil, tableOutputs, 0), keyOf(nil, tableOutputs, to)),
-			p.disk.put(p.save, &s.e.cfg),
+			p.save.DeleteRange(keyOf(nil, tableLinks, 0), keyOf(nil, tableLinks, to)),
+			s.putPosition(p),
 		)
 	}
 	if p.err != nil {
@@ -105,19 +112,19 @@ func (e *Engine) TrimHistory() error {
 	if err := p.Commit(); err != nil {
 		return err
 	}
-	s.disk = p.disk
+	s.disk, s.held = p.disk, s.heldAfter(p)
 	s.keepLogSegments()
 	return nil
 }
 
-// shorten returns the newest part of a span, cut down to about limit bytes but to no fewer than one batch. It reads
-// only the first key of that part, and returns nil if that key cannot be read.
+// shorten returns the newest part of a span, cut down to about limit bytes but to no fewer than one batch. It
+// returns nil if that part is lost.
 func (s *saver) shorten(h span, limit int64) (list []span) {
 	count := h.last - h.first + 1
 	kept := max(uint64(float64(count)*float64(limit)/float64(h.bytes)), 1)
 	from := h.last + 1 - min(kept, count)
-	if first, ok := s.firstEntry(from, h.last+1); ok { // The span may have a gap at from.
-		list = []span{{first: first, last: h.last, bytes: min(limit, h.bytes)}}
+	if rest := s.held[archive.Batch].Intersect(archive.Span(from, h.last)); len(rest) > 0 { // There may be a gap at from.
+		list = []span{{first: rest[0].First, last: h.last, bytes: min(limit, h.bytes)}}
 	}
 	return list
 }

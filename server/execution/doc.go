@@ -16,6 +16,7 @@
 //	checkpoint.go           checkpoints, which are digested incrementally
 //	history.go              the executed batches, for logs, dumps and lagging peers
 //	history_outputs.go      the results and events that the history keeps
+//	history_records.go      the links to the history tree, and the history as others read it
 //	history_feed.go         pages of the log and of events, for clients that follow them
 //	query.go                queries about the state, and the cache of recent results
 //	read.go                 read-only operations that bypass ordering
@@ -52,8 +53,10 @@
 //	disk_archive.go         the history on disk
 //	disk_spill.go           dropping from memory the batch bodies that the write-ahead log holds
 //	disk_trim.go            limiting the size of the history on disk
-//	disk_damage.go          finding damaged batches in the history
-//	disk_refill.go          fetching damaged batches from other replicas
+//	disk_inventory.go       which parts of the history are on disk
+//	disk_scrub.go           finding damage in the history
+//	disk_refill.go          fetching missing batches from other replicas
+//	disk_intake.go          saving those batches, and the history of a backup
 //
 // State transfer, which brings a lagging replica up to date:
 //

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/refill"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
@@ -41,8 +42,8 @@ type Config struct {
 	// Lost, if not nil, is called for each batch that cannot be read back from the history on disk.
 	Lost func(error)
 
-	// Refilled, if not nil, is called when lost batches have been restored from other replicas, or when the search for
-	// them is abandoned.
+	// Refilled, if not nil, is called when missing batches have been fetched from other replicas, or when their copies
+	// cannot be verified.
 	Refilled func(Refilled)
 }
 
@@ -117,6 +118,7 @@ type Engine struct {
 	out       Output   // the output of that batch
 	history   history
 	announced digestIndex
+	refiller  *refill.Refiller
 
 	readBuffer []byte     // holds the result of the last read
 	unchanged  quietRange // the latest batches that left the application's state as it was

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -56,7 +57,7 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 	out := &e.out
 	advances := e.settleTime(x)
 	entry := &LogEntry{Digest: x.Digest, View: x.View, TimeUS: x.TimeUS, Header: message.Header{Epoch: x.Epoch, N: x.N}}
-	if x.Batch != nil {
+	if entry.null = x.Batch == nil; !entry.null {
 		entry.Header, entry.batch = x.Batch.Header, x.Batch
 		e.executeBatch(x, out, entry)
 	}
@@ -65,8 +66,8 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 	}
 	out.Executed.Next = e.epochs.next
 	out.NewIDs, e.clients.grants.newIDs = e.clients.grants.newIDs, nil
-	e.appendHistory(x, out.Blocks)
 	e.recordOutputs(entry, out)
+	e.appendHistory(x, entry, out.Blocks)
 	e.history.add(entry)
 	if x.Checkpoint {
 		out.State = e.finishCheckpoint()
@@ -77,25 +78,10 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 	e.endEpoch(x.N)
 	out.Executed.WakeUS, out.Executed.Fired = e.wakeUS(), len(out.Fired) > 0
 	if e.saver != nil {
+		e.saver.bytes += int(entry.diskSize())
 		out.State = e.saver.afterBatch(x, out.State)
 	}
 	return out
-}
-
-// appendHistory adds the batch's leaf to the history tree.
-func (e *Engine) appendHistory(x *consensus.Exec, blocks []Block) {
-	leaves := make([]crypto.Digest, len(blocks))
-	for i := range blocks {
-		leaves[i] = request.ResultLeaf(e.cfg.Cluster, []byte(blocks[i].Client), blocks[i].Session, blocks[i].Digest)
-	}
-	results := e.cfg.Cluster.MerkleRoot(leaves)
-	var buf [128]byte
-	b := crypto.AppendU64(buf[:0], x.Epoch)
-	b = crypto.AppendU64(b, x.N)
-	b = append(b, x.Digest[:]...)
-	b = crypto.AppendU64(b, uint64(x.TimeUS))
-	b = append(b, results[:]...)
-	e.frontier.Append(e.cfg.Cluster, e.cfg.Cluster.Hash(crypto.TagLeaf, b))
 }
 
 // batchRun holds the working memory for the batch being executed. It is reused from one batch to the next.
@@ -323,7 +309,7 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 		k := &r.requests[i]
 		switch {
 		case k.client == nil: // The request's group was skipped.
-			entry.outcomes[i] = outcomeOf(request.StatusRejected, false)
+			entry.outcomes[i] = archive.Outcome(request.StatusRejected, false)
 			continue
 		case k.operation:
 			k.result.Value = r.results.Get(next)
@@ -341,7 +327,7 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 		if executed || k.retires {
 			e.clients.storeResult(k.client, k.result.Number, k.result.Value)
 		}
-		entry.outcomes[i] = outcomeOf(k.result.Status, executed)
+		entry.outcomes[i] = archive.Outcome(k.result.Status, executed)
 	}
 	e.executed += uint64(next)
 }

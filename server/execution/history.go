@@ -31,9 +31,21 @@ type LogEntry struct {
 	Requests []LoggedRequest // filled in by Engine.Log
 
 	batch    *message.Batch // nil for the null batch
-	outcomes []byte         // one for each request; see outcomeOf
+	outcomes []byte         // one for each request; see archive.Outcome
 	outputs  []byte         // the results and events, or nil if they are not in memory; see history_outputs.go
+	link     []byte         // the link to the history tree, or nil if it is not in memory; see history_records.go
+	null     bool           // whether this is the null batch
 	place    logPlace       // the body's location in the log, if the entry is from disk or spilled (see disk_spill.go)
+
+	former *crypto.ClusterID // the cluster that executed the batch, if that was before a restore
+}
+
+// cluster returns the cluster that executed the batch.
+func (x *LogEntry) cluster(c *Config) crypto.ClusterID { return *cmp.Or(x.former, &c.Cluster) }
+
+// diskSize returns the number of bytes that the entry counts towards Config.HistoryKeep.
+func (x *LogEntry) diskSize() int64 {
+	return batchOverhead + int64(x.Header.Bytes) + int64(x.outputsCharge())
 }
 
 const (
@@ -95,12 +107,17 @@ func (h *history) from(n uint64) []*LogEntry {
 }
 
 // batches yields, in order, the batches in memory or on disk whose numbers are at least from. It skips damaged
-// ones. If bodies is false, the entries may lack their bodies and outcomes.
+// ones. If bodies is false, the entries may lack their bodies.
 func (e *Engine) batches(from uint64, bodies bool) iter.Seq[*LogEntry] {
+	return e.batchesIn(from, math.MaxUint64, bodies)
+}
+
+// batchesIn is like batches, but ends with batch last.
+func (e *Engine) batchesIn(from, last uint64, bodies bool) iter.Seq[*LogEntry] {
 	return func(yield func(*LogEntry) bool) {
 		held, more := e.history.from(from), true
 		if s := e.saver; s != nil && s.readErr == nil {
-			to := s.disk.state.N + 1
+			to := min(s.disk.state.N, last) + 1
 			if len(held) > 0 {
 				to = min(to, held[0].Header.N)
 			}
@@ -112,7 +129,7 @@ func (e *Engine) batches(from uint64, bodies bool) iter.Seq[*LogEntry] {
 				s.readErr = cmp.Or(s.readErr, err) // The yield function may have recorded a read error too.
 			}
 		}
-		for i := 0; more && i < len(held); i++ {
+		for i := 0; more && i < len(held) && held[i].Header.N <= last; i++ {
 			x := held[i]
 			if bodies {
 				x = e.saver.withBody(x)
@@ -140,7 +157,9 @@ func (e *Engine) Committed(peer int, from, to uint64, limit int) (out []message.
 		if x.Header.N > to || len(out) == limit {
 			break
 		}
-		out = append(out, message.NDigest{N: x.Header.N, Digest: x.Digest})
+		if x.former == nil { // The batches from before a restore are not valid in this cluster.
+			out = append(out, message.NDigest{N: x.Header.N, Digest: x.Digest})
+		}
 	}
 	e.announced.add(peer, out)
 	return out
@@ -232,7 +251,8 @@ func (e *Engine) Log(from uint64, limit int) (out []LogEntry) {
 			break
 		}
 		out = append(out, *x)
-		out[len(out)-1].Requests, out[len(out)-1].outputs = x.decode(), nil // Only Page returns the outputs.
+		entry := &out[len(out)-1]
+		entry.Requests, entry.outputs, entry.link = x.decode(), nil, nil // Only Page returns the outputs.
 	}
 	return out
 }

@@ -3,9 +3,9 @@ package execution
 import (
 	"bytes"
 
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 // maxPageRead limits the bytes of bodies and outputs that are read for one page, however few entries they yield. A
@@ -44,7 +44,7 @@ type pageBuilder struct {
 
 // add adds the entries of the batch at b.Next. It reports false if the page is complete.
 func (b *pageBuilder) add(e *Engine, kind feed.Kind, x *LogEntry) bool {
-	if x.Header == (message.Header{Epoch: x.Header.Epoch, N: x.Header.N}) { // A null batch has no entries.
+	if x.null { // A null batch has no entries.
 		b.Next = feed.Position{Batch: x.Header.N + 1}
 		return true
 	}
@@ -56,14 +56,14 @@ func (b *pageBuilder) add(e *Engine, kind feed.Kind, x *LogEntry) bool {
 		return b.addOperations(x, &results)
 	}
 	// A page is either all gap or all events, so it ends at any boundary between known and missing events.
-	if b.Next != b.From && b.Gap != events.failed {
+	if b.Next != b.From && b.Gap != events.Failed {
 		return false
 	}
-	b.Gap = events.failed
-	for index := uint32(0); len(events.rest) > 0; index++ {
+	b.Gap = events.Failed
+	for index := uint32(0); len(events.Rest) > 0; index++ {
 		entry := feed.Entry{Position: feed.Position{Batch: x.Header.N, Index: index}, TimeUS: x.TimeUS}
-		entry.Topic = string(events.take(events.length()))
-		events.value(&entry)
+		entry.Topic = string(events.Bytes())
+		entry.Value, entry.Size, entry.Digest = events.Value()
 		if !b.addEntry(&entry) {
 			return false
 		}
@@ -73,7 +73,7 @@ func (b *pageBuilder) add(e *Engine, kind feed.Kind, x *LogEntry) bool {
 }
 
 // addOperations adds the operations that a batch has executed. It reports false if the page is complete.
-func (b *pageBuilder) addOperations(x *LogEntry, results *outputsReader) bool {
+func (b *pageBuilder) addOperations(x *LogEntry, results *archive.Values) bool {
 	var r request.Request
 	outcomes, index := x.outcomes, uint32(0)
 	for i := 0; x.batch != nil && i < len(x.batch.Groups); i++ {
@@ -87,8 +87,8 @@ func (b *pageBuilder) addOperations(x *LogEntry, results *outputsReader) bool {
 				Position: feed.Position{Batch: x.Header.N, Index: index}, TimeUS: x.TimeUS,
 				Client: client, Number: r.Number, Op: r.Op,
 			}
-			results.value(&entry)
-			entry.NoResult = results.failed
+			entry.Value, entry.Size, entry.Digest = results.Value()
+			entry.NoResult = results.Failed
 			if !b.addEntry(&entry) {
 				return false
 			}

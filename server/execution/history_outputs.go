@@ -7,22 +7,23 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // The outputs of a batch are the application's results and events. The history keeps them for clients that follow a
-// feed, encoded as docs/log-format.md describes. They are not part of the state and no digest covers them, so a
-// replica may lack the outputs of any batch. Earlier releases did not record them, and missing outputs cannot be
-// fetched, because no other replica could prove that they are correct.
+// feed, encoded as docs/history-format.md describes. A replica may lack the outputs of a batch that it has, because
+// early releases did not record them, and because they are stored in files of their own.
 
 const (
-	outputsFormat = 1
+	outputsFormat = 1 // The events and the results follow.
+	resultsFormat = 2 // Only the results follow, because the events could not be verified.
 	checksumBytes = 4
 	oneByteLength = 128 // Lengths below this are encoded in one byte.
 
-	// freeOutputs is the number of bytes of outputs that the fixed charge for a batch already covers.
+	// The fixed charge for a batch already covers this many bytes of outputs, and of its link.
 	freeOutputs = 256
+	freeLink    = 512
 	// maxHeldOutputs limits the total size of the outputs in memory, in bytes. A few small operations can have huge
 	// results, and a save can begin only at a checkpoint. Beyond the limit, the oldest outputs are dropped even if they
 	// have not been saved yet.
@@ -33,8 +34,10 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// outputsCharge returns the number of bytes that an entry's outputs count towards the limits on the history.
-func (x *LogEntry) outputsCharge() int { return max(len(x.outputs)-freeOutputs, 0) }
+// outputsCharge returns the number of bytes that an entry's outputs and link count towards the limits on the history.
+func (x *LogEntry) outputsCharge() int {
+	return max(len(x.outputs)-freeOutputs, 0) + max(len(x.link)-freeLink, 0)
+}
 
 // An eventBuffer collects the encoded events of the batch that is being applied.
 type eventBuffer struct {
@@ -98,13 +101,9 @@ func (e *Engine) recordOutputs(x *LogEntry, out *Output) {
 			b = appendOutput(b, &e.cfg.Cluster, result)
 		}
 	}
-	binary.BigEndian.PutUint32(b, outputsChecksum(x, b[checksumBytes:]))
-	x.outputs, events.data = b, events.data[:0]
+	x.outputs, events.data = withChecksum(&x.Digest, b), events.data[:0]
 	if cap(events.data) > maxEventsBuffer {
 		events.data = nil
-	}
-	if e.saver != nil {
-		e.saver.bytes += x.outputsCharge()
 	}
 }
 
@@ -113,90 +112,77 @@ func (h *history) shedOutputs() {
 	for rest := h.from(h.shedFrom); h.outputs > max(maxHeldOutputs, h.limit) && len(rest) > 1; rest = rest[1:] {
 		x := rest[0]
 		h.bytes, h.outputs = h.bytes-x.outputsCharge(), h.outputs-x.outputsCharge()
-		x.outputs, h.shedFrom = nil, x.Header.N+1
+		x.outputs, x.link, h.shedFrom = nil, nil, x.Header.N+1
 	}
 }
 
-// outputsChecksum returns the checksum that precedes an entry's outputs. It also covers the batch's digest, which
-// ties the outputs to their batch.
-func outputsChecksum(x *LogEntry, outputs []byte) uint32 {
-	return crc32.Update(crc32.Checksum(x.Digest[:], castagnoli), castagnoli, outputs)
+// checksum returns the checksum that belongs in the first bytes of a stored value. It also covers the digest of a
+// batch, which ties the value to that batch.
+func checksum(batch *crypto.Digest, value []byte) uint32 {
+	return crc32.Update(crc32.Checksum(batch[:], castagnoli), castagnoli, value[checksumBytes:])
 }
 
-// saveOutputs writes the outputs of one batch, if they are known, and returns the units of work done.
-func (s *saver) saveOutputs(w *save, x *LogEntry) (units int, err error) {
-	if x.outputs == nil {
-		return 0, nil
+func withChecksum(batch *crypto.Digest, value []byte) []byte {
+	binary.BigEndian.PutUint32(value, checksum(batch, value))
+	return value
+}
+
+func hasChecksum(batch *crypto.Digest, value []byte) bool {
+	return len(value) > checksumBytes && binary.BigEndian.Uint32(value) == checksum(batch, value)
+}
+
+// saveAttachments writes the outputs and the link of one batch, if they are known, and lists the batch in the
+// inventory. It returns the units of work done.
+func (s *saver) saveAttachments(p *PendingSave, x *LogEntry) (units int, err error) {
+	p.gained.Add(x.Header.N, partsOf(x, x.outputs, x.link))
+	put := func(table byte, value []byte) error {
+		if value == nil {
+			return nil
+		}
+		s.key = keyOf(s.key, table, x.Header.N)
+		return p.save.Put(s.key, value)
 	}
-	s.key = keyOf(s.key, tableOutputs, x.Header.N)
-	return len(x.outputs) / unitBytes, w.save.Put(s.key, x.outputs)
+	return (len(x.outputs) + len(x.link)) / unitBytes, cmp.Or(put(tableOutputs, x.outputs), put(tableLinks, x.link))
 }
 
 // outputsOf returns the encoded outputs of a batch, from memory or from disk, or nil if they are not known.
-func (e *Engine) outputsOf(x *LogEntry) []byte {
-	s := e.saver
-	if x.outputs != nil {
-		return x.outputs[checksumBytes:]
-	}
-	if s == nil {
-		return nil
-	}
-	value, ok, err := s.db.Get(keyOf(nil, tableOutputs, x.Header.N))
-	s.readErr = cmp.Or(s.readErr, err)
-	if !ok {
-		return nil
-	}
-	if len(value) < checksumBytes || binary.BigEndian.Uint32(value) != outputsChecksum(x, value[checksumBytes:]) {
-		s.lost(0, damagedHistory("the results of batch %d do not match their checksum", x.Header.N))
-		return nil
-	}
-	return value[checksumBytes:]
-}
+func (e *Engine) outputsOf(x *LogEntry) []byte { return e.attachment(x, tableOutputs, x.outputs) }
 
-// An outputsReader decodes a list of results or events.
-type outputsReader struct {
-	rest   []byte
-	failed bool // failed is set if the outputs are missing or malformed, or if the reader has gone past their end.
+// attachment returns inMemory if that is not nil, and otherwise the batch's value in a table, or nil if it has none.
+func (e *Engine) attachment(x *LogEntry, table byte, inMemory []byte) []byte {
+	s, n := e.saver, x.Header.N
+	if inMemory != nil || s == nil {
+		return inMemory
+	}
+	value, ok, err := s.db.Get(keyOf(nil, table, n))
+	s.readErr = cmp.Or(s.readErr, err)
+	switch {
+	case !ok:
+	case hasChecksum(&x.Digest, value):
+		return value
+	case table == tableLinks:
+		s.lost(0, damagedHistory("the link of batch %d does not match its checksum", n))
+		s.noteDamage(n, archive.Proof)
+	default:
+		s.lost(0, damagedHistory("the results of batch %d do not match their checksum", n))
+		s.noteDamage(n, archive.Results)
+	}
+	return nil
 }
 
 // splitOutputs returns readers for the events and the results of a batch.
-func splitOutputs(outputs []byte) (events, results outputsReader) {
-	if len(outputs) == 0 || outputs[0] != outputsFormat {
-		return outputsReader{failed: true}, outputsReader{failed: true}
+func splitOutputs(outputs []byte) (events, results archive.Values) {
+	events.Failed, results.Failed = true, true
+	if outputs == nil {
+		return events, results
 	}
-	results.rest = outputs[1:]
-	events.rest = results.take(results.length())
-	events.failed = results.failed
+	switch rest := outputs[checksumBytes+1:]; outputs[checksumBytes] {
+	case resultsFormat:
+		results = archive.Values{Rest: rest}
+	case outputsFormat:
+		results = archive.Values{Rest: rest}
+		events.Rest = results.Bytes()
+		events.Failed = results.Failed
+	}
 	return events, results
-}
-
-func (r *outputsReader) length() uint64 {
-	n, size := binary.Uvarint(r.rest)
-	if size <= 0 {
-		*r = outputsReader{failed: true}
-		return 0
-	}
-	r.rest = r.rest[size:]
-	return n
-}
-
-func (r *outputsReader) take(n uint64) []byte {
-	if n > uint64(len(r.rest)) {
-		*r = outputsReader{failed: true}
-		return nil
-	}
-	b := r.rest[:n:n]
-	r.rest = r.rest[n:]
-	return b
-}
-
-// value reads the next result, or the data of an event, into an entry.
-func (r *outputsReader) value(into *feed.Entry) {
-	size := r.length()
-	if size <= statemachine.MaxFollowed {
-		into.Value = r.take(size)
-		return
-	}
-	into.Size = size
-	copy(into.Digest[:], r.take(uint64(len(into.Digest))))
 }

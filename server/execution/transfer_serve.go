@@ -30,9 +30,11 @@ const (
 // Post sends a message to a replica.
 type Post func(to message.ReplicaID, m message.Message)
 
-// Serve answers a request from a peer that is fetching a state.
+// Serve answers a request from a peer that is fetching a state or a part of the history.
 func (e *Engine) Serve(from message.ReplicaID, m message.Message, post Post) {
 	switch m := m.(type) {
+	case *message.FetchHistory:
+		e.refiller.Serve(int(from), m, post)
 	case *message.FetchManifest:
 		e.serveManifest(from, m.N, post)
 	case *message.FetchNodes:

@@ -40,6 +40,8 @@ type executor struct {
 	// ticked is the last tick that was passed on. Only the event loop uses it.
 	ticked  uint64
 	ticking atomic.Bool
+	// now is the latest tick of the event loop.
+	now atomic.Uint64
 }
 
 // maxStateFrames is the number of state-transfer frames from one peer that may wait for the executor. Beyond that, the
@@ -193,6 +195,7 @@ func (x *executor) run() {
 
 // tick advances the clock for state transfer and triggers periodic disk work. Only the event loop calls it.
 func (x *executor) tick(k uint64) {
+	x.now.Store(k)
 	if k < x.ticked+driver.StateTicks || !x.ticking.CompareAndSwap(false, true) {
 		return
 	}
@@ -212,8 +215,8 @@ func (x *executor) tick(k uint64) {
 	})
 }
 
-// receiveState queues parts of a state that this replica is fetching. It blocks while too many of the peer's frames are
-// waiting.
+// receiveState queues parts of a state or of the history that this replica is fetching. It blocks while too many of the
+// peer's frames are waiting.
 func (x *executor) receiveState(from message.ReplicaID, msgs []message.Message) {
 	share := x.frames[from]
 	select {
@@ -224,7 +227,11 @@ func (x *executor) receiveState(from message.ReplicaID, msgs []message.Message) 
 	if !x.ask(int(from), 0, func() {
 		<-share
 		for _, m := range msgs {
-			x.ReceiveState(from, m)
+			if _, ok := m.(*message.HistoryAnswer); ok {
+				x.ReceiveHistory(from, m, x.now.Load())
+			} else {
+				x.ReceiveState(from, m)
+			}
 		}
 	}) {
 		<-share
@@ -237,9 +244,7 @@ type outlet executor
 func (o *outlet) Input(in consensus.Input) {
 	o.r.inbox.put(driver.Item{From: driver.FromSelf, Input: in})
 }
-func (o *outlet) Await(q *driver.Query) {
-	o.r.inbox.put(driver.Item{From: driver.FromSelf, Query: q})
-}
+func (o *outlet) Await(*driver.Query)  {}
 func (o *outlet) View() uint64         { return o.r.view.Load() }
 func (o *outlet) State(*message.State) {}
 func (o *outlet) Dead() bool           { return false }

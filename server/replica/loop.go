@@ -148,13 +148,7 @@ func (e *env) Serve(s *consensus.Serve) {
 	e.exec.ask(int(s.To), 0, func() { e.exec.Serve(&serve) })
 }
 
-func (e *env) Answered(from message.ReplicaID, m message.Message) {
-	bytes := 0
-	if b, ok := m.(*message.Body); ok {
-		bytes = len(b.Batch.Body)
-	}
-	e.exec.ask(int(from), bytes, func() { e.exec.Answered(from, m) })
-}
+func (e *env) Answered(message.ReplicaID, message.Message) {}
 
 func (e *env) Note(x *consensus.Event) { e.events.take(x) }
 
@@ -282,9 +276,9 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 	}
 	for _, m := range msgs {
 		switch m := m.(type) {
-		case *message.FetchManifest, *message.FetchNodes, *message.FetchPieces:
+		case *message.FetchManifest, *message.FetchNodes, *message.FetchPieces, *message.FetchHistory:
 			r.exec.askState(int(from), func() { r.exec.ServeState(from, m) })
-		case *message.Manifest, *message.Nodes, *message.Piece:
+		case *message.Manifest, *message.Nodes, *message.Piece, *message.HistoryAnswer:
 			state = append(state, m)
 		case *message.Reply:
 			m.Replica = from // trust the authenticated link, not the field that the sender filled in

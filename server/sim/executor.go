@@ -81,8 +81,8 @@ func (h *host) Input(in consensus.Input) {
 	h.enqueueInput(in)
 }
 
-// Await tells the event loop about a query that the executor is about to send.
-func (h *host) Await(q *driver.Query) { h.enqueue(driver.Item{From: driver.FromSelf, Query: q}) }
+// Await is never called.
+func (h *host) Await(*driver.Query) {}
 
 // View returns the core's view.
 func (h *host) View() uint64 { return h.core.View() }

@@ -335,10 +335,12 @@ func (h *host) accept(from int, m message.Message) {
 		if own := h.admitRelay(m); own != nil {
 			h.enqueueMessage(from, own)
 		}
-	case *message.FetchManifest, *message.FetchNodes, *message.FetchPieces:
+	case *message.FetchManifest, *message.FetchNodes, *message.FetchPieces, *message.FetchHistory:
 		if !h.down && h.queue.AskState(from, func() { h.exec.ServeState(message.ReplicaID(from), m) }) {
 			h.scheduleStep()
 		}
+	case *message.HistoryAnswer:
+		h.enqueueQuery(from, 0, func() { h.exec.ReceiveHistory(message.ReplicaID(from), m, h.ticks()) })
 	case *message.Manifest, *message.Nodes, *message.Piece:
 		h.enqueueQuery(from, 0, func() { h.exec.ReceiveState(message.ReplicaID(from), m) })
 	default:

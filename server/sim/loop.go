@@ -175,9 +175,7 @@ func (h loopEnv) Serve(s *consensus.Serve) {
 	}
 }
 
-func (h loopEnv) Answered(from message.ReplicaID, m message.Message) {
-	h.enqueueQuery(int(from), 0, func() { h.exec.Answered(from, m) })
-}
+func (h loopEnv) Answered(message.ReplicaID, message.Message) {}
 
 func (loopEnv) View(uint64)              {}
 func (loopEnv) Refused(consensus.Reason) {}

@@ -89,6 +89,8 @@ func (v *verifier) check(m message.Message, signatures *message.Verifier) verdic
 		err = checkSize(len(x.Indexes), 1, message.MaxIndexes)
 	case *message.Nodes:
 		err = checkSize(len(x.Digests), 0, message.MaxNodes)
+	case *message.HistoryAnswer:
+		err = checkSize(len(x.Data), 0, message.MaxHistory)
 	case *message.Piece:
 		err = checkSize(len(x.Data), 0, message.MaxFragment)
 	}

@@ -27,7 +27,7 @@ func newHello(o *Options, to int) *pbftv1.Hello {
 	digest := o.Config.Digest()
 	h := &pbftv1.Hello{
 		Version: message.Version, ClusterId: o.Config.ClusterID[:], Index: uint32(o.Index), To: uint32(to),
-		ConfigDigest: digest[:], Vouches: true,
+		ConfigDigest: digest[:], Vouches: true, Refills: true,
 	}
 	for _, v := range o.Config.Agreed() {
 		h.Values = append(h.Values, &pbftv1.ConfigValue{Name: v.Name, Value: v.Value})
@@ -142,6 +142,7 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 	if d == t.digest {
 		t.mismatch.agrees(from)
 		t.peers[from].vouches.Store(h.GetVouches())
+		t.peers[from].refills.Store(h.GetRefills())
 		return nil
 	}
 	differing := differences(t.o.Config.Agreed(), h.GetValues())

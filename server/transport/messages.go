@@ -54,6 +54,8 @@ var kinds = [...]kind{
 	kindRead:       described(sizeFew+message.MaxReadBytes, read),
 	kindVoucher:    described(sizeFew, voucher),
 	kindPace:       described(sizeFew+message.MaxPadding, pace),
+	30:             described(sizeFew, fetchHistory),
+	31:             described(sizeFew+message.MaxHistory, historyAnswer),
 }
 
 // kindOfType maps the type of each message that has a description to its field number in PeerMessage.

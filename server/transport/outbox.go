@@ -41,7 +41,7 @@ func classOf(m message.Message) class {
 	switch m := original(m).(type) {
 	case *message.PrePrepare:
 		return proposals
-	case *message.Body, *message.Manifest, *message.Nodes, *message.Piece:
+	case *message.Body, *message.Manifest, *message.Nodes, *message.Piece, *message.HistoryAnswer:
 		return bodies
 	case *message.Subscribe, *message.Read, *message.Voucher:
 		return vouchers

@@ -61,6 +61,7 @@ type peer struct {
 	link    atomic.Pointer[link] // the link on which messages are sent, or nil
 	epoch   atomic.Uint64        // the epoch in the peer's latest hello
 	vouches atomic.Bool          // whether the peer's latest valid hello announced support for vouchers
+	refills atomic.Bool          // likewise for FetchHistory
 	dropped atomic.Uint64
 	work    *rate.Limiter // limits the rate at which the peer's signatures are verified
 

@@ -5,7 +5,7 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
-// This file describes the messages of state transfer, in the same way as messages.go does the others.
+// This file describes the messages that transfer states and history, in the same way as messages.go does the others.
 
 func fetchManifest(c *protobuf.Coder, m *message.FetchManifest) {
 	protobuf.Int(c, 1, &m.N)
@@ -76,4 +76,23 @@ func piece(c *protobuf.Coder, m *message.Piece) {
 	c.Bytes(6, &m.Data)
 	c.Limit("data", len(m.Data), message.MaxFragment)
 	c.Bool(7, &m.Difference)
+}
+
+func fetchHistory(c *protobuf.Coder, m *message.FetchHistory) {
+	protobuf.Range(c, 1, "subject", &m.Subject, message.HistoryHoldings, message.HistoryMarks)
+	protobuf.Int(c, 2, &m.First)
+	protobuf.Int(c, 3, &m.Last)
+	protobuf.Int(c, 4, &m.Offset)
+	if protobuf.Has(c, 5, &m.Digest) {
+		c.Array(5, "digest", m.Digest[:])
+	}
+}
+
+func historyAnswer(c *protobuf.Coder, m *message.HistoryAnswer) {
+	protobuf.Range(c, 1, "subject", &m.Subject, message.HistoryHoldings, message.HistoryMarks)
+	protobuf.Int(c, 2, &m.Last)
+	protobuf.Int(c, 3, &m.Offset)
+	c.Bytes(4, &m.Data)
+	c.Limit("data", len(m.Data), message.MaxHistory)
+	c.Bool(5, &m.More)
 }

@@ -227,6 +227,9 @@ func (t *Transport) Send(to message.ReplicaID, msgs ...message.Message) {
 		return
 	}
 	for _, m := range msgs {
+		if _, ok := m.(*message.FetchHistory); ok && t.peers[to] != nil && !t.peers[to].refills.Load() {
+			continue // An earlier release would treat the message as a sign of a faulty sender.
+		}
 		t.send(m, t.peers[to])
 	}
 }

@@ -166,7 +166,9 @@ type GetStatusResponse struct {
 	// The newest version of the application's rules that this replica's program supports.
 	MaxAppVersion uint64 `protobuf:"varint,51,opt,name=max_app_version,json=maxAppVersion,proto3" json:"max_app_version,omitempty"`
 	// The cluster id in hexadecimal, as it appears in pbft.yaml. JSON shows cluster_id in base64.
-	ClusterIdHex  string `protobuf:"bytes,52,opt,name=cluster_id_hex,json=clusterIdHex,proto3" json:"cluster_id_hex,omitempty"`
+	ClusterIdHex string `protobuf:"bytes,52,opt,name=cluster_id_hex,json=clusterIdHex,proto3" json:"cluster_id_hex,omitempty"`
+	// What the replica holds of the history. It is absent if durability is memory.
+	History       *HistoryStatus `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -565,6 +567,161 @@ func (x *GetStatusResponse) GetClusterIdHex() string {
 	return ""
 }
 
+func (x *GetStatusResponse) GetHistory() *HistoryStatus {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// HistoryStatus says which executed batches a replica holds. Each list is in ascending order and has
+// at most 256 ranges; beyond that, the oldest gaps are not shown.
+type HistoryStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The batches that history_keep asks for, up to the saved state. The replica fetches any of
+	// them that it lacks.
+	Wanted []*BatchRange `protobuf:"bytes,1,rep,name=wanted,proto3" json:"wanted,omitempty"`
+	// The batches that the replica holds.
+	Batches []*BatchRange `protobuf:"bytes,2,rep,name=batches,proto3" json:"batches,omitempty"`
+	// The batches whose results it holds.
+	Results []*BatchRange `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`
+	// The batches whose events it holds.
+	Events []*BatchRange `protobuf:"bytes,4,rep,name=events,proto3" json:"events,omitempty"`
+	// The missing batches of which it has found copies, but none that it could verify.
+	Unconfirmed []*BatchRange `protobuf:"bytes,5,rep,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	// Set if the replica has found damage, and is checking the rest of its history.
+	Checking      bool `protobuf:"varint,6,opt,name=checking,proto3" json:"checking,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryStatus) Reset() {
+	*x = HistoryStatus{}
+	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryStatus) ProtoMessage() {}
+
+func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryStatus.ProtoReflect.Descriptor instead.
+func (*HistoryStatus) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *HistoryStatus) GetWanted() []*BatchRange {
+	if x != nil {
+		return x.Wanted
+	}
+	return nil
+}
+
+func (x *HistoryStatus) GetBatches() []*BatchRange {
+	if x != nil {
+		return x.Batches
+	}
+	return nil
+}
+
+func (x *HistoryStatus) GetResults() []*BatchRange {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+func (x *HistoryStatus) GetEvents() []*BatchRange {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *HistoryStatus) GetUnconfirmed() []*BatchRange {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return nil
+}
+
+func (x *HistoryStatus) GetChecking() bool {
+	if x != nil {
+		return x.Checking
+	}
+	return false
+}
+
+// BatchRange is a range of sequence numbers.
+type BatchRange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first number.
+	First uint64 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	// The last number, which is part of the range.
+	Last          uint64 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchRange) Reset() {
+	*x = BatchRange{}
+	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchRange) ProtoMessage() {}
+
+func (x *BatchRange) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchRange.ProtoReflect.Descriptor instead.
+func (*BatchRange) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *BatchRange) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *BatchRange) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
 // StateTransfer is the progress of fetching a state from other replicas.
 type StateTransfer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -582,7 +739,7 @@ type StateTransfer struct {
 
 func (x *StateTransfer) Reset() {
 	*x = StateTransfer{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	mi := &file_pbft_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -594,7 +751,7 @@ func (x *StateTransfer) String() string {
 func (*StateTransfer) ProtoMessage() {}
 
 func (x *StateTransfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	mi := &file_pbft_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -607,7 +764,7 @@ func (x *StateTransfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTransfer.ProtoReflect.Descriptor instead.
 func (*StateTransfer) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StateTransfer) GetPieces() uint64 {
@@ -652,7 +809,7 @@ type Durations struct {
 
 func (x *Durations) Reset() {
 	*x = Durations{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	mi := &file_pbft_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -664,7 +821,7 @@ func (x *Durations) String() string {
 func (*Durations) ProtoMessage() {}
 
 func (x *Durations) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	mi := &file_pbft_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -677,7 +834,7 @@ func (x *Durations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durations.ProtoReflect.Descriptor instead.
 func (*Durations) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Durations) GetCounts() []uint64 {
@@ -715,7 +872,7 @@ type CheckpointInfo struct {
 
 func (x *CheckpointInfo) Reset() {
 	*x = CheckpointInfo{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[4]
+	mi := &file_pbft_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -727,7 +884,7 @@ func (x *CheckpointInfo) String() string {
 func (*CheckpointInfo) ProtoMessage() {}
 
 func (x *CheckpointInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[4]
+	mi := &file_pbft_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -740,7 +897,7 @@ func (x *CheckpointInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointInfo.ProtoReflect.Descriptor instead.
 func (*CheckpointInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CheckpointInfo) GetN() uint64 {
@@ -818,7 +975,7 @@ type PeerInfo struct {
 
 func (x *PeerInfo) Reset() {
 	*x = PeerInfo{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[5]
+	mi := &file_pbft_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -830,7 +987,7 @@ func (x *PeerInfo) String() string {
 func (*PeerInfo) ProtoMessage() {}
 
 func (x *PeerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[5]
+	mi := &file_pbft_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -843,7 +1000,7 @@ func (x *PeerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerInfo.ProtoReflect.Descriptor instead.
 func (*PeerInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PeerInfo) GetIndex() uint32 {
@@ -943,7 +1100,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[6]
+	mi := &file_pbft_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1112,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[6]
+	mi := &file_pbft_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1125,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Counter) GetName() string {
@@ -998,7 +1155,7 @@ type ListLogRequest struct {
 
 func (x *ListLogRequest) Reset() {
 	*x = ListLogRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[7]
+	mi := &file_pbft_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1167,7 @@ func (x *ListLogRequest) String() string {
 func (*ListLogRequest) ProtoMessage() {}
 
 func (x *ListLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[7]
+	mi := &file_pbft_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1180,7 @@ func (x *ListLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogRequest.ProtoReflect.Descriptor instead.
 func (*ListLogRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListLogRequest) GetFrom() uint64 {
@@ -1053,7 +1210,7 @@ type ListLogResponse struct {
 
 func (x *ListLogResponse) Reset() {
 	*x = ListLogResponse{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[8]
+	mi := &file_pbft_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1222,7 @@ func (x *ListLogResponse) String() string {
 func (*ListLogResponse) ProtoMessage() {}
 
 func (x *ListLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[8]
+	mi := &file_pbft_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1235,7 @@ func (x *ListLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogResponse.ProtoReflect.Descriptor instead.
 func (*ListLogResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListLogResponse) GetFirst() uint64 {
@@ -1114,7 +1271,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[9]
+	mi := &file_pbft_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1126,7 +1283,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[9]
+	mi := &file_pbft_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1139,7 +1296,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LogEntry) GetHeader() *Header {
@@ -1202,7 +1359,7 @@ type LoggedRequest struct {
 
 func (x *LoggedRequest) Reset() {
 	*x = LoggedRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[10]
+	mi := &file_pbft_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1371,7 @@ func (x *LoggedRequest) String() string {
 func (*LoggedRequest) ProtoMessage() {}
 
 func (x *LoggedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[10]
+	mi := &file_pbft_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1384,7 @@ func (x *LoggedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoggedRequest.ProtoReflect.Descriptor instead.
 func (*LoggedRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LoggedRequest) GetClient() string {
@@ -1300,7 +1457,7 @@ type DumpRequest struct {
 
 func (x *DumpRequest) Reset() {
 	*x = DumpRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[11]
+	mi := &file_pbft_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1312,7 +1469,7 @@ func (x *DumpRequest) String() string {
 func (*DumpRequest) ProtoMessage() {}
 
 func (x *DumpRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[11]
+	mi := &file_pbft_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1325,7 +1482,7 @@ func (x *DumpRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
 func (*DumpRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DumpRequest) GetFrom() uint64 {
@@ -1363,7 +1520,7 @@ type DumpResponse struct {
 
 func (x *DumpResponse) Reset() {
 	*x = DumpResponse{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[12]
+	mi := &file_pbft_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1375,7 +1532,7 @@ func (x *DumpResponse) String() string {
 func (*DumpResponse) ProtoMessage() {}
 
 func (x *DumpResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[12]
+	mi := &file_pbft_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1388,7 +1545,7 @@ func (x *DumpResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
 func (*DumpResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DumpResponse) GetFirst() uint64 {
@@ -1443,7 +1600,7 @@ type DumpEntry struct {
 
 func (x *DumpEntry) Reset() {
 	*x = DumpEntry{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[13]
+	mi := &file_pbft_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1612,7 @@ func (x *DumpEntry) String() string {
 func (*DumpEntry) ProtoMessage() {}
 
 func (x *DumpEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[13]
+	mi := &file_pbft_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1625,7 @@ func (x *DumpEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpEntry.ProtoReflect.Descriptor instead.
 func (*DumpEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DumpEntry) GetClient() string {
@@ -1504,7 +1661,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x12pbft/v1/peer.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xbe\x0e\n" +
+	"\x10GetStatusRequest\"\xf0\x0e\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -1571,7 +1728,19 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"appVersion\x12*\n" +
 	"\x11max_rules_version\x182 \x01(\x04R\x0fmaxRulesVersion\x12&\n" +
 	"\x0fmax_app_version\x183 \x01(\x04R\rmaxAppVersion\x12$\n" +
-	"\x0ecluster_id_hex\x184 \x01(\tR\fclusterIdHex\"}\n" +
+	"\x0ecluster_id_hex\x184 \x01(\tR\fclusterIdHex\x120\n" +
+	"\ahistory\x18< \x01(\v2\x16.pbft.v1.HistoryStatusR\ahistory\"\x9a\x02\n" +
+	"\rHistoryStatus\x12+\n" +
+	"\x06wanted\x18\x01 \x03(\v2\x13.pbft.v1.BatchRangeR\x06wanted\x12-\n" +
+	"\abatches\x18\x02 \x03(\v2\x13.pbft.v1.BatchRangeR\abatches\x12-\n" +
+	"\aresults\x18\x03 \x03(\v2\x13.pbft.v1.BatchRangeR\aresults\x12+\n" +
+	"\x06events\x18\x04 \x03(\v2\x13.pbft.v1.BatchRangeR\x06events\x125\n" +
+	"\vunconfirmed\x18\x05 \x03(\v2\x13.pbft.v1.BatchRangeR\vunconfirmed\x12\x1a\n" +
+	"\bchecking\x18\x06 \x01(\bR\bchecking\"6\n" +
+	"\n" +
+	"BatchRange\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x04R\x04last\"}\n" +
 	"\rStateTransfer\x12\x16\n" +
 	"\x06pieces\x18\x01 \x01(\x04R\x06pieces\x12\x1f\n" +
 	"\vpieces_done\x18\x02 \x01(\x04R\n" +
@@ -1661,53 +1830,61 @@ func file_pbft_v1_admin_proto_rawDescGZIP() []byte {
 	return file_pbft_v1_admin_proto_rawDescData
 }
 
-var file_pbft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_pbft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_pbft_v1_admin_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),  // 0: pbft.v1.GetStatusRequest
 	(*GetStatusResponse)(nil), // 1: pbft.v1.GetStatusResponse
-	(*StateTransfer)(nil),     // 2: pbft.v1.StateTransfer
-	(*Durations)(nil),         // 3: pbft.v1.Durations
-	(*CheckpointInfo)(nil),    // 4: pbft.v1.CheckpointInfo
-	(*PeerInfo)(nil),          // 5: pbft.v1.PeerInfo
-	(*Counter)(nil),           // 6: pbft.v1.Counter
-	(*ListLogRequest)(nil),    // 7: pbft.v1.ListLogRequest
-	(*ListLogResponse)(nil),   // 8: pbft.v1.ListLogResponse
-	(*LogEntry)(nil),          // 9: pbft.v1.LogEntry
-	(*LoggedRequest)(nil),     // 10: pbft.v1.LoggedRequest
-	(*DumpRequest)(nil),       // 11: pbft.v1.DumpRequest
-	(*DumpResponse)(nil),      // 12: pbft.v1.DumpResponse
-	(*DumpEntry)(nil),         // 13: pbft.v1.DumpEntry
-	(ReplicaStatus)(0),        // 14: pbft.v1.ReplicaStatus
-	(*Header)(nil),            // 15: pbft.v1.Header
-	(RequestKind)(0),          // 16: pbft.v1.RequestKind
-	(ReplyStatus)(0),          // 17: pbft.v1.ReplyStatus
+	(*HistoryStatus)(nil),     // 2: pbft.v1.HistoryStatus
+	(*BatchRange)(nil),        // 3: pbft.v1.BatchRange
+	(*StateTransfer)(nil),     // 4: pbft.v1.StateTransfer
+	(*Durations)(nil),         // 5: pbft.v1.Durations
+	(*CheckpointInfo)(nil),    // 6: pbft.v1.CheckpointInfo
+	(*PeerInfo)(nil),          // 7: pbft.v1.PeerInfo
+	(*Counter)(nil),           // 8: pbft.v1.Counter
+	(*ListLogRequest)(nil),    // 9: pbft.v1.ListLogRequest
+	(*ListLogResponse)(nil),   // 10: pbft.v1.ListLogResponse
+	(*LogEntry)(nil),          // 11: pbft.v1.LogEntry
+	(*LoggedRequest)(nil),     // 12: pbft.v1.LoggedRequest
+	(*DumpRequest)(nil),       // 13: pbft.v1.DumpRequest
+	(*DumpResponse)(nil),      // 14: pbft.v1.DumpResponse
+	(*DumpEntry)(nil),         // 15: pbft.v1.DumpEntry
+	(ReplicaStatus)(0),        // 16: pbft.v1.ReplicaStatus
+	(*Header)(nil),            // 17: pbft.v1.Header
+	(RequestKind)(0),          // 18: pbft.v1.RequestKind
+	(ReplyStatus)(0),          // 19: pbft.v1.ReplyStatus
 }
 var file_pbft_v1_admin_proto_depIdxs = []int32{
-	14, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
-	4,  // 1: pbft.v1.GetStatusResponse.checkpoint:type_name -> pbft.v1.CheckpointInfo
-	5,  // 2: pbft.v1.GetStatusResponse.peers:type_name -> pbft.v1.PeerInfo
-	6,  // 3: pbft.v1.GetStatusResponse.counters:type_name -> pbft.v1.Counter
-	3,  // 4: pbft.v1.GetStatusResponse.turns:type_name -> pbft.v1.Durations
-	3,  // 5: pbft.v1.GetStatusResponse.syncs:type_name -> pbft.v1.Durations
-	2,  // 6: pbft.v1.GetStatusResponse.state_transfer:type_name -> pbft.v1.StateTransfer
-	14, // 7: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
-	9,  // 8: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
-	15, // 9: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
-	10, // 10: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
-	16, // 11: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
-	17, // 12: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
-	13, // 13: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
-	0,  // 14: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
-	7,  // 15: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
-	11, // 16: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
-	1,  // 17: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
-	8,  // 18: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
-	12, // 19: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
-	17, // [17:20] is the sub-list for method output_type
-	14, // [14:17] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	16, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
+	6,  // 1: pbft.v1.GetStatusResponse.checkpoint:type_name -> pbft.v1.CheckpointInfo
+	7,  // 2: pbft.v1.GetStatusResponse.peers:type_name -> pbft.v1.PeerInfo
+	8,  // 3: pbft.v1.GetStatusResponse.counters:type_name -> pbft.v1.Counter
+	5,  // 4: pbft.v1.GetStatusResponse.turns:type_name -> pbft.v1.Durations
+	5,  // 5: pbft.v1.GetStatusResponse.syncs:type_name -> pbft.v1.Durations
+	4,  // 6: pbft.v1.GetStatusResponse.state_transfer:type_name -> pbft.v1.StateTransfer
+	2,  // 7: pbft.v1.GetStatusResponse.history:type_name -> pbft.v1.HistoryStatus
+	3,  // 8: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
+	3,  // 9: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
+	3,  // 10: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
+	3,  // 11: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
+	3,  // 12: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
+	16, // 13: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
+	11, // 14: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
+	17, // 15: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
+	12, // 16: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
+	18, // 17: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
+	19, // 18: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
+	15, // 19: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
+	0,  // 20: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
+	9,  // 21: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
+	13, // 22: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
+	1,  // 23: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
+	10, // 24: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
+	14, // 25: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
+	23, // [23:26] is the sub-list for method output_type
+	20, // [20:23] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_admin_proto_init() }
@@ -1723,7 +1900,7 @@ func file_pbft_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_admin_proto_rawDesc), len(file_pbft_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -150,6 +150,63 @@ func (Component) EnumDescriptor() ([]byte, []int) {
 	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{1}
 }
 
+// HistorySubject says what a FetchHistory asks for.
+type HistorySubject int32
+
+const (
+	// Not valid.
+	HistorySubject_HISTORY_SUBJECT_UNSPECIFIED HistorySubject = 0
+	// Which batches the receiver holds.
+	HistorySubject_HISTORY_SUBJECT_HOLDINGS HistorySubject = 1
+	// A page of batches, from the last one down.
+	HistorySubject_HISTORY_SUBJECT_RECORDS HistorySubject = 2
+	// The digests of the parts of those batches.
+	HistorySubject_HISTORY_SUBJECT_MARKS HistorySubject = 3
+)
+
+// Enum value maps for HistorySubject.
+var (
+	HistorySubject_name = map[int32]string{
+		0: "HISTORY_SUBJECT_UNSPECIFIED",
+		1: "HISTORY_SUBJECT_HOLDINGS",
+		2: "HISTORY_SUBJECT_RECORDS",
+		3: "HISTORY_SUBJECT_MARKS",
+	}
+	HistorySubject_value = map[string]int32{
+		"HISTORY_SUBJECT_UNSPECIFIED": 0,
+		"HISTORY_SUBJECT_HOLDINGS":    1,
+		"HISTORY_SUBJECT_RECORDS":     2,
+		"HISTORY_SUBJECT_MARKS":       3,
+	}
+)
+
+func (x HistorySubject) Enum() *HistorySubject {
+	p := new(HistorySubject)
+	*p = x
+	return p
+}
+
+func (x HistorySubject) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (HistorySubject) Descriptor() protoreflect.EnumDescriptor {
+	return file_pbft_v1_peer_proto_enumTypes[2].Descriptor()
+}
+
+func (HistorySubject) Type() protoreflect.EnumType {
+	return &file_pbft_v1_peer_proto_enumTypes[2]
+}
+
+func (x HistorySubject) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use HistorySubject.Descriptor instead.
+func (HistorySubject) EnumDescriptor() ([]byte, []int) {
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{2}
+}
+
 // ConnectRequest is a frame from the replica that dialled.
 type ConnectRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -419,7 +476,9 @@ type Hello struct {
 	// is in the epoch that the configuration file defines.
 	EpochStart []byte `protobuf:"bytes,8,opt,name=epoch_start,json=epochStart,proto3" json:"epoch_start,omitempty"`
 	// Whether the sender understands Subscribe, PeerRead and PeerVoucher.
-	Vouches       bool `protobuf:"varint,9,opt,name=vouches,proto3" json:"vouches,omitempty"`
+	Vouches bool `protobuf:"varint,9,opt,name=vouches,proto3" json:"vouches,omitempty"`
+	// Whether the sender understands FetchHistory.
+	Refills       bool `protobuf:"varint,10,opt,name=refills,proto3" json:"refills,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -517,6 +576,13 @@ func (x *Hello) GetVouches() bool {
 	return false
 }
 
+func (x *Hello) GetRefills() bool {
+	if x != nil {
+		return x.Refills
+	}
+	return false
+}
+
 // ConfigValue is a setting that all replicas must agree on.
 type ConfigValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -608,6 +674,8 @@ type PeerMessage struct {
 	//	*PeerMessage_Read
 	//	*PeerMessage_Voucher
 	//	*PeerMessage_Pace
+	//	*PeerMessage_FetchHistory
+	//	*PeerMessage_HistoryAnswer
 	Message       isPeerMessage_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -911,6 +979,24 @@ func (x *PeerMessage) GetPace() *Pace {
 	return nil
 }
 
+func (x *PeerMessage) GetFetchHistory() *FetchHistory {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_FetchHistory); ok {
+			return x.FetchHistory
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetHistoryAnswer() *HistoryAnswer {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_HistoryAnswer); ok {
+			return x.HistoryAnswer
+		}
+	}
+	return nil
+}
+
 type isPeerMessage_Message interface {
 	isPeerMessage_Message()
 }
@@ -1060,6 +1146,16 @@ type PeerMessage_Pace struct {
 	Pace *Pace `protobuf:"bytes,29,opt,name=pace,proto3,oneof"`
 }
 
+type PeerMessage_FetchHistory struct {
+	// Asks about executed batches, in order to fill a gap in the sender's history.
+	FetchHistory *FetchHistory `protobuf:"bytes,30,opt,name=fetch_history,json=fetchHistory,proto3,oneof"`
+}
+
+type PeerMessage_HistoryAnswer struct {
+	// Answers such a question.
+	HistoryAnswer *HistoryAnswer `protobuf:"bytes,31,opt,name=history_answer,json=historyAnswer,proto3,oneof"`
+}
+
 func (*PeerMessage_PrePrepare) isPeerMessage_Message() {}
 
 func (*PeerMessage_Prepare) isPeerMessage_Message() {}
@@ -1117,6 +1213,10 @@ func (*PeerMessage_Read) isPeerMessage_Message() {}
 func (*PeerMessage_Voucher) isPeerMessage_Message() {}
 
 func (*PeerMessage_Pace) isPeerMessage_Message() {}
+
+func (*PeerMessage_FetchHistory) isPeerMessage_Message() {}
+
+func (*PeerMessage_HistoryAnswer) isPeerMessage_Message() {}
 
 // Status reports the sender's progress, so that the peer can send what it lacks.
 type Status struct {
@@ -2828,6 +2928,170 @@ func (x *Pong) GetNonce() uint64 {
 	return 0
 }
 
+// FetchHistory asks about a range of executed batches.
+type FetchHistory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What is asked for.
+	Subject HistorySubject `protobuf:"varint,1,opt,name=subject,proto3,enum=pbft.v1.HistorySubject" json:"subject,omitempty"`
+	// The first batch of the range.
+	First uint64 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
+	// The last batch of the range.
+	Last uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
+	// The number of bytes of the page that have already arrived.
+	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The digest of the marks that the sender expects, 32 bytes. It is empty for other subjects.
+	Digest        []byte `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchHistory) Reset() {
+	*x = FetchHistory{}
+	mi := &file_pbft_v1_peer_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchHistory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchHistory) ProtoMessage() {}
+
+func (x *FetchHistory) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_peer_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchHistory.ProtoReflect.Descriptor instead.
+func (*FetchHistory) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *FetchHistory) GetSubject() HistorySubject {
+	if x != nil {
+		return x.Subject
+	}
+	return HistorySubject_HISTORY_SUBJECT_UNSPECIFIED
+}
+
+func (x *FetchHistory) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *FetchHistory) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *FetchHistory) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *FetchHistory) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+// HistoryAnswer answers a FetchHistory.
+type HistoryAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The subject of the question.
+	Subject HistorySubject `protobuf:"varint,1,opt,name=subject,proto3,enum=pbft.v1.HistorySubject" json:"subject,omitempty"`
+	// The last batch in the question.
+	Last uint64 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	// The offset in the question.
+	Offset uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Up to 1 MiB of the answer, in the canonical bytes of docs/history-format.md.
+	Data []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	// Set if the page continues.
+	More          bool `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryAnswer) Reset() {
+	*x = HistoryAnswer{}
+	mi := &file_pbft_v1_peer_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryAnswer) ProtoMessage() {}
+
+func (x *HistoryAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_peer_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryAnswer.ProtoReflect.Descriptor instead.
+func (*HistoryAnswer) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *HistoryAnswer) GetSubject() HistorySubject {
+	if x != nil {
+		return x.Subject
+	}
+	return HistorySubject_HISTORY_SUBJECT_UNSPECIFIED
+}
+
+func (x *HistoryAnswer) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *HistoryAnswer) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *HistoryAnswer) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *HistoryAnswer) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
 var File_pbft_v1_peer_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_peer_proto_rawDesc = "" +
@@ -2844,7 +3108,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\tPeerFrame\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12$\n" +
 	"\x05hello\x18\x02 \x01(\v2\x0e.pbft.v1.HelloR\x05hello\x120\n" +
-	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\"\x96\x02\n" +
+	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\"\xb0\x02\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -2856,10 +3120,12 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x06values\x18\a \x03(\v2\x14.pbft.v1.ConfigValueR\x06values\x12\x1f\n" +
 	"\vepoch_start\x18\b \x01(\fR\n" +
 	"epochStart\x12\x18\n" +
-	"\avouches\x18\t \x01(\bR\avouches\"7\n" +
+	"\avouches\x18\t \x01(\bR\avouches\x12\x18\n" +
+	"\arefills\x18\n" +
+	" \x01(\bR\arefills\"7\n" +
 	"\vConfigValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xcb\v\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xca\f\n" +
 	"\vPeerMessage\x126\n" +
 	"\vpre_prepare\x18\x01 \x01(\v2\x13.pbft.v1.PrePrepareH\x00R\n" +
 	"prePrepare\x12,\n" +
@@ -2897,7 +3163,9 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\tsubscribe\x18\x1a \x01(\v2\x12.pbft.v1.SubscribeH\x00R\tsubscribe\x12'\n" +
 	"\x04read\x18\x1b \x01(\v2\x11.pbft.v1.PeerReadH\x00R\x04read\x120\n" +
 	"\avoucher\x18\x1c \x01(\v2\x14.pbft.v1.PeerVoucherH\x00R\avoucher\x12#\n" +
-	"\x04pace\x18\x1d \x01(\v2\r.pbft.v1.PaceH\x00R\x04paceB\t\n" +
+	"\x04pace\x18\x1d \x01(\v2\r.pbft.v1.PaceH\x00R\x04pace\x12<\n" +
+	"\rfetch_history\x18\x1e \x01(\v2\x15.pbft.v1.FetchHistoryH\x00R\ffetchHistory\x12?\n" +
+	"\x0ehistory_answer\x18\x1f \x01(\v2\x16.pbft.v1.HistoryAnswerH\x00R\rhistoryAnswerB\t\n" +
 	"\amessage\"\xf0\x04\n" +
 	"\x06Status\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12.\n" +
@@ -3026,7 +3294,19 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x04Ping\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"\x1c\n" +
 	"\x04Pong\x12\x14\n" +
-	"\x05nonce\x18\x01 \x01(\x04R\x05nonce*\xbb\x01\n" +
+	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"\x9b\x01\n" +
+	"\fFetchHistory\x121\n" +
+	"\asubject\x18\x01 \x01(\x0e2\x17.pbft.v1.HistorySubjectR\asubject\x12\x14\n" +
+	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x12\n" +
+	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x16\n" +
+	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12\x16\n" +
+	"\x06digest\x18\x05 \x01(\fR\x06digest\"\x96\x01\n" +
+	"\rHistoryAnswer\x121\n" +
+	"\asubject\x18\x01 \x01(\x0e2\x17.pbft.v1.HistorySubjectR\asubject\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x04R\x04last\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\x12\x12\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\x12\x12\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more*\xbb\x01\n" +
 	"\rReplicaStatus\x12\x1e\n" +
 	"\x1aREPLICA_STATUS_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REPLICA_STATUS_STARTING\x10\x01\x12\x19\n" +
@@ -3039,7 +3319,12 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x15COMPONENT_APPLICATION\x10\x01\x12\x15\n" +
 	"\x11COMPONENT_CLIENTS\x10\x02\x12\x15\n" +
 	"\x11COMPONENT_HISTORY\x10\x03\x12\x14\n" +
-	"\x10COMPONENT_CONFIG\x10\x042\x88\x01\n" +
+	"\x10COMPONENT_CONFIG\x10\x04*\x87\x01\n" +
+	"\x0eHistorySubject\x12\x1f\n" +
+	"\x1bHISTORY_SUBJECT_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18HISTORY_SUBJECT_HOLDINGS\x10\x01\x12\x1b\n" +
+	"\x17HISTORY_SUBJECT_RECORDS\x10\x02\x12\x19\n" +
+	"\x15HISTORY_SUBJECT_MARKS\x10\x032\x88\x01\n" +
 	"\vPeerService\x12@\n" +
 	"\aConnect\x12\x17.pbft.v1.ConnectRequest\x1a\x18.pbft.v1.ConnectResponse(\x010\x01\x127\n" +
 	"\x04Bulk\x12\x14.pbft.v1.BulkRequest\x1a\x15.pbft.v1.BulkResponse(\x010\x01B,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
@@ -3056,108 +3341,115 @@ func file_pbft_v1_peer_proto_rawDescGZIP() []byte {
 	return file_pbft_v1_peer_proto_rawDescData
 }
 
-var file_pbft_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pbft_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_pbft_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_pbft_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_pbft_v1_peer_proto_goTypes = []any{
 	(ReplicaStatus)(0),       // 0: pbft.v1.ReplicaStatus
 	(Component)(0),           // 1: pbft.v1.Component
-	(*ConnectRequest)(nil),   // 2: pbft.v1.ConnectRequest
-	(*ConnectResponse)(nil),  // 3: pbft.v1.ConnectResponse
-	(*BulkRequest)(nil),      // 4: pbft.v1.BulkRequest
-	(*BulkResponse)(nil),     // 5: pbft.v1.BulkResponse
-	(*PeerFrame)(nil),        // 6: pbft.v1.PeerFrame
-	(*Hello)(nil),            // 7: pbft.v1.Hello
-	(*ConfigValue)(nil),      // 8: pbft.v1.ConfigValue
-	(*PeerMessage)(nil),      // 9: pbft.v1.PeerMessage
-	(*Status)(nil),           // 10: pbft.v1.Status
-	(*Pace)(nil),             // 11: pbft.v1.Pace
-	(*Relay)(nil),            // 12: pbft.v1.Relay
-	(*FetchBody)(nil),        // 13: pbft.v1.FetchBody
-	(*Body)(nil),             // 14: pbft.v1.Body
-	(*FetchViewChange)(nil),  // 15: pbft.v1.FetchViewChange
-	(*FetchCommitted)(nil),   // 16: pbft.v1.FetchCommitted
-	(*Committed)(nil),        // 17: pbft.v1.Committed
-	(*CommittedEntry)(nil),   // 18: pbft.v1.CommittedEntry
-	(*FetchCertificate)(nil), // 19: pbft.v1.FetchCertificate
-	(*FetchReply)(nil),       // 20: pbft.v1.FetchReply
-	(*Subscribe)(nil),        // 21: pbft.v1.Subscribe
-	(*PeerRead)(nil),         // 22: pbft.v1.PeerRead
-	(*PeerVoucher)(nil),      // 23: pbft.v1.PeerVoucher
-	(*FetchManifest)(nil),    // 24: pbft.v1.FetchManifest
-	(*Manifest)(nil),         // 25: pbft.v1.Manifest
-	(*FetchNodes)(nil),       // 26: pbft.v1.FetchNodes
-	(*Nodes)(nil),            // 27: pbft.v1.Nodes
-	(*FetchPieces)(nil),      // 28: pbft.v1.FetchPieces
-	(*Piece)(nil),            // 29: pbft.v1.Piece
-	(*Ping)(nil),             // 30: pbft.v1.Ping
-	(*Pong)(nil),             // 31: pbft.v1.Pong
-	(*PrePrepare)(nil),       // 32: pbft.v1.PrePrepare
-	(*Prepare)(nil),          // 33: pbft.v1.Prepare
-	(*Commit)(nil),           // 34: pbft.v1.Commit
-	(*Checkpoint)(nil),       // 35: pbft.v1.Checkpoint
-	(*ViewChange)(nil),       // 36: pbft.v1.ViewChange
-	(*NewView)(nil),          // 37: pbft.v1.NewView
-	(*Reply)(nil),            // 38: pbft.v1.Reply
-	(*Certificate)(nil),      // 39: pbft.v1.Certificate
-	(*PQEntry)(nil),          // 40: pbft.v1.PQEntry
-	(*Header)(nil),           // 41: pbft.v1.Header
-	(*ViewChangeRef)(nil),    // 42: pbft.v1.ViewChangeRef
+	(HistorySubject)(0),      // 2: pbft.v1.HistorySubject
+	(*ConnectRequest)(nil),   // 3: pbft.v1.ConnectRequest
+	(*ConnectResponse)(nil),  // 4: pbft.v1.ConnectResponse
+	(*BulkRequest)(nil),      // 5: pbft.v1.BulkRequest
+	(*BulkResponse)(nil),     // 6: pbft.v1.BulkResponse
+	(*PeerFrame)(nil),        // 7: pbft.v1.PeerFrame
+	(*Hello)(nil),            // 8: pbft.v1.Hello
+	(*ConfigValue)(nil),      // 9: pbft.v1.ConfigValue
+	(*PeerMessage)(nil),      // 10: pbft.v1.PeerMessage
+	(*Status)(nil),           // 11: pbft.v1.Status
+	(*Pace)(nil),             // 12: pbft.v1.Pace
+	(*Relay)(nil),            // 13: pbft.v1.Relay
+	(*FetchBody)(nil),        // 14: pbft.v1.FetchBody
+	(*Body)(nil),             // 15: pbft.v1.Body
+	(*FetchViewChange)(nil),  // 16: pbft.v1.FetchViewChange
+	(*FetchCommitted)(nil),   // 17: pbft.v1.FetchCommitted
+	(*Committed)(nil),        // 18: pbft.v1.Committed
+	(*CommittedEntry)(nil),   // 19: pbft.v1.CommittedEntry
+	(*FetchCertificate)(nil), // 20: pbft.v1.FetchCertificate
+	(*FetchReply)(nil),       // 21: pbft.v1.FetchReply
+	(*Subscribe)(nil),        // 22: pbft.v1.Subscribe
+	(*PeerRead)(nil),         // 23: pbft.v1.PeerRead
+	(*PeerVoucher)(nil),      // 24: pbft.v1.PeerVoucher
+	(*FetchManifest)(nil),    // 25: pbft.v1.FetchManifest
+	(*Manifest)(nil),         // 26: pbft.v1.Manifest
+	(*FetchNodes)(nil),       // 27: pbft.v1.FetchNodes
+	(*Nodes)(nil),            // 28: pbft.v1.Nodes
+	(*FetchPieces)(nil),      // 29: pbft.v1.FetchPieces
+	(*Piece)(nil),            // 30: pbft.v1.Piece
+	(*Ping)(nil),             // 31: pbft.v1.Ping
+	(*Pong)(nil),             // 32: pbft.v1.Pong
+	(*FetchHistory)(nil),     // 33: pbft.v1.FetchHistory
+	(*HistoryAnswer)(nil),    // 34: pbft.v1.HistoryAnswer
+	(*PrePrepare)(nil),       // 35: pbft.v1.PrePrepare
+	(*Prepare)(nil),          // 36: pbft.v1.Prepare
+	(*Commit)(nil),           // 37: pbft.v1.Commit
+	(*Checkpoint)(nil),       // 38: pbft.v1.Checkpoint
+	(*ViewChange)(nil),       // 39: pbft.v1.ViewChange
+	(*NewView)(nil),          // 40: pbft.v1.NewView
+	(*Reply)(nil),            // 41: pbft.v1.Reply
+	(*Certificate)(nil),      // 42: pbft.v1.Certificate
+	(*PQEntry)(nil),          // 43: pbft.v1.PQEntry
+	(*Header)(nil),           // 44: pbft.v1.Header
+	(*ViewChangeRef)(nil),    // 45: pbft.v1.ViewChangeRef
 }
 var file_pbft_v1_peer_proto_depIdxs = []int32{
-	6,  // 0: pbft.v1.ConnectRequest.frame:type_name -> pbft.v1.PeerFrame
-	6,  // 1: pbft.v1.ConnectResponse.frame:type_name -> pbft.v1.PeerFrame
-	6,  // 2: pbft.v1.BulkRequest.frame:type_name -> pbft.v1.PeerFrame
-	6,  // 3: pbft.v1.BulkResponse.frame:type_name -> pbft.v1.PeerFrame
-	7,  // 4: pbft.v1.PeerFrame.hello:type_name -> pbft.v1.Hello
-	9,  // 5: pbft.v1.PeerFrame.messages:type_name -> pbft.v1.PeerMessage
-	8,  // 6: pbft.v1.Hello.values:type_name -> pbft.v1.ConfigValue
-	32, // 7: pbft.v1.PeerMessage.pre_prepare:type_name -> pbft.v1.PrePrepare
-	33, // 8: pbft.v1.PeerMessage.prepare:type_name -> pbft.v1.Prepare
-	34, // 9: pbft.v1.PeerMessage.commit:type_name -> pbft.v1.Commit
-	35, // 10: pbft.v1.PeerMessage.checkpoint:type_name -> pbft.v1.Checkpoint
-	36, // 11: pbft.v1.PeerMessage.view_change:type_name -> pbft.v1.ViewChange
-	37, // 12: pbft.v1.PeerMessage.new_view:type_name -> pbft.v1.NewView
-	10, // 13: pbft.v1.PeerMessage.status:type_name -> pbft.v1.Status
-	12, // 14: pbft.v1.PeerMessage.relay:type_name -> pbft.v1.Relay
-	38, // 15: pbft.v1.PeerMessage.reply:type_name -> pbft.v1.Reply
-	13, // 16: pbft.v1.PeerMessage.fetch_body:type_name -> pbft.v1.FetchBody
-	14, // 17: pbft.v1.PeerMessage.body:type_name -> pbft.v1.Body
-	15, // 18: pbft.v1.PeerMessage.fetch_view_change:type_name -> pbft.v1.FetchViewChange
-	16, // 19: pbft.v1.PeerMessage.fetch_committed:type_name -> pbft.v1.FetchCommitted
-	17, // 20: pbft.v1.PeerMessage.committed:type_name -> pbft.v1.Committed
-	19, // 21: pbft.v1.PeerMessage.fetch_certificate:type_name -> pbft.v1.FetchCertificate
-	39, // 22: pbft.v1.PeerMessage.certificate:type_name -> pbft.v1.Certificate
-	20, // 23: pbft.v1.PeerMessage.fetch_reply:type_name -> pbft.v1.FetchReply
-	24, // 24: pbft.v1.PeerMessage.fetch_manifest:type_name -> pbft.v1.FetchManifest
-	25, // 25: pbft.v1.PeerMessage.manifest:type_name -> pbft.v1.Manifest
-	26, // 26: pbft.v1.PeerMessage.fetch_nodes:type_name -> pbft.v1.FetchNodes
-	27, // 27: pbft.v1.PeerMessage.nodes:type_name -> pbft.v1.Nodes
-	28, // 28: pbft.v1.PeerMessage.fetch_pieces:type_name -> pbft.v1.FetchPieces
-	29, // 29: pbft.v1.PeerMessage.piece:type_name -> pbft.v1.Piece
-	30, // 30: pbft.v1.PeerMessage.ping:type_name -> pbft.v1.Ping
-	31, // 31: pbft.v1.PeerMessage.pong:type_name -> pbft.v1.Pong
-	21, // 32: pbft.v1.PeerMessage.subscribe:type_name -> pbft.v1.Subscribe
-	22, // 33: pbft.v1.PeerMessage.read:type_name -> pbft.v1.PeerRead
-	23, // 34: pbft.v1.PeerMessage.voucher:type_name -> pbft.v1.PeerVoucher
-	11, // 35: pbft.v1.PeerMessage.pace:type_name -> pbft.v1.Pace
-	0,  // 36: pbft.v1.Status.status:type_name -> pbft.v1.ReplicaStatus
-	40, // 37: pbft.v1.Status.highest_vote:type_name -> pbft.v1.PQEntry
-	41, // 38: pbft.v1.Body.header:type_name -> pbft.v1.Header
-	42, // 39: pbft.v1.FetchViewChange.ref:type_name -> pbft.v1.ViewChangeRef
-	18, // 40: pbft.v1.Committed.entries:type_name -> pbft.v1.CommittedEntry
-	1,  // 41: pbft.v1.FetchNodes.component:type_name -> pbft.v1.Component
-	1,  // 42: pbft.v1.Nodes.component:type_name -> pbft.v1.Component
-	1,  // 43: pbft.v1.FetchPieces.component:type_name -> pbft.v1.Component
-	1,  // 44: pbft.v1.Piece.component:type_name -> pbft.v1.Component
-	2,  // 45: pbft.v1.PeerService.Connect:input_type -> pbft.v1.ConnectRequest
-	4,  // 46: pbft.v1.PeerService.Bulk:input_type -> pbft.v1.BulkRequest
-	3,  // 47: pbft.v1.PeerService.Connect:output_type -> pbft.v1.ConnectResponse
-	5,  // 48: pbft.v1.PeerService.Bulk:output_type -> pbft.v1.BulkResponse
-	47, // [47:49] is the sub-list for method output_type
-	45, // [45:47] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	7,  // 0: pbft.v1.ConnectRequest.frame:type_name -> pbft.v1.PeerFrame
+	7,  // 1: pbft.v1.ConnectResponse.frame:type_name -> pbft.v1.PeerFrame
+	7,  // 2: pbft.v1.BulkRequest.frame:type_name -> pbft.v1.PeerFrame
+	7,  // 3: pbft.v1.BulkResponse.frame:type_name -> pbft.v1.PeerFrame
+	8,  // 4: pbft.v1.PeerFrame.hello:type_name -> pbft.v1.Hello
+	10, // 5: pbft.v1.PeerFrame.messages:type_name -> pbft.v1.PeerMessage
+	9,  // 6: pbft.v1.Hello.values:type_name -> pbft.v1.ConfigValue
+	35, // 7: pbft.v1.PeerMessage.pre_prepare:type_name -> pbft.v1.PrePrepare
+	36, // 8: pbft.v1.PeerMessage.prepare:type_name -> pbft.v1.Prepare
+	37, // 9: pbft.v1.PeerMessage.commit:type_name -> pbft.v1.Commit
+	38, // 10: pbft.v1.PeerMessage.checkpoint:type_name -> pbft.v1.Checkpoint
+	39, // 11: pbft.v1.PeerMessage.view_change:type_name -> pbft.v1.ViewChange
+	40, // 12: pbft.v1.PeerMessage.new_view:type_name -> pbft.v1.NewView
+	11, // 13: pbft.v1.PeerMessage.status:type_name -> pbft.v1.Status
+	13, // 14: pbft.v1.PeerMessage.relay:type_name -> pbft.v1.Relay
+	41, // 15: pbft.v1.PeerMessage.reply:type_name -> pbft.v1.Reply
+	14, // 16: pbft.v1.PeerMessage.fetch_body:type_name -> pbft.v1.FetchBody
+	15, // 17: pbft.v1.PeerMessage.body:type_name -> pbft.v1.Body
+	16, // 18: pbft.v1.PeerMessage.fetch_view_change:type_name -> pbft.v1.FetchViewChange
+	17, // 19: pbft.v1.PeerMessage.fetch_committed:type_name -> pbft.v1.FetchCommitted
+	18, // 20: pbft.v1.PeerMessage.committed:type_name -> pbft.v1.Committed
+	20, // 21: pbft.v1.PeerMessage.fetch_certificate:type_name -> pbft.v1.FetchCertificate
+	42, // 22: pbft.v1.PeerMessage.certificate:type_name -> pbft.v1.Certificate
+	21, // 23: pbft.v1.PeerMessage.fetch_reply:type_name -> pbft.v1.FetchReply
+	25, // 24: pbft.v1.PeerMessage.fetch_manifest:type_name -> pbft.v1.FetchManifest
+	26, // 25: pbft.v1.PeerMessage.manifest:type_name -> pbft.v1.Manifest
+	27, // 26: pbft.v1.PeerMessage.fetch_nodes:type_name -> pbft.v1.FetchNodes
+	28, // 27: pbft.v1.PeerMessage.nodes:type_name -> pbft.v1.Nodes
+	29, // 28: pbft.v1.PeerMessage.fetch_pieces:type_name -> pbft.v1.FetchPieces
+	30, // 29: pbft.v1.PeerMessage.piece:type_name -> pbft.v1.Piece
+	31, // 30: pbft.v1.PeerMessage.ping:type_name -> pbft.v1.Ping
+	32, // 31: pbft.v1.PeerMessage.pong:type_name -> pbft.v1.Pong
+	22, // 32: pbft.v1.PeerMessage.subscribe:type_name -> pbft.v1.Subscribe
+	23, // 33: pbft.v1.PeerMessage.read:type_name -> pbft.v1.PeerRead
+	24, // 34: pbft.v1.PeerMessage.voucher:type_name -> pbft.v1.PeerVoucher
+	12, // 35: pbft.v1.PeerMessage.pace:type_name -> pbft.v1.Pace
+	33, // 36: pbft.v1.PeerMessage.fetch_history:type_name -> pbft.v1.FetchHistory
+	34, // 37: pbft.v1.PeerMessage.history_answer:type_name -> pbft.v1.HistoryAnswer
+	0,  // 38: pbft.v1.Status.status:type_name -> pbft.v1.ReplicaStatus
+	43, // 39: pbft.v1.Status.highest_vote:type_name -> pbft.v1.PQEntry
+	44, // 40: pbft.v1.Body.header:type_name -> pbft.v1.Header
+	45, // 41: pbft.v1.FetchViewChange.ref:type_name -> pbft.v1.ViewChangeRef
+	19, // 42: pbft.v1.Committed.entries:type_name -> pbft.v1.CommittedEntry
+	1,  // 43: pbft.v1.FetchNodes.component:type_name -> pbft.v1.Component
+	1,  // 44: pbft.v1.Nodes.component:type_name -> pbft.v1.Component
+	1,  // 45: pbft.v1.FetchPieces.component:type_name -> pbft.v1.Component
+	1,  // 46: pbft.v1.Piece.component:type_name -> pbft.v1.Component
+	2,  // 47: pbft.v1.FetchHistory.subject:type_name -> pbft.v1.HistorySubject
+	2,  // 48: pbft.v1.HistoryAnswer.subject:type_name -> pbft.v1.HistorySubject
+	3,  // 49: pbft.v1.PeerService.Connect:input_type -> pbft.v1.ConnectRequest
+	5,  // 50: pbft.v1.PeerService.Bulk:input_type -> pbft.v1.BulkRequest
+	4,  // 51: pbft.v1.PeerService.Connect:output_type -> pbft.v1.ConnectResponse
+	6,  // 52: pbft.v1.PeerService.Bulk:output_type -> pbft.v1.BulkResponse
+	51, // [51:53] is the sub-list for method output_type
+	49, // [49:51] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_peer_proto_init() }
@@ -3196,14 +3488,16 @@ func file_pbft_v1_peer_proto_init() {
 		(*PeerMessage_Read)(nil),
 		(*PeerMessage_Voucher)(nil),
 		(*PeerMessage_Pace)(nil),
+		(*PeerMessage_FetchHistory)(nil),
+		(*PeerMessage_HistoryAnswer)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_peer_proto_rawDesc), len(file_pbft_v1_peer_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   30,
+			NumEnums:      3,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,27 @@
+package driver
+
+import "github.com/pbft-go/pbft/server/message"
+
+// Refill continues to check the history and to fill its gaps. Call it after Tick, if the disk has room.
+func (x *Executor) Refill() {
+	x.Engine.Refill(x.send)
+	x.ready(nil)
+}
+
+// ReceiveHistory handles a peer's answer about its history, at the given tick.
+func (x *Executor) ReceiveHistory(from message.ReplicaID, m message.Message, tick uint64) {
+	x.Engine.ReceiveHistory(from, m, tick, x.send)
+	x.ready(nil)
+}
+
+// Answered is like ReceiveHistory, at the time of the last call to Refill.
+//
+// Deprecated: Use ReceiveHistory.
+func (x *Executor) Answered(from message.ReplicaID, m message.Message) { x.ReceiveHistory(from, m, 0) }
+
+// Query is not used, because the answers to the executor's queries do not pass through the event loop. It remains for
+// programs that implement Outlet.
+type Query struct {
+	To      message.ReplicaID
+	Message message.Message
+}

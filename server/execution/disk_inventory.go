@@ -1,0 +1,135 @@
+package execution
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/archive"
+)
+
+// The inventory says which parts of which batches are on disk, so that a replica knows its gaps without reading its
+// whole history. It is saved together with the position, under a key that older programs ignore.
+
+var inventoryKey = []byte{tablePosition, 'h'}
+
+// keepLimit returns the maximum size of the history on disk, in bytes.
+func keepLimit(c *Config) int64 {
+	if c.HistoryKeep < 0 {
+		return math.MaxInt64
+	}
+	return c.HistoryKeep
+}
+
+// heldAfter returns what the disk will hold once p is durable.
+func (s *saver) heldAfter(p *PendingSave) archive.Holdings {
+	return s.held.Union(p.gained).Without(p.disk.trimmed())
+}
+
+// trimmed returns the batches that precede the history on disk.
+func (p *position) trimmed() archive.Ranges {
+	if len(p.history) == 0 {
+		return archive.Span(1, p.state.N)
+	}
+	return archive.Span(1, p.history[0].first-1)
+}
+
+// putPosition completes a save with its position and its inventory.
+func (s *saver) putPosition(p *PendingSave) error {
+	d := &p.disk
+	d.counted = d.counted.Union(p.gained[archive.Batch]).Minus(d.trimmed())
+	b := crypto.AppendU64(make([]byte, checksumBytes), d.state.N)
+	b = crypto.AppendU64(crypto.AppendU64(b, uint64(keepLimit(&s.e.cfg))), d.floor)
+	b = d.counted.Append(b)
+	for _, batches := range s.heldAfter(p) {
+		b = batches.Append(b)
+	}
+	return cmp.Or(d.put(p.save, &s.e.cfg), p.save.Put(inventoryKey, withChecksum(&crypto.Digest{}, b)))
+}
+
+// loadInventory reads the inventory, and adds any batches that an older program has saved since it was written.
+func (s *saver) loadInventory() error {
+	d, listed := &s.disk, uint64(0)
+	b, _, err := s.db.Get(inventoryKey)
+	if err != nil {
+		return err
+	}
+	if hasChecksum(&crypto.Digest{}, b) {
+		in := crypto.NewReader(b[checksumBytes:])
+		listed = in.U64()
+		if keep, floor := int64(in.U64()), in.U64(); keepLimit(&s.e.cfg) <= keep {
+			d.floor = floor // Otherwise there is now room for older batches.
+		}
+		d.counted, _ = archive.ReadRanges(&in) // The checksum vouches for the lists.
+		for p := range s.held {
+			s.held[p], _ = archive.ReadRanges(&in)
+		}
+	}
+	found, err := s.list(listed + 1)
+	s.held = s.held.Union(found).Without(d.trimmed())
+	d.counted = d.counted.Union(found[archive.Batch]).Minus(d.trimmed())
+	return err
+}
+
+// list returns the batches from first on that an older program has saved. To be quick, it verifies nothing.
+func (s *saver) list(first uint64) (found archive.Holdings, err error) {
+	if first > s.disk.state.N {
+		return found, nil
+	}
+	var nulls, outputs archive.Ranges
+	err = s.scan(first, s.disk.state.N+1, false, func(x *LogEntry) bool {
+		n := x.Header.N
+		if found[archive.Batch].Add(archive.Range{First: n, Last: n}); x.null {
+			nulls.Add(archive.Range{First: n, Last: n})
+		}
+		return true
+	})
+	err = cmp.Or(err, s.db.Scan(keyOf(nil, tableOutputs, first), []byte{tableOutputs + 1}, func(key, _ []byte) error {
+		n := new(crypto.NewReader(key[1:])).U64()
+		outputs.Add(archive.Range{First: n, Last: n})
+		return nil
+	}))
+	outputs = outputs.Intersect(found[archive.Batch]).Union(nulls)
+	found[archive.Results], found[archive.Events] = outputs, outputs
+	return found, err
+}
+
+// count adds the size of an old batch to the spans, which the caller has copied. It does nothing and reports false if
+// that batch and all newer ones would exceed limit. A span grows only up to spanBytes.
+func (p *position) count(n uint64, size, limit, spanBytes int64) bool {
+	if p.counted.Contains(n) {
+		return true
+	}
+	i, _ := slices.BinarySearchFunc(p.history, n, func(h span, n uint64) int { return cmp.Compare(h.last, n) })
+	if i < len(p.history) && p.history[i].first < n && p.history[i].bytes+size > spanBytes {
+		i += p.split(i, n)
+	}
+	newer := size
+	for _, h := range p.history[i:] {
+		newer += h.bytes
+	}
+	switch {
+	case newer > limit:
+		return false
+	case i < len(p.history) && (p.history[i].first <= n || p.history[i].bytes+size <= spanBytes):
+		p.history[i].first, p.history[i].bytes = min(p.history[i].first, n), p.history[i].bytes+size
+	default:
+		p.history = slices.Insert(p.history, i, span{n, n, size})
+	}
+	p.counted = p.counted.Union(archive.Span(n, n))
+	return true
+}
+
+// split divides span i at the gap that contains n, and returns the number of spans that this adds.
+func (p *position) split(i int, n uint64) int {
+	h := p.history[i]
+	older, newer := p.counted.Intersect(archive.Span(h.first, n)), p.counted.Intersect(archive.Span(n, h.last))
+	if len(older) == 0 || len(newer) == 0 {
+		return 0
+	}
+	bytes := int64(float64(h.bytes) * float64(older.Count()) / float64(older.Count()+newer.Count()))
+	p.history = slices.Replace(p.history, i, i+1,
+		span{h.first, older.Bounds().Last, bytes}, span{newer[0].First, h.last, h.bytes - bytes})
+	return 1
+}

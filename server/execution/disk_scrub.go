@@ -1,0 +1,102 @@
+package execution
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/pbft-go/pbft/internal/archive"
+)
+
+// A scrub reads the whole history on disk in small steps, and corrects the inventory. Without it, damage to batches
+// that nobody reads would accumulate until no copy was left. It runs after each start, whenever damage has been found,
+// and otherwise once a day.
+type scrub struct {
+	next, last uint64 // These are the batches that are still to be read. next is 0 between scrubs.
+	dueAt      uint64 // dueAt is the tick at which the next scrub begins.
+	suspect    bool   // suspect is set from the discovery of damage until its extent is known.
+	reading    bool   // reading is set during a step.
+
+	guesser *archive.Guesser // guesser is nil unless the scrub has batches without links to read.
+}
+
+const (
+	scrubTicks = 24 * 3600 * 100
+
+	// A step ends once it has read scrubBytes, counting scrubOverhead for each batch. While the replica executes
+	// requests, the steps are busyScrub times smaller.
+	scrubBytes    = 4 << 20
+	scrubOverhead = 4 << 10
+	busyScrub     = 16
+)
+
+// CheckHistory makes Refill check the whole history on disk. Call it when part of the history may be damaged.
+func (e *Engine) CheckHistory() {
+	if s := e.saver; s != nil {
+		s.scrub.dueAt, s.scrub.suspect = 0, true
+	}
+}
+
+// noteDamage records that a part of batch n cannot be read back. A damaged file holds many batches, so a scrub follows.
+func (s *saver) noteDamage(n uint64, part archive.Part) {
+	switch {
+	case !s.held[part].Contains(n):
+	case s.scrub.reading:
+		s.scrub.suspect = true
+	default:
+		s.held = s.held.Without(archive.Span(n, n))
+		s.e.CheckHistory()
+	}
+}
+
+// scrubStep begins a scrub if one is due, and reads the next few batches.
+func (s *saver) scrubStep(busy bool) {
+	c, e := &s.scrub, s.e
+	if c.next == 0 && e.tick >= c.dueAt {
+		c.next, c.last, c.dueAt = 1, s.disk.state.N, e.tick+scrubTicks
+		if s.lacksLinks() {
+			c.guesser = &archive.Guesser{Lookup: e.Lookup, MaxCached: e.cfg.MaxCachedResult}
+		}
+	}
+	if c.next == 0 {
+		return
+	}
+	budget := scrubBytes
+	if busy {
+		budget /= busyScrub
+	}
+	if rest := s.disk.counted.Intersect(archive.Span(c.next, c.last)); len(rest) > 0 {
+		first := rest[0].First
+		c.next = s.reread(first, min(first+uint64(budget/scrubOverhead), c.last), budget) + 1
+		if c.next <= c.last {
+			return
+		}
+	}
+	*c = scrub{dueAt: c.dueAt, suspect: c.suspect && c.dueAt == 0}
+}
+
+// lacksLinks reports whether the disk holds batches whose links have to be guessed.
+func (s *saver) lacksLinks() bool {
+	return len(s.held[archive.Results].Minus(s.held[archive.Proof])) > 0
+}
+
+// reread reads the batches from first to last until the budget is used up, and returns the last one that it covered.
+func (s *saver) reread(first, last uint64, budget int) uint64 {
+	var found archive.Holdings
+	s.scrub.reading = true
+	err := s.scan(first, last+1, true, func(x *LogEntry) bool {
+		r := s.e.record(x)
+		found.Add(x.Header.N, r.Parts)
+		if g := s.scrub.guesser; g != nil {
+			if l := g.Next(r, x.batch); l != nil && (r.Link == nil || !bytes.Equal(l.Append(nil), r.Link.Append(nil))) {
+				s.intake.addGuess(x, l)
+			}
+		}
+		if budget -= scrubOverhead + r.Size(); budget <= 0 {
+			last = x.Header.N
+		}
+		return budget > 0
+	})
+	s.scrub.reading, s.readErr = false, cmp.Or(s.readErr, err)
+	s.held = s.held.Without(archive.Span(first, last)).Union(found)
+	return last
+}
