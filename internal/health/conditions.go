@@ -15,7 +15,7 @@ import (
 // A condition returns the problem that it has found, or none. The text about a replica continues a sentence that begins
 // with the replica's name and address. Each kind of problem is also listed in docs/monitoring.md.
 var (
-	clusterConditions = []func(*Cluster) Problem{noQuorum, unconfirmed, noPrimary}
+	clusterConditions = []func(*Cluster) Problem{noQuorum, unconfirmed, noPrimary, scarceHistory, lostHistory}
 	replicaConditions = []func(*Cluster, *Replica) Problem{unfit, diverged, equivocated, accuses}
 
 	none Problem
@@ -72,7 +72,7 @@ func unfit(c *Cluster, r *Replica) Problem {
 	if c.Claim(r.Index) == nil {
 		return unheard(c, r)
 	}
-	return cmp.Or(unready(c, r), elsewhere(c, r), adrift(c, r), disconnected(c, r))
+	return cmp.Or(unready(c, r), elsewhere(c, r), adrift(c, r), disconnected(c, r), refilling(c, r))
 }
 
 func unheard(c *Cluster, r *Replica) Problem {

@@ -78,7 +78,7 @@ var mayImport = map[string][]string{
 	"internal/etcd/op":     {},
 	"internal/feed":        {"crypto"},
 	"internal/founding":    {"config", "crypto", "internal/identity", "internal/rules"},
-	"internal/health":      {"gen/...", "internal/clusterview", "internal/membership"},
+	"internal/health":      {"gen/...", "internal/archive", "internal/clusterview", "internal/membership"},
 	"internal/history":     {"crypto", "gen/..."},
 	"internal/identity":    {"crypto"},
 	"internal/longtest":    {},
@@ -120,7 +120,7 @@ var mayImport = map[string][]string{
 	"server/replica": {
 		"config", "crypto", "gen/...", "internal/apps", "internal/backends", "internal/determinism", "internal/feed",
 		"internal/identity", "internal/membership", "internal/rules", "internal/trace", "internal/trust", "server/...",
-		"wire/...",
+		"internal/archive", "wire/...",
 	},
 	"server/replica/...": {
 		"client/pbftclient", "config", "crypto", "gen/...", "internal/apps", "internal/determinism",

@@ -145,7 +145,7 @@ func (r *Refiller) claimed(h archive.Holdings, k int) archive.Holdings {
 }
 
 // enough returns the number of voters among which at least one is correct.
-func (r *Refiller) enough() int { return protocol.MaxFaulty(max(len(r.voters), 1)) + 1 }
+func (r *Refiller) enough() int { return protocol.WeakQuorum(max(len(r.voters), 1)) }
 
 // poll asks the voters what they hold, if anything is missing, and ends the pauses that are over.
 func (r *Refiller) poll(post Post) {

@@ -39,7 +39,7 @@ func TestDamagedEntriesAreNotLoaded(t *testing.T) {
 	}
 	names := map[byte]string{
 		tableBuckets: "application", tableValues: "application", tableClients: "client", tablePages: "client",
-		tableHistory: "history", tableBodies: "history", tableOutputs: "history", tablePosition: "",
+		tableHistory: "history", tableBodies: "history", tableOutputs: "history", tableLinks: "history", tablePosition: "",
 	}
 	seen := map[byte]bool{}
 	for _, e := range entries {
@@ -64,8 +64,8 @@ func TestDamagedEntriesAreNotLoaded(t *testing.T) {
 			if e.key[0] == tablePosition && at < 0 {
 				continue // Without a position there is no state at all.
 			}
-			if e.key[0] == tableOutputs && at < 0 {
-				continue // A batch that was saved by an earlier release has no outputs either.
+			if (e.key[0] == tableOutputs || e.key[0] == tableLinks) && at < 0 || bytes.Equal(e.key, inventoryKey) {
+				continue // An earlier release has not saved these either.
 			}
 			db := h.altered(change)
 			_, _, err := Open(h.cfg, kv.New(), db)

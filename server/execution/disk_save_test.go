@@ -104,8 +104,8 @@ func TestASaveWritesWhatChanged(t *testing.T) {
 		if w.puts[tableBuckets]+w.deletes[tableBuckets] > 3 || w.puts[tableClients] != 1 || w.puts[tablePages] != 1 {
 			t.Fatalf("%s: got puts %v and deletes %v, want writes for just three keys and one client", name, w.puts, w.deletes)
 		}
-		if w.puts[tableHistory] != 1 || w.puts[tableBodies] != 1 || w.puts[tablePosition] != 1 {
-			t.Fatalf("%s: got puts %v, want one history entry, one body and one position", name, w.puts)
+		if w.puts[tableHistory] != 1 || w.puts[tableBodies] != 1 || w.puts[tablePosition] != 2 {
+			t.Fatalf("%s: got puts %v, want one history entry, one body, the position and the inventory", name, w.puts)
 		}
 	}
 	h.reload()

@@ -207,9 +207,9 @@ func (r *Replica) batchLost(err error) {
 
 // historyRefilled logs the outcome of an attempt to fetch lost batches from the other replicas.
 func (r *Replica) historyRefilled(x execution.Refilled) {
-	level, text := slog.LevelInfo, "damaged old batches were fetched from other replicas"
+	level, text := slog.LevelInfo, "old batches were fetched from other replicas"
 	if !x.Found {
-		level, text = slog.LevelWarn, "no other replica has some of the damaged old batches"
+		level, text = slog.LevelWarn, "some old batches have too few copies to be verified, and stay missing"
 	}
 	r.log.Log(context.Background(), level, text, "first", x.First, "last", x.Last, "batches", x.Batches, "left", x.Left)
 	if x.Found && x.Left == 0 {

@@ -273,11 +273,12 @@ func (m *metrics) collectExecutor(to scrape) bool {
 		requests, first, saved, received uint64
 		clients, bytes                   int
 		sizes                            *dto.Histogram
+		history                          *execution.HistoryStatus
 	}
 	x := m.r.exec
 	a, err := inspectExecutor(ctx, x, func(e *execution.Engine) answer {
 		return answer{e.ExecutedRequests(), e.HistoryFirst(), e.SavedN(), e.Received(), e.Clients(),
-			e.StateBytes(), snapshot(x.sizes)}
+			e.StateBytes(), snapshot(x.sizes), e.HistoryStatus()}
 	})
 	if err != nil {
 		return false
@@ -289,6 +290,7 @@ func (m *metrics) collectExecutor(to scrape) bool {
 		a.sizes)
 	gauge(to, "pbft_clients", "Number of client ids in the client table.", a.clients)
 	gauge(to, "pbft_history_first", "Sequence number of the oldest batch in the history.", a.first)
+	collectHistory(to, a.history)
 	gauge(to, "pbft_application_bytes", "Size of the application's keys and values in memory, in bytes.", a.bytes)
 	counter(to, "pbft_state_transfer_bytes_total", "Number of bytes received in state transfers.", a.received)
 	gauge(to, "pbft_persisted_checkpoint", "Sequence number of the newest state on disk, or 0 if durability is memory.",

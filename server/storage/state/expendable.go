@@ -14,16 +14,19 @@ import (
 
 // lost tracks the damaged files that have been, or are being, deleted.
 type lost struct {
-	// files maps each file's path to a func() error that deletes the file, at most once.
+	// files maps each file's name to a func() error that deletes the file, at most once.
 	files sync.Map
 	// wg counts the deletions that are running in the background.
 	wg sync.WaitGroup
+	// closing is set, under DB.mu, once no further deletion may begin.
+	closing bool
 }
 
 // expendable reports whether all keys in a damaged file belong to a single expendable table.
 func (d *DB) expendable(info *pebble.DataCorruptionInfo) bool {
-	first, last := info.Bounds.Start, info.Bounds.End.Key
-	return len(first) > 0 && len(last) > 0 && first[0] == last[0] && bytes.IndexByte(d.o.Expendable, first[0]) >= 0
+	r := rangeOf(info)
+	return len(r.Start) > 0 && bytes.IndexByte(d.o.Expendable, r.Start[0]) >= 0 &&
+		bytes.Compare(r.End, []byte{r.Start[0] + 1}) <= 0
 }
 
 // dropDamaged deletes the damaged file that caused err, and returns the range of keys that it covered. If err is not
@@ -36,28 +39,68 @@ func (d *DB) dropDamaged(err error) (pebble.KeyRange, error) {
 	return rangeOf(info), d.excise(info)
 }
 
-// rangeOf returns the range of keys that a damaged file covers. Its end is exclusive.
-func rangeOf(info *pebble.DataCorruptionInfo) pebble.KeyRange {
-	return pebble.KeyRange{Start: info.Bounds.Start, End: append(bytes.Clone(info.Bounds.End.Key), 0)}
+// despiteDamage calls f again for as long as it fails on an expendable file that it has not met before.
+func (d *DB) despiteDamage(f func() error) error {
+	for met := make(map[string]bool); ; {
+		err := d.guard(f)
+		info := pebble.ExtractDataCorruptionInfo(err)
+		if info == nil || met[nameOf(info)] {
+			return err
+		}
+		met[nameOf(info)] = true
+		if _, err := d.dropDamaged(err); err != nil {
+			return err
+		}
+	}
 }
 
-// excise reports a damaged file to Options.Lost and deletes it. In a read-only database, it only reports the file.
+// rangeOf returns the range of keys that a damaged file covers. Its end is exclusive.
+func rangeOf(info *pebble.DataCorruptionInfo) pebble.KeyRange {
+	r := pebble.KeyRange{Start: info.Bounds.Start, End: info.Bounds.End.Key}
+	if info.Bounds.End.IsUpperBoundFor(bytes.Compare, r.End) {
+		r.End = append(bytes.Clone(r.End), 0)
+	}
+	return r
+}
+
+// nameOf identifies a damaged file. The path is not enough, because deleting a range from the middle of a file leaves
+// two that share it.
+func nameOf(info *pebble.DataCorruptionInfo) string { return fmt.Sprint(info.Path, rangeOf(info)) }
+
+// excise deletes a damaged file, and then reports it to Options.Lost. In a read-only database, it only reports the file.
 func (d *DB) excise(info *pebble.DataCorruptionInfo) error {
-	f, _ := d.lost.files.LoadOrStore(info.Path, sync.OnceValue(func() error {
+	f, _ := d.lost.files.LoadOrStore(nameOf(info), sync.OnceValue(func() error {
+		if !d.o.ReadOnly {
+			if err := d.exciseRange(rangeOf(info)); err != nil {
+				return fmt.Errorf("state: delete %s, which is damaged: %w", info.Path, err)
+			}
+		}
 		if d.o.Lost != nil {
 			d.o.Lost(fmt.Errorf("%s is damaged: %w", info.Path, info.Details)) // the replica can carry on
 		}
-		if d.o.ReadOnly {
-			return nil
-		}
-		return d.guard(func() error {
-			if err := d.pebble.Excise(context.Background(), rangeOf(info)); err != nil {
-				return fmt.Errorf("state: delete %s, which is damaged: %w", info.Path, err)
-			}
-			return nil
-		})
+		return nil
 	}))
 	return f.(func() error)()
+}
+
+// exciseRange deletes a range of an expendable table. Pebble has to read the files that straddle either end. If one of
+// them is damaged too, the range grows to include it.
+func (d *DB) exciseRange(r pebble.KeyRange) error {
+	for {
+		err := d.guard(func() error { return d.pebble.Excise(context.Background(), r) })
+		info := pebble.ExtractDataCorruptionInfo(err)
+		if info == nil || !d.expendable(info) {
+			return err
+		}
+		switch other := rangeOf(info); {
+		case bytes.Compare(other.Start, r.Start) < 0:
+			r.Start = other.Start
+		case bytes.Compare(other.End, r.End) > 0:
+			r.End = other.End
+		default:
+			return err
+		}
+	}
 }
 
 // onCorruption is called by Pebble when it finds a damaged file.
@@ -65,6 +108,11 @@ func (d *DB) onCorruption(info pebble.DataCorruptionInfo) {
 	if !d.expendable(&info) {
 		_ = d.fail(fmt.Errorf("state: %w", damaged(&info)))
 		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.lost.closing {
+		return // The damage will be found again after the next Open.
 	}
 	d.lost.wg.Go(func() {
 		<-d.opened // Pebble starts reading files in the background before Open has returned the database.

@@ -132,10 +132,10 @@ func (s *Save) Commit() error {
 	}
 	// Pebble links the files into its directory, syncs the directory, and adds all of them to its manifest in a
 	// single synced record.
-	if err := s.d.guard(func() error { return s.d.pebble.Ingest(context.Background(), s.w.paths) }); err != nil {
+	if err := s.d.despiteDamage(func() error { return s.d.pebble.Ingest(context.Background(), s.w.paths) }); err != nil {
 		return s.w.fail(err)
 	}
-	if err := s.d.guard(func() error { return s.d.deleteFiles(s.w.emptied) }); err != nil {
+	if err := s.d.despiteDamage(func() error { return s.d.deleteFiles(s.w.emptied) }); err != nil {
 		return s.w.fail(fmt.Errorf("remove the files of deleted ranges: %w", err))
 	}
 	return nil

@@ -130,9 +130,9 @@ func Open(o Options) (*DB, error) {
 		}
 	}
 	po, err := d.openPebble(true)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		// A truncated file fails the size check, but may be expendable. Open the database without the check, and
-		// leave it to whoever reads the file to find the damage.
+	if err != nil {
+		// A truncated or missing file fails the size check, but may be expendable. Open the database without the check,
+		// and leave it to whoever reads the file to find the damage.
 		po, err = d.openPebble(false)
 	}
 	d.usable = err == nil
@@ -319,6 +319,7 @@ func (d *DB) scan(from, to []byte, f func(key, value []byte) error) (done bool, 
 func (d *DB) Close() error {
 	d.mu.Lock()
 	open := slices.Clone(d.open)
+	d.lost.closing = true
 	d.mu.Unlock()
 	for _, s := range open {
 		s.Abort()

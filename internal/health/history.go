@@ -1,0 +1,105 @@
+package health
+
+import (
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/archive"
+)
+
+// This file judges whether the history has enough copies. A gap keeps the cluster from being healthy for as long as
+// waiting can close it, so that "pbft status --wait" is the step to take before replacing a disk.
+
+// A rangeList selects one of the lists in a replica's account of its history.
+type rangeList func(*pbftv1.HistoryStatus) []*pbftv1.BatchRange
+
+var (
+	wanted     rangeList = (*pbftv1.HistoryStatus).GetWanted
+	batches    rangeList = (*pbftv1.HistoryStatus).GetBatches
+	results    rangeList = (*pbftv1.HistoryStatus).GetResults
+	events     rangeList = (*pbftv1.HistoryStatus).GetEvents
+	unverified rangeList = (*pbftv1.HistoryStatus).GetUnconfirmed
+)
+
+// of returns a list from a claim, or nothing if the list is malformed.
+func (list rangeList) of(x *Claim) (s archive.Ranges) {
+	all := list(x.GetHistory())
+	for _, r := range all[:min(len(all), archive.MaxRanges)] {
+		s = append(s, archive.Range{First: r.GetFirst(), Last: r.GetLast()})
+	}
+	if !s.Valid() {
+		return nil
+	}
+	return s
+}
+
+// listed returns the batches that any voter lists, and those that f+1 voters list.
+func (c *Cluster) listed(list rangeList) (byAny, byEnough archive.Ranges) {
+	var claims []archive.Ranges
+	for i := range c.Voters.All() {
+		claims = append(claims, list.of(c.Claim(i)))
+	}
+	return archive.InAtLeast(1, claims), archive.InAtLeast(c.Voters.Witnesses(), claims)
+}
+
+// historyIsKnown reports whether every voter has said what it holds. Earlier releases do not.
+func (c *Cluster) historyIsKnown() bool {
+	return c.Voters.Count(c.saying(func(x *Claim) bool { return x.GetHistory() != nil })) == c.Voters.Len()
+}
+
+// refilling reports a replica that lacks history which f+1 voters hold, and which it can therefore fetch.
+func refilling(c *Cluster, r *Replica) Problem {
+	var missing archive.Ranges
+	for _, list := range []rangeList{batches, results, events} {
+		if lacks := wanted.of(r.Claim).Minus(list.of(r.Claim)); len(lacks) > 0 {
+			_, held := c.listed(list)
+			missing = missing.Union(lacks.Intersect(held))
+		}
+	}
+	switch {
+	case len(missing) > 0:
+		return problem("refilling", "is fetching a part of its history from the others: batches %s", missing)
+	case r.Claim.GetHistory().GetChecking():
+		return problem("refilling", "has found damage in its history, and is checking the rest")
+	}
+	return none
+}
+
+// scarceHistory reports batches that some voters want, but that too few hold for clients to confirm them. Events are
+// left out, because where they alone are scarce, there is no way to copy them.
+func scarceHistory(c *Cluster) Problem {
+	var scarce, pending archive.Ranges
+	var holders agree.Set
+	for _, list := range []rangeList{batches, results} {
+		some, enough := c.listed(list)
+		var few archive.Ranges
+		for i := range c.Voters.All() {
+			x := c.Claim(i)
+			lacks := wanted.of(x).Minus(list.of(x)).Intersect(some.Minus(enough))
+			few, pending = few.Union(lacks), pending.Union(lacks.Minus(unverified.of(x)))
+		}
+		scarce = scarce.Union(few)
+		holders |= c.saying(func(x *Claim) bool { return len(list.of(x).Intersect(few)) > 0 })
+	}
+	const text = "batches %s of the history have fewer than the %d copies that clients need, and are reported only by %s; "
+	switch need := c.Voters.Witnesses(); {
+	case len(scarce) == 0 || !c.historyIsKnown():
+		return none
+	case len(pending) > 0:
+		return problem("scarce_history", text+"replace no disk until the others have copied them", scarce, need,
+			Names(holders))
+	default:
+		return warning("scarce_history", text+"the others cannot verify them (docs/history.md)", scarce, need, Names(holders))
+	}
+}
+
+// lostHistory reports gaps that no voter can fill. A history that merely begins late is not a problem, because that is
+// also what a restore or a larger history_keep leads to.
+func lostHistory(c *Cluster) Problem {
+	some, enough := c.listed(batches)
+	_, want := c.listed(wanted)
+	if lost := want.Intersect(archive.Span(enough.Bounds().First, enough.Bounds().Last)).Minus(some); len(lost) > 0 &&
+		c.historyIsKnown() {
+		return warning("lost_history", "no replica holds batches %s of the history", lost)
+	}
+	return none
+}

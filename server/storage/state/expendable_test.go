@@ -1,0 +1,70 @@
+package state
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/pbft-go/pbft/internal/longtest"
+)
+
+// Readers, saves, trims and compactions can each be the first to meet a damaged file, and deleting one file means
+// reading those that overlap it.
+func TestNoDamageToExpendableFilesEverFailsTheDatabase(t *testing.T) {
+	for seed := range longtest.Pick[uint64](20, 400) {
+		r, mem := rand.New(rand.NewPCG(seed, 2)), vfs.NewMem()
+		o := Options{FS: mem, Dir: "db", Small: true, Expendable: []byte("b")}
+		o.Failed = func(err error) { t.Errorf("seed %d: %v", seed, err) }
+		key := func(k int) []byte { return fmt.Appendf(nil, "b%02d", k) }
+		for range 3 {
+			d, err := Open(o)
+			must(t, err)
+			for range 6 {
+				first := r.IntN(40)
+				end := first + 1 + r.IntN(30)
+				switch s := begin(t, d); r.IntN(5) {
+				case 0:
+					err = d.Scan(key(first), key(end), func(k, _ []byte) error { _, _, err := d.Get(k); return err })
+				case 1:
+					must(t, s.DeleteRange(key(first), key(end)))
+					err = s.Commit()
+				default:
+					for k := first; k < end; k += 1 + r.IntN(3) {
+						must(t, s.Put(key(k), fmt.Append(nil, r.Perm(1+r.IntN(800)))))
+					}
+					err = s.Commit()
+				}
+				if err != nil {
+					t.Fatalf("seed %d: %v", seed, err)
+				}
+			}
+			must(t, d.Close())
+			ruinSome(t, mem, r)
+		}
+	}
+}
+
+// ruinSome deletes, shortens or alters about half of the files of a closed database.
+func ruinSome(t *testing.T, mem *vfs.MemFS, r *rand.Rand) {
+	t.Helper()
+	names, err := mem.List("db")
+	must(t, err)
+	slices.Sort(names)
+	for _, name := range names {
+		if name = "db/" + name; name[len(name)-len(tableExt):] != tableExt {
+			continue
+		}
+		switch content := contentOf(t, mem, name); r.IntN(6) {
+		case 0:
+			must(t, mem.Remove(name))
+		case 1:
+			must(t, replace(mem, name, content[:len(content)/2]))
+		case 2:
+			content[r.IntN(len(content))] ^= 1
+			must(t, replace(mem, name, content))
+		}
+	}
+}
