@@ -206,6 +206,24 @@ groups:
           description: >-
             Check the link between the two and the load on both hosts, or run "pbft handover".
 
+      - alert: PBFTHistoryScarce
+        expr: pbft_history_scarce_batches > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} lacks a part of the history that has too few copies."
+          description: Replace no disk. "pbft status" names the replicas that hold it; see docs/history.md.
+
+      - alert: PBFTHistoryIncomplete
+        expr: pbft_history_missing_batches > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is still fetching a part of the history."
+          description: Replace no other disk until "pbft status --wait" succeeds.
+
       - alert: PBFTWindowFull
         expr: rate(pbft_window_full_seconds_total[5m]) > 0.1
         for: 10m

@@ -128,7 +128,7 @@ var mayImport = map[string][]string{
 		"server/replica", "server/statemachine",
 	},
 	"server/sim": {
-		"crypto", "internal/rules", "internal/trust", "server/auth", "server/consensus", "server/driver",
+		"crypto", "internal/archive", "internal/rules", "internal/trust", "server/auth", "server/consensus", "server/driver",
 		"server/execution", "server/message", "server/statemachine/...", "server/storage/...",
 	},
 	"server/sim/...":          {"server/sim"},

@@ -2,37 +2,28 @@ package sim
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// loseBodies simulates a damaged file by deleting about a third of the batch bodies from the history on disk.
+// loseBodies simulates damaged files by deleting a quarter of the batch bodies from the history on disk. Half of those
+// batches lose their other parts too. Which batches are hit depends on the replica.
 func (d *disk) loseBodies() error {
-	var keys [][]byte
-	bodies := execution.Expendable[1]
-	if err := d.db.Scan([]byte{bodies}, []byte{bodies + 1}, func(key, _ []byte) error {
-		if key[len(key)-1]%3 == 0 {
-			keys = append(keys, bytes.Clone(key))
-		}
-		return nil
-	}); err != nil {
-		return err
-	}
 	s, err := d.db.NewSave()
 	if err != nil {
 		return err
 	}
-	for _, k := range keys {
-		if err := s.Delete(k); err != nil {
+	bodies, pieces := execution.Expendable[1], execution.Expendable[2]
+	for _, table := range slices.DeleteFunc(bytes.Clone(execution.Expendable), func(t byte) bool { return t == pieces }) {
+		if err := d.db.Scan([]byte{table}, []byte{table + 1}, func(key, _ []byte) error {
+			if k := (int(key[len(key)-1])/4 + d.h.id) % 8; k == 0 || k == 1 && table == bodies {
+				return s.Delete(key)
+			}
+			return nil
+		}); err != nil {
 			return err
 		}
 	}
 	return s.Commit()
-}
-
-// refilled counts the lost batches that the replica has recovered.
-func (d *disk) refilled(r execution.Refilled) {
-	if r.Found {
-		d.h.w.cover["batches refilled"] += r.Batches
-	}
 }

@@ -109,6 +109,7 @@ func (h *host) Callback(c *driver.Callback) {
 // Executed checks the outcome of a batch, and applies any changes to the rights of clients.
 func (h *host) Executed(x *consensus.Exec, out *execution.Output) {
 	h.w.check.executed(h, x, out)
+	h.noteRecord(x.N)
 	if len(out.Grants)+len(out.NewIDs)+len(out.GoneIDs)+len(out.Executed.Revoked) > 0 {
 		h.auth.SetAdministration(h.engine.Administration())
 		h.auth.Change(x.N, out.Grants, out.NewIDs)

@@ -235,7 +235,7 @@ var registry = []registered{
 	{"B28 two new views", func() layers { return layers{&resigning{}, &twoNewViews{}} }},
 	{"B29 new view without its view changes", func() layers { return layers{&resigning{}, &unservedNewViews{}} }},
 	{"B30 false checkpoint votes", func() layers { return layers{&falseCheckpoints{}} }},
-	{"B31 false state", func() layers { return layers{&falseState{}} }},
+	{"B31 false state", func() layers { return layers{&falseState{}, &falseHistory{}} }},
 	{"B31 state that never ends", func() layers { return layers{&endlessState{endless: map[int]uint64{}}} }},
 	{"B32 false statements", func() layers { return layers{&falseStatements{}} }},
 	{"B33 false replies", func() layers { return layers{&falseReplies{}} }},

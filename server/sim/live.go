@@ -45,7 +45,11 @@ func newLiveness(w *world) *liveness {
 	// In the worst case, f faulty primaries in a row delay requests for as long as the longest timeout lets them, and
 	// clients retry at their longest interval.
 	perView := int64(fairFactor+2) * int64(p.MaxTimeout) * tick
-	return &liveness{w: w, bound: int64(p.F()+2)*perView + 32*p.Retry, fullSince: make([]int64, p.slots())}
+	l := &liveness{w: w, bound: int64(p.F()+2)*perView + 32*p.Retry, fullSince: make([]int64, p.slots())}
+	if w.lossy {
+		l.bound += refillTime
+	}
+	return l
 }
 
 // livenessInterval is the time between two checks.
@@ -70,7 +74,7 @@ func (l *liveness) check() {
 			l.enter(catchingUp)
 		}
 	case catchingUp:
-		if l.caughtUp() {
+		if l.caughtUp() && (!w.lossy || l.historiesAreFull()) {
 			l.beginCalm()
 		}
 	case calm:

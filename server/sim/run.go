@@ -15,7 +15,8 @@ type Options struct {
 	Trace io.Writer   // Trace, if not nil, receives one line per event.
 	Edit  func(*Plan) // Edit, if not nil, changes the plan before the run starts.
 
-	// LoseBodies makes each replica lose a third of the batch bodies in its history whenever it restarts.
+	// LoseBodies makes each replica lose a quarter of its history whenever it restarts. The run then lasts until the
+	// gaps are filled.
 	LoseBodies bool
 
 	// Ignore suppresses violations whose text contains one of these strings, so that other violations can be found.

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -34,6 +35,8 @@ const epochUS = 1_700_000_000_000_000
 type world struct {
 	plan  *Plan
 	lossy bool // lossy is a copy of Options.LoseBodies.
+
+	marks []archive.Marks // marks holds the marks of each executed batch, from batch 1 on.
 	rnd   *rand.Rand
 	now   int64 // now is the simulated time, in microseconds since the start.
 	queue queue

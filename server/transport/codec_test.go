@@ -237,6 +237,10 @@ func largestMessages() []message.Message {
 		status,
 		&message.FetchReply{Client: client, Number: top, Session: top},
 		&message.Subscribe{ID: top, Client: client, Session: top}, &message.Voucher{ID: top, N: top, Epoch: top},
+		&message.FetchHistory{Subject: message.HistoryMarks, First: top, Last: top, Offset: top, Digest: crypto.Digest{1}},
+		&message.HistoryAnswer{
+			Subject: message.HistoryMarks, Last: top, Offset: top, Data: make([]byte, message.MaxHistory), More: true,
+		},
 		&message.Pace{
 			View: top, Slow: true, Reach: top, Ask: top, Trial: message.MaxPadding, Echo: top, Proposed: top,
 			Padding: make([]byte, message.MaxPadding),

@@ -65,6 +65,16 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Voucher{
 			Voucher: &pbftv1.PeerVoucher{Id: m.ID, N: m.N, Epoch: m.Epoch, Digest: m.Digest[:], Mac: m.MAC[:]},
 		}}
+	case *message.FetchHistory:
+		x := &pbftv1.FetchHistory{Subject: pbftv1.HistorySubject(m.Subject), First: m.First, Last: m.Last, Offset: m.Offset}
+		if !m.Digest.IsZero() {
+			x.Digest = m.Digest[:]
+		}
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchHistory{FetchHistory: x}}
+	case *message.HistoryAnswer:
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_HistoryAnswer{HistoryAnswer: &pbftv1.HistoryAnswer{
+			Subject: pbftv1.HistorySubject(m.Subject), Last: m.Last, Offset: m.Offset, Data: m.Data, More: m.More,
+		}}}
 	case *message.Pace:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Pace{Pace: &pbftv1.Pace{
 			View: m.View, Slow: m.Slow, Reach: m.Reach, Ask: m.Ask, Trial: m.Trial,

@@ -94,7 +94,7 @@ var faults = []fault{
 	// The following cases test what replicas keep, or lose, when they stop.
 	{
 		name: "kill-memory", what: "a backup without a disk is killed, and rejoins",
-		settings: []string{"durability: memory"}, place: 1, steps: []action{kill, restartAndRejoin},
+		settings: []string{"durability: memory"}, place: 1, steps: []action{kill, restartInMemory},
 	},
 	{
 		name: "kill-disk", what: "the primary is killed, and restarts from its disk",
@@ -120,7 +120,7 @@ var faults = []fault{
 	},
 	{
 		name: "disk-lost", what: "a backup restarts without its directory", durationFactor: 2,
-		place: 1, steps: []action{kill, removeData, restartAndRejoin},
+		place: 1, steps: []action{kill, removeData, restart},
 	},
 	{
 		name: "disks-lost", what: "all replicas in turn restart without their directories, five times each",
@@ -128,7 +128,7 @@ var faults = []fault{
 	},
 	{
 		name: "disk-old", what: "a backup restarts with an old copy of its directory", durationFactor: 2,
-		place: 1, steps: []action{kill, copyData, restart, rest(0.2), kill, removeData, restoreCopy, restartAndRejoin},
+		place: 1, steps: []action{kill, copyData, restart, rest(0.2), kill, removeData, restoreCopy, restart},
 	},
 	{
 		name: "disk-damaged", what: "a byte of a backup's log is corrupted, so the backup sets its data aside and rejoins",

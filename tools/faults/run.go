@@ -85,6 +85,9 @@ func (c *trial) test(ctx context.Context) error {
 		if err := c.Grant(ctx, name, "--ids", "1000"); err != nil {
 			return err
 		}
+		if err := c.waitForAgreement(ctx); err != nil { // A replica that has missed the grant would refuse the probe.
+			return err
+		}
 	}
 	if c.f.ownLoad != nil {
 		return c.f.ownLoad(ctx, c)
@@ -115,6 +118,7 @@ func (c *trial) checkReplicas(ctx context.Context, p *probe, benched uint64) {
 	r.requests += uint64(len(answers(p.ops))) + benched
 	r.failures = append(r.failures, failures(p.ops)...)
 	r.check(c.waitForAgreement(ctx))
+	r.check(c.waitForHistory(ctx))
 	r.failures = append(r.failures, checkDumps(c.dumps(ctx), p.ops, benched)...)
 }
 

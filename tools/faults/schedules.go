@@ -95,7 +95,7 @@ func testChanges(ctx context.Context, c *trial, before map[string]value) error {
 // operation must be answered, and the history must be linearizable.
 func testLosses(ctx context.Context, c *trial) error {
 	ops, times, err := c.record(ctx, workload{seed: c.o.seed, keys: 200, think: 5 * time.Millisecond},
-		stage{slices.Repeat(everyReplica, lossRounds), []action{kill, removeData, restartAndRejoin}})
+		stage{slices.Repeat(everyReplica, lossRounds), []action{kill, removeData, restart}})
 	if err != nil {
 		return err
 	}

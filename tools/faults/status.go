@@ -88,6 +88,21 @@ func awaitVote(ctx context.Context, c *trial, i int) error {
 	})
 }
 
+// waitForHistory waits until no running replica has anything left to fetch from another one's history.
+func (c *trial) waitForHistory(ctx context.Context) error {
+	return cluster.Poll(ctx, pollEvery, caseTimeout, func() (string, error) {
+		var all []*cluster.Status
+		for _, i := range c.included() {
+			s := c.status(ctx, i)
+			if s.err != nil {
+				return s.err.Error(), c.Procs[i].Check()
+			}
+			all = append(all, &s.Status)
+		}
+		return cluster.Refilling(all), nil
+	})
+}
+
 // waitForAgreement waits until all running replicas have executed the same batches.
 func (c *trial) waitForAgreement(ctx context.Context) error {
 	var previous string

@@ -110,8 +110,8 @@ func start(_ context.Context, c *trial, i int) error {
 	return c.StartReplica(i)
 }
 
-// restartAndRejoin restarts a replica that has lost votes, and waits until it votes again.
-func restartAndRejoin(ctx context.Context, c *trial, i int) error {
+// restartInMemory restarts a replica without a disk, which does not get its history back.
+func restartInMemory(ctx context.Context, c *trial, i int) error {
 	c.forgot[i] = true
 	return restart(ctx, c, i)
 }
@@ -146,7 +146,7 @@ func damageLog(ctx context.Context, c *trial, i int) error {
 	if err := checkDamageReport(found.Error(), name, at); err != nil {
 		return fmt.Errorf("pbftd check: %w", err)
 	}
-	if err := restartAndRejoin(ctx, c, i); err != nil {
+	if err := restart(ctx, c, i); err != nil {
 		return err
 	}
 	if err := checkDamageReport(c.Procs[i].Log(), name, at); err != nil {

@@ -28,7 +28,7 @@ type trial struct {
 	result *result // result is shared by all runs of the case.
 
 	stopped map[int]bool     // stopped marks the replicas that were stopped on purpose.
-	forgot  map[int]bool     // forgot marks the replicas that lost their data, and with it their early history.
+	forgot  map[int]bool     // forgot marks the replicas without a disk that have lost their early history.
 	bench   *cluster.Process // bench is the latest run of pbft bench.
 }
 

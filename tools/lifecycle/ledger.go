@@ -13,7 +13,8 @@ import (
 // A request is one operation of the load.
 type request struct {
 	cluster.Operation
-	least int // least is the lowest position that the log may give to the request.
+	least int  // least is the lowest position that the log may give to the request.
+	early bool // early is set if an old release executed the request.
 }
 
 // A ledger generates the requests of the load and checks their results. Each client has at most one request in flight.

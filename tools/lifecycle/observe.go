@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -114,7 +115,7 @@ func unsettled(all []*observation, f, executed int) string {
 	return ""
 }
 
-// settle waits until every running replica has a vote and has caught up with the others.
+// settle waits until every running replica has a vote, has caught up with the others, and has filled its history.
 func (r *run) settle(ctx context.Context, m *model) ([]*observation, error) {
 	executed := -1
 	return r.await(ctx, m, func(all []*observation) string {
@@ -123,7 +124,11 @@ func (r *run) settle(ctx context.Context, m *model) ([]*observation, error) {
 				executed = max(executed, o.status.LastExecuted)
 			}
 		}
-		return unsettled(all, m.f(), executed)
+		var statuses []*cluster.Status
+		for _, o := range all {
+			statuses = append(statuses, &o.status)
+		}
+		return cmp.Or(unsettled(all, m.f(), executed), cluster.Refilling(statuses))
 	})
 }
 

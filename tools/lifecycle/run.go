@@ -98,6 +98,7 @@ func (r *run) step(ctx context.Context, s *step) error {
 		{"in the check of the proposals", r.checkProposals},
 		{"in the backup", r.backUp},
 		{"in the check of the requests", r.audit},
+		{"in the check of the history", r.checkHistory},
 	}
 	for _, phase := range phases {
 		if err := phase.do(ctx, s); err != nil {
@@ -213,6 +214,7 @@ func (r *run) audit(ctx context.Context, s *step) error {
 		return err
 	}
 	if s.before.released && !s.after.released {
+		r.ledger.markEarly()
 		return r.startLoader(ctx, s.after, s.number) // The application that uses the Go client is upgraded last.
 	}
 	return nil

@@ -312,6 +312,15 @@ var mutations = []mutation{
 	{id: "m74", what: "a replica votes for a checkpoint before a fetched state is on its disk", patches: []patch{
 		{transferFile, "	x.Engine.RequireSave(c.N())\n", ""},
 	}},
+	{id: "m300", what: "f voters confirm a part of the history", scenario: "TestHistoryIsRefilledDespiteLiars", patches: []patch{
+		{"internal/refill/page.go", "c.votes[part] >= r.enough()", "c.votes[part] >= r.enough()-1"},
+	}},
+	{id: "m301", what: "an old batch need not be in the history tree", scenario: "TestHistoryIsRefilledDespiteLiars", patches: []patch{
+		{"internal/archive/prove.go", "return ok && node == s.node()", "return ok || node == s.node()"},
+	}},
+	{id: "m302", what: "old results need not match their leaf", scenario: "TestHistoryIsRefilledDespiteLiars", patches: []patch{
+		{"internal/archive/prove.go", "ok && root == l.ResultsRoot", "ok || root == l.ResultsRoot"},
+	}},
 	{id: "m200", what: "a timer fires early", scenario: "TestTimersFirePromptlyInAnIdleCluster", patches: []patch{
 		{timersFile, "TakeTimers(timeUS, ", "TakeTimers(timeUS+1_000_000, "},
 	}},

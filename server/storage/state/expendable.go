@@ -3,7 +3,9 @@ package state
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -20,6 +22,8 @@ type lost struct {
 	wg sync.WaitGroup
 	// closing is set, under DB.mu, once no further deletion may begin.
 	closing bool
+	// missing is set if the database was opened although some of its files were missing.
+	missing bool
 }
 
 // expendable reports whether all keys in a damaged file belong to a single expendable table.
@@ -103,6 +107,12 @@ func (d *DB) exciseRange(r pebble.KeyRange) error {
 	}
 }
 
+// dropMissing deletes the keys of the expendable files that are missing, and fails if any other file is. Pebble reveals
+// the range of a missing file only to a reader, so dropMissing has to read everything.
+func (d *DB) dropMissing() error {
+	return d.Scan([]byte{0}, nil, func(_, _ []byte) error { return nil })
+}
+
 // onCorruption is called by Pebble when it finds a damaged file.
 func (d *DB) onCorruption(info pebble.DataCorruptionInfo) {
 	if !d.expendable(&info) {
@@ -129,6 +139,9 @@ func (d *DB) onCorruption(info pebble.DataCorruptionInfo) {
 func (d *DB) onBackgroundError(err error) {
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil && d.expendable(info) {
 		return // onCorruption handles it
+	}
+	if d.lost.missing && errors.Is(err, fs.ErrNotExist) {
+		return // dropMissing handles it
 	}
 	_ = d.fail(fmt.Errorf("state: in the background: %w", plain(err)))
 }

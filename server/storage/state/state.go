@@ -133,12 +133,18 @@ func Open(o Options) (*DB, error) {
 	if err != nil {
 		// A truncated or missing file fails the size check, but may be expendable. Open the database without the check,
 		// and leave it to whoever reads the file to find the damage.
+		d.lost.missing = errors.Is(err, fs.ErrNotExist)
 		po, err = d.openPebble(false)
 	}
 	d.usable = err == nil
 	close(d.opened)
 	if err != nil {
 		return nil, d.unopened(err)
+	}
+	if d.lost.missing {
+		if err := d.dropMissing(); err != nil {
+			return nil, errors.Join(err, d.Close())
+		}
 	}
 	if !o.ReadOnly {
 		if err := d.fs.MkdirAll(d.fs.PathJoin(o.Dir, saveDir), 0o755); err != nil {

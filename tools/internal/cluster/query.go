@@ -139,11 +139,44 @@ const (
 type Status struct {
 	State                string `json:"status"`
 	Reason               string `json:"status_reason"`
+	Index                int
 	Epoch, View, Primary int
 	LastExecuted         int    `json:"last_executed"`
 	Requests             uint64 `json:"executed_requests"`
 	MaxRulesVersion      int    `json:"max_rules_version"`
 	Peers                []struct{ Connected bool }
+	History              struct{ Wanted, Batches []struct{ First, Last int } }
+}
+
+// Refilling returns "" unless a replica lacks a batch that another one holds. An operator would wait for that with
+// "pbft status --wait", which does not succeed while replicas are down.
+func Refilling(all []*Status) string {
+	for _, s := range all {
+		for _, other := range all {
+			if n := lacks(s, other); n != 0 {
+				return fmt.Sprintf("replica %d lacks batch %d, which replica %d holds", s.Index, n, other.Index)
+			}
+		}
+	}
+	return ""
+}
+
+// lacks returns a batch that one replica has yet to fetch from another, or 0 if there is none.
+func lacks(s, other *Status) int {
+	for _, wanted := range s.History.Wanted {
+		for _, offered := range other.History.Batches {
+			n := max(wanted.First, offered.First)
+			for _, held := range s.History.Batches {
+				if held.First <= n {
+					n = max(n, held.Last+1)
+				}
+			}
+			if n <= min(wanted.Last, offered.Last) {
+				return n
+			}
+		}
+	}
+	return 0
 }
 
 // Votes returns an error unless replica i is among the voters and takes part in ordering. It also returns the status.
