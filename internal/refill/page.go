@@ -2,6 +2,7 @@ package refill
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"slices"
 
@@ -15,6 +16,7 @@ import (
 type page struct {
 	archive.Range // Range is what was asked for. The source sends as much of its end as fits.
 	source        int
+	noBodies      bool
 	askedAt       uint64
 	deadline      uint64
 	confirmable   archive.Holdings // confirmable is what was missing, and claimed by f+1 voters.
@@ -41,7 +43,7 @@ var everything = archive.Span(1, archive.MaxBatch)
 func (g *page) ask(post Post) {
 	g.fragments++
 	post(message.ReplicaID(g.source), &message.FetchHistory{
-		Subject: message.HistoryRecords, First: g.First, Last: g.Last, Offset: uint64(len(g.data)),
+		Subject: message.HistoryRecords, First: g.First, Last: g.Last, Offset: uint64(len(g.data)), NoBodies: g.noBodies,
 	})
 }
 
@@ -81,7 +83,7 @@ func (r *Refiller) receiveRecords(g *page, m *message.HistoryAnswer, post Post) 
 	if took < pageTicks/2 {
 		p.doublings = 0
 	}
-	steps, err := g.decode(r.Cluster)
+	steps, err := r.decode(g)
 	if err != nil {
 		r.end(everything)
 		return
@@ -102,19 +104,23 @@ func (r *Refiller) receiveRecords(g *page, m *message.HistoryAnswer, post Post) 
 }
 
 // decode turns the page's data into candidates, and returns all steps that came with them.
-func (g *page) decode(cluster crypto.ClusterID) (steps []archive.Step, err error) {
-	in := crypto.NewReader(g.data)
+func (r *Refiller) decode(g *page) (steps []archive.Step, err error) {
+	in, bodies := crypto.NewReader(g.data), 0
 	for range in.U8() {
 		steps = append(steps, archive.ReadStep(&in))
 	}
 	for n := g.Last; in.Len() > 0 && in.Err() == nil; n-- {
 		var c candidate
-		if c.Record, err = archive.ReadRecord(&in, cluster); err != nil {
+		if c.Record, err = archive.ReadRecord(&in, r.Cluster); err != nil {
 			return nil, err
 		}
-		if c.Header.N != n || n < g.First || len(g.candidates) == pageBatches {
+		if c.Header.N != n || n < g.First || len(g.candidates) == pageBatches || bodies >= pageBytes {
 			return nil, errors.New("the page has a batch that was not asked for")
 		}
+		if g.noBodies {
+			c.Body = cmp.Or(r.Store.Record(n, true), c.Record).Body
+		}
+		bodies += len(c.Body)
 		if c.batch, err = c.Parse(); err != nil {
 			return nil, err
 		}

@@ -222,6 +222,7 @@ func (r *Refiller) fetch(post Post) {
 	if g.source >= 0 {
 		p := &r.peers[g.source]
 		r.page, r.turn, g.deadline = g, p.used, r.now+pageTicks<<p.doublings
+		g.noBodies = len(lacks[archive.Batch].Intersect(archive.Span(g.First, g.Last))) == 0
 		g.ask(post)
 	}
 }

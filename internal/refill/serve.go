@@ -80,10 +80,14 @@ func (r *Refiller) records(m *message.FetchHistory) []byte {
 	for _, s := range steps {
 		b = s.Append(b)
 	}
-	for n := m.Last; n >= max(m.First, 1) && m.Last-n < pageBatches && len(b) < pageBytes; n-- {
-		record := r.Store.Record(n, true)
+	omitted := 0 // The receiver reads the omitted bodies from its own disk, so they count too.
+	for n := m.Last; n >= max(m.First, 1) && m.Last-n < pageBatches && len(b)+omitted < pageBytes; n-- {
+		record := r.Store.Record(n, !m.NoBodies)
 		if record == nil {
 			break
+		}
+		if m.NoBodies {
+			record.Body, omitted = nil, omitted+int(record.Header.Bytes)
 		}
 		b = record.Append(b, r.Cluster)
 	}

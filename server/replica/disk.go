@@ -209,7 +209,7 @@ func (r *Replica) batchLost(err error) {
 func (r *Replica) historyRefilled(x execution.Refilled) {
 	level, text := slog.LevelInfo, "old batches were fetched from other replicas"
 	if !x.Found {
-		level, text = slog.LevelWarn, "some old batches have too few copies to be verified, and stay missing"
+		level, text = slog.LevelWarn, "some old batches have too few copies to be verified; this replica will keep trying"
 	}
 	r.log.Log(context.Background(), level, text, "first", x.First, "last", x.Last, "batches", x.Batches, "left", x.Left)
 	if x.Found && x.Left == 0 {

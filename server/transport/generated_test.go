@@ -67,7 +67,7 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 		}}
 	case *message.FetchHistory:
 		x := &pbftv1.FetchHistory{Subject: pbftv1.HistorySubject(m.Subject), First: m.First, Last: m.Last, Offset: m.Offset}
-		if !m.Digest.IsZero() {
+		if x.NoBodies = m.NoBodies; !m.Digest.IsZero() {
 			x.Digest = m.Digest[:]
 		}
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchHistory{FetchHistory: x}}

@@ -95,7 +95,7 @@ func everyMessage() []message.Message {
 			HighestViewChange: 2, WantStatus: true, Probe: true, Stamp: 700, Echo: 41,
 		},
 		&message.Pace{View: 2, Slow: true, Reach: 640, Ask: 1 << 63, Trial: 8 << 10},
-		&message.FetchHistory{Subject: message.HistoryRecords, First: 3, Last: 90, Offset: 1 << 20},
+		&message.FetchHistory{Subject: message.HistoryRecords, First: 3, Last: 90, Offset: 1 << 20, NoBodies: true},
 		&message.FetchHistory{Subject: message.HistoryMarks, First: 3, Last: 90, Digest: digestOf("marks")},
 		&message.HistoryAnswer{Subject: message.HistoryRecords, Last: 90, Offset: 1 << 20, Data: []byte("page"), More: true},
 		&message.Pace{Echo: 9, Proposed: 131, Padding: []byte("padding")},

@@ -86,6 +86,7 @@ func fetchHistory(c *protobuf.Coder, m *message.FetchHistory) {
 	if protobuf.Has(c, 5, &m.Digest) {
 		c.Array(5, "digest", m.Digest[:])
 	}
+	c.Bool(6, &m.NoBodies)
 }
 
 func historyAnswer(c *protobuf.Coder, m *message.HistoryAnswer) {

@@ -139,6 +139,10 @@ var faults = []fault{
 		long: true, limit: boundedLimit, settings: shortHistory, ownLoad: testBounds,
 	},
 	{
+		name: "refill", what: "a backup fetches 1 GiB of history under load: traffic, memory and slowdown stay small",
+		long: true, limit: refillLimit, settings: append([]string{"history_bytes: 64 MiB"}, kv...), ownLoad: testRefill,
+	},
+	{
 		name: "turns", what: "puts on a million keys: every iteration of a replica's event loop stays short",
 		long: true, limit: loopLimit, settings: shortHistory, ownLoad: testLoopLatency,
 	},

@@ -23,8 +23,9 @@ const (
 // replicaStatus is the part of GET /v1/status that is used here.
 type replicaStatus struct {
 	cluster.Status
-	Saved uint64
-	Turns histogram
+	Saved      uint64
+	Turns      histogram
+	PeakMemory int64 `json:"resident_peak_bytes"`
 
 	err error // err is set if the replica did not answer.
 }
@@ -90,7 +91,7 @@ func awaitVote(ctx context.Context, c *trial, i int) error {
 
 // waitForHistory waits until no running replica has anything left to fetch from another one's history.
 func (c *trial) waitForHistory(ctx context.Context) error {
-	return cluster.Poll(ctx, pollEvery, caseTimeout, func() (string, error) {
+	return cluster.Poll(ctx, pollEvery, refillLimit, func() (string, error) {
 		var all []*cluster.Status
 		for _, i := range c.included() {
 			s := c.status(ctx, i)

@@ -2940,7 +2940,9 @@ type FetchHistory struct {
 	// The number of bytes of the page that have already arrived.
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
 	// The digest of the marks that the sender expects, 32 bytes. It is empty for other subjects.
-	Digest        []byte `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest []byte `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
+	// Set if the sender has the bodies, and lacks only other parts of the batches.
+	NoBodies      bool `protobuf:"varint,6,opt,name=no_bodies,json=noBodies,proto3" json:"no_bodies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3008,6 +3010,13 @@ func (x *FetchHistory) GetDigest() []byte {
 		return x.Digest
 	}
 	return nil
+}
+
+func (x *FetchHistory) GetNoBodies() bool {
+	if x != nil {
+		return x.NoBodies
+	}
+	return false
 }
 
 // HistoryAnswer answers a FetchHistory.
@@ -3294,13 +3303,14 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x04Ping\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"\x1c\n" +
 	"\x04Pong\x12\x14\n" +
-	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"\x9b\x01\n" +
+	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"\xb8\x01\n" +
 	"\fFetchHistory\x121\n" +
 	"\asubject\x18\x01 \x01(\x0e2\x17.pbft.v1.HistorySubjectR\asubject\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x16\n" +
 	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12\x16\n" +
-	"\x06digest\x18\x05 \x01(\fR\x06digest\"\x96\x01\n" +
+	"\x06digest\x18\x05 \x01(\fR\x06digest\x12\x1b\n" +
+	"\tno_bodies\x18\x06 \x01(\bR\bnoBodies\"\x96\x01\n" +
 	"\rHistoryAnswer\x121\n" +
 	"\asubject\x18\x01 \x01(\x0e2\x17.pbft.v1.HistorySubjectR\asubject\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\x12\x16\n" +
