@@ -256,6 +256,10 @@ func Inspect(c Config, db StateStore) (s Summary, err error) {
 		s.HistoryBytes += int64(x.Header.Bytes)
 		return true
 	})
+	// A lookup reads only the newest file that has its key, so damage to an older one would go unnoticed.
+	for _, table := range []byte{tableLinks, tableOutputs, tablePosition} {
+		err = cmp.Or(err, scanTable(db, table, func(_, _ []byte) error { return nil }))
+	}
 	if err = cmp.Or(err, errors.Join(damage...)); err != nil {
 		return s, err
 	}

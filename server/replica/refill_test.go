@@ -11,7 +11,6 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// A replica fetches damaged batches from the others once a read has revealed the damage.
 func TestAReplicaGetsItsDamagedHistoryBack(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -45,10 +44,10 @@ func TestAReplicaGetsItsDamagedHistoryBack(t *testing.T) {
 					t.Fatal(files, err)
 				}
 				tt.harm(t, files)
-				c := replicatest.StartOn(t, dir, 4, r.config)
-				if got := len(c.Dump(0)); got >= r.requests-1 {
-					t.Fatalf("%d of %d requests are still there, so the test proves nothing", got, r.requests)
+				if replica.Check(filepath.Join(dir, "0"), io.Discard) == nil {
+					t.Fatal("the history is intact, so the test proves nothing")
 				}
+				c := replicatest.StartOn(t, dir, 4, r.config)
 				until(t, "replica 0 has the whole history", func() bool { return len(c.Dump(0)) == r.requests })
 				c.StopReplica(0)
 				if err := replica.Check(filepath.Join(dir, "0"), io.Discard); err != nil {
