@@ -33,6 +33,9 @@ const requestOverhead = 4 << 10
 // Config is a validated configuration, as returned by Load or Parse. Later changes to its fields are not validated. A
 // Config may be shared between goroutines as long as none of them modifies it.
 type Config struct {
+	// File is the path that Load read, or empty. A replica keeps its founding record beside it (docs/founding.md).
+	File string
+
 	// Nodes lists the replicas by index, including those that have been removed.
 	Nodes []Node
 	// Clients lists, by client index, the addresses on which the command-line client listens for replies.

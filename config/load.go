@@ -22,7 +22,11 @@ func Load(path string) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Parse(path, data)
+	c, err := Parse(path, data)
+	if err == nil {
+		c.File = path
+	}
+	return c, err
 }
 
 // LoadForClient is like Load, but ignores top-level keys that this release does not know, and returns their names. A

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/server/message"
 )
 
 // A replica audits its state by comparing it with the checkpoints that the others sign (docs/recovery.md). If the
@@ -28,10 +30,15 @@ type audit struct {
 
 	own    stateAt               // own is the last checkpoint that execution has reported.
 	proofs [recentProofs]stateAt // proofs holds the latest certified digests, newest first.
+
+	past    past // past guards the state against peers with a different history (survivor.go).
+	queried [protocol.MaxReplicas]peerPast
 }
 
 // replaced resets the audit once the state at n has replaced this replica's previous state.
-func (a *audit) replaced(n uint64) { *a = audit{confirmed: n, proofs: a.proofs} }
+func (a *audit) replaced(n uint64) {
+	*a = audit{confirmed: n, proofs: a.proofs, past: past{guarded: a.past.guarded}}
+}
 
 // A Verdict says what the votes of the other replicas show about this replica's state.
 type Verdict struct {
@@ -105,6 +112,7 @@ func (r *Replica) compareWithCertificate(n uint64, own crypto.Digest) {
 			a.confirmed = max(a.confirmed, n)
 		default:
 			r.Distrust(n)
+			r.doubtPeers() // The fault is this replica's only if the others have executed the same batches.
 			r.event(Event{Kind: EvDiverged, N: n,
 				Text: fmt.Sprintf("this replica's state after batch %d is %s, but a quorum certified %s",
 					n, own.Hex(), p.digest.Hex())})
@@ -131,6 +139,7 @@ func (r *Replica) discardWrongState() {
 		}
 	}
 	a.floor, a.own = floor, stateAt{}
+	r.extendPast(message.NDigest{})
 	r.execSent, r.lastExec, r.catchUp.askAt = 0, 0, 0
 	r.epoch.state = nil
 	r.startCatchUp()

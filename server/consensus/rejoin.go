@@ -18,6 +18,7 @@ type rejoin struct {
 	recorded PersistID // recorded is the batch of records with the nonce, or 0 if the nonce was restored from disk.
 	askAt    uint64    // askAt is the tick at which to consider asking again.
 	lost     bool      // lost reports whether this replica has found that it lost votes, in any epoch.
+	emptied  bool      // emptied is set by LostData.
 }
 
 // spendNonce forgets the nonce once its incarnation has begun. A replica that loses the votes of that incarnation

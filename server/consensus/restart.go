@@ -49,6 +49,7 @@ func (r *Replica) onStart() {
 	}
 	r.restart.batches = nil
 	r.tryExecute()
+	r.doubtPeers()
 	r.startCatchUp()
 	r.eachSlot(func(s *slot) {
 		if s.committed {
@@ -131,7 +132,18 @@ func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 
 // countUnseen returns how many replicas, including this one, have seen no vote from this replica.
 func (r *Replica) countUnseen() int {
-	return 1 + r.countPeers(func(p *peer) bool { return p.answered && !p.sawOwnVote && (p.takesPart() || !r.isInvited()) })
+	mayFound := !r.isInvited() && !r.rejoin.emptied
+	return 1 + r.countPeers(func(p *peer) bool { return p.answered && !p.sawOwnVote && (p.takesPart() || mayFound) })
+}
+
+// LostData tells the core, before InStart, that this replica has taken part although its records do not show it. It
+// then believes only peers that are voting, so it cannot found the cluster again.
+func (r *Replica) LostData() { r.rejoin.emptied = true }
+
+// mayHaveSeen reports whether this replica may have seen a vote from peer i. While it knows that it has lost its data,
+// it does not testify that anybody is new.
+func (r *Replica) mayHaveSeen(i int) bool {
+	return r.peers[i].hasVoted || r.rejoin.emptied && !r.takesPart() && !r.restart.restored
 }
 
 // isInvited reports whether this replica knows that its cluster has run before, but has no proof of an epoch. Such

@@ -21,6 +21,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/server/storage/file"
+	"github.com/pbft-go/pbft/server/storage/wal"
 )
 
 // disk is the replica's open data directory.
@@ -34,7 +35,9 @@ type disk struct {
 	// check is set when a file of the history has been lost. It triggers a scan of the history for missing batches.
 	check atomic.Bool
 
-	past past
+	past     past
+	founding founding
+	present  func() error // present fails once dir no longer leads to the open data.
 
 	opened  atomic.Bool           // opened is set once the replica has begun to rely on this data.
 	failure atomic.Pointer[error] // failure is the latest error that the state's database reported, or nil.
@@ -60,6 +63,9 @@ func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.E
 // buildDurable creates the core and the engine from the data directory. Damaged data is treated as lost: the replica
 // sets it aside, starts empty and rejoins.
 func (r *Replica) buildDurable(sm statemachine.StateMachine) (*execution.Engine, error) {
+	if err := r.checkAnyData(); err != nil {
+		return nil, err
+	}
 	dir := r.dir
 	engine, err := r.openData(dir, sm)
 	if errors.Is(err, errBlank) {
@@ -139,12 +145,10 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	if at.Saved > loaded.N {
 		r.log.Warn(lostSave(at.Saved, loaded.N), "dir", dir)
 	}
-	d.w = storage.NewWriter(log, loaded.N, at, storage.WriterOptions{
-		Durable: func(k consensus.PersistID) {
-			r.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDurable, K: k}})
-		},
-		Failed: r.diskFailed, Synced: r.syncs.observe, Working: r.writing.run,
-	})
+	r.core.GuardPast(engine.Committed(r.o.Index, loaded.N, loaded.N, 1))
+	if err := d.startWriting(log, loaded.N, at); err != nil {
+		return nil, errors.Join(err, log.Close())
+	}
 	r.log.Info("data directory opened",
 		"dir", dir, "new", d.store.New, "sync", d.store.Sync(), "took", time.Since(began).Round(time.Millisecond),
 		"view", at.View, "low_watermark", at.LowWatermark, "state", loaded.N, "committed", at.LastCommitted)
@@ -153,6 +157,34 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 		return nil, *err
 	}
 	return engine, nil
+}
+
+// startWriting hands the log to a writer, unless the replica must not run on this data.
+func (d *disk) startWriting(log *wal.Log, saved uint64, at consensus.Position) (err error) {
+	r := d.r
+	if err := r.checkFounding(at); err != nil {
+		return err
+	}
+	if d.present, err = d.store.WatchPresence(); err != nil {
+		return err
+	}
+	d.w = storage.NewWriter(log, saved, at, storage.WriterOptions{
+		Durable: func(k consensus.PersistID) {
+			d.noteDurable(k)
+			r.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDurable, K: k}})
+		},
+		Failed: r.diskFailed, Synced: r.syncs.observe, Working: r.writing.run,
+	})
+	return nil
+}
+
+// checkPresence halts the replica if its data is no longer where the next start will look for it.
+func (d *disk) checkPresence() {
+	if err := d.present(); err != nil {
+		d.r.halt(fmt.Sprintf("the data directory %s, or a part of it, was deleted, moved, replaced or unmounted while in "+
+			"use: %v. Put the original back and start the replica. If it is gone, start the replica with an empty "+
+			"directory, and it will rejoin (docs/disks.md)", d.dir, err))
+	}
 }
 
 // stateFailed halts the replica after an error in the saved state. While the data is still being opened it only records

@@ -37,7 +37,7 @@ type diskSpace struct {
 	busy time.Time
 }
 
-// watchDiskSpace periodically checks the free space and syncs the answer log.
+// watchDiskSpace periodically checks the data directory and its free space, and syncs the answer log.
 func (r *Replica) watchDiskSpace(ctx context.Context) {
 	if r.disk == nil {
 		return
@@ -46,6 +46,7 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 	defer ticker.Stop()
 	rewritten := 0
 	for {
+		r.disk.checkPresence()
 		in, cancel := context.WithTimeout(ctx, checkInterval)
 		if n, err := inspectExecutor(in, r.exec, r.disk.bytesToWrite); err == nil {
 			rewritten = n // if the executor is too busy to answer, the previous value is close enough

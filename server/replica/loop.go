@@ -111,6 +111,7 @@ func (e *env) Persist(k consensus.PersistID, records []consensus.Record) bool {
 	e.commits.note(records)
 	e.trace.Persisted(records)
 	if e.disk != nil {
+		e.disk.founding.noteRecords(k, records)
 		e.disk.w.Persist(k, records)
 	}
 	return e.disk == nil

@@ -15,7 +15,8 @@
 // A vote is sent only after its record is durable. The core's records go through a Queue (queue.go), which a
 // Writer (writer.go) drives and which reports when they have become durable. The log holds everything that the
 // saved state does not yet contain; retention.go decides when the rest can be released. inspect.go opens a
-// directory read-only, and space.go computes how much free space a replica needs.
+// directory read-only, space.go computes how much free space a replica needs, and presence.go notices if the directory
+// disappears.
 //
 // docs/disks.md describes the directory for operators, and docs/log-format.md describes the log.
 //

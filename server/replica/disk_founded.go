@@ -1,0 +1,143 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/server/storage/file"
+)
+
+// An empty data directory looks the same on a cluster's first day as after a lost disk. A replica therefore leaves a
+// founding record outside that directory when it first takes part (docs/founding.md). Only the file's name matters.
+
+const foundingText = "This replica has taken part in its cluster. If it loses its data, this file keeps it from\n" +
+	"founding the cluster a second time. Delete it only in order to start over; see docs/founding.md.\n"
+
+// founding tracks the writing of the founding record.
+type founding struct {
+	joined atomic.Uint64 // joined is the first batch of log records that shows the replica taking part, or 0.
+	once   sync.Once
+}
+
+// foundingPaths returns the places for the founding record, best first. There are none for a replica that an embedding
+// program runs without a configuration file or a key file.
+func (r *Replica) foundingPaths() (paths []string) {
+	name := fmt.Sprintf("founded-%x-%d", r.cluster[:8], r.o.Index)
+	for _, beside := range []string{r.o.Config.File, r.o.KeyFile} {
+		if info, err := os.Stat(beside); err == nil && info.Mode().IsRegular() {
+			paths = append(paths, filepath.Join(filepath.Dir(beside), name))
+		}
+	}
+	if r.o.Config.File == "" && r.o.KeyFile == "" {
+		return nil
+	}
+	if state := os.Getenv("XDG_STATE_HOME"); state != "" {
+		paths = append(paths, filepath.Join(state, "pbft", name))
+	} else if home, err := os.UserHomeDir(); err == nil {
+		paths = append(paths, filepath.Join(home, ".local", "state", "pbft", name))
+	}
+	return append(slices.Compact(paths), filepath.Join(r.dir, "..", "..", name))
+}
+
+// findFounding returns the path of the founding record, or "" if there is none.
+func (r *Replica) findFounding() string {
+	for _, path := range r.foundingPaths() {
+		if _, err := os.Stat(path); err == nil {
+			return path
+		}
+	}
+	return ""
+}
+
+// recordFounding writes the founding record to the best place that accepts it. A failure does not stop the replica,
+// which may have nowhere to write but its data directory.
+func (r *Replica) recordFounding() {
+	var failed error
+	paths := r.foundingPaths()
+	for i, path := range paths {
+		_, err := os.Stat(path)
+		if err != nil {
+			if err = file.OS().MkdirAll(filepath.Dir(path)); err == nil {
+				err = file.WriteFileAtomic(path, []byte(foundingText))
+			}
+		}
+		if err == nil && i < len(paths)-1 { // The last place is probably on the same disk as the data.
+			return
+		}
+		failed = errors.Join(failed, err)
+	}
+	if failed != nil && r.file.ClusterState != config.Existing {
+		r.log.Warn("cannot keep a founding record away from the data, so this replica could found its cluster again "+
+			"after losing its disk; add \"cluster_state: existing\" to its configuration (docs/founding.md)", "err", failed)
+	}
+}
+
+// noteRecords looks for the first sign that the replica takes part. Only the event loop calls it.
+func (f *founding) noteRecords(k consensus.PersistID, records []consensus.Record) {
+	if f.joined.Load() == 0 && slices.ContainsFunc(records, func(rec consensus.Record) bool {
+		return rec.Kind == consensus.RecJoined || rec.Kind == consensus.RecAccept ||
+			rec.Kind == consensus.RecEpoch && rec.Selected
+	}) {
+		f.joined.Store(uint64(k))
+	}
+}
+
+// noteDurable writes the founding record after the log shows that the replica has joined, so that an interrupted
+// founding can continue, and before the core hears of it, so that no vote precedes the record.
+func (d *disk) noteDurable(k consensus.PersistID) {
+	if joined := d.founding.joined.Load(); joined != 0 && uint64(k) >= joined {
+		d.founding.once.Do(d.r.recordFounding)
+	}
+}
+
+// checkFounding compares the founding record with the data, whose log stands at the given position.
+func (r *Replica) checkFounding(at consensus.Position) error {
+	alone := r.cfg.NumReplicas() == 1
+	if at.Joined || at.Lost || alone && at.Highest > 0 {
+		r.disk.founding.once.Do(r.recordFounding) // The data may come from an earlier release or another host.
+		return nil
+	}
+	record := r.findFounding()
+	if record == "" {
+		return nil
+	}
+	lost := r.lostDataError(record)
+	if alone {
+		return lost
+	}
+	r.core.LostData()
+	r.startingReason = "it is waiting for peers that have kept their data: " + lost.Error()
+	r.log.Warn("this replica will rejoin its cluster, but will not found it again", "reason", lost)
+	return nil
+}
+
+// checkAnyData returns an error if this process runs all replicas of a cluster that has run, and none of them has data.
+// They would wait for each other forever.
+func (r *Replica) checkAnyData() error {
+	record := r.findFounding()
+	if record == "" || max(r.o.ReplicasInProcess, r.o.Together, 1) < r.file.NumReplicas() || r.file.Epoch > 0 {
+		return nil // After a seal, requireFirstState has better advice.
+	}
+	for i := range r.file.Nodes {
+		if agreed, err := storage.Agreed(filepath.Join(r.dir, "..", fmt.Sprint(i))); agreed != nil || err != nil {
+			return err
+		}
+	}
+	return r.lostDataError(record)
+}
+
+func (r *Replica) lostDataError(record string) error {
+	return fmt.Errorf("replica %d has run before, but its data is not in %s. Check that the disk is mounted, and that "+
+		"the working directory and data_dir are right. If too many replicas have lost their data, see docs/recovery.md. "+
+		"If this is a different cluster, give it its own cluster_id. "+
+		"To start over with an empty cluster, stop all replicas, and delete their data and the files %s",
+		r.o.Index, r.dir, filepath.Join(filepath.Dir(record), fmt.Sprintf("founded-%x-*", r.cluster[:8])))
+}

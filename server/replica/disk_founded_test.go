@@ -1,0 +1,202 @@
+package replica_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// removeMatches deletes the files that match a pattern, of which there must be some.
+func removeMatches(pattern string) error {
+	names, err := filepath.Glob(pattern)
+	if len(names) == 0 {
+		return fmt.Errorf("no file matches %s", pattern)
+	}
+	for _, name := range names {
+		err = errors.Join(err, os.RemoveAll(name))
+	}
+	return err
+}
+
+// loseDisks stops replicas and deletes their data.
+func (l *epochLab) loseDisks(which ...int) {
+	l.t.Helper()
+	l.stop(which...)
+	for _, i := range which {
+		if err := removeMatches(l.file.ReplicaDir(i)); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+}
+
+// loseRecords deletes the founding records of replicas.
+func (l *epochLab) loseRecords(which ...int) {
+	l.t.Helper()
+	for _, i := range which {
+		if err := removeMatches(filepath.Join(filepath.Dir(l.keys[i]), fmt.Sprint("founded-*-", i))); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+}
+
+// labWithBalance returns a running cluster that has set the balance to 100 the given number of times.
+func labWithBalance(t *testing.T, times int) *epochLab {
+	l := newEpochLab(t, shortEpochs)
+	l.start(0, 1, 2, 3)
+	l.awaitVotes(0, 0, 1, 2, 3)
+	for range times {
+		l.wantAnswer("put balance 100")
+	}
+	l.await("replica 3 has executed everything", func() bool { return l.info(3).LastExecuted >= uint64(times) })
+	return l
+}
+
+func TestEmptyReplicasDoNotFoundTheirClusterAgain(t *testing.T) {
+	longtest.Slow(t)
+	for name, prepare := range map[string]func(*epochLab){
+		"the survivor runs":       func(*epochLab) {},
+		"the survivor is stopped": func(l *epochLab) { l.stop(3) },
+		"all disks are lost":      func(l *epochLab) { l.loseDisks(0, 1, 2, 3); l.start(0, 1, 2, 3) },
+		"only one has its record": func(l *epochLab) { l.loseRecords(0, 1) },
+		"an earlier release founded it": func(l *epochLab) {
+			l.stop(0, 1, 2, 3)
+			l.loseRecords(0, 1, 2, 3)
+			l.start(0, 1, 2)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				l := labWithBalance(t, 1)
+				prepare(l)
+				l.loseDisks(0, 1, 2)
+				l.start(0, 1, 2)
+				if within(5*time.Second, func() bool { return l.info(0).Status == message.Normal }) {
+					t.Errorf("an empty replica votes:%s", l)
+				}
+			})
+		})
+	}
+}
+
+func TestAnInterruptedFoundingContinues(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newEpochLab(t, "")
+		l.start(0, 1)
+		time.Sleep(time.Second)
+		l.loseDisks(0, 1)
+		l.start(0, 1, 2)
+		l.wantAnswer("put a 1")
+		l.stop(0, 1, 2)
+		l.start(0, 1, 3)
+		l.wantAnswer("put a 2")
+	})
+}
+
+func TestTheErrorSaysHowToStartOver(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := labWithBalance(t, 1)
+		l.loseDisks(0, 1, 2, 3)
+		o := l.options(l.file, 0, l.file.Nodes[0])
+		o.ReplicasInProcess = 4
+		_, err := replica.New(o)
+		_, pattern, _ := strings.Cut(fmt.Sprint(err), "delete their data and the files ")
+		if failed := removeMatches(pattern); failed != nil {
+			t.Fatalf("cannot follow the advice in %q: %v", err, failed)
+		}
+		l.start(0, 1, 2, 3)
+		l.wantAnswer("put a 1")
+	})
+}
+
+// TestASurvivorKeepsItsState lets three replicas lose their founding records as well, so that they do begin again.
+func TestASurvivorKeepsItsState(t *testing.T) {
+	longtest.Slow(t)
+	for name, tt := range map[string]struct {
+		before, after   int
+		running, change bool
+	}{
+		"it runs":                       {before: 2, after: 9, running: true},
+		"the others are behind":         {before: 3, after: 1},
+		"the others are far ahead":      {before: 2, after: 30},
+		"it has a checkpoint":           {before: 8, after: 30},
+		"the others began an epoch":     {before: 6, after: 1, change: true},
+		"their epoch began in its past": {before: 30, after: 1, change: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				l := labWithBalance(t, tt.before)
+				if !tt.running {
+					l.stop(3)
+				}
+				l.loseDisks(0, 1, 2)
+				l.loseRecords(0, 1, 2)
+				l.start(0, 1, 2)
+				for range tt.after {
+					l.wantAnswer("put balance 0")
+				}
+				if tt.change {
+					l.change(func(c *config.Config) { c.MaxClients++ })
+					l.awaitVotes(1, 0, 1, 2)
+				}
+				for range 2 { // A supervisor may start it again.
+					if l.runs[3] == nil {
+						l.start(3)
+					}
+					if err := l.awaitEnd(3); !strings.Contains(fmt.Sprint(err), "two histories") {
+						t.Fatalf("the survivor stopped with %v, want a report of two histories", err)
+					}
+				}
+				l.stop(0, 1, 2)
+				l.app = func(int) statemachine.StateMachine { return nil }
+				l.seal(l.info(3).Epoch+1, map[int]int{0: 3, 1: 3, 2: 3, 3: 3}, nil)
+				l.start(0, 1, 2, 3)
+				l.wantAnswer("put other 1")
+				c := l.client()
+				defer c.Close()
+				if got, err := c.Submit(t.Context(), []byte("get balance")); !strings.Contains(string(got.Value), "100") {
+					t.Errorf("after the seal, the balance is %q (%v), want 100", got.Value, err)
+				}
+			})
+		})
+	}
+}
+
+func TestAReplicaHaltsWhenItsDirectoryDisappears(t *testing.T) {
+	longtest.Slow(t)
+	rename := func(path string) error { return os.Rename(path, path+".old") }
+	replace := func(path string) error { return errors.Join(rename(path), os.CopyFS(path, os.DirFS(path+".old"))) }
+	for name, tt := range map[string]struct {
+		harm func(string) error
+		part string
+	}{
+		"deleted": {removeMatches, ""}, "emptied": {removeMatches, "*"}, "renamed": {rename, ""}, "replaced": {replace, ""},
+		"log emptied": {removeMatches, "log/*"}, "log replaced": {replace, "log"},
+		"state emptied": {removeMatches, "state/*"}, "state replaced": {replace, "state"},
+		"segments deleted": {removeMatches, "log/*.log"}, "marker deleted": {removeMatches, "replica.yaml"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				l := newEpochLab(t, "")
+				l.start(0)
+				time.Sleep(1250 * time.Millisecond)
+				if err := tt.harm(filepath.Join(l.file.ReplicaDir(0), tt.part)); err != nil {
+					t.Fatal(err)
+				}
+				began := time.Now() // The clock is simulated.
+				if err := l.awaitEnd(0); !strings.Contains(fmt.Sprint(err), "unmounted") || time.Since(began) > 2*time.Second {
+					t.Errorf("the replica stopped after %s with %v, want a prompt report of the loss", time.Since(began), err)
+				}
+			})
+		})
+	}
+}
