@@ -11,6 +11,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -199,4 +200,33 @@ func TestAReplicaHaltsWhenItsDirectoryDisappears(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTheFoundingRecordGoesToTheFirstPlaceThatAcceptsIt(t *testing.T) {
+	state := t.TempDir()
+	t.Setenv("XDG_STATE_HOME", state)
+	testport.Simulate(t, func(t *testing.T) {
+		l := newEpochLab(t, "")
+		l.file.File = filepath.Join(t.TempDir(), "pbft.yaml")
+		places := []string{filepath.Dir(l.file.File), filepath.Dir(l.keys[0]), filepath.Join(state, "pbft"),
+			filepath.Dir(l.file.DataDir)}
+		name := func(i int) string { return fmt.Sprint("founded-abababababababab-", i) }
+		err := os.WriteFile(l.file.File, nil, 0o600)
+		for i := range places {
+			for _, place := range places[:i] { // Unlike permissions, a directory in the way also stops root.
+				err = errors.Join(err, os.MkdirAll(filepath.Join(place, name(i)+".tmp", "x"), 0o700))
+			}
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.start(0, 1, 2, 3)
+		l.awaitVotes(0, 0, 1, 2, 3)
+		l.stop(0, 1, 2, 3)
+		for i, place := range places {
+			if _, err := os.Stat(filepath.Join(place, name(i))); err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }
