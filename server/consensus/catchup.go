@@ -90,6 +90,10 @@ func (r *Replica) restartCatchUpClock() {
 // the others execute faster than this replica can catch up.
 func (r *Replica) continueCatchUp() {
 	r.noteCertificate() // A new epoch may have brought a certificate.
+	r.askAboutPast()
+	if r.mayBeSurvivor() {
+		return
+	}
 	r.discardWrongState()
 	c := &r.catchUp
 	if r.h <= r.execSent {

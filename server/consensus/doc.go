@@ -78,7 +78,7 @@
 //	Syncing records before votes         durable.go
 //	Restarting from the records          restore.go, restart.go
 //	Lost votes and rejoining             amnesia.go, rejoin.go
-//	Detecting a wrong state              audit.go
+//	Detecting a wrong state              audit.go, survivor.go
 //	Epochs and members                   epoch.go, members.go
 //	Reads                                read.go
 //	Flow control                         admission.go, flight.go, floodlimit.go, relay.go

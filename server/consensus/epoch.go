@@ -101,7 +101,7 @@ func (r *Replica) tryNextEpoch() {
 func (r *Replica) beginEpoch(m *message.EpochStart) {
 	r.epoch.proven = nil
 	if r.status == message.Halted || m.Number() <= r.c.Epoch ||
-		r.epoch.start != nil && r.epoch.start.Number() >= m.Number() {
+		r.epoch.start != nil && r.epoch.start.Number() >= m.Number() || !r.admitEpoch(m) {
 		return
 	}
 	if r.epoch.start == nil {

@@ -37,6 +37,7 @@ func (r *Replica) sendToExecution(s *slot, epoch uint64) {
 		epoch = b.Header.Epoch
 	}
 	r.execSent = s.n
+	r.extendPast(message.NDigest{N: s.n, Digest: s.committedDigest})
 	r.out.Execs = append(r.out.Execs, Exec{
 		Epoch: epoch, N: s.n, View: s.committedView, TimeUS: r.agreedTime(b),
 		Digest: s.committedDigest, Batch: b,

@@ -243,6 +243,9 @@ func (r *Replica) onMessage(from message.ReplicaID, m message.Message) {
 		r.reject(from, NotMember, 0)
 		return
 	}
+	if !r.screen(from, m) {
+		return
+	}
 	switch m := m.(type) {
 	case *message.PrePrepare:
 		r.onPrePrepare(from, m)

@@ -32,7 +32,7 @@ func (r *Replica) sendStatus(want bool) {
 func (r *Replica) sendStatusTo(to int, want bool) {
 	s := &message.Status{
 		View: r.view, Status: r.status, H: r.h, LastExecuted: r.lastExec, LastCommitted: r.lastCommitted,
-		SeenYou: r.peers[to].hasVoted, HighestVote: r.peers[to].highestVote, HighestViewChange: r.peers[to].highestViewChange,
+		SeenYou: r.mayHaveSeen(to), HighestVote: r.peers[to].highestVote, HighestViewChange: r.peers[to].highestViewChange,
 		Rejoins: true, VCView: r.views.asked, HasNewView: r.pendingNewView(r.views.asked) != nil, WantStatus: want,
 		Probe: (r.probe.open || r.wake.overdue) && to == r.primary() && r.normal(),
 	}

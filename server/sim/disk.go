@@ -134,6 +134,7 @@ func (d *disk) restore() (c contents, err error) {
 		return c, err
 	}
 	c.core = recovery.Replica()
+	c.core.GuardPast(c.engine.Committed(int(recovery.Position().Self), c.loaded.N, c.loaded.N, 1))
 	d.newQueue(c.loaded.N, recovery.Position())
 	return c, nil
 }

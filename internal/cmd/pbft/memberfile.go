@@ -111,6 +111,9 @@ func (p *program) writeFile(name string, changed []string, next *config.Config) 
 	if err != nil {
 		return err
 	}
+	if next.Durability == config.Disk && next.ClusterState != config.Existing { // The cluster has evidently run.
+		next.ClusterState, changed = config.Existing, append(slices.Clip(changed), "cluster_state")
+	}
 	text, err = editFile(name, text, changed, next)
 	if err != nil {
 		fmt.Fprintf(p.stderr, "%s: warning: rewriting %s from scratch, without its comments: %v\n", p.names.Short, name, err)
