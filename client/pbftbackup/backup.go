@@ -3,7 +3,8 @@
 //
 // A backup holds the application's state, the grants, and the record of which requests have been executed for each
 // client. It comes from a single replica, which need not be trusted, because the signatures of a quorum prove the
-// state. If that replica sends an invalid backup, the next one is asked.
+// state. If that replica sends an invalid backup, the next one is asked. A backup can also hold the history, each batch
+// of which f+1 voters attest.
 //
 // This is a package of its own because verifying a state takes code that most users of package pbftclient do not need.
 package pbftbackup
@@ -21,6 +22,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/message"
@@ -31,6 +33,13 @@ type Options struct {
 	// Stable takes the last stable checkpoint, which may lack the newest requests, instead of asking the cluster for a
 	// new one. It is meant for a cluster that has too few replicas left to make progress. Verify ignores it.
 	Stable bool
+
+	// History says whether to include the history. Verify ignores it.
+	History HistoryMode
+
+	// Since makes the backup an increment, which has the whole state, but only the history that an earlier backup and its
+	// own bases lack. It must be a result of Save, Write or Verify. Verify ignores it.
+	Since *Info
 
 	// ConfigName is the name by which warnings refer to the configuration, usually the name of its file.
 	ConfigName string
@@ -50,6 +59,9 @@ type Info struct {
 
 	Keys    uint64 // Keys is the number of keys in the application's state.
 	Clients uint64 // Clients is the number of client ids.
+
+	History *History // History is nil if the backup has no history.
+	history *backup.History
 
 	// Admins and Settings are the administrators, limits and versions that a restored cluster gets.
 	Admins   []string
@@ -84,6 +96,7 @@ func (i *Info) describe(r *backup.Reader, o Options) {
 	if h.State.LastTimeUS > 0 {
 		i.Time = time.UnixMicro(h.State.LastTimeUS).UTC()
 	}
+	i.History, i.history, i.Warnings = describeHistory(r.History), r.History, append(i.Warnings, r.History.Warnings()...)
 	i.Summary = r.Describe()
 	i.Details = fmt.Sprintf("It is a backup of cluster %x, epoch %d, in format %d.\nIt holds %s.\nTrusted: %s.\n"+
 		"A restored cluster gets these settings:\n%s",
@@ -111,6 +124,9 @@ func Write(ctx context.Context, c *pbftclient.Client, cfg *config.Config, w io.W
 func take(
 	ctx context.Context, c *pbftclient.Client, cfg *config.Config, o Options, write func(context.Context, *job) error,
 ) (*Info, error) {
+	if o.Since != nil && o.History == WithoutHistory {
+		return nil, fmt.Errorf("%w: an increment cannot leave out the history", pbftclient.ErrInvalid)
+	}
 	ctx, v, done, err := clusterview.Open(ctx, c)
 	if err != nil {
 		return nil, err
@@ -128,6 +144,7 @@ func take(
 
 // Verify reads a backup to its end and verifies all of it, without contacting the cluster. cfg is a configuration of
 // the cluster that was backed up, whose keys must prove the state. It may be older or somewhat newer than the backup.
+// For an increment, also verify the earlier backups of its series, and pass them to [Info.CheckBases].
 func Verify(in io.Reader, cfg *config.Config, o Options) (*Info, error) {
 	r, err := backup.NewReader(in, cfg)
 	if err != nil {
@@ -137,12 +154,19 @@ func Verify(in io.Reader, cfg *config.Config, o Options) (*Info, error) {
 	for {
 		piece, err := r.Next()
 		if errors.Is(err, io.EOF) {
-			info.describe(r, o)
-			return info, nil
+			break
 		}
 		if err != nil {
 			return nil, err
 		}
 		info.count(piece.Component, piece.Keys)
 	}
+	if err := r.ReadHistory(func(*archive.Record) error { return nil }); err != nil {
+		return nil, fmt.Errorf("its state is intact, but its history cannot be verified: %w", err)
+	}
+	if r.History.CheckBases(nil) != nil {
+		info.Warnings = append(info.Warnings, uncheckedBases)
+	}
+	info.describe(r, o)
+	return info, nil
 }

@@ -22,6 +22,9 @@ type job struct {
 	file *config.Config // file is the caller's configuration.
 	cfg  *config.Config // cfg is file with the cluster's id and its current shared values.
 
+	history bool           // history is set if the history is to follow the state.
+	state   *backup.Reader // state has read the state that was written, or is nil.
+
 	at        sources
 	oversized agree.Set // oversized holds the sources that have sent more than the limits allow.
 
@@ -42,7 +45,7 @@ func (j *job) resolve(ctx context.Context) (err error) {
 func (j *job) fetch(ctx context.Context, out output) error {
 	for {
 		epoch := j.Known.Epoch()
-		err := j.fetchFromMembers(ctx, out)
+		err := j.fetchOnce(ctx, out)
 		if err == nil || errors.As(err, &outputError{}) || !j.CanChange() {
 			return err
 		}
@@ -50,10 +53,34 @@ func (j *job) fetch(ctx context.Context, out output) error {
 		if j.resolve(ctx) != nil || j.Known.Epoch() == epoch {
 			return err
 		}
+		if j.state != nil {
+			if failed := out.restart(); failed != nil {
+				return outputError{errors.Join(err, failed)}
+			}
+		}
 	}
 }
 
-// fetchFromMembers writes the backup from the first replica that sends a valid one.
+// fetchOnce writes the state, and then the history.
+func (j *job) fetchOnce(ctx context.Context, out output) error {
+	j.state = nil
+	if err := j.fetchFromMembers(ctx, out); err != nil {
+		return err
+	}
+	if j.history {
+		j.state.Header.Format = backup.HistoryFormat
+		if err := j.appendHistory(ctx, j.state, out); err != nil {
+			return err
+		}
+	} else if j.wantsHistory() {
+		j.info.Warnings = append(j.info.Warnings, fmt.Sprintf("the backup has no history, because fewer than %d voters "+
+			"answer and run a release that can supply it; \"pbft dump\" saves the requests", j.Voters().Witnesses()))
+	}
+	j.info.describe(j.state, j.o)
+	return nil
+}
+
+// fetchFromMembers writes the state from the first replica that sends a valid one.
 func (j *job) fetchFromMembers(ctx context.Context, out output) (err error) {
 	find := j.currentStates
 	if j.o.Stable {
@@ -63,7 +90,7 @@ func (j *job) fetchFromMembers(ctx context.Context, out output) (err error) {
 	if err != nil {
 		return err
 	}
-	j.problems, j.oversized = nil, 0
+	j.problems, j.oversized, j.history = nil, 0, j.wantsHistory() && j.canAttest(ctx)
 	err = j.fetchFromSources(ctx, out, true)
 	if err == nil || errors.As(err, &outputError{}) {
 		return err
@@ -122,6 +149,12 @@ func (j *job) read(ctx context.Context, from source, to io.Writer, bounded bool)
 	if h.State.N < from.n {
 		return fmt.Errorf("it holds the state at %d, although there is a newer one at %d", h.State.N, from.n)
 	}
+	if j.history && h.Format == 1 && h.State.NextConfigDigest.IsZero() {
+		h.Format = 2 // Nothing but the chain is missing, which checkFile adds.
+	}
+	if h.Format > backup.LatestFormat() || j.history && h.Format == 1 {
+		return fmt.Errorf("it sends format %d instead of format %d", h.Format, backup.LatestFormat())
+	}
 	h.Reached = j.at.reached
 	warnings := append(j.checkFile(h), h.Warnings()...)
 	if h.Reached > h.State.N && !j.Voters().Vouch(j.at.claimants) {
@@ -130,7 +163,11 @@ func (j *job) read(ctx context.Context, from source, to io.Writer, bounded bool)
 				h.Reached, slices.Collect(j.at.claimants.All())))
 	}
 	out, room, info := bufio.NewWriterSize(to, 1<<18), roomOf(h), &Info{Warnings: warnings, Failures: j.problems}
-	for record := backup.AppendHeader(nil, h); ; record = r.Raw() {
+	written := *h
+	if j.history {
+		written.Format = backup.HistoryFormat
+	}
+	for record := backup.AppendHeader(nil, &written); ; record = r.Raw() {
 		if _, err := out.Write(record); err != nil {
 			return err
 		}
@@ -147,8 +184,7 @@ func (j *job) read(ctx context.Context, from source, to io.Writer, bounded bool)
 		}
 	}
 	_, _ = out.Write(r.Raw()) // Flush returns any error.
-	info.describe(r, j.o)
-	j.info = info
+	j.info, j.state = info, r
 	return out.Flush()
 }
 

@@ -1,7 +1,7 @@
 // Package backup reads and writes backup files. It is an implementation detail, not a supported API.
 //
 // A backup holds the state at a checkpoint, the signatures of the quorum that certified it, and proofs of how the
-// cluster's keys had changed up to that point. docs/backup.md describes the format.
+// cluster's keys had changed up to that point. It may also hold the history. docs/backup.md describes the format.
 //
 // A replica writes a backup with [AppendHeader], [AppendPiece] and [AppendEnd]. Both the client that fetches a backup
 // and the program that restores a cluster from it use a [Reader], which always verifies what it reads.
@@ -24,11 +24,12 @@ const (
 	startSize = len(magic) + 2
 )
 
-// latestFormat is the newest version of the format.
-const latestFormat = 2
+// HistoryFormat is the version of the format in which the history follows the state.
+const HistoryFormat = 3
 
-// LatestFormat returns the newest version of the format. All earlier versions can also be read and written.
-func LatestFormat() uint32 { return latestFormat }
+// LatestFormat returns the newest version of the format for a backup without the history, which is what replicas send.
+// All earlier versions can also be read and written.
+func LatestFormat() uint32 { return 2 }
 
 // The kinds of the first and the last record. The records between them hold pieces of the state, and the kind of each
 // is the number of the piece's component.

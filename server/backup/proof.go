@@ -10,6 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/protocol"
@@ -39,6 +40,11 @@ type Proof struct {
 	// Unlisted holds the backup's administrators who are missing from the trusted configuration, and so may have been
 	// removed since the backup was taken. It is empty if the backup shows that the configuration predates it.
 	Unlisted []string
+
+	// If the proof is partial, trusted holds the voters whose keys are in the trusted configuration, and needed is how
+	// many of them must attest each batch of the history.
+	trusted agree.Set
+	needed  int
 }
 
 // Verify checks that the header describes a state that the cluster has certified, given a
@@ -86,7 +92,10 @@ func (h *Header) Verify(trusted *config.Config) (*Proof, error) {
 	default:
 		return nil, h.errUntrusted(p.Known, protocol.WeakQuorum(len(first.Voters)))
 	}
-	if !p.Partial {
+	if p.Partial {
+		p.trusted = agree.Everybody(len(keys)).Where(func(i int) bool { return first.Voter(keys[i]) >= 0 })
+		p.needed = protocol.WeakQuorum(len(first.Voters))
+	} else {
 		p.Retired = h.retired(trusted)
 	}
 	if !h.passedThrough(trusted) {
@@ -116,16 +125,21 @@ func (h *Header) checkCertificate() ([]crypto.PublicKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := trust.Anchor{Cluster: h.Cluster, Epoch: h.State.Epoch, Keys: keys}
-	for i, key := range keys {
-		if key != nil && h.Epoch.Incarnation(i).Number > 0 {
-			own.Voters = append(own.Voters, i)
-		}
-	}
+	own := trust.Anchor{Cluster: h.Cluster, Epoch: h.State.Epoch, Keys: keys, Voters: h.voters(keys)}
 	if least := min(minVoters, len(keys)); len(own.Voters) < least {
 		return nil, fmt.Errorf("its epoch must have at least %d voters, got %d", least, len(own.Voters))
 	}
 	return keys, own.Verifier(h.Epoch).Certificate(&h.Certificate)
+}
+
+// voters returns the voters of the state's epoch, given its keys.
+func (h *Header) voters(keys []crypto.PublicKey) (list []int) {
+	for i, key := range keys {
+		if key != nil && h.Epoch.Incarnation(i).Number > 0 {
+			list = append(list, i)
+		}
+	}
+	return list
 }
 
 // keys returns the replicas' keys in the state's epoch, with nil for a removed replica.

@@ -3,6 +3,7 @@ package backup
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -22,6 +24,8 @@ import (
 type Reader struct {
 	Header *Header
 	Proof  *Proof // explains why Header is trusted
+
+	History *History // set by ReadHistory if the backup has a history
 
 	in     *bufio.Reader
 	at     int64 // the offset of the most recent record
@@ -65,9 +69,9 @@ func NewReaderFunc(in io.Reader, verify func(*Header) (*Proof, error)) (*Reader,
 		return nil, errors.New("it is not a backup: use \"pbft backup\" to make one")
 	}
 	format := uint32(binary.BigEndian.Uint16(version))
-	if format < 1 || format > latestFormat {
+	if format < 1 || format > HistoryFormat {
 		return nil, fmt.Errorf("it has format %d, and this program reads formats 1 to %d: use the release that wrote it",
-			format, latestFormat)
+			format, HistoryFormat)
 	}
 	r.size = int64(startSize)
 	kind, _, data, err := r.next()
@@ -91,8 +95,8 @@ func NewReaderFunc(in io.Reader, verify func(*Header) (*Proof, error)) (*Reader,
 	return r, err
 }
 
-// Next returns the next piece of the state, which remains valid until the next call. At the end of the file, it
-// returns io.EOF if the state is complete and matches its certificate.
+// Next returns the next piece of the state, which remains valid until the next call. At the end of the state, it
+// returns io.EOF if the state is complete and matches its certificate. ReadHistory reads the rest of the file.
 func (r *Reader) Next() (*execution.Piece, error) {
 	r.record.Reset()
 	kind, index, data, err := r.next()
@@ -106,13 +110,12 @@ func (r *Reader) Next() (*execution.Piece, error) {
 		if index != 0 || len(data) != 0 {
 			return nil, r.fail(errors.New("the final record is not empty"))
 		}
-		if _, err := r.in.ReadByte(); err == nil {
-			r.at = r.size
-			return nil, r.fail(errors.New("there is data after the final record"))
-		} else if !errors.Is(err, io.EOF) {
-			return nil, err
+		if r.Header.Format < HistoryFormat {
+			err = r.checkEnd()
 		}
-		return nil, io.EOF
+		return nil, cmp.Or(err, io.EOF)
+	case kind > message.History:
+		return nil, r.fail(errors.New("the end of the state is missing"))
 	}
 	p := &execution.Piece{Component: kind, Index: index, Data: data}
 	if err := r.check.Add(p); err != nil {
@@ -125,6 +128,15 @@ func (r *Reader) Next() (*execution.Piece, error) {
 		r.clients++
 	}
 	return p, nil
+}
+
+// checkEnd checks that the whole file has been read.
+func (r *Reader) checkEnd() error {
+	if _, err := r.in.ReadByte(); !errors.Is(err, io.EOF) {
+		r.at = r.size
+		return cmp.Or(err, r.fail(errors.New("there is data after the final record")))
+	}
+	return nil
 }
 
 // Raw returns the bytes of the file that were read by NewReader or by the most recent call to Next.
@@ -167,10 +179,13 @@ func (r *Reader) next() (kind message.Component, index uint32, data []byte, err 
 	head := crypto.NewReader(r.record.Bytes()[begin:])
 	kind, index = message.Component(head.U8()), head.U32()
 	size, most := head.U32(), uint32(maxPiece)
-	if kind == kindHeader {
+	switch kind {
+	case kindHeader:
 		most = maxHeader
+	case kindBatch:
+		most = archive.MaxRecord
 	}
-	if kind > message.History && kind != kindEnd || size > most {
+	if kind > message.History && kind < kindBase || kind > kindBatch && kind != kindEnd || size > most {
 		return 0, 0, nil, r.fail(fmt.Errorf("a record of kind %d cannot have %d bytes: it was changed or damaged",
 			kind, size))
 	}

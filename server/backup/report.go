@@ -11,8 +11,8 @@ import (
 // Describe returns a one-line summary of what has been read.
 func (r *Reader) Describe() string {
 	h := r.Header
-	return fmt.Sprintf("the state after batch %d, %s, in %d bytes; %d replicas signed it",
-		h.State.N, h.when(), r.size, len(h.Certificate.Votes))
+	return fmt.Sprintf("the state after batch %d, %s, in %d bytes; %d replicas signed it%s",
+		h.State.N, h.when(), r.size, len(h.Certificate.Votes), r.History.describe())
 }
 
 // DescribeContents returns a phrase that gives the numbers of keys and clients read.

@@ -28,6 +28,10 @@ import (
 type RestoreOptions struct {
 	// Backup is a backup as written by "pbft backup".
 	Backup io.Reader
+	// Bases names the files with the earlier backups of the series, in any order, if Backup is an increment.
+	Bases []string
+	// SkipHistory restores only the state. The history is then not read, and no bases are needed.
+	SkipHistory bool
 	// From is a configuration of the cluster that was backed up. Its replicas' keys are used to verify the backup.
 	From *config.Config
 	// Config is the configuration of the new cluster.
@@ -46,6 +50,9 @@ type Restored struct {
 	// Differences has one sentence for each way in which the new configuration departs from the
 	// administrators, limits and versions in the backup.
 	Differences []string
+
+	// Warnings says what the restored history lacks, and what the new cluster would not keep of it.
+	Warnings []string
 }
 
 // Restore creates, from a backup, the data directories with which replicas begin a new cluster. Each directory must be
@@ -88,7 +95,12 @@ func Restore(o RestoreOptions) (done *Restored, err error) {
 	for i, f := range founders {
 		work := dirs[i].work()
 		if i == 0 {
-			err = f.writeState(work, in, old)
+			err = f.writeState(work, in, old, func(e *execution.Engine) (err error) {
+				if done.Warnings, err = restoreHistory(e, in, o); err != nil {
+					return fmt.Errorf("cannot restore the history (--history=false restores the state alone): %w", err)
+				}
+				return nil
+			})
 		} else {
 			err = storage.Copy(dirs[0].work(), work) // the state is the same at all replicas
 		}
@@ -188,8 +200,10 @@ type anyVersion struct{ noApplication }
 func (anyVersion) MaxVersion() uint64 { return math.MaxUint64 }
 
 // writeState creates a data directory for the new cluster with the state from the backup. old holds the latest settings
-// in the backup.
-func (f *founder) writeState(dir string, in *backup.Reader, old *config.Config) (err error) {
+// in the backup. It calls finish once the state has been saved.
+func (f *founder) writeState(
+	dir string, in *backup.Reader, old *config.Config, finish func(*execution.Engine) error,
+) (err error) {
 	var failed error
 	store, err := storage.Open(storage.Options{
 		Dir: dir, Identity: *f.identity(f.cfg), Limits: limits(f.cfg), Logger: slog.New(slog.DiscardHandler),
@@ -200,7 +214,7 @@ func (f *founder) writeState(dir string, in *backup.Reader, old *config.Config) 
 	}
 	defer func() { err = errors.Join(err, store.Close(), failed) }()
 	c := engineConfig(f.cfg, f.index)
-	c.SaveBytes = math.MaxInt
+	c.SaveBytes, c.HistoryKeep = math.MaxInt, config.All // The operator can still raise history_keep afterwards.
 	if c.MaxStateBytes >= old.MaxStateBytes {
 		c.MaxStateBytes = math.MaxInt // the old cluster may have lowered its limit below the size of its state
 	}
@@ -219,10 +233,13 @@ func (f *founder) writeState(dir string, in *backup.Reader, old *config.Config) 
 			return err
 		}
 	}
-	return f.executeNull(e, &in.Header.State)
+	if err := f.executeNull(e, &in.Header.State); err != nil {
+		return err
+	}
+	return finish(e)
 }
 
-// adopt fills an empty engine from a backup. If it succeeds, the whole backup has been verified.
+// adopt fills an empty engine from a backup. If it succeeds, the whole state has been verified.
 func adopt(e *execution.Engine, in *backup.Reader) error {
 	a := e.Adopt()
 	for {

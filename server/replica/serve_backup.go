@@ -30,6 +30,7 @@ const (
 // A backupService holds what the replica knows about the backups that callers have asked for.
 type backupService struct {
 	readers atomic.Int32 // readers counts the backups that are being read.
+	history historyReaders
 
 	// wanted is the checkpoint that a backup last waited for, and since is when the wait began. Only the event loop uses
 	// these fields.

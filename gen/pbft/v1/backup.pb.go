@@ -140,7 +140,7 @@ type ReadBackupRequest struct {
 	// The smallest sequence number that the checkpoint may have.
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
 	// The newest version of the file format that the caller can read; 0 means 1. The replica sends
-	// the newest version that both it and the caller support.
+	// the newest version that both it and the caller support, but at most 2: the caller adds the history.
 	Format        uint32 `protobuf:"varint,2,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -238,7 +238,11 @@ func (x *ReadBackupResponse) GetData() []byte {
 
 // ReadHistoryRequest names a range of batches.
 type ReadHistoryRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first batch, at least 1. The replica must have executed it.
+	First uint64 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	// The last batch.
+	Last          uint64 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -273,9 +277,26 @@ func (*ReadHistoryRequest) Descriptor() ([]byte, []int) {
 	return file_pbft_v1_backup_proto_rawDescGZIP(), []int{4}
 }
 
+func (x *ReadHistoryRequest) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *ReadHistoryRequest) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
 // ReadHistoryResponse holds the next part of the range.
 type ReadHistoryResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The bytes that follow those of the previous response. Together they are the records that the
+	// replica holds, in ascending order (docs/history-format.md). The stream ends after about 4 MiB.
+	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -310,9 +331,22 @@ func (*ReadHistoryResponse) Descriptor() ([]byte, []int) {
 	return file_pbft_v1_backup_proto_rawDescGZIP(), []int{5}
 }
 
+func (x *ReadHistoryResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 // AttestHistoryRequest names a range of batches.
 type AttestHistoryRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first batch, at least 1. The replica must have executed it.
+	First uint64 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	// The last batch.
+	Last uint64 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	// The checkpoint digest of the state in the backup, which the signature covers.
+	State         []byte `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -347,9 +381,32 @@ func (*AttestHistoryRequest) Descriptor() ([]byte, []int) {
 	return file_pbft_v1_backup_proto_rawDescGZIP(), []int{6}
 }
 
+func (x *AttestHistoryRequest) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *AttestHistoryRequest) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *AttestHistoryRequest) GetState() []byte {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
 // AttestHistoryResponse holds a replica's signature for the range.
 type AttestHistoryResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The attestation (docs/backup.md). It may end before the last batch that was asked for.
+	Attestation   []byte `protobuf:"bytes,1,opt,name=attestation,proto3" json:"attestation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -384,6 +441,13 @@ func (*AttestHistoryResponse) Descriptor() ([]byte, []int) {
 	return file_pbft_v1_backup_proto_rawDescGZIP(), []int{7}
 }
 
+func (x *AttestHistoryResponse) GetAttestation() []byte {
+	if x != nil {
+		return x.Attestation
+	}
+	return nil
+}
+
 var File_pbft_v1_backup_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_backup_proto_rawDesc = "" +
@@ -399,11 +463,18 @@ const file_pbft_v1_backup_proto_rawDesc = "" +
 	"\x01n\x18\x01 \x01(\x04R\x01n\x12\x16\n" +
 	"\x06format\x18\x02 \x01(\rR\x06format\"(\n" +
 	"\x12ReadBackupResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\x14\n" +
-	"\x12ReadHistoryRequest\"\x15\n" +
-	"\x13ReadHistoryResponse\"\x16\n" +
-	"\x14AttestHistoryRequest\"\x17\n" +
-	"\x15AttestHistoryResponse2\xa8\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\">\n" +
+	"\x12ReadHistoryRequest\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x04R\x04last\")\n" +
+	"\x13ReadHistoryResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"V\n" +
+	"\x14AttestHistoryRequest\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x04R\x04last\x12\x14\n" +
+	"\x05state\x18\x03 \x01(\fR\x05state\"9\n" +
+	"\x15AttestHistoryResponse\x12 \n" +
+	"\vattestation\x18\x01 \x01(\fR\vattestation2\xa8\x01\n" +
 	"\rBackupService\x12N\n" +
 	"\rPrepareBackup\x12\x1d.pbft.v1.PrepareBackupRequest\x1a\x1e.pbft.v1.PrepareBackupResponse\x12G\n" +
 	"\n" +

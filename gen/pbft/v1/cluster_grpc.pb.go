@@ -43,7 +43,7 @@ type ClusterServiceClient interface {
 	// ReadHistory sends executed batches, with their results and events, for a backup. The caller
 	// must have them confirmed with AttestHistory.
 	ReadHistory(ctx context.Context, in *ReadHistoryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadHistoryResponse], error)
-	// AttestHistory signs a digest of a range of this replica's history.
+	// AttestHistory signs a list of the digests of what this replica holds in a range of batches.
 	AttestHistory(ctx context.Context, in *AttestHistoryRequest, opts ...grpc.CallOption) (*AttestHistoryResponse, error)
 }
 
@@ -111,7 +111,7 @@ type ClusterServiceServer interface {
 	// ReadHistory sends executed batches, with their results and events, for a backup. The caller
 	// must have them confirmed with AttestHistory.
 	ReadHistory(*ReadHistoryRequest, grpc.ServerStreamingServer[ReadHistoryResponse]) error
-	// AttestHistory signs a digest of a range of this replica's history.
+	// AttestHistory signs a list of the digests of what this replica holds in a range of batches.
 	AttestHistory(context.Context, *AttestHistoryRequest) (*AttestHistoryResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }

@@ -26,6 +26,11 @@ The state comes from one replica, which is not trusted: it must carry the signat
 of a quorum, checked against the keys in the configuration. If it does not, another
 replica is asked.
 
+With --history, which is the default for the log application, the backup also holds
+the executed requests with their results and events, as far as f+1 replicas attest
+them. A warning lists any gaps. With --since, it is an increment: it has the whole
+state, but only the history that the earlier backups of its series lack.
+
 An existing file is never overwritten. FILE may also be a pipe, or - for standard
 output. The backup is then verified in a temporary file first, so the reader may
 take its time. Unless the exit code is 0, the output is incomplete.`,
@@ -33,20 +38,37 @@ take its time. Unless the exit code is 0, the output is incomplete.`,
 	}
 	stable := cmd.Flags().Bool("stable", false,
 		"use the last stable checkpoint, which may lack the newest requests; for a cluster with too few replicas left")
+	history := cmd.Flags().Bool("history", false,
+		"include the history, or leave it out with --history=false (default: only for the log application)")
+	since := cmd.Flags().String("since", "", "take an increment that continues the backup in `FILE`; implies --history")
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-		return p.backup(ctx, c, args[0], pbftbackup.Options{Stable: *stable, ConfigName: p.options.config}, *asJSON)
+		o := pbftbackup.Options{Stable: *stable, ConfigName: p.options.config}
+		if *history {
+			o.History = pbftbackup.WithHistory
+		} else if cmd.Flags().Changed("history") {
+			o.History = pbftbackup.WithoutHistory
+		}
+		return p.backup(ctx, c, args[0], *since, o, *asJSON)
 	})
 	cmd.AddCommand(p.backupVerifyCommand())
 	return cmd
 }
 
-func (p *program) backup(ctx context.Context, c *cluster, name string, o pbftbackup.Options, asJSON bool) error {
+func (p *program) backup(ctx context.Context, c *cluster, name, since string, o pbftbackup.Options, asJSON bool) error {
 	switch {
 	case c.file == nil:
 		return cli.Misused(errors.New("a backup is verified with the keys in the configuration: name that file with -c"))
 	case asJSON && isStdout(name):
 		return cli.Misused(errors.New("--json needs standard output for itself: write the backup to a file"))
+	case since != "" && o.History == pbftbackup.WithoutHistory:
+		return cli.Misused(errors.New("--since continues a history, so it cannot be used with --history=false"))
+	case since != "":
+		var err error
+		o.Since, err = unlessStopped(ctx, func() (*pbftbackup.Info, error) { return p.verifyBackup(since, c.file) })
+		if err != nil {
+			return fmt.Errorf("cannot continue %s: %w", since, err)
+		}
 	}
 	info, streamed, err := p.writeBackup(ctx, c, name, o)
 	p.warnUnconfirmed(c)
@@ -86,11 +108,13 @@ type backupJSON struct {
 	Admins    []string          `json:"admins"`
 	Settings  map[string]string `json:"settings"`
 	Warnings  []string          `json:"warnings"`
+
+	History *pbftbackup.History `json:"history,omitempty"`
 }
 
 func backupAsJSON(name string, i *pbftbackup.Info) backupJSON {
 	return backupJSON{
 		true, name, hex.EncodeToString(i.Cluster[:]), i.Epoch, i.N, i.Time, i.Format, i.Size, i.Signers, i.Keys, i.Clients,
-		cli.List(i.Admins), cli.Settings(i.Settings), cli.List(i.Warnings),
+		cli.List(i.Admins), cli.Settings(i.Settings), cli.List(i.Warnings), i.History,
 	}
 }

@@ -19,6 +19,7 @@ func (p *program) backupVerifyCommand() *cobra.Command {
 		Long: `verify checks a whole backup, as "` + p.names.Other + ` restore" would with the configuration as
 its --from file. It prints what the backup holds, and which keys were trusted. It
 makes no connections and writes no files. If FILE is -, it reads standard input.
+If FILE is an increment, name all earlier backups of its series with --base.
 
 Exit codes: 0 the backup is valid; 1 it is damaged, or cannot be verified with the
 configuration; 2 the command line or the configuration is wrong.`,
@@ -32,6 +33,7 @@ configuration; 2 the command line or the configuration is wrong.`,
 			return cli.Args(1, 1, "one file")(cmd, args)
 		},
 	}
+	bases := cmd.Flags().StringSlice("base", nil, "the earlier backups `FILE,…` that an increment builds on, in any order")
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, err := p.options.loadConfig()
@@ -42,7 +44,9 @@ configuration; 2 the command line or the configuration is wrong.`,
 		if name == "-" {
 			name = "the backup"
 		}
-		info, err := unlessStopped(cmd.Context(), func() (*pbftbackup.Info, error) { return p.verifyBackup(args[0], cfg) })
+		info, err := unlessStopped(cmd.Context(), func() (*pbftbackup.Info, error) {
+			return p.verifySeries(args[0], *bases, cfg)
+		})
 		if err != nil && cmd.Context().Err() != nil {
 			return err
 		}
@@ -54,6 +58,21 @@ configuration; 2 the command line or the configuration is wrong.`,
 		return p.report(*asJSON, backupAsJSON(args[0], info), text)
 	}
 	return cmd
+}
+
+// verifySeries verifies a backup and its bases.
+func (p *program) verifySeries(name string, bases []string, trusted *config.Config) (*pbftbackup.Info, error) {
+	info, err := p.verifyBackup(name, trusted)
+	if err != nil {
+		return nil, err
+	}
+	earlier := make([]*pbftbackup.Info, len(bases))
+	for i, base := range bases {
+		if earlier[i], err = p.verifyBackup(base, trusted); err != nil {
+			return nil, fmt.Errorf("its base %s: %w", base, err)
+		}
+	}
+	return info, info.CheckBases(earlier...)
 }
 
 // verifyBackup verifies the backup in the named file, or on standard input.

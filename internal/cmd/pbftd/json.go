@@ -215,8 +215,9 @@ func (p *program) emitSealed(s *replica.Sealed, dryRun bool) error {
 	}{stateAsJSON(s, dryRun), s.Executed, s.Lacks, s.Undecided, s.ChangedAt, linesOf(s.Settings)})
 }
 
-// emitRestored emits the result of restore. cluster is nil if only one replica was restored.
+// emitRestored emits the result of restore, with its warnings. cluster is nil if only one replica was restored.
 func (p *program) emitRestored(r *restoration, b *openBackup, done *replica.Restored, cluster *clusterJSON) error {
+	p.warnAll(done.Warnings)
 	state := stateAsJSON(done.Replicas[0], *r.dryRun)
 	if cluster != nil {
 		state.Dir, state.Vote = filepath.Dir(cluster.Config), "" // The votes are in the configuration file.
@@ -233,6 +234,6 @@ func (p *program) emitRestored(r *restoration, b *openBackup, done *replica.Rest
 		Warnings    []string          `json:"warnings"`
 	}{
 		state, cluster, hex.EncodeToString(done.Of[:]), cli.Settings(backup.Limits(b.head.Header.Latest())),
-		cli.List(done.Differences), cli.List(b.head.Warnings(r.from)),
+		cli.List(done.Differences), cli.List(append(b.head.Warnings(r.from), done.Warnings...)),
 	})
 }

@@ -28,6 +28,8 @@ type restoration struct {
 	file    string
 	from    string
 	hosts   []string
+	bases   []string
+	history bool
 	dryRun  *bool
 }
 
@@ -45,6 +47,9 @@ administrators, limits and versions of the new cluster come from FILE; only loca
 settings, such as timeouts, come from OLD. Like init, restore creates new keys for the
 replicas and a key for one additional administrator. The replicas run on this machine
 unless --hosts is given. Clients keep their keys and their request numbers.
+
+If FILE has the history, the new cluster gets it too. If FILE is an increment, name all
+earlier backups of its series with --base.
 
 Whoever runs this holds all keys, so it does not suit a cluster of several organisations.
 If no key may leave its host, copy OLD to NEW. In NEW, set the new nodes, epoch: 1, a
@@ -70,6 +75,9 @@ Finally, list the votes that this prints under "sealed" in every copy of NEW.`,
 			if !one && r.host.dataDir != "" {
 				return cli.Misused(errors.New("--data-dir can only be used together with -c and -i"))
 			}
+			if !r.history && r.bases != nil {
+				return cli.Misused(errors.New("--base supplies history, so it cannot be used with --history=false"))
+			}
 			return p.withBackup(r, func(b *openBackup) error {
 				if one {
 					return p.restoreReplica(r, b)
@@ -81,20 +89,27 @@ Finally, list the votes that this prints under "sealed" in every copy of NEW.`,
 			})
 		},
 	}
+	r.defineFlags(cmd)
+	return cmd
+}
+
+func (r *restoration) defineFlags(cmd *cobra.Command) {
 	r.dryRun = cli.DryRunFlag(cmd)
 	fs := cmd.Flags()
 	fs.StringVar(&r.from, "from", "", "configuration `OLD` of the cluster that was backed up")
 	fs.StringSliceVar(&r.hosts, "hosts", nil, "one `HOST[:PORT],…` for each replica (default: all on this machine)")
+	fs.StringSliceVar(&r.bases, "base", nil, "the earlier backups `FILE,…` that an increment builds on, in any order")
+	fs.BoolVar(&r.history, "history", true, "restore the history, if the backup has it")
 	fs.IntVarP(&r.Index, "index", "i", 0, "restore only the replica with this `INDEX`, counting from 0")
 	fs.StringVarP(&r.config, "config", "c", defaultConfig, "configuration `NEW` of the new cluster; requires -i")
 	fs.StringVar(&r.KeyFile, "key", "",
 		"`FILE` with that replica's private key (default: replica-INDEX.pem beside the configuration)")
 	r.host.defineDataDir(fs)
-	return cmd
 }
 
 // An openBackup is a backup whose header has been verified.
 type openBackup struct {
+	args  *restoration
 	name  string
 	from  *config.Config
 	head  *backup.Reader // head has read only the header.
@@ -104,7 +119,7 @@ type openBackup struct {
 // withBackup verifies the header of the backup, prints what the user should know before relying on
 // it, and calls restore.
 func (p *program) withBackup(r *restoration, restore func(*openBackup) error) (err error) {
-	b := &openBackup{name: "the backup"}
+	b := &openBackup{args: r, name: "the backup"}
 	b.from, err = config.Load(r.from)
 	if err != nil {
 		return cli.BadConfig(err)
@@ -140,7 +155,9 @@ func (b *openBackup) restore(next *config.Config, keys map[int]string, dryRun bo
 	if dryRun {
 		restore = replica.RehearseRestore
 	}
-	done, err := restore(replica.RestoreOptions{Backup: b.whole, From: b.from, Config: next, KeyFiles: keys})
+	done, err := restore(replica.RestoreOptions{
+		Backup: b.whole, Bases: b.args.bases, SkipHistory: !b.args.history, From: b.from, Config: next, KeyFiles: keys,
+	})
 	if err != nil {
 		return nil, b.explain(err)
 	}

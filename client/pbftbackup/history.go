@@ -1,0 +1,201 @@
+package pbftbackup
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/server/backup"
+)
+
+// A HistoryMode says whether a backup includes the history: the executed batches, with their results and events.
+type HistoryMode int
+
+// The values of [Options.History].
+const (
+	DefaultHistory HistoryMode = iota // DefaultHistory includes it for the log application, and in increments.
+	WithHistory
+	WithoutHistory
+)
+
+// A Range is the batches from First to Last, inclusive.
+type Range struct {
+	First uint64 `json:"first"`
+	Last  uint64 `json:"last"`
+}
+
+// History describes the history in a backup, together with that in the earlier backups of its series.
+type History struct {
+	Since   uint64  `json:"since"`   // Since is the N of the backup that an increment continues, and otherwise 0.
+	Batches uint64  `json:"batches"` // Batches is the number of batches that the series holds.
+	Missing []Range `json:"missing"` // Missing lists the batches that it lacks.
+	Partial []Range `json:"partial"` // Partial lists the batches that it holds without their results or events.
+}
+
+func describeHistory(h *backup.History) *History {
+	if h == nil {
+		return nil
+	}
+	export := func(ranges archive.Ranges) []Range {
+		list := []Range{}
+		for _, r := range ranges {
+			list = append(list, Range(r))
+		}
+		return list
+	}
+	missing, partial := h.Gaps()
+	return &History{h.Since, h.Header.State.N - missing.Count(), export(missing), export(partial)}
+}
+
+const uncheckedBases = "the backup is an increment, and the earlier backups of its series have not been checked"
+
+// CheckBases checks that bases are exactly the earlier backups that a restore of i needs, in any order. Only an
+// increment needs any. If they are, it removes the warning with which [Verify] asks for this check.
+func (i *Info) CheckBases(bases ...*Info) error {
+	var list []*backup.History
+	for _, b := range bases {
+		list = append(list, b.history)
+	}
+	if err := i.history.CheckBases(list); err != nil {
+		return err
+	}
+	i.Warnings = slices.DeleteFunc(i.Warnings, func(w string) bool { return w == uncheckedBases })
+	return nil
+}
+
+func (j *job) wantsHistory() bool {
+	return j.o.History == WithHistory || j.o.History == DefaultHistory && (j.o.Since != nil || j.cfg.StateMachine == "log")
+}
+
+// canAttest reports false if the backup has to do without the history. Unless the caller expects replicas to be down,
+// that takes f+1 voters that do not know the call, so faulty ones cannot bring it about.
+func (j *job) canAttest(ctx context.Context) bool {
+	var able, old agree.Set
+	for a := range clusterview.Poll(ctx, j.View, func(ctx context.Context, g grpc.ClientConnInterface) ([]byte, error) {
+		return attest(ctx, g, archive.Range{First: 1, Last: 1}, crypto.Digest{})
+	}) {
+		if a.Err == nil {
+			able = able.With(a.Replica)
+		} else if j.o.Stable || status.Code(a.Err) == codes.Unimplemented {
+			old = old.With(a.Replica)
+		}
+		if j.Voters().Vouch(able) {
+			return true
+		}
+	}
+	return !j.Voters().Vouch(old)
+}
+
+// base returns the backup that the new one continues, or nil.
+func (j *job) base(h *backup.Header) (*backup.History, error) {
+	if j.o.Since == nil {
+		return nil, nil
+	}
+	base, why := j.o.Since.history, "the earlier backup has no history"
+	if base != nil {
+		if base.Header.Cluster != h.Cluster || base.Header.State.N > h.State.N {
+			return nil, errForeignBase
+		}
+		// A series is restored with one configuration file, so the keys of each backup must lead to those of the next.
+		if then, err := config.ParseShared(h.Cluster, config.EncodeValues(base.Header.Agreed)); err == nil {
+			if proof, err := h.Verify(then); err == nil && !proof.Partial {
+				return base, nil
+			}
+		}
+		why = "no proofs lead from the keys of the earlier backup to the current ones"
+	}
+	j.info.Warnings = append(j.info.Warnings, why+", so this is a full backup, which begins a new series")
+	return nil, nil
+}
+
+var errForeignBase = errors.New("the earlier backup is not from the past of this cluster, " +
+	"which may have been restored or sealed since: take a full backup")
+
+// appendHistory writes the history after the state that r has read.
+func (j *job) appendHistory(ctx context.Context, r *backup.Reader, to io.Writer) error {
+	base, err := j.base(r.Header)
+	if err != nil {
+		return err
+	}
+	out, w := bufio.NewWriterSize(to, partBytes), newWitnesses(j.View, r.Header)
+	file := r.AppendHistory(out, base)
+	if err := w.copyHistory(ctx, file, base); err != nil {
+		return err
+	}
+	if err := errors.Join(file.Close(), out.Flush()); err != nil {
+		return outputError{err}
+	}
+	j.info.Failures = append(j.info.Failures, w.problems...)
+	if w.failed == 0 || len(r.History.Warnings()) == 0 {
+		return nil
+	}
+	// The gaps may be due to the replicas that failed. Those that have a new key can attest only a newer state.
+	keys := j.Known.Anchor().Keys
+	if j.CanChange() && j.resolve(ctx) == nil && !reflect.DeepEqual(keys, j.Known.Anchor().Keys) {
+		return errors.New("the members changed while the history was being copied")
+	}
+	if !j.o.Stable && w.Voters.Vouch(w.failed&^w.old) {
+		return errors.Join(append(w.problems, errors.New("too many replicas failed while the history was being copied: "+
+			"try again, or leave the history out with --history=false"))...)
+	}
+	return nil
+}
+
+// copyHistory writes every batch of which f+1 voters attest a part that base, which may be nil, lacks.
+func (w *witnesses) copyHistory(ctx context.Context, file *backup.HistoryWriter, base *backup.History) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer w.calls.Wait()
+	defer cancel()
+	var have archive.Holdings
+	wanted := archive.Ranges{{First: 1, Last: w.last}}
+	if base != nil {
+		have = base.Holdings()
+		whole := wanted
+		for _, list := range have {
+			whole = whole.Intersect(list)
+		}
+		// The base's last batch is copied again, to check that the cluster still has the same past.
+		wanted = wanted.Minus(whole.Minus(archive.Ranges{{First: base.Last.N, Last: base.Last.N}}))
+	}
+	for _, span := range wanted {
+		for n := span.First; n <= span.Last; n = w.next(n + 1) {
+			found, err := w.find(ctx, n)
+			if err != nil {
+				return err
+			}
+			adds := base != nil && n == base.Last.N && found.Parts != 0
+			if adds && found.Marks[archive.Batch] != base.Last.Digest {
+				return fmt.Errorf("batch %d differs: %w", n, errForeignBase)
+			}
+			for part := range archive.NumParts {
+				adds = adds || found.Parts.Has(part) && !have[part].Contains(n)
+			}
+			if !adds {
+				continue
+			}
+			// More than f+1 attestations keep the backup verifiable after a key has been retired.
+			for i := range holdersOf(&found, archive.Whole).All() {
+				file.Attest(w.Latest[i])
+			}
+			if record := w.collect(ctx, &found, span.Last); record != nil {
+				if err := file.Add(record); err != nil {
+					return outputError{err}
+				}
+			}
+		}
+	}
+	return context.Cause(ctx)
+}

@@ -1,0 +1,177 @@
+package pbftbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/server/backup"
+)
+
+const (
+	// attestGrace is how long to wait for attestations that cannot change what is confirmed.
+	attestGrace = 100 * time.Millisecond
+
+	// A voter may keep a quorum waiting for a total of attestPatience, plus slowdown times as long as all other work has
+	// taken. Without a total, it could take almost the whole timeout for every single batch.
+	attestPatience = time.Minute
+	slowdown       = 4
+
+	// A replica that is unavailable may be restarting or lagging, so it is asked again for retryFor.
+	retryFor   = 10 * time.Second
+	retryPause = 250 * time.Millisecond
+)
+
+// witnesses asks the voters of a backup's epoch what their histories hold. It keeps one attestation for each.
+type witnesses struct {
+	*archive.Panel
+	view *clusterview.View
+	last uint64 // last is the last batch in the backup's state.
+
+	calls   sync.WaitGroup
+	answers chan agree.Answer[*archive.Attestation] // answers has room for one answer from each voter.
+	busy    agree.Set
+
+	began  time.Time       // began is when the work began, moved forward by the time that a quorum was kept waiting.
+	delays []time.Duration // delays is how long each voter has kept a quorum waiting.
+
+	suppliers []supplier
+
+	failed   agree.Set // failed holds the voters that are no longer asked.
+	old      agree.Set // old holds those among them that do not know the calls.
+	problems []error
+}
+
+func newWitnesses(v *clusterview.View, h *backup.Header) *witnesses {
+	p := h.Panel()
+	n := len(p.Keys)
+	return &witnesses{
+		Panel: p, view: v, last: h.State.N, answers: make(chan agree.Answer[*archive.Attestation], n),
+		began: time.Now(), delays: make([]time.Duration, n), suppliers: make([]supplier, n),
+		failed: p.Voters.Where(func(i int) bool { return i >= len(v.Conns) || v.Conns[i] == nil }),
+	}
+}
+
+func (w *witnesses) fail(i int, err error) {
+	if w.failed.Has(i) {
+		return
+	}
+	w.failed = w.failed.With(i)
+	if status.Code(err) == codes.Unimplemented {
+		w.old, err = w.old.With(i), errors.New("it runs a release that cannot supply it")
+	}
+	w.problems = append(w.problems,
+		fmt.Errorf("history of replica %d at %s: %s", i, w.view.Addrs[i], clusterview.Describe(err)))
+}
+
+// next returns the first batch from n on that f+1 voters may attest.
+func (w *witnesses) next(n uint64) uint64 {
+	next, ok := w.Voters.Earliest(func(i int) (uint64, bool) {
+		return w.Latest[i].Next(n).N, !w.failed.Has(i) || w.Latest[i].Covers(n)
+	})
+	if !ok {
+		return w.last + 1
+	}
+	return next
+}
+
+// find returns what the voters attest of batch n. It waits for a quorum, and for any others that could confirm more.
+func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error) {
+	var asked agree.Set
+	var grace <-chan time.Time
+	for ctx.Err() == nil {
+		heard := w.Voters.Where(func(i int) bool { return w.Latest[i].Covers(n) })
+		pending := w.Voters.Where(func(i int) bool { return !(heard | w.failed).Has(i) })
+		found, quorum := w.Find(n, pending), w.Voters.Decide(heard)
+		switch {
+		case found.Open || !quorum && pending != 0:
+			for i := range (pending &^ w.busy).All() {
+				asked, w.busy = asked.With(i), w.busy.With(i)
+				w.calls.Go(func() {
+					a, err := w.ask(ctx, i, n)
+					w.answers <- agree.Answer[*archive.Attestation]{Replica: i, Value: a, Err: err}
+				})
+			}
+		case asked&w.busy == 0:
+			return found, nil
+		case grace == nil:
+			grace = time.After(attestGrace)
+		}
+		began := time.Now()
+		select {
+		case a := <-w.answers:
+			if w.busy = w.busy.Without(a.Replica); a.Err != nil {
+				w.fail(a.Replica, a.Err)
+			} else {
+				w.Latest[a.Replica] = a.Value
+			}
+		case <-grace:
+			asked = 0
+		}
+		if quorum && found.Open {
+			w.charge(pending, time.Since(began))
+		}
+	}
+	return archive.Finding{}, context.Cause(ctx)
+}
+
+// charge records that some voters have kept a quorum waiting.
+func (w *witnesses) charge(late agree.Set, d time.Duration) {
+	w.began = w.began.Add(d)
+	for i := range late.All() {
+		if w.delays[i] += d; w.delays[i] > attestPatience+slowdown*time.Since(w.began) {
+			w.fail(i, fmt.Errorf("it has kept the backup waiting for %v", w.delays[i].Round(time.Second)))
+		}
+	}
+}
+
+// ask returns a voter's attestation for a range that begins at batch n. It may be called concurrently.
+func (w *witnesses) ask(ctx context.Context, i int, n uint64) (*archive.Attestation, error) {
+	data, err := insist(ctx, partTimeout, func(ctx context.Context) ([]byte, error) {
+		return attest(ctx, w.view.Conns[i], archive.Range{First: n, Last: w.last}, w.State)
+	})
+	if err != nil {
+		return nil, err
+	}
+	a, err := w.Parse(data, nil)
+	if err == nil && (a.Replica != i || a.First != n || a.Last > w.last) {
+		err = errors.New("it sent an attestation that was not asked for")
+	}
+	return a, err
+}
+
+func attest(ctx context.Context, g grpc.ClientConnInterface, span archive.Range, state crypto.Digest) ([]byte, error) {
+	out, err := pbftv1.NewClusterServiceClient(g).AttestHistory(ctx,
+		&pbftv1.AttestHistoryRequest{First: span.First, Last: span.Last, State: state[:]},
+		grpc.MaxCallRecvMsgSize(archive.MaxAttestation))
+	return out.GetAttestation(), err
+}
+
+// insist makes a call with a timeout, and repeats it for a while if the replica is unavailable.
+func insist(ctx context.Context, timeout time.Duration, call func(context.Context) ([]byte, error)) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for began := time.Now(); ; {
+		data, err := call(ctx)
+		if code := status.Code(err); code != codes.Unavailable && code != codes.ResourceExhausted ||
+			time.Since(began) > retryFor {
+			return data, err
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return nil, err
+		}
+	}
+}

@@ -1,0 +1,140 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// History describes the history in a backup. A series consists of a full backup and increments, each of which holds the
+// whole state, but only the history that its bases, the backups before it, lack.
+type History struct {
+	Header *Header
+	Since  uint64          // Since is the last batch in the state of the previous backup, or 0 in a full backup.
+	Last   message.NDigest // Last has the number and the first mark of the last batch in the file.
+
+	id, base  crypto.Digest    // id identifies this backup, and base the previous one.
+	own       archive.Holdings // own is what this file holds.
+	inherited archive.Holdings // inherited is what the bases hold. It is only a claim until CheckBases has succeeded.
+}
+
+func (h *History) add(r *archive.Record) {
+	n, batch := r.Header.N, *r
+	batch.Keep(1 << archive.Batch) // The other parts need not be hashed.
+	h.Last = message.NDigest{N: n, Digest: batch.Marks()[archive.Batch]}
+	for part, list := range h.own {
+		switch last := len(list) - 1; {
+		case !r.Parts.Has(archive.Part(part)):
+		case last >= 0 && list[last].Last == n-1:
+			list[last].Last = n
+		default:
+			h.own[part] = append(list, archive.Range{First: n, Last: n})
+		}
+	}
+}
+
+func (h *History) appendBase(b []byte) []byte {
+	b = crypto.AppendU64(append(b, h.base[:]...), h.Since)
+	for _, list := range h.inherited {
+		b = crypto.AppendU32(b, uint32(len(list)))
+		for _, r := range list {
+			b = crypto.AppendU64(crypto.AppendU64(b, r.First), r.Last)
+		}
+	}
+	return b
+}
+
+func (h *History) readBase(data []byte) error {
+	in := crypto.NewReader(data)
+	h.base, h.Since = in.Digest(), in.U64()
+	ok := h.Since <= h.Header.State.N && h.base.IsZero() == (h.Since == 0)
+	for part := range h.inherited {
+		for count, last := in.U32(), uint64(0); ok && count > 0; count-- {
+			r := archive.Range{First: in.U64(), Last: in.U64()}
+			ok = last < r.First && r.First <= r.Last && r.Last <= h.Since
+			h.inherited[part], last = append(h.inherited[part], r), r.Last+1
+		}
+	}
+	if !ok || in.Done() != nil {
+		return errors.New("the description of the previous backup is malformed")
+	}
+	return nil
+}
+
+// Holdings returns what the backup and its bases hold together.
+func (h *History) Holdings() (all archive.Holdings) {
+	for part := range all {
+		all[part] = h.inherited[part].Union(h.own[part])
+	}
+	return all
+}
+
+// Gaps returns the batches that the backup and its bases lack, and those that they hold without results or events.
+func (h *History) Gaps() (missing, partial archive.Ranges) {
+	all := h.Holdings()
+	return archive.Ranges{{First: 1, Last: h.Header.State.N}}.Minus(all[archive.Batch]),
+		all[archive.Batch].Minus(all[archive.Results].Intersect(all[archive.Events]))
+}
+
+// CheckBases checks that bases are the backups that precede h in its series, in any order. Nil stands for a backup
+// without a history.
+func (h *History) CheckBases(bases []*History) error {
+	bases = slices.Clone(bases)
+	for h != nil && h.Since > 0 {
+		i := slices.IndexFunc(bases, func(b *History) bool { return b != nil && b.id == h.base })
+		if i < 0 {
+			return fmt.Errorf("the increment at batch %d continues a backup at batch %d, which is missing: "+
+				"name every earlier backup of the series with --base", h.Header.State.N, h.Since)
+		}
+		held := bases[i].Holdings()
+		if bases[i].Header.Cluster != h.Header.Cluster || bases[i].Header.State.N != h.Since ||
+			!slices.EqualFunc(held[:], h.inherited[:], slices.Equal) {
+			return fmt.Errorf("the increment at batch %d does not match its base: one of them was changed", h.Header.State.N)
+		}
+		h = bases[i]
+		bases = slices.Delete(bases, i, i+1)
+	}
+	if len(bases) > 0 {
+		return fmt.Errorf("it does not build on %d of the given bases: name the newest backup of a series, "+
+			"and only the earlier ones of that series with --base", len(bases))
+	}
+	return nil
+}
+
+// describe returns a clause for the summary of the backup.
+func (h *History) describe() string {
+	if h == nil {
+		return ""
+	}
+	own := count(h.own[archive.Batch].Minus(h.inherited[archive.Batch]).Count(), "batch", "batches")
+	if h.Since > 0 {
+		return fmt.Sprintf("; it adds the history of %s to the backup at batch %d", own, h.Since)
+	}
+	return "; it has the history of " + own
+}
+
+// Warnings describes the gaps in the history, which may be nil.
+func (h *History) Warnings() (list []string) {
+	if h == nil {
+		return nil
+	}
+	note := func(what string, gaps archive.Ranges) {
+		const most = 8
+		text := gaps[:min(len(gaps), most)].String()
+		if len(gaps) > most {
+			text += ", …"
+		}
+		if len(gaps) > 0 {
+			list = append(list, fmt.Sprintf("the backup's history lacks %s%s (%s), which too few replicas could supply: "+
+				"see \"Gaps\" in docs/backup.md", what, count(gaps.Count(), "batch", "batches"), text))
+		}
+	}
+	missing, partial := h.Gaps()
+	note("", missing)
+	note("the results or events of ", partial)
+	return list
+}

@@ -1,0 +1,82 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// historyWait is how long a call of ReadHistory may go without sending anything.
+const historyWait = 20 * time.Second
+
+// ReadHistory streams the records at the start of a range of batches.
+func (a api) ReadHistory(
+	in *pbftv1.ReadHistoryRequest, out grpc.ServerStreamingServer[pbftv1.ReadHistoryResponse],
+) error {
+	ctx, cancel := context.WithCancel(out.Context())
+	defer cancel()
+	if err := a.mayReadRange(ctx, in.GetFirst(), in.GetLast()); err != nil {
+		return err
+	}
+	late, ended := time.NewTimer(historyWait), make(chan error, 1)
+	defer late.Stop()
+	a.streams.Go(func() { // There is no way to interrupt Send, except by returning from this method.
+		ended <- a.backend.ReadHistory(ctx, turnOwner(ctx, ""), in.GetFirst(), in.GetLast(), func(part []byte) error {
+			if err := a.mayNow(ctx, request.RightRead); err != nil {
+				return err
+			}
+			late.Reset(historyWait)
+			return out.Send(&pbftv1.ReadHistoryResponse{Data: part})
+		})
+	})
+	select {
+	case err := <-ended:
+		if err != nil {
+			return errUnavailable(ctx, err)
+		}
+		return nil
+	case <-late.C:
+		return status.Errorf(codes.Unavailable, "no history could be sent for %v: ask again", historyWait)
+	case <-a.stopping:
+		return status.Error(codes.Unavailable, errStopping.Error())
+	}
+}
+
+// AttestHistory signs a list of the records at the start of a range of batches.
+func (a api) AttestHistory(
+	ctx context.Context, in *pbftv1.AttestHistoryRequest,
+) (*pbftv1.AttestHistoryResponse, error) {
+	if err := a.mayReadRange(ctx, in.GetFirst(), in.GetLast()); err != nil {
+		return nil, err
+	}
+	if got, want := len(in.GetState()), len(crypto.Digest{}); got != want {
+		return nil, invalid("state", "must have %d bytes, got %d", want, got)
+	}
+	return answer(ctx, func(ctx context.Context) (*pbftv1.AttestHistoryResponse, error) {
+		b, err := a.backend.AttestHistory(ctx, turnOwner(ctx, ""), in.GetFirst(), in.GetLast(), crypto.Digest(in.GetState()))
+		return &pbftv1.AttestHistoryResponse{Attestation: b}, err
+	})
+}
+
+func (a api) mayReadRange(ctx context.Context, first, last uint64) error {
+	err := a.mayRead(ctx)
+	if err == nil && (first == 0 || first > last) {
+		return invalid("first", "must be between 1 and last, which is %d, got %d", last, first)
+	}
+	return err
+}
+
+func (adapter) ReadHistory(context.Context, string, uint64, uint64, func([]byte) error) error {
+	return errNoReplica
+}
+
+func (adapter) AttestHistory(context.Context, string, uint64, uint64, crypto.Digest) ([]byte, error) {
+	return nil, errNoReplica
+}

@@ -1,0 +1,84 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/server/backup"
+	"github.com/pbft-go/pbft/server/execution"
+)
+
+// importBytes is the size of the records that a restore stores with one sync.
+const importBytes = 8 << 20
+
+// restoreHistory stores the history of a backup, whose state has been read, and that of its bases.
+func restoreHistory(e *execution.Engine, in *backup.Reader, o RestoreOptions) (warnings []string, err error) {
+	if o.SkipHistory {
+		return nil, nil
+	}
+	var bases []*backup.History
+	for _, name := range o.Bases {
+		base, err := importBase(e, name, o.From, in.Header)
+		if err != nil {
+			return nil, fmt.Errorf("its base %s: %w", name, err)
+		}
+		bases = append(bases, base)
+	}
+	if err := importHistory(e, in); err != nil {
+		return nil, err
+	}
+	if err := in.History.CheckBases(bases); err != nil {
+		return nil, err
+	}
+	warnings = in.History.Warnings()
+	if in.History == nil && o.Config.StateMachine == "log" {
+		warnings = append(warnings, "the backup has no history, so the new cluster cannot list the entries of the old log")
+	}
+	if size, keep := e.HISTORYSIZE, int64(o.Config.HistoryKeep); in.History != nil && keep != config.All && size > keep {
+		warnings = append(warnings, fmt.Sprintf("the restored history takes %d MiB, but history_keep is %d MiB, so a "+
+			"replica deletes the oldest batches as it starts. To keep them, write \"history_keep: all\" in the new "+
+			"configuration before you start any replica", size>>20+1, keep>>20))
+	}
+	return warnings, nil
+}
+
+// importBase verifies the backup in the named file, and stores its history.
+func importBase(e *execution.Engine, name string, from *config.Config, newest *backup.Header) (*backup.History, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, errors.Unwrap(err) // The caller adds the file's name.
+	}
+	defer func() { _ = f.Close() }()
+	in, err := backup.NewReader(f, from)
+	if err == nil && in.Header.State.N > newest.State.N {
+		err = errors.New("it is the newer of the two: restore the newest backup of a series")
+	}
+	for err == nil {
+		_, err = in.Next()
+	}
+	if !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	err = importHistory(e, in)
+	return in.History, err
+}
+
+func importHistory(e *execution.Engine, in *backup.Reader) error {
+	var records []*archive.Record
+	size := 0
+	err := in.ReadHistory(func(r *archive.Record) (err error) {
+		if records, size = append(records, r), size+weight(r); size >= importBytes {
+			err = e.ImportHistory(records)
+			records, size = nil, 0
+		}
+		return err
+	})
+	if err != nil || len(records) == 0 {
+		return err
+	}
+	return e.ImportHistory(records)
+}
