@@ -109,13 +109,13 @@ func (j *job) base(h *backup.Header) (*backup.History, error) {
 		if base.Header.Cluster != h.Cluster || base.Header.State.N > h.State.N {
 			return nil, errForeignBase
 		}
-		// A series is restored with one configuration file, so the keys of each backup must lead to those of the next.
-		if then, err := config.ParseShared(h.Cluster, config.EncodeValues(base.Header.Agreed)); err == nil {
+		// A series is restored with one configuration file, so its first keys must lead to all later ones.
+		if then, err := config.ParseShared(h.Cluster, base.Origin); err == nil {
 			if proof, err := h.Verify(then); err == nil && !proof.Partial {
 				return base, nil
 			}
 		}
-		why = "no proofs lead from the keys of the earlier backup to the current ones"
+		why = "no proofs lead from the keys with which the series began to the current ones"
 	}
 	j.info.Warnings = append(j.info.Warnings, why+", so this is a full backup, which begins a new series")
 	return nil, nil

@@ -8,6 +8,7 @@ import (
 	"hash"
 	"io"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/archive"
@@ -61,8 +62,10 @@ type HistoryWriter struct {
 // backup is an increment of it. Once the writer is closed, r describes the whole backup.
 func (r *Reader) AppendHistory(out io.Writer, base *History) *HistoryWriter {
 	w := &HistoryWriter{section: newSection(r.Header), state: r, out: out}
-	if base != nil {
-		w.history.base, w.history.Since, w.history.inherited = base.id, base.Header.State.N, base.Holdings()
+	if h := w.history; base == nil {
+		h.Origin = config.EncodeValues(r.Header.Agreed)
+	} else {
+		h.Origin, h.base, h.Since, h.inherited = base.Origin, base.id, base.Header.State.N, base.Holdings()
 	}
 	w.write(kindBase, w.history.appendBase(nil))
 	return w

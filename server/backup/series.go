@@ -17,6 +17,9 @@ type History struct {
 	Since  uint64          // Since is the last batch in the state of the previous backup, or 0 in a full backup.
 	Last   message.NDigest // Last has the number and the first mark of the last batch in the file.
 
+	// Origin holds the encoded agreed values of the full backup, whose keys must be able to verify the whole series.
+	Origin []byte
+
 	id, base  crypto.Digest    // id identifies this backup, and base the previous one.
 	own       archive.Holdings // own is what this file holds.
 	inherited archive.Holdings // inherited is what the bases hold. It is only a claim until CheckBases has succeeded.
@@ -38,7 +41,7 @@ func (h *History) add(r *archive.Record) {
 }
 
 func (h *History) appendBase(b []byte) []byte {
-	b = crypto.AppendU64(append(b, h.base[:]...), h.Since)
+	b = crypto.AppendBytes(crypto.AppendU64(append(b, h.base[:]...), h.Since), h.Origin)
 	for _, list := range h.inherited {
 		b = crypto.AppendU32(b, uint32(len(list)))
 		for _, r := range list {
@@ -50,7 +53,7 @@ func (h *History) appendBase(b []byte) []byte {
 
 func (h *History) readBase(data []byte) error {
 	in := crypto.NewReader(data)
-	h.base, h.Since = in.Digest(), in.U64()
+	h.base, h.Since, h.Origin = in.Digest(), in.U64(), slices.Clone(in.Bytes())
 	ok := h.Since <= h.Header.State.N && h.base.IsZero() == (h.Since == 0)
 	for part := range h.inherited {
 		for count, last := in.U32(), uint64(0); ok && count > 0; count-- {

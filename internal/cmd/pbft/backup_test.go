@@ -3,6 +3,7 @@ package pbft
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -361,12 +362,12 @@ func (r *running) writeDuring(t *testing.T, f func()) (before [3]int) {
 }
 
 // restore restores a backup into a new cluster with keys, and starts that cluster.
-func (r *running) restore(t *testing.T, b []byte) *running {
+func (r *running) restore(t *testing.T, b []byte, bases ...string) *running {
 	t.Helper()
 	files, lines := replicatest.MakeKeys(t, 4)
 	dir, keys := filepath.Join(t.TempDir(), "data"), map[int]string{}
-	settings := fmt.Sprintf("state_machine: kv\ndurability: disk\nepoch: 1\ncluster_id: %s\nformer_ids: [%x]\n",
-		strings.Repeat("ab", 32), r.Config.ClusterID[:])
+	settings := fmt.Sprintf("state_machine: %s\ndurability: disk\nepoch: 1\ncluster_id: %x\nformer_ids: [%x]\n",
+		r.Config.StateMachine, sha256.Sum256(r.Config.ClusterID[:]), r.Config.ClusterID[:])
 	text := settings + "nodes:\n"
 	for i, line := range lines {
 		text += fmt.Sprintf("  - {host: localhost, port: %d%s}\n", 30000+i, line)
@@ -378,7 +379,7 @@ func (r *running) restore(t *testing.T, b []byte) *running {
 	}
 	next.DataDir = dir
 	restored, err := replica.Restore(replica.RestoreOptions{
-		Backup: bytes.NewReader(b), From: r.Config, Config: next, KeyFiles: keys,
+		Backup: bytes.NewReader(b), Bases: bases, From: r.Config, Config: next, KeyFiles: keys,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,54 @@
+package pbftd
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/client/pbftbackup"
+	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+)
+
+func TestRestoreDropsNoHistorySilently(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		check := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		c, dir := replicatest.StartSigned(t, 4, "ckpt_interval: 4\nhistory_keep: 1 MiB"), t.TempDir()
+		from, full, increment := filepath.Join(dir, "old.yaml"), filepath.Join(dir, "full"), filepath.Join(dir, "increment")
+		text, err := c.Config.YAML()
+		check(err)
+		check(os.WriteFile(from, text, 0o600))
+		var o pbftbackup.Options
+		for _, file := range []string{full, increment} {
+			_, err := c.AdminClient().SubmitAsAdmin(t.Context(), make([]byte, 600<<10))
+			check(err)
+			o.Since, err = pbftbackup.Save(t.Context(), c.AdminClient(), c.Config, file, o)
+			check(err)
+		}
+		for _, test := range []struct {
+			args []string
+			code int
+			want string
+		}{
+			{[]string{full}, exitOK, ""},
+			{[]string{increment, "--history=false"}, exitOK, ""},
+			{[]string{increment, "--base", full}, exitOK, "but history_keep is 1 MiB"},
+			{[]string{increment}, exitFailed, "which is missing"},
+			{[]string{full, "--base", increment}, exitFailed, "restore the newest backup"},
+		} {
+			b := newTestbed(0, untilEnd)
+			code := b.main(append(append([]string{"restore"}, test.args...), t.TempDir(), "--from", from))
+			if got := b.stderr.String(); code != test.code || !strings.Contains(got, test.want) || test.want == "" && got != "" {
+				t.Errorf("%v: got exit code %d and %q, want %d and %q", test.args, code, got, test.code, test.want)
+			}
+		}
+	})
+}
