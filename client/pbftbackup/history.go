@@ -160,15 +160,12 @@ func (w *witnesses) copyHistory(ctx context.Context, file *backup.HistoryWriter,
 	defer w.calls.Wait()
 	defer cancel()
 	var have archive.Holdings
-	wanted := archive.Ranges{{First: 1, Last: w.last}}
+	wanted := archive.Span(1, w.last)
 	if base != nil {
 		have = base.Holdings()
-		whole := wanted
-		for _, list := range have {
-			whole = whole.Intersect(list)
-		}
+		whole := archive.InAtLeast(len(have), have[:])
 		// The base's last batch is copied again, to check that the cluster still has the same past.
-		wanted = wanted.Minus(whole.Minus(archive.Ranges{{First: base.Last.N, Last: base.Last.N}}))
+		wanted = wanted.Minus(whole.Minus(archive.Span(base.Last.N, base.Last.N)))
 	}
 	for _, span := range wanted {
 		for n := span.First; n <= span.Last; n = w.next(n + 1) {
@@ -176,14 +173,11 @@ func (w *witnesses) copyHistory(ctx context.Context, file *backup.HistoryWriter,
 			if err != nil {
 				return err
 			}
-			adds := base != nil && n == base.Last.N && found.Parts != 0
-			if adds && found.Marks[archive.Batch] != base.Last.Digest {
+			overlap := base != nil && n == base.Last.N && found.Parts != 0
+			if overlap && found.Marks[archive.Batch] != base.Last.Digest {
 				return fmt.Errorf("batch %d differs: %w", n, errForeignBase)
 			}
-			for part := range archive.NumParts {
-				adds = adds || found.Parts.Has(part) && !have[part].Contains(n)
-			}
-			if !adds {
+			if !overlap && found.Parts&^have.Of(n) == 0 {
 				continue
 			}
 			// More than f+1 attestations keep the backup verifiable after a key has been retired.

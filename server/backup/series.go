@@ -29,24 +29,13 @@ func (h *History) add(r *archive.Record) {
 	n, batch := r.Header.N, *r
 	batch.Keep(1 << archive.Batch) // The other parts need not be hashed.
 	h.Last = message.NDigest{N: n, Digest: batch.Marks()[archive.Batch]}
-	for part, list := range h.own {
-		switch last := len(list) - 1; {
-		case !r.Parts.Has(archive.Part(part)):
-		case last >= 0 && list[last].Last == n-1:
-			list[last].Last = n
-		default:
-			h.own[part] = append(list, archive.Range{First: n, Last: n})
-		}
-	}
+	h.own.Add(n, r.Parts)
 }
 
 func (h *History) appendBase(b []byte) []byte {
 	b = crypto.AppendBytes(crypto.AppendU64(append(b, h.base[:]...), h.Since), h.Origin)
 	for _, list := range h.inherited {
-		b = crypto.AppendU32(b, uint32(len(list)))
-		for _, r := range list {
-			b = crypto.AppendU64(crypto.AppendU64(b, r.First), r.Last)
-		}
+		b = list.Append(b)
 	}
 	return b
 }
@@ -56,11 +45,8 @@ func (h *History) readBase(data []byte) error {
 	h.base, h.Since, h.Origin = in.Digest(), in.U64(), slices.Clone(in.Bytes())
 	ok := h.Since <= h.Header.State.N && h.base.IsZero() == (h.Since == 0)
 	for part := range h.inherited {
-		for count, last := in.U32(), uint64(0); ok && count > 0; count-- {
-			r := archive.Range{First: in.U64(), Last: in.U64()}
-			ok = last < r.First && r.First <= r.Last && r.Last <= h.Since
-			h.inherited[part], last = append(h.inherited[part], r), r.Last+1
-		}
+		list, err := archive.ReadRanges(&in)
+		h.inherited[part], ok = list, ok && err == nil && list.Bounds().Last <= h.Since
 	}
 	if !ok || in.Done() != nil {
 		return errors.New("the description of the previous backup is malformed")
@@ -69,17 +55,12 @@ func (h *History) readBase(data []byte) error {
 }
 
 // Holdings returns what the backup and its bases hold together.
-func (h *History) Holdings() (all archive.Holdings) {
-	for part := range all {
-		all[part] = h.inherited[part].Union(h.own[part])
-	}
-	return all
-}
+func (h *History) Holdings() archive.Holdings { return h.inherited.Union(h.own) }
 
 // Gaps returns the batches that the backup and its bases lack, and those that they hold without results or events.
 func (h *History) Gaps() (missing, partial archive.Ranges) {
 	all := h.Holdings()
-	return archive.Ranges{{First: 1, Last: h.Header.State.N}}.Minus(all[archive.Batch]),
+	return archive.Span(1, h.Header.State.N).Minus(all[archive.Batch]),
 		all[archive.Batch].Minus(all[archive.Results].Intersect(all[archive.Events]))
 }
 
@@ -126,14 +107,9 @@ func (h *History) Warnings() (list []string) {
 		return nil
 	}
 	note := func(what string, gaps archive.Ranges) {
-		const most = 8
-		text := gaps[:min(len(gaps), most)].String()
-		if len(gaps) > most {
-			text += ", …"
-		}
 		if len(gaps) > 0 {
 			list = append(list, fmt.Sprintf("the backup's history lacks %s%s (%s), which too few replicas could supply: "+
-				"see \"Gaps\" in docs/backup.md", what, count(gaps.Count(), "batch", "batches"), text))
+				"see \"Gaps\" in docs/backup.md", what, count(gaps.Count(), "batch", "batches"), gaps))
 		}
 	}
 	missing, partial := h.Gaps()

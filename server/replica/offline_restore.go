@@ -214,7 +214,7 @@ func (f *founder) writeState(
 	}
 	defer func() { err = errors.Join(err, store.Close(), failed) }()
 	c := engineConfig(f.cfg, f.index)
-	c.SaveBytes, c.HistoryKeep = math.MaxInt, config.All // The operator can still raise history_keep afterwards.
+	c.SaveBytes = math.MaxInt
 	if c.MaxStateBytes >= old.MaxStateBytes {
 		c.MaxStateBytes = math.MaxInt // the old cluster may have lowered its limit below the size of its state
 	}

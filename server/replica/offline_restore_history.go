@@ -38,7 +38,8 @@ func restoreHistory(e *execution.Engine, in *backup.Reader, o RestoreOptions) (w
 	if in.History == nil && o.Config.StateMachine == "log" {
 		warnings = append(warnings, "the backup has no history, so the new cluster cannot list the entries of the old log")
 	}
-	if size, keep := e.HISTORYSIZE, int64(o.Config.HistoryKeep); in.History != nil && keep != config.All && size > keep {
+	size, keep := e.SavedHistoryBytes(), int64(o.Config.HistoryKeep)
+	if in.History != nil && keep != config.All && size > keep {
 		warnings = append(warnings, fmt.Sprintf("the restored history takes %d MiB, but history_keep is %d MiB, so a "+
 			"replica deletes the oldest batches as it starts. To keep them, write \"history_keep: all\" in the new "+
 			"configuration before you start any replica", size>>20+1, keep>>20))
@@ -69,8 +70,11 @@ func importBase(e *execution.Engine, name string, from *config.Config, newest *b
 
 func importHistory(e *execution.Engine, in *backup.Reader) error {
 	var records []*archive.Record
-	size := 0
+	size, held := 0, e.Holdings()
 	err := in.ReadHistory(func(r *archive.Record) (err error) {
+		if held[archive.Events].Contains(r.Header.N) { // Results without events would replace the outputs from another file.
+			r.Keep(archive.Whole &^ (1<<archive.Results | 1<<archive.Events))
+		}
 		if records, size = append(records, r), size+weight(r); size >= importBytes {
 			err = e.ImportHistory(records)
 			records, size = nil, 0

@@ -98,10 +98,8 @@ func (b backend) scanHistory(ctx context.Context, rest *archive.Range, bodies bo
 	})
 }
 
-// weight estimates the number of bytes that a record takes, in memory or on disk.
-func weight(r *archive.Record) int {
-	return 512 + len(r.Body) + len(r.Outcomes) + len(r.Results) + len(r.Events)
-}
+// weight estimates the number of bytes that a record takes in memory.
+func weight(r *archive.Record) int { return 256 + r.Size() }
 
 // enterHistory waits until a call may be served, and cuts its range down to the batches that have been executed.
 func (b backend) enterHistory(ctx context.Context, caller string, span *archive.Range) (leave func(), err error) {

@@ -67,7 +67,7 @@ func (p *program) backup(ctx context.Context, c *cluster, name, since string, o 
 		var err error
 		o.Since, err = unlessStopped(ctx, func() (*pbftbackup.Info, error) { return p.verifyBackup(since, c.file) })
 		if err != nil {
-			return fmt.Errorf("cannot continue %s: %w", since, err)
+			return fmt.Errorf("cannot continue %s (leave out --since to take a full backup): %w", since, err)
 		}
 	}
 	info, streamed, err := p.writeBackup(ctx, c, name, o)

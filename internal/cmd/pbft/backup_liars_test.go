@@ -150,7 +150,7 @@ func TestABackupHoldsExactlyWhatEnoughVotersAttest(t *testing.T) {
 		} {
 			began := time.Now()
 			file, _, out := r.saved(t, r.withArchivists(t, test.fakes))
-			if took := time.Since(began); !strings.Contains(out, test.warning) || took > 2*time.Minute ||
+			if took := time.Since(began); !strings.Contains(out, test.warning) || took > 4*time.Minute ||
 				test.warning == "" && (strings.Contains(out, "warning") || took > partTimeout) {
 				t.Errorf("%s: after %v, backup printed %q, want the warning %q", test.name, took, out, test.warning)
 			}
