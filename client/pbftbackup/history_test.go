@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"crypto/ed25519"
+	"io"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
@@ -82,6 +84,21 @@ func TestRetiredKeysDoNotProveAHistory(t *testing.T) {
 		succeed(Verify(bytes.NewReader(file.Bytes()), c.Config, Options{}))
 		if _, err := Verify(file, &newer, Options{}); err == nil || !strings.Contains(err.Error(), "batch 1 of its history") {
 			t.Errorf("with one current and one retired witness, got %v, want an error about batch 1", err)
+		}
+	})
+}
+
+func TestAHistoryMayExceedAnAttestationAndAPage(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.StartSigned(t, 4, "ckpt_interval: 900")
+		for info := (&Info{}); info.N <= archive.MaxAttested; {
+			succeed(c.AdminClient().SubmitAsAdmin(t.Context(), make([]byte, 900<<10)))
+			info = succeed(Write(t.Context(), c.AdminClient(), c.Config, io.Discard, Options{History: WithoutHistory}))
+		}
+		if info := succeed(Verify(backUpDuring(t, c, Options{}, func() {}), c.Config, Options{})); len(info.Warnings) > 0 ||
+			info.History.Batches != info.N {
+			t.Errorf("got %+v and the warnings %q, want all %d batches", info.History, info.Warnings, info.N)
 		}
 	})
 }
