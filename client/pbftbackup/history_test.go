@@ -91,9 +91,9 @@ func TestRetiredKeysDoNotProveAHistory(t *testing.T) {
 func TestAHistoryMayExceedAnAttestationAndAPage(t *testing.T) {
 	longtest.Slow(t)
 	testport.Simulate(t, func(t *testing.T) {
-		c := replicatest.StartSigned(t, 4, "ckpt_interval: 900")
+		c := replicatest.StartSigned(t, 4, "ckpt_interval: 400\nwindow_bytes: 1 GiB")
 		for info := (&Info{}); info.N <= archive.MaxAttested; {
-			succeed(c.AdminClient().SubmitAsAdmin(t.Context(), make([]byte, 900<<10)))
+			succeed(c.AdminClient().SubmitAsAdmin(t.Context(), make([]byte, 500<<10)))
 			info = succeed(Write(t.Context(), c.AdminClient(), c.Config, io.Discard, Options{History: WithoutHistory}))
 		}
 		if info := succeed(Verify(backUpDuring(t, c, Options{}, func() {}), c.Config, Options{})); len(info.Warnings) > 0 ||

@@ -118,9 +118,12 @@ func TestABackupHoldsExactlyWhatEnoughVotersAttest(t *testing.T) {
 			empty     = hiding(func(uint64, bool) bool { return true })
 			withholds = hiding(func(_ uint64, reading bool) bool { return reading })
 			holed     = hiding(func(n uint64, _ bool) bool { return n == 3 || n == 4 })
-			trims     = hiding(func(n uint64, reading bool) bool { read.CompareAndSwap(false, reading); return read.Load() && n < 6 })
-			plants    = archivist{edit: func(r *archive.Record, _ bool) { r.TimeUS++ }}
-			swaps     = archivist{edit: func(r *archive.Record, _ bool) {
+			trims     = hiding(func(n uint64, reading bool) bool {
+				read.CompareAndSwap(false, reading)
+				return read.Load() && n < 6
+			})
+			plants = archivist{edit: func(r *archive.Record, _ bool) { r.TimeUS++ }}
+			swaps  = archivist{edit: func(r *archive.Record, _ bool) {
 				r.Body = bytes.ReplaceAll(r.Body, []byte("genuine"), []byte("planted"))
 			}}
 			drips     = archivist{delay: partTimeout - time.Second}
