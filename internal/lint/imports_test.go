@@ -22,6 +22,7 @@ var shared = []string{
 var mayImport = map[string][]string{
 	"client": {"internal/cmd/cli", "internal/cmd/pbft"},
 	"client/pbftbackup": {
+		"internal/archive",
 		"client/pbftclient", "config", "crypto", "gen/...", "internal/clusterview", "server/backup", "server/message",
 	},
 	"client/pbftclient": {
@@ -42,7 +43,7 @@ var mayImport = map[string][]string{
 		"server/statemachine/log",
 	},
 	"internal/archive":         {"crypto", "internal/rules", "server/message", "server/statemachine"},
-	"internal/backends":        {"gen/...", "internal/feed", "server/consensus", "server/execution", "wire/..."},
+	"internal/backends":        {"crypto", "gen/...", "internal/feed", "server/consensus", "server/execution", "wire/..."},
 	"internal/clusterview":     {"config", "gen/...", "internal/membership"},
 	"internal/cmd/bench":       {"client/pbftclient", "gen/...", "internal/cmd/cli", "internal/plot"},
 	"internal/cmd/cli":         {"config", "internal/rules"},
@@ -100,6 +101,7 @@ var mayImport = map[string][]string{
 	"server":            {"internal/cmd/cli", "internal/cmd/demo", "internal/cmd/pbftd"},
 	"server/auth":       {"crypto"},
 	"server/backup": {
+		"internal/archive",
 		"config", "crypto", "internal/membership", "internal/trust", "server/execution", "server/message",
 	},
 	"server/consensus": {"crypto", "server/message"},

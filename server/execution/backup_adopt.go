@@ -57,3 +57,12 @@ func (a *Adoption) Done(s *message.State) {
 	e.lastN, e.lastTimeUS, e.checkpointN = s.N, s.LastTimeUS, s.N
 	e.history.unsavedFrom = s.N + 1
 }
+
+// SavedHistoryBytes returns the size of the history on disk, as it counts towards HistoryKeep. The engine must have a
+// disk.
+func (e *Engine) SavedHistoryBytes() (bytes int64) {
+	for _, h := range e.saver.disk.history {
+		bytes += h.bytes
+	}
+	return bytes
+}
