@@ -1,6 +1,8 @@
 package execution
 
 import (
+	"slices"
+
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/internal/refill"
@@ -64,7 +66,7 @@ func (s *saver) saveRefill() {
 		return
 	}
 	in, keep := &s.intake, keepLimit(&s.e.cfg)
-	if history := s.newestSpans(keep); len(history) > 0 && len(history) < len(s.disk.history) {
+	if history := s.newestSpans(keep); len(history) > 0 && !slices.Equal(history, s.disk.history) {
 		s.pending = s.trimTo(history)
 	} else if in.bytes >= intakeBytes || in.steps >= intakeSteps ||
 		in.bytes > 0 && s.e.refiller.Idle() && s.scrub.guesser == nil {

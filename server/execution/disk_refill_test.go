@@ -333,3 +333,19 @@ func TestARefillFetchesOnlyWhatHistoryKeepAsksFor(t *testing.T) {
 		}
 	}
 }
+
+func TestLoweringHistoryKeepDropsOnlyTheExcess(t *testing.T) {
+	h, _ := quietHost(t, nil)
+	for n := range uint64(44) {
+		if n == 40 {
+			h.cfg.HistoryKeep = 32_000 // This is room for 20 batches.
+			if h.crash(); h.TrimHistory() != nil {
+				t.Fatal("cannot trim the history")
+			}
+		}
+		h.run("a", n, "put k "+text(1000))
+	}
+	if held := h.Holdings()[archive.Batch]; held.Count() < 15 || held.Count() > 20 {
+		t.Errorf("the history holds batches %v, want the last 15 to 20", held)
+	}
+}

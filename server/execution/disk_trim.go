@@ -24,9 +24,15 @@ func newest[T any](list []T, limit int64, size func(T) int64) (part []T, bytes i
 	return list, bytes
 }
 
-// newestSpans returns the newest spans of the history on disk that together fit into limit bytes.
+// newestSpans returns the newest spans of the history on disk that together fit into limit bytes. If that would leave
+// much of the room unused, as it does after HistoryKeep has been lowered, they begin with a part of the span before.
 func (s *saver) newestSpans(limit int64) []span {
-	part, _ := newest(s.disk.history, limit, func(h span) int64 { return h.bytes })
+	part, bytes := newest(s.disk.history, limit, func(h span) int64 { return h.bytes })
+	if i, slack := len(s.disk.history)-len(part)-1, keepLimit(&s.e.cfg)/spans; i >= 0 && limit-bytes > 2*slack {
+		if rest := s.shorten(s.disk.history[i], limit-bytes-slack); rest != nil && rest[0].first < rest[0].last {
+			return append(rest, part...)
+		}
+	}
 	return part
 }
 
@@ -59,7 +65,7 @@ func (s *saver) trimBefore(w *save) bool {
 		return false
 	}
 	history := s.newestSpans(keep - w.added)
-	if len(history) == len(s.disk.history) {
+	if slices.Equal(history, s.disk.history) {
 		return false
 	}
 	s.pending = s.trimTo(history)

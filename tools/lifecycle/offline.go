@@ -149,7 +149,11 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 // abandon takes a last backup of the cluster, and destroys it. It returns the backup and the old configuration.
 func (r *run) abandon(ctx context.Context, s *step) (backup string, f cluster.Config, err error) {
 	backup = filepath.Join(r.dir, "backups", fmt.Sprintf("before-%d.pbft", s.number))
-	if _, err := r.insist(ctx, r.pbft(s.before, r.file(s.file), "backup", backup)...); err != nil {
+	args := []string{"backup", backup}
+	if !r.released {
+		args = append(args, "--history")
+	}
+	if _, err := r.insist(ctx, r.pbft(s.before, r.file(s.file), args...)...); err != nil {
 		return "", nil, err
 	}
 	f, err = r.stopAll(ctx, s, true)
