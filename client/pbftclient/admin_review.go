@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // listTimeout bounds the wait for the list of proposals.
@@ -39,7 +40,11 @@ func (c *Client) ReviewProposals(ctx context.Context, enacted bool) ([]Review, e
 		if err != nil {
 			return nil, err
 		}
-		return a.review(ctx, a.proposals), nil
+		all := a.review(ctx, a.proposals)
+		if a.Config.RulesVersion >= rules.AuditSince {
+			c.describeFromTrail(ctx, a, all)
+		}
+		return all, nil
 	})
 }
 

@@ -173,6 +173,17 @@ groups:
           summary: The clock of {{ $labels.instance }} differs from the primary's by more than max_drift.
           description: Check the time service on both hosts.
 
+      - alert: PBFTAgreedTimeAhead
+        expr: pbft_agreed_time_ahead_seconds > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The agreed time is ahead of the clock of {{ $labels.instance }}.
+          description: >-
+            If all replicas report this, their clocks were set back, and below rules_version 3 no lease or timer
+            expires. See docs/time.md.
+
   - name: pbft-performance
     rules:
       - alert: PBFTSlowDisk

@@ -234,6 +234,19 @@ tests:
         eval_time: 17m
         exp_samples: [{labels: '{instance="a"}', value: 1}]
 
+  - name: PBFTAgreedTimeAhead
+    interval: 1m
+    input_series:
+      - {series: 'pbft_agreed_time_ahead_seconds{job="pbft", instance="a"}', values: '28800-6x10'}
+      - {series: 'pbft_agreed_time_ahead_seconds{job="pbft", instance="b"}', values: '0 0 0 15 0x7'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTAgreedTimeAhead", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTAgreedTimeAhead", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
   - name: PBFTSlowDisk
     interval: 1m
     input_series:

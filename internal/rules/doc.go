@@ -50,4 +50,8 @@
 // Version 2, which validates settings as version 1 does, and adds timers and the retiring of client ids:
 //
 //	texts2.go        the texts and limits
+//
+// Version 3, which adds the audit trail and corrections of the agreed time:
+//
+//	version3.go      the texts and limits
 package rules

@@ -95,7 +95,7 @@ func TestEveryTextHasAVector(t *testing.T) {
 
 func TestEveryTextIsDocumented(t *testing.T) {
 	doc := readFile(t, encodingDoc)
-	for _, text := range append(ruleTexts(t), literals(t, "texts2.go")...) {
+	for _, text := range append(ruleTexts(t), append(literals(t, "texts2.go"), string(TooManyRegrants))...) {
 		if !strings.Contains(doc, "\n"+text+"\n") {
 			t.Errorf("docs/encoding.md has no line with the text %q", text)
 		}

@@ -52,8 +52,8 @@ func (r *Replica) repliesToClients(n uint64) bool {
 }
 
 // agreedTime returns the time that the operations in b see, which is the primary's clock made strictly monotonic. A
-// batch without requests does not advance this time. The exception is a batch that fires a timer, whose time is
-// corrected by execution.
+// batch without requests does not advance this time. Execution adjusts it for batches that fire timers, and after the
+// clocks have been set back.
 func (r *Replica) agreedTime(b *message.Batch) int64 {
 	if b != nil && b.Header.Count > 0 {
 		r.lastTimeUS = max(r.lastTimeUS+1, b.Header.WallUS)
@@ -87,6 +87,7 @@ func (r *Replica) onExecuted(e *Executed) {
 	}
 	r.lastExec = e.N
 	r.probe.open = false
+	r.wake.clock = e.Clock
 	r.setWake(e.WakeUS, e.Fired)
 	r.timers.progressed(r.tick)
 	r.decreaseTimeout()

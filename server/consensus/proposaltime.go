@@ -28,10 +28,13 @@ func (r *Replica) trackOutage() {
 // which grows until it covers the real delay, plus the length of an outage. Without these allowances a slow network
 // would order nothing, and an outage would cost a correct primary its view. [differs]
 func (r *Replica) acceptsTime(us int64) bool {
+	if us < 0 && r.wake.clock.TimeUS > 0 {
+		return r.acceptsCorrection(us)
+	}
 	age := r.wallUS - us
 	oldest := r.c.MaxDriftUS + int64(r.timeout())*TickUS
 	if r.tick < r.outage.over {
 		oldest += max(r.wallUS-r.outage.sinceUS, 0)
 	}
-	return -age <= r.c.MaxDriftUS && age <= oldest
+	return age >= -r.c.MaxDriftUS && age <= oldest
 }

@@ -9,6 +9,9 @@ type wake struct {
 	overdue bool   // overdue reports whether every correct primary must have noticed that a timer is due.
 	since   uint64 // since is the serviceTime at which the timer became overdue, or at which timers last fired.
 	starved overdue
+
+	clock      Clock // clock is the latest Executed.Clock.
+	correction correction
 }
 
 // setWake notes when the next timer is due. If timers have just fired, the fairness timer restarts, because a long
@@ -23,10 +26,12 @@ func (r *Replica) setWake(atUS int64, fired bool) {
 
 // watchWake decides whether a timer is overdue, in which case this replica treats it as a waiting request. The
 // primary's clock may be behind this replica's by max_drift, so the timer must have been due for that long. A replica
-// that does not vote, or that doubts its state, has no reason to wait for its timers.
+// that does not vote, or that doubts its state, has no reason to wait for its timers. A correction of the agreed time
+// is awaited in the same way.
 func (r *Replica) watchWake() {
 	w := &r.wake
-	overdue := w.atUS != 0 && r.wallUS-r.c.MaxDriftUS >= w.atUS && r.takesPart() && !r.ckpt.diverged
+	overdue := w.atUS != 0 && r.wallUS-r.c.MaxDriftUS >= w.atUS
+	overdue = (r.watchClock() || overdue) && r.takesPart() && !r.ckpt.diverged
 	if overdue && !w.overdue {
 		w.since = r.serviceTime()
 	}
@@ -42,8 +47,14 @@ func (r *Replica) checkWake() {
 	}
 }
 
-// isWakeDue reports whether the primary should propose a batch for a timer, even an empty one. It first executes the
-// batches that are under way, since they may fire the timer or cancel it.
+// isWakeDue reports whether the primary should propose a batch for a timer or a correction, even an empty one. It first
+// executes the batches that are under way, since they may fire the timer or cancel it.
 func (r *Replica) isWakeDue() bool {
-	return r.wake.atUS != 0 && r.wallUS >= r.wake.atUS && max(r.lastProposed, r.maxS, r.lastCommitted) <= r.lastExec
+	if r.lastUnderWay() > r.lastExec {
+		return false
+	}
+	return r.wake.atUS != 0 && r.wallUS >= r.wake.atUS || r.wake.correction.needed
 }
+
+// lastUnderWay returns the highest sequence number that this replica, as the primary, knows to be in use.
+func (r *Replica) lastUnderWay() uint64 { return max(r.lastProposed, r.maxS, r.lastCommitted) }

@@ -42,7 +42,9 @@ func (x *Executor) ReceiveState(from message.ReplicaID, m message.Message) {
 		}
 		x.Out.Input(consensus.Input{
 			Kind: consensus.InStateInstalled, State: done.State,
-			Executed: &consensus.Executed{N: done.State.N, Windows: done.Windows, Next: done.Next, WakeUS: done.WakeUS},
+			Executed: &consensus.Executed{
+				N: done.State.N, Windows: done.Windows, Next: done.Next, WakeUS: done.WakeUS, Clock: done.Clock,
+			},
 		})
 	}
 	for _, err := range x.Engine.SourceErrors() {

@@ -110,10 +110,14 @@ func (e *Engine) rejoin(r request.Rejoin, g *request.GroupView, x *consensus.Exe
 	old := &next.Replicas[r.Replica]
 	nowUS := x.TimeUS
 	if e.cfg.RulesVersion > 0 {
-		nowUS = x.Batch.Header.WallUS
+		nowUS = e.run.wallUS
 	}
 	if r.Incarnation != old.Number+1 || !rules.PauseIsOver(e.cfg.RulesVersion, nowUS-old.BeganUS, e.cfg.RejoinPauseUS) {
 		return
+	}
+	if old.Number == 0 { // Later incarnations only regain a vote, and a faulty replica could ask for any number of them.
+		e.recordAct(request.Act{Kind: request.ActJoin, By: crypto.FormatPublicKey(p.Keys[r.Replica]),
+			Changes: []request.Difference{{Name: fmt.Sprintf("nodes[%d].votes", r.Replica), Before: "no", After: "yes"}}})
 	}
 	*old = message.Incarnation{Number: r.Incarnation, Nonce: r.Nonce, BeganUS: nowUS}
 	e.epochs.next = next

@@ -23,7 +23,7 @@ import (
 func (e *Engine) administer(op *request.ConfigOp, signer publicKey, x *consensus.Exec, out *Output) string {
 	latest := e.latestParams()
 	if latest.RulesVersion == 0 && !op.Versioned && op.Vote == nil {
-		return resultOf(e.enact(op, x, out))
+		return resultOf(e.enact(op, actBy(kindOf(op), signer), x, out))
 	}
 	if !slices.Contains(latest.Admins, signer) {
 		return resultOf(e.grantAsHolder(op, signer, x, out))
@@ -42,12 +42,21 @@ func resultOf(result string, refusal error) string {
 	return result
 }
 
-// enact carries out a grant or a change. If it is refused, nothing has changed.
-func (e *Engine) enact(op *request.ConfigOp, x *consensus.Exec, out *Output) (result string, err error) {
+// enact carries out a grant or a change, and records it as act a. If it is refused, nothing has changed.
+func (e *Engine) enact(op *request.ConfigOp, a request.Act, x *consensus.Exec, out *Output) (result string, err error) {
 	if op.Change != nil {
-		return e.change(op, x, out)
+		before := e.latestSettings()
+		result, err = e.change(op, x, out)
+		a.Changes = compareSettings(before, e.latestSettings())
+	} else {
+		a.Client, a.Changes = op.Grant.Name, e.effectOf(op)
+		result, err = e.clients.changeGrant(op.Grant, "", x.N, e.grantableIDs(&op.Grant), out)
 	}
-	return e.clients.changeGrant(op.Grant, "", x.N, e.grantableIDs(&op.Grant), out)
+	if err == nil {
+		e.renewAllowance(&op.Grant)
+		e.recordAct(a)
+	}
+	return result, err
 }
 
 // rehearse returns an operation in the form in which it would be carried out now, or the reason why it
@@ -80,11 +89,11 @@ func (e *Engine) propose(op *request.ConfigOp, author publicKey, x *consensus.Ex
 		}
 	}
 	p := newProposal(request.Proposal{
-		Serial: r.serial + 1, Author: author, Op: encoded, State: request.ProposalOpen, CreatedUS: x.TimeUS,
+		Serial: r.serial + 1, Author: author, Op: encoded, State: request.ProposalOpen, CreatedUS: e.dateUS(x.TimeUS),
 	})
 	admin := e.adminRules()
 	if !e.clients.hasRegister(admin) {
-		return e.enact(op, x, out)
+		return e.enact(op, actBy(kindOf(op), author), x, out)
 	}
 	if admin.Separate() {
 		if err := r.makeRoom(p); err != nil {
@@ -108,6 +117,7 @@ func (e *Engine) vote(v *request.Vote, admin publicKey, x *consensus.Exec, out *
 		return "", rules.NotTheAuthor.Err(p.id.String())
 	}
 	p.State, r.changed = request.ProposalWithdrawn, true
+	e.reportAct(p.act(request.ActWithdraw, admin, p.Approvals))
 	return rules.Withdrawn.With(), nil
 }
 
@@ -122,14 +132,19 @@ func (e *Engine) approve(p *proposal, admin publicKey, x *consensus.Exec, out *O
 	}
 	if quorum := e.latestParams().AdminQuorum; len(approvals) < quorum {
 		r.changed = r.changed || len(approvals) > len(p.Approvals)
+		if len(p.Approvals) == 0 {
+			e.reportAct(p.act(request.ActPropose, admin, approvals)).Changes = e.effectOf(&p.op)
+		} else if len(approvals) > len(p.Approvals) {
+			e.reportAct(p.act(request.ActApprove, admin, approvals))
+		}
 		p.Approvals = approvals
 		return "", rules.Waiting.Err(p.id.String(), len(approvals), quorum)
 	}
-	result, err := e.enact(&p.op, x, out)
+	result, err := e.enact(&p.op, p.act(kindOf(&p.op), p.Author, approvals), x, out)
 	if err != nil {
 		return "", err
 	}
-	p.State, p.Approvals, p.EnactedUS = request.ProposalEnacted, approvals, x.TimeUS
+	p.State, p.Approvals, p.EnactedUS = request.ProposalEnacted, approvals, e.dateUS(x.TimeUS)
 	r.moveToRecord(p)
 	r.review(e.basis(x.TimeUS))
 	return result, nil
@@ -207,8 +222,9 @@ type basis struct {
 	admins   []publicKey
 }
 
-func (e *Engine) basis(nowUS int64) *basis {
-	return &basis{nowUS, e.SettingsDigest(), e.latestParams().Admins}
+// basis returns the basis at the given agreed time. Proposals are dated by the clocks, which is what people expect.
+func (e *Engine) basis(timeUS int64) *basis {
+	return &basis{e.dateUS(timeUS), e.SettingsDigest(), e.latestParams().Admins}
 }
 
 // judge returns the current state of a proposal, and the approvals that still count.
@@ -239,6 +255,16 @@ func (r *register) review(b *basis) {
 		state, approvals := b.judge(p)
 		r.changed = r.changed || state != p.State || len(approvals) < len(p.Approvals)
 		p.State, p.Approvals = state, approvals
+	}
+}
+
+// redate runs when the clocks have been set back to nowUS. A proposal with a later date would outlive its lifetime by
+// the error of the clocks.
+func (r *register) redate(nowUS int64) {
+	for _, p := range r.proposals {
+		if p.CreatedUS > nowUS {
+			p.CreatedUS, r.changed = nowUS, true
+		}
 	}
 }
 

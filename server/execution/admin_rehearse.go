@@ -27,7 +27,7 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 	if !slices.Contains(e.cfg.Admins, signer) && (!t.grants.holders[signer] || latest.RulesVersion > 0 && !isGrant) {
 		return Rehearsal{Unauthorized: true, Rejection: rules.NotAnAdmin.Err()}
 	}
-	x := &consensus.Exec{N: e.lastN + 1, TimeUS: max(nowUS, e.lastTimeUS)}
+	x := &consensus.Exec{N: e.lastN + 1, TimeUS: max(nowUS+e.leadUS(), e.lastTimeUS)}
 	reviewed := t.grants.register.reviewed(e.basis(x.TimeUS))
 	var err error
 	switch {
@@ -42,6 +42,9 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 		t.grants.register = *reviewed
 		err = t.checkHolder(t.grants.owners[signer].grant, &op.Grant)
 		t.grants.register = actual
+	}
+	if err == nil && t.grants.holders[signer] {
+		_, _, err = e.planAllowance(t.grants.owners[signer].name, &op.Grant, x.TimeUS)
 	}
 	if err == nil {
 		_, err = e.rehearse(op, x)

@@ -139,7 +139,21 @@ func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consen
 	if t.mayManage(holder.Name, g.Name) && t.hasRegister(r) {
 		manager = holder.Name
 	}
-	return t.changeGrant(g, manager, x.N, e.grantableIDs(&g), out)
+	sinceUS, used, err := e.planAllowance(holder.Name, &g, x.TimeUS)
+	if err != nil {
+		return "", err
+	}
+	before := e.standingOf(g.Name)
+	result, err := t.changeGrant(g, manager, x.N, e.grantableIDs(&g), out)
+	if after := e.standingOf(g.Name); after != before {
+		a := actBy(kindOf(op), signer)
+		a.Holder, a.Client, a.Changes = holder.Name, g.Name, before.compare(after)
+		e.recordAct(a)
+		if used > 0 {
+			e.setPair(e.allowanceKey(holder.Name), sinceUS, used)
+		}
+	}
+	return result, err
 }
 
 // mayManage reports whether a holder may manage a name: either it already does, or the name is unused and there is

@@ -25,12 +25,7 @@ func (a *Adoption) Add(p *Piece) error {
 	e := a.e
 	switch p.Component {
 	case message.Application:
-		return merkle.Entries(p.Data, func(key, value []byte) error {
-			if !e.store.PutIn(int(p.Index), key, value) {
-				return fmt.Errorf("there is no room for the keys and values: max_state_bytes is %d", e.cfg.MaxStateBytes)
-			}
-			return nil
-		})
+		return a.addBucket(int(p.Index), p.Data)
 	case message.Clients:
 		if len(a.clients) == e.cfg.MaxClients {
 			return fmt.Errorf("there are more clients than max_clients allows, which is %d", e.cfg.MaxClients)
@@ -47,6 +42,23 @@ func (a *Adoption) Add(p *Piece) error {
 		}
 		return r.Done()
 	}
+}
+
+// addBucket adds the entries of bucket i. The marks go last, because only they may exceed the limit of a bucket.
+func (a *Adoption) addBucket(i int, piece []byte) error {
+	var marks [][2][]byte
+	err := merkle.Entries(piece, func(key, value []byte) error {
+		if merkle.IsMark(i, key) {
+			marks = append(marks, [2][]byte{key, value})
+		} else if !a.e.store.PutIn(i, key, value) {
+			return fmt.Errorf("there is no room for the keys and values: max_state_bytes is %d", a.e.cfg.MaxStateBytes)
+		}
+		return nil
+	})
+	for _, m := range marks {
+		a.e.store.ForceMark(m[0], m[1])
+	}
+	return err
 }
 
 // Done completes the adoption of the state after batch s.N. The next batch to execute is s.N+1.

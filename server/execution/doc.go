@@ -13,6 +13,7 @@
 //	execute.go              the steps of executing one batch
 //	app_state.go            the state as the application sees it
 //	timers.go               firing the application's timers
+//	clock.go                keeping the agreed time running after the clocks have been set back
 //	checkpoint.go           checkpoints, which are digested incrementally
 //	history.go              the executed batches, for logs, dumps and lagging peers
 //	history_outputs.go      the results and events that the history keeps
@@ -42,6 +43,9 @@
 //	admin_register.go       how proposals and quotas are stored in the client table
 //	admin_epochs.go         the current and the next epoch, and requests to rejoin
 //	admin_versions.go       the agreed versions of the rules and of the application
+//	audit_trail.go          how the audit trail is stored and read
+//	audit_describe.go       the values before and after an act
+//	audit_allowance.go      the limit on what holders of the admin right add to the trail
 //
 // Persistence, which saves the state of some checkpoints incrementally:
 //

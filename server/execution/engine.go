@@ -18,6 +18,10 @@ type Config struct {
 	message.Params
 	Self message.ReplicaID
 
+	// Agreed holds the values that ConfigDigest covers, encoded like the settings of an epoch. The audit trail uses them
+	// until the settings are first changed.
+	Agreed []byte
+
 	// HistoryBytes is the target size, in bytes, of the history in memory. Unsaved batches may exceed it.
 	HistoryBytes int
 	// ResultCache is the size, in bytes, of the cache of results that the client table no longer holds.

@@ -17,6 +17,7 @@ type Output struct {
 	Executed consensus.Executed
 	Blocks   []Block              // one for each client and session, in order of first appearance
 	Grants   []request.Grant      // the grants that were made or revoked
+	Acts     []request.Act        // the administrative acts, including proposals and approvals, under any rules
 	NewIDs   []string             // the name of each client id that was used for the first time
 	GoneIDs  []string             // the name of each client id that was evicted or retired
 	Fired    []statemachine.Timer // the timers that fired, in order
@@ -77,6 +78,7 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 	}
 	e.endEpoch(x.N)
 	out.Executed.WakeUS, out.Executed.Fired = e.wakeUS(), len(out.Fired) > 0
+	out.Executed.Clock = e.clock()
 	if e.saver != nil {
 		e.saver.bytes += int(entry.diskSize())
 		out.State = e.saver.afterBatch(x, out.State)
@@ -98,6 +100,7 @@ type batchRun struct {
 	counts   []int            // the number of requests in each block
 	groups   []batchGroup     // one element for each group of the batch
 	hasher   request.BlockHasher
+	wallUS   int64 // the time on the proposer's clock
 }
 
 // batchRequest is one request of the batch.
@@ -156,6 +159,7 @@ func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
 	if err := e.CheckVersions(); err != nil { // The host must not enter an epoch that it does not support.
 		panic(fmt.Sprintf("execution: batch %d must not be executed: %v", x.N, err))
 	}
+	e.openTrail()
 	out.Executed.Skipped = e.takeRejoins(x)
 	if e.cfg.Limits.Signed {
 		// This also skips the requests to rejoin, because no grant covers them.

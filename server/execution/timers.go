@@ -1,6 +1,8 @@
 package execution
 
 import (
+	"math"
+
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -8,24 +10,26 @@ import (
 
 // This file fires the application's timers (docs/protocol.md section 4.12). The store holds them.
 
-// settleTime corrects x.TimeUS to account for batches that have fired timers, and reports whether x advances the
-// agreed time.
+// settleTime corrects x.TimeUS to account for timers and corrections, and reports whether x advances the agreed time.
 //
 // The consensus core advances the time only for batches with requests. An empty batch also advances it if a timer is
 // due according to the proposer's clock, but only execution knows about timers. The core's time may therefore lag
 // behind the engine's.
 func (e *Engine) settleTime(x *consensus.Exec) (advances bool) {
 	hasRequests := x.Batch != nil && x.Batch.Header.Count > 0
+	if x.Batch != nil {
+		e.run.wallUS = e.readClock(x.Batch.Header.WallUS)
+	}
 	if e.cfg.RulesVersion < rules.TimersSince {
 		return hasRequests
 	}
 	wakeUS := e.wakeUS()
-	fires := wakeUS != 0 && x.Batch != nil && wakeUS <= max(x.Batch.Header.WallUS, 1)
+	fires := wakeUS != 0 && x.Batch != nil && wakeUS <= max(e.run.wallUS, 1)
 	switch {
 	case hasRequests:
-		x.TimeUS = max(x.TimeUS, e.lastTimeUS+1)
+		x.TimeUS = max(x.TimeUS, e.advanceTime(e.run.wallUS))
 	case fires:
-		x.TimeUS = max(x.Batch.Header.WallUS, e.lastTimeUS+1)
+		x.TimeUS = e.advanceTime(e.run.wallUS)
 	default:
 		x.TimeUS = e.lastTimeUS
 	}
@@ -36,10 +40,14 @@ func (e *Engine) settleTime(x *consensus.Exec) (advances bool) {
 func (e *Engine) wakeUS() int64 {
 	atUS, ok := e.store.NextTimer()
 	switch {
+	case !ok && e.leadUS() > 0:
+		return e.nextTickUS(math.MaxInt64)
 	case !ok || e.cfg.RulesVersion < rules.TimersSince:
 		return 0
 	case atUS <= e.lastTimeUS+1:
 		return 1 // The next batch fires the timer, whatever the proposer's clock says.
+	case e.leadUS() > 0:
+		return e.nextTickUS(atUS)
 	}
 	return atUS
 }

@@ -127,7 +127,9 @@ func (t *transfer) install() *Installed {
 		panic(fmt.Sprintf("%v, although a quorum certified that state", err))
 	}
 	e.transfer = nil
-	return &Installed{State: t.state, Windows: e.clients.windows(), Next: c.epochs.next, WakeUS: e.wakeUS()}
+	return &Installed{
+		State: t.state, Windows: e.clients.windows(), Next: c.epochs.next, WakeUS: e.wakeUS(), Clock: e.clock(),
+	}
 }
 
 // takeClients returns the staged clients for the new table. Some of them are this replica's own. Any of those that

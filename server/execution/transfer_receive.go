@@ -14,6 +14,7 @@ type Installed struct {
 	Windows []consensus.Window // the windows of all clients
 	Next    *message.Epoch     // the next epoch, or nil if none has been ordered
 	WakeUS  int64              // see consensus.Executed.WakeUS
+	Clock   consensus.Clock    // see consensus.Executed.Clock
 
 	// Overtaken is set if the replica caught up by executing batches first, and so has kept its own state.
 	Overtaken bool

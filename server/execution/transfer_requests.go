@@ -105,7 +105,7 @@ const (
 	// maxLate is the number of consecutive timeouts after which a source is skipped.
 	maxLate = 3
 	// maxPiece is the maximum size of a piece, in bytes. A client's piece is always smaller.
-	maxPiece = merkle.MaxBucket
+	maxPiece = merkle.MaxBucket + merkle.MarkReserve
 	// maxParts limits the total size of a source's incomplete pieces. Each answer leaves at most one piece incomplete.
 	maxParts = fetchesPerSource * maxPiece
 	// maxSourceErrors is the maximum number of errors that are held for SourceErrors.

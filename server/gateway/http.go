@@ -75,6 +75,7 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 		"/v1/log":              get(map[string]uint64{"from": math.MaxUint64, "limit": math.MaxUint32}),
 		"/v1/dump":             get(map[string]uint64{"from": math.MaxUint64, "limit_bytes": math.MaxUint32}),
 		"/v1/grants":           get(map[string]uint64{"after": anyText, "limit": maxGrants}),
+		"/v1/audit":            get(map[string]uint64{"after": math.MaxUint64}),
 		"/v1/proposals":        get(map[string]uint64{"enacted": anyText}),
 		"/v1/clients/{client}": get(map[string]uint64{"client": anyText, "session": math.MaxUint64}),
 		"/v1/clients/{client}/outcomes/{number}": get(
@@ -112,6 +113,7 @@ func (s *Server) newCalls() (*runtime.ServeMux, error) {
 		pbftv1.RegisterConfigurationServiceHandlerServer(ctx, mux, a),
 		pbftv1.RegisterProposalServiceHandlerServer(ctx, mux, a),
 		pbftv1.RegisterReceiptServiceHandlerServer(ctx, mux, a),
+		pbftv1.RegisterClusterServiceHandlerServer(ctx, mux, a),
 		pbftv1.RegisterReadServiceHandlerServer(ctx, mux, a),
 	)
 }

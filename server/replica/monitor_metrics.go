@@ -274,11 +274,12 @@ func (m *metrics) collectExecutor(to scrape) bool {
 		clients, bytes                   int
 		sizes                            *dto.Histogram
 		history                          *execution.HistoryStatus
+		ahead                            time.Duration
 	}
 	x := m.r.exec
 	a, err := inspectExecutor(ctx, x, func(e *execution.Engine) answer {
 		return answer{e.ExecutedRequests(), e.HistoryFirst(), e.SavedN(), e.Received(), e.Clients(),
-			e.StateBytes(), snapshot(x.sizes), e.HistoryStatus()}
+			e.StateBytes(), snapshot(x.sizes), e.HistoryStatus(), m.r.timeAhead(e)}
 	})
 	if err != nil {
 		return false
@@ -288,6 +289,8 @@ func (m *metrics) collectExecutor(to scrape) bool {
 		a.sizes.GetSampleCount())
 	histogram(to, "pbft_batch_size_requests", "Number of requests in each executed batch, including duplicates.",
 		a.sizes)
+	gauge(to, "pbft_agreed_time_ahead_seconds", "Time by which the agreed time is ahead of this replica's clock, or 0 "+
+		"if that is at most twice max_drift.", a.ahead.Seconds())
 	gauge(to, "pbft_clients", "Number of client ids in the client table.", a.clients)
 	gauge(to, "pbft_history_first", "Sequence number of the oldest batch in the history.", a.first)
 	collectHistory(to, a.history)

@@ -112,6 +112,7 @@ func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse,
 		s := &pbftv1.GetStatusResponse{History: historyStatus(e.HistoryStatus())}
 		s.ExecutedRequests, s.HistoryFirst, s.Clients, s.Saved =
 			e.ExecutedRequests(), e.HistoryFirst(), uint64(e.Clients()), e.SavedN()
+		s.TimeAheadS = uint64(r.timeAhead(e).Seconds())
 		if p := e.Progress(); p != nil {
 			s.StateTransfer = &pbftv1.StateTransfer{
 				Pieces: uint64(p.Pieces), PiecesDone: uint64(p.Done), Bytes: p.Bytes,

@@ -203,6 +203,7 @@ func describeChanges(from, to []config.Value) string {
 // endEpoch executes null batches up to a checkpoint of the next epoch, and saves the resulting state.
 func (f *finisher) endEpoch(last uint64, timeUS int64) error {
 	e, next := f.engine, f.o.Config
+	e.RecordSeal(config.EncodeValues(next.Agreed()))
 	e.LeaveEpochs(next.Epoch, next.Digest())
 	interval, epoch := uint64(next.CheckpointInterval), next.Epoch-1
 	end := (last/interval + 1) * interval

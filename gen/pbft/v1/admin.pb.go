@@ -167,6 +167,9 @@ type GetStatusResponse struct {
 	MaxAppVersion uint64 `protobuf:"varint,51,opt,name=max_app_version,json=maxAppVersion,proto3" json:"max_app_version,omitempty"`
 	// The cluster id in hexadecimal, as it appears in pbft.yaml. JSON shows cluster_id in base64.
 	ClusterIdHex string `protobuf:"bytes,52,opt,name=cluster_id_hex,json=clusterIdHex,proto3" json:"cluster_id_hex,omitempty"`
+	// The number of seconds by which the agreed time is ahead of this replica's clock, or 0 if that is at most twice
+	// max_drift.
+	TimeAheadS uint64 `protobuf:"varint,53,opt,name=time_ahead_s,json=timeAheadS,proto3" json:"time_ahead_s,omitempty"`
 	// What the replica holds of the history. It is absent if durability is memory.
 	History       *HistoryStatus `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -565,6 +568,13 @@ func (x *GetStatusResponse) GetClusterIdHex() string {
 		return x.ClusterIdHex
 	}
 	return ""
+}
+
+func (x *GetStatusResponse) GetTimeAheadS() uint64 {
+	if x != nil {
+		return x.TimeAheadS
+	}
+	return 0
 }
 
 func (x *GetStatusResponse) GetHistory() *HistoryStatus {
@@ -1661,7 +1671,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x12pbft/v1/peer.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xf0\x0e\n" +
+	"\x10GetStatusRequest\"\x92\x0f\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -1728,7 +1738,9 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"appVersion\x12*\n" +
 	"\x11max_rules_version\x182 \x01(\x04R\x0fmaxRulesVersion\x12&\n" +
 	"\x0fmax_app_version\x183 \x01(\x04R\rmaxAppVersion\x12$\n" +
-	"\x0ecluster_id_hex\x184 \x01(\tR\fclusterIdHex\x120\n" +
+	"\x0ecluster_id_hex\x184 \x01(\tR\fclusterIdHex\x12 \n" +
+	"\ftime_ahead_s\x185 \x01(\x04R\n" +
+	"timeAheadS\x120\n" +
 	"\ahistory\x18< \x01(\v2\x16.pbft.v1.HistoryStatusR\ahistory\"\x9a\x02\n" +
 	"\rHistoryStatus\x12+\n" +
 	"\x06wanted\x18\x01 \x03(\v2\x13.pbft.v1.BatchRangeR\x06wanted\x12-\n" +

@@ -25,7 +25,9 @@ const (
 
 // ListActsRequest selects a page of the audit trail.
 type ListActsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The serial number of the last act that the caller has, or 0 for the first page.
+	After         uint64 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -60,9 +62,20 @@ func (*ListActsRequest) Descriptor() ([]byte, []int) {
 	return file_pbft_v1_audit_proto_rawDescGZIP(), []int{0}
 }
 
-// ListActsResponse is a page of the audit trail.
+func (x *ListActsRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+// ListActsResponse is a page of the audit trail. Believe an act only if f+1 replicas report it identically.
 type ListActsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consecutive acts, about 128 KiB of them at most.
+	Acts []*Act `protobuf:"bytes,1,rep,name=acts,proto3" json:"acts,omitempty"`
+	// The number of acts in the whole trail.
+	Total         uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -97,13 +110,238 @@ func (*ListActsResponse) Descriptor() ([]byte, []int) {
 	return file_pbft_v1_audit_proto_rawDescGZIP(), []int{1}
 }
 
+func (x *ListActsResponse) GetActs() []*Act {
+	if x != nil {
+		return x.Acts
+	}
+	return nil
+}
+
+func (x *ListActsResponse) GetTotal() uint64 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+// Act is an entry of the audit trail.
+type Act struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its position in the trail, counting from 1.
+	Serial uint64 `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"`
+	// What happened, for example "grant" or "seal". docs/audit.md lists the kinds.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The batch that carried it out, or the first batch after it. It is 0 if that is not known.
+	Batch uint64 `protobuf:"varint,3,opt,name=batch,proto3" json:"batch,omitempty"`
+	// The time of that batch on its primary's clock, in microseconds since 1970, or 0 if that is not known.
+	TimeUs int64 `protobuf:"varint,4,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
+	// The public key that asked for it, if there is one.
+	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
+	// The name of that key, if it acted as a holder of the admin right.
+	Holder string `protobuf:"bytes,6,opt,name=holder,proto3" json:"holder,omitempty"`
+	// The keys of the administrators who approved it, starting with its author.
+	Approvals []string `protobuf:"bytes,7,rep,name=approvals,proto3" json:"approvals,omitempty"`
+	// The id of the proposal, if there was one.
+	Proposal string `protobuf:"bytes,8,opt,name=proposal,proto3" json:"proposal,omitempty"`
+	// The name whose grant it concerns, if any.
+	Client string `protobuf:"bytes,9,opt,name=client,proto3" json:"client,omitempty"`
+	// The values before and after it.
+	Changes       []*ActChange `protobuf:"bytes,10,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Act) Reset() {
+	*x = Act{}
+	mi := &file_pbft_v1_audit_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Act) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Act) ProtoMessage() {}
+
+func (x *Act) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_audit_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Act.ProtoReflect.Descriptor instead.
+func (*Act) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_audit_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Act) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+func (x *Act) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Act) GetBatch() uint64 {
+	if x != nil {
+		return x.Batch
+	}
+	return 0
+}
+
+func (x *Act) GetTimeUs() int64 {
+	if x != nil {
+		return x.TimeUs
+	}
+	return 0
+}
+
+func (x *Act) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Act) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
+func (x *Act) GetApprovals() []string {
+	if x != nil {
+		return x.Approvals
+	}
+	return nil
+}
+
+func (x *Act) GetProposal() string {
+	if x != nil {
+		return x.Proposal
+	}
+	return ""
+}
+
+func (x *Act) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *Act) GetChanges() []*ActChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+// ActChange holds a value before and after an act. A value is empty if it is not set, and "(unknown)" if it was never
+// recorded.
+type ActChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the value.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The value before the act.
+	Before string `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
+	// The value after the act.
+	After         string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ActChange) Reset() {
+	*x = ActChange{}
+	mi := &file_pbft_v1_audit_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ActChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ActChange) ProtoMessage() {}
+
+func (x *ActChange) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_audit_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ActChange.ProtoReflect.Descriptor instead.
+func (*ActChange) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_audit_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ActChange) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ActChange) GetBefore() string {
+	if x != nil {
+		return x.Before
+	}
+	return ""
+}
+
+func (x *ActChange) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
 var File_pbft_v1_audit_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_audit_proto_rawDesc = "" +
 	"\n" +
-	"\x13pbft/v1/audit.proto\x12\apbft.v1\"\x11\n" +
-	"\x0fListActsRequest\"\x12\n" +
-	"\x10ListActsResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"\x13pbft/v1/audit.proto\x12\apbft.v1\"'\n" +
+	"\x0fListActsRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\x04R\x05after\"J\n" +
+	"\x10ListActsResponse\x12 \n" +
+	"\x04acts\x18\x01 \x03(\v2\f.pbft.v1.ActR\x04acts\x12\x14\n" +
+	"\x05total\x18\x02 \x01(\x04R\x05total\"\x88\x02\n" +
+	"\x03Act\x12\x16\n" +
+	"\x06serial\x18\x01 \x01(\x04R\x06serial\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05batch\x18\x03 \x01(\x04R\x05batch\x12\x17\n" +
+	"\atime_us\x18\x04 \x01(\x03R\x06timeUs\x12\x0e\n" +
+	"\x02by\x18\x05 \x01(\tR\x02by\x12\x16\n" +
+	"\x06holder\x18\x06 \x01(\tR\x06holder\x12\x1c\n" +
+	"\tapprovals\x18\a \x03(\tR\tapprovals\x12\x1a\n" +
+	"\bproposal\x18\b \x01(\tR\bproposal\x12\x16\n" +
+	"\x06client\x18\t \x01(\tR\x06client\x12,\n" +
+	"\achanges\x18\n" +
+	" \x03(\v2\x12.pbft.v1.ActChangeR\achanges\"M\n" +
+	"\tActChange\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\tR\x05afterB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
 var (
 	file_pbft_v1_audit_proto_rawDescOnce sync.Once
@@ -117,17 +355,21 @@ func file_pbft_v1_audit_proto_rawDescGZIP() []byte {
 	return file_pbft_v1_audit_proto_rawDescData
 }
 
-var file_pbft_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_pbft_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_pbft_v1_audit_proto_goTypes = []any{
 	(*ListActsRequest)(nil),  // 0: pbft.v1.ListActsRequest
 	(*ListActsResponse)(nil), // 1: pbft.v1.ListActsResponse
+	(*Act)(nil),              // 2: pbft.v1.Act
+	(*ActChange)(nil),        // 3: pbft.v1.ActChange
 }
 var file_pbft_v1_audit_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	2, // 0: pbft.v1.ListActsResponse.acts:type_name -> pbft.v1.Act
+	3, // 1: pbft.v1.Act.changes:type_name -> pbft.v1.ActChange
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_audit_proto_init() }
@@ -141,7 +383,7 @@ func file_pbft_v1_audit_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_audit_proto_rawDesc), len(file_pbft_v1_audit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

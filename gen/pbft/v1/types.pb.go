@@ -159,7 +159,8 @@ type Header struct {
 	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The sequence number, starting at 1.
 	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
-	// The proposer's wall clock in microseconds since 1970.
+	// The proposer's wall clock in microseconds since 1970. A negative value is a correction after the clocks were set
+	// back: it is that clock minus the agreed time.
 	WallUs int64 `protobuf:"varint,3,opt,name=wall_us,json=wallUs,proto3" json:"wall_us,omitempty"`
 	// The number of requests in the body.
 	Count uint32 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`

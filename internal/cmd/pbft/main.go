@@ -9,7 +9,7 @@
 //     client's key.
 //   - submit.go, get.go, sign.go, outcome.go, receipt.go, verify.go: requests and their receipts.
 //   - status*.go, watch.go, dump*.go: inspecting the cluster.
-//   - admin.go, grant.go, proposals.go, approve.go: grants and proposals.
+//   - admin.go, grant.go, proposals.go, approve.go, audit.go: grants, proposals and the audit trail.
 //   - member*.go, change.go, editfile.go, owner_*.go: changing the members, and updating the configuration file.
 //   - backup*.go: taking and verifying backups.
 //   - handover.go, certs.go, token.go, ids.go, serve.go, ui.go: the commands of the same names.
@@ -163,7 +163,7 @@ func (p *program) command() *cobra.Command {
 	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(),
 		p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
 		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.proposalsCommand(),
-		p.approveCommand(), p.withdrawCommand(), p.handoverCommand(), p.serveCommand(), p.uiCommand(),
+		p.approveCommand(), p.withdrawCommand(), p.auditCommand(), p.handoverCommand(), p.serveCommand(), p.uiCommand(),
 		p.idsCommand(), p.retireCommand(), p.certsCommand(), p.tokenCommand(), p.bumpCommand(), p.benchCommand(),
 		cli.VersionCommand(programName))
 	return cmd

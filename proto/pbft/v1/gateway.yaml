@@ -37,3 +37,5 @@ http:
       get: /v1/grants
     - selector: pbft.v1.ProposalService.ListProposals
       get: /v1/proposals
+    - selector: pbft.v1.ClusterService.ListActs
+      get: /v1/audit

@@ -23,9 +23,19 @@ func (s *Store) SetMark(key, value []byte) bool {
 	if grow > MaxBucket-s.buckets[i].bytes() {
 		return false
 	}
-	s.set(i, key, value)
-	s.markBytes += grow
+	s.ForceMark(key, value)
 	return true
+}
+
+// MarkReserve is the number of bytes by which forced marks may take a bucket beyond MaxBucket. Marks that are spread
+// over all buckets would need 256 GiB of memory to use it up.
+const MarkReserve = 4 << 20
+
+// ForceMark sets a mark even if its bucket is full, which any client can arrange by choosing its keys.
+func (s *Store) ForceMark(key, value []byte) {
+	i := markBucket(key)
+	s.markBytes += EntryOverhead + len(key) + len(value) - s.markSize(i, key)
+	s.set(i, key, value)
 }
 
 // markSize returns the wire size of the entry for key in bucket i if it is a mark, and otherwise 0.

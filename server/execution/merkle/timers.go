@@ -36,11 +36,8 @@ func (s *Store) SetTimer(key []byte, atUS int64) error {
 	return nil
 }
 
-// PutIn is like Put, but stores the entry in bucket i. The entry may be an ordinary one, a timer or a mark.
+// PutIn is like Put, but stores the entry in bucket i. The entry may be an ordinary one or a timer.
 func (s *Store) PutIn(i int, key, value []byte) bool {
-	if IsMark(i, key) {
-		return s.SetMark(key, value)
-	}
 	if !IsTimer(i, key) {
 		return s.put(i, key, value)
 	}

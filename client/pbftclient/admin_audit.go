@@ -1,0 +1,195 @@
+package pbftclient
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// An Act is an entry of the audit trail (docs/audit.md). Its names were chosen by other parties, and are not escaped.
+type Act struct {
+	Serial uint64    `json:"serial"`          // Serial is the position in the trail, counting from 1.
+	Kind   string    `json:"kind"`            // Kind says what happened, for example "grant" or "seal".
+	Time   time.Time `json:"time,omitzero"`   // Time is zero if the date is not known.
+	Batch  uint64    `json:"batch,omitempty"` // Batch is the batch that carried the act out, or the first one after it.
+
+	By        string   `json:"by,omitempty"`        // By is the public key that asked for the act.
+	Holder    string   `json:"holder,omitempty"`    // Holder is that key's name, if it acted with [RightAdmin].
+	Approvals []string `json:"approvals,omitempty"` // Approvals holds the approving administrators, starting with By.
+	Proposal  string   `json:"proposal,omitempty"`  // Proposal is the id of the proposal, if there was one.
+
+	Client  string      `json:"client,omitempty"` // Client is the name whose grant the act concerns.
+	Changes []ActChange `json:"changes"`
+}
+
+// An ActChange holds a value before and after an act. A value is empty if it is not set, and "(unknown)" if it was
+// never recorded.
+type ActChange struct {
+	Name   string `json:"name"`
+	Before string `json:"before"`
+	After  string `json:"after"`
+}
+
+// String describes the change in one line. It does not escape the values.
+func (c ActChange) String() string { return request.Difference(c).String() }
+
+// These limits on a replica's page of acts are several times what a correct replica sends.
+const (
+	maxActPageBytes = 1 << 20
+	maxActsPerPage  = 1 << 13
+)
+
+// Audit yields the acts that have changed who may do what, oldest first, starting after the given serial number. If
+// clients have keys, this client's key needs [RightRead].
+//
+// Each act is confirmed by f+1 replicas. The sequence ends without an error only once a quorum has confirmed that it
+// had no further acts, so a faulty replica cannot hide the latest ones by siding with a replica that lags.
+func (c *Client) Audit(ctx context.Context, after uint64) iter.Seq2[Act, error] {
+	return func(yield func(Act, error) bool) {
+		t := &trailReader{after: after, totals: make(map[int]uint64)}
+		err := c.awaitLimits(ctx)
+		for round := 1; err == nil && !t.done; round++ {
+			var page []*pbftv1.Act
+			page, err = c.askActs(ctx, t, round == listingRounds)
+			for _, x := range page {
+				if !yield(actOf(x), nil) {
+					return
+				}
+			}
+			if len(page) > 0 {
+				round = 0
+			} else if err == nil && !t.done {
+				err = c.pause(ctx, redialFirst<<round)
+			}
+		}
+		if err != nil {
+			yield(Act{}, err)
+		}
+	}
+}
+
+// askActs asks all voters for the next page, and returns the acts that they confirm. If last is set, making no progress
+// is an error.
+func (c *Client) askActs(ctx context.Context, t *trailReader, last bool) ([]*pbftv1.Act, error) {
+	v, err := c.votersView()
+	if err != nil {
+		return nil, err
+	}
+	in := &pbftv1.ListActsRequest{After: t.after}
+	ask := func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListActsResponse, error) {
+		return pbftv1.NewClusterServiceClient(conn).ListActs(ctx, in, grpc.MaxCallRecvMsgSize(maxActPageBytes))
+	}
+	l, p := newListing(), &actPage{}
+	for a := range clusterview.Poll(ctx, v, ask) {
+		if status.Code(a.Err) == codes.Unimplemented {
+			a.Err = errors.New("its release has no audit trail: upgrade it")
+		}
+		if a.Err != nil {
+			if err := l.fail(v.Voters(), a.Replica, a.Err); err != nil {
+				return nil, err
+			}
+		} else if t.add(v.Voters(), p, a.Replica, a.Value) {
+			break
+		}
+	}
+	if last && len(p.confirmed) == 0 && !t.done && ctx.Err() == nil {
+		return nil, fmt.Errorf("pbftclient: the audit trail is confirmed only up to act %d: %w",
+			t.after, &agree.Disagreement{Needed: v.Voters().Quorum(), Failures: l.failures})
+	}
+	return p.confirmed, ctx.Err()
+}
+
+// A trailReader holds the progress of one call of Audit.
+type trailReader struct {
+	after uint64 // after is the serial number of the last confirmed act.
+	// totals holds the length of the trail that each replica reported first. Later acts need not be listed, so nobody
+	// can keep the reader busy by adding more.
+	totals map[int]uint64
+	done   bool
+}
+
+// An actPage collects the answers to one question.
+type actPage struct {
+	tallies   []agree.Tally[[sha256.Size]byte] // tallies has an element for each position in the page.
+	lengths   agree.Tally[int]
+	confirmed []*pbftv1.Act
+}
+
+// add counts a replica's answer, and reports whether there is no need to wait for further answers. Acts are compared
+// one by one, because the last page differs between correct replicas while the trail grows.
+func (t *trailReader) add(voters agree.Voters, p *actPage, replica int, x *pbftv1.ListActsResponse) bool {
+	if total, ok := t.totals[replica]; !ok || x.GetTotal() < total {
+		t.totals[replica] = x.GetTotal()
+	}
+	acts := x.GetActs()[:min(len(x.GetActs()), maxActsPerPage)]
+	for i, a := range acts {
+		if i == len(p.tallies) {
+			p.tallies = append(p.tallies, agree.Tally[[sha256.Size]byte]{})
+		}
+		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(a) // This cannot fail: a was just unmarshalled.
+		if voters.Vouch(p.tallies[i].Add(replica, sha256.Sum256(b))) && i == len(p.confirmed) {
+			p.confirmed = append(p.confirmed, a)
+			t.after++
+		}
+	}
+	p.lengths.Add(replica, len(acts))
+	t.done = voters.Decide(voters.Where(func(i int) bool {
+		total, ok := t.totals[i]
+		return ok && total <= t.after
+	}))
+	return t.done || len(p.confirmed) > 0 && voters.Vouch(p.lengths.Saying(len(p.confirmed)))
+}
+
+func actOf(x *pbftv1.Act) Act {
+	a := Act{
+		Serial: x.GetSerial(), Kind: x.GetKind(), Batch: x.GetBatch(), By: x.GetBy(), Holder: x.GetHolder(),
+		Approvals: x.GetApprovals(), Proposal: x.GetProposal(), Client: x.GetClient(), Changes: []ActChange{},
+	}
+	if x.GetTimeUs() != 0 {
+		a.Time = time.UnixMicro(x.GetTimeUs()).UTC()
+	}
+	for _, d := range x.GetChanges() {
+		a.Changes = append(a.Changes, ActChange{d.GetName(), d.GetBefore(), d.GetAfter()})
+	}
+	return a
+}
+
+// describeFromTrail describes those enacted changes whose previous settings are known only to the audit trail. If the
+// trail cannot be read, they keep their descriptions, which list all the new settings.
+func (c *Client) describeFromTrail(ctx context.Context, a *agenda, all []Review) {
+	history, missing := a.history(), make(map[string]*Review)
+	for i := range all {
+		if r := &all[i]; r.State == ProposalEnacted && r.Change != nil && a.base(r.Change, history) == nil {
+			missing[r.ID.String()] = r
+		}
+	}
+	if len(missing) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	for act, err := range c.Audit(ctx, 0) {
+		if r := missing[act.Proposal]; r != nil && act.Batch != 0 { // An act without a batch predates the trail.
+			r.Changes = r.Changes[:0]
+			for _, d := range act.Changes {
+				r.Changes = append(r.Changes, "set "+d.String())
+			}
+		}
+		if delete(missing, act.Proposal); err != nil || len(missing) == 0 {
+			return
+		}
+	}
+}

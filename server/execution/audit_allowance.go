@@ -1,0 +1,42 @@
+package execution
+
+import (
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// A holder of the admin right adds to the audit trail without anybody's approval, so it has an allowance. Only grants
+// that replace an earlier one count. The first grants of names are limited by the client table, and each recorded
+// revocation follows a grant, so revocations need no limit of their own.
+
+// allowanceKey returns the key of the mark that holds the start of a holder's period and the number of grants in it.
+// While admin_quorum is 1, a holder can appoint further holders, so all of them share one allowance.
+func (e *Engine) allowanceKey(holder string) []byte {
+	if !e.adminRules().Separate() {
+		holder = ""
+	}
+	return append([]byte{'h'}, holder...)
+}
+
+// planAllowance returns the values that the holder's mark would have after grant g, or the reason for refusing the
+// grant. used is 0 if the grant does not count.
+func (e *Engine) planAllowance(holder string, g *request.Grant, timeUS int64) (sinceUS, used uint64, err error) {
+	if old := e.clients.grantOf(g.Name); !e.keepsTrail() || g.Rights == 0 || old.IDs == 0 || old == *g {
+		return 0, 0, nil
+	}
+	sinceUS, used = e.pair(e.allowanceKey(holder))
+	switch {
+	case used == 0, timeUS-int64(sinceUS) >= rules.RegrantPeriod.Microseconds():
+		return uint64(timeUS), 1, nil
+	case used >= rules.MaxRegrants:
+		return 0, 0, rules.TooManyRegrants.Err(holder, rules.MaxRegrants)
+	}
+	return sinceUS, used + 1, nil
+}
+
+// renewAllowance gives a holder a new allowance when the administrators have made grant g.
+func (e *Engine) renewAllowance(g *request.Grant) {
+	if e.keepsTrail() && g.Rights&request.RightAdmin != 0 {
+		e.setPair(e.allowanceKey(g.Name), 0, 0)
+	}
+}

@@ -1,0 +1,141 @@
+package execution
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// This file builds the acts of the audit trail. They are replicated state, so their names and formats are frozen.
+
+func actBy(kind string, signer publicKey) request.Act {
+	return request.Act{Kind: kind, By: crypto.FormatPublicKey(signer[:])}
+}
+
+// act returns an act that concerns the proposal.
+func (p *proposal) act(kind string, signer publicKey, approvals []publicKey) request.Act {
+	a := actBy(kind, signer)
+	a.Proposal, a.Client = p.id.String(), p.op.Grant.Name
+	for _, key := range approvals {
+		a.Approvals = append(a.Approvals, crypto.FormatPublicKey(key[:]))
+	}
+	return a
+}
+
+func kindOf(op *request.ConfigOp) string {
+	switch {
+	case op.Change != nil:
+		return request.ActChange
+	case op.Grant.Rights == 0:
+		return request.ActRevoke
+	}
+	return request.ActGrant
+}
+
+// effectOf returns what a grant or a change would do if the administrators enacted it now.
+func (e *Engine) effectOf(op *request.ConfigOp) []request.Difference {
+	if op.Change != nil {
+		return compareSettings(e.latestSettings(), op.Change.Settings)
+	}
+	return e.standingOf(op.Grant.Name).compare(newStanding(op.Grant, ""))
+}
+
+// recalledAct describes a proposal that took effect before the trail began. earlier holds those that preceded it.
+func (e *Engine) recalledAct(p *proposal, earlier []*proposal) request.Act {
+	a := p.act(kindOf(&p.op), p.Author, p.Approvals)
+	a.TimeUS = p.EnactedUS
+	if p.op.Change == nil { // A holder may have changed the name since any earlier proposal.
+		a.Changes = standing{request.Unknown, request.Unknown, request.Unknown}.compare(newStanding(p.op.Grant, ""))
+		return a
+	}
+	for _, q := range slices.Backward(earlier) {
+		if q.op.Change == nil {
+			continue
+		}
+		if e.cfg.Cluster.ValueDigest(q.op.Change.Settings) != p.op.Change.From { // A seal or a restore lies in between.
+			break
+		}
+		a.Changes = compareSettings(q.op.Change.Settings, p.op.Change.Settings)
+		return a
+	}
+	a.Changes = compareSettings(nil, p.op.Change.Settings)
+	for i := range a.Changes {
+		a.Changes[i].Before = request.Unknown
+	}
+	return a
+}
+
+// A standing holds a name's key, rights, number of client ids and manager, as the trail shows them.
+type standing [4]string
+
+func newStanding(g request.Grant, manager string) standing {
+	if g.Rights == 0 {
+		return standing{3: manager}
+	}
+	return standing{crypto.FormatPublicKey(g.Key[:]), g.Rights.String(), strconv.Itoa(int(g.IDs)), manager}
+}
+
+func (e *Engine) standingOf(name string) standing {
+	return newStanding(e.clients.grantOf(name), e.clients.grants.register.managers[name])
+}
+
+// compare includes the values that stay the same, so that each act shows which key got which rights.
+func (s standing) compare(after standing) (all []request.Difference) {
+	for i, name := range (standing{"key", "rights", "ids", "manager"}) {
+		if s[i] != "" || after[i] != "" {
+			all = append(all, request.Difference{Name: name, Before: s[i], After: after[i]})
+		}
+	}
+	return all
+}
+
+// compareSettings returns the values that differ between two encoded settings, sorted by name. before may be nil.
+//
+// Addresses become agreed values only with the first change after a founding, a seal or a restore. Until then, each
+// replica's file may have different ones, so they are unknown to the trail.
+func compareSettings(before, after []byte) (all []request.Difference) {
+	old, next := auditedValues(before), auditedValues(after)
+	names := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(next))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if d := (request.Difference{Before: old[name], After: next[name]}); d.Before != d.After {
+			if node, ok := strings.CutSuffix(name, ".address"); ok && old[node+".key"] != "" && next[node+".key"] != "" {
+				if d.After == "" {
+					continue
+				}
+				d.Before = cmp.Or(d.Before, request.Unknown)
+			}
+			d.Name, _, _ = strings.Cut(name, " ")
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// auditedValues returns the values of settings in the form in which they are compared. Administrators are named after
+// their keys, because their positions in the list shift when one of them is removed.
+func auditedValues(settings []byte) map[string]string {
+	values := rules.ValuesOf(settings)
+	if values == nil {
+		return nil
+	}
+	out := map[string]string{rules.AdminQuorumName: "1", rules.RulesVersionName: "0", rules.AppVersionName: "0"}
+	for name, value := range values { //maporder: the result is a map
+		switch node, field, _ := strings.Cut(name, "."); {
+		case strings.HasPrefix(name, "admins["):
+			out["admin "+value] = value
+		case field == "host":
+			out[node+".address"] = fmt.Sprintf("%s, ports %s and %s", value, values[node+".port"], values[node+".peer_port"])
+		case field != "port" && field != "peer_port":
+			out[name] = value
+		}
+	}
+	return out
+}

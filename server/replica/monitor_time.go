@@ -1,0 +1,31 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/execution"
+)
+
+// timeAhead returns how far the agreed time is ahead of this replica's clock, or 0 if the permitted drift of the
+// clocks and of a faulty primary's timestamps explains the difference.
+func (r *Replica) timeAhead(e *execution.Engine) time.Duration {
+	if ahead := time.Until(time.UnixMicro(e.TimeUS())); ahead > 2*r.config().MaxDrift {
+		return ahead
+	}
+	return 0
+}
+
+// watchTime logs when the agreed time gets ahead of this replica's clock, and when the clock has caught up.
+func (x *executor) watchTime() {
+	switch ahead := x.r.timeAhead(x.Engine); {
+	case ahead > 0 && !x.timeIsAhead:
+		x.timeIsAhead = true
+		version, _ := x.Engine.Versions()
+		x.r.log.Warn("the agreed time is ahead of this replica's clock: check the clock, and see docs/time.md",
+			"ahead", ahead.Round(time.Second), "timers_keep_running", version >= rules.CorrectionsSince)
+	case x.timeIsAhead && time.Now().UnixMicro() >= x.Engine.TimeUS():
+		x.timeIsAhead = false
+		x.r.log.Info("this replica's clock has caught up with the agreed time")
+	}
+}
