@@ -79,7 +79,7 @@ var mayImport = map[string][]string{
 	"internal/etcd/op":     {},
 	"internal/feed":        {"crypto"},
 	"internal/founding":    {"config", "crypto", "internal/identity", "internal/rules"},
-	"internal/health":      {"gen/...", "internal/archive", "internal/clusterview", "internal/membership"},
+	"internal/health":      {"gen/...", "internal/archive", "internal/clusterview", "internal/membership", "internal/rules"},
 	"internal/history":     {"crypto", "gen/..."},
 	"internal/identity":    {"crypto"},
 	"internal/longtest":    {},

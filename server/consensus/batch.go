@@ -133,7 +133,7 @@ func (r *Replica) nextGroup(c *client) *group {
 func (r *Replica) proposeBatch(groups []request.GroupView) {
 	r.lastProposed++
 	r.probe.due = false
-	b := message.NewBatch(r.c.Cluster, message.Header{Epoch: r.c.Epoch, N: r.lastProposed, WallUS: r.wallUS}, groups)
+	b := message.NewBatch(r.c.Cluster, message.Header{Epoch: r.c.Epoch, N: r.lastProposed, WallUS: r.stamp()}, groups)
 	clear(groups) // b has its own copy of the groups.
 	var after PersistID
 	if r.started == 0 {

@@ -241,6 +241,7 @@ func (r *Replica) onStateInstalled(s *message.State, e *Executed) {
 	r.orderedEpoch(e.Next)
 	r.reachedBoundary(s)
 	r.replaceWindows(e.Windows)
+	r.wake.clock = e.Clock
 	r.setWake(e.WakeUS, true)
 	if r.c.Limits.Signed {
 		r.revoked = revocations{installed: s.N}

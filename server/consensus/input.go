@@ -88,6 +88,8 @@ type Executed struct {
 	// WakeUS is the earliest time on the primary's clock at which the next batch would fire one of the application's
 	// timers, in microseconds since 1970. It is 0 if there are no timers.
 	WakeUS int64
+	// Clock is the agreed time after the batch.
+	Clock Clock
 	// Fired reports whether the batch fired any timers.
 	Fired bool
 }

@@ -322,7 +322,7 @@ func params(c *config.Config) message.Params {
 // engineConfig returns the configuration of the engine.
 func engineConfig(c *config.Config, index int) execution.Config {
 	return execution.Config{
-		Params: params(c), Self: message.ReplicaID(index),
+		Params: params(c), Self: message.ReplicaID(index), Agreed: config.EncodeValues(c.Agreed()),
 		HistoryBytes: c.HistoryBytes, ResultCache: c.ResultCache, SaveBytes: protocol.SaveBytes(c.HistoryBytes),
 		HistoryKeep: int64(c.HistoryKeep), // config.All is negative, which to the engine also means "keep everything"
 	}

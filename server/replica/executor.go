@@ -31,6 +31,9 @@ type executor struct {
 
 	feeds feeds // feeds tells followers how far execution has come.
 
+	acts        actLog
+	timeIsAhead bool // timeIsAhead is what watchTime has last logged.
+
 	logged chan []consensus.Exec // logged receives the batches that the log held at start-up.
 
 	// frames has a semaphore for each peer, which counts its queued state-transfer frames.
@@ -209,6 +212,7 @@ func (x *executor) tick(k uint64) {
 			}
 		}
 		x.Tick(k)
+		x.watchTime()
 		if x.r.checkSpace() == nil {
 			x.Refill()
 		}
@@ -287,6 +291,7 @@ func (o *outlet) Callback(c *driver.Callback) {
 
 func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 	o.r.trace.Executed(e.N)
+	o.acts.write(o.r.log, out.Acts, !e.Answer)
 	if o.r.disk != nil {
 		o.r.disk.executed(e, out.Blocks)
 	}

@@ -228,6 +228,7 @@ func (f *founder) writeState(
 	if err := adopt(e, in); err != nil {
 		return err
 	}
+	e.RecordRestore(in.Header.Cluster, config.EncodeValues(in.Header.Latest()))
 	if old.Epoch == 0 && e.Clients() < old.MaxClients { // The old cluster's table has never been full.
 		if err := storage.MarkRemembers(dir, f.cfg.Digest()); err != nil {
 			return err
