@@ -1,24 +1,20 @@
 package pbftclient
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -34,29 +30,34 @@ const (
 // Receipt returns proof that the request with the given number was executed, signed by at least f+1 voters.
 // [VerifyReceipt] checks the proof without contacting the cluster.
 //
-// Receipts require replicas with keys. A replica signs a receipt only while it still knows the request's outcome and
-// holds its batch. A key with [RightRead] may request the receipts of any client id.
+// Receipts require replicas with keys. A replica signs a receipt for as long as the request's batch is in its history,
+// whatever the client has sent since. A key with [RightRead] may request the receipts of any client id. If the history
+// lacks the result, the receipt has a tombstone whose digest is all zeros, and proves only the execution.
 //
-// Receipt returns an error that matches [ErrNotExecuted] if the request has not been executed, and one that
-// matches [ErrExpired] if it is too old. It can also return the errors of [Session.Outcome].
+// Receipt returns an error that matches [ErrNotExecuted] if the request has not been executed, and one that matches
+// [ErrExpired] if it may have been, but is not in the history. It can also return the errors of [Session.Outcome].
 func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, error) {
 	if s.c.o.Keys == nil {
 		return nil, invalid("a receipt needs replicas with keys: set Options.Keys")
 	}
-	o, err := s.Outcome(ctx, number)
-	if err != nil {
+	switch o, err := s.Outcome(ctx, number); {
+	case errors.Is(err, ErrExpired): // The history may still have the request.
+	case err != nil:
 		return nil, err
-	}
-	if !o.Executed {
+	case !o.Executed:
 		return nil, fmt.Errorf("request %d of client %q %w", number, s.id, ErrNotExecuted)
 	}
 	var failure error
-	for {
+	for began := time.Now(); ; {
 		v, err := s.c.votersView()
 		if err != nil {
 			return nil, ErrClosed
 		}
+		v.Patience = max(v.Patience, time.Since(began)) // Searching a long history takes time.
 		r, err := s.collectReceipt(ctx, v, number)
+		if err == nil && s.c.o.Key != nil { // Members can change only if clients have keys.
+			err = attachChain(ctx, v, r)
+		}
 		if err == nil || errors.Is(err, ErrExpired) {
 			return r, err
 		}
@@ -108,14 +109,14 @@ func (s *Session) collectReceipt(ctx context.Context, v *clusterview.View, numbe
 		size   uint64 // size is the size of the result, which the signature does not cover.
 	}
 	var tally agree.Tally[statement]
-	var signers agree.Set
+	var signers, withoutResult agree.Set
 	receipts, d := map[int]*pbftv1.Receipt{}, &agree.Disagreement{Needed: v.Voters().Witnesses()}
 	for a := range agree.Poll(ctx, v.Voters(), ask) {
 		if a.Err != nil {
 			d.Failures = append(d.Failures, agree.Failure{Replica: a.Replica, Err: a.Err})
 			if v.Voters().Decide(d.Failed(func(err error) bool { return errors.Is(err, ErrExpired) })) {
-				return nil, tooOld(fmt.Sprintf("pbftclient: request %d of client %q is too old for a receipt: "+
-					"the replicas no longer hold its batch (see history_keep), or it precedes a restore", number, s.id))
+				return nil, tooOld(fmt.Sprintf("pbftclient: request %d of client %q is too old for a receipt, "+
+					"or was never executed: it is not in the replicas' history (see docs/receipts.md)", number, s.id))
 			}
 			continue
 		}
@@ -125,11 +126,18 @@ func (s *Session) collectReceipt(ctx context.Context, v *clusterview.View, numbe
 		if !v.Voters().Vouch(equal) {
 			continue
 		}
+		if request.LacksResult(r.GetTombstone().GetDigest()) {
+			withoutResult = equal
+			if v.Voters().Vouch(^equal) { // The other voters may still sign the result.
+				continue
+			}
+		}
 		if signers == 0 {
 			defer time.AfterFunc(receiptGrace, cancel).Stop()
 		}
 		signers = equal
 	}
+	signers = cmp.Or(signers, withoutResult)
 	if signers == 0 {
 		return nil, d
 	}
@@ -172,65 +180,4 @@ func checkSignature(
 	signed := r.Append(nil, cluster)
 	err = crypto.Verify(key, cluster, crypto.TagReply, signed, list[0].GetSignature())
 	return signedReceipt{x, cluster.ValueDigest(signed)}, err
-}
-
-// VerifyReceipt checks a receipt against the keys in a configuration, without contacting the cluster, and
-// returns the indexes of the replicas that signed it. At least one of those replicas is correct, provided that
-// no more than f of the keys are in the wrong hands. The signatures do not cover the size in a tombstone.
-//
-// The signers must include f+1 replicas that are not listed in cfg.Joining, because any number of joining
-// replicas may be faulty in addition to f voters.
-func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err error) {
-	if !cfg.Keyed() {
-		return nil, errors.New("the configuration does not list the replicas' keys, which are needed to verify a receipt")
-	}
-	if n := len(x.GetSignatures()); n > config.MaxNodes {
-		return nil, fmt.Errorf("it has %d signatures, but a cluster has at most %d replicas", n, config.MaxNodes)
-	}
-	file, err := membership.FromFile(cfg)
-	if err != nil {
-		return nil, err
-	}
-	r, err := receiptOf(cfg.ClusterID, x)
-	if err != nil {
-		return nil, err
-	}
-	list := make([]request.ReceiptSignature, len(x.GetSignatures()))
-	for i, s := range x.GetSignatures() {
-		list[i] = request.ReceiptSignature{Replica: int(s.GetReplica()), Signature: s.GetSignature()}
-	}
-	signers, err = r.Verify(cfg.ClusterID, file.Anchor().Keys, list)
-	if err != nil {
-		return nil, err
-	}
-	joining := file.Voters().Where(func(i int) bool { return slices.Contains(cfg.Joining, cfg.Nodes[i].Key) })
-	voters := agree.NewVoters(slices.DeleteFunc(slices.Collect(file.Voters().All()), joining.Has)...)
-	if valid := agree.SetOf(signers...); !voters.Vouch(valid) {
-		return nil, fmt.Errorf("it needs the signatures of %d voters, and has %d: "+
-			"the replicas %v do not count, because they have no vote in this configuration",
-			voters.Witnesses(), voters.Count(valid), slices.Collect(joining.All()))
-	}
-	return signers, nil
-}
-
-// receiptOf converts a receipt to the form that the replicas sign.
-func receiptOf(cluster crypto.ClusterID, x *pbftv1.Receipt) (*request.Receipt, error) {
-	if !bytes.Equal(x.GetClusterId(), cluster[:]) {
-		return nil, fmt.Errorf("it belongs to cluster %.64x, but the configuration describes cluster %x",
-			x.GetClusterId(), cluster[:])
-	}
-	if kind := x.GetKind(); kind < 0 || kind > math.MaxUint8 { // only one byte of it is signed
-		return nil, fmt.Errorf("there are no requests of kind %d", kind)
-	}
-	r := &request.Receipt{
-		Epoch: x.GetEpoch(), Client: x.GetClient(), Number: x.GetNumber(), Kind: request.Kind(x.GetKind()),
-		Op: x.GetOp(), N: x.GetN(), Result: cluster.ValueDigest(x.GetResult()),
-	}
-	if t := x.GetTombstone(); t != nil {
-		if len(t.GetDigest()) != len(r.Result) || len(x.GetResult()) > 0 {
-			return nil, errors.New("it must have either a result or a 32-byte digest of one")
-		}
-		r.Result = crypto.Digest(t.GetDigest())
-	}
-	return r, nil
 }

@@ -18,8 +18,12 @@ type Receipt struct {
 	Kind   Kind
 	Op     []byte
 	N      uint64        // the sequence number of the batch that executed the request
-	Result crypto.Digest // the digest of the result; see ClusterID.ValueDigest
+	Result crypto.Digest // the digest of the result; see ClusterID.ValueDigest and LacksResult
 }
+
+// LacksResult reports whether the digest in a receipt's tombstone is all zeros, which means that the signers lack
+// the result.
+func LacksResult(digest []byte) bool { return slices.Equal(digest, new(crypto.Digest)[:]) }
 
 // ReceiptSignature is the signature of one replica.
 type ReceiptSignature struct {

@@ -6,29 +6,44 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Receipt returns the result of a request and, if the request was executed, a receipt for the replica to sign. The
-// operation in the receipt is taken from the batch that executed it, because someone could have submitted a different
-// one under the same number.
+// Receipt returns the result of a request according to the client table and, if the request was executed, a receipt for
+// the replica to sign. If the result has expired, the caller can search the history and call ReceiptIn.
 func (e *Engine) Receipt(client string, number uint64) (r request.Receipt, result request.Result, err error) {
 	result, _ = e.Lookup(client, 0, number)
 	if result.Status != request.StatusOK {
 		return r, result, nil
 	}
-	r = request.Receipt{
-		Epoch: e.epochs.number(&e.cfg), Client: client, Number: number, N: result.N,
-		Result: request.OutcomeOf(e.cfg.Cluster, &result).Digest,
+	return e.ReceiptIn(result.N, client, number)
+}
+
+// ReceiptIn returns the receipt and the result of a request that batch n executed. The operation is taken from the
+// batch, because someone could have submitted a different one under the same number.
+//
+// Earlier releases did not record every result in the history. If the client table lacks it too, the result is a
+// tombstone with the zero digest, and the receipt proves only that the request was executed.
+func (e *Engine) ReceiptIn(n uint64, client string, number uint64) (request.Receipt, request.Result, error) {
+	result, _ := e.Lookup(client, 0, number)
+	if result.Status != request.StatusOK || result.N != n {
+		result = request.Result{Number: number, Status: request.StatusOK, N: n, Tombstone: true}
 	}
-	for x := range e.batches(result.N, true) {
-		if x.Header.N != result.N {
-			break
+	for record := range e.Records(n, n, true) {
+		batch, err := record.Parse()
+		if err != nil {
+			return request.Receipt{}, result, err
 		}
-		for _, q := range x.decode() {
-			if q.Executed && q.Client == client && q.Number == number {
-				r.Kind, r.Op = q.Kind, q.Op
-				return r, result, nil
+		for it := range record.Items(batch) {
+			if !it.Executed || it.Number != number || string(it.Group.Client) != client {
+				continue
 			}
+			if result.Tombstone && it.Known {
+				result = it.Result
+			}
+			return request.Receipt{
+				Epoch: e.epochs.number(&e.cfg), Client: client, Number: number, Kind: it.Kind, Op: it.Op, N: n,
+				Result: request.OutcomeOf(e.cfg.Cluster, &result).Digest,
+			}, result, nil
 		}
 	}
-	return r, result, fmt.Errorf("this replica cannot tell which operation had number %d, because batch %d is not in "+
-		"its history, which is limited by history_keep and begins anew after a restore", number, result.N)
+	return request.Receipt{}, result, fmt.Errorf("this replica cannot tell which operation had number %d, "+
+		"because batch %d is not in its history (see docs/history.md)", number, n)
 }

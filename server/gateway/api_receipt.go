@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/locate"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -32,11 +33,12 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 	}
 	ctx, cancel := withWait(ctx)
 	defer cancel()
-	if !a.receipts.take(ctx, turnOwner(ctx, in.GetClient())) {
+	owner := turnOwner(ctx, in.GetClient())
+	if !a.receipts.take(ctx, owner) {
 		return nil, later(codes.ResourceExhausted, time.Second/maxReceipts,
 			"this replica signs at most %d receipts per second", maxReceipts)
 	}
-	r, result, err := a.backend.Receipt(ctx, in.GetClient(), in.GetNumber())
+	r, result, err := a.backend.Receipt(locate.WithCaller(ctx, owner), in.GetClient(), in.GetNumber())
 	switch {
 	case err != nil:
 		return nil, errUnavailable(ctx, err)

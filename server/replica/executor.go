@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/pbft-go/pbft/internal/locate"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -30,6 +31,8 @@ type executor struct {
 	sizes  prometheus.Histogram // sizes records the number of requests in each executed batch.
 
 	feeds feeds // feeds tells followers how far execution has come.
+
+	finder *locate.Finder // finder searches the history for old requests.
 
 	logged chan []consensus.Exec // logged receives the batches that the log held at start-up.
 
@@ -56,6 +59,7 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 	}
 	x.Executor = driver.Executor{Engine: e, Out: (*outlet)(x), Self: r.o.Index, Replicas: n, Members: r.members(),
 		MaxReply: r.config().MaxBatchBytes, Cluster: r.cluster}
+	x.finder = locate.NewFinder(x.useHistory)
 	for range protocol.MaxReplicas {
 		x.frames = append(x.frames, make(chan struct{}, maxStateFrames))
 	}

@@ -8,22 +8,51 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/locate"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// Receipt returns a signed receipt for a request, together with its result. The receipt is nil unless the request was
-// executed.
-func (b backend) Receipt(ctx context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error) {
-	type answer struct {
-		receipt request.Receipt
-		result  request.Result
-		err     error
-	}
-	a, err := askExecutor(ctx, b.exec, func(e *execution.Engine) (a answer) {
+// An unsignedReceipt holds the results of Engine.Receipt.
+type unsignedReceipt struct {
+	receipt request.Receipt
+	result  request.Result
+	err     error
+}
+
+// useHistory gives the finder access to the engine.
+func (x *executor) useHistory(f func(locate.History)) error {
+	_, err := askExecutor(context.Background(), x, func(e *execution.Engine) bool { f(e); return true })
+	return err
+}
+
+// findReceipt looks for a request in the client table, and then in the history.
+func (x *executor) findReceipt(ctx context.Context, client string, number uint64) (unsignedReceipt, error) {
+	a, err := askExecutor(ctx, x, func(e *execution.Engine) (a unsignedReceipt) {
 		a.receipt, a.result, a.err = e.Receipt(client, number)
 		return a
 	})
+	if err != nil || a.result.Status != request.StatusExpired {
+		return a, err
+	}
+	n, err := x.finder.Find(ctx, client, number)
+	if err != nil {
+		return a, err
+	}
+	if n == 0 {
+		return a, status.Errorf(codes.OutOfRange, "request %d of client %q is not in this replica's history: "+
+			"either it was never executed, or the replica lacks its batch (see docs/history.md)", number, client)
+	}
+	return askExecutor(ctx, x, func(e *execution.Engine) (a unsignedReceipt) {
+		a.receipt, a.result, a.err = e.ReceiptIn(n, client, number)
+		return a
+	})
+}
+
+// Receipt returns a signed receipt for a request, together with its result. The receipt is nil unless the request was
+// executed.
+func (b backend) Receipt(ctx context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error) {
+	a, err := b.exec.findReceipt(ctx, client, number)
 	if err == nil && a.err != nil {
 		err = status.Error(codes.OutOfRange, a.err.Error()) // The batch is gone, so asking again would not help.
 	}

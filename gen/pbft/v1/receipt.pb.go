@@ -143,10 +143,14 @@ type Receipt struct {
 	N uint64 `protobuf:"varint,7,opt,name=n,proto3" json:"n,omitempty"`
 	// The result.
 	Result []byte `protobuf:"bytes,8,opt,name=result,proto3" json:"result,omitempty"`
-	// Set instead of result if the replicas no longer keep the result.
+	// Set instead of result if the replicas no longer keep the result. If they do not know its digest
+	// either, the digest is all zeros.
 	Tombstone *Tombstone `protobuf:"bytes,9,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
 	// Signatures from distinct replicas.
-	Signatures    []*ReceiptSignature `protobuf:"bytes,10,rep,name=signatures,proto3" json:"signatures,omitempty"`
+	Signatures []*ReceiptSignature `protobuf:"bytes,10,rep,name=signatures,proto3" json:"signatures,omitempty"`
+	// The proofs of the epochs that changed the keys or the voters, which lead from the founding
+	// configuration to the signers. Whoever collects the signatures adds them (docs/receipts.md).
+	Chain         []byte `protobuf:"bytes,11,opt,name=chain,proto3,oneof" json:"chain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +255,13 @@ func (x *Receipt) GetSignatures() []*ReceiptSignature {
 	return nil
 }
 
+func (x *Receipt) GetChain() []byte {
+	if x != nil {
+		return x.Chain
+	}
+	return nil
+}
+
 // ReceiptSignature is the signature of one replica.
 type ReceiptSignature struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -315,7 +326,7 @@ const file_pbft_v1_receipt_proto_rawDesc = "" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\"@\n" +
 	"\x12GetReceiptResponse\x12*\n" +
-	"\areceipt\x18\x01 \x01(\v2\x10.pbft.v1.ReceiptR\areceipt\"\xbb\x02\n" +
+	"\areceipt\x18\x01 \x01(\v2\x10.pbft.v1.ReceiptR\areceipt\"\xe0\x02\n" +
 	"\aReceipt\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x14\n" +
@@ -330,7 +341,9 @@ const file_pbft_v1_receipt_proto_rawDesc = "" +
 	"\n" +
 	"signatures\x18\n" +
 	" \x03(\v2\x19.pbft.v1.ReceiptSignatureR\n" +
-	"signatures\"J\n" +
+	"signatures\x12\x19\n" +
+	"\x05chain\x18\v \x01(\fH\x00R\x05chain\x88\x01\x01B\b\n" +
+	"\x06_chain\"J\n" +
 	"\x10ReceiptSignature\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature2W\n" +
@@ -379,6 +392,7 @@ func file_pbft_v1_receipt_proto_init() {
 		return
 	}
 	file_pbft_v1_types_proto_init()
+	file_pbft_v1_receipt_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

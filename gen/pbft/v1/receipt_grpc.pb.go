@@ -33,7 +33,8 @@ type ReceiptServiceClient interface {
 	// GetReceipt returns the receipt for an executed request, signed by this replica. A receipt
 	// becomes a proof once it has the signatures of f+1 replicas. Apart from the signatures, the
 	// receipts from correct replicas are identical, except that some may have a tombstone instead of
-	// the result.
+	// the result. The replica signs for as long as the request's batch is in its history, and answers
+	// OUT_OF_RANGE otherwise. If its search exceeds the deadline, call again: the work is not lost.
 	GetReceipt(ctx context.Context, in *GetReceiptRequest, opts ...grpc.CallOption) (*GetReceiptResponse, error)
 }
 
@@ -64,7 +65,8 @@ type ReceiptServiceServer interface {
 	// GetReceipt returns the receipt for an executed request, signed by this replica. A receipt
 	// becomes a proof once it has the signatures of f+1 replicas. Apart from the signatures, the
 	// receipts from correct replicas are identical, except that some may have a tombstone instead of
-	// the result.
+	// the result. The replica signs for as long as the request's batch is in its history, and answers
+	// OUT_OF_RANGE otherwise. If its search exceeds the deadline, call again: the work is not lost.
 	GetReceipt(context.Context, *GetReceiptRequest) (*GetReceiptResponse, error)
 	mustEmbedUnimplementedReceiptServiceServer()
 }

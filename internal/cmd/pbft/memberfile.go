@@ -54,8 +54,7 @@ func (c *cluster) updatedFile(shared, before *config.Config) (*config.Config, er
 		}
 	}
 	// The votes listed under sealed are valid only for the epoch and the keys that they were made for.
-	sameKey := func(a, b config.Node) bool { return a.Key == b.Key }
-	if next.Epoch != c.file.Epoch || len(next.Sealed) > 0 && !slices.EqualFunc(next.Nodes, c.file.Nodes, sameKey) {
+	if next.Epoch != c.file.Epoch || len(next.Sealed) > 0 && !sameReplicaKeys(next, c.file) {
 		next.ClusterState, next.Sealed = config.Existing, nil
 	}
 	return next, nil
@@ -90,6 +89,9 @@ func (p *program) refreshFile(c *cluster, shared, before *config.Config, write b
 		fmt.Fprintf(p.stderr, "%s: %s is up to date\n", p.names.Short, name)
 	case len(changed) == 0:
 	case write:
+		if err := p.keepFormerFile(c.file, next); err != nil {
+			return err
+		}
 		if err := p.writeFile(name, changed, next); err != nil {
 			return err
 		}

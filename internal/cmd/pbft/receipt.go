@@ -5,14 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -23,15 +21,15 @@ func (p *program) receiptCommand() *cobra.Command {
 		Use:   "receipt CLIENT NUMBER",
 		Short: "Print a signed receipt of a request",
 		Long: `receipt asks the replicas to sign request NUMBER of a client together with its
-result, and prints all of that as one line of JSON. Anybody who knows the replicas'
-public keys can check it later with "` + p.names.Self + ` verify FILE", without the cluster.
+result, and prints all of that as one line of JSON. Anybody who has the cluster's
+founding file can check it later with "` + p.names.Self + ` verify FILE", without the cluster.
 
-Receipts need replicas with keys. A replica signs one as long as it knows the outcome
-of the request, and has its batch in its history. A key with the read right can get
-the receipts of any client.
+Receipts need replicas with keys. A replica signs one as long as the request is in its
+history. The first search of a long history may take a while. A key with the read
+right can get the receipts of any client.
 
-Exit codes: 0 signed by at least f+1 replicas; 3 refused; 5 expired, so too old for
-a receipt; 7 not executed so far. "` + p.names.Self + ` --help" lists the others.`,
+Exit codes: 0 signed by at least f+1 replicas; 3 refused; 5 expired, and not in the
+history; 7 not executed so far. "` + p.names.Self + ` --help" lists the others.`,
 		Args:    cli.Args(2, 2, "a client id and a number"),
 		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(timeout) },
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
@@ -44,7 +42,7 @@ a receipt; 7 not executed so far. "` + p.names.Self + ` --help" lists the others
 			return p.receipt(ctx, c, client, number)
 		}),
 	}
-	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "wait this `DURATION` for the replicas")
+	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "wait this `DURATION` for the replicas")
 	cli.AlwaysJSON(cmd)
 	return cmd
 }
@@ -78,19 +76,16 @@ func (p *program) receipt(ctx context.Context, c *cluster, client string, number
 	if err != nil {
 		return err
 	}
-	if _, err := pbftclient.VerifyReceipt(c.file, r); err != nil || r.GetEpoch() > c.file.Epoch && c.hasOtherKeys(ctx) {
-		p.names.Notef(p.stderr, "%s is out of date, and may not verify this receipt; keep it with what \"%s\" prints",
+	if _, err := pbftclient.VerifyReceipt(c.file, r); err != nil {
+		p.names.Notef(p.stderr, "%s is out of date, and does not verify this receipt; keep it with what \"%s\" prints",
 			p.options.config, p.line("member", "list", "--file"))
+	}
+	if request.LacksResult(r.GetTombstone().GetDigest()) {
+		p.names.Notef(p.stderr, "the history lacks the result, so the receipt proves only that the request was executed")
 	}
 	text, err := pbftclient.MarshalReceipt(r)
 	if err != nil {
 		return err
 	}
 	return cli.WriteJSON(p.stdout, json.RawMessage(text))
-}
-
-// hasOtherKeys reports whether the replicas' keys have changed since the configuration file was written.
-func (c *cluster) hasOtherKeys(ctx context.Context) bool {
-	own := c.Known.Anchor().Keys
-	return c.Resolve(ctx, clusterview.AskTimeout) == nil && !slices.EqualFunc(own, c.Known.Anchor().Keys, slices.Equal)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -17,6 +18,7 @@ import (
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/backup"
 )
 
@@ -30,8 +32,9 @@ what it proves. A valid receipt is signed by f+1 voters, so at least one signer 
 correct. The command makes no connections. If FILE is -, it reads standard input. An
 operation or a result that is not one line of printable text is shown in base64.
 
-After a change of the cluster's members or keys, use a configuration from the time
-when the receipt was made: "` + p.names.Self + ` member list --file" prints the current one.
+A receipt carries the proofs of all earlier changes of keys, so the founding file
+verifies it. After a seal or a restore, use the file with which the cluster began
+again. A file that is newer than the receipt must still have f+1 of the signers' keys.
 
 Exit codes: 0 the receipt is valid; 1 it is not; 2 FILE is not a receipt, or the
 configuration has no keys.`,
@@ -76,6 +79,7 @@ type receiptJSON struct {
 	Kind      string  `json:"kind"`
 	Operation *string `json:"operation,omitempty"`
 	Base64    string  `json:"operation_base64"`
+	NoResult  bool    `json:"no_result,omitempty"`
 	resultJSON
 }
 
@@ -84,22 +88,29 @@ func receiptAsJSON(r *pbftv1.Receipt, signers []int) receiptJSON {
 		true, signers, r.GetClient(), r.GetNumber(), r.GetN(), r.GetEpoch(),
 		strings.ToLower(strings.TrimPrefix(r.GetKind().String(), "REQUEST_KIND_")),
 		cli.Text(r.GetOp()), base64.StdEncoding.EncodeToString(r.GetOp()),
+		request.LacksResult(r.GetTombstone().GetDigest()),
 		resultAsJSON(r.GetResult(), r.GetTombstone() != nil, r.GetTombstone().GetDigest()),
 	}
 }
 
-// hintAtOtherKeys returns advice for a receipt that may have failed only because the configuration is older or newer
-// than the receipt, and "" otherwise. The epoch in the file cannot settle the question, because --write updates the
-// keys but not the epoch.
+// hintAtOtherKeys returns advice on where to find the keys that verify a receipt, or "". The copies from --write
+// are only suggested, because it is for the user to decide whether retired keys can still be trusted.
 func (p *program) hintAtOtherKeys(cfg *config.Config, r *pbftv1.Receipt) string {
-	mayDiffer := r.GetEpoch() > 0 || cfg.Epoch > 0 || cfg.Signed()
-	if !mayDiffer || !bytes.Equal(r.GetClusterId(), cfg.ClusterID[:]) {
+	for _, name := range slices.Backward(formerFiles(p.options.config)) {
+		former, _, err := config.LoadForClient(name)
+		if err == nil {
+			_, err = pbftclient.VerifyReceipt(former, r)
+		}
+		if err == nil {
+			return fmt.Sprintf("\nthe earlier keys in %s verify it: "+
+				"pass that file with -c, unless those keys may have fallen into the wrong hands", name)
+		}
+	}
+	if len(r.GetChain()) > 0 || r.GetEpoch() <= cfg.Epoch || !bytes.Equal(r.GetClusterId(), cfg.ClusterID[:]) {
 		return ""
 	}
-	return fmt.Sprintf("\neither the receipt is forged or damaged, or %s lacks the keys of epoch %d, in which it claims "+
-		"to have been signed\nif the file is older than the receipt, \"%s\" updates it; if it is newer, "+
-		"use a file from that time",
-		p.options.config, r.GetEpoch(), p.line("member", "list", "--write"))
+	return fmt.Sprintf("\nif %s is older than the receipt, \"%s\" updates it",
+		p.options.config, p.line("member", "list", "--write"))
 }
 
 // warnOfNewcomers warns if a receipt has no signature to spare, and the configuration file may list a replica that had
@@ -138,9 +149,12 @@ func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {
 		fmt.Fprintln(&b, "kind: a change of rights or members")
 	}
 	describeBytes(&b, "operation", r.GetOp())
-	if r.GetTombstone() != nil {
+	switch {
+	case request.LacksResult(r.GetTombstone().GetDigest()):
+		fmt.Fprintln(&b, "no result: the history lacks it, so the request may have succeeded or failed")
+	case r.GetTombstone() != nil:
 		fmt.Fprintf(&b, "result: not kept any more, its digest is %x\n", r.GetTombstone().GetDigest())
-	} else {
+	default:
 		describeBytes(&b, "result", r.GetResult())
 	}
 	return b.Bytes()
