@@ -83,6 +83,7 @@ var mayImport = map[string][]string{
 	"internal/history":     {"crypto", "gen/..."},
 	"internal/identity":    {"crypto"},
 	"internal/longtest":    {},
+	"internal/locate":      {"internal/archive"},
 	"internal/membership": {
 		"config", "crypto", "gen/...", "internal/identity", "internal/rules", "internal/trust", "server/message",
 	},
@@ -112,6 +113,7 @@ var mayImport = map[string][]string{
 	},
 	"server/execution/merkle": {"crypto", "server/statemachine"},
 	"server/gateway": {
+		"internal/locate",
 		"config", "crypto", "docs", "gen/...", "internal/backends", "internal/feed", "internal/identity", "server/auth",
 		"server/consensus", "server/execution", "server/message", "wire/...",
 	},
@@ -120,6 +122,7 @@ var mayImport = map[string][]string{
 	"server/pbftd":      {"internal/apps", "internal/cmd/pbftd", "server/statemachine"},
 	"server/perfbudget": {},
 	"server/replica": {
+		"internal/locate",
 		"config", "crypto", "gen/...", "internal/apps", "internal/backends", "internal/determinism", "internal/feed",
 		"internal/identity", "internal/membership", "internal/rules", "internal/trace", "internal/trust", "server/...",
 		"internal/archive", "wire/...",

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/pbft-go/pbft/internal/locate"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -34,6 +35,8 @@ type executor struct {
 	acts        actLog
 	timeIsAhead bool // timeIsAhead is what watchTime has last logged.
 
+	finder *locate.Finder // finder searches the history for old requests.
+
 	logged chan []consensus.Exec // logged receives the batches that the log held at start-up.
 
 	// frames has a semaphore for each peer, which counts its queued state-transfer frames.
@@ -59,6 +62,7 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 	}
 	x.Executor = driver.Executor{Engine: e, Out: (*outlet)(x), Self: r.o.Index, Replicas: n, Members: r.members(),
 		MaxReply: r.config().MaxBatchBytes, Cluster: r.cluster}
+	x.finder = locate.NewFinder(x.useHistory)
 	for range protocol.MaxReplicas {
 		x.frames = append(x.frames, make(chan struct{}, maxStateFrames))
 	}
