@@ -56,10 +56,12 @@ func refilling(c *Cluster, r *Replica) Problem {
 		}
 	}
 	switch {
-	case len(missing) > 0:
+	case len(missing.Minus(unverified.of(r.Claim))) > 0:
 		return problem("refilling", "is fetching a part of its history from the others: batches %s", missing)
 	case r.Claim.GetHistory().GetChecking():
 		return problem("refilling", "has found damage in its history, and is checking the rest")
+	case len(missing) > 0:
+		return warning("refilling", "lacks a part of batches %s, and cannot verify the others' copies", missing)
 	}
 	return none
 }
@@ -82,11 +84,11 @@ func scarceHistory(c *Cluster) Problem {
 	}
 	const text = "batches %s of the history have fewer than the %d copies that clients need, and are reported only by %s; "
 	switch need := c.Voters.Witnesses(); {
-	case len(scarce) == 0 || !c.historyIsKnown():
-		return none
 	case len(pending) > 0:
 		return problem("scarce_history", text+"replace no disk until the others have copied them", scarce, need,
 			Names(holders))
+	case len(scarce) == 0 || !c.historyIsKnown():
+		return none
 	default:
 		return warning("scarce_history", text+"the others cannot verify them (docs/history.md)", scarce, need, Names(holders))
 	}

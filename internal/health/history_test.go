@@ -34,7 +34,9 @@ func TestTheClusterIsUnhealthyWhileWaitingWouldAddCopiesOfTheHistory(t *testing.
 		"an unverifiable copy": {[4]account{whole, stuck, stuck, stuck}, "-1:scarce_history?"},
 		"no copy":              {[4]account{hole, hole, hole, late}, "-1:lost_history? 3:refilling"},
 		"restored":             {[4]account{late, late, late, late}, ""},
-		"a rolling upgrade":    {[4]account{whole, late, nil, nil}, ""},
+		"a rolling upgrade":    {[4]account{whole, stuck, nil, nil}, ""},
+		"one says nothing":     {[4]account{whole, late, late, nil}, "-1:scarce_history"},
+		"copies that differ":   {[4]account{whole, whole, whole, stuck}, "3:refilling?"},
 		"malformed":            {[4]account{whole, whole, whole, holds(9, 1<<64-1, 0, 0)}, "3:refilling"},
 	} {
 		c := fourReplicas(t, func(r []Replica) {

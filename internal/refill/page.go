@@ -22,6 +22,7 @@ type page struct {
 	confirmable   archive.Holdings // confirmable is what was missing, and claimed by f+1 voters.
 
 	data       []byte
+	kept       int // kept is the size of the records that were accepted, in bytes.
 	fragments  uint64
 	candidates []candidate // candidates is nil until all data has arrived. Element i is batch Last-i.
 
@@ -92,7 +93,7 @@ func (r *Refiller) receiveRecords(g *page, m *message.HistoryAnswer, post Post) 
 		r.end(archive.Span(g.Last, g.Last))
 		return
 	}
-	prover := archive.NewProver(r.Store.Frontier(), append(steps, r.ancestors(g.Last)...))
+	prover := r.Prover(g.Last, steps)
 	for i := range g.candidates {
 		c := &g.candidates[i]
 		c.verified = prover.Prove(c.Record, c.batch)
@@ -101,6 +102,11 @@ func (r *Refiller) receiveRecords(g *page, m *message.HistoryAnswer, post Post) 
 		r.callWitnesses(g, post)
 	}
 	r.acceptIfSettled(g)
+}
+
+// Prover returns a prover for a range of batches that ends with last, given their steps.
+func (r *Refiller) Prover(last uint64, steps []archive.Step) archive.Prover {
+	return archive.NewProver(r.Store.Frontier(), append(steps, r.ancestors(last)...))
 }
 
 // decode turns the page's data into candidates, and returns all steps that came with them.
@@ -193,12 +199,13 @@ func (r *Refiller) accept(g *page) {
 		n := c.Header.N
 		c.complete(r.Store.Record(n, false))
 		if c.Parts.Has(archive.Batch) && c.Parts&^held.Of(n) != 0 {
+			g.kept += c.Size()
 			r.Store.Add(c.detached(r.Cluster))
 		} else {
 			failed.Add(archive.Range{First: n, Last: n})
 		}
 	}
-	p.refused = p.refused.Union(failed).Minus(held[archive.Results]).Coarse()
+	p.refused = p.refused.Union(failed).Minus(held[archive.Events]).Coarse()
 	r.end(failed)
 }
 

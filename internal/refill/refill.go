@@ -51,6 +51,8 @@ const (
 	// voters hold what is missing. Otherwise there is little hope, and each attempt costs another transfer.
 	maxPause         = 3000
 	maxHopelessPause = 360_000
+	// A source also rests for one tick per wasteBytes that it has sent in vain.
+	wasteBytes = 16 << 10
 
 	// While the replica executes requests, it transfers pages for only one part in busyShare of the time. minPageTicks
 	// limits their rate where they are too quick to measure, and burstTicks is the unused time that may be made up for.
@@ -87,8 +89,9 @@ type peer struct {
 
 	// used is the time spent on this source. The source with the least goes next, so a slow or lying one wastes no more
 	// than its share.
-	used      uint64
-	doublings int
+	used       uint64
+	doublings  int
+	restsUntil uint64
 
 	tried    archive.Ranges // tried holds the batches that the peer has failed to supply since its last pause.
 	failedAt uint64
@@ -125,6 +128,9 @@ func (r *Refiller) Tick(now uint64, voters []int, busy bool, post Post) {
 // lacking returns, for each part, the batches of which the store should hold that part but does not.
 func (r *Refiller) lacking() (lacks archive.Holdings, some bool) {
 	wanted, held := r.Store.Wanted(), r.Store.Holdings()
+	if r.Store.Guessing() {
+		held[archive.Proof] = wanted
+	}
 	for p := range lacks {
 		lacks[p] = wanted.Minus(held[p])
 		some = some || len(lacks[p]) > 0
@@ -149,13 +155,12 @@ func (r *Refiller) enough() int { return protocol.WeakQuorum(max(len(r.voters), 
 
 // poll asks the voters what they hold, if anything is missing, and ends the pauses that are over.
 func (r *Refiller) poll(post Post) {
-	lacks, some := r.lacking()
-	if !some {
+	if _, some := r.lacking(); !some {
 		return
 	}
 	r.pollAt = r.now + pollTicks
 	longest := uint64(maxHopelessPause)
-	if len(data(r.claimed(lacks, r.enough()))) > 0 {
+	if s := r.Status(); len(s.Missing.Minus(s.Unconfirmed)) > 0 {
 		longest = maxPause
 	}
 	for _, i := range r.voters {
@@ -215,6 +220,9 @@ func (r *Refiller) fetch(post Post) {
 	for _, i := range r.voters {
 		p := &r.peers[i]
 		p.used = max(p.used, r.turn) // A source cannot save up time while it has nothing to offer.
+		if r.now < p.restsUntil {
+			continue
+		}
 		if offer := p.offer(lacks, g.confirmable); len(offer) > 0 && (g.source < 0 || p.used < r.peers[g.source].used) {
 			g.source, g.Range = i, offer[len(offer)-1]
 		}
@@ -244,6 +252,7 @@ func (p *peer) offer(lacks, confirmable archive.Holdings) (batches archive.Range
 func (r *Refiller) end(failed archive.Ranges) {
 	p := &r.peers[r.page.source]
 	p.used += r.now - r.page.askedAt + 1
+	p.restsUntil = r.now + uint64(max(len(r.page.data)-r.page.kept, 0)/wasteBytes)
 	if len(failed) > 0 {
 		p.tried, p.failedAt = p.tried.Union(failed).Coarse(), r.now
 	} else if p.tried == nil {
@@ -265,7 +274,8 @@ func (r *Refiller) Status() Status {
 	lacks, _ := r.lacking()
 	some, enough := r.claimed(lacks, 1), r.claimed(lacks, r.enough())
 	s := Status{Missing: data(enough), Received: r.received}
-	for _, part := range []archive.Part{archive.Batch, archive.Results} {
+	some[archive.Events] = enough[archive.Events] // Fewer copies of events are not even fetched.
+	for _, part := range []archive.Part{archive.Batch, archive.Results, archive.Events} {
 		s.Scarce = s.Scarce.Union(some[part].Minus(enough[part]))
 		hopeless := some[part]
 		for _, i := range r.voters {

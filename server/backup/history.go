@@ -162,6 +162,9 @@ func (s *section) read(
 		if n := r.Header.N; n <= h.Last.N || n > h.Header.State.N {
 			return nil, found, fmt.Errorf("batch %d is out of order", n)
 		}
+		if r.Cluster == s.panel.Cluster && r.Header.Epoch > h.Header.State.Epoch { // A seal may reuse a batch's number.
+			return nil, found, fmt.Errorf("batch %d belongs to a later epoch than the state", r.Header.N)
+		}
 		found = s.panel.Find(r.Header.N, 0)
 		err = errors.Join(in.Done(), found.Check(r))
 	}

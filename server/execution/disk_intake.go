@@ -14,7 +14,7 @@ import (
 // An intake collects additions to the old part of the history, so that many of them can be saved at once.
 type intake struct {
 	records map[uint64]*archive.Record
-	guesses map[uint64][]byte // guesses holds encoded links.
+	links   map[uint64][]byte // links holds reconstructed links, encoded.
 	batches archive.Ranges    // batches holds the numbers of the records.
 	bytes   int
 	steps   int // steps counts the calls to Refill that have found the intake waiting.
@@ -28,7 +28,7 @@ const (
 
 func (in *intake) grow(bytes int) {
 	if in.bytes == 0 {
-		in.records, in.guesses = make(map[uint64]*archive.Record), make(map[uint64][]byte)
+		in.records, in.links = make(map[uint64]*archive.Record), make(map[uint64][]byte)
 	}
 	in.bytes += batchOverhead + bytes
 }
@@ -38,16 +38,16 @@ func (in *intake) add(r *archive.Record) {
 	in.records[r.Header.N], in.batches = r, in.batches.Union(archive.Span(r.Header.N, r.Header.N))
 }
 
-func (in *intake) addGuess(x *LogEntry, l *archive.Link) {
+func (in *intake) addLink(x *LogEntry, kind byte, l *archive.Link) {
 	in.grow(l.Size())
-	in.guesses[x.Header.N] = encodeLink(&x.Digest, linkGuessed, l)
+	in.links[x.Header.N] = encodeLink(&x.Digest, kind, l)
 }
 
 // saveIntake empties the intake into a save. It leaves out the batches for which a history of limit bytes has no room.
 func (s *saver) saveIntake(limit int64) *PendingSave {
-	in, p := s.intake, &PendingSave{disk: s.disk, aside: true}
+	in, p := s.intake, &PendingSave{disk: s.disk, aside: true, links: len(s.intake.links) > 0}
 	s.intake, p.disk.history = intake{}, slices.Clone(s.disk.history)
-	numbers := slices.AppendSeq(slices.Collect(maps.Keys(in.records)), maps.Keys(in.guesses))
+	numbers := slices.AppendSeq(slices.Collect(maps.Keys(in.records)), maps.Keys(in.links))
 	slices.Sort(numbers)
 	numbers = slices.Compact(numbers)
 	entries := make(map[uint64]*LogEntry, len(in.records))
@@ -65,8 +65,11 @@ func (s *saver) saveIntake(limit int64) *PendingSave {
 		n := numbers[i]
 		if x := entries[n]; x != nil {
 			p.err = s.saveOld(p, x, in.records[n].Body)
-		} else if held := s.held.Of(n); in.guesses[n] != nil && held != 0 && !held.Has(archive.Proof) {
-			p.err = p.save.Put(keyOf(nil, tableLinks, n), in.guesses[n])
+		} else if held := s.held.Of(n); in.links[n] != nil && held != 0 && !held.Has(archive.Proof) {
+			p.err = p.save.Put(keyOf(nil, tableLinks, n), in.links[n])
+			if in.links[n][checksumBytes] == linkKnown {
+				p.gained.Add(n, 1<<archive.Proof)
+			}
 		}
 	}
 	if p.err == nil {

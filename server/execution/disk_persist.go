@@ -105,6 +105,7 @@ type PendingSave struct {
 	full     bool             // the save replaces the whole state on disk
 	required bool             // checkpoint votes are waiting for the save; see saver.requiredN
 	aside    bool             // the save changes only the history or fetched pieces, not the state on disk
+	links    bool             // the save has reconstructed links
 	gained   archive.Holdings // what the save adds to the history
 	save     Save
 	err      error

@@ -134,8 +134,7 @@ func (h historyStore) Record(n uint64, body bool) *archive.Record {
 
 func (h historyStore) Guessing() bool {
 	s := h.saver
-	return s != nil && s.lacksLinks() &&
-		(s.scrub.guesser != nil || s.scrub.dueAt == 0 || len(s.intake.guesses) > 0 || s.pending != nil && s.pending.aside)
+	return s != nil && s.lacksLinks() && (s.scrub.guesser != nil || s.scrub.dueAt == 0)
 }
 
 func (h historyStore) Wanted() archive.Ranges {

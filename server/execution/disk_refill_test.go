@@ -349,3 +349,37 @@ func TestLoweringHistoryKeepDropsOnlyTheExcess(t *testing.T) {
 		t.Errorf("the history holds batches %v, want the last 15 to 20", held)
 	}
 }
+
+func TestReconstructedLinksOutlastTheBatchesBeforeThem(t *testing.T) {
+	l := newRefillLab(t, 2, 100)
+	l.asReleased()
+	l.pass(10)
+	l.erase(3, 1, 3, "hirl")
+	for i := range 3 {
+		l.erase(i, 1, labBatches, "hirl")
+	}
+	l.pass(50)
+	if got := l.held(0)[archive.Results].String(); got != "4 to 45" {
+		t.Errorf("replica 0 has copied batches %s, want 4 to 45", got)
+	}
+}
+
+func TestALiarCannotKeepAReplicaBusyWithUselessPages(t *testing.T) {
+	l := newRefillLab(t, rules.Latest, 0)
+	l.erase(0, 1, labBatches, "hirl")
+	l.lie = func(from int, m *message.HistoryAnswer) *message.HistoryAnswer {
+		if from != 1 {
+			return nil
+		}
+		if m.Subject == message.HistoryRecords {
+			r := historyStore{l.truth.Engine}.Record(m.Last, true)
+			r.Events = make([]byte, 1_000_000)
+			m.Data = r.Append([]byte{0}, testCluster)
+		}
+		return m
+	}
+	l.pass(50)
+	if got := l.hosts[0].HistoryStatus().Received; got < 1e6 || got > 1e7 {
+		t.Errorf("the replica took %d useless bytes in 5 s, want between 1 and 10 MB", got)
+	}
+}

@@ -51,7 +51,7 @@ func (s *saver) noteDamage(n uint64, part archive.Part) {
 // scrubStep begins a scrub if one is due, and reads the next few batches.
 func (s *saver) scrubStep(busy bool) {
 	c, e := &s.scrub, s.e
-	if c.next == 0 && e.tick >= c.dueAt {
+	if c.next == 0 && e.tick >= c.dueAt && !s.savesLinks() {
 		c.next, c.last, c.dueAt = 1, s.disk.state.N, e.tick+scrubTicks
 		if s.lacksLinks() {
 			c.guesser = &archive.Guesser{Lookup: e.Lookup, MaxCached: e.cfg.MaxCachedResult}
@@ -82,14 +82,14 @@ func (s *saver) lacksLinks() bool {
 // reread reads the batches from first to last until the budget is used up, and returns the last one that it covered.
 func (s *saver) reread(first, last uint64, budget int) uint64 {
 	var found archive.Holdings
+	var entries []*LogEntry
+	var records []*archive.Record
 	s.scrub.reading = true
 	err := s.scan(first, last+1, true, func(x *LogEntry) bool {
 		r := s.e.record(x)
 		found.Add(x.Header.N, r.Parts)
-		if g := s.scrub.guesser; g != nil {
-			if l := g.Next(r, x.batch); l != nil && (r.Link == nil || !bytes.Equal(l.Append(nil), r.Link.Append(nil))) {
-				s.intake.addGuess(x, l)
-			}
+		if s.scrub.guesser != nil {
+			entries, records = append(entries, x), append(records, r)
 		}
 		if budget -= scrubOverhead + r.Size(); budget <= 0 {
 			last = x.Header.N
@@ -98,5 +98,37 @@ func (s *saver) reread(first, last uint64, budget int) uint64 {
 	})
 	s.scrub.reading, s.readErr = false, cmp.Or(s.readErr, err)
 	s.held = s.held.Without(archive.Span(first, last)).Union(found)
+	if len(records) > 0 {
+		s.relink(entries, records)
+	}
 	return last
+}
+
+// relink reconstructs the missing links of some consecutive batches. A guess can be checked only once the later batches
+// have theirs, so a second scrub confirms it. From then on, it no longer depends on older batches, which may be trimmed.
+func (s *saver) relink(entries []*LogEntry, records []*archive.Record) {
+	var steps []archive.Step
+	for _, r := range records {
+		if r.Link != nil {
+			steps = append(steps, r.Step())
+		}
+	}
+	prover := s.e.refiller.Prover(entries[len(entries)-1].Header.N, steps)
+	for i, r := range records {
+		x := entries[i]
+		if !r.Parts.Has(archive.Proof) && prover.Prove(r, x.batch).Has(archive.Proof) {
+			r.Parts = r.Parts.With(archive.Proof)
+			s.intake.addLink(x, linkKnown, r.Link)
+		}
+		l := s.scrub.guesser.Next(r, x.batch)
+		if l != nil && (r.Link == nil || !bytes.Equal(l.Append(nil), r.Link.Append(nil))) {
+			s.intake.addLink(x, linkGuessed, l)
+			s.scrub.dueAt = 0
+		}
+	}
+}
+
+// savesLinks reports whether reconstructed links may be on their way to the disk.
+func (s *saver) savesLinks() bool {
+	return len(s.intake.links) > 0 || s.pending != nil && s.pending.links
 }

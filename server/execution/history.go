@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -14,11 +15,11 @@ import (
 // batch. Older batches are on disk (see disk_archive.go).
 type history struct {
 	limit, bytes int
-	unsavedFrom  uint64      // entries from this batch on are not on disk yet and must be kept
-	spillFrom    uint64      // the first batch that saver.spill has not looked at
-	outputs      int         // the part of bytes that is charged for results and events
-	shedFrom     uint64      // the first batch that shedOutputs has not looked at
-	entries      []*LogEntry // in ascending order of N, without gaps
+	unsavedFrom  uint64         // entries from this batch on are not on disk yet and must be kept
+	spillFrom    uint64         // the first batch that saver.spill has not looked at
+	outputs      int            // the part of bytes that is charged for results and events
+	bare         archive.Ranges // the batches whose outputs were dropped, or are too large for a record
+	entries      []*LogEntry    // in ascending order of N, without gaps
 	byDigest     map[crypto.Digest]*LogEntry
 }
 
@@ -73,6 +74,9 @@ func (h *history) add(x *LogEntry) {
 	h.byDigest[x.Digest] = x
 	h.bytes += x.size()
 	h.outputs += x.outputsCharge()
+	if len(x.outputs) > archive.MaxOutputs {
+		h.markBare(x.Header.N)
+	}
 	h.trim()
 	h.shedOutputs()
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -25,7 +26,7 @@ const (
 	freeOutputs = 256
 	freeLink    = 512
 	// maxHeldOutputs limits the total size of the outputs in memory, in bytes. A few small operations can have huge
-	// results, and a save can begin only at a checkpoint. Beyond the limit, the oldest outputs are dropped even if they
+	// results, and a save can begin only at a checkpoint. Beyond the limit, the largest outputs are dropped even if they
 	// have not been saved yet.
 	maxHeldOutputs = 256 << 20
 	// maxEventsBuffer is the capacity, in bytes, of the largest buffer of events that is kept for the next batch.
@@ -107,13 +108,23 @@ func (e *Engine) recordOutputs(x *LogEntry, out *Output) {
 	}
 }
 
-// shedOutputs drops the oldest outputs in memory while they exceed their limit.
+// shedOutputs drops the largest outputs in memory while the total exceeds its limit. A client that causes huge results
+// thus loses those, rather than everybody's.
 func (h *history) shedOutputs() {
-	for rest := h.from(h.shedFrom); h.outputs > max(maxHeldOutputs, h.limit) && len(rest) > 1; rest = rest[1:] {
-		x := rest[0]
-		h.bytes, h.outputs = h.bytes-x.outputsCharge(), h.outputs-x.outputsCharge()
-		x.outputs, x.link, h.shedFrom = nil, nil, x.Header.N+1
+	for h.outputs > max(maxHeldOutputs, h.limit) && len(h.entries) > 1 {
+		x := slices.MaxFunc(h.entries[:len(h.entries)-1], func(a, b *LogEntry) int { return len(a.outputs) - len(b.outputs) })
+		freed := len(x.outputs) - freeOutputs
+		if freed <= 0 {
+			return
+		}
+		h.bytes, h.outputs, x.outputs = h.bytes-freed, h.outputs-freed, nil
+		h.markBare(x.Header.N)
 	}
+}
+
+// markBare notes that the outputs of batch n cannot be passed on.
+func (h *history) markBare(n uint64) {
+	h.bare = h.bare.Union(archive.Span(n, n)).Minus(archive.Span(1, h.entries[0].Header.N-1))
 }
 
 // checksum returns the checksum that belongs in the first bytes of a stored value. It also covers the digest of a

@@ -136,9 +136,8 @@ func (e *Engine) Holdings() (held archive.Holdings) {
 		held, first = s.held, s.disk.state.N+1
 	}
 	if rest := h.from(first); len(rest) > 0 {
-		first = rest[0].Header.N
-		whole := archive.Span(max(first, h.shedFrom), e.lastN)
-		held = held.Union(archive.Holdings{archive.Span(first, e.lastN), whole, whole, whole})
+		all := archive.Span(rest[0].Header.N, e.lastN)
+		held = held.Union(archive.Holdings{all, all.Minus(h.bare), all.Minus(h.bare), all})
 	}
 	return held
 }
