@@ -226,6 +226,15 @@ groups:
           summary: "{{ $labels.instance }} lacks a part of the history that has too few copies."
           description: Replace no disk. "pbft status" names the replicas that hold it; see docs/history.md.
 
+      - alert: PBFTHistoryLost
+        expr: pbft_history_lost_batches > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} lacks a part of the history that no other replica holds."
+          description: Keep the backups that have it. "pbft status" names the batches; see docs/history.md.
+
       - alert: PBFTHistoryIncomplete
         expr: pbft_history_missing_batches > 0
         for: 15m

@@ -339,11 +339,13 @@ tests:
       - {series: 'pbft_history_missing_batches{job="pbft", instance="b"}', values: '0x10 90x20'}
       - {series: 'pbft_history_scarce_batches{job="pbft", instance="a"}', values: '0x30'}
       - {series: 'pbft_history_scarce_batches{job="pbft", instance="b"}', values: '0x10 5x20'}
+      - {series: 'pbft_history_lost_batches{job="pbft", instance="b"}', values: '0x10 7x20'}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing", alertname=~"PBFTHistory.*"})
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="PBFTHistoryIncomplete", instance="a"}', value: 1}
+          - {labels: '{alertname="PBFTHistoryLost", instance="b"}', value: 1}
           - {labels: '{alertname="PBFTHistoryScarce", instance="b"}', value: 1}
 
   - name: A cluster with one replica down is still available

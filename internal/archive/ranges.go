@@ -125,7 +125,7 @@ func (s Ranges) String() string {
 	for i, r := range s {
 		switch {
 		case i == shown:
-			return fmt.Sprintf("%s and %d more", strings.Join(words, ", "), s[i:].Count())
+			return fmt.Sprintf("%s and %d later ones", strings.Join(words, ", "), s[i:].Count())
 		case r.First == r.Last:
 			words = append(words, fmt.Sprint(r.First))
 		default:

@@ -14,6 +14,7 @@ type rangeList func(*pbftv1.HistoryStatus) []*pbftv1.BatchRange
 
 var (
 	wanted     rangeList = (*pbftv1.HistoryStatus).GetWanted
+	expected   rangeList = (*pbftv1.HistoryStatus).GetExpected
 	batches    rangeList = (*pbftv1.HistoryStatus).GetBatches
 	results    rangeList = (*pbftv1.HistoryStatus).GetResults
 	events     rangeList = (*pbftv1.HistoryStatus).GetEvents
@@ -66,42 +67,51 @@ func refilling(c *Cluster, r *Replica) Problem {
 	return none
 }
 
-// scarceHistory reports batches that some voters want, but that too few hold for clients to confirm them. Events are
-// left out, because where they alone are scarce, there is no way to copy them.
+// scarceHistory reports batches that some voters want, but that too few hold for clients to confirm them.
 func scarceHistory(c *Cluster) Problem {
 	var scarce, pending archive.Ranges
 	var holders agree.Set
-	for _, list := range []rangeList{batches, results} {
+	lists := []rangeList{batches, results, events}
+	if app, _ := Agreed(c, (*Claim).GetStateMachine); app == "log" || app == "kv" {
+		lists = lists[:2] // These applications have no events.
+	}
+	for part, list := range lists {
 		some, enough := c.listed(list)
 		var few archive.Ranges
 		for i := range c.Voters.All() {
 			x := c.Claim(i)
 			lacks := wanted.of(x).Minus(list.of(x)).Intersect(some.Minus(enough))
-			few, pending = few.Union(lacks), pending.Union(lacks.Minus(unverified.of(x)))
+			if few = few.Union(lacks); archive.Part(part) != archive.Events { // Scarce events are not fetched by themselves.
+				pending = pending.Union(lacks.Minus(unverified.of(x)))
+			}
 		}
 		scarce = scarce.Union(few)
 		holders |= c.saying(func(x *Claim) bool { return len(list.of(x).Intersect(few)) > 0 })
 	}
-	const text = "batches %s of the history have fewer than the %d copies that clients need, and are reported only by %s; "
+	const text = "a part of the history (batches %s) has fewer than the %d copies that clients need, " +
+		"and is reported only by %s; "
 	switch need := c.Voters.Witnesses(); {
 	case len(pending) > 0:
-		return problem("scarce_history", text+"replace no disk until the others have copied them", scarce, need,
+		return problem("scarce_history", text+"replace no disk until the others have copied it", scarce, need,
 			Names(holders))
 	case len(scarce) == 0 || !c.historyIsKnown():
 		return none
 	default:
-		return warning("scarce_history", text+"the others cannot verify them (docs/history.md)", scarce, need, Names(holders))
+		return warning("scarce_history", text+"the others cannot verify it (docs/history.md)", scarce, need, Names(holders))
 	}
 }
 
-// lostHistory reports gaps that no voter can fill. A history that merely begins late is not a problem, because that is
-// also what a restore or a larger history_keep leads to.
+// lostHistory reports gaps that no voter is known to be able to fill.
 func lostHistory(c *Cluster) Problem {
-	some, enough := c.listed(batches)
-	_, want := c.listed(wanted)
-	if lost := want.Intersect(archive.Span(enough.Bounds().First, enough.Bounds().Last)).Minus(some); len(lost) > 0 &&
-		c.historyIsKnown() {
-		return warning("lost_history", "no replica holds batches %s of the history", lost)
+	held, _ := c.listed(batches)
+	_, want := c.listed(expected)
+	lost := want.Minus(held)
+	switch silent := c.saying(func(x *Claim) bool { return x.GetHistory() == nil }); {
+	case len(lost) > 0 && c.historyIsKnown():
+		return warning("lost_history", "a part of the history is held by no replica: batches %s", lost)
+	case len(lost) > 0 && silent != 0:
+		return warning("lost_history", "a part of the history (batches %s) may be held only by %s, which cannot pass it on; "+
+			"finish any upgrade before you replace a disk", lost, Names(silent))
 	}
 	return none
 }

@@ -16,11 +16,15 @@ func TestTheClusterIsUnhealthyWhileWaitingWouldAddCopiesOfTheHistory(t *testing.
 	}
 	holds := func(bounds ...uint64) account {
 		held := list(bounds...)
-		return &pbftv1.HistoryStatus{Wanted: list(1, 8), Batches: held, Results: held, Events: held}
+		return &pbftv1.HistoryStatus{
+			Wanted: list(1, 8), Expected: list(bounds[0], 8), Batches: held, Results: held, Events: held,
+		}
 	}
 	whole, late, hole := holds(1, 10), holds(6, 10), holds(1, 2, 6, 10)
 	small, stuck, eventless, checking := holds(6, 10), holds(6, 10), holds(1, 10), holds(1, 10)
 	small.Wanted, stuck.Unconfirmed, eventless.Events, checking.Checking = list(6, 8), list(1, 5), nil, true
+	eroded := holds(6, 10)
+	eroded.Expected = list(1, 8)
 	for name, test := range map[string]struct {
 		accounts [4]account
 		want     string
@@ -33,6 +37,9 @@ func TestTheClusterIsUnhealthyWhileWaitingWouldAddCopiesOfTheHistory(t *testing.
 		"one copy":             {[4]account{whole, late, stuck, late}, "-1:scarce_history"},
 		"an unverifiable copy": {[4]account{whole, stuck, stuck, stuck}, "-1:scarce_history?"},
 		"no copy":              {[4]account{hole, hole, hole, late}, "-1:lost_history? 3:refilling"},
+		"a lost beginning":     {[4]account{eroded, eroded, eroded, eroded}, "-1:lost_history?"},
+		"only an old release":  {[4]account{eroded, eroded, eroded, nil}, "-1:lost_history?"},
+		"scarce events":        {[4]account{whole, eventless, eventless, eventless}, "-1:scarce_history?"},
 		"restored":             {[4]account{late, late, late, late}, ""},
 		"a rolling upgrade":    {[4]account{whole, stuck, nil, nil}, ""},
 		"one says nothing":     {[4]account{whole, late, late, nil}, "-1:scarce_history"},

@@ -79,11 +79,13 @@ var mayImport = map[string][]string{
 	"internal/etcd/op":     {},
 	"internal/feed":        {"crypto"},
 	"internal/founding":    {"config", "crypto", "internal/identity", "internal/rules"},
-	"internal/health":      {"gen/...", "internal/archive", "internal/clusterview", "internal/membership", "internal/rules"},
-	"internal/history":     {"crypto", "gen/..."},
-	"internal/identity":    {"crypto"},
-	"internal/longtest":    {},
-	"internal/locate":      {"internal/archive"},
+	"internal/health": {
+		"gen/...", "internal/archive", "internal/clusterview", "internal/membership", "internal/rules",
+	},
+	"internal/history":  {"crypto", "gen/..."},
+	"internal/identity": {"crypto"},
+	"internal/longtest": {},
+	"internal/locate":   {"internal/archive"},
 	"internal/membership": {
 		"config", "crypto", "gen/...", "internal/identity", "internal/rules", "internal/trust", "server/message",
 	},

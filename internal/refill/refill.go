@@ -112,7 +112,7 @@ func (r *Refiller) Tick(now uint64, voters []int, busy bool, post Post) {
 	}
 	for i := range r.peers {
 		p := &r.peers[i]
-		if r.now > p.heardAt+forgetTicks || !slices.Contains(voters, i) {
+		if !r.isHeard(i) || !slices.Contains(voters, i) {
 			p.holds = archive.Holdings{}
 		}
 		if r.now > p.sending.askedAt+pageTicks<<maxDoublings {
@@ -123,6 +123,11 @@ func (r *Refiller) Tick(now uint64, voters []int, busy bool, post Post) {
 		r.poll(post)
 	}
 	r.fetch(post)
+}
+
+// isHeard reports whether peer i has recently said what it holds.
+func (r *Refiller) isHeard(i int) bool {
+	return r.peers[i].heardAt > 0 && r.now <= r.peers[i].heardAt+forgetTicks
 }
 
 // lacking returns, for each part, the batches of which the store should hold that part but does not.
@@ -266,6 +271,7 @@ type Status struct {
 	Missing     archive.Ranges // Missing holds the batches of which f+1 other voters hold more than this replica.
 	Scarce      archive.Ranges // Scarce holds the missing batches that some, but no more than f, voters hold.
 	Unconfirmed archive.Ranges // Unconfirmed holds the missing batches of which no copy could be verified.
+	Lost        archive.Ranges // Lost holds the missing batches that no voter holds. It is empty unless all have answered.
 	Received    uint64         // Received is the total size of all answers, in bytes.
 }
 
@@ -274,6 +280,9 @@ func (r *Refiller) Status() Status {
 	lacks, _ := r.lacking()
 	some, enough := r.claimed(lacks, 1), r.claimed(lacks, r.enough())
 	s := Status{Missing: data(enough), Received: r.received}
+	if !slices.ContainsFunc(r.voters, func(i int) bool { return i != r.Self && !r.isHeard(i) }) {
+		s.Lost = lacks[archive.Batch].Minus(some[archive.Batch])
+	}
 	some[archive.Events] = enough[archive.Events] // Fewer copies of events are not even fetched.
 	for _, part := range []archive.Part{archive.Batch, archive.Results, archive.Events} {
 		s.Scarce = s.Scarce.Union(some[part].Minus(enough[part]))

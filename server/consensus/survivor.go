@@ -197,5 +197,5 @@ func (r *Replica) admitEpoch(m *message.EpochStart) bool {
 func (r *Replica) haltAsSurvivor(evidence string) {
 	r.halt(fmt.Sprintf("this replica has executed the batches up to %d, but %s. The cluster has two histories, probably "+
 		"because a quorum lost their data and began again from nothing. Keep this data directory, which may be the only "+
-		"good copy, stop all replicas, and see \"Too many lost disks\" in docs/recovery.md", r.ckpt.past.last.N, evidence))
+		"good copy, stop all replicas, and see \"Two histories\" in docs/recovery.md", r.ckpt.past.last.N, evidence))
 }

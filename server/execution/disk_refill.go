@@ -1,6 +1,8 @@
 package execution
 
 import (
+	"cmp"
+	"math"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -99,6 +101,9 @@ type HistoryStatus struct {
 	Held    archive.Holdings
 	Wanted  archive.Ranges // Wanted holds the batches that should be on disk. Later ones are in the write-ahead log.
 	Suspect bool           // Suspect is set if damage has been found, and Held does not reflect all of it yet.
+
+	Oldest uint64 // Oldest is the first batch that has been stored and not trimmed, even if it is damaged.
+	Roomy  bool   // Roomy is set if the history is too small for HistoryKeep to explain a missing beginning.
 }
 
 // HistoryStatus returns the state of the history on disk, or nil if the engine has no disk.
@@ -111,7 +116,11 @@ func (e *Engine) HistoryStatus() *HistoryStatus {
 	if s.lacksRequired() {
 		last = e.lastN
 	}
-	return &HistoryStatus{e.refiller.Status(), e.Holdings(), archive.Span(s.disk.floor, last), s.scrub.suspect}
+	_, bytes := newest(s.disk.history, math.MaxInt64, func(h span) int64 { return h.bytes })
+	return &HistoryStatus{
+		Status: e.refiller.Status(), Held: e.Holdings(), Wanted: archive.Span(s.disk.floor, last), Suspect: s.scrub.suspect,
+		Oldest: cmp.Or(e.HistoryFirst(), last+1), Roomy: bytes < keepLimit(&e.cfg)/2,
+	}
 }
 
 // historyStore implements refill.Store. An engine without a disk only serves its history.

@@ -362,6 +362,9 @@ func TestReconstructedLinksOutlastTheBatchesBeforeThem(t *testing.T) {
 	if got := l.held(0)[archive.Results].String(); got != "4 to 45" {
 		t.Errorf("replica 0 has copied batches %s, want 4 to 45", got)
 	}
+	if got := l.hosts[1].HistoryStatus().Lost.String(); got != "1 to 3" {
+		t.Errorf("batches %s are reported as lost, want 1 to 3", got)
+	}
 }
 
 func TestALiarCannotKeepAReplicaBusyWithUselessPages(t *testing.T) {

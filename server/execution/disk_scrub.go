@@ -105,7 +105,7 @@ func (s *saver) reread(first, last uint64, budget int) uint64 {
 }
 
 // relink reconstructs the missing links of some consecutive batches. A guess can be checked only once the later batches
-// have theirs, so a second scrub confirms it. From then on, it no longer depends on older batches, which may be trimmed.
+// have theirs, so a second scrub confirms it. From then on, it no longer depends on the older batches.
 func (s *saver) relink(entries []*LogEntry, records []*archive.Record) {
 	var steps []archive.Step
 	for _, r := range records {

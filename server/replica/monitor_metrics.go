@@ -293,7 +293,7 @@ func (m *metrics) collectExecutor(to scrape) bool {
 		"if that is at most twice max_drift.", a.ahead.Seconds())
 	gauge(to, "pbft_clients", "Number of client ids in the client table.", a.clients)
 	gauge(to, "pbft_history_first", "Sequence number of the oldest batch in the history.", a.first)
-	collectHistory(to, a.history)
+	m.r.collectHistory(to, a.history)
 	gauge(to, "pbft_application_bytes", "Size of the application's keys and values in memory, in bytes.", a.bytes)
 	counter(to, "pbft_state_transfer_bytes_total", "Number of bytes received in state transfers.", a.received)
 	gauge(to, "pbft_persisted_checkpoint", "Sequence number of the newest state on disk, or 0 if durability is memory.",

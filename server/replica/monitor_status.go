@@ -109,7 +109,7 @@ func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse,
 	in, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	got, err := inspectExecutor(in, r.exec, func(e *execution.Engine) *pbftv1.GetStatusResponse {
-		s := &pbftv1.GetStatusResponse{History: historyStatus(e.HistoryStatus())}
+		s := &pbftv1.GetStatusResponse{History: r.historyStatus(e.HistoryStatus())}
 		s.ExecutedRequests, s.HistoryFirst, s.Clients, s.Saved =
 			e.ExecutedRequests(), e.HistoryFirst(), uint64(e.Clients()), e.SavedN()
 		s.TimeAheadS = uint64(r.timeAhead(e).Seconds())

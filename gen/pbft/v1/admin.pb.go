@@ -600,7 +600,9 @@ type HistoryStatus struct {
 	// The missing batches of which it has found copies, but none that it could verify.
 	Unconfirmed []*BatchRange `protobuf:"bytes,5,rep,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	// Set if the replica has found damage, and is checking the rest of its history.
-	Checking      bool `protobuf:"varint,6,opt,name=checking,proto3" json:"checking,omitempty"`
+	Checking bool `protobuf:"varint,6,opt,name=checking,proto3" json:"checking,omitempty"`
+	// The wanted batches whose absence neither a trim nor a restore would explain.
+	Expected      []*BatchRange `protobuf:"bytes,7,rep,name=expected,proto3" json:"expected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -675,6 +677,13 @@ func (x *HistoryStatus) GetChecking() bool {
 		return x.Checking
 	}
 	return false
+}
+
+func (x *HistoryStatus) GetExpected() []*BatchRange {
+	if x != nil {
+		return x.Expected
+	}
+	return nil
 }
 
 // BatchRange is a range of sequence numbers.
@@ -1741,14 +1750,15 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\x0ecluster_id_hex\x184 \x01(\tR\fclusterIdHex\x12 \n" +
 	"\ftime_ahead_s\x185 \x01(\x04R\n" +
 	"timeAheadS\x120\n" +
-	"\ahistory\x18< \x01(\v2\x16.pbft.v1.HistoryStatusR\ahistory\"\x9a\x02\n" +
+	"\ahistory\x18< \x01(\v2\x16.pbft.v1.HistoryStatusR\ahistory\"\xcb\x02\n" +
 	"\rHistoryStatus\x12+\n" +
 	"\x06wanted\x18\x01 \x03(\v2\x13.pbft.v1.BatchRangeR\x06wanted\x12-\n" +
 	"\abatches\x18\x02 \x03(\v2\x13.pbft.v1.BatchRangeR\abatches\x12-\n" +
 	"\aresults\x18\x03 \x03(\v2\x13.pbft.v1.BatchRangeR\aresults\x12+\n" +
 	"\x06events\x18\x04 \x03(\v2\x13.pbft.v1.BatchRangeR\x06events\x125\n" +
 	"\vunconfirmed\x18\x05 \x03(\v2\x13.pbft.v1.BatchRangeR\vunconfirmed\x12\x1a\n" +
-	"\bchecking\x18\x06 \x01(\bR\bchecking\"6\n" +
+	"\bchecking\x18\x06 \x01(\bR\bchecking\x12/\n" +
+	"\bexpected\x18\a \x03(\v2\x13.pbft.v1.BatchRangeR\bexpected\"6\n" +
 	"\n" +
 	"BatchRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
@@ -1879,24 +1889,25 @@ var file_pbft_v1_admin_proto_depIdxs = []int32{
 	3,  // 10: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
 	3,  // 11: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
 	3,  // 12: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
-	16, // 13: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
-	11, // 14: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
-	17, // 15: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
-	12, // 16: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
-	18, // 17: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
-	19, // 18: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
-	15, // 19: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
-	0,  // 20: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
-	9,  // 21: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
-	13, // 22: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
-	1,  // 23: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
-	10, // 24: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
-	14, // 25: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
-	23, // [23:26] is the sub-list for method output_type
-	20, // [20:23] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	3,  // 13: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
+	16, // 14: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
+	11, // 15: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
+	17, // 16: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
+	12, // 17: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
+	18, // 18: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
+	19, // 19: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
+	15, // 20: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
+	0,  // 21: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
+	9,  // 22: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
+	13, // 23: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
+	1,  // 24: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
+	10, // 25: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
+	14, // 26: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
+	24, // [24:27] is the sub-list for method output_type
+	21, // [21:24] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_admin_proto_init() }

@@ -71,7 +71,7 @@ func rangeOf(info *pebble.DataCorruptionInfo) pebble.KeyRange {
 // two that share it.
 func nameOf(info *pebble.DataCorruptionInfo) string { return fmt.Sprint(info.Path, rangeOf(info)) }
 
-// excise deletes a damaged file, and then reports it to Options.Lost. In a read-only database, it only reports the file.
+// excise deletes a damaged file, and then reports it to Options.Lost. In a read-only database, it only reports it.
 func (d *DB) excise(info *pebble.DataCorruptionInfo) error {
 	f, _ := d.lost.files.LoadOrStore(nameOf(info), sync.OnceValue(func() error {
 		if !d.o.ReadOnly {

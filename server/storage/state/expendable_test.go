@@ -3,6 +3,8 @@ package state
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -67,4 +69,18 @@ func ruinSome(t *testing.T, mem *vfs.MemFS, r *rand.Rand) {
 			must(t, replace(mem, name, content))
 		}
 	}
+}
+
+func TestAnExpendableFileMayBeCutShortWhileItIsOpen(t *testing.T) {
+	dir := t.TempDir()
+	d, err := Open(Options{Dir: dir, Small: true, Expendable: []byte("b"), Failed: func(err error) { t.Error(err) }})
+	must(t, err)
+	put(t, d, "a", "x", "b1", string(make([]byte, 20_000)), "b2", "x")
+	name, first := fileOf(t, d, 'b')
+	_, _, err = d.Get(first)
+	must(t, err, os.Truncate(filepath.Join(dir, name), 100))
+	if _, ok, err := d.Get([]byte("b2")); ok || err != nil || content(t, d) != "a=x " {
+		t.Errorf("Get returned %v and %v, want the keys of the file to be gone", ok, err)
+	}
+	must(t, d.Close())
 }

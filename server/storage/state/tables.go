@@ -2,12 +2,14 @@ package state
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
 	"syscall"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/pbft-go/pbft/server/storage/file"
@@ -62,6 +64,26 @@ func (t tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, 
 		return nil, errors.Join(err, f.Close())
 	}
 	return &tableFile{File: f, stream: s}, nil
+}
+
+func (t tableFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	f, err := t.FS.Open(name, opts...)
+	if err != nil || filepath.Ext(name) != tableExt {
+		return f, err
+	}
+	return openTable{f}, nil
+}
+
+// openTable is an sstable that is being read.
+type openTable struct{ vfs.File }
+
+// ReadAt reports a file that was cut short while it was open as damaged. Pebble would take it for a failed disk.
+func (f openTable) ReadAt(b []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(b, offset)
+	if errors.Is(err, io.EOF) {
+		err = fmt.Errorf("the file was cut short: %w", pebble.ErrCorruption)
+	}
+	return n, err
 }
 
 // tableFile is an sstable that is being written. It is not safe for concurrent use.
