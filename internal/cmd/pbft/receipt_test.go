@@ -176,7 +176,9 @@ func TestVerifySuspectsAnOldFile(t *testing.T) {
 		receipt := signedBy(t, r.Config.ClusterID, keys)
 		b := newTestbed(receipt)
 		b.want(t, exitFailed, "verify", "-", "-c", r.file)
-		wantAll(t, b.stderr.String(), "is not valid", "lacks the keys of epoch 1", "member list --write")
+		wantAll(t, b.stderr.String(), "is not valid", "lacks the keys of epoch 1", "member list --file")
+		first, _, _ := strings.Cut(b.stderr.String(), "\n")
+		wantAll(t, first, "cannot be verified with "+r.file, "sealed or restored")
 
 		r.want(t, exitOK, "member", "list", "--write")
 		b = newTestbed(receipt)

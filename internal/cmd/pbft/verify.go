@@ -58,7 +58,9 @@ configuration has no keys.`,
 			}
 			signers, err := pbftclient.VerifyReceipt(cfg, r)
 			if err != nil {
-				return p.reportInvalid(*asJSON, fmt.Errorf("%s is not valid: %w%s", args[0], err, p.hintAtOtherKeys(cfg, r)))
+				return p.reportInvalid(*asJSON, fmt.Errorf("the receipt cannot be verified with %s; "+
+					"if the cluster was sealed or restored, use the file from then\n%s is not valid under this file: %w%s",
+					p.options.config, args[0], err, p.hintAtOtherKeys(cfg, r)))
 			}
 			p.warnOfNewcomers(cfg, len(signers))
 			return p.report(*asJSON, receiptAsJSON(r, signers), describeReceipt(r, signers))
@@ -109,8 +111,8 @@ func (p *program) hintAtOtherKeys(cfg *config.Config, r *pbftv1.Receipt) string 
 	if len(r.GetChain()) > 0 || r.GetEpoch() <= cfg.Epoch || !bytes.Equal(r.GetClusterId(), cfg.ClusterID[:]) {
 		return ""
 	}
-	return fmt.Sprintf("\nif %s is older than the receipt, \"%s\" updates it",
-		p.options.config, p.line("member", "list", "--write"))
+	return fmt.Sprintf("\nif %s is older than the receipt, keep it, and get a current file too: \"%s\" prints one",
+		p.options.config, p.line("member", "list", "--file"))
 }
 
 // warnOfNewcomers warns if a receipt has no signature to spare, and the configuration file may list a replica that had

@@ -145,7 +145,9 @@ func (p *program) reportSeal(s *replica.Sealed) {
 	if s.Lacks > 0 {
 		fmt.Fprintf(p.stderr, "warning: the state lacks %d later batches that were committed, "+
 			"and their answered requests would be lost; "+
-			"let this replica catch up first, or seal the data of one that has them with --borrowed\n", s.Lacks)
+			"let this replica catch up first, or seal the data of one that has them with --borrowed. "+
+			"Do neither if this replica stopped with \"The cluster has two histories\": those batches then belong to "+
+			"the other history, and this is the state to keep (see \"Two histories\" in docs/recovery.md)\n", s.Lacks)
 	}
 	if s.Undecided > 0 {
 		fmt.Fprintf(p.stderr, "warning: %d more batches were still being ordered, and are dropped; "+
