@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -95,7 +96,7 @@ func (c *Client) askActs(ctx context.Context, t *trailReader, last bool) ([]*pbf
 	l, p := newListing(), &actPage{}
 	for a := range clusterview.Poll(ctx, v, ask) {
 		if status.Code(a.Err) == codes.Unimplemented {
-			a.Err = errors.New("its release has no audit trail: upgrade it")
+			a.Err = errNoTrail
 		}
 		if a.Err != nil {
 			if err := l.fail(v.Voters(), a.Replica, a.Err); err != nil {
@@ -107,9 +108,21 @@ func (c *Client) askActs(ctx context.Context, t *trailReader, last bool) ([]*pbf
 	}
 	if last && len(p.confirmed) == 0 && !t.done && ctx.Err() == nil {
 		return nil, fmt.Errorf("pbftclient: the audit trail is confirmed only up to act %d: %w",
-			t.after, &agree.Disagreement{Needed: v.Voters().Quorum(), Failures: l.failures})
+			t.after, whyUnconfirmed(v.Voters(), l.failures))
 	}
 	return p.confirmed, ctx.Err()
+}
+
+var errNoTrail = errors.New("its release has no audit trail: upgrade it")
+
+// whyUnconfirmed explains why no quorum has confirmed the trail. Retrying is futile if too few voters know the call.
+func whyUnconfirmed(voters agree.Voters, failures []agree.Failure) error {
+	d := &agree.Disagreement{Needed: voters.Quorum(), Failures: failures}
+	old := d.Failed(func(err error) bool { return errors.Is(err, errNoTrail) })
+	if voters.Len()-voters.Count(old) >= d.Needed {
+		return d
+	}
+	return fmt.Errorf("upgrade the replicas %v, whose release has no audit trail", slices.Collect(old.All()))
 }
 
 // A trailReader holds the progress of one call of Audit.

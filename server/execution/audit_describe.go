@@ -127,6 +127,7 @@ func auditedValues(settings []byte) map[string]string {
 		return nil
 	}
 	out := map[string]string{rules.AdminQuorumName: "1", rules.RulesVersionName: "0", rules.AppVersionName: "0"}
+	members := 0
 	for name, value := range values { //maporder: the result is a map
 		switch node, field, _ := strings.Cut(name, "."); {
 		case strings.HasPrefix(name, "admins["):
@@ -135,7 +136,13 @@ func auditedValues(settings []byte) map[string]string {
 			out[node+".address"] = fmt.Sprintf("%s, ports %s and %s", value, values[node+".port"], values[node+".peer_port"])
 		case field != "port" && field != "peer_port":
 			out[name] = value
+			if field == "key" {
+				members++
+			}
 		}
+	}
+	if members > 0 { // The agreed value also counts the indexes of removed replicas, which have no keys.
+		out["replicas"] = strconv.Itoa(members)
 	}
 	return out
 }

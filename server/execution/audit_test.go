@@ -89,6 +89,13 @@ func TestTheTrailHasExactlyTheActsThatTookEffect(t *testing.T) {
 	}
 }
 
+func TestTheTrailDoesNotCountRemovedReplicas(t *testing.T) {
+	got := compareSettings(settingsOf("replicas 2 nodes[0].key A nodes[1].key B"), settingsOf("replicas 2 nodes[1].key B"))
+	if want := "[nodes[0].key: A -> (none) replicas: 2 -> 1]"; fmt.Sprint(got) != want {
+		t.Errorf("got %v, want %s", got, want)
+	}
+}
+
 func TestAnOlderClusterShowsWhatItStillKnows(t *testing.T) {
 	l, _ := withDesk(t, func(c *Config) { audited(c); c.RulesVersion, c.Agreed = 2, nil })
 	want := []string{

@@ -91,7 +91,11 @@ func actText(a *pbftclient.Act) string {
 		heading += fmt.Sprintf(" %+q", a.Client) // Without escapes, a name that is not ASCII could imitate another.
 	}
 	lines := []string{heading}
+	alters := a.Kind == request.ActChange || a.Kind == request.ActSeal || a.Kind == request.ActRestore
 	for _, d := range a.Changes {
+		if alters && (d.Name == "admin" || strings.HasPrefix(d.Name, "nodes[")) {
+			d.Before = cmp.Or(d.Before, "(none)") // An addition must not look like a value that was already there.
+		}
 		lines = append(lines, d.String())
 	}
 	switch {

@@ -49,3 +49,10 @@ func TestANameCannotForgeAnAct(t *testing.T) {
 		t.Errorf("got %q, want the name to be escaped", got)
 	}
 }
+
+func TestAuditMarksAnAddedAdministrator(t *testing.T) {
+	const added = "admin: (none) -> K"
+	for kind, want := range map[string]string{"founding": "admin: K", "change": added, "seal": added, "restore": added} {
+		wantAll(t, actText(&pbftclient.Act{Kind: kind, Changes: []pbftclient.ActChange{{Name: "admin", After: "K"}}}), want)
+	}
+}
