@@ -164,6 +164,9 @@ func Verify(in io.Reader, cfg *config.Config, o Options) (*Info, error) {
 	if err := r.ReadHistory(func(*archive.Record) error { return nil }); err != nil {
 		return nil, fmt.Errorf("its state is intact, but its history cannot be verified: %w", err)
 	}
+	if r.History == nil && r.Header.Setting("state_machine") == "log" {
+		info.Warnings = append(info.Warnings, "the backup has no history, so it holds none of the log's entries")
+	}
 	if r.History.CheckBases(nil) != nil {
 		info.Warnings = append(info.Warnings, uncheckedBases)
 	}

@@ -64,6 +64,9 @@ func NewReaderFunc(in io.Reader, verify func(*Header) (*Proof, error)) (*Reader,
 	if _, err := io.CopyN(&r.record, r.in, int64(startSize)); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
+	if bytes.HasPrefix(r.record.Bytes(), []byte("\x1f\x8b")) {
+		return nil, errors.New("it is compressed with gzip: decompress it first")
+	}
 	version, ok := bytes.CutPrefix(r.record.Bytes(), []byte(magic))
 	if !ok || len(version) != 2 {
 		return nil, errors.New("it is not a backup: use \"pbft backup\" to make one")

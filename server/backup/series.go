@@ -67,10 +67,10 @@ func (h *History) Gaps() (missing, partial archive.Ranges) {
 // CheckBases checks that bases are the backups that precede h in its series, in any order. Nil stands for a backup
 // without a history.
 func (h *History) CheckBases(bases []*History) error {
-	bases = slices.Clone(bases)
+	used := make([]bool, len(bases))
 	for h != nil && h.Since > 0 {
 		i := slices.IndexFunc(bases, func(b *History) bool { return b != nil && b.id == h.base })
-		if i < 0 {
+		if i < 0 || used[i] {
 			return fmt.Errorf("the increment at batch %d continues a backup at batch %d, which is missing: "+
 				"name every earlier backup of the series with --base", h.Header.State.N, h.Since)
 		}
@@ -79,14 +79,31 @@ func (h *History) CheckBases(bases []*History) error {
 			!slices.EqualFunc(held[:], h.inherited[:], slices.Equal) {
 			return fmt.Errorf("the increment at batch %d does not match its base: one of them was changed", h.Header.State.N)
 		}
-		h = bases[i]
-		bases = slices.Delete(bases, i, i+1)
+		h, used[i] = bases[i], true
 	}
-	if len(bases) > 0 {
-		return fmt.Errorf("it does not build on %d of the given bases: name the newest backup of a series, "+
-			"and only the earlier ones of that series with --base", len(bases))
+	if i := slices.Index(used, false); i >= 0 {
+		return surplusBaseError{i, fmt.Sprint("base number ", i+1)}
 	}
 	return nil
+}
+
+// A surplusBaseError identifies a base that the backup does not need.
+type surplusBaseError struct {
+	index int
+	name  string
+}
+
+func (e surplusBaseError) Error() string {
+	return fmt.Sprintf("it does not build on %s: name the newest backup of a series, "+
+		"and only the earlier ones of that series with --base, once each", e.name)
+}
+
+// NameBase makes a result of CheckBases refer to a base by its name. The names are in the order of the bases.
+func NameBase(err error, names []string) error {
+	if e, ok := errors.AsType[surplusBaseError](err); ok {
+		return surplusBaseError{e.index, names[e.index]}
+	}
+	return err
 }
 
 // describe returns a clause for the summary of the backup.
@@ -96,7 +113,8 @@ func (h *History) describe() string {
 	}
 	own := count(h.own[archive.Batch].Minus(h.inherited[archive.Batch]).Count(), "batch", "batches")
 	if h.Since > 0 {
-		return fmt.Sprintf("; it adds the history of %s to the backup at batch %d", own, h.Since)
+		return fmt.Sprintf("; it adds the history of %s to the backup at batch %d, which makes %d in the whole series",
+			own, h.Since, h.Holdings()[archive.Batch].Count())
 	}
 	return "; it has the history of " + own
 }

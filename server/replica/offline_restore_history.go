@@ -32,7 +32,7 @@ func restoreHistory(e *execution.Engine, in *backup.Reader, o RestoreOptions) (w
 		return nil, err
 	}
 	if err := in.History.CheckBases(bases); err != nil {
-		return nil, err
+		return nil, backup.NameBase(err, o.Bases)
 	}
 	warnings = in.History.Warnings()
 	if in.History == nil && o.Config.StateMachine == "log" {

@@ -42,6 +42,18 @@ func Args(least, most int, what string) cobra.PositionalArgs {
 	}
 }
 
+// NoDetachedValue refuses "--flag false" for a boolean flag, which would turn the flag on and name a file "false".
+func NoDetachedValue(flag string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		for _, arg := range args {
+			if value := strings.ToLower(arg); cmd.Flags().Changed(flag) && (value == "false" || value == "true") {
+				return Misused(fmt.Errorf("write --%s=%s, with an equals sign; if you mean a path, write ./%s", flag, value, arg))
+			}
+		}
+		return nil
+	}
+}
+
 // Within returns the names to use for an error of the given command, so that the error points to that command's help.
 func (n Names) Within(cmd *cobra.Command) Names {
 	n.Self = cmd.CommandPath()

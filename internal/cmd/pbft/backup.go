@@ -34,7 +34,7 @@ state, but only the history that the earlier backups of its series lack.
 An existing file is never overwritten. FILE may also be a pipe, or - for standard
 output. The backup is then verified in a temporary file first, so the reader may
 take its time. Unless the exit code is 0, the output is incomplete.`,
-		Args: cli.Args(1, 1, "one file"),
+		Args: cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 1, "one file")),
 	}
 	stable := cmd.Flags().Bool("stable", false,
 		"use the last stable checkpoint, which may lack the newest requests; for a cluster with too few replicas left")

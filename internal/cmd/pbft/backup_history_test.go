@@ -68,10 +68,12 @@ func TestAnIncrementNeedsExactlyItsBases(t *testing.T) {
 		for _, bases := range []string{"", mon, tue, mon + "," + other} {
 			r.wants(t, exitFailed, "which is missing", "backup", "verify", wed, "--base="+bases)
 		}
-		r.wants(t, exitFailed, "does not build on 1", "backup", "verify", tue, "--base", mon+","+wed)
+		r.wants(t, exitFailed, "does not build on "+wed, "backup", "verify", tue, "--base", mon+","+wed)
 
 		bare, _, _ := r.saved(t, "--history=false")
-		r.wants(t, exitOK, "in format 2", "backup", "verify", bare)
+		wantAll(t, r.want(t, exitOK, "backup", "verify", bare), "in format 2", "none of the log's entries")
+		r.wants(t, exitUsage, "write --history=false", "backup", "--history", "false")
+		r.wants(t, exitFailed, "decompress it first", "backup", "verify", tempConfig(t, []byte("\x1f\x8b\x08")))
 		_, _, out := r.saved(t, "--since", bare)
 		wantAll(t, out, "this is a full backup")
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftbackup"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/server/backup"
 )
 
 func (p *program) backupVerifyCommand() *cobra.Command {
@@ -72,7 +73,7 @@ func (p *program) verifySeries(name string, bases []string, trusted *config.Conf
 			return nil, fmt.Errorf("its base %s: %w", base, err)
 		}
 	}
-	return info, info.CheckBases(earlier...)
+	return info, backup.NameBase(info.CheckBases(earlier...), bases)
 }
 
 // verifyBackup verifies the backup in the named file, or on standard input.

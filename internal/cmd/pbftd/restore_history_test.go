@@ -1,8 +1,10 @@
 package pbftd
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -41,6 +43,8 @@ func TestRestoreDropsNoHistorySilently(t *testing.T) {
 			{[]string{full}, exitOK, ""},
 			{[]string{increment, "--history=false"}, exitOK, ""},
 			{[]string{increment, "--base", full}, exitOK, "but history_keep is 1 MiB"},
+			{[]string{full, "--history", "false"}, exitUsage, "write --history=false"},
+			{[]string{full, "--base", full}, exitFailed, "does not build on " + full},
 			{[]string{increment}, exitFailed, "which is missing"},
 			{[]string{full, "--base", increment}, exitFailed, "restore the newest backup"},
 		} {
@@ -48,6 +52,10 @@ func TestRestoreDropsNoHistorySilently(t *testing.T) {
 			code := b.main(append(append([]string{"restore"}, test.args...), t.TempDir(), "--from", from))
 			if got := b.stderr.String(); code != test.code || !strings.Contains(got, test.want) || test.want == "" && got != "" {
 				t.Errorf("%v: got exit code %d and %q, want %d and %q", test.args, code, got, test.code, test.want)
+			}
+			got, total := b.stdout.String(), fmt.Sprintf("makes %d in the whole series", o.Since.N)
+			if code == exitOK && slices.Contains(test.args, "--base") && !strings.Contains(got, total) {
+				t.Errorf("%v: got %q, want %q", test.args, got, total)
 			}
 		}
 	})

@@ -60,7 +60,7 @@ on each host, and then run this on each of them:
   restore FILE --from OLD -c NEW -i INDEX
 
 Finally, list the votes that this prints under "sealed" in every copy of NEW.`,
-		Args: cli.Args(1, 2, "a file, and a directory for the new cluster"),
+		Args: cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 2, "a file, and a directory for the new cluster")),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.file = args[0]
 			if r.from == "" {
