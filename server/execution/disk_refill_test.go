@@ -386,3 +386,11 @@ func TestALiarCannotKeepAReplicaBusyWithUselessPages(t *testing.T) {
 		t.Errorf("the replica took %d useless bytes in 5 s, want between 1 and 10 MB", got)
 	}
 }
+
+// The root covers each batch's outcomes, results, events and administrative answers. Never update it.
+func TestTheHistoryTreeOfRulesVersion3IsFrozen(t *testing.T) {
+	const want = "20ae7260afc91693a0e3571f58129e5105f5e4261afcc51d6df35ff321940dee"
+	if got := newRefillLab(t, 3, 100).truth.frontier.Root(testCluster).Hex(); got != want {
+		t.Errorf("the root is %s, want %s", got, want)
+	}
+}
