@@ -48,7 +48,7 @@ const (
 	BadNewView                   // The new view does not follow from its view changes.
 	NewViewLate                  // No new view arrived in time.
 	Abdication                   // The primary gave up its view.
-	Joined                       // f+1 others asked for this view or a later one.
+	Joined                       // Others accused the primary, or asked for this view or a later one.
 	Draining                     // This replica is the primary, and is stopping or handing over.
 	TooSlow                      // A quorum found the primary slower than the delays between the backups allow.
 	PassedOver                   // An early primary of an epoch had recently rejoined or been deposed.
