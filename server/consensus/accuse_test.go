@@ -109,3 +109,16 @@ func TestSection4_6_ALeaseOfAMinuteOutlastsAFaultyPrimary(t *testing.T) {
 		t.Errorf("the primary can take %d µs from a lease, want less than two thirds of a minute", lost)
 	}
 }
+
+// On a slow network, the batch may always be executed while the accusations are still on their way.
+func TestSection7_2_ATimeoutThatProvedTooShortDoubles(t *testing.T) {
+	l := lonely(t, 4)
+	l.watched(1)
+	l.ticks(200)
+	l.commit(1, l.batch(1, "a", 1))
+	l.hear(1, &message.Pace{Slow: true})
+	l.want(l.hear(3, &message.Pace{Slow: true}), "view-change v1")
+	if got := l.timeout(); got != 400 {
+		t.Errorf("the timeout is %d ticks, want 400", got)
+	}
+}

@@ -20,13 +20,17 @@ func (r *Replica) timeout() uint64 {
 	return min(r.c.Timeout<<r.views.backoff, max(r.c.MaxTimeout, r.c.Timeout))
 }
 
-// increaseTimeout doubles the timeout if nothing was executed in the view that is being abandoned. A primary that
-// steps down or is passed over does not count, since a faulty one could otherwise raise the timeout at no cost.
+// increaseTimeout doubles the timeout if nothing was executed in the view that is being abandoned, or if a batch was
+// executed after a timer had expired. Accusers keep voting, so a timeout that is too short does not prevent progress.
+// A primary that steps down or is passed over does not count, since a faulty one could otherwise raise the timeout at
+// no cost.
 func (r *Replica) increaseTimeout(why Cause) {
+	tooShort := r.views.expiredOn != 0 && r.lastExec >= r.views.expiredOn
+	r.views.expiredOn = 0
 	if why == Abdication || why == Draining || why == PassedOver {
 		return
 	}
-	if r.status == message.Changing || r.lastExec == r.views.executed {
+	if r.status == message.Changing || r.lastExec == r.views.executed || tooShort {
 		r.views.backoff = min(r.views.backoff+1, maxBackoff)
 	}
 	r.views.noSuspicionSince = r.lastExec
@@ -35,7 +39,7 @@ func (r *Replica) increaseTimeout(why Cause) {
 // decreaseTimeout halves the timeout after batchesPerDecrease executed batches.
 func (r *Replica) decreaseTimeout() {
 	if r.lastExec >= r.views.noSuspicionSince+batchesPerDecrease {
-		r.views.noSuspicionSince = r.lastExec
+		r.views.noSuspicionSince, r.views.expiredOn = r.lastExec, 0
 		r.views.backoff -= min(r.views.backoff, 1)
 	}
 }
@@ -46,7 +50,7 @@ func (r *Replica) checkPrimary() {
 	r.checkPace()
 	switch {
 	case r.status == message.Changing && r.timers.newView != 0 && r.tick >= r.timers.newView:
-		r.grounds.timer = NewViewLate
+		r.expire(NewViewLate)
 	case !r.normal():
 	case r.lastExec >= r.h+r.c.Window, r.lastExec < r.h, r.epoch.boundary != 0 && r.lastExec >= r.epoch.boundary:
 		// No primary could have ordered anything in this tick, or this replica lags and cannot tell. The progress timer
@@ -63,9 +67,17 @@ func (r *Replica) checkPrimary() {
 		r.timers.progress = max(r.timers.progress, r.tick-min(r.tick, r.timeout()/2))
 		r.checkFairness()
 	case r.tick >= r.timers.progress+r.timeout()+r.grace(r.bytesUnderWay()):
-		r.grounds.timer = NoProgress
+		r.expire(NoProgress)
 	default:
 		r.checkFairness()
+	}
+}
+
+// expire notes that a timer has expired.
+func (r *Replica) expire(why Cause) {
+	r.grounds.timer = why
+	if r.views.expiredOn == 0 {
+		r.views.expiredOn = r.lastExec + 1
 	}
 }
 

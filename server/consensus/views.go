@@ -28,6 +28,7 @@ type views struct {
 	backoff          uint   // backoff is the number of times that the initial timeout is doubled.
 	executed         uint64 // executed is the value of lastExec when the current view was installed.
 	noSuspicionSince uint64 // noSuspicionSince is the value of lastExec at the last suspicion or decrease of backoff.
+	expiredOn        uint64 // expiredOn is the batch that was next when a timer first expired in this view, or 0.
 	installed        uint64 // installed is the tick at which the current view was installed.
 }
 
