@@ -168,9 +168,9 @@ var mutations = []mutation{
 		{epochFile, "	if len(c.Votes) > 0 && c.Votes[0].Epoch == r.c.Epoch && c.Votes[0].Boundary != 0 {\n", "	if len(c.Votes) > 0 && c.Votes[0].Boundary != 0 {\n"},
 		{epochFile, "	r.epoch.began = m\n", "	r.epoch.began = m\n	r.readBoundary(&m.Certificate)\n"},
 	}},
-	{id: "m54", what: "no replica joins f+1 view changes", scenario: "TestFPlusOneViewChangesMoveEverybody", patches: []patch{
+	{id: "m54", what: "no replica joins f+1 accusations or view changes", scenario: "TestFPlusOneViewChangesMoveEverybody", patches: []patch{
 		{viewChangeFile, "	if len(asked) > r.f {", "	if false {"},
-		{accuseFile, "|| left != nil &&", "|| false && left != nil &&"},
+		{accuseFile, "|| recent > r.f", "|| false && recent > r.f"},
 	}},
 	{id: "m56", what: "the fairness timer never expires", scenario: "TestAPrimaryThatPadsItsBatchesIsBoundByTheDeadline", patches: []patch{
 		{suspectFile, "since, ok := r.oldestWatched(); ok && r.tick", "since, ok := r.oldestWatched(); false && ok && r.tick"},
