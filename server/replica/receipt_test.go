@@ -9,8 +9,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Every request in a release's history has a receipt. The results of some administrative requests are gone, because the
-// release kept them only in the client table.
+// Every request in a release's history has a receipt. The release kept the results of administrative requests only in
+// the client table, from which the upgraded replicas recover them.
 func TestAReleasedHistoryYieldsReceipts(t *testing.T) {
 	etcdSample.run(t, func(c *foundedCluster) {
 		c.start()
@@ -26,7 +26,6 @@ func TestAReleasedHistoryYieldsReceipts(t *testing.T) {
 		conn := auditor.ReplicaConn(0)
 		log, err := pbftv1.NewAdminServiceClient(conn).ListLog(c.ctx, &pbftv1.ListLogRequest{Limit: 256})
 		c.must(err)
-		withoutResult := map[pbftv1.RequestKind]int{}
 		for _, batch := range log.GetEntries() {
 			for _, q := range batch.GetRequests() {
 				if !q.GetExecuted() {
@@ -44,12 +43,9 @@ func TestAReleasedHistoryYieldsReceipts(t *testing.T) {
 					c.t.Errorf("the receipt for %v is %v (%v)", q, r, err)
 				}
 				if request.LacksResult(r.GetTombstone().GetDigest()) {
-					withoutResult[r.GetKind()]++
+					c.t.Errorf("the receipt for %v has no result", q)
 				}
 			}
-		}
-		if len(withoutResult) != 1 || withoutResult[pbftv1.RequestKind_REQUEST_KIND_CONFIG] == 0 {
-			c.t.Errorf("the receipts without a result are %v, want only some of administrative requests", withoutResult)
 		}
 	})
 }
