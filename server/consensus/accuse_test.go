@@ -83,6 +83,7 @@ func TestSection3_3_Rule7_TimeIsJudgedWhenThePrimarysVoteArrives(t *testing.T) {
 	announced, held := l.batch(1, "a", 1), l.batch(2, "a", 2)
 	l.hear(0, &message.Prepare{N: 1, Digest: announced.Digest})
 	l.ticks(1000)
+	l.bodySize = 1 << 20 // Large batches are under way.
 	l.hear(0, &message.Prepare{N: 2, Digest: held.Digest})
 	l.want(l.hear(0, &message.PrePrepare{Batch: announced}), "prepare v0 n1")
 	l.want(l.hear(0, &message.PrePrepare{Batch: held}), "clock_skew")
@@ -121,4 +122,34 @@ func TestSection7_2_ATimeoutThatProvedTooShortDoubles(t *testing.T) {
 	if got := l.timeout(); got != 400 {
 		t.Errorf("the timeout is %d ticks, want 400", got)
 	}
+}
+
+// If the primary also withheld its checkpoint votes, a backup that waited for ever would stop the cluster.
+func TestReplayedProposalsDoNotKeepABackupFromFetchingBodies(t *testing.T) {
+	l := newLab(t, 4, 1, nil)
+	l.alone = true
+	old := &message.PrePrepare{Batch: l.batch(1, "a", 1)}
+	l.hear(0, old)
+	for n := uint64(1); n <= l.Replica.c.Window; n++ {
+		for _, from := range []int{0, 2, 3} {
+			l.bodySize = 2 * smallBytes
+			l.hear(from, &message.Commit{N: n, Digest: l.batch(n, "a", n).Digest})
+		}
+	}
+	var out []string
+	for range 3 * l.timeout() {
+		l.bodySize = 2 * smallBytes
+		out = append(append(out, l.hear(0, old)...), l.ticks(1)...)
+	}
+	l.want(out, "fetch-body")
+}
+
+func TestAnAnnouncementDoesNotKeepATimestampValidForEver(t *testing.T) {
+	l := newLab(t, 4, 1, nil)
+	l.alone = true
+	l.ticks(1)
+	b := l.batch(1, "a", 1)
+	l.hear(0, &message.Prepare{N: 1, Digest: b.Digest})
+	l.ticks(6000)
+	l.want(l.hear(0, &message.PrePrepare{Batch: b}), "clock_skew")
 }

@@ -75,8 +75,7 @@ func (r *Replica) clearBodyMissing(s *slot) {
 
 // isProposalOnItsWay reports whether the missing body at s is probably still in the primary's send queue, which is
 // the case if earlier proposals are arriving and no later one has. Votes overtake large proposals, so a replica on
-// a slow link always knows of some proposals that it lacks. A primary that lets them trickle in runs into debt, and is
-// then no longer waited for.
+// a slow link always knows of some proposals that it lacks.
 func (r *Replica) isProposalOnItsWay(s *slot) bool {
 	x := &r.fetching
 	expected := s.n > max(r.h, r.maxS, x.proposal) && s.rejected != s.missingBody
@@ -87,7 +86,10 @@ func (r *Replica) isProposalOnItsWay(s *slot) bool {
 	if x.fetched <= x.proposal { // The primary has not been leaving this replica out.
 		since = max(since, s.fetch.since)
 	}
-	return r.tick < since+r.c.RetryFirst+r.grace(r.bodySize)
+	// A faulty primary can let proposals trickle in, so limit the wait if the others need this replica's vote.
+	needed := !s.committed || r.lastCommitted >= r.h+2*r.c.Interval
+	return r.tick < since+r.c.RetryFirst+r.grace(r.bodySize) &&
+		(!needed || r.tick < s.fetch.since+r.timeout()+r.grace(fairFactor*r.bodySize))
 }
 
 // sourceLoad is the state of one source during a call of fetchBodies.

@@ -43,10 +43,12 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 }
 
 // wasTimely reports whether b's time was plausible when the primary's Prepare for it arrived. That vote fixes the
-// batch's content, and overtakes a large proposal by many seconds on a slow link.
+// batch's content, and overtakes a large proposal by many seconds on a slow link. The delay counts only as far as a few
+// batches can explain it.
 func (r *Replica) wasTimely(s *slot, b *message.Batch) bool {
+	delay := min(r.tick-s.announcedAt, r.grace(fairFactor*max(r.bodySize, len(b.Body))))
 	return s.announcedAt != 0 && s.prepares[r.primary()] == vote{r.gen(), b.Digest} &&
-		b.Header.WallUS > 0 && r.acceptsTime(b.Header.WallUS+int64(r.tick-s.announcedAt)*TickUS)
+		b.Header.WallUS > 0 && r.acceptsTime(b.Header.WallUS+int64(delay)*TickUS)
 }
 
 // onPrePrepare handles a proposal. Batch is nil if the proposal was invalid.
