@@ -56,8 +56,8 @@ const (
 
 	// While the replica executes requests, it transfers pages for only one part in busyShare of the time. minPageTicks
 	// limits their rate where they are too quick to measure, and burstTicks is the unused time that may be made up for.
-	busyShare    = 8
-	minPageTicks = 4
+	busyShare    = 16
+	minPageTicks = 8
 	burstTicks   = 10
 )
 
