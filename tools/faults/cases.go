@@ -76,8 +76,13 @@ var faults = []fault{
 		name: "loss-kill", what: "messages are lost and the primary is killed, in three clusters",
 		loss: 10, runs: 3, steps: []action{kill},
 	},
+	// Signing and verifying 20,000 requests/s can saturate two cores, and the case would then measure only the backlog.
 	{
-		name: "terminate", what: "the primary shuts down under 20,000 requests/s, in five clusters",
+		name: "terminate", what: "the primary shuts down under 2,000 requests/s, in five clusters",
+		rate: 2000, runs: 5, slowest: 300 * time.Millisecond, steps: []action{terminate},
+	},
+	{
+		name: "terminate-keyless", what: "the primary shuts down under 20,000 requests/s, without keys", noKeys: true,
 		rate: 20_000, runs: 5, slowest: 300 * time.Millisecond, steps: []action{terminate},
 	},
 
