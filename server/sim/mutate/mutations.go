@@ -170,7 +170,7 @@ var mutations = []mutation{
 	{id: "m54", what: "no replica joins f+1 view changes", scenario: "TestFPlusOneViewChangesMoveEverybody", patches: []patch{
 		{viewChangeFile, "	if len(asked) > r.f {", "	if false {"},
 	}},
-	{id: "m56", what: "the fairness timer never expires", patches: []patch{
+	{id: "m56", what: "the fairness timer never expires", scenario: "TestARequestThatAPrimaryPassedOnIsWatched", patches: []patch{
 		{suspectFile, "since, ok := r.oldestWatched(); ok && r.tick", "since, ok := r.oldestWatched(); false && ok && r.tick"},
 	}},
 	{id: "m61", what: "a primary continues to propose after a restart", patches: []patch{
