@@ -17,8 +17,8 @@ func FuzzOnlyTheSignedAttestationIsAccepted(f *testing.F) {
 		f.Add(a.Append(nil, nil))
 		return a
 	}
-	signed(1, p.State)          // from a replica without a vote
-	signed(0, crypto.Digest{1}) // for another backup
+	signed(1, p.State)          // The signer has no vote.
+	signed(0, crypto.Digest{1}) // This signature is for another backup.
 	want := signed(0, p.State)
 	previous := &Attestation{Range: Range{1, 5}, Held: []Attested{{2, Marks{{1}, {7}, {8}}}}}
 	if got, err := p.Parse(want.Append(nil, previous), previous); !reflect.DeepEqual(got, want) {

@@ -19,7 +19,7 @@ type history struct {
 	spillFrom    uint64         // the first batch that saver.spill has not looked at
 	outputs      int            // the part of bytes that is charged for results and events
 	bare         archive.Ranges // the batches whose outputs were dropped, or are too large for a record
-	entries      []*LogEntry    // in ascending order of N, without gaps
+	entries      []*LogEntry    // the batches, which have consecutive, ascending numbers
 	byDigest     map[crypto.Digest]*LogEntry
 }
 
