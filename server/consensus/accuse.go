@@ -1,14 +1,16 @@
 package consensus
 
 import (
+	"cmp"
+
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file decides when to replace a primary that is slow but still makes progress (docs/protocol.md section 8.2).
-// A replica that asks for a view change alone cannot vote until the others follow, so at first it only accuses the
-// primary and keeps voting. Accusations spread like the votes in Bracha's broadcast: f+1 of them make every replica
-// join in, and a quorum triggers the view change.
+// This file decides when a replica leaves its view (docs/protocol.md section 7.2). A replica that asks for a view
+// change alone cannot vote until the others follow, so whatever it holds against the primary, it only accuses it and
+// keeps voting. Accusations spread like the votes in Bracha's broadcast: f+1 of them make every replica join in, and a
+// quorum triggers the view change. During a view change, they concern the primary of the awaited view. [differs]
 
 const (
 	// shunFor is how long, in seconds, a replica that rejoined or was deposed is passed over as the primary at the
@@ -30,57 +32,84 @@ type history struct {
 	sawStart  bool   // sawStart reports whether the current epoch began while this replica was running.
 }
 
-// weighAccusations accuses the primary if this replica has a reason of its own or f+1 replicas accuse it, and
-// abandons the view once a quorum does. A replica that has asked for a later view counts as an accuser.
-func (r *Replica) weighAccusations() {
-	p := &r.pace
-	own := max(p.probeDebt, p.requestDebt) >= r.debtLimit() || p.lateFor >= r.lateLimit() || r.isShunned()
-	others := 0
+// An accusation is the last one that a replica has made.
+type accusation struct {
+	gen    uint64 // gen is the view whose primary was accused, plus one.
+	at     uint64 // at is the tick at which the accusation was last made.
+	stands bool   // stands reports whether it has not been withdrawn since.
+}
+
+// grounds is what this replica itself holds against the primary. Each field is 0 if there is nothing.
+type grounds struct {
+	timer Cause // timer is a deadline that has passed. It is determined afresh on every tick.
+	proof Cause // proof is a message that no correct primary sends. It counts until the view changes.
+}
+
+// accuses reports whether this replica wants the primary replaced.
+func (r *Replica) accuses() bool {
+	a := &r.peers[r.c.Self].accusation
+	return a.stands && a.gen == r.views.asked+1
+}
+
+// convict accuses the primary for the rest of its view.
+func (r *Replica) convict(why Cause) {
+	r.grounds.proof = why
+	r.weighAccusations()
+}
+
+// countAccusers counts the replicas that have asked for a later view, or have made an accusation that satisfies ok.
+func (r *Replica) countAccusers(ok func(accusation) bool) (count int) {
 	for _, i := range r.members {
-		peer, asked := &r.peers[i].pace, r.views.held[i].m
-		if i != int(r.c.Self) && (peer.slow && peer.gen == r.gen() || asked != nil && asked.NewView > r.view) {
-			others++
+		a, left := r.peers[i].accusation, r.views.held[i].m
+		if a.gen == r.views.asked+1 && ok(a) || left != nil && left.NewView > r.views.asked {
+			count++
 		}
 	}
-	p.seconded = p.seconded || others > r.f || own && others == r.f
-	if accused := own || p.seconded; accused != p.accused {
-		p.accused = accused
-		if accused {
-			r.event(Event{Kind: EvAccused, Replica: message.ReplicaID(r.primary()), N: r.view})
-		}
-		for _, i := range r.members {
-			if r.understandsPace(i) {
-				r.sendPace(i, message.Pace{})
-			}
-		}
+	return count
+}
+
+// weighAccusations makes, repeats or withdraws this replica's accusation, and leaves the view once a quorum accuses.
+//
+// An accusation counts for longer towards joining than towards leaving, and even if it has been withdrawn. So the f+1
+// correct accusers that let one replica leave are sure to make all the others join.
+func (r *Replica) weighAccusations() {
+	if !r.takesPart() {
+		return
 	}
-	if p.seconded && others+1 >= r.q {
-		r.suspect(r.causeOfAccusation())
+	view, own := r.views.asked, &r.peers[r.c.Self].accusation
+	recent := r.countAccusers(func(a accusation) bool { return r.tick <= a.at+r.timeout() })
+	was, is := r.accuses(), r.grounds != grounds{} || recent > r.f
+	if is && !was {
+		r.event(Event{Kind: EvAccused, Replica: message.ReplicaID(r.primaryOf(view)), N: view})
+	}
+	if is != was || is && r.tick >= own.at+r.retransmitAfter() {
+		*own = accusation{gen: view + 1, at: r.tick, stands: is}
+		r.broadcastPace(message.Pace{})
+	}
+	standing := r.countAccusers(func(a accusation) bool { return a.stands && r.tick <= a.at+r.timeout()/2 })
+	// The first releases know no accusations, but follow f+1 view changes.
+	deaf := r.countPeers(func(p *peer) bool { return r.c.RulesVersion == 0 && p.takesPart() && p.trip.stamp == 0 })
+	if standing > r.f && standing+deaf >= r.q {
+		r.changeView(view+1, Joined)
 	}
 }
 
-func (r *Replica) causeOfAccusation() Cause {
-	if r.isShunned() {
-		return PassedOver
+// causeOfJoining returns the best explanation that this replica has for following the others out of its view.
+func (r *Replica) causeOfJoining() Cause {
+	why := Joined
+	if r.normal() && max(r.pace.probeDebt, r.pace.requestDebt) >= r.debtLimit()*3/4 {
+		why = TooSlow
 	}
-	return TooSlow
+	return cmp.Or(r.grounds.proof, r.grounds.timer, why)
 }
 
 // noteDeposed is called as this replica abandons its view. If the primary is to blame, noteDeposed records that.
 func (r *Replica) noteDeposed(why Cause) {
-	if !r.normal() {
+	if !r.normal() || !r.accuses() || why == PassedOver {
 		return
 	}
-	if why == Joined && r.pace.gen == r.gen() && r.pace.seconded {
-		why = r.causeOfAccusation()
-	}
-	switch why {
-	case TooSlow:
-		h := &r.pace.history
+	if h := &r.pace.history; why == TooSlow || r.isPrimary() { // A primary is not told why it is replaced.
 		h.deposed, h.deposedAt = min(h.deposed+1, r.f+maxLeniency), r.tick
-	case NoProgress, Starved, BadProposal:
-	default:
-		return
 	}
 	r.peers[r.primary()].pace.shunnedAt = r.tick + 1
 }
@@ -126,7 +155,7 @@ func (r *Replica) isShunned() bool {
 
 // inheritPace carries the measurements of the peers over from the previous epoch, and notes which peers rejoined.
 func (r *Replica) inheritPace(old *Replica) {
-	r.pace.trial, r.pace.history = old.pace.trial, old.pace.history
+	r.pace.triedAt, r.pace.history = old.pace.triedAt, old.pace.history
 	r.pace.history.sawStart = true
 	for i := range r.peers {
 		p := &r.peers[i]

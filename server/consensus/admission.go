@@ -1,6 +1,10 @@
 package consensus
 
-import "github.com/pbft-go/pbft/internal/request"
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/request"
+)
 
 // This file implements admission control based on the cluster's measured throughput (docs/protocol.md section 4.1).
 //
@@ -27,16 +31,19 @@ func (r *Replica) backlogLimit() int {
 	return max(rate*int(r.c.Timeout*3/4+2*r.ticksToQuorum()), r.minBacklog())
 }
 
-// hasStandingQueue reports whether requests remain pending even though batches are being executed. Without such a
+// hasStandingQueue reports whether requests remain pending for so many ticks while batches are executed. Without such a
 // queue, the measured rate reflects the offered load and says nothing about the capacity. Short bursts are
 // therefore admitted, as are requests that arrive while the primary is being replaced.
-func (r *Replica) hasStandingQueue() bool {
-	e := r.pend.all.Front()
+func (r *Replica) hasStandingQueue(ticks uint64) bool {
+	e := r.pend.watched.Front() // Nobody may ever order the other groups that a backup holds.
+	if r.isPrimary() {
+		e = r.pend.all.Front()
+	}
 	if e == nil {
 		return false
 	}
 	since := max(e.Value.(*group).since, r.timers.servingSince) + r.timers.paused
-	return r.timers.executed >= since+r.c.Timeout/8+2*r.ticksToQuorum()
+	return r.timers.executed >= since+ticks
 }
 
 // fewOwners is the number of owners that may each have a group pending regardless of its size and of the backlog.
@@ -51,7 +58,7 @@ func (r *Replica) admitsBacklog(c *client, size int) bool {
 	}
 	limit := r.backlogLimit()
 	switch {
-	case p.own.bytes <= limit || !r.hasStandingQueue():
+	case p.own.bytes <= limit || !r.hasStandingQueue(r.c.Timeout/8+2*r.ticksToQuorum()):
 		return true
 	case r.isPrimary() && p.own.bytes <= batchesPerFlight*min(size, request.MaxGroupBytes):
 		return true // With fewer groups of this size, the links would fall idle.
@@ -60,7 +67,14 @@ func (r *Replica) admitsBacklog(c *client, size int) bool {
 	case c.owner.bytes == 0 && p.ownOwners < fewOwners:
 		return true // One name with many client ids can keep the backlog above twice the limit.
 	}
-	return c.owner.bytes+size <= limit/(p.ownOwners+1)
+	return c.owner.bytes+size <= limit/max(p.ownOwners, 2)
+}
+
+// exceedsBacklog reports whether a peer keeps relaying far more than a correct one would admit. It could otherwise
+// build a queue at the primary that no group gets through in time, and then have the backups watch the last group.
+func (r *Replica) exceedsBacklog(p *peer) bool {
+	most := max(2*r.c.Limits.MaxBatchBytes, r.drained.rate()*int(2*r.timeout()))
+	return p.bytes > most && r.isPrimary() && r.hasStandingQueue(r.patience())
 }
 
 // retryHint returns the number of ticks that a refused client should wait before it retries. This is the time that
@@ -77,6 +91,27 @@ const (
 	excuseBytes = 64 << 10
 )
 
+// countService credits the owners that are waiting here with what a batch has executed for them. It must see the
+// clients' windows from before the batch, because repetitions do not count: the primary can make up as many as it
+// likes.
+func (r *Replica) countService(e *Executed) {
+	s := r.peek(e.N)
+	if r.pend.requests == 0 || s == nil || s.body(s.committedDigest) == nil {
+		return
+	}
+	groups := s.body(s.committedDigest).Groups
+	for i := range groups {
+		g := &groups[i]
+		c := r.pend.client(pendingID(g))
+		_, skipped := slices.BinarySearch(e.Skipped, i)
+		if !skipped && c.owner.requests > 0 && c.advances(g, e.N, r.c.ClientWindow) {
+			c.owner.servedAt = r.tick
+			c.owner.served += uint64(len(g.Raw))
+		}
+		r.pend.removeIdle(c)
+	}
+}
+
 // excuseBacklog restarts the fairness timers of old groups whose owners are being served in bulk. A burst is
 // admitted before any queue has been measured, and on slow links a correct primary may need many timeouts to work
 // through it. The groups of all other owners keep their timers, and so move to the front of the watched list.
@@ -84,13 +119,12 @@ func (r *Replica) excuseBacklog() {
 	p := &r.pend
 	for {
 		since, ok := r.oldestWatched()
-		if !ok || r.tick < since+(fairFactor-1)*r.timeout() {
+		if !ok || r.tick < since+r.patience()-r.timeout() {
 			return
 		}
-		g := p.watched.Front().Value.(*group)
+		g := p.oldest()
 		o := g.client.owner
-		inBulk := o.served-g.ownerServed >= excuseBytes && r.tick < o.servedAt+r.timeout()
-		if g.excuses == maxExcuses || !inBulk || !g.forwarded {
+		if g.excuses == maxExcuses || o.served-g.ownerServed < excuseBytes {
 			return
 		}
 		if p.nextForward == g.watch {

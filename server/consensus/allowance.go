@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file computes the allowance: how long a primary may take to answer (docs/protocol.md section 8.2). It is
+// This file computes the allowance: how long a primary may take to answer (docs/flow-control.md section 8.2). It is
 // based only on measurements between backups, so a primary cannot raise its allowance by slowing down gradually.
 // Durations are in fine steps (see fine) unless they are described as ticks.
 
@@ -35,10 +35,8 @@ const (
 	linkFactor = 2
 	// trialEvery is the minimum time between two trials of the links, as a multiple of the initial timeout.
 	trialEvery = 10
-	// trialRounds is the number of transfers in a trial. The first one opens TCP's congestion window.
-	trialRounds = 2
-	// leastPadding is the size of the smallest transfer, in bytes.
-	leastPadding = 8 << 10
+	// firstPadding is the size of a trial's first transfer, in bytes.
+	firstPadding = 16 << 10
 	// untriedRate is the assumed rate of a link that has had no recent trial, in bytes per tick.
 	untriedRate = 128
 )
@@ -94,29 +92,25 @@ func (r *Replica) rankBackups(value func(*peer) uint64) (high, typical uint64) {
 	return values[len(values)-r.f], values[len(values)-r.f-1]
 }
 
-// processing returns the time that a slow processor needs for w.
-func (w work) processing() uint64 {
-	return w.groups*fine/groupsPerTick + w.requests*fine/requestsPerTick + w.bytes*fine/bytesPerTick
+// processingTime returns the time that a slow processor needs for b.
+func processingTime(b *message.Batch) uint64 {
+	return uint64(len(b.Groups)*fine/groupsPerTick + int(b.Header.Count)*fine/requestsPerTick +
+		len(b.Body)/(bytesPerTick/fine))
 }
 
 // A primary whose link is saturated answers late, but so would any other replica in its place, unless that replica
 // has a faster link. To tell the two cases apart, backups that doubt the primary hold a trial: they all send each
-// other, at the same time, as many bytes as the primary delivered while it was late.
-
-// trial describes the last trial that this replica started.
-type trial struct {
-	startedAt uint64 // startedAt is the tick at which the trial began, plus one, or 0 if there has been none.
-	bytes     uint64 // bytes is the size of each transfer.
-}
+// other data at the same time. The transfers grow until they take long enough to be timed, so a thin link carries
+// little.
 
 // peerTrial is the state of the trials with one peer.
 type peerTrial struct {
 	lap
-	round    int    // round is the number of transfers requested from the peer in this trial.
+	bytes    uint64 // bytes is the size of the transfer that was last requested from the peer.
 	rate     uint64 // rate is the rate at which the peer delivered, in bytes per tick, or 0 if it is unknown.
 	measured uint64 // measured is the tick at which rate was measured.
 
-	served   int // served is the number of transfers sent to the peer since the tick servedAt.
+	served   int // served is the number of bytes sent to the peer since the tick servedAt.
 	servedAt uint64
 }
 
@@ -132,73 +126,65 @@ func (r *Replica) deliveryTime(bytes uint64) uint64 {
 		}
 		rate := t.rate
 		if t.nonce != 0 && r.tick > t.sentAt+r.c.Timeout/4 { // The link may have become slower.
-			rate = min(rate, max(r.pace.trial.bytes/(r.tick-t.sentAt), untriedRate))
+			rate = min(rate, max(t.bytes/(r.tick-t.sentAt), untriedRate))
 		}
 		return bytes * fine / rate
 	})
 	return linkFactor * min(high, outlierFactor*typical)
 }
 
-// trialError returns how much of deliveryTime may be due to measurement error. Transfers are timed in whole ticks,
-// so even the fastest link appears to take a few ticks. The error is proportional to the number of bytes, up to
-// twice the size of the trial's transfers.
-func (r *Replica) trialError(bytes uint64) uint64 {
-	tried := max(r.pace.trial.bytes, leastPadding)
-	return linkFactor * slack * fine * min(bytes, 2*tried) / tried
+// grace returns the number of ticks by which a deadline is extended if it has to cover the given number of bytes.
+func (r *Replica) grace(bytes int) uint64 {
+	if bytes <= smallBytes {
+		return 0
+	}
+	return min(r.deliveryTime(uint64(bytes))/fine, r.slowestBroadcast(bytes))
 }
 
-// startTrial starts a trial with transfers of about the given size, unless there has been one recently.
-func (r *Replica) startTrial(bytes uint64) {
-	t := &r.pace.trial
-	if bytes == 0 || t.startedAt != 0 && r.tick+1-t.startedAt < trialEvery*r.c.Timeout {
+// startTrial starts a trial, unless there has been one recently.
+func (r *Replica) startTrial() {
+	if at := r.pace.triedAt; !r.normal() || r.isPrimary() || at != 0 && r.tick+1-at < trialEvery*r.c.Timeout {
 		return
 	}
-	*t = trial{startedAt: r.tick + 1, bytes: min(max(bytes, leastPadding), message.MaxPadding)}
+	r.pace.triedAt = r.tick + 1
 	for _, i := range r.members {
 		if r.understandsPace(i) && i != r.primary() {
-			r.peers[i].pace.trial.round = 0
-			r.askForPadding(i)
+			r.askForPadding(i, firstPadding)
 		}
 	}
 }
 
-func (r *Replica) askForPadding(from int) {
+func (r *Replica) askForPadding(from int, bytes uint64) {
 	t := &r.peers[from].pace.trial
-	t.round++
-	t.lap = r.newLap(from, uint64(t.round))
-	r.sendPace(from, message.Pace{Ask: t.nonce, Trial: uint32(r.pace.trial.bytes)})
+	t.lap, t.bytes = r.newLap(from, bytes), bytes
+	r.sendPace(from, message.Pace{Ask: t.nonce, Trial: uint32(bytes)})
 }
 
 // answerTrial sends a peer the padding that it asked for, subject to a quota, and joins the trial.
 func (r *Replica) answerTrial(to int, m *message.Pace) {
-	t := &r.peers[to].pace.trial
+	t, size := &r.peers[to].pace.trial, int(min(m.Trial, message.MaxPadding))
 	if r.tick-t.servedAt >= trialEvery*r.c.Timeout/2 {
 		t.served, t.servedAt = 0, r.tick
 	}
-	if t.served >= trialRounds || !r.normal() || r.isPrimary() || to == r.primary() {
+	if t.served+size > 2*message.MaxPadding || !r.normal() || r.isPrimary() || to == r.primary() {
 		return
 	}
-	t.served++
-	size := min(m.Trial, message.MaxPadding)
-	// A small transfer says little about a link, so a peer must not choose the size of this replica's trial alone.
-	r.startTrial(max(uint64(size), r.pace.lateBytes))
+	t.served += max(size, firstPadding)
+	r.startTrial()
 	r.sendPace(to, message.Pace{Echo: m.Ask, Padding: padding[:size]})
 }
 
-// onTrialAnswer measures the rate of a completed transfer, and asks for the next one if there is time.
+// onTrialAnswer measures the rate of a completed transfer, and asks for a larger one if this one was quick. TCP may
+// need a few round trips to open its congestion window.
 func (r *Replica) onTrialAnswer(from int, m *message.Pace) {
 	t := &r.peers[from].pace.trial
-	if uint64(len(m.Padding)) < r.pace.trial.bytes {
+	if uint64(len(m.Padding)) < t.bytes {
 		return
 	}
 	distance, _ := r.RoundTrip(from)
 	took := r.tick - t.sentAt
-	rate := max(r.pace.trial.bytes/(took-min(took, distance.Least)+1), untriedRate)
-	if t.round > 1 {
-		rate = max(rate, t.rate)
-	}
-	t.nonce, t.rate, t.measured = 0, rate, r.tick
-	if t.round < trialRounds && took < r.c.Timeout/2 {
-		r.askForPadding(from)
+	t.nonce, t.rate, t.measured = 0, max(t.bytes/(took-min(took, distance.Least)+1), untriedRate), r.tick
+	if t.bytes < message.MaxPadding && took < r.c.Timeout/16+3*distance.Least {
+		r.askForPadding(from, 4*t.bytes)
 	}
 }

@@ -5,10 +5,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// quantum is the minimum number of bytes that an owner is credited in each round of the deficit round robin. It is
-// large enough that a round seldom ends without a group, and small enough that many clients share a batch. Unused
-// credit doubles with each round. Otherwise a large request would wait for hundreds of rounds at a busy primary,
-// which would then appear to be starving the client.
+// quantum is the number of bytes that an owner is credited in each round of the round robin. It is small enough that
+// many clients share a batch.
 const quantum = 4 << 10
 
 // proposeBatches proposes batches at the end of an event-loop iteration (docs/protocol.md section 4.2). While fewer
@@ -30,7 +28,7 @@ func (r *Replica) proposeBatches() {
 			return
 		}
 		ahead := r.bytesInFlight()
-		if inFlight > 1 && ahead >= r.flightLimit() {
+		if ahead >= r.flightLimit() {
 			r.flight.reachedAt = r.lastProposed
 			return
 		}
@@ -64,10 +62,12 @@ func (r *Replica) depth() int {
 	return r.c.Depth
 }
 
-// selectGroups selects the groups for one batch by deficit round robin over the clients. Where clients have keys,
-// the round robin runs over names, and then over the client ids of each name. A client's urgent groups go first,
-// followed by its oldest. Urgent groups get no priority over other clients, because a client that sent everything
-// twice would then starve the rest.
+// selectGroups selects the groups for one batch by round robin over the clients, oldest group first. Where clients have
+// keys, the round robin runs over names, and then over the client ids of each name.
+//
+// An owner may overdraw its credit with one group, and then sits out rounds until it has paid. So all owners get the
+// same number of bytes, and yet a single large request does not wait for hundreds of rounds. A debt lapses after two
+// timeouts, or the primary would appear to be starving the owner.
 //
 // The result is valid until the next call.
 func (r *Replica) selectGroups() []request.GroupView {
@@ -78,12 +78,15 @@ func (r *Replica) selectGroups() []request.GroupView {
 	defer p.readmitFlood()
 	for p.active.Len() > 0 {
 		o := p.active.Front().Value.(*owner)
-		more := max(quantum, o.deficit)
-		o.deficit += more
+		if r.tick >= o.selectedAt+2*r.timeout() {
+			o.credit = quantum
+		} else if o.credit <= 0 {
+			o.credit += quantum
+		}
 		for o.turn != nil {
 			c := o.next()
-			g := r.nextGroup(c)
-			if len(g.view.Raw) > o.deficit {
+			g := c.queue.Front().Value.(*group)
+			if o.credit <= 0 {
 				p.active.MoveToBack(o.turn)
 				break
 			}
@@ -94,10 +97,9 @@ func (r *Replica) selectGroups() []request.GroupView {
 			}
 			if count > 0 && (count+g.view.Count > lim.MaxBatch || size+4+len(g.view.Raw) > most ||
 				lim.Signed && len(p.selected) == message.MaxSignedGroups) {
-				o.deficit -= more // The batch is full. This owner goes first in the next one.
-				return p.selected
+				return p.selected // The batch is full. This owner goes first in the next one.
 			}
-			o.deficit -= len(g.view.Raw)
+			o.credit, o.selectedAt = o.credit-len(g.view.Raw), r.tick
 			p.dequeue(g)
 			g.proposed = r.lastProposed + 1
 			count += g.view.Count
@@ -111,19 +113,6 @@ func (r *Replica) selectGroups() []request.GroupView {
 		}
 	}
 	return p.selected
-}
-
-// nextGroup returns a client's next group to propose. An ordinary group that has waited for half a timeout goes
-// ahead of younger urgent ones, because a backup may be watching it and under overload there are always urgent
-// groups.
-func (r *Replica) nextGroup(c *client) *group {
-	g := c.next()
-	if e := c.queue.Front(); e != nil && g.urgent {
-		if old := e.Value.(*group); old.since < g.since && r.serviceTime() >= old.since+r.timeout()/2 {
-			return old
-		}
-	}
-	return g
 }
 
 // proposeBatch proposes the groups at the next sequence number. The batch's time may be earlier than that of the
@@ -141,6 +130,9 @@ func (r *Replica) proposeBatch(groups []request.GroupView) {
 	}
 	if r.started > r.durable {
 		after = r.started
+	}
+	if len(b.Body) > minFlight { // A backup on a slow link would otherwise take the proposal for lost.
+		r.broadcastPace(message.Pace{Sending: uint32(len(b.Body))})
 	}
 	r.post(Send{To: Everyone, Msg: &message.PrePrepare{View: r.view, Batch: b}, After: after})
 	r.acceptBatch(b, true)

@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file fetches the batch bodies that a replica lacks (docs/protocol.md section 8.1).
+// This file fetches the batch bodies that a replica lacks (docs/flow-control.md section 8.1).
 //
 // A source answers queries in order, so a body is late only if the source has been silent for too long or has
 // already answered a later query. Each source has a window of outstanding queries, which keeps its link busy
@@ -79,13 +79,17 @@ func (r *Replica) clearBodyMissing(s *slot) {
 func (r *Replica) isProposalOnItsWay(s *slot) bool {
 	x := &r.fetching
 	expected := s.n > max(r.h, r.maxS, x.proposal) && s.rejected != s.missingBody
-	if s.fetch.tries > 0 || !expected || !r.normal() || r.bodySize <= smallBytes {
+	if s.fetch.tries > 0 || !expected || !r.normal() || r.bodySize <= smallBytes || r.pace.probeDebt >= r.debtLimit()/2 {
 		return false
 	}
-	wait := max(r.c.RetryFirst, min(r.transferTime(r.bodySize), r.timeout()/4))
+	since := x.proposalAt
+	if x.fetched <= x.proposal { // The primary has not been leaving this replica out.
+		since = max(since, s.fetch.since)
+	}
 	// A faulty primary can let proposals trickle in, so limit the wait if the others need this replica's vote.
 	needed := !s.committed || r.lastCommitted >= r.h+2*r.c.Interval
-	return r.tick < max(x.proposalAt, s.fetch.since)+wait && (!needed || r.tick < s.fetch.since+r.timeout())
+	return r.tick < since+r.c.RetryFirst+r.grace(r.bodySize) &&
+		(!needed || r.tick < s.fetch.since+r.timeout()+r.grace(fairFactor*r.bodySize))
 }
 
 // sourceLoad is the state of one source during a call of fetchBodies.
@@ -207,7 +211,7 @@ func (r *Replica) bodyTimeout(f *bodyFetch) uint64 {
 	case r.fetching.gapAt == 0: // This replica lags and has not measured its sources yet.
 		transfer = r.transferTime(r.expectedBodySize())
 	}
-	transfer = min(transfer, r.timeout()/2/uint64(r.f+1)) << min(round, 4)
+	transfer = min(transfer, (r.timeout()/2+r.grace(r.bodySize))/uint64(r.f+1)) << min(round, 4)
 	return max(rtt, transfer, min(r.c.RetryFirst<<(round/2), r.busyInterval()))
 }
 

@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"cmp"
 	"container/list"
 	"slices"
 	"strings"
@@ -20,14 +19,14 @@ type client struct {
 	minPending   uint64 // minPending is a lower bound on the pending numbers.
 	minUnordered uint64 // minUnordered is a lower bound on the pending numbers not known to be committed.
 
-	urgent list.List // urgent holds the queued *group values that are proposed ahead of those in queue.
-	queue  list.List // queue holds the other queued *group values.
-	active bool      // active reports whether any group is queued.
-	owner  *owner
+	queue list.List // queue holds each queued *group, oldest first.
+	owner *owner
 	// turn is the client's element in owner.active. It is nil if no group is queued, or if the client is its own owner.
 	turn *list.Element
 	// self is the storage for owner if the client is its own owner.
 	self owner
+
+	counted, countedIn uint64 // These are the request and the batch for which advances last returned true.
 
 	answers   int    // answers counts the retransmissions since answersAt that asked for stored results.
 	answersAt uint64 // answersAt is the tick at which the count began.
@@ -42,7 +41,7 @@ type owner struct {
 	alone   *client       // alone is its only client, or nil if the owner is shared.
 	active  list.List     // active holds each *client with queued groups, if alone is nil.
 	turn    *list.Element // turn is its element in pending.active, or nil if no group is queued.
-	deficit int           // deficit is its unused credit in the round robin, in bytes.
+	credit  int           // credit is its balance in the round robin, in bytes.
 	bytes   int           // bytes is the size of its pending groups that were submitted to this replica.
 
 	requests int    // requests is the number of its pending requests.
@@ -50,7 +49,8 @@ type owner struct {
 	ordered  int    // ordered is the cost of what was ordered in this tick, plus any earlier excess over the limit.
 	tick     uint64 // tick is the tick that ordered refers to.
 
-	served      uint64        // served is the total size of its executed groups, in bytes.
+	selectedAt  uint64        // selectedAt is the tick at which one of its groups was last selected for a batch.
+	served      uint64        // served is the total size of its executed groups, in bytes (see countService).
 	servedAt    uint64        // servedAt is the tick at which one of its groups was last executed.
 	unannounced list.List     // unannounced holds each urgent *group that has yet to be announced to the peers.
 	announcing  *list.Element // announcing is its element in relays.owners, or nil if unannounced is empty.
@@ -115,7 +115,7 @@ func (p *pending) client(id []byte) *client {
 
 // removeIdle removes c if it has no window and no pending requests.
 func (p *pending) removeIdle(c *client) {
-	if c.known || c.pending.count > 0 || c.active {
+	if c.known || c.pending.count > 0 {
 		return
 	}
 	if p.clients[c.id] == c {
@@ -141,14 +141,6 @@ func (p *pending) setWindow(w *Window) {
 	c.bits = append(c.bits[:0], w.Bits...)
 }
 
-// next returns the client's next group to propose, or nil.
-func (c *client) next() *group {
-	if e := cmp.Or(c.urgent.Front(), c.queue.Front()); e != nil {
-		return e.Value.(*group)
-	}
-	return nil
-}
-
 // closed reports whether a request number has been executed or lies below the window.
 func (c *client) closed(number uint64, window int) bool {
 	if !c.known || number < c.low {
@@ -159,6 +151,21 @@ func (c *client) closed(number uint64, window int) bool {
 	}
 	x := number % uint64(window)
 	return c.bits[x/64]&(1<<(x%64)) != 0
+}
+
+// advances reports whether g, which is part of batch n, has an open request above those of the batch's earlier groups.
+func (c *client) advances(g *request.GroupView, n uint64, window int) bool {
+	var req request.Request
+	for cur := g.Cursor(); cur.Next(&req); {
+		if !c.closed(req.Number, window) {
+			if c.countedIn == n && req.Number <= c.counted {
+				return false
+			}
+			c.countedIn, c.counted = n, req.Number
+			return true
+		}
+	}
+	return false
 }
 
 // exceedsWindow reports whether number is W or more above a pending number, in which case executing it could close

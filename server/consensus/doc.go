@@ -51,11 +51,11 @@
 // The primary limits its bytes in flight and shares each batch fairly among the clients. Bulk data is resent only
 // on evidence of loss, and within a budget. The measurements affect when messages are sent, but never safety.
 //
-// # The pace check
+// # Judging the primary
 //
-// Timeouts alone would let a faulty primary take almost a whole timeout for every batch. The backups therefore time
-// the primary with probes, and compare it with the delays among themselves (section 8.2). A backup that finds the
-// primary persistently slow accuses it but keeps voting. The view changes once a quorum accuses the primary.
+// A replica whose timer expires only accuses the primary, and keeps voting until a quorum does so too (section 7.2).
+// Timeouts alone would let a faulty primary take almost a whole timeout for every batch, so the backups also time it,
+// and compare it with the delays among themselves (section 8.2).
 //
 // # Files
 //
@@ -69,7 +69,7 @@
 //	Garbage collection (4.3)             checkpoint.go, fill.go
 //	View changes (4.4)                   viewchange.go, newview.go, views.go
 //	Deciding a new view (TOCS figure 4)  decide.go
-//	Timers and suspicion                 timer.go, suspicion.go, complaint.go
+//	Timers and suspicion                 timer.go, suspicion.go, accuse.go, complaint.go
 //	Retransmission                       status.go, fetch.go, bodies.go
 //	State transfer                       catchup.go; the transfer itself is in server/execution
 //	Quorums, f and M                     internal/protocol
@@ -84,7 +84,7 @@
 //	Reads                                read.go
 //	Flow control                         admission.go, flight.go, floodlimit.go, relay.go
 //	Measurements                         measure.go, roundtrip.go
-//	The pace check                       pace.go, allowance.go, pacerequests.go, accuse.go
+//	The pace check                       pace.go, allowance.go, pacerequests.go
 //	Configuration, checks and traces     config.go, assert.go, invariants.go, describe.go
 //
 // # Differences from the papers

@@ -78,15 +78,16 @@ func (r *Replica) updateFloodLimit() {
 }
 
 // withinFloodLimit reports whether group g of owner o may be ordered now. Any excess over the limit is carried over
-// to the following ticks. A group that has waited for two timeouts is always ordered, so that no backup concludes
-// that its client is being starved.
+// to the following ticks, and one batch may use up the ticks for which it is in flight. A group that has waited for two
+// timeouts is always ordered, so that no backup concludes that its client is being starved.
 func (r *Replica) withinFloodLimit(o *owner, g *group) bool {
 	s := &r.pend.shares
 	if o.tick != s.tick {
 		o.ordered = max(o.ordered-s.limit*int(min(s.tick-o.tick, 1<<10)), 0)
 		o.tick = s.tick
 	}
-	return o != s.waiting.owner || o.ordered < s.limit || r.serviceTime() >= g.since+2*r.timeout()
+	return o != s.waiting.owner || o.ordered/int(1+r.timers.latency/8) < s.limit ||
+		r.serviceTime() >= g.since+2*r.timeout()
 }
 
 // cost returns the cost of ordering a group.

@@ -109,3 +109,17 @@ func TestSection4_2_AllRequestsToRejoinOfOneReplicaShareATurn(t *testing.T) {
 		}
 	}
 }
+
+func TestSection4_2_AFloodKeepsItsRateIfBatchesAreRare(t *testing.T) {
+	const batches, latency = 20, 8
+	l, mallory := flooded(t), 0
+	l.timers.latency = 8 * latency
+	for k := range uint64(batches) {
+		l.tick += latency
+		l.pend.addGroup(l.pend.client([]byte("alice")), signedBy(1, "alice", k, "x"), []uint64{k}, -1)
+		mallory += gathered(l)["mallory"]
+	}
+	if rate := mallory * 100 / (batches * latency); rate < 770 || rate > 900 {
+		t.Errorf("the flood got %d requests per second, want a little over 770", rate)
+	}
+}

@@ -36,6 +36,7 @@ type slot struct {
 	rejected    crypto.Digest // rejected is the digest of a proposal in this view that was not accepted, or zero.
 	missingBody crypto.Digest // missingBody is the digest of the body to fetch, or zero.
 	fetch       bodyFetch
+	announcedAt uint64 // announcedAt is the tick at which the primary's Prepare arrived, or 0.
 
 	// These fields are used only at the primary.
 	ahead  int      // ahead is the number of bytes that were in flight when the batch was proposed.
@@ -166,7 +167,7 @@ func (r *Replica) truncate(h uint64) {
 func (s *slot) resetView() {
 	s.accepted, s.acceptedAt, s.digest, s.freshSize, s.rejected = false, 0, crypto.Digest{}, 0, crypto.Digest{}
 	s.prepared, s.prepareOK, s.commitOK = false, false, false
-	s.resent = nil
+	s.resent, s.announcedAt = nil, 0
 }
 
 // body returns the batch with digest d, or nil.

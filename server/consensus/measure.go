@@ -3,7 +3,7 @@ package consensus
 import "github.com/pbft-go/pbft/server/message"
 
 // This file holds the measurements that let a replica tell a lost message from one that is still in transit
-// (docs/protocol.md section 8.1). They only determine when something is sent. A faulty peer that distorts them can
+// (docs/flow-control.md section 8.1). They only determine when something is sent. A faulty peer that distorts them can
 // therefore only cause delays, within the bounds that each caller applies.
 
 const (
@@ -11,6 +11,8 @@ const (
 	smallBytes = 4 << 10
 	// minRate is the rate that is assumed until a higher one has been measured, in bytes per tick.
 	minRate = 512
+	// slowestLink is the rate of the slowest link that deadlines allow for, in bytes per tick. It is about 3.3 Mbit/s.
+	slowestLink = 4 << 10
 	// maxDoublings bounds the exponent of each backoff. Other limits take effect sooner.
 	maxDoublings = 8
 )
@@ -39,6 +41,7 @@ type measurements struct {
 	served   meter // served counts the groups of this replica's own clients that were executed.
 	bodySize int   // bodySize is the size of the largest recent body, or 0 before the first one.
 	linkRate int   // linkRate is the highest rate that a large message has recently reached, in bytes per tick.
+	worked   work  // worked adds up the executed batches, and the time in which they held the primary up.
 	flight   flight
 }
 
@@ -59,6 +62,12 @@ func (r *Replica) measure(m *meter, bytes int) { m.add(bytes, r.c.Timeout/2) }
 func (r *Replica) measureBatch(b *message.Batch) {
 	r.measure(&r.drained, len(b.Body))
 	r.timers.executed = r.tick
+	r.worked.bytes += uint64(len(b.Body))
+	r.worked.time += requestExcuse * processingTime(b)
+	// If a group does not fit into a batch, that batch or the next one is more than half full.
+	if lim := &r.c.Limits; 2*int(b.Header.Count) > lim.MaxBatch || 2*len(b.Body) > lim.MaxBatchBytes {
+		r.worked.time += 4 * r.timers.latency * fine / 8
+	}
 	if s := r.peek(b.Header.N); s != nil && s.acceptedAt > 0 && s.freshSize > 0 && r.isPrimary() {
 		r.adjustFlight(s)
 		r.noteDelivery(s.freshSize, r.tick+1-s.acceptedAt)
@@ -95,13 +104,18 @@ func (r *Replica) transferTime(bytes int) uint64 {
 	return uint64(bytes / max(r.drained.rate()/2, r.linkRate/2, minRate))
 }
 
+// slowestBroadcast returns how many ticks the slowest link needs to send the given bytes to all other replicas. It caps
+// every wait that follows from a measured rate, because faulty replicas can lower those rates.
+func (r *Replica) slowestBroadcast(bytes int) uint64 {
+	return uint64(bytes / slowestLink * (r.c.N - 1))
+}
+
 // lossTimeout returns how many ticks a message of the given size may be in transit to a peer before it counts as
-// lost, given that it has already been resent tries times. However large the message is, the first retransmission
-// comes before the primary would be suspected.
+// lost, given that it has already been resent tries times.
 func (r *Replica) lossTimeout(to, bytes int, tries uint) uint64 {
 	rtt, tries := r.ticksTo(to), min(tries, maxDoublings)
 	forDistance := max(rtt, min(max(rtt, 1)<<tries, r.busyInterval()/2))
-	forBytes := min(r.transferTime(bytes)<<tries, r.timeout()/2<<min(tries/2, 2))
+	forBytes := min(r.transferTime(bytes)<<tries, max(r.timeout()/2, r.slowestBroadcast(bytes))<<min(tries/2, 2))
 	return forDistance + forBytes
 }
 

@@ -188,14 +188,12 @@ func (r *Replica) verifyNewView(a *pendingNewView) {
 	}
 }
 
-// rejectNewView rejects a new view. If this replica is waiting for that view, it asks for the next one. A bad new
-// view for any other view has no effect, because a faulty replica could otherwise move this replica alone to any
-// view.
+// rejectNewView rejects a new view. If this replica is waiting for that view, it accuses its primary.
 func (r *Replica) rejectNewView(m *message.NewView) {
 	r.views.pendingNewViews[m.Replica] = nil
 	r.reject(m.Replica, BadNewViewSet, m.View)
 	if r.status == message.Changing && m.View == r.views.asked {
-		r.changeView(m.View+1, BadNewView)
+		r.convict(BadNewView)
 	}
 }
 
@@ -235,7 +233,7 @@ func (r *Replica) installNewView(view uint64) {
 		return // A higher view has been requested or is about to be installed, or this replica is now a learner.
 	}
 	x := a.chosen
-	r.view, r.views.asked, r.maxS = view, view, x.maxS
+	r.view, r.views.asked, r.maxS, r.grounds = view, view, x.maxS, grounds{}
 	r.views.last, r.views.lastSet = a.m, a.set
 	r.dropPendingNewViews(view + 1)
 	r.views.executed, r.views.installed, r.timers.servingSince = r.lastExec, r.tick, r.serviceTime()

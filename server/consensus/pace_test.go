@@ -215,8 +215,8 @@ func TestSection8_2_APeerGetsOnlyAFewTransfersForTrials(t *testing.T) {
 			padded++
 		}
 	}
-	if padded != trialRounds {
-		t.Errorf("the peer got %d transfers, want %d", padded, trialRounds)
+	if padded != 2 {
+		t.Errorf("the peer got %d transfers, want 2", padded)
 	}
 }
 
@@ -261,7 +261,7 @@ func TestSection8_2_APrimaryWithAFullLinkStaysUnlessTheOthersAreFaster(t *testin
 		s := newSpread(t, 4, 2)
 		s.fillLinks(rates, 2500)
 		s.wantView(uint64(view))
-		if s.nodes[2].pace.trial.startedAt == 0 {
+		if s.nodes[2].pace.triedAt == 0 {
 			t.Errorf("with the rates %v the backups held no trial", rates)
 		}
 	}

@@ -1,89 +1,68 @@
 package consensus
 
-// A primary could answer probes promptly and still let requests wait. So a backup also times the groups that it
-// relays, one at a time, until they are executed.
+// A primary could answer probes promptly and still let requests wait. So a backup also follows the oldest group that it
+// has forwarded until that group is executed. No request that the primary makes up later can take its place.
 
-const (
-	// requestExcuse is how many times more processing time is excused for a request than for a probe. It is large
-	// enough to cover a flood that the primary orders at minFloodRate.
-	requestExcuse = 4
-	// maxCandidates bounds how many of the newest watched groups are searched for one to time.
-	maxCandidates = 8
-)
+// requestExcuse is how many times more processing time is excused for a request than for a probe. It is large enough to
+// cover a flood that the primary orders at minFloodRate.
+const requestExcuse = 4
 
-// timedRequest is the group that a backup times.
-type timedRequest struct {
-	open      bool   // open reports whether a measurement is in progress.
+// requestLap is the measurement of one group.
+type requestLap struct {
 	group     *group // group is nil while the primary fills up an epoch, in which case any batch will do.
 	executed  uint64 // executed is the value of lastExec at the start.
-	startedAt uint64
-	before    work   // before is the value of pace.delivered at the start.
-	newerThan uint64 // newerThan keeps a group from being timed twice, since its relay may have been lost.
+	since     uint64 // since is the tick at which the wait began.
+	before    work   // before is the value of Replica.worked at that time.
+	chargedAt uint64 // chargedAt is the tick up to which the lap has been charged, or 0 if there is no lap.
 }
 
-// timeRequest starts, continues or completes the timing of a relayed group. It is called on every tick.
+// timeRequest continues the current lap, or starts the next one. It is called on every tick.
 func (r *Replica) timeRequest() {
-	p := &r.pace
-	t := &p.request
-	if t.open && p.fullAt >= t.startedAt {
-		t.open = false // Other requests may have been ahead in the queue.
+	p, allowed, latency := &r.pace, r.allowance(), r.timers.latency*fine/8
+	if latency > allowed+r.c.Timeout*fine/8 || r.lacksCommittedBody() || r.waitsForCheckpoint() ||
+		r.freshBytes+r.c.Limits.MaxBatchBytes > r.c.WindowBytes {
+		r.worked.time += r.timers.elapsed * fine // What has already been proposed is holding the primary up.
 	}
-	if !t.open {
-		r.chooseRequest()
+	if p.request.chargedAt == 0 {
+		r.charge(&p.requestDebt, r.timers.elapsed, false)
+	} else if !r.chargeRequest(allowed + 2*latency) { // The request may wait for one batch, and then for its own.
 		return
 	}
-	allowed := r.allowance()
-	latency := r.timers.latency * fine / 8
-	// If batches queue after they were proposed, the cluster is overloaded and the primary holds requests back.
-	if allowed >= unknown || latency > allowed+r.c.Timeout*fine/8 {
-		t.open = false
-		return
+	p.request = requestLap{}
+	if since, ok := r.oldestWatched(); ok {
+		g := r.pend.oldest()
+		p.request = requestLap{group: g, since: since, before: g.worked, chargedAt: r.tick}
+	} else if r.lastExec < r.epoch.boundary {
+		p.request = requestLap{executed: r.lastExec, since: r.tick, before: r.worked, chargedAt: r.tick}
 	}
-	// The request may have to wait for one batch, and then for its own.
-	allowed += 2 * latency
-	w, took := p.delivered.since(t.before), (r.tick-t.startedAt)*fine
-	processing := requestExcuse * w.processing()
-	done := t.group != nil && t.group.open == 0 || t.group == nil && r.lastExec > t.executed
-	if !done && took < 3*allowed+processing+r.deliveryTime(w.bytes) {
-		return
-	}
-	// Cap the charge, so that a few punctual requests make up for a lost relay.
-	r.chargeDelay(&p.requestDebt, took, allowed, processing, w.bytes, min(2*allowed, r.c.Timeout*fine/2))
-	t.open, t.group = false, nil
 }
 
-// chooseRequest starts timing the newest group that was sent to the primary.
-func (r *Replica) chooseRequest() {
+// chargeRequest charges the lap so far if it is over or already late, and reports whether it is over.
+func (r *Replica) chargeRequest(allowed uint64) bool {
 	t := &r.pace.request
-	start := timedRequest{
-		open: true, executed: r.lastExec, startedAt: r.tick, before: r.pace.delivered, newerThan: t.newerThan,
+	done := t.group != r.pend.oldest() || t.group == nil && r.lastExec > t.executed
+	w := work{bytes: r.worked.bytes - t.before.bytes, time: allowed + r.worked.time - t.before.time}
+	if !done {
+		w.bytes += uint64(r.bytesUnderWay())
+	} else if t.group != nil {
+		w.bytes += uint64(len(t.group.view.Raw)) / 2 // It also had to travel to the primary.
 	}
-	start.group = r.newestForwarded()
-	if start.group != nil && start.group.since >= t.newerThan {
-		start.newerThan = start.group.since + 1
-		*t = start
-		// Have all replicas watch the group. If its client uses no other replica, this one would otherwise be alone in
-		// accusing the primary.
-		if r.pace.requestDebt >= r.debtLimit()/8 && !t.group.urgent {
-			r.makeUrgent(t.group)
-		}
-	} else if start.group == nil && r.lastExec < r.epoch.boundary {
-		*t = start
+	late := r.isLate(r.tick-t.since, w, r.timers.elapsed)
+	if late || done {
+		r.charge(&r.pace.requestDebt, r.tick-t.chargedAt, late)
+		t.chargedAt = r.tick
 	}
+	if late && !done && t.group != nil {
+		r.makeUrgent(t.group) // The primary may have had no room for it.
+	}
+	return done
 }
 
-// newestForwarded returns the newest watched group that was relayed to the primary since the last tick, or nil. For
-// an older group, part of the wait would go unmeasured.
-func (r *Replica) newestForwarded() *group {
-	e := r.pend.watched.Back()
-	for range maxCandidates {
-		if e == nil {
-			break
-		}
-		if g := e.Value.(*group); g.forwarded && g.relayedAt+r.timers.elapsed >= r.tick {
-			return g
-		}
-		e = e.Prev()
+// shareSample has all replicas watch a new group if the primary has been late, because the clients may use no other
+// replica. There is one such group at a time. It does not wait for the budget, so that the others see its whole wait.
+func (r *Replica) shareSample(g *group) {
+	if p := &r.pace; p.requestDebt >= r.debtLimit()/8 && (p.sample == nil || p.sample.open == 0) {
+		p.sample, g.urgent = g, true
+		r.announce(g)
 	}
-	return nil
 }

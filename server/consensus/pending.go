@@ -49,12 +49,13 @@ type group struct {
 	view        request.GroupView
 	client      *client
 	open        int    // open is the number of its requests that are still pending.
-	urgent      bool   // urgent reports whether it has priority, usually because the client retried it.
+	urgent      bool   // urgent reports whether all replicas should watch it, usually because it was retried.
 	urgentAt    uint64 // urgentAt is the tick at which it became urgent.
 	broadcastAt uint64 // broadcastAt is the tick at which all replicas were last asked to watch it.
 	relayedAt   uint64 // relayedAt is the tick at which it was last sent to the primary.
 	excuses     int    // excuses is the number of times that its fairness timer was restarted.
 	ownerServed uint64 // ownerServed is the value of owner.served when that timer last started.
+	worked      work   // worked is the value of Replica.worked when it was first watched.
 	tries       uint   // tries is the number of times that it was resent to the primary.
 	watchedFor  int    // watchedFor is the peer that asked for it to be watched and whose quota it uses, or -1.
 	forwarded   bool   // forwarded reports whether it was sent to the current primary.
@@ -64,9 +65,17 @@ type group struct {
 
 	age   *list.Element // age is its element in pending.all.
 	watch *list.Element // watch is its element in pending.watched, or nil if it is not watched.
-	place *list.Element // place is its element in client.queue or client.urgent, or nil if it is not queued.
+	place *list.Element // place is its element in client.queue, or nil if it is not queued.
 
 	unannounced *list.Element // unannounced is its element in owner.unannounced, or nil.
+}
+
+// oldest returns the group that has been watched for longest, or nil.
+func (p *pending) oldest() *group {
+	if e := p.watched.Front(); e != nil {
+		return e.Value.(*group)
+	}
+	return nil
 }
 
 // addGroup adds and queues a group. open holds the numbers of its requests that become pending.
@@ -108,15 +117,10 @@ func (p *pending) enqueue(g *group) {
 	if g.proposed != 0 { // The view has changed since the group was proposed.
 		g.proposed, c.minUnordered = 0, c.minPending
 	}
-	if g.urgent {
-		g.place = c.urgent.PushBack(g)
-	} else {
-		g.place = c.queue.PushBack(g)
+	g.place = c.queue.PushBack(g)
+	if c.queue.Len() > 1 {
+		return // The client is already in the round robin.
 	}
-	if c.active {
-		return
-	}
-	c.active = true // The client joins the round robin.
 	o := c.owner
 	if o.alone == nil {
 		c.turn = o.active.PushBack(c)
@@ -134,13 +138,11 @@ func (p *pending) dequeue(g *group) {
 	p.ready.requests -= g.view.Count
 	p.ready.bytes -= len(g.view.Raw) + 4
 	c := g.client
-	c.urgent.Remove(g.place) // This is a no-op if the group is in the other list.
 	c.queue.Remove(g.place)
 	g.place = nil
-	if !c.active || c.next() != nil {
+	if c.queue.Len() > 0 {
 		return
 	}
-	c.active = false // The client leaves the round robin.
 	o := c.owner
 	if c.turn != nil {
 		o.active.Remove(c.turn)
@@ -154,7 +156,7 @@ func (p *pending) dequeue(g *group) {
 // removeTurn removes an owner from the round robin.
 func (p *pending) removeTurn(o *owner) {
 	p.active.Remove(o.turn)
-	o.turn, o.deficit = nil, 0
+	o.turn, o.credit = nil, min(o.credit, 0)
 }
 
 // removePending removes one request of a client, and its group if that was the last one.
@@ -208,7 +210,8 @@ func (r *Replica) removePending(c *client, number uint64) {
 
 // removeExecuted removes the requests that a batch closed: those in the batch, and those that fell below their
 // clients' windows. A group that execution skipped closes nothing, because a faulty primary may have signed for the
-// client's name with another key. Such a group only removes a pending copy of itself.
+// client's name with another key. Such a group only removes requests with the same signer, which execution would
+// skip too, and which the primary may have dropped as duplicates.
 func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 	p := &r.pend
 	r.measureBatch(b)
@@ -220,15 +223,11 @@ func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 		if skip {
 			skipped = skipped[1:]
 		}
-		if c != nil && !skip {
-			c.owner.servedAt = r.tick
-			c.owner.served += uint64(len(g.Raw))
-		}
 		if c == nil || c.pending.count == 0 {
 			continue
 		}
 		for cur := g.Cursor(); cur.Next(&req); {
-			if waits := c.pending.get(req.Number); skip && waits != nil && !bytes.Equal(waits.view.Signature, g.Signature) {
+			if waits := c.pending.get(req.Number); skip && waits != nil && !bytes.Equal(waits.view.Signer(), g.Signer()) {
 				continue // This is the client's genuine request, which stays pending.
 			}
 			r.removePending(c, req.Number)

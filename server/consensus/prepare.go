@@ -9,6 +9,9 @@ func (r *Replica) onPrepare(from message.ReplicaID, m *message.Prepare) {
 		if p := &r.peers[from]; m.View == r.view {
 			p.ackedAt, p.acked = r.tick, m.N
 		}
+		if int(from) == r.primary() {
+			s.announcedAt = r.tick
+		}
 		r.tryPrepared(s)
 		r.acceptOnPrepares(s, v)
 	}

@@ -32,7 +32,7 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	switch {
 	case vouched || s.inQ(b.Digest):
 		return OK // A correct replica, possibly this one, has already checked it.
-	case !r.acceptsTime(b.Header.WallUS):
+	case !r.acceptsTime(b.Header.WallUS) && !r.wasTimely(s, b):
 		return ClockSkew // rule 7
 	case s.countFresh() >= protocol.M:
 		return TooManyFresh // rule 8
@@ -42,11 +42,20 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	return OK
 }
 
+// wasTimely reports whether b's time was plausible when the primary's Prepare for it arrived. That vote fixes the
+// batch's content, and overtakes a large proposal by many seconds on a slow link. The delay counts only as far as a few
+// batches can explain it.
+func (r *Replica) wasTimely(s *slot, b *message.Batch) bool {
+	delay := min(r.tick-s.announcedAt, r.grace(fairFactor*max(r.bodySize, len(b.Body))))
+	return s.announcedAt != 0 && s.prepares[r.primary()] == vote{r.gen(), b.Digest} &&
+		b.Header.WallUS > 0 && r.acceptsTime(b.Header.WallUS+int64(delay)*TickUS)
+}
+
 // onPrePrepare handles a proposal. Batch is nil if the proposal was invalid.
 func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 	if m.Batch == nil { // The transport has already rejected and counted it.
-		if m.View == r.view && int(from) == r.primary() {
-			r.suspect(BadProposal) // A correct primary never proposes such a batch.
+		if r.normal() && m.View == r.view && int(from) == r.primary() {
+			r.convict(BadProposal) // A correct primary never proposes such a batch.
 		}
 		return
 	}
@@ -82,7 +91,7 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 			r.onBody(from, &message.Body{Batch: m.Batch})
 			return
 		}
-		s.rejected = m.Batch.Digest
+		s.rejected, r.awaited = m.Batch.Digest, max(r.awaited, n) // If all reject it, the primary must be replaced.
 	}
 	r.reject(from, why, n)
 }

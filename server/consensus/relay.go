@@ -67,15 +67,16 @@ func (r *Replica) continueRelays() {
 
 // isOverdue reports whether an urgent group seems to be lost or ignored.
 func (r *Replica) isOverdue(g *group) bool {
-	return !r.isQueuedBehindOthers(g) || r.tick >= g.urgentAt+2*r.timeout()
+	return !r.isQueuedBehindOthers(g) || r.tick >= g.urgentAt+r.patience()/2
 }
 
-// isQueuedBehindOthers reports whether g is large and other requests of its owner are being executed. Such a group
-// is more likely to be waiting at the primary than to be lost.
+// isQueuedBehindOthers reports whether g is large, and other requests of its owner are being executed or a large
+// batch is under way. Such a group is more likely to be waiting at the primary than to be lost.
 func (r *Replica) isQueuedBehindOthers(g *group) bool {
 	size, servedAt := len(g.view.Raw), g.client.owner.servedAt
 	turn := min(r.transferTime(r.pend.bytes+r.bodySize), r.timeout()/2)
-	return size > smallBytes && servedAt > 0 && r.tick < servedAt+turn
+	underWay := r.highest > r.lastExec && r.bytesUnderWay() > size/2
+	return size > smallBytes && (underWay || servedAt > 0 && r.tick < servedAt+turn)
 }
 
 // forward relays a group to the primary, unless the current primary has already been sent it. The primary must not
@@ -87,8 +88,8 @@ func (r *Replica) forward(g *group) {
 	}
 }
 
-// makeUrgent moves a group ahead of its client's other groups, and has all replicas watch it. If only one replica
-// watched it, a primary that ignored the group would never be replaced.
+// makeUrgent has all replicas watch a group. If only one replica watched it,
+// a primary that ignored the group would never be replaced.
 func (r *Replica) makeUrgent(g *group) {
 	if g.urgent {
 		if g.unannounced == nil && r.tick >= g.relayedAt+r.c.RetryFirst && r.mayRelay() {
@@ -96,12 +97,7 @@ func (r *Replica) makeUrgent(g *group) {
 		}
 		return
 	}
-	queued := g.place != nil
-	r.pend.dequeue(g)
 	g.urgent, g.urgentAt = true, r.tick
-	if queued {
-		r.pend.enqueue(g)
-	}
 	if r.mayRelay() && r.isOverdue(g) {
 		r.announce(g)
 	} else {
@@ -112,11 +108,10 @@ func (r *Replica) makeUrgent(g *group) {
 // announce watches an urgent group, and asks all others to do so.
 func (r *Replica) announce(g *group) {
 	r.pend.cancelAnnouncement(g)
-	r.watch(g)
 	size := len(g.view.Raw)
-	if size <= smallBytes {
-		r.forward(g)
-	} else if r.isPrimary() && r.normal() {
+	g.forwarded = g.forwarded || size > smallBytes // The copy below is enough.
+	r.watch(g)
+	if size > smallBytes && r.isPrimary() && r.normal() {
 		return // The primary's bandwidth is the scarcest, and its proposal will carry the group anyway.
 	}
 	g.forwarded, g.relayedAt, g.broadcastAt = true, r.tick, r.tick
@@ -148,20 +143,19 @@ func (p *pending) cancelAnnouncement(g *group) {
 }
 
 // relayAgain resends a pending group to the primary if the last copy seems to be lost. An urgent group also goes to
-// all replicas from time to time, since one of them may have restarted and stopped watching it. During a view
-// change every group goes to all replicas, because a replica that abandoned its view alone cannot know who the
-// primary is, whereas the others do.
+// all replicas from time to time, since one of them may have restarted and stopped watching it. A replica that
+// accuses the primary, or has left its view, sends every group to all, so that they can judge for themselves.
 func (r *Replica) relayAgain(g *group) {
 	size := len(g.view.Raw)
 	wait := r.lossTimeout(r.primary(), size, g.tries)
 	if r.isQueuedBehindOthers(g) {
-		wait = r.timeout() << min(g.tries, 1)
+		wait = max(wait, r.timeout()<<min(g.tries, 1))
 	}
 	if g.forwarded && r.tick < g.relayedAt+wait {
 		return
 	}
 	switch {
-	case r.status == message.Changing,
+	case r.status == message.Changing, r.accuses(),
 		g.urgent && !r.isPrimary() && r.tick >= g.broadcastAt+r.timeout()/2 && r.mayRelay():
 		g.broadcastAt = r.tick
 		r.send(Everyone, &message.Relay{Group: g.view, Watch: true})
@@ -197,8 +191,8 @@ func (r *Replica) relayStarved() {
 	}
 	r.timers.relay = r.tick + r.timeout()/2
 	r.relayPending(relayBurst / 4)
-	if r.pend.nextForward == nil { // There may be many more groups that their clients sent only to this replica.
-		r.pend.nextForward = r.pend.watched.Front()
+	if r.patience() > fairFactor*r.timeout() {
+		r.startTrial()
 	}
 }
 

@@ -109,6 +109,7 @@ type Replica struct {
 	epoch   epoch
 	rejoin  rejoin
 	pace    pace
+	grounds grounds
 }
 
 // peer is what a replica knows about another replica.
@@ -134,6 +135,7 @@ type peer struct {
 	fetchedAt         uint64         // fetchedAt is the tick at which it was last asked for a certificate, or 0.
 	trip              trip
 	pace              peerPace
+	accusation        accusation
 	linkedAt          uint64 // linkedAt is the tick at which its link came up, plus one, or 0.
 	acked             uint64 // acked is the number of its latest Prepare in this replica's view.
 	ackedAt           uint64 // ackedAt is the tick at which that Prepare arrived.
@@ -200,6 +202,7 @@ func (r *Replica) Step(in *Input, out *Effects) {
 	case InDurable:
 		r.onDurable(in.K)
 	case InExecuted:
+		r.countService(in.Executed)
 		r.onExecuted(in.Executed)
 	case InCheckpointReady:
 		r.onCheckpointReady(in.State)

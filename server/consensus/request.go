@@ -52,13 +52,9 @@ func (r *Replica) admitRequest(in *Input) Reason {
 // passOn watches a client's new group, and relays it to the replicas that may not have it.
 func (r *Replica) passOn(g *group, src Source) {
 	g.since = r.serviceTime()
-	if src.Retry && !src.Alone { // Watch it only once it is announced, since the primary may lack it until then.
-		r.makeUrgent(g)
-		return
-	}
-	r.watch(g)
-	if src.Alone || r.views.last != nil && r.tick-r.views.installed < r.timeout() || r.epoch.began != nil {
-		r.forward(g) // The client may still believe that this replica is the primary, as in an earlier view or epoch.
+	r.shareSample(g)
+	if src.Alone || !src.Retry { // Otherwise the primary probably has the group, so it can wait for the budget.
+		r.watch(g)
 	}
 	if src.Retry {
 		r.makeUrgent(g)
@@ -136,14 +132,15 @@ func (r *Replica) hasRoom(used load, requests, size, share int) bool {
 		used.requests+requests <= r.c.MaxPending/share && used.bytes+size <= r.c.MaxPendingBytes/share
 }
 
-// watch starts waiting for a group to be executed. The primary is suspected if that takes too long.
+// watch forwards a group and starts waiting for it to be executed. The primary is accused if that takes too long.
 func (r *Replica) watch(g *group) {
+	r.forward(g)
 	if g.watch == nil {
 		if r.pend.watched.Len() == 0 {
 			r.timers.progressed(r.tick)
 		}
 		g.watch, g.since = r.pend.watched.PushBack(g), r.serviceTime()
-		g.ownerServed = g.client.owner.served
+		g.ownerServed, g.worked = g.client.owner.served, r.worked
 	}
 }
 
@@ -175,7 +172,7 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 	p := &r.peers[from]
 	size := len(m.Group.Raw)
 	watch := m.Watch && r.hasWatchQuota(from, &m.Group)
-	if !r.hasRoom(p.load, len(open), size, r.c.N) ||
+	if !r.hasRoom(p.load, len(open), size, r.c.N) || r.exceedsBacklog(p) ||
 		m.Watch && !watch && !r.isPrimary() { // The primary queues the group even if it cannot watch it.
 		r.reject(from, PeerQuota, 0)
 		return
@@ -205,7 +202,6 @@ func (r *Replica) watchForPeer(from message.ReplicaID, g *group) {
 		r.peers[from].watched.add(g, 1)
 		r.pend.others.add(g, 1)
 	}
-	r.forward(g)
 	r.watch(g)
 }
 

@@ -66,9 +66,8 @@ func TestSection4_2_PrimaryVotesExplicitlyOnceDurable(t *testing.T) {
 	}
 }
 
-// Urgent groups overtake only those of the same client. Clients still take turns, however many of their groups are
-// urgent (L7).
-func TestSection4_2_UrgentGroupsGoFirstWithinTheirClient(t *testing.T) {
+// Clients take turns, however many of their groups are urgent (L7).
+func TestSection4_2_RetriesOvertakeNothing(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.MaxBatch, c.ClientWindow = 300, 1024 })
 	l.do(Input{Kind: InRequest, Group: makeGroup("x", 1)}) // This batch stays in flight.
 	for x := range uint64(200) {
@@ -86,8 +85,8 @@ func TestSection4_2_UrgentGroupsGoFirstWithinTheirClient(t *testing.T) {
 			place[name] = i + 1
 		}
 	}
-	if place["a2"] == 0 || place["a2"] > place["a1"] {
-		t.Fatalf("the urgent request 2 is at position %d and request 1 at %d, want the urgent one first",
+	if place["a1"] == 0 || place["a2"] < place["a1"] {
+		t.Fatalf("the urgent request 2 is at position %d and request 1 at %d, want the older one first",
 			place["a2"], place["a1"])
 	}
 	if last := place["flood199"]; place["b1"] == 0 || place["b1"] > last {

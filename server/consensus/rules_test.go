@@ -17,6 +17,8 @@ type lab struct {
 	*node
 	t *testing.T
 	c *cluster
+
+	alone bool // alone keeps the peers from joining the replica's accusations.
 }
 
 func newLab(t *testing.T, n, self int, edit func(*Config)) *lab {
@@ -41,6 +43,12 @@ func (l *lab) do(in Input) []string {
 	}
 	l.step(in)
 	l.flush()
+	for i := range l.peers {
+		if !l.alone && i != l.Self() && l.grounds != (grounds{}) {
+			l.step(Input{Kind: InMessage, From: message.ReplicaID(i), Msg: &message.Pace{View: l.views.asked, Slow: true}})
+			l.flush()
+		}
+	}
 	l.c.queue = nil
 	return lines
 }
@@ -335,11 +343,11 @@ func TestSection4_1_4_GroupThatFitsNoBatchIsRefused(t *testing.T) {
 
 func ptr[T any](v T) *T { return &v }
 
-func TestSection4_1_5_ABackupRelaysWhatOnlyItReceived(t *testing.T) {
+func TestSection4_1_5_ABackupForwardsWhateverItWatches(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Source: Source{Alone: true}}),
 		"send 0: relay a#1 count=1 watch=false")
-	l.wantNone(l.do(Input{Kind: InRequest, Group: makeGroup("a", 2)}), "relay")
+	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 2)}), "send 0: relay a#2 count=1 watch=false")
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 3), Source: Source{Retry: true}}),
 		"send 0: relay a#3", "send all: relay a#3 count=1 watch=true")
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // notePeerVote records that a peer has voted. If the peer later starts empty, this shows that it has forgotten
-// votes (docs/protocol.md section 5.6).
+// votes (docs/storage.md section 5.6).
 func (r *Replica) notePeerVote(from message.ReplicaID, v message.PQ) {
 	p := &r.peers[from]
 	if !p.hasVoted {
@@ -225,7 +225,7 @@ func (r *Replica) resendProposal(to message.ReplicaID, s *slot, b *message.Batch
 	case last.tries == 0 && (p.linkedAt > last.at || hasAcceptedAbove(m, s.n)):
 		size = 0 // It was lost when the link went down, or a later proposal has arrived.
 	case size > smallBytes && p.acked < s.n:
-		since = max(since, p.ackedAt) // It was queued behind the proposal that the peer prepared at that time.
+		since, size = max(since, p.ackedAt), size+s.ahead // It is queued behind earlier proposals.
 	}
 	if r.tick < since+r.lossTimeout(int(to), size, last.tries) || !r.spendBudget(to, len(b.Body)) {
 		return

@@ -20,13 +20,17 @@ func (r *Replica) timeout() uint64 {
 	return min(r.c.Timeout<<r.views.backoff, max(r.c.MaxTimeout, r.c.Timeout))
 }
 
-// increaseTimeout doubles the timeout if nothing was executed in the view that is being abandoned. A primary that
-// steps down or is passed over does not count, since a faulty one could otherwise raise the timeout at no cost.
+// increaseTimeout doubles the timeout if nothing was executed in the view that is being abandoned, or if a batch was
+// executed after a timer had expired. Accusers keep voting, so a timeout that is too short does not prevent progress.
+// A primary that steps down or is passed over does not count, since a faulty one could otherwise raise the timeout at
+// no cost.
 func (r *Replica) increaseTimeout(why Cause) {
+	tooShort := r.views.expiredOn != 0 && r.lastExec >= r.views.expiredOn
+	r.views.expiredOn = 0
 	if why == Abdication || why == Draining || why == PassedOver {
 		return
 	}
-	if r.status == message.Changing || r.lastExec == r.views.executed {
+	if r.status == message.Changing || r.lastExec == r.views.executed || tooShort {
 		r.views.backoff = min(r.views.backoff+1, maxBackoff)
 	}
 	r.views.noSuspicionSince = r.lastExec
@@ -35,19 +39,18 @@ func (r *Replica) increaseTimeout(why Cause) {
 // decreaseTimeout halves the timeout after batchesPerDecrease executed batches.
 func (r *Replica) decreaseTimeout() {
 	if r.lastExec >= r.views.noSuspicionSince+batchesPerDecrease {
-		r.views.noSuspicionSince = r.lastExec
+		r.views.noSuspicionSince, r.views.expiredOn = r.lastExec, 0
 		r.views.backoff -= min(r.views.backoff, 1)
 	}
 }
 
-// checkPrimary asks for the next view if the current primary is too slow, makes no progress or starves a client, or
-// if an expected new view does not arrive. It does not suspect the primary while the window is full, because what
-// is missing then is a checkpoint.
+// checkPrimary determines which deadline, if any, the primary has missed.
 func (r *Replica) checkPrimary() {
+	r.grounds.timer = 0
 	r.checkPace()
 	switch {
 	case r.status == message.Changing && r.timers.newView != 0 && r.tick >= r.timers.newView:
-		r.changeView(r.views.asked+1, NewViewLate)
+		r.expire(NewViewLate)
 	case !r.normal():
 	case r.lastExec >= r.h+r.c.Window, r.lastExec < r.h, r.epoch.boundary != 0 && r.lastExec >= r.epoch.boundary:
 		// No primary could have ordered anything in this tick, or this replica lags and cannot tell. The progress timer
@@ -56,18 +59,50 @@ func (r *Replica) checkPrimary() {
 		r.timers.progressed(r.tick)
 		r.timers.paused += r.timers.elapsed
 	case !r.isAwaiting():
-	case !r.hearsQuorum(): // This replica is cut off or was stalled, so both timers restart.
+	case !r.heardQuorumWithin(r.timeout() / 2): // This replica is cut off or was stalled, so both timers restart.
 		r.timers.progressed(r.tick)
 		r.timers.servingSince = r.serviceTime()
 	case r.lacksCommittedBody():
 		// The primary has done its part. Half of the progress timer is kept for executing the batch once it is here.
 		r.timers.progress = max(r.timers.progress, r.tick-min(r.tick, r.timeout()/2))
 		r.checkFairness()
-	case r.tick >= r.timers.progress+r.timeout():
-		r.suspect(NoProgress)
+	case r.tick >= r.timers.progress+r.timeout()+r.grace(r.bytesUnderWay()):
+		r.expire(NoProgress)
 	default:
 		r.checkFairness()
 	}
+}
+
+// expire notes that a timer has expired.
+func (r *Replica) expire(why Cause) {
+	r.grounds.timer = why
+	if r.views.expiredOn == 0 {
+		r.views.expiredOn = r.lastExec + 1
+	}
+}
+
+// bytesUnderWay returns how many bytes may have to cross the links before the next batch can be executed. Votes
+// overtake proposals, so the primary's Prepare announces a batch that has yet to arrive, although not its size.
+func (r *Replica) bytesUnderWay() (bytes int) {
+	if !r.isPrimary() && r.tick > r.peers[r.primary()].heardAt+r.timeout()/2 {
+		return 0
+	}
+	if g := r.pend.oldest(); g != nil {
+		bytes = len(g.view.Raw)
+	}
+	switch s := r.peek(r.lastExec + 1); {
+	case s == nil || !s.rejected.IsZero():
+	case s.body(s.digest) != nil:
+		bytes += len(s.body(s.digest).Body)
+	case s.prepares[r.primary()].gen == r.gen() || !s.missingBody.IsZero():
+		bytes += r.c.Limits.MaxBatchBytes
+	}
+	return bytes
+}
+
+// patience returns how many ticks a watched group may wait. Even a fair primary may have a few batches ahead of it.
+func (r *Replica) patience() uint64 {
+	return max(fairFactor*r.timeout(), r.timeout()+r.grace(fairFactor*max(r.bodySize, r.bytesUnderWay())))
 }
 
 // lacksCommittedBody reports whether execution is waiting only for the body of a committed batch. At least f+1
@@ -88,7 +123,7 @@ type overdue struct {
 // by the deadline. Later batches do not count, or a faulty primary could starve a client for ever by keeping the
 // backups behind.
 func (r *Replica) checkFairness() {
-	if since, ok := r.oldestWatched(); ok && r.tick >= since+fairFactor*r.timeout() && !r.isPrimary() {
+	if since, ok := r.oldestWatched(); ok && r.tick >= since+r.patience() && !r.isPrimary() {
 		r.suspectOnceExecuted(&r.timers.overdue, since)
 	}
 	r.checkWake()
@@ -101,25 +136,27 @@ func (r *Replica) suspectOnceExecuted(o *overdue, since uint64) {
 		*o = overdue{deadline: deadline, committed: r.lastCommitted}
 	}
 	if r.lastExec >= o.committed {
-		r.suspect(Starved)
+		r.grounds.timer = Starved
 	}
 }
 
 // serviceTime returns the current tick minus all paused ticks. It is the clock of the fairness timers.
 func (r *Replica) serviceTime() uint64 { return r.tick - r.timers.paused }
 
-// hearsQuorum reports whether a quorum, including this replica, has been heard from within half the timeout. A
-// replica that hears fewer has no reason to suspect the primary, and could not replace it anyway. If it asked for a
-// view change alone, it could not vote until the others changed views too. [differs]
-func (r *Replica) hearsQuorum() bool {
-	return 1+r.countPeers(func(p *peer) bool { return r.tick-p.heardAt <= r.timeout()/2 }) >= r.q
+// heardQuorumWithin reports whether a quorum, including this replica, has been heard from in the last so many ticks.
+func (r *Replica) heardQuorumWithin(ticks uint64) bool {
+	return 1+r.countPeers(func(p *peer) bool { return r.tick-p.heardAt <= ticks }) >= r.q
 }
+
+// hearsQuorum reports whether a quorum is reachable, even if the cluster is idle. A replica asks silent peers for
+// their Status within two of its own sync intervals, so the result does not depend on their settings.
+func (r *Replica) hearsQuorum() bool { return r.heardQuorumWithin(2*r.c.SyncInterval + r.timeout()/2) }
 
 // oldestWatched returns the tick at which the fairness timer of the oldest watched group started, moved forward by
 // the ticks that have been paused since. It returns false if no group is watched.
 func (r *Replica) oldestWatched() (since uint64, ok bool) {
-	if e := r.pend.watched.Front(); e != nil {
-		return max(e.Value.(*group).since, r.timers.servingSince) + r.timers.paused, true
+	if g := r.pend.oldest(); g != nil {
+		return max(g.since, r.timers.servingSince) + r.timers.paused, true
 	}
 	return 0, false
 }

@@ -56,6 +56,7 @@ func (r *Replica) onTick(tick uint64, wallUS int64) {
 	r.relayStarved()
 	r.excuseBacklog()
 	r.checkPrimary()
+	r.weighAccusations()
 	r.resendOwnViewChange()
 	r.askToRejoin()
 	r.sendPeriodicStatus()
@@ -104,6 +105,9 @@ func (r *Replica) slowRetransmit() {
 	} else {
 		t.slowEvery = min(2*t.slowEvery, r.busyInterval())
 	}
+	if r.grace(r.bytesUnderWay()) > r.timeout()/4 {
+		r.startTrial()
+	}
 	t.slow = r.tick + t.slowEvery
 	r.sendStatus(true)
 	r.fetchCommitted(r.lastCommitted + 1)
@@ -133,6 +137,6 @@ func (r *Replica) sendPeriodicStatus() {
 	}
 	if r.tick >= t.status {
 		t.status = r.tick + every
-		r.sendStatus(r.isAwaiting())
+		r.sendStatus(r.isAwaiting() || !r.heardQuorumWithin(every))
 	}
 }

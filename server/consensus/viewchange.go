@@ -11,7 +11,7 @@ import (
 // This file decides when a replica asks for a view change, and builds the request (OSDI '99 section 4.4;
 // docs/protocol.md section 7). newview.go and decide.go handle what follows from a quorum of view changes.
 
-// suspect abandons the current view and asks for the next one.
+// suspect abandons the current view and asks for the next one. Only the primary may do that of its own accord.
 func (r *Replica) suspect(why Cause) {
 	if r.normal() {
 		r.changeView(r.view+1, why)
@@ -24,9 +24,12 @@ func (r *Replica) changeView(w uint64, why Cause) {
 	if w <= max(r.view, r.views.asked) || !r.takesPart() || r.c.N == 1 {
 		return
 	}
+	if why == Joined {
+		why = r.causeOfJoining()
+	}
 	r.increaseTimeout(why)
 	r.noteDeposed(why)
-	r.views.asked = w
+	r.views.asked, r.grounds = w, grounds{}
 	r.setStatus(message.Changing, fmt.Sprintf("asked for view %d: %s", w, why))
 	r.event(Event{Kind: EvViewChange, N: w, Cause: why})
 	r.out.LiveGen = w + 1
@@ -101,6 +104,7 @@ func (r *Replica) storeViewChange(m *message.ViewChange, digest crypto.Digest) {
 	if m.Replica != r.c.Self {
 		r.followAbdication(m)
 		r.joinViewChange()
+		r.weighAccusations()
 	}
 	r.armNewViewTimer()
 	r.tryNewView()
@@ -118,7 +122,7 @@ func (r *Replica) processHeldViewChanges() {
 	r.tryNewView()
 }
 
-// followAbdication treats a primary's request to leave its own view like an expired timer. A faulty primary can use
+// followAbdication leaves a view as soon as its primary does, without any accusations. A faulty primary can use
 // this only to give up its own view.
 func (r *Replica) followAbdication(m *message.ViewChange) {
 	w := r.view

@@ -28,6 +28,7 @@ type views struct {
 	backoff          uint   // backoff is the number of times that the initial timeout is doubled.
 	executed         uint64 // executed is the value of lastExec when the current view was installed.
 	noSuspicionSince uint64 // noSuspicionSince is the value of lastExec at the last suspicion or decrease of backoff.
+	expiredOn        uint64 // expiredOn is the batch that was next when a timer first expired in this view, or 0.
 	installed        uint64 // installed is the tick at which the current view was installed.
 }
 
@@ -48,7 +49,7 @@ const (
 	BadNewView                   // The new view does not follow from its view changes.
 	NewViewLate                  // No new view arrived in time.
 	Abdication                   // The primary gave up its view.
-	Joined                       // f+1 others asked for this view or a later one.
+	Joined                       // Others accused the primary, or asked for this view or a later one.
 	Draining                     // This replica is the primary, and is stopping or handing over.
 	TooSlow                      // A quorum found the primary slower than the delays between the backups allow.
 	PassedOver                   // An early primary of an epoch had recently rejoined or been deposed.

@@ -41,7 +41,8 @@ const (
 )
 
 // quorumReads serves reads for callers that talk to this replica only. It asks the other replicas on their behalf and
-// waits for a quorum of matching answers (docs/protocol.md section 10). Sets of peers are bitmasks, indexed by replica.
+// waits for a quorum of matching answers (docs/extensions.md section 10). Sets of peers are bitmasks, indexed by
+// replica.
 type quorumReads struct {
 	s     *Server
 	probe func() bool   // probe reports whether the next read should ask all peers; see readsPerProbe.

@@ -3,10 +3,10 @@ package message
 // MaxPadding is the largest number of bytes in Pace.Padding.
 const MaxPadding = 256 << 10
 
-// Pace is the message that backups use to time the primary and each other (docs/protocol.md 8.2). Earlier releases do
-// not understand it, so under version 0 of the rules it is sent only to peers whose Status has a Stamp.
+// Pace is the message that backups use to time the primary and each other (docs/flow-control.md 8.2). Earlier releases
+// do not understand it, so under version 0 of the rules it is sent only to peers whose Status has a Stamp.
 type Pace struct {
-	View uint64 // View is the sender's view.
+	View uint64 // View is the view that the sender is in or has asked for.
 	Slow bool   // Slow reports that the sender wants the primary of View replaced.
 	// Reach is how long the sender would let a primary take if it were as far away as the other backups, in 64ths of a
 	// tick. It is 0 if the sender has not measured the distance to them.
@@ -18,6 +18,8 @@ type Pace struct {
 	Echo     uint64 // Echo is the nonce that this message answers, or 0.
 	Proposed uint64 // Proposed is the last sequence number that the sender has proposed, if it is the primary.
 	Padding  []byte
+
+	Sending uint32 // Sending is the size in bytes of a large proposal that the primary has begun to send, or 0.
 }
 
 func (*Pace) message() {}

@@ -3,6 +3,7 @@ package sim
 import (
 	"math"
 
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -43,6 +44,17 @@ func (dawdling) Receive(l *Liar, from int, m message.Message) []message.Message 
 	return nil
 }
 
+// Tick asks the backups to watch a decoy, which the liar orders promptly. A request to rejoin with a wrong incarnation
+// has no effect, and needs no client's key.
+func (dawdling) Tick(l *Liar) {
+	if l.Plan.Race.Kind == LateRequests && l.leads() && l.w.raceDelay() > 0 {
+		g := l.rejoinGroup(99, uint64(l.w.now))
+		l.Broadcast(&message.Relay{Group: g, Watch: true})
+		l.h.accept(1, &message.Relay{Group: g})
+		l.pause(5*tick, 50*tick)
+	}
+}
+
 // slandering accuses every primary, and claims that there is no delay between the backups. (B48)
 type slandering struct{ Honest }
 
@@ -81,6 +93,7 @@ func (falsePace) Send(l *Liar, to int, m message.Message) []Outgoing {
 		lie := *x
 		lie.View, lie.Reach, lie.Proposed, lie.Slow = wild(x.View), wild(x.Reach), wild(x.Proposed), l.Rand.IntN(2) == 0
 		lie.Ask, lie.Echo, lie.Trial = wild(x.Ask), wild(x.Echo), pick[uint32](l.Rand, x.Trial, 1, message.MaxPadding)
+		lie.Sending = uint32(wild(0))
 		l.countLie("B50 false probe")
 		m = &lie
 	case *message.Status:
@@ -89,4 +102,13 @@ func (falsePace) Send(l *Liar, to int, m message.Message) []Outgoing {
 		m = &lie
 	}
 	return []Outgoing{{to, m}}
+}
+
+func (l *Liar) rejoinGroup(incarnation uint32, nonce uint64) request.GroupView {
+	g, err := (&request.Rejoin{Replica: l.Index, Incarnation: incarnation, Nonce: nonce}).Group(
+		l.w.keys.groupSigner(l.w.keys.replica(l.Index)))
+	if err != nil {
+		panic(err)
+	}
+	return g
 }

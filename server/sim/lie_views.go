@@ -134,6 +134,9 @@ type joining struct {
 }
 
 func (j *joining) Receive(l *Liar, from int, m message.Message) []message.Message {
+	if p, ok := m.(*message.Pace); ok && p.Slow && !l.Plan.lies(from) {
+		l.Broadcast(&message.Pace{View: p.View, Slow: true})
+	}
 	vc, ok := m.(*message.ViewChange)
 	if ok && vc.NewView > max(l.view(), j.asked) && vc.NewView <= l.view()+uint64(l.N) {
 		j.asked = vc.NewView

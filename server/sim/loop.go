@@ -199,8 +199,27 @@ func (h loopEnv) Note(e *consensus.Event) {
 		h.w.check.entered(h.host, e.N)
 	case consensus.EvRejected:
 		h.w.cover.add("rejected: " + e.Reason.String())
+	case consensus.EvAccused:
+		h.leaveHastily(e.N)
+		fallthrough
 	default:
 		h.w.cover.add("event: " + eventNames[e.Kind])
+	}
+}
+
+// leaveHastily makes an accuser leave its view at once, as those of earlier releases do, by telling it that
+// everybody agrees. Safety must not depend on replicas leaving together, and they would otherwise seldom do anything
+// else.
+func (h *host) leaveHastily(view uint64) {
+	w, p := h.w, h.w.plan
+	if !w.hasty || w.now >= p.End || p.Race.Kind != NoRace || p.Strain != NoStrain {
+		return
+	}
+	w.cover.add("hasty view changes")
+	for from := range p.N {
+		if from != h.id {
+			h.enqueueMessage(from, &message.Pace{View: view, Slow: true})
+		}
 	}
 }
 

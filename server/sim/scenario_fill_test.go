@@ -85,7 +85,8 @@ func TestARequestThatAPrimaryPassedOnIsWatched(t *testing.T) {
 	if len(w.check.violations) > 0 {
 		t.Error(w.check.violations)
 	}
-	if w.cover["view change: starved"] == 0 || w.cover["lie: B44 request relayed without asking to watch"] == 0 {
+	noticed := w.cover["view change: starved"] + w.cover["view change: too_slow"]
+	if noticed == 0 || w.cover["lie: B44 request relayed without asking to watch"] == 0 {
 		t.Errorf("the lie was never told, or had no effect\n%s", w.cover)
 	}
 }

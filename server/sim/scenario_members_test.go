@@ -50,6 +50,7 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 	p.Liars = []LiarPlan{{Replica: 1}}
 	p.Faults = []Fault{{Kind: Crash, Nodes: []int{3}, At: 2 * second, Until: 2*second + tick}}
 	w := newWorld(p, &Options{Ignore: []string{"I20", "I6"}}) // These would only report that replica 3 votes.
+	w.hasty = true
 	var forgotten, lagging *message.ViewChange
 	w.net.drop = func(from, to int, m message.Message) bool {
 		_, gossip := m.(*message.Status)

@@ -61,6 +61,8 @@ type world struct {
 
 	// nextSettings, if set by a test, chooses the authority's next change. It returns now to change nothing.
 	nextSettings func(now settings) settings
+
+	hasty bool // hasty makes replicas leave their view on their own timers until the faults end.
 }
 
 func newWorld(p *Plan, o *Options) *world {
@@ -72,6 +74,7 @@ func newWorld(p *Plan, o *Options) *world {
 		}, clientByName: map[string]*client{}, cover: Coverage{},
 		trace: &tracer{o.Trace},
 	}
+	w.hasty = p.Seed%4 == 2
 	params := w.params()
 	w.verifier = newVerifier(p, &params, w.keys, w.isClient)
 	w.check = newChecker(w, o.Ignore)

@@ -187,6 +187,7 @@ func pace(c *protobuf.Coder, m *message.Pace) {
 	protobuf.Int(c, 7, &m.Proposed)
 	c.Bytes(8, &m.Padding)
 	c.Limit("padding", len(m.Padding), message.MaxPadding)
+	protobuf.Int(c, 9, &m.Sending)
 }
 
 // relay treats the group as opaque bytes, which decoder.relay parses later.

@@ -2,7 +2,7 @@
 
 // Command wan measures a cluster with keys across an emulated wide-area network:
 //
-//	go -C tools run ./wan                     every scenario, about eight minutes
+//	go -C tools run ./wan                     every scenario, about ten minutes
 //	go -C tools run ./wan overload catchup    two of them
 //	go -C tools run ./wan -for 10m unequal    ten minutes at unequal distances
 //

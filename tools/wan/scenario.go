@@ -24,6 +24,8 @@ type scenario struct {
 var scenarios = []scenario{
 	{"latency", "writes, reads and commands, in one-way delays (d) of 50 ms", 50 * time.Millisecond, latency},
 	{"overload", "1,000 puts of 1 KiB in flight over links of 20 Mbit/s", 25 * time.Millisecond, overload},
+	{"large", "three puts of 1 MB in flight over links of 20 Mbit/s", 25 * time.Millisecond, largeValues},
+	{"thin", "f+1 backups with links of 5 Mbit/s, and the others with 50", 25 * time.Millisecond, thinLinks},
 	{"starved", "100 and 1,000 puts of 4 KiB in flight, with a tenth of a CPU per replica", 0, starved},
 	{"catchup", "a replica that missed 50 MB, over a link of 100 Mbit/s", 25 * time.Millisecond, catchUp},
 	{"slow", "a primary whose packets take 800 ms longer", 50 * time.Millisecond, slowAtOnce},

@@ -1444,7 +1444,7 @@ func (x *Status) GetEcho() uint64 {
 // other.
 type Pace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The sender's view.
+	// The view that the sender is in or has asked for.
 	View uint64 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
 	// Whether the sender wants the primary of that view to be replaced.
 	Slow bool `protobuf:"varint,2,opt,name=slow,proto3" json:"slow,omitempty"`
@@ -1460,7 +1460,9 @@ type Pace struct {
 	// The last sequence number that the sender has proposed, if it is the primary.
 	Proposed uint64 `protobuf:"varint,7,opt,name=proposed,proto3" json:"proposed,omitempty"`
 	// Up to 256 KiB of arbitrary bytes, which are used to measure the link's bandwidth.
-	Padding       []byte `protobuf:"bytes,8,opt,name=padding,proto3" json:"padding,omitempty"`
+	Padding []byte `protobuf:"bytes,8,opt,name=padding,proto3" json:"padding,omitempty"`
+	// The size in bytes of a large proposal that the primary has begun to send, or 0.
+	Sending       uint32 `protobuf:"varint,9,opt,name=sending,proto3" json:"sending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1549,6 +1551,13 @@ func (x *Pace) GetPadding() []byte {
 		return x.Padding
 	}
 	return nil
+}
+
+func (x *Pace) GetSending() uint32 {
+	if x != nil {
+		return x.Sending
+	}
+	return 0
 }
 
 // Relay forwards a group of requests.
@@ -3199,7 +3208,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x05probe\x18\x11 \x01(\bR\x05probe\x12\x18\n" +
 	"\arejoins\x18\x12 \x01(\bR\arejoins\x12\x14\n" +
 	"\x05stamp\x18\x13 \x01(\x04R\x05stamp\x12\x12\n" +
-	"\x04echo\x18\x14 \x01(\x04R\x04echo\"\xb6\x01\n" +
+	"\x04echo\x18\x14 \x01(\x04R\x04echo\"\xd0\x01\n" +
 	"\x04Pace\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\x12\x14\n" +
@@ -3208,7 +3217,8 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x05trial\x18\x05 \x01(\rR\x05trial\x12\x12\n" +
 	"\x04echo\x18\x06 \x01(\x06R\x04echo\x12\x1a\n" +
 	"\bproposed\x18\a \x01(\x04R\bproposed\x12\x18\n" +
-	"\apadding\x18\b \x01(\fR\apadding\"K\n" +
+	"\apadding\x18\b \x01(\fR\apadding\x12\x18\n" +
+	"\asending\x18\t \x01(\rR\asending\"K\n" +
 	"\x05Relay\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
 	"\x05watch\x18\x02 \x01(\bR\x05watch\x12\x16\n" +

@@ -54,6 +54,7 @@ const (
 	wakeFile       = "server/consensus/wake.go"
 	timersFile     = "server/execution/timers.go"
 	bodiesFile     = "server/consensus/bodies.go"
+	pendingFile    = "server/consensus/pending.go"
 	readsFile      = "server/sim/reads.go"
 )
 
@@ -167,10 +168,11 @@ var mutations = []mutation{
 		{epochFile, "	if len(c.Votes) > 0 && c.Votes[0].Epoch == r.c.Epoch && c.Votes[0].Boundary != 0 {\n", "	if len(c.Votes) > 0 && c.Votes[0].Boundary != 0 {\n"},
 		{epochFile, "	r.epoch.began = m\n", "	r.epoch.began = m\n	r.readBoundary(&m.Certificate)\n"},
 	}},
-	{id: "m54", what: "no replica joins f+1 view changes", scenario: "TestFPlusOneViewChangesMoveEverybody", patches: []patch{
+	{id: "m54", what: "no replica joins f+1 accusations or view changes", scenario: "TestFPlusOneViewChangesMoveEverybody", patches: []patch{
 		{viewChangeFile, "	if len(asked) > r.f {", "	if false {"},
+		{accuseFile, "|| recent > r.f", "|| false && recent > r.f"},
 	}},
-	{id: "m56", what: "the fairness timer never expires", scenario: "TestARequestThatAPrimaryPassedOnIsWatched", patches: []patch{
+	{id: "m56", what: "the fairness timer never expires", scenario: "TestAPrimaryThatPadsItsBatchesIsBoundByTheDeadline", patches: []patch{
 		{suspectFile, "since, ok := r.oldestWatched(); ok && r.tick", "since, ok := r.oldestWatched(); false && ok && r.tick"},
 	}},
 	{id: "m61", what: "a primary continues to propose after a restart", patches: []patch{
@@ -231,6 +233,7 @@ var mutations = []mutation{
 	}},
 	{id: "m81", what: "requests to rejoin with the same number count as duplicates", scenario: "TestABackupCannotDeposeCorrectPrimaries", patches: []patch{
 		{clientsFile, "rejoins := g.Rejoin(); !rejoins {", "rejoins := g.Rejoin(); !rejoins || true {"},
+		{pendingFile, "waits.view.Signer(), g.Signer()", "waits.view.Signature, g.Signature"},
 	}},
 	{id: "m82", what: "f+1 trusted keys can sign the proof of an epoch", scenario: "TestAReplicaThatMissedTwoKeysFollowsOnlyTheChain", patches: []patch{
 		{anchorFile, "a.signers(m, before) >= a.Quorum &&", "a.signers(m, before) >= protocol.WeakQuorum(len(a.Voters)) &&"},
@@ -245,7 +248,7 @@ var mutations = []mutation{
 		{epochFile, "	*r = *fresh\n", "	*r = *fresh\n	r.f, r.q = old.f, old.q\n"},
 	}},
 	{id: "m90", what: "no backup accuses a slow primary", scenario: "TestASlowPrimaryIsReplaced", patches: []patch{
-		{accuseFile, "max(p.probeDebt, p.requestDebt) >= r.debtLimit() || p.lateFor >= r.lateLimit() ||", "false ||"},
+		{paceFile, "max(p.probeDebt, p.requestDebt) >= r.debtLimit() {", "false {"},
 	}},
 	{id: "m91", what: "an answer to a probe counts without the proposals before it", scenario: "TestASlowPrimaryIsReplaced", patches: []patch{
 		{paceFile, "complete := p.answered && p.arrived >= p.awaits", "complete := p.answered"},
@@ -260,7 +263,7 @@ var mutations = []mutation{
 		{allowanceFile, "min(max(own, reported), limit)", "max(own, reported)"},
 	}},
 	{id: "m95", what: "f accusations depose a primary", scenario: "TestAPunctualPrimaryIsNotDeposed", patches: []patch{
-		{accuseFile, "p.seconded || others > r.f ||", "p.seconded || others >= r.f ||"},
+		{accuseFile, "|| recent > r.f", "|| recent >= r.f"},
 	}},
 	{id: "m96", what: "a backup knows only its own distances", scenario: "TestAPrimaryAtADistantSiteIsNotDeposed", patches: []patch{
 		{allowanceFile, "		return p.pace.reach\n", "		return 0\n"},
@@ -268,11 +271,14 @@ var mutations = []mutation{
 	{id: "m97", what: "a replica that rejoins may lead the next epoch", scenario: "TestALiarCannotTakeTheLeadAndKeepIt", patches: []patch{
 		{accuseFile, "	return later < r.f\n", "	return later < 0\n"},
 	}},
+	{id: "m98", what: "a replica leaves its view on its own timer", scenario: "TestReview_AFaultyBackupCannotSlowACorrectPrimary", patches: []patch{
+		{accuseFile, "if standing > r.f && standing+deaf >= r.q {", "if is || standing+deaf >= r.q {"},
+	}},
 	{id: "m110", what: "every retry is relayed to all at once", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
 		{relayFile, "return r.pend.relays.spent < relayBurst }", "return true }"},
-		{relayFile, "return size > smallBytes && servedAt > 0 &&", "return size < 0 && servedAt > 0 &&"},
+		{relayFile, "return size > smallBytes && (", "return size < 0 && ("},
 	}},
-	{id: "m111", what: "a primary proposes more than its links can carry", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
+	{id: "m111", what: "a primary proposes more than its links can carry", scenario: "TestL10ASmallRequestOvertakesABurst", patches: []patch{
 		{flightFile, "	if r.flight.limit == 0 {\n		return cmp.Or(r.c.FirstFlight,", "	if r.flight.limit >= 0 {\n		return cmp.Or(1<<30,"},
 	}},
 	{id: "m112", what: "a proposal is sent again whenever a Status lacks it", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
