@@ -85,6 +85,8 @@ type Config struct {
 	LossPercent float64
 	// RetryTimesBeforeViewChange is the number of failed attempts after which a client complains about the primary.
 	RetryTimesBeforeViewChange int
+	// PrimaryTerm is how long a primary leads before the next replica takes over, or 0 for no limit.
+	PrimaryTerm time.Duration
 	// SyncInterval is the time between two status messages from an idle replica.
 	SyncInterval time.Duration
 	// NetworkTimeout is the timeout of a single HTTP call.

@@ -72,6 +72,8 @@ func keysOf(c *Config) []key {
 		{"misc.network_timeout", "5", no, seconds{short, time.Hour, &c.NetworkTimeout}, "timeout of an HTTP call in seconds"},
 		{"view_change_timeout", "2", no, seconds{10 * short, MaxTimeout, &c.ViewChangeTimeout},
 			"seconds without progress before the primary is replaced"},
+		{"primary_term", "0", no, seconds{0, time.Hour, &c.PrimaryTerm},
+			"seconds after which even a correct primary hands over to the next replica; 0 means never"},
 		{"client_retry", "1", no, seconds{short, time.Hour, &c.ClientRetry},
 			"minimum time without an answer before a request is sent to every replica, in seconds"},
 		{"max_drift", "5", no, seconds{short, time.Hour, &c.MaxDrift},

@@ -149,7 +149,8 @@ func (s *Session) checkDeadlines(t *timeouts, ended []*Call) []*Call {
 		c.oldest = min(c.oldest, r.begun)
 		lost := s.isLost(r, t)
 		if r.sentToAll() {
-			lost = t.now >= r.due
+			// The backoff ends with the primary that caused it.
+			lost = t.now >= r.due || r.sentAt < c.pace.primaryAt && t.now >= c.pace.primaryAt+t.patience/2
 		}
 		r.overdue = r.overdue || lost
 		old := !r.sentToAll() && t.now-r.begun >= maxAge*t.patience

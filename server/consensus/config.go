@@ -56,6 +56,7 @@ type Config struct {
 	MaxDriftUS         int64  // MaxDriftUS is the tolerated difference between clocks, in microseconds.
 	Timeout            uint64 // Timeout is the initial view-change timeout T0 (view_change_timeout).
 	MaxTimeout         uint64 // MaxTimeout caps the exponential backoff of the view-change timeout.
+	Term               uint64 // Term is how long a primary may lead (primary_term), or 0 for no limit.
 	SyncInterval       uint64 // SyncInterval is the interval between Status messages when idle.
 	RetryFirst         uint64 // RetryFirst is the initial retransmission interval. The core assumes it is 100 ms.
 	StatusBudget       int    // StatusBudget limits the answers to each peer, in bytes per busy interval.

@@ -52,7 +52,7 @@ func (r *Replica) stamp() int64 {
 	c := &r.wake.correction
 	c.after = min(c.after, r.lastProposed-1) // A view change may have discarded batches.
 	if !c.needed || !r.isSetBack(r.neededUS()) || r.lastExec < max(c.after, r.maxS) {
-		return r.wallUS
+		return r.proposalClock()
 	}
 	c.after = r.lastProposed
 	return r.wallUS - r.wake.clock.TimeUS

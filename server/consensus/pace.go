@@ -14,12 +14,12 @@ import (
 // determine how long the primary may take (allowance.go). The oldest waiting request is timed too (pacerequests.go).
 //
 // Both measurements divide time into laps. A late lap adds to the primary's debt in proportion to its length, and all
-// other time pays the debt off. The debt thus grows if the primary is late for more than two fifths of the time,
+// other time pays the debt off. The debt thus grows if the primary is late for more than a third of the time,
 // however many punctual samples it supplies.
 
 const (
-	lateWeight     = 3
-	punctualWeight = 2
+	lateWeight     = 2
+	punctualWeight = 1
 )
 
 // pace is what a backup knows about the pace of the current primary.

@@ -23,9 +23,13 @@ func (r *Replica) timeRequest() {
 		r.freshBytes+r.c.Limits.MaxBatchBytes > r.c.WindowBytes {
 		r.worked.time += r.timers.elapsed * fine // What has already been proposed is holding the primary up.
 	}
+	queued := latency // A request may have to wait for one batch before its own.
+	if r.c.AutoDepth {
+		queued -= min(queued, r.ticksToQuorum()*fine*3/4) // The primary does not wait for votes that merely travel far.
+	}
 	if p.request.chargedAt == 0 {
 		r.charge(&p.requestDebt, r.timers.elapsed, false)
-	} else if !r.chargeRequest(allowed + 2*latency) { // The request may wait for one batch, and then for its own.
+	} else if !r.chargeRequest(allowed + queued + latency) {
 		return
 	}
 	p.request = requestLap{}

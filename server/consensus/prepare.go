@@ -12,6 +12,7 @@ func (r *Replica) onPrepare(from message.ReplicaID, m *message.Prepare) {
 		if int(from) == r.primary() {
 			s.announcedAt = r.tick
 		}
+		r.acceptPostponed()
 		r.tryPrepared(s)
 		r.acceptOnPrepares(s, v)
 	}

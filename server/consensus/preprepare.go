@@ -76,7 +76,11 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 	n := m.Batch.Header.N
 	switch why {
 	case OK:
-		r.acceptBatch(m.Batch, true)
+		if r.isPremature(m.Batch) {
+			r.postpone(m)
+		} else {
+			r.acceptBatch(m.Batch, true)
+		}
 		return
 	case Equivocation:
 		r.event(Event{Kind: EvEquivocation, Replica: from, N: n})

@@ -1,7 +1,18 @@
 package consensus
 
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/server/message"
+)
+
 // TickUS is the length of a tick in microseconds.
 const TickUS = 10_000
+
+// clockErrorUS is how far a proposal's time may be ahead of a backup's clock without delaying its vote. It covers the
+// error of synchronised clocks, and is the most by which a faulty primary can advance the time (docs/protocol.md 4.6).
+const clockErrorUS = 250_000
 
 // An outage is a period in which this replica did not hear from a quorum. Batches that a correct primary proposed
 // before the outage ended arrive late, and so carry older timestamps than usual.
@@ -37,4 +48,46 @@ func (r *Replica) acceptsTime(us int64) bool {
 		oldest += max(r.wallUS-r.outage.sinceUS, 0)
 	}
 	return age >= -r.c.MaxDriftUS && age <= oldest
+}
+
+// isPremature reports whether b's time has yet to come, both here and, as far as this replica knows, at every other
+// correct replica.
+func (r *Replica) isPremature(b *message.Batch) bool {
+	return b.Header.WallUS > r.wallUS+clockErrorUS &&
+		countEqual(r.slot(b.Header.N).prepares, vote{r.gen(), b.Digest}) <= r.f
+}
+
+// postpone keeps a premature proposal if there is room. Otherwise it will be resent, like one that was lost.
+func (r *Replica) postpone(m *message.PrePrepare) {
+	n := m.Batch.Header.N
+	r.awaited = max(r.awaited, n)
+	same := func(x *message.PrePrepare) bool { return x.Batch.Header.N == n }
+	if len(r.postponed) < r.c.Pipeline && !slices.ContainsFunc(r.postponed, same) {
+		r.postponed = append(r.postponed, m)
+	}
+}
+
+// acceptPostponed accepts the postponed proposals whose time has come, and drops those that are no longer admissible.
+func (r *Replica) acceptPostponed() {
+	r.postponed = slices.DeleteFunc(r.postponed, func(m *message.PrePrepare) bool {
+		if m.View == r.view && r.admitBatch(m.Batch, false) == OK {
+			if r.isPremature(m.Batch) {
+				return false
+			}
+			r.acceptBatch(m.Batch, true)
+		}
+		return true
+	})
+}
+
+// proposalClock returns this replica's clock, set back as far as necessary for a quorum to vote without waiting. A
+// quorum of replicas is correct, so the faulty ones cannot set it back beyond the slowest correct clock.
+func (r *Replica) proposalClock() int64 {
+	var room [protocol.MaxReplicas]int64
+	lags := room[:0]
+	for _, i := range r.members {
+		lags = append(lags, slices.Min(r.peers[i].trip.lagUS[:]))
+	}
+	slices.Sort(lags)
+	return r.wallUS - min(max(lags[r.q-1]-clockErrorUS/2, 0), r.c.MaxDriftUS)
 }

@@ -88,6 +88,8 @@ type Replica struct {
 	awaited       uint64
 	missingBodies int // missingBodies is the number of entries whose body is missing.
 
+	postponed []*message.PrePrepare // postponed holds the proposals whose time has yet to come.
+
 	ckpt     checkpoints
 	pend     pending
 	revoked  revocations

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol"
@@ -46,6 +47,10 @@ type trip struct {
 	spanAt  uint64    // spanAt is the tick at which this span began.
 	stamp   uint64    // stamp is the stamp in the peer's last Status, or 0.
 	stampAt uint64    // stampAt is the tick at which that Status arrived.
+
+	// lagUS holds the last two samples of how far the peer's clock will be behind a timestamp that is sent to it. A
+	// single one would mistake a delayed Status for a slow clock.
+	lagUS [2]int64
 }
 
 // RoundTrip describes the time, in ticks, for a message to reach a peer and for its answer to return. A time of
@@ -58,7 +63,7 @@ type RoundTrip struct {
 
 // stampStatus fills in the fields by which both ends measure the round trip.
 func (r *Replica) stampStatus(to int, s *message.Status) {
-	s.Stamp = r.tick + 1
+	s.Stamp, s.WallUS = r.tick+1, max(r.wallUS, 0)
 	if t := &r.peers[to].trip; t.stamp != 0 {
 		s.Echo = t.stamp + (r.tick - t.stampAt)
 	}
@@ -68,6 +73,10 @@ func (r *Replica) stampStatus(to int, s *message.Status) {
 func (r *Replica) measureRoundTrip(p *peer, m *message.Status) {
 	t := &p.trip
 	t.stamp, t.stampAt = m.Stamp, r.tick
+	if m.WallUS > 0 {
+		lag := r.wallUS - m.WallUS - int64(t.mean)*TickUS/fine
+		t.lagUS = [2]int64{lag | 1, cmp.Or(t.lagUS[0], lag)} // Zero stands for no sample.
+	}
 	// The ticks of two replicas are out of phase, so an echo can be one tick ahead. An echo that is further ahead dates
 	// from before this replica restarted.
 	if m.Echo == 0 || m.Echo > r.tick+2 {

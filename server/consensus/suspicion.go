@@ -28,6 +28,9 @@ func (r *Replica) increaseTimeout(why Cause) {
 	tooShort := r.views.expiredOn != 0 && r.lastExec >= r.views.expiredOn
 	r.views.expiredOn = 0
 	if why == Abdication || why == Draining || why == PassedOver {
+		if r.normal() && r.c.Term > 0 && r.tick > r.views.installed+fairFactor*r.timeout() {
+			r.views.backoff = 0 // Otherwise a faulty replica could double an idle cluster's timeout on each of its turns.
+		}
 		return
 	}
 	if r.status == message.Changing || r.lastExec == r.views.executed || tooShort {
@@ -48,6 +51,7 @@ func (r *Replica) decreaseTimeout() {
 func (r *Replica) checkPrimary() {
 	r.grounds.timer = 0
 	r.checkPace()
+	r.checkTerm()
 	switch {
 	case r.status == message.Changing && r.timers.newView != 0 && r.tick >= r.timers.newView:
 		r.expire(NewViewLate)
@@ -70,6 +74,21 @@ func (r *Replica) checkPrimary() {
 		r.expire(NoProgress)
 	default:
 		r.checkFairness()
+	}
+}
+
+// checkTerm rotates the primary if its term is limited. A correct primary steps down by itself, so only one that stays
+// on is accused. The turn of a replica that is down is skipped.
+func (r *Replica) checkTerm() {
+	switch end, next := r.views.installed+r.c.Term, r.primaryOf(r.views.asked); {
+	case r.c.Term == 0 || r.tick < end || !r.hearsQuorum():
+	case r.normal() && r.isPrimary():
+		r.suspect(Abdication)
+	case r.normal() && r.tick >= end+r.c.Timeout:
+		r.grounds.timer = PassedOver
+	case !r.normal() && r.views.asked <= r.view+uint64(r.f) && next != int(r.c.Self) &&
+		r.tick > r.peers[next].heardAt+r.c.SyncInterval+r.timeout():
+		r.grounds.timer = PassedOver
 	}
 }
 

@@ -40,6 +40,7 @@ func (r *Replica) onTick(tick uint64, wallUS int64) {
 		return // The epoch has ended, so nothing needs to be resent.
 	}
 	r.trackOutage()
+	r.acceptPostponed()
 	r.watchWake()
 	r.measureTick()
 	r.fetchBodies()

@@ -52,7 +52,7 @@ const (
 	Joined                       // Others accused the primary, or asked for this view or a later one.
 	Draining                     // This replica is the primary, and is stopping or handing over.
 	TooSlow                      // A quorum found the primary slower than the delays between the backups allow.
-	PassedOver                   // An early primary of an epoch had recently rejoined or been deposed.
+	PassedOver                   // The primary had recently rejoined or been deposed, or its turn was over.
 	numCauses
 )
 

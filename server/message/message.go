@@ -168,6 +168,8 @@ type Status struct {
 	// Echo is the last Stamp from the receiver plus the number of ticks since that Stamp arrived, or 0 if there was none.
 	// The receiver uses it to measure the round-trip time.
 	Echo uint64
+	// WallUS is the sender's clock in microseconds since 1970, or 0 if it runs an earlier release.
+	WallUS int64
 }
 
 // Relay forwards a client's group.

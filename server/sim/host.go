@@ -210,7 +210,7 @@ func (h *host) config(fresh bool) consensus.Config {
 		Pipeline: p.Pipeline, Depth: p.Depth, AutoDepth: p.AutoDepth,
 		MaxPending: p.MaxPending, MaxPendingBytes: p.MaxPending * 256,
 		ClientPendingBytes: max(64<<10, 4*p.Limits.MaxBatchBytes),
-		MaxDriftUS:         p.MaxDrift, Timeout: p.Timeout, MaxTimeout: p.MaxTimeout,
+		MaxDriftUS:         p.MaxDrift, Timeout: p.Timeout, MaxTimeout: p.MaxTimeout, Term: p.term,
 		SyncInterval: p.SyncInterval, RetryFirst: p.RetryFirst, StatusBudget: p.StatusBudget, Fresh: fresh,
 		Nonce:     uint64(h.id+1)<<32 | uint64(h.boot),
 		SignGroup: h.w.keys.groupSigner(h.w.keys.replica(h.id)), Reconfigure: h.reconfigure,

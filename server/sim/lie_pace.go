@@ -99,6 +99,7 @@ func (falsePace) Send(l *Liar, to int, m message.Message) []Outgoing {
 	case *message.Status:
 		lie := *x
 		lie.Stamp, lie.Echo = wild(x.Stamp), wild(x.Echo)
+		lie.WallUS = int64(lie.Stamp)
 		m = &lie
 	}
 	return []Outgoing{{to, m}}

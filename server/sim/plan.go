@@ -24,7 +24,9 @@ type Plan struct {
 	AutoDepth                                     bool
 	MaxPending                                    int
 	Timeout, MaxTimeout, SyncInterval, RetryFirst uint64 // These are in ticks.
-	StatusBudget                                  int
+
+	term         uint64 // term is how many ticks a primary may lead, or 0 for no limit.
+	StatusBudget int
 	// MaxDrift is how far a proposal's timestamp may differ from a replica's clock, after allowing for the
 	// proposal's delay.
 	MaxDrift                                       int64

@@ -19,6 +19,13 @@ type tactic struct {
 	start func(w *world, l *Liar) Behaviour
 }
 
+func (x tactic) begin(w *world, faulty int) {
+	l := w.hosts[faulty].liar
+	if b := x.start(w, l); b != nil {
+		l.behaviours = []Behaviour{b}
+	}
+}
+
 // duel returns the share of its throughput that a cluster keeps over five minutes. It runs only the first of them, and
 // assumes that the rate of its second half would continue. The clients send values of the given size through a backup,
 // over links of 20 Mbit/s.
@@ -31,12 +38,7 @@ func duel(t *testing.T, faulty, size int, x tactic) (w *world, share float64) {
 		p.Liars, p.Clients = []LiarPlan{{Replica: faulty}}, []ClientPlan{c, manual}
 	})
 	w.at(1, func() { w.clients[0].gateway = 2 })
-	w.at(duelFrom, func() {
-		l := w.hosts[faulty].liar
-		if b := x.start(w, l); b != nil {
-			l.behaviours = []Behaviour{b}
-		}
-	})
+	w.at(duelFrom, func() { x.begin(w, faulty) })
 	const middle, end = duelFrom + 30*oneSecond, duelFrom + 60*oneSecond
 	before, first, later := w.rate(2*oneSecond, duelFrom), w.rate(duelFrom, middle), w.rate(middle, end)
 	w.runUntil(t, end)
@@ -90,7 +92,6 @@ func neglecting(name string, delay int64) tactic {
 
 func eachDuel(t *testing.T, tactics []tactic, judge func(t *testing.T, size int, x tactic)) {
 	t.Helper()
-	longtest.Slow(t)
 	for i, x := range tactics {
 		sizes := []int{100, 32 << 10}
 		for _, size := range longtest.Pick(sizes[i%2:][:1], sizes) {
@@ -100,12 +101,14 @@ func eachDuel(t *testing.T, tactics []tactic, judge func(t *testing.T, size int,
 }
 
 func TestL12AFaultyPrimaryIsReplacedOrCostsLittle(t *testing.T) {
+	longtest.Slow(t)
 	eachDuel(t, []tactic{
+		holding(70 * millisecond), holding(90 * millisecond), holding(100 * millisecond), holding(110 * millisecond),
 		holding(130 * millisecond), holding(190 * millisecond), holding(1500 * millisecond),
 		stalling(oneSecond, 3*oneSecond), stalling(1700*millisecond, 3*oneSecond), stalling(300*millisecond, oneSecond/2),
 		neglecting("leaves a backup out", -1), neglecting("trickles to a backup", oneSecond/2),
 	}, func(t *testing.T, size int, x tactic) {
-		if _, share := duel(t, 0, size, x); share < 0.5 {
+		if _, share := duel(t, 0, size, x); share < 0.6 {
 			t.Errorf("L12: the primary held the throughput to %.2f", share)
 		}
 	})
@@ -124,8 +127,8 @@ func pestering(name string, act func(l *Liar, c *client, round uint64)) tactic {
 	}}
 }
 
-func TestL13AFaultyBackupCostsNextToNothing(t *testing.T) {
-	eachDuel(t, []tactic{
+func backupTactics() []tactic {
+	return []tactic{
 		delaying("is silent", func(*Liar, int, message.Message) int64 { return -1 }),
 		stalling(1700*millisecond, 2*oneSecond),
 		pestering("asks for trials", func(l *Liar, _ *client, round uint64) {
@@ -134,16 +137,21 @@ func TestL13AFaultyBackupCostsNextToNothing(t *testing.T) {
 		pestering("has decoys watched", func(l *Liar, _ *client, round uint64) {
 			l.Send(1, &message.Relay{Group: l.rejoinGroup(99, round), Watch: true})
 		}),
-	}, func(t *testing.T, size int, x tactic) {
+	}
+}
+
+func TestL13AFaultyBackupCostsNextToNothing(t *testing.T) {
+	longtest.Slow(t)
+	eachDuel(t, backupTactics(), func(t *testing.T, size int, x tactic) {
 		if w, share := duel(t, 3, size, x); share < 0.9 || w.live.highestView() > 0 {
 			t.Errorf("L13: the backup held the throughput to %.2f, and the view is %d", share, w.live.highestView())
 		}
 	})
 }
 
-// These backups have a client, which is entitled to its share of the links, but not to a view change.
-func TestL9ABackupAndItsClientCannotDeposeThePrimary(t *testing.T) {
-	eachDuel(t, []tactic{
+// clientTactics are those of a backup with a client, which is entitled to a share of the links but no view change.
+func clientTactics() []tactic {
+	return []tactic{
 		pestering("hides a backlog", func(l *Liar, c *client, round uint64) {
 			l.Send(0, &message.Relay{Group: c.signed(c.name, 1, 2*round, 200<<10)})
 			l.Send(1, &message.Relay{Group: c.signed(c.name, 1, 2*round+1, 1), Watch: true})
@@ -163,7 +171,12 @@ func TestL9ABackupAndItsClientCannotDeposeThePrimary(t *testing.T) {
 				l.Broadcast(&message.Relay{Group: c.signed(c.name, 1, round, 1000<<10), Watch: true})
 			}
 		}),
-	}, func(t *testing.T, size int, x tactic) {
+	}
+}
+
+func TestL9ABackupAndItsClientCannotDeposeThePrimary(t *testing.T) {
+	longtest.Slow(t)
+	eachDuel(t, clientTactics(), func(t *testing.T, size int, x tactic) {
 		if w, _ := duel(t, 3, size, x); w.live.highestView() > 0 {
 			t.Errorf("L9: a correct primary was deposed %s", w.causes())
 		}

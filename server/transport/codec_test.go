@@ -228,7 +228,7 @@ func largestMessages() []message.Message {
 		View: top, Status: message.Halted, VCView: top, H: top, LastExecuted: top, LastCommitted: top, HasBody: top,
 		Prepared: top, Committed: top, Accepted: make([]uint64, message.StatusSpan), ViewChanges: top, HasNewView: true,
 		SeenYou: true, HighestVote: message.PQ{N: top, View: top}, HighestViewChange: top, WantStatus: true,
-		Stamp: top, Echo: top,
+		Stamp: top, Echo: top, WallUS: -1,
 	}
 	client := strings.Repeat("c", request.MaxClientName)
 	return []message.Message{

@@ -142,7 +142,7 @@ func statusToWire(m *message.Status) *pbftv1.Status {
 		HasBody: m.HasBody, Prepared: m.Prepared, Committed: m.Committed, Accepted: m.Accepted,
 		ViewChanges: m.ViewChanges, HasNewView: m.HasNewView, SeenYou: m.SeenYou,
 		HighestViewChange: m.HighestViewChange, WantStatus: m.WantStatus, Probe: m.Probe,
-		Stamp: m.Stamp, Echo: m.Echo,
+		Stamp: m.Stamp, Echo: m.Echo, WallUs: m.WallUS,
 	}
 	if m.HighestVote != (message.PQ{}) {
 		w.HighestVote = pqToWire([]message.PQ{m.HighestVote})[0]

@@ -174,6 +174,7 @@ func replicaStatus(c *protobuf.Coder, m *message.Status) {
 	c.Bool(18, &m.Rejoins)
 	protobuf.Int(c, 19, &m.Stamp)
 	protobuf.Int(c, 20, &m.Echo)
+	protobuf.Int(c, 21, &m.WallUS)
 }
 
 func pace(c *protobuf.Coder, m *message.Pace) {

@@ -92,7 +92,7 @@ func everyMessage() []message.Message {
 			View: 1, Status: message.Normal, VCView: 2, H: 128, LastExecuted: 130, LastCommitted: 131,
 			HasBody: 1 << 63, Prepared: 3, Committed: 7, Accepted: []uint64{1, 0, 1 << 63}, ViewChanges: 5,
 			HasNewView: true, SeenYou: true, HighestVote: message.PQ{N: 131, Digest: digestOf("v"), View: 1},
-			HighestViewChange: 2, WantStatus: true, Probe: true, Stamp: 700, Echo: 41,
+			HighestViewChange: 2, WantStatus: true, Probe: true, Stamp: 700, Echo: 41, WallUS: 9,
 		},
 		&message.Pace{View: 2, Slow: true, Reach: 640, Ask: 1 << 63, Trial: 8 << 10},
 		&message.FetchHistory{Subject: message.HistoryRecords, First: 3, Last: 90, Offset: 1 << 20, NoBodies: true},

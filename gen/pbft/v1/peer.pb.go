@@ -1265,7 +1265,10 @@ type Status struct {
 	Stamp uint64 `protobuf:"varint,19,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	// The last stamp that the sender got from the receiver, plus the ticks that have passed since, or
 	// 0 if there is none. The receiver uses it to measure the round trip.
-	Echo          uint64 `protobuf:"varint,20,opt,name=echo,proto3" json:"echo,omitempty"`
+	Echo uint64 `protobuf:"varint,20,opt,name=echo,proto3" json:"echo,omitempty"`
+	// The sender's clock in microseconds since 1970, or 0 if it runs an earlier release. The primary
+	// uses it to avoid timestamps for which the backups would have to wait.
+	WallUs        int64 `protobuf:"varint,21,opt,name=wall_us,json=wallUs,proto3" json:"wall_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1436,6 +1439,13 @@ func (x *Status) GetStamp() uint64 {
 func (x *Status) GetEcho() uint64 {
 	if x != nil {
 		return x.Echo
+	}
+	return 0
+}
+
+func (x *Status) GetWallUs() int64 {
+	if x != nil {
+		return x.WallUs
 	}
 	return 0
 }
@@ -3184,7 +3194,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x04pace\x18\x1d \x01(\v2\r.pbft.v1.PaceH\x00R\x04pace\x12<\n" +
 	"\rfetch_history\x18\x1e \x01(\v2\x15.pbft.v1.FetchHistoryH\x00R\ffetchHistory\x12?\n" +
 	"\x0ehistory_answer\x18\x1f \x01(\v2\x16.pbft.v1.HistoryAnswerH\x00R\rhistoryAnswerB\t\n" +
-	"\amessage\"\xf0\x04\n" +
+	"\amessage\"\x89\x05\n" +
 	"\x06Status\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12.\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x16.pbft.v1.ReplicaStatusR\x06status\x12\x17\n" +
@@ -3208,7 +3218,8 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x05probe\x18\x11 \x01(\bR\x05probe\x12\x18\n" +
 	"\arejoins\x18\x12 \x01(\bR\arejoins\x12\x14\n" +
 	"\x05stamp\x18\x13 \x01(\x04R\x05stamp\x12\x12\n" +
-	"\x04echo\x18\x14 \x01(\x04R\x04echo\"\xd0\x01\n" +
+	"\x04echo\x18\x14 \x01(\x04R\x04echo\x12\x17\n" +
+	"\awall_us\x18\x15 \x01(\x03R\x06wallUs\"\xd0\x01\n" +
 	"\x04Pace\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\x12\x14\n" +
