@@ -54,6 +54,7 @@ func TestL9ClocksWithinMaxDriftCostNoViewAndLittleTime(t *testing.T) {
 					p.Clocks[i].OffsetUS = s * oneSecond
 				}
 				p.Clients = []ClientPlan{steady(ModeStream)}
+				p.Fresh = true // Like real replicas, they hear from a quorum before the first proposal.
 			})
 			wait := w.longestWait(0, 2*oneSecond)
 			w.runUntil(t, 10*oneSecond)
