@@ -313,3 +313,32 @@ func TestAPauseEndsWhenAnotherReplicaTakesOver(t *testing.T) {
 		}
 	})
 }
+
+// A replica that is changing views or catching up may drop a retry, and the next one can be seconds away.
+func TestTheBackoffEndsWithThePrimaryThatCausedIt(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c, k := startRoomy(t)
+		c.do(func() {
+			for _, r := range c.replicas {
+				r.ignore = true
+			}
+		})
+		wait := flood(t, k, 1, 10)
+		time.Sleep(4500 * time.Millisecond) // The retries are due after 1, 2, 4 and 8 s.
+		c.do(func() {
+			c.info.View++
+			info := c.info
+			info.Normal = true
+			for _, r := range c.replicas {
+				r.ignore = false
+				for s := range r.streams {
+					s.send(&wire.SessionResponse{Info: &info})
+				}
+			}
+		})
+		if took := timed(wait); took > noticed {
+			t.Errorf("the request waited for %v in the new view, want at most %v", took, noticed)
+		}
+	})
+}
