@@ -88,7 +88,9 @@ func (r *Replica) weighAccusations() {
 	}
 	standing := r.countAccusers(func(a accusation) bool { return a.stands && r.tick <= a.at+r.timeout()/2 })
 	// The first releases know no accusations, but follow f+1 view changes.
-	deaf := r.countPeers(func(p *peer) bool { return r.c.RulesVersion == 0 && p.takesPart() && p.trip.stamp == 0 })
+	deaf := r.countPeers(func(p *peer) bool {
+		return r.c.RulesVersion == 0 && p.takesPart() && p.trip.stamp == 0 && p.accusation.gen == 0
+	})
 	if standing > r.f && standing+deaf >= r.q {
 		r.changeView(view+1, Joined)
 	}

@@ -79,8 +79,9 @@ func (r *Replica) onExecuted(e *Executed) {
 			r.removeExecuted(b, e.Skipped)
 			r.weighReplay(s, len(b.Body), e.StateBytes)
 		}
-		if s.acceptedAt > 0 {
-			r.timers.latency += r.tick + 1 - s.acceptedAt - r.timers.latency/8
+		if t := &r.timers; s.acceptedAt > 0 {
+			t.accepted = max(t.accepted, s.acceptedAt) // Waiting for an earlier proposal is the primary's doing.
+			t.latency += r.tick + 1 - t.accepted - t.latency/8
 		}
 		if e.N <= r.h {
 			r.freeSlot(s) // The entry is in the tail, and is no longer needed.

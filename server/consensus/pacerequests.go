@@ -19,7 +19,7 @@ type requestLap struct {
 // timeRequest continues the current lap, or starts the next one. It is called on every tick.
 func (r *Replica) timeRequest() {
 	p, allowed, latency := &r.pace, r.allowance(), r.timers.latency*fine/8
-	if latency > allowed+r.c.Timeout*fine/8 || r.lacksCommittedBody() || r.waitsForCheckpoint() ||
+	if p.arrived > r.lastExec && latency > allowed+r.c.Timeout*fine/8 || r.isBusy() || r.waitsForCheckpoint() ||
 		r.freshBytes+r.c.Limits.MaxBatchBytes > r.c.WindowBytes {
 		r.worked.time += r.timers.elapsed * fine // What has already been proposed is holding the primary up.
 	}

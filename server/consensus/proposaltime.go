@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol"
@@ -11,7 +12,7 @@ import (
 const TickUS = 10_000
 
 // clockErrorUS is how far a proposal's time may be ahead of a backup's clock without delaying its vote. It covers the
-// error of synchronised clocks, and is the most by which a faulty primary can advance the time (docs/protocol.md 4.6).
+// error of synchronised clocks, and limits how far a faulty primary can set the time ahead (docs/protocol.md 4.6).
 const clockErrorUS = 250_000
 
 // An outage is a period in which this replica did not hear from a quorum. Batches that a correct primary proposed
@@ -84,10 +85,11 @@ func (r *Replica) acceptPostponed() {
 // quorum of replicas is correct, so the faulty ones cannot set it back beyond the slowest correct clock.
 func (r *Replica) proposalClock() int64 {
 	var room [protocol.MaxReplicas]int64
-	lags := room[:0]
+	clocks, sinceUS := room[:0], int64(r.tick)*TickUS
 	for _, i := range r.members {
-		lags = append(lags, slices.Min(r.peers[i].trip.lagUS[:]))
+		origin := cmp.Or(slices.Max(r.peers[i].trip.originUS[:]), r.wallUS)
+		clocks = append(clocks, min(origin, r.wallUS)+sinceUS+clockErrorUS/2)
 	}
-	slices.Sort(lags)
-	return r.wallUS - min(max(lags[r.q-1]-clockErrorUS/2, 0), r.c.MaxDriftUS)
+	slices.Sort(clocks)
+	return min(max(clocks[len(clocks)-r.q], r.wallUS-r.c.MaxDriftUS), r.wallUS)
 }

@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol"
@@ -48,9 +47,9 @@ type trip struct {
 	stamp   uint64    // stamp is the stamp in the peer's last Status, or 0.
 	stampAt uint64    // stampAt is the tick at which that Status arrived.
 
-	// lagUS holds the last two samples of how far the peer's clock will be behind a timestamp that is sent to it. A
-	// single one would mistake a delayed Status for a slow clock.
-	lagUS [2]int64
+	// originUS holds the last two samples of what the peer's clock shows when a message from tick 0 reaches it, or 0.
+	// A single sample would mistake a delayed Status for a slow clock.
+	originUS [2]int64
 }
 
 // RoundTrip describes the time, in ticks, for a message to reach a peer and for its answer to return. A time of
@@ -74,8 +73,7 @@ func (r *Replica) measureRoundTrip(p *peer, m *message.Status) {
 	t := &p.trip
 	t.stamp, t.stampAt = m.Stamp, r.tick
 	if m.WallUS > 0 {
-		lag := r.wallUS - m.WallUS - int64(t.mean)*TickUS/fine
-		t.lagUS = [2]int64{lag | 1, cmp.Or(t.lagUS[0], lag)} // Zero stands for no sample.
+		t.originUS = [2]int64{m.WallUS + (int64(t.mean/fine)-int64(r.tick))*TickUS, t.originUS[0]}
 	}
 	// The ticks of two replicas are out of phase, so an echo can be one tick ahead. An echo that is further ahead dates
 	// from before this replica restarted.

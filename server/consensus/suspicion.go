@@ -66,8 +66,8 @@ func (r *Replica) checkPrimary() {
 	case !r.heardQuorumWithin(r.timeout() / 2): // This replica is cut off or was stalled, so both timers restart.
 		r.timers.progressed(r.tick)
 		r.timers.servingSince = r.serviceTime()
-	case r.lacksCommittedBody():
-		// The primary has done its part. Half of the progress timer is kept for executing the batch once it is here.
+	case r.isBusy():
+		// The primary has done its part. Half of the progress timer is kept for what follows.
 		r.timers.progress = max(r.timers.progress, r.tick-min(r.tick, r.timeout()/2))
 		r.checkFairness()
 	case r.tick >= r.timers.progress+r.timeout()+r.grace(r.bytesUnderWay()):
@@ -80,8 +80,12 @@ func (r *Replica) checkPrimary() {
 // checkTerm rotates the primary if its term is limited. A correct primary steps down by itself, so only one that stays
 // on is accused. The turn of a replica that is down is skipped.
 func (r *Replica) checkTerm() {
-	switch end, next := r.views.installed+r.c.Term, r.primaryOf(r.views.asked); {
-	case r.c.Term == 0 || r.tick < end || !r.hearsQuorum():
+	if r.c.Term == 0 {
+		return
+	}
+	// A term outlasts all deadlines, or it could be too short to order anything.
+	switch end, next := r.views.installed+max(r.c.Term, r.patience()+r.timeout()), r.primaryOf(r.views.asked); {
+	case r.tick < end || !r.hearsQuorum():
 	case r.normal() && r.isPrimary():
 		r.suspect(Abdication)
 	case r.normal() && r.tick >= end+r.c.Timeout:
@@ -124,11 +128,11 @@ func (r *Replica) patience() uint64 {
 	return max(fairFactor*r.timeout(), r.timeout()+r.grace(fairFactor*max(r.bodySize, r.bytesUnderWay())))
 }
 
-// lacksCommittedBody reports whether execution is waiting only for the body of a committed batch. At least f+1
-// correct replicas hold that body, so fetching it does not depend on the primary.
-func (r *Replica) lacksCommittedBody() bool {
+// isBusy reports whether this replica is executing a committed batch, or waiting only for its body. At least f+1
+// correct replicas hold that body, so neither depends on the primary.
+func (r *Replica) isBusy() bool {
 	s := r.peek(r.execSent + 1)
-	return s != nil && s.committed && !s.missingBody.IsZero()
+	return r.execSent > r.lastExec || s != nil && s.committed && !s.missingBody.IsZero()
 }
 
 // overdue describes the oldest watched group once its fairness timer has expired.

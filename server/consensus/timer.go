@@ -16,6 +16,7 @@ type timers struct {
 	quickEvery   uint64 // quickEvery is the interval that follows the next quick retransmission.
 	relay        uint64 // relay is the earliest tick at which starved requests are relayed again.
 	latency      uint64 // latency is eight times the mean time from accepting a batch to executing it.
+	accepted     uint64 // accepted is the highest slot.acceptedAt of the executed batches.
 	newView      uint64 // newView is the deadline for the new view, or 0 if it is not armed.
 	repeat       uint64 // repeat is the tick at which this replica resends its view change.
 	repeatEvery  uint64 // repeatEvery is the current interval between those repetitions.

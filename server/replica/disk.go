@@ -339,17 +339,13 @@ func (r *Replica) coreConfig() consensus.Config {
 
 // coreConfig returns the part of the core's configuration that follows from c alone.
 func coreConfig(c *config.Config, index int) consensus.Config {
-	var term uint64
-	if c.PrimaryTerm > 0 {
-		term = ticks(max(c.PrimaryTerm, 5*c.ViewChangeTimeout)) // The fairness timer must be able to expire within a term.
-	}
 	return consensus.Config{
 		Params: params(c), Self: message.ReplicaID(index), Incarnation: incarnation,
 		Pipeline: c.Pipeline, Depth: c.Depth, AutoDepth: !c.FixedDepth,
 		MaxPending: c.MaxPending, MaxPendingBytes: c.MaxPendingBytes, ClientPendingBytes: c.ClientPendingBytes,
 		MaxDriftUS: c.MaxDrift.Microseconds(), Timeout: ticks(c.ViewChangeTimeout), MaxTimeout: ticks(config.MaxTimeout),
 		SyncInterval: ticks(c.SyncInterval), RetryFirst: ticks(100 * time.Millisecond),
-		StatusBudget: c.StatusBudget, Term: term,
+		StatusBudget: c.StatusBudget, Term: uint64(c.PrimaryTerm.Microseconds() / consensus.TickUS),
 		Reconfigure: func(settings []byte) (consensus.Config, error) { // A running replica overrides this function.
 			next, err := c.WithShared(settings)
 			if err != nil {

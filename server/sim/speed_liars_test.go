@@ -90,6 +90,17 @@ func neglecting(name string, delay int64) tactic {
 	})
 }
 
+// reordering holds requests, and delays a few proposals so that their successors seem to take long to commit.
+var reordering = tactic{"inflates the latency", func(w *world, l *Liar) Behaviour {
+	holdRequests(w, w.now, 1500*millisecond, true)
+	return delaying("", func(_ *Liar, _ int, m message.Message) int64 {
+		if p, ok := m.(*message.PrePrepare); ok && p.Batch.Header.N%32 == 0 {
+			return oneSecond
+		}
+		return 0
+	}).start(w, l)
+}}
+
 func eachDuel(t *testing.T, tactics []tactic, judge func(t *testing.T, size int, x tactic)) {
 	t.Helper()
 	for i, x := range tactics {
@@ -106,6 +117,7 @@ func TestL12AFaultyPrimaryIsReplacedOrCostsLittle(t *testing.T) {
 		holding(70 * millisecond), holding(90 * millisecond), holding(100 * millisecond), holding(110 * millisecond),
 		holding(130 * millisecond), holding(190 * millisecond), holding(1500 * millisecond),
 		stalling(oneSecond, 3*oneSecond), stalling(1700*millisecond, 3*oneSecond), stalling(300*millisecond, oneSecond/2),
+		reordering,
 		neglecting("leaves a backup out", -1), neglecting("trickles to a backup", oneSecond/2),
 	}, func(t *testing.T, size int, x tactic) {
 		if _, share := duel(t, 0, size, x); share < 0.6 {

@@ -56,6 +56,7 @@ func TestL9ClocksWithinMaxDriftCostNoViewAndLittleTime(t *testing.T) {
 				p.Clients = []ClientPlan{steady(ModeStream)}
 				p.Fresh = true // Like real replicas, they hear from a quorum before the first proposal.
 			})
+			w.at(5*oneSecond, func() { w.plan.Clocks[0].OffsetUS += 900 * millisecond }) // The clock is stepped.
 			wait := w.longestWait(0, 2*oneSecond)
 			w.runUntil(t, 10*oneSecond)
 			if accused := w.cover["event: primary accused"]; accused > 0 || *wait > 200*millisecond {
