@@ -139,9 +139,11 @@ type Config struct {
 	// StatusBudget is the number of bytes that may be retransmitted to one peer in each SyncInterval.
 	StatusBudget int
 
-	// AllowReplyHosts lists the hosts that reply URLs may name, in addition to loopback and the hosts in Clients.
+	// AllowReplyHosts lists the hosts that reply URLs may name, in addition to the hosts in Clients.
 	AllowReplyHosts []string
-	// PublicHosts lists the names by which browsers may reach the replicas, in addition to the hosts in the file.
+	// ReplyPolicy says whether reply URLs may also name any loopback address. It is ReplyLoopback or ReplyListed.
+	ReplyPolicy string
+	// PublicHosts lists the names by which replicas and proxies may be called, in addition to the hosts in the file.
 	PublicHosts []string
 
 	// Notes describes the values that were adjusted during validation. It is meant for the log.
@@ -156,6 +158,12 @@ const (
 
 // Signed reports whether clients have keys and sign their requests.
 func (c *Config) Signed() bool { return c.ClientAuth == Signature }
+
+// Values of ReplyPolicy.
+const (
+	ReplyLoopback = "loopback" // replies go to the listed hosts, and to all loopback addresses
+	ReplyListed   = "listed"   // replies go only to the listed hosts
+)
 
 // Values of ClusterState.
 const (

@@ -60,6 +60,8 @@ func keysOf(c *Config) []key {
 			"where votes and state are kept; they survive a restart only on disk"},
 		{keyDataDir, "data", no, path{word{&c.DataDir}}, "data directory; replica i uses its subdirectory i"},
 		{keyListen, "", no, address{word{&c.Listen}}, "address to listen on; if empty, the replica's host"},
+		{keyReplyPolicy, ReplyLoopback, no, choice{[]string{ReplyLoopback, ReplyListed}, word{&c.ReplyPolicy}},
+			"whether reply URLs may name any loopback address, or only the hosts that are listed"},
 		{"history_keep", "1 GiB", no, sizeOrAll{size{mib, tib, &c.HistoryKeep}},
 			"total size of the executed batches kept on disk; all means no limit"},
 
@@ -130,6 +132,7 @@ const (
 	keyClusterID   = "cluster_id"
 	keyFormerIDs   = "former_ids"
 	keyReplyHosts  = "allow_reply_hosts"
+	keyReplyPolicy = "reply_policy"
 	keyPublicHosts = "public_hosts"
 	keyAdmins      = "admins"
 	keyEpoch       = "epoch"

@@ -56,6 +56,10 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 			return nil, fmt.Errorf("%s cannot be set, because it follows from the descriptions", name)
 		}
 	}
+	// Founders who ask for earlier rules may have a release that lacks this key, and all must arrive at the same file.
+	if version, err := strconv.Atoi(settings[rules.RulesVersionName]); err != nil || version >= 3 {
+		values["reply_policy"] = config.ReplyListed
+	}
 	maps.Copy(values, settings)
 	c.File = fileOf(all, values)
 	var err error

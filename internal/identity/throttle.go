@@ -66,7 +66,9 @@ func (c *Conn) begin(ctx context.Context) error {
 	select {
 	case c.throttle.places <- struct{}{}:
 		c.holds = true
-		return nil
+		// This fails if the port has closed the connection in the meantime. Serving it anyway would let the queue grow
+		// without bound, whatever the limit on connections. The port clears the deadline after the handshake.
+		return c.SetWriteDeadline(time.Now().Add(2 * maxWait))
 	case <-ctx.Done():
 		return ctx.Err()
 	}

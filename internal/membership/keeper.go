@@ -14,25 +14,27 @@ import (
 // A Keeper holds the Cluster of a running replica, and advances it with the replica's own
 // proofs and with those of its peers. It is safe for concurrent use. The Keeper may be ahead
 // of the replica's core, which enters an epoch only once the proof is in its log.
+//
+// Anybody may deliver proofs, and the event loop must never wait for them. They are therefore examined on a fork of the
+// follower, and the lock is taken only to publish one that has been accepted.
 type Keeper struct {
 	cluster atomic.Pointer[Cluster]
 	store   func(trust.Chain)
 
-	mu       sync.Mutex // mu guards follower, and serialises the calls of store.
-	follower trust.Follower
+	mu       sync.Mutex // mu serialises the calls of publish.
+	follower atomic.Pointer[trust.Follower]
 }
 
 // NewKeeper returns a Keeper that starts from c. first is the digest of the agreed values with which the replica's data
 // directory was created. If store is not nil, it is called whenever the chain gains a proof that changes the settings
 // or the voters, before anybody else can see that proof.
 func NewKeeper(c *Cluster, first crypto.Digest, store func(trust.Chain)) *Keeper {
-	k := &Keeper{
-		store:    store,
-		follower: trust.Follower{Anchor: c.anchor, Chain: c.chain, Usable: usableWith(c.anchor.Cluster, first)},
-	}
+	k := &Keeper{store: store}
+	f := trust.Follower{Anchor: c.anchor, Chain: c.chain, Usable: usableWith(c.anchor.Cluster, first)}
 	if file, err := FromReplicas(c.anchor.Cluster, c.file); err == nil { // The keys of a parsed file are valid.
-		k.follower.File = file.anchor
+		f.File = file.anchor
 	}
+	k.follower.Store(f.Fork())
 	k.cluster.Store(c)
 	return k
 }
@@ -68,26 +70,35 @@ func (k *Keeper) Hear(from crypto.PublicKey, epoch uint64, proofs trust.Chain) {
 }
 
 // Spread reports whether f+1 of the current voters claim to know an epoch.
-func (k *Keeper) Spread(epoch uint64) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.follower.Spread(epoch)
+func (k *Keeper) Spread(epoch uint64) bool { return k.follower.Load().Spread(epoch) }
+
+// update applies a change to the latest follower until it has no further effect, so that it takes into account whatever
+// concurrent calls have learned. Only an accepted proof causes another round.
+func (k *Keeper) update(change func(*trust.Follower)) {
+	for {
+		old := k.follower.Load()
+		next := old.Fork()
+		change(next)
+		if !slices.Equal(next.Chain, old.Chain) {
+			k.publish(old, next)
+		}
+		if k.follower.Load() == old {
+			return
+		}
+	}
 }
 
-// update applies a change to the follower. If the chain has changed, update stores it if necessary, and only
-// then publishes the new Cluster.
-func (k *Keeper) update(change func(*trust.Follower)) {
+// publish replaces old with next, unless old has been replaced already. It first stores the chain if necessary.
+func (k *Keeper) publish(old, next *trust.Follower) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	old := k.cluster.Load()
-	change(&k.follower)
-	chain := k.follower.Chain
-	if slices.Equal(chain, old.chain) {
+	if k.follower.Load() != old {
 		return
 	}
-	gained := func(m *message.EpochStart) bool { return trust.Changes(m) && !old.chain.Has(m.Number()) }
-	if k.store != nil && slices.ContainsFunc(chain, gained) {
-		k.store(chain)
+	gained := func(m *message.EpochStart) bool { return trust.Changes(m) && !old.Chain.Has(m.Number()) }
+	if k.store != nil && slices.ContainsFunc(next.Chain, gained) {
+		k.store(next.Chain)
 	}
-	k.cluster.Store(old.with(k.follower.Anchor, chain))
+	k.cluster.Store(k.Cluster().with(next.Anchor, next.Chain))
+	k.follower.Store(next)
 }

@@ -1,11 +1,14 @@
 package membership
 
 import (
+	"crypto/ed25519"
+	"encoding/base64"
 	"fmt"
 	"net"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -56,13 +59,31 @@ func readSettings(settings []byte) (replicas []Replica, agreed []config.Value, e
 }
 
 // settle returns the function with which package trust reads the settings of a cluster.
+//
+// That function sees whatever a stranger or a faulty replica sends, so it does no arithmetic on the curve. A key in
+// these settings counts only if it is trusted already, or if a quorum has signed it, and so has validated it.
 func settle(id crypto.ClusterID) func([]byte) (message.Params, error) {
+	development := sync.OnceValue(func() []crypto.PublicKey {
+		keys, _ := publicKeys(id, slices.Repeat([]Replica{{Addr: "any"}}, config.MaxNodes)) // There is nothing to parse.
+		return keys
+	})
 	return func(settings []byte) (message.Params, error) {
 		replicas, agreed, err := readSettings(settings)
 		if err != nil {
 			return message.Params{}, err
 		}
-		keys, err := publicKeys(id, replicas)
-		return message.Params{Cluster: id, N: len(keys), Keys: keys, ConfigDigest: config.DigestOf(id, agreed)}, err
+		keys := make([]crypto.PublicKey, len(replicas))
+		for i, r := range replicas {
+			switch der, err := base64.StdEncoding.DecodeString(r.Key); {
+			case r == Replica{}:
+			case r.Key == "":
+				keys[i] = development()[i]
+			case err != nil || len(der) < ed25519.PublicKeySize:
+				return message.Params{}, fmt.Errorf("the key of replica %d is not a public key: %.80q", i, r.Key)
+			default:
+				keys[i] = der[len(der)-ed25519.PublicKeySize:]
+			}
+		}
+		return message.Params{Cluster: id, N: len(keys), Keys: keys, ConfigDigest: config.DigestOf(id, agreed)}, nil
 	}
 }

@@ -2,6 +2,7 @@ package trust
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
@@ -9,7 +10,7 @@ import (
 )
 
 // A Follower keeps a replica's anchor and chain up to date with what its peers report.
-// It is not safe for concurrent use.
+// It is not safe for concurrent use, but its forks may be used concurrently with each other.
 type Follower struct {
 	Anchor Anchor
 	Chain  Chain
@@ -21,11 +22,26 @@ type Follower struct {
 	// Usable, if it is not nil, rejects proofs that the replica could not start an epoch with.
 	Usable func(*message.EpochStart) bool
 
-	reports map[string]*report // reports holds what each voter has sent, by its key.
+	reports *sync.Map // reports holds a *report for each voter, by its key.
+}
+
+// Fork returns a Follower that advances independently of f, but shares its record of what the voters have sent.
+func (f *Follower) Fork() *Follower {
+	fork := *f
+	fork.reports = f.shared()
+	return &fork
+}
+
+func (f *Follower) shared() *sync.Map {
+	if f.reports == nil {
+		f.reports = new(sync.Map)
+	}
+	return f.reports
 }
 
 // A report is what one voter has sent over an authenticated connection.
 type report struct {
+	mu     sync.Mutex
 	epoch  uint64 // epoch is the latest epoch that the voter has claimed to know.
 	proofs map[crypto.Digest]bool
 }
@@ -58,7 +74,11 @@ func (f *Follower) Add(m *message.EpochStart) error {
 //     proofs on, and their receivers verify them.
 func (f *Follower) Hear(from crypto.PublicKey, proofs Chain) {
 	if f.Usable != nil {
-		proofs = slices.DeleteFunc(slices.Clone(proofs), func(m *message.EpochStart) bool { return !f.Usable(m) })
+		// A cluster leaves its first settings only once, and checking them is expensive.
+		first := slices.IndexFunc(proofs, (*message.EpochStart).NeedsFile)
+		proofs = slices.DeleteFunc(slices.Clone(proofs), func(m *message.EpochStart) bool {
+			return m.NeedsFile() && m != proofs[first] || !f.Usable(m)
+		})
 	}
 	f.follow(proofs)
 	f.note(from, proofs)
@@ -122,13 +142,12 @@ func (f *Follower) reportOf(key crypto.PublicKey) *report {
 	if f.Anchor.Voter(key) < 0 && f.File.Voter(key) < 0 {
 		return nil
 	}
-	if f.reports == nil {
-		f.reports = make(map[string]*report)
-	}
-	if f.reports[string(key)] == nil {
-		f.reports[string(key)] = &report{proofs: make(map[crypto.Digest]bool)}
-	}
-	return f.reports[string(key)]
+	return f.report(key)
+}
+
+func (f *Follower) report(key crypto.PublicKey) *report {
+	r, _ := f.shared().LoadOrStore(string(key), &report{proofs: make(map[crypto.Digest]bool)})
+	return r.(*report)
 }
 
 func (f *Follower) note(from crypto.PublicKey, proofs Chain) {
@@ -137,17 +156,22 @@ func (f *Follower) note(from crypto.PublicKey, proofs Chain) {
 		return
 	}
 	for _, m := range proofs {
+		digest := m.Digest(f.Anchor.Cluster)
+		r.mu.Lock()
 		if len(r.proofs) >= maxReported {
 			clear(r.proofs)
 		}
-		r.proofs[m.Digest(f.Anchor.Cluster)] = true
+		r.proofs[digest] = true
 		r.epoch = max(r.epoch, m.Number())
+		r.mu.Unlock()
 	}
 }
 
 // HearEpoch records that the holder of a key claims to know an epoch.
 func (f *Follower) HearEpoch(from crypto.PublicKey, epoch uint64) {
 	if r := f.reportOf(from); r != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
 		r.epoch = max(r.epoch, epoch)
 	}
 }
@@ -167,9 +191,12 @@ func (f *Follower) Spread(epoch uint64) bool {
 
 func (f *Follower) count(a *Anchor, holds func(*report) bool) (n int) {
 	for _, i := range a.Voters {
-		if r := f.reports[string(a.Keys[i])]; r != nil && holds(r) {
+		r := f.report(a.Keys[i])
+		r.mu.Lock()
+		if holds(r) {
 			n++
 		}
+		r.mu.Unlock()
 	}
 	return n
 }

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -12,21 +13,38 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/site"
 )
 
 // hosts is a set of host names and addresses, each normalised by hostKey.
 type hosts map[string]bool
 
-// newHosts returns a set that contains localhost, the hosts of the configured clients, and the names in more.
-func newHosts(c *config.Config, more []string) hosts {
-	h := hosts{"localhost": true}
+// anyLoopback stands for all loopback addresses in a set of hosts. No URL can have it as its host.
+const anyLoopback = "/loopback"
+
+// replyHosts returns the hosts that reply URLs may name.
+func replyHosts(c *config.Config) hosts {
+	loopback := c.ReplyPolicy != config.ReplyListed
+	h := hosts{"localhost": loopback, anyLoopback: loopback}
 	for _, e := range c.Clients {
 		h[hostKey(e.Host)] = true
 	}
-	for _, name := range more {
+	for _, name := range c.AllowReplyHosts {
 		h[hostKey(name)] = true
 	}
 	return h
+}
+
+// ownHosts returns the names under which the replicas may be called.
+func ownHosts(c *config.Config) []string {
+	names := append([]string{c.Listen}, c.PublicHosts...)
+	for _, e := range c.Clients {
+		names = append(names, e.Host)
+	}
+	for _, n := range c.Nodes {
+		names = append(names, n.Host)
+	}
+	return names
 }
 
 // hostKey normalises the spelling of a host.
@@ -47,11 +65,11 @@ func hostKey(host string) string {
 }
 
 // allows reports whether this replica may POST replies to a host, which is given without a port. The list keeps clients
-// from making the replica call arbitrary hosts (SSRF). Loopback addresses are always allowed.
+// from making the replica call arbitrary hosts (SSRF).
 func (h hosts) allows(host string) bool {
 	key := hostKey(host)
 	a, err := netip.ParseAddr(key)
-	return h[key] || err == nil && a.IsLoopback()
+	return h[key] || h[anyLoopback] && err == nil && a.IsLoopback()
 }
 
 // parse parses and validates a reply URL. Its error is a gRPC status that names the field, the
@@ -71,16 +89,16 @@ func (h hosts) parse(field, raw string) (*url.URL, error) {
 	case u.Hostname() == "":
 		return nil, invalid(field, "%q has no host; use a URL such as http://localhost:20001/reply", raw)
 	case !h.allows(u.Hostname()):
-		text := fmt.Sprintf("host %q is not allowed; it must be a loopback address, or be listed under clients or "+
-			"allow_reply_hosts in the replicas' configuration", u.Hostname())
+		text := fmt.Sprintf("host %q is not allowed; it must be listed under clients or allow_reply_hosts in the "+
+			"replicas' configuration, or be a loopback address if reply_policy is loopback", u.Hostname())
 		return nil, violation(codes.PermissionDenied, field, text)
 	}
 	return u, nil
 }
 
-// refuseOtherSites responds with an error and returns true if r was sent by a web page from another site.
+// refuseOtherSites responds with an error and returns true if r comes from another site's page, or is a reply.
 func (s *Server) refuseOtherSites(w http.ResponseWriter, r *http.Request) bool {
-	err := s.checkSite(r)
+	err := cmp.Or(site.CheckReply(r), s.checkSite(r))
 	if err != nil {
 		s.crossSite.Add(1)
 		writeError(w, status.Error(codes.PermissionDenied, err.Error()))
@@ -88,19 +106,17 @@ func (s *Server) refuseOtherSites(w http.ResponseWriter, r *http.Request) bool {
 	return err != nil
 }
 
-// checkSite protects browser users against cross-site requests (CSRF) and DNS rebinding: a
-// page of another site must not submit operations or read data. It does not affect other
-// programs. With DNS rebinding the page has the same origin as this server, so checkSite also
-// compares the Host header with the known names.
+// checkSite protects browser users against cross-site requests (CSRF) and DNS rebinding: a page of another site must
+// not submit operations or read data.
 func (s *Server) checkSite(r *http.Request) error {
-	if !fromBrowser(r) {
+	// Released programs call a replica by whatever name their own file has, either with TLS or with a POST to the
+	// original API. In both cases a browser adds one of these headers, which a page can neither change nor remove.
+	released := s.o.Key != nil || r.URL.Path == "/request" || r.URL.Path == "/view_change_request"
+	if released && r.Header["Origin"] == nil && r.Header["Sec-Fetch-Site"] == nil {
 		return nil
 	}
-	host := hostKey(strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), "."))
-	// An IP address cannot be rebound, so only names need to be on the list.
-	if _, err := netip.ParseAddr(host); err != nil && !(*s.ownHosts.Load())[host] {
-		return fmt.Errorf("the Host header is %q, but a browser must use an IP address, localhost, a replica's host, or a "+
-			"name that is listed under public_hosts in the configuration", clip(r.Host, maxErrorText/4))
+	if err := site.CheckHost(r, *s.ownHosts.Load()); err != nil {
+		return err
 	}
 	// The standard check lets every GET through. But even a GET causes work, and is served with the rights of the user's
 	// key or proxy, so check it as if it were a POST.
@@ -112,16 +128,4 @@ func (s *Server) checkSite(r *http.Request) error {
 			clip(r.Header.Get("Origin"), maxErrorText/4), clip(r.Header.Get("Sec-Fetch-Site"), maxErrorText/4), r.Host)
 	}
 	return nil
-}
-
-// fromBrowser reports whether a browser sent r. With a POST, browsers send Origin. With
-// a GET, the only sign may be Accept-Language, which a page can change but not remove.
-// Node.js sends Accept-Language as well, but with Sec-Fetch-Mode and without
-// Sec-Fetch-Site, which no browser does.
-func fromBrowser(r *http.Request) bool {
-	h := r.Header
-	if h.Get("Origin") != "" || h.Get("Sec-Fetch-Site") != "" {
-		return true
-	}
-	return r.Method != http.MethodPost && h.Get("Accept-Language") != "" && h.Get("Sec-Fetch-Mode") == ""
 }

@@ -3,6 +3,8 @@ package gateway
 import (
 	"net/http"
 	"testing"
+
+	"github.com/pbft-go/pbft/config"
 )
 
 func TestTheHostThatIsCalledIsOnTheList(t *testing.T) {
@@ -35,6 +37,16 @@ func TestPagesOfOtherSitesGetNothingButHealth(t *testing.T) {
 		got.Body.Close()
 		if got.StatusCode != want {
 			t.Errorf("%s under another host name: got %d, want %d", path, got.StatusCode, want)
+		}
+	}
+}
+
+func TestLoopbackMustBeListedUnlessThePolicyAllowsIt(t *testing.T) {
+	listed := replyHosts(&config.Config{ReplyPolicy: config.ReplyListed, AllowReplyHosts: []string{"127.0.0.2"}})
+	released := replyHosts(&config.Config{})
+	for _, host := range []string{"localhost", "LOCALHOST", "127.0.0.1", "127.0.0.2", "::1", "::ffff:127.0.0.1"} {
+		if listed.allows(host) != (host == "127.0.0.2") || !released.allows(host) {
+			t.Errorf("%s: allowed is %t with a list, and %t by default", host, listed.allows(host), released.allows(host))
 		}
 	}
 }

@@ -13,11 +13,13 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
 
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/site"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -30,6 +32,8 @@ const (
 	maxHostPosts = 4
 	// maxHostQueued bounds the number of queued POSTs for one host and port.
 	maxHostQueued = 1024
+	// maxPostHosts bounds the number of queues, which the executor has to search when they are full.
+	maxPostHosts = 1024
 	// maxPostBytes bounds the total size of all queued POSTs.
 	maxPostBytes = 64 << 20
 	// maxAnswer is how many bytes of a response are drained so that the connection can be reused.
@@ -100,6 +104,10 @@ func (p *poster) add(x post) {
 	}
 	name := postKey(x.url)
 	h := p.hosts[name]
+	if h == nil && len(p.hosts) >= maxPostHosts {
+		p.dropped++
+		return
+	}
 	if h == nil {
 		h = &postHost{name: name}
 		p.hosts[name] = h
@@ -124,7 +132,7 @@ func postKey(u *url.URL) string {
 	if a, err := netip.ParseAddr(host); err == nil && a.IsLoopback() {
 		host = "localhost"
 	}
-	return net.JoinHostPort(host, u.Port())
+	return net.JoinHostPort(host, strings.TrimLeft(u.Port(), "0"))
 }
 
 // drop discards the oldest POST of h: its client has waited longest, and has probably
@@ -217,7 +225,7 @@ func (p *poster) deliver(x post) error {
 		return err
 	}
 	r.Header.Set("Content-Type", "application/json")
-	r.Header.Set("User-Agent", "pbft")
+	r.Header.Set("User-Agent", site.ReplyAgent)
 	resp, err := p.client.Do(r)
 	if err != nil {
 		return err

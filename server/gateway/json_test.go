@@ -140,9 +140,9 @@ func TestDNSRebindingIsRefused(t *testing.T) {
 			if a := ask("GET", path, c.host, "Accept-Language", "en"); a.status != c.want {
 				t.Errorf("a browser at %s reads %s: got %d, want 403 only for an unknown name", c.host, path, a.status)
 			}
-			for _, program := range [][]string{nil, {"Accept-Language", "*", "Sec-Fetch-Mode", "cors"}} { // curl, Node.js
-				if a := ask("GET", path, c.host, program...); a.status != 200 {
-					t.Errorf("%s for a program that knows the replica as %s: got %d, want 200", path, c.host, a.status)
+			for _, program := range [][]string{nil, {"Accept-Language", ""}, {"Sec-Fetch-Mode", "cors"}} {
+				if a := ask("GET", path, c.host, program...); a.status != c.want {
+					t.Errorf("%s at %s with the headers %q: got %d, want %d", path, c.host, program, a.status, c.want)
 				}
 			}
 		}

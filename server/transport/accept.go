@@ -80,6 +80,12 @@ func (t *Transport) greet(s stream, e *epoch) (*peer, error) {
 // identify reads and checks a caller's hello. It returns the peer even with an error if the caller's identity was
 // established before a check failed.
 func (t *Transport) identify(s stream, e *epoch) (*peer, error) {
+	// Under proofServerName the handshake admits any key, and decoding a hello can take 40 times its size.
+	if key, err := callerKey(s.Context()); err == nil {
+		if err := t.admitKey(key); err != nil {
+			return nil, status.Error(codes.PermissionDenied, err.Error())
+		}
+	}
 	h, err := t.awaitHello(s)
 	if err != nil {
 		return nil, err

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -50,20 +51,59 @@ const gapWarning = "a peer's proofs of later epochs cannot be verified. " +
 	"start it with the file that \"pbft member list --file\" prints; if that does not help, " +
 	"also move its data directory away, so that it rejoins"
 
+// A party's next call waits restFactor times as long as its last one took, which limits it to a tenth of a core. The
+// wait is at most maxRest, because a call may also have been held up by the disk.
+const restFactor, maxRest = 9, time.Second
+
 // proofService implements ProofService on the peer port.
 type proofService struct {
-	pbftv1.UnimplementedProofServiceServer
 	t *Transport
+	// turns holds a semaphore for each replica, and a last one for all other callers. The calls that wait for it are
+	// bounded by the limits on connections, and end with their connection.
+	turns []chan struct{}
+}
+
+// serveProofs registers the ProofService. The generated handler would decode a request before its turn.
+func (t *Transport) serveProofs() {
+	s, desc := &proofService{t: t}, pbftv1.ProofService_ServiceDesc
+	for range len(t.peers) + 1 {
+		s.turns = append(s.turns, make(chan struct{}, 1))
+	}
+	desc.Methods = []grpc.MethodDesc{{
+		MethodName: "ExchangeProofs",
+		Handler: func(_ any, ctx context.Context, recv func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+			return s.ExchangeProofs(ctx, recv)
+		},
+	}}
+	t.server.RegisterService(&desc, nil)
 }
 
 // ExchangeProofs accepts the caller's proofs and, if the caller is a current or former replica, returns the proofs that
 // it asks for.
-func (s *proofService) ExchangeProofs(
-	ctx context.Context, in *pbftv1.ExchangeProofsRequest,
-) (*pbftv1.ExchangeProofsResponse, error) {
+func (s *proofService) ExchangeProofs(ctx context.Context, recv func(any) error) (any, error) {
 	key, err := callerKey(ctx)
 	if err != nil {
 		return nil, status.Errorf(codes.Unauthenticated, "proofs are exchanged only between replicas with keys: %v", err)
+	}
+	var raw wire.Raw
+	if err := recv(&raw); err != nil { // A caller that sends slowly must not hold the turn.
+		return nil, err
+	}
+	if len(raw.Data) > maxIntroduction {
+		return nil, status.Errorf(codes.ResourceExhausted, "the proofs have %d bytes, but the limit is %d: send them in pages",
+			len(raw.Data), maxIntroduction)
+	}
+	turn := s.turns[s.t.ownerOf(key)]
+	select {
+	case turn <- struct{}{}:
+	case <-ctx.Done():
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+	began := time.Now()
+	defer func() { time.AfterFunc(min(restFactor*time.Since(began), maxRest), func() { <-turn }) }()
+	var in pbftv1.ExchangeProofsRequest
+	if err := proto.Unmarshal(raw.Data, &in); err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	proofs, err := trust.Parse(in.GetProofs())
 	if err != nil {
@@ -193,7 +233,8 @@ func (x *proofExchange) call(
 ) (*pbftv1.ExchangeProofsResponse, error) {
 	var p grpcpeer.Peer
 	in := &pbftv1.ExchangeProofsRequest{After: after, Epoch: x.ownEpoch, Proofs: deliver}
-	out, err := x.client.ExchangeProofs(ctx, in, grpc.Peer(&p), grpc.WaitForReady(false))
+	out, err := x.client.ExchangeProofs(ctx, in, grpc.Peer(&p), grpc.WaitForReady(false),
+		grpc.MaxCallRecvMsgSize(maxIntroduction))
 	if err != nil {
 		return nil, err
 	}

@@ -165,7 +165,7 @@ func New(o Options, h Handler) (*Transport, error) {
 	t.server = grpc.NewServer(append(serve,
 		grpc.Creds(t.accepts), grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(t.refuseClients))...)
 	pbftv1.RegisterPeerServiceServer(t.server, &service{t: t})
-	pbftv1.RegisterProofServiceServer(t.server, &proofService{t: t})
+	t.serveProofs()
 	return t, nil
 }
 

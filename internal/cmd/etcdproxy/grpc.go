@@ -31,7 +31,7 @@ const (
 // newGRPCServer returns a server for the calls that the proxy supports. Any other call fails with an error that
 // suggests an alternative.
 func (p *proxy) newGRPCServer() *grpc.Server {
-	s := grpc.NewServer(
+	s := grpc.NewServer(append(p.guard.Options(),
 		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.MaxSendMsgSize(maxResponseBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes), grpc.MaxConcurrentStreams(maxCalls+maxStreams),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
@@ -42,20 +42,20 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 			method, _ := grpc.MethodFromServerStream(stream)
 			return unsupported(strings.TrimPrefix(method, "/"), adviceFor(method))
 		}),
-	)
-	p.register(s, pb.KV_ServiceDesc, "Range", "RangeStream", "Put", "DeleteRange", "Txn", "Compact")
-	p.register(s, pb.Watch_ServiceDesc, "Watch")
-	p.register(s, pb.Lease_ServiceDesc, "LeaseGrant", "LeaseRevoke", "LeaseKeepAlive", "LeaseTimeToLive", "LeaseLeases")
-	p.register(s, pb.Cluster_ServiceDesc, "MemberList")
-	p.register(s, pb.Maintenance_ServiceDesc, "Alarm", "Status", "Defragment")
-	p.register(s, pb.Auth_ServiceDesc, "AuthStatus", "Authenticate")
-	healthv1.RegisterHealthServer(s, p.quorum.health)
+	)...)
+	p.register(s, p, pb.KV_ServiceDesc, "Range", "RangeStream", "Put", "DeleteRange", "Txn", "Compact")
+	p.register(s, p, pb.Watch_ServiceDesc, "Watch")
+	p.register(s, p, pb.Lease_ServiceDesc, "LeaseGrant", "LeaseRevoke", "LeaseKeepAlive", "LeaseTimeToLive", "LeaseLeases")
+	p.register(s, p, pb.Cluster_ServiceDesc, "MemberList")
+	p.register(s, p, pb.Maintenance_ServiceDesc, "Alarm", "Status", "Defragment")
+	p.register(s, p, pb.Auth_ServiceDesc, "AuthStatus", "Authenticate")
+	p.register(s, p.quorum.health, healthv1.Health_ServiceDesc, "Check", "List", "Watch")
 	return s
 }
 
 // register registers the named methods of a service. Unlike an interceptor, the wrappers that it adds run before a
 // request is read, so a call beyond the limit takes no memory.
-func (p *proxy) register(s *grpc.Server, all grpc.ServiceDesc, names ...string) {
+func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, names ...string) {
 	some := all
 	some.Methods, some.Streams = nil, nil
 	for _, m := range all.Methods {
@@ -70,11 +70,11 @@ func (p *proxy) register(s *grpc.Server, all grpc.ServiceDesc, names ...string) 
 			some.Streams = append(some.Streams, m)
 		}
 	}
-	s.RegisterService(&some, p)
+	s.RegisterService(&some, service)
 }
 
 func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
-	return func(srv any, ctx context.Context, decode func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
+	return func(srv any, ctx context.Context, recv func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
 		if p.quorum.lost.Load() && requiresLeader(ctx) {
 			return nil, rpctypes.ErrGRPCNoLeader
 		}
@@ -82,7 +82,9 @@ func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
 		defer p.calls.release(1)
-		return handle(srv, ctx, decode, i)
+		held := reservation{of: &p.decoded}
+		defer held.end()
+		return handle(srv, ctx, func(m any) error { return p.decode(ctx, recv, m, &held) }, i)
 	}
 }
 
@@ -104,16 +106,25 @@ func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 			}
 			defer context.AfterFunc(present, func() { end(rpctypes.ErrGRPCNoLeader) })()
 		}
-		return handle(srv, streamWithContext{stream, ctx})
+		s := &admittedStream{stream, p, reservation{of: &p.decoded}, ctx}
+		defer s.held.end()
+		return handle(srv, s)
 	}
 }
 
-type streamWithContext struct {
+type admittedStream struct {
 	grpc.ServerStream
-	ctx context.Context //nolint:containedctx // it replaces the context of the embedded stream
+	p    *proxy
+	held reservation     // held covers the latest request.
+	ctx  context.Context //nolint:containedctx // it replaces the context of the embedded stream
 }
 
-func (s streamWithContext) Context() context.Context { return s.ctx }
+func (s *admittedStream) Context() context.Context { return s.ctx }
+
+func (s *admittedStream) RecvMsg(m any) error {
+	_ = s.held.resize(0) // This fails only if the stream has ended, and then so does decode.
+	return s.p.decode(s.ctx, s.ServerStream.RecvMsg, m, &s.held)
+}
 
 // requiresLeader reports whether a caller prefers an error to waiting while the cluster is unavailable.
 func requiresLeader(ctx context.Context) bool {

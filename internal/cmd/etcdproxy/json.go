@@ -1,15 +1,12 @@
 package etcdproxy
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
-	"net/url"
-	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +17,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/pbft-go/pbft/internal/site"
 )
 
 const (
@@ -27,6 +26,8 @@ const (
 	maxBodyBytes = 2 * maxMessageBytes
 	// headerTimeout is how long a caller may take to send the headers of a request.
 	headerTimeout = 10 * time.Second
+	// bodyTimeout is how long a caller may take to send a whole request, or a large message on a stream.
+	bodyTimeout = 30 * time.Second
 	// idleTimeout is how long an HTTP connection stays open between two requests.
 	idleTimeout = 10 * time.Minute
 	// healthTimeout is how long a health check waits for the cluster.
@@ -35,12 +36,12 @@ const (
 
 // newHTTPServer returns the server for etcd's JSON API. It translates each request into a gRPC call on conn, because
 // that is the only way in which the generated handlers support streams. It has no write timeout, since a watch never
-// ends.
+// ends. checkHost is false if the listener is a Unix socket, or proves its name with a certificate.
 func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkHost bool) (*http.Server, error) {
-	api := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.JSONPb{
+	api := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, bodyMarshaler{&runtime.JSONPb{
 		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
-	}))
+	}}), runtime.WithErrorHandler(writeCallError))
 	err := errors.Join(
 		gw.RegisterKVHandler(ctx, api, conn), gw.RegisterWatchHandler(ctx, api, conn),
 		gw.RegisterLeaseHandler(ctx, api, conn), gw.RegisterClusterHandler(ctx, api, conn),
@@ -53,7 +54,7 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 	for _, prefix := range []string{"/v3/", "/v3beta/", "/v3alpha/"} { // Older clients still use the last two.
 		mux.HandleFunc(prefix, func(w http.ResponseWriter, r *http.Request) {
 			r.URL.Path, r.URL.RawPath = "/v3/"+strings.TrimPrefix(r.URL.Path, prefix), ""
-			serveAPI(api, w, r)
+			p.serveAPI(api, w, r)
 		})
 	}
 	mux.HandleFunc("/v2/", refuse("etcd's v2 API", "configure the client for the v3 API"))
@@ -64,18 +65,29 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", p.serveReady)
 	mux.HandleFunc("GET /health", p.serveHealth)
-	guard := siteGuard{next: mux}
-	if checkHost {
-		own, _ := os.Hostname() // If this fails, only the other names are accepted.
-		guard.hosts = append([]string{"localhost", own}, p.o.Config.PublicHosts...)
+	guard := func(w http.ResponseWriter, r *http.Request) {
+		err := cmp.Or(site.CheckReply(r), site.CheckPage(r))
+		if err == nil && checkHost {
+			err = site.CheckHost(r, p.o.Config.PublicHosts)
+		}
+		if err != nil {
+			writeError(w, status.Errorf(codes.PermissionDenied, "pbft: %v", err))
+			return
+		}
+		mux.ServeHTTP(w, r)
 	}
 	return &http.Server{
-		Handler: guard, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
+		Handler: http.HandlerFunc(guard), ReadHeaderTimeout: headerTimeout, ReadTimeout: bodyTimeout,
+		IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 	}, nil
 }
 
 // serveAPI serves a request for a path that begins with /v3/.
-func serveAPI(api http.Handler, w http.ResponseWriter, r *http.Request) {
+func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	b := &body{ReadCloser: http.MaxBytesReader(nil, r.Body, maxBodyBytes), held: reservation{of: &p.json}, cancel: cancel}
+	defer b.held.end()
 	switch path := r.URL.Path; {
 	case strings.HasPrefix(path, "/v3/lock/"), strings.HasPrefix(path, "/v3/election/"):
 		refuse(path, useRecipes)(w, r)
@@ -86,11 +98,30 @@ func serveAPI(api http.Handler, w http.ResponseWriter, r *http.Request) {
 	case path == "/v3/watch", path == "/v3/lease/keepalive":
 		// The caller may send more requests after the first response. The call below fails only for HTTP/2, which is always
 		// full duplex.
-		_ = http.NewResponseController(w).EnableFullDuplex()
+		b.stream = http.NewResponseController(w)
+		_ = b.stream.EnableFullDuplex()
 		w.Header().Set("Connection", "close") // The generated handler may still be reading the body when it returns.
 	}
-	r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
-	api.ServeHTTP(w, r)
+	r = r.WithContext(ctx)
+	r.Body = b
+	api.ServeHTTP(countedWriter{w, &p.joined}, r)
+}
+
+// A countedWriter counts a response until its caller has read it, and closes the connection if there is no room.
+type countedWriter struct {
+	http.ResponseWriter
+	unread *limit
+}
+
+func (w countedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w countedWriter) Write(b []byte) (int, error) {
+	held := reservation{of: w.unread}
+	defer held.end()
+	if held.resize(len(b)) != nil {
+		panic(http.ErrAbortHandler)
+	}
+	return w.ResponseWriter.Write(b)
 }
 
 // checkHealth returns nil if the cluster answers a read.
@@ -131,39 +162,4 @@ func writeJSON(w http.ResponseWriter, code int, value any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(value) // An error means that the caller has gone.
-}
-
-// A siteGuard keeps web pages away from the proxy. A page from any site can make a browser on this machine send a
-// request to a loopback address, and that request would be signed with the proxy's key.
-type siteGuard struct {
-	next http.Handler
-	// hosts lists the names that the Host header may contain, which defeats DNS rebinding. It is nil if the header
-	// needs no check, because the listener is a Unix socket or proves its name with a certificate.
-	hosts []string
-}
-
-func (g siteGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if err := g.check(r); err != nil {
-		writeError(w, err)
-		return
-	}
-	g.next.ServeHTTP(w, r)
-}
-
-func (g siteGuard) check(r *http.Request) error {
-	// The proxy serves no pages, so any page must belong to another site. The value "none" means that the user has typed
-	// the address.
-	if site := r.Header.Get("Sec-Fetch-Site"); r.Header.Get("Origin") != "" || site != "" && site != "none" {
-		return status.Error(codes.PermissionDenied, "pbft: requests from web pages are not allowed, "+
-			"and this one has the header Origin or Sec-Fetch-Site")
-	}
-	host := strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), ".")
-	_, err := netip.ParseAddr(host)
-	known := slices.ContainsFunc(g.hosts, func(name string) bool { return strings.EqualFold(name, host) })
-	// An IP address cannot be rebound. Browsers always send the header, but the health checks of load balancers may not.
-	if g.hosts == nil || err == nil || known || r.Host == "" {
-		return nil
-	}
-	return status.Errorf(codes.PermissionDenied, "pbft: the header Host must be an IP address, localhost, "+
-		"this machine's name, or a name under public_hosts in the configuration, got %.100q", r.Host)
 }

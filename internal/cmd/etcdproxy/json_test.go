@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/testport"
 )
@@ -78,5 +79,28 @@ func TestWebPagesCannotUseTheProxy(t *testing.T) {
 		p.want(403, "rebound.example", "/v3/kv/put", put, "Host", "rebound.example")
 		p.want(200, `"revision":"2"`, "/v3/kv/put", put, "Host", "LocalHost:2379")
 		p.want(200, "true", "/health", "", "Sec-Fetch-Site", "none")
+	})
+}
+
+func TestAJSONStreamMayPauseOnlyBetweenMessages(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		p := l.start()
+		create := `{"create_request":{"key":"aw=="}` + strings.Repeat(" ", 4*smallBytes) + "}"
+		finished := bufio.NewReader(p.send("/v3/watch", create).Body)
+		conn := must(testport.Dial(t.Context(), p.addr))(t)
+		defer conn.Close()
+		must(io.WriteString(conn, "POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99999\r\n\r\n"+create))(t)
+		open := bufio.NewReader(must(http.ReadResponse(bufio.NewReader(conn), nil))(t).Body)
+		time.Sleep(2 * bodyTimeout)
+		p.put("k", "v")
+		for _, events := range []*bufio.Reader{finished, open} {
+			must(events.ReadString('\n'))(t)
+			if line := must(events.ReadString('\n'))(t); !strings.Contains(line, `"value":"dg=="`) {
+				t.Errorf("after a pause, the watch sent %s, want the event", line)
+			}
+		}
+		must(io.WriteString(conn, create[:len(create)-1]))(t)
+		must(0, conn.SetDeadline(time.Now().Add(2*bodyTimeout)))(t)
+		must(io.ReadAll(open))(t)
 	})
 }

@@ -2,7 +2,10 @@ package etcdproxy
 
 import (
 	"math"
+	"sync"
 	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
 // These limits bound the proxy's memory. docs/etcd.md lists them.
@@ -15,7 +18,7 @@ const (
 	// maxResponseBytes is the size of the largest message that protobuf can encode.
 	maxResponseBytes = math.MaxInt32
 	// maxHeaderBytes limits the metadata of a call.
-	maxHeaderBytes = 64 << 10
+	maxHeaderBytes = 16 << 10
 
 	// maxConnections limits the open connections. At the limit, the connection that has been idle longest is closed.
 	maxConnections = 8192
@@ -26,8 +29,18 @@ const (
 	// size plus pendingOverhead. Further operations are refused.
 	maxPendingBytes = 256 << 20
 	pendingOverhead = 4 << 10
-	// maxJoinedBytes limits the total size of the responses that are being assembled from pages. The call that would
-	// exceed it fails.
+	// maxDecodedBytes limits the memory of the decoded requests, and maxJSONBytes that of the JSON bodies, of which the
+	// decoder makes several copies. Further requests are refused. The first smallBytes of each are not counted, so that
+	// large requests cannot shut out small ones.
+	maxDecodedBytes = 256 << 20
+	maxJSONBytes    = 64 << 20
+	smallBytes      = 4 << 10
+	// maxUnfinishedBytes limits the gRPC messages that have not arrived in full, and maxUnreadBytes the gRPC responses
+	// that callers have not read. Beyond either, the connection that is most to blame is closed.
+	maxUnfinishedBytes = 256 << 20
+	maxUnreadBytes     = maxResponseBytes
+	// maxJoinedBytes limits the total size of the responses that are being assembled from pages, or sent as JSON. The
+	// call that would exceed it fails.
 	maxJoinedBytes = maxResponseBytes - 16<<20
 	// maxKeepAlives limits the unanswered keep-alives of one stream. At the limit, the proxy stops reading the stream.
 	maxKeepAlives = 256
@@ -61,3 +74,33 @@ func (l *limit) take(n int) bool {
 }
 
 func (l *limit) release(n int) { l.used.Add(-int64(n)) }
+
+// A reservation is the part of a limit that one call holds. It is safe for concurrent use, because the reader of a
+// stream may outlive its handler.
+type reservation struct {
+	of *limit
+
+	mu    sync.Mutex
+	taken int
+	ended bool
+}
+
+// resize makes the reservation cover n bytes, or returns the error with which to refuse the call.
+func (r *reservation) resize(n int) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n = max(n-smallBytes, 0)
+	if r.ended || n > r.taken && !r.of.take(n-r.taken) {
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	r.of.release(max(r.taken-n, 0))
+	r.taken = n
+	return nil
+}
+
+func (r *reservation) end() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.of.release(r.taken)
+	r.ended = true
+}

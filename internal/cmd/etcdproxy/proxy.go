@@ -5,7 +5,7 @@
 // on only results and events that enough replicas have confirmed. It stores nothing, so any number of proxies can serve
 // one cluster, and a caller can move from one to another at any time. Its callers must trust it, and it trusts them.
 //
-// A call passes through grpc.go, then through the file of its service (kv.go, lease.go, watch.go or maintenance.go),
+// A call passes through grpc.go and decode.go, then through the file of its service, such as kv.go or watch.go,
 // and reaches the cluster in store.go. A JSON request becomes a gRPC call in json.go. The events of all watches are
 // fetched in feed.go.
 //
@@ -35,6 +35,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/wire/oneport"
 )
 
@@ -88,8 +89,10 @@ type proxy struct {
 	clusterID, memberID uint64
 	stopping            context.Context //nolint:containedctx // it ends the streams, which have contexts of their own
 
+	guard          *gateway.Guard
 	calls, streams limit
-	joined         limit // joined counts the bytes of the responses that are being assembled from pages.
+	decoded, json  limit // These count the bytes of the requests in progress.
+	joined         limit // joined counts the bytes of the responses that are being assembled from pages or sent as JSON.
 
 	// revision is the highest revision that the proxy has reported.
 	revision atomic.Int64
@@ -122,6 +125,8 @@ func newProxy(stopping context.Context, s *store, o Options) *proxy {
 		o: o, store: s, reads: &gatherer{store: s}, quorum: newQuorum(), stopping: stopping,
 		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]), memberID: member.Sum64(),
 		calls: limit{max: maxCalls}, streams: limit{max: maxStreams}, joined: limit{max: maxJoinedBytes},
+		decoded: limit{max: maxDecodedBytes}, json: limit{max: maxJSONBytes},
+		guard: gateway.NewGuard(o.Logger, maxUnfinishedBytes, maxUnreadBytes),
 	}
 	p.feed = newFeed(s, p.header)
 	return p
@@ -132,7 +137,8 @@ func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
 	pipe := bufconn.Listen(pipeBytes)
 	conn, err := grpc.NewClient("passthrough:///json", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return pipe.DialContext(ctx) }),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)), grpc.WithDisableRetry())
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)), grpc.WithDisableRetry(),
+		grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connectionWindow))
 	if err != nil {
 		return err
 	}
@@ -144,8 +150,11 @@ func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
 	rpc, port := p.newGRPCServer(), oneport.New(ln, p.portOptions(ctx))
 	servers := []func() error{
 		port.Serve,
-		func() error { return rpc.Serve(port.GRPC) },
-		func() error { return rpc.Serve(pipe) },
+		func() error { return rpc.Serve(p.guard.Listener(port.GRPC)) },
+		// The pipe has a guard of its own, so that gRPC callers cannot get it closed.
+		func() error {
+			return rpc.Serve(gateway.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes).Listener(pipe))
+		},
 		func() error { return web.Serve(port.HTTP) },
 	}
 	errs := make([]error, len(servers))

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/site"
 )
 
 // reply is the body of POST /reply. Unknown fields are allowed.
@@ -132,6 +133,10 @@ func (p *program) serveReplies(addr string, t *tally) (*http.Server, error) {
 func replyHandler(t *tally) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+replyPath, func(w http.ResponseWriter, r *http.Request) {
+		if err := site.CheckPage(r); err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxReplyBody))
 		if errors.As(err, new(*http.MaxBytesError)) {
 			http.Error(w, err.Error(), http.StatusRequestEntityTooLarge)

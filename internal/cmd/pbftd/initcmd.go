@@ -174,6 +174,9 @@ func configOf(nodes []config.Node, admin, data string) []byte {
 		}
 		fmt.Fprintf(&b, "  - {host: %q, port: %d%s}\n", n.Host, n.Port, key)
 	}
+	if nodes[0].Key != "" {
+		fmt.Fprintf(&b, "reply_policy: %s\n", config.ReplyListed)
+	}
 	if data != "" {
 		fmt.Fprintf(&b, "data_dir: %q\n", data)
 	}

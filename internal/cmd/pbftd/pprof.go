@@ -1,6 +1,7 @@
 package pbftd
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/site"
 )
 
 // servePprof serves profiles at addr until stop is called.
@@ -22,10 +24,20 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("--pprof: %w: choose another address", err)
 	}
-	server := &http.Server{ReadHeaderTimeout: 10 * time.Second} // It serves http.DefaultServeMux.
-	go server.Serve(ln)                                         //nolint:errcheck // Serve returns an error once closed
+	host, _, _ := net.SplitHostPort(addr) // pprofAddr has made the address.
+	guard := func(w http.ResponseWriter, r *http.Request) {
+		err := cmp.Or(site.CheckReply(r), site.CheckHost(r, []string{host}))
+		if err != nil || r.Header.Get("Sec-Fetch-Site") != "same-origin" && site.CheckPage(r) != nil {
+			http.Error(w, "profiles are not served to other sites, or under other names than that of --pprof: "+
+				"use localhost or an IP address", http.StatusForbidden)
+			return
+		}
+		http.MaxBytesHandler(http.DefaultServeMux, 1<<20).ServeHTTP(w, r)
+	}
+	server := &http.Server{Handler: http.HandlerFunc(guard), ReadTimeout: 10 * time.Second, MaxHeaderBytes: 16 << 10}
+	go site.Serve(server, ln) //nolint:errcheck // Serve returns an error once closed
 	log.Info("serving profiles", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
-	return func() { _ = server.Close() }, nil
+	return func() { _, _ = server.Close(), ln.Close() }, nil
 }
 
 // pprofAddr turns the value of --pprof into a full address. The host defaults to 127.0.0.1, because profiles reveal the

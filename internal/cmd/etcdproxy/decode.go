@@ -1,0 +1,156 @@
+package etcdproxy
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+// An empty message takes two bytes to send and over a hundred to decode. The proxy therefore counts the messages in a
+// request, and reserves their memory, before it decodes any of them.
+const (
+	messageCost = 256
+	// Each entry and each level of a transaction takes up to two messages. These limits are twice as generous as that, so
+	// that a request that is only a little too large gets the precise error.
+	maxMessages = 4 * op.MaxTxnEntries
+	maxNesting  = 4 * op.MaxTxnDepth
+)
+
+// decode reads a call's next message into m, and reserves its memory in held.
+func (p *proxy) decode(ctx context.Context, recv func(any) error, m any, held *reservation) error {
+	data, err := p.guard.Receive(ctx, recv, maxMessageBytes, rpctypes.ErrGRPCRequestTooManyRequests)
+	if err != nil {
+		return err
+	}
+	size, messages := len(data), 0
+	switch m := m.(type) {
+	case *pb.TxnRequest:
+		err = countMessages(data, m.ProtoReflect().Descriptor(), 0, &messages)
+	case *pb.WatchRequest:
+		size *= 4 // A filter of one byte becomes an int32.
+	}
+	if err == nil {
+		err = held.resize(size + messages*messageCost)
+	}
+	if err != nil {
+		return err
+	}
+	if err := proto.Unmarshal(data, m.(proto.Message)); err != nil {
+		return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
+	}
+	return nil
+}
+
+// countMessages adds the number of messages inside an encoded message of the given type to total.
+func countMessages(data []byte, of protoreflect.MessageDescriptor, depth int, total *int) error {
+	for own := 0; len(data) > 0; {
+		number, kind, n := protowire.ConsumeField(data)
+		if n < 0 {
+			return nil // Unmarshal will stop here too, and report the error.
+		}
+		if f := of.Fields().ByNumber(number); f != nil && f.Message() != nil && kind == protowire.BytesType {
+			own, *total = own+1, *total+1
+			if own > 3*op.MaxTxnOps { // A transaction has three lists.
+				return rpctypes.ErrGRPCTooManyOps
+			}
+			if *total > maxMessages || depth > maxNesting {
+				return statusOf(op.ErrTxnTooLarge)
+			}
+			_, _, tag := protowire.ConsumeTag(data)
+			inner, _ := protowire.ConsumeBytes(data[tag:])
+			if err := countMessages(inner, f.Message(), depth+1, total); err != nil {
+				return err
+			}
+		}
+		data = data[n:]
+	}
+	return nil
+}
+
+// A body is the body of a JSON request. It reserves memory for each message before the decoder sees its bytes.
+type body struct {
+	io.ReadCloser
+	held    reservation
+	stream  *http.ResponseController // stream is nil unless the body may have any number of messages.
+	cancel  func()                   // cancel ends the call. The generated handlers of streams ignore errors.
+	refusal atomic.Pointer[error]
+
+	size, messages int // These describe the current message.
+	largest        int // The decoder keeps the buffer of the largest message, so that remains reserved.
+}
+
+func (b *body) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if b.stream != nil && err == nil && b.size <= smallBytes && b.size+n > smallBytes {
+		_ = b.stream.SetReadDeadline(time.Now().Add(bodyTimeout)) // This fails only if the connection is closed.
+	}
+	b.size, b.messages = b.size+n, b.messages+bytes.Count(p[:n], []byte("{")) // Keys and values are in base64.
+	b.largest = max(b.largest, b.size+b.messages*messageCost)
+	refusal := b.held.resize(b.largest)
+	switch {
+	case b.messages > maxMessages:
+		refusal = rpctypes.ErrGRPCTooManyOps
+	case errors.As(err, new(*http.MaxBytesError)):
+		refusal = rpctypes.ErrGRPCRequestTooLarge
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		refusal = status.Errorf(codes.DeadlineExceeded, "pbft: a request must arrive within %v", bodyTimeout)
+	case refusal == nil:
+		return n, err
+	}
+	b.refusal.Store(&refusal)
+	b.cancel()
+	return 0, refusal
+}
+
+// next prepares for the next message of a stream, which may be a long time coming.
+func (b *body) next() {
+	if b.stream != nil {
+		b.size, b.messages = 0, 0
+		_ = b.stream.SetReadDeadline(time.Time{}) // This fails only if the connection is closed.
+	}
+}
+
+// bodyMarshaler tells a body where its messages begin.
+type bodyMarshaler struct{ *runtime.JSONPb }
+
+func (m bodyMarshaler) NewDecoder(r io.Reader) runtime.Decoder {
+	d := m.JSONPb.NewDecoder(r)
+	return runtime.DecoderFunc(func(v any) error {
+		r.(*body).next()
+		return d.Decode(v)
+	})
+}
+
+// writeCallError responds with a call's error. The generated handlers would report a refused body as invalid JSON.
+func writeCallError(
+	ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error,
+) {
+	b := r.Body.(*body)
+	if refusal := b.refusal.Load(); refusal != nil {
+		err = *refusal
+		if c := http.NewResponseController(w); b.stream == nil && c.EnableFullDuplex() == nil {
+			w.Header().Set("Connection", "close")
+			defer func() { // Many clients read no response before they have sent the whole request.
+				_, _ = c.Flush(), b.held.resize(0)
+				_, _ = io.Copy(io.Discard, b.ReadCloser)
+			}()
+		}
+	}
+	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
+}
