@@ -186,14 +186,24 @@ func sharesASession(x *trial) {
 	x.saw(fmt.Sprint(64+x.settle(streams[0]), " of 65"))
 }
 
-// readsSlowly sends n reads for each message that it takes from the stream.
+// readsSlowly sends 8n reads, and takes their answers only after a pause, which grows until the replica is fast enough.
 func readsSlowly(n int) func(*trial) {
 	return func(x *trial) {
-		s := x.session(x.who, 1, 1)
-		x.repeat(1000, func() {
-			_ = s.Send(&pbftv1.SessionRequest{Reads: slices.Repeat([]*pbftv1.ReadQuery{{Id: 1, Op: readLarge}}, n)})
-			_, err := s.Recv()
-			x.saw(err)
+		s, pause := x.session(x.who, 1, 1), 250*time.Millisecond
+		in := &pbftv1.SessionRequest{Reads: slices.Repeat([]*pbftv1.ReadQuery{{Id: 1 << 63, Op: readLarge}}, n)}
+		x.repeat(8, func() {
+			for range 8 {
+				_ = s.Send(in) // Recv reports the error.
+			}
+			time.Sleep(pause)
+			pause *= 2
+			for left := 8 * n; left > 0; {
+				m, err := s.Recv()
+				if x.saw(err); err != nil {
+					return
+				}
+				left -= len(m.GetReads())
+			}
 		})
 	}
 }

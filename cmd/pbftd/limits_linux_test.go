@@ -95,7 +95,7 @@ func excesses() map[string][]excess {
 			{"sessions", "bob", "limit of 65536 open", opensSessions(1, 65537)},
 			{"sessions", "carol", "limit of 131072 open", opensSessions(3, 44000)},
 			{"streams of one session", "bob", "^64 of 65", sharesASession},
-			{"queued replies", "bob", "ResourceExhausted", readsSlowly(16)},
+			{"queued replies", "bob", "ResourceExhausted", readsSlowly(5)},
 			{"callers that wait for an outcome", "bob", "256 for one request", func(x *trial) {
 				x.suspendQuorum()
 				begins(2, 130, submit, framed(x.signed("waits", 0, "")))(x)

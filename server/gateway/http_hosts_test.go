@@ -1,7 +1,9 @@
 package gateway
 
 import (
+	"fmt"
 	"net/http"
+	"net/url"
 	"testing"
 
 	"github.com/pbft-go/pbft/config"
@@ -48,5 +50,17 @@ func TestLoopbackMustBeListedUnlessThePolicyAllowsIt(t *testing.T) {
 		if listed.allows(host) != (host == "127.0.0.2") || !released.allows(host) {
 			t.Errorf("%s: allowed is %t with a list, and %t by default", host, listed.allows(host), released.allows(host))
 		}
+	}
+}
+
+func TestTheQueuesOfWebhooksAreBoundedInNumber(t *testing.T) {
+	p := newPoster(0, nil)
+	p.active = maxPosts // No worker is free, so nothing is sent.
+	defer p.stop()
+	for port := range maxPostHosts + 1 {
+		p.add(post{url: &url.URL{Host: fmt.Sprint("localhost:", port+1)}})
+	}
+	if len(p.hosts) != maxPostHosts || p.dropped != 1 {
+		t.Errorf("got %d queues and %d dropped replies, want %d and 1", len(p.hosts), p.dropped, maxPostHosts)
 	}
 }

@@ -90,8 +90,8 @@ func (s *proofService) ExchangeProofs(ctx context.Context, recv func(any) error)
 		return nil, err
 	}
 	if len(raw.Data) > maxIntroduction {
-		return nil, status.Errorf(codes.ResourceExhausted, "the proofs have %d bytes, but the limit is %d: send them in pages",
-			len(raw.Data), maxIntroduction)
+		return nil, status.Errorf(codes.ResourceExhausted,
+			"the proofs have %d bytes, but the limit is %d: send them in pages", len(raw.Data), maxIntroduction)
 	}
 	turn := s.turns[s.t.ownerOf(key)]
 	select {
