@@ -16,7 +16,7 @@ import (
 // of the replica's core, which enters an epoch only once the proof is in its log.
 //
 // Anybody may deliver proofs, and the event loop must never wait for them. They are therefore examined on a fork of the
-// follower, and the lock is taken only to publish one that has been accepted.
+// follower, and the lock is taken only to publish a proof that has been accepted.
 type Keeper struct {
 	cluster atomic.Pointer[Cluster]
 	store   func(trust.Chain)

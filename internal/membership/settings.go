@@ -60,8 +60,8 @@ func readSettings(settings []byte) (replicas []Replica, agreed []config.Value, e
 
 // settle returns the function with which package trust reads the settings of a cluster.
 //
-// That function sees whatever a stranger or a faulty replica sends, so it does no arithmetic on the curve. A key in
-// these settings counts only if it is trusted already, or if a quorum has signed it, and so has validated it.
+// That function sees whatever a stranger or a faulty replica sends, so it skips the costly validation of keys. A key
+// in these settings counts only if it is already trusted, or if a quorum has validated and signed it.
 func settle(id crypto.ClusterID) func([]byte) (message.Params, error) {
 	development := sync.OnceValue(func() []crypto.PublicKey {
 		keys, _ := publicKeys(id, slices.Repeat([]Replica{{Addr: "any"}}, config.MaxNodes)) // There is nothing to parse.

@@ -45,7 +45,7 @@ var machine, _ = os.Hostname() // If this fails, only the other names are accept
 // program. names lists the hosts that the operator vouches for.
 func CheckHost(r *http.Request, names []string) error {
 	host := strings.ToLower(strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), "."))
-	is := func(name string) bool { return strings.EqualFold(name, host) }
+	is := func(name string) bool { return strings.EqualFold(strings.TrimSuffix(name, "."), host) }
 	// An IP address cannot be rebound. Browsers always send the header, but the health checks of load balancers may not.
 	if _, err := netip.ParseAddr(host); err == nil || r.Host == "" || is("localhost") || is(machine) ||
 		slices.ContainsFunc(names, is) {

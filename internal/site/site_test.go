@@ -10,12 +10,12 @@ import (
 func TestOnlyNamesThatNoOtherSiteControlsAreAccepted(t *testing.T) {
 	for host, want := range map[string][2]bool{ // at a loopback address, and at another one
 		"LocalHost.:80": {true, true}, "[::1]:80": {true, true}, "": {true, true}, "Own.example": {true, true},
-		"a-container:80": {false, true}, "pbft.ns.svc.cluster.local": {false, true},
+		"rooted.example.:80": {true, true}, "a-container:80": {false, true}, "pbft.ns.svc.cluster.local": {false, true},
 		"site.example": {}, "localhost.site.example": {}, "127.0.0.1.site.example": {}, "site.example..": {},
 	} {
 		for i, ip := range []net.IP{{127, 0, 0, 1}, {192, 0, 2, 1}} {
 			ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: ip})
-			err := CheckHost((&http.Request{Host: host}).WithContext(ctx), []string{"own.example"})
+			err := CheckHost((&http.Request{Host: host}).WithContext(ctx), []string{"own.example", "rooted.example."})
 			if (err == nil) != want[i] {
 				t.Errorf("%q at %v: got %v, want accepted to be %t", host, ip, err, want[i])
 			}

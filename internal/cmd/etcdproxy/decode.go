@@ -118,7 +118,7 @@ func (b *body) Read(p []byte) (int, error) {
 	return 0, refusal
 }
 
-// next prepares for the next message of a stream, which may be a long time coming.
+// next prepares for the next message of a stream, for which there is no deadline yet.
 func (b *body) next() {
 	if b.stream != nil {
 		b.size, b.messages = 0, 0

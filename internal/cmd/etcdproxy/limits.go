@@ -102,5 +102,5 @@ func (r *reservation) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.of.release(r.taken)
-	r.ended = true
+	r.taken, r.ended = 0, true
 }

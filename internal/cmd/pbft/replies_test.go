@@ -120,6 +120,33 @@ func TestLateRepliesAreNotCountedForTheNextMessage(t *testing.T) {
 	}
 }
 
+func TestListenerRefusesWebPages(t *testing.T) {
+	for _, c := range []struct {
+		header, value string
+		want          int
+	}{
+		{"Origin", "http://site.example", 403},
+		{"Origin", "null", 403},
+		{"Sec-Fetch-Site", "same-origin", 403}, // DNS rebinding makes a page look like this.
+		{"User-Agent", "pbft", 200},
+	} {
+		tally := newTally(agree.Everybody(4), 0)
+		agreed := tally.start(3, "3")
+		for index := range 2 {
+			r := httptest.NewRequestWithContext(t.Context(), "POST", replyPath, strings.NewReader(replyBody(index, "")))
+			r.Header.Set(c.header, c.value)
+			w := httptest.NewRecorder()
+			replyHandler(tally).ServeHTTP(w, r)
+			if w.Code != c.want {
+				t.Errorf("%s: %s: got status %d, want %d", c.header, c.value, w.Code, c.want)
+			}
+		}
+		if got, want := len(agreed) > 0, c.want == 200; got != want {
+			t.Errorf("%s: %s: counted is %t, want %t", c.header, c.value, got, want)
+		}
+	}
+}
+
 func TestListenerAnswersGarbageAndStaysAlive(t *testing.T) {
 	tally := newTally(agree.Everybody(4), 0)
 	agreed := tally.start(3, "3")

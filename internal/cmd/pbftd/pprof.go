@@ -24,11 +24,12 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("--pprof: %w: choose another address", err)
 	}
-	host, _, _ := net.SplitHostPort(addr) // pprofAddr has made the address.
+	host, _, _ := net.SplitHostPort(addr) // pprofAddr has validated the address.
 	guard := func(w http.ResponseWriter, r *http.Request) {
 		err := cmp.Or(site.CheckReply(r), site.CheckHost(r, []string{host}))
+		// The index of the profiles is itself a page, and its links must work.
 		if err != nil || r.Header.Get("Sec-Fetch-Site") != "same-origin" && site.CheckPage(r) != nil {
-			http.Error(w, "profiles are not served to other sites, or under other names than that of --pprof: "+
+			http.Error(w, "profiles are not served to other sites, or under an unknown host name: "+
 				"use localhost or an IP address", http.StatusForbidden)
 			return
 		}
