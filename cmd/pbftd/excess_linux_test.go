@@ -126,21 +126,20 @@ func deliversProofs(x *trial) {
 	x.Run("stranger", func(t *testing.T) {
 		begins(150, 1, proofs, in)(&trial{T: t, lab: x.lab, port: x.port, who: x.who, want: x.want})
 	})
-	pprof := &trial{T: x.T, lab: x.lab, port: x.ports["pprof0"]}
-	testport.Until(x, "the calls have ended", func() bool {
-		return !strings.Contains(x.fetch(pprof.dial(), "/debug/pprof/goroutine?debug=1"), "ExchangeProofs")
-	})
+	testport.Until(x, "the calls have ended", func() bool { return !strings.Contains(x.stacks(), "ExchangeProofs") })
 	x.saw("nothing is left")
 }
 
 // session opens n sessions on a new stream.
-func (x *trial) session(client string, first uint64, n int) pbftv1.ClientService_SessionClient {
+func (x *trial) session(
+	client string, first uint64, n int, tickets ...*pbftv1.Ticket,
+) pbftv1.ClientService_SessionClient {
 	s := must(pbftv1.NewClientServiceClient(x.client()).Session(x.Context()))
 	opens := make([]*pbftv1.Open, n)
 	for i := range opens {
-		opens[i] = &pbftv1.Open{Handle: uint32(i), Client: client, Session: first + uint64(i)}
+		opens[i] = &pbftv1.Open{Handle: uint32(i), Client: client, Session: first + uint64(i), Tickets: tickets}
 	}
-	for some := range slices.Chunk(opens, wire.MaxItems) {
+	for some := range slices.Chunk(opens, wire.MaxItems/(1+len(tickets))) {
 		_ = s.Send(&pbftv1.SessionRequest{Opens: some}) // Recv reports the error.
 	}
 	return s
@@ -280,9 +279,11 @@ func abandonsRequests(x *trial) {
 
 const largeValues, largeValue = 10, 900 * kib
 
-var readLarge = (&op.Op{
-	Kind: op.KindRequest, Request: op.Request{Kind: op.Range, Span: op.Span{Key: []byte("big0")}},
-}).Encode()
+var readLarge = readOf("big0")
+
+func readOf(key string) []byte {
+	return (&op.Op{Kind: op.KindRequest, Request: op.Request{Kind: op.Range, Span: op.Span{Key: []byte(key)}}}).Encode()
+}
 
 func storeLargeValues(x *trial) {
 	kv := pb.NewKVClient(x.client())

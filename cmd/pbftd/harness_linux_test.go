@@ -106,7 +106,7 @@ func newLab(t *testing.T) *lab {
 		l.ports[fmt.Sprint("pprof", i)] = port{p.Process, pprof, p.log, ""}
 	}
 	output(t, l.command("pbft status --wait"))
-	for name, ids := range map[string]int{"eve": 0, "alice": 4, "bob": 100, "carol": 100, "proxy": 100} {
+	for name, ids := range map[string]int{"eve": 0, "alice": 4, "bob": 100, "carol": 100, "dave": 4, "proxy": 100} {
 		key := must(identity.MakeClient(filepath.Join(l.dir, name+".pem"), name))
 		l.keys[name] = must(identity.ClientCertificate(key, name))
 		if line := crypto.FormatPublicKey(identity.Public(key)); ids > 0 {
@@ -229,7 +229,7 @@ func (x *trial) client() *grpc.ClientConn {
 	return c
 }
 
-// A deaf is an HTTP/2 connection that ignores the server's limits, and lets it send nothing but headers.
+// deaf is an HTTP/2 connection that ignores the server's limits, and lets the server send nothing but headers.
 type deaf struct {
 	mu       sync.Mutex
 	frames   *http2.Framer

@@ -32,7 +32,7 @@ const (
 // An excess is one way to go beyond a limit.
 type excess struct {
 	row    string // row is the first cell of the limit's row in the manual.
-	who    string // who names the caller's key. That of eve has no rights.
+	who    string // who names the caller's key. The key "eve" has no rights.
 	want   string // want matches a response, or the log of the process.
 	exceed func(*trial)
 }
@@ -77,6 +77,7 @@ func excesses() map[string][]excess {
 				ignores(700, reflection.ServerReflection_ServerReflectionInfo_FullMethodName, echoed)},
 			{"sessions", "eve", "at most 64 sessions", opensSessions(1, 65)},
 			{"queued replies", "eve", "ResourceExhausted", readsSlowly(2000)},
+			{"refusals that are held back until the replica has caught up", "eve", "256 callers without", asksWithoutRights},
 
 			{"open connections", "alice", "hung up", sends(17, get("/healthz", ""))},
 			{"JSON body", "bob", " 413 ", sends(1, post("/v1/submit", gzipped, packed(5*mib), 0))},
@@ -100,6 +101,14 @@ func excesses() map[string][]excess {
 				x.suspendQuorum()
 				begins(2, 130, submit, framed(x.signed("waits", 0, "")))(x)
 			}},
+			{"sessions with vouchers", "bob", "is for session 0$", wantsVouchers},
+			{"reads that wait for a quorum", "bob", `^ordered \[73\b`, readsWithoutAQuorum(20, 4, readLarge)},
+			{"reads that wait for a quorum", "bob", `^ordered \[(7169|8193)\b`, // An eighth may be kept for others.
+				readsWithoutAQuorum(33, 256, readOf("none"))},
+			{"searches of the history for receipts", "bob", `^\d\d+ searches wait`, searchesForReceipts},
+			{"calls that read or attest the history", "bob", "^1 of 2$", stallsHistory("bob", "bob")},
+			{"calls that read or attest the history", "bob", "^1 of 5$",
+				stallsHistory("alice", "bob", "carol", "dave", "proxy")},
 			{"receipts", "bob", "slowed down", asksForReceipts},
 			{"scrapes of `/metrics`", "bob", "^HTTP/1.0 429 ", stallsScrapes},
 			{"large pages that followers have not read", "carol", "followers", stallsFollowers},

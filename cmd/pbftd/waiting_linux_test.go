@@ -1,0 +1,150 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/voucher"
+)
+
+// This file exceeds the limits on work that waits inside a replica.
+
+// stacks returns the stacks of replica 0's goroutines. Nothing else tells a call that waits from one that is slow.
+func (x *trial) stacks() string {
+	pprof := &trial{T: x.T, lab: x.lab, port: x.ports["pprof0"]}
+	c := pprof.dial()
+	defer c.Close()
+	return x.fetch(c, "/debug/pprof/goroutine?debug=2")
+}
+
+// asksWithoutRights suspends the replica while it sends its calls, so that they all arrive at once.
+func asksWithoutRights(x *trial) {
+	const each = 200
+	in, conns := framed(new(pbftv1.ReadRequest)), []*deaf{x.deaf(), x.deaf(), x.deaf(), x.deaf(), x.deaf()}
+	x.repeat(50, func() {
+		must(0, x.Signal(syscall.SIGSTOP))
+		for _, d := range slices.Repeat(conns, each) {
+			d.call(pbftv1.ReadService_Read_FullMethodName, in)
+		}
+		must(0, x.Signal(syscall.SIGCONT))
+		for _, d := range slices.Repeat(conns, each) {
+			<-d.answered
+		}
+	})
+}
+
+// tickets returns a ticket for each peer of replica 0. Only a client could tell that they are made up.
+func tickets() (all []*pbftv1.Ticket) {
+	for i := range uint32(3) {
+		all = append(all, &pbftv1.Ticket{Replica: i + 1, Ticket: bytes.Repeat([]byte{1}, len(voucher.Ticket{}))})
+	}
+	return all
+}
+
+// wantsVouchers submits a request in the session beyond the limit, and then one in the first session.
+func wantsVouchers(x *trial) {
+	const limit = 16384
+	id := request.SessionOfData(x.cluster, nil)
+	s := x.session(x.who+"/within", id, limit, tickets()...)
+	beyond := &pbftv1.Open{Handle: limit, Client: x.who + "/beyond", Session: id, Tickets: tickets()}
+	must(0, s.Send(&pbftv1.SessionRequest{Opens: []*pbftv1.Open{beyond}}))
+	x.settle(s)
+	c := pbftv1.NewClientServiceClient(x.client())
+	must(c.Submit(x.Context(), x.signed("beyond", 0, "")))
+	must(c.Submit(x.Context(), x.signed("within", 0, "")))
+	for {
+		if v := must(s.Recv()).GetVouchers(); len(v) > 0 {
+			x.saw(fmt.Sprint("the first voucher is for session ", v[0].GetHandle()))
+			return
+		}
+	}
+}
+
+// readsWithoutAQuorum sends reads in steps, and reports the first that it is told to order. If the earliest reads time
+// out before it reaches the limit, it starts again.
+func readsWithoutAQuorum(steps, each int, op []byte) func(*trial) {
+	return func(x *trial) {
+		s := x.session(x.who, 1, 1, tickets()...)
+		read := func() {
+			must(0, s.Send(&pbftv1.SessionRequest{Reads: []*pbftv1.ReadQuery{{Op: readOf("none"), Vouched: true}}}))
+			testport.Until(x, "the read has ended", func() bool { return len(must(s.Recv()).GetReads()) > 0 })
+		}
+		read()
+		x.suspendQuorum()
+		read() // After a success, this times out quickly, and the replica then gives later reads five seconds.
+		x.repeat(5, func() {
+			var ordered []uint64
+			plain := 0
+			receive := func() {
+				for _, a := range must(s.Recv()).GetReads() {
+					if a.GetId() == 0 {
+						plain++
+					} else if a.GetOrder() {
+						ordered = append(ordered, a.GetId())
+					}
+				}
+			}
+			for step := range steps {
+				var reads []*pbftv1.ReadQuery
+				for i := range each {
+					reads = append(reads, &pbftv1.ReadQuery{Id: uint64(step*each + i + 1), Op: op, Vouched: true})
+				}
+				// Waiting for a plain read keeps the executor's queue, which has its own limit, from filling up.
+				must(0, s.Send(&pbftv1.SessionRequest{Reads: append(reads, &pbftv1.ReadQuery{Op: readOf("none")})}))
+				for plain <= step {
+					receive()
+				}
+			}
+			x.saw(fmt.Sprint("ordered ", ordered))
+			for !x.done() && len(ordered) < steps*each {
+				receive()
+			}
+		})
+	}
+}
+
+func searchesForReceipts(x *trial) {
+	c := pbftv1.NewClientServiceClient(x.client())
+	must(c.Submit(x.Context(), x.signed("old", 0, "")))
+	must(c.Submit(x.Context(), x.signed("old", 1<<20, ""))) // The client table now forgets the first request.
+	busy := x.session(x.who, 1, 1)
+	go func() { // A busy executor makes the searches last long enough to be seen.
+		in := &pbftv1.SessionRequest{Reads: []*pbftv1.ReadQuery{{Op: readLarge, Digest: true}}}
+		for busy.Send(in) == nil {
+			_, _ = busy.Recv() // The next Send fails too.
+		}
+	}()
+	x.repeat(100, func() {
+		calls(30, pbftv1.ReceiptService_GetReceipt_FullMethodName, &pbftv1.GetReceiptRequest{Client: x.who + "/old"})(x)
+		x.repeat(20, func() {
+			s := x.stacks()
+			if n := strings.Count(s, ".useHistory("); n > 1 {
+				x.Fatalf("%d searches of one caller are running", n)
+			}
+			x.saw(fmt.Sprint(strings.Count(s, "locate.lock.acquire("), " searches wait"))
+			time.Sleep(5 * time.Millisecond)
+		})
+	})
+}
+
+// stallsHistory asks for the history once as each caller, and reads none of it.
+func stallsHistory(callers ...string) func(*trial) {
+	return func(x *trial) {
+		in := framed(&pbftv1.ReadHistoryRequest{First: 1, Last: 1 << 30})
+		for _, x.who = range callers {
+			x.deaf().call(pbftv1.ClusterService_ReadHistory_FullMethodName, in)
+		}
+		testport.Until(x, "one call waits for the others", func() bool {
+			s := x.stacks()
+			x.saw(fmt.Sprint(strings.Count(s, "historyReaders).enter("), " of ", strings.Count(s, ".backend.ReadHistory(")))
+			return x.done()
+		})
+	}
+}
