@@ -169,6 +169,7 @@ type Client struct {
 	questions   int                 // the number of pending outcome queries in all sessions
 	reads       map[uint64]*reading // the pending reads, by id
 	streams     streams
+	dissent     dissenters
 	pace        pacing
 }
 
@@ -292,6 +293,9 @@ func (c *Client) now() int64 { return int64(time.Since(c.began)) }
 // The error of each pending call matches [ErrClosed]. If the request was already sent, the error is an
 // [*UnknownError] with the request's number. Otherwise it also matches [ErrNotSent].
 func (c *Client) Close() error {
+	if c.o.shared.Linger && c.first != nil {
+		c.linger()
+	}
 	c.mu.Lock()
 	c.closed = true
 	var ended []*Call

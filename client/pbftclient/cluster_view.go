@@ -30,7 +30,7 @@ func (c *Client) openView(ctx context.Context) (_ context.Context, v *clustervie
 	}
 	v = c.o.shared.View
 	if v == nil {
-		v = &clusterview.View{Dialer: c.dialer()}
+		v = &clusterview.View{Dialer: c.dialer(), Dissent: &c.dissent.book}
 		if err := v.Adopt(known); err != nil {
 			return nil, nil, nil, fmt.Errorf("pbftclient: %w", err)
 		}

@@ -43,8 +43,12 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 	for i := range in.Blocks {
 		b := &in.Blocks[i]
 		c.learn(k, b.View)
-		if s := c.at(b.Handle); s != nil && b.N > 0 && !k.digests[i].digest.IsZero() {
+		switch s := c.ownerOf(b); {
+		case s == nil || b.N == 0 || k.digests[i].digest.IsZero():
+		case s == c.at(b.Handle):
 			ended = s.onBlock(k, b, k.digests[i], ended)
+		default: // The session has just been closed.
+			s.judgeBlock(k, &blockVote{digest: k.digests[i].digest, at: c.clock}, &c.dissent.last)
 		}
 	}
 	for i := range in.Vouchers {
@@ -76,7 +80,7 @@ func (k *conn) digest(in *wire.SessionResponse) {
 	k.c.mu.Lock()
 	cluster := k.limits.cluster
 	for i := range in.Blocks {
-		k.owners = append(k.owners, k.c.at(in.Blocks[i].Handle))
+		k.owners = append(k.owners, k.c.ownerOf(&in.Blocks[i]))
 	}
 	k.c.mu.Unlock()
 	for i := range in.Blocks {

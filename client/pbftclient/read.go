@@ -287,6 +287,7 @@ func (c *Client) onRead(k *conn, x *wire.ReadAnswer, ended []*Call) []*Call {
 func (c *Client) finishRead(r *reading, n uint64, result []byte, ended []*Call) []*Call {
 	delete(c.reads, r.id)
 	defer r.release()
+	c.judgeRead(r)
 	r.call.Result = Result{View: c.view, Value: result}
 	if r.goal.namesBatch() {
 		r.call.Result.N = n

@@ -36,7 +36,8 @@ type blockVote struct {
 	results []request.Result // nil if only the digest is known
 	size    int              // the size of results, in bytes
 	at      int64            // when the vote arrived
-	done    bool             // set once the batch has been accepted
+	done    bool             // set once the batch has been accepted; the entry then describes the accepted block
+	number  uint64           // the first request of the accepted block
 }
 
 func (t *tally) at(replica int, n uint64) *blockVote {
@@ -62,6 +63,7 @@ func (s *Session) onBlock(k *conn, b *wire.Block, d blockDigest, ended []*Call) 
 		}
 		return ended
 	}
+	accepted := blockVote{n: b.N, digest: d.digest, at: s.c.clock, done: true, number: full.results[0].Number}
 	for i := range full.results {
 		if r := s.out.at(full.results[i].Number); r != nil && !r.elsewhere {
 			if call := s.accept(r, &full.results[i]); call != nil {
@@ -69,7 +71,7 @@ func (s *Session) onBlock(k *conn, b *wire.Block, d blockDigest, ended []*Call) 
 			}
 		}
 	}
-	s.settle(b.N)
+	s.settle(&accepted)
 	return ended
 }
 
@@ -102,7 +104,8 @@ func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal agree.Set
 		case o.n != b.N:
 		case o.done:
 			s.c.release(k, mine)
-			mine.done = true
+			s.judgeBlock(k, mine, o)
+			*mine = *o
 			return 0, nil
 		case o.digest == d.digest:
 			equal = equal.With(replica)
@@ -116,16 +119,18 @@ func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal agree.Set
 	return equal, full
 }
 
-// settle marks a batch as accepted and frees its results.
-func (s *Session) settle(n uint64) {
-	t := &s.tally
+// settle marks a batch as accepted, judges the votes for it, and frees their results.
+func (s *Session) settle(accepted *blockVote) {
+	t, n, d := &s.tally, accepted.n, &s.c.dissent
+	d.last, d.session, d.heard = *accepted, s, 0
 	for replica := range t.rings {
 		if t.rings[replica] == nil {
 			continue
 		}
 		if o := t.at(replica, n); o.n == n {
 			s.c.release(s.c.conns[replica], o)
-			o.done = true
+			s.judgeBlock(s.c.conns[replica], o, accepted)
+			*o = *accepted
 		}
 	}
 	if t.starved == n {

@@ -55,6 +55,11 @@ func (s *Session) vote(k *conn, session uint64, result *request.Result, ended []
 		return s.judgeRefusals(k, r, ended)
 	}
 	if equal, won := s.c.addVote(r.votes, k.index, session, result); s.c.voters.Vouch(equal) {
+		for i := range (r.votes.outcomes.Heard() &^ equal).All() { // Other statuses depend on a replica's progress.
+			if o := r.votes.results[i]; o.N == won.N && o.Status == request.StatusOK && won.Status == request.StatusOK {
+				s.falseResult(i, won.Number)
+			}
+		}
 		if call := s.accept(r, &won); call != nil {
 			ended = append(ended, call)
 		}

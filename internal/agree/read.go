@@ -59,6 +59,16 @@ func (r *Read[S]) From(v Voters, floor uint64) (n uint64, result S, ok bool) {
 	return 0, result, false
 }
 
+// Outvoted returns the replicas whose result as of some batch differs from the one that f+1 voters have given.
+func (r *Read[S]) Outvoted(v Voters) (s Set) {
+	for _, a := range r.answers {
+		if v.Vouch(a.from) {
+			s |= r.Answered(a.n) &^ a.from
+		}
+	}
+	return s
+}
+
 // Heard returns the replicas that have answered from their current state.
 func (r *Read[S]) Heard() Set { return r.first.Heard() }
 

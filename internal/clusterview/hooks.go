@@ -14,6 +14,9 @@ type Shared struct {
 	// View, if it is not nil, is used by all administrative calls, which then must not run concurrently. The calls update
 	// it, so the command sees whatever they have learned.
 	View *View
+
+	// Linger makes Close wait a moment for late replies, which may be false.
+	Linger bool
 }
 
 // These functions let other packages of this module reach into package pbftclient without adding internal types to its

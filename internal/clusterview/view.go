@@ -16,6 +16,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/dissent"
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/membership"
 )
@@ -40,6 +41,7 @@ type View struct {
 	Fixed  bool              // Fixed makes Resolve keep the members as they are, without asking the cluster.
 
 	Patience time.Duration // Patience is added to AskTimeout for each query.
+	Dissent  *dissent.Book // Dissent holds what the View's client has seen for itself. It may be nil.
 
 	// Resolved, if it is not nil, is called whenever Resolve has updated the View. Resolve returns its error.
 	Resolved func() error

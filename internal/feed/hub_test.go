@@ -25,6 +25,8 @@ func (*endless) Members(context.Context) (Members, error) {
 	return Members{Voters: agree.Everybody(4)}, nil
 }
 
+func (*endless) Outvoted(Members, agree.Set) {}
+
 func (*endless) Verdict(agree.Voters, map[int]error) error { return nil }
 
 func (s *endless) Stream(ctx context.Context, _ Members, _ int, kind Kind, at Position, take func(Page) bool) error {

@@ -23,6 +23,8 @@ type Merger struct {
 	pages   [protocol.MaxReplicas]Page
 	heard   agree.Set // heard holds the voters whose pages cover at.
 	excused agree.Set // excused holds the voters that are not waited for.
+
+	outvoted agree.Set // outvoted holds the voters that contradict the last result of Next.
 }
 
 // NewMerger returns a merger that starts at the given position.
@@ -57,13 +59,16 @@ func (m *Merger) Excuse(s agree.Set) { m.excused = s }
 // Next returns the positions that can be decided now as one page, or false if there are none.
 func (m *Merger) Next() (Page, bool) {
 	p := Page{From: m.at}
+	m.outvoted = 0
 	for size := 0; size < PageBytes; {
 		if e := m.confirmed(true); e != nil {
+			m.judge(e, m.at.Next())
 			p.Entries, size = append(p.Entries, *e), size+e.Bytes()
 			m.advance(m.at.Next())
 			continue
 		}
 		if to := m.emptyUpTo(); m.at.Before(to) {
+			m.judge(nil, to)
 			m.advance(to)
 			continue
 		}
@@ -84,6 +89,21 @@ func (m *Merger) Next() (Page, bool) {
 	}
 	p.Next = m.at
 	return p, p.From != p.Next
+}
+
+// judge notes the voters that contradict a decision: that e is the only entry before the position to or, if e is nil,
+// that there is none. A voter that admits to a gap, or lacks a result or has only its digest, contradicts nothing.
+func (m *Merger) judge(e *Entry, to Position) {
+	for i := range m.heard.All() {
+		p, o := &m.pages[i], m.entry(i)
+		wrong := len(p.Entries) > 0 && p.Entries[0].Before(to)
+		if e != nil {
+			wrong = o == nil || !o.sameSubject(e) || !o.NoResult && o.Digest.IsZero() == e.Digest.IsZero() && !o.sameValue(e)
+		}
+		if wrong && !p.Gap {
+			m.outvoted = m.outvoted.With(i)
+		}
+	}
 }
 
 // advance moves on to a later position, and drops what the pages say about earlier ones.

@@ -69,6 +69,11 @@ func merge(t *testing.T, rnd *rand.Rand, copies []*copyOfLog) (got []Entry, gaps
 			if err := p.Check(); err != nil || p.From != at {
 				t.Fatalf("want a valid page from %v, got %+v (error: %v)", at, p, err)
 			}
+			for i := range m.outvoted.All() {
+				if copies[i].falsify == nil {
+					t.Fatalf("the correct replica %d is blamed at %v", i, at)
+				}
+			}
 			if p.Gap {
 				gaps = append(gaps, p.From, p.Next)
 			}
@@ -113,6 +118,21 @@ var liars = map[string]*copyOfLog{
 		last := p.Next.Batch - 1
 		p.Entries = append(p.Entries, Entry{Position: Position{last, uint32(last % 3)}, Client: "c"})
 	}},
+}
+
+func TestAFalsePageIsHeldAgainstItsSender(t *testing.T) {
+	for name, liar := range liars {
+		if liar == nil || liar.falsify == nil {
+			continue
+		}
+		m := NewMerger(agree.Everybody(4), First)
+		for i, c := range []*copyOfLog{liar, {}, {}} {
+			m.Add(i, c.pages(rand.New(rand.NewPCG(1, 1)))[0])
+		}
+		if m.Next(); m.outvoted != agree.SetOf(0) {
+			t.Errorf("a liar that %s: the set %b is blamed, want only replica 0", name, m.outvoted)
+		}
+	}
 }
 
 func TestLiarsNeitherChangeNorDelayAFeed(t *testing.T) {

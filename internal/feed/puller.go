@@ -88,6 +88,9 @@ func (p *puller) next(ctx context.Context) (Page, error) {
 		}
 		p.merger.Excuse(p.debts.exhausted())
 		page, ok := p.merger.Next()
+		if p.merger.outvoted != 0 {
+			p.hub.src.Outvoted(p.members, p.merger.outvoted)
+		}
 		if ok {
 			p.debts.repay(&page, p.held)
 		}

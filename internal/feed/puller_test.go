@@ -183,3 +183,5 @@ func TestAFollowerLearnsOfARevocationWhileItHoldsAnUnconfirmedPage(t *testing.T)
 		}
 	})
 }
+
+func (scripted) Outvoted(Members, agree.Set) {}

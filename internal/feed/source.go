@@ -19,6 +19,8 @@ type Source interface {
 	Stream(ctx context.Context, m Members, replica int, kind Kind, from Position, take func(Page) bool) error
 	// Verdict returns an error if the latest failures of the replicas' streams show that retrying is useless.
 	Verdict(voters agree.Voters, failures map[int]error) error
+	// Outvoted reports replicas whose pages contradict what f+1 others have confirmed.
+	Outvoted(m Members, replicas agree.Set)
 }
 
 // Members describes the voters of one epoch.

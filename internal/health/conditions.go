@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
@@ -16,7 +15,7 @@ import (
 // with the replica's name and address. Each kind of problem is also listed in docs/monitoring.md.
 var (
 	clusterConditions = []func(*Cluster) Problem{noQuorum, unconfirmed, noPrimary, scarceHistory, lostHistory, timeAhead}
-	replicaConditions = []func(*Cluster, *Replica) Problem{unfit, diverged, equivocated, accuses, clockBehind}
+	replicaConditions = []func(*Cluster, *Replica) Problem{unfit, diverged, equivocated, dissented, accuses, clockBehind}
 
 	none Problem
 )
@@ -200,29 +199,44 @@ func equivocated(c *Cluster, r *Replica) Problem {
 }
 
 func accuses(c *Cluster, r *Replica) Problem {
-	if peers := c.unsupported(r, hasEquivocated); peers != 0 {
-		return warning("accuses", "says that it has received contradictory messages from %s, "+
+	peers := c.unsupported(r, hasDissented)
+	for i := range peers.All() {
+		if c.Dissent(i).Named {
+			peers = peers.Without(i)
+		}
+	}
+	if peers != 0 {
+		return warning("accuses", "says that it has received false or contradictory messages from %s, "+
 			"which too few others confirm to tell who is at fault", Names(peers))
 	}
 	return none
 }
 
+// about returns what a claim says about a peer, or nil. A replica that lags may still mean the peer's predecessor.
+func (c *Cluster) about(x *Claim, peer int) *pbftv1.PeerInfo {
+	for _, p := range x.GetPeers()[:min(len(x.GetPeers()), protocol.MaxReplicas)] { // Only a liar lists more.
+		if int(p.GetIndex()) == peer && int(x.GetIndex()) != peer && (p.GetKey() == "" || p.GetKey() == c.keyOf(peer)) {
+			return p
+		}
+	}
+	return nil
+}
+
 // says reports whether a claim says something about a peer.
-func says(x *Claim, peer int, holds func(*pbftv1.PeerInfo) bool) bool {
-	peers := x.GetPeers()[:min(len(x.GetPeers()), protocol.MaxReplicas)] // Only a liar lists more.
-	return int(x.GetIndex()) != peer &&
-		slices.ContainsFunc(peers, func(p *pbftv1.PeerInfo) bool { return int(p.GetIndex()) == peer && holds(p) })
+func (c *Cluster) says(x *Claim, peer int, holds func(*pbftv1.PeerInfo) bool) bool {
+	p := c.about(x, peer)
+	return p != nil && holds(p)
 }
 
 // witnesses returns the voters that say something about a peer.
 func (c *Cluster) witnesses(peer int, holds func(*pbftv1.PeerInfo) bool) agree.Set {
-	return c.saying(func(x *Claim) bool { return says(x, peer, holds) })
+	return c.saying(func(x *Claim) bool { return c.says(x, peer, holds) })
 }
 
 // unsupported returns the members about which r says something that fewer than f+1 voters say.
 func (c *Cluster) unsupported(r *Replica, holds func(*pbftv1.PeerInfo) bool) (peers agree.Set) {
 	for _, peer := range c.Replicas {
-		if says(c.Claim(r.Index), peer.Index, holds) && !c.Voters.Vouch(c.witnesses(peer.Index, holds)) {
+		if c.says(c.Claim(r.Index), peer.Index, holds) && !c.Voters.Vouch(c.witnesses(peer.Index, holds)) {
 			peers = peers.With(peer.Index)
 		}
 	}

@@ -1,8 +1,9 @@
 // Package health diagnoses a cluster from the statuses that its replicas report. The Go client, "pbft status" and the
 // web page all show this diagnosis. The package only judges answers, and leaves it to its callers to ask for them.
 //
-// Any answer may be a lie. A problem is therefore attributed to a replica only on that replica's own word, or on the
-// word of f+1 voters. A liar can make the cluster unhealthy, as it could by stopping, but cannot shift the blame.
+// Any answer may be a lie. A problem is therefore attributed to a replica only on that replica's own word or
+// signature, on the word of f+1 voters, or on what the client has seen itself. A liar can make the cluster unhealthy,
+// as it could by stopping, but cannot shift the blame.
 //
 // To add a condition, write a function in conditions.go and add it to one of the two lists at the top of that file.
 package health
@@ -189,12 +190,20 @@ func Names(s agree.Set) string {
 	for i := range s.All() {
 		words = append(words, strconv.Itoa(i))
 	}
-	switch last := len(words) - 1; last {
-	case -1:
-		return "no replica"
+	switch len(words) {
 	case 0:
+		return "no replica"
+	case 1:
 		return "replica " + words[0]
 	default:
-		return "replicas " + strings.Join(words[:last], ", ") + " and " + words[last]
+		return "replicas " + enumerate(words)
 	}
+}
+
+// enumerate returns a phrase such as "a, b and c".
+func enumerate(words []string) string {
+	if last := len(words) - 1; last > 0 {
+		return strings.Join(words[:last], ", ") + " and " + words[last]
+	}
+	return strings.Join(words, "")
 }

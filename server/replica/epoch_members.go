@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/dissent"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -127,17 +128,18 @@ func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport,
 	return transport.New(transport.Options{
 		Config: cfg, Index: r.o.Index, Verifier: message.NewVerifier(&p), Epoch: start, Limits: limits(cfg),
 		Logger: r.log, Addrs: r.o.PeerAddrs, ConfigMismatch: r.configMismatch, Key: r.key, Auth: r.auth,
-		Cluster: r.known,
+		Cluster: r.known, Forged: func(peer int) { r.noteDissent(memberOf(cfg, peer), dissent.Messages) },
 	}, (*handler)(r))
 }
 
 // BeginEpoch switches the links, the gateway and the queues to a new epoch.
 func (e *env) BeginEpoch(m *message.EpochStart) {
 	r := (*Replica)(e)
-	before := r.present.Load()
+	before := r.epochConfig()
 	r.epoch.Store(m)
 	r.moved.Store(time.Now().UnixNano())
 	d, err := r.adoptEpoch(m)
+	r.watchEpoch(before.cfg)
 	switch {
 	case d != nil:
 		err = r.leave(m, d)

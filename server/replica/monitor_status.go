@@ -145,6 +145,7 @@ func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse,
 
 // addPeers adds the links, the last status of each peer, and the counters.
 func (r *Replica) addPeers(s *pbftv1.GetStatusResponse, info *consensus.Info) {
+	cfg := r.config()
 	totals, rejected, equivocations := r.events.counters()
 	for _, p := range r.transport.Load().Peers() {
 		last := lastStatus(info, p.Index)
@@ -152,8 +153,9 @@ func (r *Replica) addPeers(s *pbftv1.GetStatusResponse, info *consensus.Info) {
 			Index: uint32(p.Index), Address: p.Address, Connected: p.Connected,
 			View: last.View, Status: pbftv1.ReplicaStatus(last.Status), LastExecuted: last.LastExecuted, LowWatermark: last.H,
 			Rejected: rejected[p.Index] + p.Rejected, Equivocations: equivocations[p.Index],
-			Dropped: p.Dropped, QueuedBytes: uint64(p.QueuedBytes), LastError: p.LastError,
+			Dropped: p.Dropped, QueuedBytes: uint64(p.QueuedBytes), LastError: p.LastError, Key: memberOf(cfg, p.Index).Key,
 		})
+		r.dissent.book.Describe(s.Peers[len(s.Peers)-1])
 	}
 	for _, name := range slices.Sorted(maps.Keys(totals)) {
 		s.Counters = append(s.Counters, &pbftv1.Counter{Name: name, Value: totals[name]})

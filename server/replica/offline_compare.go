@@ -90,13 +90,13 @@ func Compare(o CompareOptions) (result *Comparison, err error) {
 // A comparer holds the state of one call to Compare.
 type comparer struct {
 	o         CompareOptions
-	witnesses []*witness
+	witnesses []*testimony
 	checked   []execution.Range // checked lists the batches that have been replayed from some directory.
 	result    Comparison
 }
 
-// A witness is a data directory, with everything that its replica has recorded about the batches in its log.
-type witness struct {
+// A testimony is a data directory, with everything that its replica has recorded about the batches in its log.
+type testimony struct {
 	dir     string
 	data    *storage.Inspection
 	effects map[uint64]*storage.Effects
@@ -106,14 +106,14 @@ type witness struct {
 
 // open adds a directory to the witnesses.
 func (c *comparer) open(dir string) error {
-	if slices.ContainsFunc(c.witnesses, func(w *witness) bool { return sameDirectory(w.dir, dir) }) {
+	if slices.ContainsFunc(c.witnesses, func(w *testimony) bool { return sameDirectory(w.dir, dir) }) {
 		return fmt.Errorf("%s is listed twice", dir)
 	}
 	data, err := storage.Inspect(dir, execution.Expendable)
 	if err != nil {
 		return err
 	}
-	w := &witness{dir: dir, data: data}
+	w := &testimony{dir: dir, data: data}
 	c.witnesses = append(c.witnesses, w)
 	if first := c.witnesses[0]; data.Cluster != first.data.Cluster {
 		return fmt.Errorf("%s and %s belong to different clusters", first.dir, dir)
@@ -131,7 +131,7 @@ func sameDirectory(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(x, y)
 }
 
-func (w *witness) read() (err error) {
+func (w *testimony) read() (err error) {
 	w.effects, w.votes = make(map[uint64]*storage.Effects), make(map[uint64]crypto.Digest)
 	if sealed, err := w.data.Sealed(); sealed || err != nil {
 		return errors.Join(err, errors.New("it has been sealed and has no log yet; use the directory that was sealed"))
@@ -156,7 +156,7 @@ func (w *witness) read() (err error) {
 }
 
 // repeat applies the effects that the replica has recorded for a batch, and reports whether there are any.
-func (w *witness) repeat(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) bool {
+func (w *testimony) repeat(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) bool {
 	e := w.effects[b.N]
 	if e == nil || e.Batch != b.Seed {
 		return false
@@ -166,7 +166,7 @@ func (w *witness) repeat(b *statemachine.Batch, st statemachine.State, r *statem
 }
 
 // replay checks the batches in one replica's log, starting from its saved state.
-func (c *comparer) replay(w *witness) (err error) {
+func (c *comparer) replay(w *testimony) (err error) {
 	defer func() {
 		if v := recover(); v != nil { // The engine panics if the application does not support a version.
 			err = fmt.Errorf("cannot replay the log: %v", v)
@@ -208,7 +208,7 @@ func (c *comparer) replay(w *witness) (err error) {
 }
 
 // load returns an engine with the saved state, and the committed batches that follow that state in the log.
-func (w *witness) load(app statemachine.StateMachine) (*execution.Engine, []consensus.Exec, error) {
+func (w *testimony) load(app statemachine.StateMachine) (*execution.Engine, []consensus.Exec, error) {
 	data := w.data
 	cfg := engineConfig(data.Config, data.Replica)
 	cfg.SaveBytes, cfg.Bodies = math.MaxInt, data.Bodies

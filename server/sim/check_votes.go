@@ -25,6 +25,10 @@ func (k *checker) sent(h *host, m message.Message) {
 	if h.liar != nil || relayed(h.id, m) {
 		return
 	}
+	switch m.(type) {
+	case *message.PrePrepare, *message.Prepare, *message.Commit, *message.ViewChange, *message.NewView:
+		h.votedAfterLoss = h.votedAfterLoss || !h.correct()
+	}
 	s := &k.replicas[h.id]
 	if s.isOver(m) {
 		return // This is a retransmission from the iteration in which the epoch ended.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/dissent"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -128,4 +129,7 @@ func (h *host) Installed(s *execution.Installed) {
 }
 
 // StateRejected checks that only a liar can have sent a rejected piece of a state.
-func (h *host) StateRejected(_ message.ReplicaID, why error) { h.w.check.stateRejected(h, why) }
+func (h *host) StateRejected(from message.ReplicaID, why error) {
+	h.w.check.stateRejected(h, why)
+	h.blame(int(from), dissent.State, nil)
+}

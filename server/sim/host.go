@@ -4,7 +4,10 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/dissent"
 	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/witness"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -58,6 +61,9 @@ type host struct {
 	// diskSlowdown multiplies the time that disk operations take.
 	diskSlowdown int64
 
+	votedAfterLoss bool      // votedAfterLoss means that the replica has at some time voted although it had lost data.
+	blamedBy       agree.Set // blamedBy holds the replicas that have reported dissent from this one.
+
 	process
 }
 
@@ -71,6 +77,7 @@ type process struct {
 	iterating    bool
 	iterationDue bool // iterationDue means that the next iteration is scheduled.
 	loop         *driver.Loop
+	witness      *witness.Witness
 	relaysFrom   []int64 // relaysFrom holds, for each peer, the time until which its relays are dropped.
 	epochToldAt  []int64 // epochToldAt holds when each peer was last told about a later epoch.
 	recordsSeen  int     // recordsSeen is how many of this iteration's records the coverage has counted.
@@ -124,6 +131,7 @@ func (h *host) start(fresh bool) {
 		Cluster: clusterID,
 	}
 	h.loop = &driver.Loop{Core: h.core, Env: loopEnv{h}, Filter: h.checkInput, Stepped: h.afterStep}
+	h.witness = witness.New(h.core, h.blame)
 	h.auth = w.newAuth()
 	h.loadRights()
 	h.loadProofs()
@@ -300,10 +308,14 @@ func (h *host) reconnect() {
 }
 
 // receive verifies a message as package transport does, so that invalid messages do not reach the core.
-func (h *host) receive(from int, m message.Message) {
-	m, err := h.w.open(m, h.core.Epoch())
+func (h *host) receive(from int, sent message.Message) {
+	m, err := h.w.open(sent, h.core.Epoch())
 	if err != nil {
 		h.w.check.refused(h, from, err)
+		switch sent.(type) {
+		case *message.Checkpoint, *message.StableCertificate, *message.ViewChange, *message.NewView:
+			h.blame(from, dissent.Messages, nil)
+		}
 	}
 	if m == nil {
 		return

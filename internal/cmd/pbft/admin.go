@@ -26,7 +26,7 @@ func (c *cluster) admin() (*pbftclient.Client, error) {
 		return c.adminClient, nil
 	}
 	o := c.separateOptions()
-	clusterview.Share(&o, clusterview.Shared{Pool: &c.pool, View: &c.View})
+	clusterview.Share(&o, clusterview.Shared{Pool: &c.pool, View: &c.View, Linger: true})
 	if c.key != nil {
 		o.ClientID = request.AdminClient
 	}

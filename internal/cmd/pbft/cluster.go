@@ -69,7 +69,7 @@ func (c *cluster) knowsID() bool {
 // clientOptions returns the options for a pbftclient, which finds the current members by itself.
 func (c *cluster) clientOptions() pbftclient.Options {
 	o := c.separateOptions()
-	clusterview.Share(&o, clusterview.Shared{Pool: &c.pool})
+	clusterview.Share(&o, clusterview.Shared{Pool: &c.pool, Linger: true})
 	return o
 }
 

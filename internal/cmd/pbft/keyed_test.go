@@ -21,10 +21,14 @@ import (
 // startSigned starts a cluster whose clients have keys. The administrator's key file is next to the configuration file.
 func startSigned(t *testing.T, settings ...string) *running {
 	t.Helper()
+	return withFiles(t, replicatest.StartSigned(t, 4, strings.Join(settings, "\n")))
+}
+
+// withFiles writes the configuration and the administrator's key of a cluster with keys.
+func withFiles(t *testing.T, c *replicatest.Cluster) *running {
+	t.Helper()
 	dir := t.TempDir()
-	r := &running{
-		Cluster: replicatest.StartSigned(t, 4, strings.Join(settings, "\n")), file: filepath.Join(dir, "pbft.yaml"),
-	}
+	r := &running{Cluster: c, file: filepath.Join(dir, "pbft.yaml")}
 	text, err := r.Config.YAML()
 	if err != nil {
 		t.Fatal(err)

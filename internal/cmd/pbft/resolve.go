@@ -21,6 +21,7 @@ func (p *program) withFile(run clusterCommand) func(*cobra.Command, []string) er
 		if err != nil {
 			return err
 		}
+		defer p.warnOfDissent(c)
 		defer c.close()
 		c.timeoutGiven = timeoutGiven(cmd)
 		c.preferOwnID()

@@ -47,7 +47,7 @@ func statusTable(s, before *pbftclient.Status) []byte {
 var trailing = regexp.MustCompile(` +\n`)
 
 // remarkable holds the kinds of problems that the other columns of the table do not reveal.
-var remarkable = []string{"misconfigured", "diverged", "equivocation", "accuses"}
+var remarkable = []string{"misconfigured", "diverged", "equivocation", "dissent", "accuses"}
 
 // statusRemark returns the last column of replica i's row: what the other columns do not reveal, the replica's own
 // reason for its status, and the progress of any state transfer.

@@ -1,0 +1,119 @@
+package pbftclient
+
+import (
+	"time"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/dissent"
+	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/wire"
+)
+
+// A Dissent says how often a replica has contradicted an answer that f+1 others gave. Such a replica is faulty: one
+// that is only slow or behind never dissents.
+type Dissent struct {
+	Replica int
+	Kind    string // Kind is "results" or "pages". Later releases may add more.
+	Count   uint64
+}
+
+// Dissent returns what this client has seen of the current voters, without contacting them. [Client.Status] combines
+// it with what the replicas report.
+func (c *Client) Dissent() (all []Dissent) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, k := range c.conns {
+		for _, kind := range dissent.Kinds {
+			if n := c.dissent.book.Count(k.member(), kind); n > 0 {
+				all = append(all, Dissent{k.index, kind, n})
+			}
+		}
+	}
+	return all
+}
+
+// dissenters is what a client knows about the replicas that it has outvoted.
+type dissenters struct {
+	book dissent.Book
+
+	// last is the latest accepted block. It outlasts its session, which may be closed before a false reply arrives.
+	last    blockVote
+	session *Session
+	heard   agree.Set // heard holds the replicas that have sent that block.
+
+	proving agree.Set // proving holds the replicas against which evidence is being collected.
+	resting agree.Set // resting also holds those for which that was tried within proofPause.
+}
+
+func (k *conn) member() dissent.Member { return dissent.Member{Index: k.index, Key: k.key} }
+
+// outvoted counts a false answer from each of the replicas.
+func (c *Client) outvoted(replicas agree.Set, kind string) {
+	for i := range replicas.All() {
+		if n, log := c.dissent.book.Note(c.conns[i].member(), kind); log {
+			c.log.Warn("outvoted a faulty replica (see docs/dissent.md)", "replica", i, "kind", kind, "times", n)
+		}
+	}
+}
+
+// judgeBlock compares a replica's block with the accepted one. Both must have arrived during the replica's current
+// stream, because a cluster that has started afresh, or has been sealed, may use a batch number again.
+func (s *Session) judgeBlock(k *conn, vote, accepted *blockVote) {
+	if d := &s.c.dissent; d.session == s && d.last.n == accepted.n {
+		d.heard = d.heard.With(k.index)
+	}
+	if vote.digest != accepted.digest && min(vote.at, accepted.at) >= k.reopenedAt {
+		s.falseResult(k.index, accepted.number)
+	}
+}
+
+// ownerOf returns the session of a block, which may be closed if the block is the latest accepted one.
+func (c *Client) ownerOf(b *wire.Block) *Session {
+	if d := &c.dissent; d.session != nil && d.session.handle == b.Handle && d.last.n == b.N {
+		return d.session
+	}
+	return c.at(b.Handle)
+}
+
+// judgeRead compares the answers to a read that has succeeded. Only answers as of the same batch have to agree.
+func (c *Client) judgeRead(r *reading) {
+	if r.pinning == nil && len(r.answers) <= c.quorum() {
+		return // They are all equal.
+	}
+	var count agree.Read[crypto.Digest]
+	if r.pinning != nil {
+		count = r.pinning.count
+	}
+	for _, a := range r.answers {
+		if a.hasN {
+			count.AddPast(a.replica, a.n, a.digest)
+		}
+	}
+	c.outvoted(count.Outvoted(c.voters), dissent.Results)
+}
+
+// Outvoted implements feed.Source.
+func (s feedSource) Outvoted(m feed.Members, replicas agree.Set) {
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	if m.Epoch == s.c.epoch {
+		s.c.outvoted(replicas, dissent.Pages)
+	}
+}
+
+// linger waits briefly for the remaining replies to the last request, and for any evidence that is being collected. A
+// command that exits as soon as it has its result would otherwise notice only the liars that answer first.
+func (c *Client) linger() {
+	const forReplies, forEvidence = 25 * time.Millisecond, time.Second
+	for began := time.Now(); time.Since(began) < forEvidence; time.Sleep(time.Millisecond) {
+		c.mu.Lock()
+		d := &c.dissent
+		unheard := c.voters.Where(func(i int) bool { return d.session != nil && c.conns[i].up && !d.heard.Has(i) })
+		done := d.proving == 0 && (unheard == 0 || time.Since(began) >= forReplies)
+		c.mu.Unlock()
+		if done {
+			return
+		}
+	}
+}

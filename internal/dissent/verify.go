@@ -1,0 +1,121 @@
+package dissent
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// These are the subjects of exhibits.
+const (
+	Checkpoint = "checkpoint"
+	ViewChange = "view_change"
+	NewView    = "new_view"
+	Receipt    = "receipt"
+)
+
+var subjects = map[string]struct {
+	tag        crypto.Tag
+	kind, noun string
+	shared     bool // shared is set if all correct replicas give the same answer.
+}{
+	Checkpoint: {crypto.TagCheckpoint, Checkpoints, "the state after batch", true},
+	ViewChange: {crypto.TagViewChange, Views, "its change to view", false},
+	NewView:    {crypto.TagNewView, Views, "the start of view", false},
+	Receipt:    {crypto.TagReply, Results, "the outcome of request", true},
+}
+
+// Accused returns the member against whom an exhibit is directed.
+func Accused(x *pbftv1.Exhibit) Member { return Member{int(x.GetAccused().GetReplica()), x.GetKey()} }
+
+// KindOf returns the kind of dissent that an exhibit shows.
+func KindOf(x *pbftv1.Exhibit) string { return subjects[x.GetSubject()].kind }
+
+// Conclusive reports whether a valid exhibit is enough on its own. One about a checkpoint is not, because an operator
+// who abandons a seal or a restore has published a vote that looks the same as those of a running replica.
+func Conclusive(x *pbftv1.Exhibit) bool { return x.GetSubject() != Checkpoint }
+
+// Verify checks an exhibit against the keys and voters of c, and returns a sentence that says what it proves.
+func Verify(c *membership.Cluster, x *pbftv1.Exhibit) (string, error) {
+	// Without keys of their own, replicas sign with keys that anybody can derive.
+	if m := Accused(x); m.Key == "" || !c.Voters().Has(m.Index) || c.Replicas()[m.Index].Key != m.Key {
+		return "", fmt.Errorf("the configuration has no voter %d with the key %.80q", m.Index, m.Key)
+	}
+	return Prove(c.Anchor(), x)
+}
+
+// Prove is like Verify, but ignores the key that the exhibit names.
+//
+// It takes a quorum to refute a statement, although f+1 voters include a correct one. An application that is not
+// deterministic could otherwise split the cluster, and yield evidence against both halves.
+func Prove(a trust.Anchor, x *pbftv1.Exhibit) (string, error) {
+	question, answer, err := open(a, x.GetSubject(), x.GetAccused())
+	if err != nil {
+		return "", err
+	}
+	var signers agree.Set
+	var other []byte
+	for i, s := range x.GetAgainst() {
+		q, says, err := open(a, x.GetSubject(), s)
+		switch {
+		case err != nil:
+			return "", err
+		case q != question || bytes.Equal(says, answer):
+			return "", fmt.Errorf("the statement of replica %d does not contradict that of the accused", s.GetReplica())
+		case i > 0 && !bytes.Equal(says, other) || signers.Has(int(s.GetReplica())):
+			return "", errors.New("the statements against the accused must be equal, and come from different replicas")
+		}
+		signers, other = signers.With(int(s.GetReplica())), says
+	}
+	accused, voters := Accused(x).Index, agree.NewVoters(a.Voters...)
+	switch {
+	case signers.Has(accused):
+		return fmt.Sprintf("replica %d signed two different statements about %s", accused, question), nil
+	case !subjects[x.GetSubject()].shared:
+		return "", errors.New("correct replicas may differ on this subject, so it takes two statements of the accused")
+	case !voters.Decide(signers):
+		return "", fmt.Errorf("%d voters contradict the accused, but it takes %d", signers.Len(), voters.Quorum())
+	}
+	return fmt.Sprintf("replica %d signed a statement about %s that the replicas %v, a quorum, contradict",
+		accused, question, slices.Collect(signers.All())), nil
+}
+
+// open verifies a statement, and splits it into a question and the one answer that a correct replica gives to it. The
+// question includes the epoch, because a seal may undo batches. That of a receipt also includes the batch, because a
+// number can be used again once its client has been forgotten.
+func open(a trust.Anchor, subject string, s *pbftv1.SignedStatement) (question string, answer []byte, err error) {
+	about, ok := subjects[subject]
+	signer, signed, check := int(s.GetReplica()), s.GetSigned(), a.Check
+	if !ok || !slices.Contains(a.Voters, signer) {
+		return "", nil, fmt.Errorf("the subject %.40q is unknown, or replica %d is not a voter", subject, signer)
+	}
+	if check == nil {
+		check = crypto.Verify
+	}
+	if err := check(a.Keys[signer], a.Cluster, about.tag, signed, s.GetSignature()); err != nil {
+		return "", nil, fmt.Errorf("replica %d: %w", signer, err)
+	}
+	r := crypto.NewReader(signed)
+	if subject == Receipt {
+		epoch, client, number, n := r.U64(), r.Bytes(), r.U64(), r.U64()
+		question = fmt.Sprintf("%s %d of client %q in batch %d of epoch %d", about.noun, number, client, n, epoch)
+		ok = !request.LacksResult(signed[max(len(signed)-len(crypto.Digest{}), 0):])
+	} else {
+		version, epoch, replica, _, n := r.U16(), r.U64(), r.U16(), r.U32(), r.U64()
+		question = fmt.Sprintf("%s %d of epoch %d", about.noun, n, epoch)
+		ok = version == message.Version && int(replica) == signer
+	}
+	if !ok || r.Err() != nil {
+		return "", nil, fmt.Errorf("the statement of replica %d is malformed, or lacks a result", signer)
+	}
+	return question, signed[len(signed)-r.Len():], nil
+}

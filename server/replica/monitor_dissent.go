@@ -1,0 +1,136 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync/atomic"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pbft-go/pbft/config"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/dissent"
+	"github.com/pbft-go/pbft/internal/witness"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/storage/file"
+)
+
+// dissenters is what a replica holds against its peers (docs/dissent.md).
+type dissenters struct {
+	book    dissent.Book
+	witness atomic.Pointer[witness.Witness]
+	unsaved bell // unsaved rings when the book gains an exhibit.
+}
+
+func memberOf(cfg *config.Config, i int) dissent.Member {
+	if i >= len(cfg.Nodes) {
+		return dissent.Member{Index: i}
+	}
+	return dissent.Member{Index: i, Key: cfg.Nodes[i].Key}
+}
+
+// watchEpoch starts a witness for the current epoch. Peers that had another key before start with a clean record.
+func (r *Replica) watchEpoch(before *config.Config) {
+	cfg := r.config()
+	r.dissent.witness.Store(witness.New(r.core, func(peer int, kind string, x *pbftv1.Exhibit) {
+		m := memberOf(cfg, peer)
+		if x != nil && cfg.Keyed() {
+			x.Key = m.Key
+			r.keepExhibit(x)
+		}
+		r.noteDissent(m, kind)
+	}))
+	r.events.mu.Lock()
+	defer r.events.mu.Unlock()
+	maps.DeleteFunc(r.events.seen, func(k eventKey, _ *eventCount) bool {
+		return k.kind == consensus.EvEquivocation && memberOf(before, int(k.replica)) != memberOf(cfg, int(k.replica))
+	})
+}
+
+// stepped shows each of the core's inputs to the trace and to the witness.
+func (r *Replica) stepped(in *consensus.Input, out *consensus.Effects) {
+	r.trace.Stepped(in, out)
+	r.dissent.witness.Load().Stepped(in, out)
+}
+
+func (r *Replica) noteDissent(m dissent.Member, kind string) {
+	if n, log := r.dissent.book.Note(m, kind); log {
+		r.log.Warn("a peer has contradicted what was agreed (see docs/dissent.md)", "peer", m.Index, "kind", kind, "times", n)
+	}
+}
+
+func (r *Replica) falseState(peer int) { r.noteDissent(memberOf(r.config(), peer), dissent.State) }
+
+func (r *Replica) keepExhibit(x *pbftv1.Exhibit) bool {
+	kept := r.dissent.book.Keep(x)
+	if kept {
+		r.dissent.unsaved.ring()
+	}
+	return kept
+}
+
+// Exhibits implements backends.Replica.
+func (b backend) Exhibits() ([]*pbftv1.Exhibit, error) { return b.dissent.book.Exhibits(), nil }
+
+// KeepExhibit implements backends.Replica.
+func (b backend) KeepExhibit(x *pbftv1.Exhibit) error {
+	if !dissent.Conclusive(x) {
+		return status.Error(codes.InvalidArgument, "a replica keeps only the checkpoint votes that it has received itself")
+	}
+	known := b.known.Cluster()
+	if _, err := dissent.Verify(known, x); err != nil {
+		return status.Errorf(codes.InvalidArgument, "the exhibit proves nothing in epoch %d: %v", known.Epoch(), err)
+	}
+	x.Epoch = known.Epoch() // No signature covers this field, and a wrong value would spoil the exhibit.
+	if b.keepExhibit(x) {
+		b.noteDissent(dissent.Accused(x), dissent.KindOf(x))
+	}
+	return nil
+}
+
+// storeEvidence loads the exhibits from the data directory, and then saves new ones until ctx ends. The protocol does
+// not depend on them, so failures are only logged.
+func (r *Replica) storeEvidence(ctx context.Context) {
+	if r.disk == nil {
+		return
+	}
+	name, stored := filepath.Join(r.disk.dir, "log", "evidence"), &pbftv1.Evidence{}
+	data, err := os.ReadFile(name)
+	if err := errors.Join(err, proto.Unmarshal(data, stored)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		r.log.Warn("the evidence cannot be read", "file", name, "err", err)
+		stored.Reset()
+	}
+	for _, x := range stored.GetExhibits() {
+		r.dissent.book.Keep(x)
+		r.dissent.book.Note(dissent.Accused(x), dissent.KindOf(x))
+	}
+	for ctx.Err() == nil || len(r.dissent.unsaved) > 0 {
+		select {
+		case <-ctx.Done():
+		case <-r.dissent.unsaved:
+			data, err := proto.Marshal(&pbftv1.Evidence{Exhibits: r.dissent.book.Exhibits()})
+			if err == nil {
+				err = file.WriteFileAtomic(name, data)
+			}
+			if err != nil {
+				r.log.Warn("the evidence cannot be saved; export it with pbft evidence", "err", err)
+			}
+		}
+	}
+}
+
+func (r *Replica) collectDissent(to scrape) {
+	for _, p := range r.transport.Load().Peers() {
+		for _, kind := range dissent.Kinds {
+			counter(to, "pbft_peer_dissent_total", "Number of times that the peer has contradicted what was agreed, by kind.",
+				r.dissent.book.Count(memberOf(r.config(), p.Index), kind), "peer", strconv.Itoa(p.Index), "kind", kind)
+		}
+	}
+}

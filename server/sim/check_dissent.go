@@ -1,0 +1,35 @@
+package sim
+
+import (
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/dissent"
+	"github.com/pbft-go/pbft/internal/trust"
+)
+
+// blame checks that a replica reports only faulty peers, and that a third party would accept its exhibits (I60). Losing
+// data is no excuse for blaming a peer, unless the peer failed to notice the loss and voted again.
+func (h *host) blame(peer int, kind string, x *pbftv1.Exhibit) {
+	if h.liar != nil {
+		return
+	}
+	w, accused := h.w, h.w.hosts[peer]
+	if accused.liar == nil && !accused.votedAfterLoss {
+		w.check.fail("I60", "replica %d blames the correct replica %d for false %s", h.id, peer, kind)
+	}
+	w.cover.add("dissent: " + kind)
+	accused.blamedBy = accused.blamedBy.With(h.id)
+	if x != nil && dissent.Conclusive(x) || accused.blamedBy.Len() > w.plan.maxF() {
+		w.cover.add("dissent that names a replica")
+	}
+	if x == nil {
+		return
+	}
+	a := trust.Anchor{Cluster: clusterID, Voters: h.core.Info().Members, Check: w.keys.check}
+	for _, m := range w.verifierOf(x.GetEpoch()).Members {
+		a.Keys = append(a.Keys, m.Key)
+	}
+	if _, err := dissent.Prove(a, x); err != nil {
+		w.check.fail("I60", "replica %d has an invalid exhibit against replica %d: %v", h.id, peer, err)
+	}
+	w.cover.add("exhibit: " + x.GetSubject())
+}
