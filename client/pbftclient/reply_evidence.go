@@ -100,7 +100,9 @@ func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []er
 	if err != nil { // Without a quorum, the proofs since the client's own configuration must do.
 		chain = v.Known.Chain()
 	}
-	first, _ := c.o.cluster() // New has checked it.
+	o := c.o
+	o.ClusterID = new(v.Known.Anchor().Cluster) // The configuration may not have the id.
+	first, _ := o.cluster()                     // New has checked the rest.
 	list := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListEvidenceResponse, error) {
 		return pbftv1.NewClusterServiceClient(g).ListEvidence(ctx, &pbftv1.ListEvidenceRequest{})
 	}

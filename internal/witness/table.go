@@ -1,8 +1,6 @@
 package witness
 
-import (
-	"github.com/pbft-go/pbft/internal/agree"
-)
+import "github.com/pbft-go/pbft/internal/agree"
 
 // slots is the number of statements that a table remembers for each replica. Older ones are no longer compared.
 const slots = 256

@@ -168,7 +168,7 @@ func inBytes(value string) string {
 
 // alarming matches the log lines that none of the operations in the manual may cause.
 var alarming = regexp.MustCompile(`(?m)^.*(diverged|split at|replica halts|the core failed|equivocation of|` +
-	`is damaged|panic|fatal error|DATA RACE).*$`)
+	`contradicted what was agreed|is damaged|panic|fatal error|DATA RACE).*$`)
 
 // checkLog returns an error with the first alarming line of a log.
 func checkLog(name string, text []byte) error {

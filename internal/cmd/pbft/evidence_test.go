@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,14 +26,15 @@ func (p parrot) Apply(b *statemachine.Batch, _ statemachine.State, r *statemachi
 	}
 }
 
-func TestAFalseResultBecomesEvidenceThatSurvivesRestarts(t *testing.T) {
+func TestAFalseResultBecomesEvidenceThatOutlastsTheLiar(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		truthful := func() statemachine.StateMachine { return parrot("truth") }
 		r := withFiles(t, replicatest.StartApp(t, truthful, replicatest.Options{Keys: true}))
 		export := func() string {
-			text, _, _ := strings.Cut(r.want(t, exitOK, "evidence"), "\n")
+			text, notes, _ := strings.Cut(r.want(t, exitOK, "evidence"), "\n")
+			t.Log(notes)
 			return text
 		}
 		verify := func(code int, want, text string) {
@@ -50,12 +52,23 @@ func TestAFalseResultBecomesEvidenceThatSurvivesRestarts(t *testing.T) {
 		}
 		verify(exitFailed, "has 0 exhibits", export())
 
+		r.want(t, exitOK, "member", "set", "max_clients=20000")
+		r.want(t, exitOK, "status", "--wait")
 		r.Upgrade(3, func() statemachine.StateMachine { return parrot("lie") })
 		testport.Until(t, "the liar is outvoted", func() bool {
-			return strings.Contains(r.want(t, exitOK, "submit", "x"), "replica 3 sent false results")
+			return strings.Contains(r.want(t, exitOK, "submit", "--client", "admin", "x"), "replica 3 sent false results")
 		})
 		r.RestartAll()
 		r.wants(t, exitOK, "false results, according to replicas 0, 1 and 2; pbft evidence", "status")
+
+		r.StopReplica(3)
+		files, _ := replicatest.MakeKeys(t, 1)
+		key := strings.Fields(r.want(t, exitOK, "key", files[0]))[0]
+		r.want(t, exitOK, "member", "replace", "3", r.Addr(3), key)
+		s, err := r.AdminClient().Status(t.Context())
+		if err != nil || strings.Contains(fmt.Sprint(s.Problems), "dissent") {
+			t.Errorf("got %+v and %v, want no blame for the successor", s, err)
+		}
 		text := export()
 		r.Stop()
 		verify(exitOK, "valid: replica 3 signed a statement about the outcome of request", text)
