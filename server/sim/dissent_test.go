@@ -40,3 +40,9 @@ func TestOtherLiarsAreNamed(t *testing.T) {
 		{"B40 colluding primaries", []string{named}},
 	}, 4, anyLiars)
 }
+
+func TestFalseVotesOfBackupsAreNotHeldAgainstThePrimary(t *testing.T) {
+	longtest.Slow(t)
+	runLies(t, []lieTest{{"B14 votes for what nobody proposed", []string{named}}}, 4,
+		func(p *Plan, n int, name string) { planLiars(p, n, 2, name) })
+}
