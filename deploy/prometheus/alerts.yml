@@ -184,6 +184,52 @@ groups:
             If all replicas report this, their clocks were set back, and below rules_version 3 no lease or timer
             expires. See docs/time.md.
 
+  - name: pbft-limits
+    rules:
+      # The application etcd fills 3/4 of the state with history, and refuses writes at 7/8.
+      - alert: PBFTStateFillingUp
+        expr: pbft_application_bytes / pbft_application_limit_bytes >= 0.8
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The state of {{ $labels.instance }} is at {{ $value | humanizePercentage }} of max_state_bytes.
+          description: Writes that do not fit are refused. Delete data, or raise the limit; see docs/memory.md.
+
+      - alert: PBFTClientTableFillingUp
+        expr: pbft_clients_reserved / pbft_clients_limit >= 0.8
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The client table of {{ $labels.instance }} is at {{ $value | humanizePercentage }} of max_clients.
+          description: >-
+            A full table refuses grants or, if clients have no keys, forgets idle clients. Raise max_clients.
+
+      - alert: PBFTClientIDsRunningOut
+        expr: pbft_id_quotas_nearly_full > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports names that use at least 80 % of their client ids."
+          description: >-
+            "pbft status" lists them. See "Running out of client ids" in docs/clients.md.
+
+      # The version of Go is ignored. The delay leaves time for a rolling upgrade.
+      - alert: PBFTMixedVersions
+        expr: |
+          count by (job) (
+            count by (job, version) (label_replace(pbft_build_info, "version", "$1", "version", "(.*) go1.*"))
+          ) > 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The replicas of {{ $labels.job }} run {{ $value }} different versions.
+          description: >-
+            "pbft status" lists them. Finish the upgrade; see docs/upgrade.md.
+
   - name: pbft-performance
     rules:
       - alert: PBFTSlowDisk

@@ -348,6 +348,34 @@ tests:
           - {labels: '{alertname="PBFTHistoryLost", instance="b"}', value: 1}
           - {labels: '{alertname="PBFTHistoryScarce", instance="b"}', value: 1}
 
+  - name: Limits raise alerts from 80 %, and so do versions that stay mixed
+    interval: 1m
+    input_series:
+      - {series: 'pbft_application_bytes{job="pbft", instance="a"}', values: '79x70'}
+      - {series: 'pbft_application_limit_bytes{job="pbft", instance="a"}', values: '100x70'}
+      - {series: 'pbft_clients_reserved{job="pbft", instance="a"}', values: '79x70'}
+      - {series: 'pbft_clients_limit{job="pbft", instance="a"}', values: '100x70'}
+      - {series: 'pbft_id_quotas_nearly_full{job="pbft", instance="a"}', values: '0x70'}
+      - {series: 'pbft_application_bytes{job="pbft", instance="b"}', values: '80x70'}
+      - {series: 'pbft_application_limit_bytes{job="pbft", instance="b"}', values: '100x70'}
+      - {series: 'pbft_clients_reserved{job="pbft", instance="b"}', values: '80x70'}
+      - {series: 'pbft_clients_limit{job="pbft", instance="b"}', values: '100x70'}
+      - {series: 'pbft_id_quotas_nearly_full{job="pbft", instance="b"}', values: '1x70'}
+      - {series: 'pbft_build_info{job="pbft", instance="a", version="pbftd v1 go1.26.0"}', values: '1x70'}
+      - {series: 'pbft_build_info{job="pbft", instance="b", version="pbftd v1 go1.26.1"}', values: '1x70'}
+      - {series: 'pbft_build_info{job="pbft2", instance="c", version="pbftd v1 go1.26.0"}', values: '1x70'}
+      - {series: 'pbft_build_info{job="pbft2", instance="d", version="pbftd v2 go1.26.0"}', values: '1x70'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="PBFTStateFillingUp", instance="b"}', value: 1}
+          - {labels: '{alertname="PBFTClientTableFillingUp", instance="b"}', value: 1}
+          - {labels: '{alertname="PBFTClientIDsRunningOut", instance="b"}', value: 1}
+      - expr: count by (job) (ALERTS{alertstate="firing", alertname="PBFTMixedVersions"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="pbft2"}', value: 1}]
+
   - name: A cluster with one replica down is still available
     interval: 1m
     input_series:

@@ -89,6 +89,7 @@ const (
 	kindViewChange = pbftv1.TraceKind_TRACE_KIND_VIEW_CHANGE
 	kindNewView    = pbftv1.TraceKind_TRACE_KIND_NEW_VIEW
 	kindInstalled  = pbftv1.TraceKind_TRACE_KIND_INSTALLED
+	kindAccusation = pbftv1.TraceKind_TRACE_KIND_ACCUSATION
 )
 
 func prefix(d *crypto.Digest) uint64 { return binary.BigEndian.Uint64(d[:]) }
@@ -111,7 +112,7 @@ func (r *Recorder) Stepped(in *consensus.Input, _ *consensus.Effects) {
 		n := in.Executed.N
 		at := time.Duration(r.executedAt[n%keptBatches].Load())
 		r.batches.executed(n, at)
-		r.views.executed(n, at)
+		r.views.executed(n, at, r.batches.find(n))
 	case consensus.InStateInstalled, consensus.InCheckpointReady:
 		if in.State != nil {
 			r.batches.reach(in.State.N)
@@ -144,11 +145,18 @@ func (r *Recorder) message(m message.Message, peer int, sent bool) {
 	case *message.PrePrepare:
 		if m.Batch != nil {
 			ordering(kindPrePrepare, m.View, m.Batch.Header.N, &m.Batch.Digest)
+			r.views.requested(r.now)
 		}
 	case *message.Relay:
 		if !sent {
 			r.batches.arrived(&m.Group, peer, r.clock(p))
 			r.views.requested(r.now)
+		}
+	case *message.Pace:
+		if m.Slow {
+			r.views.add(of(kindAccusation, m.View+1, 0))
+		} else if len(m.Padding) == 0 { // The core, too, ignores the opinion in a padded message.
+			r.views.withdraw(int16(peer), sent, m.View+1)
 		}
 	case *message.ViewChange:
 		r.views.add(of(kindViewChange, m.NewView, 0))
@@ -195,7 +203,8 @@ func (r *Recorder) Tick(p Position) {
 
 // Asked records that the replica has asked for a view.
 func (r *Recorder) Asked(view uint64, why consensus.Cause) {
-	r.views.asked(event{at: r.clock(performing), kind: kindAsked, peer: nobody, view: view, cause: why})
+	e := event{at: r.clock(performing), kind: kindAsked, peer: nobody, view: view, cause: why}
+	r.views.asked(e, r.batches.find(r.views.lastExecuted+1))
 }
 
 // Installed records that the replica has entered a new view.
@@ -223,7 +232,7 @@ func (r *Recorder) reportChange(c *change) *pbftv1.ViewChangeTrace {
 	}
 	return &pbftv1.ViewChangeTrace{
 		Epoch: c.from.Epoch, OldView: c.from.View, OldPrimary: uint32(c.from.Primary),
-		NewView: c.to.View, NewPrimary: uint32(c.to.Primary), Events: r.report(c.events),
+		NewView: c.to.View, NewPrimary: uint32(c.to.Primary), Events: r.report(c.events), UnfinishedBatch: c.batch,
 	}
 }
 

@@ -17,8 +17,10 @@ type views struct {
 	last     change
 	open     change // open collects the messages about later views, even before this replica asks for one.
 
+	lastExecuted uint64
+
 	lastHeard time.Duration // lastHeard is when the last message from the primary arrived, or 0.
-	waiting   time.Duration // waiting is when the first request since the last execution arrived, or 0.
+	waiting   time.Duration // waiting is when the first request or proposal since the last execution arrived, or 0.
 	resuming  bool          // resuming is set from the start of a view until it executes its first batch.
 }
 
@@ -27,6 +29,7 @@ type change struct {
 	begun    bool // begun is set once this replica has asked for a view or installed one.
 	from, to Position
 	events   []event
+	batch    uint64 // batch is the first one that the old view left unfinished, or 0.
 }
 
 // add records an event, unless it is a retransmission. If the change already has maxAlike similar events, the second of
@@ -48,7 +51,25 @@ func (c *change) add(e event) {
 	c.events = append(c.events, e)
 }
 
-// add records a view-change or new-view message.
+// follow copies the main steps that the unfinished batch took in a view. Its slot forgets them in the next view.
+func (c *change) follow(s *slot, in Position) {
+	c.batch = s.n
+	for _, e := range s.events {
+		proposal := e.kind == kindPrePrepare && (e.sent || int(e.peer) == in.Primary)
+		if e.view == in.View && (proposal || e.kind == kindPrepared || e.kind == kindCommitted) {
+			c.add(e)
+		}
+	}
+}
+
+// withdraw forgets an accusation that has led to nothing.
+func (v *views) withdraw(peer int16, sent bool, view uint64) {
+	v.open.events = slices.DeleteFunc(v.open.events, func(e event) bool {
+		return !v.open.begun && e.kind == kindAccusation && e.peer == peer && e.sent == sent && e.view == view
+	})
+}
+
+// add records an accusation, or a view-change or new-view message.
 func (v *views) add(e event) {
 	switch {
 	case e.view > v.position.View:
@@ -73,19 +94,27 @@ func (v *views) requested(now time.Duration) {
 	}
 }
 
-func (v *views) executed(n uint64, at time.Duration) {
-	v.waiting = 0
+// executed notes that batch n has been executed. s is its slot, or nil.
+func (v *views) executed(n uint64, at time.Duration, s *slot) {
+	v.waiting, v.lastExecuted = 0, n
+	if n == v.last.batch && s != nil {
+		v.last.follow(s, v.last.to)
+	}
 	if v.resuming {
 		v.resuming = false
 		v.last.add(event{at: at, kind: kindExecuted, peer: nobody, view: v.position.View, value: n})
 	}
 }
 
-// asked records the replica's request for a view and, for the first such request, what led to it.
-func (v *views) asked(e event) {
+// asked records the replica's request for a view and, for the first such request, what led to it. next is the slot of
+// the next batch to be executed, or nil.
+func (v *views) asked(e event, next *slot) {
 	c := &v.open
 	if !c.begun {
 		c.begun, c.from = true, v.position
+		if next != nil {
+			c.follow(next, c.from)
+		}
 		if v.lastHeard != 0 {
 			c.add(event{at: v.lastHeard, kind: kindLastHeard, peer: int16(c.from.Primary), view: c.from.View})
 		}
@@ -99,7 +128,7 @@ func (v *views) asked(e event) {
 
 // installed completes the open change. Messages about still later views carry over to the next one.
 func (v *views) installed(p Position, now time.Duration) {
-	done, next := change{begun: true, from: v.position, to: p}, change{}
+	done, next := change{begun: true, from: v.position, to: p, batch: v.open.batch}, change{}
 	for _, e := range v.open.events {
 		if e.view <= p.View {
 			done.events = append(done.events, e)

@@ -9,7 +9,6 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -19,7 +18,8 @@ import (
 //	silent      sends nothing to replica 0; replica 0 itself sends nothing to the last replica
 //	votes       votes for digests that nobody proposed, and claims to be far ahead
 //	starve      never proposes the requests of the client named by PBFT_VICTIM
-//	replies     sends wrong results to clients and to other replicas
+//	replies     sends wrong results to clients and to other replicas (lie_demo.go)
+//	split       leaves its batches prepared but not committed (lie_demo.go)
 //	state       sends corrupt pieces of state
 //	flood       relays as many requests as it can from clients that do not exist
 //	unwatched   acts like starve, but first relays the requests to the others, so that they know
@@ -31,7 +31,7 @@ import (
 //
 // docs/simulator.md lists the simulated fault that corresponds to each of these.
 type liar struct {
-	replica *Replica
+	demoLiar
 	flooded uint64 // flooded counts the requests that "flood" has sent.
 	bait    bait
 	asked   []message.Message // asked holds the fixed queries that "questions" sends.
@@ -65,12 +65,12 @@ func (r *Replica) postLies(s consensus.Send) {
 	}
 }
 
-func lie() string { return os.Getenv("PBFT_LIE") }
+func testLie() string { return os.Getenv("PBFT_LIE") }
 
 // send returns the message that the recipient gets instead of m, or nil to drop it. It reports false if m is to be sent
 // unchanged.
 func (l *liar) send(to int, m message.Message) (message.Message, bool) {
-	switch lie() {
+	switch testLie() {
 	case "equivocate":
 		return l.equivocate(to, m)
 	case "silent":
@@ -132,7 +132,7 @@ func (l *liar) votes(m message.Message) (message.Message, bool) {
 // ignores sees each input before the core does, and reports whether to drop it. On ticks, it also sends the liar's
 // unsolicited messages.
 func (l *liar) ignores(in *consensus.Input) bool {
-	switch lie() {
+	switch testLie() {
 	case "flood":
 		if in.Kind == consensus.InTick {
 			l.flood()
@@ -200,26 +200,6 @@ func (l *liar) invent(k uint64) request.GroupView {
 		panic(err) // a liar that silently behaved well would let tests pass without checking anything
 	}
 	return v
-}
-
-// block falsifies the results that a client gets for a batch.
-func (l *liar) block(b *execution.Block) {
-	if lie() != "replies" {
-		return
-	}
-	results := append([]request.Result(nil), b.Results...)
-	for i := range results {
-		results[i].Value = []byte("a lie")
-	}
-	b.Results = results
-	b.Digest[0] ^= 1
-}
-
-// reply falsifies a reply to another replica.
-func (l *liar) reply(m *message.Reply) {
-	if lie() == "replies" {
-		m.Result.Value = []byte("a lie")
-	}
 }
 
 // The liar sends as many queries as the links can carry, but leaves itself time to vote, because the cluster needs its

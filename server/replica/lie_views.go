@@ -51,7 +51,7 @@ func (l *liar) fill() {
 	}
 	last := there.H + uint64(l.replica.cfg.Window())
 	first := max(info.LastCommitted, there.LastCommitted) + 1
-	if lie() == "far" {
+	if testLie() == "far" {
 		if l.bait.led > 0 {
 			return
 		}

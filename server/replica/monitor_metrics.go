@@ -275,11 +275,12 @@ func (m *metrics) collectExecutor(to scrape) bool {
 		sizes                            *dto.Histogram
 		history                          *execution.HistoryStatus
 		ahead                            time.Duration
+		capacity                         execution.Capacity
 	}
 	x := m.r.exec
 	a, err := inspectExecutor(ctx, x, func(e *execution.Engine) answer {
 		return answer{e.ExecutedRequests(), e.HistoryFirst(), e.SavedN(), e.Received(), e.Clients(),
-			e.StateBytes(), snapshot(x.sizes), e.HistoryStatus(), m.r.timeAhead(e)}
+			e.StateBytes(), snapshot(x.sizes), e.HistoryStatus(), m.r.timeAhead(e), e.Capacity()}
 	})
 	if err != nil {
 		return false
@@ -294,6 +295,7 @@ func (m *metrics) collectExecutor(to scrape) bool {
 	gauge(to, "pbft_clients", "Number of client ids in the client table.", a.clients)
 	gauge(to, "pbft_history_first", "Sequence number of the oldest batch in the history.", a.first)
 	m.r.collectHistory(to, a.history)
+	collectCapacity(to, a.capacity)
 	gauge(to, "pbft_application_bytes", "Size of the application's keys and values in memory, in bytes.", a.bytes)
 	counter(to, "pbft_state_transfer_bytes_total", "Number of bytes received in state transfers.", a.received)
 	gauge(to, "pbft_persisted_checkpoint", "Sequence number of the newest state on disk, or 0 if durability is memory.",

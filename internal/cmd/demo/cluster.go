@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/cmd/ui"
 	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/lie"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 )
@@ -68,8 +70,8 @@ func (c *cluster) create(app apps.App) error {
 	if err != nil {
 		return err
 	}
-	var id crypto.ClusterID
-	_, _ = rand.Read(id[:]) // Read never fails.
+	secret := rand.Text()
+	id := lie.ClusterID(secret)
 	text := fmt.Appendf(app.YAML(), "cluster_id: %x\n%s: %d\ndata_dir: %q\nclient_auth: %s\nadmins:\n  - %s\nnodes:\n",
 		id[:], rules.RulesVersionName, rules.Latest, filepath.Join(c.dir, "data"), config.Signature,
 		crypto.FormatPublicKey(identity.Public(c.admin)))
@@ -87,8 +89,8 @@ func (c *cluster) create(app apps.App) error {
 	}
 	for i := range replicas {
 		c.processes = append(c.processes, &process{
-			command: []string{program, "-i", strconv.Itoa(i), "-c", c.file},
-			dir:     c.dir, data: c.config.ReplicaDir(i), log: filepath.Join(c.dir, fmt.Sprintf("replica-%d.log", i)),
+			command: []string{program, "demo", replicaCommand, "-i", strconv.Itoa(i), "-c", c.file}, secret: secret,
+			dir: c.dir, data: c.config.ReplicaDir(i), log: filepath.Join(c.dir, fmt.Sprintf("replica-%d.log", i)),
 		})
 	}
 	return identity.WriteNew(c.file, text, 0o644)
@@ -151,6 +153,13 @@ func (c *cluster) Condition(replica int) string {
 		return ""
 	}
 	return c.processes[replica].condition()
+}
+
+// Liar implements ui.Controls.
+func (c *cluster) Liar() int {
+	return slices.IndexFunc(c.processes, func(p *process) bool {
+		return p.condition() != ui.Stopped && p.current.Load().lying.Load()
+	})
 }
 
 // Do implements ui.Controls.

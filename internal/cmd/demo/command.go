@@ -22,6 +22,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/ui"
 	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/lie"
 )
 
 // maxRate is the highest value of --rate, in requests per second.
@@ -48,7 +49,7 @@ func Command(names cli.Names) *cobra.Command {
 		Short: "Run a throwaway cluster, and watch it on a web page",
 		Long: `demo starts four replicas with keys on free loopback ports, sends them a light load,
 and prints the URL of a web page that shows them at work. The page has buttons to
-stop, restart, slow down or wipe a replica.
+stop, restart, slow down or wipe a replica, and to make it lie.
 
 The keys, the data and the replicas' logs are in a temporary directory. Ctrl-C stops
 the replicas and deletes that directory.
@@ -72,7 +73,20 @@ works. See docs/etcd.md.`,
 	cmd.Flags().StringVar(&o.app, "app", "kv", "the `NAME` of the application")
 	cmd.Flags().Float64Var(&o.rate, "rate", 4, "send `N` requests per second; 0 sends none")
 	o.defineEtcd(cmd)
+	cmd.AddCommand(&cobra.Command{
+		Use: replicaCommand, Args: cobra.ArbitraryArgs, Hidden: true, DisableFlagParsing: true, RunE: runReplica,
+	})
 	return cmd
+}
+
+// replicaCommand is the hidden command that the demo's child processes run.
+const replicaCommand = "replica"
+
+// runReplica runs a replica as usual, except that it takes the demo's orders to lie from standard input.
+func runReplica(cmd *cobra.Command, args []string) error {
+	go lie.Obey(cmd.InOrStdin())
+	cmd.Root().SetArgs(append([]string{}, args...)) // With nil, cobra would run this command again.
+	return cmd.Root().Execute()
 }
 
 func endingSignals() []os.Signal {

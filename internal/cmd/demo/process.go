@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/cmd/ui"
+	"github.com/pbft-go/pbft/internal/lie"
 )
 
 // A slowed process is alternately suspended for slowPause and run for slowTurn, which mimics an overloaded host.
@@ -29,6 +31,7 @@ type process struct {
 	dir     string // dir is the working directory.
 	data    string // data is the replica's data directory.
 	log     string // log is the file that receives the replica's output.
+	secret  string // secret entitles the demo to make the replica lie.
 
 	mu      sync.Mutex // mu is held during each action, and guards retired.
 	retired bool
@@ -40,6 +43,8 @@ type run struct {
 	process *os.Process
 	exited  chan struct{}
 	slowed  atomic.Bool
+	lying   atomic.Bool
+	orders  io.Writer // orders is the standard input of the process.
 }
 
 // start starts the process, and returns a channel that is closed when it has exited.
@@ -52,11 +57,14 @@ func (p *process) start() (exited <-chan struct{}, err error) {
 	cmd := exec.Command(p.command[0], p.command[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = p.dir, log, log, childAttributes()
 	cmd.Env = childEnvironment(os.Environ())
-	err = cmd.Start()
+	orders, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
 	if err != nil {
 		return nil, err
 	}
-	r := &run{process: cmd.Process, exited: make(chan struct{})}
+	r := &run{process: cmd.Process, orders: orders, exited: make(chan struct{})}
 	go func() {
 		defer close(r.exited)
 		_ = cmd.Wait() // The log says why it exited.
@@ -125,6 +133,9 @@ func (p *process) condition() string {
 	return ui.Running
 }
 
+// lies holds the order that each action gives.
+var lies = map[ui.Action]string{ui.Lie: lie.Replies, ui.Equivocate: lie.Split, ui.Behave: lie.None}
+
 func (p *process) do(a ui.Action) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -134,11 +145,16 @@ func (p *process) do(a ui.Action) (err error) {
 	switch a {
 	case ui.Stop:
 		p.kill()
-	case ui.Slow, ui.Restore:
+	case ui.Slow, ui.Restore, ui.Lie, ui.Equivocate, ui.Behave:
 		if p.condition() == ui.Stopped {
 			return errors.New("the replica is stopped; restart it first")
 		}
-		p.current.Load().slowed.Store(a == ui.Slow)
+		r := p.current.Load()
+		if order, ok := lies[a]; ok {
+			r.lying.Store(a != ui.Behave)
+			return lie.Order(r.orders, p.secret, order)
+		}
+		r.slowed.Store(a == ui.Slow)
 	case ui.Restart, ui.Wipe:
 		p.kill()
 		if a == ui.Wipe {

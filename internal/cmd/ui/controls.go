@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"sync"
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -14,6 +13,8 @@ import (
 type Controls interface {
 	// Condition returns Running, Slowed or Stopped, or an empty string for a replica that cannot be controlled.
 	Condition(replica int) string
+	// Liar returns the index of the replica that has been told to lie, or -1.
+	Liar() int
 	// Do performs an action on a replica.
 	Do(replica int, a Action) error
 }
@@ -35,6 +36,10 @@ const (
 	Slow    Action = "slow"    // Slow lets the process run only now and then.
 	Restore Action = "restore" // Restore ends the effect of Slow.
 	Wipe    Action = "wipe"    // Wipe is like Restart, but deletes the data first.
+
+	Lie        Action = "lie"        // Lie makes the replica send wrong results.
+	Equivocate Action = "equivocate" // Equivocate makes it propose different batches to different backups.
+	Behave     Action = "behave"     // Behave ends both lies, as does a restart.
 )
 
 // deeds holds the journal's entry for each action.
@@ -45,6 +50,10 @@ var deeds = map[Action]string{
 	Restore: "You let replica %d run at full speed again.",
 	Wipe: "You wiped the disk of replica %d and restarted it. " +
 		"It has forgotten its votes and could contradict them, so it may not vote until a new epoch begins.",
+	Lie: "You told replica %d to lie. It still votes correctly, but sends a wrong result for every request.",
+	Equivocate: "You told replica %d to equivocate. As the primary, it sends one backup a different version of the " +
+		"next batch, votes for both versions, and withholds its commit.",
+	Behave: "You told replica %d to stop lying. Those who have caught it will remember.",
 }
 
 // postAction performs an action on a replica.
@@ -53,6 +62,12 @@ func (s *Server) postAction(r *http.Request) (any, error) {
 	index, err := strconv.Atoi(r.PathValue("index"))
 	if err != nil || deeds[action] == "" || s.o.Controls.Condition(index) == "" {
 		return nil, failure{http.StatusNotFound, "There is no such replica or action."}
+	}
+	s.acting.Lock()
+	defer s.acting.Unlock()
+	if liar := s.o.Controls.Liar(); (action == Lie || action == Equivocate) && liar >= 0 && liar != index {
+		return nil, failure{http.StatusConflict, fmt.Sprintf("Tell replica %d to stop lying first. Four replicas tolerate "+
+			"one liar; two could confirm each other's lies.", liar)}
 	}
 	do := func() error { return s.o.Controls.Do(index, action) }
 	if action == Wipe {
@@ -70,14 +85,11 @@ func (s *Server) postAction(r *http.Request) (any, error) {
 // A wipeGuard lets only one replica at a time be without its data. If two lost their data at once, the others would not
 // form a quorum, and the demo would never recover.
 type wipeGuard struct {
-	mu      sync.Mutex
 	replica int       // replica is the index of the replica that was wiped last.
 	at      time.Time // at is when that happened, or zero.
 }
 
 func (g *wipeGuard) allow(s *snapshot, replica int, wipe func() error) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
 	last := s.polled[g.replica].last()
 	recovered := last.asked.After(g.at) && last.status.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL
 	if !g.at.IsZero() && replica != g.replica && !recovered && s.Voters.Has(g.replica) {

@@ -41,6 +41,8 @@ type arrow struct {
 	Start int64  `json:"start"`
 	End   int64  `json:"end"`
 	Doubt string `json:"doubt,omitempty"`
+	// False is set if what the receiver got differs from what was agreed.
+	False bool `json:"false,omitempty"`
 }
 
 // These are the reasons why an arrow has no measured duration.
@@ -81,6 +83,7 @@ const (
 	kindViewChange = pbftv1.TraceKind_TRACE_KIND_VIEW_CHANGE
 	kindNewView    = pbftv1.TraceKind_TRACE_KIND_NEW_VIEW
 	kindInstalled  = pbftv1.TraceKind_TRACE_KIND_INSTALLED
+	kindAccusation = pbftv1.TraceKind_TRACE_KIND_ACCUSATION
 
 	// kindReply is the arrival of a reply. Only this program records it, so it is not part of the protocol.
 	kindReply pbftv1.TraceKind = -1
@@ -89,7 +92,7 @@ const (
 // messageNames holds the kinds of events that are drawn as arrows.
 var messageNames = map[pbftv1.TraceKind]string{
 	kindRequest: "request", kindPrePrepare: "pre-prepare", kindPrepare: "prepare", kindCommit: "commit",
-	kindReply: "reply", kindViewChange: "view-change", kindNewView: "new-view",
+	kindReply: "reply", kindViewChange: "view-change", kindNewView: "new-view", kindAccusation: "accusation",
 }
 
 // An event is a pbftv1.TraceEvent that has been checked. Its time was measured by the clock of its lane.
@@ -100,13 +103,14 @@ type event struct {
 	peer        int // peer is a lane's ID, or everyone.
 	view, value uint64
 	cause       string
+	answer      answer // answer is the content of a reply, if it came in full.
 }
 
 // everyone is the peer of a message that was sent to all replicas.
 const everyone = -2
 
 // maxEventsEach bounds the events that one replica may contribute for each member of the cluster.
-const maxEventsEach = 16
+const maxEventsEach = 32
 
 // A track holds the events that one replica or the client has reported.
 type track struct {
@@ -134,7 +138,8 @@ func newSketch(s *snapshot) *sketch {
 func (k *sketch) addTrack(id int, r report, events []*pbftv1.TraceEvent) {
 	t := &track{clock: clockOf(r)}
 	for _, x := range events[:min(len(events), maxEventsEach*(len(k.Lanes)+1))] {
-		e := event{x.GetKind(), x.GetTimeUs(), x.GetSent(), int(x.GetPeer()), x.GetView(), x.GetValue(), x.GetCause()}
+		e := event{kind: x.GetKind(), at: x.GetTimeUs(), sent: x.GetSent(), peer: int(x.GetPeer()),
+			view: x.GetView(), value: x.GetValue(), cause: x.GetCause()}
 		if e.sent && e.peer == clientLane {
 			e.peer = everyone
 		}
@@ -161,6 +166,11 @@ func (k *sketch) first(id int, holds func(event) bool) (found event, ok bool) {
 }
 
 func is(kind pbftv1.TraceKind) func(event) bool { return func(e event) bool { return e.kind == kind } }
+
+// reporting returns the voters that report an event that satisfies a condition.
+func (k *sketch) reporting(holds func(event) bool) agree.Set {
+	return k.voters.Where(func(i int) bool { _, ok := k.first(i, holds); return ok })
+}
 
 func (k *sketch) times(holds func(event) bool) func(int) (uint64, bool) {
 	return func(i int) (uint64, bool) {

@@ -24,7 +24,8 @@ type entry struct {
 	// ViewChange is set for the view change that began the current view, for which the page has a diagram.
 	ViewChange bool `json:"viewChange"`
 
-	about agree.Set // about holds the replica whose claim this is, or is empty.
+	about agree.Set       // about holds the replica whose claim this is, or is empty.
+	began health.Position // began is the view whose beginning the entry reports, if any.
 }
 
 // A journal lists the changes that were seen while the server ran, oldest first.
@@ -35,6 +36,8 @@ type journal struct {
 	current  bool             // current is set if the cluster had confirmed the members in states.
 	position *health.Position // position is the last position that f+1 voters agreed on.
 	stopped  bool             // stopped is set while there is no quorum.
+	caught   agree.Set        // caught holds the replicas that have been named as liars.
+	account  account
 }
 
 func (j *journal) add(e entry) {
@@ -60,7 +63,9 @@ func (j *journal) say(s *snapshot, level, format string, args ...any) {
 func (j *journal) update(s *snapshot) {
 	j.updateStates(s)
 	j.updateQuorum(s)
+	j.updateLiars(s)
 	j.updatePosition(s)
+	j.updateAccount(s)
 }
 
 func (j *journal) updateStates(s *snapshot) {
@@ -142,17 +147,12 @@ func (j *journal) updatePosition(s *snapshot) {
 			at.Epoch, at.View, at.Primary)
 	case at.Epoch == old.Epoch && at.View > old.View:
 		j.outdateViewChange()
-		j.add(entry{Time: s.at, Level: levelWarning, ViewChange: true, Text: fmt.Sprintf(
+		j.add(entry{Time: s.at, Level: levelWarning, ViewChange: true, began: *at, Text: fmt.Sprintf(
 			"View %d began, with replica %d as the primary in place of replica %d.", at.View, at.Primary, old.Primary)})
 	case *at != *old:
 		return // For a moment, the agreed position may come from replicas that lag.
 	}
 	j.position = at
-	// The reasons come from the traces, which may arrive later than the statuses.
-	i := slices.IndexFunc(j.entries, func(e entry) bool { return e.ViewChange })
-	if c := lastChange(s); i >= 0 && c != nil && !c.open && c.epoch == at.Epoch && c.newView == at.View {
-		j.entries[i].Text = fmt.Sprintf("View %d began. %s", at.View, c.summary())
-	}
 }
 
 // outdateViewChange clears the ViewChange flag of all entries, so that the page does not announce a primary that has

@@ -161,7 +161,7 @@ func TestAnInventedTraceCannotBreakADiagramOrMoveTheOthersFar(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, d := range []*diagram{batch, viewChangeDiagram(s)} {
+		for _, d := range []*diagram{batch, findChange(s, false).draw()} {
 			for _, a := range d.Arrows {
 				honest := a.From != liar && a.To != liar
 				if a.End < a.Start || honest && a.End-a.Start > 1000+2*20000 {

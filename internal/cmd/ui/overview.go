@@ -39,6 +39,8 @@ type replicaView struct {
 	State   string `json:"state"`
 	Process string `json:"process"` // Process is what Controls.Condition says, or empty.
 	Claim   *claim `json:"claim"`   // Claim is nil if the replica is not answering.
+	Lying   bool   `json:"lying"`   // Lying is set if the demo has told the replica to lie.
+	Caught  bool   `json:"caught"`  // Caught is set if the diagnosis, which does not know that, names it as a liar.
 }
 
 // A claim is what a replica says about itself.
@@ -53,6 +55,12 @@ type claim struct {
 	RoundTrip  float64 `json:"roundTrip"` // RoundTrip is how long the answer took, in milliseconds.
 	Version    string  `json:"version"`
 	Differs    bool    `json:"differs"` // Differs is set if the position is not the one that f+1 voters agree on.
+
+	// These sizes are in bytes. StateLimit and DiskFree are 0 if the replica does not report them.
+	State      uint64 `json:"state"`
+	StateLimit uint64 `json:"stateLimit"`
+	Disk       uint64 `json:"disk"`
+	DiskFree   uint64 `json:"diskFree"`
 }
 
 func (s *Server) overview() *overview {
@@ -63,6 +71,7 @@ func (s *Server) overview() *overview {
 	if o.Demo {
 		for i := range o.Replicas {
 			o.Replicas[i].Process = s.o.Controls.Condition(o.Replicas[i].Index)
+			o.Replicas[i].Lying = s.o.Controls.Liar() == o.Replicas[i].Index
 		}
 	}
 	return o
@@ -87,8 +96,10 @@ func summarise(s *snapshot) *overview {
 		n := r.last().report.trace.GetLatestBatch()
 		return n, n != 0
 	}))
+	liars := s.liars()
 	for _, r := range s.Replicas {
 		v := replicaView{Index: r.Index, Address: quote(r.Addr), Votes: s.Voters.Has(r.Index), State: s.State(&r)}
+		v.Caught = liars.Has(r.Index)
 		if s.Claim(r.Index) != nil {
 			v.Claim = claimOf(s.polled[r.Index].last())
 			v.Claim.Differs = o.Position != nil && v.Claim.Position != *o.Position
@@ -110,6 +121,8 @@ func claimOf(x reading) *claim {
 		Position: health.PositionOf(x.status), Executed: x.status.GetLastExecuted(), Lag: x.progress().Lag(),
 		Pending: x.status.GetPendingRequests(), Checkpoint: x.status.GetLowWatermark(), Peers: len(x.status.GetPeers()),
 		RoundTrip: x.answered.Sub(x.asked).Seconds() * 1e3, Version: quote(x.status.GetVersion()),
+		State: x.status.GetStateUsage().GetUsed(), StateLimit: x.status.GetStateUsage().GetLimit(),
+		Disk: x.status.GetLogBytes() + x.status.GetStateBytes(), DiskFree: x.status.GetDiskFreeBytes(),
 	}
 	for _, p := range x.status.GetPeers() {
 		if p.GetConnected() {

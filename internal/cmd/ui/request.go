@@ -43,7 +43,9 @@ func requestDiagram(s *snapshot, n uint64, reports map[int]report, own *ownReque
 	b.primary, b.proposed = primaries.Agreed(k.voters)
 	b.addClient()
 	b.drawArrows()
+	outvoted := b.explainOutvoted()
 	b.explain()
+	b.Summary += outvoted
 	if others := digests.Heard() &^ digests.Saying(digest); others != 0 {
 		k.notef("%s %s to have committed a different batch under this number than %s did.",
 			subject(others), pick(others.Len(), "claims", "claim"), health.Names(digests.Saying(digest)))
@@ -66,6 +68,7 @@ type batchSketch struct {
 	n        uint64
 	requests uint32
 	own      *ownRequest
+	outvoted agree.Set // outvoted holds the replicas that sent this program a wrong result.
 	primary  int
 	proposed bool // proposed is set if f+1 voters name the same replica as the source of a pre-prepare.
 }
@@ -169,7 +172,7 @@ func (b *batchSketch) explainReplies() {
 	}
 	replied, ok := b.voters.Earliest(func(i int) (uint64, bool) {
 		e, ok := b.first(clientLane, func(e event) bool { return e.kind == kindReply && e.peer == i })
-		return uint64(e.at), ok
+		return uint64(e.at), ok && !b.outvoted.Has(i)
 	})
 	if ok {
 		end = int64(replied)

@@ -9,6 +9,7 @@
 //   - watch.go, readings.go: polling the members. Package health judges their answers.
 //   - overview.go, verdict.go, journal.go, proposals.go: the state of the cluster, in figures and in words.
 //   - diagram.go, clocks.go, request.go, viewchange.go, traces.go, stopwatch.go: the space-time diagrams.
+//   - lies.go, account.go: lies in those diagrams, and the lasting account of a view change.
 //   - log.go, submit.go, controls.go: the log, the form, and the buttons of the demo.
 //   - words.go: helpers for sentences and for untrusted text.
 //   - page/: the page itself, which is embedded as is, without a build step.
@@ -59,6 +60,7 @@ type Server struct {
 	stopwatch stopwatch
 	traces    traceCache
 	proposals proposalList
+	acting    sync.Mutex // acting is held during each action of the demo, and guards wiped.
 	wiped     wipeGuard
 }
 
@@ -123,7 +125,7 @@ func (s *Server) handler() http.Handler {
 	api.Handle("GET /api/overview", endpoint(func(*http.Request) (any, error) { return s.overview(), nil }))
 	api.Handle("GET /api/request", endpoint(s.getRequest))
 	api.Handle("GET /api/view-change", endpoint(func(*http.Request) (any, error) {
-		return viewChangeDiagram(s.watcher.snapshot()), nil
+		return s.watcher.viewChange(), nil
 	}))
 	api.HandleFunc("GET /api/log", s.streamLog)
 	api.Handle("POST /api/submit", endpoint(s.postSubmit))

@@ -31,6 +31,7 @@ type ownRequest struct {
 	batch, number uint64
 	began         int64
 	op            string  // op is the operation, as text for the page.
+	answer        answer  // answer is the result that the client accepted.
 	events        []event // events is filled in by stopwatch.find.
 }
 
@@ -110,8 +111,12 @@ func (s timedStream) RecvMsg(m any) error {
 	at := now()
 	var parsed wire.SessionResponse
 	if frame, ok := m.(*wire.Raw); ok && err == nil && parsed.Parse(frame.Data) == nil {
-		for i := range parsed.Blocks {
-			s.watch.add(event{kind: kindReply, at: at, peer: s.replica, value: parsed.Blocks[i].N})
+		for _, b := range parsed.Blocks {
+			e := event{kind: kindReply, at: at, peer: s.replica, value: b.N}
+			if len(b.Results) > 0 && !b.Results[0].Tombstone { // Each of the page's sessions sends one request at a time.
+				e.answer = answerOf(b.Results[0].Number, b.Results[0].Value)
+			}
+			s.watch.add(e)
 		}
 		for i := range parsed.Singles {
 			s.watch.add(event{kind: kindReply, at: at, peer: s.replica, value: parsed.Singles[i].Result.N})

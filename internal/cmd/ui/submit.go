@@ -85,7 +85,8 @@ func (s *Server) timed(
 	result, err := submit(ctx, op)
 	if err == nil {
 		text, _ := s.describe(op, result.Value)
-		s.stopwatch.submitted(ownRequest{batch: result.N, number: result.Number, began: began, op: shorten(text, maxTitle)})
+		s.stopwatch.submitted(ownRequest{batch: result.N, number: result.Number, began: began, op: shorten(text, maxTitle),
+			answer: answerOf(result.Number, result.Value)})
 	}
 	return result, err
 }

@@ -32,7 +32,7 @@ func problemOf(p health.Problem) problem {
 
 // verdict is the headline above the problems. It says what they mean for the cluster's users.
 func verdict(s *snapshot, problems []problem) problem {
-	v := s.Voters
+	v, liars := s.Voters, s.liars()
 	normal, active := s.InState(health.Normal), s.InState(health.Normal, health.Changing)
 	say := func(level, format string, args ...any) problem {
 		return problem{Level: level, Text: fmt.Sprintf(format, args...)}
@@ -57,6 +57,12 @@ func verdict(s *snapshot, problems []problem) problem {
 			v.Count(normal), v.Len())
 	case v.Count(normal) < v.Len():
 		return say(levelWarning, "The cluster is working with %d of %d replicas.", v.Count(normal), v.Len())
+	case liars != 0 && !v.Vouch(liars):
+		return say(levelWarning, "%s been caught lying. The others outvote %s, so clients still get the right results.",
+			subject(liars)+pick(liars.Len(), " has", " have"), pick(liars.Len(), "it", "them"))
+	case liars != 0:
+		return say(levelBad, "%s %s been caught lying. That is more than the cluster tolerates at the same time.",
+			subject(liars), pick(liars.Len(), "has", "have"))
 	case len(problems) > 0:
 		return say(levelWarning, "A quorum is voting, but something needs attention.")
 	case v.Len() == 1:

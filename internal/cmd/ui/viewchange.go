@@ -15,7 +15,7 @@ import (
 // the view when it returns, which is no longer part of the change.
 const lateAfter = 3e6
 
-// causes explains why a replica asked for a new view. Each text completes the sentence "Replica 1 says that …".
+// causes explains why a replica wanted a new primary. Each text completes the sentence "Replica 1 says that …".
 var causes = map[string]string{
 	"no_progress":   "a request was waiting and nothing was executed before the timeout",
 	"starved":       "the primary kept ordering requests but left one client waiting",
@@ -26,7 +26,7 @@ var causes = map[string]string{
 	"draining":      "it gave up the lead",
 	"too_slow":      "the primary was much slower than the network can explain",
 	"passed_over":   "the primary had only just rejoined or been replaced, and so lost its turn",
-	causeJoined:     "so many others had asked that at least one of them must be correct",
+	causeJoined:     "so many others wanted a new primary that at least one of them must be correct",
 }
 
 // causeJoined is the cause of a replica that only followed the others.
@@ -38,17 +38,18 @@ type change struct {
 	open                   bool // open is set if the new view has not begun.
 	epoch, newView         uint64
 	oldPrimary, newPrimary int
-	knowsOld               bool // knowsOld is set if f+1 voters agree on oldPrimary.
+	knowsOld               bool         // knowsOld is set if f+1 voters agree on oldPrimary.
+	carried                carriedBatch // carried is zero unless f+1 voters report one.
+	liars                  agree.Set
 }
 
-// lastChange returns the view change that is in progress or else the last one, or nil if f+1 voters report neither.
-func lastChange(s *snapshot) *change {
-	return cmp.Or(
-		findChange(s, true, (*pbftv1.GetTraceResponse).GetOpenViewChange),
-		findChange(s, false, (*pbftv1.GetTraceResponse).GetLastViewChange))
-}
-
-func findChange(s *snapshot, open bool, of func(*pbftv1.GetTraceResponse) *pbftv1.ViewChangeTrace) *change {
+// findChange returns the view change that is in progress if open is set, and otherwise the last completed one. It
+// returns nil unless f+1 voters report it.
+func findChange(s *snapshot, open bool) *change {
+	of := (*pbftv1.GetTraceResponse).GetLastViewChange
+	if open {
+		of = (*pbftv1.GetTraceResponse).GetOpenViewChange
+	}
 	var targets agree.Tally[health.Position]
 	for _, r := range s.Replicas {
 		// What a replica said about a completed change remains true after it has stopped answering.
@@ -62,14 +63,31 @@ func findChange(s *snapshot, open bool, of func(*pbftv1.GetTraceResponse) *pbftv
 	}
 	c := &change{sketch: newSketch(s), open: open, epoch: target.Epoch, newView: target.View, newPrimary: target.Primary}
 	var old agree.Tally[int]
+	unfinished := make(map[int]uint64)
 	for i := range targets.Saying(target).All() {
 		r := s.polled[i].last().report
 		c.addTrack(i, r, of(r.trace).GetEvents())
 		old.Add(i, int(of(r.trace).GetOldPrimary()))
+		unfinished[i] = of(r.trace).GetUnfinishedBatch()
 	}
 	c.oldPrimary, c.knowsOld = old.Agreed(s.Voters)
+	if !open && !c.witnessed() {
+		return nil
+	}
+	c.liars = s.liars()
+	c.findCarried(unfinished)
 	c.dropLateEvents()
 	return c
+}
+
+// witnessed reports whether f+1 voters took part in the change at the same time. A replica that was down goes through
+// the change on its own when it returns, and is no substitute for a witness whose trace a restart has emptied.
+func (c *change) witnessed() bool {
+	asked, _ := c.byWitnesses(is(kindAsked))
+	return c.voters.Vouch(c.reporting(is(kindAsked)) & c.voters.Where(func(i int) bool {
+		e, ok := c.first(i, is(kindInstalled))
+		return ok && e.at+lateAfter >= asked
+	}))
 }
 
 func (c *change) dropLateEvents() {
@@ -102,7 +120,7 @@ func (c *change) summary() string {
 	case c.knowsOld && c.oldPrimary == c.newPrimary:
 		text = fmt.Sprintf("Replica %d became the primary again.", c.newPrimary)
 	}
-	return strings.TrimSpace(text + " " + c.reasons(false))
+	return strings.TrimSpace(text+" "+c.reasons(false)) + c.carried.summary()
 }
 
 // reasons quotes the replicas' reasons for asking for a new view. If followers is set, it also mentions the replicas
@@ -110,9 +128,10 @@ func (c *change) summary() string {
 func (c *change) reasons(followers bool) string {
 	var order []string
 	saying := make(map[string]agree.Set)
+	began, done := c.byWitnesses(is(kindInstalled))
 	for _, l := range c.Lanes {
 		e, ok := c.first(l.ID, is(kindAsked))
-		if _, known := causes[e.cause]; !ok || !known {
+		if _, known := causes[e.cause]; !ok || !known || done && e.at > began {
 			continue
 		}
 		if saying[e.cause] == 0 && e.cause != causeJoined {
@@ -131,16 +150,12 @@ func (c *change) reasons(followers bool) string {
 	return strings.Join(sentences, " ")
 }
 
-// viewChangeDiagram draws the last view change, or returns nil if there is none.
-func viewChangeDiagram(s *snapshot) *diagram {
-	c := lastChange(s)
+// draw completes the diagram. It returns nil if there is no change, or nothing to say about it.
+func (c *change) draw() *diagram {
 	if c == nil {
 		return nil
 	}
-	c.Title, c.Summary, c.Partial = fmt.Sprintf("View %d", c.newView), c.summary(), c.open
-	if at := s.Position; at != nil && at.Epoch > c.epoch {
-		c.Title += fmt.Sprintf(" of epoch %d", c.epoch)
-	}
+	c.Title, c.Summary, c.Partial = fmt.Sprintf("View %d of epoch %d", c.newView, c.epoch), c.summary(), c.open
 	if c.knowsOld {
 		c.setRole(c.oldPrimary, "old primary")
 	}
@@ -154,6 +169,7 @@ func viewChangeDiagram(s *snapshot) *diagram {
 	})
 	c.drawMarks(kindInstalled, "installed", func(e event) string { return fmt.Sprintf("enters view %d", e.view) })
 	c.drawMarks(kindExecuted, "executed", func(e event) string { return fmt.Sprintf("has executed batch %d", e.value) })
+	c.explainCarried()
 	c.explain()
 	if len(c.Phases) == 0 {
 		return nil
@@ -167,11 +183,17 @@ func viewChangeDiagram(s *snapshot) *diagram {
 // explain adds the phases.
 func (c *change) explain() {
 	asked, ok := c.byWitnesses(is(kindAsked))
-	if ok {
+	accused, accusing := c.byWitnesses(func(e event) bool { return e.kind == kindAccusation && e.sent })
+	if ok && accusing && accused <= asked {
+		c.explainSuspicion(accused)
+		c.addPhase("accusation", "Accusation", accused, asked, "A replica that has grounds accuses the primary, but keeps "+
+			"voting. Once %d accuse it, one of them must be correct, so the rest join in. A replica leaves the view when %d "+
+			"of %d accuse.", c.voters.Witnesses(), c.voters.Quorum(), c.voters.Len())
+	} else if ok { // The primary stepped down, or the replicas run a release that traces no accusations.
 		c.explainSuspicion(asked)
 	}
-	votes := fmt.Sprintf("%s Each of them stops voting in the old view, and sends the others a signed list of the "+
-		"batches that it has prepared. It takes %d of %d replicas to change the view.",
+	votes := fmt.Sprintf("%s Each of them now stops voting in the old view, and sends the others a signed list of the "+
+		"batches that it has prepared. The next primary needs the lists of %d of the %d replicas.",
 		c.reasons(true), c.voters.Quorum(), c.voters.Len())
 	if c.skippedViews() {
 		votes += " The first view that they asked for did not come about, so they moved on to a later one."
@@ -194,7 +216,11 @@ func (c *change) explain() {
 		"The replicas take turns as the primary, and view %d falls to replica %d. It works out from the lists which batches "+
 			"must keep their numbers, and announces the view. The others check its work, so nothing committed is lost.",
 		c.newView, c.newPrimary)
-	if at, ok := c.byWitnesses(is(kindExecuted)); ok {
+	if at, ok := c.byWitnesses(is(kindExecuted)); ok && c.carried.n != 0 {
+		c.addPhase("reply", "Carried over", at, at, "Some replica might already have executed batch %d. If so, a quorum "+
+			"had prepared it, and any quorum of lists includes a correct member of that quorum. The new view therefore keeps "+
+			"the prepared batch under its number, and the replicas vote on it again and execute it.", c.carried.n)
+	} else if ok {
 		c.addPhase("reply", "Back to work", at, at, "The new primary orders its first batch. If requests were waiting, "+
 			"their clients see a delay, but each request is executed only once.")
 	}
@@ -208,9 +234,9 @@ func (c *change) skippedViews() bool {
 
 // explainSuspicion adds the phases that lead up to a timeout. A view change that was not caused by a timeout has no
 // such phases.
-func (c *change) explainSuspicion(asked int64) {
+func (c *change) explainSuspicion(expired int64) {
 	waiting, ok := c.byThoseWhoReport(kindRequest)
-	if !ok || waiting > asked {
+	if !ok || waiting > expired {
 		return
 	}
 	heard, ok := c.byWitnesses(is(kindLastHeard))
@@ -219,9 +245,9 @@ func (c *change) explainSuspicion(asked int64) {
 		c.addPhase("silence", "Silence", heard, waiting, "The primary sends its last message. The others do not act on "+
 			"silence alone. A client that gets no reply sends its request again, to the other replicas.")
 	}
-	c.addPhase("timeout", "Timeout", waiting, asked, "The backups know of a waiting request and start a timer. They "+
+	c.addPhase("timeout", "Timeout", waiting, expired, "The backups know of a waiting request and start a timer. They "+
 		"cannot tell whether the primary is dead, slow or lying, and they need not: it is enough that nothing is executed. "+
-		"One timer may expire before the rest, but a single replica cannot force a change.")
+		"An expired timer gives a replica grounds to accuse the primary, but does not end the view.")
 }
 
 // byThoseWhoReport is like byWitnesses. If fewer than f+1 voters report the event, because the rest followed them

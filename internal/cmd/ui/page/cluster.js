@@ -1,7 +1,7 @@
 // The state of the cluster: the verdict, the figures, the replicas, the journal and the proposals.
 
 import { explain, post } from "./api.js";
-import { byId, clock, html, number, refresh, setText, span } from "./dom.js";
+import { byId, clock, html, number, refresh, setText, size, span } from "./dom.js";
 
 /** @import {Entry, Level, Overview, Position, Proposal, ReplicaView} from "./types.js" */
 
@@ -36,7 +36,7 @@ export function showCluster(o) {
 export function showFailure(text) {
   byId("state").className = "state bad";
   setText(byId("verdict"), text);
-  byId("invitation").hidden = true;
+  byId("invitation").hidden = byId("outvoted").hidden = true;
   for (const id of ["problems", "news"]) refresh(byId(id), null, () => []);
   byId("content").classList.add("stale");
 }
@@ -88,6 +88,7 @@ class Card {
   constructor(index) {
     this.index = index;
     this.process = "";
+    this.lying = false;
     this.role = html("span", { class: "role" });
     this.badge = html("span");
     this.address = html("p", { class: "hint address" });
@@ -95,9 +96,15 @@ class Card {
     this.power = this.button(() => (this.process === "stopped" ? "restart" : "stop"));
     this.speed = this.button(() => (this.process === "slowed" ? "restore" : "slow"));
     this.wipe = this.button(() => "wipe");
-    this.buttons = html("div", { class: "buttons" }, this.power, this.speed, this.wipe);
+    this.lie = this.button(() => (this.lying ? "behave" : "lie"));
+    this.equivocate = this.button(() => "equivocate");
+    this.lie.title = "A liar sends wrong results to clients";
+    this.equivocate.title = "The primary proposes different batches to different backups";
+    const row = (/** @type {Node[]} */ ...buttons) => html("div", { class: "buttons" }, ...buttons);
+    this.buttons = html("div", {}, row(this.power, this.speed, this.wipe), row(this.lie, this.equivocate));
+    this.version = html("p", { class: "hint version" });
     const top = html("div", { class: "top" }, html("h3", {}, `Replica ${index}`), this.role);
-    this.element = html("li", {}, top, this.address, this.badge, this.facts);
+    this.element = html("li", {}, top, this.address, this.badge, this.facts, this.version);
   }
 
   /** @param {() => string} action */
@@ -119,29 +126,37 @@ class Card {
     let [word, level] = states[r.state] ?? ["Unknown", "warning"];
     if (r.process === "stopped") [word, level] = ["Stopped", "bad"];
     if (r.process === "slowed") [word, level] = [`${word}, slowly`, "warning"];
+    if (r.caught) [word, level] = [`${word}, caught lying`, "bad"];
     this.element.className = `replica ${level}${primary ? " primary" : ""}`;
     this.badge.className = `badge ${level}`;
     setText(this.badge, word);
     setText(this.role, primary ? "primary" : !r.votes ? "no vote" : position ? "backup" : "");
     setText(this.address, r.address);
-    this.address.title = r.claim?.version ?? "";
+    this.version.title = r.claim?.version ?? "";
+    setText(this.version, r.claim?.version || "–");
     refresh(this.facts, r.claim, () => facts(r));
     this.process = r.process;
-    if (r.process) this.updateButtons();
+    this.lying = r.lying;
+    if (r.process) this.updateButtons(primary);
   }
 
-  updateButtons() {
+  /** @param {boolean} primary */
+  updateButtons(primary) {
     /** @type {[HTMLButtonElement, string][]} */
     const labels = [
       [this.power, this.process === "stopped" ? "Restart" : "Stop"],
       [this.speed, this.process === "slowed" ? "Speed up" : "Slow down"],
       [this.wipe, "Wipe"],
+      [this.lie, this.lying ? "Stop lying" : "Lie"],
+      [this.equivocate, "Equivocate"],
     ];
     for (const [button, label] of labels) {
       setText(button, label);
-      button.ariaLabel = `${label} replica ${this.index}`;
+      const lies = button === this.lie || button === this.equivocate;
+      button.ariaLabel = `${label}${lies ? " as" : ""} replica ${this.index}`;
     }
-    this.speed.disabled = this.process === "stopped";
+    this.speed.disabled = this.lie.disabled = this.process === "stopped";
+    this.equivocate.disabled = this.lie.disabled || !primary;
     if (!this.buttons.isConnected) this.element.append(this.buttons);
   }
 }
@@ -156,6 +171,9 @@ function facts({ claim: c }) {
     ["Waiting", c && number(c.pending), false],
     ["Links", c && `${c.links} of ${c.peers}`, c && c.links < c.peers],
     ["Answers in", c && span(c.roundTrip * 1e3), false],
+    ["State", c?.stateLimit ? size(c.state) : null, c && c.stateLimit > 0 && c.state >= 0.8 * c.stateLimit],
+    ["Disk used", c?.disk ? size(c.disk) : null, false],
+    ["Disk free", c?.diskFree ? size(c.diskFree) : null, false],
   ];
   return rows.map(([name, value, odd]) =>
     html("div", {}, html("dt", {}, name), html("dd", {}, odd ? html("mark", {}, value) : (value ?? "–"))),

@@ -107,6 +107,12 @@ export function span(micros) {
   return size < 6e9 ? `${number(micros / 6e7)} min` : `${number(micros / 36e8)} h`;
 }
 
+/** @param {number} bytes */
+export function size(bytes) {
+  const power = Math.min(Math.floor(Math.log2(bytes || 1) / 10), 4);
+  return `${number(bytes / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
 /** @param {string} time */
 export function clock(time) {
   return new Date(time).toLocaleTimeString("en-GB");

@@ -25,7 +25,7 @@ export function laneName(id) {
 
 /** @param {Arrow} a */
 export function arrowName(a) {
-  return `${a.kind} from ${laneName(a.from)} to ${laneName(a.to)}`.toLowerCase();
+  return `${a.false ? "false " : ""}${a.kind} from ${laneName(a.from)} to ${laneName(a.to)}`.toLowerCase();
 }
 
 /** @param {Arrow} a */
@@ -286,10 +286,11 @@ function drawArrow(a, f) {
     : { class: "head", d: "M0 0L-8-3V3Z", transform: `translate(${to.x} ${to.y}) rotate(${angle})` };
   return svg(
     "g",
-    { class: `arrow kind-${a.kind}${a.doubt ? " doubtful" : ""}` },
+    { class: `arrow kind-${a.kind}${a.doubt ? " doubtful" : ""}${a.false ? " false" : ""}` },
     svg("title", {}, `${arrowName(a)}: ${arrowTime(a)}`),
     svg("line", { x1: from.x, y1: from.y, x2: to.x, y2: to.y }),
     svg("path", tip),
+    a.false && svg("text", { x: to.x + 7, y: to.y - 7 }, "lie"),
   );
 }
 
@@ -307,6 +308,7 @@ export function legend(d) {
     "ul",
     { class: "legend" },
     ...used.map(([kind, symbol]) => item(`mark ${kind}`, symbol.path, symbol.name)),
+    d.arrows.some((a) => a.false) && item("false-key", "M-8 0H8", "a message that differs from what was agreed"),
     d.arrows.some((a) => a.doubt) && item("lane silent", "M-8 0H8", "a message that only one side has timed"),
     timeScale(d).pauses.length > 0 && item("pause", "M-3-8L3-3L-3 3L3 8", "a pause that is not to scale"),
   );

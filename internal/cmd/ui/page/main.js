@@ -43,6 +43,27 @@ async function showRequest(batch) {
 
 const noRequest = "The replicas report no recent request. Submit one below to see how it is ordered.";
 
+/** The replica whose lie the demo has last drawn without being asked. */
+let liarShown = -1;
+
+/**
+ * Draws a request once the demo's liar has been caught, so that the user need not look for the lie.
+ * @param {Overview} o
+ */
+async function showLie(o) {
+  const liar = o.replicas.find((r) => r.lying && r.caught)?.index ?? -1;
+  const hasLie = (/** @type {Diagram | null} */ d) => d?.arrows.some((a) => a.false && a.from === liar);
+  if (liar < 0) liarShown = liar;
+  if (liar !== liarShown) {
+    const diagram = /** @type {Diagram | null} */ (await get(`request?batch=${o.latest ?? ""}`).catch(() => null));
+    if (hasLie(diagram)) {
+      liarShown = liar;
+      void showRequest(diagram?.batch);
+    }
+  }
+  byId("outvoted").hidden = !hasLie(request.diagram);
+}
+
 async function update() {
   const o = /** @type {Overview} */ (await get("overview"));
   showCluster(o);
@@ -52,9 +73,12 @@ async function update() {
   const unknown = o.executed === null ? "Too few replicas answer this page to draw anything." : undefined;
   if (requestsShown === 0 && o.latest !== null) void showRequest();
   else if (requestsShown === 0) request.show(null, unknown ?? noRequest);
-  const hint = o.demo ? "Stop the primary to cause one." : "“pbft handover” causes a harmless one.";
+  const hint = o.demo
+    ? "To cause one, stop the primary or make it equivocate."
+    : "“pbft handover” causes a harmless one.";
   const diagram = /** @type {Diagram | null} */ (await get("view-change"));
-  change.show(diagram, unknown ?? `The replicas report no view change since they started. ${hint}`);
+  change.show(diagram, unknown ?? `The replicas remember no view change. ${hint}`);
+  await showLie(o);
 }
 
 function setUpTheme() {

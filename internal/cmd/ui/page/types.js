@@ -14,9 +14,11 @@
  * @typedef {Position & {
  *   executed: number, lag: number, pending: number, checkpoint: number, links: number, peers: number,
  *   roundTrip: number, version: string, differs: boolean,
+ *   state: number, stateLimit: number, disk: number, diskFree: number,
  * }} Claim
  * @typedef {{
  *   index: number, address: string, votes: boolean, state: string, process: string, claim: Claim | null,
+ *   lying: boolean, caught: boolean,
  * }} ReplicaView
  */
 
@@ -40,7 +42,7 @@
  * Times are in microseconds from the beginning of the diagram.
  * @typedef {{id: number, role: string, silent: boolean}} Lane
  * @typedef {"unsent" | "unreceived" | "backwards"} Doubt
- * @typedef {{kind: string, from: number, to: number, start: number, end: number, doubt?: Doubt}} Arrow
+ * @typedef {{kind: string, from: number, to: number, start: number, end: number, doubt?: Doubt, false?: true}} Arrow
  * @typedef {{kind: string, lane: number, at: number, text: string}} Mark
  * @typedef {{kind: string, name: string, start: number, end: number, text: string}} Phase
  * @typedef {{

@@ -1,0 +1,42 @@
+package execution
+
+import (
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// Capacity says how close the replicated state is to its limits.
+type Capacity struct {
+	State   request.Quota            // in bytes
+	Clients request.Quota            // If clients have keys, this counts the entries that are reserved.
+	IDs     map[string]request.Quota // the quotas of client ids that are nearly full, by name
+}
+
+// Capacity returns the current use of the limits.
+func (e *Engine) Capacity() Capacity {
+	c := Capacity{
+		State:   request.Quota{Used: e.StateBytes(), Most: e.cfg.MaxStateBytes},
+		Clients: request.Quota{Used: e.Clients(), Most: e.cfg.MaxClients},
+		IDs:     make(map[string]request.Quota),
+	}
+	if !e.cfg.Limits.Signed {
+		return c
+	}
+	a := &e.clients.grants
+	c.Clients.Used = a.reserved + e.clients.reservedForAdmins(e.latestParams(), 0)
+	add := func(name string, used, most int) {
+		if most > 1 && protocol.NearlyFull(used, most) { // A quota of one is full from the start, by design.
+			c.IDs[name] = request.Quota{Used: used, Most: most}
+		}
+	}
+	for _, owner := range a.owners { //maporder: the result is a map
+		add(owner.name, a.ids[owner.name], int(owner.grant.IDs))
+	}
+	for name, q := range e.Administration().Quotas { //maporder: the result is a map
+		add(name, q.Used, q.Most)
+	}
+	if !e.adminRules().Separate() {
+		add(request.AdminClient, a.ids[request.AdminClient], AdminIDs)
+	}
+	return c
+}
