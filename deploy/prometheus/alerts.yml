@@ -259,7 +259,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} finds the primary too slow, but too few replicas agree."
+          summary: "{{ $labels.instance }} accuses the primary, but too few replicas agree."
           description: >-
             Check the link between the two and the load on both hosts, or run "pbft handover".
 

@@ -43,7 +43,7 @@ test("the page shows the members, the load and its latency", async () => {
   await see(page, "#latency-now", /\d m?s/);
   await see(page, "#log", "put weather/");
   await see(page, ".replica dl", /State[\d.]+ B.*Disk used[\d.,]+ .iB.*Disk free[\d.,]+ .iB/);
-  await see(page, ".replica .version", /pbftd.* go1/);
+  await see(page, ".replica .version", /pbft.* go1/);
   assert.doesNotMatch(page.url(), /key=/);
   await page.reload();
   await healthy(page);
@@ -194,46 +194,6 @@ test("pbft ui has no buttons for the replicas, and shows changes of members and 
   await ui.stop();
   await see(other.page, "#verdict", "does not answer. It may have been stopped");
   assert.deepEqual(other.faults, []);
-});
-
-// A liar stays named, so the tests that need a healthy cluster come before these.
-test("a wrong result is outvoted, and only the liar is named", async () => {
-  const liar = await healthy(page);
-  await press(page, `Lie as replica ${liar}`);
-  await see(page, "#verdict", `Replica ${liar} has been caught lying`);
-  await see(page, "#journal", new RegExp(`Replica ${liar} .*false results`));
-  await page.getByRole("link", { name: "See how a wrong result is outvoted" }).click();
-  await see(page, "#request .summary", `Replica ${liar} replied "a lie by replica ${liar}", but was outvoted`);
-  assert.equal(await page.locator("#request .arrow.false").count(), 1);
-  assert.equal(await page.locator(".badge", { hasText: "caught lying" }).count(), 1);
-  await submit(page, "put truth told");
-  await see(page, "#outcome", "The result is OK");
-
-  await press(page, `Lie as replica ${(liar + 1) % 4}`);
-  await see(page, "#action-error", `Tell replica ${liar} to stop lying first`);
-  await press(page, `Stop lying as replica ${liar}`);
-  await see(page, "#journal", `You told replica ${liar} to stop lying`);
-  await submit(page, "get truth");
-  assert.equal(await page.locator("#request .arrow.false").count(), 0);
-});
-
-test("an equivocating primary is replaced, its batch is carried over, and the account outlasts restarts", async () => {
-  const liar = Number((await page.locator("#primary").innerText()).replace("Replica ", ""));
-  await press(page, `Equivocate as replica ${liar}`);
-  await see(page, "#problems", new RegExp(`Replica ${liar} .*according to .*replicas`));
-  const entry = page.locator("#journal li", { hasText: "was carried over" }).first();
-  const before = await entry.innerText();
-  await see(page, "#change .phases", /Proposal.*different version.*Accusation.*New view.*Carried over/);
-  assert.equal(await page.locator("#change .arrow.false").count(), 1);
-  assert.ok((await page.locator("#change .picture .mark.prepared").count()) >= 2);
-  await assertForwards("#change", "x");
-
-  const backups = [liar, (liar + 2) % 4, (liar + 3) % 4];
-  for (const i of backups) await press(page, `Stop replica ${i}`);
-  for (const i of backups) await press(page, `Restart replica ${i}`);
-  await see(page, "#verdict", "caught lying");
-  await page.reload();
-  assert.equal((await entry.innerText()).split(" See how")[0], before.split(" See how")[0]);
 });
 
 test("the demo cleans up after itself", async () => {

@@ -163,13 +163,13 @@ func (c *change) draw() *diagram {
 		c.setRole(c.newPrimary, "new primary")
 	}
 	c.drawArrows()
+	c.explainCarried()
 	c.drawMarks(kindRequest, "waiting", func(event) string { return "learns of a waiting request, and starts a timer" })
 	c.drawMarks(kindAsked, "asked", func(e event) string {
 		return fmt.Sprintf("asks for view %d, because %s", e.view, cmp.Or(causes[e.cause], "of an unknown reason"))
 	})
 	c.drawMarks(kindInstalled, "installed", func(e event) string { return fmt.Sprintf("enters view %d", e.view) })
 	c.drawMarks(kindExecuted, "executed", func(e event) string { return fmt.Sprintf("has executed batch %d", e.value) })
-	c.explainCarried()
 	c.explain()
 	if len(c.Phases) == 0 {
 		return nil

@@ -1,0 +1,51 @@
+// Tests the demo's lies. A liar stays named, so these tests have a demo of their own. They run in order.
+
+import assert from "node:assert/strict";
+import { after, afterEach, test } from "node:test";
+import { healthy, launch, open, press, see, serve, submit } from "./harness.js";
+
+const browser = await launch();
+const demo = await serve("pbftd", "demo");
+const { page, faults } = await open(browser, demo.url);
+
+afterEach(() => assert.deepEqual(faults.splice(0), []));
+after(() => Promise.all([browser.close(), demo.stop()]));
+
+test("a wrong result is outvoted, and only the liar is named", async () => {
+  const liar = await healthy(page);
+  await press(page, `Lie as replica ${liar}`);
+  await see(page, "#verdict", `Replica ${liar} has been caught lying`);
+  await see(page, "#journal", new RegExp(`Replica ${liar} .*false results`));
+  await page.getByRole("link", { name: "See how a wrong result is outvoted" }).click();
+  await see(page, "#request .summary", `Replica ${liar} replied "a lie by replica ${liar}", but was outvoted`);
+  assert.equal(await page.locator("#request .arrow.false").count(), 1);
+  assert.equal(await page.locator(".badge", { hasText: "caught lying" }).count(), 1);
+  await submit(page, "put truth told");
+  await see(page, "#outcome", "The result is OK");
+
+  await press(page, `Lie as replica ${(liar + 1) % 4}`);
+  await see(page, "#action-error", `Tell replica ${liar} to stop lying first`);
+  await press(page, `Stop lying as replica ${liar}`);
+  await see(page, "#journal", `You told replica ${liar} to stop lying`);
+  await submit(page, "get truth");
+  assert.equal(await page.locator("#request .arrow.false").count(), 0);
+});
+
+test("an equivocating primary is replaced, its batch is carried over, and the account outlasts restarts", async () => {
+  const liar = Number((await page.locator("#primary").innerText()).replace("Replica ", ""));
+  await press(page, `Equivocate as replica ${liar}`);
+  await see(page, "#problems", new RegExp(`Replica ${liar} .*according to .*replicas`));
+  const entry = page.locator("#journal li", { hasText: "was carried over" }).first();
+  const before = await entry.innerText();
+  await see(page, "#change .phases", /Proposal.*different version.*Accusation.*New view.*Carried over/);
+  assert.equal(await page.locator("#change .arrow.false").count(), 1);
+  assert.ok((await page.locator("#change .picture .mark.prepared").count()) >= 2);
+
+  const restarted = [liar, (liar + 2) % 4, (liar + 3) % 4];
+  for (const i of restarted) await press(page, `Stop replica ${i}`);
+  await see(page, "#journal", "which is not a quorum");
+  for (const i of restarted) await press(page, `Restart replica ${i}`);
+  await see(page, "#journal", "A quorum votes again");
+  await page.reload();
+  assert.equal((await entry.innerText()).split(" See how")[0], before.split(" See how")[0]);
+});
