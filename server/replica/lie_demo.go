@@ -40,14 +40,6 @@ func (l *demoLiar) result(r *request.Result) {
 // reply falsifies the reply to a single request.
 func (l *demoLiar) reply(m *message.Reply) { l.result(&m.Result) }
 
-// receipt falsifies a receipt before it is signed.
-func (l *demoLiar) receipt(r *request.Receipt, result *request.Result) {
-	if l.tells(lie.Replies) && !result.Tombstone {
-		l.result(result)
-		r.Result = l.replica.cluster.ValueDigest(result.Value)
-	}
-}
-
 // block falsifies the results that a client gets for a batch.
 func (l *demoLiar) block(b *execution.Block) {
 	if !l.tells(lie.Replies) {

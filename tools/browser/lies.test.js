@@ -34,7 +34,7 @@ test("a wrong result is outvoted, and only the liar is named", async () => {
 test("an equivocating primary is replaced, its batch is carried over, and the account outlasts restarts", async () => {
   const liar = Number((await page.locator("#primary").innerText()).replace("Replica ", ""));
   await press(page, `Equivocate as replica ${liar}`);
-  await see(page, "#problems", new RegExp(`Replica ${liar} .*according to .*replicas`));
+  await see(page, "#problems", new RegExp(`Replica ${liar} .*contradictory messages, according to replicas`));
   const entry = page.locator("#journal li", { hasText: "was carried over" }).first();
   const before = await entry.innerText();
   await see(page, "#change .phases", /Proposal.*different version.*Accusation.*New view.*Carried over/);
