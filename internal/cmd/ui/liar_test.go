@@ -57,7 +57,7 @@ func TestOneReplicaCannotChangeTheFiguresAndIsNamed(t *testing.T) {
 		`says that it is not ready. a\nb\u202e`: func(s *status) {
 			s.StatusReason, s.ExecutedRequests = "a\nb\u202e"+strings.Repeat("x", 1e5), s.ExecutedRequests*1e9
 		},
-		"says that it has received contradictory messages from replica 1": func(s *status) {
+		"says that it has received false or contradictory messages from replica 1": func(s *status) {
 			s.Peers = []*pbftv1.PeerInfo{{Index: 1, Connected: true, Equivocations: 1}, {Index: 1 << 31}}
 		},
 	} {
