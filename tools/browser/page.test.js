@@ -42,6 +42,8 @@ test("the page shows the members, the load and its latency", async () => {
   await see(page, "#throughput-now", /[1-9].* requests\/s/);
   await see(page, "#latency-now", /\d m?s/);
   await see(page, "#log", "put weather/");
+  await see(page, ".replica dl", /State[\d.]+ B.*Disk used[\d.,]+ .iB.*Disk free[\d.,]+ .iB/);
+  await see(page, ".replica .version", /pbft.* go1/);
   assert.doesNotMatch(page.url(), /key=/);
   await page.reload();
   await healthy(page);
@@ -106,7 +108,7 @@ test("stopping the primary by keyboard leads to a view change, which the page ex
   await see(page, "#verdict", "working with 3 of 4 replicas");
   await see(page, "#journal", `You stopped replica ${primary}`);
   await see(page, "#change .summary", new RegExp(`as the primary from replica ${primary}\\. Replica.* that `));
-  await see(page, "#change .phases", "New view");
+  await see(page, "#change .phases", /Accusation.*keeps voting.*View change.*New view/);
   await assertForwards("#change", "x");
   await submit(page, "put colour red");
   await see(page, "#request .notes", `Replica ${primary} reported nothing`);
