@@ -131,11 +131,10 @@ func (c *Client) PlanGrant(ctx context.Context, g Grant) (*Plan, error) {
 	if _, err := request.ParseGrant(g.AppendOp(nil)); err != nil {
 		return nil, markedError{err, ErrInvalid}
 	}
-	id, err := c.AdminID(ctx)
-	if err != nil {
+	if err := c.awaitLimits(ctx); err != nil {
 		return nil, err
 	}
-	several := id != request.AdminClient
+	several := c.standing().several
 	if several && useDefault && g.Rights&RightAdmin != 0 {
 		g.IDs = holderIDs
 	}

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -41,7 +42,7 @@ func (r rehearsalService) Rehearse(ctx context.Context, in *pbftv1.RehearseReque
 	case err != nil:
 		return nil, err
 	case x.Unauthorized:
-		return nil, status.Error(codes.PermissionDenied, x.Rejection.Error())
+		return nil, cmp.Or(r.s.mayNow(ctx, request.RightAdmin), status.Error(codes.PermissionDenied, x.Rejection.Error()))
 	case x.Rejection != nil: // The reason may quote the caller's settings, and protobuf strings must be UTF-8.
 		return &pbftv1.RehearseResponse{Rejection: strings.ToValidUTF8(x.Rejection.Error(), "\uFFFD")}, nil
 	}

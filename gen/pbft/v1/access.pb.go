@@ -133,7 +133,7 @@ type Grant struct {
 	// The public key, as the line between BEGIN and END in its PEM file. It is empty if the grant has
 	// been revoked.
 	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// The rights, which may be any of submit, read and admin.
+	// The rights, which may be any of submit, read, admin, query, events, history, metrics and backup.
 	Rights []string `protobuf:"bytes,3,rep,name=rights,proto3" json:"rights,omitempty"`
 	// The maximum number of client ids, including the name itself.
 	ClientIds uint32 `protobuf:"varint,4,opt,name=client_ids,json=clientIds,proto3" json:"client_ids,omitempty"`
