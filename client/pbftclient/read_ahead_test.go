@@ -36,10 +36,11 @@ func TestAKeyThatMayNotWriteReadsAValueThatKeepsChanging(t *testing.T) {
 		if r, err := c.AdminClient().Grant(t.Context(), g); string(r.Value) != "granted" {
 			t.Fatal(string(r.Value), err)
 		}
+		writer := c.Client("writer")
 		o := pbftclient.FromConfig(c.Config)
 		o.Key, o.ClientID, o.Streams = key, g.Name, pbftclient.AllStreams
-		for i := range o.Replicas { // Each replica gets a read at a different time, and so in a different state.
-			DELAY
+		for i := range c.Config.Nodes { // Each replica gets a read at a different time, and so in a different state.
+			testport.Shape(t, c.Addr(i), testport.Link{Delay: time.Duration(i) * 20 * time.Millisecond})
 		}
 		reader, err := pbftclient.New(o)
 		if err != nil {
@@ -51,15 +52,19 @@ func TestAKeyThatMayNotWriteReadsAValueThatKeepsChanging(t *testing.T) {
 		defer writing.Wait()
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
-		writer := c.Client("writer")
+
 		writing.Go(func() {
 			for i := int64(1); ctx.Err() == nil; i++ {
-				if _, err := writer.Submit(ctx, fmt.Append(nil, "put n ", i)); err == nil {
-					written.Store(i)
-				}
-				time.Sleep(5 * time.Millisecond)
+				op := fmt.Append(nil, "put n ", i)
+				writing.Go(func() {
+					if _, err := writer.Submit(ctx, op); err == nil {
+						written.Store(i)
+					}
+				})
+				time.Sleep(10 * time.Millisecond)
 			}
 		})
+		testport.Until(t, "ten writes", func() bool { return written.Load() >= 10 })
 		for range 3 {
 			least := written.Load()
 			r, err := reader.Read(ctx, []byte("get n"))

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestADescriptionSurvivesMailAndChat(t *testing.T) {
+func TestADescriptionSurvivesEncodingsAndLinks(t *testing.T) {
 	d := founders(t, 1)[0]
 	text := string(d.Text())
 	part := func(encoding, body string) string {

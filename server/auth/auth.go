@@ -174,7 +174,7 @@ func (a *Auth) Rights(k crypto.PublicKey) (name string, r request.Rights) {
 // Version 0 of the rules, which is frozen, executes whatever a holder of the admin right submits. Under that version,
 // Admits is therefore the only check that restricts such a key to grants and revocations.
 func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
-	known, err = a.mayUse(g.Signer(), string(g.Client), request.RightSubmit)
+	known, err = a.Speaks(g.Signer(), string(g.Client))
 	if a == nil || err != nil || string(request.NameOf(g.Client)) != request.AdminClient {
 		return known, err
 	}
@@ -199,10 +199,16 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 	return known, nil
 }
 
-// Speaks returns nil if the holder of a key may open sessions under a client id and receive its replies. known is the
-// last batch that the decision reflects.
+// Speaks returns nil if the holder of a key may submit requests under a client id and
+// receive its replies. known is the last batch that the decision reflects.
 func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
-	return a.mayUse(k, id, request.RightSubmit|request.RightQuery)
+	return a.mayUse(k, id, request.RightSubmit)
+}
+
+// Listens returns nil if the holder of a key may open sessions under a client id, which it also needs for reading.
+func (a *Auth) Listens(k crypto.PublicKey, id string) error {
+	_, err := a.mayUse(k, id, request.RightSubmit|request.RightQuery)
+	return err
 }
 
 // mayUse returns nil if a client id belongs to a key. An id under a granted name also needs one of the given rights.

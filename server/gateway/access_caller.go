@@ -161,9 +161,12 @@ func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
 		line := crypto.FormatPublicKey(c.key)
 		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: it was revoked, removed or replaced, or "+
 			"was never granted; an administrator can admit its client with: pbft grant NAME %s", line, line)
-	default:
-		return status.Errorf(codes.PermissionDenied, "%s: client %q has the rights %s", missing, c.name, c.rights)
 	}
+	if right&request.NarrowRights != 0 {
+		right |= request.RightRead
+	}
+	return status.Errorf(codes.PermissionDenied, "%s: client %q has the rights %s, but this needs %s",
+		missing, c.name, c.rights, strings.ReplaceAll(right.String(), ",", " or "))
 }
 
 // maySee returns nil if a client id is valid and the caller may see its outcomes. A caller may see its own outcomes,
@@ -181,7 +184,7 @@ func (s *Server) maySeeNow(ctx context.Context, client string) error {
 		return nil
 	}
 	key := callerOf(ctx)
-	_, err := s.auth.Speaks(key, client)
+	err := s.auth.Listens(key, client)
 	if err == nil {
 		return nil
 	}

@@ -114,8 +114,7 @@ func (t *stream) mayListen(client string) error {
 	if t.s.auth == nil {
 		return nil
 	}
-	_, err := t.s.auth.Speaks(t.key, client)
-	return err
+	return t.s.auth.Listens(t.key, client)
 }
 
 // mayQuery returns nil if the caller may read from the application as a client. Only administrators read under the

@@ -17,7 +17,7 @@ func TestEachNarrowRightAllowsOnlyItsOwnCommands(t *testing.T) {
 	longtest.Slow(t)
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "state_machine: kv\nrules_version: 3")
-		r.want(t, exitOK, "submit", "put colour green")
+		r.want(t, exitOK, "submit", "--client=admin", "put colour green")
 		commands := map[string][]string{
 			"query": {"get", "colour"}, "events": {"dump", "--events"}, "history": {"dump"}, "metrics": {"status"},
 			"backup": {"backup"}, "submit": {"submit", "put colour red"}, "read": {"grants"}, "admin": {"revoke", "x"},
@@ -45,7 +45,7 @@ func TestEachNarrowRightAllowsOnlyItsOwnCommands(t *testing.T) {
 func TestAProxyWhoseKeyMayNotWriteStillReads(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "state_machine: kv")
-		r.want(t, exitOK, "submit", "put a b")
+		r.want(t, exitOK, "submit", "--client=admin", "put a b")
 		key := r.keyWith(t, "web", "read")
 		r.wants(t, exitRefused, "the submit right is missing", key, "submit", "--read", "put a c")
 		url, c := "http://"+r.serveProxy(t, strings.TrimPrefix(key, "--key=")), &http.Client{Transport: testport.Transport()}
@@ -87,6 +87,9 @@ func TestEveryNameCanBeRevoked(t *testing.T) {
 		}
 		grant("shop\x00")
 		decoy := grant(`shop\x00`)
+		for strings.Contains(decoy, "/") { // The key must be usable as a name.
+			decoy = grant(`shop\x00`)
+		}
 		grant(decoy)
 		r.wants(t, exitFailed, "2 names are printed as", "revoke", `shop\x00`)
 		r.wants(t, exitOK, `shop\x00: revoked`, "revoke", decoy)
@@ -128,5 +131,19 @@ func TestAdministratorsActWhenAllTheirIDsAreTaken(t *testing.T) {
 		all.Wait()
 		r.want(t, exitOK, "member", "set", "rules_version=3")
 		r.want(t, exitOK, r.keyWith(t, "desk", "admin"), "grant", "x", keyFile(t, filepath.Join(t.TempDir(), "x.pem")))
+	})
+}
+
+func TestTheLogOfAProxyShowsTheClustersClientIDs(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		call := r.startProxy(t)
+		call("/v1/submit", `{"client":"alice","number":1,"op":"eA=="}`)
+		grants, err := r.AdminClient().Grants(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.want(t, exitOK, "grant", "web", grants[0].Key)
+		wantAll(t, call("/v1/log", ""), `"web/alice"`)
 	})
 }
