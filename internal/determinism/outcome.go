@@ -221,3 +221,7 @@ func (w *watcher) Limit() int {
 }
 
 func (w *watcher) AppVersion() uint64 { return statemachine.VersionOf(w.State) }
+
+func (w *watcher) Spaces() (statemachine.Spaces, uint64) { return statemachine.SpacesOf(w.State) }
+
+func (w *watcher) SpaceBytes(i int) int { return statemachine.SpaceBytes(w.State, i) }

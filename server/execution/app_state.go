@@ -27,6 +27,7 @@ var _ interface {
 	statemachine.Scheduler
 	statemachine.CallerView
 	statemachine.Emitter
+	statemachine.SpaceView
 } = (*appState)(nil)
 
 // appState is the state as the application sees it during one call.
@@ -42,6 +43,7 @@ type appState struct {
 
 // appState returns the state to pass to the application. It is valid until appState or viewFor is called again.
 func (e *Engine) appState() *appState {
+	e.spaces()
 	e.run.state = appState{Store: e.store, versions: versionsOf(&e.cfg.Params)}
 	return &e.run.state
 }

@@ -46,6 +46,7 @@ func (a *Adoption) Add(p *Piece) error {
 
 // addBucket adds the entries of bucket i. The marks go last, because only they may exceed the limit of a bucket.
 func (a *Adoption) addBucket(i int, piece []byte) error {
+	merkle.SetRationing(a.e.store, false) // What fits into a ration depends on the order of the writes.
 	var marks [][2][]byte
 	err := merkle.Entries(piece, func(key, value []byte) error {
 		if merkle.IsMark(i, key) {

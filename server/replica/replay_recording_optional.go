@@ -13,6 +13,7 @@ var _ interface {
 	statemachine.Sizer
 	statemachine.Undoer
 	statemachine.Scheduler
+	statemachine.SpaceView
 } = (*recordingState)(nil)
 
 func (s *recordingState) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
@@ -66,3 +67,9 @@ func (s *recordingState) CancelTimer(key []byte) {
 	s.begin(effectCancelTimer, key, 0)
 	statemachine.CancelTimer(s.State, key)
 }
+
+func (s *recordingState) Spaces() (statemachine.Spaces, uint64) {
+	return statemachine.SpacesOf(s.State)
+}
+
+func (s *recordingState) SpaceBytes(i int) int { return statemachine.SpaceBytes(s.State, i) }

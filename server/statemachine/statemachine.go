@@ -15,6 +15,7 @@
 //   - [Atomically] undoes an operation that fails half-way.
 //   - [SetTimer] arranges for Apply to be called at an agreed time, even in an idle cluster.
 //   - [Emit] publishes an event to the clients that follow the application.
+//   - [SpacesOf] says who may write under which key prefix, and how much.
 //   - [CallerOf] identifies who is reading, just as [Op.Caller] identifies who submitted an operation.
 //
 // docs/application.md walks through an example.
@@ -88,8 +89,8 @@ type State interface {
 	Get(key []byte) (value []byte, ok bool)
 	// Put stores a copy of value under a copy of key. If the state has no room for the entry, Put changes nothing and
 	// reports false. All keys and values together may take up at most max_state_bytes, and the entries whose keys hash
-	// to the same bucket may take up at most 64 MiB. A Put that makes an entry smaller always succeeds. Every replica
-	// gets the same answer.
+	// to the same bucket may take up at most 64 MiB, part of which is rationed (docs/spaces.md). A Put that makes an
+	// entry smaller always succeeds. Every replica gets the same answer.
 	Put(key, value []byte) bool
 	// Delete removes key, if it exists.
 	Delete(key []byte)

@@ -30,6 +30,11 @@ const (
 	// batchKeepAlives is the number of keep-alives that a batch executes regardless of its other work, so that a flood of
 	// other work cannot make leases expire.
 	batchKeepAlives = 4096
+
+	// From version 3 of the rules on, each name may do nameWork even after others have used up the budget, until the batch
+	// has reached maxBatchWork. If there are spaces, only their writers may.
+	nameWork     = batchWork / 64
+	maxBatchWork = 8 * batchWork
 )
 
 // An App is the etcd application of one replica. It is not safe for concurrent use.
@@ -38,23 +43,32 @@ type App struct {
 	index  index
 	leases leases
 	past   past
+	tenancy
 
 	// These fields describe the batch that is being executed.
 	work       int
 	written    int // the number of records that the batch has added
 	keepAlives int
+	workOf     map[string]int // the work of each name, except for the current run of one client's operations
+	turnBegan  int            // the value of work when that run began
+
+	// These fields describe the operation that is being executed.
+	serial uint64  // distinguishes it from the other operations of this instance
+	caller string  // empty below version 3 of the rules
+	writer *writer // nil unless a space lists the caller
 
 	// These fields are scratch space, which saves allocations.
 	op      op.Op
 	reader  reader
 	changes []change
+	planned []usage
 	buf     []byte
 	key     recordKey
 }
 
 // New returns an application with an empty store.
 func New() statemachine.StateMachine {
-	a := &App{meta: initialMeta, leases: newLeases()}
+	a := &App{meta: initialMeta, leases: newLeases(), workOf: make(map[string]int)}
 	a.past.add(0, snapshot{marks: a.meta.marks})
 	return a
 }
@@ -67,9 +81,18 @@ func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	if a.meta.timeUS == 0 {
 		a.saveMeta(st) // Reserve the space for this entry before the operations can use it up.
 	}
+	a.loadSpaces(st)
 	a.meta.advanceClock(b.TimeUS)
 	a.expire(st)
+	clear(a.workOf)
+	a.turnBegan = a.work
 	for i := range b.Ops {
+		if a.generation > 0 && (i == 0 || b.Ops[i].Client != b.Ops[i-1].Client) {
+			a.workOf[a.caller] += a.work - a.turnBegan
+			a.caller, a.turnBegan = b.Ops[i].Caller(), a.work
+			a.writer = a.writers[a.caller]
+		}
+		a.serial++
 		result := a.execute(b.Ops[i].Data, st)
 		before := r.Size()
 		r.Append(result.Append)
@@ -94,7 +117,11 @@ func (a *App) execute(data []byte, st statemachine.State) op.Result {
 	}
 	a.work += visitCost + len(data)/bytesPerUnit
 	o := &a.op
-	if err := o.Decode(data); err != op.OK {
+	err := o.Decode(data)
+	if o.SentUS != 0 && a.generation == 0 { // The rules are older than version 3.
+		err = op.ErrMalformed
+	}
+	if err != op.OK {
 		a.work += min(len(data), op.MaxTxnEntries) // The decoder may have allocated this many requests.
 		return op.Result{Kind: op.KindOf(data), Error: err, Revision: a.meta.revision}
 	}
@@ -123,11 +150,15 @@ func (a *App) admit(kind op.Kind) bool {
 		a.keepAlives++
 		return true
 	}
-	return a.work < batchWork
+	hasShare := a.generation > 0 && (len(a.spaces) == 0 || a.writer != nil) && a.work < maxBatchWork
+	return a.work < batchWork || hasShare && a.workOf[a.caller]+a.work-a.turnBegan < nameWork
 }
 
 // update executes a valid operation that must be ordered.
 func (a *App) update(o *op.Op, st statemachine.State, result *op.Result) op.Error {
+	if !a.permits(o) {
+		return op.ErrPermissionDenied
+	}
 	switch o.Kind {
 	case op.KindRequest:
 		return a.write(&o.Request, st, &result.Response)
@@ -137,11 +168,11 @@ func (a *App) update(o *op.Op, st statemachine.State, result *op.Result) op.Erro
 		return a.raise(o.Revision, st)
 	case op.KindGrant:
 		result.TTL = max(o.TTL, op.MinTTL)
-		return a.grant(o.Lease, result.TTL, st)
+		return a.grant(o.Lease, result.TTL, o.SentUS, st)
 	case op.KindRevoke:
 		return a.revoke(a.leases.get(o.Lease), st)
 	case op.KindKeepAlive:
-		result.TTL = a.keepAlive(o.Lease, st)
+		result.TTL = a.keepAlive(o.Lease, o.SentUS, st)
 	case op.KindTimeToLive:
 		a.describeLease(o.Lease, o.WithKeys, result)
 	case op.KindLeases:

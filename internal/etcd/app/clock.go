@@ -14,6 +14,8 @@ const (
 	maxStepUS = secondUS
 	// tickUS is the longest pause between batches while the lease clock is needed.
 	tickUS = maxStepUS / 2
+	// maxLagUS is the most that the time of its sender can add to a lease.
+	maxLagUS = 30 * secondUS
 )
 
 var timerKey = []byte("t")
@@ -26,10 +28,17 @@ func (m *meta) advanceClock(timeUS int64) {
 	m.timeUS = timeUS
 }
 
+// deadlineUS returns when a lease expires if it is granted or renewed now. It counts from the later of the agreed time
+// and the sender's, because a faulty primary could hold the agreed time back and then let it catch up.
+func (m *meta) deadlineUS(ttl, sentUS int64) int64 {
+	return m.clockUS + ttl*secondUS + min(max(sentUS, m.timeUS)-m.timeUS, maxLagUS)
+}
+
 // schedule sets the timer for the next batch that the application needs, in case no client causes one.
 func (a *App) schedule(st statemachine.State) {
 	next := a.leases.next()
-	if next == nil && a.meta.swept.Compare(a.sweepGoal(st)) >= 0 {
+	aging := len(a.spaces) > 0 && a.meta.aged < a.meta.revision // Records count towards a share until they have aged.
+	if next == nil && !aging && a.meta.swept.Compare(a.sweepGoal(st)) >= 0 {
 		statemachine.CancelTimer(st, timerKey)
 		return
 	}

@@ -15,6 +15,7 @@ type lab struct {
 	app     *App
 	store   *execution.Store
 	n       uint64
+	client  string // client submits the operations.
 	timeUS  int64
 	results statemachine.Results
 }
@@ -28,7 +29,7 @@ func (l *lab) applyEncoded(afterUS int64, ops ...[]byte) {
 	l.n, l.timeUS = l.n+1, l.timeUS+max(afterUS, 1)
 	b := statemachine.Batch{N: l.n, TimeUS: l.timeUS, Timers: l.store.TakeDue(l.timeUS)}
 	for _, data := range ops {
-		b.Ops = append(b.Ops, statemachine.Op{Data: data})
+		b.Ops = append(b.Ops, statemachine.Op{Client: l.client, Data: data})
 	}
 	l.results = statemachine.Results{}
 	l.app.Apply(&b, l.store, &l.results)

@@ -15,12 +15,20 @@ import (
 // leasesPerPage is the maximum number of ids in one result.
 const leasesPerPage = 50_000
 
-func (a *App) grant(id, ttl int64, st statemachine.State) op.Error {
+func (a *App) grant(id, ttl, sentUS int64, st statemachine.State) op.Error {
 	a.work += writeCost
 	if a.leases.get(id) != nil {
 		return op.ErrLeaseExists
 	}
-	if !a.hasRoom(a.snapshot(st).space, statemachine.EntryOverhead+leaseKeySize+leaseValueSize) {
+	owner := ""
+	if a.writer != nil {
+		owner = a.caller
+	}
+	store, size := a.snapshot(st).space, statemachine.EntryOverhead+leaseKeySize+leaseValueSize+len(owner)
+	if a.writer != nil && (a.leases.owned[owner]+1)*size > min(a.writer.quotas, store.limit/16/len(a.writers)) {
+		return op.ErrNoSpace
+	}
+	if !a.hasRoom(store, size) {
 		return op.ErrNoSpace
 	}
 	// Without timers, the lease would not expire in an idle cluster. schedule sets the timer properly later.
@@ -28,7 +36,7 @@ func (a *App) grant(id, ttl int64, st statemachine.State) op.Error {
 	if errors.Is(err, statemachine.ErrNoTimers) {
 		return op.ErrNoTimers
 	}
-	l := &lease{id: id, ttl: ttl, deadlineUS: a.meta.clockUS + ttl*secondUS}
+	l := &lease{id: id, ttl: ttl, deadlineUS: a.meta.deadlineUS(ttl, sentUS), owner: owner}
 	if err != nil || !a.saveLease(st, l) {
 		return op.ErrNoSpace
 	}
@@ -37,13 +45,13 @@ func (a *App) grant(id, ttl int64, st statemachine.State) op.Error {
 }
 
 // keepAlive renews a lease and returns its TTL, or 0 if it does not exist.
-func (a *App) keepAlive(id int64, st statemachine.State) int64 {
+func (a *App) keepAlive(id, sentUS int64, st statemachine.State) int64 {
 	l := a.leases.get(id)
 	if l == nil {
 		return 0
 	}
 	a.work += writeCost
-	a.leases.renew(l, a.meta.clockUS+l.ttl*secondUS)
+	a.leases.renew(l, a.meta.deadlineUS(l.ttl, sentUS))
 	a.saveLease(st, l)
 	return l.ttl
 }
@@ -92,7 +100,7 @@ func (a *App) describeLease(id int64, withKeys bool, result *op.Result) {
 		result.TTL = -1
 		return
 	}
-	result.TTL, result.GrantedTTL = max(l.deadlineUS-a.meta.clockUS, 0)/secondUS, l.ttl
+	result.TTL, result.GrantedTTL = min(max(l.deadlineUS-a.meta.clockUS, 0)/secondUS, l.ttl), l.ttl
 	if withKeys {
 		for _, key := range a.sortedKeys(l) {
 			result.Keys = append(result.Keys, []byte(key))

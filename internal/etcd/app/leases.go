@@ -14,6 +14,10 @@ type lease struct {
 	ttl int64
 	// deadlineUS is when the lease expires, on the lease clock.
 	deadlineUS int64
+	// owner is the name that granted the lease. It is empty if there were no spaces at the time.
+	owner string
+	// checkedIn is the serial number of the last operation whose caller was found to be a writer of all the keys.
+	checkedIn uint64
 
 	// keys holds the keys that are attached to the lease, and keyBytes is their total length.
 	keys     map[string]struct{}
@@ -32,12 +36,14 @@ func (l *lease) expiry() expiry { return expiry{l.deadlineUS, l.id} }
 type leases struct {
 	byID     *btreemap.BTreeMap[uint64, *lease]
 	byExpiry *btreemap.BTreeMap[expiry, *lease]
+	owned    map[string]int // the number of leases of each owner
 }
 
 func newLeases() leases {
 	const degree = 16
 	return leases{
-		byID: btreemap.New[uint64, *lease](degree, cmp.Compare[uint64]),
+		owned: make(map[string]int),
+		byID:  btreemap.New[uint64, *lease](degree, cmp.Compare[uint64]),
 		byExpiry: btreemap.New[expiry, *lease](degree, func(a, b expiry) int {
 			return cmp.Or(cmp.Compare(a.deadlineUS, b.deadlineUS), cmp.Compare(a.id, b.id))
 		}),
@@ -62,11 +68,15 @@ func (ls *leases) next() *lease {
 }
 
 func (ls *leases) add(l *lease) {
+	ls.owned[l.owner]++
 	ls.byID.ReplaceOrInsert(uint64(l.id), l)
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
 }
 
 func (ls *leases) remove(l *lease) {
+	if ls.owned[l.owner]--; ls.owned[l.owner] == 0 {
+		delete(ls.owned, l.owner)
+	}
 	ls.byID.Delete(uint64(l.id))
 	ls.byExpiry.Delete(l.expiry())
 }

@@ -14,6 +14,8 @@ type change struct {
 	oldLease int64
 	// valueFrom is the version whose value is kept by a put with IgnoreValue, and is otherwise 0.
 	valueFrom stamp
+	// oldSize is what the previous version counted towards the quota, and space is the index of the key's space.
+	oldSize, space int
 }
 
 // A plan works out what a request will change, and whether it will fail, without changing anything.
@@ -139,7 +141,7 @@ func (p *plan) put(q *op.Request) op.Error {
 	p.touch(len(q.Key) + len(q.Value))
 	if it := p.app.index.find(q.Key); it != nil && it.last.exists() {
 		old := p.app.pair(p.st, it.last)
-		c.Create, c.Version, c.oldLease = old.Create, old.Version+1, old.Lease
+		c.Create, c.Version, c.oldLease, c.oldSize = old.Create, old.Version+1, old.Lease, charge(&old)
 		if q.IgnoreLease {
 			c.Lease = old.Lease
 		}
@@ -173,8 +175,9 @@ func (p *plan) delete(span op.Span) op.Error {
 			p.deleted[it.key] = true
 		}
 		c := deletion(it.key)
-		if !p.app.leases.empty() {
-			c.oldLease = p.app.pair(p.st, version).Lease
+		if !p.app.leases.empty() || len(p.app.spaces) > 0 {
+			old := p.app.pair(p.st, version)
+			c.oldLease, c.oldSize = old.Lease, charge(&old)
 		}
 		p.changes = append(p.changes, c)
 		return p.checkLimits() == op.OK

@@ -14,7 +14,7 @@ var errForeignState = errors.New("the state was not written by the etcd applicat
 // Restored implements statemachine.Restorer. It rebuilds the caches, which takes time in proportion to the number of
 // records.
 func (a *App) Restored(n uint64, st statemachine.State) error {
-	*a = App{meta: initialMeta, leases: newLeases()}
+	*a = App{meta: initialMeta, leases: newLeases(), workOf: make(map[string]int)}
 	saved, hasMeta := st.Get(metaKey)
 	if hasMeta {
 		m, err := parseMeta(saved)
@@ -32,6 +32,7 @@ func (a *App) Restored(n uint64, st statemachine.State) error {
 			return fmt.Errorf("the entry %.40q is not valid in the state of the etcd application", key)
 		}
 	}
+	a.loadSpaces(st)
 	a.past.add(n, a.snapshot(st))
 	return nil
 }

@@ -184,14 +184,15 @@ func leaseKey(id int64) []byte {
 // succeeds.
 func (a *App) saveLease(st statemachine.State, l *lease) bool {
 	a.buf = binary.BigEndian.AppendUint64(a.buf[:0], uint64(l.ttl))
-	a.buf = binary.BigEndian.AppendUint64(a.buf, uint64(l.deadlineUS))
+	a.buf = append(binary.BigEndian.AppendUint64(a.buf, uint64(l.deadlineUS)), l.owner...)
 	return st.Put(leaseKey(l.id), a.buf)
 }
 
 func parseLease(key, value []byte) (*lease, bool) {
-	if len(key) != leaseKeySize || len(value) != leaseValueSize {
+	if len(key) != leaseKeySize || len(value) < leaseValueSize {
 		return nil, false
 	}
 	number := func(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
-	return &lease{id: number(key[1:]), ttl: number(value), deadlineUS: number(value[8:])}, true
+	owner := string(value[leaseValueSize:])
+	return &lease{id: number(key[1:]), ttl: number(value), deadlineUS: number(value[8:]), owner: owner}, true
 }

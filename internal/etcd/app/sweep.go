@@ -70,6 +70,9 @@ func (a *App) sweep(st statemachine.State) {
 	}
 	if m.clockUS-m.agingSinceUS >= keep {
 		m.aged, m.aging, m.agingSinceUS = m.aging, m.revision, m.clockUS
+		for i := range a.usage {
+			a.usage[i].aging, a.usage[i].young = a.usage[i].young, 0
+		}
 	}
 	work := sweepWork + min(2*a.written*writeCost, max(0, 2*batchWork-a.work), batchWork)
 	for work > 0 && a.canSweep(st) {

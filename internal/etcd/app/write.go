@@ -37,6 +37,9 @@ func (a *App) write(q *op.Request, st statemachine.State, response *op.Response)
 		err = a.leases.checkRoom(p.changes, r.at.limit)
 	}
 	if err == op.OK {
+		err = a.checkQuotas(p.changes, r.at.space)
+	}
+	if err == op.OK {
 		err = a.commit(p.changes, st)
 	}
 	if err == op.OK {
@@ -62,8 +65,9 @@ func (a *App) commit(changes []change, st statemachine.State) op.Error {
 	for i := range changes {
 		c := &changes[i]
 		at.Index = uint16(i)
-		key, _ := a.index.add(c.Key, newStamp(at, c.kind == deleteRecord))
+		key, previous := a.index.add(c.Key, newStamp(at, c.kind == deleteRecord))
 		a.leases.move(key, c.oldLease, c.Lease)
+		a.account(c, previous, st)
 	}
 	a.meta.revision++
 	a.written += len(changes)
@@ -90,10 +94,17 @@ func (a *App) putRecords(changes []change, at op.Position, st statemachine.State
 			err = op.ErrNoSpace
 		case c.kind == deleteRecord && before.exhausted(size):
 			err = op.ErrNoRoomToDelete
-		case before.exhausted(size) || !st.Put(a.key.at(at), a.buf):
+		case before.exhausted(size):
 			err = op.ErrNoSpace
-		default:
+		case st.Put(a.key.at(at), a.buf):
 			continue
+		case a.generation > 0:
+			// A client has filled this record's bucket. From version 3 of the rules on, the revision is skipped, because it
+			// would block everybody's writes.
+			a.meta.revision++
+			err = op.ErrAgain
+		default:
+			err = op.ErrNoSpace
 		}
 		for at.Index > 0 {
 			at.Index--

@@ -23,8 +23,13 @@ func (o *Op) Encode() []byte {
 	case KindTimeToLive:
 		b = appendFlags(appendInt(b, o.Lease), o.WithKeys)
 	}
+	if o.datable() && o.SentUS != 0 {
+		b = appendInt(b, o.SentUS)
+	}
 	return b
 }
+
+func (o *Op) datable() bool { return o.Kind == KindGrant || o.Kind == KindKeepAlive }
 
 // KindOf returns the kind of an encoded operation without decoding it, or 0 if b does not start like one.
 func KindOf(b []byte) Kind {
@@ -71,6 +76,9 @@ func (o *Op) Decode(b []byte) Error {
 		d.flags(&o.WithKeys)
 	default:
 		d.fail(ErrMalformed)
+	}
+	if o.datable() && len(d.b) > 0 && d.b[0] != 0 { // A time of 0 must be left out.
+		o.SentUS = d.int()
 	}
 	return d.finish()
 }

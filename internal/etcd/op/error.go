@@ -20,6 +20,7 @@ const (
 	ErrLeaseNotFound                 // ErrGRPCLeaseNotFound
 	ErrLeaseExists                   // ErrGRPCLeaseExist
 	ErrLeaseTTLTooLarge              // ErrGRPCLeaseTTLTooLarge
+	ErrPermissionDenied              // ErrGRPCPermissionDenied
 )
 
 // These errors have no counterparts in etcd. Their texts are meant for users.
@@ -50,6 +51,8 @@ var errorTexts = map[Error]string{
 	ErrLeaseNotFound:    "lease not found",
 	ErrLeaseExists:      "the lease already exists",
 	ErrLeaseTTLTooLarge: "the lease's TTL is too large",
+	ErrPermissionDenied: "permission denied: this needs the key of a writer of the space, and to compact or to raise " +
+		"the revision, of a space with --compact (see docs/spaces.md)",
 
 	ErrAgain:     "the batch had no time left for this operation; submit it again",
 	ErrMalformed: "the operation is not in the encoding of the etcd application; send it through `pbft serve --etcd`",

@@ -96,6 +96,9 @@ type Op struct {
 	Lease    int64
 	TTL      int64
 	WithKeys bool
+	// SentUS is the sender's time for a grant or a keep-alive, in microseconds since the Unix epoch, or 0. Below
+	// rules_version 3, an operation that has one fails with ErrMalformed.
+	SentUS int64
 }
 
 // ReadOnly reports whether o can be answered without being ordered.

@@ -12,7 +12,7 @@ import (
 // fillBucket fills bucket i, which must be empty, with the given entries and their long values.
 func (s *Store) fillBucket(i int, data []byte, large []ref) {
 	b := &s.buckets[i]
-	b.data = data
+	b.data, s.spaces = data, spaceIndex{}
 	if len(large) > 0 {
 		b.more = &more{large: large}
 	}

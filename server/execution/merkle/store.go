@@ -8,6 +8,7 @@
 //	undo.go        undoing the writes of a failed operation
 //	timers.go      the application's timers
 //	marks.go       entries that the service keeps for itself
+//	spaces.go      the sizes of the spaces, and their rations in a bucket
 //	chunk.go       how a bucket stores its entries
 //	values.go      the slab allocator for long values
 //	tree.go        a generic incremental Merkle tree
@@ -97,6 +98,9 @@ type Store struct {
 	markBytes int // the part of size that marks take up
 	timers    timerIndex
 	journal   journal
+
+	spaces     spaceIndex
+	unrationed bool // see SetRationing
 
 	entry   []byte // scratch space for Put
 	ahead   []int  // scratch space for Prefetch
@@ -233,7 +237,7 @@ func (s *Store) get(i int, key []byte) ([]byte, bool) {
 func (s *Store) Put(key, value []byte) bool { return s.put(BucketOf(key), key, value) }
 
 func (s *Store) put(i int, key, value []byte) bool {
-	if !s.fits(&s.buckets[i], key, value) {
+	if !s.fits(&s.buckets[i], key, value) || s.exceedsRation(i, key, EntryOverhead+len(key)+len(value)) {
 		s.journal.refused = true
 		return false
 	}
@@ -295,6 +299,7 @@ func (s *Store) replace(i int, key, entry []byte, large *ref, whole int) {
 	}
 	grow := whole - c.bytesOf(at)
 	size := b.bytes() + grow
+	s.spaces.count(i, key, grow)
 	if at.isLarge {
 		digest := c.data[at.offset+at.size-len(noDigest) : at.offset+at.size]
 		s.versions.replaced(i, c.more.large[at.large], !bytes.Equal(digest, noDigest[:]))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -39,8 +40,18 @@ func Batch(client string, ops ...string) statemachine.Batch {
 // on the date. [Cluster.CheckDeterminism] and the compare command of pbftd also check what real replicas have done.
 func CheckDeterminism(t testing.TB, newApp func() statemachine.StateMachine, batches ...statemachine.Batch) []string {
 	t.Helper()
+	return CheckDeterminismWithSpaces(t, newApp, nil, batches...)
+}
+
+// CheckDeterminismWithSpaces is like [CheckDeterminism], but with the given spaces in force.
+func CheckDeterminismWithSpaces(
+	t testing.TB, newApp func() statemachine.StateMachine, spaces []statemachine.Space, batches ...statemachine.Batch,
+) []string {
+	t.Helper()
 	checkMethods(t, newApp)
 	store := execution.NewStore(crypto.ClusterID{})
+	byPrefix := func(a, b statemachine.Space) int { return cmp.Compare(a.Prefix, b.Prefix) }
+	store.SetSpaces(slices.SortedFunc(slices.Values(spaces), byPrefix), 1)
 	checker := &determinism.Checker{New: newApp}
 	var previous statemachine.Batch
 	var results []string

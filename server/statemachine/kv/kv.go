@@ -12,6 +12,8 @@
 // command that is malformed, or for which the state has no room, changes nothing and returns ERROR followed by the
 // reason. Once the results of a batch have reached MaxResults bytes, any further command that would return a value
 // gets an ERROR too. Otherwise a few bytes of commands could ask for gigabytes.
+//
+// If the cluster has spaces, a command that they forbid also changes nothing and returns an ERROR.
 package kv
 
 import (
@@ -50,6 +52,8 @@ const mismatch = "MISMATCH "
 
 // Apply runs the commands in order.
 func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	var by author
+	by.spaces, _ = statemachine.SpacesOf(st)
 	for ops := b.Ops; len(ops) > 0; {
 		n := min(window, len(ops))
 		for i := range n {
@@ -58,7 +62,10 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 		}
 		st.Prefetch(kv.keys[:n])
 		for i := range n {
-			kv.commands[i].run(st, r)
+			if len(by.spaces) > 0 {
+				by.name = ops[i].Caller()
+			}
+			kv.commands[i].run(&by, st, r)
 		}
 		ops = ops[n:]
 	}
@@ -92,6 +99,14 @@ func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok
 	}
 }
 
+// An author is the client that has submitted a command, together with the spaces that confine it.
+type author struct {
+	name   string
+	spaces statemachine.Spaces
+}
+
+func refuse(r *statemachine.Results, reason error) { r.AddString("ERROR " + reason.Error()) }
+
 // command is an operation that has been split at its first two spaces.
 type command struct {
 	name, key, rest []byte
@@ -103,7 +118,7 @@ func (c *command) parse(op []byte) {
 	c.key, c.rest, c.more = bytes.Cut(c.rest, space)
 }
 
-func (c *command) run(st statemachine.State, r *statemachine.Results) {
+func (c *command) run(by *author, st statemachine.State, r *statemachine.Results) {
 	if len(c.key) == 0 {
 		r.AddString("ERROR the command needs a key: put K V, get K, delete K, cas K OLD NEW")
 		return
@@ -118,23 +133,25 @@ func (c *command) run(st statemachine.State, r *statemachine.Results) {
 			r.AddString("ERROR put needs a value: put K V")
 			return
 		}
-		put(st, r, c.key, c.rest)
+		put(by, st, r, c.key, c.rest)
 	case "get", "delete":
-		c.getOrDelete(st, r)
+		c.getOrDelete(by, st, r)
 	case "cas":
-		c.compareAndSwap(st, r)
+		c.compareAndSwap(by, st, r)
 	default:
 		r.AddString("ERROR unknown command: put K V, get K, delete K, cas K OLD NEW")
 	}
 }
 
-func (c *command) getOrDelete(st statemachine.State, r *statemachine.Results) {
+func (c *command) getOrDelete(by *author, st statemachine.State, r *statemachine.Results) {
 	if c.more {
 		r.AddString("ERROR " + string(c.name) + " takes a key and nothing else; a key holds no space")
 		return
 	}
 	value, found := st.Get(c.key)
 	switch {
+	case c.name[0] == 'd' && !by.spaces.Allows(by.name, c.key):
+		refuse(r, statemachine.ErrNotWriter)
 	case !found:
 		r.Add(notFound)
 	case c.name[0] == 'g':
@@ -145,24 +162,32 @@ func (c *command) getOrDelete(st statemachine.State, r *statemachine.Results) {
 	}
 }
 
-func (c *command) compareAndSwap(st statemachine.State, r *statemachine.Results) {
+func (c *command) compareAndSwap(by *author, st statemachine.State, r *statemachine.Results) {
 	before, after, complete := bytes.Cut(c.rest, space)
 	if !complete {
 		r.AddString("ERROR cas needs the old and the new value: cas K OLD NEW")
 		return
 	}
 	value, found := st.Get(c.key)
-	switch {
+	switch reads := bytes.Equal(before, after); { // Read answers such a command for everybody.
+	case !reads && !by.spaces.Allows(by.name, c.key):
+		refuse(r, statemachine.ErrNotWriter)
 	case !found:
 		r.Add(notFound)
 	case !bytes.Equal(value, before):
 		give(r, mismatch, value)
+	case reads && len(by.spaces) > 0:
+		r.Add(okText)
 	default:
-		put(st, r, c.key, after)
+		put(by, st, r, c.key, after)
 	}
 }
 
-func put(st statemachine.State, r *statemachine.Results, key, value []byte) {
+func put(by *author, st statemachine.State, r *statemachine.Results, key, value []byte) {
+	if err := by.spaces.CheckPut(st, by.name, key, value); err != nil {
+		refuse(r, err)
+		return
+	}
 	if !st.Put(key, value) {
 		r.AddString("ERROR the state is full: delete keys, or store less under them")
 		return

@@ -22,7 +22,7 @@ import (
 
 // patroniConfig is the configuration of one node. The timeouts are the shortest that Patroni accepts with a
 // retry_timeout that outlasts a view change.
-const patroniConfig = `scope: compat
+const patroniConfig = `scope: %[7]s
 name: %[1]s
 etcd3: {host: %[2]q}
 restapi: {listen: %[3]q, connect_address: %[3]q}
@@ -51,14 +51,14 @@ type patroniNode struct {
 	api, addr string
 }
 
-func startPatroni(t *testing.T, patroni, bin, name, endpoint string) *patroniNode {
+func startPatroni(t *testing.T, patroni, bin, scope, name, endpoint string) *patroniNode {
 	dir, err := os.MkdirTemp("", "patroni-") // The parent of t.TempDir is closed to other users.
 	check(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	n := &patroniNode{t: t, dir: dir, bin: bin}
 	n.api, n.addr = testport.Addr(testport.Reserve(t)), testport.Addr(testport.Reserve(t))
 	file := filepath.Join(dir, "patroni.yml")
-	check(t, os.WriteFile(file, fmt.Appendf(nil, patroniConfig, name, endpoint, n.api, n.addr, dir, bin), 0o644))
+	check(t, os.WriteFile(file, fmt.Appendf(nil, patroniConfig, name, endpoint, n.api, n.addr, dir, bin, scope), 0o644))
 	cmd := exec.Command(patroni, file)
 	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "no_proxy=*"}
 	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root.
@@ -125,14 +125,19 @@ func (n *patroniNode) awaitResult(statement, want string) {
 	})
 }
 
-func TestPatroniFailsOver(t *testing.T) {
-	patroni := need(t, "PATRONI", "patroni", "Debian's patroni and python3-etcd")
+// needPatroni returns the path of Patroni, and the directory of PostgreSQL's programs.
+func needPatroni(t *testing.T) (patroni, bin string) {
+	patroni = need(t, "PATRONI", "patroni", "Debian's patroni and python3-etcd")
 	installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres") // The pattern is valid.
-	bin := filepath.Dir(need(t, "POSTGRES", cmp.Or(append(installed, "postgres")...), "Debian's postgresql"))
+	return patroni, filepath.Dir(need(t, "POSTGRES", cmp.Or(append(installed, "postgres")...), "Debian's postgresql"))
+}
+
+func TestPatroniFailsOver(t *testing.T) {
+	patroni, bin := needPatroni(t)
 	underEachFault(t, func(t *testing.T, to target) {
-		first := startPatroni(t, patroni, bin, "first", to.addr)
+		first := startPatroni(t, patroni, bin, "compat", "first", to.addr)
 		first.awaitRole("primary")
-		second := startPatroni(t, patroni, bin, "second", to.addr)
+		second := startPatroni(t, patroni, bin, "compat", "second", to.addr)
 		second.awaitRole("replica")
 		first.awaitResult("create table colours as select 'green' as name", "SELECT 1")
 		second.awaitResult("select name from colours", "green")

@@ -119,6 +119,13 @@ func (c *Cluster) StartProxy() *Proxy {
 	return p
 }
 
+// StartProxyAs grants a name to a new key, which this and all later proxies use.
+func (c *Cluster) StartProxyAs(name string) *Proxy {
+	c.t.Helper()
+	Await(c.t, func() error { return c.c.Grant(c.t.Context(), name, "--rights", "submit") })
+	return c.StartProxy()
+}
+
 // Start starts a proxy that is not running, and waits until it serves.
 func (p *Proxy) Start() {
 	c := p.cluster

@@ -1,0 +1,162 @@
+package pbftclient
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// A Space is a key prefix with a list of writers and a quota (docs/spaces.md).
+type Space struct {
+	Prefix  string   `json:"prefix"`
+	Writers []string `json:"writers"`     // Writers holds the granted names that may change the keys.
+	Quota   int      `json:"quota_bytes"` // Quota limits the size of the entries, in bytes.
+	Compact bool     `json:"compact"`     // Compact lets the writers compact etcd's history and raise its revision.
+}
+
+// A SpaceInfo is a space together with the number of bytes that count towards its quota.
+type SpaceInfo struct {
+	Space
+	Used int `json:"used_bytes"`
+}
+
+// Spaces returns the spaces on which a quorum of the replicas agrees, sorted by prefix. If the client has a key, it
+// needs [RightRead].
+func (c *Client) Spaces(ctx context.Context) ([]SpaceInfo, error) {
+	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) ([]SpaceInfo, error) {
+		if err := v.Confirm(ctx); err != nil {
+			return nil, cmp.Or(needQuorum(v), err)
+		}
+		all, _, err := askSpaces(ctx, v, "")
+		return all, err
+	})
+}
+
+// askSpaces also returns the number of keys outside firstPrefix, or -1 if they were not counted. The numbers differ
+// between correct replicas while clients write. Taking the highest that f+1 members of a quorum have reached gives one
+// that lies between those of two correct replicas.
+func askSpaces(ctx context.Context, v *clusterview.View, firstPrefix string) ([]SpaceInfo, int, error) {
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListSpacesResponse, error) {
+		const limit = 2 << 20 // The longest list takes about half of this.
+		in := &pbftv1.ListSpacesRequest{FirstPrefix: firstPrefix}
+		return pbftv1.NewClusterServiceClient(g).ListSpaces(ctx, in, grpc.MaxCallRecvMsgSize(limit))
+	}
+	for round := 1; ; round++ {
+		var tally agree.Tally[string]
+		l, answers := newListing(), make(map[int]*pbftv1.ListSpacesResponse)
+		for a := range clusterview.Poll(ctx, v, ask) {
+			if a.Err != nil {
+				if err := l.fail(v.Voters(), a.Replica, a.Err); err != nil {
+					return nil, 0, err
+				}
+				continue
+			}
+			answers[a.Replica] = a.Value
+			all := make([]SpaceInfo, min(len(a.Value.GetSpaces()), rules.MaxSpaces))
+			for k, s := range a.Value.GetSpaces()[:len(all)] {
+				all[k].Space = Space{s.GetPrefix(), s.GetWriters(), int(s.GetQuotaBytes()), s.GetCompact()}
+			}
+			same := tally.Add(a.Replica, fmt.Sprintf("%#v", all))
+			if !v.Voters().Decide(same) {
+				continue
+			}
+			reached := func(number func(*pbftv1.ListSpacesResponse) uint64) int {
+				n, _ := v.Voters().Reached(func(i int) (uint64, bool) {
+					if !same.Has(i) {
+						return 0, false
+					}
+					return number(answers[i]), true
+				})
+				return int(n)
+			}
+			for k := range all {
+				all[k].Used = reached(func(x *pbftv1.ListSpacesResponse) uint64 { return x.GetSpaces()[k].GetUsedBytes() })
+			}
+			if same&^v.Voters().Where(func(i int) bool { return answers[i].GetCounted() }) != 0 {
+				return all, -1, nil
+			}
+			return all, reached((*pbftv1.ListSpacesResponse).GetKeysOutside), nil
+		}
+		if round == rehearsalRounds || sleep(ctx, changePause) != nil {
+			return nil, 0, cmp.Or[error](ctx.Err(), &agree.Disagreement{Needed: v.Voters().Quorum(), Failures: l.failures})
+		}
+	}
+}
+
+// PlanSpace prepares to create or replace the space with the prefix of s or, if s has no writers, to remove it. Only a
+// key that is listed under admins can apply the plan.
+func (c *Client) PlanSpace(ctx context.Context, s Space) (*Plan, error) {
+	op := (*request.Space)(&s).AppendOp(nil)
+	canonical, err := request.ParseSpace(op)
+	if err != nil {
+		return nil, markedError{err, ErrInvalid}
+	}
+	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
+		return patiently(ctx, func() (*Plan, error) {
+			m, err := confirmedMembers(ctx, v)
+			if err != nil {
+				return nil, err
+			}
+			if m.Config.RulesVersion < rules.SpacesSince {
+				return nil, &RejectedError{rules.NoSpacesYet.With(m.Config.RulesVersion)}
+			}
+			a := &agenda{members: m, view: v}
+			return &Plan{Replica: -1, op: op, Changes: a.describeSpace(ctx, (*Space)(canonical), true)}, nil
+		})
+	})
+}
+
+func (s *Space) describe() string {
+	text := fmt.Sprintf("the writers %+q and a quota of %d bytes", s.Writers, s.Quota)
+	if s.Compact {
+		text += ", with the right to compact everybody's history and to raise the revision"
+	}
+	return text
+}
+
+// describeSpace describes the setting or removal of a space. If that has yet to happen, it adds the consequences.
+func (a *agenda) describeSpace(ctx context.Context, s *Space, pending bool) []string {
+	lines, removes := []string{"give the space " + quoteName(s.Prefix) + " " + s.describe()}, len(s.Writers) == 0
+	if removes {
+		lines[0] = "remove the space " + quoteName(s.Prefix) + ", but keep its keys"
+	}
+	if !pending {
+		return lines
+	}
+	now, outside, err := askSpaces(ctx, a.view, s.Prefix)
+	grants, grantsErr := askGrants(ctx, a.view)
+	switch i := slices.IndexFunc(now, func(x SpaceInfo) bool { return x.Prefix == s.Prefix }); {
+	case err != nil || grantsErr != nil:
+		return append(lines, "perhaps change who may write other keys: the replicas have not confirmed the current spaces")
+	case removes && i >= 0 && len(now) == 1:
+		lines = append(lines, "let every client with the submit right change every key, because no space is left")
+	case removes:
+		lines = append(lines, "make those keys read-only, or open all keys to all clients if no other space is left by then")
+	case i >= 0:
+		lines = append(lines, fmt.Sprintf("replace %s; %d bytes are in use", now[i].describe(), now[i].Used))
+	case outside >= 0:
+		lines = append(lines, fmt.Sprintf("make the %d keys outside this first space read-only", outside))
+	case len(now) == 0 && s.Prefix != "":
+		lines = append(lines, "make all keys outside this first space read-only")
+	}
+	for _, name := range s.Writers {
+		if i := slices.IndexFunc(grants, func(g GrantInfo) bool { return g.Name == name }); i < 0 {
+			lines = append(lines, "reserve the name "+quoteName(name)+", which has no grant yet, for the administrators")
+		} else if manager := grants[i].Manager; manager != "" {
+			lines = append(lines, "trust "+quoteName(manager)+", which has chosen the key of "+quoteName(name))
+		}
+	}
+	if app := a.Config.StateMachine; app != "kv" && app != "etcd" && !removes {
+		lines = append(lines, "protect nothing unless the application "+quoteName(app)+" enforces spaces")
+	}
+	return lines
+}

@@ -1,0 +1,107 @@
+package pbft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+func (p *program) spaceCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "space",
+		Short: "List, set and remove the writers and quotas of key prefixes",
+		Long: `A space is a key prefix with a list of writers and a quota. Once a space exists, only
+its writers may change its keys, and keys outside all spaces are read-only, even for
+administrators. Reads are not restricted (see docs/spaces.md).
+
+Changes need an administrator's key. If admin_quorum is above 1, a command only
+proposes its change: it prints the id of the proposal, and exits with code 10.`,
+		Args: cli.Args(0, 0, "one of the commands list, set and remove"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return cli.Misused(errors.New("space needs a command; the commands are " + commandNames(cmd)))
+		},
+	}
+	remove := &cobra.Command{
+		Use: "remove PREFIX", Short: "Remove a space, but keep its keys", Args: cli.Args(1, 1, "a prefix"),
+	}
+	p.changesSpace(remove, &pbftclient.Space{})
+	cmd.AddCommand(p.spaceListCommand(), p.spaceSetCommand(), remove)
+	return cmd
+}
+
+func (p *program) spaceSetCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "set PREFIX", Short: "Create a space, or replace all its settings", Args: cli.Args(1, 1, "a prefix"),
+	}
+	var s pbftclient.Space
+	cmd.Flags().StringSliceVar(&s.Writers, "write", nil, "the `LIST` of granted names that may change the keys")
+	quota := cmd.Flags().String("quota", "", "the `SIZE` that the keys and values may take up, such as 100MiB")
+	cmd.Flags().BoolVar(&s.Compact, "compact", false, "let the writers compact etcd's history and raise its revision")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		var ok bool
+		if s.Quota, ok = rules.ParseQuota(*quota); !ok {
+			return cli.Misused(fmt.Errorf("--quota must be a positive size such as 100MiB, got %q", *quota))
+		}
+		if len(s.Writers) == 0 {
+			return cli.Misused(errors.New("--write must list at least one name, as in --write north,south"))
+		}
+		return nil
+	}
+	p.changesSpace(cmd, &s)
+	return cmd
+}
+
+// changesSpace makes cmd apply s to the prefix that is its argument.
+func (p *program) changesSpace(cmd *cobra.Command, s *pbftclient.Space) {
+	o := defineChange(cmd)
+	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+		client, err := c.keyedAdmin()
+		if err != nil {
+			return err
+		}
+		planning, cancel := c.withTimeout(ctx, changeTimeout)
+		defer cancel()
+		s.Prefix = args[0]
+		plan, err := client.PlanSpace(planning, *s)
+		if err != nil {
+			return refusedIfDenied(err)
+		}
+		text := func(e pbftclient.Effect) string { return e.Message + ":\n  " + strings.Join(plan.Changes, "\n  ") }
+		return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: grantTimeout, text: text})
+	})
+}
+
+func (p *program) spaceListCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the spaces and their usage", Args: cli.Args(0, 0, "no arguments")}
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, _ []string) error {
+		client, err := c.admin()
+		if err != nil {
+			return err
+		}
+		all, err := client.Spaces(ctx)
+		if err != nil {
+			return refusedIfDenied(err)
+		}
+		if *asJSON || len(all) == 0 {
+			return p.report(*asJSON, all, []byte("There are no spaces, so whoever may submit may change every key.\n"))
+		}
+		w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(w, "PREFIX\tWRITERS\tUSED BYTES\tQUOTA\tFULL\tCOMPACT")
+		for _, s := range all {
+			fmt.Fprintf(w, "%+q\t%s\t%d\t%d\t%d%%\t%t\n", s.Prefix, escape.Printable(strings.Join(s.Writers, ",")),
+				s.Used, s.Quota, 100*s.Used/max(s.Quota, 1), s.Compact)
+		}
+		return w.Flush()
+	})
+	return cmd
+}

@@ -1,0 +1,39 @@
+package pbft
+
+import (
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/testport"
+)
+
+func TestSpacesAreRehearsedApprovedListedAndAudited(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "ckpt_interval: 4\nrules_version: 3\nstate_machine: kv")
+		set := func(more ...string) []string {
+			return append([]string{"space", "set", "n/", "--write", "north", "--quota", "100"}, more...)
+		}
+		for _, key := range []string{"a", "b", "n/a"} {
+			r.want(t, exitOK, "submit", "put "+key+" "+strings.Repeat("v", 80))
+		}
+		wantAll(t, r.want(t, exitOK, set("--dry-run")...), "the 2 keys outside", "no grant yet")
+		r.wants(t, exitOK, "no spaces", "space", "list")
+		r.want(t, exitUsage, set("--quota", "much")...)
+		r.want(t, exitUsage, set("--write", "admin")...)
+		r.want(t, exitOK, set()...)
+		r.wants(t, exitOK, "91%", "space", "list")
+		r.wants(t, exitOK, "quota_nearly_full", "status", "--json")
+		r.want(t, exitOK, set("--quota", "900MiB")...)
+		r.wants(t, exitApplication, "the quotas would add up", "member", "set", "max_state_bytes=800MiB", "--json")
+
+		second := filepath.Join(t.TempDir(), "admin.pem")
+		r.want(t, exitOK, "member", "set", "admins="+r.Config.Admins[0]+","+keyFile(t, second), "admin_quorum=2", "--write")
+		id := regexp.MustCompile("[0-9a-f]{64}").FindString(r.want(t, exitProposed, "space", "remove", "n/"))
+		r.wants(t, exitOK, "no space is left", "proposals")
+		r.wants(t, exitOK, "space removed", "approve", id, "--key", second)
+		wantAll(t, r.want(t, exitOK, "audit"), "quota: 100 -> 943718400", `prefix: "n/" -> (none)`)
+	})
+}

@@ -1,0 +1,161 @@
+package app
+
+import (
+	"strings"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// The quotas add up to at most 3/8 of the state. Another 3/8 is divided among the spaces for the records that the sweep
+// must spare, and 1/16 among the writers for leases. Everything else can be swept, so no writer can fill the store.
+
+// quotaOverhead is what a record counts on top of its key and value. No record's actual overhead is larger.
+const quotaOverhead = 48
+
+// tenancy is the cache of the spaces and their usage.
+type tenancy struct {
+	spaces     statemachine.Spaces
+	generation uint64
+	quotas     int     // the sum of all quotas
+	usage      []usage // one element for each space
+	writers    map[string]*writer
+}
+
+// A writer is a name that at least one space lists.
+type writer struct {
+	quotas   int // the sum of the quotas of its spaces
+	compacts bool
+}
+
+// usage holds the sizes of one space's records.
+type usage struct {
+	live      int // the latest versions of the existing keys
+	deletions int // the records that would be needed to delete those keys
+	young     int // the records after meta.aging
+	aging     int // the other records after meta.aged
+}
+
+func charge(p *op.Pair) int { return quotaOverhead + len(p.Key) + len(p.Value) }
+
+// add accounts for a change.
+func (u *usage) add(c *change) {
+	size := charge(&c.Pair)
+	if c.valueFrom != 0 {
+		size = c.oldSize
+	}
+	u.young += size
+	if c.oldSize > 0 {
+		u.live, u.deletions = u.live-c.oldSize, u.deletions-deletionSize(1, len(c.Key))
+	}
+	if c.kind == putRecord {
+		u.live, u.deletions = u.live+size, u.deletions+deletionSize(1, len(c.Key))
+	}
+}
+
+// loadSpaces brings the cache up to date. Only new spaces have to be measured.
+func (a *App) loadSpaces(st statemachine.View) {
+	spaces, generation := statemachine.SpacesOf(st)
+	if generation == a.generation {
+		return
+	}
+	old := a.tenancy
+	a.tenancy = tenancy{spaces: spaces, generation: generation, writers: make(map[string]*writer)}
+	for _, s := range spaces {
+		if i := old.spaces.Find([]byte(s.Prefix)); i >= 0 && old.spaces[i].Prefix == s.Prefix {
+			a.usage = append(a.usage, old.usage[i])
+		} else {
+			a.usage = append(a.usage, a.measure(st, s.Prefix))
+		}
+		a.quotas += s.Quota
+		for _, name := range s.Writers {
+			if a.writers[name] == nil {
+				a.writers[name] = &writer{}
+			}
+			w := a.writers[name]
+			w.quotas, w.compacts = w.quotas+s.Quota, w.compacts || s.Compact
+		}
+	}
+}
+
+func (a *App) measure(st statemachine.View, prefix string) (u usage) {
+	size := func(s stamp) int { return charge(new(a.pair(st, s))) }
+	addRecent := func(s stamp) {
+		if revision := s.position().Revision; revision > a.meta.aging {
+			u.young += size(s)
+		} else if revision > a.meta.aged {
+			u.aging += size(s)
+		}
+	}
+	a.index.walk(op.Span{Key: []byte(prefix), End: []byte{0}}, 0, func(it *item) bool {
+		if !strings.HasPrefix(it.key, prefix) {
+			return false
+		}
+		for _, s := range it.older {
+			addRecent(s)
+		}
+		addRecent(it.last)
+		if it.last.exists() {
+			u.live, u.deletions = u.live+size(it.last), u.deletions+deletionSize(1, len(it.key))
+		}
+		return true
+	})
+	return u
+}
+
+// checkQuotas returns an error if permitted changes would take a space beyond its quota or its share of the history.
+// Deletions are never refused, so puts must leave room for their records.
+func (a *App) checkQuotas(changes []change, store space) op.Error {
+	if len(a.spaces) == 0 {
+		return op.OK
+	}
+	a.planned = append(a.planned, make([]usage, max(len(a.usage)-len(a.planned), 0))...)
+	for i := range changes {
+		c := &changes[i]
+		c.space = a.spaces.Find(c.Key)
+		a.planned[c.space] = a.usage[c.space]
+	}
+	for i := range changes {
+		a.planned[changes[i].space].add(&changes[i])
+	}
+	for i := range changes {
+		k := changes[i].space
+		u, quota := &a.planned[k], a.spaces[k].Quota
+		recent, share := u.young+u.aging, quota*max(store.limit/8*3/max(a.quotas, 1), 1)
+		switch {
+		case changes[i].kind != putRecord:
+		case u.live > max(quota, a.usage[k].live), recent+min(u.deletions, quota) > share:
+			return op.ErrNoSpace
+		case store.tight() && recent > share/8: // The sweep is behind, so the busiest spaces have to wait for it.
+			return op.ErrNoSpace
+		}
+	}
+	return op.OK
+}
+
+// account adds a committed change to the usage. previous is the version that it has replaced.
+func (a *App) account(c *change, previous stamp, st statemachine.View) {
+	if i := a.spaces.Find(c.Key); i >= 0 {
+		if c.kind == deleteRecord && c.oldSize == 0 { // The deletions of a lease are not planned.
+			c.oldSize = charge(new(a.pair(st, previous)))
+		}
+		a.usage[i].add(c)
+	}
+}
+
+// SpaceUsage implements statemachine.SpaceMeter.
+func (a *App) SpaceUsage(st statemachine.View, i int) int {
+	a.loadSpaces(st)
+	return a.usage[i].live
+}
+
+// KeysOutside implements statemachine.SpaceMeter.
+func (a *App) KeysOutside(_ statemachine.View, prefix string) (n int) {
+	a.index.walk(op.Span{End: []byte{0}}, 0, func(it *item) bool {
+		if it.last.exists() && !strings.HasPrefix(it.key, prefix) {
+			n++
+		}
+		return true
+	})
+	return n
+}

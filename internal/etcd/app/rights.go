@@ -1,0 +1,68 @@
+package app
+
+import (
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+// permits reports whether the spaces allow the caller to execute o.
+func (a *App) permits(o *op.Op) bool {
+	if len(a.spaces) == 0 {
+		return true
+	}
+	switch o.Kind {
+	case op.KindRequest:
+		return a.mayWrite(&o.Request)
+	case op.KindCompact, op.KindRaise:
+		return a.writer != nil && a.writer.compacts
+	case op.KindGrant:
+		return a.writer != nil
+	case op.KindRevoke, op.KindKeepAlive:
+		return a.writer != nil && a.mayUse(a.leases.get(o.Lease), o.Kind)
+	}
+	return true
+}
+
+// mayWrite checks both branches of a transaction, as etcd does.
+func (a *App) mayWrite(q *op.Request) bool {
+	switch {
+	case q.Kind == op.Put, q.Kind == op.Delete && q.Single():
+		return a.spaces.Allows(a.caller, q.Key) && a.mayUse(a.leases.get(q.Lease), op.KindRequest)
+	case q.Kind == op.Delete && q.Unbounded():
+		return a.spaces.Covers(a.caller, q.Key, nil)
+	case q.Kind == op.Delete:
+		return a.spaces.Covers(a.caller, q.Key, q.End)
+	}
+	for _, branch := range [][]op.Request{q.Success, q.Failure} {
+		for i := range branch {
+			if !a.mayWrite(&branch[i]) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// mayUse reports whether the caller may renew l, revoke it or attach keys to it. A lease from before the first space
+// has no owner, and belongs to whoever may write all its keys. Even an owner needs that right in order to revoke,
+// because it may have lost a space. If l is nil, the operation fails later, with etcd's usual error.
+func (a *App) mayUse(l *lease, kind op.Kind) bool {
+	switch {
+	case l == nil, l.owner == a.caller && kind != op.KindRevoke:
+		return true
+	case l.owner != "" && l.owner != a.caller:
+		return false
+	case l.checkedIn == a.serial: // A transaction may name the lease thousands of times.
+		return true
+	}
+	a.work += len(l.keys)*visitCost + l.keyBytes/bytesPerUnit
+	if kind == op.KindKeepAlive {
+		a.keepAlives += len(l.keys) + l.keyBytes/bytesPerUnit // Only cheap keep-alives may be exempt from the budget.
+	}
+	for key := range l.keys { //maporder: a conjunction
+		if a.buf = append(a.buf[:0], key...); !a.spaces.Allows(a.caller, a.buf) {
+			return false
+		}
+	}
+	l.checkedIn = a.serial
+	return true
+}

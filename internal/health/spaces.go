@@ -1,0 +1,28 @@
+package health
+
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// quotaNearlyFull names the spaces that f+1 voters report as nearly full.
+func quotaNearlyFull(c *Cluster) Problem {
+	var full []string
+	witnesses := make(map[string]agree.Set)
+	for i := range c.Voters.All() {
+		prefixes := c.Claim(i).GetNearlyFullSpaces()
+		for _, prefix := range prefixes[:min(len(prefixes), rules.MaxSpaces)] { // Only a liar lists more.
+			if witnesses[prefix] = witnesses[prefix].With(i); c.Voters.Vouch(witnesses[prefix]) {
+				full = append(full, prefix)
+			}
+		}
+	}
+	if full == nil {
+		return none
+	}
+	slices.Sort(full)
+	return warning("quota_nearly_full", "the spaces %+q use more than 80%% of their quotas; delete keys, or raise the "+
+		`quotas with "pbft space set"`, slices.Compact(full))
+}

@@ -1,0 +1,184 @@
+package execution
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/execution/merkle"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// Each space is a mark that holds the operation which set it, so the spaces go wherever the state goes. The marks are
+// forced, because a client that has filled a bucket must not be able to keep the administrators from confining it.
+
+// spacesKey is the key of the mark that holds the number of changes to the spaces, and the number of spaces.
+var spacesKey = []byte("S")
+
+func spaceKey(i int) []byte { return []byte{'S', byte(i)} }
+
+// spaces returns the spaces for the next batch, and brings the store's copy of them up to date.
+func (e *Engine) spaces() statemachine.Spaces {
+	supported := e.cfg.RulesVersion >= rules.SpacesSince
+	merkle.SetRationing(e.store, supported)
+	if !supported {
+		return nil
+	}
+	changes, count := e.pair(spacesKey)
+	if list, generation := e.store.Spaces(); generation == changes+1 {
+		return list
+	}
+	list := make(statemachine.Spaces, count)
+	for i := range list {
+		op, _ := e.store.Mark(spaceKey(i))
+		s, err := request.ParseSpace(op)
+		if err != nil { // It was validated with its batch, or certified as part of a state.
+			panic(fmt.Sprintf("execution: space %d: %v (a bug: please report it)", i, err))
+		}
+		list[i] = statemachine.Space(*s)
+	}
+	e.store.SetSpaces(list, changes+1)
+	return list
+}
+
+func searchSpaces(list statemachine.Spaces, prefix string) (int, bool) {
+	return slices.BinarySearchFunc(list, prefix, func(s statemachine.Space, prefix string) int {
+		return strings.Compare(s.Prefix, prefix)
+	})
+}
+
+// planSpace returns the spaces as they would be after s, or the reason for refusing it.
+func (e *Engine) planSpace(s *request.Space) (statemachine.Spaces, error) {
+	old := e.spaces()
+	list := slices.Clone(old)
+	i, exists := searchSpaces(list, s.Prefix)
+	switch removes := len(s.Writers) == 0; {
+	case e.cfg.RulesVersion < rules.SpacesSince:
+		return nil, rules.NoSpacesYet.Err(e.cfg.RulesVersion)
+	case removes && !exists:
+		return nil, rules.NoSuchSpace.Err(s.Prefix)
+	case removes:
+		return slices.Delete(list, i, i+1), nil
+	case exists:
+		list[i] = statemachine.Space(*s)
+	case i > 0 && strings.HasPrefix(s.Prefix, list[i-1].Prefix):
+		return nil, rules.SpacesOverlap.Err(s.Prefix, list[i-1].Prefix)
+	case i < len(list) && strings.HasPrefix(list[i].Prefix, s.Prefix):
+		return nil, rules.SpacesOverlap.Err(s.Prefix, list[i].Prefix)
+	case len(list) == rules.MaxSpaces:
+		return nil, rules.TooManySpaces.Err(rules.MaxSpaces)
+	default:
+		list = slices.Insert(list, i, statemachine.Space(*s))
+	}
+	if exists && s.Quota <= old[i].Quota { // A seal or a restore may have lowered the limit below the quotas.
+		return list, nil
+	}
+	return list, e.checkQuotas(list, min(e.cfg.MaxStateBytes, e.latestParams().MaxStateBytes))
+}
+
+func (e *Engine) checkQuotas(list statemachine.Spaces, limit int) error {
+	sum := 0
+	for i := range list {
+		sum += list[i].Quota
+	}
+	return rules.CheckQuotas(sum, limit, e.latestSettings())
+}
+
+// changeSpace sets or removes a space with effect from the next batch.
+func (e *Engine) changeSpace(s *request.Space) (string, error) {
+	list, err := e.planSpace(s)
+	if err != nil {
+		return "", err
+	}
+	for i, _ := searchSpaces(list, s.Prefix); i < len(list); i++ {
+		e.store.ForceMark(spaceKey(i), (*request.Space)(&list[i]).AppendOp(nil))
+	}
+	changes, _ := e.pair(spacesKey)
+	e.setPair(spacesKey, changes+1, uint64(len(list)))
+	e.unchanged = quietRange{} // The result of a read may depend on the spaces.
+	if len(s.Writers) == 0 {
+		e.store.ForceMark(spaceKey(len(list)), nil)
+		return rules.SpaceRemoved.With(), nil
+	}
+	return rules.SpaceSet.With(), nil
+}
+
+// spaceEffect describes s for the audit trail. Names are quoted, because they may contain any separator.
+func (e *Engine) spaceEffect(s *request.Space) (all []request.Difference) {
+	describe := func(s statemachine.Space) (values [4]string) {
+		if len(s.Writers) == 0 {
+			return values
+		}
+		writers := ""
+		for _, name := range s.Writers {
+			writers += rules.Text(",%q").With(name)
+		}
+		return [...]string{rules.Text("%q").With(s.Prefix), writers[1:], strconv.Itoa(s.Quota), fmt.Sprint(s.Compact)}
+	}
+	before, after := [4]string{}, describe(statemachine.Space(*s))
+	if i, exists := searchSpaces(e.spaces(), s.Prefix); exists {
+		before = describe(e.spaces()[i])
+	}
+	for i, name := range []string{"prefix", "writers", "quota", "compact"} {
+		all = append(all, request.Difference{Name: name, Before: before[i], After: after[i]})
+	}
+	return all
+}
+
+// checkWriterName keeps a holder of the admin right from entering a space by granting a writer's name to a key of its
+// choice, and from shutting out another party's writer. A holder may revoke a writer that it manages. It may grant one
+// only if it is also a writer of the same spaces, and so gains nothing. An open proposal reserves only unused names,
+// because its author must not be able to block a holder.
+func (e *Engine) checkWriterName(holder string, g *request.Grant, timeUS int64) error {
+	list, t := slices.Clip(e.spaces()), e.clients
+	for _, p := range t.grants.register.proposals {
+		if p.op.Space == nil || t.grantOf(g.Name).IDs > 0 {
+			continue
+		}
+		if state, _ := e.basis(timeUS).judge(p); state == request.ProposalOpen {
+			list = append(list, statemachine.Space(*p.op.Space))
+		}
+	}
+	manages := t.grants.register.managers[g.Name] == holder
+	for _, s := range list {
+		allowed := g.Rights == 0 && g.Name == holder || manages && (g.Rights == 0 || slices.Contains(s.Writers, holder))
+		if !allowed && slices.Contains(s.Writers, g.Name) {
+			return rules.WriterReserved.Err(g.Name, s.Prefix)
+		}
+	}
+	return nil
+}
+
+// sameSubject reports whether two operations concern the same name or the same space.
+func sameSubject(a, b *request.ConfigOp) bool {
+	if a.Space != nil && b.Space != nil {
+		return a.Space.Prefix == b.Space.Prefix
+	}
+	return a.Grant.Name != "" && a.Grant.Name == b.Grant.Name
+}
+
+// Meter returns a view of the state, and the means to measure its spaces. Both are valid until the engine is next used.
+func (e *Engine) Meter() (statemachine.View, statemachine.SpaceMeter) {
+	var app any = e.sm
+	if wrapper, ok := app.(interface {
+		CurrentApp() statemachine.StateMachine
+	}); ok {
+		app = wrapper.CurrentApp()
+	}
+	if m, ok := app.(statemachine.SpaceMeter); ok && e.CheckVersions() == nil {
+		return e.appState(), m
+	}
+	return e.appState(), storeMeter{e.store}
+}
+
+// storeMeter measures the spaces of an application whose keys are those of the state.
+type storeMeter struct{ store *merkle.Store }
+
+func (m storeMeter) SpaceUsage(_ statemachine.View, i int) int { return m.store.SpaceBytes(i) }
+
+func (m storeMeter) KeysOutside(_ statemachine.View, prefix string) int {
+	return merkle.KeysOutside(m.store, []byte(prefix))
+}

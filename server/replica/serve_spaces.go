@@ -1,0 +1,71 @@
+package replica
+
+import (
+	"context"
+	"time"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// Counting keys takes a pass over the state. Apart from a burst, it may use one part in countShare of the executor's
+// time.
+const (
+	countShare = 20
+	countBurst = 10 * time.Second
+)
+
+// Spaces implements backends.SpaceLister.
+func (b backend) Spaces(ctx context.Context, firstPrefix string) (*pbftv1.ListSpacesResponse, error) {
+	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.ListSpacesResponse {
+		out, began := &pbftv1.ListSpacesResponse{Spaces: spacesOf(e)}, time.Now()
+		if debt := max(b.exec.countedUntil.Sub(began), 0); firstPrefix != "" && out.Spaces == nil && debt < countBurst {
+			st, meter := e.Meter()
+			out.Counted, out.KeysOutside = true, uint64(meter.KeysOutside(st, firstPrefix))
+			b.exec.countedUntil = began.Add(debt + countShare*time.Since(began))
+		}
+		return out
+	})
+}
+
+func spacesOf(e *execution.Engine) (all []*pbftv1.Space) {
+	st, meter := e.Meter()
+	spaces, _ := statemachine.SpacesOf(st)
+	for i, s := range spaces {
+		all = append(all, &pbftv1.Space{
+			Prefix: s.Prefix, Writers: s.Writers, QuotaBytes: uint64(s.Quota), Compact: s.Compact,
+			UsedBytes: uint64(meter.SpaceUsage(st, i)),
+		})
+	}
+	return all
+}
+
+// nearlyFullSpaces returns the prefixes of the spaces that use more than 80 % of their quotas.
+func nearlyFullSpaces(e *execution.Engine) (prefixes []string) {
+	for _, s := range spacesOf(e) {
+		if s.GetUsedBytes()*5 > s.GetQuotaBytes()*4 {
+			prefixes = append(prefixes, s.GetPrefix())
+		}
+	}
+	return prefixes
+}
+
+func (r *Replica) collectSpaces(ctx context.Context, to scrape) {
+	spaces, _ := inspectExecutor(ctx, r.exec, spacesOf) // If the executor is busy, the metrics are left out.
+	for _, s := range spaces {
+		gauge(to, "pbft_space_used_bytes", "Size of a space's entries, in bytes.", s.GetUsedBytes(), "prefix", s.GetPrefix())
+		gauge(to, "pbft_space_quota_bytes", "Quota of a space, in bytes.", s.GetQuotaBytes(), "prefix", s.GetPrefix())
+	}
+}
+
+// CurrentApp lets the engine find the application's statemachine.SpaceMeter.
+func (a application) CurrentApp() statemachine.StateMachine { return a.StateMachine }
+
+// CurrentApp returns nil while the application's caches are out of date.
+func (c *recorder) CurrentApp() statemachine.StateMachine {
+	if c.stale {
+		return nil
+	}
+	return c.StateMachine
+}

@@ -1,0 +1,127 @@
+package statemachine
+
+import (
+	"errors"
+	"slices"
+	"strings"
+)
+
+// A Space is a key prefix with a list of writers and a quota (docs/spaces.md). The administrators define the spaces,
+// and the application enforces them, because only it knows what its keys mean.
+type Space struct {
+	Prefix  string
+	Writers []string // Writers holds the names, as [Op.Caller] returns them, that may change the keys.
+	Quota   int      // Quota limits the size of the entries, in bytes.
+	Compact bool     // Compact lets the writers discard history that all spaces share.
+}
+
+// Spaces is a list of spaces, sorted by prefix, in which no prefix begins with another.
+type Spaces []Space
+
+// Find returns the index of the space that contains key, or -1 if there is none.
+func (s Spaces) Find(key []byte) int {
+	for low, high := 0, len(s); low < high; {
+		i := (low + high) / 2
+		prefix := s[i].Prefix
+		switch head := key[:min(len(key), len(prefix))]; {
+		case string(head) == prefix:
+			return i
+		case string(head) < prefix:
+			high = i
+		default:
+			low = i + 1
+		}
+	}
+	return -1
+}
+
+// Allows reports whether caller may change key. If there are no spaces, everybody may change every key.
+func (s Spaces) Allows(caller string, key []byte) bool {
+	return len(s) == 0 || s.lists(s.Find(key), caller)
+}
+
+func (s Spaces) lists(i int, caller string) bool {
+	return i >= 0 && slices.Contains(s[i].Writers, caller)
+}
+
+// Covers reports whether caller may change start and every other possible key below end. A nil end means no bound.
+func (s Spaces) Covers(caller string, start, end []byte) bool {
+	if len(s) == 0 {
+		return true
+	}
+	for i := s.Find(start); s.lists(i, caller); i = s.Find(start) {
+		prefix := s[i].Prefix
+		for strings.HasSuffix(prefix, "\xff") {
+			prefix = prefix[:len(prefix)-1]
+		}
+		if prefix == "" {
+			return true
+		}
+		start = []byte(prefix)
+		start[len(start)-1]++ // This is the first key after the space.
+		if end != nil && string(end) <= string(start) {
+			return true
+		}
+	}
+	return false
+}
+
+// These errors are the same on every replica. Their texts never change, so they may be used in results.
+var (
+	ErrNotWriter = errors.New(`permission denied: the key is in no space that this client may write; ` +
+		`"pbft space list" shows the writers`)
+	ErrQuota = errors.New(`the quota of the key's space is used up: delete keys, or ask the administrators to raise it`)
+)
+
+// CheckPut returns [ErrNotWriter] or [ErrQuota] if the spaces forbid caller to store value under key. A write that adds
+// no bytes is never refused for the quota. s must be the result of [SpacesOf] for st.
+func (s Spaces) CheckPut(st View, caller string, key, value []byte) error {
+	if len(s) == 0 {
+		return nil
+	}
+	i := s.Find(key)
+	if !s.lists(i, caller) {
+		return ErrNotWriter
+	}
+	room := max(s[i].Quota-SpaceBytes(st, i), 0)
+	if EntryOverhead+len(key)+len(value) <= room {
+		return nil
+	}
+	if old, ok := st.Get(key); ok && len(value)-len(old) <= room {
+		return nil
+	}
+	return ErrQuota
+}
+
+// SpaceView is implemented by states that know the spaces. Applications call [SpacesOf] and [SpaceBytes].
+type SpaceView interface {
+	Spaces() (spaces Spaces, generation uint64)
+	SpaceBytes(i int) int
+}
+
+// SpacesOf returns the agreed spaces, which the caller must not modify, and a number that changes whenever they do.
+// They change only between batches. The number is 0 as long as rules_version is below 3, which is too old for spaces.
+func SpacesOf(st View) (spaces Spaces, generation uint64) {
+	if v, ok := find[SpaceView](st); ok {
+		return v.Spaces()
+	}
+	return nil, 0
+}
+
+// SpaceBytes returns the part of [Size] that is taken up by the entries and timers whose keys are in space i. The state
+// keeps this number up to date, so the application needs no cache.
+func SpaceBytes(st View, i int) int {
+	if v, ok := st.(SpaceView); ok { // This runs for every write, and is faster than the generic search.
+		return v.SpaceBytes(i)
+	}
+	return need[SpaceView](st, "SpaceBytes").SpaceBytes(i)
+}
+
+// SpaceMeter is implemented by applications that store their clients' keys under other keys, so that [SpaceBytes] does
+// not apply to them. A replica calls it between batches, for reports only.
+type SpaceMeter interface {
+	// SpaceUsage returns the number of bytes that count towards the quota of space i.
+	SpaceUsage(st View, i int) int
+	// KeysOutside returns the number of keys that do not begin with prefix.
+	KeysOutside(st View, prefix string) int
+}
