@@ -144,7 +144,7 @@ func (e *Engine) checkWriterName(holder string, g *request.Grant, timeUS int64) 
 	}
 	manages := t.grants.register.managers[g.Name] == holder
 	for _, s := range list {
-		allowed := g.Rights == 0 && g.Name == holder || manages && (g.Rights == 0 || slices.Contains(s.Writers, holder))
+		allowed := manages && (g.Rights == 0 || slices.Contains(s.Writers, holder))
 		if !allowed && slices.Contains(s.Writers, g.Name) {
 			return rules.WriterReserved.Err(g.Name, s.Prefix)
 		}

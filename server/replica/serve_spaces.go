@@ -59,13 +59,16 @@ func (r *Replica) collectSpaces(ctx context.Context, to scrape) {
 	}
 }
 
-// CurrentApp lets the engine find the application's statemachine.SpaceMeter.
-func (a application) CurrentApp() statemachine.StateMachine { return a.StateMachine }
-
-// CurrentApp returns nil while the application's caches are out of date.
-func (c *recorder) CurrentApp() statemachine.StateMachine {
-	if c.stale {
-		return nil
+// CurrentApp lets the engine find the application's statemachine.SpaceMeter. It returns nil while the application's
+// caches are out of date.
+func (g *guardedReader) CurrentApp() statemachine.StateMachine {
+	switch app := g.hosted.(type) {
+	case application:
+		return app.StateMachine
+	case *recorder:
+		if !app.stale {
+			return app.StateMachine
+		}
 	}
-	return c.StateMachine
+	return nil
 }

@@ -17,7 +17,7 @@ func TestSpacesAreRehearsedApprovedListedAndAudited(t *testing.T) {
 			return append([]string{"space", "set", "n/", "--write", "north", "--quota", "100"}, more...)
 		}
 		for _, key := range []string{"a", "b", "n/a"} {
-			r.want(t, exitOK, "submit", "put "+key+" "+strings.Repeat("v", 80))
+			r.want(t, exitOK, "submit", "--client", "admin", "put "+key+" "+strings.Repeat("v", 80))
 		}
 		wantAll(t, r.want(t, exitOK, set("--dry-run")...), "the 2 keys outside", "no grant yet")
 		r.wants(t, exitOK, "no spaces", "space", "list")

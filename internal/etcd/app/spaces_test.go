@@ -134,7 +134,7 @@ func TestAFullBucketCostsOnlyOneRevision(t *testing.T) {
 	l.store.Put(ballast, make([]byte, 32<<20-100))
 	l.expect(op.ErrAgain, write)
 	l.do(write)
-	if got := l.read(events(1)).Events; len(got) != 1 || got[0].Mod != 3 {
+	if got := l.read(events(1)).Events; len(got) != 1 || got[0].Pair.Mod != 3 {
 		t.Errorf("got %d events, want one at revision 3", len(got))
 	}
 }
