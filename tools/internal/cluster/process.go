@@ -50,7 +50,10 @@ func StartProcess(cmd *exec.Cmd, log string) (*Process, error) {
 		}
 	}
 	cmd.Env = append(append(os.Environ(), "GOMAXPROCS=1"), cmd.Env...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	if cmd.SysProcAttr == nil { // The caller may have chosen a user.
+		cmd.SysProcAttr = &syscall.SysProcAttr{}
+	}
+	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Pdeathsig = true, syscall.SIGKILL
 	cmd.WaitDelay = time.Minute // The children of a killed program may keep its pipes open.
 	if err := cmd.Start(); err != nil {
 		return nil, err
