@@ -37,3 +37,14 @@ func TestSpacesAreRehearsedApprovedListedAndAudited(t *testing.T) {
 		wantAll(t, r.want(t, exitOK, "audit"), "quota: 100 -> 943718400", `prefix: "n/" -> (none)`)
 	})
 }
+
+func TestSpacesInEtcdLeaveRoomForHistoryAndGuardTheRevision(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 3\nstate_machine: etcd")
+		r.want(t, exitOK, "bump-revision", "5", "--client", "admin")
+		r.want(t, exitApplication, "space", "set", "n/", "--write", "north", "--quota", "385MiB")
+		r.wants(t, exitOK, "the 0 keys outside", "space", "set", "n/", "--write", "north", "--quota", "384MiB")
+		r.want(t, exitApplication, "bump-revision", "5", "--client", "admin")
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -117,10 +118,16 @@ func TestSpacesSurviveRestartTransferSealAndRestore(t *testing.T) {
 	}
 }
 
-// BenchmarkSpaces alternates between two clusters with keys and disks, one of which has 256 spaces, so that both see the
-// same noise. It reports the median share of the throughput that the spaces cost, which should be at most 5 %.
+func cpuSeconds() float64 {
+	var u syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // It fails only for invalid arguments.
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano()).Seconds()
+}
+
+// BenchmarkSpaces alternates between two clusters with keys and disks, one of which has 256 spaces, so that both see
+// the same noise. It reports the median cost of the spaces in throughput and in CPU time, which should be at most 5 %.
 func BenchmarkSpaces(b *testing.B) {
-	const spaces, workers, each = 256, 512, 40
+	const spaces, workers, each = 256, 512, 4
 	for name, a := range appsWithSpaces {
 		b.Run(name, func(b *testing.B) {
 			clusters := [2]*Cluster{StartApp(b, a.new, Options{Keys: true}), StartApp(b, a.new, Options{Keys: true})}
@@ -144,15 +151,19 @@ func BenchmarkSpaces(b *testing.B) {
 				running.Wait()
 				return time.Since(began).Seconds()
 			}
-			var costs []float64
+			var costs, cpuCosts []float64
 			for b.Loop() {
-				var took [2]float64
+				var took, cpu [2]float64
 				for _, i := range []int{len(costs) % 2, 1 - len(costs)%2} {
+					before := cpuSeconds()
 					took[i] = load(clusters[i])
+					cpu[i] = cpuSeconds() - before
 				}
-				costs = append(costs, 100*(1-took[0]/took[1]))
+				costs, cpuCosts = append(costs, 100*(1-took[0]/took[1])), append(cpuCosts, 100*(1-cpu[0]/cpu[1]))
 			}
 			slices.Sort(costs)
+			slices.Sort(cpuCosts)
+			b.ReportMetric(cpuCosts[len(costs)/2], "%cpu-cost")
 			b.ReportMetric(costs[len(costs)/2], "%cost")
 			b.ReportMetric(float64(2*len(costs)*workers*each)/b.Elapsed().Seconds(), "puts/s")
 		})
