@@ -20,19 +20,23 @@ type Spaces []Space
 
 // Find returns the index of the space that contains key, or -1 if there is none.
 func (s Spaces) Find(key []byte) int {
-	for low, high := 0, len(s); low < high; {
-		i := (low + high) / 2
-		prefix := s[i].Prefix
-		switch head := key[:min(len(key), len(prefix))]; {
-		case string(head) == prefix:
-			return i
-		case string(head) < prefix:
-			high = i
-		default:
-			low = i + 1
-		}
+	if len(s) == 0 {
+		return -1
 	}
-	return -1
+	// Only the last prefix that does not sort after the key can match. Every write runs this loop, so it is written
+	// without a branch that depends on the key.
+	i := 0
+	for n := len(s); n > 1; n -= n / 2 {
+		upper := 0
+		if s[i+n/2].Prefix <= string(key) {
+			upper = 1
+		}
+		i += upper * (n / 2)
+	}
+	if prefix := s[i].Prefix; len(key) < len(prefix) || string(key[:len(prefix)]) != prefix {
+		return -1
+	}
+	return i
 }
 
 // Allows reports whether caller may change key. If there are no spaces, everybody may change every key.

@@ -133,6 +133,8 @@ func BenchmarkSpaces(b *testing.B) {
 			clusters := [2]*Cluster{StartApp(b, a.new, Options{Keys: true}), StartApp(b, a.new, Options{Keys: true})}
 			for i := range spaces {
 				clusters[1].SetSpace(northSpace(fmt.Sprintf("tenant%03d/", i), 1<<20))
+				// The other cluster sets and removes a space in turn, so that both have an equally long past.
+				clusters[0].SetSpace([]statemachine.Space{northSpace("", 1), {}}[i%2])
 			}
 			load := func(c *Cluster) float64 {
 				client, began := c.Client("north"), time.Now()
