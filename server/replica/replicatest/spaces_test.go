@@ -125,7 +125,7 @@ func cpuSeconds() float64 {
 }
 
 // BenchmarkSpaces alternates between two clusters with keys and disks, one of which has 256 spaces, so that both see
-// the same noise. It reports the median cost of the spaces in throughput and in CPU time, which should be at most 5 %.
+// the same noise. It reports the cost of the spaces in throughput and in CPU time, which should be at most 5 %.
 func BenchmarkSpaces(b *testing.B) {
 	const spaces, workers, each = 256, 512, 4
 	for name, a := range appsWithSpaces {
@@ -153,21 +153,17 @@ func BenchmarkSpaces(b *testing.B) {
 				running.Wait()
 				return time.Since(began).Seconds()
 			}
-			var costs, cpuCosts []float64
+			var took, cpu [2]float64
 			for b.Loop() {
-				var took, cpu [2]float64
-				for _, i := range []int{len(costs) % 2, 1 - len(costs)%2} {
+				for _, i := range []int{0, 1, 1, 0} { // This order cancels any advantage of going first or second.
 					before := cpuSeconds()
-					took[i] = load(clusters[i])
-					cpu[i] = cpuSeconds() - before
+					took[i] += load(clusters[i])
+					cpu[i] += cpuSeconds() - before
 				}
-				costs, cpuCosts = append(costs, 100*(1-took[0]/took[1])), append(cpuCosts, 100*(1-cpu[0]/cpu[1]))
 			}
-			slices.Sort(costs)
-			slices.Sort(cpuCosts)
-			b.ReportMetric(cpuCosts[len(costs)/2], "%cpu-cost")
-			b.ReportMetric(costs[len(costs)/2], "%cost")
-			b.ReportMetric(float64(2*len(costs)*workers*each)/b.Elapsed().Seconds(), "puts/s")
+			b.ReportMetric(100*(1-took[0]/took[1]), "%cost")
+			b.ReportMetric(100*(1-cpu[0]/cpu[1]), "%cpu-cost")
+			b.ReportMetric(float64(2*b.N*workers*each)/took[1], "puts/s")
 		})
 	}
 }
