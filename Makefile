@@ -6,7 +6,7 @@ FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
 .PHONY: help build release test long race lint generate api breaking vuln fuzz sim mutations faults
-.PHONY: browser pictures platforms lifecycle wan examples etcd-diff etcd-faults etcd-compat compare ci run
+.PHONY: browser pictures platforms lifecycle wan libraries etcd-diff etcd-faults etcd-compat compare ci run
 
 help: ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -72,8 +72,8 @@ browser: ## type-check and lint the web page, and test it in headless Chromium
 pictures: ## redraw the screenshot and the diagrams in docs from a running demo (needs npm and Chromium)
 	bash tools/browser/run pictures
 
-examples: ## run the clients in Python and Node.js against a cluster with keys (needs python3 and npm)
-	bash examples/run
+libraries: ## lint, type-check and test the client libraries for TypeScript and Python
+	bash .ci/run libraries
 
 etcd-diff: ## compare this service's answers through etcd's API with those of etcd itself, for SEEDS=10 new seeds (needs Linux)
 	go -C tools/etcd test -count=1 -v -timeout 0 ./diff -run Proxy -seed 0 -seeds $(or $(SEEDS),10) -ops 4000

@@ -1,0 +1,83 @@
+"""The part of pbft.yaml that a client needs."""
+
+from __future__ import annotations
+
+import os
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+import yaml
+
+from ._crypto import is_public_key
+from ._errors import ConfigError, VerificationError
+from ._message import Message
+
+MAX_REPLICAS = 64
+
+
+@dataclass(frozen=True)
+class Replica:
+    """A member of a cluster."""
+
+    key: str
+    """The public key, as pbft.yaml has it."""
+    host: str
+    port: int
+    votes: bool = True
+    """Whether the replica votes. One that has just been added does not."""
+
+
+@dataclass(frozen=True)
+class Config:
+    """The replicas that a client trusts at first."""
+
+    cluster_id: str
+    """The cluster id, in hexadecimal."""
+    replicas: tuple[Replica | None, ...]
+    """The replicas by index, with None for those that have been removed."""
+    epoch: int = 0
+    """The cluster has reached at least this epoch."""
+    client_window: int = 1024
+
+    def __post_init__(self) -> None:
+        if not re.fullmatch("[0-9a-fA-F]{64}", self.cluster_id):
+            raise ConfigError('cluster_id must have 64 hexadecimal digits; "pbftd config" prints it')
+        if self.client_window < 1:
+            raise ConfigError(f"client_window must be at least 1, got {self.client_window}")
+        if not any(replica and replica.votes for replica in self.replicas) or len(self.replicas) > MAX_REPLICAS:
+            raise ConfigError(f"nodes must list between 1 and {MAX_REPLICAS} replicas that vote")
+        keys = set()
+        for i, replica in enumerate(self.replicas):
+            if replica is None:
+                continue
+            if not is_public_key(replica.key) or replica.key in keys:
+                raise ConfigError(f"nodes[{i}] needs a public key of its own")
+            if not replica.host or not 0 < replica.port < 65536:
+                raise ConfigError(f"nodes[{i}] needs a host and a port")
+            keys.add(replica.key)
+
+    @classmethod
+    def load(cls, path: str | os.PathLike[str]) -> Config:
+        """Read pbft.yaml."""
+        return cls.parse(Path(path).read_text(encoding="utf-8"))
+
+    @classmethod
+    def parse(cls, text: str) -> Config:
+        """Parse the text of pbft.yaml."""
+        joining = re.findall(r"^[ \t]*# no vote yet: (\S+)", text, re.MULTILINE)
+
+        def replica(node: Message) -> Replica | None:
+            if node.string("removed") == "true":
+                return None
+            key = node.string("key")
+            return Replica(key, node.string("host"), node.uint("port"), key not in joining)
+
+        try:
+            # BaseLoader leaves all values as strings, even a cluster id that looks like a number.
+            file = Message(yaml.load(text, yaml.BaseLoader))
+            replicas = tuple(replica(node) for node in file.messages("nodes"))
+            window = file.uint("client_window") if file.has("client_window") else cls.client_window
+            return cls(file.string("cluster_id"), replicas, file.uint("epoch"), window)
+        except (yaml.YAMLError, VerificationError) as error:
+            raise ConfigError(f"cannot parse the configuration: {error}") from error

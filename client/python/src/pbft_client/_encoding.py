@@ -1,0 +1,79 @@
+"""The canonical encoding of docs/encoding.md, and conversions between bytes and text."""
+
+import base64
+
+from ._errors import VerificationError, check
+
+
+def to_bytes(data: str | bytes) -> bytes:
+    return data.encode() if isinstance(data, str) else memoryview(data).tobytes()
+
+
+def to_base64(data: bytes) -> str:
+    return base64.b64encode(data).decode()
+
+
+def from_base64(text: str) -> bytes:
+    try:
+        return base64.b64decode(text, validate=True)
+    except ValueError:
+        raise VerificationError("a value is not valid base64") from None
+
+
+def _unsigned(value: int, size: int) -> bytes:
+    check(0 <= value < 1 << 8 * size, f"{value} does not fit into {8 * size} bits")
+    return value.to_bytes(size, "big")
+
+
+def u8(value: int) -> bytes:
+    return _unsigned(value, 1)
+
+
+def u32(value: int) -> bytes:
+    return _unsigned(value, 4)
+
+
+def u64(value: int) -> bytes:
+    return _unsigned(value, 8)
+
+
+def sized(data: str | bytes) -> bytes:
+    """Encode a string or a byte string, which is preceded by its length."""
+    encoded = to_bytes(data)
+    return u32(len(encoded)) + encoded
+
+
+class Reader:
+    """Decodes canonical bytes from an untrusted source."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+        self.offset = 0
+
+    def take(self, size: int) -> bytes:
+        check(size <= len(self._data) - self.offset, "the canonical bytes end early")
+        self.offset += size
+        return self.since(self.offset - size)
+
+    def since(self, offset: int) -> bytes:
+        """Return the bytes that were read since an earlier offset."""
+        return self._data[offset : self.offset]
+
+    def uint(self, size: int) -> int:
+        """Read an unsigned integer of the given number of bytes."""
+        return int.from_bytes(self.take(size), "big")
+
+    def sized(self) -> bytes:
+        return self.take(self.uint(4))
+
+    def string(self) -> str:
+        return self.sized().decode(errors="replace")
+
+    def items(self, limit: int) -> range:
+        """Read the length of a list, and return the indexes of its items."""
+        length = self.uint(4)
+        check(length <= limit, f"a list has {length} items, but at most {limit} are allowed")
+        return range(length)
+
+    def end(self) -> None:
+        check(self.offset == len(self._data), "the canonical bytes have trailing data")

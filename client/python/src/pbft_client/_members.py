@@ -1,0 +1,105 @@
+"""Decides whom to trust, by the rules of docs/epochs.md section 12.2."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from ._config import MAX_REPLICAS, Config, Replica
+from ._crypto import tagged, verify
+from ._errors import check
+from ._message import Message
+from ._proof import Epoch, Proof, Settings, check_digests, parse_chain, replicas_of
+
+
+def max_faulty(n: int) -> int:
+    """Return f, the number of faulty replicas that n voters tolerate."""
+    return (n - 1) // 3
+
+
+def quorum(n: int) -> int:
+    return (n + max_faulty(n)) // 2 + 1
+
+
+@dataclass(frozen=True)
+class Members:
+    """The replicas that a client trusts, as of an epoch."""
+
+    cluster: bytes
+    epoch: int
+    replicas: tuple[Replica | None, ...]
+    chain: tuple[Proof, ...] = ()  # The proofs that lead here from the configuration.
+
+    @classmethod
+    def of(cls, config: Config) -> Members:
+        return cls(bytes.fromhex(config.cluster_id), config.epoch, config.replicas)
+
+    @property
+    def keys(self) -> dict[int, str]:
+        """The keys by index, including those of replicas without a vote."""
+        return {i: replica.key for i, replica in enumerate(self.replicas) if replica}
+
+    @property
+    def voters(self) -> dict[int, str]:
+        """The voters' keys by index."""
+        return {i: replica.key for i, replica in enumerate(self.replicas) if replica and replica.votes}
+
+    def follow(self, document: Message) -> Members:
+        """Follow the chain in an answer or a receipt towards its epoch. Raise an error if a proof is forged."""
+        reached = self
+        for proof in parse_chain(document.binary("chain")):
+            if reached.epoch < proof.epoch.number <= document.uint("epoch"):
+                reached = reached._next(proof)
+        return reached
+
+    def signatures(self, document: Message, needed: int, signed: Callable[[Message], bytes]) -> dict[int, Message]:
+        """Return the valid signatures of a document by voter, and raise an error if there are fewer than needed."""
+        listed = document.messages("signatures")
+        check(len(listed) <= MAX_REPLICAS, f"there are {len(listed)} signatures, but at most {MAX_REPLICAS} replicas")
+        voters, valid = self.voters, {}
+        for signature in listed:
+            index = signature.uint("replica")
+            if index in voters and verify(voters[index], signed(signature), signature.binary("signature")):
+                valid[index] = signature
+        check(len(valid) >= needed, f"it has valid signatures from {len(valid)} known voters, but needs {needed}")
+        return dict(sorted(valid.items()))
+
+    def _next(self, proof: Proof) -> Members:
+        """Return the members after a proof, or these members if the proof does not start from them."""
+        check_digests(self.cluster, proof)
+        before, after = self._during(proof.before, proof.original), self._during(proof.epoch)
+
+        # A file may list a replica that has no vote yet, so its quorum is that of a cluster with one replica fewer.
+        size = len(self.keys)
+        needed = quorum(len(self.voters) if self.chain else min(size, max(size - 1, 4)))
+        known = dict(self.voters.items() & before.keys.items())
+        # Signatures alone are not enough, because an old proof could lead a new file back to retired keys.
+        if sum(vote.replica in known for vote in proof.votes) < needed or self.keys not in (before.keys, after.keys):
+            return self
+
+        before._check_votes(proof)
+        # A proof that changed nothing is not needed once there is a later one, so rejoining cannot make the chain grow.
+        chain = (*self.chain[:-1], *filter(self._changes_members, self.chain[-1:]), proof)
+        return replace(after, epoch=proof.epoch.number, chain=chain)
+
+    def _check_votes(self, proof: Proof) -> None:
+        voters, previous = self.voters, -1
+        check(len(proof.votes) >= quorum(len(voters)), "a proof has too few votes")
+        for vote in proof.votes:
+            check(vote.replica > previous and vote.replica in voters, "a proof has a repeated or unknown voter")
+            incarnation = proof.before.incarnations[vote.replica] if proof.before else 1
+            check(vote.incarnation == incarnation, "a vote has the wrong incarnation")
+            signed = tagged("ckpt", self.cluster, vote.signed)
+            check(verify(voters[vote.replica], signed, vote.signature), "a vote is forged")
+            previous = vote.replica
+
+    def _changes_members(self, proof: Proof) -> bool:
+        return self._during(proof.before, proof.original).replicas != self._during(proof.epoch).replicas
+
+    def _during(self, epoch: Epoch | None, original: Settings | None = None) -> Members:
+        settings = epoch.settings if epoch and epoch.settings else original
+        listed = replicas_of(settings) if settings else self.replicas
+        incarnations = epoch.incarnations if epoch else [1] * len(listed)
+        check(len(incarnations) == len(listed), "an epoch has the wrong number of replicas")
+        replicas = (replace(replica, votes=n > 0) if replica else None for replica, n in zip(listed, incarnations))
+        return replace(self, replicas=tuple(replicas))

@@ -1,0 +1,72 @@
+"""Typed access to JSON from an untrusted source."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import TypeVar
+
+from ._encoding import from_base64, to_bytes
+from ._errors import VerificationError, check
+
+# Each value takes far more memory than its text. This is plenty for the signatures of the largest cluster.
+_MAX_VALUES = 4096
+
+T = TypeVar("T")
+
+
+class Message:
+    """A JSON object. As in protobuf, a missing field has the zero value of its type."""
+
+    def __init__(self, value: object) -> None:
+        if not isinstance(value, dict):
+            raise VerificationError("expected a JSON object")
+        self.fields: dict[str, object] = value
+
+    @classmethod
+    def parse(cls, text: str | bytes) -> Message:
+        check(sum(map(to_bytes(text).count, b",[{")) < _MAX_VALUES, f"the JSON has {_MAX_VALUES} values or more")
+        try:
+            return cls(json.loads(text))
+        except (ValueError, RecursionError) as error:
+            raise VerificationError("expected a JSON object") from error
+
+    def has(self, name: str) -> bool:
+        return self.fields.get(name) is not None
+
+    def flag(self, name: str) -> bool:
+        return self.fields.get(name) is True
+
+    def string(self, name: str) -> str:
+        value = self._get(name, str)
+        check(value.isascii() or not re.search("[\ud800-\udfff]", value), f"{name} must be valid Unicode")
+        return value
+
+    def binary(self, name: str) -> bytes:
+        return from_base64(self.string(name))
+
+    def uint(self, name: str) -> int:
+        field = self.fields.get(name)
+        value = int(field) if isinstance(field, str) and re.fullmatch("[0-9]{1,20}", field) else self._get(name, int)
+        check(0 <= value < 1 << 53 and not isinstance(value, bool), f"{name} must be a whole number below 2^53")
+        return value
+
+    def choice(self, name: str, names: list[str]) -> int:
+        """Return the number of an enum value, which may be given by name."""
+        index = names.index(self.string(name)) if self.fields.get(name) in names else self.uint(name)
+        check(index < len(names), f"{name} has an unknown value")
+        return index
+
+    def message(self, name: str) -> Message:
+        return Message(self._get(name, dict))
+
+    def messages(self, name: str) -> list[Message]:
+        return [Message(item) for item in self._get(name, list)]
+
+    def _get(self, name: str, kind: type[T]) -> T:
+        value = self.fields.get(name)
+        if value is None:
+            return kind()
+        if not isinstance(value, kind):
+            raise VerificationError(f"{name} must be of type {kind.__name__}")
+        return value

@@ -1,0 +1,65 @@
+"""Lets the scenarios in client/typescript/test drive a Python client, with a line of JSON per call and result."""
+
+import itertools
+import json
+import sys
+import threading
+from dataclasses import asdict
+from typing import Any
+
+from pbft_client import Client, Config, verify_receipt
+
+
+def plain(result: Any) -> dict[str, Any]:
+    return {**asdict(result), "text": getattr(result, "text", None)}
+
+
+def describe(error: BaseException) -> dict[str, Any]:
+    cause = describe(error.__cause__) if error.__cause__ else None
+    return {"name": type(error).__name__, "message": str(error), "cause": cause, **vars(error)}
+
+
+def execute(client: Client, method: str, argument: Any, options: dict[str, Any]) -> object:
+    if "timeout" in options:
+        options["timeout"] /= 1000
+    match method:
+        case "sign":
+            return client.sign(argument, **options)
+        case "position":
+            return client.position()
+        case "keys":
+            return [replica and replica.key for replica in client.config.replicas]
+        case "verify":
+            return plain(verify_receipt(Config.load(options["config"]), argument))
+        case "events" | "log":
+            items = getattr(client, method)(options.pop("from"), **options)
+            return [plain(item) for item in itertools.islice(items, argument)]
+    return plain(getattr(client, method)(argument, **options))
+
+
+def main() -> None:
+    options = json.loads(sys.argv[1])
+    client = Client(
+        options["config"],
+        options.get("key"),
+        client_id=options.get("clientId"),
+        urls=options.get("urls", ()),
+        timeout=options["timeout"] / 1000,
+    )
+    output = threading.Lock()
+
+    def answer(serial: int, *call: Any) -> None:
+        try:
+            reply = [serial, None, execute(client, *call)]
+        except Exception as error:
+            reply = [serial, describe(error), None]
+        with output:
+            print(json.dumps(reply, default=str), flush=True)
+
+    with client:
+        for line in sys.stdin:
+            threading.Thread(target=answer, args=json.loads(line)).start()
+
+
+if __name__ == "__main__":
+    main()

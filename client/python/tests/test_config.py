@@ -1,0 +1,24 @@
+import unittest
+
+from pbft_client import Config, ConfigError, Key, Replica
+
+A, B = (f"MCowBQYDK2VwAyEA{letter * 42}A=" for letter in "ab")
+FILE = f"""
+cluster_id: {"1" * 64}
+nodes:
+  - {{host: "::1", port: 1, key: {A}}}
+  - removed: true
+  - {{host: b, port: 2, key: {B}}}
+# no vote yet: {B}
+"""
+
+
+class ConfigTest(unittest.TestCase):
+    def test_removed_and_joining_replicas_keep_their_indexes(self) -> None:
+        self.assertEqual(Config.parse(FILE).replicas, (Replica(A, "::1", 1), None, Replica(B, "b", 2, votes=False)))
+
+    def test_unusable_files_are_refused(self) -> None:
+        for text in "", "[", FILE.replace("cluster_id", "id"), FILE.replace(B, A, 1), FILE.replace(A, "none"):
+            with self.subTest(text):
+                self.assertRaises(ConfigError, Config.parse, text)
+        self.assertRaises(ConfigError, Key.parse, A)

@@ -1,0 +1,97 @@
+import { isPublicKey } from "./crypto.js";
+import { ConfigError } from "./errors.js";
+
+export const MAX_REPLICAS = 64;
+
+/** A member of a cluster. */
+export interface Replica {
+  /** The public key, as pbft.yaml has it. */
+  readonly key: string;
+  readonly host: string;
+  readonly port: number;
+  /** Whether the replica votes. One that has just been added does not. */
+  readonly votes: boolean;
+}
+
+/** The part of pbft.yaml that a client needs. It holds no secret, and can be stored as JSON. */
+export interface Config {
+  /** The cluster id, in hexadecimal. */
+  readonly clusterId: string;
+  /** The cluster has reached at least this epoch. */
+  readonly epoch: number;
+  readonly clientWindow: number;
+  /** The replicas by index, with null for those that have been removed. */
+  readonly replicas: readonly (Replica | null)[];
+}
+
+/**
+ * Parses the text of pbft.yaml. This is not a general parser for YAML: it reads plain and quoted values in block or
+ * flow style, which covers every file that the programs write, and refuses anchors and tags in the values it needs.
+ */
+export function parseConfig(text: string): Config {
+  const joining = Array.from(text.matchAll(/^[ \t]*# no vote yet: (\S+)/gm), (match) => match[1]);
+  const sections = text.replace(/^\uFEFF|(^|[ \t])#.*/gm, "").split(/^(?=["']?\w+["']? *:)/m);
+  const section = (name: string) => {
+    const found = sections.filter((part) => unquote(part.split(":", 1).join("")) === name);
+    if (found.length > 1) throw new ConfigError(`the configuration has two values for ${name}`);
+    return found[0]?.replace(/^[^:]*:/, "");
+  };
+  const replicas = parseNodes(section("nodes") ?? "").map((node) => {
+    const key = node.get("key") ?? "";
+    if (node.get("removed") === "true") return null;
+    return { key, host: node.get("host") ?? "", port: Number(node.get("port")), votes: !joining.includes(key) };
+  });
+  return checkConfig({
+    clusterId: unquote(section("cluster_id") ?? ""),
+    epoch: Number(unquote(section("epoch") ?? "0")),
+    clientWindow: Number(unquote(section("client_window") ?? "1024")),
+    replicas,
+  });
+}
+
+function unquote(value: string): string {
+  return value.trim().replace(/^(["'])(.*)\1$/, "$2");
+}
+
+function parseNodes(text: string): Map<string, string>[] {
+  const flow = /^\s*\[(.*)\]\s*$/s.exec(text)?.[1];
+  const items = flow?.split("{") ?? text.split(/^ *-\s/m);
+  return items.slice(1).map((item) => {
+    const node = new Map<string, string>();
+    for (const field of item.split(/[{},\n]/).filter((part) => part.trim() !== "")) {
+      const [, name, value] = /^["']?(\w+)["']? *: *([^\s&*!|>]+)$/.exec(field.trim()) ?? [];
+      if (name === undefined || value === undefined || node.has(name)) {
+        throw new ConfigError(
+          'cannot parse the nodes of this configuration: use the one from "pbft member list --file"',
+        );
+      }
+      node.set(name, unquote(value));
+    }
+    return node;
+  });
+}
+
+/** Returns the configuration if it is valid, and throws a ConfigError otherwise. */
+export function checkConfig(config: Config): Config {
+  const demand = (condition: boolean, problem: string) => {
+    if (!condition) throw new ConfigError(problem);
+  };
+  demand(
+    /^[0-9a-f]{64}$/i.test(config.clusterId),
+    'cluster_id must have 64 hexadecimal digits; "pbftd config" prints it',
+  );
+  demand(Number.isSafeInteger(config.epoch) && config.epoch >= 0, `epoch must be a whole number, got ${config.epoch}`);
+  demand(config.clientWindow >= 1, `client_window must be at least 1, got ${config.clientWindow}`);
+  demand(
+    config.replicas.some((replica) => replica?.votes) && config.replicas.length <= MAX_REPLICAS,
+    `nodes must list between 1 and ${MAX_REPLICAS} replicas that vote`,
+  );
+  const keys = new Set<string>();
+  for (const [i, replica] of config.replicas.entries()) {
+    if (!replica) continue;
+    demand(isPublicKey(replica.key) && !keys.has(replica.key), `nodes[${i}] needs a public key of its own`);
+    demand(replica.host !== "" && replica.port > 0 && replica.port < 65536, `nodes[${i}] needs a host and a port`);
+    keys.add(replica.key);
+  }
+  return config;
+}

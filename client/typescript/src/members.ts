@@ -1,0 +1,110 @@
+// Decides whom to trust, by the rules of docs/epochs.md section 12.2.
+
+import { checkConfig, type Config, MAX_REPLICAS, type Replica } from "./config.js";
+import { tagged, verify } from "./crypto.js";
+import { fromHex } from "./encoding.js";
+import { check } from "./errors.js";
+import type { Message } from "./message.js";
+import { checkDigests, type Epoch, parseChain, type Proof, replicasOf, type Settings } from "./proof.js";
+
+type Replicas = readonly (Replica | null)[];
+
+/** Returns f, the number of faulty replicas that n voters tolerate. */
+export const maxFaulty = (n: number) => Math.floor((n - 1) / 3);
+export const quorum = (n: number) => Math.floor((n + maxFaulty(n)) / 2) + 1;
+
+const countVoters = (replicas: Replicas) => replicas.filter((replica) => replica?.votes).length;
+const sameKeys = (a: Replicas, b: Replicas) => a.length === b.length && a.every((x, i) => x?.key === b[i]?.key);
+
+/** The replicas that a client trusts, as of an epoch. It is immutable. */
+export class Members {
+  private constructor(
+    readonly cluster: Uint8Array,
+    readonly epoch: number,
+    readonly replicas: Replicas,
+    /** The proofs that lead here from the configuration. */
+    readonly chain: readonly Proof[],
+  ) {}
+
+  static of(config: Config): Members {
+    return new Members(fromHex(checkConfig(config).clusterId), config.epoch, config.replicas, []);
+  }
+
+  get voters(): number {
+    return countVoters(this.replicas);
+  }
+
+  /** The number of replicas, including those without a vote. */
+  get size(): number {
+    return this.replicas.filter(Boolean).length;
+  }
+
+  /** Follows the chain in an answer or a receipt towards that document's epoch. It throws if a proof is forged. */
+  async follow(document: Message): Promise<Members> {
+    let reached: Members | undefined;
+    for (const proof of parseChain(document.bytes("chain"))) {
+      if (proof.epoch.number <= document.uint("epoch")) reached = await (reached ?? this).#next(proof);
+    }
+    return reached ?? this;
+  }
+
+  /** Returns the valid signatures of a document by voter, and throws if there are fewer than needed. */
+  async signatures(document: Message, needed: number, signed: (signature: Message) => Uint8Array<ArrayBuffer>) {
+    const list = document.messages("signatures");
+    check(list.length <= MAX_REPLICAS, `there are ${list.length} signatures, but at most ${MAX_REPLICAS} replicas`);
+    const valid = new Map<number, Message>();
+    for (const signature of list) {
+      const index = signature.uint("replica");
+      const replica = this.replicas[index];
+      if (replica?.votes && (await verify(replica.key, signed(signature), signature.bytes("signature")))) {
+        valid.set(index, signature);
+      }
+    }
+    check(valid.size >= needed, `it has valid signatures from ${valid.size} known voters, but needs ${needed}`);
+    return new Map([...valid].sort(([a], [b]) => a - b));
+  }
+
+  /** Returns the members after a proof, or these members if the proof does not start from them. */
+  async #next(proof: Proof): Promise<Members> {
+    if (proof.epoch.number <= this.epoch) return this;
+    await checkDigests(this.cluster, proof);
+    const before = this.#replicasIn(proof.before, proof.original);
+    const after = this.#replicasIn(proof.epoch);
+
+    // A file may list a replica that has no vote yet, so its quorum is that of a cluster with one replica fewer.
+    const needed = quorum(this.chain.length > 0 ? this.voters : Math.min(this.size, Math.max(this.size - 1, 4)));
+    const known = proof.votes.filter(
+      ({ replica: i }) => this.replicas[i]?.votes && this.replicas[i].key === before[i]?.key,
+    );
+    // Signatures alone are not enough, because an old proof could lead a new file back to retired keys.
+    if (known.length < needed || !(sameKeys(this.replicas, before) || sameKeys(this.replicas, after))) return this;
+
+    await this.#checkVotes(proof, before);
+    // A proof that changed nothing is not needed once there is a later one, so rejoining cannot make the chain grow.
+    const chain = this.chain.filter((p, i) => i < this.chain.length - 1 || this.#changesMembers(p));
+    return new Members(this.cluster, proof.epoch.number, after, [...chain, proof]);
+  }
+
+  async #checkVotes(proof: Proof, before: Replicas): Promise<void> {
+    check(proof.votes.length >= quorum(countVoters(before)), "a proof has too few votes");
+    let previous = -1;
+    for (const vote of proof.votes) {
+      const replica = before[vote.replica];
+      check(vote.replica > previous && replica?.votes, "a proof has a repeated or unknown voter");
+      check(vote.incarnation === (proof.before?.incarnations[vote.replica] ?? 1), "a vote has the wrong incarnation");
+      check(await verify(replica.key, tagged("ckpt", this.cluster, vote.signed), vote.signature), "a vote is forged");
+      previous = vote.replica;
+    }
+  }
+
+  #changesMembers({ before, original, epoch }: Proof): boolean {
+    return JSON.stringify(this.#replicasIn(before, original)) !== JSON.stringify(this.#replicasIn(epoch));
+  }
+
+  #replicasIn(epoch: Epoch | undefined, original?: Settings): Replicas {
+    const settings = epoch?.settings ?? original;
+    const replicas = settings ? replicasOf(settings) : this.replicas;
+    check(!epoch || epoch.incarnations.length === replicas.length, "an epoch has the wrong number of replicas");
+    return replicas.map((replica, i) => replica && { ...replica, votes: epoch?.incarnations[i] !== 0 });
+  }
+}

@@ -1,0 +1,41 @@
+import type { Config } from "./config.js";
+import type { Key } from "./key.js";
+
+export interface ClientOptions {
+  /** The replicas to trust at first. It must not come from a relay. */
+  config: Config;
+  /** The base URLs of relays, such as `pbft serve`. They see all operations and results, but cannot alter them. */
+  urls?: readonly string[] | undefined;
+  /** The client's key. Without one, the client cannot submit, and reads with the rights of the relay. */
+  key?: Key | undefined;
+  /**
+   * The key's name, or an id below it such as "alice/billing". Programs that submit at the same time need different
+   * ids. The default is the name in the key, if it has one. Without a key, this is the name of the relay's key.
+   */
+  clientId?: string | undefined;
+  /** How long a call may take, in milliseconds. The default is 30 seconds. */
+  timeout?: number | undefined;
+  /** Is called for each failed attempt, before the client tries again. */
+  onFailure?: ((url: string, error: unknown) => void) | undefined;
+}
+
+export interface CallOptions {
+  /** Overrides the client's timeout, in milliseconds. */
+  timeout?: number | undefined;
+  /** Ends the call as a timeout would. */
+  signal?: AbortSignal | undefined;
+}
+
+export interface SubmitOptions extends CallOptions {
+  /** The request's number. For each client id, either choose all numbers yourself or none. */
+  number?: number | undefined;
+}
+
+export interface FollowOptions {
+  /** The first position of interest, such as "12.3". The default is the beginning. */
+  from?: string | undefined;
+  /** How long the cluster may be unreachable, in milliseconds. By default, there is no limit. */
+  timeout?: number | undefined;
+  /** Ends the iteration. */
+  signal?: AbortSignal | undefined;
+}

@@ -1,0 +1,55 @@
+import { concat, toText } from "./encoding.js";
+import { check, PbftError, RefusedError } from "./errors.js";
+import { Message } from "./message.js";
+
+const MAX_RESPONSE = 96 << 20;
+
+/** A replica, or a relay such as `pbft serve`. */
+export interface Endpoint {
+  readonly url: string;
+  /** The key that a replica must present. This keeps operations private; answers are verified in any case. */
+  readonly key?: string;
+}
+
+/** Carries calls to endpoints. */
+export interface Transport {
+  post(endpoint: Endpoint, path: string, body: string, signal: AbortSignal): Promise<Message>;
+  close(): void;
+}
+
+/** The server at a replica's address has another key, perhaps because the replica has been replaced. */
+export class UnexpectedKeyError extends PbftError {}
+
+/** Calls relays with fetch, which verifies their certificates in the usual way. */
+export const fetchTransport: Transport = {
+  async post({ url }, path, body, signal) {
+    const headers = { "Content-Type": "application/json" };
+    const response = await fetch(url + path, { method: "POST", headers, body, signal, redirect: "error" });
+    return readResponse(response.status, chunksOf(response));
+  },
+  close: () => undefined,
+};
+
+// Not all browsers can iterate over a stream.
+async function* chunksOf(response: Response): AsyncGenerator<Uint8Array> {
+  const reader = response.body?.getReader();
+  for (let chunk = await reader?.read(); chunk?.value; chunk = await reader?.read()) yield chunk.value;
+}
+
+/** Returns the message in a response, or throws the error in it. */
+export async function readResponse(status: number, body: AsyncIterable<Uint8Array>): Promise<Message> {
+  let data = new Uint8Array(0);
+  let size = 0;
+  for await (const chunk of body) {
+    check(size + chunk.length <= MAX_RESPONSE, `the response exceeds the limit of ${MAX_RESPONSE} bytes`);
+    if (size + chunk.length > data.length) data = concat([data, new Uint8Array(size + chunk.length)]);
+    data.set(chunk, size);
+    size += chunk.length;
+  }
+  const text = toText(data.subarray(0, size));
+  if (status === 200) return Message.parse(text);
+  check(text.startsWith("{"), `the response has the HTTP status ${status}`);
+  const error = Message.parse(text);
+  const printable = (name: string) => error.string(name).slice(0, 500).replace(/\p{C}/gu, " ");
+  throw new RefusedError(printable("code"), `${printable("code")}: ${printable("message")}`);
+}

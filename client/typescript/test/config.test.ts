@@ -1,0 +1,28 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { ConfigError, parseConfig, parseKey } from "../src/index.js";
+
+const a = `MCowBQYDK2VwAyEA${"a".repeat(42)}A=`;
+const b = `MCowBQYDK2VwAyEA${"b".repeat(42)}A=`;
+const file = (nodes: string) =>
+  `---\ncluster_id: "${"1".repeat(64)}" # id\nnodes:${nodes}\nadmins:\n- ${a}\n# no vote yet: ${b}\n`;
+const flow = file(` [{host: "::1", port: 1, key: ${a}},\n  {removed: true}, {host: b, port: 2, key: ${b}}]`);
+const block = file(`\n- host: '::1'\n  port: 1\n  key: ${a}\n- removed: true # gone\n- {host: b, port: 2, key: ${b}}`);
+
+await test("removed and joining replicas keep their indexes, in each style of YAML", () => {
+  for (const text of [flow, block, block.replaceAll("\n", "\r\n")]) {
+    assert.deepEqual(parseConfig(text).replicas, [
+      { key: a, host: "::1", port: 1, votes: true },
+      null,
+      { key: b, host: "b", port: 2, votes: false },
+    ]);
+  }
+});
+
+await test("unusable files are refused", async () => {
+  for (const text of ["", flow.replace(b, a), flow.replace(a, "none"), flow.replace(" b,", " *b,"), flow + block]) {
+    assert.throws(() => parseConfig(text), ConfigError, text);
+  }
+  await assert.rejects(parseKey(a), ConfigError);
+});

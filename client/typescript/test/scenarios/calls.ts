@@ -1,0 +1,77 @@
+import assert from "node:assert/strict";
+import { writeFile } from "node:fs/promises";
+
+import { unique } from "../support/programs.js";
+import { balance, openAccount, type Scenarios } from "../support/scenario.js";
+
+export const calls: Scenarios = {
+  async "more concurrent requests than the window holds are each executed once"(open) {
+    const program = await open();
+    const account = await openAccount(program);
+    await Promise.all(Array.from({ length: 100 }, () => program.submit(`deposit ${account} 1`)));
+    assert.equal(await balance(program, account), 100);
+  },
+
+  async "a stored request is executed once, even after its number is closed"(open) {
+    const clientId = unique();
+    const [before, after] = [await open({ clientId }), await open({ clientId })];
+    const account = await openAccount(before);
+    const request = await before.sign(`deposit ${account} 1`);
+    const { batch } = await before.send(request);
+    assert.equal((await after.send(request)).batch, batch);
+    await after.submit(`deposit ${account} 10`);
+    assert.equal((await after.send(request)).batch, batch);
+    assert.equal((await after.receipt(request.number)).batch, batch);
+    assert.equal(await balance(after, account), 11);
+  },
+
+  async "chosen numbers are respected, and an ordered read does not close them"(open) {
+    const [program, account] = [await open(), unique()];
+    await program.submit(`open ${account}`, { number: 1 });
+    assert.equal((await program.submit(`open ${account}`, { number: 1 })).text, "OK");
+    await assert.rejects(program.submit("other", { number: 1 }), { name: "NumberTakenError" });
+    await assert.rejects(program.receipt(2), { name: "RefusedError", code: "NOT_FOUND" });
+    assert.match((await program.read("help")).text, /^ERROR the operations are/);
+    assert.equal((await program.submit(`deposit ${account} 1`, { number: 2 })).text, "OK");
+  },
+
+  async "numbers continue after those of a program whose clock was ahead"(open) {
+    const [program, number] = [await open(), 2 ** 52];
+    await program.submit("help", { number });
+    assert.ok((await program.submit("help")).number > number);
+  },
+
+  async "a key without rights is refused"(open, cluster) {
+    const program = await open({ key: cluster.path("stranger.pem"), clientId: undefined });
+    await assert.rejects(program.submit("help"), { name: "RefusedError", code: "UNAUTHENTICATED" });
+  },
+
+  async "proofs are interchangeable with those of the pbft command"(open, cluster) {
+    const [program, config] = [await open(), cluster.path("founding.yaml")];
+    const receipt = await program.submit("grün");
+    for (const { proof } of [receipt, await program.read("balance north/none")]) {
+      await writeFile(cluster.path("proof.json"), proof);
+      await cluster.pbft("-c", config, "verify", "proof.json");
+    }
+    const theirs = await cluster.pbft("receipt", receipt.client, `${receipt.number}`);
+    assert.equal((await program.verify(theirs, { config })).text, receipt.text);
+    await assert.rejects(program.verify(theirs.replace("north", "south"), { config }), { name: "VerificationError" });
+  },
+
+  async "feeds are filtered and resumed, and end when the client is closed"(open) {
+    const program = await open();
+    const [a, b] = [await openAccount(program), await openAccount(program)];
+    const from = await program.position();
+    const { number } = await program.submit(`deposit ${a} 5`);
+    await program.submit(`transfer ${a} ${b} 2`);
+    const [deposit, transfer] = await program.events(2, { from });
+    assert.ok(deposit && transfer);
+    assert.deepEqual([deposit.text, transfer.text], [`${a} 5`, `${a} ${b} 2`]);
+    assert.deepEqual(await program.events(1, { from: deposit.next }), [transfer]);
+    assert.deepEqual(await program.events(1, { from, topic: "trans" }), [transfer]);
+    assert.equal((await program.log(1, { from }))[0]?.number, number);
+    const waiting = program.events(1, { from: transfer.next });
+    await program.close();
+    assert.deepEqual(await waiting, []);
+  },
+};

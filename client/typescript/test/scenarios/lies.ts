@@ -1,0 +1,99 @@
+import assert from "node:assert/strict";
+import { readFile, writeFile } from "node:fs/promises";
+import type { TestContext } from "node:test";
+
+import { digest } from "../../src/crypto.js";
+import { fromHex, toBase64, toBytes } from "../../src/encoding.js";
+import { loadConfig, type UnknownOutcomeError } from "../../src/node.js";
+import { eventually, PORT, PROXY, type TestCluster } from "../support/cluster.js";
+import { edit, honest, LIES, Relay } from "../support/relay.js";
+import { balance, openAccount, type Scenarios } from "../support/scenario.js";
+
+/** Starts a relay that holds a key, and returns a configuration in which it has the address of replica 0. */
+export async function poseAsReplica(t: TestContext, cluster: TestCluster, keyFile: string) {
+  const cert = await cluster.run("openssl", "req", "-x509", "-new", "-key", keyFile, "-subj", "/CN=pbft");
+  const relay = await Relay.start(t, { cert, key: await readFile(cluster.path(keyFile)) });
+  const [config, text] = [cluster.path("posed.yaml"), await readFile(cluster.path("founding.yaml"), "utf8")];
+  await writeFile(config, text.replace(`port: ${PORT}`, `port: ${relay.port}`));
+  return { relay, config };
+}
+
+export const lies: Scenarios = {
+  async "no lie of a relay is believed"(open, _cluster, t) {
+    const relay = await Relay.start(t);
+    const program = await open({ urls: [relay.url] });
+    const account = await openAccount(program);
+    let [from, total] = [await program.position(), await balance(program, account)];
+    for (const [name, lie] of Object.entries(LIES)) {
+      const despite = async <T>(call: () => Promise<T>) => {
+        const before = relay.calls.length;
+        relay.lies.push(lie);
+        const result = await call();
+        assert.ok(relay.calls.length > before + 1, `${name} was accepted`);
+        return result;
+      };
+      const amount = total + 1;
+      total += amount;
+      assert.equal((await despite(() => program.submit(`deposit ${account} ${amount}`))).text, "OK", name);
+      assert.equal(await despite(() => balance(program, account)), total, name);
+      const [event] = await despite(() => program.events(1, { from }));
+      assert.equal(event?.text, `${account} ${amount}`, name);
+      from = event.next;
+    }
+  },
+
+  async "a false refusal does not make a request run twice"(open, _cluster, t) {
+    const relay = await Relay.start(t);
+    const program = await open({ urls: [relay.url] });
+    const account = await openAccount(program);
+    for (const code of ["OUT_OF_RANGE", "ALREADY_EXISTS", "PERMISSION_DENIED"]) {
+      relay.otherwise = (call, forward) => forward(call).then((reply) => (reply.receipt ? { code } : reply));
+      const error = (await program.submit(`deposit ${account} 1`).catch((e: unknown) => e)) as UnknownOutcomeError;
+      assert.equal(error.name, "UnknownOutcomeError");
+      relay.otherwise = honest;
+      await program.send(error.request);
+    }
+    assert.equal(await balance(program, account), 3);
+  },
+
+  async "a result that one relay withholds is fetched from another"(open, cluster, t) {
+    const { clusterId } = await loadConfig(cluster.path("pbft.yaml"));
+    const tombstone = { digest: toBase64(await digest("value", fromHex(clusterId), toBytes("OK"))) };
+    const relay = await Relay.start(t);
+    relay.otherwise = edit(({ result }) => (result === btoa("OK") ? { result: "", tombstone } : {}));
+    const alone = await open({ urls: [relay.url] });
+    const op = `deposit ${await openAccount(alone)} 1`;
+    assert.ifError((await alone.submit(op)).text);
+    assert.equal((await (await open({ urls: [relay.url, PROXY] })).submit(op)).text, "OK");
+  },
+
+  async "nothing is submitted until a quorum has confirmed the members"(open, _cluster, t) {
+    const relay = await Relay.start(t);
+    relay.otherwise = edit(({ signatures }) => ({ signatures: signatures.slice(0, 2) }));
+    const program = await open({ urls: [relay.url] });
+    await assert.rejects(program.read("balance north/none", { timeout: 100 }), { name: "UnavailableError" });
+    const before = relay.calls.length;
+    const refused = assert.rejects(program.submit("help", { number: 1 }), { name: "UnavailableError" });
+    await eventually(() => assert.ok(relay.calls.length > before + 2));
+    await Promise.all([program.close(), refused]);
+    assert.ok(relay.calls.every((call) => call.subject));
+  },
+
+  async "a replica that is silent or refuses everything is passed over"(open, cluster, t) {
+    const { relay, config } = await poseAsReplica(t, cluster, "replica-0.pem");
+    for (const reply of [new Promise<never>(() => undefined), Promise.resolve({ code: "UNAUTHENTICATED" })]) {
+      relay.otherwise = () => reply;
+      await openAccount(await open({ config }));
+    }
+    assert.ok(relay.calls.length > 0);
+  },
+
+  async "a stranger at a replica's address sees no operation"(open, cluster, t) {
+    const { relay, config } = await poseAsReplica(t, cluster, "stranger.pem");
+    await balance(await open({ config }), "north/secret");
+    assert.deepEqual(
+      relay.calls.filter((call) => atob(call.op) !== "north/~"),
+      [],
+    );
+  },
+};

@@ -1,0 +1,103 @@
+import assert from "node:assert/strict";
+import type { TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
+
+import { eventually, PORT, PROXY, type TestCluster } from "../support/cluster.js";
+import { LANGUAGES, opener, type Program } from "../support/programs.js";
+import { edit, LIES, Relay } from "../support/relay.js";
+import { balance, openAccount, type Scenarios } from "../support/scenario.js";
+import { poseAsReplica } from "./lies.js";
+
+/** Deposits, reads and follows without ever handling an error, and checks that each deposit happens once. */
+async function work(program: Program, goOn: () => boolean): Promise<void> {
+  const account = await openAccount(program);
+  let [from, total] = [await program.position(), 0];
+  for (let amount = 1; goOn(); amount++) {
+    assert.equal((await program.submit(`deposit ${account} ${amount}`)).text, "OK");
+    assert.equal(await balance(program, account), (total += amount));
+    let event;
+    do {
+      [event] = await program.events(1, { from });
+      from = event?.next ?? assert.fail("the feed has ended");
+    } while (!event?.text?.startsWith(`${account} `));
+    assert.equal(event.text, `${account} ${amount}`);
+    await setTimeout(100);
+  }
+}
+
+export async function survival(t: TestContext, cluster: TestCluster): Promise<void> {
+  const openAll = (options = {}) => Promise.all(LANGUAGES.map((language) => opener(t, cluster, language)(options)));
+  const { relay, config } = await poseAsReplica(t, cluster, "replica-0.pem");
+  relay.otherwise = LIES["another result"];
+  const [busy, idle] = [await openAll({ config }), await openAll()];
+
+  /** Keeps the programs working while something happens, and for two more rounds. */
+  const during = async (disturbance: () => Promise<unknown>) => {
+    let over = false;
+    const workers = busy.map((program) => {
+      let rounds = 0;
+      return work(program, () => !over || rounds++ < 2);
+    });
+    await Promise.all([
+      ...workers,
+      setTimeout(200)
+        .then(disturbance)
+        .finally(() => (over = true)),
+    ]);
+  };
+
+  await t.test("a replica that lies to clients and to its peers", async () => {
+    await cluster.killReplica(0);
+    cluster.startReplica(0, { lie: "replies" });
+    await during(() => cluster.healthy());
+    assert.ok(relay.calls.length > 0);
+    await cluster.killReplica(0);
+    cluster.startReplica(0);
+    await cluster.healthy();
+  });
+
+  await t.test("a killed primary", async () => {
+    const primary = await cluster.primary();
+    await during(() => cluster.killReplica(primary));
+    cluster.startReplica(primary);
+    await cluster.healthy();
+  });
+
+  await t.test("the replacement of all four members, at new addresses", () =>
+    during(async () => {
+      for (const i of [0, 1, 2, 3]) {
+        const key = await cluster.replace(i, PORT + 10 + i);
+        for (const program of idle) await eventually(async () => assert.equal((await program.keys())[i], key));
+      }
+      await Promise.all(idle.map(openAccount));
+    }),
+  );
+
+  // The remaining scenarios start from the founding file, which needs a replica at one of its addresses.
+  await t.test("a successor at an old address", () => during(() => cluster.replace(3, PORT + 3)));
+}
+
+export const afterChanges: Scenarios = {
+  async "the founding file and the current one both work"(open, cluster) {
+    await openAccount(await open());
+    await openAccount(await open({ urls: [PROXY] }));
+    await openAccount(await open({ config: cluster.path("pbft.yaml") }));
+  },
+
+  async "a chain that is missing or damaged is not followed"(open, cluster, t) {
+    const relay = await Relay.start(t);
+    relay.lies.push(edit(() => ({ chain: "" })));
+    const [program, config] = [await open({ urls: [relay.url] }), cluster.path("founding.yaml")];
+    const receipt = JSON.parse((await program.submit("help")).proof) as { chain: string };
+    const verify = (chain: Buffer) =>
+      program.verify(JSON.stringify({ ...receipt, chain: chain.toString("base64") }), { config });
+    const chain = Buffer.from(receipt.chain, "base64");
+    await verify(chain);
+    // The original settings at the end of the first proof have addresses that nobody signs, so damage the second.
+    const second = 8 + chain.readUInt32BE(4);
+    for (let i = second; i < second + chain.readUInt32BE(second); i += 29) {
+      const damaged = Buffer.from(chain.map((byte, j) => (i === j ? byte ^ 1 : byte)));
+      await assert.rejects(verify(damaged), { name: "VerificationError" }, `byte ${i}`);
+    }
+  },
+};

@@ -1,0 +1,114 @@
+// A cluster of real processes with keys, which runs the example ledger. tools/libraries/run sets BIN and APP.
+
+import assert from "node:assert/strict";
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { appendFile, copyFile, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout } from "node:timers/promises";
+import { promisify } from "node:util";
+
+/** This timeout only turns a hang into a failure. */
+export const PATIENCE = 120_000;
+export const PORT = Number(process.env.PORT ?? 26000);
+export const PROXY = `http://127.0.0.1:${PORT + 50}`;
+/** The directory in which both packages are installed. */
+export const APP = process.env.APP ?? "";
+export const PYTHON = join(APP, "venv/bin/python");
+
+const program = (name: string) => join(process.env.BIN ?? "", name);
+
+/** Repeats an assertion until it holds. */
+export async function eventually(assertion: () => unknown): Promise<void> {
+  for (const deadline = Date.now() + PATIENCE; ; await setTimeout(100)) {
+    try {
+      await assertion();
+      return;
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
+    }
+  }
+}
+
+async function kill(child: ChildProcess | undefined): Promise<void> {
+  if (child?.kill("SIGKILL")) await once(child, "exit");
+}
+
+export class TestCluster {
+  #dir = "";
+  readonly #children: ChildProcess[] = [];
+  readonly #replicas: ChildProcess[] = [];
+
+  path(name: string): string {
+    return join(this.#dir, name);
+  }
+
+  async start(): Promise<void> {
+    this.#dir = await mkdtemp(join(tmpdir(), "pbft-libraries-"));
+    const indexes = [0, 1, 2, 3];
+    await this.run(program("ledger"), "init", ".", "--hosts", indexes.map((i) => `127.0.0.1:${PORT + i}`).join());
+    await appendFile(this.path("pbft.yaml"), "client_window: 64\nckpt_interval: 16\n");
+    await copyFile(this.path("pbft.yaml"), this.path("founding.yaml"));
+    for (const i of indexes) this.startReplica(i);
+    await this.healthy();
+    for (const name of ["north", "web"]) {
+      await this.pbft("grant", name, await this.pbft("key", `${name}.pem`), "--rights", "submit,read", "--ids", "100");
+    }
+    await this.pbft("key", "stranger.pem");
+    const origin = `http://127.0.0.1:${PORT + 51}`;
+    this.#spawn("pbft", ["--key", "web.pem", "serve", "--listen", new URL(PROXY).host, "--origin", origin]);
+    await eventually(async () => assert.ok((await fetch(`${PROXY}/readyz`)).ok));
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#children.map(kill));
+    await rm(this.#dir, { recursive: true });
+  }
+
+  async run(file: string, ...args: string[]): Promise<string> {
+    return (await promisify(execFile)(file, args, { cwd: this.#dir, timeout: PATIENCE })).stdout.trim();
+  }
+
+  pbft(...args: string[]): Promise<string> {
+    return this.run(program("pbft"), ...args);
+  }
+
+  async healthy(): Promise<void> {
+    await eventually(async () => assert.equal((await this.pbft("status")).match(/ normal /g)?.length, 4));
+  }
+
+  async primary(): Promise<number> {
+    const primary = /"primary": *(\d+)/.exec(await this.pbft("status", "--json"))?.[1];
+    return Number(primary ?? assert.fail("the status names no primary"));
+  }
+
+  startReplica(index: number, { dir = ".", lie = "" } = {}): void {
+    this.#replicas[index] = this.#spawn("ledger", ["-i", `${index}`], dir, { PBFT_LIE: lie });
+  }
+
+  killReplica(index: number): Promise<void> {
+    return kill(this.#replicas[index]);
+  }
+
+  /** Replaces a replica by one with a new key and an empty disk, and returns that key. */
+  async replace(index: number, port: number): Promise<string> {
+    const dir = `host-${this.#children.length}`;
+    await mkdir(this.path(dir));
+    const key = await this.run(program("ledger"), "key", `${dir}/replica-${index}.pem`);
+    await this.pbft("member", "replace", `${index}`, `127.0.0.1:${port}`, key, "--write");
+    const file = await this.pbft("member", "list", "--file");
+    await writeFile(this.path(`${dir}/pbft.yaml`), file.replace(/^data_dir:.*/m, ""));
+    await this.killReplica(index);
+    this.startReplica(index, { dir });
+    await this.healthy();
+    return key;
+  }
+
+  #spawn(name: string, args: string[], dir = ".", env = {}): ChildProcess {
+    const stdio = process.env.VERBOSE ? "inherit" : "ignore";
+    const child = spawn(program(name), args, { cwd: this.path(dir), env: { ...process.env, ...env }, stdio });
+    this.#children.push(child);
+    return child;
+  }
+}

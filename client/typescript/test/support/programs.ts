@@ -1,0 +1,89 @@
+// One interface to the clients of both languages, so that they are tested by the same scenarios.
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import type { TestContext } from "node:test";
+
+import { connect, type ConnectOptions, loadConfig, verifyReceipt } from "../../src/node.js";
+import { PATIENCE, PYTHON, type TestCluster } from "./cluster.js";
+
+export const LANGUAGES = ["node", "python"] as const;
+export type Program = Awaited<ReturnType<typeof nodeProgram>>;
+export type Open = (options?: Partial<ConnectOptions>) => Promise<Program>;
+
+let serial = 0;
+
+/** Returns a new name for an account or a client id. */
+export const unique = () => `north/n${serial++}`;
+
+/** Returns a function that starts programs with the founding file. They end with the test. */
+export function opener(t: TestContext, cluster: TestCluster, language: string): Open {
+  return async (overrides) => {
+    const files = { config: cluster.path("founding.yaml"), key: cluster.path("north.pem") };
+    const options = { ...files, clientId: unique(), timeout: PATIENCE, ...overrides };
+    const program = language === "node" ? await nodeProgram(options) : pythonProgram(options);
+    t.after(() => program.close());
+    return program;
+  };
+}
+
+async function first<T>(count: number, feed: AsyncIterable<T>): Promise<T[]> {
+  const items = [];
+  for await (const item of feed) if (items.push(item) === count) break;
+  return items;
+}
+
+async function nodeProgram(options: ConnectOptions) {
+  const client = await connect(options);
+  return {
+    submit: client.submit.bind(client),
+    sign: client.sign.bind(client),
+    send: client.send.bind(client),
+    read: client.read.bind(client),
+    receipt: client.receipt.bind(client),
+    position: client.position.bind(client),
+    events: (count: number, options: { from: string; topic?: string }) =>
+      first<{ next: string; text?: string | undefined }>(count, client.events(options)),
+    log: (count: number, options: { from: string }) =>
+      first<{ next: string; number?: number }>(count, client.log(options)),
+    keys: () => Promise.resolve(client.config.replicas.map((replica) => replica?.key)),
+    verify: async (proof: string, { config }: { config: string }) => verifyReceipt(await loadConfig(config), proof),
+    close: () => Promise.resolve(client.close()),
+  };
+}
+
+function pythonProgram(options: ConnectOptions): Program {
+  const child = spawn(PYTHON, ["../python/tests/driver.py", JSON.stringify(options)], {
+    stdio: ["pipe", "pipe", "inherit"],
+  });
+  const calls: { resolve(result: never): void; reject(error: Error): void }[] = [];
+  const exited = once(child, "close").then(() => calls.forEach((call) => call.reject(new Error("Python has exited"))));
+  createInterface(child.stdout).on("line", (line) => {
+    const [index, error, result] = JSON.parse(line) as [number, Error | null, never];
+    if (error) calls[index]?.reject(Object.assign(new Error(error.message), error));
+    else calls[index]?.resolve(result);
+  });
+  const method =
+    (name: string) =>
+    (argument?: unknown, options = {}) =>
+      new Promise<never>((resolve, reject) => {
+        child.stdin.write(`${JSON.stringify([calls.push({ resolve, reject }) - 1, name, argument, options])}\n`);
+      });
+  return {
+    submit: method("submit"),
+    sign: method("sign"),
+    send: method("send"),
+    read: method("read"),
+    receipt: method("receipt"),
+    position: method("position"),
+    events: method("events"),
+    log: method("log"),
+    keys: method("keys"),
+    verify: method("verify"),
+    close() {
+      child.stdin.end();
+      return exited;
+    },
+  };
+}

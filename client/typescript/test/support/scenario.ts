@@ -1,0 +1,17 @@
+import type { TestContext } from "node:test";
+
+import type { TestCluster } from "./cluster.js";
+import { type Open, type Program, unique } from "./programs.js";
+
+/** Tests by name, each of which runs once for each language. */
+export type Scenarios = Record<string, (open: Open, cluster: TestCluster, t: TestContext) => Promise<void>>;
+
+export async function openAccount(program: Program): Promise<string> {
+  const account = unique();
+  await program.submit(`open ${account}`);
+  return account;
+}
+
+export async function balance(program: Program, account: string): Promise<number> {
+  return parseInt((await program.read(`balance ${account}`)).text);
+}
