@@ -27,24 +27,12 @@ import (
 // Replicas that have no vote yet, according to the chain or else to cfg.Joining, do not count, because any number of
 // them may be faulty in addition to f voters.
 func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err error) {
-	if !cfg.Keyed() {
-		return nil, errors.New("the configuration does not list the replicas' keys, which are needed to verify a receipt")
-	}
 	if n := len(x.GetSignatures()); n > config.MaxNodes {
 		return nil, fmt.Errorf("it has %d signatures, but a cluster has at most %d replicas", n, config.MaxNodes)
 	}
-	file, err := membership.FromFile(cfg)
+	anchor, chain, err := anchorFor(cfg, x)
 	if err != nil {
 		return nil, err
-	}
-	chain, err := chainOf(x)
-	if err != nil {
-		return nil, err
-	}
-	anchor, followed := file.Anchor().Follow(chain.Until(x.GetEpoch()))
-	if len(followed) == 0 {
-		joining := func(i int) bool { return slices.Contains(cfg.Joining, cfg.Nodes[i].Key) }
-		anchor.Voters = slices.DeleteFunc(anchor.Voters, joining)
 	}
 	signers, err = verifySigners(anchor, x)
 	if err != nil {
@@ -53,8 +41,35 @@ func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err er
 	return signers, nil
 }
 
-// chainOf decodes the proofs in a receipt.
-func chainOf(x *pbftv1.Receipt) (trust.Chain, error) {
+// A chained is a receipt or an answer.
+type chained interface {
+	GetEpoch() uint64
+	GetChain() []byte
+}
+
+// anchorFor returns the voters to which the chain in x leads from a configuration, and that chain.
+func anchorFor(cfg *config.Config, x chained) (none trust.Anchor, _ trust.Chain, _ error) {
+	if !cfg.Keyed() {
+		return none, nil, errors.New("the configuration does not list the replicas' keys, which are needed for a proof")
+	}
+	file, err := membership.FromFile(cfg)
+	if err != nil {
+		return none, nil, err
+	}
+	chain, err := chainOf(x)
+	if err != nil {
+		return none, nil, err
+	}
+	anchor, followed := file.Anchor().Follow(chain.Until(x.GetEpoch()))
+	if len(followed) == 0 {
+		joining := func(i int) bool { return slices.Contains(cfg.Joining, cfg.Nodes[i].Key) }
+		anchor.Voters = slices.DeleteFunc(anchor.Voters, joining)
+	}
+	return anchor, chain, nil
+}
+
+// chainOf decodes the proofs in x.
+func chainOf(x chained) (trust.Chain, error) {
 	const most = 2 * trust.MaxChainBytes
 	if size := len(x.GetChain()); size == 0 {
 		return nil, nil

@@ -71,6 +71,11 @@ type StandIn interface {
 
 	// Unserved returns the gRPC status for something that only a replica can provide.
 	Unserved(what string) error
+	// ClientID returns the id under which the cluster knows a client of the stand-in.
+	ClientID(client string) string
+	// Relay returns the cluster's proof for a question, or a gRPC status. If submit is not nil, it is a signed request to
+	// pass on, and q asks for its receipt.
+	Relay(ctx context.Context, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest) (*pbftv1.ProveResponse, error)
 	// Forward is like Submit, but can also report the cluster's refusal, as a gRPC status.
 	Forward(g request.GroupView, decided func(refusal error)) consensus.Reason
 }

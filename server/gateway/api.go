@@ -38,6 +38,9 @@ type api struct {
 //   - It may have been executed after OUT_OF_RANGE (the number is closed).
 //   - It may have been executed, or may still be, after DEADLINE_EXCEEDED (the outcome is unknown).
 func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
+	if in.GetProve() {
+		return a.submitProved(ctx, in)
+	}
 	o, err := a.newOrder(ctx, in, fieldNames{"number", "op", "reply_url", "client_time"})
 	if err != nil {
 		return nil, err

@@ -73,7 +73,7 @@ func (t *stream) readVouched(q *wire.ReadQuery, tickets []wire.Ticket) {
 	})
 }
 
-// Read answers a caller that trusts this replica. If the operation has to be ordered, the replica orders it under a
+// Read answers a read-only operation. If it has to be ordered and needs no proof, the replica orders it under a
 // client id of its own, which is possible only if clients have no keys.
 func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResponse, error) {
 	if err := a.may(ctx, request.RightSubmit); err != nil {
@@ -81,6 +81,12 @@ func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 	}
 	if err := a.checkOp("op", len(in.GetOp())); err != nil {
 		return nil, err
+	}
+	if in.GetProve() {
+		proof, err := a.Prove(ctx, &pbftv1.ProveRequest{
+			Subject: pbftv1.Subject_SUBJECT_READ, Op: in.GetOp(), Nonce: in.GetNonce(), ProofsAfter: in.GetProofsAfter(),
+		})
+		return &pbftv1.ReadResponse{Result: proof.GetAnswer().GetResult(), Answer: proof.GetAnswer()}, err
 	}
 	ctx, cancel := withWait(ctx)
 	defer cancel()

@@ -16,6 +16,9 @@ import (
 // disk, which holds up execution.
 const maxReceipts = 100
 
+var errNoKeys = status.Error(codes.FailedPrecondition,
+	"the replicas have no keys, so their signatures prove nothing: see nodes[].key in the configuration")
+
 // GetReceipt returns this replica's signed statement of an executed request's outcome.
 func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbftv1.GetReceiptResponse, error) {
 	if err := checkNumber("number", in.GetNumber()); err != nil {
@@ -28,8 +31,7 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 		return nil, err
 	}
 	if !a.config().Keyed() {
-		return nil, status.Error(codes.FailedPrecondition, "the replicas have no keys, so their signatures prove nothing: "+
-			"see nodes[].key in the configuration")
+		return nil, errNoKeys
 	}
 	ctx, cancel := withWait(ctx)
 	defer cancel()

@@ -86,6 +86,9 @@ type Options struct {
 	Key                         ed25519.PrivateKey
 	Certificate, CertificateKey string
 
+	// WebOrigins lists the origins of other sites whose pages may call the JSON API.
+	WebOrigins []string
+
 	// Auth holds the access rights of clients. It is nil if clients have no keys.
 	Auth *auth.Auth
 

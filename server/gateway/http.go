@@ -68,9 +68,10 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 			legacy: true},
 		"/v1/submit":           {method: http.MethodPost, rpc: pbftv1.ClientService_Submit_FullMethodName},
 		"/v1/read":             {method: http.MethodPost, rpc: pbftv1.ReadService_Read_FullMethodName},
+		"/v1/prove":            {method: http.MethodPost, rpc: pbftv1.ClusterService_Prove_FullMethodName},
 		"/v1/follow/log":       s.following.route(feed.Log),
 		"/v1/follow/events":    s.following.route(feed.Events),
-		"/v1/configuration":    get(nil),
+		"/v1/configuration":    get(map[string]uint64{"proofs_after": math.MaxUint64}),
 		"/v1/status":           get(nil),
 		"/v1/log":              get(map[string]uint64{"from": math.MaxUint64, "limit": math.MaxUint32}),
 		"/v1/dump":             get(map[string]uint64{"from": math.MaxUint64, "limit_bytes": math.MaxUint32}),
@@ -156,6 +157,7 @@ func (h *httpHandler) find(u *url.URL) (rt route, ok bool, params url.Values, es
 func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
+	h.s.admitOrigin(w, r)
 	if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
 		refuse(w, http.StatusHTTPVersionNotSupported, status.New(codes.Unimplemented,
 			"gRPC needs HTTP/2, but this connection uses HTTP/1.1: offer only h2 in TLS (ALPN), as gRPC's libraries do"))
@@ -323,7 +325,7 @@ func wrongMethod(w http.ResponseWriter, r *http.Request, method string) {
 	}
 	w.Header().Set("Allow", allowed)
 	if r.Method == http.MethodOptions {
-		// Send no CORS headers, because pages from other sites must not call this service.
+		// Only admitOrigin adds CORS headers, because pages from any other site must not call this service.
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}

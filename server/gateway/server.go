@@ -94,6 +94,7 @@ type Server struct {
 	vouching      *vouching             // vouching issues vouchers for the clients of other replicas.
 	subscriptions *subscriptions        // subscriptions collects vouchers for this replica's clients.
 	reads         *quorumReads
+	signing       *signing
 	following     *followService
 	readNumbers   readNumbers
 
@@ -135,7 +136,7 @@ func New(o Options, b Backend) (*Server, error) {
 	s.setConfig(o.Config)
 	s.members.Store(&[]int{o.Index})
 	s.vouching, s.subscriptions, s.reads = newVouching(s), newSubscriptions(s), newQuorumReads(s)
-	s.following = &followService{s: s}
+	s.following, s.signing = &followService{s: s}, newSigning(s)
 	s.readNumbers.last.Store(uint64(time.Now().UnixMicro()))
 	if err := s.newGRPC(); err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
@@ -183,6 +184,7 @@ func (s *Server) Reconfigure(c *config.Config, members []int, key ed25519.Privat
 	if s.tls.own.Load() == nil {
 		return nil
 	}
+	s.signing.key.Store(new(crypto.NewSigner(key)))
 	return s.tls.setKey(key, c.Nodes[s.index].Host)
 }
 

@@ -12,11 +12,15 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Receive handles a subscription or a voucher from another replica's gateway. It does not block.
+// Receive handles any message but a read from another replica's gateway. It does not block.
 func (s *Server) Receive(from int, m message.Message) {
 	switch m := m.(type) {
 	case *message.Subscribe:
 		s.vouching.subscribe(from, m)
+	case *message.FetchSignature:
+		s.signing.serve(from, m)
+	case *message.Signature:
+		s.signing.take(from, m)
 	case *message.Voucher:
 		if m.N == 0 {
 			s.reads.take(from, m)

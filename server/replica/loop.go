@@ -173,7 +173,7 @@ func (r *Replica) post(s consensus.Send) {
 // runs a release that does not understand such messages.
 func (r *Replica) sendToGateway(to int, m message.Message) bool {
 	t := r.transport.Load()
-	if !t.Vouches(to) {
+	if _, isQuestion := m.(*message.FetchSignature); !t.Vouches(to) || isQuestion && !t.Signs(to) {
 		return false
 	}
 	t.Send(message.ReplicaID(to), m)
@@ -288,7 +288,7 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 			}
 		case *message.Read:
 			reads = append(reads, m)
-		case *message.Subscribe, *message.Voucher:
+		case *message.Subscribe, *message.Voucher, *message.FetchSignature, *message.Signature:
 			r.gateway.Receive(int(from), m)
 		case *message.FetchReply:
 			r.exec.ask(int(from), 0, func() { r.answerFetch(int(from), m.Client, m.Session, m.Number) })

@@ -64,17 +64,24 @@ func (b backend) Receipt(ctx context.Context, client string, number uint64) (*pb
 	if err != nil {
 		return nil, a.result, err
 	}
+	out, statement := b.draftReceipt(&a)
+	sig := signer.Sign(b.cluster, crypto.TagReply, statement)
+	out.Signatures = []*pbftv1.ReceiptSignature{{Replica: uint32(b.o.Index), Signature: sig[:]}}
+	return out, a.result, nil
+}
+
+// draftReceipt returns a receipt without signatures, and the bytes to sign.
+func (b backend) draftReceipt(a *unsignedReceipt) (out *pbftv1.Receipt, statement []byte) {
 	r, result := &a.receipt, &a.result
-	sig := r.Sign(signer, b.cluster)
-	out := &pbftv1.Receipt{
-		ClusterId: b.cluster[:], Epoch: r.Epoch, Client: client, Number: number,
+	out = &pbftv1.Receipt{
+		ClusterId: b.cluster[:], Epoch: r.Epoch, Client: r.Client, Number: r.Number,
 		Kind: pbftv1.RequestKind(r.Kind), Op: r.Op, N: r.N,
-		Signatures: []*pbftv1.ReceiptSignature{{Replica: uint32(b.o.Index), Signature: sig[:]}},
 	}
 	if result.Tombstone {
 		out.Tombstone = &pbftv1.Tombstone{Digest: result.Digest[:], Size: result.Size}
 	} else {
-		out.Result = result.Value
+		out.Result = b.told(result.Value)
+		r.Result = b.cluster.ValueDigest(out.GetResult())
 	}
-	return out, a.result, nil
+	return out, r.Append(nil, b.cluster)
 }

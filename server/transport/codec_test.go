@@ -238,6 +238,10 @@ func largestMessages() []message.Message {
 		&message.FetchReply{Client: client, Number: top, Session: top},
 		&message.Subscribe{ID: top, Client: client, Session: top}, &message.Voucher{ID: top, N: top, Epoch: top},
 		&message.FetchHistory{Subject: message.HistoryMarks, First: top, Last: top, Offset: top, Digest: crypto.Digest{1}},
+		&message.FetchSignature{
+			ID: top, Subject: 5, Op: make([]byte, message.MaxReadBytes), Number: top, Caller: client, Batch: top, Index: 1 << 31,
+		},
+		&message.Signature{ID: top, N: top, TimeUS: -1},
 		&message.HistoryAnswer{
 			Subject: message.HistoryMarks, Last: top, Offset: top, Data: make([]byte, message.MaxHistory), More: true,
 		},

@@ -65,6 +65,15 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Voucher{
 			Voucher: &pbftv1.PeerVoucher{Id: m.ID, N: m.N, Epoch: m.Epoch, Digest: m.Digest[:], Mac: m.MAC[:]},
 		}}
+	case *message.FetchSignature:
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchSignature{FetchSignature: &pbftv1.FetchSignature{
+			Id: m.ID, Subject: pbftv1.Subject(m.Subject), Op: m.Op, Number: m.Number, Nonce: m.Nonce[:], Caller: m.Caller,
+			Batch: m.Batch, Index: m.Index,
+		}}}
+	case *message.Signature:
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Signature{
+			Signature: &pbftv1.PeerSignature{Id: m.ID, N: m.N, TimeUs: m.TimeUS, Signature: m.Bytes[:]},
+		}}
 	case *message.FetchHistory:
 		x := &pbftv1.FetchHistory{Subject: pbftv1.HistorySubject(m.Subject), First: m.First, Last: m.Last, Offset: m.Offset}
 		if x.NoBodies = m.NoBodies; !m.Digest.IsZero() {

@@ -27,7 +27,7 @@ func newHello(o *Options, to int) *pbftv1.Hello {
 	digest := o.Config.Digest()
 	h := &pbftv1.Hello{
 		Version: message.Version, ClusterId: o.Config.ClusterID[:], Index: uint32(o.Index), To: uint32(to),
-		ConfigDigest: digest[:], Vouches: true, Refills: true,
+		ConfigDigest: digest[:], Vouches: true, Refills: true, Signs: true,
 	}
 	for _, v := range o.Config.Agreed() {
 		h.Values = append(h.Values, &pbftv1.ConfigValue{Name: v.Name, Value: v.Value})
@@ -143,6 +143,7 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 		t.mismatch.agrees(from)
 		t.peers[from].vouches.Store(h.GetVouches())
 		t.peers[from].refills.Store(h.GetRefills())
+		t.peers[from].signs.Store(h.GetSigns())
 		return nil
 	}
 	differing := differences(t.o.Config.Agreed(), h.GetValues())
@@ -152,3 +153,6 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 	return status.Errorf(codes.FailedPrecondition, "config_digest of replica %d is %s, but that of replica %d is %s: %v",
 		from, d, t.self, t.digest, differing)
 }
+
+// Signs is like Vouches, for FetchSignature messages.
+func (t *Transport) Signs(peer int) bool { return t.Vouches(peer) && t.peers[peer].signs.Load() }

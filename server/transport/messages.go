@@ -5,6 +5,7 @@ import (
 	"reflect"
 
 	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
@@ -56,6 +57,8 @@ var kinds = [...]kind{
 	kindPace:       described(sizeFew+message.MaxPadding, pace),
 	30:             described(sizeFew, fetchHistory),
 	31:             described(sizeFew+message.MaxHistory, historyAnswer),
+	32:             described(sizeFew+message.MaxReadBytes, fetchSignature),
+	33:             described(sizeFew, signature),
 }
 
 // kindOfType maps the type of each message that has a description to its field number in PeerMessage.
@@ -274,4 +277,26 @@ func voucher(c *protobuf.Coder, m *message.Voucher) {
 	protobuf.Int(c, 3, &m.Epoch)
 	c.Array(4, "digest", m.Digest[:])
 	c.Array(5, "mac", m.MAC[:])
+}
+
+func fetchSignature(c *protobuf.Coder, m *message.FetchSignature) {
+	protobuf.Int(c, 1, &m.ID)
+	protobuf.Range(c, 2, "subject", &m.Subject, int32(pbftv1.Subject_SUBJECT_READ), int32(pbftv1.Subject_SUBJECT_RECEIPT))
+	c.Bytes(3, &m.Op)
+	c.Limit("op", len(m.Op), message.MaxReadBytes)
+	protobuf.Int(c, 4, &m.Number)
+	c.Array(5, "nonce", m.Nonce[:])
+	c.String(6, "caller", &m.Caller)
+	if m.Caller != "" {
+		requestID(c, m.Caller, 0)
+	}
+	protobuf.Int(c, 7, &m.Batch)
+	protobuf.Int(c, 8, &m.Index)
+}
+
+func signature(c *protobuf.Coder, m *message.Signature) {
+	protobuf.Int(c, 1, &m.ID)
+	protobuf.Int(c, 2, &m.N)
+	protobuf.Int(c, 3, &m.TimeUS)
+	c.Array(4, "signature", m.Bytes[:])
 }

@@ -120,6 +120,10 @@ func everyMessage() []message.Message {
 		&message.FetchReply{Client: "carol", Number: 7, Session: 1 << 63},
 		&message.Subscribe{ID: 5, Client: "carol", Session: 1 << 63, Ticket: [16]byte{1}},
 		&message.Read{ID: 6, Nonce: 1 << 63, Op: []byte("get k"), Ticket: [16]byte{2}},
+		&message.FetchSignature{
+			ID: 7, Subject: 4, Op: []byte("1.0"), Number: 2, Nonce: [16]byte{4}, Caller: "shop", Batch: 9, Index: 3,
+		},
+		&message.Signature{ID: 7, N: 9, TimeUS: 11, Bytes: [64]byte{5}},
 		&message.Voucher{ID: 5, N: 9, Epoch: 3, Digest: digestOf("block"), MAC: [16]byte{3}},
 		&message.FetchManifest{N: 128, Digest: digestOf("ckpt")},
 		&message.Manifest{State: message.State{

@@ -43,7 +43,7 @@ func classOf(m message.Message) class {
 		return proposals
 	case *message.Body, *message.Manifest, *message.Nodes, *message.Piece, *message.HistoryAnswer:
 		return bodies
-	case *message.Subscribe, *message.Read, *message.Voucher:
+	case *message.Subscribe, *message.Read, *message.Voucher, *message.FetchSignature, *message.Signature:
 		return vouchers
 	case *message.Relay, *message.Reply:
 		return relays

@@ -62,6 +62,7 @@ type peer struct {
 	epoch   atomic.Uint64        // the epoch in the peer's latest hello
 	vouches atomic.Bool          // whether the peer's latest valid hello announced support for vouchers
 	refills atomic.Bool          // likewise for FetchHistory
+	signs   atomic.Bool          // likewise for FetchSignature
 	dropped atomic.Uint64
 	work    *rate.Limiter // limits the rate at which the peer's signatures are verified
 

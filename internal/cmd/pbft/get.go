@@ -39,6 +39,7 @@ func isError(op, result []byte) bool {
 
 func (p *program) getCommand() *cobra.Command {
 	var timeout time.Duration
+	o := submitOptions{read: true}
 	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "get KEY",
@@ -59,10 +60,11 @@ error. "` + p.names.Self + ` --help" lists the others.`,
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			ctx, cancel := c.withTimeout(ctx, timeout)
 			defer cancel()
-			return p.get(ctx, c, args[0], *asJSON)
+			return p.get(ctx, c, &o, args[0], *asJSON)
 		}),
 	}
 	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "wait this `DURATION` for the value")
+	cmd.Flags().StringVar(&o.proofFile, "proof", "", proofUsage)
 	asJSON = cli.JSONFlag(cmd)
 	return cmd
 }
@@ -74,13 +76,14 @@ type valueJSON struct {
 	Base64 *string `json:"value_base64,omitempty"`
 }
 
-func (p *program) get(ctx context.Context, c *cluster, key string, asJSON bool) error {
+func (p *program) get(ctx context.Context, c *cluster, o *submitOptions, key string, asJSON bool) error {
 	if err := c.needsKV(ctx); err != nil {
 		return err
 	}
-	// Read the value with a compare-and-swap that replaces NOT_FOUND with NOT_FOUND. That changes nothing and, unlike a
-	// get, has results that cannot be confused with a value.
-	_, r, err := (&submitOptions{read: true}).order(ctx, c, fmt.Appendf(nil, "cas %s %s %s", key, kvNotFound, kvNotFound))
+	r, err := o.readKey(ctx, c, key)
+	if err == nil {
+		err = o.saveProof(ctx, c, "", 0)
+	}
 	if err != nil {
 		return err
 	}
@@ -94,6 +97,19 @@ func (p *program) get(ctx context.Context, c *cluster, key string, asJSON bool) 
 		return cli.WriteJSON(p.stdout, valueJSON{true, cli.Text(value), new(base64.StdEncoding.EncodeToString(value))})
 	}
 	return p.printResult(value)
+}
+
+// readKey returns the result of a compare-and-swap that replaces NOT_FOUND with NOT_FOUND. That changes nothing and,
+// unlike a get, has results that cannot be confused with a value.
+func (o *submitOptions) readKey(ctx context.Context, c *cluster, key string) (pbftclient.Result, error) {
+	if o.proofFile != "" { // The proof of a plain get is easier to understand, so prefer it if it is unambiguous.
+		_, r, err := o.order(ctx, c, []byte("get "+key))
+		if err != nil || !r.Gone && string(r.Value) != kvNotFound && !bytes.HasPrefix(r.Value, []byte(kvError)) {
+			return pbftclient.Result{Value: append([]byte(kvMismatch), r.Value...)}, err
+		}
+	}
+	_, r, err := o.order(ctx, c, fmt.Appendf(nil, "cas %s %s %s", key, kvNotFound, kvNotFound))
+	return r, err
 }
 
 // valueOf interprets the result of the compare-and-swap that get sends.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"regexp"
 	"sync"
 	"sync/atomic"
 
@@ -23,6 +24,7 @@ import (
 
 func (p *program) serveCommand() *cobra.Command {
 	var listen, name string
+	var origins []string
 	var etcd etcdOptions
 	cmd := &cobra.Command{
 		Use:   "serve",
@@ -30,6 +32,7 @@ func (p *program) serveCommand() *cobra.Command {
 		Long: `serve runs a proxy that offers the JSON and gRPC API of a replica, and signs requests
 with this client's key. It passes on only results that f+1 replicas agree on. A
 caller with client id 7 appears in the cluster as NAME/7, where NAME is the key's name.
+A caller that asks for signed answers need not trust the proxy; see docs/answers.md.
 
 Anyone who can reach the proxy acts with this key, without TLS or a password, so keep
 it on a loopback address. serve prints a warning for any other address.
@@ -41,19 +44,31 @@ make the proxy require client certificates. See docs/etcd.md.`,
 		Args:    cli.Args(0, 0, "no arguments"),
 		PreRunE: etcd.check,
 		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+			if etcd.given && origins != nil {
+				return cli.Misused(errors.New("--origin does not apply to --etcd"))
+			}
 			if etcd.given {
 				return p.serveEtcd(ctx, c, &etcd, name)
 			}
-			return p.serve(ctx, c, listen, name)
+			return p.serve(ctx, c, listen, name, origins)
 		}),
 	}
 	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8080", "the `ADDRESS` to listen on")
 	cmd.Flags().StringVar(&name, "client", "", "the `NAME` that was granted to the key (default: the one in the key file)")
+	cmd.Flags().StringSliceVar(&origins, "origin", nil, "let web pages from this `ORIGIN` use the proxy and its key")
 	etcd.define(cmd.Flags())
 	return cmd
 }
 
-func (p *program) serve(ctx context.Context, c *cluster, listen, name string) error {
+var webOrigin = regexp.MustCompile(`^https?://[a-z0-9_.:\[\]-]+$`)
+
+func (p *program) serve(ctx context.Context, c *cluster, listen, name string, origins []string) error {
+	for _, origin := range origins {
+		if !webOrigin.MatchString(origin) {
+			return cli.Misused(fmt.Errorf("--origin must be a scheme, a host and perhaps a port, in lower case and "+
+				"without a path, such as https://app.example.com; got %q", origin))
+		}
+	}
 	if c.key == nil {
 		return cli.Misused(errors.New("clients have no keys in this cluster, so programs can use its replicas directly " +
 			"and need no proxy; to serve etcd's API, add --etcd"))
@@ -80,7 +95,7 @@ func (p *program) serve(ctx context.Context, c *cluster, listen, name string) er
 	replicas := &proxiedCluster{c: c}
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
-		Log: replicas.log, Complain: replicas.complain,
+		Log: replicas.log, Complain: replicas.complain, Origins: origins,
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -30,6 +31,8 @@ type submitOptions struct {
 	read        bool
 	json        *bool
 	timeout     time.Duration
+	proofFile   string
+	proof       *pbftv1.ProveResponse // proof is the proof of the last read, if proofFile is set.
 }
 
 func (p *program) submitCommand() *cobra.Command {
@@ -60,6 +63,7 @@ have been executed; 6 not executed, because another request has used the number;
 		}),
 	}
 	o.define(cmd.Flags())
+	cmd.Flags().StringVar(&o.proofFile, "proof", "", proofUsage)
 	o.json = cli.JSONFlag(cmd)
 	cmd.Flags().BoolVar(&o.read, "read", false, "treat OP as a read, which is answered without being ordered if the "+
 		"replicas agree")
@@ -114,6 +118,12 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 	if err != nil {
 		return p.whatToDo(err, client, o.number)
 	}
+	if err := o.saveProof(ctx, c, client, r.Number); err != nil && o.read {
+		return err
+	} else if err != nil { // The cause must not set an exit code which says that nothing was executed.
+		return fmt.Errorf("the operation was executed, but its proof was not saved: %s\n\"%s\" prints it",
+			err.Error(), p.line("receipt", client, r.Number))
+	}
 	if r.Gone {
 		return fmt.Errorf("request %d of client %q was executed as part of batch %d, but its result is no longer kept",
 			r.Number, client, r.N)
@@ -158,6 +168,9 @@ func (p *program) printSubmitted(client string, read bool, r *pbftclient.Result,
 func (o *submitOptions) order(
 	ctx context.Context, c *cluster, op []byte,
 ) (client string, r pbftclient.Result, err error) {
+	if err := o.checkProof(c); err != nil {
+		return "", r, err
+	}
 	if c.isAdmin() && o.client == "" && !o.read && !o.numberGiven {
 		r, err = c.submitAsAdmin(ctx, op)
 		return c.name, r, err
@@ -167,6 +180,8 @@ func (o *submitOptions) order(
 		return "", r, err
 	}
 	switch {
+	case o.read && o.proofFile != "":
+		r, o.proof, err = s.ReadProved(ctx, op)
 	case o.read:
 		r, err = s.Read(ctx, op)
 	case o.numberGiven:

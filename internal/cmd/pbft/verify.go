@@ -26,11 +26,14 @@ func (p *program) verifyCommand() *cobra.Command {
 	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "verify FILE",
-		Short: "Check a receipt without contacting the cluster",
+		Short: "Check a receipt or a signed answer without contacting the cluster",
 		Long: `verify checks a receipt against the replicas' keys in the configuration, and prints
 what it proves. A valid receipt is signed by f+1 voters, so at least one signer is
 correct. The command makes no connections. If FILE is -, it reads standard input. An
 operation or a result that is not one line of printable text is shown in base64.
+
+FILE may also hold a signed answer to a read, which needs a quorum, or the JSON
+response to a call with "prove": true. See docs/answers.md.
 
 A receipt carries the proofs of all earlier changes of keys, so the founding file
 verifies it. After a seal or a restore, use the file with which the cluster began
@@ -48,13 +51,20 @@ configuration has no keys.`,
 				return cli.Misused(fmt.Errorf("%s is a backup, not a receipt: check it with \"%s backup verify\"",
 					args[0], p.names.Self))
 			}
-			r, err := p.readReceipt(args[0])
+			text, err := p.readProof(args[0])
 			if err != nil {
 				return cli.BadConfig(fmt.Errorf("%s: %w", args[0], err))
 			}
 			if !cfg.Keyed() {
 				return cli.BadConfig(errors.New("the configuration does not list the replicas' keys, which are needed to verify " +
 					"a receipt"))
+			}
+			if isAnswer(text) {
+				return p.verifyAnswer(cfg, args[0], text, *asJSON)
+			}
+			r, err := pbftclient.ParseReceipt(text)
+			if err != nil {
+				return cli.BadConfig(fmt.Errorf("%s: %w", args[0], err))
 			}
 			signers, err := pbftclient.VerifyReceipt(cfg, r)
 			if err != nil {
@@ -125,7 +135,7 @@ func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 	}
 }
 
-func (p *program) readReceipt(name string) (*pbftv1.Receipt, error) {
+func (p *program) readProof(name string) ([]byte, error) {
 	in := p.stdin
 	if name != "-" {
 		f, err := os.Open(name)
@@ -136,10 +146,7 @@ func (p *program) readReceipt(name string) (*pbftv1.Receipt, error) {
 		in = f
 	}
 	text, err := io.ReadAll(io.LimitReader(in, pbftclient.MaxReceipt+1))
-	if err != nil {
-		return nil, err
-	}
-	return pbftclient.ParseReceipt(text)
+	return unwrapProof(text), err
 }
 
 func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {

@@ -1,8 +1,8 @@
 // Package proxy gives programs without keys access to a cluster that requires them. It
 // offers the API of a replica and submits requests with a key of its own. To those
 // programs it looks like a cluster of one replica. Its answers are confirmed by f+1
-// replicas, but its users must trust the proxy itself, so it should run on their
-// machine.
+// replicas, but its users must trust the proxy itself unless they ask for proofs, so it
+// should run on their machine.
 package proxy
 
 import (
@@ -53,6 +53,8 @@ type Options struct {
 	Config  *config.Config
 	Version string
 	Logger  *slog.Logger
+	// Origins lists the web origins whose pages may call the proxy.
+	Origins []string
 
 	// Log returns log entries that f+1 replicas confirm.
 	Log func(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error)
@@ -64,6 +66,7 @@ type Options struct {
 func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	d := &proxy{o: o, ctx: ctx, began: time.Now(), places: make(chan struct{}, maxOrders)}
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
+	options.WebOrigins = o.Origins
 	server, err := gateway.New(options, d)
 	if err != nil {
 		return err
@@ -151,7 +154,7 @@ func (d *proxy) checkKey(ctx context.Context) error {
 // borrow returns the cluster session for a caller's client id. Callers may use any number of ids, so a session lasts
 // only while it is in use. The error is a gRPC status.
 func (d *proxy) borrow(client string) (s *pbftclient.Session, release func(), err error) {
-	id := d.o.Name + "/" + client
+	id := d.ClientID(client)
 	if err := request.CheckClient(id); err != nil {
 		return nil, nil, status.Errorf(codes.InvalidArgument, "client %q is %q in the cluster: %v", client, id, err)
 	}

@@ -1,0 +1,76 @@
+package pbftclient
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+
+	"github.com/pbft-go/pbft/config"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/answer"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// SubmitProved is like [Session.Submit], but also returns the request's receipt. If the request was executed and only
+// the receipt is missing, it returns the result together with an error, and [Session.Receipt] can try again.
+func (s *Session) SubmitProved(ctx context.Context, op []byte) (Result, *pbftv1.Receipt, error) {
+	return s.withReceipt(ctx, op, s.Submit)
+}
+
+func (s *Session) withReceipt(
+	ctx context.Context, op []byte, submit func(context.Context, []byte) (Result, error),
+) (Result, *pbftv1.Receipt, error) {
+	if s.c.o.Keys == nil {
+		return Result{}, nil, invalid("a proof needs replicas with keys: set Options.Keys")
+	}
+	r, err := submit(ctx, op)
+	if err != nil {
+		return r, nil, err
+	}
+	receipt, err := s.Receipt(ctx, r.Number)
+	if err != nil { // The cause is not wrapped, because it could suggest that the request was not executed.
+		return r, nil, fmt.Errorf("request %d of client %q was executed, but has no receipt: %s", r.Number, s.id, err.Error())
+	}
+	return r, receipt, nil
+}
+
+// ReadProved is like [Session.Read], but also returns proof of the result for a third party. The proof holds an answer
+// for [VerifyAnswer] or, if the read had to be ordered, a receipt for [VerifyReceipt].
+func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *pbftv1.ProveResponse, err error) {
+	q := &pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_READ, Op: op, Nonce: make([]byte, answer.NonceSize)}
+	rand.Read(q.GetNonce())
+	if proof, err = s.c.relay(ctx, request.NameOf(s.id), q, nil); err == nil {
+		return Result{Value: proof.GetAnswer().GetResult()}, proof, nil
+	}
+	// Ordering also works with replicas of earlier releases, and explains any refusal.
+	var receipt *pbftv1.Receipt
+	order := func(under *Session) (r Result, err error) {
+		r, receipt, err = under.withReceipt(ctx, op, under.SubmitShared)
+		return r, err
+	}
+	if s.c.o.Key == nil {
+		r, err = order(s.c.readSession())
+	} else {
+		r, err = s.underReadersID(ctx, order)
+	}
+	if err != nil {
+		return Result{}, nil, err
+	}
+	r.Number = 0 // The number may belong to another client id.
+	return r, &pbftv1.ProveResponse{Receipt: receipt}, nil
+}
+
+// VerifyAnswer checks a signed answer without contacting the cluster, and returns its valid signatures, sorted by
+// replica. It uses the configuration as [VerifyReceipt] does. The result was true at one of the batches that those
+// signatures name. To know that it is current, the caller must have chosen the nonce. It must also check that the
+// subject, the operation and any caller's name are the ones that it expects.
+func VerifyAnswer(cfg *config.Config, x *pbftv1.Answer) ([]*pbftv1.AnswerSignature, error) {
+	anchor, _, err := anchorFor(cfg, x)
+	if err != nil {
+		return nil, err
+	}
+	valid, err := answer.Verify(anchor, x)
+	slices.SortFunc(valid, func(a, b *pbftv1.AnswerSignature) int { return int(a.GetReplica()) - int(b.GetReplica()) })
+	return valid, err
+}

@@ -1,0 +1,153 @@
+package pbftclient
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/answer"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/trust"
+)
+
+// proofHedge is how long a replica may take for a proof before the next one is asked too.
+const proofHedge = 250 * time.Millisecond
+
+func init() { //nolint:gochecknoinits // The hook keeps what only the proxy needs out of this package's API.
+	answer.Relay = func(
+		ctx context.Context, client any, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
+	) (*pbftv1.ProveResponse, error) {
+		return client.(*Client).relay(ctx, request.NameOf(client.(*Client).ID()), q, submit)
+	}
+}
+
+// relay returns a verified proof for q, which name asks unless q has a token. If submit is not nil, it is sent instead
+// of q, which must ask for its receipt. relay modifies both, and its error is a gRPC status.
+func (c *Client) relay(
+	ctx context.Context, name string, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
+) (*pbftv1.ProveResponse, error) {
+	c.awaitReplicas(ctx)
+	v, err := c.votersView()
+	if err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	v.Patience += clusterview.AskTimeout // A call may wait for the next batch, or for a new view.
+	// One replica's chain would be of no use, because the part that precedes this client's file cannot be verified.
+	after := q.GetProofsAfter()
+	if q.ProofsAfter = math.MaxUint64; submit != nil {
+		submit.ProofsAfter = &q.ProofsAfter
+	}
+	x, err := firstProof(ctx, v, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
+		if submit == nil {
+			x, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, q)
+			return x, cmp.Or(err, checkProof(v.Known.Anchor(), name, q, x))
+		}
+		out, err := pbftv1.NewClientServiceClient(g).Submit(ctx, submit)
+		r, kind := out.GetReceipt(), cmp.Or(submit.GetKind(), pbftv1.RequestKind_REQUEST_KIND_OPERATION)
+		if err == nil && (r.GetKind() != kind || !bytes.Equal(r.GetOp(), submit.GetOp())) {
+			err = errWrongProof
+		}
+		x := &pbftv1.ProveResponse{Receipt: r}
+		return x, cmp.Or(err, checkProof(v.Known.Anchor(), name, q, x))
+	})
+	if err != nil {
+		return nil, err
+	}
+	var chain trust.Chain
+	epoch := max(x.GetAnswer().GetEpoch(), x.GetReceipt().GetEpoch())
+	if after < epoch && c.o.Key != nil { // Members can change only if clients have keys.
+		if chain, err = collectChain(ctx, v, epoch); err != nil {
+			return nil, status.Errorf(codes.Unavailable, "collecting the proofs of the changes of members: %v", err)
+		}
+	}
+	answer.SetChain(x, chain.Until(epoch).After(after))
+	return x, nil
+}
+
+var errWrongProof = errors.New("its response is not a current proof of what was asked")
+
+// checkProof checks that x proves the answer to q, and holds nothing else.
+func checkProof(trusted trust.Anchor, name string, q *pbftv1.ProveRequest, x *pbftv1.ProveResponse) error {
+	a, r := x.GetAnswer(), x.GetReceipt()
+	if q.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT {
+		if a != nil || r.GetEpoch() < trusted.Epoch || r.GetClient() != string(q.GetOp()) || r.GetNumber() != q.GetNumber() ||
+			len(r.GetSignatures()) > len(trusted.Keys) {
+			return errWrongProof
+		}
+		_, err := verifySigners(trusted, r)
+		return err
+	}
+	// Only the signer of a token knows its name.
+	otherCaller := a.GetCaller() != "" && a.GetCaller() != name && q.GetToken() == ""
+	if r != nil || a.GetEpoch() < trusted.Epoch || !answer.Answers(a, q) || otherCaller {
+		return errWrongProof
+	}
+	valid, err := answer.Verify(trusted, a)
+	if err == nil {
+		a.Signatures = valid
+	}
+	return err
+}
+
+// firstProof asks a random voter, and one more whenever a call has failed or proofHedge has passed. It stops at the
+// first proof, or at a refusal that f+1 of them give.
+func firstProof(
+	ctx context.Context, v *clusterview.View, ask clusterview.Query[*pbftv1.ProveResponse],
+) (last *pbftv1.ProveResponse, err error) {
+	voters := v.Known.Anchor().Voters
+	first, turn := voters[rand.N(len(voters))], make(chan struct{}, len(voters))
+	hedge := time.NewTicker(proofHedge)
+	defer hedge.Stop()
+	inTurn := func(ctx context.Context, i int) (*pbftv1.ProveResponse, error) {
+		if i != first {
+			select {
+			case <-turn:
+			case <-hedge.C:
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		return clusterview.AskOne(ctx, v, i, ask)
+	}
+	var refusals agree.Tally[codes.Code]
+	var reasons agree.Tally[string]
+	code := codes.Unavailable
+	for a := range agree.Poll(ctx, v.Voters(), inTurn) {
+		if a.Err == nil && a.Value.GetReceipt().GetTombstone() == nil {
+			return a.Value, nil
+		}
+		turn <- struct{}{}
+		if a.Err == nil {
+			last = a.Value // The signatures also fit a tombstone, so this replica may be withholding the result.
+		} else {
+			reasons.Add(a.Replica, a.Err.Error())
+		}
+		if c := status.Code(a.Err); v.Voters().Vouch(refusals.Add(a.Replica, c)) {
+			switch c {
+			case codes.OK:
+				return last, nil
+			case codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied, codes.AlreadyExists,
+				codes.FailedPrecondition:
+				return nil, status.Error(c, agree.Explain(&reasons, v.Voters()))
+			case codes.NotFound, codes.OutOfRange: // Other replicas may be further ahead, or have more history.
+				code = c
+			default:
+			}
+		}
+	}
+	if last != nil {
+		return last, nil
+	}
+	return nil, status.Error(code, "no replica has returned a proof: "+agree.Explain(&reasons, v.Voters()))
+}

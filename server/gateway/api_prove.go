@@ -1,0 +1,201 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	answers "github.com/pbft-go/pbft/internal/answer"
+	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+const (
+	// proofAttempts is how many times signatures are gathered. An attempt can race with a write or with a new epoch.
+	proofAttempts = 5
+	// pageWait is how long a question about the end of a feed waits for the next batch.
+	pageWait = 5 * time.Second
+)
+
+// Prove returns an answer or a receipt that enough replicas have signed.
+func (a api) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error) {
+	ctx, cancel := withWait(ctx)
+	defer cancel()
+	switch {
+	case len(in.GetNonce()) != answers.NonceSize:
+		return nil, invalid("nonce", "has %d bytes, but must have %d random ones", len(in.GetNonce()), answers.NonceSize)
+	case len(in.GetOp()) > message.MaxReadBytes:
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"the operation has %d bytes, but the limit without ordering is %d: submit it", len(in.GetOp()), message.MaxReadBytes)
+	case a.standIn != nil:
+		return a.standIn.Relay(ctx, in, nil)
+	case !a.canProve():
+		return nil, errNoKeys
+	}
+	ctx, err := a.withQuestionToken(ctx, in)
+	if err == nil {
+		err = a.mayAsk(ctx, in)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var found *pbftv1.GetReceiptResponse
+	if in.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT {
+		a.refresh(ctx)
+		found, err = a.GetReceipt(ctx, &pbftv1.GetReceiptRequest{Client: string(in.GetOp()), Number: in.GetNumber()})
+		if err != nil {
+			return nil, err
+		}
+	}
+	out, err := a.prove(ctx, in, found.GetReceipt().GetN())
+	if err != nil {
+		return nil, errUnavailable(ctx, err)
+	}
+	return out, a.mayAsk(ctx, in) // The right may have been revoked during the wait.
+}
+
+func (s *Server) canProve() bool {
+	return s.standIn != nil || s.signing.drafter != nil && s.config().Keyed()
+}
+
+// withQuestionToken returns a context whose caller is the signer of a question's token, if it has one.
+func (s *Server) withQuestionToken(ctx context.Context, in *pbftv1.ProveRequest) (context.Context, error) {
+	if s.auth == nil || in.GetToken() == "" {
+		return ctx, nil
+	}
+	t, err := identity.ParseToken(in.GetToken())
+	if err == nil && string(t.Replica) != string(answers.QuestionDigest(s.cluster, in)) {
+		err = errors.New("the token was made for another question or another cluster: see docs/answers.md")
+	}
+	if err == nil {
+		err = errors.Join(t.Check(t.Replica, time.Now()), t.Verify(s.cluster))
+	}
+	if err != nil || s.holderOf(t.Client).stranger() {
+		time.Sleep(answerLate)
+	}
+	if err != nil {
+		return ctx, status.Error(codes.Unauthenticated, err.Error())
+	}
+	return withKey(ctx, t.Client), nil
+}
+
+// mayAsk returns nil if the subject of a question is valid, and the caller may know the answer.
+func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
+	switch in.GetSubject() {
+	case pbftv1.Subject_SUBJECT_READ:
+		return s.permit(ctx, policyOf(pbftv1.ReadService_Read_FullMethodName))
+	case pbftv1.Subject_SUBJECT_NUMBERS, pbftv1.Subject_SUBJECT_RECEIPT:
+		if len(in.GetOp()) == 0 { // No client has this id, so the answer shows only the epoch and the latest batch.
+			return s.may(ctx, anyRight)
+		}
+		return s.maySee(ctx, string(in.GetOp()))
+	case pbftv1.Subject_SUBJECT_LOG, pbftv1.Subject_SUBJECT_EVENTS:
+		return s.may(ctx, rightToFollow(answers.Feeds[in.GetSubject()]))
+	default:
+		return invalid("subject", "is %v, but must be one of those in docs/answers.md, such as SUBJECT_READ", in.GetSubject())
+	}
+}
+
+// prove has the answer to a permitted question signed. For a receipt, n is the batch that executed the request.
+func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (*pbftv1.ProveResponse, error) {
+	who := s.caller(ctx)
+	if err := s.signedBy(ctx, who); err != nil {
+		return nil, err
+	}
+	q := message.FetchSignature{
+		Subject: int32(in.GetSubject()), Op: in.GetOp(), Number: in.GetNumber(), Caller: request.NameOf(who.name), Batch: n,
+	}
+	copy(q.Nonce[:], in.GetNonce())
+	for attempt, wait := 1, pageWait; ; attempt, wait = attempt+1, readTimeout {
+		if err := s.findPageEnd(ctx, &q, wait); err != nil {
+			return nil, err
+		}
+		if !s.signing.callers.take(ctx, turnOwner(ctx, "")) {
+			return nil, later(codes.ResourceExhausted, minOverloadPause,
+				"this replica proves at most %d answers per second; try again later, or ask another one", maxProofs)
+		}
+		patience := time.Duration(attempt) * readTimeout
+		d, err := s.signing.gather(ctx, q, in.GetOwn(), patience+readTrips*s.backend.RoundTrip())
+		switch raced := errors.Is(err, errNoAgreement); {
+		case err == nil:
+			out := &pbftv1.ProveResponse{Answer: d.Answer, Receipt: d.Receipt}
+			answers.SetChain(out, d.Chain.After(in.GetProofsAfter()))
+			return out, nil
+		case attempt == proofAttempts && raced && in.GetSubject() == pbftv1.Subject_SUBJECT_READ:
+			return nil, status.Errorf(codes.FailedPrecondition, "no quorum signed the same answer in %d attempts, "+
+				"probably because the value is being written: submit the read instead", proofAttempts)
+		case attempt == proofAttempts, status.Code(err) != codes.Unknown, ctx.Err() != nil:
+			return nil, err
+		case !raced:
+			time.Sleep(patience / 4)
+		}
+	}
+}
+
+// findPageEnd waits for the page that q asks about, if any, and records its end in q, so that signers who are further
+// ahead sign the same page. If no page comes, the signers are left to say that there is nothing new.
+func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, wait time.Duration) error {
+	kind, isPage := answers.Feeds[pbftv1.Subject(q.Subject)]
+	if !isPage {
+		return nil
+	}
+	from, err := feed.ParsePosition(string(q.Op))
+	if err != nil {
+		return invalid("op", "%v", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	_ = s.backend.Follow(ctx, kind, from.Start(), func(p *feed.Page) error { // Any real failure recurs in the draft.
+		q.Batch, q.Index = p.Next.Batch, p.Next.Index
+		return errEnoughSent
+	})
+	return nil
+}
+
+// submitProved is like Submit, but adds the receipt.
+func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
+	if !a.canProve() {
+		return nil, errNoKeys
+	}
+	ctx, cancel := withWait(ctx)
+	defer cancel()
+	q := &pbftv1.ProveRequest{
+		Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(in.GetClient()), Number: in.GetNumber(),
+		Nonce: make([]byte, answers.NonceSize), ProofsAfter: in.GetProofsAfter(),
+	}
+	if a.standIn != nil && len(in.GetSignature()) > 0 {
+		proof, err := a.standIn.Relay(ctx, q, in)
+		r := proof.GetReceipt()
+		return &pbftv1.SubmitResponse{
+			Client: r.GetClient(), Session: in.GetSession(), Number: r.GetNumber(), Status: pbftv1.ReplyStatus_REPLY_STATUS_OK,
+			N: r.GetN(), Result: r.GetResult(), Tombstone: r.GetTombstone(), Receipt: r,
+		}, err
+	}
+	in.Prove = nil
+	out, err := a.Submit(ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	if a.auth != nil {
+		ctx = withKey(ctx, in.GetSignature()[:len(request.Key{})])
+	}
+	var proof *pbftv1.ProveResponse
+	if a.standIn != nil {
+		q.Op = []byte(a.standIn.ClientID(in.GetClient()))
+		proof, err = a.standIn.Relay(ctx, q, nil)
+	} else {
+		proof, err = a.prove(ctx, q, out.GetN())
+	}
+	if err != nil { // Any other code would tell the caller that the request was not executed.
+		return nil, status.Errorf(codes.DeadlineExceeded, "request %d of client %q was executed, but has no proof yet, "+
+			"so send the same request again: %s", in.GetNumber(), in.GetClient(), status.Convert(err).Message())
+	}
+	out.Receipt = proof.GetReceipt()
+	return out, nil
+}

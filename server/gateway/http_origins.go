@@ -1,0 +1,21 @@
+package gateway
+
+import (
+	"net/http"
+	"slices"
+)
+
+// admitOrigin lets a request pass the check for other sites, and lets its page read the response (CORS), if it comes
+// from one of Options.WebOrigins. The check of the Host header still applies.
+func (s *Server) admitOrigin(w http.ResponseWriter, r *http.Request) {
+	origin, h := r.Header.Get("Origin"), w.Header()
+	if !slices.Contains(s.o.WebOrigins, origin) {
+		return
+	}
+	r.Header.Set("Sec-Fetch-Site", "same-origin")
+	h.Set("Vary", "Origin")
+	h.Set("Access-Control-Allow-Origin", origin)
+	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Grpc-Timeout")
+	h.Set("Access-Control-Expose-Headers", "Retry-After")
+	h.Set("Access-Control-Max-Age", "600")
+}

@@ -1,0 +1,166 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	answers "github.com/pbft-go/pbft/internal/answer"
+	"github.com/pbft-go/pbft/internal/backends"
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// maxProofs is how many times per second a replica gathers signatures. It signs twice as often for each peer, so that
+// only a faulty one runs out.
+const maxProofs = 2000
+
+// signing signs this replica's answers, and gathers the signatures of its peers (docs/answers.md).
+type signing struct {
+	s       *Server
+	drafter backends.Drafter // drafter is nil unless the backend is a replica.
+	key     atomic.Pointer[crypto.Signer]
+	callers *turns
+	peers   [protocol.MaxReplicas]*rate.Limiter
+	awaited sync.Map // awaited maps the peerQuestion of each open question to a chan peerSignature.
+}
+
+type peerQuestion struct {
+	peer int
+	id   uint64
+}
+
+type peerSignature struct {
+	peer int
+	*message.Signature
+}
+
+func newSigning(s *Server) *signing {
+	g := &signing{s: s, callers: newTurns(maxProofs)}
+	g.drafter, _ = s.backend.(backends.Drafter)
+	for i := range g.peers {
+		g.peers[i] = rate.NewLimiter(2*maxProofs, 2*maxProofs)
+	}
+	return g
+}
+
+// signedBytes returns what the signature m covers if its signer agrees with a draft.
+func signedBytes(d *backends.Draft, m *message.Signature) (crypto.Tag, []byte) {
+	if d.Receipt != nil {
+		return crypto.TagReply, d.Statement
+	}
+	return answers.Tag, answers.Dated(d.Statement, m.N, m.TimeUS)
+}
+
+func (g *signing) sign(id uint64, d *backends.Draft) *message.Signature {
+	m := &message.Signature{ID: id, N: d.N, TimeUS: d.TimeUS}
+	if key := g.key.Load(); key != nil && d.Err == nil {
+		tag, signed := signedBytes(d, m)
+		m.Bytes = key.Sign(g.s.cluster, tag, signed)
+	}
+	return m
+}
+
+// serve answers a peer's question, unless the peer has used up its budget. It signs outside the executor.
+func (g *signing) serve(peer int, q *message.FetchSignature) {
+	if g.drafter != nil && g.peers[peer].Allow() {
+		g.drafter.Draft(peer, q, func(d *backends.Draft) { go func() { g.s.send(peer, g.sign(q.ID, d)) }() })
+	}
+}
+
+// take passes on the first signature that a peer sends for an open question.
+func (g *signing) take(peer int, m *message.Signature) {
+	if to, ok := g.awaited.LoadAndDelete(peerQuestion{peer, m.ID}); ok {
+		to.(chan peerSignature) <- peerSignature{peer, m}
+	}
+}
+
+// gather makes one attempt to have this replica's answer signed by enough voters or, if own is set, by itself. The
+// peers work out their answers at the same time as this replica, so it takes a single round trip.
+func (g *signing) gather(
+	ctx context.Context, q message.FetchSignature, own bool, patience time.Duration,
+) (*backends.Draft, error) {
+	q.ID = rand.Uint64()
+	s, members, open := g.s, *g.s.members.Load(), 1
+	drafted, signatures := make(chan *backends.Draft, 1), make(chan peerSignature, len(members)+1)
+	for _, peer := range members {
+		g.awaited.Store(peerQuestion{peer, q.ID}, signatures)
+		defer g.awaited.Delete(peerQuestion{peer, q.ID})
+		if !own && peer != s.index && s.send(peer, &q) {
+			open++
+		}
+	}
+	g.drafter.Draft(s.index, &q, func(d *backends.Draft) { drafted <- d })
+	var d *backends.Draft
+	select {
+	case d = <-drafted:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-s.stopping:
+		return nil, errStopping
+	}
+	if d.Err != nil {
+		return nil, d.Err
+	}
+	if l, ok := ctx.Value(loadKey{}).(*load); ok {
+		if err := l.add(len(d.Answer.GetResult()) + len(d.Receipt.GetOp()) + len(d.Receipt.GetResult())); err != nil {
+			return nil, err
+		}
+	}
+	signatures <- peerSignature{s.index, g.sign(q.ID, d)}
+	voters, needed := agree.NewVoters(d.Anchor.Voters...), answers.Needed(len(d.Anchor.Voters), d.Answer)
+	if own {
+		needed = 1
+	} else if d.Receipt != nil { // The verifier's file may list newcomers as if they had a vote.
+		needed = min(voters.Quorum(), request.KeyHolders(d.Anchor.Keys).WitnessesWithNewcomer())
+	}
+	late, failure := time.After(patience), errFewSigners
+	for ; needed > 0 && open >= needed; open-- {
+		select {
+		case m := <-signatures:
+			switch {
+			case !voters.Has(m.peer) || m.Bytes == [crypto.SignatureSize]byte{}:
+			case addSignature(d, m):
+				needed--
+			default:
+				failure = errNoAgreement
+			}
+		case <-late:
+			open = 0
+		case <-ctx.Done():
+			open = 0
+		}
+	}
+	if needed > 0 {
+		return nil, fmt.Errorf("%w; try another replica", failure)
+	}
+	return d, nil
+}
+
+var errFewSigners = errors.New("too few replicas sign its answer: they are down, behind, or run an earlier release")
+
+// addSignature adds a voter's signature to a draft, and reports whether it is valid.
+func addSignature(d *backends.Draft, m peerSignature) bool {
+	tag, signed := signedBytes(d, m.Signature)
+	switch replica := uint32(m.peer); {
+	case crypto.Verify(d.Anchor.Keys[m.peer], d.Anchor.Cluster, tag, signed, m.Bytes[:]) != nil,
+		!answers.FitsJSON(m.N, m.TimeUS):
+		return false
+	case d.Receipt != nil:
+		d.Receipt.Signatures = append(d.Receipt.Signatures, &pbftv1.ReceiptSignature{Replica: replica, Signature: m.Bytes[:]})
+	default:
+		d.Answer.Signatures = append(d.Answer.Signatures,
+			&pbftv1.AnswerSignature{Replica: replica, N: m.N, TimeUs: m.TimeUS, Signature: m.Bytes[:]})
+	}
+	return true
+}
