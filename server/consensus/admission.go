@@ -39,7 +39,7 @@ func (r *Replica) hasStandingQueue(ticks uint64) bool {
 	if r.isPrimary() {
 		e = r.pend.all.Front()
 	}
-	if e == nil {
+	if e == nil || r.isCostly(e.Value.(*group).client.owner) {
 		return false
 	}
 	since := max(e.Value.(*group).since, r.timers.servingSince) + r.timers.paused
@@ -95,6 +95,7 @@ const (
 // clients' windows from before the batch, because repetitions do not count: the primary can make up as many as it
 // likes.
 func (r *Replica) countService(e *Executed) {
+	r.chargeCosts(e.Costs)
 	s := r.peek(e.N)
 	if r.pend.requests == 0 || s == nil || s.body(s.committedDigest) == nil {
 		return
@@ -118,6 +119,7 @@ func (r *Replica) countService(e *Executed) {
 func (r *Replica) excuseBacklog() {
 	p := &r.pend
 	for {
+		r.excuseCostly()
 		since, ok := r.oldestWatched()
 		if !ok || r.tick < since+r.patience()-r.timeout() {
 			return
@@ -127,10 +129,17 @@ func (r *Replica) excuseBacklog() {
 		if g.excuses == maxExcuses || o.served-g.ownerServed < excuseBytes {
 			return
 		}
-		if p.nextForward == g.watch {
-			p.nextForward = g.watch.Next()
-		}
-		g.excuses, g.ownerServed, g.since = g.excuses+1, o.served, r.serviceTime()
-		p.watched.MoveToBack(g.watch)
+		g.excuses++
+		r.restartTimer(g)
 	}
+}
+
+// restartTimer restarts the fairness timer of a watched group.
+func (r *Replica) restartTimer(g *group) {
+	if r.pend.nextForward == g.watch {
+		r.pend.nextForward = g.watch.Next()
+		r.forward(g)
+	}
+	g.ownerServed, g.since = g.client.owner.served, r.serviceTime()
+	r.pend.watched.MoveToBack(g.watch)
 }

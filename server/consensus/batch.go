@@ -23,7 +23,7 @@ func (r *Replica) proposeBatches() {
 		if !fits || !r.inWindow(r.lastProposed+1) || inFlight >= r.c.Pipeline {
 			return
 		}
-		full := !r.pend.shares.held && (ready.requests >= lim.MaxBatch || ready.bytes >= r.batchLimit())
+		full := len(r.pend.held) == 0 && (ready.requests >= lim.MaxBatch || ready.bytes >= r.batchLimit())
 		if inFlight >= r.depth() && !full && !r.isFilling() && !r.isDueAtDistance() {
 			return
 		}
@@ -74,8 +74,12 @@ func (r *Replica) selectGroups() []request.GroupView {
 	p, lim := &r.pend, &r.c.Limits
 	p.selected = p.selected[:0]
 	count, size, most := 0, 4, r.batchLimit()
-	r.updateFloodLimit()
-	defer p.readmitFlood()
+	p.held = p.held[:0]
+	defer func() {
+		for _, o := range p.held {
+			o.turn = p.active.PushBack(o)
+		}
+	}()
 	for p.active.Len() > 0 {
 		o := p.active.Front().Value.(*owner)
 		if r.tick >= o.selectedAt+2*r.timeout() {
@@ -90,14 +94,14 @@ func (r *Replica) selectGroups() []request.GroupView {
 				p.active.MoveToBack(o.turn)
 				break
 			}
-			if !r.withinFloodLimit(o, g) {
-				p.removeTurn(o)
-				p.shares.skippedFlood = o
-				break
-			}
 			if count > 0 && (count+g.view.Count > lim.MaxBatch || size+4+len(g.view.Raw) > most ||
 				lim.Signed && len(p.selected) == message.MaxSignedGroups) {
 				return p.selected // The batch is full. This owner goes first in the next one.
+			}
+			if lim.Signed && !r.takeTurn(o, g) {
+				p.removeTurn(o)
+				p.held = append(p.held, o)
+				break
 			}
 			o.credit, o.selectedAt = o.credit-len(g.view.Raw), r.tick
 			p.dequeue(g)
@@ -105,8 +109,7 @@ func (r *Replica) selectGroups() []request.GroupView {
 			count += g.view.Count
 			size += 4 + len(g.view.Raw)
 			p.selected = append(p.selected, g.view)
-			o.ordered += p.cost(g)
-			p.shares.ordered.update(o, ordered)
+			o.flying += g.view.Count
 			if c.turn != nil {
 				o.active.MoveToBack(c.turn)
 			}

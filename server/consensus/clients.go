@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -44,10 +45,11 @@ type owner struct {
 	credit  int           // credit is its balance in the round robin, in bytes.
 	bytes   int           // bytes is the size of its pending groups that were submitted to this replica.
 
-	requests int    // requests is the number of its pending requests.
-	waiting  int    // waiting is the cost of its pending groups (see pending.cost).
-	ordered  int    // ordered is the cost of what was ordered in this tick, plus any earlier excess over the limit.
-	tick     uint64 // tick is the tick that ordered refers to.
+	requests int // requests is the number of its pending requests.
+	flying   int // flying is the number of requests in its pending groups that this replica has proposed.
+	proven   int // proven counts such requests that were executed since its last long batch. It raises the limit on flying.
+	account  fair.Account
+	gauge    fair.Gauge
 
 	selectedAt  uint64        // selectedAt is the tick at which one of its groups was last selected for a batch.
 	served      uint64        // served is the total size of its executed groups, in bytes (see countService).
@@ -104,13 +106,17 @@ func (p *pending) client(id []byte) *client {
 		c.owner, c.self.alone = &c.self, c
 		return c
 	}
-	c.owner = p.owners[name]
-	if c.owner == nil {
-		c.owner = &owner{name: name}
-		p.owners[name] = c.owner
-	}
+	c.owner = p.owner(name)
 	c.owner.clients++
 	return c
+}
+
+// owner returns the entry for a shared owner, creating it if necessary.
+func (p *pending) owner(name string) *owner {
+	if p.owners[name] == nil {
+		p.owners[name] = &owner{name: name}
+	}
+	return p.owners[name]
 }
 
 // removeIdle removes c if it has no window and no pending requests.
@@ -121,7 +127,7 @@ func (p *pending) removeIdle(c *client) {
 	if p.clients[c.id] == c {
 		delete(p.clients, c.id)
 		c.owner.clients--
-		if c.owner.clients == 0 {
+		if c.owner.clients == 0 && c.owner.gauge == (fair.Gauge{}) { // Retiring its ids must not clear a name's debt.
 			delete(p.owners, c.owner.name)
 		}
 	}

@@ -82,7 +82,7 @@
 //	Detecting a wrong state              audit.go, survivor.go
 //	Epochs and members                   epoch.go, members.go
 //	Reads                                read.go
-//	Flow control                         admission.go, flight.go, floodlimit.go, relay.go
+//	Flow control                         admission.go, cost.go, flight.go, relay.go
 //	Measurements                         measure.go, roundtrip.go
 //	The pace check                       pace.go, allowance.go, pacerequests.go
 //	Configuration, checks and traces     config.go, assert.go, invariants.go, describe.go

@@ -5,6 +5,7 @@ import (
 	"container/list"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -31,7 +32,8 @@ type pending struct {
 	nextForward *list.Element // nextForward is the next element of watched to forward to the primary, or nil.
 	active      list.List     // active holds each *owner with queued groups, in round-robin order.
 	ready       load          // ready covers the queued groups, which are those not yet proposed.
-	shares      shares
+	held        []*owner      // held holds the owners that had to sit out the last batch.
+	pacer       fair.Pacer
 	relays      relayBudget
 }
 
@@ -100,8 +102,6 @@ func (p *pending) addGroup(c *client, view request.GroupView, open []uint64, fro
 	}
 	g.age = p.all.PushBack(g)
 	c.owner.requests += len(open)
-	c.owner.waiting += p.cost(g)
-	p.shares.waiting.update(c.owner, waiting)
 	p.enqueue(g)
 	return g
 }
@@ -116,6 +116,7 @@ func (p *pending) enqueue(g *group) {
 	c := g.client
 	if g.proposed != 0 { // The view has changed since the group was proposed.
 		g.proposed, c.minUnordered = 0, c.minPending
+		c.owner.flying -= g.view.Count
 	}
 	g.place = c.queue.PushBack(g)
 	if c.queue.Len() > 1 {
@@ -181,7 +182,9 @@ func (r *Replica) removePending(c *client, number uint64) {
 	p.dequeue(g)
 	p.cancelAnnouncement(g)
 	p.all.Remove(g.age)
-	c.owner.waiting -= p.cost(g)
+	if o := c.owner; g.proposed != 0 {
+		o.flying, o.proven = o.flying-g.view.Count, min(o.proven+g.view.Count, p.c.MaxPending)
+	}
 	size := len(g.view.Raw)
 	p.bytes -= size
 	from.bytes -= size
@@ -195,16 +198,21 @@ func (r *Replica) removePending(c *client, number uint64) {
 			r.noteDelivery(size, r.serviceTime()-g.since)
 		}
 	}
-	if g.watchedFor >= 0 {
-		r.peers[g.watchedFor].watched.add(g, -1)
-		p.others.add(g, -1)
-	}
+	r.releaseWatchQuota(g)
 	if g.watch != nil {
 		if p.nextForward == g.watch {
 			p.nextForward = g.watch.Next()
 		}
 		p.watched.Remove(g.watch)
 		g.watch = nil
+	}
+}
+
+func (r *Replica) releaseWatchQuota(g *group) {
+	if g.watchedFor >= 0 {
+		r.peers[g.watchedFor].watched.add(g, -1)
+		r.pend.others.add(g, -1)
+		g.watchedFor = -1
 	}
 }
 

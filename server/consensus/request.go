@@ -119,10 +119,19 @@ func (r *Replica) checkQuota(c *client, open []uint64, size int) Reason {
 	switch {
 	case c.owner.bytes > 0 && c.owner.bytes+size > r.c.ClientPendingBytes:
 		return ClientQuota
+	case r.isModest(c, size):
+	case c.owner.gauge.Expect(r.nowUS(), c.owner.requests) > int64(r.c.Timeout)*TickUS:
+		return Overloaded
 	case p.own.requests > 0 && !r.hasRoom(used, len(open), size, share), !r.admitsBacklog(c, size):
 		return Overloaded
 	}
 	return OK
+}
+
+// isModest reports whether a group is small and its name has nothing else pending. Such a group is exempt from the
+// shared quotas, so that others cannot lock out a light client or an administrator.
+func (r *Replica) isModest(c *client, size int) bool {
+	return r.c.Limits.Signed && c.owner.requests == 0 && size <= smallBytes
 }
 
 // hasRoom reports whether another group fits into 1/share of the limits on pending requests, of which used is
@@ -172,7 +181,7 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 	p := &r.peers[from]
 	size := len(m.Group.Raw)
 	watch := m.Watch && r.hasWatchQuota(from, &m.Group)
-	if !r.hasRoom(p.load, len(open), size, r.c.N) || r.exceedsBacklog(p) ||
+	if !r.isModest(c, size) && (!r.hasRoom(p.load, len(open), size, r.c.N) || r.exceedsBacklog(p)) ||
 		m.Watch && !watch && !r.isPrimary() { // The primary queues the group even if it cannot watch it.
 		r.reject(from, PeerQuota, 0)
 		return

@@ -68,7 +68,8 @@ type Executor struct {
 	MaxReply int
 	Cluster  crypto.ClusterID
 
-	reads  []*Read // reads holds the reads that are waiting for their batch, oldest first.
+	reads  []*Read        // reads holds the reads that are waiting for their batch, oldest first.
+	parked map[string]int // parked counts those reads by Owner.
 	served [protocol.MaxReplicas]served
 }
 

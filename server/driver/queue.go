@@ -1,6 +1,9 @@
 package driver
 
-import "github.com/pbft-go/pbft/server/consensus"
+import (
+	"github.com/pbft-go/pbft/internal/fair"
+	"github.com/pbft-go/pbft/server/consensus"
+)
 
 const (
 	// maxQueries and queryBytes limit the queries that wait for the executor, by number and by the size of the
@@ -16,9 +19,9 @@ const (
 )
 
 // Queue is the executor's queue. It holds tasks, which run in order, and queries, which are served round-robin among
-// the replicas that sent them. Tasks have priority, but queries are guaranteed a share of the time. A flood of queries
-// therefore hardly delays batches, and a constant load of batches does not starve queries. A Queue is not safe for
-// concurrent use.
+// the replicas that sent them, and then among names (lanes.go). Tasks have priority, but queries are guaranteed a share
+// of the time. A flood of queries therefore hardly delays batches, and a constant load of batches does not starve
+// queries. A Queue is not safe for concurrent use.
 type Queue struct {
 	tasks     []Task // tasks[first:] are waiting. The core's window bounds them, so none is refused.
 	first     int
@@ -27,6 +30,11 @@ type Queue struct {
 	turn      int   // turn is the index of the most recently considered asker.
 	waiting   int   // waiting is the number of waiting queries.
 	allowed   int64 // allowed is the time that queries may still use while tasks wait, in the unit of Took.
+
+	self    int
+	now     int64
+	pacer   fair.Pacer
+	readers fair.Pacer // readers only notices the light names that have queries.
 }
 
 // Task is a batch to execute, or another function that uses the engine.
@@ -35,15 +43,8 @@ type Task struct {
 	Do   func() // Do, if not nil, is called instead of executing Exec.
 
 	Query bool // Query is set by Queue.Next if Do answers a query.
-}
-
-// asker holds the waiting queries of one replica in a ring buffer.
-type asker struct {
-	ring            []query // ring is allocated on the first query.
-	most, mostBytes int     // most and mostBytes are the upper limits for the fields count and bytes.
-	first, count    int
-	bytes           int
-	state           int // state is the number of waiting state-transfer queries.
+	from  int
+	name  string
 }
 
 // A query runs only after the tasks that were queued before it, so that it sees the results of all batches that had
@@ -57,7 +58,7 @@ type query struct {
 
 // NewQueue returns the queue for replica self. Queries from that replica's own callers use self as their sender.
 func NewQueue(replicas, self int) *Queue {
-	q := &Queue{}
+	q := &Queue{self: self, pacer: fair.Pacer{Linger: lingerUS}, readers: fair.Pacer{Linger: lingerUS}}
 	q.Grow(replicas, self)
 	return q
 }
@@ -69,7 +70,7 @@ func (q *Queue) Grow(replicas, self int) {
 		if i != self {
 			parts *= replicas - 1
 		}
-		q.askers = append(q.askers, asker{most: maxQueries / parts, mostBytes: queryBytes / parts})
+		q.askers = append(q.askers, asker{lanes: map[string]*lane{}, most: maxQueries / parts, mostBytes: queryBytes / parts})
 	}
 }
 
@@ -87,31 +88,17 @@ func (q *Queue) Put(t Task) {
 // Ask queues a query that retains the given number of request bytes. It returns false if the asking replica's share is
 // full. A query that is larger than the share is accepted if the replica's other waiting queries retain no bytes.
 func (q *Queue) Ask(from, bytes int, answer func()) bool {
-	return q.ask(from, query{answer: answer, bytes: bytes})
+	return q.AskFor(from, "", bytes, answer)
+}
+
+// AskFor is like Ask, for a query on behalf of a client's name.
+func (q *Queue) AskFor(from int, name string, bytes int, answer func()) bool {
+	return q.ask(from, name, query{answer: answer, bytes: bytes})
 }
 
 // AskState queues a query from a replica that is fetching the state. It returns false if there is no room.
 func (q *Queue) AskState(from int, answer func()) bool {
-	return q.askers[from].state < stateQueries && q.ask(from, query{answer: answer, state: true})
-}
-
-func (q *Queue) ask(from int, x query) bool {
-	a := &q.askers[from]
-	if a.count == a.most || a.bytes > 0 && a.bytes+x.bytes > a.mostBytes {
-		return false
-	}
-	if a.ring == nil {
-		a.ring = make([]query, a.most)
-	}
-	x.after = q.put
-	a.ring[(a.first+a.count)%a.most] = x
-	a.count++
-	a.bytes += x.bytes
-	if x.state {
-		a.state++
-	}
-	q.waiting++
-	return true
+	return q.askers[from].state < stateQueries && q.ask(from, "", query{answer: answer, state: true})
 }
 
 // Waiting returns the length of the queue, and the number of queries in it.
@@ -120,9 +107,9 @@ func (q *Queue) Waiting() (all, queries int) { return len(q.tasks) - q.first + q
 // Next removes and returns the next task, if there is one. The caller must call Took after running it.
 func (q *Queue) Next() (t Task, ok bool) {
 	idle := q.first == len(q.tasks)
-	if idle || q.allowed > 0 {
-		if f := q.query(); f != nil {
-			return Task{Do: f, Query: true}, true
+	if q.waiting > 0 && (idle || q.allowed > 0) {
+		if t, ok = q.query(); ok {
+			return t, true
 		}
 	}
 	if idle {
@@ -137,8 +124,11 @@ func (q *Queue) Next() (t Task, ok bool) {
 	return t, true
 }
 
-// Took records the duration of a task, in any unit.
+// Took records the duration of a task, in nanoseconds.
 func (q *Queue) Took(t *Task, d int64) {
+	if t.name != "" {
+		q.Charge(t.from, t.name, d/1000)
+	}
 	switch {
 	case !t.Query:
 		q.allowed = min(q.allowed, 0) + d/(queryTime-1)
@@ -147,30 +137,4 @@ func (q *Queue) Took(t *Task, d int64) {
 	default:
 		q.allowed -= d
 	}
-}
-
-// query removes and returns the oldest query of the next replica in turn, skipping replicas whose oldest query
-// still has to wait for a task. It returns nil if no query can run.
-func (q *Queue) query() func() {
-	if q.waiting == 0 {
-		return nil
-	}
-	for range q.askers {
-		q.turn = (q.turn + 1) % len(q.askers)
-		a := &q.askers[q.turn]
-		if a.count == 0 || a.ring[a.first].after > q.done {
-			continue
-		}
-		x := a.ring[a.first]
-		a.ring[a.first] = query{}
-		a.first = (a.first + 1) % a.most
-		a.count--
-		a.bytes -= x.bytes
-		if x.state {
-			a.state--
-		}
-		q.waiting--
-		return x.answer
-	}
-	return nil
 }

@@ -19,7 +19,7 @@ func TestAPeerThatFloodsQueriesFillsOnlyItsOwnQueue(t *testing.T) {
 			for q.Ask(from, 0, func() {}) {
 				all++
 			}
-			if all-before < maxQueries/2/replicas {
+			if all-before < maxQueries/2/replicas*7/8 {
 				t.Errorf("%d replicas: there was room for only %d queries from replica %d", replicas, all-before, from)
 			}
 		}

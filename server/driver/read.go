@@ -3,6 +3,7 @@ package driver
 import (
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -25,6 +26,11 @@ type Read struct {
 	Answer func(result []byte, ok bool)
 	// WaitOnly skips the application, so that Answer only reports whether the floor was reached.
 	WaitOnly bool
+	// Owner is the name whose share of the waiting reads this one uses. Unlike Caller, it may be a peer's mere claim.
+	Owner string
+	// Resume, if not nil, is called when a read has waited for its batch, and must pass it to Executor.Read again or
+	// refuse it. This lets the host schedule such reads, which would otherwise all run at once.
+	Resume func()
 
 	ticks uint64 // ticks counts the calls of Tick since the read arrived.
 }
@@ -37,7 +43,11 @@ func (x *Executor) Read(r *Read) {
 	switch {
 	case r.From.OK && r.From.N <= x.Engine.LastExecuted():
 		x.answerRead(r)
-	case r.From.OK && len(x.reads) < maxReads && len(r.Op) <= message.MaxReadBytes:
+	case r.From.OK && fair.Fits(x.parked[r.Owner], len(x.reads), maxReads) && len(r.Op) <= message.MaxReadBytes:
+		if x.parked == nil {
+			x.parked = map[string]int{}
+		}
+		x.parked[r.Owner]++
 		x.reads = append(x.reads, r)
 	default:
 		r.Answer(nil, false)
@@ -64,9 +74,11 @@ func (x *Executor) answerRead(r *Read) {
 
 // answerReads answers the waiting reads whose batch has been executed.
 func (x *Executor) answerReads() {
-	x.reads = slices.DeleteFunc(x.reads, func(r *Read) bool {
+	x.removeReads(func(r *Read) bool {
 		due := r.From.N <= x.Engine.LastExecuted()
-		if due {
+		if due && r.Resume != nil {
+			r.Resume()
+		} else if due {
 			x.answerRead(r)
 		}
 		return due
@@ -76,7 +88,7 @@ func (x *Executor) answerReads() {
 // refuseLateReads refuses the reads that have waited too long, since their batch may never come. A read may wait for
 // one full interval between calls of Tick, plus an allowance for the distance to the other replicas.
 func (x *Executor) refuseLateReads() {
-	x.reads = slices.DeleteFunc(x.reads, func(r *Read) bool {
+	x.removeReads(func(r *Read) bool {
 		if r.ticks > r.From.Wait/StateTicks {
 			r.Answer(nil, false)
 			return true
@@ -84,4 +96,13 @@ func (x *Executor) refuseLateReads() {
 		r.ticks++
 		return false
 	})
+}
+
+// removeReads removes the waiting reads for which done returns true.
+func (x *Executor) removeReads(done func(*Read) bool) {
+	x.reads = slices.DeleteFunc(x.reads, done)
+	clear(x.parked)
+	for _, r := range x.reads {
+		x.parked[r.Owner]++
+	}
 }

@@ -25,6 +25,7 @@ type Read struct {
 	Nonce  uint64 // Nonce is chosen by the client.
 	Op     []byte
 	Ticket voucher.Ticket // Ticket is zero if the caller trusts the sender and needs no MAC.
+	Owner  string         // Owner is the name of the client, according to the sender. It affects only when the read runs.
 }
 
 // Voucher carries the sender's answer to a client that is connected to the receiver.

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	client "github.com/pbft-go/pbft/internal/cmd/pbft"
 	"github.com/pbft-go/pbft/server/pbftd"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -19,6 +21,10 @@ func TestMain(m *testing.M) {
 	switch os.Getenv(asExample) {
 	case "1":
 		ExampleMain()
+	case "spinner":
+		pbftd.Main(pbftd.Application{Name: "spinner", New: func() statemachine.StateMachine { return spinner{} }})
+	case "pbft":
+		os.Exit(client.Main(cli.As("pbft", "cmd/pbft", "cmd/pbftd")))
 	case "mistaken":
 		pbftd.Main(pbftd.Application{Name: "mistaken", New: func() statemachine.StateMachine { return mistaken{} }})
 	}

@@ -23,6 +23,9 @@ type executor struct {
 	driver.Executor
 	r *Replica
 
+	began time.Time // began is the origin of clock.
+	keyed bool      // keyed reports whether clients have keys. Otherwise names mean nothing, and costs are not measured.
+
 	mu     sync.Mutex
 	queue  *driver.Queue
 	closed bool
@@ -62,12 +65,18 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 	}
 	x.Executor = driver.Executor{Engine: e, Out: (*outlet)(x), Self: r.o.Index, Replicas: n, Members: r.members(),
 		MaxReply: r.config().MaxBatchBytes, Cluster: r.cluster}
+	if x.began, x.keyed = time.Now(), r.config().Signed(); x.keyed {
+		e.MeasureCosts(x.clock)
+	}
 	x.finder = locate.NewFinder(x.useHistory)
 	for range protocol.MaxReplicas {
 		x.frames = append(x.frames, make(chan struct{}, maxStateFrames))
 	}
 	return x
 }
+
+// clock returns a monotonic time in microseconds.
+func (x *executor) clock() int64 { return time.Since(x.began).Microseconds() }
 
 // grow adapts the executor to a new epoch with n replicas, of which those in members vote.
 func (x *executor) grow(n int, members []int) {
@@ -89,8 +98,14 @@ func (x *executor) put(t driver.Task) {
 
 // ask queues a query from a peer or from one of this replica's callers. bytes is the amount of request data that the
 // query keeps in memory. ask reports false if too many queries are waiting or the executor is closed.
-func (x *executor) ask(from, bytes int, f func()) bool {
-	return x.add(func() bool { return x.queue.Ask(from, bytes, f) })
+func (x *executor) ask(from, bytes int, f func()) bool { return x.askFor(from, "", bytes, f) }
+
+// askFor is like ask, for a query that uses the share of a client's name.
+func (x *executor) askFor(from int, name string, bytes int, f func()) bool {
+	if !x.keyed {
+		name = ""
+	}
+	return x.add(func() bool { return x.queue.AskFor(from, name, bytes, f) })
 }
 
 // askState queues a state-transfer query, or drops it if too many are waiting.
@@ -136,6 +151,8 @@ const (
 	// digestDelay replaces digestPause after a batch. While batches keep arriving, each one also advances the digest, and
 	// doing more would take CPU time from the batches that follow.
 	digestDelay = 5 * time.Millisecond
+	// restPause is how often the executor checks whether a resting name may go on.
+	restPause = 5 * time.Millisecond
 	// maxQueriesAtOnce is the number of queries that are answered before the digest gets a turn, so that an endless stream
 	// of queries cannot hold up a checkpoint.
 	maxQueriesAtOnce = 64
@@ -157,7 +174,9 @@ func (x *executor) run() {
 	x.feeds.advance(x.Engine.LastExecuted())
 	for now := worked; ; {
 		x.mu.Lock()
+		x.queue.SetTime(now.Sub(x.began).Microseconds())
 		t, ok := x.queue.Next()
+		_, resting := x.queue.Waiting()
 		closed := x.closed
 		x.mu.Unlock()
 		switch {
@@ -171,6 +190,7 @@ func (x *executor) run() {
 			began := now
 			now = time.Now()
 			x.mu.Lock()
+			x.queue.SetTime(now.Sub(x.began).Microseconds())
 			x.queue.Took(&t, int64(now.Sub(began)))
 			x.mu.Unlock()
 			if !t.Query {
@@ -193,6 +213,12 @@ func (x *executor) run() {
 				x.Advance()
 			}
 			wait = digestPause
+		case resting > 0:
+			x.idle.Reset(restPause)
+			select {
+			case <-x.bell:
+			case <-x.idle.C:
+			}
 		default:
 			<-x.bell
 		}
@@ -295,6 +321,9 @@ func (o *outlet) Callback(c *driver.Callback) {
 
 func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 	o.r.trace.Executed(e.N)
+	o.mu.Lock()
+	o.queue.Executed(out.Executed.Costs)
+	o.mu.Unlock()
 	o.acts.write(o.r.log, out.Acts, !e.Answer)
 	if o.r.disk != nil {
 		o.r.disk.executed(e, out.Blocks)

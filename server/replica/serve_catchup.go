@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -33,7 +34,8 @@ func (b backend) CatchUp(ctx context.Context) error {
 	for {
 		reached := make(chan bool, 1)
 		wait := &driver.Read{From: floor, WaitOnly: true, Answer: func(_ []byte, ok bool) { reached <- ok }}
-		if !b.exec.ask(b.o.Index, readCost, func() { b.exec.Read(wait) }) {
+		wait.Owner = backends.Caller(ctx)
+		if !b.exec.askFor(b.o.Index, wait.Owner, readCost, func() { b.exec.Read(wait) }) {
 			return errors.New("too many queries are waiting")
 		}
 		ok, err := await(ctx, b.Replica, reached)

@@ -16,25 +16,70 @@ func (e *env) ReadFrom(p consensus.ReadFloor) { e.readFrom.Store(&p) }
 // readCost is the memory that a waiting read takes in addition to its operation, in bytes.
 const readCost = 256
 
-// AnswerReads queues reads for the executor as a single query, which counts against the asking replica's share.
-func (b backend) AnswerReads(asker int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
-	from, bytes := b.readFrom.Load(), 0
-	for _, op := range ops {
-		bytes += readCost + len(op)
+// maxReadTicks is how long a read may wait for its turn. By then its client has had it ordered, or has given up.
+const maxReadTicks = 200
+
+// queueReads queues reads of one owner as a single query. It calls refuse for those that find no room or no time.
+func (x *executor) queueReads(asker int, owner string, refuse func(i int), reads ...*driver.Read) {
+	bytes, deadline := 0, x.now.Load()+maxReadTicks
+	for i, r := range reads {
+		bytes += readCost + len(r.Op)
+		if x.keyed {
+			r.Owner, r.Resume = owner, func() { x.resumeRead(asker, r, func(int) { refuse(i) }) }
+		}
 	}
-	queued := from != nil && b.exec.ask(asker, bytes, func() {
-		for i, op := range ops {
-			b.exec.Read(&driver.Read{From: *from, Op: op, Answer: func(result []byte, ok bool) {
-				if b.withheld() != nil {
-					result, ok = nil, false
-				}
-				answer(i, from.Epoch, result, ok)
-			}})
+	queued := x.askFor(asker, owner, bytes, func() {
+		for i, r := range reads {
+			if x.keyed && x.now.Load() > deadline {
+				refuse(i)
+			} else {
+				x.Read(r)
+			}
 		}
 	})
-	for i := 0; !queued && i < len(ops); i++ {
-		answer(i, 0, nil, false)
+	for i := 0; !queued && i < len(reads); i++ {
+		refuse(i)
 	}
+}
+
+// resumeRead continues a read whose batch has just been executed. Unless its owner is heavy, the read runs before the
+// next batch, which makes it likely that all replicas answer from the same state.
+func (x *executor) resumeRead(asker int, r *driver.Read, refuse func(int)) {
+	x.mu.Lock()
+	heavy := x.queue.Heavy(asker, r.Owner)
+	x.mu.Unlock()
+	if heavy {
+		x.queueReads(asker, r.Owner, refuse, r)
+		return
+	}
+	began := x.clock()
+	x.Read(r)
+	took := x.clock() - began
+	x.mu.Lock()
+	x.queue.Charge(asker, r.Owner, took)
+	x.mu.Unlock()
+}
+
+// AnswerReads is like AnswerReadsOf, for reads that belong to no name.
+func (b backend) AnswerReads(asker int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
+	b.AnswerReadsOf(asker, "", ops, answer)
+}
+
+// AnswerReadsOf queues reads for the executor, where they count against the owner's part of the asker's share.
+func (b backend) AnswerReadsOf(asker int, owner string, ops [][]byte, answer func(int, uint64, []byte, bool)) {
+	from, reads := b.readFrom.Load(), make([]*driver.Read, len(ops))
+	if from == nil {
+		from = new(consensus.ReadFloor) // This floor refuses every read.
+	}
+	for i, op := range ops {
+		reads[i] = &driver.Read{From: *from, Op: op, Answer: func(result []byte, ok bool) {
+			if b.withheld() != nil {
+				result, ok = nil, false
+			}
+			answer(i, from.Epoch, result, ok)
+		}}
+	}
+	b.exec.queueReads(asker, owner, func(i int) { answer(i, 0, nil, false) }, reads...)
 }
 
 // AnswerQuery queues a read for a client whose name this replica has established. Unlike AnswerReads, it says which
@@ -62,9 +107,7 @@ func (b backend) AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.R
 		}
 		answer(out)
 	}
-	if !b.exec.ask(b.o.Index, readCost+len(q.Op), func() { b.exec.Read(read) }) {
-		answer(refusal)
-	}
+	b.exec.queueReads(b.o.Index, caller, func(int) { answer(refusal) }, read)
 }
 
 // ReadAt implements statemachine.PastReader. It refuses the read if the application is not a PastReader.

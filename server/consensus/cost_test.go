@@ -1,8 +1,10 @@
 package consensus
 
 import (
+	"fmt"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -17,11 +19,13 @@ func flooded(t *testing.T) *lab {
 	return l
 }
 
-// gathered selects the next batch, and returns how many of its groups belong to each name.
+// gathered selects and executes the next batch, and returns how many of its groups belong to each name.
 func gathered(l *lab) map[string]int {
 	count := map[string]int{}
+	l.timers.executed = l.tick
 	for _, g := range l.selectGroups() {
 		count[string(request.NameOf(g.Client))]++
+		l.removePending(l.pend.client(g.Client), g.FirstNumber())
 	}
 	return count
 }
@@ -29,7 +33,7 @@ func gathered(l *lab) map[string]int {
 // However often another client has a request ordered, the flood gets no more than its rate.
 func TestSection4_2_AFloodIsOrderedAtARateWhileOthersWait(t *testing.T) {
 	l := flooded(t)
-	const ticks, each = 10, 20
+	const ticks, each = 50, 4
 	alice, mallory := 0, 0
 	for k := range uint64(ticks * each) {
 		l.tick = 100 + k/each
@@ -40,11 +44,10 @@ func TestSection4_2_AFloodIsOrderedAtARateWhileOthersWait(t *testing.T) {
 			mallory += batch["mallory"]
 		}
 	}
-	if least := ticks * minFloodRate / (1 + signedCost); alice != ticks*each || mallory < least/2 || mallory > 2*least {
+	if least := ticks * 770 / 100; alice != ticks*each || mallory < least/2 || mallory > 2*least {
 		t.Errorf("%d of alice's requests were ordered, want all; %d of the flood's, want about %d", alice, mallory, least)
 	}
-	l.tick++
-	if !l.pend.shares.held {
+	if len(l.pend.held) == 0 {
 		t.Error("the flood was not held back")
 	}
 	for range 10 { // Alice has stopped sending.
@@ -111,15 +114,55 @@ func TestSection4_2_AllRequestsToRejoinOfOneReplicaShareATurn(t *testing.T) {
 }
 
 func TestSection4_2_AFloodKeepsItsRateIfBatchesAreRare(t *testing.T) {
-	const batches, latency = 20, 8
+	const batches, latency = 12, 8
 	l, mallory := flooded(t), 0
 	l.timers.latency = 8 * latency
-	for k := range uint64(batches) {
+	for k := range uint64(batches + 1) {
+		if k == 1 {
+			mallory = 0 // The first batch includes a burst.
+		}
 		l.tick += latency
 		l.pend.addGroup(l.pend.client([]byte("alice")), signedBy(1, "alice", k, "x"), []uint64{k}, -1)
 		mallory += gathered(l)["mallory"]
 	}
 	if rate := mallory * 100 / (batches * latency); rate < 770 || rate > 900 {
 		t.Errorf("the flood got %d requests per second, want a little over 770", rate)
+	}
+}
+
+func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
+	for name, c := range map[string]struct {
+		client  string
+		prepare func(*lab)
+		want    int
+	}{
+		"unknown costs":  {"mallory", func(*lab) {}, flood},
+		"administration": {"admin", func(*lab) {}, 50},
+		"measured costs": {"mallory", func(l *lab) {
+			l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 10, Took: 100_000}})
+		}, 5},
+	} {
+		l := newLab(t, 4, 0, func(c *Config) {
+			c.Limits.Signed, c.Limits.MaxBatch, c.Limits.MaxBatchBytes = true, 5000, 128<<10
+		})
+		l.flight.limit = 1 << 20
+		c.prepare(l)
+		for k := range uint64(1000) {
+			id := fmt.Sprint(c.client, "/", k%16)
+			l.pend.addGroup(l.pend.client([]byte(id)), signedBy(9, id, k, "x"), []uint64{k}, -1)
+		}
+		if got := len(l.selectGroups()) + len(l.selectGroups()); got != c.want {
+			t.Errorf("%s: %d requests are in flight, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestAFullQuotaDoesNotLockOutAnAdministrator(t *testing.T) {
+	l := flooded(t)
+	l.Replica.c.MaxPending = 2000
+	for number, want := range []Reason{OK, Overloaded} {
+		if got := l.offer(signedBy(1, "admin", uint64(number), "x"), Source{}); got != want {
+			t.Errorf("request %d got %v, want %v", number, got, want)
+		}
 	}
 }

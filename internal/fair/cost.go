@@ -1,0 +1,49 @@
+package fair
+
+// A Cost is the time that one replica took to execute some requests of one owner. It is never replicated.
+type Cost struct {
+	Owner           string
+	Requests, Bytes int
+	Took            int64
+	// Rival is a light name that was querying the replica meanwhile, or "".
+	Rival string
+}
+
+// Nominal returns the cost of ordering and executing ordinary requests.
+func Nominal(requests, bytes, signatures int) int64 {
+	return int64(requests+bytes/256+32*signatures) * 39 / 8 // A share is 256 small requests in 10 ms.
+}
+
+// Replicas differ in speed, so their measurements do too. A primary must rest an owner only if the backups find it
+// costly, since they would otherwise accuse the primary. A Gauge therefore tolerates half as much as Excess does, and
+// counts the remainder four times as heavily as a Pacer.
+const gaugeShare = 4 * share
+
+func (c *Cost) tolerance() int64 { return 2 * Nominal(c.Requests, c.Bytes, 0) }
+
+// Excess returns the part of the time for which a costly owner has to rest.
+func (c *Cost) Excess() int64 { return max(c.Took-2*c.tolerance(), 0) }
+
+// A Gauge learns what an owner's requests cost, since applications do not declare that.
+type Gauge struct {
+	paid int64 // paid is like Account.paid.
+	each int64 // each is the time that a recent request took. It rises at once, and falls gradually.
+}
+
+// Add records a measurement.
+func (g *Gauge) Add(now int64, c *Cost) {
+	g.paid = min(max(g.paid, now)+(c.Took-c.tolerance())*gaugeShare, now+2*maxRest)
+	g.each = max(c.Took/int64(max(c.Requests, 1)), g.each*3/4)
+}
+
+// CostlyUntil returns the time until which the owner is costly, which means that its requests take much longer than
+// ordinary ones, and have used a considerable part of the time.
+func (g *Gauge) CostlyUntil() int64 { return g.paid - burst*gaugeShare }
+
+// Expect returns how long so many requests are likely to take, or 0 if the owner is not costly.
+func (g *Gauge) Expect(now int64, requests int) int64 {
+	if now >= g.CostlyUntil() {
+		return 0
+	}
+	return g.each * int64(requests)
+}

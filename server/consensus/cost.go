@@ -1,0 +1,89 @@
+package consensus
+
+import (
+	"github.com/pbft-go/pbft/internal/fair"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// This file shares execution time among owners, if clients have keys (docs/flow-control.md).
+
+const (
+	// An owner floods if it has more than flood requests pending, and floodFactor times as many as all others.
+	flood       = 512
+	floodFactor = 4
+	// sliceTicks bounds the expected work that an owner has in flight, since nothing can overtake a proposal.
+	sliceTicks = 5
+	// adminUS is the least that an administrative request is expected to take.
+	adminUS = 1000
+)
+
+func (r *Replica) nowUS() int64 { return int64(r.tick) * TickUS }
+
+func (r *Replica) isCostly(o *owner) bool { return r.nowUS() < o.gauge.CostlyUntil() }
+
+// isFlood reports whether g is part of a flood. Old groups are exempt, because the backups do not excuse floods.
+func (r *Replica) isFlood(o *owner, g *group) bool {
+	return o.requests > max(flood, floodFactor*(r.pend.requests-o.requests)) && r.serviceTime() < g.since+2*r.timeout()
+}
+
+// takeTurn reports whether g may be proposed now, and if so charges its owner.
+func (r *Replica) takeTurn(o *owner, g *group) bool {
+	p, now, floods := &r.pend, r.nowUS(), r.isFlood(o, g)
+	most, expected := flood+o.proven, o.gauge.Expect(now, o.flying)
+	if floods && p.pacer.Rival(o.name, now) != "" { // Cheap requests do not prove that the next ones are cheap too.
+		most = min(most, request.MaxGroup*int(1+r.timers.latency/8))
+	}
+	if request.NameOf(o.name) == request.AdminClient {
+		expected = max(expected, adminUS*int64(o.flying))
+	}
+	waits := now < o.account.RestsUntil() || o.flying >= most ||
+		expected > 0 && expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS
+	// The backups must see progress even if every owner is resting.
+	if waits && (len(p.selected) > 0 || r.lastProposed > r.lastExec || r.tick < r.timers.executed+r.timeout()/2) {
+		return false
+	}
+	var cost int64
+	if floods {
+		cost = fair.Nominal(g.view.Count, len(g.view.Raw), 1)
+	}
+	p.pacer.Linger = int64(2+r.timers.latency/4) * TickUS
+	p.pacer.Charge(o.name, &o.account, now, cost)
+	return true
+}
+
+// chargeCosts records what this replica has measured while it executed a batch.
+func (r *Replica) chargeCosts(costs []fair.Cost) {
+	p, now := &r.pend, r.nowUS()
+	for _, c := range costs {
+		o := p.owner(c.Owner)
+		if o.gauge.Add(now, &c); r.isCostly(o) {
+			if c.Rival != "" {
+				p.pacer.Notice(c.Rival, now)
+			}
+			p.pacer.Charge(o.name, &o.account, now, c.Excess())
+			if c.Excess() > sliceTicks*TickUS {
+				o.proven = 0
+			}
+		}
+	}
+}
+
+// excuseCostly keeps the groups of costly owners from being timed, or from counting as a standing queue, because a
+// correct primary holds them back. A faulty one cannot invent this excuse: it covers only the owner whose own signed
+// requests this replica has executed for the first time, and has timed itself.
+func (r *Replica) excuseCostly() {
+	p := &r.pend
+	for n := p.all.Len(); n > 0 && r.isCostly(p.all.Front().Value.(*group).client.owner); n-- {
+		p.all.MoveToBack(p.all.Front())
+	}
+	for g := p.oldest(); g != nil; g = p.oldest() {
+		if int64(g.since+r.timers.paused)*TickUS >= min(r.nowUS(), g.client.owner.gauge.CostlyUntil()) {
+			return
+		}
+		if g.worked = r.worked; r.pace.request.group == g {
+			r.pace.request = requestLap{}
+		}
+		r.releaseWatchQuota(g) // Otherwise the owner could keep the groups of all others from being watched.
+		r.restartTimer(g)
+	}
+}

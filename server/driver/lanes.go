@@ -1,0 +1,142 @@
+package driver
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/fair"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+const (
+	// ordinaryQueryUS is the time that a query may take free of charge, so that names with cheap reads never rest.
+	ordinaryQueryUS = 15
+	// lingerUS is how long a light name counts as active after its last query or request.
+	lingerUS = 50_000
+	// sweepUS is the interval at which idle lanes are removed.
+	sweepUS = 1_000_000
+	// adminQueries is the number of queries that each administrator may have waiting even if the queue is full.
+	adminQueries = 16
+)
+
+// asker holds the waiting queries of one replica.
+type asker struct {
+	lanes           map[string]*lane
+	active          []*lane // active holds the lanes that have queries, in round-robin order.
+	most, mostBytes int     // most and mostBytes are the upper limits for the fields count and bytes.
+	count, bytes    int
+	state           int // state is the number of waiting state-transfer queries.
+}
+
+// A lane holds the queries that one replica asks on behalf of one name, oldest first. Replicas do not share lanes,
+// because a faulty one could run up any name's account. The lane of the empty name never rests.
+type lane struct {
+	fair.Account
+	name    string
+	queries []query
+	bytes   int
+}
+
+// lane returns the lane of a name. A peer can invent names, so the excess shares the lane of the empty name.
+func (a *asker) lane(name string) *lane {
+	if a.lanes[name] == nil && len(a.lanes) > a.most {
+		name = ""
+	}
+	if a.lanes[name] == nil {
+		a.lanes[name] = &lane{name: name}
+	}
+	return a.lanes[name]
+}
+
+func (q *Queue) ask(from int, name string, x query) bool {
+	a := &q.askers[from]
+	l := a.lane(name)
+	fits := fair.Fits(len(l.queries), a.count, a.most) && (a.bytes == 0 || fair.Fits(l.bytes, a.bytes+x.bytes, a.mostBytes))
+	if !fits && (from != q.self || request.NameOf(name) != request.AdminClient || len(l.queries) >= adminQueries) {
+		return false
+	}
+	if len(l.queries) == 0 {
+		a.active = append(a.active, l)
+	}
+	if l.name != "" && !l.Heavy(q.now) {
+		q.pacer.Notice(l.name, q.now)
+		q.readers.Notice(l.name, q.now)
+	}
+	x.after = q.put
+	l.queries = append(l.queries, x)
+	q.count(a, l, x, 1)
+	return true
+}
+
+// count adds x to the totals if sign is 1, and subtracts it if sign is -1.
+func (q *Queue) count(a *asker, l *lane, x query, sign int) {
+	q.waiting, a.count = q.waiting+sign, a.count+sign
+	a.bytes, l.bytes = a.bytes+sign*x.bytes, l.bytes+sign*x.bytes
+	if x.state {
+		a.state += sign
+	}
+}
+
+// query removes and returns the next query in turn. It skips the lanes that are resting or waiting for a task.
+func (q *Queue) query() (t Task, ok bool) {
+	for range q.askers {
+		q.turn = (q.turn + 1) % len(q.askers)
+		a := &q.askers[q.turn]
+		i := slices.IndexFunc(a.active, func(l *lane) bool { return l.queries[0].after <= q.done && l.RestsUntil() <= q.now })
+		if i < 0 {
+			continue
+		}
+		l := a.active[i]
+		x := l.queries[0]
+		l.queries[0], a.active = query{}, slices.Delete(a.active, i, i+1)
+		if len(l.queries) == 1 {
+			l.queries = l.queries[:0]
+		} else {
+			l.queries, a.active = l.queries[1:], append(a.active, l)
+		}
+		q.count(a, l, x, -1)
+		return Task{Do: x.answer, Query: true, from: q.turn, name: l.name}, true
+	}
+	return t, false
+}
+
+// SetTime advances the clock by which names rest, in microseconds. While names rest, Next may return nothing although
+// queries are waiting, and the host has to try again later.
+func (q *Queue) SetTime(now int64) {
+	if now/sweepUS != q.now/sweepUS {
+		for _, a := range q.askers {
+			maps.DeleteFunc(a.lanes, func(_ string, l *lane) bool { return len(l.queries) == 0 && l.Settled(now) })
+		}
+	}
+	q.now = now
+}
+
+// Heavy reports whether the queries that a replica asks for a name have recently exceeded their share of the time.
+func (q *Queue) Heavy(from int, name string) bool {
+	l := q.askers[from].lanes[name]
+	return l != nil && l.Heavy(q.now)
+}
+
+// Charge records that a query took so many microseconds.
+func (q *Queue) Charge(from int, name string, took int64) {
+	l, ways := q.askers[from].lane(name), int64(1)
+	if l.name == "" {
+		return
+	}
+	for i := 0; l.Heavy(q.now) && i < len(q.askers); i++ { // Asking through several replicas gains nothing.
+		if i != from && q.Heavy(i, name) {
+			ways++
+		}
+	}
+	q.pacer.Charge(name, &l.Account, q.now, (took-ordinaryQueryUS)*ways)
+}
+
+// Executed makes heavy readers yield to the owners in a batch. It also sets the Rival of each cost, so that the core
+// can make costly owners yield to light readers.
+func (q *Queue) Executed(costs []fair.Cost) {
+	for i := range costs {
+		c := &costs[i]
+		c.Rival = q.readers.Rival(c.Owner, q.now) // The clock still shows the beginning of the batch.
+		q.pacer.Notice(c.Owner, q.now+c.Took)
+	}
+}

@@ -1,0 +1,84 @@
+package driver
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/fair"
+)
+
+// heavyShare returns the part of ten seconds that goes to a name with reads of 9 ms, which it sends through the given
+// number of replicas. beside is called before each step.
+func heavyShare(replicas int, beside func(q *Queue)) float64 {
+	const end, each = 10_000_000, 9000
+	q := NewQueue(4, 0)
+	var now, used int64
+	for i := range 2000 {
+		q.AskFor(i%replicas, "heavy", 0, func() { now, used = now+each, used+each })
+	}
+	for ; now < end; now += 100 {
+		q.SetTime(now)
+		beside(q)
+		if t, ok := q.Next(); ok {
+			began := now
+			t.Do()
+			q.SetTime(now)
+			q.Took(&t, 1000*(now-began))
+		}
+	}
+	return float64(used) / end
+}
+
+func TestAHeavyReaderRestsOnlyForOtherNames(t *testing.T) {
+	writes := func(name string) func(*Queue) {
+		return func(q *Queue) { q.Executed([]fair.Cost{{Owner: name}}) }
+	}
+	for name, c := range map[string]struct {
+		replicas int
+		beside   func(*Queue)
+		want     float64
+	}{
+		"alone":                 {1, func(*Queue) {}, 1},
+		"beside its own writes": {1, writes("heavy"), 1},
+		"beside a writer":       {1, writes("light"), 0.125},
+		"through all replicas":  {4, writes("light"), 0.125},
+		"beside a reader":       {1, func(q *Queue) { q.AskFor(2, "light", 0, func() {}) }, 0.125},
+	} {
+		if got := heavyShare(c.replicas, c.beside); got < c.want-0.03 || got > c.want+0.03 {
+			t.Errorf("%s: the reader got %.3f of the time, want %.3f", name, got, c.want)
+		}
+	}
+}
+
+func TestAdministratorsShareNoQueueWithClients(t *testing.T) {
+	const names = 200
+	q := NewQueue(4, 0)
+	answered, before := 0, -1
+	for i := range names {
+		name, count := fmt.Sprint("name", i), 0
+		for q.AskFor(0, name, 0, func() { answered++ }) {
+			count++
+		}
+		if count == 0 && i < 50 {
+			t.Fatalf("%d names have filled the queue", i)
+		}
+	}
+	q.AskFor(0, "admin/01", 0, func() { before = answered })
+	work(q)
+	if before < 0 || before > names || answered != maxQueries/2 {
+		t.Errorf("the administrator came after %d of %d queries, want at most one per name", before, answered)
+	}
+}
+
+func TestAPeerCannotInventLanesWithoutLimit(t *testing.T) {
+	q := NewQueue(4, 0)
+	a := &q.askers[1]
+	for i := range 2 * a.most {
+		q.AskFor(1, fmt.Sprint(i), 0, func() {})
+		work(q)
+	}
+	most := len(a.lanes)
+	if q.SetTime(sweepUS); most > a.most+2 || len(a.lanes) > 0 {
+		t.Errorf("there were %d lanes and %d remain, want about %d and none", most, len(a.lanes), a.most)
+	}
+}

@@ -1,0 +1,226 @@
+package pbftd_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// spinner is an application that declares no costs. An operation is a duration, for which it keeps the processor busy.
+type spinner struct{}
+
+func (s spinner) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	for _, op := range b.Ops {
+		s.Read(op.Data, st, nil)
+		r.Add(nil)
+	}
+}
+
+func (spinner) Read(op []byte, _ statemachine.View, b []byte) ([]byte, bool) {
+	d, _ := time.ParseDuration(string(op))
+	for began, left := time.Now(), d; left > 0; {
+		left = d - time.Since(began)
+	}
+	return b, true
+}
+
+// A flood describes what one key keeps in flight.
+type flood struct {
+	name       string
+	op         string
+	ids, each  int
+	reads      bool
+	cheapFirst bool
+	lightReads bool // lightReads makes the light client read instead of write.
+}
+
+// BenchmarkBesideAFlood runs four replicas with keys as processes. It fails unless a client with one request at a time
+// keeps half of its rate, a revocation takes at most 2 s, and the primary stays. Run it with -benchtime 1x.
+func BenchmarkBesideAFlood(b *testing.B) {
+	for _, f := range []flood{
+		{name: "reads", op: "9ms", ids: 1, each: 500, reads: true},
+		{name: "ordered", op: "1ms", ids: 1, each: 480},
+		{name: "ordered-beside-a-reader", op: "1ms", ids: 1, each: 480, lightReads: true},
+		{name: "many-ids", op: "9ms", ids: 64, each: 4},
+		{name: "cheap-first", op: "1ms", ids: 8, each: 512, cheapFirst: true},
+		{name: "proposals"},
+	} {
+		b.Run(f.name, f.measure)
+	}
+}
+
+func (f flood) measure(b *testing.B) {
+	startSpinners(b)
+	ctx, stop := context.WithCancel(b.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	if f.op == "" {
+		admins := []string{pbft(b, "key", "admin.pem"), pbft(b, "key", "second.pem"), pbft(b, "key", "third.pem")}
+		pbft(b, "member", "set", "admins="+strings.Join(admins, ","), "admin_quorum=2", "--write")
+		pbft(b, "status", "--wait")
+	}
+	light := connect(b, "light.pem")
+	call, view := light.Submit, must(light.Submit(ctx, []byte("0"))).View
+	if f.lightReads {
+		call = light.Read
+	}
+	rate := func(d time.Duration) float64 {
+		count, began := 0, time.Now()
+		for ; time.Since(began) < d; count++ {
+			must(call(ctx, []byte("0")))
+		}
+		return float64(count) / time.Since(began).Seconds()
+	}
+	alone := rate(time.Second)
+	if f.op == "" {
+		propose(ctx, b, &wg)
+	} else {
+		f.send(ctx, b, &wg)
+	}
+	kept := rate(6*time.Second) / alone
+	began := time.Now()
+	if proposal := pbft(b, "revoke", "heavy"); f.op == "" {
+		pbft(b, "--key", "second.pem", "approve", proposal)
+	}
+	took, changes := time.Since(began), must(light.Submit(ctx, []byte("0"))).View-view
+	b.ReportMetric(alone, "alone/s")
+	b.ReportMetric(kept, "kept")
+	b.ReportMetric(took.Seconds(), "s/revoke")
+	if kept < 0.5 || took > 2*time.Second || changes > 0 {
+		b.Errorf("the light client kept %.2f of %.0f/s, the revocation took %s, and the view changed %d times",
+			kept, alone, took, changes)
+	}
+}
+
+func (f flood) send(ctx context.Context, b *testing.B, wg *sync.WaitGroup) {
+	c, began := connect(b, "heavy.pem"), time.Now()
+	for id := range f.ids {
+		s := must(c.Session(fmt.Sprint("heavy/", id)))
+		call := s.Submit
+		if f.reads {
+			call = s.Read
+		}
+		for range f.each {
+			wg.Go(func() {
+				for ctx.Err() == nil {
+					op := f.op
+					if f.cheapFirst && time.Since(began) < time.Second {
+						op = "0"
+					}
+					if _, err := call(ctx, []byte(op)); err != nil {
+						time.Sleep(100 * time.Millisecond)
+					}
+				}
+			})
+		}
+	}
+}
+
+// propose has one administrator send 1,000 copies per second of a proposal that lists 64 administrators.
+func propose(ctx context.Context, b *testing.B, wg *sync.WaitGroup) {
+	c, cluster := connect(b, "third.pem"), *pbftclient.FromConfig(must(config.Load("pbft.yaml"))).ClusterID
+	key, _, _ := pbftclient.ReadKey("third.pem") // connect has checked the file.
+	change := must(c.PlanChange(ctx, func(next *config.Config) error {
+		for i := len(next.Admins); i < 64; i++ {
+			next.Admins = append(next.Admins, crypto.FormatPublicKey(crypto.DevelopmentSigner(cluster, i).Public()))
+		}
+		return nil
+	}))
+	id, op := must(c.AdminID(ctx)), change.AppendOp(nil)
+	stream := must(pbftv1.NewClientServiceClient(c.ReplicaConn(1)).Session(ctx))
+	wg.Go(func() {
+		out := &pbftv1.SessionRequest{Opens: []*pbftv1.Open{{Handle: 1, Client: id, Session: 1}}}
+		for number := uint64(1); stream.Send(out) == nil; time.Sleep(50 * time.Millisecond) {
+			g, sent := request.Group{Client: id, Session: 1}, &pbftv1.Group{Handle: 1, Alone: true}
+			for ; len(g.Requests) < 50; number++ {
+				g.Requests = append(g.Requests,
+					request.Request{Number: number, Kind: request.KindConfig, Op: op, ClientTime: request.NoClientTime})
+				sent.Requests = append(sent.Requests,
+					&pbftv1.Request{Number: number, Kind: pbftv1.RequestKind_REQUEST_KIND_CONFIG, Op: op})
+			}
+			signature := request.SignGroup(crypto.NewSigner(key), cluster, g.AppendSigned(nil))
+			sent.Signature = signature[:]
+			out = &pbftv1.SessionRequest{Groups: []*pbftv1.Group{sent}}
+		}
+	})
+	wg.Go(func() {
+		blocks := 0
+		for in, err := stream.Recv(); err == nil; in, err = stream.Recv() {
+			blocks += len(in.GetBlocks())
+		}
+		if blocks == 0 {
+			b.Error("no proposal was executed")
+		}
+	})
+}
+
+// startSpinners starts a cluster in a new working directory, and grants the names light and heavy.
+func startSpinners(b *testing.B) {
+	b.Chdir(b.TempDir())
+	var hosts []string
+	for range 4 {
+		hosts = append(hosts, testport.Addr(testport.ReservePair(b, 100)))
+	}
+	must(program(b, "spinner", "init", "cluster", "--hosts", strings.Join(hosts, ",")).Output())
+	b.Chdir("cluster")
+	for i := range hosts {
+		cmd := program(b, "spinner", "-i", fmt.Sprint(i))
+		if err := cmd.Start(); err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { _ = cmd.Wait() }) // The end of the benchmark's context kills it.
+	}
+	pbft(b, "status", "--wait")
+	for _, name := range []string{"light", "heavy"} {
+		pbft(b, "grant", name, pbft(b, "key", name+".pem"), "--ids", "100")
+	}
+}
+
+func program(b *testing.B, role string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(b.Context(), must(os.Executable()), args...)
+	cmd.Env = append(os.Environ(), asExample+"="+role)
+	return cmd
+}
+
+func pbft(b *testing.B, args ...string) string {
+	const awaitsApproval = 10
+	cmd, problems := program(b, "pbft", args...), new(strings.Builder)
+	cmd.Stderr = problems
+	out, err := cmd.Output()
+	if err != nil && cmd.ProcessState.ExitCode() != awaitsApproval {
+		b.Fatalf("pbft %v: %v\n%s", args, err, problems)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+func connect(b *testing.B, keyFile string) *pbftclient.Client {
+	o := pbftclient.FromConfig(must(config.Load("pbft.yaml")))
+	var err error
+	if o.Key, o.ClientID, err = pbftclient.ReadKey(keyFile); err != nil {
+		b.Fatal(err)
+	}
+	c := must(pbftclient.New(o))
+	b.Cleanup(func() { c.Close() })
+	return c
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}

@@ -1,0 +1,70 @@
+package sim
+
+import (
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// withCostlyClient returns a world in which client 0 is light, and client 1 keeps many requests outstanding. The
+// primary measures the given time for each of those, and the backups are twice as fast.
+func withCostlyClient(each int64, group int, liars ...LiarPlan) *world {
+	heavy := steady(ModeStream)
+	heavy.Window, heavy.Group = 500, group
+	w := withDefaults(4, 5*millisecond, func(p *Plan) {
+		p.Limits.Signed, p.Liars, p.Clients = true, liars, []ClientPlan{steady(ModeStream), heavy}
+	})
+	w.at(1, func() {
+		for i, h := range w.hosts[:4] {
+			h.engine.MeasureCosts(func() int64 { return 0 })
+			check := h.loop.Filter
+			h.loop.Filter = func(in *consensus.Input) bool {
+				for k := 0; in.Kind == consensus.InExecuted && k < len(in.Executed.Costs); k++ {
+					if c := &in.Executed.Costs[k]; c.Owner == w.clients[1].name {
+						c.Took = each * int64(c.Requests) >> min(i, 1)
+					}
+				}
+				return check(in)
+			}
+		}
+	})
+	return w
+}
+
+func TestL7ACostlyClientIsHeldBackWithoutAnAccusation(t *testing.T) {
+	longtest.Slow(t)
+	for _, c := range []struct {
+		each  int64
+		group int
+	}{{300, 8}, {9 * millisecond, 1}, {9 * millisecond, 32}} {
+		const end = 30 * oneSecond
+		w := withCostlyClient(c.each, c.group)
+		heavy := w.rate(10*oneSecond, end, 1)
+		w.runUntil(t, end)
+		share, accused := heavy()*float64(c.each)/oneSecond, w.cover["event: primary accused"]
+		if accused > 0 || share < 0.1 || share > 0.16 {
+			t.Errorf("L7 with %+v: %d accusations and %.2f of the time, want none and an eighth", c, accused, share)
+		}
+	}
+}
+
+func TestACostlyClientIsNoExcuseForIgnoringAnother(t *testing.T) {
+	longtest.Slow(t)
+	w := withCostlyClient(9*millisecond, 1, LiarPlan{Replica: 0})
+	w.at(5*oneSecond, func() {
+		check := w.hosts[0].loop.Filter
+		w.hosts[0].loop.Filter = func(in *consensus.Input) bool {
+			g := &in.Group
+			if m, ok := in.Msg.(*message.Relay); ok {
+				g = &m.Group
+			}
+			return string(g.Client) != w.clients[0].name && check(in)
+		}
+	})
+	w.runUntil(t, 15*oneSecond)
+	if view := w.live.highestView(); view != 1 {
+		t.Errorf("L12: the view is %d after a client was ignored for ten seconds, want 1", view)
+	}
+}
