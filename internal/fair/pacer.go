@@ -74,7 +74,8 @@ func (p *Pacer) Charge(name string, a *Account, now, cost int64) {
 	a.paid = min(a.paid, now+ahead+maxRest)
 	if a.paid > now+ahead {
 		a.heavy = a.paid + memory
-		if a.rest > now || p.Rival(name, now-cost) != "" {
+		// A light name may be silent only because it is waiting for slower replicas to finish this work.
+		if a.rest > now || p.Rival(name, now-cost*share) != "" {
 			a.rest = a.paid - ahead
 		}
 	} else if !a.Heavy(now) {

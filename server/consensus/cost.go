@@ -11,6 +11,8 @@ const (
 	// An owner floods if it has more than flood requests pending, and floodFactor times as many as all others.
 	flood       = 512
 	floodFactor = 4
+	// unproven is the number of requests that an owner may have in flight before their cost is known.
+	unproven = 32
 	// sliceTicks bounds the expected work that an owner has in flight, since nothing can overtake a proposal.
 	sliceTicks = 5
 	// adminUS is the least that an administrative request is expected to take.
@@ -29,17 +31,20 @@ func (r *Replica) isFlood(o *owner, g *group) bool {
 // takeTurn reports whether g may be proposed now, and if so charges its owner.
 func (r *Replica) takeTurn(o *owner, g *group) bool {
 	p, now, floods := &r.pend, r.nowUS(), r.isFlood(o, g)
-	most, expected := flood+o.proven, o.gauge.Expect(now, o.flying)
-	if floods && p.pacer.Rival(o.name, now) != "" { // Cheap requests do not prove that the next ones are cheap too.
+	most, expected := unproven+o.proven, o.gauge.Expect(now, o.flying)
+	// Beside a recent light owner, a flood gets only what its rate requires, since its next requests may be expensive.
+	if floods && p.pacer.Rival(o.name, (int64(r.timers.executed)-25)*TickUS) != "" {
 		most = min(most, request.MaxGroup*int(1+r.timers.latency/8))
+	}
+	if r.execSent > r.lastExec && r.tick >= r.timers.executed+sliceTicks { // Somebody's requests have become expensive.
+		most = unproven
 	}
 	if request.NameOf(o.name) == request.AdminClient {
 		expected = max(expected, adminUS*int64(o.flying))
 	}
-	waits := now < o.account.RestsUntil() || o.flying >= most ||
-		expected > 0 && expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS
-	// The backups must see progress even if every owner is resting.
-	if waits && (len(p.selected) > 0 || r.lastProposed > r.lastExec || r.tick < r.timers.executed+r.timeout()/2) {
+	if now < o.account.RestsUntil() || o.flying >= most || expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS {
+		// The backups must see progress even if every owner is resting, so propose an empty batch from time to time.
+		r.probe.due = r.probe.due || r.lastProposed <= r.lastExec && r.tick >= r.timers.executed+r.timeout()/4
 		return false
 	}
 	var cost int64

@@ -16,6 +16,7 @@ func flooded(t *testing.T) *lab {
 		l.pend.addGroup(l.pend.client([]byte("mallory")),
 			signedBy(9, "mallory", k, "x"), []uint64{k}, -1).since = l.serviceTime()
 	}
+	l.pend.owner("mallory").proven, l.pend.owner("alice").proven = 2000, 2000
 	return l
 }
 
@@ -136,8 +137,15 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 		prepare func(*lab)
 		want    int
 	}{
-		"unknown costs":  {"mallory", func(*lab) {}, flood},
-		"administration": {"admin", func(*lab) {}, 50},
+		"unknown costs":  {"mallory", func(*lab) {}, unproven},
+		"administration": {"admin", func(l *lab) { l.pend.owner("admin").proven = 1000 }, 50},
+		"cheap so far, beside a light name": {"mallory", func(l *lab) {
+			l.pend.owner("mallory").proven = 1000
+			l.pend.pacer.Notice("alice", l.nowUS())
+		}, request.MaxGroup},
+		"cheap so far, but execution has stalled": {"mallory", func(l *lab) {
+			l.pend.owner("mallory").proven, l.execSent, l.tick = 1000, 1, l.tick+sliceTicks
+		}, unproven},
 		"measured costs": {"mallory", func(l *lab) {
 			l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 10, Took: 100_000}})
 		}, 5},

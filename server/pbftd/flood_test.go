@@ -144,9 +144,9 @@ func propose(ctx context.Context, b *testing.B, wg *sync.WaitGroup) {
 	stream := must(pbftv1.NewClientServiceClient(c.ReplicaConn(1)).Session(ctx))
 	wg.Go(func() {
 		out := &pbftv1.SessionRequest{Opens: []*pbftv1.Open{{Handle: 1, Client: id, Session: 1}}}
-		for number := uint64(1); stream.Send(out) == nil; time.Sleep(50 * time.Millisecond) {
+		for number := uint64(1); stream.Send(out) == nil; time.Sleep(40 * time.Millisecond) {
 			g, sent := request.Group{Client: id, Session: 1}, &pbftv1.Group{Handle: 1, Alone: true}
-			for ; len(g.Requests) < 50; number++ {
+			for ; len(g.Requests) < 40; number++ {
 				g.Requests = append(g.Requests,
 					request.Request{Number: number, Kind: request.KindConfig, Op: op, ClientTime: request.NoClientTime})
 				sent.Requests = append(sent.Requests,
@@ -158,12 +158,14 @@ func propose(ctx context.Context, b *testing.B, wg *sync.WaitGroup) {
 		}
 	})
 	wg.Go(func() {
-		blocks := 0
-		for in, err := stream.Recv(); err == nil; in, err = stream.Recv() {
-			blocks += len(in.GetBlocks())
+		var refusals []*pbftv1.Refusal
+		executed := false
+		in, err := stream.Recv()
+		for ; err == nil; in, err = stream.Recv() {
+			executed, refusals = executed || len(in.GetBlocks()) > 0, append(refusals, in.GetRefusals()...)
 		}
-		if blocks == 0 {
-			b.Error("no proposal was executed")
+		if !executed {
+			b.Errorf("no proposal was executed: %v; %v", err, refusals[:min(len(refusals), 1)])
 		}
 	})
 }

@@ -38,11 +38,14 @@ func TestL7ACostlyClientIsHeldBackWithoutAnAccusation(t *testing.T) {
 	for _, c := range []struct {
 		each  int64
 		group int
-	}{{300, 8}, {9 * millisecond, 1}, {9 * millisecond, 32}} {
-		const end = 30 * oneSecond
+	}{{300, 8}, {9 * millisecond, 1}, {15 * millisecond, 32}} {
+		const end = 25 * oneSecond
 		w := withCostlyClient(c.each, c.group)
-		heavy := w.rate(10*oneSecond, end, 1)
-		w.runUntil(t, end)
+		if c.group == 32 { // The light client leaves during a rest that is longer than the timeout.
+			w.at(end, func() { w.clients[0].remaining = 0 })
+		}
+		heavy := w.rate(5*oneSecond, end, 1)
+		w.runUntil(t, end+5*oneSecond)
 		share, accused := heavy()*float64(c.each)/oneSecond, w.cover["event: primary accused"]
 		if accused > 0 || share < 0.1 || share > 0.16 {
 			t.Errorf("L7 with %+v: %d accusations and %.2f of the time, want none and an eighth", c, accused, share)
