@@ -23,6 +23,11 @@ func (r *Replica) nowUS() int64 { return int64(r.tick) * TickUS }
 
 func (r *Replica) isCostly(o *owner) bool { return r.nowUS() < o.gauge.CostlyUntil() }
 
+// isExecutionSlow reports whether this replica's executor has work, but has finished no batch for a while.
+func (r *Replica) isExecutionSlow() bool {
+	return r.execSent > r.lastExec && r.tick >= r.timers.executed+sliceTicks
+}
+
 // isFlood reports whether g is part of a flood. Old groups are exempt, because the backups do not excuse floods.
 func (r *Replica) isFlood(o *owner, g *group) bool {
 	return o.requests > max(flood, floodFactor*(r.pend.requests-o.requests)) && r.serviceTime() < g.since+2*r.timeout()
@@ -36,7 +41,7 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 	if floods && p.pacer.Rival(o.name, (int64(r.timers.executed)-25)*TickUS) != "" {
 		most = min(most, request.MaxGroup*int(1+r.timers.latency/8))
 	}
-	if r.execSent > r.lastExec && r.tick >= r.timers.executed+sliceTicks { // Somebody's requests have become expensive.
+	if r.isExecutionSlow() { // Somebody's requests have become expensive.
 		most = unproven
 	}
 	if request.NameOf(o.name) == request.AdminClient {

@@ -14,13 +14,16 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // spinner is an application that declares no costs. An operation is a duration, for which it keeps the processor busy.
-type spinner struct{}
+// On a fake clock, it has to sleep instead.
+type spinner struct{ sleeps bool }
 
 func (s spinner) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	for _, op := range b.Ops {
@@ -29,9 +32,12 @@ func (s spinner) Apply(b *statemachine.Batch, st statemachine.State, r *statemac
 	}
 }
 
-func (spinner) Read(op []byte, _ statemachine.View, b []byte) ([]byte, bool) {
+func (s spinner) Read(op []byte, _ statemachine.View, b []byte) ([]byte, bool) {
 	d, _ := time.ParseDuration(string(op))
 	for began, left := time.Now(), d; left > 0; {
+		if s.sleeps {
+			time.Sleep(left)
+		}
 		left = d - time.Since(began)
 	}
 	return b, true
@@ -47,33 +53,76 @@ type flood struct {
 	lightReads bool // lightReads makes the light client read instead of write.
 }
 
+var floods = []flood{
+	{name: "reads", op: "9ms", ids: 1, each: 500, reads: true},
+	{name: "ordered", op: "1ms", ids: 1, each: 480},
+	{name: "ordered-beside-a-reader", op: "1ms", ids: 1, each: 480, lightReads: true},
+	{name: "many-ids", op: "9ms", ids: 15, each: 16},
+	{name: "cheap-first", op: "1ms", ids: 8, each: 512, cheapFirst: true},
+}
+
+func TestALightClientKeepsHalfOfItsRateBesideAFlood(t *testing.T) {
+	longtest.Slow(t)
+	for _, f := range floods {
+		t.Run(f.name, func(t *testing.T) {
+			testport.Simulate(t, func(t *testing.T) {
+				c := replicatest.StartApp(t, func() statemachine.StateMachine { return spinner{sleeps: true} },
+					replicatest.Options{Keys: true})
+				c.Spread(2 * time.Millisecond)
+				f.judge(t, c.Client("light"), c.Client("heavy"), func() {
+					must(c.AdminClient().Grant(t.Context(), pbftclient.Grant{Name: "heavy"}))
+				})
+			})
+		})
+	}
+}
+
+// The primary cannot know what a request will cost, so it is not to blame for one that outlasts every deadline.
+func TestALongOperationCausesNoViewChange(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.StartApp(t, func() statemachine.StateMachine { return spinner{sleeps: true} },
+			replicatest.Options{Keys: true})
+		c.Spread(10 * time.Millisecond)
+		light, heavy := c.Client("light"), c.Client("heavy")
+		for i := range 150 {
+			if i == 100 {
+				heavy.Go(t.Context(), []byte("12s"), func(pbftclient.Result, error) {})
+			}
+			if view := must(light.Submit(t.Context(), []byte("0"))).View; view > 0 {
+				t.Fatalf("request %d was answered in view %d", i, view)
+			}
+		}
+	})
+}
+
 // BenchmarkBesideAFlood runs four replicas with keys as processes. It fails unless a client with one request at a time
 // keeps half of its rate, a revocation takes at most 2 s, and the primary stays. Run it with -benchtime 1x.
 func BenchmarkBesideAFlood(b *testing.B) {
-	for _, f := range []flood{
-		{name: "reads", op: "9ms", ids: 1, each: 500, reads: true},
-		{name: "ordered", op: "1ms", ids: 1, each: 480},
-		{name: "ordered-beside-a-reader", op: "1ms", ids: 1, each: 480, lightReads: true},
-		{name: "many-ids", op: "9ms", ids: 64, each: 4},
-		{name: "cheap-first", op: "1ms", ids: 8, each: 512, cheapFirst: true},
-		{name: "proposals"},
-	} {
+	for _, f := range append(floods, flood{name: "proposals"}) {
 		b.Run(f.name, f.measure)
 	}
 }
 
 func (f flood) measure(b *testing.B) {
 	startSpinners(b)
-	ctx, stop := context.WithCancel(b.Context())
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer stop()
 	if f.op == "" {
 		admins := []string{pbft(b, "key", "admin.pem"), pbft(b, "key", "second.pem"), pbft(b, "key", "third.pem")}
 		pbft(b, "member", "set", "admins="+strings.Join(admins, ","), "admin_quorum=2", "--write")
 		pbft(b, "status", "--wait")
 	}
-	light := connect(b, "light.pem")
+	f.judge(b, connect(b, "light.pem"), connect(b, "heavy.pem"), func() {
+		if proposal := pbft(b, "revoke", "heavy"); f.op == "" {
+			pbft(b, "--key", "second.pem", "approve", proposal)
+		}
+	})
+}
+
+func (f flood) judge(t testing.TB, light, heavy *pbftclient.Client, revoke func()) {
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
 	call, view := light.Submit, must(light.Submit(ctx, []byte("0"))).View
 	if f.lightReads {
 		call = light.Read
@@ -87,27 +136,22 @@ func (f flood) measure(b *testing.B) {
 	}
 	alone := rate(time.Second)
 	if f.op == "" {
-		propose(ctx, b, &wg)
+		propose(ctx, t, &wg)
 	} else {
-		f.send(ctx, b, &wg)
+		f.send(ctx, heavy, &wg)
 	}
 	kept := rate(6*time.Second) / alone
 	began := time.Now()
-	if proposal := pbft(b, "revoke", "heavy"); f.op == "" {
-		pbft(b, "--key", "second.pem", "approve", proposal)
-	}
+	revoke()
 	took, changes := time.Since(began), must(light.Submit(ctx, []byte("0"))).View-view
-	b.ReportMetric(alone, "alone/s")
-	b.ReportMetric(kept, "kept")
-	b.ReportMetric(took.Seconds(), "s/revoke")
+	t.Logf("the light client kept %.2f of %.0f/s, and the revocation took %s; %d view changes", kept, alone, took, changes)
 	if kept < 0.5 || took > 2*time.Second || changes > 0 {
-		b.Errorf("the light client kept %.2f of %.0f/s, the revocation took %s, and the view changed %d times",
-			kept, alone, took, changes)
+		t.Error("want at least 0.5, at most 2s, and no view change")
 	}
 }
 
-func (f flood) send(ctx context.Context, b *testing.B, wg *sync.WaitGroup) {
-	c, began := connect(b, "heavy.pem"), time.Now()
+func (f flood) send(ctx context.Context, c *pbftclient.Client, wg *sync.WaitGroup) {
+	began := time.Now()
 	for id := range f.ids {
 		s := must(c.Session(fmt.Sprint("heavy/", id)))
 		call := s.Submit
@@ -131,7 +175,7 @@ func (f flood) send(ctx context.Context, b *testing.B, wg *sync.WaitGroup) {
 }
 
 // propose has one administrator send 1,000 copies per second of a proposal that lists 64 administrators.
-func propose(ctx context.Context, b *testing.B, wg *sync.WaitGroup) {
+func propose(ctx context.Context, b testing.TB, wg *sync.WaitGroup) {
 	c, cluster := connect(b, "third.pem"), *pbftclient.FromConfig(must(config.Load("pbft.yaml"))).ClusterID
 	key, _, _ := pbftclient.ReadKey("third.pem") // connect has checked the file.
 	change := must(c.PlanChange(ctx, func(next *config.Config) error {
@@ -209,7 +253,7 @@ func pbft(b *testing.B, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func connect(b *testing.B, keyFile string) *pbftclient.Client {
+func connect(b testing.TB, keyFile string) *pbftclient.Client {
 	o := pbftclient.FromConfig(must(config.Load("pbft.yaml")))
 	var err error
 	if o.Key, o.ClientID, err = pbftclient.ReadKey(keyFile); err != nil {
