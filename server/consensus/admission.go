@@ -118,6 +118,7 @@ func (r *Replica) countService(e *Executed) {
 // through it. The groups of all other owners keep their timers, and so move to the front of the watched list.
 func (r *Replica) excuseBacklog() {
 	p := &r.pend
+	r.reviewHeld()
 	for {
 		r.excuseCostly()
 		since, ok := r.oldestWatched()

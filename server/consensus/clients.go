@@ -45,9 +45,10 @@ type owner struct {
 	credit  int           // credit is its balance in the round robin, in bytes.
 	bytes   int           // bytes is the size of its pending groups that were submitted to this replica.
 
-	requests int // requests is the number of its pending requests.
-	flying   int // flying is the number of requests in its pending groups that this replica has proposed.
-	proven   int // proven counts such requests that were executed since its last long batch. It raises the limit on flying.
+	requests int    // requests is the number of its pending requests.
+	flying   int    // flying is the number of requests in its pending groups that this replica has proposed.
+	proven   int    // proven counts such requests that were executed since its last long batch. It raises the limit on flying.
+	dueUntil uint64 // dueUntil is the tick until which it must not be held back.
 	account  fair.Account
 	gauge    fair.Gauge
 

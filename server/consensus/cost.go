@@ -17,16 +17,15 @@ const (
 	sliceTicks = 5
 	// adminUS is the least that an administrative request is expected to take.
 	adminUS = 1000
+	// The primary holds a group back for at most holdFactor timeouts, and the backups excuse that for excuseFactor.
+	holdFactor, excuseFactor = 6, maxExcuses * (fairFactor - 1)
+	// costRules is the first version of the rules under which every backup is known to excuse it.
+	costRules = 3
 )
 
 func (r *Replica) nowUS() int64 { return int64(r.tick) * TickUS }
 
 func (r *Replica) isCostly(o *owner) bool { return r.nowUS() < o.gauge.CostlyUntil() }
-
-// isExecutionSlow reports whether this replica's executor has work, but has finished no batch for a while.
-func (r *Replica) isExecutionSlow() bool {
-	return r.execSent > r.lastExec && r.tick >= r.timers.executed+sliceTicks
-}
 
 // isFlood reports whether g is part of a flood. Old groups are exempt, because the backups do not excuse floods.
 func (r *Replica) isFlood(o *owner, g *group) bool {
@@ -41,13 +40,14 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 	if floods && p.pacer.Rival(o.name, (int64(r.timers.executed)-25)*TickUS) != "" {
 		most = min(most, request.MaxGroup*int(1+r.timers.latency/8))
 	}
-	if r.isExecutionSlow() { // Somebody's requests have become expensive.
+	if r.execSent > r.lastExec && r.tick >= r.timers.executed+sliceTicks { // Somebody's requests have become expensive.
 		most = unproven
 	}
 	if request.NameOf(o.name) == request.AdminClient {
 		expected = max(expected, adminUS*int64(o.flying))
 	}
-	if now < o.account.RestsUntil() || o.flying >= most || expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS {
+	full := o.flying >= most || expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS
+	if (full && r.c.RulesVersion >= costRules || now < o.account.RestsUntil()) && r.tick >= o.dueUntil {
 		// The backups must see progress even if every owner is resting, so propose an empty batch from time to time.
 		r.probe.due = r.probe.due || r.lastProposed <= r.lastExec && r.tick >= r.timers.executed+r.timeout()/4
 		return false
@@ -63,6 +63,9 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 
 // chargeCosts records what this replica has measured while it executed a batch.
 func (r *Replica) chargeCosts(costs []fair.Cost) {
+	if r.c.RulesVersion < costRules {
+		return
+	}
 	p, now := &r.pend, r.nowUS()
 	for _, c := range costs {
 		o := p.owner(c.Owner)
@@ -78,6 +81,27 @@ func (r *Replica) chargeCosts(costs []fair.Cost) {
 	}
 }
 
+// reviewHeld releases the owners whose groups near their deadline. That would let a large backlog stall everybody, so
+// it first drops the excess that was admitted before its cost was known, unless a backup may be waiting for it.
+func (r *Replica) reviewHeld() {
+	for e := r.pend.all.Back(); e != nil && len(r.pend.held) > 0 && r.isPrimary(); {
+		g, now := e.Value.(*group), r.nowUS()
+		e = e.Prev()
+		switch o := g.client.owner; {
+		case g.place == nil:
+		case g.from < 0 && !g.shared && !g.urgent && now < o.account.RestsUntil() && r.hasWorkFor(o, r.c.Timeout/2):
+			r.dropIf(g.client, func(_ uint64, of *group) bool { return of == g })
+		case r.serviceTime() >= g.arrived+holdFactor*r.timeout():
+			o.dueUntil = r.tick + 1
+		}
+	}
+}
+
+// hasWorkFor reports whether a costly owner's pending requests would take more than so many ticks plus two round trips.
+func (r *Replica) hasWorkFor(o *owner, ticks uint64) bool {
+	return r.isCostly(o) && o.gauge.Expect(r.nowUS(), o.requests) > int64(ticks+2*r.ticksToQuorum())*TickUS
+}
+
 // excuseCostly keeps the groups of costly owners from being timed, or from counting as a standing queue, because a
 // correct primary holds them back. A faulty one cannot invent this excuse: it covers only the owner whose own signed
 // requests this replica has executed for the first time, and has timed itself.
@@ -87,12 +111,14 @@ func (r *Replica) excuseCostly() {
 		p.all.MoveToBack(p.all.Front())
 	}
 	for g := p.oldest(); g != nil; g = p.oldest() {
-		if int64(g.since+r.timers.paused)*TickUS >= min(r.nowUS(), g.client.owner.gauge.CostlyUntil()) {
+		age, most := r.serviceTime()-max(g.arrived, r.timers.servingSince), excuseFactor*r.timeout()
+		if age >= most || int64(g.since+r.timers.paused)*TickUS >= min(r.nowUS(), g.client.owner.gauge.CostlyUntil()) {
 			return
 		}
 		if g.worked = r.worked; r.pace.request.group == g {
 			r.pace.request = requestLap{}
 		}
+		g.excuses = max(g.excuses, 1+int(maxExcuses*age/most))
 		r.releaseWatchQuota(g) // Otherwise the owner could keep the groups of all others from being watched.
 		r.restartTimer(g)
 	}

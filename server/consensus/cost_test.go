@@ -6,6 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/message"
 )
 
 // flooded returns a primary with 2,000 requests from mallory waiting.
@@ -16,7 +17,6 @@ func flooded(t *testing.T) *lab {
 		l.pend.addGroup(l.pend.client([]byte("mallory")),
 			signedBy(9, "mallory", k, "x"), []uint64{k}, -1).since = l.serviceTime()
 	}
-	l.pend.owner("mallory").proven, l.pend.owner("alice").proven = 2000, 2000
 	return l
 }
 
@@ -142,10 +142,12 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 		"cheap so far, beside a light name": {"mallory", func(l *lab) {
 			l.pend.owner("mallory").proven = 1000
 			l.pend.pacer.Notice("alice", l.nowUS())
+			l.tick += 10
 		}, request.MaxGroup},
 		"cheap so far, but execution has stalled": {"mallory", func(l *lab) {
 			l.pend.owner("mallory").proven, l.execSent, l.tick = 1000, 1, l.tick+sliceTicks
 		}, unproven},
+		"older rules": {"mallory", func(l *lab) { l.Replica.c.RulesVersion-- }, 1000},
 		"measured costs": {"mallory", func(l *lab) {
 			l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 10, Took: 100_000}})
 		}, 5},
@@ -154,6 +156,7 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 			c.Limits.Signed, c.Limits.MaxBatch, c.Limits.MaxBatchBytes = true, 5000, 128<<10
 		})
 		l.flight.limit = 1 << 20
+		l.Replica.c.RulesVersion = costRules
 		c.prepare(l)
 		for k := range uint64(1000) {
 			id := fmt.Sprint(c.client, "/", k%16)
@@ -172,5 +175,17 @@ func TestAFullQuotaDoesNotLockOutAnAdministrator(t *testing.T) {
 		if got := l.offer(signedBy(1, "admin", uint64(number), "x"), Source{}); got != want {
 			t.Errorf("request %d got %v, want %v", number, got, want)
 		}
+	}
+}
+
+func TestAnExpensiveBurstIsDroppedUnlessABackupAwaitsIt(t *testing.T) {
+	l := flooded(t)
+	l.Replica.c.RulesVersion = costRules
+	l.hear(1, &message.Relay{Group: signedBy(9, "mallory", 1999, "x")})
+	l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 1, Took: 100_000, Rival: "alice"}})
+	l.selectGroups()
+	l.reviewHeld()
+	if left := &l.pend.clients["mallory"].pending; left.count != unproven+1 || left.get(1999) == nil {
+		t.Errorf("%d requests are left, want only the proposed ones and the relayed one", left.count)
 	}
 }

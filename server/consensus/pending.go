@@ -62,6 +62,8 @@ type group struct {
 	watchedFor  int    // watchedFor is the peer that asked for it to be watched and whose quota it uses, or -1.
 	forwarded   bool   // forwarded reports whether it was sent to the current primary.
 	since       uint64 // since is the Replica.serviceTime at which it arrived or its fairness timer started.
+	arrived     uint64 // arrived is like since, but is not affected by excuses.
+	shared      bool   // shared reports whether a peer has relayed it while it was pending.
 	proposed    uint64 // proposed is the batch in which this replica proposed it in this view, or 0.
 	from        int    // from is the peer that relayed it, or -1 if it came from a client of this replica.
 

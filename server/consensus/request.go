@@ -51,7 +51,7 @@ func (r *Replica) admitRequest(in *Input) Reason {
 
 // passOn watches a client's new group, and relays it to the replicas that may not have it.
 func (r *Replica) passOn(g *group, src Source) {
-	g.since = r.serviceTime()
+	g.since, g.arrived = r.serviceTime(), r.serviceTime()
 	r.shareSample(g)
 	if src.Alone || !src.Retry { // Otherwise the primary probably has the group, so it can wait for the budget.
 		r.watch(g)
@@ -120,7 +120,7 @@ func (r *Replica) checkQuota(c *client, open []uint64, size int) Reason {
 	case c.owner.bytes > 0 && c.owner.bytes+size > r.c.ClientPendingBytes:
 		return ClientQuota
 	case r.isModest(c, size):
-	case c.owner.gauge.Expect(r.nowUS(), c.owner.requests) > int64(r.c.Timeout)*TickUS:
+	case r.hasWorkFor(c.owner, r.c.Timeout/4):
 		return Overloaded
 	case p.own.requests > 0 && !r.hasRoom(used, len(open), size, share), !r.admitsBacklog(c, size):
 		return Overloaded
@@ -150,6 +150,9 @@ func (r *Replica) watch(g *group) {
 		}
 		g.watch, g.since = r.pend.watched.PushBack(g), r.serviceTime()
 		g.ownerServed, g.worked = g.client.owner.served, r.worked
+		if !r.isPrimary() {
+			g.arrived = g.since // The primary may not have had it before.
+		}
 	}
 }
 
@@ -169,9 +172,9 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 	if m.Answer {
 		return // The peer is asking only for stored results.
 	}
-	if m.Watch {
+	for _, g := range known {
 		// Watch known groups too. A faulty primary may have relayed them first, without the Watch flag.
-		for _, g := range known {
+		if g.shared = true; m.Watch {
 			r.watchForPeer(from, g)
 		}
 	}
@@ -187,7 +190,7 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 		return
 	}
 	g := r.pend.addGroup(c, m.Group, open, int(from))
-	g.since = r.serviceTime()
+	g.since, g.arrived = r.serviceTime(), r.serviceTime()
 	p.requests += len(open)
 	p.bytes += size
 	if watch {

@@ -53,21 +53,46 @@ func TestL7ACostlyClientIsHeldBackWithoutAnAccusation(t *testing.T) {
 	}
 }
 
+// The primary ignores one request, and keeps ordering the costly client's others.
 func TestACostlyClientIsNoExcuseForIgnoringAnother(t *testing.T) {
 	longtest.Slow(t)
-	w := withCostlyClient(9*millisecond, 1, LiarPlan{Replica: 0})
-	w.at(5*oneSecond, func() {
-		check := w.hosts[0].loop.Filter
-		w.hosts[0].loop.Filter = func(in *consensus.Input) bool {
-			g := &in.Group
-			if m, ok := in.Msg.(*message.Relay); ok {
-				g = &m.Group
+	for victim, timeouts := range []int64{4, 13} {
+		w := withCostlyClient(9*millisecond, 1, LiarPlan{Replica: 0})
+		w.clients[1].plan.Window = 0
+		for i := range int64(300) {
+			c := w.clients[1]
+			w.at(3*oneSecond+i*100*millisecond, func() {
+				c.sendGroup(0, c.signed(c.name, c.session, uint64(1+i), 1), consensus.Source{})
+			})
+		}
+		w.at(5*oneSecond, func() {
+			c, check := w.clients[victim], w.hosts[0].loop.Filter
+			w.hosts[0].loop.Filter = func(in *consensus.Input) bool {
+				m, relayed := in.Msg.(*message.Relay)
+				return (!relayed || m.Group.FirstNumber() != 900) && check(in)
 			}
-			return string(g.Client) != w.clients[0].name && check(in)
+			c.sendGroup(1, c.signed(c.name, c.session, 900, 1), consensus.Source{Alone: true, Retry: true})
+		})
+		w.runUntil(t, (6+2*timeouts)*oneSecond)
+		if view := w.live.highestView(); view != 1 {
+			t.Errorf("L12: the view is %d after client %d was ignored for %d timeouts, want 1", view, victim, timeouts)
+		}
+	}
+}
+
+// Backups admit a burst before its cost is known, so the primary has to order it before their excuse runs out.
+func TestACostlyBurstThroughABackupCausesNoAccusation(t *testing.T) {
+	longtest.Slow(t)
+	w := withCostlyClient(20*millisecond, 1)
+	c := w.clients[1]
+	c.plan.Window = 0
+	w.at(3*oneSecond, func() {
+		for i := range uint64(500) {
+			c.sendGroup(1, c.signed(c.name, c.session, 1+i, 1), consensus.Source{Alone: true})
 		}
 	})
-	w.runUntil(t, 15*oneSecond)
-	if view := w.live.highestView(); view != 1 {
-		t.Errorf("L12: the view is %d after a client was ignored for ten seconds, want 1", view)
+	w.runUntil(t, 32*oneSecond)
+	if accused := w.cover["event: primary accused"]; accused > 0 {
+		t.Errorf("L7: the burst caused %d accusations", accused)
 	}
 }
