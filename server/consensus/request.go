@@ -51,7 +51,7 @@ func (r *Replica) admitRequest(in *Input) Reason {
 
 // passOn watches a client's new group, and relays it to the replicas that may not have it.
 func (r *Replica) passOn(g *group, src Source) {
-	g.since = r.serviceTime()
+	g.since, g.arrived = r.serviceTime(), r.serviceTime()
 	r.shareSample(g)
 	if src.Alone || !src.Retry { // Otherwise the primary probably has the group, so it can wait for the budget.
 		r.watch(g)
@@ -119,10 +119,19 @@ func (r *Replica) checkQuota(c *client, open []uint64, size int) Reason {
 	switch {
 	case c.owner.bytes > 0 && c.owner.bytes+size > r.c.ClientPendingBytes:
 		return ClientQuota
+	case r.isModest(c, size):
+	case r.hasWorkFor(c.owner, r.c.Timeout/4):
+		return Overloaded
 	case p.own.requests > 0 && !r.hasRoom(used, len(open), size, share), !r.admitsBacklog(c, size):
 		return Overloaded
 	}
 	return OK
+}
+
+// isModest reports whether a group is small and its name has nothing else pending. Such a group is exempt from the
+// shared quotas, so that others cannot lock out a light client or an administrator.
+func (r *Replica) isModest(c *client, size int) bool {
+	return r.c.Limits.Signed && c.owner.requests == 0 && size <= smallBytes
 }
 
 // hasRoom reports whether another group fits into 1/share of the limits on pending requests, of which used is
@@ -141,6 +150,9 @@ func (r *Replica) watch(g *group) {
 		}
 		g.watch, g.since = r.pend.watched.PushBack(g), r.serviceTime()
 		g.ownerServed, g.worked = g.client.owner.served, r.worked
+		if !r.isPrimary() {
+			g.arrived = g.since // The primary may not have had it before.
+		}
 	}
 }
 
@@ -160,9 +172,9 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 	if m.Answer {
 		return // The peer is asking only for stored results.
 	}
-	if m.Watch {
+	for _, g := range known {
 		// Watch known groups too. A faulty primary may have relayed them first, without the Watch flag.
-		for _, g := range known {
+		if g.shared = true; m.Watch {
 			r.watchForPeer(from, g)
 		}
 	}
@@ -172,13 +184,13 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 	p := &r.peers[from]
 	size := len(m.Group.Raw)
 	watch := m.Watch && r.hasWatchQuota(from, &m.Group)
-	if !r.hasRoom(p.load, len(open), size, r.c.N) || r.exceedsBacklog(p) ||
+	if !r.isModest(c, size) && (!r.hasRoom(p.load, len(open), size, r.c.N) || r.exceedsBacklog(p)) ||
 		m.Watch && !watch && !r.isPrimary() { // The primary queues the group even if it cannot watch it.
 		r.reject(from, PeerQuota, 0)
 		return
 	}
 	g := r.pend.addGroup(c, m.Group, open, int(from))
-	g.since = r.serviceTime()
+	g.since, g.arrived = r.serviceTime(), r.serviceTime()
 	p.requests += len(open)
 	p.bytes += size
 	if watch {

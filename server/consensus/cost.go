@@ -1,0 +1,125 @@
+package consensus
+
+import (
+	"github.com/pbft-go/pbft/internal/fair"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// This file shares execution time among owners, if clients have keys (docs/flow-control.md).
+
+const (
+	// An owner floods if it has more than flood requests pending, and floodFactor times as many as all others.
+	flood       = 512
+	floodFactor = 4
+	// unproven is the number of requests that an owner may have in flight before their cost is known.
+	unproven = 32
+	// sliceTicks bounds the expected work that an owner has in flight, since nothing can overtake a proposal.
+	sliceTicks = 5
+	// adminUS is the least that an administrative request is expected to take.
+	adminUS = 1000
+	// The primary holds a group back for at most holdFactor timeouts, and the backups excuse that for excuseFactor.
+	holdFactor, excuseFactor = 6, maxExcuses * (fairFactor - 1)
+	// costRules is the first version of the rules under which every backup is known to excuse it.
+	costRules = 3
+)
+
+func (r *Replica) nowUS() int64 { return int64(r.tick) * TickUS }
+
+func (r *Replica) isCostly(o *owner) bool { return r.nowUS() < o.gauge.CostlyUntil() }
+
+// isFlood reports whether g is part of a flood. Old groups are exempt, because the backups do not excuse floods.
+func (r *Replica) isFlood(o *owner, g *group) bool {
+	return o.requests > max(flood, floodFactor*(r.pend.requests-o.requests)) && r.serviceTime() < g.since+2*r.timeout()
+}
+
+// takeTurn reports whether g may be proposed now, and if so charges its owner.
+func (r *Replica) takeTurn(o *owner, g *group) bool {
+	p, now, floods := &r.pend, r.nowUS(), r.isFlood(o, g)
+	most, expected := unproven+o.proven, o.gauge.Expect(now, o.flying)
+	// Beside a recent light owner, a flood gets only what its rate requires, since its next requests may be expensive.
+	if floods && p.pacer.Rival(o.name, (int64(r.timers.executed)-25)*TickUS) != "" {
+		most = min(most, request.MaxGroup*int(1+r.timers.latency/8))
+	}
+	if r.execSent > r.lastExec && r.tick >= r.timers.executed+sliceTicks { // Somebody's requests have become expensive.
+		most = unproven
+	}
+	if request.NameOf(o.name) == request.AdminClient {
+		expected = max(expected, adminUS*int64(o.flying))
+	}
+	full := o.flying >= most || expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS
+	if (full && r.c.RulesVersion >= costRules || now < o.account.RestsUntil()) && r.tick >= o.dueUntil {
+		// The backups must see progress even if every owner is resting, so propose an empty batch from time to time.
+		r.probe.due = r.probe.due || r.lastProposed <= r.lastExec && r.tick >= r.timers.executed+r.timeout()/4
+		return false
+	}
+	var cost int64
+	if floods {
+		cost = fair.Nominal(g.view.Count, len(g.view.Raw), 1)
+	}
+	p.pacer.Linger = int64(2+r.timers.latency/4) * TickUS
+	p.pacer.Charge(o.name, &o.account, now, cost)
+	return true
+}
+
+// chargeCosts records what this replica has measured while it executed a batch.
+func (r *Replica) chargeCosts(costs []fair.Cost) {
+	if r.c.RulesVersion < costRules {
+		return
+	}
+	p, now := &r.pend, r.nowUS()
+	for _, c := range costs {
+		o := p.owner(c.Owner)
+		if o.gauge.Add(now, &c); r.isCostly(o) {
+			if c.Rival != "" {
+				p.pacer.Notice(c.Rival, now)
+			}
+			p.pacer.Charge(o.name, &o.account, now, c.Excess())
+			if c.Excess() > sliceTicks*TickUS {
+				o.proven = 0
+			}
+		}
+	}
+}
+
+// reviewHeld releases the owners whose groups near their deadline. That would let a large backlog stall everybody, so
+// it first drops the excess that was admitted before its cost was known, unless a backup may be waiting for it.
+func (r *Replica) reviewHeld() {
+	for e := r.pend.all.Back(); e != nil && len(r.pend.held) > 0 && r.isPrimary(); {
+		g, now := e.Value.(*group), r.nowUS()
+		e = e.Prev()
+		switch o := g.client.owner; {
+		case g.place == nil:
+		case g.from < 0 && !g.shared && !g.urgent && now < o.account.RestsUntil() && r.hasWorkFor(o, r.c.Timeout/2):
+			r.dropIf(g.client, func(_ uint64, of *group) bool { return of == g })
+		case r.serviceTime() >= g.arrived+holdFactor*r.timeout():
+			o.dueUntil = r.tick + 1
+		}
+	}
+}
+
+// hasWorkFor reports whether a costly owner's pending requests would take more than so many ticks plus two round trips.
+func (r *Replica) hasWorkFor(o *owner, ticks uint64) bool {
+	return r.isCostly(o) && o.gauge.Expect(r.nowUS(), o.requests) > int64(ticks+2*r.ticksToQuorum())*TickUS
+}
+
+// excuseCostly keeps the groups of costly owners from being timed, or from counting as a standing queue, because a
+// correct primary holds them back. A faulty one cannot invent this excuse: it covers only the owner whose own signed
+// requests this replica has executed for the first time, and has timed itself.
+func (r *Replica) excuseCostly() {
+	p := &r.pend
+	for n := p.all.Len(); n > 0 && r.isCostly(p.all.Front().Value.(*group).client.owner); n-- {
+		p.all.MoveToBack(p.all.Front())
+	}
+	for g := p.oldest(); g != nil; g = p.oldest() {
+		age, most := r.serviceTime()-max(g.arrived, r.timers.servingSince), excuseFactor*r.timeout()
+		if age >= most || int64(g.since+r.timers.paused)*TickUS >= min(r.nowUS(), g.client.owner.gauge.CostlyUntil()) {
+			return
+		}
+		if g.worked = r.worked; r.pace.request.group == g {
+			r.pace.request = requestLap{}
+		}
+		g.excuses = max(g.excuses, 1+int(maxExcuses*age/most))
+		r.releaseWatchQuota(g) // Otherwise the owner could keep the groups of all others from being watched.
+		r.restartTimer(g)
+	}
+}
