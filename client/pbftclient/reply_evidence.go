@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/dissent"
+	"github.com/pbft-go/pbft/internal/health"
 )
 
 const (
@@ -107,6 +108,8 @@ func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []er
 		return pbftv1.NewClusterServiceClient(g).ListEvidence(ctx, &pbftv1.ListEvidenceRequest{})
 	}
 	var book dissent.Book
+	var doubtful []*pbftv1.Exhibit
+	holders := map[dissent.Member]agree.Set{}
 	d := &agree.Disagreement{Needed: v.Voters().Witnesses()}
 	for a := range clusterview.Poll(ctx, v, list) {
 		if a.Err != nil {
@@ -114,17 +117,32 @@ func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []er
 		}
 		all := a.Value.GetExhibits()
 		for _, x := range all[:min(len(all), dissent.MaxExhibits)] {
-			if _, err := dissent.Verify(v.Known, x); err == nil {
+			_, outdated := dissent.Verify(v.Known, x)
+			if outdated == nil {
 				x.Epoch = v.Known.Epoch() // A liar could otherwise name an epoch that spoils the exhibit under older files.
 			}
 			if _, err := dissent.Verify(first.Follow(chain.Until(x.GetEpoch())), x); err != nil {
 				a.Err = fmt.Errorf("an exhibit of epoch %d is forged, or needs an earlier file: %w", x.GetEpoch(), err)
-			} else {
+				continue
+			}
+			// Retired keys may have been stolen. Whether the cluster has disks is left to the verifier, which knows.
+			m := dissent.Accused(x)
+			holders[m] = holders[m].With(a.Replica)
+			if outdated == nil && dissent.Conclusive(x, true) {
 				book.Keep(x)
+			} else {
+				doubtful = append(doubtful, x)
 			}
 		}
 		if a.Err != nil {
 			skipped = append(skipped, fmt.Errorf("replica %d: %w", a.Replica, a.Err))
+		}
+	}
+	for _, x := range doubtful {
+		if m := dissent.Accused(x); v.Voters().Vouch(holders[m]) {
+			book.Keep(x)
+		} else {
+			skipped = append(skipped, fmt.Errorf("only %s can show an inconclusive exhibit", health.Names(holders[m])))
 		}
 	}
 	if v.Voters().Len()-len(d.Failures) < d.Needed {

@@ -81,14 +81,18 @@ func (b *Book) Count(m Member, kind string) uint64 {
 func (b *Book) Keep(x *pbftv1.Exhibit) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	total := 0
-	for _, o := range b.exhibits {
+	total, size := 0, proto.Size(x)
+	for i, o := range b.exhibits {
 		if Accused(o) == Accused(x) && o.GetSubject() == x.GetSubject() {
-			return false
+			smaller := size <= SmallExhibit && proto.Size(o) > SmallExhibit
+			if smaller {
+				b.exhibits[i] = x
+			}
+			return smaller
 		}
 		total += proto.Size(o)
 	}
-	if size := proto.Size(x); size > SmallExhibit && total+size > maxBytes {
+	if size > SmallExhibit && total+size > maxBytes {
 		return false
 	}
 	b.exhibits = append(b.exhibits, x)
@@ -112,8 +116,12 @@ func (b *Book) Describe(p *pbftv1.PeerInfo) {
 		}
 	}
 	for _, x := range b.Exhibits() {
-		if Accused(x) == m && proto.Size(x) <= SmallExhibit && (p.GetExhibit() == nil || Conclusive(x)) {
+		switch {
+		case Accused(x) != m:
+		case KindOf(x) == Views && proto.Size(x) <= SmallExhibit:
 			p.Exhibit = x
+		case p.GetExhibit() == nil: // Receipts would disclose requests, and checkpoints are not conclusive.
+			p.Exhibit = &pbftv1.Exhibit{Subject: x.GetSubject()}
 		}
 	}
 }

@@ -75,8 +75,11 @@ func TestABookIsBounded(t *testing.T) {
 	keep := func(key, size int) bool {
 		return b.Keep(&pbftv1.Exhibit{Key: fmt.Sprint(key), Accused: &pbftv1.SignedStatement{Signed: make([]byte, size)}})
 	}
-	if !keep(-1, maxBytes-100) || keep(-1, 1) || keep(-2, SmallExhibit) {
+	if !keep(-1, maxBytes-100) || keep(-1, SmallExhibit) || keep(-2, SmallExhibit) {
 		t.Error("want the book to take a large exhibit, but neither a duplicate nor a second large one")
+	}
+	if !keep(-3, 200) || !keep(-1, 1) || keep(-1, 1) {
+		t.Error("want room for a small exhibit, and the large one to be replaced once by a small one")
 	}
 	for i := range MaxExhibits + 1 {
 		if !keep(i, 200) || len(b.Exhibits()) > MaxExhibits {

@@ -41,8 +41,9 @@ func Accused(x *pbftv1.Exhibit) Member { return Member{int(x.GetAccused().GetRep
 func KindOf(x *pbftv1.Exhibit) string { return subjects[x.GetSubject()].kind }
 
 // Conclusive reports whether a valid exhibit is enough on its own. One about a checkpoint is not, because an operator
-// who abandons a seal or a restore has published a vote that looks the same as those of a running replica.
-func Conclusive(x *pbftv1.Exhibit) bool { return x.GetSubject() != Checkpoint }
+// who abandons a seal or a restore has published a vote that looks the same as those of a running replica. Nor is any
+// from a cluster without disks, which starts afresh with the same keys and numbers once all its replicas have stopped.
+func Conclusive(x *pbftv1.Exhibit, disks bool) bool { return disks && x.GetSubject() != Checkpoint }
 
 // Verify checks an exhibit against the keys and voters of c, and returns a sentence that says what it proves.
 func Verify(c *membership.Cluster, x *pbftv1.Exhibit) (string, error) {

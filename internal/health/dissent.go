@@ -15,7 +15,7 @@ type Dissent struct {
 	Named     bool      // Named is set if the other fields show that the replica is faulty.
 	Witnesses agree.Set // Witnesses holds the voters that report dissent.
 	Own       uint64    // Own is how often this client has seen it.
-	Proven    bool      // Proven is set if a voter has shown a valid exhibit.
+	Proven    bool      // Proven is set if a voter has shown a conclusive exhibit, or f+1 voters hold one.
 	Kinds     []string  // Kinds lists the kinds of dissent that faulty witnesses cannot have made up.
 }
 
@@ -24,9 +24,11 @@ func hasDissented(p *pbftv1.PeerInfo) bool { return len(p.GetDissent()) > 0 || h
 // Dissent returns what is held against a replica.
 func (c *Cluster) Dissent(replica int) Dissent {
 	d, proven := Dissent{Witnesses: c.witnesses(replica, hasDissented)}, ""
+	d.Proven = c.Voters.Vouch(c.witnesses(replica, func(p *pbftv1.PeerInfo) bool { return p.GetExhibit() != nil }))
+	durability, _ := Agreed(c, (*Claim).GetDurability)
 	for i := range d.Witnesses.All() {
 		x := c.about(c.Claim(i), replica).GetExhibit()
-		credible := dissent.Conclusive(x) || c.Voters.Vouch(d.Witnesses)
+		credible := dissent.Conclusive(x, durability == "disk")
 		if !d.Proven && credible && dissent.Accused(x).Index == replica && proto.Size(x) <= dissent.SmallExhibit {
 			if _, err := dissent.Verify(c.view.Known, x); err == nil {
 				d.Proven, proven = true, dissent.KindOf(x)

@@ -40,6 +40,9 @@ func memberOf(cfg *config.Config, i int) dissent.Member {
 func (r *Replica) watchEpoch(before *config.Config) {
 	cfg := r.config()
 	r.dissent.witness.Store(witness.New(r.core, func(peer int, kind string, x *pbftv1.Exhibit) {
+		if x != nil && kind == dissent.Views && r.disk == nil {
+			return // A liar may have replayed a message from before the cluster started afresh.
+		}
 		m := memberOf(cfg, peer)
 		if x != nil && cfg.Keyed() {
 			x.Key = m.Key
@@ -81,8 +84,9 @@ func (b backend) Exhibits() ([]*pbftv1.Exhibit, error) { return b.dissent.book.E
 
 // KeepExhibit implements backends.Replica.
 func (b backend) KeepExhibit(x *pbftv1.Exhibit) error {
-	if !dissent.Conclusive(x) {
-		return status.Error(codes.InvalidArgument, "a replica keeps only the checkpoint votes that it has received itself")
+	if !dissent.Conclusive(x, b.disk != nil) {
+		return status.Error(codes.InvalidArgument, "clients cannot submit exhibits about checkpoints, "+
+			"or to a cluster without disks (see docs/dissent.md)")
 	}
 	known := b.known.Cluster()
 	if _, err := dissent.Verify(known, x); err != nil {

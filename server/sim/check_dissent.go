@@ -18,7 +18,7 @@ func (h *host) blame(peer int, kind string, x *pbftv1.Exhibit) {
 	}
 	w.cover.add("dissent: " + kind)
 	accused.blamedBy = accused.blamedBy.With(h.id)
-	if x != nil && dissent.Conclusive(x) || accused.blamedBy.Len() > w.plan.maxF() {
+	if x != nil && dissent.Conclusive(x, true) || accused.blamedBy.Len() > w.plan.maxF() {
 		w.cover.add("dissent that names a replica")
 	}
 	if x == nil {

@@ -63,10 +63,11 @@ func isEvidence(text []byte) bool {
 
 // findingJSON says what one exhibit proves, in the output of verify --json.
 type findingJSON struct {
-	Replica int    `json:"replica"`
-	Key     string `json:"key"`
-	Kind    string `json:"kind"`
-	Text    string `json:"text"`
+	Replica    int    `json:"replica"`
+	Key        string `json:"key"`
+	Kind       string `json:"kind"`
+	Text       string `json:"text"`
+	Conclusive bool   `json:"conclusive"`
 }
 
 // verifyEvidence prints what the exhibits prove. It fails unless there is one, and all are valid.
@@ -93,11 +94,12 @@ func (p *program) verifyEvidence(cfg *config.Config, text []byte, asJSON bool) e
 			return p.reportInvalid(asJSON, fmt.Errorf("exhibit %d is not valid under %s: %w\nunless it is forged, "+
 				"it needs a file from epoch %d or earlier", i+1, p.options.config, err, exhibit.GetEpoch()))
 		}
-		if !dissent.Conclusive(exhibit) {
-			proves += "; this is no fault if its operator abandoned a seal or a restore at that very batch and epoch"
+		conclusive := dissent.Conclusive(exhibit, cfg.Durability == config.Disk)
+		if !conclusive {
+			proves += "; an abandoned seal or restore, or a fresh start without disks, could also explain this"
 		}
 		m := dissent.Accused(exhibit)
-		findings = append(findings, findingJSON{m.Index, m.Key, dissent.KindOf(exhibit), proves})
+		findings = append(findings, findingJSON{m.Index, m.Key, dissent.KindOf(exhibit), proves, conclusive})
 		out = fmt.Appendf(out, "valid: %s\nkey: %s\n", proves, m.Key)
 	}
 	out = append(out, "This proves a fault, not intent: damaged data or a stolen key can cause it too.\n"...)
