@@ -163,6 +163,17 @@ func Read(name string, file []byte) ([]*Description, error) {
 	return all, nil
 }
 
+// Merge returns all without the repeated copies of a description. A mail usually has a text part and an HTML part, and
+// may quote the descriptions of others.
+func Merge(all []*Description) (merged []*Description) {
+	for _, d := range all {
+		if !slices.ContainsFunc(merged, func(m *Description) bool { return bytes.Equal(m.signed(), d.signed()) }) {
+			merged = append(merged, d)
+		}
+	}
+	return merged
+}
+
 // changed returns the error for a description that was altered after its author created it.
 func changed(how string) error {
 	return fmt.Errorf("the description was edited or damaged, because %s: ask for it again, as an attachment; "+

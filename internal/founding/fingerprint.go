@@ -28,6 +28,9 @@ func Fingerprint(c *config.Config) (string, error) {
 		return "", err
 	}
 	settings = slices.DeleteFunc(settings, func(v config.Value) bool { return slices.Contains(OfOneHost, v.Name) })
+	for _, key := range c.Joining { // These comments decide whose signatures count on a receipt.
+		settings = append(settings, config.Value{Name: "no vote yet", Value: key})
+	}
 	digest := c.ClusterID.Hash(tagFingerprint, config.EncodeValues(c.Shared()), config.EncodeValues(settings))
 	var groups []string
 	for group := range slices.Chunk([]byte(digest.Hex()), 8) {

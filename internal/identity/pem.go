@@ -3,11 +3,12 @@ package identity
 import (
 	"bytes"
 	"encoding/base64"
+	"encoding/hex"
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"html"
 	"io"
-	"mime/quotedprintable"
 	"os"
 	"regexp"
 	"strings"
@@ -26,8 +27,15 @@ var (
 	// break and quote lines at any space.
 	marker = regexp.MustCompile(`\p{Pd}[ \t]*(BEGIN|END)((?:[\s\p{Zs}>]+[A-Z0-9]+)+)[ \t]*\p{Pd}`)
 
-	// markup matches what mail and chat programs add: HTML tags and entities, and the target of a link.
-	markup = regexp.MustCompile(`<[^<>]*>|&[a-z]+;|&#[0-9]+;`)
+	// markup matches what mail and chat programs add: HTML tags, and the target of a link. Its group is the text of
+	// a link in the form <TARGET|TEXT>.
+	markup = regexp.MustCompile(`<https?:[^<>|]*\|([^<>]*)>|<[^<>]*>|\]\(https?:[^()]*\)`)
+
+	// These expressions find and decode the parts of a mail. Package mime would refuse a mail that was saved in part.
+	transferEncoding = regexp.MustCompile(`(?i)content-transfer-encoding:[ \t]*`)
+	quotedPrintable  = regexp.MustCompile(`(?i)^quoted-printable`)
+	quotedByte       = regexp.MustCompile(`=([0-9A-Fa-f]{2}|[ \t]*\r?\n)`)
+	base64Body       = regexp.MustCompile(`(?is)^base64.*?\n\r?\n([a-z0-9+/=\r\n]*)`)
 
 	// escapes restores the line breaks of text that was stored in a JSON string or a variable.
 	escapes = strings.NewReplacer(`\r`, "\n", `\n`, "\n")
@@ -57,17 +65,26 @@ func Blocks(file []byte) []Block {
 	return blocks
 }
 
-// plainText decodes a file that may have been saved as UTF-16 or as quoted-printable.
+// plainText decodes a file that may have been saved as UTF-16 or as a mail.
 func plainText(file []byte) string {
 	if bytes.IndexByte(file, 0) >= 0 {
 		file = fromUTF16(file)
 	}
-	if bytes.Contains(bytes.ToLower(file), []byte("content-transfer-encoding: quoted-printable")) {
-		if decoded, err := io.ReadAll(quotedprintable.NewReader(bytes.NewReader(file))); err == nil {
-			file = decoded
+	// Each part of a mail has its own encoding.
+	var text strings.Builder
+	for _, part := range transferEncoding.Split(string(file), -1) {
+		if quotedPrintable.MatchString(part) {
+			part = quotedByte.ReplaceAllStringFunc(part, func(escape string) string {
+				b, _ := hex.DecodeString(escape[1:]) // A soft line break decodes to nothing.
+				return string(b)
+			})
+		} else if m := base64Body.FindStringSubmatchIndex(part); m != nil {
+			b, _ := base64.StdEncoding.DecodeString(part[m[2]:m[3]]) // A damaged part yields its beginning.
+			part = string(b) + "\n" + part[m[3]:]
 		}
+		text.WriteString(part)
 	}
-	return string(file)
+	return text.String()
 }
 
 // fromUTF16 converts UTF-16 to UTF-8. The file may lack a byte-order mark, so the byte order is inferred from the
@@ -104,7 +121,7 @@ func content(text string) string {
 			return r
 		}
 		return -1
-	}, markup.ReplaceAllString(text, "")), "-")
+	}, html.UnescapeString(markup.ReplaceAllString(text, "$1"))), "-")
 }
 
 // Bytes decodes the block's content as base64.

@@ -62,7 +62,7 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	if err := errors.Join(errs...); err != nil {
 		return cli.BadConfig(err)
 	}
-	c, err := founding.Assemble(all, settings)
+	c, err := founding.Assemble(founding.Merge(all), settings)
 	if err != nil {
 		return cli.BadConfig(err)
 	}
@@ -73,9 +73,6 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	file := filepath.Join(dir, defaultConfig)
 	if err := writeOnce(newFile{file, c.File}, newFile{filepath.Join(dir, certificates), c.Certificates}); err != nil {
 		return err
-	}
-	if _, err := p.apps.Find(c.Config.StateMachine); err != nil {
-		p.names.Notef(p.stderr, "warning: this program cannot run the cluster: %v", err)
 	}
 	fmt.Fprintf(p.stdout, "Wrote %s and %s.\n\n",
 		escape.ShellWord(file), escape.ShellWord(filepath.Join(dir, certificates)))

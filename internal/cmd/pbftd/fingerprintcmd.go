@@ -19,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 func (p *program) fingerprintCommand() *cobra.Command {
@@ -158,7 +159,8 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 			fmt.Fprintf(&b, "  %d  %s  %s, peer port %d%s\n", i, n.Key, n.Addr(), n.PeerPort, yours[i == own.replica])
 		}
 	}
-	fmt.Fprintf(&b, "%d administrators, of which %d must approve a change:\n", len(c.Admins), max(c.AdminQuorum, 1))
+	fmt.Fprintf(&b, "%d administrators, of which %d must approve a change:\n",
+		rules.CountAdmins(c.Admins), max(c.AdminQuorum, 1))
 	for i, key := range c.Admins {
 		fmt.Fprintf(&b, "     %s%s\n", key, yours[i == own.admin])
 	}
@@ -173,7 +175,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 	if own.replica >= 0 {
 		fmt.Fprintf(&b, "If everyone has the same one, start your replica: %s\n", p.startLine(file, own))
 	}
-	for _, warning := range warningsOf(c, own) {
+	for _, warning := range p.warningsOf(c, own) {
 		p.names.Notef(p.stderr, "warning: %s", warning)
 	}
 	_, err = p.stdout.Write(b.Bytes())
@@ -191,7 +193,7 @@ func (p *program) startLine(file string, own ownKeys) string {
 
 // warningsOf returns warnings about anything that could not be checked, that gives some party more power than a founder
 // should have, or that makes a replica's address unusable.
-func warningsOf(c *config.Config, own ownKeys) (warnings []string) {
+func (p *program) warningsOf(c *config.Config, own ownKeys) (warnings []string) {
 	warn := func(applies bool, format string, args ...any) {
 		if applies {
 			warnings = append(warnings, fmt.Sprintf(format, args...))
@@ -200,16 +202,20 @@ func warningsOf(c *config.Config, own ownKeys) (warnings []string) {
 	const unchecked = "there is no %s, so it was not checked that your %s's key is in the configuration"
 	warn(own.replica < 0, unchecked, filepath.Join(own.dir, founderKey), "replica")
 	warn(own.admin < 0, unchecked, filepath.Join(own.dir, adminKey), "administrator")
+	_, err := p.apps.Find(c.StateMachine)
+	warn(err != nil, "this program cannot run the cluster: %v", err)
+	warn(len(c.Joining) > 0, "the comment \"# no vote yet\" marks %s, whose signatures would not count on receipts; "+
+		"a new cluster has no such comments", strings.Join(c.Joining, " and "))
 	if !c.Signed() {
 		return append(warnings, "clients need no keys in this cluster, so anybody can submit and read")
 	}
-	n, approvals := c.NumReplicas(), max(c.AdminQuorum, 1)
-	warn(len(c.Admins) != n, "there are %d administrators for %d replicas, so the organisations do not have one each",
-		len(c.Admins), n)
+	n, admins, approvals := c.NumReplicas(), rules.CountAdmins(c.Admins), max(c.AdminQuorum, 1)
+	warn(admins < len(c.Admins), "admins lists a key twice, but each key has only one vote")
+	warn(admins != n, "there are %d administrators for %d replicas, so the organisations do not have one each", admins, n)
 	warn(approvals < protocol.Quorum(n), "admin_quorum is %d, so fewer administrators than a quorum of %d can "+
 		"replace all the others", approvals, protocol.Quorum(n))
-	warn(approvals > len(c.Admins)-c.F(), "admin_quorum is %d of %d, so the faulty organisations that the cluster "+
-		"tolerates can block every change", approvals, len(c.Admins))
+	warn(approvals > admins-c.F(), "admin_quorum is %d of %d, so the faulty organisations that the cluster "+
+		"tolerates can block every change", approvals, admins)
 	local := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return config.IsLoopback(n.Host) })
 	remote := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return !n.Removed && !config.IsLoopback(n.Host) })
 	warn(local && remote, "some replicas have a loopback address, at which the others cannot reach them")

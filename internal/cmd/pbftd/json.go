@@ -101,7 +101,7 @@ func (p *program) emitFingerprint(file string, c *config.Config, own ownKeys) er
 		OwnReplica int               `json:"own_replica"`
 		OwnAdmin   int               `json:"own_admin"`
 		Warnings   []string          `json:"warnings"`
-	}{fingerprint, clusterAsJSON(file, c), cli.Settings(settings), own.replica, own.admin, cli.List(warningsOf(c, own))})
+	}{fingerprint, clusterAsJSON(file, c), cli.Settings(settings), own.replica, own.admin, cli.List(p.warningsOf(c, own))})
 }
 
 // emitDescription emits an organisation's description.
