@@ -25,13 +25,16 @@ const (
 type Edit struct {
 	// apply modifies p.After, and checks that the cluster can cope with the change.
 	apply func(m *members, p *Plan) error
+
+	// ofReplica is set if the edit concerns an existing replica, which must not be able to delay it.
+	ofReplica bool
 }
 
 // AddReplica adds the replica with the given public key at addr, which is HOST or HOST:PORT. If peerPort is 0, the peer
 // port is the public port plus 100. The replica takes the lowest free index, and gets its vote once it has fetched the
 // state.
 func AddReplica(addr, key string, peerPort int) Edit {
-	return Edit{func(m *members, p *Plan) error {
+	return Edit{apply: func(m *members, p *Plan) error {
 		if i := m.joining(); i >= 0 {
 			return fmt.Errorf("replica %d has no vote yet: start it, and wait until \"pbft member list\" shows that it votes", i)
 		}
@@ -79,15 +82,17 @@ func ReplaceReplica(index int, addr, key string, peerPort int) Edit {
 }
 
 // ChangeKey gives a replica a new public key. If key is empty, ChangeKey uses the next key that the replica itself
-// reports. The replica reads that key from a file with the name of its key file plus the suffix ".next".
+// reports. The replica reads that key from a file with the name of its key file plus the suffix ".next". A given key
+// overrides whatever the replica reports, because the replica may be in the hands of a thief.
 func ChangeKey(index int, key string) Edit {
 	return editReplica(index, func(m *members, p *Plan) error {
 		s := &m.status[index]
 		reported := s.Claim.GetNextKey()
 		switch {
-		case s.Claim.GetNextKeyError() != "":
-			return fmt.Errorf("replica %d cannot read its next key: %s", index, escape.Printable(s.Claim.GetNextKeyError()))
 		case key != "":
+		case s.Claim.GetNextKeyError() != "":
+			return fmt.Errorf("replica %d cannot read its next key: %s\nrepair it, or run \"pbft member key %[1]d KEY\"",
+				index, escape.Printable(s.Claim.GetNextKeyError()))
 		case s.Err != nil:
 			return fmt.Errorf("replica %d does not answer, so its next key is unknown: %s\nstart it; "+
 				"if it has lost its key, make a new one on its host and run \"pbft member key %[1]d KEY\"",
@@ -100,10 +105,7 @@ func ChangeKey(index int, key string) Edit {
 		if err != nil {
 			return err
 		}
-		if reported != "" && reported != next {
-			return fmt.Errorf("the next key of replica %d is %s, not %s", index, escape.Printable(reported), next)
-		}
-		p.After.Nodes[index].Key, p.NeedsStart = next, reported == ""
+		p.After.Nodes[index].Key, p.NeedsStart = next, reported != next
 		if !p.NeedsStart && s.takesPart() && keepsProofs(s.Claim) {
 			return nil
 		}
@@ -118,7 +120,7 @@ func keepsProofs(s *pbftv1.GetStatusResponse) bool { return s.GetMaxRulesVersion
 // SetValues changes values on which all replicas agree, such as max_clients or admin_quorum. Names and values are
 // written as in the configuration file, except that the keys in admins are separated by commas.
 func SetValues(values ...config.Value) Edit {
-	return Edit{func(m *members, p *Plan) error {
+	return Edit{apply: func(m *members, p *Plan) error {
 		for _, v := range values {
 			if err := p.After.SetAgreed(v.Name, v.Value); err != nil {
 				return markedError{err, ErrInvalid}
@@ -130,7 +132,7 @@ func SetValues(values ...config.Value) Edit {
 
 // editReplica returns an Edit of an existing replica.
 func editReplica(index int, apply func(*members, *Plan) error) Edit {
-	return Edit{func(m *members, p *Plan) error {
+	return Edit{ofReplica: true, apply: func(m *members, p *Plan) error {
 		if nodes := p.After.Nodes; index < 0 || index >= len(nodes) || nodes[index].Removed {
 			return invalidf("the cluster has no replica %d; \"pbft member list\" shows the indexes", index)
 		}

@@ -112,7 +112,8 @@ func listGrants(after string) clusterview.Query[*pbftv1.ListGrantsResponse] {
 }
 
 func grantInfo(x *pbftv1.Grant) GrantInfo {
-	rights, _ := request.ParseRights(strings.Join(x.GetRights(), ",")) // An empty or invalid list gives no rights.
+	names := slices.Concat(x.GetRights(), x.GetNarrowRights())
+	rights, _ := request.ParseRights(strings.Join(names, ",")) // An empty or invalid list gives no rights.
 	return GrantInfo{x.GetName(), x.GetKey(), rights, x.GetClientIds(), x.GetManager()}
 }
 
@@ -131,11 +132,10 @@ func (c *Client) PlanGrant(ctx context.Context, g Grant) (*Plan, error) {
 	if _, err := request.ParseGrant(g.AppendOp(nil)); err != nil {
 		return nil, markedError{err, ErrInvalid}
 	}
-	id, err := c.AdminID(ctx)
-	if err != nil {
+	if err := c.awaitLimits(ctx); err != nil {
 		return nil, err
 	}
-	several := id != request.AdminClient
+	several := c.standing().several
 	if several && useDefault && g.Rights&RightAdmin != 0 {
 		g.IDs = holderIDs
 	}

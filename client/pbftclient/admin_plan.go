@@ -107,9 +107,10 @@ func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (
 	switch {
 	case err != nil:
 		return nil, err
-	case m.Pending && m.Config.AdminQuorum > 1 && v.Found.InForce(m.Digest):
-		// The pending change is only a rejoin. A faulty replica can request one rejoin after another, so a proposal must not
-		// wait for them.
+	case m.Pending && v.Found.InForce(m.Digest) &&
+		(m.Config.AdminQuorum > 1 || edit.ofReplica && m.Config.RulesVersion > 0):
+		// The pending change is only a rejoin. A faulty replica can request one rejoin after another, so neither a
+		// proposal nor a change to that replica may wait for them.
 	case m.Pending:
 		return nil, errPending
 	}

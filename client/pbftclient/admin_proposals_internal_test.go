@@ -56,17 +56,17 @@ func TestAnAdministratorWhoseNumbersAreUsedUpHasASpareID(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	own, c := request.AdminID(request.Key(key.Public().(ed25519.PublicKey))), &Client{o: Options{Key: key}}
 	freeNumber := func(id string) (uint64, error) {
-		c.confirm.severalAdmins = true // The client learns this while it asks.
+		c.confirm.standing.several = true // The client learns this while it asks.
 		if id == request.AdminClient || id == own {
 			return 0, invalid("client %q has used up its numbers", id)
 		}
 		return 7, nil
 	}
-	first, number, err := c.adminNumber(freeNumber)
+	first, number, err := c.adminNumber(request.KindConfig, freeNumber)
 	if err != nil || number != 7 || !strings.HasPrefix(first, own+"/") || request.CheckClient(first) != nil {
 		t.Fatalf("got number %d of %q, %v; want number 7 of a valid spare id", number, first, err)
 	}
-	if again, _, _ := c.adminNumber(freeNumber); again != first {
+	if again, _, _ := c.adminNumber(request.KindConfig, freeNumber); again != first {
 		t.Errorf("the spare id is first %q and then %q, which would use up the key's quota", first, again)
 	}
 }

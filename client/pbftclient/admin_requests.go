@@ -2,25 +2,31 @@ package pbftclient
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/sha256"
-	"errors"
 	"fmt"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Rights is the set of things that a client may do: any combination of [RightSubmit], [RightRead] and [RightAdmin].
+// Rights is the set of things that a client may do: any combination of [RightSubmit] and the other rights.
 type Rights = request.Rights
 
 // The rights that can be granted.
 const (
 	RightSubmit Rights = request.RightSubmit // RightSubmit allows a client to order operations.
-	RightRead   Rights = request.RightRead   // RightRead allows it to read status, log, history and metrics.
+	RightRead   Rights = request.RightRead   // RightRead allows it to read everything.
 	RightAdmin  Rights = request.RightAdmin  // RightAdmin allows it to grant and revoke rights.
+)
+
+// These rights are the parts of [RightRead] that can be granted alone, if the cluster has rules_version 3. Where a
+// method is said to need RightRead, the matching part is enough. [RightSubmit] also includes RightQuery.
+const (
+	RightQuery   Rights = request.RightQuery   // RightQuery allows a client to read from the application.
+	RightEvents  Rights = request.RightEvents  // RightEvents allows it to follow the events.
+	RightHistory Rights = request.RightHistory // RightHistory allows it to read all requests and their results.
+	RightMetrics Rights = request.RightMetrics // RightMetrics allows it to read the status and the metrics.
+	RightBackup  Rights = request.RightBackup  // RightBackup allows it to take backups of the state.
 )
 
 // A Grant gives the holder of a key rights under a name. It has these fields:
@@ -39,7 +45,8 @@ type Grant = request.Grant
 type Change = request.Change
 
 // Grant gives the holder of a key rights under a name, or revokes them, starting with the next batch. The
-// client's own key must be listed under admins in the configuration, or have [RightAdmin].
+// client's own key must be listed under admins in the configuration, or have [RightAdmin]. From rules_version 3 on, any
+// key may also revoke its own name.
 //
 // A nil error only means that the request was executed. If the grant has not taken effect, the result's Value
 // begins with "ERROR", followed by the reason. If it is waiting for the approval of other administrators,
@@ -80,73 +87,4 @@ func (c *Client) PlanChange(ctx context.Context, edit func(next *config.Config) 
 		return Change{}, fmt.Errorf("pbftclient: %w", err)
 	}
 	return Change{From: latest.Digest, Settings: settings}, nil
-}
-
-// AdminID returns the client id under which this client's key acts as an administrator. While admin_quorum is 1, the id
-// is "admin". With a higher admin_quorum, each key has an id of its own, and also owns all ids that begin with that id
-// followed by a slash.
-func (c *Client) AdminID(ctx context.Context) (string, error) {
-	if err := c.awaitLimits(ctx); err != nil {
-		return "", err
-	}
-	return c.adminID(), nil
-}
-
-// noteAdmins records whether each administrator has separate client ids. found must have been confirmed by a quorum.
-func (c *Client) noteAdmins(found membership.Resolution) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.confirm.severalAdmins = found.SeveralAdmins()
-}
-
-// adminID is like AdminID, but uses what the client already knows instead of waiting for the cluster.
-func (c *Client) adminID() string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.confirm.severalAdmins || c.o.Key == nil {
-		return request.AdminClient
-	}
-	return request.AdminID(request.Key(c.o.Key.Public().(ed25519.PublicKey)))
-}
-
-// SubmitAsAdmin orders an application operation under the client id that [Client.AdminID] returns. Like
-// [Session.SubmitShared], it may be called by several programs at the same time.
-func (c *Client) SubmitAsAdmin(ctx context.Context, op []byte) (Result, error) {
-	return c.submitAsAdmin(ctx, op, request.KindOperation)
-}
-
-func (c *Client) submitAsAdmin(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
-	id, number, err := c.adminNumber(func(id string) (uint64, error) { return c.freeNumber(ctx, id, minSpread) })
-	if err != nil {
-		return Result{}, err
-	}
-	s, err := c.Session(id)
-	if err != nil {
-		return Result{}, err
-	}
-	r, err := s.submitAlone(ctx, number, op, random(), kind)
-	if errors.Is(err, ErrNumberReused) {
-		return s.submitShared(ctx, op, kind)
-	}
-	return r, err
-}
-
-// adminNumber returns the client id and a free number for an administrator's next request.
-func (c *Client) adminNumber(freeNumber func(id string) (uint64, error)) (id string, number uint64, err error) {
-	// A new client does not know the right id until it has heard from the cluster, which happens while it asks for the
-	// number. Guessing the id saves a round trip.
-	id = c.adminID()
-	number, err = freeNumber(id)
-	if right := c.adminID(); right != id {
-		id = right
-		number, err = freeNumber(id)
-	}
-	// Under version 0 of the rules, another administrator and a faulty replica may have colluded to use up this id's
-	// numbers. The spare id is derived from the private key, so nobody else can predict it and use up its numbers too.
-	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Reason == "INVALID" && id != request.AdminClient {
-		secret := sha256.Sum256(append(crypto.AppendString(nil, "pbft spare client id"), c.o.Key.Seed()...))
-		id = fmt.Sprintf("%s/%x", id, secret[:8])
-		number, err = freeNumber(id)
-	}
-	return id, number, err
 }

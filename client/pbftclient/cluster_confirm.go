@@ -38,7 +38,7 @@ type confirmation struct {
 	wanted    bool   // wanted is set if a call needs a new round.
 	resting   bool   // resting is set during the pause before a round is repeated.
 
-	severalAdmins bool // severalAdmins is set if admin_quorum was above 1 at the last confirmation.
+	standing standing
 
 	// refusal is the error that calls return if the last round failed, and nil otherwise. refusedIn is the number of the
 	// round that failed.

@@ -260,8 +260,8 @@ func TestFollowingNeedsTheRightToReadAndEndsWithIt(t *testing.T) {
 		admin.grant(t, "shop", shop, request.RightRead)
 		log := tailLog(t, shop.Client, pbftclient.Position{})
 		log.expect(t, "with the right to read", time.Minute, w.sent)
-		if _, err := shop.ReadAt(deadline(t), 1, nil); !errors.As(err, new(*pbftclient.RefusedError)) {
-			t.Errorf("a read without the right to submit: got %v, want a RefusedError", err)
+		if _, err := shop.ReadAt(deadline(t), 1, nil); errors.As(err, new(*pbftclient.RefusedError)) {
+			t.Errorf("a read with the right to read was refused: %v", err)
 		}
 		admin.grant(t, "shop", nil, 0)
 		w.write(1)

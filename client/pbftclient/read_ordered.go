@@ -2,7 +2,6 @@ package pbftclient
 
 import (
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
@@ -34,13 +33,13 @@ func (s *Session) setReadsAside(ctx context.Context, calls []*Call) []*Call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	writes := slices.DeleteFunc(slices.Clone(calls), isRead)
-	if c.closed || !s.chosen && (s.counted || len(writes) > 0) {
+	if c.closed || !s.chosen && !c.confirm.standing.readOnly && (s.counted || len(writes) > 0) {
 		return calls
 	}
 	for _, call := range calls {
 		if call.Read {
 			c.wg.Go(func() {
-				r, err := s.orderAside(ctx, call.Op)
+				r, err := s.readAside(ctx, call.Op)
 				r.Number = 0 // the number belongs to another client id
 				call.Result, call.Err = r, err
 				call.Done(call)
@@ -48,6 +47,33 @@ func (s *Session) setReadsAside(ctx context.Context, calls []*Call) []*Call {
 		}
 	}
 	return writes
+}
+
+// readAside orders a read or, if the key may not submit, reads ahead instead.
+func (s *Session) readAside(ctx context.Context, op []byte) (Result, error) {
+	readOnly := s.c.standing().readOnly
+	if readOnly {
+		if r, ok, err := s.readAhead(ctx, op); ok || err != nil {
+			return r, err
+		}
+	}
+	r, err := s.orderAside(ctx, op)
+	switch {
+	case readOnly && err == nil: // The key has been granted the right since.
+		s.c.mu.Lock()
+		s.c.confirm.standing.readOnly = false
+		s.c.mu.Unlock()
+	case !readOnly && request.Lacks(err, request.RightSubmit):
+		if r, ok, err := s.readAhead(ctx, op); ok || err != nil {
+			return r, err
+		}
+	}
+	return r, err
+}
+
+// noteRefusal records whether the key has been refused for lack of RightSubmit. The caller must hold c.mu.
+func (c *Client) noteRefusal(err error) {
+	c.confirm.standing.readOnly = request.Lacks(err, request.RightSubmit)
 }
 
 // orderAside orders a read under a client id that only reads use.
@@ -59,13 +85,13 @@ func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
 	// All programs with this name share the id, so that it counts only once against their quota.
 	owner := request.NameOf(s.id)
 	if owner == request.AdminClient {
-		owner = request.AdminID(request.Key(c.o.Key.Public().(ed25519.PublicKey)))
+		owner = request.AdminID(c.ownKey())
 	}
 	shared, err := c.Session(owner + readsSuffix)
 	if err == nil {
 		var r Result
 		r, err = shared.SubmitShared(ctx, op)
-		if _, refused := errors.AsType[*RefusedError](err); !refused {
+		if _, refused := errors.AsType[*RefusedError](err); !refused || request.Lacks(err, request.RightSubmit) {
 			return r, err
 		}
 	}

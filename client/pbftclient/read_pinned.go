@@ -7,6 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -18,6 +19,7 @@ import (
 type readGoal struct {
 	kind  readKind
 	at    uint64        // the batch, if kind is givenBatch
+	lead  uint64        // how many batches ahead to pin the read; see Session.readAhead
 	slack time.Duration // how much longer than usual the read may take
 }
 
@@ -145,8 +147,8 @@ func (c *Client) settlePinned(r *reading, ended []*Call) []*Call {
 	switch {
 	case agreed:
 		c.fetchResult(r, n)
-	case known && (!p.pinned || floor < p.at):
-		c.pin(r, floor)
+	case known && (!p.pinned || floor+r.goal.lead < p.at):
+		c.pin(r, floor+r.goal.lead)
 	}
 	if !c.mayStillSettle(r, agreed) {
 		return c.order(r, ended)
@@ -215,7 +217,9 @@ func (c *Client) failure(r *reading) error {
 	case p == nil || !r.goal.namesBatch():
 	case c.voters.Decide(p.denied):
 		return &RefusedError{Reason: "UNAUTHENTICATED",
-			Message: "reading needs a key with the right to submit as client " + r.s.id}
+			Message: request.Missing(request.RightQuery) + ": this key may not read as client " + r.s.id}
+	case r.goal.lead > 0 && !c.voters.Vouch(p.count.Heard()):
+		return errNoResult
 	case c.voters.Vouch(p.unknown) && c.voters.Decide(p.unknown|p.count.Answered(p.at)):
 		return errForgotten
 	}

@@ -29,8 +29,8 @@ var errNoClaims = errors.New("pbftclient: the replicas are too old to say which 
 // at the same time.
 //
 // The id stays claimed until release is called or the program ends. All calls on the session must have ended before
-// release is called. The client must have been created with [AllStreams]. If clients have keys, the key needs the
-// right to submit, and prefix must begin with the key's name and a slash. If the key lacks that right or the
+// release is called. The client must have been created with [AllStreams]. If clients have keys, the key needs
+// [RightQuery], and prefix must begin with the key's name and a slash. If the key lacks that right or the
 // prefix does not match, Claim returns a [*RefusedError].
 //
 // While a program is cut off from the cluster, another program may claim its id. This never causes a request to be
@@ -134,7 +134,7 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 			}
 		}
 		if v.Voters().Vouch(unopened) {
-			if err := opened.checkRightToSubmit(ctx, v.Timeout()); err != nil {
+			if err := opened.checkRightToOpen(ctx, v.Timeout()); err != nil {
 				return false, err
 			}
 		}
@@ -154,10 +154,10 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 	}
 }
 
-// checkRightToSubmit returns a *RefusedError if the replicas say that the key may not submit as the session's client.
+// checkRightToOpen returns a *RefusedError if the replicas say that the key may not act as the session's client.
 // It returns nil if no such refusal arrives within the timeout. Replicas silently ignore a session that lacks the
 // right, but they explicitly refuse its ReadAt calls, so the check uses ReadAt.
-func (s *Session) checkRightToSubmit(ctx context.Context, timeout time.Duration) error {
+func (s *Session) checkRightToOpen(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	head, err := s.c.AwaitBatch(ctx, 0)
@@ -172,8 +172,8 @@ func (s *Session) checkRightToSubmit(ctx context.Context, timeout time.Duration)
 
 // notClaimable returns the error for an id that the key may not use. reason is what the replicas said, if anything.
 func notClaimable(id, reason string) error {
-	text := fmt.Sprintf("cannot claim the client id %q: the key needs the submit right, and the id must begin with "+
-		"the key's name and a slash", id)
+	text := fmt.Sprintf("cannot claim the client id %q: the key needs the query or submit right, and the id must "+
+		"begin with the key's name and a slash", id)
 	if reason != "" {
 		text += "; the replicas say: " + reason
 	}

@@ -1,8 +1,11 @@
 package request
 
 import (
+	"bytes"
 	"crypto/ed25519"
+	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"strings"
 )
 
@@ -55,14 +58,99 @@ func (r AdminRules) Allow(key Key, id string) bool {
 	}
 }
 
+// MaxHolderPool is the number of client ids under the name "admin" beyond which holders of RightAdmin get no new ones
+// while admin_quorum is 1. The rest are kept for the administrators.
+const MaxHolderPool = 256
+
+// CheckHolder returns an error if a group of a holder of RightAdmin could take numbers or client ids from the
+// administrators. next is the next number of the group's id, and used is the number of ids under the name "admin". The
+// verdict is part of version 3 of the rules, but the text is not.
+//
+// Older programs know only the id "admin", so a holder may still use it, in steps as small as theirs.
+func (r AdminRules) CheckHolder(g *GroupView, next uint64, window, used int) error {
+	id, own := string(g.Client), AdminID(Key(g.Signer()))
+	switch {
+	case id == AdminClient:
+	case OwnerOf(id) != own:
+		return fmt.Errorf("client %q belongs to the administrators: use %q", id, own)
+	case next == 0 && !r.Separate() && used >= MaxHolderPool:
+		return fmt.Errorf("client id %q is one too many: holders get no new ids once the name %q has %d; use the id %[2]q",
+			id, AdminClient, MaxHolderPool)
+	default:
+		return nil
+	}
+	most := next + uint64(window/8)
+	if next == 0 {
+		most = MaxNumber / 2
+	}
+	var x Request
+	for cur := g.Cursor(); cur.Next(&x); {
+		if x.Number > most {
+			return fmt.Errorf("number %d is too high: a holder may use client %q only up to %d; use %q", x.Number, id, most, own)
+		}
+	}
+	return nil
+}
+
+// opRescue may precede any administrative operation, and gets an administrator its own client id even if the name
+// "admin" has none left. It works under all versions of the rules, because a cluster needs such a request to raise its
+// version. Earlier releases treat it as invalid, so they never execute it differently.
+const opRescue = 9
+
+// Rescue returns an administrative operation with the prefix opRescue.
+func Rescue(op []byte) []byte { return append([]byte{opRescue}, op...) }
+
+// HasRescue reports whether a group has an operation from Rescue.
+func (g *GroupView) HasRescue() bool {
+	return g.hasOp(func(kind Kind, code byte) bool { return kind == KindConfig && code == opRescue })
+}
+
+// RevocationSuffix ends every RevocationID.
+const RevocationSuffix = "/~revoke"
+
+// RevocationID returns the client id under which a key revokes its own name. A thief can use up the numbers, ids and
+// queues of the name, but the only thing that it can do under this id is to revoke the key.
+func RevocationID(key Key, name string) string {
+	return AdminID(sha256.Sum256(append(key[:], name...))) + RevocationSuffix
+}
+
+// SelfRevocation reports whether a group is a single revocation under the RevocationID of its signer and the revoked
+// name. If so, it returns that name and the request's number. The caller must check that the signer holds the name.
+func (g *GroupView) SelfRevocation() (name string, number uint64, ok bool) {
+	if g.Count != 1 || !bytes.HasSuffix(g.Client, []byte(RevocationSuffix)) {
+		return "", 0, false
+	}
+	var r Request
+	if cur := g.Cursor(); !cur.Next(&r) || r.Kind != KindConfig {
+		return "", 0, false
+	}
+	x, err := ParseGrant(r.Op)
+	return x.Name, r.Number, err == nil && x.Rights == 0 && string(g.Client) == RevocationID(Key(g.Signer()), x.Name)
+}
+
+// GrantsNarrowRights reports whether a group grants any of NarrowRights.
+func (g *GroupView) GrantsNarrowRights() bool {
+	var r Request
+	for cur := g.Cursor(); cur.Next(&r); {
+		if r.Kind != KindConfig {
+			continue
+		}
+		if op, _ := ParseConfigOp(r.Op); op.Grant.Rights&NarrowRights != 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // A Quota holds the maximum number of client ids that an owner may have, and the number in use.
 type Quota struct{ Most, Used int }
 
 // Administration is what admission must know about the administrators.
 type Administration struct {
 	AdminRules
-	Admins []Key            // the administrators of the current epoch
-	Quotas map[string]Quota // each key's quota by its AdminID, if quotas are separate
+	InForce uint64           // the version of the rules in the current epoch
+	Admins  []Key            // the administrators of the current epoch
+	Quotas  map[string]Quota // each key's quota by its AdminID, if quotas are separate
 }
 
 // OnlyGrants reports whether a group consists solely of grants and revocations. That is all that a holder of
@@ -78,7 +166,8 @@ func (g *GroupView) HasVote() bool {
 	})
 }
 
-// hasOp reports whether any request in the group matches, given its kind and the first byte of its operation.
+// hasOp reports whether any request in the group matches, given its kind and the first byte of its operation. After
+// opRescue, it also tries the second byte.
 func (g *GroupView) hasOp(matches func(kind Kind, code byte) bool) bool {
 	var r Request
 	for cur := g.Cursor(); cur.Next(&r); {
@@ -86,7 +175,7 @@ func (g *GroupView) hasOp(matches func(kind Kind, code byte) bool) bool {
 		if len(r.Op) > 0 {
 			code = r.Op[0]
 		}
-		if matches(r.Kind, code) {
+		if matches(r.Kind, code) || code == opRescue && len(r.Op) > 1 && matches(r.Kind, r.Op[1]) {
 			return true
 		}
 	}

@@ -56,8 +56,11 @@ type ConfigOp struct {
 // the change is executed.
 //
 // Its errors never become results, because a batch that contains a malformed operation is invalid. Even so, the set
-// of operations that it accepts must not change, because a replica has to execute every operation in an old log.
+// of operations that it accepts must not shrink, because a replica has to execute every operation in an old log.
 func ParseConfigOp(op []byte) (x ConfigOp, err error) {
+	if len(op) > 0 && op[0] == opRescue {
+		op = op[1:]
+	}
 	if len(op) > 0 && (op[0] == opApprove || op[0] == opWithdraw) {
 		x.Vote, err = parseVote(op)
 		return x, err

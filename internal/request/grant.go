@@ -15,14 +15,42 @@ type Rights uint8
 
 // Values of Rights.
 const (
-	RightSubmit Rights = 1 << iota // submit operations
-	RightRead                      // read status, log, history and metrics
-	RightAdmin                     // grant and revoke rights
+	RightSubmit  Rights = 1 << iota // submit operations; includes RightQuery
+	RightRead                       // read everything; includes NarrowRights
+	RightAdmin                      // grant and revoke rights
+	RightQuery                      // read from the application
+	RightEvents                     // follow the events
+	RightHistory                    // read the requests and results of all clients
+	RightMetrics                    // read the status and the metrics
+	RightBackup                     // take backups of the state
 
-	allRights = RightSubmit | RightRead | RightAdmin
+	// NarrowRights are the parts of RightRead that can be granted alone from version 3 of the rules on.
+	NarrowRights = RightQuery | RightEvents | RightHistory | RightMetrics | RightBackup
+
+	allRights = RightSubmit | RightRead | RightAdmin | NarrowRights
 )
 
-var rightNames = []string{"submit", "read", "admin"}
+var rightNames = []string{"submit", "read", "admin", "query", "events", "history", "metrics", "backup"}
+
+// Allows reports whether the granted rights include at least one of the needed ones.
+func Allows(granted, needed Rights) bool {
+	if granted&RightRead != 0 {
+		granted |= NarrowRights
+	}
+	if granted&RightSubmit != 0 {
+		granted |= RightQuery
+	}
+	return granted&needed != 0
+}
+
+// Missing returns the words that begin a refusal for lack of a right. If any of several rights would do, it names the
+// first. Clients recognise these words, so they must not change.
+func Missing(needed Rights) string { return fmt.Sprintf("the %s right is missing", needed&-needed) }
+
+// Lacks reports whether err is the cluster's refusal for lack of a right.
+func Lacks(err error, right Rights) bool {
+	return err != nil && strings.Contains(err.Error(), Missing(right))
+}
 
 // String lists the rights in the format of ParseRights.
 func (r Rights) String() string {
@@ -105,7 +133,7 @@ func (g *Grant) AppendOp(b []byte) []byte {
 	return crypto.AppendU32(append(b, byte(g.Rights)), g.IDs)
 }
 
-// ParseGrant decodes and validates a grant or a revocation. The set of operations that it accepts must not change;
+// ParseGrant decodes and validates a grant or a revocation. The set of operations that it accepts must not shrink;
 // see ParseConfigOp.
 func ParseGrant(op []byte) (g Grant, err error) {
 	r := crypto.NewReader(op)
@@ -131,7 +159,7 @@ func ParseGrant(op []byte) (g Grant, err error) {
 		return g, fmt.Errorf("grant: the name %q is reserved for the cluster itself: choose another one", g.Name)
 	case kind == opRevoke:
 		return g, nil
-	case g.Rights == 0 || g.Rights&^allRights != 0:
+	case g.Rights == 0:
 		return g, fmt.Errorf("grant to %q: the rights %d are not a combination of %s", g.Name, g.Rights, allRights)
 	case g.IDs < 1 || g.IDs > MaxIDs:
 		return g, fmt.Errorf("grant to %q: cannot grant %d client ids: the number must be between 1 and %d",
@@ -163,8 +191,7 @@ func ReadGrant(name string, b []byte) (g Grant, err error) {
 	g.Name = name
 	g.Key = r.Digest()
 	g.Rights, g.IDs = Rights(r.U8()), r.U32()
-	if g.Rights&^allRights != 0 || g.IDs < 1 || g.IDs > MaxIDs ||
-		g.Rights != 0 && bytes.Equal(g.Key[:], make([]byte, len(g.Key))) {
+	if g.IDs < 1 || g.IDs > MaxIDs || g.Rights != 0 && bytes.Equal(g.Key[:], make([]byte, len(g.Key))) {
 		return g, errGrant
 	}
 	return g, nil

@@ -35,7 +35,6 @@ func TestGrantsThatWouldMeanNothingAreRefused(t *testing.T) {
 		{func(g *Grant) { g.Name = "alice/1" }, "must not contain a slash"},
 		{func(g *Grant) { g.Name = "admin" }, "reserved for the cluster"},
 		{func(g *Grant) { g.Name = "member" }, "reserved for the cluster"},
-		{func(g *Grant) { g.Rights = 8 }, "rights 8 are not a combination of submit,read,admin"},
 		{func(g *Grant) { g.IDs = 0 }, "0 client ids: the number must be between 1 and 65536"},
 		{func(g *Grant) { g.IDs = MaxIDs + 1 }, "65537 client ids"},
 		{func(g *Grant) { g.Key = [32]byte{1} }, "small order"},
@@ -56,7 +55,7 @@ func TestGrantsThatWouldMeanNothingAreRefused(t *testing.T) {
 }
 
 func TestRightsAreWrittenAsTheyAreRead(t *testing.T) {
-	for r := Rights(1); r <= allRights; r++ {
+	for r := Rights(1); r != 0; r++ {
 		if got, err := ParseRights(strings.ToUpper(r.String())); err != nil || got != r {
 			t.Errorf("the rights %s were read back as %s, %v", r, got, err)
 		}

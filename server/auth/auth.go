@@ -17,7 +17,9 @@ import (
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // key is a public key in a form that can be used as a map key.
@@ -47,6 +49,7 @@ type Auth struct {
 	ids    map[string]int           // the number of client ids that each name uses
 	known  uint64                   // the last batch that is reflected in the maps
 
+	version     uint64 // the version of the rules in force
 	adminRules  request.AdminRules
 	adminQuotas map[string]request.Quota // the administrators' separate quotas, if any, by request.AdminID
 
@@ -92,7 +95,7 @@ func (a *Auth) SetAdministration(x request.Administration) {
 	a.SetAdmins(x.Admins)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.adminRules, a.adminQuotas = x.AdminRules, x.Quotas
+	a.version, a.adminRules, a.adminQuotas = x.InForce, x.AdminRules, x.Quotas
 }
 
 // Change applies the grants and revocations of batch n. come lists a name once for each new client id that it used in
@@ -177,13 +180,21 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 	}
 	a.mu.RLock()
 	defer a.mu.RUnlock()
+	_, _, revokesItself := g.SelfRevocation()
 	switch signer := key(g.Signer()); {
+	case !revokesItself && a.isRevocationID(signer, string(g.Client)):
+		return known, fmt.Errorf("client %q may only revoke %q, with a single request", g.Client, a.names[signer])
 	case !a.admins[signer] && !g.OnlyGrants():
 		return known, fmt.Errorf("the admin right allows %q to grant and revoke, and nothing else: "+
 			"this request needs a key that is listed under admins", a.names[signer])
 	// A replica that runs an earlier release would ban any peer that relayed an administrator's vote on a proposal.
 	case a.adminRules.Version == 0 && g.HasVote():
 		return known, errors.New("there are no proposals in this cluster, because its rules_version is 0")
+	// The same goes for the next two kinds of request.
+	case a.version < rules.RightsSince && g.GrantsNarrowRights():
+		return known, rules.NarrowRightsTooEarly.Err()
+	case a.adminRules.Separate() && g.HasRescue():
+		return known, errors.New("every administrator has its own client ids, so send the operation without a prefix")
 	}
 	return known, nil
 }
@@ -191,6 +202,17 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 // Speaks returns nil if the holder of a key may submit requests under a client id and
 // receive its replies. known is the last batch that the decision reflects.
 func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
+	return a.mayUse(k, id, request.RightSubmit)
+}
+
+// Listens returns nil if the holder of a key may open sessions under a client id, which it also needs for reading.
+func (a *Auth) Listens(k crypto.PublicKey, id string) error {
+	_, err := a.mayUse(k, id, request.RightSubmit|request.RightQuery)
+	return err
+}
+
+// mayUse returns nil if a client id belongs to a key. An id under a granted name also needs one of the given rights.
+func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (known uint64, err error) {
 	if a == nil {
 		return 0, nil
 	}
@@ -206,10 +228,11 @@ func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
 	switch {
 	case name == request.AdminClient:
 		return a.known, a.speaksAsAdmin(key(k), id)
-	case holds && own == name && g.Rights&request.RightSubmit != 0:
+	case holds && own == name && request.Allows(g.Rights, needed):
 		return a.known, nil
 	case holds && own == name:
-		return a.known, fmt.Errorf("client %q may not submit requests: its rights are %s", id, g.Rights)
+		return a.known, fmt.Errorf("%s: client %q may not submit requests: its rights are %s",
+			request.Missing(needed), id, g.Rights)
 	case holds:
 		return a.known, fmt.Errorf("client %q is not yours: your key may use only the client id %q, and ids that begin "+
 			"with it followed by a slash", id, own)
@@ -217,18 +240,33 @@ func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
 		return a.known, fmt.Errorf("client %q is registered with a key other than %s", id, crypto.FormatPublicKey(k))
 	case granted:
 		return a.known, fmt.Errorf("client %q was revoked, so its key is not known here any more: "+
-			"an administrator can readmit it with: pbft grant %s %s", id, name, crypto.FormatPublicKey(k))
+			"an administrator can readmit it with: %s", id, grantCommand(name, k))
 	}
-	return a.known, fmt.Errorf("client %q is not known here: an administrator can admit it with: pbft grant %s %s",
-		id, name, crypto.FormatPublicKey(k))
+	return a.known, fmt.Errorf("client %q is not known here: an administrator can admit it with: %s",
+		id, grantCommand(name, k))
+}
+
+// grantCommand returns the command that grants a name. A stranger chooses the name, and an administrator may paste the
+// command into a shell.
+func grantCommand(name string, k crypto.PublicKey) string {
+	if escape.Printable(name) != name || strings.HasPrefix(name, "-") {
+		name = "NAME"
+	}
+	return "pbft grant " + escape.ShellWord(name) + " " + crypto.FormatPublicKey(k)
+}
+
+// isRevocationID reports whether a key may revoke itself under a client id. The caller must hold a.mu.
+func (a *Auth) isRevocationID(k key, id string) bool {
+	return a.version >= rules.RightsSince && a.names[k] != "" && id == request.RevocationID(k, a.names[k])
 }
 
 // speaksAsAdmin implements Speaks for a client id under the name "admin". The caller must hold a.mu.
 func (a *Auth) speaksAsAdmin(k key, id string) error {
 	switch {
+	case a.isRevocationID(k, id):
 	case !a.admins[k] && a.grants[a.names[k]].Rights&request.RightAdmin == 0:
-		return fmt.Errorf("client %q is reserved for administrators, and %s is not an administrator's key",
-			id, crypto.FormatPublicKey(k[:]))
+		return fmt.Errorf("%s: client %q is reserved for administrators, and %s is not an administrator's key",
+			request.Missing(request.RightAdmin), id, crypto.FormatPublicKey(k[:]))
 	case !a.adminRules.Allow(k, id):
 		return fmt.Errorf("client %q is not yours: each administrator has its own client ids, and yours are %q and those "+
 			"that begin with it followed by a slash", id, request.AdminID(k))

@@ -1,6 +1,9 @@
 package auth
 
-import "github.com/pbft-go/pbft/crypto"
+import (
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/request"
+)
 
 // Holder returns the key to which a name is granted, or nil if the name is unknown or its grant was revoked.
 func (a *Auth) Holder(name string) crypto.PublicKey {
@@ -11,4 +14,11 @@ func (a *Auth) Holder(name string) crypto.PublicKey {
 		return nil
 	}
 	return g.Key[:]
+}
+
+// CheckHolder applies request.AdminRules.CheckHolder to a group of a holder of the admin right.
+func (a *Auth) CheckHolder(g *request.GroupView, next uint64, window int) error {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.adminRules.CheckHolder(g, next, window, a.ids[request.AdminClient])
 }

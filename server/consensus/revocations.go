@@ -10,13 +10,19 @@ import "github.com/pbft-go/pbft/internal/request"
 type revocations struct {
 	// installed is the sequence number of the last state that was fetched. Any name may have lost rights in that state.
 	installed uint64
-	// byName maps a name to the last batch in which it lost rights. It has at most one entry for each granted name,
-	// and one for admin.
+	// byName maps a name to the last batch in which it lost rights. An entry that ends in a slash stands for a
+	// single owner under the name "admin", as request.OwnerOf returns it.
 	byName map[string]uint64
 }
 
+// maxRevocations bounds byName. When it is full, all names are treated as if they had just lost rights.
+const maxRevocations = 1 << 16
+
 // add records that some names lost rights in batch n.
 func (v *revocations) add(n uint64, names []string) {
+	if len(v.byName) >= maxRevocations {
+		*v = revocations{installed: n}
+	}
 	if v.byName == nil {
 		v.byName = make(map[string]uint64)
 	}
@@ -27,5 +33,7 @@ func (v *revocations) add(n uint64, names []string) {
 
 // after reports whether the name that g belongs to may have lost rights after batch known.
 func (v *revocations) after(known uint64, g *request.GroupView) bool {
-	return known < v.installed || known < v.byName[string(request.NameOf(g.Client))]
+	name := request.NameOf(g.Client)
+	return known < v.installed || known < v.byName[string(name)] ||
+		string(name) == request.AdminClient && known < v.byName[request.OwnerOf(string(g.Client))+"/"]
 }

@@ -193,10 +193,11 @@ func (e *Engine) takeRejoins(x *consensus.Exec) (taken []int) {
 // certified, so that a restart rarely has to replay batches under earlier settings and versions.
 func (e *Engine) endEpoch(n uint64) {
 	if e.epochs.endAt(n) {
-		before := e.cfg.Admins
+		before, version := e.cfg.Admins, e.cfg.RulesVersion
 		// No primary would order a former administrator's pending requests, so the replicas must stop waiting for them.
+		// New rules also change what may be submitted under that name.
 		e.adoptParams()
-		if !slices.Equal(before, e.cfg.Admins) {
+		if !slices.Equal(before, e.cfg.Admins) || version != e.cfg.RulesVersion && e.cfg.Limits.Signed {
 			e.out.Executed.Revoked = append(e.out.Executed.Revoked, request.AdminClient)
 		}
 		e.SaveSoon()

@@ -170,6 +170,9 @@ func (e *Engine) authorizeBatch(b *message.Batch) (skipped []int) {
 	known := map[string]bool{} // the set of those ids
 	for i := range b.Groups {
 		g := &b.Groups[i]
+		if e.takeSelfRevocation(g) {
+			continue
+		}
 		ok := e.authorize(g)
 		if ok && e.clients.find(g.Client) == nil && !known[string(g.Client)] && !e.isRetired(string(g.Client)) {
 			name := string(request.NameOf(g.Client))
@@ -196,6 +199,8 @@ type idLimit struct{ most, admins int }
 func (t *clientTable) checkGrant(g request.Grant, limit idLimit) (more int, err error) {
 	old, version := t.grantOf(g.Name), t.cfg.RulesVersion
 	switch owner := t.grants.owners[g.Key]; {
+	case g.Rights&request.NarrowRights != 0 && version < rules.RightsSince:
+		return 0, rules.NarrowRightsTooEarly.Err()
 	case g.Rights == 0 && old.Rights == 0 && !t.takesFromManager(g.Name):
 		return 0, rules.NothingGranted.In(version).Err(g.Name)
 	case g.Rights == 0:
@@ -208,7 +213,11 @@ func (t *clientTable) checkGrant(g request.Grant, limit idLimit) (more int, err 
 	if t.byName[g.Name] == nil && t.grants.ids[g.Name] >= int(g.IDs) {
 		more++ // The name has ids of the form name/… from before clients had keys, and now needs its own entry too.
 	}
-	if left := limit.most - limit.admins - t.grants.reserved; more > left {
+	left := limit.most - limit.admins - t.grants.reserved
+	if version >= rules.RightsSince {
+		left = max(left, 0) // An overfull table must not prevent a revocation.
+	}
+	if more > left {
 		return 0, rules.TooManyIDs.In(version).Err(g.IDs, g.Name, limit.most, left+before)
 	}
 	return more, nil
@@ -252,17 +261,30 @@ func (t *clientTable) changeGrant(
 	t.grants.index(c)
 	out.Grants = append(out.Grants, g)
 	if old.Rights != 0 && (old.Key != g.Key || old.Rights&^g.Rights != 0) {
-		out.Executed.Revoked = append(out.Executed.Revoked, g.Name)
-		// Do this only if the name had the admin right. Otherwise a holder could revoke names over and over, and have the
-		// administrators' pending requests dropped each time.
-		if old.Rights&request.RightAdmin != 0 {
-			out.Executed.Revoked = append(out.Executed.Revoked, request.AdminClient)
-		}
+		out.Executed.Revoked = append(out.Executed.Revoked, t.losers(&old, &g)...)
 	}
 	if g.Rights == 0 {
 		return rules.Revoked.With(), nil
 	}
 	return rules.Granted.With(), nil
+}
+
+// losers returns the entries for consensus.Executed.Revoked when grant g takes rights or the key away from old.
+//
+// It avoids the name "admin" as a whole. Otherwise a holder could revoke names over and over, and have the
+// administrators' pending requests dropped each time.
+func (t *clientTable) losers(old, g *request.Grant) []string {
+	all := []string{old.Name}
+	if t.cfg.RulesVersion >= rules.RightsSince && old.Key != g.Key {
+		all = append(all, request.OwnerOf(request.RevocationID(old.Key, old.Name))+"/")
+	}
+	switch {
+	case old.Rights&request.RightAdmin == 0:
+		return all
+	case t.cfg.RulesVersion == 0: // A holder may use any of the administrators' ids.
+		return append(all, request.AdminClient)
+	}
+	return append(all, request.AdminClient+"/", request.AdminID(old.Key)+"/")
 }
 
 // IDs returns how many client ids each name has used.

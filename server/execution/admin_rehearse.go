@@ -22,6 +22,9 @@ type Rehearsal struct {
 // Rehearse returns what would happen if the next batch had the time nowUS and contained op, signed by signer. It
 // makes the same checks as administer, but does not modify the state.
 func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64) Rehearsal {
+	if e.revokesItself(&op.Grant, signer) {
+		return Rehearsal{}
+	}
 	t, latest := e.clients, e.latestParams()
 	isGrant := op.Change == nil && op.Vote == nil
 	if !slices.Contains(e.cfg.Admins, signer) && (!t.grants.holders[signer] || latest.RulesVersion > 0 && !isGrant) {

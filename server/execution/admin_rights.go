@@ -33,7 +33,7 @@ func (e *Engine) adminRules() request.AdminRules { return adminRulesOf(e.latestP
 
 // Administration returns the administrators, and the rules for their client ids, for the next batch.
 func (e *Engine) Administration() request.Administration {
-	a := request.Administration{AdminRules: e.adminRules(), Admins: e.cfg.Admins}
+	a := request.Administration{AdminRules: e.adminRules(), InForce: e.cfg.RulesVersion, Admins: e.cfg.Admins}
 	if a.Separate() {
 		a.Quotas = e.clients.grants.quotas(e.latestParams())
 	}
@@ -95,7 +95,16 @@ func (e *Engine) authorizeAdmin(g *request.GroupView) bool {
 	if slices.Contains(e.cfg.Admins, key) {
 		return r.Allow(key, string(g.Client))
 	}
-	return e.clients.grants.holders[key] && r.Allow(key, string(g.Client)) && (r.Version == 0 || g.OnlyGrants())
+	return e.clients.grants.holders[key] && e.sparesAdmins(g, 0) &&
+		r.Allow(key, string(g.Client)) && (r.Version == 0 || g.OnlyGrants())
+}
+
+// sparesAdmins reports whether a holder's group leaves the administrators their client ids and numbers. added is the
+// number of ids under the name "admin" that the batch has introduced so far.
+func (e *Engine) sparesAdmins(g *request.GroupView, added int) bool {
+	_, next := e.ClientInfo(string(g.Client))
+	used := e.clients.grants.ids[request.AdminClient] + added
+	return e.cfg.RulesVersion < rules.RightsSince || e.adminRules().CheckHolder(g, next, e.cfg.ClientWindow, used) == nil
 }
 
 // takeAdminID reports whether the signer of g may start using g's client id, which belongs to the name "admin". If
@@ -105,7 +114,12 @@ func (e *Engine) takeAdminID(g *request.GroupView, added int) bool {
 	a, key := &e.clients.grants, publicKey(g.Signer())
 	switch {
 	case !e.adminRules().Separate():
-		return a.ids[request.AdminClient]+added < AdminIDs
+		room := a.ids[request.AdminClient]+added < AdminIDs ||
+			string(g.Client) == request.AdminClient && e.cfg.RulesVersion >= rules.RightsSince
+		if !slices.Contains(e.cfg.Admins, key) {
+			return room && e.sparesAdmins(g, added)
+		}
+		return room || string(g.Client) == request.AdminID(key) && (e.cfg.RulesVersion >= rules.RightsSince || g.HasRescue())
 	case string(g.Client) == request.AdminClient:
 		return true
 	}
@@ -123,6 +137,9 @@ func (e *Engine) takeAdminID(g *request.GroupView, added int) bool {
 // grantAsHolder executes an administrative request whose signer is not listed under admins.
 func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consensus.Exec, out *Output) (string, error) {
 	t, g := e.clients, op.Grant
+	if e.revokesItself(&g, signer) {
+		return e.revokeOwnName(g, signer, x.N, out)
+	}
 	if op.Change != nil || op.Vote != nil || !t.grants.holders[signer] {
 		return "", rules.NotAnAdmin.Err()
 	}

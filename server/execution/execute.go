@@ -237,7 +237,7 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 			r.requests = append(r.requests, make([]batchRequest, g.Count)...)
 			continue
 		}
-		c := e.openClient(g.Client, at.client, n)
+		c := e.clientOf(g, at.client, n)
 		block := &out.Blocks[at.block]
 		for cur := g.Cursor(); cur.Next(&req); {
 			k, result := extend(&r.requests), extend(&block.Results)

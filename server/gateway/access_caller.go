@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"net"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
@@ -65,7 +66,10 @@ func callerOf(ctx context.Context) crypto.PublicKey {
 }
 
 // anyRight, when passed to may, accepts a caller that has any right at all.
-const anyRight = request.RightSubmit | request.RightRead | request.RightAdmin
+const anyRight = request.RightSubmit | request.RightRead | request.RightAdmin | request.NarrowRights
+
+// statusRights are the rights that allow reading the status. A backup needs it to tell how recent its state is.
+const statusRights = request.RightMetrics | request.RightBackup
 
 // A principal identifies a caller and its rights at one moment.
 type principal struct {
@@ -77,6 +81,9 @@ type principal struct {
 
 // stranger reports whether the caller has no key, or a key that has no rights here and is not the replica's own.
 func (c principal) stranger() bool { return c.rights == 0 && !c.operator }
+
+// listed reports whether the caller's key is listed under admins.
+func (c principal) listed() bool { return request.NameOf(c.name) == request.AdminClient }
 
 // caller returns the principal that is making a call. Rights change, so the result must not be cached.
 func (s *Server) caller(ctx context.Context) principal { return s.holderOf(callerOf(ctx)) }
@@ -99,13 +106,13 @@ func (s *Server) holderOf(key crypto.PublicKey) principal {
 // mayRead returns nil if the caller has the right to read.
 func (s *Server) mayRead(ctx context.Context) error { return s.may(ctx, request.RightRead) }
 
-// mayWatch returns nil if the caller may read this replica's status and metrics. The replica's own
+// mayWatch returns nil if the caller has one of the rights for this replica's status or metrics. The replica's own
 // key needs no grant for that, so that no administrator can lock an operator out.
-func (s *Server) mayWatch(ctx context.Context) error {
+func (s *Server) mayWatch(ctx context.Context, right request.Rights) error {
 	if s.caller(ctx).operator {
 		return nil
 	}
-	return s.mayRead(ctx)
+	return s.may(ctx, right)
 }
 
 // mayFollow returns nil if the caller may read the configuration and its proofs. Besides known clients, that includes
@@ -136,27 +143,34 @@ func (s *Server) may(ctx context.Context, right request.Rights) error {
 
 // mayNow is like may, but uses the replica's current state, which may lag, without catching up first.
 func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
-	switch c := s.caller(ctx); {
-	case c.rights&right != 0:
+	c, missing := s.caller(ctx), "a grant is missing"
+	if request.Allows(c.rights, right) {
 		return nil
+	}
+	if right != anyRight {
+		missing = request.Missing(right)
+	}
+	switch {
 	case c.key == nil:
-		return status.Errorf(codes.Unauthenticated, "this needs a client with the right %s: "+
-			"show a key with \"curl --cert FILE\", or send a token from \"pbft token\"", right)
+		return status.Errorf(codes.Unauthenticated, "%s: "+
+			"show a key with \"curl --cert FILE\", or send a token from \"pbft token\"", missing)
 	case c.rights == 0 && s.isReplica(c):
-		return status.Errorf(codes.Unauthenticated, "this needs a client's key with the right %s; a replica's key "+
-			"reads only the configuration, and the status and metrics of that replica", right)
+		return status.Errorf(codes.Unauthenticated, "%s: this needs a client's key; a replica's key "+
+			"reads only the configuration, and the status and metrics of that replica", missing)
 	case c.rights == 0:
 		line := crypto.FormatPublicKey(c.key)
 		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: it was revoked, removed or replaced, or "+
 			"was never granted; an administrator can admit its client with: pbft grant NAME %s", line, line)
-	default:
-		return status.Errorf(codes.PermissionDenied, "client %q has the rights %s, but this needs %s",
-			c.name, c.rights, right)
 	}
+	if right&request.NarrowRights != 0 {
+		right |= request.RightRead
+	}
+	return status.Errorf(codes.PermissionDenied, "%s: client %q has the rights %s, but this needs %s",
+		missing, c.name, c.rights, strings.ReplaceAll(right.String(), ",", " or "))
 }
 
 // maySee returns nil if a client id is valid and the caller may see its outcomes. A caller may see its own outcomes,
-// and needs the right to read for anybody else's.
+// and needs the history right for anybody else's.
 func (s *Server) maySee(ctx context.Context, client string) error {
 	if err := request.CheckClient(client); err != nil {
 		return invalid("client", "%v", err)
@@ -170,14 +184,36 @@ func (s *Server) maySeeNow(ctx context.Context, client string) error {
 		return nil
 	}
 	key := callerOf(ctx)
-	_, err := s.auth.Speaks(key, client)
+	err := s.auth.Listens(key, client)
 	if err == nil {
 		return nil
 	}
-	if _, r := s.auth.Rights(key); key != nil && r == 0 {
+	name, r := s.auth.Rights(key)
+	if key != nil && (r == 0 || name == request.NameOf(client) && !request.Allows(r, request.RightHistory)) {
 		return status.Error(codes.Unauthenticated, err.Error())
 	}
-	return s.mayNow(ctx, request.RightRead)
+	return s.mayNow(ctx, request.RightHistory)
+}
+
+// mayCount returns nil if the caller may see which numbers a client id has used. Clients ask for those before they
+// submit, so a refusal says why the caller may not use the id. They also learn in this way whether a name is their own,
+// because only its key may ask about its request.RevocationID.
+func (s *Server) mayCount(ctx context.Context, client string) error {
+	if s.auth == nil || request.CheckClient(client) != nil {
+		return s.maySee(ctx, client)
+	}
+	return s.recheckCaller(ctx, func() error {
+		c := s.caller(ctx)
+		switch _, err := s.auth.Speaks(c.key, client); {
+		case c.rights == 0:
+			return s.maySeeNow(ctx, client)
+		case err == nil, c.name == request.NameOf(client),
+			request.Allows(c.rights, request.RightHistory) && !strings.HasSuffix(client, request.RevocationSuffix):
+			return nil
+		default:
+			return status.Error(codes.PermissionDenied, err.Error())
+		}
+	})
 }
 
 // owner returns the function for oneport.Options.Owner, or nil if clients have no keys. all is the port's limit on open

@@ -89,18 +89,19 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 // authorize is like recheck for a stream, whose client compares the refusals of a quorum. It catches up at most once
 // per message. If it returns an error, it also returns the refusal reason to send.
 func (t *stream) authorize(check func() error) (pbftv1.RefusalReason, error) {
-	const denied = pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
-	ctx := t.g.Context()
-	if err := check(); err == nil || callerOf(ctx) == nil {
-		return denied, err
+	ctx, err := t.g.Context(), check()
+	if err != nil && callerOf(ctx) != nil {
+		if !t.caughtUp {
+			t.caughtUp, t.lag = true, t.s.catchUp(ctx, false)
+		}
+		if err = t.lag; err == nil {
+			err = check()
+		}
 	}
-	if !t.caughtUp {
-		t.caughtUp, t.lag = true, t.s.catchUp(ctx, false)
+	if status.Code(err) == codes.Unavailable {
+		return pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY, plain(err)
 	}
-	if t.lag != nil {
-		return pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY, plain(t.lag)
-	}
-	return denied, check()
+	return pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED, err
 }
 
 // answerLater starts answering a query in the background if the replica must catch up first, and reports whether it
@@ -137,10 +138,10 @@ func (s *Server) refresh(ctx context.Context) { _ = s.backend.CatchUp(ctx) }
 func (s *Server) checkSigner(ctx context.Context, g *request.GroupView) (known uint64, err error) {
 	err = s.recheck(ctx, func() (err error) {
 		known, err = s.checkSigned(ctx, g)
-		if err != nil {
+		if err != nil && status.Code(err) != codes.Unavailable {
 			return status.Error(codes.Unauthenticated, err.Error())
 		}
-		return nil
+		return err
 	})
 	return known, err
 }

@@ -41,6 +41,7 @@ type policy struct {
 	unsigned bool           // unsigned admits nobody if clients have keys.
 	right    request.Rights // right, if set, is needed to begin the call.
 	large    bool           // large admits requests that are as large as a batch.
+	acts     bool           // acts refuses tokens, because the call has an effect and carries no signature.
 }
 
 // policies holds the methods that do not have the zero policy.
@@ -56,22 +57,23 @@ var policies = map[string]policy{
 
 	pbftv1.ConfigurationService_GetConfiguration_FullMethodName: {members: true},
 
-	pbftv1.AdminService_GetStatus_FullMethodName:        {right: request.RightRead},
-	pbftv1.AdminService_ListLog_FullMethodName:          {right: request.RightRead},
-	pbftv1.AdminService_Dump_FullMethodName:             {right: request.RightRead},
+	pbftv1.AdminService_GetStatus_FullMethodName:        {right: statusRights},
+	pbftv1.AdminService_ListLog_FullMethodName:          {right: request.RightHistory},
+	pbftv1.AdminService_Dump_FullMethodName:             {right: request.RightHistory},
 	pbftv1.AccessService_ListGrants_FullMethodName:      {right: request.RightRead},
 	pbftv1.ProposalService_ListProposals_FullMethodName: {right: request.RightRead},
 	pbftv1.TraceService_GetTrace_FullMethodName:         {right: request.RightRead},
 	pbftv1.ClusterService_ListActs_FullMethodName:       {right: request.RightRead},
-	pbftv1.ClusterService_ReadHistory_FullMethodName:    {right: request.RightRead},
-	pbftv1.ClusterService_AttestHistory_FullMethodName:  {right: request.RightRead},
-	pbftv1.BackupService_PrepareBackup_FullMethodName:   {right: request.RightRead},
-	pbftv1.BackupService_ReadBackup_FullMethodName:      {right: request.RightRead},
+	pbftv1.ClusterService_ReadHistory_FullMethodName:    {right: request.RightHistory},
+	pbftv1.ClusterService_AttestHistory_FullMethodName:  {right: request.RightHistory},
+	pbftv1.BackupService_PrepareBackup_FullMethodName:   {right: request.RightBackup},
+	pbftv1.BackupService_ReadBackup_FullMethodName:      {right: request.RightBackup},
 
 	pbftv1.CompatService_Order_FullMethodName:             {unsigned: true, large: true},
-	pbftv1.CompatService_RequestViewChange_FullMethodName: {right: request.RightSubmit, large: true},
-	pbftv1.RehearsalService_Rehearse_FullMethodName:       {right: request.RightAdmin, large: true},
-	pbftv1.ReadService_Read_FullMethodName:                {right: request.RightSubmit, large: true},
+	pbftv1.CompatService_RequestViewChange_FullMethodName: {right: request.RightSubmit, large: true, acts: true},
+	pbftv1.HandoverService_HandOver_FullMethodName:        {acts: true},
+	pbftv1.RehearsalService_Rehearse_FullMethodName:       {large: true}, // Any key may rehearse its own revocation.
+	pbftv1.ReadService_Read_FullMethodName:                {right: request.RightQuery, large: true},
 }
 
 // policyOf returns the policy of a gRPC method.
@@ -90,6 +92,8 @@ func (s *Server) permit(ctx context.Context, p policy) error {
 	switch {
 	case p.unsigned && s.auth != nil:
 		return errUnsigned
+	case p.acts && ctx.Value(byTokenKey{}) != nil:
+		return status.Error(codes.PermissionDenied, "a token gives only read access: show the key as a client certificate")
 	case p.open, !p.large && s.caller(ctx).operator:
 		return nil
 	case p.members:

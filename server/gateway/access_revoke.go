@@ -17,7 +17,7 @@ import (
 const revokeGrace = time.Second
 
 // A pass holds the rights with which a session stream was admitted. If the key loses any of these rights, other than
-// the right to read, the stream receives nothing from later batches, and ends. The client may then open a new stream
+// those for reading, the stream receives nothing from later batches, and ends. The client may then open a new stream
 // with whatever rights it has left.
 type pass struct {
 	s     *Server
@@ -60,7 +60,7 @@ func (p *pass) valid() bool {
 		return false
 	}
 	now := p.s.holderOf(p.who.key)
-	lost := p.who.rights &^ now.rights &^ request.RightRead // The right to read is checked for each query instead.
+	lost := p.who.rights &^ now.rights & (request.RightSubmit | request.RightAdmin) // Each query checks the others.
 	if now.name == p.who.name && lost == 0 {
 		return true
 	}

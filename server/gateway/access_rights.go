@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -18,17 +20,32 @@ func (s *Server) checkSigned(ctx context.Context, g *request.GroupView) (known u
 	if err := message.CheckGroup(g, true); err != nil {
 		return 0, err
 	}
-	id := string(g.Client)
 	known, err = s.auth.Admits(g)
 	if err != nil {
 		return known, err
 	}
-	if most, full := s.auth.Full(id); full {
-		if _, next, _, err := s.backend.ClientInfo(ctx, id); err == nil && next == 0 && id != request.OwnerOf(id) {
-			return known, tooManyIDs(id, most)
-		}
+	return known, s.checkID(ctx, g)
+}
+
+// checkID refuses a group that exceeds a quota of client ids, or with which a holder of the admin right would take ids
+// or numbers from the administrators. It returns UNAVAILABLE if it cannot tell.
+func (s *Server) checkID(ctx context.Context, g *request.GroupView) error {
+	id := string(g.Client)
+	most, full := s.auth.Full(id)
+	full = full && id != request.OwnerOf(id)
+	byHolder := request.NameOf(id) == request.AdminClient && !s.holderOf(g.Signer()).listed()
+	if _, _, revokesItself := g.SelfRevocation(); revokesItself || !full && !byHolder {
+		return nil
 	}
-	return known, nil
+	switch _, next, _, err := s.backend.ClientInfo(ctx, id); {
+	case err != nil:
+		return later(codes.Unavailable, time.Second, "the replica cannot look up client %q now: %v", id, err)
+	case full && next == 0:
+		return tooManyIDs(id, most)
+	case byHolder:
+		return s.auth.CheckHolder(g, next, s.config().ClientWindow)
+	}
+	return nil
 }
 
 // tooManyIDs returns the error for a new client id whose owner has used up its quota.

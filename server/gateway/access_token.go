@@ -30,7 +30,10 @@ type tokens struct {
 	futile *rate.Limiter // futile limits the futile checks. It is nil until the first one.
 }
 
-type tokensKey struct{}
+type (
+	tokensKey  struct{}
+	byTokenKey struct{} // byTokenKey marks a call whose key is proven by nothing but a token.
+)
 
 // withTokens prepares the context of an HTTP connection for withToken.
 func withTokens(ctx context.Context, c net.Conn) context.Context {
@@ -44,18 +47,20 @@ func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens)
 		return ctx, nil
 	}
 	for _, header := range headers {
-		scheme, text, _ := strings.Cut(header, " ")
-		text = strings.TrimSpace(text)
-		if strings.HasPrefix(scheme, identity.TokenPrefix) {
-			return ctx, status.Error(codes.Unauthenticated,
-				`the Authorization header must have the word "Bearer" before the token`)
-		}
-		if !strings.EqualFold(scheme, "Bearer") || !strings.HasPrefix(text, identity.TokenPrefix) {
+		at := strings.Index(header, identity.TokenPrefix)
+		if at < 0 {
 			continue
 		}
-		key, err := s.checkToken(text, shown)
+		if before := header[:at]; !strings.EqualFold(strings.TrimSpace(before), "Bearer") {
+			return ctx, status.Errorf(codes.Unauthenticated, `the Authorization header must have the word "Bearer" before the `+
+				"token, without quotes, a colon or a byte-order mark, but it has %+.32q", before)
+		}
+		key, err := s.checkToken(strings.TrimSpace(header[at:]), shown)
 		if err != nil {
 			return ctx, err
+		}
+		if !key.Equal(callerOf(ctx)) {
+			ctx = context.WithValue(ctx, byTokenKey{}, true)
 		}
 		return withKey(ctx, key), nil
 	}

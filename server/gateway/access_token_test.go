@@ -247,3 +247,28 @@ func TestHTTP2IsPreferredOnlyForGRPC(t *testing.T) {
 		}
 	})
 }
+
+func TestATokenCannotChangeThePrimary(t *testing.T) {
+	withKeyedPort(t, func(t *testing.T, p *keyedPort) {
+		ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", p.bearer(replicaKey, replicaKey))
+		_, handover := pbftv1.NewHandoverServiceClient(p.grpc).HandOver(ctx, &pbftv1.HandOverRequest{})
+		ctx = metadata.AppendToOutgoingContext(t.Context(), "authorization", p.bearer(alicesKey, replicaKey))
+		_, complaint := pbftv1.NewCompatServiceClient(p.grpc).RequestViewChange(ctx, &pbftv1.RequestViewChangeRequest{})
+		for _, err := range []error{handover, complaint} {
+			if status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "only read access") {
+				t.Errorf("got %v, want a refusal of the token", err)
+			}
+		}
+	})
+}
+
+func TestAMalformedAuthorizationHeaderNamesItsFault(t *testing.T) {
+	withKeyedPort(t, func(t *testing.T, p *keyedPort) {
+		token := strings.TrimPrefix(p.bearer(alicesKey, replicaKey), "Bearer ")
+		for _, before := range []string{`Bearer "`, "Bearer \ufeff", "Bearer: ", "Token "} {
+			if got := p.get(t, "/v1/status", before+token); !strings.Contains(got.body, "before the token") {
+				t.Errorf("a token after %q gets %s", before, got.body)
+			}
+		}
+	})
+}

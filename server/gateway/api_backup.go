@@ -12,7 +12,7 @@ import (
 // PrepareBackup requests a checkpoint that includes every request that has been answered so far.
 func (a api) PrepareBackup(ctx context.Context,
 	in *pbftv1.PrepareBackupRequest) (*pbftv1.PrepareBackupResponse, error) {
-	if err := a.mayRead(ctx); err != nil {
+	if err := a.may(ctx, request.RightBackup); err != nil {
 		return nil, err
 	}
 	return answer(ctx, func(ctx context.Context) (*pbftv1.PrepareBackupResponse, error) {
@@ -23,7 +23,7 @@ func (a api) PrepareBackup(ctx context.Context,
 // ReadBackup streams the state of a stable checkpoint. Flow control sets the pace: the replica reads the next part of
 // the state only as the client consumes the earlier ones.
 func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error {
-	if err := a.mayRead(out.Context()); err != nil {
+	if err := a.may(out.Context(), request.RightBackup); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(out.Context())
@@ -37,7 +37,7 @@ func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingSe
 	})
 	var revoked error
 	send := func(part []byte) error {
-		revoked = a.mayNow(ctx, request.RightRead)
+		revoked = a.mayNow(ctx, request.RightBackup)
 		if revoked != nil {
 			return revoked
 		}

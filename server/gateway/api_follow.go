@@ -70,13 +70,16 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 	return err
 }
 
-// rightToFollow returns a set of rights, any one of which allows a caller to follow the feed. The log and the events
-// need the right to read, because they reveal what all clients do.
+// rightToFollow returns a set of rights, any one of which allows a caller to follow the feed.
 func rightToFollow(kind feed.Kind) request.Rights {
-	if kind == feed.Heads {
+	switch kind {
+	case feed.Heads:
 		return anyRight
+	case feed.Events:
+		return request.RightEvents
+	default:
+		return request.RightHistory
 	}
-	return request.RightRead
 }
 
 // serve sends a feed until sending fails, the caller goes away or loses its right, or the server stops. It calls send

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/request"
 )
 
 // handoverPause is the minimum average time between the handovers that administrators can cause in a cluster. Each of
@@ -41,7 +40,7 @@ func (h *handoverService) permit(ctx context.Context) error {
 func (h *handoverService) mayAsk(ctx context.Context) error {
 	c := h.s.caller(ctx)
 	switch {
-	case h.s.auth == nil, c.operator, request.NameOf(c.name) == request.AdminClient:
+	case h.s.auth == nil, c.operator, c.listed():
 		return nil
 	case c.rights == 0:
 		return status.Error(codes.Unauthenticated, "this needs a key that is listed under admins, or this replica's own")

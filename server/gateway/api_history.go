@@ -29,7 +29,7 @@ func (a api) ReadHistory(
 	defer late.Stop()
 	a.streams.Go(func() { // There is no way to interrupt Send, except by returning from this method.
 		ended <- a.backend.ReadHistory(ctx, turnOwner(ctx, ""), in.GetFirst(), in.GetLast(), func(part []byte) error {
-			if err := a.mayNow(ctx, request.RightRead); err != nil {
+			if err := a.mayNow(ctx, request.RightHistory); err != nil {
 				return err
 			}
 			late.Reset(historyWait)
@@ -66,7 +66,7 @@ func (a api) AttestHistory(
 }
 
 func (a api) mayReadRange(ctx context.Context, first, last uint64) error {
-	err := a.mayRead(ctx)
+	err := a.may(ctx, request.RightHistory)
 	if err == nil && (first == 0 || first > last) {
 		return invalid("first", "must be between 1 and last, which is %d, got %d", last, first)
 	}

@@ -32,6 +32,11 @@ func (r rehearsalService) Rehearse(ctx context.Context, in *pbftv1.RehearseReque
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
+	if own := r.s.caller(ctx).name; own == "" || op.Grant != (request.Grant{Name: own}) {
+		if err := r.s.may(ctx, request.RightAdmin); err != nil {
+			return nil, err
+		}
+	}
 	r.s.refresh(ctx)
 	x, err := answer(ctx, func(ctx context.Context) (*execution.Rehearsal, error) {
 		x, err := r.s.backend.Rehearse(ctx, &op, request.Key(key))

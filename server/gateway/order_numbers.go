@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -157,9 +158,10 @@ func (s *Server) asOnStream(ctx context.Context, o *order, refused error) (agree
 	if err != nil {
 		return agreement{}, errUnavailable(ctx, err)
 	}
+	logged := s.idInCluster(o.client)
 	for _, e := range batch.GetEntries() {
 		for _, r := range e.GetRequests() {
-			if e.GetHeader().GetN() != a.result.N || !r.GetExecuted() || r.GetClient() != o.client || r.GetNumber() != o.number {
+			if e.GetHeader().GetN() != a.result.N || !r.GetExecuted() || r.GetClient() != logged || r.GetNumber() != o.number {
 				continue
 			}
 			if bytes.Equal(r.GetOp(), o.op) {
@@ -172,6 +174,23 @@ func (s *Server) asOnStream(ctx context.Context, o *order, refused error) (agree
 		"used at sequence number %d, and this replica no longer has the operation; GetOutcome (GET "+
 		"/v1/clients/CLIENT/outcomes/NUMBER) returns its result",
 		o.number, o.client, a.result.N)
+}
+
+// idInCluster returns the id under which the log lists a caller's client id. They differ only at a proxy.
+func (s *Server) idInCluster(client string) string {
+	if proxy, ok := s.standIn.(interface{ IDInCluster(string) string }); ok {
+		return proxy.IDInCluster(client)
+	}
+	return client
+}
+
+// listedAs returns a client id as ListLog shows it. That is the cluster's id, except in the gRPC call for one batch,
+// with which released Go clients look for a reused number under the id that they gave to a proxy.
+func (a api) listedAs(client string, limit int) string {
+	if a.json || limit > 1 {
+		return client
+	}
+	return strings.TrimPrefix(client, a.idInCluster(""))
 }
 
 // wasFormer reports whether session is the one that o would have had in an earlier cluster, from whose backup this one

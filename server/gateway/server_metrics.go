@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+
+	"github.com/pbft-go/pbft/internal/request"
 )
 
 // maxScrapes bounds concurrent scrapes: each one queries the replica's event loop.
@@ -42,7 +44,7 @@ func (s *Server) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	if s.refuseOtherSites(w, r) {
 		return
 	}
-	if err := s.mayWatch(r.Context()); err != nil {
+	if err := s.mayWatch(r.Context(), request.RightMetrics); err != nil {
 		writeError(w, err)
 		return
 	}

@@ -256,6 +256,15 @@ func (t *stream) check(in *wire.Group) {
 		refuse(reason, err)
 		return
 	}
+	last := &in.Requests[len(in.Requests)-1] // Numbers ascend, so only the last one needs checking.
+	if err := t.s.checkLeap(t.g.Context(), t.handles[in.Handle].key.client, last.Number, last.Op); err != nil {
+		reason = pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY
+		if status.Code(err) == codes.InvalidArgument {
+			reason = pbftv1.RefusalReason_REFUSAL_REASON_INVALID
+		}
+		refuse(reason, plain(err))
+		return
+	}
 	t.offers = append(t.offers, offer{view, consensus.Source{Alone: in.Alone, Retry: in.Retry, Known: known}, refusal})
 }
 
@@ -313,13 +322,6 @@ func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 			return request.GroupView{}, fmt.Errorf("request %d: %w", r.Number, plain(err))
 		}
 		size += requestOverhead + len(r.Op) + len(r.ReplyURL)
-	}
-	if n := len(in.Requests); n > 0 { // Numbers ascend, so only the last one needs checking.
-		err := t.s.checkLeap(t.g.Context(), h.key.client, in.Requests[n-1].Number, in.Requests[n-1].Op)
-		// Other errors can be ignored, because the core then refuses the group with a reason of its own.
-		if status.Code(err) == codes.InvalidArgument {
-			return request.GroupView{}, plain(err)
-		}
 	}
 	g := request.Group{Client: h.key.client, Session: h.key.session, Requests: in.Requests, Signature: in.Signature}
 	// Copy into a slice of exactly the right size: the group outlives the received

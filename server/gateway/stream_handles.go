@@ -114,8 +114,16 @@ func (t *stream) mayListen(client string) error {
 	if t.s.auth == nil {
 		return nil
 	}
-	_, err := t.s.auth.Speaks(t.key, client)
-	return err
+	return t.s.auth.Listens(t.key, client)
+}
+
+// mayQuery returns nil if the caller may read from the application as a client. Only administrators read under the
+// name "admin", although other keys have client ids there too.
+func (t *stream) mayQuery(client string) error {
+	if t.s.auth != nil && request.NameOf(client) == request.AdminClient && !t.s.holderOf(t.key).listed() {
+		return fmt.Errorf("only administrators may read as client %q", client)
+	}
+	return t.mayListen(client)
 }
 
 // reopen checks again whether the caller may use the client id: the right may have been
@@ -138,7 +146,7 @@ func (t *stream) reopen(number uint32) error {
 }
 
 // mayAsk returns nil if the caller may ask for the outcomes of a handle's client. A caller may ask for its own
-// outcomes, and needs the right to read for anybody else's.
+// outcomes, and needs the history right for anybody else's.
 func (t *stream) mayAsk(number uint32, h *handle) error {
 	if h.closed && t.mayListen(h.key.client) == nil {
 		return t.reopen(number)

@@ -6,10 +6,14 @@ import (
 	"fmt"
 	"math"
 
+	"google.golang.org/grpc"
+
 	"github.com/pbft-go/pbft/client/pbftclient"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -22,7 +26,11 @@ func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, fro
 	}
 	last, err := awaitHead(ctx, client)
 	if err == nil && (!f.follow || f.from == fromNow) {
-		last, err = lastAnswered(ctx, client, last)
+		head := last
+		last, err = lastAnswered(ctx, client, head)
+		if kind == feed.Events && request.Lacks(err, request.RightHistory) && c.confirm(ctx) == nil {
+			last, err = max(head, c.lastReported(ctx)), nil
+		}
 	}
 	if err != nil {
 		return err
@@ -87,6 +95,16 @@ func lastAnswered(ctx context.Context, client *pbftclient.Client, last uint64) (
 		last = max(last, x.N)
 	}
 	return last, nil
+}
+
+// lastReported replaces lastAnswered for a key that may not read the history. It asks all voters, and returns the
+// highest batch that f+1 of them have executed.
+func (c *cluster) lastReported(ctx context.Context) uint64 {
+	all := askAll(ctx, c, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
+		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: c.name})
+	})
+	n, _ := c.voters().Reached(func(i int) (uint64, bool) { return all[i].Value.GetLastExecuted(), all[i].Err == nil })
+	return n
 }
 
 // fromNow is the value of --from that skips everything that has been answered so far.

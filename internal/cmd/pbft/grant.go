@@ -3,6 +3,7 @@ package pbft
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/request"
@@ -29,17 +31,18 @@ begin with NAME and a slash. KEY is what "` + p.names.Self + ` key FILE" prints.
 has a key, the new key replaces it. A grant takes effect at once, and needs an
 administrator's key.
 
-The rights are submit (order operations), read (see the status and the metrics, and all
-data through the log, feeds and backups) and admin (grant and revoke).
+The rights are submit (order operations), read (see everything) and admin (grant and
+revoke). These parts of read can also be granted alone: query (read from the
+application), events, history (all requests and results), metrics and backup.
 
 If admin_quorum is above 1, an administrator's grant is a proposal: the command prints
 its id, and exits with code 10. A holder of the admin right needs no approval, but can
-only grant submit and read to new names, and change the names that it has granted.
+only grant the other rights to new names, and change the names that it has granted.
 The holder's own --ids, which defaults to 256, limits the total number of client ids
 that it may hand out.`,
 		Args: cli.Args(2, 2, "a name and a key"),
 	}
-	list := cmd.Flags().String("rights", "submit,read", "what the client may do, as a `LIST` of submit, read and admin")
+	list := cmd.Flags().String("rights", "submit,read", "what the client may do, as a `LIST` of the rights above")
 	ids := cmd.Flags().Uint32("ids", 16,
 		"the `NUMBER` of client ids that it may use; programs that run at the same time need one each")
 	o := defineChange(cmd)
@@ -69,14 +72,52 @@ func (p *program) revokeCommand() *cobra.Command {
 		Short: "Revoke all rights of a client",
 		Long: `revoke removes all rights of NAME, with immediate effect. The requests that NAME has
 already submitted remain, as do its client ids and the names that it has granted. If
-admin_quorum is above 1, an administrator's revocation is a proposal, like a grant.`,
+admin_quorum is above 1, an administrator's revocation is a proposal, like a grant.
+
+Give NAME as "` + p.names.Self + ` grants" prints it, or give its public key instead.
+
+A client whose key was stolen can revoke its own name, with that key and without
+approvals. That needs rules_version 3.`,
 		Args: cli.Args(1, 1, "a name"),
 	}
 	o := defineChange(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-		return p.grant(ctx, c, pbftclient.Grant{Name: args[0]}, o)
+		name, err := c.grantedName(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		return p.grant(ctx, c, pbftclient.Grant{Name: name}, o)
 	})
 	return cmd
+}
+
+// grantedName returns the name that an argument stands for. A name may have characters that no command line can hold,
+// so the argument may also be the name with escapes, or its key. A key takes precedence, because a name can imitate it.
+func (c *cluster) grantedName(ctx context.Context, arg string) (string, error) {
+	if _, err := crypto.ParsePublicKey(arg); err != nil && !strings.Contains(arg, `\`) {
+		return arg, nil //nolint:nilerr // the argument is an ordinary name
+	}
+	client, err := c.keyedAdmin()
+	if err != nil {
+		return "", err
+	}
+	all, err := client.Grants(ctx)
+	if errors.Is(err, pbftclient.ErrRefused) { // Without the read right, a client knows only its own grant.
+		all, err = []pbftclient.GrantInfo{{Name: c.name, Key: c.publicKey()}}, nil
+	}
+	name, matches := arg, 0
+	for _, g := range all {
+		if g.Key == arg {
+			return g.Name, nil
+		}
+		if g.Key != "" && escape.Printable(g.Name) == arg {
+			name, matches = g.Name, matches+1
+		}
+	}
+	if matches > 1 {
+		return "", fmt.Errorf("%d names are printed as %s: give the key of the one to revoke instead", matches, arg)
+	}
+	return name, err
 }
 
 // grant makes a grant or a revocation.
@@ -93,9 +134,9 @@ func (p *program) grant(ctx context.Context, c *cluster, g pbftclient.Grant, o *
 	}
 	text := func(e pbftclient.Effect) string {
 		if plan.Unneeded {
-			return g.Name + ": already granted, so there is nothing to propose"
+			return escape.Printable(g.Name) + ": already granted, so there is nothing to propose"
 		}
-		return g.Name + ": " + e.Message
+		return escape.Printable(g.Name) + ": " + e.Message
 	}
 	return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: grantTimeout, text: text})
 }

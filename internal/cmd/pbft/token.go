@@ -32,7 +32,8 @@ its index or its address. It takes the place of a client certificate:
       HOST:PORT pbft.v1.AdminService/GetStatus
 
 Until the token expires, anyone who holds it has the key's read access at that
-replica. Other replicas refuse the token, and it cannot be used to sign requests.`,
+replica. Other replicas refuse the token, and it can neither sign requests nor
+change the primary.`,
 		Args: cli.Args(1, 1, "one replica, by index or address"),
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			return p.token(ctx, c, args[0], valid, *asJSON)

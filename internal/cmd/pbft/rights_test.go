@@ -1,0 +1,150 @@
+package pbft
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testport"
+)
+
+func TestEachNarrowRightAllowsOnlyItsOwnCommands(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "state_machine: kv\nrules_version: 3")
+		r.want(t, exitOK, "submit", "--client=admin", "put colour green")
+		commands := map[string][]string{
+			"query": {"get", "colour"}, "events": {"dump", "--events"}, "history": {"dump"}, "metrics": {"status"},
+			"backup": {"backup"}, "submit": {"submit", "put colour red"}, "read": {"grants"}, "admin": {"revoke", "x"},
+		}
+		for _, held := range []string{"query", "events", "history", "metrics", "backup", "read"} {
+			key := r.keyWith(t, held, held)
+			r.wants(t, exitOK, "  "+held+" ", "grants")
+			for needed, args := range commands {
+				if needed == "backup" {
+					args = []string{"backup", filepath.Join(t.TempDir(), "backup")}
+				}
+				code, text := exitFailed, "the "+needed+" right is missing"
+				switch {
+				case held == needed, held == "backup" && needed == "metrics",
+					held == "read" && needed != "submit" && needed != "admin":
+					code, text = exitOK, ""
+				case needed == "query", needed == "submit", needed == "admin", needed == "events":
+					code = exitRefused
+				}
+				r.wants(t, code, text, append([]string{key}, args...)...)
+			}
+		}
+	})
+}
+
+func TestAProxyWhoseKeyMayNotWriteStillReads(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "state_machine: kv")
+		r.want(t, exitOK, "submit", "--client=admin", "put a b")
+		key := r.keyWith(t, "web", "read")
+		r.wants(t, exitRefused, "the submit right is missing", key, "submit", "--read", "put a c")
+		url, c := "http://"+r.serveProxy(t, strings.TrimPrefix(key, "--key=")), &http.Client{Transport: testport.Transport()}
+		const get, put = `"op":"Z2V0IGE="}`, `"op":"cHV0IGEgYw=="}`
+		wantAll(t, post(t, c, url+"/v1/read", "{"+get), "Yg==")
+		wantAll(t, post(t, c, url+"/v1/submit", `{"client":"7","number":1,`+get), "Yg==")
+		wantAll(t, post(t, c, url+"/v1/read", "{"+put), "the submit right is missing")
+	})
+}
+
+func TestAClientRevokesItselfWithoutApprovals(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 2")
+		keys := map[string]string{}
+		for name, rights := range map[string]string{"alice": "submit", "bob": "read", "desk": "admin"} {
+			keys[name] = r.keyWith(t, name, rights, "--ids", "1")
+		}
+		r.wants(t, exitRefused, "rules_version 3", keys["alice"], "revoke", "alice")
+		r.want(t, exitOK, "member", "set", "rules_version=3")
+		admin := r.fourAdmins(t)[0]
+		admin.wants(t, exitOK, "epoch", "member", "set", "admin_quorum=3")
+		r.wants(t, exitRefused, "the admin right is missing", keys["bob"], "revoke", "alice")
+		for name, key := range keys {
+			r.want(t, exitOK, key, "revoke", name, "--dry-run")
+			r.wants(t, exitOK, name+": revoked", key, "revoke", name)
+			r.wants(t, exitRefused, "was revoked", key, "submit", "x")
+		}
+	})
+}
+
+func TestEveryNameCanBeRevoked(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		grant := func(name string) string {
+			key := keyFile(t, filepath.Join(t.TempDir(), "x.pem"))
+			r.want(t, exitOK, "grant", name, key)
+			return key
+		}
+		grant("shop\x00")
+		decoy := grant(`shop\x00`)
+		for strings.Contains(decoy, "/") { // The key must be usable as a name.
+			decoy = grant(`shop\x00`)
+		}
+		grant(decoy)
+		r.wants(t, exitFailed, "2 names are printed as", "revoke", `shop\x00`)
+		r.wants(t, exitOK, `shop\x00: revoked`, "revoke", decoy)
+		r.wants(t, exitOK, `shop\x00: revoked`, "revoke", `shop\x00`)
+		r.wants(t, exitOK, decoy+": revoked", "revoke", decoy)
+	})
+}
+
+func TestAReplicaHasNoVetoOnItsKey(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r, key := startSigned(t), keyFile(t, filepath.Join(t.TempDir(), "new.pem"))
+		keyFile(t, r.Keys[2]+".next")
+		if err := os.WriteFile(r.Keys[3]+".next", nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		r.wants(t, exitFailed, "cannot read its next key", "member", "key", "3")
+		for _, i := range []string{"2", "3"} {
+			r.wants(t, exitOK, key, "member", "key", i, key, "--dry-run")
+		}
+	})
+}
+
+func TestAdministratorsActWhenAllTheirIDsAreTaken(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 2")
+		var all sync.WaitGroup
+		for i := range 1024 {
+			s, err := r.AdminClient().Session(fmt.Sprint("admin/", i))
+			if err != nil {
+				t.Fatal(err)
+			}
+			all.Go(func() {
+				if _, err := s.SubmitNumber(t.Context(), 1, nil); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+		r.want(t, exitOK, "member", "set", "rules_version=3")
+		r.want(t, exitOK, r.keyWith(t, "desk", "admin"), "grant", "x", keyFile(t, filepath.Join(t.TempDir(), "x.pem")))
+	})
+}
+
+func TestTheLogOfAProxyShowsTheClustersClientIDs(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		call := r.startProxy(t)
+		call("/v1/submit", `{"client":"alice","number":1,"op":"eA=="}`)
+		grants, err := r.AdminClient().Grants(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.want(t, exitOK, "grant", "web", grants[0].Key)
+		wantAll(t, call("/v1/log", ""), `"web/alice"`)
+	})
+}
