@@ -112,7 +112,8 @@ func listGrants(after string) clusterview.Query[*pbftv1.ListGrantsResponse] {
 }
 
 func grantInfo(x *pbftv1.Grant) GrantInfo {
-	rights, _ := request.ParseRights(strings.Join(x.GetRights(), ",")) // An empty or invalid list gives no rights.
+	names := slices.Concat(x.GetRights(), x.GetNarrowRights())
+	rights, _ := request.ParseRights(strings.Join(names, ",")) // An empty or invalid list gives no rights.
 	return GrantInfo{x.GetName(), x.GetKey(), rights, x.GetClientIds(), x.GetManager()}
 }
 

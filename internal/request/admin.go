@@ -166,7 +166,8 @@ func (g *GroupView) HasVote() bool {
 	})
 }
 
-// hasOp reports whether any request in the group matches, given its kind and the first byte of its operation.
+// hasOp reports whether any request in the group matches, given its kind and the first byte of its operation. After
+// opRescue, it also tries the second byte.
 func (g *GroupView) hasOp(matches func(kind Kind, code byte) bool) bool {
 	var r Request
 	for cur := g.Cursor(); cur.Next(&r); {
@@ -174,7 +175,7 @@ func (g *GroupView) hasOp(matches func(kind Kind, code byte) bool) bool {
 		if len(r.Op) > 0 {
 			code = r.Op[0]
 		}
-		if matches(r.Kind, code) {
+		if matches(r.Kind, code) || code == opRescue && len(r.Op) > 1 && matches(r.Kind, r.Op[1]) {
 			return true
 		}
 	}

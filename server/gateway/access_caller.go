@@ -188,7 +188,8 @@ func (s *Server) maySeeNow(ctx context.Context, client string) error {
 	if err == nil {
 		return nil
 	}
-	if _, r := s.auth.Rights(key); key != nil && r == 0 {
+	name, r := s.auth.Rights(key)
+	if key != nil && (r == 0 || name == request.NameOf(client) && !request.Allows(r, request.RightHistory)) {
 		return status.Error(codes.Unauthenticated, err.Error())
 	}
 	return s.mayNow(ctx, request.RightHistory)

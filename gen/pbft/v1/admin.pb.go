@@ -987,7 +987,14 @@ type PeerInfo struct {
 	// The number of bytes in the send queue.
 	QueuedBytes uint64 `protobuf:"varint,11,opt,name=queued_bytes,json=queuedBytes,proto3" json:"queued_bytes,omitempty"`
 	// The last error on the link.
-	LastError     string `protobuf:"bytes,12,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	LastError string `protobuf:"bytes,12,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	// The peer's public key, or empty if the replicas have no keys.
+	Key string `protobuf:"bytes,20,opt,name=key,proto3" json:"key,omitempty"`
+	// How often the holder of that key has contradicted what was agreed, by kind (docs/dissent.md).
+	Dissent []*Counter `protobuf:"bytes,21,rep,name=dissent,proto3" json:"dissent,omitempty"`
+	// Set if this replica has evidence against the peer. Only a small exhibit about views is shown in
+	// full; any other has just its subject.
+	Exhibit       *Exhibit `protobuf:"bytes,22,opt,name=exhibit,proto3" json:"exhibit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1104,6 +1111,27 @@ func (x *PeerInfo) GetLastError() string {
 		return x.LastError
 	}
 	return ""
+}
+
+func (x *PeerInfo) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *PeerInfo) GetDissent() []*Counter {
+	if x != nil {
+		return x.Dissent
+	}
+	return nil
+}
+
+func (x *PeerInfo) GetExhibit() *Exhibit {
+	if x != nil {
+		return x.Exhibit
+	}
+	return nil
 }
 
 // Counter is a named count of events since the replica started.
@@ -1679,7 +1707,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x12pbft/v1/peer.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
+	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x16pbft/v1/evidence.proto\x1a\x12pbft/v1/peer.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
 	"\x10GetStatusRequest\"\x92\x0f\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
@@ -1780,7 +1808,7 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\bapp_root\x18\x03 \x01(\fR\aappRoot\x12!\n" +
 	"\fclients_root\x18\x04 \x01(\fR\vclientsRoot\x12!\n" +
 	"\fhistory_root\x18\x05 \x01(\fR\vhistoryRoot\x12\x18\n" +
-	"\asigners\x18\x06 \x03(\rR\asigners\"\x84\x03\n" +
+	"\asigners\x18\x06 \x03(\rR\asigners\"\xee\x03\n" +
 	"\bPeerInfo\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1c\n" +
@@ -1795,7 +1823,10 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	" \x01(\x04R\adropped\x12!\n" +
 	"\fqueued_bytes\x18\v \x01(\x04R\vqueuedBytes\x12\x1d\n" +
 	"\n" +
-	"last_error\x18\f \x01(\tR\tlastError\"3\n" +
+	"last_error\x18\f \x01(\tR\tlastError\x12\x10\n" +
+	"\x03key\x18\x14 \x01(\tR\x03key\x12*\n" +
+	"\adissent\x18\x15 \x03(\v2\x10.pbft.v1.CounterR\adissent\x12*\n" +
+	"\aexhibit\x18\x16 \x01(\v2\x10.pbft.v1.ExhibitR\aexhibit\"3\n" +
 	"\aCounter\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value\":\n" +
@@ -1871,9 +1902,10 @@ var file_pbft_v1_admin_proto_goTypes = []any{
 	(*DumpResponse)(nil),      // 14: pbft.v1.DumpResponse
 	(*DumpEntry)(nil),         // 15: pbft.v1.DumpEntry
 	(ReplicaStatus)(0),        // 16: pbft.v1.ReplicaStatus
-	(*Header)(nil),            // 17: pbft.v1.Header
-	(RequestKind)(0),          // 18: pbft.v1.RequestKind
-	(ReplyStatus)(0),          // 19: pbft.v1.ReplyStatus
+	(*Exhibit)(nil),           // 17: pbft.v1.Exhibit
+	(*Header)(nil),            // 18: pbft.v1.Header
+	(RequestKind)(0),          // 19: pbft.v1.RequestKind
+	(ReplyStatus)(0),          // 20: pbft.v1.ReplyStatus
 }
 var file_pbft_v1_admin_proto_depIdxs = []int32{
 	16, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
@@ -1891,23 +1923,25 @@ var file_pbft_v1_admin_proto_depIdxs = []int32{
 	3,  // 12: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
 	3,  // 13: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
 	16, // 14: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
-	11, // 15: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
-	17, // 16: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
-	12, // 17: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
-	18, // 18: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
-	19, // 19: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
-	15, // 20: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
-	0,  // 21: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
-	9,  // 22: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
-	13, // 23: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
-	1,  // 24: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
-	10, // 25: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
-	14, // 26: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
-	24, // [24:27] is the sub-list for method output_type
-	21, // [21:24] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	8,  // 15: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
+	17, // 16: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
+	11, // 17: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
+	18, // 18: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
+	12, // 19: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
+	19, // 20: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
+	20, // 21: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
+	15, // 22: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
+	0,  // 23: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
+	9,  // 24: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
+	13, // 25: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
+	1,  // 26: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
+	10, // 27: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
+	14, // 28: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
+	26, // [26:29] is the sub-list for method output_type
+	23, // [23:26] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_admin_proto_init() }
@@ -1915,6 +1949,7 @@ func file_pbft_v1_admin_proto_init() {
 	if File_pbft_v1_admin_proto != nil {
 		return
 	}
+	file_pbft_v1_evidence_proto_init()
 	file_pbft_v1_peer_proto_init()
 	file_pbft_v1_types_proto_init()
 	type x struct{}

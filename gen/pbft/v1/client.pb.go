@@ -168,7 +168,11 @@ type SubmitRequest struct {
 	ReplyUrl string `protobuf:"bytes,7,opt,name=reply_url,json=replyUrl,proto3" json:"reply_url,omitempty"`
 	// The client's signature over a group that contains only this request, as defined in
 	// docs/signing.md.
-	Signature     []byte `protobuf:"bytes,8,opt,name=signature,proto3" json:"signature,omitempty"`
+	Signature []byte `protobuf:"bytes,8,opt,name=signature,proto3" json:"signature,omitempty"`
+	// Asks for a receipt that f+1 replicas have signed.
+	Prove *bool `protobuf:"varint,9,opt,name=prove,proto3,oneof" json:"prove,omitempty"`
+	// The latest epoch that the caller has verified. The receipt's chain begins after it.
+	ProofsAfter   *uint64 `protobuf:"varint,10,opt,name=proofs_after,json=proofsAfter,proto3,oneof" json:"proofs_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -259,6 +263,20 @@ func (x *SubmitRequest) GetSignature() []byte {
 	return nil
 }
 
+func (x *SubmitRequest) GetProve() bool {
+	if x != nil && x.Prove != nil {
+		return *x.Prove
+	}
+	return false
+}
+
+func (x *SubmitRequest) GetProofsAfter() uint64 {
+	if x != nil && x.ProofsAfter != nil {
+		return *x.ProofsAfter
+	}
+	return 0
+}
+
 // SubmitResponse is the outcome that f+1 replicas agree on.
 type SubmitResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -280,7 +298,9 @@ type SubmitResponse struct {
 	// Set instead of result if the replicas no longer keep the result.
 	Tombstone *Tombstone `protobuf:"bytes,8,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
 	// The indexes of the replicas that agreed.
-	Replicas      []uint32 `protobuf:"varint,9,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
+	Replicas []uint32 `protobuf:"varint,9,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
+	// The receipt, if the request asked for it.
+	Receipt       *Receipt `protobuf:"bytes,10,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -374,6 +394,13 @@ func (x *SubmitResponse) GetTombstone() *Tombstone {
 func (x *SubmitResponse) GetReplicas() []uint32 {
 	if x != nil {
 		return x.Replicas
+	}
+	return nil
+}
+
+func (x *SubmitResponse) GetReceipt() *Receipt {
+	if x != nil {
+		return x.Receipt
 	}
 	return nil
 }
@@ -2165,7 +2192,7 @@ var File_pbft_v1_client_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_client_proto_rawDesc = "" +
 	"\n" +
-	"\x14pbft/v1/client.proto\x12\apbft.v1\x1a\x13pbft/v1/types.proto\"\x84\x02\n" +
+	"\x14pbft/v1/client.proto\x12\apbft.v1\x1a\x15pbft/v1/receipt.proto\x1a\x13pbft/v1/types.proto\"\xe2\x02\n" +
 	"\rSubmitRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +
@@ -2175,8 +2202,13 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\vclient_time\x18\x06 \x01(\x01H\x00R\n" +
 	"clientTime\x88\x01\x01\x12\x1b\n" +
 	"\treply_url\x18\a \x01(\tR\breplyUrl\x12\x1c\n" +
-	"\tsignature\x18\b \x01(\fR\tsignatureB\x0e\n" +
-	"\f_client_time\"\x90\x02\n" +
+	"\tsignature\x18\b \x01(\fR\tsignature\x12\x19\n" +
+	"\x05prove\x18\t \x01(\bH\x01R\x05prove\x88\x01\x01\x12&\n" +
+	"\fproofs_after\x18\n" +
+	" \x01(\x04H\x02R\vproofsAfter\x88\x01\x01B\x0e\n" +
+	"\f_client_timeB\b\n" +
+	"\x06_proveB\x0f\n" +
+	"\r_proofs_after\"\xbc\x02\n" +
 	"\x0eSubmitResponse\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +
@@ -2186,7 +2218,9 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x04view\x18\x06 \x01(\x04R\x04view\x12\x16\n" +
 	"\x06result\x18\a \x01(\fR\x06result\x120\n" +
 	"\ttombstone\x18\b \x01(\v2\x12.pbft.v1.TombstoneR\ttombstone\x12\x1a\n" +
-	"\breplicas\x18\t \x03(\rR\breplicas\"\xd2\x01\n" +
+	"\breplicas\x18\t \x03(\rR\breplicas\x12*\n" +
+	"\areceipt\x18\n" +
+	" \x01(\v2\x10.pbft.v1.ReceiptR\areceipt\"\xd2\x01\n" +
 	"\x0eSessionRequest\x12#\n" +
 	"\x05opens\x18\x01 \x03(\v2\r.pbft.v1.OpenR\x05opens\x12&\n" +
 	"\x06groups\x18\x02 \x03(\v2\x0e.pbft.v1.GroupR\x06groups\x121\n" +
@@ -2395,46 +2429,48 @@ var file_pbft_v1_client_proto_goTypes = []any{
 	(RequestKind)(0),              // 23: pbft.v1.RequestKind
 	(ReplyStatus)(0),              // 24: pbft.v1.ReplyStatus
 	(*Tombstone)(nil),             // 25: pbft.v1.Tombstone
-	(*Reply)(nil),                 // 26: pbft.v1.Reply
+	(*Receipt)(nil),               // 26: pbft.v1.Receipt
+	(*Reply)(nil),                 // 27: pbft.v1.Reply
 }
 var file_pbft_v1_client_proto_depIdxs = []int32{
 	23, // 0: pbft.v1.SubmitRequest.kind:type_name -> pbft.v1.RequestKind
 	24, // 1: pbft.v1.SubmitResponse.status:type_name -> pbft.v1.ReplyStatus
 	25, // 2: pbft.v1.SubmitResponse.tombstone:type_name -> pbft.v1.Tombstone
-	5,  // 3: pbft.v1.SessionRequest.opens:type_name -> pbft.v1.Open
-	7,  // 4: pbft.v1.SessionRequest.groups:type_name -> pbft.v1.Group
-	9,  // 5: pbft.v1.SessionRequest.outcomes:type_name -> pbft.v1.OutcomeQuery
-	10, // 6: pbft.v1.SessionRequest.reads:type_name -> pbft.v1.ReadQuery
-	0,  // 7: pbft.v1.Open.form:type_name -> pbft.v1.ReplyForm
-	6,  // 8: pbft.v1.Open.tickets:type_name -> pbft.v1.Ticket
-	8,  // 9: pbft.v1.Group.requests:type_name -> pbft.v1.Request
-	23, // 10: pbft.v1.Request.kind:type_name -> pbft.v1.RequestKind
-	14, // 11: pbft.v1.SessionResponse.info:type_name -> pbft.v1.ServerInfo
-	15, // 12: pbft.v1.SessionResponse.blocks:type_name -> pbft.v1.BlockReply
-	17, // 13: pbft.v1.SessionResponse.singles:type_name -> pbft.v1.SingleReply
-	18, // 14: pbft.v1.SessionResponse.refusals:type_name -> pbft.v1.Refusal
-	13, // 15: pbft.v1.SessionResponse.reads:type_name -> pbft.v1.ReadAnswer
-	12, // 16: pbft.v1.SessionResponse.vouchers:type_name -> pbft.v1.Voucher
-	16, // 17: pbft.v1.BlockReply.results:type_name -> pbft.v1.Result
-	24, // 18: pbft.v1.Result.status:type_name -> pbft.v1.ReplyStatus
-	25, // 19: pbft.v1.Result.tombstone:type_name -> pbft.v1.Tombstone
-	26, // 20: pbft.v1.SingleReply.reply:type_name -> pbft.v1.Reply
-	1,  // 21: pbft.v1.Refusal.reason:type_name -> pbft.v1.RefusalReason
-	24, // 22: pbft.v1.GetOutcomeResponse.status:type_name -> pbft.v1.ReplyStatus
-	25, // 23: pbft.v1.GetOutcomeResponse.tombstone:type_name -> pbft.v1.Tombstone
-	2,  // 24: pbft.v1.ClientService.Submit:input_type -> pbft.v1.SubmitRequest
-	4,  // 25: pbft.v1.ClientService.Session:input_type -> pbft.v1.SessionRequest
-	19, // 26: pbft.v1.ClientService.GetClientInfo:input_type -> pbft.v1.GetClientInfoRequest
-	21, // 27: pbft.v1.ClientService.GetOutcome:input_type -> pbft.v1.GetOutcomeRequest
-	3,  // 28: pbft.v1.ClientService.Submit:output_type -> pbft.v1.SubmitResponse
-	11, // 29: pbft.v1.ClientService.Session:output_type -> pbft.v1.SessionResponse
-	20, // 30: pbft.v1.ClientService.GetClientInfo:output_type -> pbft.v1.GetClientInfoResponse
-	22, // 31: pbft.v1.ClientService.GetOutcome:output_type -> pbft.v1.GetOutcomeResponse
-	28, // [28:32] is the sub-list for method output_type
-	24, // [24:28] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	26, // 3: pbft.v1.SubmitResponse.receipt:type_name -> pbft.v1.Receipt
+	5,  // 4: pbft.v1.SessionRequest.opens:type_name -> pbft.v1.Open
+	7,  // 5: pbft.v1.SessionRequest.groups:type_name -> pbft.v1.Group
+	9,  // 6: pbft.v1.SessionRequest.outcomes:type_name -> pbft.v1.OutcomeQuery
+	10, // 7: pbft.v1.SessionRequest.reads:type_name -> pbft.v1.ReadQuery
+	0,  // 8: pbft.v1.Open.form:type_name -> pbft.v1.ReplyForm
+	6,  // 9: pbft.v1.Open.tickets:type_name -> pbft.v1.Ticket
+	8,  // 10: pbft.v1.Group.requests:type_name -> pbft.v1.Request
+	23, // 11: pbft.v1.Request.kind:type_name -> pbft.v1.RequestKind
+	14, // 12: pbft.v1.SessionResponse.info:type_name -> pbft.v1.ServerInfo
+	15, // 13: pbft.v1.SessionResponse.blocks:type_name -> pbft.v1.BlockReply
+	17, // 14: pbft.v1.SessionResponse.singles:type_name -> pbft.v1.SingleReply
+	18, // 15: pbft.v1.SessionResponse.refusals:type_name -> pbft.v1.Refusal
+	13, // 16: pbft.v1.SessionResponse.reads:type_name -> pbft.v1.ReadAnswer
+	12, // 17: pbft.v1.SessionResponse.vouchers:type_name -> pbft.v1.Voucher
+	16, // 18: pbft.v1.BlockReply.results:type_name -> pbft.v1.Result
+	24, // 19: pbft.v1.Result.status:type_name -> pbft.v1.ReplyStatus
+	25, // 20: pbft.v1.Result.tombstone:type_name -> pbft.v1.Tombstone
+	27, // 21: pbft.v1.SingleReply.reply:type_name -> pbft.v1.Reply
+	1,  // 22: pbft.v1.Refusal.reason:type_name -> pbft.v1.RefusalReason
+	24, // 23: pbft.v1.GetOutcomeResponse.status:type_name -> pbft.v1.ReplyStatus
+	25, // 24: pbft.v1.GetOutcomeResponse.tombstone:type_name -> pbft.v1.Tombstone
+	2,  // 25: pbft.v1.ClientService.Submit:input_type -> pbft.v1.SubmitRequest
+	4,  // 26: pbft.v1.ClientService.Session:input_type -> pbft.v1.SessionRequest
+	19, // 27: pbft.v1.ClientService.GetClientInfo:input_type -> pbft.v1.GetClientInfoRequest
+	21, // 28: pbft.v1.ClientService.GetOutcome:input_type -> pbft.v1.GetOutcomeRequest
+	3,  // 29: pbft.v1.ClientService.Submit:output_type -> pbft.v1.SubmitResponse
+	11, // 30: pbft.v1.ClientService.Session:output_type -> pbft.v1.SessionResponse
+	20, // 31: pbft.v1.ClientService.GetClientInfo:output_type -> pbft.v1.GetClientInfoResponse
+	22, // 32: pbft.v1.ClientService.GetOutcome:output_type -> pbft.v1.GetOutcomeResponse
+	29, // [29:33] is the sub-list for method output_type
+	25, // [25:29] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_client_proto_init() }
@@ -2442,6 +2478,7 @@ func file_pbft_v1_client_proto_init() {
 	if File_pbft_v1_client_proto != nil {
 		return
 	}
+	file_pbft_v1_receipt_proto_init()
 	file_pbft_v1_types_proto_init()
 	file_pbft_v1_client_proto_msgTypes[0].OneofWrappers = []any{}
 	file_pbft_v1_client_proto_msgTypes[6].OneofWrappers = []any{}

@@ -35,7 +35,7 @@ const (
 type ClientServiceClient interface {
 	// Submit orders one request, and returns the result once f+1 replicas agree on it. The client has
 	// to trust this replica to report the others' results correctly. To avoid trusting any single
-	// replica, use Session on all of them.
+	// replica, set prove, or use Session on all of them.
 	Submit(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*SubmitResponse, error)
 	// Session carries any number of requests, for any number of client ids. The client opens one
 	// stream to every replica and compares the replies.
@@ -106,7 +106,7 @@ func (c *clientServiceClient) GetOutcome(ctx context.Context, in *GetOutcomeRequ
 type ClientServiceServer interface {
 	// Submit orders one request, and returns the result once f+1 replicas agree on it. The client has
 	// to trust this replica to report the others' results correctly. To avoid trusting any single
-	// replica, use Session on all of them.
+	// replica, set prove, or use Session on all of them.
 	Submit(context.Context, *SubmitRequest) (*SubmitResponse, error)
 	// Session carries any number of requests, for any number of client ids. The client opens one
 	// stream to every replica and compares the replies.

@@ -478,7 +478,9 @@ type Hello struct {
 	// Whether the sender understands Subscribe, PeerRead and PeerVoucher.
 	Vouches bool `protobuf:"varint,9,opt,name=vouches,proto3" json:"vouches,omitempty"`
 	// Whether the sender understands FetchHistory.
-	Refills       bool `protobuf:"varint,10,opt,name=refills,proto3" json:"refills,omitempty"`
+	Refills bool `protobuf:"varint,10,opt,name=refills,proto3" json:"refills,omitempty"`
+	// Whether the sender understands FetchSignature.
+	Signs         bool `protobuf:"varint,11,opt,name=signs,proto3" json:"signs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -583,6 +585,13 @@ func (x *Hello) GetRefills() bool {
 	return false
 }
 
+func (x *Hello) GetSigns() bool {
+	if x != nil {
+		return x.Signs
+	}
+	return false
+}
+
 // ConfigValue is a setting that all replicas must agree on.
 type ConfigValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -676,6 +685,8 @@ type PeerMessage struct {
 	//	*PeerMessage_Pace
 	//	*PeerMessage_FetchHistory
 	//	*PeerMessage_HistoryAnswer
+	//	*PeerMessage_FetchSignature
+	//	*PeerMessage_Signature
 	Message       isPeerMessage_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -997,6 +1008,24 @@ func (x *PeerMessage) GetHistoryAnswer() *HistoryAnswer {
 	return nil
 }
 
+func (x *PeerMessage) GetFetchSignature() *FetchSignature {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_FetchSignature); ok {
+			return x.FetchSignature
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetSignature() *PeerSignature {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_Signature); ok {
+			return x.Signature
+		}
+	}
+	return nil
+}
+
 type isPeerMessage_Message interface {
 	isPeerMessage_Message()
 }
@@ -1156,6 +1185,16 @@ type PeerMessage_HistoryAnswer struct {
 	HistoryAnswer *HistoryAnswer `protobuf:"bytes,31,opt,name=history_answer,json=historyAnswer,proto3,oneof"`
 }
 
+type PeerMessage_FetchSignature struct {
+	// Asks for the signature of an answer or a receipt.
+	FetchSignature *FetchSignature `protobuf:"bytes,32,opt,name=fetch_signature,json=fetchSignature,proto3,oneof"`
+}
+
+type PeerMessage_Signature struct {
+	// Carries that signature.
+	Signature *PeerSignature `protobuf:"bytes,33,opt,name=signature,proto3,oneof"`
+}
+
 func (*PeerMessage_PrePrepare) isPeerMessage_Message() {}
 
 func (*PeerMessage_Prepare) isPeerMessage_Message() {}
@@ -1217,6 +1256,10 @@ func (*PeerMessage_Pace) isPeerMessage_Message() {}
 func (*PeerMessage_FetchHistory) isPeerMessage_Message() {}
 
 func (*PeerMessage_HistoryAnswer) isPeerMessage_Message() {}
+
+func (*PeerMessage_FetchSignature) isPeerMessage_Message() {}
+
+func (*PeerMessage_Signature) isPeerMessage_Message() {}
 
 // Status reports the sender's progress, so that the peer can send what it lacks.
 type Status struct {
@@ -2289,6 +2332,188 @@ func (x *PeerVoucher) GetMac() []byte {
 	return nil
 }
 
+// FetchSignature asks the receiver to work out the answer to a client's question, and to sign it.
+type FetchSignature struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An id for the question, chosen by the sender.
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The subject of the ProveRequest.
+	Subject Subject `protobuf:"varint,2,opt,name=subject,proto3,enum=pbft.v1.Subject" json:"subject,omitempty"`
+	// Its op, at most 4 KiB.
+	Op []byte `protobuf:"bytes,3,opt,name=op,proto3" json:"op,omitempty"`
+	// Its number.
+	Number uint64 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
+	// Its nonce, 16 bytes.
+	Nonce []byte `protobuf:"bytes,5,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The caller's name, according to the sender.
+	Caller string `protobuf:"bytes,6,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The batch that executed the request, or that of the position at which the page must end.
+	Batch uint64 `protobuf:"varint,7,opt,name=batch,proto3" json:"batch,omitempty"`
+	// The index of that position.
+	Index         uint32 `protobuf:"varint,8,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchSignature) Reset() {
+	*x = FetchSignature{}
+	mi := &file_pbft_v1_peer_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchSignature) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchSignature) ProtoMessage() {}
+
+func (x *FetchSignature) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_peer_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchSignature.ProtoReflect.Descriptor instead.
+func (*FetchSignature) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *FetchSignature) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *FetchSignature) GetSubject() Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return Subject_SUBJECT_UNSPECIFIED
+}
+
+func (x *FetchSignature) GetOp() []byte {
+	if x != nil {
+		return x.Op
+	}
+	return nil
+}
+
+func (x *FetchSignature) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *FetchSignature) GetNonce() []byte {
+	if x != nil {
+		return x.Nonce
+	}
+	return nil
+}
+
+func (x *FetchSignature) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
+func (x *FetchSignature) GetBatch() uint64 {
+	if x != nil {
+		return x.Batch
+	}
+	return 0
+}
+
+func (x *FetchSignature) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// PeerSignature answers a FetchSignature. The receiver checks it against its own answer.
+type PeerSignature struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the question.
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The last batch that the sender had executed.
+	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
+	// The agreed time of its state, in microseconds.
+	TimeUs int64 `protobuf:"varint,3,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
+	// The signature, 64 bytes. All zeros mean that the sender cannot answer.
+	Signature     []byte `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerSignature) Reset() {
+	*x = PeerSignature{}
+	mi := &file_pbft_v1_peer_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerSignature) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerSignature) ProtoMessage() {}
+
+func (x *PeerSignature) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_peer_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerSignature.ProtoReflect.Descriptor instead.
+func (*PeerSignature) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *PeerSignature) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *PeerSignature) GetN() uint64 {
+	if x != nil {
+		return x.N
+	}
+	return 0
+}
+
+func (x *PeerSignature) GetTimeUs() int64 {
+	if x != nil {
+		return x.TimeUs
+	}
+	return 0
+}
+
+func (x *PeerSignature) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
 // FetchManifest asks for the components of a certified state.
 type FetchManifest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2302,7 +2527,7 @@ type FetchManifest struct {
 
 func (x *FetchManifest) Reset() {
 	*x = FetchManifest{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[22]
+	mi := &file_pbft_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2314,7 +2539,7 @@ func (x *FetchManifest) String() string {
 func (*FetchManifest) ProtoMessage() {}
 
 func (x *FetchManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[22]
+	mi := &file_pbft_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2327,7 +2552,7 @@ func (x *FetchManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchManifest.ProtoReflect.Descriptor instead.
 func (*FetchManifest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FetchManifest) GetN() uint64 {
@@ -2375,7 +2600,7 @@ type Manifest struct {
 
 func (x *Manifest) Reset() {
 	*x = Manifest{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[23]
+	mi := &file_pbft_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2387,7 +2612,7 @@ func (x *Manifest) String() string {
 func (*Manifest) ProtoMessage() {}
 
 func (x *Manifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[23]
+	mi := &file_pbft_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2400,7 +2625,7 @@ func (x *Manifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Manifest.ProtoReflect.Descriptor instead.
 func (*Manifest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Manifest) GetEpoch() uint64 {
@@ -2496,7 +2721,7 @@ type FetchNodes struct {
 
 func (x *FetchNodes) Reset() {
 	*x = FetchNodes{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[24]
+	mi := &file_pbft_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2733,7 @@ func (x *FetchNodes) String() string {
 func (*FetchNodes) ProtoMessage() {}
 
 func (x *FetchNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[24]
+	mi := &file_pbft_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2746,7 @@ func (x *FetchNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodes.ProtoReflect.Descriptor instead.
 func (*FetchNodes) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FetchNodes) GetN() uint64 {
@@ -2583,7 +2808,7 @@ type Nodes struct {
 
 func (x *Nodes) Reset() {
 	*x = Nodes{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[25]
+	mi := &file_pbft_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2595,7 +2820,7 @@ func (x *Nodes) String() string {
 func (*Nodes) ProtoMessage() {}
 
 func (x *Nodes) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[25]
+	mi := &file_pbft_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2608,7 +2833,7 @@ func (x *Nodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nodes.ProtoReflect.Descriptor instead.
 func (*Nodes) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Nodes) GetN() uint64 {
@@ -2684,7 +2909,7 @@ type FetchPieces struct {
 
 func (x *FetchPieces) Reset() {
 	*x = FetchPieces{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[26]
+	mi := &file_pbft_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2696,7 +2921,7 @@ func (x *FetchPieces) String() string {
 func (*FetchPieces) ProtoMessage() {}
 
 func (x *FetchPieces) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[26]
+	mi := &file_pbft_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2709,7 +2934,7 @@ func (x *FetchPieces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchPieces.ProtoReflect.Descriptor instead.
 func (*FetchPieces) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FetchPieces) GetN() uint64 {
@@ -2778,7 +3003,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[27]
+	mi := &file_pbft_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2790,7 +3015,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[27]
+	mi := &file_pbft_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2803,7 +3028,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Piece) GetN() uint64 {
@@ -2866,7 +3091,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[28]
+	mi := &file_pbft_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2878,7 +3103,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[28]
+	mi := &file_pbft_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2891,7 +3116,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Ping) GetNonce() uint64 {
@@ -2912,7 +3137,7 @@ type Pong struct {
 
 func (x *Pong) Reset() {
 	*x = Pong{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[29]
+	mi := &file_pbft_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2924,7 +3149,7 @@ func (x *Pong) String() string {
 func (*Pong) ProtoMessage() {}
 
 func (x *Pong) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[29]
+	mi := &file_pbft_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2937,7 +3162,7 @@ func (x *Pong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pong.ProtoReflect.Descriptor instead.
 func (*Pong) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Pong) GetNonce() uint64 {
@@ -2968,7 +3193,7 @@ type FetchHistory struct {
 
 func (x *FetchHistory) Reset() {
 	*x = FetchHistory{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[30]
+	mi := &file_pbft_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3205,7 @@ func (x *FetchHistory) String() string {
 func (*FetchHistory) ProtoMessage() {}
 
 func (x *FetchHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[30]
+	mi := &file_pbft_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3218,7 @@ func (x *FetchHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchHistory.ProtoReflect.Descriptor instead.
 func (*FetchHistory) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FetchHistory) GetSubject() HistorySubject {
@@ -3057,7 +3282,7 @@ type HistoryAnswer struct {
 
 func (x *HistoryAnswer) Reset() {
 	*x = HistoryAnswer{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[31]
+	mi := &file_pbft_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3069,7 +3294,7 @@ func (x *HistoryAnswer) String() string {
 func (*HistoryAnswer) ProtoMessage() {}
 
 func (x *HistoryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[31]
+	mi := &file_pbft_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3082,7 +3307,7 @@ func (x *HistoryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryAnswer.ProtoReflect.Descriptor instead.
 func (*HistoryAnswer) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HistoryAnswer) GetSubject() HistorySubject {
@@ -3124,7 +3349,7 @@ var File_pbft_v1_peer_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x12pbft/v1/peer.proto\x12\apbft.v1\x1a\x13pbft/v1/types.proto\":\n" +
+	"\x12pbft/v1/peer.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x13pbft/v1/types.proto\":\n" +
 	"\x0eConnectRequest\x12(\n" +
 	"\x05frame\x18\x01 \x01(\v2\x12.pbft.v1.PeerFrameR\x05frame\";\n" +
 	"\x0fConnectResponse\x12(\n" +
@@ -3136,7 +3361,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\tPeerFrame\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12$\n" +
 	"\x05hello\x18\x02 \x01(\v2\x0e.pbft.v1.HelloR\x05hello\x120\n" +
-	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\"\xb0\x02\n" +
+	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\"\xc6\x02\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -3150,10 +3375,11 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"epochStart\x12\x18\n" +
 	"\avouches\x18\t \x01(\bR\avouches\x12\x18\n" +
 	"\arefills\x18\n" +
-	" \x01(\bR\arefills\"7\n" +
+	" \x01(\bR\arefills\x12\x14\n" +
+	"\x05signs\x18\v \x01(\bR\x05signs\"7\n" +
 	"\vConfigValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xca\f\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xc6\r\n" +
 	"\vPeerMessage\x126\n" +
 	"\vpre_prepare\x18\x01 \x01(\v2\x13.pbft.v1.PrePrepareH\x00R\n" +
 	"prePrepare\x12,\n" +
@@ -3193,7 +3419,9 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\avoucher\x18\x1c \x01(\v2\x14.pbft.v1.PeerVoucherH\x00R\avoucher\x12#\n" +
 	"\x04pace\x18\x1d \x01(\v2\r.pbft.v1.PaceH\x00R\x04pace\x12<\n" +
 	"\rfetch_history\x18\x1e \x01(\v2\x15.pbft.v1.FetchHistoryH\x00R\ffetchHistory\x12?\n" +
-	"\x0ehistory_answer\x18\x1f \x01(\v2\x16.pbft.v1.HistoryAnswerH\x00R\rhistoryAnswerB\t\n" +
+	"\x0ehistory_answer\x18\x1f \x01(\v2\x16.pbft.v1.HistoryAnswerH\x00R\rhistoryAnswer\x12B\n" +
+	"\x0ffetch_signature\x18  \x01(\v2\x17.pbft.v1.FetchSignatureH\x00R\x0efetchSignature\x126\n" +
+	"\tsignature\x18! \x01(\v2\x16.pbft.v1.PeerSignatureH\x00R\tsignatureB\t\n" +
 	"\amessage\"\x89\x05\n" +
 	"\x06Status\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12.\n" +
@@ -3272,7 +3500,21 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\fR\x06digest\x12\x10\n" +
-	"\x03mac\x18\x05 \x01(\fR\x03mac\"5\n" +
+	"\x03mac\x18\x05 \x01(\fR\x03mac\"\xce\x01\n" +
+	"\x0eFetchSignature\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12*\n" +
+	"\asubject\x18\x02 \x01(\x0e2\x10.pbft.v1.SubjectR\asubject\x12\x0e\n" +
+	"\x02op\x18\x03 \x01(\fR\x02op\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05nonce\x18\x05 \x01(\fR\x05nonce\x12\x16\n" +
+	"\x06caller\x18\x06 \x01(\tR\x06caller\x12\x14\n" +
+	"\x05batch\x18\a \x01(\x04R\x05batch\x12\x14\n" +
+	"\x05index\x18\b \x01(\rR\x05index\"d\n" +
+	"\rPeerSignature\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\f\n" +
+	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x17\n" +
+	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\x12\x1c\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature\"5\n" +
 	"\rFetchManifest\x12\f\n" +
 	"\x01n\x18\x01 \x01(\x04R\x01n\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\"\xc9\x02\n" +
@@ -3373,7 +3615,7 @@ func file_pbft_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_pbft_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pbft_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_pbft_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_pbft_v1_peer_proto_goTypes = []any{
 	(ReplicaStatus)(0),       // 0: pbft.v1.ReplicaStatus
 	(Component)(0),           // 1: pbft.v1.Component
@@ -3400,27 +3642,30 @@ var file_pbft_v1_peer_proto_goTypes = []any{
 	(*Subscribe)(nil),        // 22: pbft.v1.Subscribe
 	(*PeerRead)(nil),         // 23: pbft.v1.PeerRead
 	(*PeerVoucher)(nil),      // 24: pbft.v1.PeerVoucher
-	(*FetchManifest)(nil),    // 25: pbft.v1.FetchManifest
-	(*Manifest)(nil),         // 26: pbft.v1.Manifest
-	(*FetchNodes)(nil),       // 27: pbft.v1.FetchNodes
-	(*Nodes)(nil),            // 28: pbft.v1.Nodes
-	(*FetchPieces)(nil),      // 29: pbft.v1.FetchPieces
-	(*Piece)(nil),            // 30: pbft.v1.Piece
-	(*Ping)(nil),             // 31: pbft.v1.Ping
-	(*Pong)(nil),             // 32: pbft.v1.Pong
-	(*FetchHistory)(nil),     // 33: pbft.v1.FetchHistory
-	(*HistoryAnswer)(nil),    // 34: pbft.v1.HistoryAnswer
-	(*PrePrepare)(nil),       // 35: pbft.v1.PrePrepare
-	(*Prepare)(nil),          // 36: pbft.v1.Prepare
-	(*Commit)(nil),           // 37: pbft.v1.Commit
-	(*Checkpoint)(nil),       // 38: pbft.v1.Checkpoint
-	(*ViewChange)(nil),       // 39: pbft.v1.ViewChange
-	(*NewView)(nil),          // 40: pbft.v1.NewView
-	(*Reply)(nil),            // 41: pbft.v1.Reply
-	(*Certificate)(nil),      // 42: pbft.v1.Certificate
-	(*PQEntry)(nil),          // 43: pbft.v1.PQEntry
-	(*Header)(nil),           // 44: pbft.v1.Header
-	(*ViewChangeRef)(nil),    // 45: pbft.v1.ViewChangeRef
+	(*FetchSignature)(nil),   // 25: pbft.v1.FetchSignature
+	(*PeerSignature)(nil),    // 26: pbft.v1.PeerSignature
+	(*FetchManifest)(nil),    // 27: pbft.v1.FetchManifest
+	(*Manifest)(nil),         // 28: pbft.v1.Manifest
+	(*FetchNodes)(nil),       // 29: pbft.v1.FetchNodes
+	(*Nodes)(nil),            // 30: pbft.v1.Nodes
+	(*FetchPieces)(nil),      // 31: pbft.v1.FetchPieces
+	(*Piece)(nil),            // 32: pbft.v1.Piece
+	(*Ping)(nil),             // 33: pbft.v1.Ping
+	(*Pong)(nil),             // 34: pbft.v1.Pong
+	(*FetchHistory)(nil),     // 35: pbft.v1.FetchHistory
+	(*HistoryAnswer)(nil),    // 36: pbft.v1.HistoryAnswer
+	(*PrePrepare)(nil),       // 37: pbft.v1.PrePrepare
+	(*Prepare)(nil),          // 38: pbft.v1.Prepare
+	(*Commit)(nil),           // 39: pbft.v1.Commit
+	(*Checkpoint)(nil),       // 40: pbft.v1.Checkpoint
+	(*ViewChange)(nil),       // 41: pbft.v1.ViewChange
+	(*NewView)(nil),          // 42: pbft.v1.NewView
+	(*Reply)(nil),            // 43: pbft.v1.Reply
+	(*Certificate)(nil),      // 44: pbft.v1.Certificate
+	(*PQEntry)(nil),          // 45: pbft.v1.PQEntry
+	(*Header)(nil),           // 46: pbft.v1.Header
+	(*ViewChangeRef)(nil),    // 47: pbft.v1.ViewChangeRef
+	(Subject)(0),             // 48: pbft.v1.Subject
 }
 var file_pbft_v1_peer_proto_depIdxs = []int32{
 	7,  // 0: pbft.v1.ConnectRequest.frame:type_name -> pbft.v1.PeerFrame
@@ -3430,57 +3675,60 @@ var file_pbft_v1_peer_proto_depIdxs = []int32{
 	8,  // 4: pbft.v1.PeerFrame.hello:type_name -> pbft.v1.Hello
 	10, // 5: pbft.v1.PeerFrame.messages:type_name -> pbft.v1.PeerMessage
 	9,  // 6: pbft.v1.Hello.values:type_name -> pbft.v1.ConfigValue
-	35, // 7: pbft.v1.PeerMessage.pre_prepare:type_name -> pbft.v1.PrePrepare
-	36, // 8: pbft.v1.PeerMessage.prepare:type_name -> pbft.v1.Prepare
-	37, // 9: pbft.v1.PeerMessage.commit:type_name -> pbft.v1.Commit
-	38, // 10: pbft.v1.PeerMessage.checkpoint:type_name -> pbft.v1.Checkpoint
-	39, // 11: pbft.v1.PeerMessage.view_change:type_name -> pbft.v1.ViewChange
-	40, // 12: pbft.v1.PeerMessage.new_view:type_name -> pbft.v1.NewView
+	37, // 7: pbft.v1.PeerMessage.pre_prepare:type_name -> pbft.v1.PrePrepare
+	38, // 8: pbft.v1.PeerMessage.prepare:type_name -> pbft.v1.Prepare
+	39, // 9: pbft.v1.PeerMessage.commit:type_name -> pbft.v1.Commit
+	40, // 10: pbft.v1.PeerMessage.checkpoint:type_name -> pbft.v1.Checkpoint
+	41, // 11: pbft.v1.PeerMessage.view_change:type_name -> pbft.v1.ViewChange
+	42, // 12: pbft.v1.PeerMessage.new_view:type_name -> pbft.v1.NewView
 	11, // 13: pbft.v1.PeerMessage.status:type_name -> pbft.v1.Status
 	13, // 14: pbft.v1.PeerMessage.relay:type_name -> pbft.v1.Relay
-	41, // 15: pbft.v1.PeerMessage.reply:type_name -> pbft.v1.Reply
+	43, // 15: pbft.v1.PeerMessage.reply:type_name -> pbft.v1.Reply
 	14, // 16: pbft.v1.PeerMessage.fetch_body:type_name -> pbft.v1.FetchBody
 	15, // 17: pbft.v1.PeerMessage.body:type_name -> pbft.v1.Body
 	16, // 18: pbft.v1.PeerMessage.fetch_view_change:type_name -> pbft.v1.FetchViewChange
 	17, // 19: pbft.v1.PeerMessage.fetch_committed:type_name -> pbft.v1.FetchCommitted
 	18, // 20: pbft.v1.PeerMessage.committed:type_name -> pbft.v1.Committed
 	20, // 21: pbft.v1.PeerMessage.fetch_certificate:type_name -> pbft.v1.FetchCertificate
-	42, // 22: pbft.v1.PeerMessage.certificate:type_name -> pbft.v1.Certificate
+	44, // 22: pbft.v1.PeerMessage.certificate:type_name -> pbft.v1.Certificate
 	21, // 23: pbft.v1.PeerMessage.fetch_reply:type_name -> pbft.v1.FetchReply
-	25, // 24: pbft.v1.PeerMessage.fetch_manifest:type_name -> pbft.v1.FetchManifest
-	26, // 25: pbft.v1.PeerMessage.manifest:type_name -> pbft.v1.Manifest
-	27, // 26: pbft.v1.PeerMessage.fetch_nodes:type_name -> pbft.v1.FetchNodes
-	28, // 27: pbft.v1.PeerMessage.nodes:type_name -> pbft.v1.Nodes
-	29, // 28: pbft.v1.PeerMessage.fetch_pieces:type_name -> pbft.v1.FetchPieces
-	30, // 29: pbft.v1.PeerMessage.piece:type_name -> pbft.v1.Piece
-	31, // 30: pbft.v1.PeerMessage.ping:type_name -> pbft.v1.Ping
-	32, // 31: pbft.v1.PeerMessage.pong:type_name -> pbft.v1.Pong
+	27, // 24: pbft.v1.PeerMessage.fetch_manifest:type_name -> pbft.v1.FetchManifest
+	28, // 25: pbft.v1.PeerMessage.manifest:type_name -> pbft.v1.Manifest
+	29, // 26: pbft.v1.PeerMessage.fetch_nodes:type_name -> pbft.v1.FetchNodes
+	30, // 27: pbft.v1.PeerMessage.nodes:type_name -> pbft.v1.Nodes
+	31, // 28: pbft.v1.PeerMessage.fetch_pieces:type_name -> pbft.v1.FetchPieces
+	32, // 29: pbft.v1.PeerMessage.piece:type_name -> pbft.v1.Piece
+	33, // 30: pbft.v1.PeerMessage.ping:type_name -> pbft.v1.Ping
+	34, // 31: pbft.v1.PeerMessage.pong:type_name -> pbft.v1.Pong
 	22, // 32: pbft.v1.PeerMessage.subscribe:type_name -> pbft.v1.Subscribe
 	23, // 33: pbft.v1.PeerMessage.read:type_name -> pbft.v1.PeerRead
 	24, // 34: pbft.v1.PeerMessage.voucher:type_name -> pbft.v1.PeerVoucher
 	12, // 35: pbft.v1.PeerMessage.pace:type_name -> pbft.v1.Pace
-	33, // 36: pbft.v1.PeerMessage.fetch_history:type_name -> pbft.v1.FetchHistory
-	34, // 37: pbft.v1.PeerMessage.history_answer:type_name -> pbft.v1.HistoryAnswer
-	0,  // 38: pbft.v1.Status.status:type_name -> pbft.v1.ReplicaStatus
-	43, // 39: pbft.v1.Status.highest_vote:type_name -> pbft.v1.PQEntry
-	44, // 40: pbft.v1.Body.header:type_name -> pbft.v1.Header
-	45, // 41: pbft.v1.FetchViewChange.ref:type_name -> pbft.v1.ViewChangeRef
-	19, // 42: pbft.v1.Committed.entries:type_name -> pbft.v1.CommittedEntry
-	1,  // 43: pbft.v1.FetchNodes.component:type_name -> pbft.v1.Component
-	1,  // 44: pbft.v1.Nodes.component:type_name -> pbft.v1.Component
-	1,  // 45: pbft.v1.FetchPieces.component:type_name -> pbft.v1.Component
-	1,  // 46: pbft.v1.Piece.component:type_name -> pbft.v1.Component
-	2,  // 47: pbft.v1.FetchHistory.subject:type_name -> pbft.v1.HistorySubject
-	2,  // 48: pbft.v1.HistoryAnswer.subject:type_name -> pbft.v1.HistorySubject
-	3,  // 49: pbft.v1.PeerService.Connect:input_type -> pbft.v1.ConnectRequest
-	5,  // 50: pbft.v1.PeerService.Bulk:input_type -> pbft.v1.BulkRequest
-	4,  // 51: pbft.v1.PeerService.Connect:output_type -> pbft.v1.ConnectResponse
-	6,  // 52: pbft.v1.PeerService.Bulk:output_type -> pbft.v1.BulkResponse
-	51, // [51:53] is the sub-list for method output_type
-	49, // [49:51] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	35, // 36: pbft.v1.PeerMessage.fetch_history:type_name -> pbft.v1.FetchHistory
+	36, // 37: pbft.v1.PeerMessage.history_answer:type_name -> pbft.v1.HistoryAnswer
+	25, // 38: pbft.v1.PeerMessage.fetch_signature:type_name -> pbft.v1.FetchSignature
+	26, // 39: pbft.v1.PeerMessage.signature:type_name -> pbft.v1.PeerSignature
+	0,  // 40: pbft.v1.Status.status:type_name -> pbft.v1.ReplicaStatus
+	45, // 41: pbft.v1.Status.highest_vote:type_name -> pbft.v1.PQEntry
+	46, // 42: pbft.v1.Body.header:type_name -> pbft.v1.Header
+	47, // 43: pbft.v1.FetchViewChange.ref:type_name -> pbft.v1.ViewChangeRef
+	19, // 44: pbft.v1.Committed.entries:type_name -> pbft.v1.CommittedEntry
+	48, // 45: pbft.v1.FetchSignature.subject:type_name -> pbft.v1.Subject
+	1,  // 46: pbft.v1.FetchNodes.component:type_name -> pbft.v1.Component
+	1,  // 47: pbft.v1.Nodes.component:type_name -> pbft.v1.Component
+	1,  // 48: pbft.v1.FetchPieces.component:type_name -> pbft.v1.Component
+	1,  // 49: pbft.v1.Piece.component:type_name -> pbft.v1.Component
+	2,  // 50: pbft.v1.FetchHistory.subject:type_name -> pbft.v1.HistorySubject
+	2,  // 51: pbft.v1.HistoryAnswer.subject:type_name -> pbft.v1.HistorySubject
+	3,  // 52: pbft.v1.PeerService.Connect:input_type -> pbft.v1.ConnectRequest
+	5,  // 53: pbft.v1.PeerService.Bulk:input_type -> pbft.v1.BulkRequest
+	4,  // 54: pbft.v1.PeerService.Connect:output_type -> pbft.v1.ConnectResponse
+	6,  // 55: pbft.v1.PeerService.Bulk:output_type -> pbft.v1.BulkResponse
+	54, // [54:56] is the sub-list for method output_type
+	52, // [52:54] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_peer_proto_init() }
@@ -3488,6 +3736,7 @@ func file_pbft_v1_peer_proto_init() {
 	if File_pbft_v1_peer_proto != nil {
 		return
 	}
+	file_pbft_v1_answer_proto_init()
 	file_pbft_v1_types_proto_init()
 	file_pbft_v1_peer_proto_msgTypes[7].OneofWrappers = []any{
 		(*PeerMessage_PrePrepare)(nil),
@@ -3521,6 +3770,8 @@ func file_pbft_v1_peer_proto_init() {
 		(*PeerMessage_Pace)(nil),
 		(*PeerMessage_FetchHistory)(nil),
 		(*PeerMessage_HistoryAnswer)(nil),
+		(*PeerMessage_FetchSignature)(nil),
+		(*PeerMessage_Signature)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3528,7 +3779,7 @@ func file_pbft_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_peer_proto_rawDesc), len(file_pbft_v1_peer_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

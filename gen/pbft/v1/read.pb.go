@@ -27,7 +27,13 @@ const (
 type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The operation.
-	Op            []byte `protobuf:"bytes,1,opt,name=op,proto3" json:"op,omitempty"`
+	Op []byte `protobuf:"bytes,1,opt,name=op,proto3" json:"op,omitempty"`
+	// Asks for an answer that a quorum has signed. Such a read is never ordered.
+	Prove *bool `protobuf:"varint,2,opt,name=prove,proto3,oneof" json:"prove,omitempty"`
+	// 16 random bytes, if prove is set.
+	Nonce []byte `protobuf:"bytes,3,opt,name=nonce,proto3,oneof" json:"nonce,omitempty"`
+	// The latest epoch that the caller has verified. The answer's chain begins after it.
+	ProofsAfter   *uint64 `protobuf:"varint,4,opt,name=proofs_after,json=proofsAfter,proto3,oneof" json:"proofs_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -69,11 +75,34 @@ func (x *ReadRequest) GetOp() []byte {
 	return nil
 }
 
+func (x *ReadRequest) GetProve() bool {
+	if x != nil && x.Prove != nil {
+		return *x.Prove
+	}
+	return false
+}
+
+func (x *ReadRequest) GetNonce() []byte {
+	if x != nil {
+		return x.Nonce
+	}
+	return nil
+}
+
+func (x *ReadRequest) GetProofsAfter() uint64 {
+	if x != nil && x.ProofsAfter != nil {
+		return *x.ProofsAfter
+	}
+	return 0
+}
+
 // ReadResponse holds the result of the operation.
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The result.
-	Result        []byte `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
+	Result []byte `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
+	// The signed answer, if the request asked for it.
+	Answer        *Answer `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -115,15 +144,29 @@ func (x *ReadResponse) GetResult() []byte {
 	return nil
 }
 
+func (x *ReadResponse) GetAnswer() *Answer {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
 var File_pbft_v1_read_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_read_proto_rawDesc = "" +
 	"\n" +
-	"\x12pbft/v1/read.proto\x12\apbft.v1\"\x1d\n" +
+	"\x12pbft/v1/read.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\"\xa0\x01\n" +
 	"\vReadRequest\x12\x0e\n" +
-	"\x02op\x18\x01 \x01(\fR\x02op\"&\n" +
+	"\x02op\x18\x01 \x01(\fR\x02op\x12\x19\n" +
+	"\x05prove\x18\x02 \x01(\bH\x00R\x05prove\x88\x01\x01\x12\x19\n" +
+	"\x05nonce\x18\x03 \x01(\fH\x01R\x05nonce\x88\x01\x01\x12&\n" +
+	"\fproofs_after\x18\x04 \x01(\x04H\x02R\vproofsAfter\x88\x01\x01B\b\n" +
+	"\x06_proveB\b\n" +
+	"\x06_nonceB\x0f\n" +
+	"\r_proofs_after\"O\n" +
 	"\fReadResponse\x12\x16\n" +
-	"\x06result\x18\x01 \x01(\fR\x06result2B\n" +
+	"\x06result\x18\x01 \x01(\fR\x06result\x12'\n" +
+	"\x06answer\x18\x02 \x01(\v2\x0f.pbft.v1.AnswerR\x06answer2B\n" +
 	"\vReadService\x123\n" +
 	"\x04Read\x12\x14.pbft.v1.ReadRequest\x1a\x15.pbft.v1.ReadResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
@@ -143,15 +186,17 @@ var file_pbft_v1_read_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_pbft_v1_read_proto_goTypes = []any{
 	(*ReadRequest)(nil),  // 0: pbft.v1.ReadRequest
 	(*ReadResponse)(nil), // 1: pbft.v1.ReadResponse
+	(*Answer)(nil),       // 2: pbft.v1.Answer
 }
 var file_pbft_v1_read_proto_depIdxs = []int32{
-	0, // 0: pbft.v1.ReadService.Read:input_type -> pbft.v1.ReadRequest
-	1, // 1: pbft.v1.ReadService.Read:output_type -> pbft.v1.ReadResponse
-	1, // [1:2] is the sub-list for method output_type
-	0, // [0:1] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	2, // 0: pbft.v1.ReadResponse.answer:type_name -> pbft.v1.Answer
+	0, // 1: pbft.v1.ReadService.Read:input_type -> pbft.v1.ReadRequest
+	1, // 2: pbft.v1.ReadService.Read:output_type -> pbft.v1.ReadResponse
+	2, // [2:3] is the sub-list for method output_type
+	1, // [1:2] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_read_proto_init() }
@@ -159,6 +204,8 @@ func file_pbft_v1_read_proto_init() {
 	if File_pbft_v1_read_proto != nil {
 		return
 	}
+	file_pbft_v1_answer_proto_init()
+	file_pbft_v1_read_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -32,8 +32,7 @@ const (
 type ReadServiceClient interface {
 	// Read returns the result of an operation without ordering it. The result is as up to date as
 	// that of an ordered operation: it reflects every request that was answered before the call. The
-	// client has to trust this replica. To avoid trusting any single replica, use Session on all of
-	// them.
+	// client has to trust this replica. To avoid trusting any single replica, set prove.
 	//
 	// If the application cannot answer without ordering, and clients have no keys, the replica orders
 	// the operation under a client id of its own. An operation that changes the state would then be
@@ -68,8 +67,7 @@ func (c *readServiceClient) Read(ctx context.Context, in *ReadRequest, opts ...g
 type ReadServiceServer interface {
 	// Read returns the result of an operation without ordering it. The result is as up to date as
 	// that of an ordered operation: it reflects every request that was answered before the call. The
-	// client has to trust this replica. To avoid trusting any single replica, use Session on all of
-	// them.
+	// client has to trust this replica. To avoid trusting any single replica, set prove.
 	//
 	// If the application cannot answer without ordering, and clients have no keys, the replica orders
 	// the operation under a client id of its own. An operation that changes the state would then be

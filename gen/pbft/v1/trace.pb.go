@@ -55,6 +55,9 @@ const (
 	TraceKind_TRACE_KIND_NEW_VIEW TraceKind = 11
 	// The replica entered the new view.
 	TraceKind_TRACE_KIND_INSTALLED TraceKind = 12
+	// An accusation of a primary was sent or received, and not withdrawn. The event's view is the one
+	// after that primary's.
+	TraceKind_TRACE_KIND_ACCUSATION TraceKind = 13
 )
 
 // Enum value maps for TraceKind.
@@ -73,6 +76,7 @@ var (
 		10: "TRACE_KIND_VIEW_CHANGE",
 		11: "TRACE_KIND_NEW_VIEW",
 		12: "TRACE_KIND_INSTALLED",
+		13: "TRACE_KIND_ACCUSATION",
 	}
 	TraceKind_value = map[string]int32{
 		"TRACE_KIND_UNSPECIFIED": 0,
@@ -88,6 +92,7 @@ var (
 		"TRACE_KIND_VIEW_CHANGE": 10,
 		"TRACE_KIND_NEW_VIEW":    11,
 		"TRACE_KIND_INSTALLED":   12,
+		"TRACE_KIND_ACCUSATION":  13,
 	}
 )
 
@@ -362,9 +367,12 @@ type ViewChangeTrace struct {
 	// The index of the new primary. It is valid only once the change is complete.
 	NewPrimary uint32 `protobuf:"varint,5,opt,name=new_primary,json=newPrimary,proto3" json:"new_primary,omitempty"`
 	// The events, in the order in which they were recorded.
-	Events        []*TraceEvent `protobuf:"bytes,6,rep,name=events,proto3" json:"events,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Events []*TraceEvent `protobuf:"bytes,6,rep,name=events,proto3" json:"events,omitempty"`
+	// The batch that was next to be executed when the replica left the old view, or 0 if it had seen
+	// none. Any events of the kinds PRE_PREPARE, PREPARED and COMMITTED concern this batch.
+	UnfinishedBatch uint64 `protobuf:"varint,7,opt,name=unfinished_batch,json=unfinishedBatch,proto3" json:"unfinished_batch,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ViewChangeTrace) Reset() {
@@ -437,6 +445,13 @@ func (x *ViewChangeTrace) GetEvents() []*TraceEvent {
 		return x.Events
 	}
 	return nil
+}
+
+func (x *ViewChangeTrace) GetUnfinishedBatch() uint64 {
+	if x != nil {
+		return x.UnfinishedBatch
+	}
+	return 0
 }
 
 // TraceEvent is a message that a replica sent or received, or a step that it took.
@@ -562,7 +577,7 @@ const file_pbft_v1_trace_proto_rawDesc = "" +
 	"\x01n\x18\x01 \x01(\x04R\x01n\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12\x1a\n" +
 	"\brequests\x18\x03 \x01(\rR\brequests\x12+\n" +
-	"\x06events\x18\x04 \x03(\v2\x13.pbft.v1.TraceEventR\x06events\"\xcc\x01\n" +
+	"\x06events\x18\x04 \x03(\v2\x13.pbft.v1.TraceEventR\x06events\"\xf7\x01\n" +
 	"\x0fViewChangeTrace\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x19\n" +
 	"\bold_view\x18\x02 \x01(\x04R\aoldView\x12\x1f\n" +
@@ -571,7 +586,8 @@ const file_pbft_v1_trace_proto_rawDesc = "" +
 	"\bnew_view\x18\x04 \x01(\x04R\anewView\x12\x1f\n" +
 	"\vnew_primary\x18\x05 \x01(\rR\n" +
 	"newPrimary\x12+\n" +
-	"\x06events\x18\x06 \x03(\v2\x13.pbft.v1.TraceEventR\x06events\"\xb5\x01\n" +
+	"\x06events\x18\x06 \x03(\v2\x13.pbft.v1.TraceEventR\x06events\x12)\n" +
+	"\x10unfinished_batch\x18\a \x01(\x04R\x0funfinishedBatch\"\xb5\x01\n" +
 	"\n" +
 	"TraceEvent\x12&\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x12.pbft.v1.TraceKindR\x04kind\x12\x17\n" +
@@ -580,7 +596,7 @@ const file_pbft_v1_trace_proto_rawDesc = "" +
 	"\x04peer\x18\x04 \x01(\x03R\x04peer\x12\x12\n" +
 	"\x04view\x18\x05 \x01(\x04R\x04view\x12\x14\n" +
 	"\x05value\x18\x06 \x01(\x06R\x05value\x12\x14\n" +
-	"\x05cause\x18\a \x01(\tR\x05cause*\xd6\x02\n" +
+	"\x05cause\x18\a \x01(\tR\x05cause*\xf1\x02\n" +
 	"\tTraceKind\x12\x1a\n" +
 	"\x16TRACE_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12TRACE_KIND_REQUEST\x10\x01\x12\x1a\n" +
@@ -595,7 +611,8 @@ const file_pbft_v1_trace_proto_rawDesc = "" +
 	"\x16TRACE_KIND_VIEW_CHANGE\x10\n" +
 	"\x12\x17\n" +
 	"\x13TRACE_KIND_NEW_VIEW\x10\v\x12\x18\n" +
-	"\x14TRACE_KIND_INSTALLED\x10\f2O\n" +
+	"\x14TRACE_KIND_INSTALLED\x10\f\x12\x19\n" +
+	"\x15TRACE_KIND_ACCUSATION\x10\r2O\n" +
 	"\fTraceService\x12?\n" +
 	"\bGetTrace\x12\x18.pbft.v1.GetTraceRequest\x1a\x19.pbft.v1.GetTraceResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 

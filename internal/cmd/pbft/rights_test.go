@@ -24,6 +24,7 @@ func TestEachNarrowRightAllowsOnlyItsOwnCommands(t *testing.T) {
 		}
 		for _, held := range []string{"query", "events", "history", "metrics", "backup", "read"} {
 			key := r.keyWith(t, held, held)
+			r.wants(t, exitOK, "  "+held+" ", "grants")
 			for needed, args := range commands {
 				if needed == "backup" {
 					args = []string{"backup", filepath.Join(t.TempDir(), "backup")}
