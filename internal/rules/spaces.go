@@ -23,6 +23,7 @@ const (
 		"lower a quota, or choose a higher max_state_bytes"
 	WriterReserved Text = "%q is listed as a writer of the space %q, so only the administrators may make this grant or " +
 		"revocation"
+	ManagerReserved Text = "%q manages a writer of the space %q, so only the administrators may make this grant"
 )
 
 // CheckQuotas returns an error if a state of limit bytes cannot honour quotas with the given sum. The etcd application

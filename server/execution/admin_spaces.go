@@ -131,7 +131,8 @@ func (e *Engine) spaceEffect(s *request.Space) (all []request.Difference) {
 // checkWriterName keeps a holder of the admin right from entering a space by granting a writer's name to a key of its
 // choice, and from shutting out another party's writer. A holder may revoke a writer that it manages. It may grant one
 // only if it is also a writer of the same spaces, and so gains nothing. An open proposal reserves only unused names,
-// because its author must not be able to block a holder.
+// because its author must not be able to block a holder. The name of a writer's manager is protected too, because it
+// carries the power to revoke the writer.
 func (e *Engine) checkWriterName(holder string, g *request.Grant, timeUS int64) error {
 	list, t := slices.Clip(e.spaces()), e.clients
 	for _, p := range t.grants.register.proposals {
@@ -143,7 +144,11 @@ func (e *Engine) checkWriterName(holder string, g *request.Grant, timeUS int64) 
 		}
 	}
 	manages := t.grants.register.managers[g.Name] == holder
+	managedByName := func(writer string) bool { return t.grants.register.managers[writer] == g.Name }
 	for _, s := range list {
+		if g.Rights != 0 && g.Name != holder && slices.ContainsFunc(s.Writers, managedByName) {
+			return rules.ManagerReserved.Err(g.Name, s.Prefix)
+		}
 		allowed := manages && (g.Rights == 0 || slices.Contains(s.Writers, holder))
 		if !allowed && slices.Contains(s.Writers, g.Name) {
 			return rules.WriterReserved.Err(g.Name, s.Prefix)

@@ -86,6 +86,19 @@ func TestAHolderCannotObtainTheNameOfAWriter(t *testing.T) {
 	}
 }
 
+func TestAHolderCannotObtainTheNameOfAWritersManager(t *testing.T) {
+	_, c := spacesCouncil(t, 3, 1)
+	c.grant(0, grantFor("desk", 5, request.RightAdmin, 10))
+	c.grant(0, grantFor("rival", 6, request.RightAdmin, 10))
+	c.grant(5, grantFor("shop", 7, request.RightSubmit, 1))
+	c.ask(0, spaceOp("n/", 1, "shop"))
+	const want = `ERROR "desk" manages a writer of the space "n/", so only the administrators may make this grant`
+	newKey := grantFor("desk", 8, request.RightAdmin, 10)
+	if rival, own := c.grant(6, newKey), c.grant(5, newKey); rival != want || own != "granted" {
+		t.Errorf("another holder got %q, and the manager itself %q", rival, own)
+	}
+}
+
 func TestASpaceVoidsOnlyTheProposalsForItsPrefix(t *testing.T) {
 	_, c := spacesCouncil(t, 3, 2)
 	stale, other := c.ask(2, spaceOp("a/", 1, "m")), c.ask(2, spaceOp("b/", 1, "m"))

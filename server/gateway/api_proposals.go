@@ -19,7 +19,9 @@ func (a api) ListProposals(ctx context.Context,
 		all, err := a.backend.Proposals(ctx, in.GetEnacted())
 		out := &pbftv1.ListProposalsResponse{}
 		for i := range all {
-			out.Proposals = append(out.Proposals, proposalOf(&all[i]))
+			if op, _ := request.ParseConfigOp(all[i].Op); op.Space == nil || in.GetSpaces() {
+				out.Proposals = append(out.Proposals, proposalOf(&all[i]))
+			}
 		}
 		return out, err
 	})

@@ -5,7 +5,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
@@ -33,6 +35,12 @@ func TestSpacesAreRehearsedApprovedListedAndAudited(t *testing.T) {
 		r.want(t, exitOK, "member", "set", "admins="+r.Config.Admins[0]+","+keyFile(t, second), "admin_quorum=2", "--write")
 		id := regexp.MustCompile("[0-9a-f]{64}").FindString(r.want(t, exitProposed, "space", "remove", "n/"))
 		r.wants(t, exitOK, "no space is left", "proposals")
+		r.want(t, exitProposed, "grant", "south", keyFile(t, filepath.Join(t.TempDir(), "south.pem")))
+		synctest.Wait()
+		old, err := pbftv1.NewProposalServiceClient(r.Conn(0)).ListProposals(t.Context(), &pbftv1.ListProposalsRequest{})
+		if all := old.GetProposals(); len(all) != 1 || all[0].GetId() == id {
+			t.Errorf("an older program gets %v (%v), want only the grant", all, err)
+		}
 		r.wants(t, exitOK, "space removed", "approve", id, "--key", second)
 		wantAll(t, r.want(t, exitOK, "audit"), "quota: 100 -> 943718400", `prefix: "n/" -> (none)`)
 	})

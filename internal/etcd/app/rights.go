@@ -42,15 +42,19 @@ func (a *App) mayWrite(q *op.Request) bool {
 	return true
 }
 
-// mayUse reports whether the caller may renew l, revoke it or attach keys to it. A lease from before the first space
-// has no owner, and belongs to whoever may write all its keys. Even an owner needs that right in order to revoke,
-// because it may have lost a space. If l is nil, the operation fails later, with etcd's usual error.
+// mayUse reports whether the caller, a writer, may renew l, revoke it or attach keys to it. A lease from before the
+// first space has no owner, and belongs to whoever may write all its keys. That right also suffices to revoke the lease
+// of a former writer. Even an owner needs it in order to renew or revoke, because it may have lost a space. If l is
+// nil, the operation fails later, with etcd's usual error.
 func (a *App) mayUse(l *lease, kind op.Kind) bool {
 	switch {
-	case l == nil, l.owner == a.caller && kind != op.KindRevoke:
+	case l == nil, l.owner == a.caller && kind == op.KindRequest:
 		return true
-	case l.owner != "" && l.owner != a.caller:
+	case l.owner == a.caller:
+	case l.owner != "" && (kind != op.KindRevoke || a.writers[l.owner] != nil):
 		return false
+	case kind == op.KindRevoke && len(l.keys) == 0: // No key shows whose lease this is.
+		return a.writer.compacts
 	case l.checkedIn == a.serial: // A transaction may name the lease thousands of times.
 		return true
 	}

@@ -52,6 +52,40 @@ func TestATenantCannotTouchAnothersKeysLeasesOrHistory(t *testing.T) {
 	l.as("stranger").expect(op.ErrPermissionDenied, grant(3, 60))
 }
 
+func TestRevokingALeaseWithoutOwnerOrKeysNeedsTheRightToCompact(t *testing.T) {
+	l, revoke := newLab(t), &op.Op{Kind: op.KindRevoke, Lease: 1}
+	l.do(grant(1, 60))
+	l.divide(1000).as("south").do(&op.Op{Kind: op.KindKeepAlive, Lease: 1})
+	l.expect(op.ErrPermissionDenied, revoke)
+	l.as("north").do(revoke)
+}
+
+func TestAFormerWriterCannotKeepItsLeases(t *testing.T) {
+	l := newLab(t).divide(1000).as("south")
+	l.do(grant(1, 60))
+	l.do(grant(2, 60))
+	l.do(request(put("s/lock", nil, 1)))
+	renew := &op.Op{Kind: op.KindKeepAlive, Lease: 1}
+	revoke := func(id int64) *op.Op { return &op.Op{Kind: op.KindRevoke, Lease: id} }
+	setWriter := func(space int, name string) {
+		spaces, generation := l.store.Spaces()
+		spaces = slices.Clone(spaces)
+		spaces[space].Writers = []string{name}
+		l.store.SetSpaces(spaces, generation+1)
+	}
+	l.do(renew)
+	l.as("north").expect(op.ErrPermissionDenied, revoke(2))
+	setWriter(0, "south")
+	setWriter(1, "heir")
+	l.as("south").expect(op.ErrPermissionDenied, renew)
+	setWriter(0, "north")
+	l.as("north").expect(op.ErrPermissionDenied, revoke(1))
+	l.as("heir").expect(op.ErrPermissionDenied, revoke(2))
+	l.expect(op.ErrPermissionDenied, renew)
+	l.do(revoke(1))
+	l.as("north").do(revoke(2))
+}
+
 func TestAQuotaRefusesOnlyGrowth(t *testing.T) {
 	l, value := newLab(t).divide(1000).as("north"), make([]byte, 1000-quotaOverhead-3)
 	l.do(request(put("n/a", value, 0)))
