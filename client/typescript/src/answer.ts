@@ -7,7 +7,6 @@ import { PageState } from "./feed.js";
 import { type Key, signToken } from "./key.js";
 import { maxFaulty, type Members, quorum } from "./members.js";
 import type { Message } from "./message.js";
-import { encodeChain } from "./proof.js";
 
 export const Subject = { READ: 1, NUMBERS: 2, LOG: 3, EVENTS: 4, RECEIPT: 5 } as const;
 export const SUBJECTS = ["UNSPECIFIED", ...Object.keys(Subject)].map((name) => `SUBJECT_${name}`);
@@ -81,7 +80,7 @@ export async function checkAnswer(
   const batch = signatures.map((s) => s.n).sort((a, b) => b - a)[maxFaulty(n)] ?? 0;
   const proof = JSON.stringify({
     ...{ cluster_id: toBase64(cluster), epoch, voters, subject: SUBJECTS[subject], nonce: toBase64(nonce), caller },
-    ...{ op: toBase64(op), result: toBase64(result), signatures, chain: toBase64(encodeChain(members.chain)) },
+    ...{ op: toBase64(op), result: toBase64(result), signatures, chain: members.encodedChain },
   });
   return { result, text: toText(result), batch, epoch, signers: [...valid.keys()], proof };
 }

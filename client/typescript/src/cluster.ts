@@ -1,7 +1,7 @@
 import { type Answer, checkAnswer, encodeQuestion, newQuestion, type Question, Subject } from "./answer.js";
 import type { Replica } from "./config.js";
-import { check } from "./errors.js";
-import { Failover, type Plan } from "./failover.js";
+import { check, describe } from "./errors.js";
+import { Failover, HedgeBudget, type Plan } from "./failover.js";
 import type { SignedRequest } from "./key.js";
 import { maxFaulty, Members, quorum } from "./members.js";
 import type { ClientOptions } from "./options.js";
@@ -36,6 +36,7 @@ export class Cluster {
   /** What a quorum last signed. A relay that withholds proofs can keep the members behind this. */
   #confirmed = { epoch: 0, voters: 0, at: -Infinity };
   #preferred = "";
+  readonly #hedges = new HedgeBudget();
 
   constructor(
     readonly options: ClientOptions,
@@ -56,6 +57,7 @@ export class Cluster {
     const failover = new Failover({
       endpoints: () => this.#endpoints(),
       patience: policy.patience ?? PATIENCE,
+      hedges: this.#hedges,
       refusalsNeeded: (code) => {
         const relays = new Set(this.options.urls).size;
         if (code === "FAILED_PRECONDITION" && policy.canOrder) return relays || maxFaulty(this.members.voters) + 1;
@@ -67,8 +69,11 @@ export class Cluster {
         } catch (error) {
           if (!signal.aborted) this.options.onFailure?.(endpoint.url, error);
           // A stranger may be the replica's successor. It gets only a harmless question, so that it can prove that.
-          if (error instanceof UnexpectedKeyError)
-            await this.#probe({ url: endpoint.url }, signal).catch(() => undefined);
+          if (error instanceof UnexpectedKeyError) {
+            await this.#probe({ url: endpoint.url }, signal).catch((cause: unknown) => {
+              throw new UnexpectedKeyError(`${error.message}, and has proved no change: ${describe(cause)}`);
+            });
+          }
           throw error;
         }
       },
@@ -110,9 +115,9 @@ export class Cluster {
     return receipt;
   }
 
-  /** Asks for the numbers of an id that nobody uses. Every key may do so, and no write interferes with the answer. */
+  /** Asks for the numbers of the empty client id. Every key may do so, and no write interferes with the answer. */
   #probe(endpoint: Endpoint, signal: AbortSignal): Promise<Answer> {
-    return this.askAt(endpoint, newQuestion(Subject.NUMBERS, `${this.name}/~`), signal);
+    return this.askAt(endpoint, newQuestion(Subject.NUMBERS, ""), signal);
   }
 
   async askAt(endpoint: Endpoint, question: Question, signal: AbortSignal): Promise<Answer> {

@@ -8,6 +8,18 @@ const LONGEST_PAUSE = 1000;
 /** An attempt is presumed lost after this time, which grows with each failure so that slow links still succeed. */
 const ATTEMPT_TIMEOUT = 10_000;
 const LONGEST_ATTEMPT = 60_000;
+const HEDGE_INTERVAL = 250;
+
+/** Limits how often a client duplicates attempts that are merely slow, since that makes an overload worse. */
+export class HedgeBudget {
+  #next = 0;
+
+  take(now: number): boolean {
+    if (now < this.#next) return false;
+    this.#next = now + HEDGE_INTERVAL;
+    return true;
+  }
+}
 
 export interface Plan<T> {
   /** Returns the endpoints in order of preference. They may change during a call. */
@@ -17,6 +29,7 @@ export interface Plan<T> {
   refusalsNeeded(code: string): number;
   /** How long an attempt runs alone before the next endpoint is tried as well. */
   patience: number;
+  hedges: HedgeBudget;
 }
 
 interface Progress {
@@ -82,7 +95,9 @@ export class Failover<T> {
     const due = current.filter((progress) => progress.due <= now);
     for (const { running } of due) running?.abort();
     const [next] = due.filter(({ running }) => !running).sort((a, b) => a.due - b.due);
-    if (next && now >= this.#nextStart) void this.#attempt(next, now);
+    if (!next || now < this.#nextStart) return;
+    // It costs nothing to replace a failed attempt, or to try an endpoint that has become the favourite.
+    if (this.#nextStart === 0 || next === current[0] || this.plan.hedges.take(now)) void this.#attempt(next, now);
   }
 
   async #attempt(progress: Progress, now: number): Promise<void> {

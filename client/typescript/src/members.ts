@@ -2,10 +2,10 @@
 
 import { checkConfig, type Config, MAX_REPLICAS, type Replica } from "./config.js";
 import { tagged, verify } from "./crypto.js";
-import { fromHex } from "./encoding.js";
+import { fromHex, toBase64 } from "./encoding.js";
 import { check } from "./errors.js";
 import type { Message } from "./message.js";
-import { checkDigests, type Epoch, parseChain, type Proof, replicasOf, type Settings } from "./proof.js";
+import { checkDigests, encodeChain, type Epoch, parseChain, type Proof, replicasOf, type Settings } from "./proof.js";
 
 type Replicas = readonly (Replica | null)[];
 
@@ -18,6 +18,8 @@ const sameKeys = (a: Replicas, b: Replicas) => a.length === b.length && a.every(
 
 /** The replicas that a client trusts, as of an epoch. It is immutable. */
 export class Members {
+  #encodedChain: string | undefined;
+
   private constructor(
     readonly cluster: Uint8Array,
     readonly epoch: number,
@@ -28,6 +30,11 @@ export class Members {
 
   static of(config: Config): Members {
     return new Members(fromHex(checkConfig(config).clusterId), config.epoch, config.replicas, []);
+  }
+
+  /** The chain in base64, which goes into every proof. */
+  get encodedChain(): string {
+    return (this.#encodedChain ??= toBase64(encodeChain(this.chain)));
   }
 
   get voters(): number {

@@ -4,7 +4,6 @@ import { equal, sized, toBase64, toText, u64, u8 } from "./encoding.js";
 import { check } from "./errors.js";
 import { maxFaulty, Members } from "./members.js";
 import { Message } from "./message.js";
-import { encodeChain } from "./proof.js";
 
 const KINDS = ["UNSPECIFIED", "OPERATION", "READ", "CONFIG", "REJOIN"].map((name) => `REQUEST_KIND_${name}`);
 const STATUS_OK = 1;
@@ -54,7 +53,7 @@ export async function checkReceipt(members: Members, document: Message, voters =
     ...{ cluster_id: toBase64(cluster), epoch, client, number, kind: KINDS[kind], op: toBase64(op), n: batch },
     ...(result ? { result: toBase64(result) } : { tombstone: { digest: toBase64(hash) } }),
     signatures: Array.from(valid, ([replica, s]) => ({ replica, signature: toBase64(s.bytes("signature")) })),
-    chain: toBase64(encodeChain(members.chain)),
+    chain: members.encodedChain,
   });
   const text = result && toText(result);
   return { client, number, kind, op, result, text, batch, epoch, signers: [...valid.keys()], proof };

@@ -5,13 +5,12 @@ import math
 import threading
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import NamedTuple, TypeVar
 
 from ._answer import Answer, Question, Subject, check_answer
 from ._config import Config
 from ._errors import PbftError, check
-from ._failover import Attempt, Failover
+from ._failover import Attempt, Failover, HedgeBudget
 from ._key import Key, SignedRequest
 from ._members import Members, max_faulty, quorum
 from ._message import Message
@@ -56,6 +55,7 @@ class Cluster:
         self._transport = Transport(direct=not urls)
         self._lock = threading.Lock()  # It keeps the members and the confirmation from moving backwards.
         self._confirmation = _Confirmation()
+        self._hedges = HedgeBudget()
         self._preferred: Endpoint | None = None
 
     def close(self) -> None:
@@ -79,11 +79,13 @@ class Cluster:
                     _log.info("%s: %r", endpoint.url, error)
                 if isinstance(error, UnexpectedKeyError):
                     # A stranger may be the replica's successor. A harmless question lets it prove that.
-                    with suppress(PbftError):
+                    try:
                         self._probe(Endpoint(endpoint.url), cancellation)
+                    except PbftError as cause:
+                        raise UnexpectedKeyError(f"{error}, and has proved no change: {cause}") from cause
                 raise
 
-        failover = Failover(self._endpoints, observed, refusals_needed, patience)
+        failover = Failover(self._endpoints, observed, refusals_needed, patience, self._hedges)
         value, self._preferred = failover.run(deadline, self.closed)
         return value
 
@@ -125,8 +127,8 @@ class Cluster:
         return receipt
 
     def _probe(self, endpoint: Endpoint, cancellation: Cancellation) -> Answer:
-        """Ask for the numbers of an id that nobody uses. Every key may do so, and no write interferes with it."""
-        return self._ask_at(endpoint, Question(Subject.NUMBERS, f"{self.name}/~".encode()), cancellation)
+        """Ask for the numbers of the empty client id. Every key may do so, and no write interferes with it."""
+        return self._ask_at(endpoint, Question(Subject.NUMBERS, b""), cancellation)
 
     def _ask_at(self, endpoint: Endpoint, question: Question, cancellation: Cancellation) -> Answer:
         at = time.time()

@@ -15,9 +15,25 @@ _LONGEST_PAUSE = 1.0
 # An attempt is presumed lost after this time, which grows with each failure so that slow links still succeed.
 _ATTEMPT_TIMEOUT = 10
 _LONGEST_ATTEMPT = 60
+_HEDGE_INTERVAL = 0.25
 
 T = TypeVar("T")
 Attempt = Callable[[Endpoint, Cancellation], T]
+
+
+class HedgeBudget:
+    """Limits how often a client duplicates attempts that are merely slow, since that makes an overload worse."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._next = 0.0
+
+    def take(self, now: float) -> bool:
+        with self._lock:
+            if now < self._next:
+                return False
+            self._next = now + _HEDGE_INTERVAL
+            return True
 
 
 @dataclass
@@ -38,6 +54,7 @@ class Failover(Generic[T]):
         attempt: Makes one attempt, on a thread of its own.
         refusals_needed: Returns how many endpoints must refuse with a code before the call fails.
         patience: How long an attempt runs alone before the next endpoint is tried as well.
+        hedges: The budget for such additional attempts, which all calls share.
     """
 
     def __init__(
@@ -46,11 +63,13 @@ class Failover(Generic[T]):
         attempt: Attempt[T],
         refusals_needed: Callable[[str], float],
         patience: float,
+        hedges: HedgeBudget,
     ) -> None:
         self._endpoints = endpoints
         self._attempt = attempt
         self._refusals_needed = refusals_needed
         self._patience = patience
+        self._hedges = hedges
         self._next_start = 0.0
         self._finished: queue.SimpleQueue[tuple[_Progress, T | Exception]] = queue.SimpleQueue()
 
@@ -91,9 +110,11 @@ class Failover(Generic[T]):
     def _step(self, current: list[_Progress]) -> None:
         now = time.monotonic()
         for progress in sorted((p for p in current if p.due <= now), key=lambda p: p.due):
+            # It costs nothing to replace a failed attempt, or to try an endpoint that has become the favourite.
+            free = self._next_start == 0 or progress is current[0]
             if progress.running:
                 progress.running.cancel()
-            elif now >= self._next_start:
+            elif now >= self._next_start and (free or self._hedges.take(now)):
                 self._next_start = now + self._patience
                 progress.due = now + min(_ATTEMPT_TIMEOUT * (progress.failures + 1), _LONGEST_ATTEMPT)
                 progress.running = Cancellation()

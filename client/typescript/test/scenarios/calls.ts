@@ -8,7 +8,13 @@ export const calls: Scenarios = {
   async "more concurrent requests than the window holds are each executed once"(open) {
     const program = await open();
     const account = await openAccount(program);
-    await Promise.all(Array.from({ length: 100 }, () => program.submit(`deposit ${account} 1`)));
+    let answered = 0;
+    const deposit = async () => {
+      await program.submit(`deposit ${account} 1`);
+      const least = ++answered;
+      if (least % 10 === 0) assert.ok((await balance(program, account)) >= least, "a read among the writes is stale");
+    };
+    await Promise.all(Array.from({ length: 100 }, deposit));
     assert.equal(await balance(program, account), 100);
   },
 
@@ -36,13 +42,17 @@ export const calls: Scenarios = {
   },
 
   async "numbers continue after those of a program whose clock was ahead"(open) {
-    const [program, number] = [await open(), 2 ** 52];
+    const [program, number] = [await open(), (Date.now() + 3_600_000) * 1000];
     await program.submit("help", { number });
     assert.ok((await program.submit("help")).number > number);
   },
 
   async "a key without rights is refused"(open, cluster) {
-    const program = await open({ key: cluster.path("stranger.pem"), clientId: undefined });
+    const program = await open({
+      config: cluster.path("pbft.yaml"),
+      key: cluster.path("stranger.pem"),
+      clientId: undefined,
+    });
     await assert.rejects(program.submit("help"), { name: "RefusedError", code: "UNAUTHENTICATED" });
   },
 

@@ -3,9 +3,10 @@ import { readFile, writeFile } from "node:fs/promises";
 import type { TestContext } from "node:test";
 
 import { digest } from "../../src/crypto.js";
-import { fromHex, toBase64, toBytes } from "../../src/encoding.js";
+import { concat, fromHex, toBase64, toBytes, u32, u64, u8 } from "../../src/encoding.js";
 import { loadConfig, type UnknownOutcomeError } from "../../src/node.js";
 import { eventually, PORT, PROXY, type TestCluster } from "../support/cluster.js";
+import { forge } from "../support/forge.js";
 import { edit, honest, LIES, Relay } from "../support/relay.js";
 import { balance, openAccount, type Scenarios } from "../support/scenario.js";
 
@@ -40,6 +41,15 @@ export const lies: Scenarios = {
       assert.equal(event?.text, `${account} ${amount}`, name);
       from = event.next;
     }
+  },
+
+  async "a gap in a feed is reported, but only if a quorum has signed it"(open, cluster, t) {
+    const relay = await Relay.start(t);
+    const gapUntil = (batch: number) => concat([u8(1), u64(batch), u32(0), u32(0)]);
+    const gaps = [forge(cluster, [0, 1], gapUntil(99)), forge(cluster, [0, 1, 2], gapUntil(7))];
+    relay.otherwise = (call, ...rest) => ((call.op && gaps.shift()) || honest)(call, ...rest);
+    const [gap] = await (await open({ urls: [relay.url] })).events(1, { from: "1.0", topic: "any" });
+    assert.equal(gap?.next, "7.0");
   },
 
   async "a false refusal does not make a request run twice"(open, _cluster, t) {
@@ -92,7 +102,7 @@ export const lies: Scenarios = {
     const { relay, config } = await poseAsReplica(t, cluster, "stranger.pem");
     await balance(await open({ config }), "north/secret");
     assert.deepEqual(
-      relay.calls.filter((call) => atob(call.op) !== "north/~"),
+      relay.calls.filter((call) => call.op !== ""),
       [],
     );
   },

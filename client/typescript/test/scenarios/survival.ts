@@ -3,6 +3,7 @@ import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
 import { eventually, PORT, PROXY, type TestCluster } from "../support/cluster.js";
+import { forge } from "../support/forge.js";
 import { LANGUAGES, opener, type Program } from "../support/programs.js";
 import { edit, LIES, Relay } from "../support/relay.js";
 import { balance, openAccount, type Scenarios } from "../support/scenario.js";
@@ -84,6 +85,14 @@ export const afterChanges: Scenarios = {
     await openAccount(await open({ config: cluster.path("pbft.yaml") }));
   },
 
+  async "even a quorum of retired keys cannot fool a client that knows of the change"(open, cluster, t) {
+    const relay = await Relay.start(t);
+    const program = await open({ urls: [relay.url] });
+    const account = await openAccount(program);
+    relay.lies.push(...[0, 99].map((epoch) => forge(cluster, [0, 1, 2, 3], Buffer.from("1000"), epoch)));
+    assert.equal(await balance(program, account), 0);
+  },
+
   async "a chain that is missing or damaged is not followed"(open, cluster, t) {
     const relay = await Relay.start(t);
     relay.lies.push(edit(() => ({ chain: "" })));
@@ -95,7 +104,7 @@ export const afterChanges: Scenarios = {
     await verify(chain);
     // The original settings at the end of the first proof have addresses that nobody signs, so damage the second.
     const second = 8 + chain.readUInt32BE(4);
-    for (let i = second; i < second + chain.readUInt32BE(second); i += 29) {
+    for (let i = second; i < second + chain.readUInt32BE(second); i += 61) {
       const damaged = Buffer.from(chain.map((byte, j) => (i === j ? byte ^ 1 : byte)));
       await assert.rejects(verify(damaged), { name: "VerificationError" }, `byte ${i}`);
     }

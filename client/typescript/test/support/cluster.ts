@@ -79,8 +79,9 @@ export class TestCluster {
   }
 
   async primary(): Promise<number> {
-    const primary = /"primary": *(\d+)/.exec(await this.pbft("status", "--json"))?.[1];
-    return Number(primary ?? assert.fail("the status names no primary"));
+    const [line = ""] = (await this.pbft("status", "--json")).split("\n");
+    const { agreed } = (JSON.parse(line) as { cluster: { agreed: { primary: number } } }).cluster;
+    return agreed.primary >= 0 ? agreed.primary : this.primary();
   }
 
   startReplica(index: number, { dir = ".", lie = "" } = {}): void {
