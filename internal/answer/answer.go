@@ -67,9 +67,14 @@ func Needed(known int, a *pbftv1.Answer) int {
 	return voters.Quorum()
 }
 
-// Answers reports whether a is an answer to q.
-func Answers(a *pbftv1.Answer, q *pbftv1.ProveRequest) bool {
-	return a.GetSubject() == q.GetSubject() && bytes.Equal(a.GetNonce(), q.GetNonce()) && bytes.Equal(a.GetOp(), q.GetOp())
+// Matches reports whether x responds to the question q of the given caller, and holds nothing else.
+func Matches(x *pbftv1.ProveResponse, q *pbftv1.ProveRequest, caller string) bool {
+	a, r := x.GetAnswer(), x.GetReceipt()
+	if q.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT {
+		return a == nil && r.GetClient() == string(q.GetOp()) && r.GetNumber() == q.GetNumber()
+	}
+	return r == nil && a.GetSubject() == q.GetSubject() && bytes.Equal(a.GetNonce(), q.GetNonce()) &&
+		bytes.Equal(a.GetOp(), q.GetOp()) && (a.GetCaller() == "" || a.GetCaller() == caller)
 }
 
 // Verify returns the valid signatures of an anchor's voters, one for each, or an error if there are too few.

@@ -124,7 +124,8 @@ func (g *signing) gather(
 	} else if d.Receipt != nil { // The verifier's file may list newcomers as if they had a vote.
 		needed = min(voters.Quorum(), request.KeyHolders(d.Anchor.Keys).WitnessesWithNewcomer())
 	}
-	late, failure := time.After(patience), errFewSigners
+	// The round trip may be longer than measured, so there is no hurry unless a second attempt could end differently.
+	late, failure := time.After(patience+time.Second), errFewSigners
 	for ; needed > 0 && open >= needed; open-- {
 		select {
 		case m := <-signatures:
@@ -133,7 +134,7 @@ func (g *signing) gather(
 			case addSignature(d, m):
 				needed--
 			default:
-				failure = errNoAgreement
+				late, failure = time.After(patience), errNoAgreement
 			}
 		case <-late:
 			open = 0

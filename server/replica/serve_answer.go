@@ -55,7 +55,7 @@ func (b backend) fillDraft(d *backends.Draft, q *message.FetchSignature) error {
 	}
 	switch a.GetSubject() {
 	case pbftv1.Subject_SUBJECT_RECEIPT:
-		r, result, err := e.ReceiptIn(q.Batch, string(q.Op), q.Number)
+		r, result, err := e.ReceiptIn(max(q.Batch, 1), string(q.Op), q.Number) // There is no batch 0.
 		if err == nil {
 			d.Receipt, d.Statement = b.draftReceipt(&unsignedReceipt{receipt: r, result: result})
 		}

@@ -86,8 +86,8 @@ func TestEveryMessageSurvivesTheWire(t *testing.T) {
 			t.Errorf("%T: sent\n%+v\ngot\n%+v", m, m, got)
 		}
 	}
-	if len(kinds) != 29 {
-		t.Errorf("%d kinds of messages were tested, want all 29", len(kinds))
+	if len(kinds) != 31 {
+		t.Errorf("%d kinds of messages were tested, want all 31", len(kinds))
 	}
 	all := everyMessage()
 	if got := decodeAll(t, frameOf(testEpoch, all...)); !reflect.DeepEqual(got, all) {

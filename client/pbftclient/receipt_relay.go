@@ -80,18 +80,16 @@ var errWrongProof = errors.New("its response is not a current proof of what was 
 // checkProof checks that x proves the answer to q, and holds nothing else.
 func checkProof(trusted trust.Anchor, name string, q *pbftv1.ProveRequest, x *pbftv1.ProveResponse) error {
 	a, r := x.GetAnswer(), x.GetReceipt()
-	if q.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT {
-		if a != nil || r.GetEpoch() < trusted.Epoch || r.GetClient() != string(q.GetOp()) || r.GetNumber() != q.GetNumber() ||
-			len(r.GetSignatures()) > len(trusted.Keys) {
-			return errWrongProof
-		}
+	if q.GetToken() != "" { // Only the signer of the token knows its name, and can check it.
+		name = a.GetCaller()
+	}
+	switch {
+	case !answer.Matches(x, q, name), max(a.GetEpoch(), r.GetEpoch()) < trusted.Epoch,
+		len(r.GetSignatures()) > len(trusted.Keys):
+		return errWrongProof
+	case r != nil:
 		_, err := verifySigners(trusted, r)
 		return err
-	}
-	// Only the signer of a token knows its name.
-	otherCaller := a.GetCaller() != "" && a.GetCaller() != name && q.GetToken() == ""
-	if r != nil || a.GetEpoch() < trusted.Epoch || !answer.Answers(a, q) || otherCaller {
-		return errWrongProof
 	}
 	valid, err := answer.Verify(trusted, a)
 	if err == nil {

@@ -1,0 +1,67 @@
+package gateway
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/backends"
+	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+type draftFunc func(asker int, done func(*backends.Draft))
+
+func (f draftFunc) Draft(asker int, _ *message.FetchSignature, done func(*backends.Draft)) {
+	f(asker, done)
+}
+
+func TestOnlyOneUsableSignatureOfEachPeerIsGathered(t *testing.T) {
+	for name, spoil := range map[string]func(*message.Signature){
+		"another question":   func(m *message.Signature) { m.ID++ },
+		"too large for JSON": func(m *message.Signature) { m.N = 1 << 53 },
+		"a negative time":    func(m *message.Signature) { m.TimeUS = -1 },
+	} {
+		s := &Server{}
+		d := &backends.Draft{Answer: &pbftv1.Answer{}, Anchor: trust.Anchor{Voters: []int{0, 1, 2, 3}}}
+		for i := range 4 {
+			d.Anchor.Keys = append(d.Anchor.Keys, crypto.DevelopmentSigner(s.cluster, i).Public())
+		}
+		s.members.Store(&d.Anchor.Voters)
+		g := newSigning(s)
+		g.key.Store(new(crypto.DevelopmentSigner(s.cluster, 0)))
+		g.drafter = draftFunc(func(_ int, done func(*backends.Draft)) { done(d) })
+		s.o.Send = func(to int, q message.Message) bool {
+			m := &message.Signature{ID: q.(*message.FetchSignature).ID}
+			if to == 1 {
+				spoil(m)
+			}
+			tag, signed := signedBytes(d, m)
+			m.Bytes = crypto.DevelopmentSigner(s.cluster, to).Sign(s.cluster, tag, signed)
+			for range 10 {
+				g.take(to, m)
+			}
+			return true
+		}
+		_, err := g.gather(t.Context(), message.FetchSignature{}, false, maxWait)
+		if got := d.Answer.GetSignatures(); err != nil || got[0].GetReplica() != 2 || got[1].GetReplica() != 3 {
+			t.Errorf("%s: got %v, %v", name, got, err)
+		}
+	}
+}
+
+func TestEachPeerHasItsOwnBudgetOfSignatures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var drafts [3]int
+		g := newSigning(&Server{})
+		g.drafter = draftFunc(func(asker int, _ func(*backends.Draft)) { drafts[asker]++ })
+		for range 3 * maxProofs {
+			g.serve(1, nil)
+		}
+		g.serve(2, nil)
+		if want := [3]int{0, 2 * maxProofs, 1}; drafts != want {
+			t.Errorf("the peers got %v drafts, want %v", drafts, want)
+		}
+	})
+}
