@@ -127,7 +127,7 @@ func firstProof(
 		}
 		turn <- struct{}{}
 		if a.Err == nil {
-			last = a.Value // The signatures also fit a tombstone, so this replica may be withholding the result.
+			last = a.Value // This replica may have replaced the result with its digest.
 		} else {
 			reasons.Add(a.Replica, a.Err.Error())
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/trust"
 )
 
@@ -59,10 +60,12 @@ func FitsJSON(n uint64, timeUS int64) bool { return max(n, uint64(timeUS)) < 1<<
 
 // Needed returns the number of signatures that an answer needs. The answer's own count of the voters can only raise
 // it, which protects a verifier that has not heard that the cluster has grown.
-func Needed(known int, a *pbftv1.Answer) int {
-	voters := agree.Everybody(max(known, int(min(a.GetVoters(), protocol.MaxReplicas))))
+func Needed(trusted trust.Anchor, a *pbftv1.Answer) int {
+	voters := agree.Everybody(max(len(trusted.Voters), int(min(a.GetVoters(), protocol.MaxReplicas))))
 	if Feeds[a.GetSubject()] != 0 && bytes.HasPrefix(a.GetResult(), []byte{pageEntries}) {
-		return voters.Witnesses() // Entries never change, so it does not matter if the signers lag.
+		// Entries never change, so the signers may lag. As for a receipt, newcomers count towards f, so that forgers
+		// cannot lower it by ending the chain early.
+		return max(voters.Witnesses(), request.KeyHolders(trusted.Keys).Witnesses())
 	}
 	return voters.Quorum()
 }
@@ -95,7 +98,7 @@ func Verify(trusted trust.Anchor, a *pbftv1.Answer) (valid []*pbftv1.AnswerSigna
 			valid, voters = append(valid, s), voters.Without(i)
 		}
 	}
-	if needed := Needed(len(trusted.Voters), a); len(valid) < needed {
+	if needed := Needed(trusted, a); len(valid) < needed {
 		return nil, fmt.Errorf("there are valid signatures from %d different voters, but %d are needed", len(valid), needed)
 	}
 	return valid, nil

@@ -14,9 +14,11 @@ const (
 	pageNothingNew
 )
 
-// EncodePage returns the result for the part of a page that precedes the position until.
+// EncodePage returns the result for the part of a page that precedes the position until. It cuts a page only
+// between batches, or a faulty replica could lead a follower through endless empty positions. A page that is full ends
+// at the same position everywhere.
 func EncodePage(p feed.Page, until feed.Position) []byte {
-	if p.From.Before(until) && until.Before(p.Next) {
+	if until.Index == 0 && p.From.Before(until) && until.Before(p.Next) {
 		p.Next, p.Entries = until, p.Entries[:len(p.Entries)-len(p.Since(until).Entries)]
 	}
 	b := slices.Grow([]byte{pageEntries}, p.Bytes())

@@ -91,7 +91,7 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 	case pbftv1.Subject_SUBJECT_READ:
 		return s.permit(ctx, policyOf(pbftv1.ReadService_Read_FullMethodName))
 	case pbftv1.Subject_SUBJECT_NUMBERS, pbftv1.Subject_SUBJECT_RECEIPT:
-		if len(in.GetOp()) == 0 { // No client has this id, so the answer shows only the epoch and the latest batch.
+		if len(in.GetOp()) == 0 { // No client has this id, so the answer reveals nothing about any.
 			return s.may(ctx, anyRight)
 		}
 		return s.maySee(ctx, string(in.GetOp()))

@@ -118,7 +118,7 @@ func (g *signing) gather(
 		}
 	}
 	signatures <- peerSignature{s.index, g.sign(q.ID, d)}
-	voters, needed := agree.NewVoters(d.Anchor.Voters...), answers.Needed(len(d.Anchor.Voters), d.Answer)
+	voters, needed := agree.NewVoters(d.Anchor.Voters...), answers.Needed(d.Anchor, d.Answer)
 	if own {
 		needed = 1
 	} else if d.Receipt != nil { // The verifier's file may list newcomers as if they had a vote.
