@@ -47,7 +47,7 @@ type owner struct {
 
 	requests int    // requests is the number of its pending requests.
 	flying   int    // flying is the number of requests in its pending groups that this replica has proposed.
-	proven   int    // proven counts such requests that were executed since its last long batch. It raises the limit on flying.
+	proven   int    // proven counts such requests that were executed since its last long batch.
 	dueUntil uint64 // dueUntil is the tick until which it must not be held back.
 	account  fair.Account
 	gauge    fair.Gauge

@@ -51,7 +51,8 @@ func (a *asker) lane(name string) *lane {
 func (q *Queue) ask(from int, name string, x query) bool {
 	a := &q.askers[from]
 	l := a.lane(name)
-	fits := fair.Fits(len(l.queries), a.count, a.most) && (a.bytes == 0 || fair.Fits(l.bytes, a.bytes+x.bytes, a.mostBytes))
+	fits := fair.Fits(len(l.queries), a.count, a.most) &&
+		(a.bytes == 0 || fair.Fits(l.bytes, a.bytes+x.bytes, a.mostBytes))
 	if !fits && (from != q.self || request.NameOf(name) != request.AdminClient || len(l.queries) >= adminQueries) {
 		return false
 	}

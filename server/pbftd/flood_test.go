@@ -68,7 +68,7 @@ func TestALightClientKeepsHalfOfItsRateBesideAFlood(t *testing.T) {
 			testport.Simulate(t, func(t *testing.T) {
 				c := replicatest.StartApp(t, func() statemachine.StateMachine { return spinner{sleeps: true} },
 					replicatest.Options{Keys: true})
-				c.Spread(2 * time.Millisecond)
+				c.Spread(5 * time.Millisecond)
 				f.judge(t, c.Client("light"), c.Client("heavy"), func() {
 					must(c.AdminClient().Grant(t.Context(), pbftclient.Grant{Name: "heavy"}))
 				})

@@ -13,7 +13,7 @@ import (
 func withCostlyClient(each int64, group int, liars ...LiarPlan) *world {
 	heavy := steady(ModeStream)
 	heavy.Window, heavy.Group = 500, group
-	w := withDefaults(4, 5*millisecond, func(p *Plan) {
+	w := withDefaults(4, 10*millisecond, func(p *Plan) {
 		p.Limits.Signed, p.Liars, p.Clients = true, liars, []ClientPlan{steady(ModeStream), heavy}
 	})
 	w.at(1, func() {
@@ -39,12 +39,12 @@ func TestL7ACostlyClientIsHeldBackWithoutAnAccusation(t *testing.T) {
 		each  int64
 		group int
 	}{{300, 8}, {9 * millisecond, 1}, {15 * millisecond, 32}} {
-		const end = 25 * oneSecond
+		const end = 40 * oneSecond
 		w := withCostlyClient(c.each, c.group)
 		if c.group == 32 { // The light client leaves during a rest that is longer than the timeout.
 			w.at(end, func() { w.clients[0].remaining = 0 })
 		}
-		heavy := w.rate(5*oneSecond, end, 1)
+		heavy := w.rate(20*oneSecond, end, 1) // By then the first burst, of unknown cost, has been released.
 		w.runUntil(t, end+5*oneSecond)
 		share, accused := heavy()*float64(c.each)/oneSecond, w.cover["event: primary accused"]
 		if accused > 0 || share < 0.1 || share > 0.16 {

@@ -29,7 +29,8 @@ func TestOnlyFreshRequestsAreChargedToTheirOwners(t *testing.T) {
 	op := func(key int, client string, number uint64, size int) request.GroupView {
 		return signedBy(t, key, client, request.KindOperation, number, make([]byte, size))
 	}
-	got := a.exec(op(1, "alice/1", 1, 4), op(1, "alice/2", 1, 5), op(2, "bob", 1, 1), op(2, "bob", 1, 1), op(1, "bob", 2, 7),
+	got := a.exec(op(1, "alice/1", 1, 4), op(1, "alice/2", 1, 5), op(2, "bob", 1, 1), op(2, "bob", 1, 1),
+		op(1, "bob", 2, 7),
 		signedBy(t, 0, "admin", request.KindConfig, 9, (&request.Grant{Name: "eve"}).AppendOp(nil))).Executed.Costs
 	want := []fair.Cost{
 		{Owner: "alice", Requests: 2, Bytes: 9, Took: 9000},
