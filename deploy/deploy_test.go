@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
@@ -21,6 +22,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
+	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 const alertsFile = "prometheus/alerts.yml"
@@ -144,7 +146,10 @@ func (s series) has(metric, label, value string) bool {
 
 func TestAlertsAndDashboardNameOnlyMetricsThatExist(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
-		metrics := scrape(t, replicatest.StartSigned(t, 4, ""))
+		c := replicatest.StartSigned(t, 4, "rules_version: 3")
+		c.SetSpace(statemachine.Space{Writers: []string{"north"}})
+		synctest.Wait()
+		metrics := scrape(t, c)
 		for _, file := range []string{alertsFile, "grafana/dashboard.json"} {
 			for _, query := range valuesOf(t, file, "expr") {
 				if names := metrics.missing(query); names != nil {

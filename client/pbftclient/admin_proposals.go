@@ -42,8 +42,9 @@ const (
 // once admin_quorum administrators have approved it.
 type Proposal struct {
 	ID     ProposalID
-	Grant  *Grant  // Grant is nil if the proposal is a change.
-	Change *Change // Change is nil if the proposal is a grant or a revocation.
+	Grant  *Grant  // Grant is nil unless the proposal is a grant or a revocation.
+	Change *Change // Change is nil unless the proposal changes the members or settings.
+	Space  *Space  // Space is nil unless the proposal sets or removes a space.
 
 	// State is the state as of the cluster's last request. An open proposal may have expired since.
 	State ProposalState
@@ -131,7 +132,7 @@ func (c *Client) Proposals(ctx context.Context, enacted bool) ([]Proposal, error
 // has answered but disagrees, it waits up to Options.Retry for the remaining voters.
 func (c *Client) askProposals(ctx context.Context, v *clusterview.View, enacted bool) (*listing, error) {
 	ask := func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListProposalsResponse, error) {
-		in := &pbftv1.ListProposalsRequest{Enacted: enacted}
+		in := &pbftv1.ListProposalsRequest{Enacted: enacted, Spaces: true}
 		return pbftv1.NewProposalServiceClient(conn).ListProposals(ctx, in, grpc.MaxCallRecvMsgSize(maxListing))
 	}
 	polling, cancel := context.WithCancel(ctx)
@@ -271,7 +272,7 @@ func decodeProposal(x *pbftv1.AdminProposal) (Proposal, error) {
 		Author: x.GetAuthor(), Approvals: x.GetApprovals(), Created: time.UnixMicro(x.GetCreatedUs()),
 	}
 	p.Expires = p.Created.Add(rules.ProposalLifetime)
-	if op.Change == nil {
+	if p.Space = (*Space)(op.Space); op.Change == nil && op.Space == nil {
 		p.Grant = &op.Grant
 	}
 	if p.State == ProposalEnacted {

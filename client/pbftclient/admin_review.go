@@ -93,6 +93,8 @@ func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
 			r.Reason = a.whyVoid(&x, history)
 		}
 		switch {
+		case x.Space != nil:
+			r.Changes = a.describeSpace(ctx, x.Space, x.State == ProposalOpen)
 		case x.Change != nil:
 			next, err := a.parse(x.Change.Settings)
 			if err != nil {
@@ -201,6 +203,9 @@ func (a *agenda) whyVoid(x *Proposal, history membership.SettingsIndex) string {
 	}
 	if x.Change != nil {
 		return "the members or settings have changed since, or the cluster was sealed or restored"
+	}
+	if x.Space != nil {
+		return "the space was set or removed since, or the author was not an administrator for a while"
 	}
 	return "the name was granted or revoked since, or its author was not an administrator for a while"
 }

@@ -72,7 +72,7 @@ type readAnswer struct {
 //
 // Read normally does not order the operation. It falls back on ordering if no quorum of replicas gives the same answer,
 // and the application cannot answer as of a given batch either. Result.N is then the batch that executed the operation.
-// Read returns the same errors as Submit.
+// A key with only [RightQuery] waits for a later batch instead. Read returns the same errors as Submit.
 func (s *Session) Read(ctx context.Context, op []byte) (Result, error) {
 	w := s.c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
@@ -88,6 +88,9 @@ var errOrder = errors.New("pbftclient: the replicas do not agree without orderin
 // same client id.
 func (s *Session) TryRead(ctx context.Context, op []byte) (r Result, ok bool, err error) {
 	c := s.c
+	if c.standing().readOnly { // The caller could not fall back on ordering.
+		return s.readAhead(ctx, op)
+	}
 	c.awaitReplicas(ctx)
 	w := c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil

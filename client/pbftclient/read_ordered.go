@@ -82,6 +82,12 @@ func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
 	if c.o.Key == nil {
 		return c.readSession().Submit(ctx, op)
 	}
+	return s.underReadersID(ctx, func(under *Session) (Result, error) { return under.SubmitShared(ctx, op) })
+}
+
+// underReadersID calls order with the session in which a client that has a key orders a read.
+func (s *Session) underReadersID(ctx context.Context, order func(*Session) (Result, error)) (Result, error) {
+	c := s.c
 	// All programs with this name share the id, so that it counts only once against their quota.
 	owner := request.NameOf(s.id)
 	if owner == request.AdminClient {
@@ -90,7 +96,7 @@ func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
 	shared, err := c.Session(owner + readsSuffix)
 	if err == nil {
 		var r Result
-		r, err = shared.SubmitShared(ctx, op)
+		r, err = order(shared)
 		if _, refused := errors.AsType[*RefusedError](err); !refused || request.Lacks(err, request.RightSubmit) {
 			return r, err
 		}
@@ -104,7 +110,7 @@ func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
 	chosen := s.chosen
 	c.mu.Unlock()
 	if next, _ := s.NextNumber(ctx); next >= leastFromClock && !chosen {
-		return s.SubmitShared(ctx, op)
+		return order(s)
 	}
 	return Result{}, fmt.Errorf("this read has to be ordered, which takes the client id %q; "+
 		"if the name has no id left, an administrator can grant it more with --ids: %w", owner+readsSuffix, err)

@@ -119,6 +119,7 @@ func (s *Session) hasNotReported(k *conn, r *slot) bool {
 // endRefused ends a request that was sent but that the replicas will not answer. The error is a *RefusedError
 // only if a quorum proves that the request was not executed, and otherwise an *UnknownError.
 func (s *Session) endRefused(r *slot, refusal *RefusedError) *Call {
+	s.c.noteRefusal(refusal)
 	if r.votes != nil && s.c.voters.Decide(r.votes.refusals.proving) {
 		return s.end(r, Result{}, r.votes.refusals.err(s.c.voters))
 	}

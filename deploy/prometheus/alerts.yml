@@ -53,6 +53,22 @@ groups:
           description: >-
             The application is probably not deterministic. See "A bug in the application" in docs/recovery.md.
 
+      # A third of the replicas is at least f+1, so faulty ones cannot raise this alert against a correct one. Scrape
+      # proxies under a job of their own whose name does not begin with pbft; each of them is believed.
+      - alert: PBFTDissent
+        expr: |
+          sum by (job, instance, peer) (pbft_peer_dissent_total) > 0
+            unless on (job, peer) (
+              3 * count by (job, peer) (sum by (job, instance, peer) (pbft_peer_dissent_total) > 0)
+                < on (job) group_left() count by (job) (up{job=~"pbft.*"})
+            )
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} reports that replica {{ $labels.peer }} contradicted what was agreed."
+          description: >-
+            Confirm this with "pbft status", export any proof with "pbft evidence", and see docs/dissent.md.
+
       - alert: PBFTEquivocation
         expr: increase(pbft_peer_equivocations_total[10m]) > 0
         labels:
@@ -172,6 +188,15 @@ groups:
         annotations:
           summary: The clock of {{ $labels.instance }} differs from the primary's by more than max_drift.
           description: Check the time service on both hosts.
+
+      - alert: PBFTQuotaNearlyFull
+        expr: pbft_space_used_bytes > 0.8 * pbft_space_quota_bytes
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The space {{ $labels.prefix }} uses more than 80 % of its quota.
+          description: Its writes will soon be refused. Delete keys, or raise the quota. See docs/spaces.md.
 
       - alert: PBFTAgreedTimeAhead
         expr: pbft_agreed_time_ahead_seconds > 0

@@ -7,6 +7,23 @@ rule_files:
 evaluation_interval: 1m
 
 tests:
+  - name: PBFTDissent, although the liar accuses a correct replica
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '1x30'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x30'}
+      - {series: 'up{job="pbft", instance="c"}', values: '1x30'}
+      - {series: 'up{job="pbft", instance="d"}', values: '1x30'}
+      - {series: 'pbft_peer_dissent_total{job="pbft", instance="a", peer="3", kind="votes"}', values: '1x30'}
+      - {series: 'pbft_peer_dissent_total{job="pbft", instance="b", peer="3", kind="votes"}', values: '1x30'}
+      - {series: 'pbft_peer_dissent_total{job="pbft", instance="d", peer="0", kind="votes"}', values: '1x30'}
+      - {series: 'pbft_peer_dissent_total{job="pbft", instance="d", peer="0", kind="state"}', values: '1x30'}
+      - {series: 'pbft_peer_dissent_total{job="proxy", instance="p", peer="3", kind="results"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (peer) (ALERTS{alertname="PBFTDissent", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{peer="3"}', value: 3}]
+
   - name: PBFTClusterUnavailable, although one replica lies
     interval: 1m
     input_series:
@@ -233,6 +250,21 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="PBFTClockSkew", alertstate="firing"})
         eval_time: 17m
         exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTQuotaNearlyFull
+    interval: 1m
+    input_series:
+      - {series: 'pbft_space_used_bytes{job="pbft", instance="a", prefix="north/"}', values: '81x10'}
+      - {series: 'pbft_space_quota_bytes{job="pbft", instance="a", prefix="north/"}', values: '100x10'}
+      - {series: 'pbft_space_used_bytes{job="pbft", instance="a", prefix="south/"}', values: '790x10'}
+      - {series: 'pbft_space_quota_bytes{job="pbft", instance="a", prefix="south/"}', values: '1000x10'}
+    promql_expr_test:
+      - expr: count by (prefix) (ALERTS{alertname="PBFTQuotaNearlyFull", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (prefix) (ALERTS{alertname="PBFTQuotaNearlyFull", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{prefix="north/"}', value: 1}]
 
   - name: PBFTAgreedTimeAhead
     interval: 1m

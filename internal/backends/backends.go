@@ -28,6 +28,7 @@ type Replica interface {
 	Feed
 	Archive
 	Auditor
+	SpaceLister
 
 	// RetryAfter returns how long it will take until the replica's queue has room again.
 	RetryAfter() time.Duration
@@ -36,6 +37,8 @@ type Replica interface {
 	// CatchUp waits until the replica has executed every batch that it has prepared so far.
 	CatchUp(ctx context.Context) error
 
+	// AnswerReadsOf is like AnswerReads, but charges the reads to a client's name.
+	AnswerReadsOf(asker int, owner string, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool))
 	// AnswerQuery is like AnswerReads for a single read, but tells the application who is reading, and can answer as of a
 	// given batch. The answer has the result, never just its digest.
 	AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.ReadAnswer))
@@ -56,6 +59,11 @@ type Replica interface {
 	Managers(ctx context.Context, names []string) ([]string, error)
 	// Rehearse checks an administrative operation without executing it.
 	Rehearse(ctx context.Context, op *request.ConfigOp, signer request.Key) (execution.Rehearsal, error)
+
+	// Exhibits returns the evidence against other replicas.
+	Exhibits() ([]*pbftv1.Exhibit, error)
+	// KeepExhibit verifies an exhibit from a client, and keeps it. The error is a gRPC status.
+	KeepExhibit(x *pbftv1.Exhibit) error
 
 	// Primary returns the replica's view and the index of its primary.
 	Primary(ctx context.Context) (view uint64, primary int, err error)

@@ -14,7 +14,11 @@ import (
 // A condition returns the problem that it has found, or none. The text about a replica continues a sentence that begins
 // with the replica's name and address. Each kind of problem is also listed in docs/monitoring.md.
 var (
-	clusterConditions = []func(*Cluster) Problem{noQuorum, unconfirmed, noPrimary, scarceHistory, lostHistory, timeAhead}
+	clusterConditions = []func(*Cluster) Problem{
+		noQuorum, unconfirmed, noPrimary,
+		stateLimit, clientLimit, idLimit, mixedVersions, scarceHistory, lostHistory, timeAhead,
+		quotaNearlyFull,
+	}
 	replicaConditions = []func(*Cluster, *Replica) Problem{unfit, diverged, equivocated, dissented, accuses, clockBehind}
 
 	none Problem

@@ -7,10 +7,11 @@ import (
 )
 
 // shared lists the packages that any package may import. They hold the protocol's common limits, the rules for when to
-// believe replicas, the choice of whom to evict at a shared limit, the escaping of text, and the types of requests,
-// results and vouchers.
+// believe replicas, the choice of whom to evict at a shared limit, the sharing of time, the escaping of text, and the
+// types of requests, results and vouchers.
 var shared = []string{
-	"internal/agree", "internal/crowd", "internal/escape", "internal/protocol", "internal/request", "internal/voucher",
+	"internal/agree", "internal/crowd", "internal/escape", "internal/fair",
+	"internal/protocol", "internal/request", "internal/voucher",
 }
 
 // mayImport lists, for each package, the packages of this module that it may import. The pattern x/... matches x and
@@ -26,6 +27,8 @@ var mayImport = map[string][]string{
 		"client/pbftclient", "config", "crypto", "gen/...", "internal/clusterview", "server/backup", "server/message",
 	},
 	"client/pbftclient": {
+		"internal/answer",
+		"internal/dissent",
 		"config", "crypto", "gen/...", "internal/clusterview", "internal/feed", "internal/health", "internal/history",
 		"internal/identity", "internal/membership", "internal/rules", "internal/trust", "wire/...",
 	},
@@ -38,48 +41,63 @@ var mayImport = map[string][]string{
 	"examples/ledger":   {"server/pbftd", "server/statemachine"},
 	"gen/...":           {},
 	"internal/agree":    {},
+	"internal/answer":   {"crypto", "gen/...", "internal/feed", "internal/trust"},
 	"internal/apps": {
 		"internal/etcd/app", "internal/rules", "server/statemachine", "server/statemachine/kv",
 		"server/statemachine/log",
 	},
-	"internal/archive":         {"crypto", "internal/rules", "server/message", "server/statemachine"},
-	"internal/backends":        {"crypto", "gen/...", "internal/feed", "server/consensus", "server/execution", "wire/..."},
-	"internal/clusterview":     {"config", "gen/...", "internal/membership"},
+	"internal/archive": {"crypto", "internal/rules", "server/message", "server/statemachine"},
+	"internal/backends": {
+		"internal/trust", "server/message",
+		"crypto", "gen/...", "internal/feed", "server/consensus", "server/execution", "wire/...",
+	},
+	"internal/clusterview":     {"config", "gen/...", "internal/dissent", "internal/membership"},
 	"internal/cmd/bench":       {"client/pbftclient", "gen/...", "internal/cmd/cli", "internal/plot"},
 	"internal/cmd/cli":         {"config", "internal/rules"},
 	"internal/cmd/cli/clitest": {},
 	"internal/cmd/demo": {
 		"client/pbftclient", "config", "crypto", "internal/apps", "internal/cmd/cli", "internal/cmd/etcdproxy",
-		"internal/cmd/ui", "internal/etcd/op", "internal/identity", "internal/rules",
+		"internal/cmd/ui", "internal/etcd/op", "internal/identity", "internal/lie", "internal/rules",
 	},
-	"internal/cmd/etcdproxy": {"client/pbftclient", "config", "internal/etcd/op", "wire/oneport"},
+	"internal/cmd/etcdproxy": {
+		"client/pbftclient", "config", "internal/etcd/op", "wire/oneport",
+		"internal/site", "server/gateway",
+	},
 	"internal/cmd/pbft": {
+		"internal/dissent",
+		"internal/site",
 		"client/pbftbackup", "client/pbftclient", "config", "crypto", "gen/...", "internal/clusterview",
 		"internal/cmd/bench", "internal/cmd/cli", "internal/cmd/etcdproxy", "internal/cmd/proxy", "internal/cmd/ui",
 		"internal/etcd/op", "internal/feed", "internal/history", "internal/identity", "internal/membership",
 		"internal/rules", "internal/trust", "server/backup", "server/message", "wire/...",
 	},
 	"internal/cmd/pbftd": {
+		"internal/site",
 		"config", "crypto", "internal/apps", "internal/cmd/cli", "internal/determinism", "internal/founding",
 		"internal/identity", "internal/membership", "internal/rules", "internal/trust", "server/backup",
 		"server/execution", "server/logqueue", "server/replica", "server/statemachine/...", "server/storage",
 	},
 	"internal/cmd/proxy": {
+		"internal/answer",
 		"client/pbftclient", "config", "crypto", "gen/...", "internal/backends", "internal/feed", "server/consensus",
 		"server/gateway", "server/message", "wire/...",
 	},
 	"internal/cmd/ui": {
+		"internal/site",
 		"client/pbftclient", "gen/...", "internal/clusterview", "internal/etcd/op", "internal/feed", "internal/health",
 		"internal/membership", "wire",
 	},
+	"internal/fair":        {},
 	"internal/crowd":       {},
 	"internal/determinism": {"internal/rules", "server/statemachine"},
+	"internal/dissent":     {"crypto", "gen/...", "internal/membership", "internal/trust", "server/message"},
 	"internal/escape":      {},
 	"internal/etcd/app":    {"internal/etcd/op", "server/statemachine"},
 	"internal/etcd/op":     {},
 	"internal/feed":        {"crypto"},
 	"internal/founding":    {"config", "crypto", "internal/identity", "internal/rules"},
 	"internal/health": {
+		"internal/dissent",
 		"gen/...", "internal/archive", "internal/clusterview", "internal/membership", "internal/rules",
 	},
 	"internal/history":  {"crypto", "gen/..."},
@@ -94,15 +112,18 @@ var mayImport = map[string][]string{
 	"internal/refill":   {"crypto", "internal/archive", "server/message"},
 	"internal/request":  {"crypto", "internal/zip215"},
 	"internal/rules":    {"crypto"},
+	"internal/site":     {"wire/oneport"},
 	"internal/testdisk": {"internal/longtest", "internal/testhook"},
+	"internal/lie":      {"crypto"},
 	"internal/testhook": {},
 	"internal/testport": {"internal/testhook"},
 	"internal/trace":    {"crypto", "gen/...", "server/consensus", "server/message"},
 	"internal/trust":    {"crypto", "server/message"},
 	"internal/voucher":  {"crypto", "crypto/sha256pair"},
+	"internal/witness":  {"crypto", "gen/...", "internal/dissent", "server/consensus", "server/message"},
 	"internal/zip215":   {},
 	"server":            {"internal/cmd/cli", "internal/cmd/demo", "internal/cmd/pbftd"},
-	"server/auth":       {"crypto"},
+	"server/auth":       {"crypto", "internal/rules"},
 	"server/backup": {
 		"internal/archive",
 		"config", "crypto", "internal/membership", "internal/trust", "server/execution", "server/message",
@@ -115,6 +136,8 @@ var mayImport = map[string][]string{
 	},
 	"server/execution/merkle": {"crypto", "server/statemachine"},
 	"server/gateway": {
+		"internal/answer",
+		"internal/site",
 		"internal/locate",
 		"config", "crypto", "docs", "gen/...", "internal/backends", "internal/feed", "internal/identity", "server/auth",
 		"server/consensus", "server/execution", "server/message", "wire/...",
@@ -124,6 +147,9 @@ var mayImport = map[string][]string{
 	"server/pbftd":      {"internal/apps", "internal/cmd/pbftd", "server/statemachine"},
 	"server/perfbudget": {},
 	"server/replica": {
+		"internal/answer",
+		"internal/lie",
+		"internal/dissent", "internal/witness",
 		"internal/locate",
 		"config", "crypto", "gen/...", "internal/apps", "internal/backends", "internal/determinism", "internal/feed",
 		"internal/identity", "internal/membership", "internal/rules", "internal/trace", "internal/trust", "server/...",
@@ -135,6 +161,7 @@ var mayImport = map[string][]string{
 		"server/replica", "server/statemachine",
 	},
 	"server/sim": {
+		"gen/...", "internal/dissent", "internal/witness",
 		"crypto", "internal/archive", "internal/rules", "internal/trust", "server/auth", "server/consensus", "server/driver",
 		"server/execution", "server/message", "server/statemachine/...", "server/storage/...",
 	},

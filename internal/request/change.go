@@ -42,11 +42,12 @@ func namesVersion(settings []byte) bool {
 	return false
 }
 
-// ConfigOp is a decoded operation of KindConfig. It is a grant or a revocation unless Change or Vote is set.
+// ConfigOp is a decoded operation of KindConfig. It is a grant or a revocation unless Change, Vote or Space is set.
 type ConfigOp struct {
 	Grant  Grant
 	Change *Change
 	Vote   *Vote
+	Space  *Space
 
 	// Versioned is true if the change uses the operation code that was introduced by version 1 of the rules.
 	Versioned bool
@@ -60,6 +61,10 @@ type ConfigOp struct {
 func ParseConfigOp(op []byte) (x ConfigOp, err error) {
 	if len(op) > 0 && op[0] == opRescue {
 		op = op[1:]
+	}
+	if len(op) > 0 && isSpaceOp(KindConfig, op[0]) {
+		x.Space, err = ParseSpace(op)
+		return x, err
 	}
 	if len(op) > 0 && (op[0] == opApprove || op[0] == opWithdraw) {
 		x.Vote, err = parseVote(op)

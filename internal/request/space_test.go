@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/pbft-go/pbft/crypto"
 )
 
 const spaceVector = "\x07\x00\x00\x00\x02a/\x00\x00\x00\x00\x00\x00\x00\x09\x01\x00\x00\x00\x01m\x00\x00\x00\x01n"
@@ -30,6 +32,17 @@ func TestASpaceHasOneEncodingWithinItsLimits(t *testing.T) {
 	} {
 		if _, err := ParseConfigOp([]byte(op)); err == nil {
 			t.Errorf("%q was accepted", op)
+		}
+	}
+}
+
+func TestThePrefixForRescuesHidesNoOperationOfVersion3(t *testing.T) {
+	narrow := Grant{Name: "n", Key: Key(crypto.DevelopmentSigner(crypto.ClusterID{}, 0).Public()), IDs: 1}
+	narrow.Rights = RightQuery
+	for _, op := range [][]byte{Rescue([]byte(spaceVector)), Rescue(narrow.AppendOp(nil))} {
+		g, _ := ParseGroup((&Group{Client: AdminClient, Requests: []Request{{Kind: KindConfig, Op: op}}}).Append(nil))
+		if _, err := ParseConfigOp(op); err != nil || !NeedsRules3(g) {
+			t.Errorf("%q was not recognised (%v)", op, err)
 		}
 	}
 }

@@ -190,6 +190,8 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 	// A replica that runs an earlier release would ban any peer that relayed an administrator's vote on a proposal.
 	case a.adminRules.Version == 0 && g.HasVote():
 		return known, errors.New("there are no proposals in this cluster, because its rules_version is 0")
+	case a.version < rules.SpacesSince && request.HasSpace(g): // The same goes for spaces.
+		return known, rules.NoSpacesYet.Err(a.version)
 	// The same goes for the next two kinds of request.
 	case a.version < rules.RightsSince && g.GrantsNarrowRights():
 		return known, rules.NarrowRightsTooEarly.Err()

@@ -263,7 +263,7 @@ func (r *Replica) dropRevoked(n uint64, names []string) {
 	for e := r.pend.all.Front(); e != nil; {
 		g := e.Value.(*group)
 		e = e.Next() // g may be removed from the list below.
-		if slices.Contains(names, request.NameOf(g.client.owner.name)) {
+		if slices.Contains(names, request.NameOf(g.client.owner.name)) || slices.Contains(names, g.client.owner.name+"/") {
 			r.dropIf(g.client, func(_ uint64, of *group) bool { return of == g })
 		}
 	}

@@ -61,6 +61,9 @@ func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.E
 		return nil, rules.CannotChange.Err()
 	}
 	settings, p, err := e.readChange(version, op.Change.Settings, &old)
+	if err == nil && p.MaxStateBytes < old.MaxStateBytes {
+		err = e.checkQuotas(e.spaces(), p.MaxStateBytes)
+	}
 	if err == nil && version > 0 {
 		err = e.checkStep(&old, &p, next)
 	}

@@ -48,6 +48,9 @@ func (e *Engine) enact(op *request.ConfigOp, a request.Act, x *consensus.Exec, o
 		before := e.latestSettings()
 		result, err = e.change(op, x, out)
 		a.Changes = compareSettings(before, e.latestSettings())
+	} else if op.Space != nil {
+		a.Changes = e.effectOf(op)
+		result, err = e.changeSpace(op.Space)
 	} else {
 		a.Client, a.Changes = op.Grant.Name, e.effectOf(op)
 		result, err = e.clients.changeGrant(op.Grant, "", x.N, e.grantableIDs(&op.Grant), out)
@@ -62,6 +65,10 @@ func (e *Engine) enact(op *request.ConfigOp, a request.Act, x *consensus.Exec, o
 // rehearse returns an operation in the form in which it would be carried out now, or the reason why it
 // would be refused. Approvers thus see exactly the settings that the cluster would get.
 func (e *Engine) rehearse(op *request.ConfigOp, x *consensus.Exec) ([]byte, error) {
+	if op.Space != nil {
+		_, err := e.planSpace(op.Space)
+		return op.Space.AppendOp(nil), err
+	}
 	if op.Change == nil {
 		_, err := e.clients.checkGrant(op.Grant, e.grantableIDs(&op.Grant))
 		return op.Grant.AppendOp(nil), err
@@ -194,13 +201,12 @@ func (r *register) makeRoom(next *proposal) error {
 	}
 }
 
-// moveToRecord records a proposal that has taken effect. If it is a grant or a revocation, the other
-// proposals for its name become void.
+// moveToRecord records a proposal that has taken effect. The other proposals for its name or its space become void.
 func (r *register) moveToRecord(done *proposal) {
 	r.changed = true
 	r.proposals = slices.DeleteFunc(r.proposals, func(p *proposal) bool { return p == done })
 	for _, p := range r.proposals {
-		if p.State == request.ProposalOpen && done.op.Change == nil && p.op.Grant.Name == done.op.Grant.Name {
+		if p.State == request.ProposalOpen && sameSubject(&done.op, &p.op) {
 			p.State = request.ProposalVoid
 		}
 	}

@@ -26,7 +26,7 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 		return Rehearsal{}
 	}
 	t, latest := e.clients, e.latestParams()
-	isGrant := op.Change == nil && op.Vote == nil
+	isGrant := op.Change == nil && op.Vote == nil && op.Space == nil
 	if !slices.Contains(e.cfg.Admins, signer) && (!t.grants.holders[signer] || latest.RulesVersion > 0 && !isGrant) {
 		return Rehearsal{Unauthorized: true, Rejection: rules.NotAnAdmin.Err()}
 	}
@@ -45,6 +45,9 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 		t.grants.register = *reviewed
 		err = t.checkHolder(t.grants.owners[signer].grant, &op.Grant)
 		t.grants.register = actual
+	}
+	if err == nil && t.grants.holders[signer] {
+		err = e.checkWriterName(t.grants.owners[signer].name, &op.Grant, x.TimeUS)
 	}
 	if err == nil && t.grants.holders[signer] {
 		_, _, err = e.planAllowance(t.grants.owners[signer].name, &op.Grant, x.TimeUS)

@@ -140,7 +140,7 @@ func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consen
 	if e.revokesItself(&g, signer) {
 		return e.revokeOwnName(g, signer, x.N, out)
 	}
-	if op.Change != nil || op.Vote != nil || !t.grants.holders[signer] {
+	if op.Change != nil || op.Vote != nil || op.Space != nil || !t.grants.holders[signer] {
 		return "", rules.NotAnAdmin.Err()
 	}
 	holder, r := t.grants.owners[signer].grant, e.adminRules()
@@ -155,6 +155,9 @@ func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consen
 	manager := ""
 	if t.mayManage(holder.Name, g.Name) && t.hasRegister(r) {
 		manager = holder.Name
+	}
+	if err := e.checkWriterName(holder.Name, &g, x.TimeUS); err != nil {
+		return "", err
 	}
 	sinceUS, used, err := e.planAllowance(holder.Name, &g, x.TimeUS)
 	if err != nil {

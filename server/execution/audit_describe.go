@@ -33,6 +33,8 @@ func kindOf(op *request.ConfigOp) string {
 	switch {
 	case op.Change != nil:
 		return request.ActChange
+	case op.Space != nil:
+		return request.ActSpace
 	case op.Grant.Rights == 0:
 		return request.ActRevoke
 	}
@@ -41,6 +43,9 @@ func kindOf(op *request.ConfigOp) string {
 
 // effectOf returns what a grant or a change would do if the administrators enacted it now.
 func (e *Engine) effectOf(op *request.ConfigOp) []request.Difference {
+	if op.Space != nil {
+		return e.spaceEffect(op.Space)
+	}
 	if op.Change != nil {
 		return compareSettings(e.latestSettings(), op.Change.Settings)
 	}

@@ -37,9 +37,12 @@
 //
 //	admin_grants.go         what each client is allowed to do
 //	admin_rights.go         what administrators and holders of the admin right are allowed to do
+//	admin_selfrevoke.go     keys that revoke their own name
+//	admin_spaces.go         the writers and quotas of key prefixes
 //	admin_change.go         changes to the members and settings
 //	admin_proposals.go      changes that need several approvals
 //	admin_rehearse.go       dry runs of administrative operations
+//	capacity.go             how close the state is to its limits
 //	admin_register.go       how proposals and quotas are stored in the client table
 //	admin_epochs.go         the current and the next epoch, and requests to rejoin
 //	admin_versions.go       the agreed versions of the rules and of the application

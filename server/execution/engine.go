@@ -121,6 +121,7 @@ type Engine struct {
 	run       batchRun // the working memory for the batch being executed
 	out       Output   // the output of that batch
 	history   history
+	watch     stopwatch
 	announced digestIndex
 	refiller  *refill.Refiller
 

@@ -298,6 +298,7 @@ func (e *Engine) applyOperations(x *consensus.Exec, out *Output) {
 	r.batch.N, r.batch.TimeUS, r.batch.Seed, r.batch.Version = x.N, x.TimeUS, x.Digest, e.cfg.AppVersion
 	st := e.appState()
 	st.applying, st.events, r.events.cluster = true, &r.events, e.cfg.Cluster
+	e.watch.start()
 	e.sm.Apply(&r.batch, st, &r.results)
 	if got, want := r.results.Len(), len(r.batch.Ops); got != want {
 		panic(fmt.Sprintf("execution: the application gave %d results for %d operations of batch %d", got, want, x.N))
@@ -319,7 +320,9 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 			k.result.Value = r.results.Get(next)
 			next++
 		case k.config != nil:
+			e.watch.start()
 			k.result.Value = []byte(e.administer(k.config, *k.signer, x, out))
+			e.charge(k.client.name, 1, 0)
 		case k.retires:
 			k.result.Value = []byte(e.retire(k.client))
 		case k.original >= 0:

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -50,6 +51,8 @@ var policies = map[string]policy{
 	pbftv1.ClientService_Submit_FullMethodName: {open: true, large: true},
 	// This replica may not have executed the client's grant yet, or the client may need to be told that it has none.
 	pbftv1.ClientService_Session_FullMethodName: {open: true, large: true},
+	// A question may carry its own token.
+	pbftv1.ClusterService_Prove_FullMethodName: {open: true},
 	// These handlers give better refusals, which name the client id and the command that grants it.
 	pbftv1.ClientService_GetClientInfo_FullMethodName: {open: true},
 	pbftv1.ClientService_GetOutcome_FullMethodName:    {open: true},
@@ -64,6 +67,8 @@ var policies = map[string]policy{
 	pbftv1.ProposalService_ListProposals_FullMethodName: {right: request.RightRead},
 	pbftv1.TraceService_GetTrace_FullMethodName:         {right: request.RightRead},
 	pbftv1.ClusterService_ListActs_FullMethodName:       {right: request.RightRead},
+	pbftv1.ClusterService_ListSpaces_FullMethodName:     {right: request.RightRead},
+	pbftv1.ClusterService_ListEvidence_FullMethodName:   {right: request.RightRead},
 	pbftv1.ClusterService_ReadHistory_FullMethodName:    {right: request.RightHistory},
 	pbftv1.ClusterService_AttestHistory_FullMethodName:  {right: request.RightHistory},
 	pbftv1.BackupService_PrepareBackup_FullMethodName:   {right: request.RightBackup},
@@ -143,7 +148,7 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 		return nil, nil, later(codes.ResourceExhausted, time.Second,
 			"client %q has reached its limit of %d open calls at this replica; wait for some of them to finish", who.name, most)
 	}
-	return withLoad(ctx, c.load), c, nil
+	return withLoad(backends.WithCaller(ctx, who.name), c.load), c, nil
 }
 
 func (c *call) end() { c.account.calls.Add(-1) }

@@ -74,7 +74,7 @@ func outcomeOf(r *request.Result) ([]byte, *pbftv1.Tombstone) {
 // GetClientInfo returns a client's window as this replica sees it.
 func (a api) GetClientInfo(ctx context.Context,
 	in *pbftv1.GetClientInfoRequest) (*pbftv1.GetClientInfoResponse, error) {
-	if err := a.maySee(ctx, in.GetClient()); err != nil {
+	if err := a.mayCount(ctx, in.GetClient()); err != nil {
 		return nil, err
 	}
 	ctx, cancel := withWait(ctx)
@@ -148,7 +148,7 @@ const (
 
 // GetStatus returns the replica's status.
 func (a api) GetStatus(ctx context.Context, _ *pbftv1.GetStatusRequest) (*pbftv1.GetStatusResponse, error) {
-	if err := a.mayWatch(ctx); err != nil {
+	if err := a.mayWatch(ctx, statusRights); err != nil {
 		return nil, err
 	}
 	return answer(ctx, a.backend.Status)
@@ -156,7 +156,7 @@ func (a api) GetStatus(ctx context.Context, _ *pbftv1.GetStatusRequest) (*pbftv1
 
 // ListLog returns executed batches.
 func (a api) ListLog(ctx context.Context, in *pbftv1.ListLogRequest) (*pbftv1.ListLogResponse, error) {
-	limit, err := a.mayList(ctx, "limit", in.GetLimit(), defaultLogLimit, maxLogLimit)
+	limit, err := a.mayList(ctx, request.RightHistory, "limit", in.GetLimit(), defaultLogLimit, maxLogLimit)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +175,7 @@ func (a api) ListLog(ctx context.Context, in *pbftv1.ListLogRequest) (*pbftv1.Li
 			break
 		}
 		for _, r := range e.GetRequests() {
-			r.Session = a.shown(r.GetSession())
+			r.Client, r.Session = a.listedAs(r.GetClient(), limit), a.shown(r.GetSession())
 		}
 	}
 	return out, nil
@@ -183,7 +183,7 @@ func (a api) ListLog(ctx context.Context, in *pbftv1.ListLogRequest) (*pbftv1.Li
 
 // Dump returns executed requests.
 func (a api) Dump(ctx context.Context, in *pbftv1.DumpRequest) (*pbftv1.DumpResponse, error) {
-	limit, err := a.mayList(ctx, "limit_bytes", in.GetLimitBytes(), defaultDump, maxDump)
+	limit, err := a.mayList(ctx, request.RightHistory, "limit_bytes", in.GetLimitBytes(), defaultDump, maxDump)
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (a api) Dump(ctx context.Context, in *pbftv1.DumpRequest) (*pbftv1.DumpResp
 
 // ListGrants lists the grants that this replica knows, sorted by name.
 func (a api) ListGrants(ctx context.Context, in *pbftv1.ListGrantsRequest) (*pbftv1.ListGrantsResponse, error) {
-	limit, err := a.mayList(ctx, "limit", in.GetLimit(), maxGrants, maxGrants)
+	limit, err := a.mayList(ctx, request.RightRead, "limit", in.GetLimit(), maxGrants, maxGrants)
 	if err != nil {
 		return nil, err
 	}
@@ -206,17 +206,26 @@ func (a api) ListGrants(ctx context.Context, in *pbftv1.ListGrantsRequest) (*pbf
 	for _, g := range a.auth.Grants(in.GetAfter(), limit) {
 		x := &pbftv1.Grant{Name: g.Name, ClientIds: g.IDs}
 		if g.Rights != 0 {
-			x.Key, x.Rights = crypto.FormatPublicKey(g.Key[:]), strings.Split(g.Rights.String(), ",")
+			x.Key, x.Rights = crypto.FormatPublicKey(g.Key[:]), rightNames(g.Rights&^request.NarrowRights)
+			x.NarrowRights = rightNames(g.Rights & request.NarrowRights)
 		}
 		out.Grants = append(out.Grants, x)
 	}
 	return a.withManagers(ctx, out)
 }
 
-// mayList checks that the caller has the right to read, and returns the limit to apply to a list. v is the requested
+// rightNames returns the name of each of the rights.
+func rightNames(r request.Rights) []string {
+	if r == 0 {
+		return nil
+	}
+	return strings.Split(r.String(), ",")
+}
+
+// mayList checks that the caller has the given right, and returns the limit to apply to a list. v is the requested
 // limit, and must not exceed most. If v is 0, the limit is usual.
-func (a api) mayList(ctx context.Context, field string, v uint32, usual, most int) (int, error) {
-	if err := a.mayRead(ctx); err != nil {
+func (a api) mayList(ctx context.Context, right request.Rights, field string, v uint32, usual, most int) (int, error) {
+	if err := a.may(ctx, right); err != nil {
 		return 0, err
 	}
 	if v > uint32(most) {

@@ -30,10 +30,10 @@ func (t *stream) read(q *wire.ReadQuery) {
 		return
 	}
 	// Check the right for each read, because no later execution would notice that it has been revoked.
-	err := t.mayListen(h.key.client)
+	err := t.mayQuery(h.key.client)
 	if err != nil && q.Pinned { // A pinned read is never ordered, so this is the client's only explanation.
 		var reason pbftv1.RefusalReason
-		reason, err = t.authorize(func() error { return t.mayListen(h.key.client) })
+		reason, err = t.authorize(func() error { return t.mayQuery(h.key.client) })
 		refusal.Denied = err != nil && reason == pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
 	}
 	query := *q
@@ -60,7 +60,7 @@ func (t *stream) sendRead(a wire.ReadAnswer, digestOnly bool) {
 // readVouched answers a read together with the vouchers of the other replicas. It retains q.Op.
 func (t *stream) readVouched(q *wire.ReadQuery, tickets []wire.Ticket) {
 	out := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true}
-	t.s.reads.begin(q.Op, q.ID, tickets, func(r *quorumRead, ok bool) {
+	t.s.reads.begin(t.s.holderOf(t.key).name, q.Op, q.ID, tickets, func(r *quorumRead, ok bool) {
 		if !ok {
 			t.out.addRead(out)
 			return
@@ -76,7 +76,7 @@ func (t *stream) readVouched(q *wire.ReadQuery, tickets []wire.Ticket) {
 // Read answers a read-only operation. If it has to be ordered and needs no proof, the replica orders it under a
 // client id of its own, which is possible only if clients have no keys.
 func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResponse, error) {
-	if err := a.may(ctx, request.RightSubmit); err != nil {
+	if err := a.may(ctx, request.RightQuery); err != nil {
 		return nil, err
 	}
 	if err := a.checkOp("op", len(in.GetOp())); err != nil {
@@ -134,7 +134,7 @@ func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 		all = append(all, wire.Ticket{Replica: i})
 	}
 	agreed, failure := make(chan []byte, 1), errNoAgreement
-	s.reads.begin(op, 0, all, func(r *quorumRead, ok bool) {
+	s.reads.begin(s.caller(ctx).name, op, 0, all, func(r *quorumRead, ok bool) {
 		if ok {
 			agreed <- r.result
 		} else if r.digest.IsZero() {

@@ -48,6 +48,10 @@ func (a adapter) Follow(ctx context.Context, kind feed.Kind, from feed.Position,
 	return a.feed.Follow(ctx, kind, from, send)
 }
 
+func (a adapter) AnswerReadsOf(asker int, _ string, ops [][]byte, answer func(int, uint64, []byte, bool)) {
+	a.AnswerReads(asker, ops, answer)
+}
+
 func (a adapter) AnswerQuery(_ string, q wire.ReadQuery, answer func(wire.ReadAnswer)) {
 	out := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true}
 	if q.Pinned {

@@ -22,6 +22,7 @@ import (
 
 	"github.com/pbft-go/pbft/docs"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/crowd"
 	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/request"
@@ -227,7 +228,7 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 		_ = conn.SetReadDeadline(time.Now()) // This fails only if the connection is already closed.
 	})
 	defer l.release()
-	r = r.WithContext(withLoad(ctx, l))
+	r = r.WithContext(withLoad(backends.WithCaller(ctx, who.name), l))
 	if r.Method == http.MethodPost {
 		body, ok := h.admitBody(w, r, rt, p, l)
 		if !ok {

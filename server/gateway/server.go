@@ -84,8 +84,8 @@ type Server struct {
 	http       *http.Server
 	health     *health.Server
 
-	hosts     hosts                 // hosts lists the hosts that reply URLs may name.
-	ownHosts  atomic.Pointer[hosts] // ownHosts lists the names under which browsers may call the replicas.
+	hosts     hosts                    // hosts lists the hosts that reply URLs may name.
+	ownHosts  atomic.Pointer[[]string] // ownHosts lists the names under which the replicas may be called.
 	poster    *poster
 	collector *collector
 	sessions  *sessions
@@ -117,7 +117,7 @@ func New(o Options, b Backend) (*Server, error) {
 	log := cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{
 		o: o, log: log, index: o.Index, cluster: o.Config.ClusterID, auth: o.Auth,
-		hosts:     newHosts(o.Config, o.Config.AllowReplyHosts),
+		hosts:     replyHosts(o.Config),
 		poster:    newPoster(o.Config.NetworkTimeout, log),
 		collector: newCollector(o.Config.ClusterID, len(o.Config.Nodes), o.Config.NumReplicas()),
 		sessions:  &sessions{byKey: map[sessionKey][]subscriber{}, streams: map[*outbox]struct{}{}},
@@ -165,14 +165,8 @@ func New(o Options, b Backend) (*Server, error) {
 func (s *Server) config() *config.Config { return s.present.Load() }
 
 func (s *Server) setConfig(c *config.Config) {
-	own := newHosts(c, c.PublicHosts)
-	for _, n := range c.Nodes {
-		if !n.Removed {
-			own[hostKey(n.Host)] = true
-		}
-	}
 	s.present.Store(c)
-	s.ownHosts.Store(&own)
+	s.ownHosts.Store(new(ownHosts(c)))
 }
 
 // Reconfigure switches to a new epoch, given its configuration, the replicas that vote in it, and this replica's key.
@@ -201,10 +195,8 @@ func (s *Server) newGRPC() error {
 	options := wire.ServerOptions(s.maxMessage)
 	// A response holds at least one block, which may have many large results. A page of the log holds at least one
 	// operation with its result.
-	options = append(options, grpc.MaxSendMsgSize(max(outboxBytes+responseBytes, s.maxMessage)),
-		grpc.InTapHandle(countCall), grpc.StatsHandler(sendStats{}),
-		grpc.ReadBufferSize(0),              // recvConn.open relies on gRPC not reading ahead.
-		grpc.RPCDecompressor(leavePacked{})) //nolint:staticcheck // its successor would affect the whole process
+	options = append(options, grpc.MaxSendMsgSize(max(outboxBytes+responseBytes, s.maxMessage)))
+	options = append(options, countingOptions()...)
 	s.grpc = guardedServer{grpc.NewServer(options...), s}
 	pbftv1.RegisterCompatServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterClientServiceServer(s.grpc, api{Server: s})

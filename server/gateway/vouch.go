@@ -32,8 +32,13 @@ func (s *Server) Receive(from int, m message.Message) {
 
 // ReceiveReads handles the reads in one frame from another replica. It retains them, and does not block.
 func (s *Server) ReceiveReads(from int, reads []*message.Read) {
-	for some := range slices.Chunk(reads, crypto.HashesAtOnce) {
-		s.vouching.read(from, some)
+	for len(reads) > 0 {
+		n := 1
+		for n < min(len(reads), crypto.HashesAtOnce) && reads[n].Owner == reads[0].Owner {
+			n++
+		}
+		s.vouching.read(from, reads[:n])
+		reads = reads[n:]
 	}
 }
 
@@ -121,7 +126,7 @@ func (v *vouching) read(peer int, reads []*message.Read) {
 		ops[i] = m.Op
 	}
 	var answered atomic.Int32
-	v.s.backend.AnswerReads(peer, ops, func(i int, epoch uint64, result []byte, ok bool) {
+	v.s.backend.AnswerReadsOf(peer, reads[0].Owner, ops, func(i int, epoch uint64, result []byte, ok bool) {
 		out[i].ID, out[i].Epoch = reads[i].ID, epoch
 		if ok {
 			out[i].Digest = v.s.cluster.ValueDigest(result)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
@@ -50,9 +51,10 @@ type quorumReads struct {
 
 	mu      sync.Mutex
 	byID    map[uint64]*quorumRead
-	last    uint64 // last is the id of the latest read.
-	bytes   int    // bytes is the total size of the results that the reads in byID hold.
-	fastest uint64 // fastest is the set of peers that formed the quorum when all were last asked.
+	byOwner map[string]int // byOwner counts the reads in byID.
+	last    uint64         // last is the id of the latest read.
+	bytes   int            // bytes is the total size of the results that the reads in byID hold.
+	fastest uint64         // fastest is the set of peers that formed the quorum when all were last asked.
 
 	// roundTrip is how long it takes for enough peers to answer. It is valid only if measured is set.
 	roundTrip time.Duration
@@ -82,22 +84,24 @@ const allPeers = math.MaxUint64
 
 func newQuorumReads(s *Server) *quorumReads {
 	return &quorumReads{
-		s: s, byID: map[uint64]*quorumRead{}, began: make(chan struct{}, 1),
+		s: s, byOwner: map[string]int{}, byID: map[uint64]*quorumRead{}, began: make(chan struct{}, 1),
 		probe: func() bool { return rand.N(readsPerProbe) == 0 },
 		last:  rand.Uint64(), // An answer meant for an earlier process must not be mistaken for a fresh one.
 	}
 }
 
 // begin starts a read by asking this replica and the members that have an entry in tickets. It retains op and tickets.
-func (q *quorumReads) begin(op []byte, nonce uint64, tickets []wire.Ticket, done func(*quorumRead, bool)) {
-	r := &quorumRead{query: message.Read{Nonce: nonce, Op: op}, tickets: tickets,
+func (q *quorumReads) begin(
+	owner string, op []byte, nonce uint64, tickets []wire.Ticket, done func(*quorumRead, bool),
+) {
+	r := &quorumRead{query: message.Read{Nonce: nonce, Op: op, Owner: owner}, tickets: tickets,
 		members: q.s.members.Load(), began: time.Now(), done: done}
 	r.vouchers = make([]wire.Voucher, 0, r.needs())
 	if !q.admit(r) {
 		done(r, false)
 		return
 	}
-	q.s.backend.AnswerReads(q.s.index, [][]byte{op}, func(_ int, epoch uint64, result []byte, ok bool) {
+	q.s.backend.AnswerReadsOf(q.s.index, owner, [][]byte{op}, func(_ int, epoch uint64, result []byte, ok bool) {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		switch {
@@ -122,9 +126,10 @@ func (r *quorumRead) possible() bool { return len(r.vouchers)+bits.OnesCount64(r
 func (q *quorumReads) admit(r *quorumRead) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.byID) >= maxQuorumReads || len(r.query.Op) > message.MaxReadBytes {
+	if !fair.Fits(q.byOwner[r.query.Owner], len(q.byID), maxQuorumReads) || len(r.query.Op) > message.MaxReadBytes {
 		return false
 	}
+	q.byOwner[r.query.Owner]++
 	q.last++
 	r.query.ID, q.byID[q.last] = q.last, r
 	q.ask(r, q.fastest)
@@ -206,6 +211,7 @@ func (q *quorumReads) end(r *quorumRead, ok bool) {
 			q.fastest |= 1 << v.Replica
 		}
 	}
+	q.byOwner[r.query.Owner]--
 	delete(q.byID, r.query.ID)
 	q.bytes -= len(r.result)
 	r.done(r, ok)

@@ -145,7 +145,7 @@ func TestAReadForOneCallerNeedsAQuorum(t *testing.T) {
 			{"this replica lags", []answer{{0, 0, wrong}, {1, 0, wrong}, {3, 0, wrong}}, false},
 		} {
 			var got []bool
-			s.reads.begin([]byte("x"), 1, tickets, func(_ *quorumRead, ok bool) { got = append(got, ok) })
+			s.reads.begin("", []byte("x"), 1, tickets, func(_ *quorumRead, ok bool) { got = append(got, ok) })
 			id := (*sent)[len(*sent)-1].(*message.Read).ID
 			for _, a := range c.answers {
 				s.Receive(a.from, &message.Voucher{ID: id, Epoch: a.epoch, Digest: a.digest})
@@ -169,7 +169,7 @@ func TestAReadAsksTheFastestQuorumAndThenTheOthers(t *testing.T) {
 		}
 		s.reads.probe = func() bool { return false }
 		read := func() {
-			s.reads.begin([]byte("x"), 1, tickets, func(_ *quorumRead, ok bool) {
+			s.reads.begin("", []byte("x"), 1, tickets, func(_ *quorumRead, ok bool) {
 				if ok {
 					answered++
 				}

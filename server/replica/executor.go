@@ -33,6 +33,8 @@ type executor struct {
 	idle   *time.Timer          // idle times the pauses in run.
 	sizes  prometheus.Histogram // sizes records the number of requests in each executed batch.
 
+	countedUntil time.Time // countedUntil is when the time spent on counting keys will have been made up for.
+
 	feeds feeds // feeds tells followers how far execution has come.
 
 	acts        actLog
@@ -307,6 +309,7 @@ func (o *outlet) Reply(m *message.Reply) {
 	}
 	o.r.lies.reply(m)
 	o.r.gateway.DeliverReply(m)
+	o.r.dissent.witness.Load().Reply(o.r.o.Index, o.r.epochNumber(), m)
 }
 
 func (o *outlet) Callback(c *driver.Callback) {
@@ -356,5 +359,6 @@ func (o *outlet) Installed(s *execution.Installed) {
 }
 
 func (o *outlet) StateRejected(from message.ReplicaID, why error) {
+	o.r.falseState(int(from))
 	o.r.log.Warn("refused a state from another replica", "peer", int(from), "err", why)
 }

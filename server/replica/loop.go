@@ -24,7 +24,7 @@ func (r *Replica) loop() {
 	defer r.reportPanic()
 	clock := time.NewTicker(tick)
 	defer clock.Stop()
-	l := &eventLoop{Loop: driver.Loop{Core: r.core, Env: (*env)(r), Filter: r.filter, Stepped: r.trace.Stepped}, r: r}
+	l := &eventLoop{Loop: driver.Loop{Core: r.core, Env: (*env)(r), Filter: r.filter, Stepped: r.stepped}, r: r}
 	if lying {
 		l.Filter = func(in *consensus.Input) bool { return !r.lies.ignores(in) }
 	}
@@ -158,6 +158,9 @@ func (e *env) PauseRelays(peer message.ReplicaID, ticks uint64) {
 }
 
 func (r *Replica) post(s consensus.Send) {
+	if r.lies.split(s) {
+		return
+	}
 	if lying {
 		r.postLies(s)
 		return
@@ -183,6 +186,8 @@ func (r *Replica) sendToGateway(to int, m message.Message) bool {
 // inbox is the event loop's queue, and is safe for concurrent use. The reader of a peer that has used up its share
 // blocks until the loop has taken some of that peer's items. mu guards queue, room and closed.
 type inbox struct {
+	asked chan struct{} // asked holds a token for each queued item of askLoop or Complain.
+
 	mu     sync.Mutex
 	queue  *driver.Inbox
 	room   []*sync.Cond // room wakes each peer's reader when there may be room again.
@@ -192,6 +197,7 @@ type inbox struct {
 
 func newInbox(n int) *inbox {
 	b := &inbox{queue: driver.NewInbox(n), room: make([]*sync.Cond, n), bell: make(bell, 1)}
+	b.asked = make(chan struct{}, maxAsked)
 	for i := range b.room {
 		b.room[i] = sync.NewCond(&b.mu)
 	}
@@ -285,6 +291,7 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 			m.Replica = from // trust the authenticated link, not the field that the sender filled in
 			if slices.Contains(r.members(), int(from)) {
 				r.gateway.DeliverReply(m)
+				r.dissent.witness.Load().Reply(int(from), epoch, m)
 			}
 		case *message.Read:
 			reads = append(reads, m)

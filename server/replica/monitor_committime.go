@@ -50,6 +50,6 @@ func (r *Replica) collectPace(ctx context.Context, to scrape) {
 	gauge(to, "pbft_primary_allowance_seconds",
 		"Longest turnaround of the primary that the delays between the backups can explain, or 0 if it is unknown.",
 		pace.Allowed*tick.Seconds())
-	gauge(to, "pbft_primary_accused", "Whether this replica wants the primary replaced for being too slow.",
+	gauge(to, "pbft_primary_accused", "Whether this replica wants the primary replaced.",
 		truth(pace.Accused))
 }

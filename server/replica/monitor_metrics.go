@@ -100,6 +100,7 @@ func (m *metrics) Collect(to chan<- prometheus.Metric) {
 	m.r.collectQueues(to)
 	m.r.collectDisk(to)
 	m.r.collectEvents(to)
+	m.r.collectDissent(to)
 	for part, answered := range map[string]bool{"loop": m.collectLoop(to), "executor": m.collectExecutor(to)} {
 		gauge(to, "pbft_scrape_answered", "Whether the event loop and the executor answered this scrape in time. If one "+
 			"did not, its metrics are omitted.", truth(answered), "part", part)
@@ -294,6 +295,7 @@ func (m *metrics) collectExecutor(to scrape) bool {
 		"if that is at most twice max_drift.", a.ahead.Seconds())
 	gauge(to, "pbft_clients", "Number of client ids in the client table.", a.clients)
 	gauge(to, "pbft_history_first", "Sequence number of the oldest batch in the history.", a.first)
+	m.r.collectSpaces(ctx, to)
 	m.r.collectHistory(to, a.history)
 	collectCapacity(to, a.capacity)
 	gauge(to, "pbft_application_bytes", "Size of the application's keys and values in memory, in bytes.", a.bytes)

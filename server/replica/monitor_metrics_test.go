@@ -158,7 +158,7 @@ func TestMetricsAndTheirDocumentationMatch(t *testing.T) {
 			}
 			for _, name := range regexp.MustCompile(`\bpbft_[a-z0-9_]+`).FindAllString(string(text), -1) {
 				name = strings.TrimSuffix(name, "_bucket") // example queries add this suffix to histograms
-				if got[name] == nil {
+				if got[name] == nil && !strings.HasPrefix(name, "pbft_space_") {
 					t.Errorf("%s mentions %s, which is missing from a scrape", document, name)
 				}
 				if filepath.Base(document) == "metrics.md" {

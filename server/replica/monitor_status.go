@@ -51,7 +51,7 @@ func (b backend) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) 
 	s.NextKey, s.NextKeyError = r.nextKey()
 	addUsage(s)
 	if d := r.disk; d != nil {
-		s.DataDir = d.dir
+		s.DataDir, s.DiskFreeBytes = d.dir, r.lastSpace().Free
 		s.LogBytes, s.StateBytes = d.store.Usage()
 	}
 	if err := b.Ready(); err != nil {
@@ -112,6 +112,8 @@ func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse,
 		s := &pbftv1.GetStatusResponse{History: r.historyStatus(e.HistoryStatus())}
 		s.ExecutedRequests, s.HistoryFirst, s.Clients, s.Saved =
 			e.ExecutedRequests(), e.HistoryFirst(), uint64(e.Clients()), e.SavedN()
+		addCapacity(s, e.Capacity())
+		s.NearlyFullSpaces = nearlyFullSpaces(e)
 		s.TimeAheadS = uint64(r.timeAhead(e).Seconds())
 		if p := e.Progress(); p != nil {
 			s.StateTransfer = &pbftv1.StateTransfer{

@@ -32,7 +32,7 @@
 //	epoch_*.go               the members, settings and versions of an epoch, and leaving the cluster
 //	monitor_*.go             health, status, metrics, log messages and traces
 //	offline_*.go             tools for stopped replicas
-//	lie_*.go                 deliberately faulty replicas, built only with the tag liar
+//	lie_*.go                 deliberately faulty replicas, for the demo and for the test build with the tag liar
 package replica
 
 import (
@@ -115,7 +115,7 @@ type Options struct {
 //   - The log writer appends and syncs the write-ahead log, and reports durable records through the inbox.
 //   - The goroutines of the transport and the gateway put messages into the inbox and queries into the executor's
 //     queue. They may block on the event loop or the executor, but neither of those ever blocks on them.
-//   - Two monitors periodically check readiness and free disk space.
+//   - Two monitors periodically check readiness and free disk space, and a third saves the evidence against peers.
 //
 // The locks are all local: inbox.mu and executor.mu each guard a queue, eventLog.mu guards the event counters, and
 // disk.saving keeps the data directory from being closed while a state is being written.
@@ -160,6 +160,7 @@ type Replica struct {
 	replaying []consensus.Exec // replaying collects the batches of the first iteration, and is nil after it.
 
 	events    eventLog
+	dissent   dissenters
 	trace     *trace.Recorder
 	window    windowClock
 	loopState atomic.Pointer[loopState] // loopState is nil before the first tick.
@@ -235,6 +236,7 @@ func New(o Options) (*Replica, error) {
 	}
 	r.log, r.logs = logqueue.New(o.Logger)
 	r.events.r, r.events.seen, r.events.refused = r, make(map[eventKey]*eventCount), make(map[consensus.Reason]uint64)
+	r.dissent.unsaved = make(bell, 1)
 	r.trace = trace.New()
 	r.lies.init(r)
 	if err := r.build(); err != nil {
@@ -296,6 +298,7 @@ func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochSt
 	r.status.Store(uint32(info.Status))
 	r.view.Store(info.View)
 	r.epoch.Store(start)
+	r.watchEpoch(r.config())
 	r.inbox.grow(len(r.config().Nodes))
 	r.auth, err = newAuth(r.config())
 	if err != nil {
@@ -343,6 +346,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	wg.Go(r.exec.start)
 	wg.Go(func() { r.logReadiness(ctx) })
 	wg.Go(func() { r.watchDiskSpace(ctx) })
+	wg.Go(func() { r.storeEvidence(ctx) })
 	r.peerPort = newPeerPort(r.o.PeerListener)
 	wg.Go(func() { r.peerPort.run(r.log) })
 	r.serveLinks(r.transport.Load())

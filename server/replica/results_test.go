@@ -294,7 +294,8 @@ func (r *vectorRun) order(kind request.Kind, ops ...[]byte) string {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if message.CheckGroup(&view, true) != nil {
+	// The releases found narrow rights invalid. Now admission refuses them under those releases' rules.
+	if message.CheckGroup(&view, true) != nil || view.GrantsNarrowRights() && r.engine.Administration().InForce < 3 {
 		return "(never ordered)"
 	}
 	n := r.engine.LastExecuted() + 1

@@ -42,9 +42,7 @@ func (b backend) Draft(asker int, q *message.FetchSignature, done func(*backends
 		}
 		done(d)
 	}
-	if !b.exec.ask(asker, readCost+len(q.Op), func() { b.exec.Read(read) }) {
-		read.Answer(nil, false)
-	}
+	b.exec.queueReads(asker, q.Caller, func(int) { read.Answer(nil, false) }, read)
 }
 
 // fillDraft adds the answer or the receipt to a draft. It runs on the executor.

@@ -232,13 +232,30 @@ func (b backend) dumpPage(ctx context.Context, from uint64, limitBytes int) (*pb
 // Complain passes a client's complaint about the primary to the core.
 func (b backend) Complain() {
 	b.complaints.Add(1)
-	b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InComplaint}})
+	select {
+	case b.inbox.asked <- struct{}{}:
+		b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InComplaint}})
+		b.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { <-b.inbox.asked }})
+	default:
+	}
 }
+
+// maxAsked bounds what callers may add to the event loop's own queue, where it stays even if they hang up. Further
+// questions wait, and further complaints are dropped.
+const maxAsked = 256
 
 // askLoop runs f on the event loop and returns its result.
 func askLoop[T any](ctx context.Context, r *Replica, f func() T) (answer T, err error) {
 	done := make(chan T, 1) // buffered, because the caller may have given up by then
-	if !r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { done <- f() }}) {
+	select {
+	case r.inbox.asked <- struct{}{}:
+	case <-ctx.Done():
+		return answer, ctx.Err()
+	case <-r.halted:
+		return answer, errStopping
+	}
+	if !r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { <-r.inbox.asked; done <- f() }}) {
+		<-r.inbox.asked
 		return answer, errStopping
 	}
 	return await(ctx, r, done)
@@ -265,7 +282,7 @@ func askExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engi
 // operator needs in order to diagnose a halted replica.
 func inspectExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engine) T) (answer T, err error) {
 	done := make(chan T, 1)
-	if !x.ask(x.Self, 0, func() { done <- f(x.Engine) }) {
+	if !x.askFor(x.Self, backends.Caller(ctx), 0, func() { done <- f(x.Engine) }) {
 		return answer, errStopping
 	}
 	return await(ctx, x.r, done)

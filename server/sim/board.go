@@ -30,6 +30,9 @@ func (p *Plan) hasBoard() bool { return p.Limits.Signed && p.Members.Board }
 
 // rulesVersion returns the version of the rules that a run uses throughout.
 func (p *Plan) rulesVersion() uint64 {
+	if p.latestRules {
+		return rules.Latest
+	}
 	if p.hasTimers() {
 		return 2
 	}

@@ -13,6 +13,8 @@ import (
 // individual messages is not planned; it is drawn from the seed as the run proceeds. Unless stated otherwise,
 // times are in microseconds of simulated time.
 type Plan struct {
+	latestRules bool // latestRules overrides the drawn version of the rules.
+
 	Seed uint64
 	N    int // N is the initial number of replicas.
 

@@ -28,6 +28,7 @@ var manual = ClientPlan{Mode: ModeStream, Window: 1, Group: 1, Pause: 100 * oneS
 // withDefaults returns a fault-free world of n replicas with the given one-way delay.
 func withDefaults(n int, delay int64, edit func(*Plan)) *world {
 	p := &Plan{Seed: 1, N: n, Clocks: make([]ClockPlan, n), Application: "log"}
+	p.latestRules = true
 	base := draw(1)
 	p.MaxCachedResult, p.ReplyBytes, p.Result = base.MaxCachedResult, base.ReplyBytes, base.Result
 	p.Interval, p.Window, p.Pipeline, p.Depth, p.AutoDepth = 128, 512, 32, 2, true

@@ -98,27 +98,38 @@ type State interface {
 
 // Results collects the results of a batch, one per operation, in a single buffer.
 type Results struct {
-	buf  []byte
-	ends []int
+	buf   []byte
+	ends  []int
+	added func()
 }
 
 // Add appends a copy of one result.
 func (r *Results) Add(result []byte) {
 	r.buf = append(r.buf, result...)
-	r.ends = append(r.ends, len(r.buf))
+	r.end()
 }
 
 // AddString appends one result.
 func (r *Results) AddString(result string) {
 	r.buf = append(r.buf, result...)
-	r.ends = append(r.ends, len(r.buf))
+	r.end()
 }
 
 // Append adds one result without an intermediate copy. f must append the result to b and return the extended slice.
 func (r *Results) Append(f func(b []byte) []byte) {
 	r.buf = f(r.buf)
-	r.ends = append(r.ends, len(r.buf))
+	r.end()
 }
+
+func (r *Results) end() {
+	r.ends = append(r.ends, len(r.buf))
+	if r.added != nil {
+		r.added()
+	}
+}
+
+// Notify makes r call f after each result. The replica uses it to time operations, so applications must not call it.
+func (r *Results) Notify(f func()) { r.added = f }
 
 // Len returns the number of results.
 func (r *Results) Len() int { return len(r.ends) }

@@ -249,7 +249,7 @@ func largestMessages() []message.Message {
 			View: top, Slow: true, Reach: top, Ask: top, Trial: message.MaxPadding, Echo: top, Proposed: top,
 			Padding: make([]byte, message.MaxPadding),
 		},
-		&message.Read{ID: top, Nonce: top, Op: make([]byte, message.MaxReadBytes)},
+		&message.Read{Owner: client, ID: top, Nonce: top, Op: make([]byte, message.MaxReadBytes)},
 		&message.Reply{View: top, Client: client, Session: top, Replica: 63, Result: request.Result{
 			N: top, Number: top, Status: request.StatusOK, Tombstone: true, Size: top,
 		}},

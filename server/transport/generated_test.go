@@ -59,7 +59,8 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 		}}
 	case *message.Read:
 		return &pbftv1.PeerMessage{
-			Message: &pbftv1.PeerMessage_Read{Read: &pbftv1.PeerRead{Id: m.ID, Nonce: m.Nonce, Op: m.Op, Ticket: m.Ticket[:]}},
+			Message: &pbftv1.PeerMessage_Read{Read: &pbftv1.PeerRead{
+				Owner: m.Owner, Id: m.ID, Nonce: m.Nonce, Op: m.Op, Ticket: m.Ticket[:]}},
 		}
 	case *message.Voucher:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Voucher{

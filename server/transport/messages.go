@@ -270,6 +270,10 @@ func read(c *protobuf.Coder, m *message.Read) {
 	protobuf.Int(c, 2, &m.Nonce)
 	c.Bytes(3, &m.Op)
 	c.Array(4, "ticket", m.Ticket[:])
+	c.String(9, "owner", &m.Owner)
+	if m.Owner != "" {
+		requestID(c, m.Owner, 0)
+	}
 }
 
 func voucher(c *protobuf.Coder, m *message.Voucher) {

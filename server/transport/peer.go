@@ -202,6 +202,9 @@ func (p *peer) disconnect(why error) {
 // closed.
 func (p *peer) refuse(err error) error {
 	reason := reasonOf(err)
+	if p.t.o.Forged != nil && (reason == BadSignature || reason == WrongSender) {
+		p.t.o.Forged(int(p.index))
+	}
 	ban := p.count(reason, err.Error(), time.Now())
 	p.refusals.say(p.t.log, slog.LevelWarn, "refused a message from a peer",
 		"peer", int(p.index), "reason", reason.String(), "err", err)

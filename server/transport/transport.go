@@ -60,6 +60,10 @@ type Options struct {
 	// the transport starts a chain of its own from Config and Epoch.
 	Cluster *membership.Keeper
 
+	// Forged, if not nil, is called when a peer sends an invalid signed message, or one in another replica's name. Unlike
+	// other refusals, these cannot result from different versions or settings. Forged must not block.
+	Forged func(peer int)
+
 	// ConfigMismatch, if not nil, is called once f+1 peers report the same configuration digest and it differs from this
 	// replica's, which means that at least one correct replica runs with different values. differing lists the differences
 	// from the last of these peers. ConfigMismatch is called at most once, and must not block.

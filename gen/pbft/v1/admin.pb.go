@@ -170,10 +170,20 @@ type GetStatusResponse struct {
 	// The number of seconds by which the agreed time is ahead of this replica's clock, or 0 if that is at most twice
 	// max_drift.
 	TimeAheadS uint64 `protobuf:"varint,53,opt,name=time_ahead_s,json=timeAheadS,proto3" json:"time_ahead_s,omitempty"`
+	// The size of the application's keys and values in bytes, and max_state_bytes.
+	StateUsage *Usage `protobuf:"bytes,54,opt,name=state_usage,json=stateUsage,proto3" json:"state_usage,omitempty"`
+	// The number of client ids that are in use or, if clients have keys, reserved, and max_clients.
+	ClientUsage *Usage `protobuf:"bytes,55,opt,name=client_usage,json=clientUsage,proto3" json:"client_usage,omitempty"`
+	// The first 16 names, in alphabetical order, that use at least 80 % of their client ids.
+	IdUsage []*Usage `protobuf:"bytes,56,rep,name=id_usage,json=idUsage,proto3" json:"id_usage,omitempty"`
+	// The free space on the data directory's file system, in bytes, or 0 if durability is memory.
+	DiskFreeBytes uint64 `protobuf:"varint,57,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	// What the replica holds of the history. It is absent if durability is memory.
-	History       *HistoryStatus `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	History *HistoryStatus `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
+	// The prefixes of the spaces that use more than 80 % of their quotas.
+	NearlyFullSpaces []string `protobuf:"bytes,80,rep,name=nearly_full_spaces,json=nearlyFullSpaces,proto3" json:"nearly_full_spaces,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -577,9 +587,44 @@ func (x *GetStatusResponse) GetTimeAheadS() uint64 {
 	return 0
 }
 
+func (x *GetStatusResponse) GetStateUsage() *Usage {
+	if x != nil {
+		return x.StateUsage
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetClientUsage() *Usage {
+	if x != nil {
+		return x.ClientUsage
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetIdUsage() []*Usage {
+	if x != nil {
+		return x.IdUsage
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetDiskFreeBytes() uint64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
 func (x *GetStatusResponse) GetHistory() *HistoryStatus {
 	if x != nil {
 		return x.History
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetNearlyFullSpaces() []string {
+	if x != nil {
+		return x.NearlyFullSpaces
 	}
 	return nil
 }
@@ -686,6 +731,70 @@ func (x *HistoryStatus) GetExpected() []*BatchRange {
 	return nil
 }
 
+// Usage says how much of a limit is in use.
+type Usage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name to which the limit applies, or empty if it applies to the whole cluster.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The amount in use.
+	Used uint64 `protobuf:"varint,2,opt,name=used,proto3" json:"used,omitempty"`
+	// The limit.
+	Limit         uint64 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Usage) Reset() {
+	*x = Usage{}
+	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Usage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Usage) ProtoMessage() {}
+
+func (x *Usage) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Usage.ProtoReflect.Descriptor instead.
+func (*Usage) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Usage) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Usage) GetUsed() uint64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *Usage) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 // BatchRange is a range of sequence numbers.
 type BatchRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -699,7 +808,7 @@ type BatchRange struct {
 
 func (x *BatchRange) Reset() {
 	*x = BatchRange{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	mi := &file_pbft_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +820,7 @@ func (x *BatchRange) String() string {
 func (*BatchRange) ProtoMessage() {}
 
 func (x *BatchRange) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	mi := &file_pbft_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +833,7 @@ func (x *BatchRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRange.ProtoReflect.Descriptor instead.
 func (*BatchRange) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BatchRange) GetFirst() uint64 {
@@ -758,7 +867,7 @@ type StateTransfer struct {
 
 func (x *StateTransfer) Reset() {
 	*x = StateTransfer{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[4]
+	mi := &file_pbft_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -770,7 +879,7 @@ func (x *StateTransfer) String() string {
 func (*StateTransfer) ProtoMessage() {}
 
 func (x *StateTransfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[4]
+	mi := &file_pbft_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -783,7 +892,7 @@ func (x *StateTransfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTransfer.ProtoReflect.Descriptor instead.
 func (*StateTransfer) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StateTransfer) GetPieces() uint64 {
@@ -828,7 +937,7 @@ type Durations struct {
 
 func (x *Durations) Reset() {
 	*x = Durations{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[5]
+	mi := &file_pbft_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +949,7 @@ func (x *Durations) String() string {
 func (*Durations) ProtoMessage() {}
 
 func (x *Durations) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[5]
+	mi := &file_pbft_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +962,7 @@ func (x *Durations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durations.ProtoReflect.Descriptor instead.
 func (*Durations) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Durations) GetCounts() []uint64 {
@@ -891,7 +1000,7 @@ type CheckpointInfo struct {
 
 func (x *CheckpointInfo) Reset() {
 	*x = CheckpointInfo{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[6]
+	mi := &file_pbft_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1012,7 @@ func (x *CheckpointInfo) String() string {
 func (*CheckpointInfo) ProtoMessage() {}
 
 func (x *CheckpointInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[6]
+	mi := &file_pbft_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1025,7 @@ func (x *CheckpointInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointInfo.ProtoReflect.Descriptor instead.
 func (*CheckpointInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CheckpointInfo) GetN() uint64 {
@@ -1001,7 +1110,7 @@ type PeerInfo struct {
 
 func (x *PeerInfo) Reset() {
 	*x = PeerInfo{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[7]
+	mi := &file_pbft_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1122,7 @@ func (x *PeerInfo) String() string {
 func (*PeerInfo) ProtoMessage() {}
 
 func (x *PeerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[7]
+	mi := &file_pbft_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1135,7 @@ func (x *PeerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerInfo.ProtoReflect.Descriptor instead.
 func (*PeerInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PeerInfo) GetIndex() uint32 {
@@ -1147,7 +1256,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[8]
+	mi := &file_pbft_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1268,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[8]
+	mi := &file_pbft_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1281,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Counter) GetName() string {
@@ -1202,7 +1311,7 @@ type ListLogRequest struct {
 
 func (x *ListLogRequest) Reset() {
 	*x = ListLogRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[9]
+	mi := &file_pbft_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1323,7 @@ func (x *ListLogRequest) String() string {
 func (*ListLogRequest) ProtoMessage() {}
 
 func (x *ListLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[9]
+	mi := &file_pbft_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1336,7 @@ func (x *ListLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogRequest.ProtoReflect.Descriptor instead.
 func (*ListLogRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListLogRequest) GetFrom() uint64 {
@@ -1257,7 +1366,7 @@ type ListLogResponse struct {
 
 func (x *ListLogResponse) Reset() {
 	*x = ListLogResponse{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[10]
+	mi := &file_pbft_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1269,7 +1378,7 @@ func (x *ListLogResponse) String() string {
 func (*ListLogResponse) ProtoMessage() {}
 
 func (x *ListLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[10]
+	mi := &file_pbft_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1282,7 +1391,7 @@ func (x *ListLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogResponse.ProtoReflect.Descriptor instead.
 func (*ListLogResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListLogResponse) GetFirst() uint64 {
@@ -1318,7 +1427,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[11]
+	mi := &file_pbft_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1439,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[11]
+	mi := &file_pbft_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1452,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LogEntry) GetHeader() *Header {
@@ -1406,7 +1515,7 @@ type LoggedRequest struct {
 
 func (x *LoggedRequest) Reset() {
 	*x = LoggedRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[12]
+	mi := &file_pbft_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1527,7 @@ func (x *LoggedRequest) String() string {
 func (*LoggedRequest) ProtoMessage() {}
 
 func (x *LoggedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[12]
+	mi := &file_pbft_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1540,7 @@ func (x *LoggedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoggedRequest.ProtoReflect.Descriptor instead.
 func (*LoggedRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LoggedRequest) GetClient() string {
@@ -1504,7 +1613,7 @@ type DumpRequest struct {
 
 func (x *DumpRequest) Reset() {
 	*x = DumpRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[13]
+	mi := &file_pbft_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1516,7 +1625,7 @@ func (x *DumpRequest) String() string {
 func (*DumpRequest) ProtoMessage() {}
 
 func (x *DumpRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[13]
+	mi := &file_pbft_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1529,7 +1638,7 @@ func (x *DumpRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
 func (*DumpRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DumpRequest) GetFrom() uint64 {
@@ -1567,7 +1676,7 @@ type DumpResponse struct {
 
 func (x *DumpResponse) Reset() {
 	*x = DumpResponse{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[14]
+	mi := &file_pbft_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1579,7 +1688,7 @@ func (x *DumpResponse) String() string {
 func (*DumpResponse) ProtoMessage() {}
 
 func (x *DumpResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[14]
+	mi := &file_pbft_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1592,7 +1701,7 @@ func (x *DumpResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
 func (*DumpResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DumpResponse) GetFirst() uint64 {
@@ -1647,7 +1756,7 @@ type DumpEntry struct {
 
 func (x *DumpEntry) Reset() {
 	*x = DumpEntry{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[15]
+	mi := &file_pbft_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1659,7 +1768,7 @@ func (x *DumpEntry) String() string {
 func (*DumpEntry) ProtoMessage() {}
 
 func (x *DumpEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[15]
+	mi := &file_pbft_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1672,7 +1781,7 @@ func (x *DumpEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpEntry.ProtoReflect.Descriptor instead.
 func (*DumpEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DumpEntry) GetClient() string {
@@ -1708,7 +1817,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x16pbft/v1/evidence.proto\x1a\x12pbft/v1/peer.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\x92\x0f\n" +
+	"\x10GetStatusRequest\"\xf7\x10\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -1777,8 +1886,14 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\x0fmax_app_version\x183 \x01(\x04R\rmaxAppVersion\x12$\n" +
 	"\x0ecluster_id_hex\x184 \x01(\tR\fclusterIdHex\x12 \n" +
 	"\ftime_ahead_s\x185 \x01(\x04R\n" +
-	"timeAheadS\x120\n" +
-	"\ahistory\x18< \x01(\v2\x16.pbft.v1.HistoryStatusR\ahistory\"\xcb\x02\n" +
+	"timeAheadS\x12/\n" +
+	"\vstate_usage\x186 \x01(\v2\x0e.pbft.v1.UsageR\n" +
+	"stateUsage\x121\n" +
+	"\fclient_usage\x187 \x01(\v2\x0e.pbft.v1.UsageR\vclientUsage\x12)\n" +
+	"\bid_usage\x188 \x03(\v2\x0e.pbft.v1.UsageR\aidUsage\x12&\n" +
+	"\x0fdisk_free_bytes\x189 \x01(\x04R\rdiskFreeBytes\x120\n" +
+	"\ahistory\x18< \x01(\v2\x16.pbft.v1.HistoryStatusR\ahistory\x12,\n" +
+	"\x12nearly_full_spaces\x18P \x03(\tR\x10nearlyFullSpaces\"\xcb\x02\n" +
 	"\rHistoryStatus\x12+\n" +
 	"\x06wanted\x18\x01 \x03(\v2\x13.pbft.v1.BatchRangeR\x06wanted\x12-\n" +
 	"\abatches\x18\x02 \x03(\v2\x13.pbft.v1.BatchRangeR\abatches\x12-\n" +
@@ -1786,7 +1901,11 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\x06events\x18\x04 \x03(\v2\x13.pbft.v1.BatchRangeR\x06events\x125\n" +
 	"\vunconfirmed\x18\x05 \x03(\v2\x13.pbft.v1.BatchRangeR\vunconfirmed\x12\x1a\n" +
 	"\bchecking\x18\x06 \x01(\bR\bchecking\x12/\n" +
-	"\bexpected\x18\a \x03(\v2\x13.pbft.v1.BatchRangeR\bexpected\"6\n" +
+	"\bexpected\x18\a \x03(\v2\x13.pbft.v1.BatchRangeR\bexpected\"E\n" +
+	"\x05Usage\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04used\x18\x02 \x01(\x04R\x04used\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\x04R\x05limit\"6\n" +
 	"\n" +
 	"BatchRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
@@ -1883,65 +2002,69 @@ func file_pbft_v1_admin_proto_rawDescGZIP() []byte {
 	return file_pbft_v1_admin_proto_rawDescData
 }
 
-var file_pbft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_pbft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_pbft_v1_admin_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),  // 0: pbft.v1.GetStatusRequest
 	(*GetStatusResponse)(nil), // 1: pbft.v1.GetStatusResponse
 	(*HistoryStatus)(nil),     // 2: pbft.v1.HistoryStatus
-	(*BatchRange)(nil),        // 3: pbft.v1.BatchRange
-	(*StateTransfer)(nil),     // 4: pbft.v1.StateTransfer
-	(*Durations)(nil),         // 5: pbft.v1.Durations
-	(*CheckpointInfo)(nil),    // 6: pbft.v1.CheckpointInfo
-	(*PeerInfo)(nil),          // 7: pbft.v1.PeerInfo
-	(*Counter)(nil),           // 8: pbft.v1.Counter
-	(*ListLogRequest)(nil),    // 9: pbft.v1.ListLogRequest
-	(*ListLogResponse)(nil),   // 10: pbft.v1.ListLogResponse
-	(*LogEntry)(nil),          // 11: pbft.v1.LogEntry
-	(*LoggedRequest)(nil),     // 12: pbft.v1.LoggedRequest
-	(*DumpRequest)(nil),       // 13: pbft.v1.DumpRequest
-	(*DumpResponse)(nil),      // 14: pbft.v1.DumpResponse
-	(*DumpEntry)(nil),         // 15: pbft.v1.DumpEntry
-	(ReplicaStatus)(0),        // 16: pbft.v1.ReplicaStatus
-	(*Exhibit)(nil),           // 17: pbft.v1.Exhibit
-	(*Header)(nil),            // 18: pbft.v1.Header
-	(RequestKind)(0),          // 19: pbft.v1.RequestKind
-	(ReplyStatus)(0),          // 20: pbft.v1.ReplyStatus
+	(*Usage)(nil),             // 3: pbft.v1.Usage
+	(*BatchRange)(nil),        // 4: pbft.v1.BatchRange
+	(*StateTransfer)(nil),     // 5: pbft.v1.StateTransfer
+	(*Durations)(nil),         // 6: pbft.v1.Durations
+	(*CheckpointInfo)(nil),    // 7: pbft.v1.CheckpointInfo
+	(*PeerInfo)(nil),          // 8: pbft.v1.PeerInfo
+	(*Counter)(nil),           // 9: pbft.v1.Counter
+	(*ListLogRequest)(nil),    // 10: pbft.v1.ListLogRequest
+	(*ListLogResponse)(nil),   // 11: pbft.v1.ListLogResponse
+	(*LogEntry)(nil),          // 12: pbft.v1.LogEntry
+	(*LoggedRequest)(nil),     // 13: pbft.v1.LoggedRequest
+	(*DumpRequest)(nil),       // 14: pbft.v1.DumpRequest
+	(*DumpResponse)(nil),      // 15: pbft.v1.DumpResponse
+	(*DumpEntry)(nil),         // 16: pbft.v1.DumpEntry
+	(ReplicaStatus)(0),        // 17: pbft.v1.ReplicaStatus
+	(*Exhibit)(nil),           // 18: pbft.v1.Exhibit
+	(*Header)(nil),            // 19: pbft.v1.Header
+	(RequestKind)(0),          // 20: pbft.v1.RequestKind
+	(ReplyStatus)(0),          // 21: pbft.v1.ReplyStatus
 }
 var file_pbft_v1_admin_proto_depIdxs = []int32{
-	16, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
-	6,  // 1: pbft.v1.GetStatusResponse.checkpoint:type_name -> pbft.v1.CheckpointInfo
-	7,  // 2: pbft.v1.GetStatusResponse.peers:type_name -> pbft.v1.PeerInfo
-	8,  // 3: pbft.v1.GetStatusResponse.counters:type_name -> pbft.v1.Counter
-	5,  // 4: pbft.v1.GetStatusResponse.turns:type_name -> pbft.v1.Durations
-	5,  // 5: pbft.v1.GetStatusResponse.syncs:type_name -> pbft.v1.Durations
-	4,  // 6: pbft.v1.GetStatusResponse.state_transfer:type_name -> pbft.v1.StateTransfer
-	2,  // 7: pbft.v1.GetStatusResponse.history:type_name -> pbft.v1.HistoryStatus
-	3,  // 8: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
-	3,  // 9: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
-	3,  // 10: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
-	3,  // 11: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
-	3,  // 12: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
-	3,  // 13: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
-	16, // 14: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
-	8,  // 15: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
-	17, // 16: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
-	11, // 17: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
-	18, // 18: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
-	12, // 19: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
-	19, // 20: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
-	20, // 21: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
-	15, // 22: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
-	0,  // 23: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
-	9,  // 24: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
-	13, // 25: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
-	1,  // 26: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
-	10, // 27: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
-	14, // 28: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
-	26, // [26:29] is the sub-list for method output_type
-	23, // [23:26] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	17, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
+	7,  // 1: pbft.v1.GetStatusResponse.checkpoint:type_name -> pbft.v1.CheckpointInfo
+	8,  // 2: pbft.v1.GetStatusResponse.peers:type_name -> pbft.v1.PeerInfo
+	9,  // 3: pbft.v1.GetStatusResponse.counters:type_name -> pbft.v1.Counter
+	6,  // 4: pbft.v1.GetStatusResponse.turns:type_name -> pbft.v1.Durations
+	6,  // 5: pbft.v1.GetStatusResponse.syncs:type_name -> pbft.v1.Durations
+	5,  // 6: pbft.v1.GetStatusResponse.state_transfer:type_name -> pbft.v1.StateTransfer
+	3,  // 7: pbft.v1.GetStatusResponse.state_usage:type_name -> pbft.v1.Usage
+	3,  // 8: pbft.v1.GetStatusResponse.client_usage:type_name -> pbft.v1.Usage
+	3,  // 9: pbft.v1.GetStatusResponse.id_usage:type_name -> pbft.v1.Usage
+	2,  // 10: pbft.v1.GetStatusResponse.history:type_name -> pbft.v1.HistoryStatus
+	4,  // 11: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
+	4,  // 12: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
+	4,  // 13: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
+	4,  // 14: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
+	4,  // 15: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
+	4,  // 16: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
+	17, // 17: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
+	9,  // 18: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
+	18, // 19: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
+	12, // 20: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
+	19, // 21: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
+	13, // 22: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
+	20, // 23: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
+	21, // 24: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
+	16, // 25: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
+	0,  // 26: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
+	10, // 27: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
+	14, // 28: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
+	1,  // 29: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
+	11, // 30: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
+	15, // 31: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
+	29, // [29:32] is the sub-list for method output_type
+	26, // [26:29] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_admin_proto_init() }
@@ -1958,7 +2081,7 @@ func file_pbft_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_admin_proto_rawDesc), len(file_pbft_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

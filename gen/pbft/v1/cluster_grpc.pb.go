@@ -21,9 +21,13 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	ClusterService_ListActs_FullMethodName      = "/pbft.v1.ClusterService/ListActs"
-	ClusterService_ReadHistory_FullMethodName   = "/pbft.v1.ClusterService/ReadHistory"
-	ClusterService_AttestHistory_FullMethodName = "/pbft.v1.ClusterService/AttestHistory"
+	ClusterService_Prove_FullMethodName          = "/pbft.v1.ClusterService/Prove"
+	ClusterService_ListActs_FullMethodName       = "/pbft.v1.ClusterService/ListActs"
+	ClusterService_ListSpaces_FullMethodName     = "/pbft.v1.ClusterService/ListSpaces"
+	ClusterService_ReadHistory_FullMethodName    = "/pbft.v1.ClusterService/ReadHistory"
+	ClusterService_AttestHistory_FullMethodName  = "/pbft.v1.ClusterService/AttestHistory"
+	ClusterService_ListEvidence_FullMethodName   = "/pbft.v1.ClusterService/ListEvidence"
+	ClusterService_SubmitEvidence_FullMethodName = "/pbft.v1.ClusterService/SubmitEvidence"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -37,14 +41,24 @@ const (
 // example in a mock, embed the generated interface or the generated base type, so that your program
 // still compiles with a later release.
 type ClusterServiceClient interface {
+	// Prove returns an answer or a receipt with the signatures of enough replicas, so the caller need
+	// not trust the replica or the proxy that it asks. It orders nothing.
+	Prove(ctx context.Context, in *ProveRequest, opts ...grpc.CallOption) (*ProveResponse, error)
 	// ListActs returns a page of the audit trail, which lists the acts that changed who may do what.
 	// The answer is the word of one replica; "pbft audit" has f+1 replicas confirm it.
 	ListActs(ctx context.Context, in *ListActsRequest, opts ...grpc.CallOption) (*ListActsResponse, error)
+	// ListSpaces returns the key prefixes that have writers and quotas, with their usage.
+	ListSpaces(ctx context.Context, in *ListSpacesRequest, opts ...grpc.CallOption) (*ListSpacesResponse, error)
 	// ReadHistory sends executed batches, with their results and events, for a backup. The caller
 	// must have them confirmed with AttestHistory.
 	ReadHistory(ctx context.Context, in *ReadHistoryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadHistoryResponse], error)
 	// AttestHistory signs a list of the digests of what this replica holds in a range of batches.
 	AttestHistory(ctx context.Context, in *AttestHistoryRequest, opts ...grpc.CallOption) (*AttestHistoryResponse, error)
+	// ListEvidence returns the signed evidence that this replica holds against others.
+	ListEvidence(ctx context.Context, in *ListEvidenceRequest, opts ...grpc.CallOption) (*ListEvidenceResponse, error)
+	// SubmitEvidence verifies an exhibit and keeps it. It answers INVALID_ARGUMENT if the exhibit
+	// proves nothing.
+	SubmitEvidence(ctx context.Context, in *SubmitEvidenceRequest, opts ...grpc.CallOption) (*SubmitEvidenceResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -55,10 +69,30 @@ func NewClusterServiceClient(cc grpc.ClientConnInterface) ClusterServiceClient {
 	return &clusterServiceClient{cc}
 }
 
+func (c *clusterServiceClient) Prove(ctx context.Context, in *ProveRequest, opts ...grpc.CallOption) (*ProveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ProveResponse)
+	err := c.cc.Invoke(ctx, ClusterService_Prove_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) ListActs(ctx context.Context, in *ListActsRequest, opts ...grpc.CallOption) (*ListActsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListActsResponse)
 	err := c.cc.Invoke(ctx, ClusterService_ListActs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) ListSpaces(ctx context.Context, in *ListSpacesRequest, opts ...grpc.CallOption) (*ListSpacesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListSpacesResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ListSpaces_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -94,6 +128,26 @@ func (c *clusterServiceClient) AttestHistory(ctx context.Context, in *AttestHist
 	return out, nil
 }
 
+func (c *clusterServiceClient) ListEvidence(ctx context.Context, in *ListEvidenceRequest, opts ...grpc.CallOption) (*ListEvidenceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListEvidenceResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ListEvidence_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) SubmitEvidence(ctx context.Context, in *SubmitEvidenceRequest, opts ...grpc.CallOption) (*SubmitEvidenceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SubmitEvidenceResponse)
+	err := c.cc.Invoke(ctx, ClusterService_SubmitEvidence_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -105,14 +159,24 @@ func (c *clusterServiceClient) AttestHistory(ctx context.Context, in *AttestHist
 // example in a mock, embed the generated interface or the generated base type, so that your program
 // still compiles with a later release.
 type ClusterServiceServer interface {
+	// Prove returns an answer or a receipt with the signatures of enough replicas, so the caller need
+	// not trust the replica or the proxy that it asks. It orders nothing.
+	Prove(context.Context, *ProveRequest) (*ProveResponse, error)
 	// ListActs returns a page of the audit trail, which lists the acts that changed who may do what.
 	// The answer is the word of one replica; "pbft audit" has f+1 replicas confirm it.
 	ListActs(context.Context, *ListActsRequest) (*ListActsResponse, error)
+	// ListSpaces returns the key prefixes that have writers and quotas, with their usage.
+	ListSpaces(context.Context, *ListSpacesRequest) (*ListSpacesResponse, error)
 	// ReadHistory sends executed batches, with their results and events, for a backup. The caller
 	// must have them confirmed with AttestHistory.
 	ReadHistory(*ReadHistoryRequest, grpc.ServerStreamingServer[ReadHistoryResponse]) error
 	// AttestHistory signs a list of the digests of what this replica holds in a range of batches.
 	AttestHistory(context.Context, *AttestHistoryRequest) (*AttestHistoryResponse, error)
+	// ListEvidence returns the signed evidence that this replica holds against others.
+	ListEvidence(context.Context, *ListEvidenceRequest) (*ListEvidenceResponse, error)
+	// SubmitEvidence verifies an exhibit and keeps it. It answers INVALID_ARGUMENT if the exhibit
+	// proves nothing.
+	SubmitEvidence(context.Context, *SubmitEvidenceRequest) (*SubmitEvidenceResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -123,14 +187,26 @@ type ClusterServiceServer interface {
 // pointer dereference when methods are called.
 type UnimplementedClusterServiceServer struct{}
 
+func (UnimplementedClusterServiceServer) Prove(context.Context, *ProveRequest) (*ProveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Prove not implemented")
+}
 func (UnimplementedClusterServiceServer) ListActs(context.Context, *ListActsRequest) (*ListActsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListActs not implemented")
+}
+func (UnimplementedClusterServiceServer) ListSpaces(context.Context, *ListSpacesRequest) (*ListSpacesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListSpaces not implemented")
 }
 func (UnimplementedClusterServiceServer) ReadHistory(*ReadHistoryRequest, grpc.ServerStreamingServer[ReadHistoryResponse]) error {
 	return status.Error(codes.Unimplemented, "method ReadHistory not implemented")
 }
 func (UnimplementedClusterServiceServer) AttestHistory(context.Context, *AttestHistoryRequest) (*AttestHistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AttestHistory not implemented")
+}
+func (UnimplementedClusterServiceServer) ListEvidence(context.Context, *ListEvidenceRequest) (*ListEvidenceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListEvidence not implemented")
+}
+func (UnimplementedClusterServiceServer) SubmitEvidence(context.Context, *SubmitEvidenceRequest) (*SubmitEvidenceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SubmitEvidence not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -153,6 +229,24 @@ func RegisterClusterServiceServer(s grpc.ServiceRegistrar, srv ClusterServiceSer
 	s.RegisterService(&ClusterService_ServiceDesc, srv)
 }
 
+func _ClusterService_Prove_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ProveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).Prove(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_Prove_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).Prove(ctx, req.(*ProveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_ListActs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListActsRequest)
 	if err := dec(in); err != nil {
@@ -167,6 +261,24 @@ func _ClusterService_ListActs_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServiceServer).ListActs(ctx, req.(*ListActsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_ListSpaces_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListSpacesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ListSpaces(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ListSpaces_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ListSpaces(ctx, req.(*ListSpacesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -200,6 +312,42 @@ func _ClusterService_AttestHistory_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_ListEvidence_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListEvidenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ListEvidence(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ListEvidence_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ListEvidence(ctx, req.(*ListEvidenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_SubmitEvidence_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SubmitEvidenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).SubmitEvidence(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_SubmitEvidence_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).SubmitEvidence(ctx, req.(*SubmitEvidenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -208,12 +356,28 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 	HandlerType: (*ClusterServiceServer)(nil),
 	Methods: []grpc.MethodDesc{
 		{
+			MethodName: "Prove",
+			Handler:    _ClusterService_Prove_Handler,
+		},
+		{
 			MethodName: "ListActs",
 			Handler:    _ClusterService_ListActs_Handler,
 		},
 		{
+			MethodName: "ListSpaces",
+			Handler:    _ClusterService_ListSpaces_Handler,
+		},
+		{
 			MethodName: "AttestHistory",
 			Handler:    _ClusterService_AttestHistory_Handler,
+		},
+		{
+			MethodName: "ListEvidence",
+			Handler:    _ClusterService_ListEvidence_Handler,
+		},
+		{
+			MethodName: "SubmitEvidence",
+			Handler:    _ClusterService_SubmitEvidence_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -2186,7 +2186,9 @@ type PeerRead struct {
 	Op []byte `protobuf:"bytes,3,opt,name=op,proto3" json:"op,omitempty"`
 	// The ticket that the receiver gave the client, 16 bytes. A ticket of all zeros means that no MAC
 	// is needed.
-	Ticket        []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	Ticket []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// The name of the client, at most 64 bytes. It affects only when the receiver runs the read.
+	Owner         string `protobuf:"bytes,9,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2247,6 +2249,13 @@ func (x *PeerRead) GetTicket() []byte {
 		return x.Ticket
 	}
 	return nil
+}
+
+func (x *PeerRead) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 // PeerVoucher is the sender's answer to a client that is connected to the receiver.
@@ -3489,12 +3498,13 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x06R\asession\x12\x16\n" +
-	"\x06ticket\x18\x04 \x01(\fR\x06ticket\"X\n" +
+	"\x06ticket\x18\x04 \x01(\fR\x06ticket\"n\n" +
 	"\bPeerRead\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x12\x0e\n" +
 	"\x02op\x18\x03 \x01(\fR\x02op\x12\x16\n" +
-	"\x06ticket\x18\x04 \x01(\fR\x06ticket\"k\n" +
+	"\x06ticket\x18\x04 \x01(\fR\x06ticket\x12\x14\n" +
+	"\x05owner\x18\t \x01(\tR\x05owner\"k\n" +
 	"\vPeerVoucher\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\f\n" +
 	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x14\n" +

@@ -93,7 +93,9 @@ func (ProposalState) EnumDescriptor() ([]byte, []int) {
 type ListProposalsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether to include the proposals that have taken effect.
-	Enacted       bool `protobuf:"varint,1,opt,name=enacted,proto3" json:"enacted,omitempty"`
+	Enacted bool `protobuf:"varint,1,opt,name=enacted,proto3" json:"enacted,omitempty"`
+	// Whether to include the proposals that concern spaces, which older programs cannot decode.
+	Spaces        bool `protobuf:"varint,2,opt,name=spaces,proto3" json:"spaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -131,6 +133,13 @@ func (*ListProposalsRequest) Descriptor() ([]byte, []int) {
 func (x *ListProposalsRequest) GetEnacted() bool {
 	if x != nil {
 		return x.Enacted
+	}
+	return false
+}
+
+func (x *ListProposalsRequest) GetSpaces() bool {
+	if x != nil {
+		return x.Spaces
 	}
 	return false
 }
@@ -294,9 +303,10 @@ var File_pbft_v1_proposal_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_proposal_proto_rawDesc = "" +
 	"\n" +
-	"\x16pbft/v1/proposal.proto\x12\apbft.v1\"0\n" +
+	"\x16pbft/v1/proposal.proto\x12\apbft.v1\"H\n" +
 	"\x14ListProposalsRequest\x12\x18\n" +
-	"\aenacted\x18\x01 \x01(\bR\aenacted\"M\n" +
+	"\aenacted\x18\x01 \x01(\bR\aenacted\x12\x16\n" +
+	"\x06spaces\x18\x02 \x01(\bR\x06spaces\"M\n" +
 	"\x15ListProposalsResponse\x124\n" +
 	"\tproposals\x18\x01 \x03(\v2\x16.pbft.v1.AdminProposalR\tproposals\"\xf7\x01\n" +
 	"\rAdminProposal\x12\x0e\n" +

@@ -75,6 +75,7 @@ func (c *cluster) create(app apps.App) error {
 	text := fmt.Appendf(app.YAML(), "cluster_id: %x\n%s: %d\ndata_dir: %q\nclient_auth: %s\nadmins:\n  - %s\nnodes:\n",
 		id[:], rules.RulesVersionName, rules.Latest, filepath.Join(c.dir, "data"), config.Signature,
 		crypto.FormatPublicKey(identity.Public(c.admin)))
+	text = append([]byte("reply_policy: listed\n"), text...)
 	for i := range replicas {
 		key, err := identity.MakeReplicaKey(filepath.Join(c.dir, identity.ReplicaKey(i)))
 		if err != nil {

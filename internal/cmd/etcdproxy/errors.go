@@ -26,6 +26,7 @@ var etcdErrors = map[op.Error]error{
 	op.ErrNoSpace:          rpctypes.ErrGRPCNoSpace,
 	op.ErrLeaseNotFound:    rpctypes.ErrGRPCLeaseNotFound,
 	op.ErrLeaseExists:      rpctypes.ErrGRPCLeaseExist,
+	op.ErrPermissionDenied: rpctypes.ErrGRPCPermissionDenied,
 	op.ErrLeaseTTLTooLarge: rpctypes.ErrGRPCLeaseTTLTooLarge,
 }
 

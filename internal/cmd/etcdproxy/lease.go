@@ -20,7 +20,7 @@ func (p *proxy) LeaseGrant(ctx context.Context, in *pb.LeaseGrantRequest) (*pb.L
 		if id == 0 {
 			id = 1 + rand.Int64N(math.MaxInt64)
 		}
-		r, err := p.change(ctx, &op.Op{Kind: op.KindGrant, Lease: id, TTL: in.GetTTL()})
+		r, err := p.changeLease(ctx, &op.Op{Kind: op.KindGrant, Lease: id, TTL: in.GetTTL()})
 		switch {
 		case err == nil:
 			return &pb.LeaseGrantResponse{Header: p.header(r.Revision), ID: id, TTL: r.TTL}, nil
@@ -127,7 +127,7 @@ func (p *proxy) startRenewals(stream pb.Lease_LeaseKeepAliveServer, renewals cha
 }
 
 func (p *proxy) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
-	r, err := p.change(ctx, &op.Op{Kind: op.KindKeepAlive, Lease: id})
+	r, err := p.changeLease(ctx, &op.Op{Kind: op.KindKeepAlive, Lease: id})
 	if err != nil {
 		return nil, err
 	}

@@ -103,7 +103,7 @@ type proxy struct {
 func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	defer ln.Close()
 	s := newStore(o)
-	if err := s.connect(ctx); err != nil || ctx.Err() != nil {
+	if err := s.connect(ctx, o.ReadOnly); err != nil || ctx.Err() != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)

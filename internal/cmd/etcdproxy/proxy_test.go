@@ -199,7 +199,7 @@ func TestARevokedKeyEndsCallsAndWatches(t *testing.T) {
 func TestAProxyDoesNotStartWithoutTheRightToSubmit(t *testing.T) {
 	withKeys(t, 2, func(t *testing.T, l *lab) {
 		l.grant(request.RightRead, 3)
-		_, err := l.tryStart(Options{ReadOnly: true})
+		_, err := l.tryStart(Options{})
 		if !errors.As(err, new(*pbftclient.RefusedError)) || !strings.Contains(err.Error(), "submit") {
 			t.Errorf("got %v, want a refusal that names the right", err)
 		}

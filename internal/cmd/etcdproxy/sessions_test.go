@@ -18,7 +18,7 @@ func TestClaimIsRefusedIfTheKeyMayNotUseTheID(t *testing.T) {
 			rights pbftclient.Rights
 			prefix string
 		}{
-			{pbftclient.RightRead, "web/"},
+			{pbftclient.RightAdmin, "web/"},
 			{pbftclient.RightSubmit, "shop/"},
 			{pbftclient.RightSubmit | pbftclient.RightRead, "shop/"},
 			{pbftclient.RightSubmit | pbftclient.RightRead, "web"},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -12,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/request"
 )
 
 const (
@@ -39,6 +41,8 @@ type store struct {
 	log     *slog.Logger
 	timeout time.Duration
 	pending limit // pending counts the bytes of the operations in progress.
+
+	undatedUntil atomic.Pointer[time.Time] // undatedUntil is when changeLease will next try to send its time.
 }
 
 func newStore(o Options) *store {
@@ -59,12 +63,15 @@ func CheckApplication(name string) error {
 }
 
 // connect waits until the proxy has a client id that the cluster accepts. It returns nil if ctx ends first.
-func (s *store) connect(ctx context.Context) error {
+func (s *store) connect(ctx context.Context, readOnly bool) error {
 	for ctx.Err() == nil {
 		attempt, cancel := context.WithTimeout(ctx, connectInterval)
 		// Only an ordered request shows whether the grant has a client id to spare. It also lets any later read that has to
 		// be ordered use this id, instead of taking up another one.
 		_, err := s.exchange(attempt, statusOp, false)
+		if readOnly && request.Lacks(err, request.RightSubmit) {
+			_, err = s.exchange(attempt, statusOp, true)
+		}
 		cancel()
 		switch {
 		case err == nil, errors.Is(err, errOtherApplication), errors.As(err, new(*pbftclient.RefusedError)):

@@ -75,6 +75,7 @@ var actHeadings = map[string]string{
 	request.ActGrant:    "a grant to",
 	request.ActRevoke:   "the revocation of",
 	request.ActChange:   "a change of the members or settings",
+	request.ActSpace:    "a change of a space",
 	request.ActJoin:     "a new replica gets its vote",
 	request.ActSeal:     "a seal by the operators of a quorum of the replicas",
 	request.ActRestore:  "a restore by the operators of a quorum of the replicas; acts after the backup are lost",

@@ -162,10 +162,11 @@ func (p *program) command() *cobra.Command {
 	p.names.Root(cmd, programName, examples)
 	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(),
 		p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
+		p.spaceCommand(),
 		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.proposalsCommand(),
 		p.approveCommand(), p.withdrawCommand(), p.auditCommand(), p.handoverCommand(), p.serveCommand(), p.uiCommand(),
 		p.idsCommand(), p.retireCommand(), p.certsCommand(), p.tokenCommand(), p.bumpCommand(), p.benchCommand(),
-		cli.VersionCommand(programName))
+		cli.VersionCommand(programName), p.evidenceCommand())
 	return cmd
 }
 

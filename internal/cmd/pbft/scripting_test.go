@@ -15,11 +15,11 @@ import (
 
 func TestEveryCommandThatReportsHasJSONAndEveryChangeADryRun(t *testing.T) {
 	root := newTestbed("").command()
-	servers := []string{"serve", "ui", "member"} // member is only a group of commands.
+	servers := []string{"serve", "ui", "member", "space"} // The last two are only groups of commands.
 	clitest.RequireFlag(t, root, "json", servers...)
 	clitest.RequireFlag(t, root, "dry-run", append(servers, "submit", "get", "sign", "outcome", "receipt", "verify",
 		"status", "dump", "backup", "backup verify", "key", "grants", "member list", "proposals", "ids", "certs", "token",
-		"audit", "bench", "version")...)
+		"audit", "evidence", "space list", "space set", "space remove", "bench", "version")...)
 }
 
 // json runs a command with --json, checks its exit code and the form of its output, and returns the first value.

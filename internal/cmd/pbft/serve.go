@@ -92,6 +92,8 @@ func (p *program) serve(ctx context.Context, c *cluster, listen, name string, or
 	}
 	fmt.Fprintf(p.stdout, "Programs without keys can use the API at http://%s, as client %q.\nPress Ctrl-C to stop.\n",
 		ln.Addr(), name)
+	host, _, _ := net.SplitHostPort(listen) // Listening has succeeded.
+	c.cfg.PublicHosts = append(c.cfg.PublicHosts, host)
 	replicas := &proxiedCluster{c: c}
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,

@@ -41,12 +41,12 @@ func TestTheProxyListensOnThisMachineOnly(t *testing.T) {
 }
 
 // serveProxy runs "pbft serve" with a key file until the test ends, and returns its address.
-func (r *running) serveProxy(t *testing.T, key string) string {
+func (r *running) serveProxy(t *testing.T, key string, flags ...string) string {
 	t.Helper()
 	ln, signals, ended := testport.Listen(t), make(chan os.Signal, 1), make(chan int)
 	b := newTestbed("")
 	b.signals, b.listen = signals, func(string, string) (net.Listener, error) { return ln, nil }
-	go func() { ended <- b.main([]string{"serve", "--key", key, "-c", r.file}) }()
+	go func() { ended <- b.main(append([]string{"serve", "--key", key, "-c", r.file}, flags...)) }()
 	t.Cleanup(func() {
 		signals <- syscall.SIGTERM
 		<-ended

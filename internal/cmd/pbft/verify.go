@@ -39,6 +39,9 @@ A receipt carries the proofs of all earlier changes of keys, so the founding fil
 verifies it. After a seal or a restore, use the file with which the cluster began
 again. A file that is newer than the receipt must still have f+1 of the signers' keys.
 
+FILE may also be the output of the evidence command. verify then says which replicas
+have signed something false, and fails if there are none.
+
 Exit codes: 0 the receipt is valid; 1 it is not; 2 FILE is not a receipt, or the
 configuration has no keys.`,
 		Args: cli.Args(1, 1, "one file"),
@@ -58,6 +61,9 @@ configuration has no keys.`,
 			if !cfg.Keyed() {
 				return cli.BadConfig(errors.New("the configuration does not list the replicas' keys, which are needed to verify " +
 					"a receipt"))
+			}
+			if isEvidence(text) {
+				return p.verifyEvidence(cfg, text, *asJSON)
 			}
 			if isAnswer(text) {
 				return p.verifyAnswer(cfg, args[0], text, *asJSON)

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"strings"
 
 	"github.com/pbft-go/pbft/internal/feed"
 )
@@ -40,5 +39,5 @@ func (d *proxy) followHeads(ctx context.Context, from feed.Position, send func(*
 	}
 }
 
-// callersID returns the id under which the proxy's callers know a client of the cluster.
-func (d *proxy) callersID(client string) string { return strings.TrimPrefix(client, d.o.Name+"/") }
+// IDInCluster returns the id under which the log and the feeds list a caller's client id.
+func (d *proxy) IDInCluster(client string) string { return d.o.Name + "/" + client }

@@ -33,6 +33,8 @@ import (
 const (
 	// maxOrders is the maximum number of groups and reads in progress.
 	maxOrders = 8192
+	// maxOrderBytes limits the memory of the groups in progress, at requestCost for each request plus their size.
+	maxOrderBytes, requestCost = 128 << 20, 4 << 10
 	// orderTimeout is how long the proxy keeps trying a request. Callers give up sooner.
 	orderTimeout = 2 * time.Minute
 	// stopTimeout bounds a graceful stop.
@@ -67,6 +69,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	d := &proxy{o: o, ctx: ctx, began: time.Now(), places: make(chan struct{}, maxOrders)}
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
 	options.WebOrigins = o.Origins
+	options.Metrics = d
 	server, err := gateway.New(options, d)
 	if err != nil {
 		return err
@@ -100,6 +103,9 @@ func alone(c *config.Config, addr net.Addr) *config.Config {
 	if a, ok := addr.(*net.TCPAddr); ok {
 		node = config.Node{Host: a.IP.String(), Port: a.Port}
 	}
+	if config.IsLoopback(node.Host) { // Its callers can reach this machine's other ports anyway.
+		one.ReplyPolicy = config.ReplyLoopback
+	}
 	one.Nodes = []config.Node{node}
 	return &one
 }
@@ -112,6 +118,7 @@ type proxy struct {
 	ctx    context.Context //nolint:containedctx // what is ordered outlives the call that asked for it
 	server *gateway.Server
 	places chan struct{}
+	bytes  atomic.Int64 // bytes is the memory of the groups in progress.
 	orders sync.WaitGroup
 	began  time.Time
 
@@ -224,12 +231,18 @@ func (d *proxy) Submit(request.GroupView, consensus.Source, func(consensus.Reaso
 // Forward submits each request of a group separately. As soon as one of them has finished, it calls decided with the
 // cluster's refusal, or with nil.
 func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) consensus.Reason {
+	if d.bytes.Load() > maxOrderBytes {
+		return consensus.Overloaded
+	}
 	select {
 	case d.places <- struct{}{}:
 	default:
 		return consensus.Overloaded
 	}
+	size := int64(len(g.Raw) + requestCost*g.Count)
+	d.bytes.Add(size)
 	d.orders.Go(func() {
+		defer d.bytes.Add(-size)
 		defer func() { <-d.places }()
 		s, release, err := d.borrow(string(g.Client))
 		if err != nil {
@@ -257,6 +270,11 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	ctx, cancel := context.WithTimeout(d.ctx, orderTimeout)
 	defer cancel()
 	got, err := s.SubmitUnder(ctx, r.Number, g.Session, r.Op)
+	if request.Lacks(err, request.RightSubmit) { // The operation may be a read that has raced with a write.
+		if read, ok, _ := s.TryRead(ctx, r.Op); ok {
+			got, err = read, nil
+		}
+	}
 	result := request.Result{
 		N: got.N, Number: r.Number, Status: request.StatusOK, Value: got.Value,
 		Tombstone: got.Gone, Digest: got.Digest, Size: got.Size,
@@ -374,13 +392,7 @@ func (d *proxy) Status(context.Context) (*pbftv1.GetStatusResponse, error) {
 }
 
 func (d *proxy) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
-	out, err := d.o.Log(ctx, from, limit)
-	for _, e := range out.GetEntries() {
-		for _, r := range e.GetRequests() {
-			r.Client = d.callersID(r.GetClient())
-		}
-	}
-	return out, err
+	return d.o.Log(ctx, from, limit)
 }
 
 func (d *proxy) Dump(context.Context, uint64, int) (*pbftv1.DumpResponse, error) {

@@ -34,6 +34,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/site"
 )
 
 //go:embed page
@@ -102,7 +103,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	server := &http.Server{
 		Handler: s.handler(), BaseContext: func(net.Listener) context.Context { return ctx },
-		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
+		ReadTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { s.watcher.run(ctx, view) })
@@ -111,7 +112,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		<-ctx.Done()
 		_ = server.Close()
 	})
-	err = server.Serve(ln)
+	err = site.Serve(server, ln)
 	cancel()
 	wg.Wait()
 	if errors.Is(err, http.ErrServerClosed) {
