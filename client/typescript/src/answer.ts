@@ -51,6 +51,7 @@ export async function checkAnswer(
   document: Message,
   question: Question,
   name: string,
+  confirmedVoters: number,
 ): Promise<Answer> {
   const { cluster } = members;
   const { subject, nonce, op } = question;
@@ -65,13 +66,15 @@ export async function checkAnswer(
   check(caller === "" || caller === name, `the answer is meant for a caller other than "${name}"`);
   check(epoch >= members.epoch, `the answer is from epoch ${epoch}, but epoch ${members.epoch} has begun`);
 
-  const n = Math.max(members.voters, voters);
+  const n = Math.max(members.voters, voters, confirmedVoters);
   // Entries never change, so one correct signer is enough for them.
   const hasEntries = (subject === Subject.LOG || subject === Subject.EVENTS) && result[0] === PageState.ENTRIES;
   const digests = [await digest("value", cluster, op), await digest("value", cluster, result)];
   const statement = [u64(epoch), u32(voters), u8(subject), nonce, sized(caller), ...digests];
-  const valid = await members.signatures(document, hasEntries ? maxFaulty(n) + 1 : quorum(n), (s) =>
-    tagged("answer", cluster, ...statement, u64(s.uint("n")), u64(s.uint("time_us"))),
+  const valid = await members.signatures(
+    document,
+    hasEntries ? maxFaulty(Math.max(n, members.size)) + 1 : quorum(n),
+    (s) => tagged("answer", cluster, ...statement, u64(s.uint("n")), u64(s.uint("time_us"))),
   );
 
   const signatures = Array.from(valid, ([replica, s]) => {

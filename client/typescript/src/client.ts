@@ -95,9 +95,12 @@ export class Client {
     });
   }
 
-  /** Returns the position in both feeds that follows everything executed so far. */
+  /** Returns a position in both feeds that follows all that this client has seen, and precedes all future items. */
   position(options: CallOptions = {}): Promise<string> {
-    return this.#call(options, async (signal) => `${(await this.#cluster.confirm(signal)).batch + 1}.0`);
+    return this.#call(options, async (signal) => {
+      await this.#cluster.confirm(signal);
+      return `${this.#cluster.executed + 1}.0`;
+    });
   }
 
   /** Yields each event whose topic begins with `topic` exactly once and in order, and waits for more at the end. */
@@ -148,11 +151,13 @@ export class Client {
     const ask = (signal: AbortSignal) =>
       this.#cluster.ask(signal, subject, position, { patience: LONG_POLL + PATIENCE });
     while (!ended()) {
+      const { executed } = this.#cluster;
       const answer = await this.#call(limits, ask).catch((error: unknown) => {
         if (!ended()) throw error;
       });
       if (!answer) return;
       const { state, next, entries } = parsePage(answer.result);
+      if (parseInt(next) <= executed) this.#cluster.rotate(); // Short pages must not let one replica hold us back.
       if (state === PageState.GAP) yield { type: "gap", position, next };
       for (const entry of entries) if (!ended()) yield convert(entry);
       if (state !== PageState.IDLE) position = next;

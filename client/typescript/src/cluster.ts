@@ -33,6 +33,8 @@ interface Policy {
 /** What a client knows about a cluster. Every response is verified here, and updates that knowledge. */
 export class Cluster {
   members: Members;
+  /** The highest batch that is known to have been executed. */
+  executed = 0;
   /** What a quorum last signed. A relay that withholds proofs can keep the members behind this. */
   #confirmed = { epoch: 0, voters: 0, at: -Infinity };
   #preferred = "";
@@ -71,7 +73,7 @@ export class Cluster {
           // A stranger may be the replica's successor. It gets only a harmless question, so that it can prove that.
           if (error instanceof UnexpectedKeyError) {
             await this.#probe({ url: endpoint.url }, signal).catch((cause: unknown) => {
-              throw new UnexpectedKeyError(`${error.message}, and has proved no change: ${describe(cause)}`);
+              throw new UnexpectedKeyError(`${error.message}, and is not a proven successor: ${describe(cause)}`);
             });
           }
           throw error;
@@ -89,6 +91,12 @@ export class Cluster {
       return this.askAt(endpoint, newQuestion(subject, op), signal);
     };
     return this.call(signal, attempt, policy);
+  }
+
+  /** Makes the next call begin with another endpoint. */
+  rotate(): void {
+    const urls = this.#endpoints().map(({ url }) => url);
+    if (urls[0] === this.#preferred) this.#preferred = urls[1] ?? "";
   }
 
   /** Has a quorum confirm the members. */
@@ -112,6 +120,7 @@ export class Cluster {
       : this.#prove(endpoint, newQuestion(Subject.RECEIPT, request.client, request.number), "receipt", signal));
     const receipt = await checkReceipt(members, document, this.#confirmed.voters);
     check(receipt.client === request.client && receipt.number === request.number, "the receipt is for another request");
+    this.executed = Math.max(this.executed, receipt.batch);
     return receipt;
   }
 
@@ -123,7 +132,8 @@ export class Cluster {
   async askAt(endpoint: Endpoint, question: Question, signal: AbortSignal): Promise<Answer> {
     const at = Date.now();
     const { members, document } = await this.#prove(endpoint, question, "answer", signal);
-    const answer = await checkAnswer(members, document, question, this.name);
+    const answer = await checkAnswer(members, document, question, this.name, this.#confirmed.voters);
+    this.executed = Math.max(this.executed, answer.batch);
     const voters = document.uint("voters");
     if (answer.signers.length >= quorum(Math.max(voters, members.voters)) && answer.epoch >= this.#confirmed.epoch) {
       this.#confirmed = { epoch: answer.epoch, voters, at };
@@ -146,6 +156,8 @@ export class Cluster {
     if (reached.epoch > this.members.epoch) this.members = reached;
     const [epoch, latest] = [document.uint("epoch"), Math.max(this.members.epoch, this.#confirmed.epoch)];
     check(epoch >= latest, `the ${field} is from epoch ${epoch}, but epoch ${latest} has begun`);
+    // Without its proof, a later epoch may have retired keys that we still count. Only a file cannot know its epoch.
+    check(epoch === this.members.epoch || this.members.chain.length === 0, `the proof of epoch ${epoch} is missing`);
     return { members: this.members, document };
   }
 

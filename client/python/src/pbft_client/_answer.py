@@ -68,7 +68,7 @@ class Answer:
         return self.result.decode(errors="replace")
 
 
-def check_answer(members: Members, document: Message, question: Question, name: str) -> Answer:
+def check_answer(members: Members, document: Message, question: Question, name: str, confirmed_voters: int) -> Answer:
     """Check that a document, whose chain has been followed, answers the question that the named client asked."""
     cluster, subject, nonce, op = members.cluster, question.subject, question.nonce, question.op
     epoch, voters = document.uint("epoch"), document.uint("voters")
@@ -79,12 +79,12 @@ def check_answer(members: Members, document: Message, question: Question, name: 
     check(caller in ("", name), f'the answer is meant for a caller other than "{name}"')
     check(epoch >= members.epoch, f"the answer is from epoch {epoch}, but epoch {members.epoch} has begun")
 
-    n = max(len(members.voters), voters)
+    n = max(len(members.voters), voters, confirmed_voters)
     # Entries never change, so one correct signer is enough for them.
     has_entries = subject in (Subject.LOG, Subject.EVENTS) and result[:1] == u8(PageState.ENTRIES)
     digests = digest("value", cluster, op) + digest("value", cluster, result)
     statement = tagged("answer", cluster, u64(epoch), u32(voters), u8(subject), nonce, sized(caller), digests)
-    needed = max_faulty(n) + 1 if has_entries else quorum(n)
+    needed = max_faulty(max(n, len(members.keys))) + 1 if has_entries else quorum(n)
     valid = members.signatures(document, needed, lambda s: statement + u64(s.uint("n")) + u64(s.uint("time_us")))
 
     batch = sorted((s.uint("n") for s in valid.values()), reverse=True)[max_faulty(n)]

@@ -123,8 +123,9 @@ class Client:
         )
 
     def position(self, *, timeout: float | None = None) -> str:
-        """Return the position in both feeds that follows everything executed so far."""
-        return f"{self._cluster.confirm(self._deadline(timeout)).batch + 1}.0"
+        """Return a position in both feeds that follows all that this client has seen, and precedes all future items."""
+        self._cluster.confirm(self._deadline(timeout))
+        return f"{self._cluster.executed + 1}.0"
 
     def events(self, start: str = "1.0", *, topic: str = "", timeout: float = math.inf) -> Iterator[Event | Gap]:
         """Yield each event whose topic begins with `topic` exactly once and in order, and wait for more at the end.
@@ -163,7 +164,7 @@ class Client:
         if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", position):
             raise ConfigError(f'a position must look like "12.3", got {position!r}')
         while True:
-            deadline = self._deadline(timeout + _LONG_POLL)
+            deadline, executed = self._deadline(timeout + _LONG_POLL), self._cluster.executed
             try:
                 answer = self._cluster.ask(deadline, subject, position.encode(), _LONG_POLL + PATIENCE)
             except UnavailableError:
@@ -171,6 +172,8 @@ class Client:
                     return
                 raise
             state, following, entries = parse_page(answer.result)
+            if int(following.partition(".")[0]) <= executed:
+                self._cluster.rotate()  # Short pages must not let one replica hold us back.
             if state == PageState.GAP:
                 yield Gap(position, following)
             yield from entries

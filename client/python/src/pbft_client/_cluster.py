@@ -50,6 +50,7 @@ class Cluster:
     def __init__(self, config: Config, key: Key | None, name: str, urls: Sequence[str]) -> None:
         self.config, self.key, self.name = config, key, name
         self.members = Members.of(config)
+        self.executed = 0  # The highest batch that is known to have been executed.
         self.closed = threading.Event()
         self._relays = list(dict.fromkeys(Endpoint(url.rstrip("/")) for url in urls))
         self._transport = Transport(direct=not urls)
@@ -82,7 +83,7 @@ class Cluster:
                     try:
                         self._probe(Endpoint(endpoint.url), cancellation)
                     except PbftError as cause:
-                        raise UnexpectedKeyError(f"{error}, and has proved no change: {cause}") from cause
+                        raise UnexpectedKeyError(f"{error}, and is not a proven successor: {cause}") from cause
                 raise
 
         failover = Failover(self._endpoints, observed, refusals_needed, patience, self._hedges)
@@ -96,6 +97,12 @@ class Cluster:
             return self._ask_at(endpoint, Question(subject, op), cancellation)
 
         return self.call(deadline, attempt, patience, can_order=subject == Subject.READ and self.key is not None)
+
+    def rotate(self) -> None:
+        """Make the next call begin with another endpoint."""
+        first, *others = self._endpoints()
+        if others and first == self._preferred:
+            self._preferred = others[0]
 
     def confirm(self, deadline: float) -> Answer:
         """Have a quorum confirm the members."""
@@ -124,6 +131,8 @@ class Cluster:
     def _receipt_in(self, response: Message, client: str, number: int) -> Receipt:
         receipt = check_receipt(*self._open(response, "receipt"), self._confirmation.voters)
         check((receipt.client, receipt.number) == (client, number), "the receipt is for another request")
+        with self._lock:
+            self.executed = max(self.executed, receipt.batch)
         return receipt
 
     def _probe(self, endpoint: Endpoint, cancellation: Cancellation) -> Answer:
@@ -133,10 +142,11 @@ class Cluster:
     def _ask_at(self, endpoint: Endpoint, question: Question, cancellation: Cancellation) -> Answer:
         at = time.time()
         members, document = self._open(self._prove(endpoint, question, cancellation), "answer")
-        answer = check_answer(members, document, question, self.name)
+        answer = check_answer(members, document, question, self.name, self._confirmation.voters)
         voters = document.uint("voters")
         has_quorum = len(answer.signers) >= quorum(max(voters, len(members.voters)))
         with self._lock:
+            self.executed = max(self.executed, answer.batch)
             if has_quorum and answer.epoch >= self._confirmation.epoch:
                 self._confirmation = _Confirmation(answer.epoch, voters, at)
         return answer
@@ -157,6 +167,8 @@ class Cluster:
                 self.members = reached
             epoch, latest = document.uint("epoch"), max(self.members.epoch, self._confirmation.epoch)
             check(epoch >= latest, f"the {field} is from epoch {epoch}, but epoch {latest} has begun")
+            # Without its proof, a later epoch may have retired keys that we count. Only a file cannot know its epoch.
+            check(epoch == self.members.epoch or not self.members.chain, f"the proof of epoch {epoch} is missing")
             return self.members, document
 
     def _endpoints(self) -> list[Endpoint]:

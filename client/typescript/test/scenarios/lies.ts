@@ -52,6 +52,16 @@ export const lies: Scenarios = {
     assert.equal(gap?.next, "7.0");
   },
 
+  async "valid but short pages do not hold a follower back"(open, cluster, t) {
+    const relay = await Relay.start(t);
+    const program = await open({ urls: [relay.url, PROXY] });
+    const account = await openAccount(program);
+    const { batch } = await program.submit(`deposit ${account} 1`);
+    const short = forge(cluster, [0, 1], concat([u8(0), u64(batch), u32(0), u32(0)]));
+    relay.otherwise = (call, ...rest) => (call.op ? short : honest)(call, ...rest);
+    assert.equal((await program.events(1, { from: `${batch}.0` }))[0]?.text, `${account} 1`);
+  },
+
   async "a false refusal does not make a request run twice"(open, _cluster, t) {
     const relay = await Relay.start(t);
     const program = await open({ urls: [relay.url] });

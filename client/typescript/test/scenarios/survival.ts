@@ -75,7 +75,21 @@ export async function survival(t: TestContext, cluster: TestCluster): Promise<vo
   );
 
   // The remaining scenarios start from the founding file, which needs a replica at one of its addresses.
-  await t.test("a successor at an old address", () => during(() => cluster.replace(3, PORT + 3)));
+  await t.test("a successor at an old address, whose proof a relay withholds", async () => {
+    const withholder = await Relay.start(t);
+    const relayed = await openAll({ urls: [withholder.url] });
+    await Promise.all(relayed.map(openAccount));
+    await during(() => cluster.replace(3, PORT + 3));
+    await cluster.killReplica(3); // All signatures now come from keys that the programs know.
+    for (const program of relayed) {
+      withholder.lies.push(edit(() => ({ chain: "" })));
+      const known = await program.keys();
+      await program.position();
+      assert.notDeepEqual(await program.keys(), known);
+    }
+    cluster.startReplica(3);
+    await cluster.healthy();
+  });
 }
 
 export const afterChanges: Scenarios = {

@@ -38,6 +38,7 @@ async function kill(child: ChildProcess | undefined): Promise<void> {
 export class TestCluster {
   #dir = "";
   readonly #children: ChildProcess[] = [];
+  readonly #homes: string[] = [];
   readonly #replicas: ChildProcess[] = [];
 
   path(name: string): string {
@@ -84,7 +85,8 @@ export class TestCluster {
     return agreed.primary >= 0 ? agreed.primary : this.primary();
   }
 
-  startReplica(index: number, { dir = ".", lie = "" } = {}): void {
+  startReplica(index: number, { dir = this.#homes[index] ?? ".", lie = "" } = {}): void {
+    this.#homes[index] = dir;
     this.#replicas[index] = this.#spawn("ledger", ["-i", `${index}`], dir, { PBFT_LIE: lie });
   }
 
