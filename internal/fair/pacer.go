@@ -86,3 +86,7 @@ func (p *Pacer) Charge(name string, a *Account, now, cost int64) {
 // Fits reports whether a name may add to a shared queue, given how much of the limit it holds and how much all names
 // use. The last eighth is kept for names that hold little, so that it takes dozens of names to fill the queue.
 func Fits(held, used, limit int) bool { return used < limit-limit/8 || 16*held < limit-used }
+
+// Background is the prefix of the name under which a name's feeds and repeated answers are queued. Others can cause
+// that work, by writing or by replaying requests, so it must neither delay the name's reads nor make writers rest.
+const Background = "/"

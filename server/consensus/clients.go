@@ -45,12 +45,13 @@ type owner struct {
 	credit  int           // credit is its balance in the round robin, in bytes.
 	bytes   int           // bytes is the size of its pending groups that were submitted to this replica.
 
-	requests int    // requests is the number of its pending requests.
-	flying   int    // flying is the number of requests in its pending groups that this replica has proposed.
-	proven   int    // proven counts such requests that were executed since its last long batch.
-	dueUntil uint64 // dueUntil is the tick until which it must not be held back.
-	account  fair.Account
-	gauge    fair.Gauge
+	requests  int    // requests is the number of its pending requests.
+	flying    int    // flying is the number of requests in its pending groups that this replica has proposed.
+	proven    int    // proven counts such requests that were executed since its last long batch.
+	lateUntil uint64 // lateUntil is the tick until which it must not rest.
+	dueUntil  uint64 // dueUntil is the tick until which it must not be held back.
+	account   fair.Account
+	gauge     fair.Gauge
 
 	selectedAt  uint64        // selectedAt is the tick at which one of its groups was last selected for a batch.
 	served      uint64        // served is the total size of its executed groups, in bytes (see countService).

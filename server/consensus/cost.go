@@ -13,12 +13,14 @@ const (
 	floodFactor = 4
 	// unproven is the number of requests that an owner may have in flight before their cost is known.
 	unproven = 32
+	// usualWindow is the number that it may have in flight later, unless the client window or the latency calls for more.
+	usualWindow = 1024
 	// sliceTicks bounds the expected work that an owner has in flight, since nothing can overtake a proposal.
 	sliceTicks = 5
 	// adminUS is the least that an administrative request is expected to take.
 	adminUS = 1000
-	// The primary holds a group back for at most holdFactor timeouts, and the backups excuse that for excuseFactor.
-	holdFactor, excuseFactor = 6, maxExcuses * (fairFactor - 1)
+	// A group waits at most restFactor timeouts for its owner's rests, and excuseFactor for its owner's earlier work.
+	restFactor, excuseFactor = 5, maxExcuses * (fairFactor - 1)
 	// costRules is the first version of the rules under which every backup is known to excuse it.
 	costRules = 3
 )
@@ -35,11 +37,13 @@ func (r *Replica) isFlood(o *owner, g *group) bool {
 // takeTurn reports whether g may be proposed now, and if so charges its owner.
 func (r *Replica) takeTurn(o *owner, g *group) bool {
 	p, now, floods := &r.pend, r.nowUS(), r.isFlood(o, g)
-	most, expected := unproven+o.proven, o.gauge.Expect(now, o.flying)
-	// Beside a recent light owner, a flood gets only what its rate requires, since its next requests may be expensive.
-	if floods && p.pacer.Rival(o.name, (int64(r.timers.executed)-25)*TickUS) != "" {
-		most = min(most, request.MaxGroup*int(1+r.timers.latency/8))
+	// Any request may turn out to be expensive, so allow only the rate that the backups expect: a full group per tick.
+	// A flood raises the mean latency, which must not raise its limit.
+	most := request.MaxGroup * int(max(1, 2*r.ticksToQuorum(), min(r.timers.latency/8, max(r.flight.unloaded, 1)-1)))
+	if !floods || p.pacer.Rival(o.name, (int64(r.timers.executed)-25)*TickUS) == "" {
+		most = max(most, usualWindow, r.c.ClientWindow)
 	}
+	most, expected := min(most, unproven+max(o.proven, 0)), o.gauge.Expect(now, o.flying)
 	if r.execSent > r.lastExec && r.tick >= r.timers.executed+sliceTicks { // Somebody's requests have become expensive.
 		most = unproven
 	}
@@ -47,7 +51,8 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 		expected = max(expected, adminUS*int64(o.flying))
 	}
 	full := o.flying >= most || expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS
-	if (full && r.c.RulesVersion >= costRules || now < o.account.RestsUntil()) && r.tick >= o.dueUntil {
+	rests := now < o.account.RestsUntil() && r.tick >= o.lateUntil
+	if rests || full && r.c.RulesVersion >= costRules && r.tick >= o.dueUntil {
 		// The backups must see progress even if every owner is resting, so propose an empty batch from time to time.
 		r.probe.due = r.probe.due || r.lastProposed <= r.lastExec && r.tick >= r.timers.executed+r.timeout()/4
 		return false
@@ -75,7 +80,7 @@ func (r *Replica) chargeCosts(costs []fair.Cost) {
 			}
 			p.pacer.Charge(o.name, &o.account, now, c.Excess())
 			if c.Excess() > sliceTicks*TickUS {
-				o.proven = 0
+				o.proven = -o.flying // The requests that were proposed along with these prove nothing.
 			}
 		}
 	}
@@ -91,8 +96,10 @@ func (r *Replica) reviewHeld() {
 		case g.place == nil:
 		case g.from < 0 && !g.shared && !g.urgent && now < o.account.RestsUntil() && r.hasWorkFor(o, r.c.Timeout/2):
 			r.dropIf(g.client, func(_ uint64, of *group) bool { return of == g })
-		case r.serviceTime() >= g.arrived+holdFactor*r.timeout():
-			o.dueUntil = r.tick + 1
+		case r.serviceTime() >= g.arrived+excuseFactor*r.timeout():
+			o.lateUntil, o.dueUntil = r.tick+1, r.tick+1
+		case r.serviceTime() >= g.arrived+restFactor*r.timeout():
+			o.lateUntil = r.tick + 1 // Others can still get in between its slices.
 		}
 	}
 }

@@ -142,12 +142,13 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 		"cheap so far, beside a light name": {"mallory", func(l *lab) {
 			l.pend.owner("mallory").proven = 1000
 			l.pend.pacer.Notice("alice", l.nowUS())
-			l.tick += 10
+			l.tick, l.timers.latency = l.tick+10, 800 // The flood has raised the mean latency.
 		}, request.MaxGroup},
+		"cheap so far, and alone": {"mallory", func(l *lab) { l.pend.owner("mallory").proven = 5000 }, usualWindow},
 		"cheap so far, but execution has stalled": {"mallory", func(l *lab) {
 			l.pend.owner("mallory").proven, l.execSent, l.tick = 1000, 1, l.tick+sliceTicks
 		}, unproven},
-		"older rules": {"mallory", func(l *lab) { l.Replica.c.RulesVersion-- }, 1000},
+		"older rules": {"mallory", func(l *lab) { l.Replica.c.RulesVersion-- }, 1100},
 		"measured costs": {"mallory", func(l *lab) {
 			l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 10, Took: 100_000}})
 		}, 5},
@@ -158,7 +159,7 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 		l.flight.limit = 1 << 20
 		l.Replica.c.RulesVersion = costRules
 		c.prepare(l)
-		for k := range uint64(1000) {
+		for k := range uint64(1100) {
 			id := fmt.Sprint(c.client, "/", k%16)
 			l.pend.addGroup(l.pend.client([]byte(id)), signedBy(9, id, k, "x"), []uint64{k}, -1)
 		}
@@ -187,5 +188,22 @@ func TestAnExpensiveBurstIsDroppedUnlessABackupAwaitsIt(t *testing.T) {
 	l.reviewHeld()
 	if left := &l.pend.clients["mallory"].pending; left.count != unproven+1 || left.get(1999) == nil {
 		t.Errorf("%d requests are left, want only the proposed ones and the relayed one", left.count)
+	}
+}
+
+func TestABurstThatBackupsAwaitIsReleasedInSlicesFirst(t *testing.T) {
+	l := flooded(t)
+	l.Replica.c.RulesVersion = costRules
+	for e := l.pend.all.Front(); e != nil; e = e.Next() {
+		e.Value.(*group).shared = true
+	}
+	for _, c := range []struct{ timeouts, least, most int }{{4, 0, 0}, {5, 5, 5}, {8, 5, 5}, {9, 100, 2000}} {
+		l.tick = uint64(c.timeouts) * l.timeout()
+		l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 10, Took: 100_000, Rival: "alice"}})
+		gathered(l)
+		l.reviewHeld()
+		if got := gathered(l)["mallory"]; got < c.least || got > c.most {
+			t.Errorf("after %dT, a batch has %d requests, want %d to %d", c.timeouts, got, c.least, c.most)
+		}
 	}
 }

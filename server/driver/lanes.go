@@ -3,6 +3,7 @@ package driver
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/internal/request"
@@ -51,6 +52,7 @@ func (a *asker) lane(name string) *lane {
 func (q *Queue) ask(from int, name string, x query) bool {
 	a := &q.askers[from]
 	l := a.lane(name)
+	name, background := strings.CutPrefix(name, fair.Background)
 	fits := fair.Fits(len(l.queries), a.count, a.most) &&
 		(a.bytes == 0 || fair.Fits(l.bytes, a.bytes+x.bytes, a.mostBytes))
 	if !fits && (from != q.self || request.NameOf(name) != request.AdminClient || len(l.queries) >= adminQueries) {
@@ -59,7 +61,7 @@ func (q *Queue) ask(from int, name string, x query) bool {
 	if len(l.queries) == 0 {
 		a.active = append(a.active, l)
 	}
-	if l.name != "" && !l.Heavy(q.now) {
+	if l.name != "" && !background && !l.Heavy(q.now) {
 		q.pacer.Notice(l.name, q.now)
 		q.readers.Notice(l.name, q.now)
 	}
@@ -129,7 +131,7 @@ func (q *Queue) Charge(from int, name string, took int64) {
 			ways++
 		}
 	}
-	q.pacer.Charge(name, &l.Account, q.now, (took-ordinaryQueryUS)*ways)
+	q.pacer.Charge(strings.TrimPrefix(name, fair.Background), &l.Account, q.now, (took-ordinaryQueryUS)*ways)
 }
 
 // Executed makes heavy readers yield to the owners in a batch. It also sets the Rival of each cost, so that the core

@@ -82,3 +82,13 @@ func TestAPeerCannotInventLanesWithoutLimit(t *testing.T) {
 		t.Errorf("there were %d lanes and %d remain, want about %d and none", most, len(a.lanes), a.most)
 	}
 }
+
+func TestOnlyReadsMakeAWriterRest(t *testing.T) {
+	for name, want := range map[string]string{"alice": "alice", fair.Background + "alice": ""} {
+		q, costs := NewQueue(4, 0), []fair.Cost{{Owner: "writer"}}
+		q.AskFor(0, name, 0, func() {})
+		if q.Executed(costs); costs[0].Rival != want {
+			t.Errorf("after a query of %q, the rival is %q, want %q", name, costs[0].Rival, want)
+		}
+	}
+}

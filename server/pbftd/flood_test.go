@@ -77,6 +77,26 @@ func TestALightClientKeepsHalfOfItsRateBesideAFlood(t *testing.T) {
 	}
 }
 
+func TestANameThatTurnsExpensiveIsRevokedPromptly(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.StartApp(t, func() statemachine.StateMachine { return spinner{sleeps: true} },
+			replicatest.Options{Keys: true})
+		c.Spread(10 * time.Millisecond)
+		ctx, stop := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer stop()
+		flood{op: "1ms", ids: 8, each: 512, cheapFirst: true}.send(ctx, c.Client("heavy"), &wg)
+		time.Sleep(1200 * time.Millisecond)
+		began := time.Now()
+		must(c.AdminClient().Grant(ctx, pbftclient.Grant{Name: "heavy"}))
+		if took := time.Since(began); took > 2*time.Second {
+			t.Errorf("the revocation took %s, want at most 2s", took)
+		}
+	})
+}
+
 // The primary cannot know what a request will cost, so it is not to blame for one that outlasts every deadline.
 func TestALongOperationCausesNoViewChange(t *testing.T) {
 	longtest.Slow(t)

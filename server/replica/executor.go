@@ -8,8 +8,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/internal/locate"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -108,6 +110,11 @@ func (x *executor) askFor(from int, name string, bytes int, f func()) bool {
 		name = ""
 	}
 	return x.add(func() bool { return x.queue.AskFor(from, name, bytes, f) })
+}
+
+// askInBackground is like ask, for a page of a client's feed or a repeated answer to one of its requests.
+func (x *executor) askInBackground(from int, client string, bytes int, f func()) bool {
+	return x.askFor(from, fair.Background+request.OwnerOf(client), bytes, f)
 }
 
 // askState queues a state-transfer query, or drops it if too many are waiting.

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/trace"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -60,5 +62,23 @@ func TestAFloodOfQueriesDoesNotDelayACheckpoint(t *testing.T) {
 	}
 	if !found {
 		t.Error("the core was not told of the checkpoint")
+	}
+}
+
+func TestAFollowerDoesNotWaitForAnotherNamesBacklog(t *testing.T) {
+	x := testExecutor(4)
+	x.keyed, x.r.exec = true, x
+	for i := range uint64(100) {
+		(*env)(x.r).Resend(&consensus.Resend{Peer: 0, Group: request.GroupView{Client: []byte("mallory/1")}})
+		x.sharePage("mallory", feed.Events, feed.Position{Batch: 100 - i})
+	}
+	p := x.sharePage("alice", feed.Events, feed.Position{Batch: 1}) // Mallory has asked for this page last.
+	x.queue.Next()
+	second, _ := x.queue.Next()
+	second.Do()
+	select {
+	case <-p.done:
+	default:
+		t.Error("the second query did not fill in alice's page")
 	}
 }

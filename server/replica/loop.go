@@ -138,7 +138,11 @@ func (e *env) Execute(x *consensus.Exec) {
 	e.exec.execute(x)
 }
 
-func (e *env) Resend(s *consensus.Resend)   { e.exec.ask(e.exec.Resend(s)) }
+func (e *env) Resend(s *consensus.Resend) {
+	from, bytes, answer := e.exec.Resend(s)
+	e.exec.askInBackground(from, string(s.Group.Client), bytes, answer)
+}
+
 func (e *env) View(view uint64)             { (*Replica)(e).view.Store(view) }
 func (e *env) Refused(why consensus.Reason) { e.events.refuse(why) }
 func (e *env) Halt(why string)              { (*Replica)(e).halt(why) }
@@ -298,7 +302,7 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 		case *message.Subscribe, *message.Voucher, *message.FetchSignature, *message.Signature:
 			r.gateway.Receive(int(from), m)
 		case *message.FetchReply:
-			r.exec.ask(int(from), 0, func() { r.answerFetch(int(from), m.Client, m.Session, m.Number) })
+			r.exec.askInBackground(int(from), m.Client, 0, func() { r.answerFetch(int(from), m.Client, m.Session, m.Number) })
 		default:
 			w := driver.Work(m)
 			if len(keep) > 0 && work+w > driver.PeerWork { // spread a large frame over several iterations

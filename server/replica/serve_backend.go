@@ -154,7 +154,7 @@ func (b backend) RelayAll(g request.GroupView) {
 // FetchReplies asks every replica for the outcome of a request.
 func (b backend) FetchReplies(client string, session, number uint64) {
 	b.transport.Load().Broadcast(&message.FetchReply{Client: client, Session: session, Number: number})
-	b.exec.ask(b.o.Index, 0, func() { b.answerFetch(b.o.Index, client, session, number) })
+	b.exec.askInBackground(b.o.Index, client, 0, func() { b.answerFetch(b.o.Index, client, session, number) })
 }
 
 // Lookup returns this replica's own answer to FetchReplies.

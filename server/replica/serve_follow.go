@@ -5,7 +5,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"weak"
 
+	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/server/execution"
 )
@@ -33,6 +35,8 @@ type sharedPage struct {
 	kind  feed.Kind
 	from  feed.Position
 	asked time.Time
+	names map[string]bool // names holds the names that have asked for it. It is guarded by feeds.mu.
+	once  sync.Once
 	done  chan struct{} // done is closed once page and ok are set.
 	page  feed.Page
 	ok    bool
@@ -65,20 +69,27 @@ func (f *feeds) reached(n uint64) (head uint64, moved <-chan struct{}) {
 	return 0, f.moved
 }
 
-// share returns the shared page at a position. If isNew is true, the caller must arrange for the page to be filled in.
-func (f *feeds) share(kind feed.Kind, from feed.Position) (p *sharedPage, isNew bool) {
+// sharePage returns the shared page at a position, or nil if the name's queue is full. Each name asks for the page in
+// its own queue, and the first to get a turn fills it in, so that none waits for another's backlog.
+func (x *executor) sharePage(name string, kind feed.Kind, from feed.Position) *sharedPage {
+	f := &x.feeds
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now()
 	f.pages = slices.DeleteFunc(f.pages, func(p *sharedPage) bool { return now.Sub(p.asked) > sharePagesFor })
-	for _, p := range f.pages {
-		if p.kind == kind && p.from == from {
-			return p, false
-		}
+	i := slices.IndexFunc(f.pages, func(p *sharedPage) bool { return p.kind == kind && p.from == from })
+	if i < 0 {
+		p := &sharedPage{kind: kind, from: from, asked: now, names: map[string]bool{}, done: make(chan struct{})}
+		f.pages = append(slices.Delete(f.pages, 0, max(len(f.pages)+1-maxSharedPages, 0)), p)
+		i = len(f.pages) - 1
 	}
-	p = &sharedPage{kind: kind, from: from, asked: now, done: make(chan struct{})}
-	f.pages = append(slices.Delete(f.pages, 0, max(len(f.pages)+1-maxSharedPages, 0)), p)
-	return p, true
+	p := f.pages[i]
+	w := weak.Make(p) // A long queue must not retain pages that others have filled in, or that nobody awaits.
+	if !p.names[name] && !x.askInBackground(x.Self, name, 0, func() { w.Value().fill(x.Engine) }) {
+		return nil
+	}
+	p.names[name] = true
+	return p
 }
 
 // Follow passes the pages of a feed to send, until send fails or ctx ends.
@@ -110,9 +121,9 @@ func (b backend) page(ctx context.Context, kind feed.Kind, from feed.Position, h
 	if kind == feed.Heads {
 		return &feed.Page{From: from, Next: feed.Position{Batch: head + 1}}, nil
 	}
-	p, isNew := b.exec.feeds.share(kind, from)
-	if isNew && !b.exec.ask(b.o.Index, 0, func() { p.fill(b.exec.Engine) }) {
-		close(p.done)
+	p := b.exec.sharePage(backends.Caller(ctx), kind, from)
+	if p == nil {
+		return nil, errStopping
 	}
 	if _, err := await(ctx, b.Replica, p.done); err != nil {
 		return nil, err
@@ -123,8 +134,12 @@ func (b backend) page(ctx context.Context, kind feed.Kind, from feed.Position, h
 	return &p.page, nil
 }
 
-// fill reads the page from the history. It runs on the executor.
+// fill reads the page from the history, unless p is nil or has been filled in. It runs on the executor.
 func (p *sharedPage) fill(e *execution.Engine) {
-	defer close(p.done)
-	p.page, p.ok = e.Page(p.kind, p.from)
+	if p != nil {
+		p.once.Do(func() {
+			defer close(p.done)
+			p.page, p.ok = e.Page(p.kind, p.from)
+		})
+	}
 }
