@@ -32,6 +32,7 @@
 //	clients_pagehasher.go   hashing several pages at once
 //	clients_retire.go       client ids that have been given back
 //	clients_forgotten.go    which clients may have been evicted
+//	clients_cost.go         the time that each name's requests take
 //
 // Administration:
 //
