@@ -39,7 +39,7 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 	p, now, floods := &r.pend, r.nowUS(), r.isFlood(o, g)
 	// Any request may turn out to be expensive, so allow only the rate that the backups expect: a full group per tick.
 	// A flood raises the mean latency, which must not raise its limit.
-	most := request.MaxGroup * int(max(1, 2*r.ticksToQuorum(), min(r.timers.latency/8, max(r.flight.unloaded, 1)-1)))
+	most := request.MaxGroup * int(max(1, 2*r.ticksToQuorum(), min(1+r.timers.latency/8, r.flight.unloaded)))
 	if !floods || p.pacer.Rival(o.name, (int64(r.timers.executed)-25)*TickUS) == "" {
 		most = max(most, usualWindow, r.c.ClientWindow)
 	}
