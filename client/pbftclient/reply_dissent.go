@@ -42,8 +42,8 @@ type dissenters struct {
 	session *Session
 	heard   agree.Set // heard holds the replicas that have sent that block.
 
-	proving agree.Set // proving holds the replicas against which evidence is being collected.
-	resting agree.Set // resting also holds those for which that was tried within proofPause.
+	proving int              // proving counts the inquiries that are under way.
+	resting map[inquiry]bool // resting holds those, and the ones that ended within proofPause.
 }
 
 func (k *conn) member() dissent.Member { return dissent.Member{Index: k.index, Key: k.key} }
@@ -90,7 +90,9 @@ func (c *Client) judgeRead(r *reading) {
 			count.AddPast(a.replica, a.n, a.digest)
 		}
 	}
-	c.outvoted(count.Outvoted(c.voters), dissent.Results)
+	for i := range count.Outvoted(c.voters).All() {
+		c.falseRead(i, r.op)
+	}
 }
 
 // Outvoted implements feed.Source.

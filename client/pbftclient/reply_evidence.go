@@ -1,14 +1,18 @@
 package pbftclient
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
+	"math"
 	"time"
 
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/answer"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/dissent"
 	"github.com/pbft-go/pbft/internal/health"
@@ -17,57 +21,104 @@ import (
 const (
 	// proofPause is the time between two attempts to prove a replica wrong. It bounds the work that a liar can cause.
 	proofPause = 10 * time.Second
-	// proofTries is how often each replica is asked for its receipt, since it may not have executed the request yet.
+	// proofTries is how often each replica is asked to sign. It may not have executed a request yet, or may answer a read
+	// after another batch than the others.
 	proofTries = 5
 )
 
-// falseResult counts a false reply. Replies are not signed, so it also asks for receipts in the background.
+// An inquiry is an attempt to prove a replica wrong. Each subject has its own, because those about reads often fail in
+// a busy cluster, and must not displace those about receipts.
+type inquiry struct {
+	replica int
+	subject string
+}
+
+// A signedQuery asks one replica for a statement. It neither verifies the signature nor names the signer.
+type signedQuery = clusterview.Query[*pbftv1.SignedStatement]
+
+// falseResult counts a false reply. Replies are not signed, so it also asks for receipts.
 func (s *Session) falseResult(replica int, number uint64) {
-	c, d, m := s.c, &s.c.dissent, s.c.conns[replica].member()
-	c.outvoted(agree.SetOf(replica), dissent.Results)
-	if m.Key == "" || c.closed || d.resting.Has(replica) {
+	c, cluster, in := s.c, s.c.cluster, &pbftv1.GetReceiptRequest{Client: s.id, Number: number}
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.SignedStatement, error) {
+		x, err := pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, in)
+		for try := 1; err != nil && try < proofTries && c.pause(ctx, receiptPause) == nil; try++ {
+			x, err = pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, in)
+		}
+		all := x.GetReceipt().GetSignatures()
+		if len(all) != 1 {
+			return nil, cmp.Or(err, errWrongProof)
+		}
+		r, err := receiptOf(cluster, x.GetReceipt())
+		if err != nil {
+			return nil, err
+		}
+		return &pbftv1.SignedStatement{Signed: r.Append(nil, cluster), Signature: all[0].GetSignature()}, nil
+	}
+	c.inquire(inquiry{replica, dissent.Receipt}, 1, ask)
+}
+
+// falseRead counts a false answer to a read, and asks for signed answers to the same operation. It retains op.
+func (c *Client) falseRead(replica int, op []byte) {
+	cluster, nonce := c.cluster, make([]byte, answer.NonceSize)
+	rand.Read(nonce)
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.SignedStatement, error) {
+		x, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, &pbftv1.ProveRequest{
+			Subject: pbftv1.Subject_SUBJECT_READ, Op: op, Nonce: nonce, Own: true, ProofsAfter: math.MaxUint64,
+		})
+		all := x.GetAnswer().GetSignatures()
+		if len(all) != 1 {
+			return nil, cmp.Or(err, errWrongProof)
+		}
+		signed := answer.Dated(answer.Statement(cluster, x.GetAnswer()), all[0].GetN(), all[0].GetTimeUs())
+		return &pbftv1.SignedStatement{Signed: signed, Signature: all[0].GetSignature()}, nil
+	}
+	c.inquire(inquiry{replica, dissent.Read}, proofTries, ask)
+}
+
+// inquire counts a false result. Unless it has done so lately, it also collects evidence in the background, in at most
+// the given number of rounds.
+func (c *Client) inquire(q inquiry, rounds int, ask signedQuery) {
+	d, m := &c.dissent, c.conns[q.replica].member()
+	c.outvoted(agree.SetOf(q.replica), dissent.Results)
+	if m.Key == "" || c.closed || d.resting[q] {
 		return
 	}
-	d.proving, d.resting = d.proving.With(replica), d.resting.With(replica)
-	leave := func(set *agree.Set) {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		*set = set.Without(replica)
+	if d.resting == nil {
+		d.resting = make(map[inquiry]bool)
 	}
+	d.proving, d.resting[q] = d.proving+1, true
 	c.wg.Go(func() {
-		c.proveFalse(m, &pbftv1.GetReceiptRequest{Client: s.id, Number: number})
-		leave(&d.proving)
+		for rounds > 0 && !c.proveFalse(m, q.subject, ask) {
+			rounds--
+		}
+		c.mu.Lock()
+		d.proving--
+		c.mu.Unlock()
 		_ = c.pause(c.ctx, proofPause) // It fails only if the client is closed.
-		leave(&d.resting)
+		c.mu.Lock()
+		delete(d.resting, q)
+		c.mu.Unlock()
 	})
 }
 
-// proveFalse collects the receipts of a request. If a quorum contradicts that of m, it hands them to the voters.
-func (c *Client) proveFalse(m dissent.Member, in *pbftv1.GetReceiptRequest) {
+// proveFalse collects the voters' statements. If a quorum contradicts that of m, it hands them to the voters. It
+// reports false if another round could end differently, because m has signed something that no quorum confirms.
+func (c *Client) proveFalse(m dissent.Member, subject string, ask signedQuery) (done bool) {
 	v, err := c.votersView()
 	if err != nil {
-		return
+		return true
 	}
-	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.Receipt, error) {
-		for try := 1; ; try++ {
-			x, err := pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, in)
-			if err == nil || try == proofTries || c.pause(ctx, receiptPause) != nil {
-				return x.GetReceipt(), err
-			}
-		}
-	}
-	x := &pbftv1.Exhibit{Subject: dissent.Receipt, Epoch: v.Known.Epoch(), Key: m.Key}
+	x := &pbftv1.Exhibit{Subject: subject, Epoch: v.Known.Epoch(), Key: m.Key}
 	submit := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.SubmitEvidenceResponse, error) {
 		return pbftv1.NewClusterServiceClient(g).SubmitEvidence(ctx, &pbftv1.SubmitEvidenceRequest{Exhibit: x})
 	}
-	anchor, alike := v.Known.Anchor(), map[string][]*pbftv1.SignedStatement{}
+	alike := map[string][]*pbftv1.SignedStatement{}
 	for a := range clusterview.Poll(c.ctx, v, ask) {
-		if _, err := checkSignature(anchor.Cluster, a.Replica, anchor.Keys[a.Replica], a.Value); err != nil {
+		signed := a.Value.GetSigned()
+		s := &pbftv1.SignedStatement{Replica: uint32(a.Replica), Signed: signed, Signature: a.Value.GetSignature()}
+		if a.Err != nil || !dissent.Valid(v.Known.Anchor(), subject, s) {
 			continue
 		}
-		r, _ := receiptOf(anchor.Cluster, a.Value) // checkSignature has parsed it.
-		signed, signature := r.Append(nil, anchor.Cluster), a.Value.GetSignatures()[0].GetSignature()
-		s := &pbftv1.SignedStatement{Replica: uint32(a.Replica), Signed: signed, Signature: signature}
 		alike[string(signed)] = append(alike[string(signed)], s)
 		if a.Replica == m.Index {
 			x.Accused = s
@@ -78,9 +129,10 @@ func (c *Client) proveFalse(m dissent.Member, in *pbftv1.GetReceiptRequest) {
 			for a := range clusterview.Poll(c.ctx, v, submit) {
 				c.log.Debug("submitted evidence", "against", m.Index, "to", a.Replica, "err", a.Err)
 			}
-			return
+			return true
 		}
 	}
+	return x.GetAccused() == nil || len(alike[string(x.GetAccused().GetSigned())]) >= v.Voters().Quorum()
 }
 
 // Evidence collects the signed evidence that the voters hold against faulty replicas, for "pbft verify". If the client

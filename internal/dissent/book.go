@@ -120,7 +120,7 @@ func (b *Book) Describe(p *pbftv1.PeerInfo) {
 		case Accused(x) != m:
 		case KindOf(x) == Views && proto.Size(x) <= SmallExhibit:
 			p.Exhibit = x
-		case p.GetExhibit() == nil: // Receipts would disclose requests, and checkpoints are not conclusive.
+		case p.GetExhibit() == nil: // Results would disclose requests, and checkpoints are not conclusive.
 			p.Exhibit = &pbftv1.Exhibit{Subject: x.GetSubject()}
 		}
 	}

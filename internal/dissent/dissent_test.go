@@ -7,6 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/answer"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
@@ -15,6 +16,12 @@ import (
 var id = crypto.ClusterID{1}
 
 type statements = []*pbftv1.SignedStatement
+
+func read(epoch uint64, value byte) *pbftv1.Answer {
+	return &pbftv1.Answer{
+		Epoch: epoch, Subject: pbftv1.Subject_SUBJECT_READ, Nonce: make([]byte, answer.NonceSize), Result: []byte{value},
+	}
+}
 
 // say returns the replicas' signed statements that the answer for number n is value.
 func say(subject string, epoch, n uint64, value byte, replicas ...int) (all statements) {
@@ -25,6 +32,7 @@ func say(subject string, epoch, n uint64, value byte, replicas ...int) (all stat
 			ViewChange: (&message.ViewChange{Epoch: epoch, Replica: from, NewView: n, H: uint64(value)}).AppendSigned(nil),
 			NewView:    (&message.NewView{Epoch: epoch, Replica: from, View: n, DecisionDigest: d}).AppendSigned(nil),
 			Receipt:    (&request.Receipt{Epoch: epoch, Client: "c", N: n, Result: d}).Append(nil, id),
+			Read:       answer.Dated(answer.Statement(id, read(epoch, value)), n, 0),
 		}[subject]
 		signature := crypto.DevelopmentSigner(id, i).Sign(id, subjects[subject].tag, signed)
 		all = append(all, &pbftv1.SignedStatement{Replica: uint32(i), Signed: signed, Signature: signature[:]})
@@ -46,7 +54,7 @@ func TestOnlyAContradictionIsEvidence(t *testing.T) {
 			valid   bool
 		}{
 			{"a second statement", say(s, 0, 8, 2, 3), true},
-			{"a quorum", say(s, 0, 8, 2, 0, 1, 2), s == Checkpoint || s == Receipt},
+			{"a quorum", say(s, 0, 8, 2, 0, 1, 2), s != ViewChange && s != NewView},
 			{"a zero digest", say(s, 0, 8, 0, 3), s != Receipt},
 			{"nothing", nil, false},
 			{"a forgery", forged, false},
@@ -84,6 +92,46 @@ func TestABookIsBounded(t *testing.T) {
 	for i := range MaxExhibits + 1 {
 		if !keep(i, 200) || len(b.Exhibits()) > MaxExhibits {
 			t.Fatalf("small exhibit %d was refused, or the book has too many: %d", i, len(b.Exhibits()))
+		}
+	}
+}
+
+func TestOnlyAnswersToTheSameReadContradictEachOther(t *testing.T) {
+	c, err := membership.FromReplicas(id, slices.Repeat([]membership.Replica{{Addr: "a:1"}}, 4))
+	if err != nil {
+		t.Fatal(err)
+	}
+	sign := func(a *pbftv1.Answer) *pbftv1.SignedStatement {
+		signed := answer.Dated(answer.Statement(id, a), 8, 0)
+		signature := crypto.DevelopmentSigner(id, 0).Sign(id, answer.Tag, signed)
+		return &pbftv1.SignedStatement{Signed: signed, Signature: signature[:]}
+	}
+	const page = pbftv1.Subject_SUBJECT_LOG
+	for name, edit := range map[string]func(a, b *pbftv1.Answer){
+		"the same read":     func(_, _ *pbftv1.Answer) {},
+		"another caller":    func(a, _ *pbftv1.Answer) { a.Caller = "alice" },
+		"another operation": func(a, _ *pbftv1.Answer) { a.Op = []byte("x") },
+		"another nonce":     func(a, _ *pbftv1.Answer) { a.Nonce[15]++ },
+		"two pages":         func(a, b *pbftv1.Answer) { a.Subject, b.Subject = page, page },
+	} {
+		a, b := read(0, 1), read(0, 2)
+		edit(a, b)
+		text, err := Prove(c.Anchor(), &pbftv1.Exhibit{Subject: Read, Accused: sign(a), Against: statements{sign(b)}})
+		if (err == nil) != (name == "the same read") {
+			t.Errorf("%s: got %q and %v", name, text, err)
+		}
+	}
+}
+
+func TestTheStatusDisclosesOnlyExhibitsAboutViews(t *testing.T) {
+	for s := range subjects {
+		var b Book
+		b.Keep(&pbftv1.Exhibit{Subject: s, Accused: say(s, 0, 8, 1, 3)[0], Against: say(s, 0, 8, 2, 3)})
+		p := &pbftv1.PeerInfo{Index: 3}
+		b.Describe(p)
+		x := p.GetExhibit()
+		if shown := x.GetAccused() != nil || x.GetAgainst() != nil; x.GetSubject() != s || shown != (KindOf(x) == Views) {
+			t.Errorf("for a %s, the status shows %v", s, x)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/answer"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/trust"
@@ -21,6 +22,7 @@ const (
 	ViewChange = "view_change"
 	NewView    = "new_view"
 	Receipt    = "receipt"
+	Read       = "read"
 )
 
 var subjects = map[string]struct {
@@ -32,6 +34,7 @@ var subjects = map[string]struct {
 	ViewChange: {crypto.TagViewChange, Views, "its change to view", false},
 	NewView:    {crypto.TagNewView, Views, "the start of view", false},
 	Receipt:    {crypto.TagReply, Results, "the outcome of request", true},
+	Read:       {answer.Tag, Results, "the result of a read", true},
 }
 
 // Accused returns the member against whom an exhibit is directed.
@@ -59,7 +62,7 @@ func Verify(c *membership.Cluster, x *pbftv1.Exhibit) (string, error) {
 // It takes a quorum to refute a statement, although f+1 voters include a correct one. An application that is not
 // deterministic could otherwise split the cluster, and yield evidence against both halves.
 func Prove(a trust.Anchor, x *pbftv1.Exhibit) (string, error) {
-	question, answer, err := open(a, x.GetSubject(), x.GetAccused())
+	question, claim, err := open(a, x.GetSubject(), x.GetAccused())
 	if err != nil {
 		return "", err
 	}
@@ -70,7 +73,7 @@ func Prove(a trust.Anchor, x *pbftv1.Exhibit) (string, error) {
 		switch {
 		case err != nil:
 			return "", err
-		case q != question || bytes.Equal(says, answer):
+		case q != question || bytes.Equal(says, claim):
 			return "", fmt.Errorf("the statement of replica %d does not contradict that of the accused", s.GetReplica())
 		case i > 0 && !bytes.Equal(says, other) || signers.Has(int(s.GetReplica())):
 			return "", errors.New("the statements against the accused must be equal, and come from different replicas")
@@ -90,10 +93,16 @@ func Prove(a trust.Anchor, x *pbftv1.Exhibit) (string, error) {
 		accused, question, slices.Collect(signers.All())), nil
 }
 
+// Valid reports whether a statement is well formed and signed by a voter, so that it can be part of an exhibit.
+func Valid(a trust.Anchor, subject string, s *pbftv1.SignedStatement) bool {
+	_, _, err := open(a, subject, s)
+	return err == nil
+}
+
 // open verifies a statement, and splits it into a question and the one answer that a correct replica gives to it. The
 // question includes the epoch, because a seal may undo batches. That of a receipt also includes the batch, because a
 // number can be used again once its client has been forgotten.
-func open(a trust.Anchor, subject string, s *pbftv1.SignedStatement) (question string, answer []byte, err error) {
+func open(a trust.Anchor, subject string, s *pbftv1.SignedStatement) (question string, says []byte, err error) {
 	about, ok := subjects[subject]
 	signer, signed, check := int(s.GetReplica()), s.GetSigned(), a.Check
 	if !ok || !slices.Contains(a.Voters, signer) {
@@ -106,11 +115,21 @@ func open(a trust.Anchor, subject string, s *pbftv1.SignedStatement) (question s
 		return "", nil, fmt.Errorf("replica %d: %w", signer, err)
 	}
 	r := crypto.NewReader(signed)
-	if subject == Receipt {
+	switch subject {
+	case Read:
+		epoch, _, asked, nonce, caller := r.U64(), r.U32(), r.U8(), [2]uint64{r.U64(), r.U64()}, r.Bytes()
+		op, result, n, _ := r.Digest(), r.Digest(), r.U64(), r.U64()
+		// Pages are signed in the same form, but correct replicas may end them at different places, or have gaps.
+		if r.Err() == nil && r.Len() == 0 && pbftv1.Subject(asked) == pbftv1.Subject_SUBJECT_READ {
+			return fmt.Sprintf("%s after batch %d of epoch %d (caller %q, operation digest %x, nonce %016x%016x)",
+				about.noun, n, epoch, caller, op[:], nonce[0], nonce[1]), result[:], nil
+		}
+		ok = false
+	case Receipt:
 		epoch, client, number, n := r.U64(), r.Bytes(), r.U64(), r.U64()
 		question = fmt.Sprintf("%s %d of client %q in batch %d of epoch %d", about.noun, number, client, n, epoch)
 		ok = !request.LacksResult(signed[max(len(signed)-len(crypto.Digest{}), 0):])
-	} else {
+	default:
 		version, epoch, replica, _, n := r.U16(), r.U64(), r.U16(), r.U32(), r.U64()
 		question = fmt.Sprintf("%s %d of epoch %d", about.noun, n, epoch)
 		ok = version == message.Version && int(replica) == signer

@@ -4,8 +4,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/dissent"
+	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/server/message"
 )
 
 func TestDissentNeedsACorrectObserver(t *testing.T) {
@@ -27,4 +30,40 @@ func TestDissentNeedsACorrectObserver(t *testing.T) {
 	c.view.Dissent = new(dissent.Book)
 	c.view.Dissent.Note(dissent.Member{Index: 3}, dissent.Results)
 	want("3:dissent?", "false results, according to this client and replica 0")
+}
+
+func TestOneWitnessNeedsAConclusiveExhibit(t *testing.T) {
+	id, replicas := crypto.ClusterID{1}, make([]membership.Replica, 4)
+	for i := range replicas {
+		replicas[i] = membership.Replica{Addr: "a:1", Key: crypto.FormatPublicKey(crypto.DevelopmentSigner(id, i).Public())}
+	}
+	known, err := membership.FromReplicas(id, replicas)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, test := range []struct {
+		subject, durability string
+		named               bool
+	}{{dissent.NewView, "disk", true}, {dissent.NewView, "memory", false}, {dissent.Checkpoint, "disk", false}} {
+		var both []*pbftv1.SignedStatement
+		for _, d := range []crypto.Digest{{1}, {2}} {
+			tag, signed := crypto.TagNewView, (&message.NewView{Replica: 3, DecisionDigest: d}).AppendSigned(nil)
+			if test.subject == dissent.Checkpoint {
+				tag, signed = crypto.TagCheckpoint, (&message.Checkpoint{Replica: 3, Digest: d}).AppendSigned(nil)
+			}
+			signature := crypto.DevelopmentSigner(id, 3).Sign(id, tag, signed)
+			both = append(both, &pbftv1.SignedStatement{Replica: 3, Signed: signed, Signature: signature[:]})
+		}
+		c := fourReplicas(t, func(all []Replica) {
+			for _, r := range all {
+				r.Claim.Durability = test.durability
+			}
+		})
+		p := c.Claim(0).Peers[3]
+		c.view.Known, p.Dissent = known, []*pbftv1.Counter{{Name: dissent.Views, Value: 1}}
+		p.Exhibit = &pbftv1.Exhibit{Subject: test.subject, Key: replicas[3].Key, Accused: both[0], Against: both[1:]}
+		if d := c.Dissent(3); d.Named != test.named || d.Proven != test.named {
+			t.Errorf("%+v: got %+v", test, d)
+		}
+	}
 }

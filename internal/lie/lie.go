@@ -17,7 +17,7 @@ import (
 // These are the lies that can be ordered.
 const (
 	None    = "none"
-	Replies = "replies" // Replies falsifies the results of requests, and their receipts.
+	Replies = "replies" // Replies falsifies the results of requests and reads, whether signed or not.
 	Split   = "split"   // Split makes a primary propose two versions of each batch.
 )
 

@@ -178,8 +178,8 @@ func (s *Server) asOnStream(ctx context.Context, o *order, refused error) (agree
 
 // idInCluster returns the id under which the log lists a caller's client id. They differ only at a proxy.
 func (s *Server) idInCluster(client string) string {
-	if proxy, ok := s.standIn.(interface{ IDInCluster(string) string }); ok {
-		return proxy.IDInCluster(client)
+	if s.standIn != nil {
+		return s.standIn.ClientID(client)
 	}
 	return client
 }

@@ -75,6 +75,8 @@ func (b backend) AnswerReadsOf(asker int, owner string, ops [][]byte, answer fun
 		reads[i] = &driver.Read{From: *from, Op: op, Answer: func(result []byte, ok bool) {
 			if b.withheld() != nil {
 				result, ok = nil, false
+			} else if ok {
+				result = b.told(result)
 			}
 			answer(i, from.Epoch, result, ok)
 		}}
@@ -101,7 +103,7 @@ func (b backend) AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.R
 		switch {
 		case b.withheld() != nil:
 		case ok:
-			out.Result, out.Order = result, false
+			out.Result, out.Order = b.told(result), false
 		default:
 			out.Unknown = out.Pinned && out.N <= last
 		}

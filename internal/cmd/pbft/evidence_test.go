@@ -9,12 +9,22 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/dissent"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/lie"
 	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/statemachine/kv"
+	"github.com/pbft-go/pbft/wire"
 )
 
 // A parrot gives the same result for every operation.
@@ -74,5 +84,114 @@ func TestAFalseResultBecomesEvidenceThatOutlastsTheLiar(t *testing.T) {
 		verify(exitOK, "valid: replica 3 signed a statement about the outcome of request", text)
 		verify(exitFailed, "not valid", strings.Replace(text, `"replica":1`, `"replica":2`, 1))
 		verify(exitFailed, "not valid", strings.Replace(text, r.Config.Nodes[3].Key, r.Config.Nodes[2].Key, 1))
+	})
+}
+
+func TestAFalseReadBecomesEvidence(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		truthful := func() statemachine.StateMachine { return greeter{kv.New(), "hello "} }
+		r := withFiles(t, replicatest.StartApp(t, truthful, replicatest.Options{Keys: true}))
+		key := r.grantRight(t, "query")
+		r.Upgrade(3, func() statemachine.StateMachine { return greeter{kv.New(), "a lie "} })
+		testport.Until(t, "the liar is outvoted", func() bool {
+			return strings.Contains(r.want(t, exitOK, "--key", key, "submit", "--read", "x"), "replica 3 sent false results")
+		})
+		text, _, _ := strings.Cut(r.want(t, exitOK, "evidence"), "\n")
+		wantVerdict(t, text, r.file, exitOK, "replica 3 signed a statement about the result of a read", `"has-query"`)
+
+		monitor := r.dialWith(t, r.grantRight(t, "metrics"))
+		s := sure(pbftv1.NewAdminServiceClient(monitor).GetStatus(t.Context(), &pbftv1.GetStatusRequest{}))
+		if x := s.GetPeers()[len(s.GetPeers())-1].GetExhibit(); !proto.Equal(x, &pbftv1.Exhibit{Subject: dissent.Read}) {
+			t.Errorf("the metrics right is shown the exhibit %v, want only its subject", x)
+		}
+	})
+}
+
+func TestTheLiarsOfTheDemoFalsifyPlainReads(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		id, op := lie.ClusterID("secret"), []byte("get a")
+		r := startSigned(t, "state_machine: kv", fmt.Sprintf("cluster_id: %x", id[:]))
+		for _, order := range []string{lie.Replies, lie.None} { // All replicas obey, and each tells another lie.
+			lie.Obey(strings.NewReader("secret " + order + "\n"))
+			_, agreed, _ := r.AdminClient().TryRead(t.Context(), op)
+			_, err := pbftv1.NewReadServiceClient(r.Conn(0)).Read(t.Context(), &pbftv1.ReadRequest{Op: op})
+			if want := order == lie.None; agreed != want || (err == nil) != want {
+				t.Errorf("with the lie %q, a client found agreement: %t, and a unary read got %v", order, agreed, err)
+			}
+		}
+	})
+}
+
+// contradiction signs two receipts or checkpoint votes with a replica's key.
+func (r *running) contradiction(subject string, replica int) *pbftv1.Exhibit {
+	id, signer := r.Config.ClusterID, crypto.NewSigner(sure(identity.ReadKey(r.Keys[replica])))
+	var both []*pbftv1.SignedStatement
+	for _, d := range []crypto.Digest{{1}, {2}} {
+		tag, text := crypto.TagReply, (&request.Receipt{Client: "c", N: 8, Result: d}).Append(nil, id)
+		if subject == dissent.Checkpoint {
+			vote := message.Checkpoint{Replica: message.ReplicaID(replica), N: 8, Digest: d}
+			tag, text = crypto.TagCheckpoint, vote.AppendSigned(nil)
+		}
+		signature := signer.Sign(id, tag, text)
+		both = append(both, &pbftv1.SignedStatement{Replica: uint32(replica), Signed: text, Signature: signature[:]})
+	}
+	return &pbftv1.Exhibit{Subject: subject, Key: r.Config.Nodes[replica].Key, Accused: both[0], Against: both[1:]}
+}
+
+func (r *running) submitExhibit(t *testing.T, to int, x *pbftv1.Exhibit, want codes.Code) {
+	t.Helper()
+	in := &pbftv1.SubmitEvidenceRequest{Exhibit: x}
+	if _, err := pbftv1.NewClusterServiceClient(r.Conn(to)).SubmitEvidence(t.Context(), in); status.Code(err) != want {
+		t.Errorf("replica %d answered the exhibit with %v, want %v", to, err, want)
+	}
+}
+
+func TestAClusterWithoutDisksHasNoConclusiveEvidence(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "durability: memory")
+		x := r.contradiction(dissent.Receipt, 3)
+		r.submitExhibit(t, 0, x, codes.InvalidArgument)
+		evidence := &pbftv1.Evidence{Exhibits: []*pbftv1.Exhibit{x}, Chain: trust.Chain{}.Append(nil)}
+		text := sure(wire.Marshaler{}.Marshal(evidence))
+		wantVerdict(t, string(text), r.file, exitOK, "without disks, could also explain this")
+	})
+}
+
+func TestAVoteThatAnAbandonedSealCouldExplainNeedsTwoHolders(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "durability: disk")
+		x := r.contradiction(dissent.Checkpoint, 3)
+		r.submitExhibit(t, 0, x, codes.InvalidArgument)
+		stored := sure(proto.Marshal(&pbftv1.Evidence{Exhibits: []*pbftv1.Exhibit{x}}))
+		holds := func(i int) string {
+			if err := os.WriteFile(filepath.Join(r.DataDir(i), "log", "evidence"), stored, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			r.Restart(i)
+			r.WaitReady(i)
+			return r.want(t, exitOK, "evidence")
+		}
+		wantAll(t, holds(0), "only replica 0 can show an inconclusive exhibit", "exhibits found: 0")
+		text, _, _ := strings.Cut(holds(1), "\n")
+		wantVerdict(t, text, r.file, exitOK, "valid: replica 3", "an abandoned seal")
+	})
+}
+
+func TestARetiredKeyCannotMakeNewEvidence(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "durability: disk", "ckpt_interval: 8")
+		x := r.contradiction(dissent.Receipt, 3)
+		r.submitExhibit(t, 0, x, codes.OK)
+		r.wants(t, exitOK, "exhibits found: 1", "evidence")
+		keyFile(t, r.Keys[3]+".next")
+		r.want(t, exitOK, "member", "key", "3")
+		r.want(t, exitOK, "status", "--wait")
+		r.submitExhibit(t, 1, x, codes.InvalidArgument)
+		wantAll(t, r.want(t, exitOK, "evidence"), "only replica 0 can show an inconclusive exhibit", "exhibits found: 0")
 	})
 }

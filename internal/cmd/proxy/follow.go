@@ -38,6 +38,3 @@ func (d *proxy) followHeads(ctx context.Context, from feed.Position, send func(*
 		from = page.Next
 	}
 }
-
-// IDInCluster returns the id under which the log and the feeds list a caller's client id.
-func (d *proxy) IDInCluster(client string) string { return d.o.Name + "/" + client }
