@@ -64,7 +64,6 @@ func keysOf(c *Config) []key {
 			"whether reply URLs may name any loopback address, or only the hosts that are listed"},
 		{"history_keep", "1 GiB", no, sizeOrAll{size{mib, tib, &c.HistoryKeep}},
 			"total size of the executed batches kept on disk; all means no limit"},
-
 		{"loss%", "0", no, percent{0, 100, &c.LossPercent},
 			"percentage of messages between replicas that is dropped, for tests"},
 		{"retry_times_before_view_change", "2", no, integer{1, 1000, 1, &c.RetryTimesBeforeViewChange},

@@ -107,9 +107,9 @@ func scrape(t *testing.T, c *replicatest.Cluster) series {
 }
 
 var (
-	// notMetrics matches the parts of a query whose words are not metrics: lists of labels, ranges, functions and
-	// operators.
-	notMetrics = regexp.MustCompile(`(\w+ )?\b(by|on) \([^)]*\)|\[[^\]]*\]|\w+\(|\b(and|or|unless)\b`)
+	// notMetrics matches the parts of a query whose words are not metrics: lists of labels, ranges, functions, their
+	// string arguments, and operators.
+	notMetrics = regexp.MustCompile(`(\w+ )?\b(by|on) \([^)]*\)|\[[^\]]*\]|\w+\(|, "[^"]*"|\b(and|or|unless)\b`)
 	selector   = regexp.MustCompile(`\b([a-zA-Z_]\w*)(?:\{([^}]*)\})?`)
 	matcher    = regexp.MustCompile(`(\w+)=~?"([^"]*)"`)
 )

@@ -103,7 +103,7 @@ func excesses() map[string][]excess {
 			}},
 			{"sessions with vouchers", "bob", "is for session 0$", wantsVouchers},
 			{"reads that wait for a quorum", "bob", `^ordered \[73\b`, readsWithoutAQuorum(20, 4, readLarge)},
-			{"reads that wait for a quorum", "bob", `^ordered \[(7169|8193)\b`, // An eighth may be kept for others.
+			{"reads that wait for a quorum", "bob", `^ordered \[7169\b`, // An eighth is kept for others.
 				readsWithoutAQuorum(33, 256, readOf("none"))},
 			{"searches of the history for receipts", "bob", `^\d\d+ searches wait`, searchesForReceipts},
 			{"calls that read or attest the history", "bob", "^1 of 2$", stallsHistory("bob", "bob")},

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-
 	"github.com/pbft-go/pbft/internal/request"
 )
 

@@ -158,6 +158,9 @@ func TestMetricsAndTheirDocumentationMatch(t *testing.T) {
 			}
 			for _, name := range regexp.MustCompile(`\bpbft_[a-z0-9_]+`).FindAllString(string(text), -1) {
 				name = strings.TrimSuffix(name, "_bucket") // example queries add this suffix to histograms
+				if name == "pbft_client" {                 // This is the Python package.
+					continue
+				}
 				if got[name] == nil && !strings.HasPrefix(name, "pbft_space_") {
 					t.Errorf("%s mentions %s, which is missing from a scrape", document, name)
 				}

@@ -271,6 +271,9 @@ func TestEveryCheckFindsItsViolation(t *testing.T) {
 		}},
 		{"I26", "an invalid message of a correct replica", func(l *lab) {
 			l.hosts[0].receive(1, &message.NewView{View: 1, Replica: 1})
+			if v := l.k.violations; len(v) == 2 && v[1].Invariant == "I60" {
+				l.k.violations = v[:1] // The receiver also blames the sender, which follows from the first violation.
+			}
 		}},
 		{"I26", "a message that changes after it was sent", func(l *lab) {
 			m := &message.ViewChange{Incarnation: message.FirstIncarnation, NewView: 1}

@@ -117,7 +117,9 @@ func TestL10ABurstThroughABackupCausesNoAccusation(t *testing.T) {
 
 func TestL9AnOperationThatOutlastsTheTimeoutCausesNoAccusation(t *testing.T) {
 	t.Parallel()
-	w := withDefaults(4, 25*millisecond, func(p *Plan) { p.Exec, p.Clients = 5*oneSecond, []ClientPlan{steady(ModeUnary)} })
+	w := withDefaults(4, 25*millisecond, func(p *Plan) {
+		p.Exec, p.Clients = 5*oneSecond, []ClientPlan{steady(ModeUnary)}
+	})
 	w.runUntil(t, 30*oneSecond)
 	if accused := w.cover["event: primary accused"]; accused > 0 || w.clients[0].answered == 0 {
 		t.Errorf("L9: there were %d accusations %s and %d answers", accused, w.causes(), w.clients[0].answered)

@@ -51,7 +51,8 @@ func TestL12WithTermsAFaultyPrimarySpoilsOnlyItsTurn(t *testing.T) {
 
 func TestL12TermsCostLittleAndSkipADeadReplica(t *testing.T) {
 	longtest.Slow(t)
-	w, share, wait := rotating(t, 4, 25*millisecond, delaying("is dead", func(*Liar, int, message.Message) int64 { return -1 }))
+	dead := delaying("is dead", func(*Liar, int, message.Message) int64 { return -1 })
+	w, share, wait := rotating(t, 4, 25*millisecond, dead)
 	if view := w.live.highestView(); view != 5 || share < 0.9 || *wait >= 2*oneSecond {
 		t.Errorf("L12: view %d, share %.2f, longest wait %s; want 5, 0.9 and less than a timeout", view, share, us(*wait))
 	}

@@ -307,7 +307,7 @@ var mutations = []mutation{
 		{"internal/agree/voters.go", "return numbers[v.Quorum()-1], true", "return numbers[v.Witnesses()-1], true"},
 	}},
 	{id: "m141", what: "a client believes f equal answers as of a batch", patches: []patch{
-		{"internal/agree/read.go", "v.Vouch(a.from)", "v.Count(a.from) >= max(v.Witnesses()-1, 1)"},
+		{"internal/agree/read.go", "floor && v.Vouch(a.from)", "floor && v.Count(a.from) >= max(v.Witnesses()-1, 1)"},
 	}},
 	{id: "m142", what: "a read as of a batch is answered from the current state", patches: []patch{
 		{"server/driver/read.go", "x.Engine.AnswerAt(r.At, r.Caller, r.Op)", "x.Engine.AnswerFor(r.Caller, r.Op)"},
