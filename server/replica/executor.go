@@ -102,7 +102,7 @@ func (x *executor) put(t driver.Task) {
 
 // ask queues a query from a peer or from one of this replica's callers. bytes is the amount of request data that the
 // query keeps in memory. ask reports false if too many queries are waiting or the executor is closed.
-func (x *executor) ask(from, bytes int, f func()) bool { return x.askFor(from, "", bytes, f) }
+func (x *executor) ask(from int, f func()) bool { return x.askFor(from, "", 0, f) }
 
 // askFor is like ask, for a query that uses the share of a client's name.
 func (x *executor) askFor(from int, name string, bytes int, f func()) bool {
@@ -267,7 +267,7 @@ func (x *executor) receiveState(from message.ReplicaID, msgs []message.Message) 
 	case <-x.stopped:
 		return
 	}
-	if !x.ask(int(from), 0, func() {
+	if !x.ask(int(from), func() {
 		<-share
 		for _, m := range msgs {
 			if _, ok := m.(*message.HistoryAnswer); ok {

@@ -32,7 +32,7 @@ func testExecutor(replicas int) *executor {
 // trying to pass state to the failed executor, so it must not block.
 func TestAFailedExecutorBlocksNoCaller(t *testing.T) {
 	x := testExecutor(4)
-	x.ask(1, 0, func() { panic("the application is broken") })
+	x.ask(1, func() { panic("the application is broken") })
 	x.run()
 	<-x.r.halted
 	for range maxStateFrames + 1 {
@@ -48,12 +48,12 @@ func TestAFloodOfQueriesDoesNotDelayACheckpoint(t *testing.T) {
 	var flood func()
 	flood = func() {
 		if x.Engine.HasWork() {
-			x.ask(3, 0, flood)
+			x.ask(3, flood)
 		} else {
 			x.close()
 		}
 	}
-	x.ask(3, 0, flood)
+	x.ask(3, flood)
 	x.run()
 	found := false
 	items, _ := x.r.inbox.take(nil)

@@ -150,7 +150,7 @@ func (e *env) Dead() bool                   { return false } // only a simulated
 
 func (e *env) Serve(s *consensus.Serve) {
 	serve := *s
-	e.exec.ask(int(s.To), 0, func() { e.exec.Serve(&serve) })
+	e.exec.ask(int(s.To), func() { e.exec.Serve(&serve) })
 }
 
 func (e *env) Answered(message.ReplicaID, message.Message) {}
