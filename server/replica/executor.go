@@ -100,11 +100,12 @@ func (x *executor) put(t driver.Task) {
 	x.add(func() bool { x.queue.Put(t); return true })
 }
 
-// ask queues a query from a peer or from one of this replica's callers. bytes is the amount of request data that the
-// query keeps in memory. ask reports false if too many queries are waiting or the executor is closed.
+// ask queues a query from a peer or from one of this replica's callers. It reports false if too many queries are
+// waiting or the executor is closed.
 func (x *executor) ask(from int, f func()) bool { return x.askFor(from, "", 0, f) }
 
-// askFor is like ask, for a query that uses the share of a client's name.
+// askFor is like ask, for a query that uses the share of a client's name. bytes is the amount of request data that the
+// query keeps in memory.
 func (x *executor) askFor(from int, name string, bytes int, f func()) bool {
 	if !x.keyed {
 		name = ""
