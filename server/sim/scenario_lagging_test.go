@@ -33,24 +33,30 @@ func TestALaggingReplicaCatchesUpInOneTransfer(t *testing.T) {
 }
 
 // TestALaggingReplicaTakesNothingWrong corrupts a value in the first bucket that a lagging replica receives.
-// The replica must not install the wrong value.
+// The replica must not install the wrong value, and must blame only its sender.
 func TestALaggingReplicaTakesNothingWrong(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()
 	p := planLagging()
 	p.Clients[0].Requests, p.End = 3500, 7_000_000
-	w, changed := newWorld(p, &Options{Ignore: []string{"refuses a part"}}), 0 // The test itself plays the liar.
-	w.net.drop = func(_, _ int, m message.Message) bool {
+	// The test itself plays the liar, so it also judges who is blamed.
+	w, changed, sender := newWorld(p, &Options{Ignore: []string{"refuses a part", "for false state"}}), 0, 0
+	w.net.drop = func(from, _ int, m message.Message) bool {
 		if x, ok := m.(*message.Piece); ok && x.Component == message.Application && len(x.Data) > 0 && changed == 0 {
 			x.Data = slices.Clone(x.Data)
 			x.Data[len(x.Data)-1] ^= 0x40
-			changed++
+			changed, sender = changed+1, from
 		}
 		return false
 	}
 	w.run()
 	if len(w.check.violations) > 0 {
 		t.Error(w.check.violations)
+	}
+	for i, h := range w.hosts {
+		if blamed := h.blamedBy != 0; blamed != (i == sender) {
+			t.Errorf("replica %d sent the corrupt bucket, but replica %d has %d accusers", sender, i, h.blamedBy.Len())
+		}
 	}
 	if w.cover["states transferred"] == 0 || changed == 0 {
 		t.Errorf("%d buckets were corrupted; want 1, and a completed state transfer\n%s", changed, w.cover)
