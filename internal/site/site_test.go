@@ -8,7 +8,8 @@ import (
 )
 
 func TestOnlyNamesThatNoOtherSiteControlsAreAccepted(t *testing.T) {
-	for host, want := range map[string][2]bool{ // at a loopback address, and at another one
+	// Each pair says whether the name is accepted on a loopback address, and whether it is on any other address.
+	for host, want := range map[string][2]bool{
 		"LocalHost.:80": {true, true}, "[::1]:80": {true, true}, "": {true, true}, "Own.example": {true, true},
 		"rooted.example.:80": {true, true}, "a-container:80": {false, true}, "pbft.ns.svc.cluster.local": {false, true},
 		"site.example": {}, "localhost.site.example": {}, "127.0.0.1.site.example": {}, "site.example..": {},

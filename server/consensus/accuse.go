@@ -35,7 +35,7 @@ type history struct {
 // An accusation is the last one that a replica has made.
 type accusation struct {
 	gen    uint64 // gen is the view whose primary was accused, plus one.
-	at     uint64 // at is the tick at which the accusation was last made.
+	at     uint64 // The accusation was last made at this tick.
 	stands bool   // stands reports whether it has not been withdrawn since.
 }
 

@@ -7,9 +7,9 @@ import (
 
 // Capacity says how close the replicated state is to its limits.
 type Capacity struct {
-	State   request.Quota            // in bytes
+	State   request.Quota            // State is measured in bytes.
 	Clients request.Quota            // If clients have keys, this counts the entries that are reserved.
-	IDs     map[string]request.Quota // the quotas of client ids that are nearly full, by name
+	IDs     map[string]request.Quota // IDs holds the nearly full quotas of client ids, by name.
 }
 
 // Capacity returns the current use of the limits.

@@ -19,7 +19,8 @@ func (a api) ListProposals(ctx context.Context,
 		all, err := a.backend.Proposals(ctx, in.GetEnacted())
 		out := &pbftv1.ListProposalsResponse{}
 		for i := range all {
-			if op, _ := request.ParseConfigOp(all[i].Op); op.Space == nil || in.GetSpaces() {
+			op, _ := request.ParseConfigOp(all[i].Op)
+			if in.GetSpaces() || op.Space == nil && op.Grant.Rights&request.NarrowRights == 0 {
 				out.Proposals = append(out.Proposals, proposalOf(&all[i]))
 			}
 		}

@@ -48,7 +48,7 @@ func TestLoopbackMustBeListedUnlessThePolicyAllowsIt(t *testing.T) {
 	released := replyHosts(&config.Config{})
 	for _, host := range []string{"localhost", "LOCALHOST", "127.0.0.1", "127.0.0.2", "::1", "::ffff:127.0.0.1"} {
 		if listed.allows(host) != (host == "127.0.0.2") || !released.allows(host) {
-			t.Errorf("%s: allowed is %t with a list, and %t by default", host, listed.allows(host), released.allows(host))
+			t.Errorf("allows(%q) = %t with a list and %t by default", host, listed.allows(host), released.allows(host))
 		}
 	}
 }

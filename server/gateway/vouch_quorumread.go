@@ -211,7 +211,9 @@ func (q *quorumReads) end(r *quorumRead, ok bool) {
 			q.fastest |= 1 << v.Replica
 		}
 	}
-	q.byOwner[r.query.Owner]--
+	if q.byOwner[r.query.Owner]--; q.byOwner[r.query.Owner] == 0 {
+		delete(q.byOwner, r.query.Owner)
+	}
 	delete(q.byID, r.query.ID)
 	q.bytes -= len(r.result)
 	r.done(r, ok)

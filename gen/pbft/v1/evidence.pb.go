@@ -81,7 +81,7 @@ func (x *Evidence) GetChain() []byte {
 // Exhibit proves that one replica is faulty.
 type Exhibit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What was signed: checkpoint, view_change, new_view or receipt.
+	// What was signed: checkpoint, view_change, new_view, receipt or read.
 	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The epoch whose keys verify the signatures.
 	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`

@@ -94,7 +94,7 @@ type ListProposalsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether to include the proposals that have taken effect.
 	Enacted bool `protobuf:"varint,1,opt,name=enacted,proto3" json:"enacted,omitempty"`
-	// Whether to include the proposals that concern spaces, which older programs cannot decode.
+	// Whether to include proposals about spaces or narrow rights, which older programs cannot decode.
 	Spaces        bool `protobuf:"varint,2,opt,name=spaces,proto3" json:"spaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

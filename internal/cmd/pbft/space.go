@@ -75,7 +75,7 @@ func (p *program) changesSpace(cmd *cobra.Command, s *pbftclient.Space) {
 		if err != nil {
 			return refusedIfDenied(err)
 		}
-		text := func(e pbftclient.Effect) string { return e.Message + ":\n  " + strings.Join(plan.Changes, "\n  ") }
+		text := func(e pbftclient.Effect) string { return e.Message + ": " + strings.Join(plan.Changes, "; ") }
 		return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: grantTimeout, text: text})
 	})
 }

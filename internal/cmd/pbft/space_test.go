@@ -25,7 +25,7 @@ func TestSpacesAreRehearsedApprovedListedAndAudited(t *testing.T) {
 		r.wants(t, exitOK, "no spaces", "space", "list")
 		r.want(t, exitUsage, set("--quota", "much")...)
 		r.want(t, exitUsage, set("--write", "admin")...)
-		r.want(t, exitOK, set()...)
+		r.wants(t, exitOK, "space set: give the space", set()...)
 		r.wants(t, exitOK, "91%", "space", "list")
 		r.wants(t, exitOK, "quota_nearly_full", "status", "--json")
 		r.want(t, exitOK, set("--quota", "900MiB")...)
@@ -36,10 +36,11 @@ func TestSpacesAreRehearsedApprovedListedAndAudited(t *testing.T) {
 		id := regexp.MustCompile("[0-9a-f]{64}").FindString(r.want(t, exitProposed, "space", "remove", "n/"))
 		r.wants(t, exitOK, "no space is left", "proposals")
 		r.want(t, exitProposed, "grant", "south", keyFile(t, filepath.Join(t.TempDir(), "south.pem")))
+		r.want(t, exitProposed, "grant", "west", keyFile(t, filepath.Join(t.TempDir(), "west.pem")), "--rights", "query")
 		synctest.Wait()
 		old, err := pbftv1.NewProposalServiceClient(r.Conn(0)).ListProposals(t.Context(), &pbftv1.ListProposalsRequest{})
 		if all := old.GetProposals(); len(all) != 1 || all[0].GetId() == id {
-			t.Errorf("an older program gets %v (%v), want only the grant", all, err)
+			t.Errorf("an older program gets %v (%v), want only the grant to south", all, err)
 		}
 		r.wants(t, exitOK, "space removed", "approve", id, "--key", second)
 		wantAll(t, r.want(t, exitOK, "audit"), "quota: 100 -> 943718400", `prefix: "n/" -> (none)`)

@@ -25,7 +25,7 @@ var causes = map[string]string{
 	"abdication":    "the primary stepped down, as it does when it shuts down, restarts or is asked to",
 	"draining":      "it gave up the lead",
 	"too_slow":      "the primary was much slower than the network can explain",
-	"passed_over":   "the primary had only just rejoined or been replaced, and so lost its turn",
+	"passed_over":   "the primary had only just rejoined or been replaced, or its term was over",
 	causeJoined:     "so many others wanted a new primary that at least one of them must be correct",
 }
 
