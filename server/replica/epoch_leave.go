@@ -107,10 +107,12 @@ func (r *Replica) checkRetired(d *departure) error {
 func (r *Replica) leave(m *message.EpochStart, d *departure) error {
 	text := d.Error()
 	r.reason.Store(&text)
+	// The transport must know the epoch before depart wakes Run, which would otherwise find the previous one handed over.
+	err := r.transport.Load().Leave(m)
 	if r.depart(d) {
 		r.log.Warn("this replica stops once the others know of the change", "epoch", m.Number(), "reason", text)
 	}
-	return r.transport.Load().Leave(m)
+	return err
 }
 
 // finishLeaving waits until the others have the proof, and returns the error for Run to return. Being removed while
