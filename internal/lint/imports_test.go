@@ -41,8 +41,12 @@ var mayImport = map[string][]string{
 	"examples/ledger":   {"server/pbftd", "server/statemachine"},
 	"gen/...":           {},
 	"internal/agree":    {},
+	"internal/describe": {"server/message"},
+	"internal/flow":     {},
+	"internal/numbers":  {},
 	"internal/answer":   {"crypto", "gen/...", "internal/feed", "internal/trust"},
 	"internal/apps": {
+		"internal/etcd/op",
 		"internal/etcd/app", "internal/rules", "server/statemachine", "server/statemachine/kv",
 		"server/statemachine/log",
 	},
@@ -130,7 +134,7 @@ var mayImport = map[string][]string{
 		"internal/archive",
 		"config", "crypto", "internal/membership", "internal/trust", "server/execution", "server/message",
 	},
-	"server/consensus": {"crypto", "server/message"},
+	"server/consensus": {"crypto", "internal/describe", "internal/flow", "internal/numbers", "server/message"},
 	"server/driver":    {"crypto", "server/consensus", "server/execution", "server/message"},
 	"server/execution": {
 		"crypto", "internal/archive", "internal/feed", "internal/refill", "internal/rules", "server/consensus",

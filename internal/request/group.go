@@ -208,6 +208,17 @@ func (g *GroupView) FirstNumber() uint64 { return binary.BigEndian.Uint64(g.requ
 // Cursor returns a cursor positioned before the first request.
 func (g *GroupView) Cursor() Cursor { return Cursor{b: g.requests} }
 
+// All reports whether all requests in the group are ordinary operations that satisfy ok.
+func (g *GroupView) All(ok func(operation []byte) bool) bool {
+	var r Request
+	for c := g.Cursor(); c.Next(&r); {
+		if r.Kind != KindOperation || !ok(r.Op) {
+			return false
+		}
+	}
+	return true
+}
+
 // Cursor iterates over the requests of a group without allocating.
 type Cursor struct{ b []byte }
 

@@ -16,21 +16,11 @@ const (
 	// shunFor is how long, in seconds, a replica that rejoined or was deposed is passed over as the primary at the
 	// start of an epoch.
 	shunFor = 600
-	// enoughPunctual is how many consecutive probes a primary must answer in time to show that the allowance can be
-	// met.
-	enoughPunctual = 32
 	// maxLeniency is the maximum number of times that the allowance is doubled.
 	maxLeniency = 5
 	// leniencyFor is the number of seconds after which one doubling is undone.
 	leniencyFor = 300
 )
-
-// history is what a replica remembers of earlier primaries.
-type history struct {
-	deposed   int    // deposed is the number of consecutive primaries that were replaced for being too slow.
-	deposedAt uint64 // deposedAt is the tick at which deposed was last raised or decayed.
-	sawStart  bool   // sawStart reports whether the current epoch began while this replica was running.
-}
 
 // An accusation is the last one that a replica has made.
 type accusation struct {
@@ -89,7 +79,7 @@ func (r *Replica) weighAccusations() {
 	standing := r.countAccusers(func(a accusation) bool { return a.stands && r.tick <= a.at+r.timeout()/2 })
 	// The first releases know no accusations, but follow f+1 view changes.
 	deaf := r.countPeers(func(p *peer) bool {
-		return r.c.RulesVersion == 0 && p.takesPart() && p.trip.stamp == 0 && p.accusation.gen == 0
+		return r.c.RulesVersion == 0 && p.takesPart() && !p.trip.Stamps() && p.accusation.gen == 0
 	})
 	if standing > r.f && standing+deaf >= r.q {
 		r.changeView(view+1, Joined)
@@ -110,38 +100,22 @@ func (r *Replica) noteDeposed(why Cause) {
 	if !r.normal() || !r.accuses() || why == PassedOver {
 		return
 	}
-	if h := &r.pace.history; why == TooSlow || r.isPrimary() { // A primary is not told why it is replaced.
-		h.deposed, h.deposedAt = min(h.deposed+1, r.f+maxLeniency), r.tick
+	if why == TooSlow || r.isPrimary() { // A primary is not told why it is replaced.
+		r.pace.deposed.Add(r.tick, r.f+maxLeniency)
 	}
 	r.peers[r.primary()].pace.shunnedAt = r.tick + 1
 }
 
 // leniency returns the number of times that the allowance is doubled. If f+1 consecutive primaries were too slow,
 // one of them was correct. The allowance is then too short for this cluster, and more view changes would not help.
-func (r *Replica) leniency() int { return max(r.pace.history.deposed-r.f, 0) }
-
-// notePunctual records whether the primary answered a probe in time. It withdraws all leniency once a primary has
-// shown that it needs none. Otherwise the leniency decays gradually as time passes.
-func (r *Replica) notePunctual(inTime bool) {
-	p, h := &r.pace, &r.pace.history
-	p.punctual++
-	if !inTime {
-		p.punctual = 0
-	}
-	switch {
-	case p.punctual >= enoughPunctual:
-		h.deposed = 0
-	case h.deposed > 0 && r.tick-h.deposedAt >= leniencyFor*r.timers.second:
-		h.deposed, h.deposedAt = h.deposed-1, r.tick
-	}
-}
+func (r *Replica) leniency() int { return max(r.pace.deposed.Count-r.f, 0) }
 
 // isShunned reports whether the primary should be passed over at the start of an epoch. The epoch number determines
 // the first primary, and any replica can start an epoch by asking to rejoin. To keep a replica from taking the lead
 // that way, a primary is replaced immediately if it is among the last f replicas that rejoined or were deposed.
 func (r *Replica) isShunned() bool {
 	since := r.peers[r.primary()].pace.shunnedAt
-	if since == 0 || !r.pace.history.sawStart || r.tick > since+shunFor*r.timers.second ||
+	if since == 0 || !r.pace.sawStart || r.tick > since+shunFor*r.timers.second ||
 		r.tick-r.views.installed > fairFactor*r.c.Timeout ||
 		r.view >= protocol.FirstView(r.c.Epoch, r.c.N, len(r.members))+uint64(r.f) {
 		return false
@@ -157,13 +131,15 @@ func (r *Replica) isShunned() bool {
 
 // inheritPace carries the measurements of the peers over from the previous epoch, and notes which peers rejoined.
 func (r *Replica) inheritPace(old *Replica) {
-	r.pace.triedAt, r.pace.history = old.pace.triedAt, old.pace.history
-	r.pace.history.sawStart = true
+	r.pace.trials, r.pace.deposed, r.pace.sawStart = old.pace.trials, old.pace.deposed, true
 	for i := range r.peers {
 		p := &r.peers[i]
 		if i < len(old.peers) {
 			was := &old.peers[i]
-			p.trip, p.pace = was.trip, peerPace{answers: was.pace.answers, trial: was.pace.trial, shunnedAt: was.pace.shunnedAt}
+			p.trip, p.originUS = was.trip, was.originUS
+			p.pace = peerPace{
+				answers: was.pace.answers, trial: was.pace.trial, padding: was.pace.padding, shunnedAt: was.pace.shunnedAt,
+			}
 		}
 		if r.c.Current.Incarnation(i).Nonce != old.c.Current.Incarnation(i).Nonce {
 			p.pace.shunnedAt = r.tick + 2 // Rank this peer after any primary that was deposed in this tick.

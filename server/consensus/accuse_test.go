@@ -153,3 +153,9 @@ func TestAnAnnouncementDoesNotKeepATimestampValidForEver(t *testing.T) {
 	l.ticks(6000)
 	l.want(l.hear(0, &message.PrePrepare{Batch: b}), "clock_skew")
 }
+
+func TestSection7_2_ABannedPrimaryIsAccused(t *testing.T) {
+	l := lonely(t, 4)
+	l.wantNone(l.do(Input{Kind: InBanned, From: 1}), "slow=true")
+	l.want(l.do(Input{Kind: InBanned, From: 0}), "slow=true")
+}

@@ -24,8 +24,8 @@ func (r *Replica) minBacklog() int {
 
 // backlogLimit returns how many bytes of requests from this replica's clients the cluster can execute in good time.
 func (r *Replica) backlogLimit() int {
-	rate := r.served.rate()
-	if f := &r.flight; r.isPrimary() && f.latency < f.unloaded+r.c.Timeout/8 {
+	rate := r.served.Rate()
+	if f := &r.flight; r.isPrimary() && f.Latency < f.Unloaded+r.c.Timeout/8 {
 		rate *= 2 // Batches hardly queue yet, so the rate is still rising with the bytes in flight.
 	}
 	return max(rate*int(r.c.Timeout*3/4+2*r.ticksToQuorum()), r.minBacklog())
@@ -62,7 +62,7 @@ func (r *Replica) admitsBacklog(c *client, size int) bool {
 		return true
 	case r.isPrimary() && p.own.bytes <= batchesPerFlight*min(size, request.MaxGroupBytes):
 		return true // With fewer groups of this size, the links would fall idle.
-	case c.pending.count == 0 && p.own.bytes <= 2*limit:
+	case c.pending.Len() == 0 && p.own.bytes <= 2*limit:
 		return true // The group may be larger than any share, or another client of the same name may be busy.
 	case c.owner.bytes == 0 && p.ownOwners < fewOwners:
 		return true // One name with many client ids can keep the backlog above twice the limit.
@@ -73,7 +73,7 @@ func (r *Replica) admitsBacklog(c *client, size int) bool {
 // exceedsBacklog reports whether a peer keeps relaying far more than a correct one would admit. It could otherwise
 // build a queue at the primary that no group gets through in time, and then have the backups watch the last group.
 func (r *Replica) exceedsBacklog(p *peer) bool {
-	most := max(2*r.c.Limits.MaxBatchBytes, r.drained.rate()*int(2*r.timeout()))
+	most := max(2*r.c.Limits.MaxBatchBytes, r.drained.Rate()*int(2*r.timeout()))
 	return p.bytes > most && r.isPrimary() && r.hasStandingQueue(r.patience())
 }
 
@@ -81,7 +81,7 @@ func (r *Replica) exceedsBacklog(p *peer) bool {
 // the queue needs to drain to three quarters of its limit, capped at the initial timeout.
 func (r *Replica) retryHint() uint64 {
 	excess := max(r.pend.own.bytes-r.backlogLimit()*3/4, 0)
-	return min(uint64(excess/max(r.served.rate(), minRate)), r.c.Timeout)
+	return min(uint64(excess/max(r.served.Rate(), minRate)), r.c.Timeout)
 }
 
 const (
@@ -103,9 +103,9 @@ func (r *Replica) countService(e *Executed) {
 	groups := s.body(s.committedDigest).Groups
 	for i := range groups {
 		g := &groups[i]
-		c := r.pend.client(pendingID(g))
+		c := r.pend.client(request.PendingID(g))
 		_, skipped := slices.BinarySearch(e.Skipped, i)
-		if !skipped && c.owner.requests > 0 && c.advances(g, e.N, r.c.ClientWindow) {
+		if !skipped && c.owner.requests > 0 && c.Advances(g, e.N) {
 			c.owner.servedAt = r.tick
 			c.owner.served += uint64(len(g.Raw))
 		}

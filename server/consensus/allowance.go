@@ -3,13 +3,14 @@ package consensus
 import (
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/message"
 )
 
 // This file computes the allowance: how long a primary may take to answer (docs/flow-control.md section 8.2). It is
 // based only on measurements between backups, so a primary cannot raise its allowance by slowing down gradually.
-// Durations are in fine steps (see fine) unless they are described as ticks.
+// Durations are in fine steps (see flow.Fine) unless they are described as ticks.
 
 const (
 	// unknown stands for a duration that has not been measured. It is longer than any real duration.
@@ -35,10 +36,6 @@ const (
 	linkFactor = 2
 	// trialEvery is the minimum time between two trials of the links, as a multiple of the initial timeout.
 	trialEvery = 10
-	// firstPadding is the size of a trial's first transfer, in bytes.
-	firstPadding = 16 << 10
-	// untriedRate is the assumed rate of a link that has had no recent trial, in bytes per tick.
-	untriedRate = 128
 )
 
 // allowance returns how long the primary may take to answer a probe, or unknown.
@@ -62,14 +59,14 @@ func (r *Replica) allowance() uint64 {
 func (r *Replica) measuredAllowance() (own, limit uint64) {
 	own, typical := r.rankBackups(func(p *peer) uint64 {
 		e := &p.pace.answers
-		if !e.known {
+		if !e.Known {
 			return unknown
 		}
-		mean := e.mean
-		if p.pace.probe.nonce != 0 {
-			mean = max(mean, (r.tick-p.pace.probe.sentAt)*fine)
+		mean := e.Mean
+		if p.pace.probe.Nonce != 0 {
+			mean = max(mean, (r.tick-p.pace.probe.SentAt)*fine)
 		}
-		return mean*3/2 + 4*e.deviation + slack*fine
+		return mean*3/2 + 4*e.Deviation + slack*fine
 	})
 	return own, max(outlierFactor*typical, farthest*fine)
 }
@@ -103,32 +100,13 @@ func processingTime(b *message.Batch) uint64 {
 // other data at the same time. The transfers grow until they take long enough to be timed, so a thin link carries
 // little.
 
-// peerTrial is the state of the trials with one peer.
-type peerTrial struct {
-	lap
-	bytes    uint64 // bytes is the size of the transfer that was last requested from the peer.
-	rate     uint64 // rate is the rate at which the peer delivered, in bytes per tick, or 0 if it is unknown.
-	measured uint64 // measured is the tick at which rate was measured.
-
-	served   int // served is the number of bytes sent to the peer since the tick servedAt.
-	servedAt uint64
-}
-
 // padding is the content of every transfer. It is never changed.
 var padding [message.MaxPadding]byte
 
 // deliveryTime returns how long the primary may take to deliver the given number of bytes.
 func (r *Replica) deliveryTime(bytes uint64) uint64 {
 	high, typical := r.rankBackups(func(p *peer) uint64 {
-		t := &p.pace.trial
-		if t.rate == 0 || r.tick-t.measured > 2*trialEvery*r.c.Timeout {
-			return bytes * fine / untriedRate
-		}
-		rate := t.rate
-		if t.nonce != 0 && r.tick > t.sentAt+r.c.Timeout/4 { // The link may have become slower.
-			rate = min(rate, max(t.bytes/(r.tick-t.sentAt), untriedRate))
-		}
-		return bytes * fine / rate
+		return bytes * fine / p.pace.trial.Rate(r.tick, 2*trialEvery*r.c.Timeout, r.c.Timeout/4)
 	})
 	return linkFactor * min(high, outlierFactor*typical)
 }
@@ -143,48 +121,41 @@ func (r *Replica) grace(bytes int) uint64 {
 
 // startTrial starts a trial, unless there has been one recently.
 func (r *Replica) startTrial() {
-	if at := r.pace.triedAt; !r.normal() || r.isPrimary() || at != 0 && r.tick+1-at < trialEvery*r.c.Timeout {
+	if !r.normal() || r.isPrimary() || !r.pace.trials.Allow(r.tick, trialEvery*r.c.Timeout) {
 		return
 	}
-	r.pace.triedAt = r.tick + 1
 	for _, i := range r.members {
 		if r.understandsPace(i) && i != r.primary() {
-			r.askForPadding(i, firstPadding)
+			r.askForPadding(i, flow.FirstTransfer)
 		}
 	}
 }
 
 func (r *Replica) askForPadding(from int, bytes uint64) {
 	t := &r.peers[from].pace.trial
-	t.lap, t.bytes = r.newLap(from, bytes), bytes
-	r.sendPace(from, message.Pace{Ask: t.nonce, Trial: uint32(bytes)})
+	t.Lap, t.Bytes = flow.NewLap(r.c.Nonce, r.tick, from, bytes), bytes
+	r.sendPace(from, message.Pace{Ask: t.Nonce, Trial: uint32(bytes)})
 }
 
 // answerTrial sends a peer the padding that it asked for, subject to a quota, and joins the trial.
 func (r *Replica) answerTrial(to int, m *message.Pace) {
-	t, size := &r.peers[to].pace.trial, int(min(m.Trial, message.MaxPadding))
-	if r.tick-t.servedAt >= trialEvery*r.c.Timeout/2 {
-		t.served, t.servedAt = 0, r.tick
+	size := int(min(m.Trial, message.MaxPadding))
+	budget := r.peers[to].pace.padding.Renew(r.tick, trialEvery*r.c.Timeout/2, 2*message.MaxPadding)
+	if r.normal() && !r.isPrimary() && to != r.primary() && budget.Spend(max(size, flow.FirstTransfer)) {
+		r.startTrial()
+		r.sendPace(to, message.Pace{Echo: m.Ask, Padding: padding[:size]})
 	}
-	if t.served+size > 2*message.MaxPadding || !r.normal() || r.isPrimary() || to == r.primary() {
-		return
-	}
-	t.served += max(size, firstPadding)
-	r.startTrial()
-	r.sendPace(to, message.Pace{Echo: m.Ask, Padding: padding[:size]})
 }
 
 // onTrialAnswer measures the rate of a completed transfer, and asks for a larger one if this one was quick. TCP may
 // need a few round trips to open its congestion window.
 func (r *Replica) onTrialAnswer(from int, m *message.Pace) {
 	t := &r.peers[from].pace.trial
-	if uint64(len(m.Padding)) < t.bytes {
+	if uint64(len(m.Padding)) < t.Bytes {
 		return
 	}
-	distance, _ := r.RoundTrip(from)
-	took := r.tick - t.sentAt
-	t.nonce, t.rate, t.measured = 0, max(t.bytes/(took-min(took, distance.Least)+1), untriedRate), r.tick
-	if t.bytes < message.MaxPadding && took < r.c.Timeout/16+3*distance.Least {
-		r.askForPadding(from, 4*t.bytes)
+	distance := r.peers[from].trip.Least()
+	if t.Finish(r.tick, distance) < r.c.Timeout/16+3*distance && t.Bytes < message.MaxPadding {
+		r.askForPadding(from, 4*t.Bytes)
 	}
 }

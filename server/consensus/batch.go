@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -28,7 +29,7 @@ func (r *Replica) proposeBatches() {
 			return
 		}
 		ahead := r.bytesInFlight()
-		if ahead >= r.flightLimit() {
+		if ahead >= r.flight.Limit {
 			r.flight.reachedAt = r.lastProposed
 			return
 		}
@@ -88,7 +89,7 @@ func (r *Replica) selectGroups() []request.GroupView {
 			o.credit += quantum
 		}
 		for o.turn != nil {
-			c := o.next()
+			c := o.active.Front().Value.(*client)
 			g := c.queue.Front().Value.(*group)
 			if o.credit <= 0 {
 				p.active.MoveToBack(o.turn)
@@ -134,7 +135,7 @@ func (r *Replica) proposeBatch(groups []request.GroupView) {
 	if r.started > r.durable {
 		after = r.started
 	}
-	if len(b.Body) > minFlight { // A backup on a slow link would otherwise take the proposal for lost.
+	if len(b.Body) > flow.MinWindow { // A backup on a slow link would otherwise take the proposal for lost.
 		r.broadcastPace(message.Pace{Sending: uint32(len(b.Body))})
 	}
 	r.post(Send{To: Everyone, Msg: &message.PrePrepare{View: r.view, Batch: b}, After: after})

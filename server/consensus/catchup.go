@@ -197,12 +197,6 @@ func (r *Replica) measureGap() bool {
 	return c.gap > old-old/8
 }
 
-// fetchCommitted asks all peers which batches are committed, starting at sequence number first and covering as many
-// numbers as the log has room for.
-func (r *Replica) fetchCommitted(first uint64) {
-	r.send(Everyone, &message.FetchCommitted{From: first, To: first + min(r.c.Window, message.MaxCommitted) - 1})
-}
-
 // requestState asks the host to fetch a certified state. During the transfer it passes on newer certificates too,
 // so that the host can fetch whichever state the others still have, up to the newest.
 func (r *Replica) requestState() {
@@ -244,7 +238,7 @@ func (r *Replica) onStateInstalled(s *message.State, e *Executed) {
 	r.wake.clock = e.Clock
 	r.setWake(e.WakeUS, true)
 	if r.c.Limits.Signed {
-		r.revoked = revocations{installed: s.N}
+		r.revoked.AddAll(s.N)
 	}
 	r.event(Event{Kind: EvInstalled, N: s.N})
 	r.timers.progressed(r.tick)
@@ -260,8 +254,7 @@ func (r *Replica) onStateInstalled(s *message.State, e *Executed) {
 // replaceWindows adopts the client table of an installed state, and drops the requests that the state has executed.
 func (r *Replica) replaceWindows(windows []Window) {
 	for _, c := range r.pend.clients { //maporder: every client is treated the same way
-		c.known, c.low = false, 0
-		r.pend.removeIdle(c)
+		r.pend.forget(c)
 	}
 	for i := range windows {
 		r.pend.setWindow(&windows[i])
@@ -271,7 +264,7 @@ func (r *Replica) replaceWindows(windows []Window) {
 		e = e.Next() // g may be removed from the list below.
 		r.dropIf(g.client, func(x uint64, of *group) bool {
 			// Where clients have keys, their rights may have changed in the new state, so they have to retry.
-			return of == g && (r.c.Limits.Signed || g.client.closed(x, r.c.ClientWindow))
+			return of == g && (r.c.Limits.Signed || g.client.Closed(x))
 		})
 	}
 }

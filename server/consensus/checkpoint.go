@@ -270,9 +270,7 @@ func (r *Replica) resendCheckpoints(to message.ReplicaID, h uint64) {
 
 // askCertificate asks a peer whose h is higher for its certificate.
 func (r *Replica) askCertificate(from message.ReplicaID, m *message.Status) {
-	p := &r.peers[from]
-	if m.H > r.h && (p.fetchedAt == 0 || r.tick-p.fetchedAt >= r.busyInterval()) {
-		p.fetchedAt = max(r.tick, 1)
+	if m.H > r.h && r.peers[from].fetches.Allow(r.tick, r.busyInterval()) {
 		r.send(int(from), &message.FetchCertificate{Epoch: r.c.Epoch})
 	}
 }
@@ -282,7 +280,7 @@ func (r *Replica) onFetchCertificate(from message.ReplicaID, m *message.FetchCer
 		r.reject(from, NotSupported, 0)
 		return
 	}
-	if r.countQuery(from) {
+	if r.budget(from).Query() {
 		r.sendCertificate(from)
 	}
 }

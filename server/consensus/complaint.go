@@ -1,12 +1,14 @@
 package consensus
 
+import "github.com/pbft-go/pbft/internal/flow"
+
 // A probe tests whether the primary is working by asking it for an empty batch. A client's complaint starts a probe
 // if this replica is not waiting for anything else. These probes are unrelated to those of the pace check.
 type probe struct {
-	open bool   // open reports whether this replica is waiting for any batch to be executed.
-	due  bool   // due reports whether this replica, as the primary, must propose a batch, even an empty one.
-	at   uint64 // at is the tick at which due was last set, plus one, or 0 if it never was.
-	last uint64 // last is the tick of the last complaint that had an effect, plus one, or 0.
+	open       bool          // open reports whether this replica is waiting for any batch to be executed.
+	due        bool          // due reports whether this replica, as the primary, must propose a batch, even an empty one.
+	batches    flow.Throttle // batches limits how often due is set.
+	complaints flow.Throttle // complaints limits how often a complaint has an effect.
 }
 
 // onComplaint handles a client's complaint about the primary. It makes the oldest pending requests urgent, so that
@@ -15,10 +17,9 @@ type probe struct {
 // must never depose a working primary.
 func (r *Replica) onComplaint() {
 	r.event(Event{Kind: EvComplaint})
-	if !r.normal() || r.probe.last != 0 && r.tick+1-r.probe.last < r.timers.second {
+	if !r.normal() || !r.probe.complaints.Allow(r.tick, r.timers.second) {
 		return
 	}
-	r.probe.last = r.tick + 1
 	made := 0
 	for e := r.pend.all.Front(); e != nil && made < maxRelayAgain; e = e.Next() {
 		if g := e.Value.(*group); g.from < 0 {
@@ -41,9 +42,7 @@ func (r *Replica) onComplaint() {
 // or once per half timeout if that is shorter, so that no backup mistakes the pause for a dead primary. Even a
 // lagging primary proposes the batch.
 func (r *Replica) scheduleProbeBatch() {
-	often := min(r.timers.second, r.c.Timeout/2)
-	if r.probe.at != 0 && r.tick+1-r.probe.at < often || max(r.lastProposed, r.maxS) > r.lastCommitted {
-		return
+	if r.lastUnderWay() == r.lastCommitted && r.probe.batches.Allow(r.tick, min(r.timers.second, r.c.Timeout/2)) {
+		r.probe.due = true
 	}
-	r.probe.due, r.probe.at = true, r.tick+1
 }

@@ -64,6 +64,9 @@ type Config struct {
 	// section 5.6).
 	Fresh bool
 
+	// Cheap, if not nil, reports whether the time that an operation takes depends only on its size.
+	Cheap func(operation []byte) bool
+
 	// Nonce is a random value that identifies this replica's next incarnation if it has to rejoin. If it is 0, the
 	// replica never asks to rejoin. It also seeds the nonces of the pace check.
 	Nonce uint64

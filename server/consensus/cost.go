@@ -39,8 +39,9 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 	p, now, floods := &r.pend, r.nowUS(), r.isFlood(o, g)
 	// Any request may turn out to be expensive, so allow only the rate that the backups expect: a full group per tick.
 	// A flood raises the mean latency, which must not raise its limit.
-	most := request.MaxGroup * int(max(1, 2*r.ticksToQuorum(), min(1+r.timers.latency/8, r.flight.unloaded)))
-	if !floods || p.pacer.Rival(o.name, (int64(r.timers.executed)-25)*TickUS) == "" {
+	most := request.MaxGroup * int(max(1, 2*r.ticksToQuorum(), min(1+r.timers.latency/8, r.flight.Unloaded)))
+	harmless := !floods || p.pacer.Rival(o.name, (int64(r.timers.executed)-25)*TickUS) == ""
+	if harmless {
 		most = max(most, usualWindow, r.c.ClientWindow)
 	}
 	most, expected := min(most, unproven+max(o.proven, 0)), o.gauge.Expect(now, o.flying)
@@ -49,6 +50,8 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 	}
 	if request.NameOf(o.name) == request.AdminClient {
 		expected = max(expected, adminUS*int64(o.flying))
+	} else if harmless && o.flying >= most && r.c.Cheap != nil && g.view.All(r.c.Cheap) {
+		most = o.flying + 1
 	}
 	full := o.flying >= most || expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS
 	rests := now < o.account.RestsUntil() && r.tick >= o.lateUntil

@@ -12,7 +12,7 @@ import (
 // flooded returns a primary with 2,000 requests from mallory waiting.
 func flooded(t *testing.T) *lab {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Limits.MaxBatch, c.Depth = true, 5000, 1 })
-	l.flight.limit = 1 << 20 // The links are fast.
+	l.flight.Limit = 1 << 20 // The links are fast.
 	for k := range uint64(2000) {
 		l.pend.addGroup(l.pend.client([]byte("mallory")),
 			signedBy(9, "mallory", k, "x"), []uint64{k}, -1).since = l.serviceTime()
@@ -90,8 +90,8 @@ func TestSection4_2_EqualClientsTakeTurns(t *testing.T) {
 func TestSection4_2_AllRequestsToRejoinOfOneReplicaShareATurn(t *testing.T) {
 	for _, signed := range []bool{false, true} {
 		l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Limits.MaxBatch = signed, 16 })
-		l.flight.limit = 1 << 20
-		add := func(g request.GroupView) { l.pend.addGroup(l.pend.client(pendingID(&g)), g, []uint64{2}, -1) }
+		l.flight.Limit = 1 << 20
+		add := func(g request.GroupView) { l.pend.addGroup(l.pend.client(request.PendingID(&g)), g, []uint64{2}, -1) }
 		for nonce := range uint64(1000) {
 			add(rejoinGroup(t, nonce+1))
 		}
@@ -148,6 +148,10 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 		"cheap so far, but execution has stalled": {"mallory", func(l *lab) {
 			l.pend.owner("mallory").proven, l.execSent, l.tick = 1000, 1, l.tick+sliceTicks
 		}, unproven},
+		"known to be cheap": {"mallory", func(l *lab) { l.Replica.c.Cheap = func([]byte) bool { return true } }, 1100},
+		"not known to be cheap": {"mallory", func(l *lab) {
+			l.Replica.c.Cheap = func([]byte) bool { return false }
+		}, unproven},
 		"older rules": {"mallory", func(l *lab) { l.Replica.c.RulesVersion-- }, 1100},
 		"measured costs": {"mallory", func(l *lab) {
 			l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 10, Took: 100_000}})
@@ -156,7 +160,7 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 		l := newLab(t, 4, 0, func(c *Config) {
 			c.Limits.Signed, c.Limits.MaxBatch, c.Limits.MaxBatchBytes = true, 5000, 128<<10
 		})
-		l.flight.limit = 1 << 20
+		l.flight.Limit = 1 << 20
 		l.Replica.c.RulesVersion = costRules
 		c.prepare(l)
 		for k := range uint64(1100) {
@@ -186,8 +190,8 @@ func TestAnExpensiveBurstIsDroppedUnlessABackupAwaitsIt(t *testing.T) {
 	l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 1, Took: 100_000, Rival: "alice"}})
 	l.selectGroups()
 	l.reviewHeld()
-	if left := &l.pend.clients["mallory"].pending; left.count != unproven+1 || left.get(1999) == nil {
-		t.Errorf("%d requests are left, want only the proposed ones and the relayed one", left.count)
+	if left := &l.pend.clients["mallory"].pending; left.Len() != unproven+1 || left.Get(1999) == nil {
+		t.Errorf("%d requests are left, want only the proposed ones and the relayed one", left.Len())
 	}
 }
 

@@ -62,7 +62,7 @@
 // Start with replica.go, input.go and effect.go, which define the interface to the host, and with the message
 // traces in testdata. The following files implement the papers; the numbers are sections of OSDI '99.
 //
-//	Requests and clients (4.1)           request.go, pending.go, clients.go, numbers.go, revocations.go
+//	Requests and clients (4.1)           request.go, pending.go, clients.go
 //	Pre-prepare, prepare, commit (4.2)   batch.go, preprepare.go, prepare.go, commit.go, log.go
 //	Execution and agreed time (4.6)      execute.go, proposaltime.go, wake.go; replies are built in server/execution
 //	Clocks that were set back (4.6)      correction.go
@@ -83,20 +83,9 @@
 //	Epochs and members                   epoch.go, members.go
 //	Reads                                read.go
 //	Flow control                         admission.go, cost.go, flight.go, relay.go
-//	Measurements                         measure.go, roundtrip.go
+//	Measurements                         measure.go, roundtrip.go; the estimators are in internal/flow
 //	The pace check                       pace.go, allowance.go, pacerequests.go
 //	Configuration, checks and traces     config.go, assert.go, invariants.go, describe.go
 //
-// # Differences from the papers
-//
-// The primary's pre-prepare is only a proposal, and the primary votes with an explicit Prepare, so a proposal need
-// not wait for a sync. A replica accepts a batch that f+1 others have prepared, whoever proposed it. It executes a
-// batch on a quorum of Commits, or once f+1 replicas report it as committed, even if it has not prepared the batch
-// itself. A quorum is ceil((N+f+1)/2), which equals 2f+1 where N = 3f+1.
-//
-// View changes are signed, and each carries the certificate of its sender's stable checkpoint, whereas the paper
-// counts unproven claims. The set Q is bounded by limiting what a replica accepts (M fresh digests per sequence
-// number), so no entry ever has to be forgotten. The primary can choose a batch without having its body, because f+1
-// senders pre-prepared the batch and the others can fetch it from them. A primary may give up its own view, in which
-// case the others follow immediately. Section 14 lists all differences.
+// Section 14 lists the differences from the papers.
 package consensus

@@ -232,7 +232,7 @@ func newForEpoch(c *Config, sign SignFunc, m *message.EpochStart) (*Replica, err
 		}
 	}
 	next.Epoch, next.Current, next.First, next.Fresh = m.Number(), &m.Epoch, m.State.N, false
-	next.Incarnation = m.Epoch.Incarnation(int(c.Self)).Number
+	next.Incarnation, next.Cheap = m.Epoch.Incarnation(int(c.Self)).Number, c.Cheap
 	return New(next, sign)
 }
 

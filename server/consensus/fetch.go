@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -11,7 +12,7 @@ func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
 		r.reject(from, TooLarge, 0)
 		return
 	}
-	if !r.countQuery(from) {
+	if !r.budget(from).Query() {
 		return
 	}
 	missing := make(map[crypto.Digest]bool, len(m.Digests))
@@ -34,9 +35,9 @@ func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
 			rest = append(rest, d)
 		}
 	}
-	if len(rest) > 0 && r.spendReserve(from, 64*len(rest)) {
+	if len(rest) > 0 && r.budget(from).SpendReserve(64*len(rest)) {
 		r.out.Serves = append(r.out.Serves, Serve{
-			To: from, Digests: rest, Budget: historyFactor * r.c.StatusBudget, Interval: r.peers[from].budgetAt,
+			To: from, Digests: rest, Budget: historyFactor * r.c.StatusBudget, Interval: r.peers[from].budget.Since,
 		})
 	}
 }
@@ -64,7 +65,7 @@ func (r *Replica) sendBody(to message.ReplicaID, s *slot, b *message.Batch) {
 	case s.accepted && s.digest == b.Digest && s.n <= r.maxS && p.discounted+size <= 2*r.c.WindowBytes:
 		price, given = size/discount, size
 	}
-	if r.spendBudget(to, price) {
+	if r.budget(to).Spend(price) {
 		p.discounted += given
 		r.send(int(to), &message.Body{Batch: b})
 	}
@@ -73,56 +74,14 @@ func (r *Replica) sendBody(to message.ReplicaID, s *slot, b *message.Batch) {
 // answer sends m, which is about size bytes long, if the peer's budget allows it. If bodies have used up the
 // budget, a small reserve remains for votes and view changes.
 func (r *Replica) answer(to message.ReplicaID, size int, m message.Message) {
-	if r.spendReserve(to, size) {
+	if r.budget(to).SpendReserve(size) {
 		r.send(int(to), m)
 	}
 }
 
-// spendReserve is like spendBudget, but falls back on the reserve.
-func (r *Replica) spendReserve(to message.ReplicaID, size int) bool {
-	if r.spendBudget(to, size) {
-		return true
-	}
-	p := &r.peers[to]
-	if p.reserveUsed+size > r.c.StatusBudget/16 {
-		return false
-	}
-	p.reserveUsed += size
-	return true
-}
-
-// spendBudget deducts size from the bytes that a peer may be sent per interval in answer to its Status messages and
-// fetches, and reports whether there was enough. The first answer of an interval is always allowed, so that a large
-// body can get through.
-func (r *Replica) spendBudget(to message.ReplicaID, size int) bool {
-	p := r.refreshBudget(to)
-	if size > p.budget && p.budget < r.c.StatusBudget {
-		return false
-	}
-	p.budget -= size
-	return true
-}
-
-// refreshBudget returns the peer, after renewing its budget if a new interval has begun.
-func (r *Replica) refreshBudget(of message.ReplicaID) *peer {
-	p := &r.peers[of]
-	if r.tick-p.budgetAt >= r.busyInterval() {
-		p.budget, p.reserveUsed, p.queries, p.budgetAt = r.c.StatusBudget, 0, 0, r.tick
-	}
-	return p
-}
-
-// maxQueries is the number of queries from one peer that are answered per interval. A query costs the peer nothing,
-// but costs this replica a walk over the log even if there is no answer. A replica that fetches a whole window
-// needs only about a tenth of this limit.
-const maxQueries = 256
-
-// countQuery counts a peer's query and reports whether it is within the limit. Callers check this before they
-// search for an answer. A query above the limit is dropped, and the peer will retry.
-func (r *Replica) countQuery(from message.ReplicaID) bool {
-	p := r.refreshBudget(from)
-	p.queries++
-	return p.queries <= maxQueries
+// budget returns a peer's budget for the current busy interval.
+func (r *Replica) budget(of message.ReplicaID) *flow.Budget {
+	return r.peers[of].budget.Renew(r.tick, r.busyInterval(), r.c.StatusBudget)
 }
 
 // onFetchCommitted tells a peer which of the requested batches are committed.
@@ -131,7 +90,7 @@ func (r *Replica) onFetchCommitted(from message.ReplicaID, m *message.FetchCommi
 		r.reject(from, TooLarge, m.From)
 		return
 	}
-	if reportsCommitted(r.status) && r.countQuery(from) {
+	if reportsCommitted(r.status) && r.budget(from).Query() {
 		r.sendCommitted(from, m.From, m.To, 0)
 	}
 }
@@ -145,7 +104,7 @@ func reportsCommitted(s message.ReplicaStatus) bool {
 // sendCommitted sends Committed for the numbers first to last. Above h, it leaves out number first+i if bit i of
 // skip is set.
 func (r *Replica) sendCommitted(to message.ReplicaID, first, last, skip uint64) {
-	if below := min(last, r.h); first <= below && r.spendReserve(to, 48*int(below-first+1)) {
+	if below := min(last, r.h); first <= below && r.budget(to).SpendReserve(48*int(below-first+1)) {
 		r.out.Serves = append(r.out.Serves, Serve{To: to, First: first, Last: below})
 	}
 	var entries []message.NDigest

@@ -1,11 +1,13 @@
 package consensus
 
+import "github.com/pbft-go/pbft/internal/flow"
+
 // fill is the state of a request for a checkpoint. An idle cluster makes no checkpoints, but backing up the state
 // requires a certified checkpoint that covers every answer given so far. On request, the primary therefore fills the
 // rest of the checkpoint interval, with empty batches if no requests arrive.
 type fill struct {
-	to uint64 // to is the checkpoint up to which the primary fills.
-	at uint64 // at is the tick at which filling began, plus one, or 0 if it never has.
+	to       uint64 // to is the checkpoint up to which the primary fills.
+	requests flow.Throttle
 }
 
 // CoveringCheckpoint returns the first checkpoint that covers every batch this replica has accepted. A request that
@@ -24,8 +26,7 @@ func (r *Replica) CoveringCheckpoint() uint64 {
 // onWantCheckpoint makes the primary fill the log up to the checkpoint at n, or up to its CoveringCheckpoint if
 // that is higher. It does so at most once a second, so that nobody can keep an idle cluster busy.
 func (r *Replica) onWantCheckpoint(n uint64) {
-	if !r.normal() || !r.isPrimary() || r.fill.at != 0 && r.tick+1-r.fill.at < r.timers.second {
-		return
+	if r.normal() && r.isPrimary() && r.fill.requests.Allow(r.tick, r.timers.second) {
+		r.fill.to = min(max(n, r.CoveringCheckpoint()), r.h+r.c.Window)
 	}
-	r.fill = fill{to: min(max(n, r.CoveringCheckpoint()), r.h+r.c.Window), at: r.tick + 1}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -113,7 +114,7 @@ func floodMessages(next floodMaker, first, size int) (msgs []message.Message) {
 }
 
 // TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers checks that the messages that one peer can have waiting are
-// cheap to handle, even if all of them are valid. Each of the first maxQueries may cause a walk over the log and an
+// cheap to handle, even if all of them are valid. Each of the first flow.MaxQueries may cause a walk over the log and an
 // answer. The rest may only look at the entries that they name, must cause neither answers nor signatures, and may
 // allocate only a small multiple of their own size.
 func TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers(t *testing.T) {
@@ -122,14 +123,14 @@ func TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers(t *testing.T) {
 	for _, n := range []int{4, 64} {
 		for name, next := range floods(n) { //maporder: the subtests are independent
 			t.Run(fmt.Sprintf("n=%d/%s", n, name), func(t *testing.T) {
-				r, msgs := full(t, n), floodMessages(next, maxQueries, size)
+				r, msgs := full(t, n), floodMessages(next, flow.MaxQueries, size)
 				var out Effects
 				step := func(m message.Message) (answers int) {
 					out.Reset()
 					r.Step(&Input{Kind: InMessage, From: 3, Msg: m}, &out)
 					return len(out.Sends) + len(out.Serves) + len(out.Records)
 				}
-				for k := range uint64(maxQueries) {
+				for k := range uint64(flow.MaxQueries) {
 					m, _ := next(k)
 					step(m)
 				}
@@ -151,7 +152,7 @@ func TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers(t *testing.T) {
 				runtime.ReadMemStats(&before)
 				for k, m := range msgs {
 					if step(m) > 0 {
-						t.Fatalf("message %d was answered despite the limit on queries: %q", maxQueries+k, out.Describe())
+						t.Fatalf("message %d was answered despite the limit on queries: %q", flow.MaxQueries+k, out.Describe())
 					}
 				}
 				runtime.ReadMemStats(&after)

@@ -163,13 +163,13 @@ func TestSection4_2_TheBytesInFlightFollowTheLatency(t *testing.T) {
 			l.ticks(ticksEach)
 			l.commitOwn()
 		}
-		return l.flightLimit()
+		return l.flight.Limit
 	}
 	fast := run(16, 0)
 	if fast < 3*firstFlight {
 		t.Errorf("the limit is %d after fast rounds, want at least %d", fast, 3*firstFlight)
 	}
-	l.served.add(1<<30, 1) // Keep admission control out of this test.
+	l.served.Add(1<<30, 1) // Keep admission control out of this test.
 	if slow := run(20, 30); slow > fast/2 {
 		t.Errorf("the limit is %d after slow rounds, want at most half of %d", slow, fast)
 	}
@@ -228,7 +228,7 @@ func TestSection4_2_TheDepthFollowsTheDistance(t *testing.T) {
 	}{{true, 0, 1}, {true, 10, 6}, {true, 32, 3}, {false, 10, 1}} {
 		l := newLab(t, 4, 0, func(cfg *Config) { cfg.AutoDepth = c.auto })
 		for i := 1; i < 4; i++ {
-			l.peers[i].trip.known, l.peers[i].trip.least = true, [2]uint64{c.roundTrip, c.roundTrip}
+			l.peers[i].trip.Receive(c.roundTrip, 0, 1, c.roundTrip, 1)
 		}
 		var lines []string
 		for x := range uint64(6) {

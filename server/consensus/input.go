@@ -45,6 +45,8 @@ const (
 	InEpochStart
 	// InWantCheckpoint reports that somebody is waiting for the checkpoint at N, or for the next one if N is 0.
 	InWantCheckpoint
+	// InBanned reports that the peer From has been disconnected for sending invalid messages.
+	InBanned
 )
 
 // Input is one thing that happens to a replica.
@@ -79,7 +81,7 @@ type Executed struct {
 	N       uint64
 	Windows []Window    // Windows covers the clients in the batch and the clients that it evicted.
 	Skipped []int       // Skipped holds the indexes of the groups whose clients lacked the right, in ascending order.
-	Revoked []string    // Revoked holds the names and owners that lose rights after this batch; see revocations.
+	Revoked []string    // Revoked holds the names and owners that lose rights after this batch.
 	Costs   []fair.Cost // Costs covers the requests that ran for the first time. It is empty unless clients have keys.
 
 	// Next is the next epoch once it has been ordered, or nil. It may be replaced but is never modified.

@@ -142,7 +142,7 @@ func TestSection8_1_ViewChangesAreResentOncePerLongRoundTrip(t *testing.T) {
 	l.offer(makeGroup("a", 1), Source{Alone: true})
 	l.want(l.ticksInTouch(l.timeout()+10), "view-change v1")
 	roundTrip := 4 * l.busyInterval()
-	l.peers[2].trip.estimate = estimate{known: true, mean: roundTrip * fine}
+	l.peers[2].trip.Add(roundTrip)
 	lacking := &message.Status{Status: message.Normal}
 	l.want(l.hear(2, lacking), "view-change v1")
 	l.ticks(int(roundTrip) - 1)

@@ -1,12 +1,16 @@
 package consensus
 
-import "github.com/pbft-go/pbft/server/message"
+import (
+	"github.com/pbft-go/pbft/internal/flow"
+	"github.com/pbft-go/pbft/server/message"
+)
 
 // This file holds the measurements that let a replica tell a lost message from one that is still in transit
 // (docs/flow-control.md section 8.1). They only determine when something is sent. A faulty peer that distorts them can
 // therefore only cause delays, within the bounds that each caller applies.
 
 const (
+	fine = flow.Fine
 	// smallBytes is the message size up to which sending a duplicate is cheaper than waiting for evidence of loss.
 	smallBytes = 4 << 10
 	// minRate is the rate that is assumed until a higher one has been measured, in bytes per tick.
@@ -17,50 +21,29 @@ const (
 	maxDoublings = 8
 )
 
-// meter measures a rate. It counts only the ticks in which there was work, so it reflects the cluster's capacity
-// rather than its load. It keeps its value while nothing completes.
-type meter struct {
-	bytes, ticks uint64 // The recent rate is bytes divided by ticks.
-	waited       uint64 // waited is the number of busy ticks since the last completion.
-}
-
-// add counts completed bytes, and scales the totals down so that they span at most memory ticks.
-func (m *meter) add(bytes int, memory uint64) {
-	m.bytes, m.ticks, m.waited = m.bytes+uint64(bytes), m.ticks+m.waited, 0
-	if m.ticks > memory {
-		m.bytes, m.ticks = m.bytes*memory/m.ticks, memory
-	}
-}
-
-// rate returns the bytes per tick.
-func (m *meter) rate() int { return int(m.bytes / max(m.ticks, 1)) }
-
 // measurements describe the network and the load, so they are kept across views and epochs.
 type measurements struct {
-	drained  meter // drained counts the bodies of executed batches.
-	served   meter // served counts the groups of this replica's own clients that were executed.
-	bodySize int   // bodySize is the size of the largest recent body, or 0 before the first one.
-	linkRate int   // linkRate is the highest rate that a large message has recently reached, in bytes per tick.
-	worked   work  // worked adds up the executed batches, and the time in which they held the primary up.
+	drained  flow.Meter // drained counts the bodies of executed batches.
+	served   flow.Meter // served counts the groups of this replica's own clients that were executed.
+	bodySize int        // bodySize is the size of the largest recent body, or 0 before the first one.
+	linkRate int        // linkRate is the highest rate that a large message has recently reached, in bytes per tick.
+	worked   work       // worked adds up the executed batches, and the time in which they held the primary up.
 	flight   flight
 }
 
 // measureTick counts a tick for the meters that have work.
 func (r *Replica) measureTick() {
 	if r.awaited > r.lastExec || r.pend.own.requests > 0 {
-		r.drained.waited += r.timers.elapsed
+		r.drained.Wait(r.timers.elapsed)
 	}
 	if r.pend.own.requests > 0 {
-		r.served.waited += r.timers.elapsed
+		r.served.Wait(r.timers.elapsed)
 	}
 }
 
-// measure adds completed bytes to a meter.
-func (r *Replica) measure(m *meter, bytes int) { m.add(bytes, r.c.Timeout/2) }
-
 // measureBatch counts a batch that was executed.
 func (r *Replica) measureBatch(b *message.Batch) {
-	r.measure(&r.drained, len(b.Body))
+	r.drained.Add(len(b.Body), r.c.Timeout/2)
 	r.timers.executed = r.tick
 	r.worked.bytes += uint64(len(b.Body))
 	r.worked.time += requestExcuse * processingTime(b)
@@ -101,7 +84,7 @@ func (r *Replica) expectedBodySize() int {
 // transferTime returns how many ticks a link may need for the given bytes, with a safety factor of two. Every
 // executed body has crossed a link, so the links are at least as fast as the rate of execution.
 func (r *Replica) transferTime(bytes int) uint64 {
-	return uint64(bytes / max(r.drained.rate()/2, r.linkRate/2, minRate))
+	return uint64(bytes / max(r.drained.Rate()/2, r.linkRate/2, minRate))
 }
 
 // slowestBroadcast returns how many ticks the slowest link needs to send the given bytes to all other replicas. It caps

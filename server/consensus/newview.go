@@ -154,7 +154,7 @@ func (r *Replica) fetchViewChanges() {
 // replicas may have sent large view changes only to the primary, whose budget lets it send just a few at a time.
 // Staggering the queries spreads them among the backups, which can then serve each other.
 func (r *Replica) fetchMissingViewChanges(a *pendingNewView) {
-	a.askAt = r.tick + max(r.c.RetryFirst, r.longRoundTrip(a.next))
+	a.askAt = r.tick + max(r.c.RetryFirst, r.ticksTo(a.next))
 	var missing []message.ViewChangeRef
 	for i, ref := range a.m.ViewChanges {
 		if a.set[i] == nil {

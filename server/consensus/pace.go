@@ -2,10 +2,8 @@ package consensus
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/binary"
 
-	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -17,10 +15,7 @@ import (
 // other time pays the debt off. The debt thus grows if the primary is late for more than a third of the time,
 // however many punctual samples it supplies.
 
-const (
-	lateWeight     = 2
-	punctualWeight = 1
-)
+const lateWeight = 2
 
 // pace is what a backup knows about the pace of the current primary.
 type pace struct {
@@ -36,30 +31,25 @@ type pace struct {
 	sample    *group // sample is the last group that shareSample announced, or nil.
 
 	probeDebt, requestDebt uint64
-	doubt                  uint64   // doubt is the length of the laps, in ticks, that only bytes have excused lately.
-	punctual               int      // punctual is the number of consecutive probes that were answered in time.
-	turnaround             estimate // turnaround estimates how long the primary takes to answer a probe.
+	doubt                  uint64        // doubt is the length of the laps, in ticks, that only bytes have excused lately.
+	turnaround             flow.Estimate // turnaround estimates how long the primary takes to answer a probe.
 
 	// These fields are kept across views.
-	triedAt uint64 // triedAt is the tick at which the last trial of the links began, plus one, or 0.
-	history history
+	trials   flow.Throttle // trials limits how often the links are tried.
+	deposed  flow.Failures // deposed counts the primaries that were replaced for being too slow.
+	sawStart bool          // sawStart reports whether the current epoch began while this replica was running.
 }
 
 // peerPace is what a replica knows about a peer's pace.
 type peerPace struct {
-	probe     lap
-	nextAt    uint64   // nextAt is the tick at which to send the next probe, or to resend the outstanding one.
-	answers   estimate // answers estimates how long the peer takes to answer a probe while it is a backup.
-	trial     peerTrial
-	gen       uint64 // gen is the view of the peer's last Pace, plus one. reach refers to that view.
-	reach     uint64 // reach is the allowance that the peer has measured, in fine steps.
-	shunnedAt uint64 // shunnedAt is roughly the tick at which the peer last rejoined or was deposed, or 0.
-}
-
-// A lap is a timed query that is waiting for its answer.
-type lap struct {
-	nonce  uint64 // nonce is 0 if no query is outstanding.
-	sentAt uint64
+	probe     flow.Lap
+	nextAt    uint64        // nextAt is the tick at which to send the next probe, or to resend the outstanding one.
+	answers   flow.Estimate // answers estimates how long the peer takes to answer a probe while it is a backup.
+	trial     flow.Trial
+	padding   flow.Budget // padding limits what the peer is sent for its own trials.
+	gen       uint64      // gen is the view of the peer's last Pace, plus one. reach refers to that view.
+	reach     uint64      // reach is the allowance that the peer has measured, in fine steps.
+	shunnedAt uint64      // shunnedAt is roughly the tick at which the peer last rejoined or was deposed, or 0.
 }
 
 // work measures a set of batches by their size, and by the time, in fine steps, that they may take apart from that.
@@ -78,7 +68,7 @@ func (r *Replica) Pace() PaceInfo {
 	if !r.normal() || r.pace.gen != r.gen() {
 		return PaceInfo{}
 	}
-	i := PaceInfo{Turnaround: float64(r.pace.turnaround.mean) / fine, Accused: r.accuses()}
+	i := PaceInfo{Turnaround: float64(r.pace.turnaround.Mean) / fine, Accused: r.accuses()}
 	if allowed := r.allowance(); allowed < unknown && !r.isPrimary() {
 		i.Allowed = float64(allowed) / fine
 	}
@@ -114,7 +104,10 @@ func (r *Replica) checkPace() {
 // startPace resets the measurements when the view changes, so that each primary starts without debt.
 func (r *Replica) startPace() {
 	if p := &r.pace; p.gen != r.gen() {
-		*p = pace{gen: r.gen(), executed: r.lastExec, arrived: r.lastCommitted, triedAt: p.triedAt, history: p.history}
+		*p = pace{
+			gen: r.gen(), executed: r.lastExec, arrived: r.lastCommitted,
+			trials: p.trials, deposed: p.deposed, sawStart: p.sawStart,
+		}
 		r.dropProbes()
 	}
 }
@@ -122,7 +115,7 @@ func (r *Replica) startPace() {
 // dropProbes abandons all open measurements.
 func (r *Replica) dropProbes() {
 	for i := range r.peers {
-		r.peers[i].pace.probe = lap{}
+		r.peers[i].pace.probe = flow.Lap{}
 	}
 	r.pace.answered, r.pace.request = false, requestLap{}
 }
@@ -152,24 +145,24 @@ func (r *Replica) waitsForCheckpoint() bool {
 // stamps its Status messages. Earlier releases know only version 0 of the rules, so above that version every voter
 // qualifies. Otherwise a faulty primary could escape all probes by omitting the stamp.
 func (r *Replica) understandsPace(i int) bool {
-	return i != int(r.c.Self) && r.peers[i].votes && (r.peers[i].trip.stamp != 0 || r.c.RulesVersion > 0)
+	return i != int(r.c.Self) && r.peers[i].votes && (r.peers[i].trip.Stamps() || r.c.RulesVersion > 0)
 }
 
 // sendProbes sends the probes that are due. It repeats outstanding ones, so that a lost message costs little time.
 func (r *Replica) sendProbes() {
 	for _, i := range r.members {
 		p := &r.peers[i].pace
-		if !r.understandsPace(i) || r.tick < p.nextAt && (p.probe.nonce != 0 || !r.isDueInDoubt(i)) {
+		if !r.understandsPace(i) || r.tick < p.nextAt && (p.probe.Nonce != 0 || !r.isDueInDoubt(i)) {
 			continue
 		}
-		if p.probe.nonce == 0 {
-			p.probe = r.newLap(i, 0)
+		if p.probe.Nonce == 0 {
+			p.probe = flow.NewLap(r.c.Nonce, r.tick, i, 0)
 			if i == r.primary() {
 				r.pace.delivered = work{}
 			}
 		}
 		p.nextAt = r.tick + r.c.RetryFirst
-		r.sendPace(i, message.Pace{Ask: p.probe.nonce})
+		r.sendPace(i, message.Pace{Ask: p.probe.Nonce})
 	}
 }
 
@@ -177,18 +170,7 @@ func (r *Replica) sendProbes() {
 // probed more often while the primary is in doubt, since whatever slows it down may be affecting all replicas.
 func (r *Replica) isDueInDoubt(i int) bool {
 	inDoubt := r.pace.probeDebt > 0 || r.pace.requestDebt > 0
-	return inDoubt && i != r.primary() && r.tick >= r.peers[i].pace.probe.sentAt+r.c.RetryFirst
-}
-
-// newLap starts a timed query to a peer. The peer cannot predict the nonce, so it cannot answer in advance and
-// appear closer than it is.
-func (r *Replica) newLap(to int, kind uint64) lap {
-	seed := make([]byte, 0, 32)
-	for _, x := range [...]uint64{r.c.Nonce, r.tick, uint64(to), kind} {
-		seed = crypto.AppendU64(seed, x)
-	}
-	sum := sha256.Sum256(seed)
-	return lap{nonce: binary.BigEndian.Uint64(sum[:]) | 1, sentAt: r.tick}
+	return inDoubt && i != r.primary() && r.tick >= r.peers[i].pace.probe.SentAt+r.c.RetryFirst
 }
 
 // sendPace adds this replica's current opinion of the primary to m, and sends it.
@@ -238,12 +220,12 @@ func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
 	}
 	switch {
 	case m.Echo == 0:
-	case m.Echo == p.trial.nonce:
+	case m.Echo == p.trial.Nonce:
 		r.onTrialAnswer(i, m)
-	case m.Echo != p.probe.nonce:
+	case m.Echo != p.probe.Nonce:
 	case i != r.primary():
-		p.answers.add(r.tick - p.probe.sentAt)
-		p.probe.nonce, p.nextAt = 0, r.tick+r.timers.second
+		p.answers.Add(r.tick - p.probe.SentAt)
+		p.probe.Nonce, p.nextAt = 0, r.tick+r.timers.second
 	case !r.pace.answered:
 		// The answer counts only once everything that the primary had proposed before it has arrived. Otherwise the
 		// primary could answer promptly while holding back some or all of its proposals.
@@ -256,26 +238,26 @@ func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
 func (r *Replica) timePrimary() {
 	r.countProposals()
 	p, peer := &r.pace, &r.peers[r.primary()].pace
-	if peer.probe.nonce == 0 {
+	if peer.probe.Nonce == 0 {
 		return
 	}
-	took, allowed := r.tick-peer.probe.sentAt, r.allowance()
+	took, allowed := r.tick-peer.probe.SentAt, r.allowance()
 	complete := p.answered && p.arrived >= p.awaits
-	if !complete && took < r.c.Timeout+min(wholeTicks(allowed), r.c.MaxTimeout)+r.grace(r.bytesUnderWay()) {
+	if !complete && took < r.c.Timeout+min(flow.WholeTicks(allowed), r.c.MaxTimeout)+r.grace(r.bytesUnderWay()) {
 		return
 	}
 	// The missing proposals may lie beyond this replica's window.
 	blocked := p.answered && !complete && r.waitsForCheckpoint()
-	peer.probe.nonce, peer.nextAt, p.answered = 0, r.tick+min(wholeTicks(allowed), r.timers.second), false
-	p.turnaround.add(took)
+	peer.probe.Nonce, peer.nextAt, p.answered = 0, r.tick+min(flow.WholeTicks(allowed), r.timers.second), false
+	p.turnaround.Add(took)
 	if allowed >= unknown || blocked {
 		return
 	}
 	// Half of the allowance is for the distance, and half for what the processor and the link add.
-	w, length := p.delivered, peer.nextAt-peer.probe.sentAt
+	w, length := p.delivered, peer.nextAt-peer.probe.SentAt
 	w.time = allowed/2 + min(w.time, r.c.Timeout*fine/4)
 	allowed += allowed/8 + fine // Probes are timed in whole ticks.
-	r.notePunctual(took*fine <= max(allowed, w.time+r.deliveryTime(w.bytes)))
+	p.deposed.Answer(r.tick, leniencyFor*r.timers.second, took*fine <= max(allowed, w.time+r.deliveryTime(w.bytes)))
 	r.charge(&p.probeDebt, length, took*fine > allowed<<r.leniency() && r.isLate(took, w, length))
 }
 
@@ -298,7 +280,7 @@ func (r *Replica) charge(debt *uint64, ticks uint64, late bool) {
 	if limit := r.debtLimit(); late {
 		*debt = min(*debt+min(lateWeight*ticks, limit*2/3), limit*3/2)
 	} else {
-		*debt -= min(*debt, punctualWeight*ticks)
+		*debt -= min(*debt, ticks)
 	}
 }
 

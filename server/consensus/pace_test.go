@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -261,7 +262,7 @@ func TestSection8_2_APrimaryWithAFullLinkStaysUnlessTheOthersAreFaster(t *testin
 		s := newSpread(t, 4, 2)
 		s.fillLinks(rates, 2500)
 		s.wantView(uint64(view))
-		if s.nodes[2].pace.triedAt == 0 {
+		if s.nodes[2].pace.trials == (flow.Throttle{}) {
 			t.Errorf("with the rates %v the backups held no trial", rates)
 		}
 	}

@@ -52,6 +52,9 @@ func (r *Replica) chargeRequest(allowed uint64) bool {
 		w.bytes += uint64(len(t.group.view.Raw)) / 2 // It also had to travel to the primary.
 	}
 	late := r.isLate(r.tick-t.since, w, r.timers.elapsed)
+	if late && r.execSent > r.lastExec { // A long execution must not prolong a lap that was only just late.
+		t.chargedAt += r.timers.elapsed
+	}
 	if late || done {
 		r.charge(&r.pace.requestDebt, r.tick-t.chargedAt, late)
 		t.chargedAt = r.tick

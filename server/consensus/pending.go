@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/fair"
+	"github.com/pbft-go/pbft/internal/numbers"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -14,7 +15,7 @@ import (
 // proposed in groups but executed one by one, so a group is removed once all its requests are closed.
 type pending struct {
 	c       *Config
-	clients map[string]*client // clients is keyed by pendingID.
+	clients map[string]*client // clients is keyed by request.PendingID.
 	owners  map[string]*owner  // owners holds the shared owners, keyed by name.
 
 	load        // The embedded load covers all groups.
@@ -23,9 +24,9 @@ type pending struct {
 
 	ownOwners int // ownOwners is the number of owners with groups in own.
 
-	spareSlots [][]numbered        // spareSlots holds unused tables for client.pending.
-	selected   []request.GroupView // selected is scratch space for selectGroups.
-	open       []uint64            // open is scratch space for sortRequests.
+	spareSlots numbers.Spares[group] // spareSlots holds unused tables for client.pending.
+	selected   []request.GroupView   // selected is scratch space for selectGroups.
+	open       []uint64              // open is scratch space for sortRequests.
 
 	all         list.List     // all holds every *group, in order of arrival.
 	watched     list.List     // watched holds each *group whose execution this replica awaits, oldest first.
@@ -85,11 +86,11 @@ func (p *pending) oldest() *group {
 // addGroup adds and queues a group. open holds the numbers of its requests that become pending.
 func (p *pending) addGroup(c *client, view request.GroupView, open []uint64, from int) *group {
 	g := &group{view: view, client: c, open: len(open), from: from, watchedFor: -1}
-	if c.pending.count == 0 {
+	if c.pending.Len() == 0 {
 		c.minPending, c.minUnordered = open[0], open[0]
 	}
 	for _, x := range open {
-		c.pending.put(x, g, &p.spareSlots)
+		c.pending.Put(x, g, &p.spareSlots)
 		c.minPending, c.minUnordered = min(c.minPending, x), min(c.minUnordered, x)
 	}
 	p.requests += len(open)
@@ -125,9 +126,7 @@ func (p *pending) enqueue(g *group) {
 		return // The client is already in the round robin.
 	}
 	o := c.owner
-	if o.alone == nil {
-		c.turn = o.active.PushBack(c)
-	}
+	c.turn = o.active.PushBack(c)
 	if o.turn == nil {
 		o.turn = p.active.PushBack(o)
 	}
@@ -147,10 +146,8 @@ func (p *pending) dequeue(g *group) {
 		return
 	}
 	o := c.owner
-	if c.turn != nil {
-		o.active.Remove(c.turn)
-		c.turn = nil
-	}
+	o.active.Remove(c.turn)
+	c.turn = nil
 	if o.active.Len() == 0 {
 		p.removeTurn(o)
 	}
@@ -164,7 +161,7 @@ func (p *pending) removeTurn(o *owner) {
 
 // removePending removes one request of a client, and its group if that was the last one.
 func (r *Replica) removePending(c *client, number uint64) {
-	g := c.pending.get(number)
+	g := c.pending.Get(number)
 	if g == nil {
 		return
 	}
@@ -173,7 +170,7 @@ func (r *Replica) removePending(c *client, number uint64) {
 	if g.from >= 0 {
 		from = &r.peers[g.from].load
 	}
-	c.pending.remove(number, &p.spareSlots)
+	c.pending.Remove(number, &p.spareSlots)
 	g.open--
 	p.requests--
 	c.owner.requests--
@@ -195,7 +192,7 @@ func (r *Replica) removePending(c *client, number uint64) {
 		if c.owner.bytes == 0 {
 			p.ownOwners--
 		}
-		r.measure(&r.served, size)
+		r.served.Add(size, r.c.Timeout/2)
 		if g.forwarded && g.tries == 0 && !g.urgent { // Otherwise the primary may have had the group earlier.
 			r.noteDelivery(size, r.serviceTime()-g.since)
 		}
@@ -228,16 +225,16 @@ func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 	var req request.Request
 	for i := range b.Groups {
 		g := &b.Groups[i]
-		c := p.clients[string(pendingID(g))]
+		c := p.clients[string(request.PendingID(g))]
 		skip := len(skipped) > 0 && skipped[0] == i
 		if skip {
 			skipped = skipped[1:]
 		}
-		if c == nil || c.pending.count == 0 {
+		if c == nil || c.pending.Len() == 0 {
 			continue
 		}
 		for cur := g.Cursor(); cur.Next(&req); {
-			if waits := c.pending.get(req.Number); skip && waits != nil && !bytes.Equal(waits.view.Signer(), g.Signer()) {
+			if waits := c.pending.Get(req.Number); skip && waits != nil && !bytes.Equal(waits.view.Signer(), g.Signer()) {
 				continue // This is the client's genuine request, which stays pending.
 			}
 			r.removePending(c, req.Number)
@@ -249,17 +246,17 @@ func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 
 // dropExpired removes pending requests that have fallen below the window.
 func (r *Replica) dropExpired(c *client) {
-	if !c.known || c.pending.count == 0 || c.minPending >= c.low {
+	if !c.Known || c.pending.Len() == 0 || c.minPending >= c.Low {
 		return
 	}
-	r.dropIf(c, func(x uint64, _ *group) bool { return x < c.low })
-	c.minPending = c.low
+	r.dropIf(c, func(x uint64, _ *group) bool { return x < c.Low })
+	c.minPending = c.Low
 }
 
 // dropRevoked removes the requests of names that lost rights in batch n. No correct primary would order them, so
 // waiting for them would cost a correct primary its view.
 func (r *Replica) dropRevoked(n uint64, names []string) {
-	r.revoked.add(n, names)
+	r.revoked.Add(n, names)
 	for e := r.pend.all.Front(); e != nil; {
 		g := e.Value.(*group)
 		e = e.Next() // g may be removed from the list below.
@@ -271,8 +268,8 @@ func (r *Replica) dropRevoked(n uint64, names []string) {
 
 // dropIf removes the pending requests of a client for which drop returns true.
 func (r *Replica) dropIf(c *client, drop func(number uint64, of *group) bool) {
-	c.pending.each(func(x uint64) {
-		if drop(x, c.pending.get(x)) {
+	c.pending.Each(func(x uint64) {
+		if drop(x, c.pending.Get(x)) {
 			r.removePending(c, x)
 		}
 	})

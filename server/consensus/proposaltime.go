@@ -87,7 +87,7 @@ func (r *Replica) proposalClock() int64 {
 	var room [protocol.MaxReplicas]int64
 	clocks, sinceUS := room[:0], int64(r.tick)*TickUS
 	for _, i := range r.members {
-		origin := cmp.Or(slices.Max(r.peers[i].trip.originUS[:]), r.wallUS)
+		origin := cmp.Or(slices.Max(r.peers[i].originUS[:]), r.wallUS)
 		clocks = append(clocks, min(origin, r.wallUS)+sinceUS+clockErrorUS/2)
 	}
 	slices.Sort(clocks)

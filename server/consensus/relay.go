@@ -28,7 +28,7 @@ type relayBudget struct {
 // relayRate returns the rate at which the budget is refilled, in bytes per tick. All replicas together relay a
 // quarter of the cluster's throughput, or one burst per busy interval if that is more.
 func (r *Replica) relayRate() int {
-	return max(r.drained.rate()/4, relayBurst/int(r.busyInterval()), r.c.N) / r.c.N
+	return max(r.drained.Rate()/4, relayBurst/int(r.busyInterval()), r.c.N) / r.c.N
 }
 
 func (r *Replica) mayRelay() bool { return r.pend.relays.spent < relayBurst }

@@ -2,10 +2,11 @@ package consensus
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -92,7 +93,7 @@ type Replica struct {
 
 	ckpt     checkpoints
 	pend     pending
-	revoked  revocations
+	revoked  request.Revocations
 	views    views
 	catchUp  catchUp
 	fetching fetching
@@ -125,17 +126,14 @@ type peer struct {
 	highestVote       message.PQ     // highestVote is its highest Prepare or Commit, by view and then number.
 	highestViewChange uint64         // highestViewChange is the highest view that it has asked for.
 	status            message.Status // status is its last Status.
-	statusAt          uint64         // statusAt is the tick at which it was last sent a Status on request.
+	statuses          flow.Throttle  // statuses limits how often it is sent a Status on request.
 	viewResendAt      uint64         // viewResendAt is the earliest tick at which view changes are resent to it.
-	budget            int            // budget is the number of bytes left for answers to it in this interval.
-	reserveUsed       int            // reserveUsed is the number of bytes sent beyond the budget in this interval.
-	queries           int            // queries is the number of its queries in this interval.
+	budget            flow.Budget    // budget limits the answers to its Status messages and queries.
 	discounted        int            // discounted is the number of bytes sent to it at a discount in this view.
-	budgetAt          uint64         // budgetAt is the tick at which the interval began.
 	load                             // The embedded load covers the pending groups that it relayed.
 	watched           load           // watched covers the groups that are watched at its request.
-	fetchedAt         uint64         // fetchedAt is the tick at which it was last asked for a certificate, or 0.
-	trip              trip
+	fetches           flow.Throttle  // fetches limits how often it is asked for a certificate.
+	trip              flow.Trip
 	pace              peerPace
 	accusation        accusation
 	linkedAt          uint64 // linkedAt is the tick at which its link came up, plus one, or 0.
@@ -143,6 +141,9 @@ type peer struct {
 	ackedAt           uint64 // ackedAt is the tick at which that Prepare arrived.
 	owesSince         uint64 // owesSince is the tick since which this replica has been waiting for its next body.
 	silences          uint   // silences is the number of consecutive times that it let queries for bodies expire.
+	// originUS holds the last two samples of what the peer's clock shows when a message from tick 0 reaches it, or 0.
+	// A single sample would mistake a delayed Status for a slow clock.
+	originUS [2]int64
 }
 
 // takesPart reports whether the peer votes, according to its last Status.
@@ -161,7 +162,7 @@ func New(c Config, sign SignFunc) (*Replica, error) {
 		status: message.Normal,
 		slots:  make([]slot, c.Window),
 		tail:   make([]slot, c.Window),
-		peers:  slices.Repeat([]peer{{budget: c.StatusBudget}}, c.N),
+		peers:  make([]peer, c.N),
 	}
 	for _, i := range members {
 		r.peers[i].votes = true
@@ -173,6 +174,7 @@ func New(c Config, sign SignFunc) (*Replica, error) {
 	r.views.held = make([]heldViewChange, c.N)
 	r.views.pendingNewViews = make([]*pendingNewView, c.N)
 	r.ckpt.init(&r.c)
+	r.flight.Limit = cmp.Or(c.FirstFlight, firstFlight)
 	r.pend.c, r.pend.clients, r.pend.owners = &r.c, make(map[string]*client), make(map[string]*owner)
 	r.timers.second = 10 * c.RetryFirst // RetryFirst is 100 ms.
 	switch {
@@ -219,6 +221,8 @@ func (r *Replica) Step(in *Input, out *Effects) {
 		r.onComplaint()
 	case InWantCheckpoint:
 		r.onWantCheckpoint(in.N)
+	case InBanned: // This counts against a primary like an invalid proposal.
+		r.onPrePrepare(in.From, &message.PrePrepare{View: r.view})
 	case InDrain:
 		if r.isPrimary() {
 			r.suspect(Draining)

@@ -20,13 +20,13 @@ func (r *Replica) onRequest(in *Input) {
 }
 
 func (r *Replica) admitRequest(in *Input) Reason {
-	if !r.takesPart() || r.revoked.after(in.Source.Known, &in.Group) {
+	if !r.takesPart() || r.revoked.After(in.Source.Known, &in.Group) {
 		return NotReady // If the client's rights may have changed, the host checks them again.
 	}
 	if !r.fitsBatch(&in.Group) {
 		return BadRequest
 	}
-	c := r.pend.client(pendingID(&in.Group))
+	c := r.pend.client(request.PendingID(&in.Group))
 	defer r.pend.removeIdle(c)
 	answered := len(r.out.Resends)
 	open, known := r.sortRequests(c, Resend{Group: in.Group, Ticket: in.Ticket, Peer: -1, URL: true})
@@ -75,11 +75,11 @@ func (r *Replica) sortRequests(c *client, resend Resend) (open []uint64, known [
 	p := &r.pend
 	p.open = p.open[:0]
 	for cur := resend.Group.Cursor(); cur.Next(&req); {
-		if c.closed(req.Number, r.c.ClientWindow) {
+		if c.Closed(req.Number) {
 			again := resend
 			again.Request, again.URL = req, resend.URL && len(req.ReplyURL) > 0
 			r.out.Resends = append(r.out.Resends, again)
-		} else if g := c.pending.get(req.Number); g == nil {
+		} else if g := c.pending.Get(req.Number); g == nil {
 			p.open = append(p.open, req.Number)
 		} else if len(known) == 0 || known[len(known)-1] != g {
 			known = append(known, g)
@@ -158,7 +158,7 @@ func (r *Replica) watch(g *group) {
 
 // onRelay handles a group that another replica relays.
 func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
-	if !r.takesPart() || r.revoked.after(m.Known, &m.Group) {
+	if !r.takesPart() || r.revoked.After(m.Known, &m.Group) {
 		r.reject(from, NotReady, 0)
 		return
 	}
@@ -166,7 +166,7 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 		r.reject(from, BadRequest, 0)
 		return
 	}
-	c := r.pend.client(pendingID(&m.Group))
+	c := r.pend.client(request.PendingID(&m.Group))
 	defer r.pend.removeIdle(c)
 	open, known := r.sortRequests(c, Resend{Group: m.Group, Peer: int(from), URL: m.Answer})
 	if m.Answer {

@@ -60,7 +60,7 @@ func TestSection3_2_RequestsOfARevokedClientAreNotAwaited(t *testing.T) {
 			Kind: InMessage, From: 2, Msg: &message.Relay{Group: signedBy(1, "alice", 20+known, "late"), Known: known},
 		})
 	}
-	if c := l.pend.clients["alice"]; c == nil || c.pending.count != 2 {
+	if c := l.pend.clients["alice"]; c == nil || c.pending.Len() != 2 {
 		t.Errorf("alice has %+v waiting, want only what was admitted after the revocation", c)
 	}
 }
@@ -78,7 +78,7 @@ func TestARevocationDoesNotAffectOtherNames(t *testing.T) {
 // A name with many client ids gets the same share of a batch as a name with only one.
 func TestSection8_2_ANameHasOneShareWhateverItsIDs(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Depth = true, 1 })
-	l.flight.limit = 1 << 20 // The links are fast.
+	l.flight.Limit = 1 << 20 // The links are fast.
 	large := string(make([]byte, 2000))
 	for k := range uint64(30) {
 		for _, id := range []string{

@@ -163,22 +163,22 @@ func TestSection5_6_NobodyBeginsAnEpochWithoutItsFirstState(t *testing.T) {
 	l.want(hear(), "event status normal")
 }
 
-func TestSection7_2_SoftExpiryRepeatsAtDoublingIntervals(t *testing.T) {
-	l := newLab(t, 4, 1, nil) // The timeout is 200 ticks, and the repetitions are 10 to 50 ticks apart.
+func TestSection7_2_AStalledReplicaAsksAtDoublingIntervals(t *testing.T) {
+	l := newLab(t, 4, 1, nil) // The timeout is 200 ticks, and the repetitions are 10 to 25 ticks apart.
 	l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Source: Source{Alone: true}})
 	var at []uint64
-	for range 300 {
-		if has(l.ticks(1), "fetch-committed") {
+	for range 200 {
+		if has(l.ticks(1), "want=true") {
 			at = append(at, l.c.tick)
 		}
 	}
-	want := []uint64{100, 110, 130, 170, 220, 270}
+	want := []uint64{10, 20, 40, 65, 90, 115, 140, 165, 190}
 	if len(at) != len(want) {
-		t.Fatalf("slow retransmissions happened at ticks %v, want %v", at, want)
+		t.Fatalf("retransmissions happened at ticks %v, want %v", at, want)
 	}
 	for i := range want {
 		if at[i] != want[i] {
-			t.Fatalf("slow retransmissions happened at ticks %v, want %v", at, want)
+			t.Fatalf("retransmissions happened at ticks %v, want %v", at, want)
 		}
 	}
 }

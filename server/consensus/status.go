@@ -34,7 +34,7 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		View: r.view, Status: r.status, H: r.h, LastExecuted: r.lastExec, LastCommitted: r.lastCommitted,
 		SeenYou: r.mayHaveSeen(to), HighestVote: r.peers[to].highestVote, HighestViewChange: r.peers[to].highestViewChange,
 		Rejoins: true, VCView: r.views.asked, HasNewView: r.pendingNewView(r.views.asked) != nil, WantStatus: want,
-		Probe: (r.probe.open || r.wake.overdue) && to == r.primary() && r.normal(),
+		Probe: (r.probe.open || r.wake.overdue) && to == r.primary() && r.normal(), WallUS: max(r.wallUS, 0),
 	}
 	for i := range r.views.held {
 		if m := r.views.held[i].m; m != nil && m.NewView == r.views.asked {
@@ -58,7 +58,7 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		s.Prepared |= bit(e.prepared, i)
 		s.Committed |= bit(e.committed, i)
 	}
-	r.stampStatus(to, s)
+	s.Stamp, s.Echo = r.peers[to].trip.Send(r.tick)
 	r.send(to, s)
 }
 
@@ -91,11 +91,10 @@ func (r *Replica) onStatus(from message.ReplicaID, m *message.Status) {
 	case r.status == message.Learner:
 		r.learnView()
 	}
-	if !r.countQuery(from) {
+	if !r.budget(from).Query() {
 		return
 	}
-	if m.WantStatus && (p.statusAt == 0 || r.tick-p.statusAt >= r.c.RetryFirst/2) {
-		p.statusAt = max(r.tick, 1)
+	if m.WantStatus && p.statuses.Allow(r.tick, r.c.RetryFirst/2) {
 		r.sendStatusTo(int(from), false)
 	}
 	if m.Probe && m.View == r.view && r.normal() && r.isPrimary() {
@@ -171,19 +170,9 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 	for _, vc := range set {
 		if has := m.VCView == w && m.ViewChanges&(1<<vc.Replica) != 0; !has && vc.Replica != to {
 			r.answer(to, viewChangeSize(vc), vc)
-			p.viewResendAt = r.tick + r.longRoundTrip(int(to))
+			p.viewResendAt = r.tick + r.ticksTo(int(to))
 		}
 	}
-}
-
-// longRoundTrip returns the round trip to a peer if it is long enough to span several Status messages, and 0
-// otherwise. Answering each of those messages with the same view changes would fill the link, and make the round
-// trip longer still.
-func (r *Replica) longRoundTrip(peer int) uint64 {
-	if rtt := r.ticksTo(peer); rtt > 2*r.busyInterval() {
-		return rtt
-	}
-	return 0
 }
 
 // resendVotes resends the proposal and this replica's votes at one sequence number. Only durable votes are sent.
@@ -227,7 +216,7 @@ func (r *Replica) resendProposal(to message.ReplicaID, s *slot, b *message.Batch
 	case size > smallBytes && p.acked < s.n:
 		since, size = max(since, p.ackedAt), size+s.ahead // It is queued behind earlier proposals.
 	}
-	if r.tick < since+r.lossTimeout(int(to), size, last.tries) || !r.spendBudget(to, len(b.Body)) {
+	if r.tick < since+r.lossTimeout(int(to), size, last.tries) || !r.budget(to).Spend(len(b.Body)) {
 		return
 	}
 	if s.resent == nil {

@@ -135,30 +135,26 @@ func (r *Replica) isBusy() bool {
 	return r.execSent > r.lastExec || s != nil && s.committed && !s.missingBody.IsZero()
 }
 
-// overdue describes the oldest watched group once its fairness timer has expired.
-type overdue struct {
-	deadline  uint64 // deadline is the serviceTime at which the timer expired.
-	committed uint64 // committed is the value of lastCommitted at that time.
-}
-
 // checkFairness suspects the primary if the oldest watched group is overdue. The group may be in a committed batch
 // that this replica has not been able to execute yet, so the replica first executes the batches that were committed
 // by the deadline. Later batches do not count, or a faulty primary could starve a client for ever by keeping the
 // backups behind.
+//
+// An application's timer is treated likewise. The progress timer alone is not enough, because a faulty primary could
+// satisfy it with batches whose timestamps are too early to fire the timer.
 func (r *Replica) checkFairness() {
-	if since, ok := r.oldestWatched(); ok && r.tick >= since+r.patience() && !r.isPrimary() {
-		r.suspectOnceExecuted(&r.timers.overdue, since)
+	t := &r.timers
+	since, watches := r.oldestWatched()
+	if !watches || r.tick < since+r.patience() {
+		since = max(r.wake.since, t.servingSince) + t.paused
+		if !r.wake.overdue || r.tick < since+fairFactor*r.timeout() {
+			return
+		}
 	}
-	r.checkWake()
-}
-
-// suspectOnceExecuted suspects the primary of starving a group or timer that has waited since the given tick. It
-// does so only once this replica has executed the batches that were committed by the deadline.
-func (r *Replica) suspectOnceExecuted(o *overdue, since uint64) {
-	if deadline := since + fairFactor*r.timeout() - r.timers.paused; deadline > o.deadline {
-		*o = overdue{deadline: deadline, committed: r.lastCommitted}
+	if started := since - t.paused + 1; started > t.lateSince {
+		t.lateSince, t.inTime = started, r.lastCommitted
 	}
-	if r.lastExec >= o.committed {
+	if r.lastExec >= t.inTime && !r.isPrimary() {
 		r.grounds.timer = Starved
 	}
 }

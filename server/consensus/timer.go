@@ -10,10 +10,9 @@ type timers struct {
 	elapsed      uint64 // elapsed is the time between the last two InTick inputs.
 	paused       uint64 // paused is the total time in which no primary could have ordered anything.
 	servingSince uint64 // servingSince is the serviceTime since which the primary has been able to serve clients.
-	slow         uint64 // slow is the tick of the next slow retransmission, or 0 if it is not armed.
-	slowEvery    uint64 // slowEvery is the current interval between slow retransmissions.
-	quick        uint64 // quick is the tick of the next quick retransmission, or 0 if it is not armed.
-	quickEvery   uint64 // quickEvery is the interval that follows the next quick retransmission.
+	stalled      bool   // stalled reports whether EvStalled has been emitted since the last progress.
+	resend       uint64 // resend is the tick of the next retransmission, or 0 if it is not armed.
+	resendEvery  uint64 // resendEvery is the interval that follows the next retransmission.
 	relay        uint64 // relay is the earliest tick at which starved requests are relayed again.
 	latency      uint64 // latency is eight times the mean time from accepting a batch to executing it.
 	accepted     uint64 // accepted is the highest slot.acceptedAt of the executed batches.
@@ -21,12 +20,12 @@ type timers struct {
 	repeat       uint64 // repeat is the tick at which this replica resends its view change.
 	repeatEvery  uint64 // repeatEvery is the current interval between those repetitions.
 	status       uint64 // status is the tick of the next periodic Status.
-
-	overdue overdue
+	lateSince    uint64 // lateSince is the serviceTime at which the last fairness timer to expire had started, plus one.
+	inTime       uint64 // inTime is the last batch that was committed before that timer expired.
 }
 
 // progressed restarts the progress timer.
-func (t *timers) progressed(now uint64) { t.progress, t.slow, t.slowEvery, t.quick = now, 0, 0, 0 }
+func (t *timers) progressed(now uint64) { t.progress, t.resend, t.stalled = now, 0, false }
 
 // isAwaiting reports whether this replica is waiting for a batch to be executed.
 func (r *Replica) isAwaiting() bool {
@@ -50,8 +49,7 @@ func (r *Replica) onTick(tick uint64, wallUS int64) {
 	r.forwardWatched()
 	r.continueRelays()
 	if r.isAwaiting() && r.status != message.Starting {
-		r.quickRetransmit()
-		r.slowRetransmit()
+		r.retransmit()
 	} else {
 		r.timers.progressed(r.tick)
 	}
@@ -70,50 +68,34 @@ func (r *Replica) retransmitAfter() uint64 {
 	return min(max(r.retryAfter(), r.timers.latency/4), r.busyInterval())
 }
 
-// quickRetransmit exchanges Status with all peers as soon as execution has stalled for longer than a batch normally
+// retransmit exchanges Status with all peers as soon as execution has stalled for longer than a batch normally
 // takes. A lost vote therefore costs only that much time, rather than the interval between two periodic Status
 // messages. A repair takes several messages, any of which may be lost too, so the second attempt follows after the same
 // delay as the first. Later attempts back off exponentially.
-func (r *Replica) quickRetransmit() {
+func (r *Replica) retransmit() {
 	t := &r.timers
-	if t.quick == 0 {
-		t.quickEvery = r.retransmitAfter()
-		t.quick = t.progress + t.quickEvery
+	if t.resend == 0 {
+		t.resendEvery = r.retransmitAfter()
+		t.resend = t.progress + t.resendEvery
 	}
-	if r.tick < t.quick {
+	if r.tick < t.resend {
 		return
 	}
-	t.quick = r.tick + t.quickEvery
-	t.quickEvery = min(2*t.quickEvery, r.busyInterval())
+	t.resend = r.tick + t.resendEvery
+	t.resendEvery = max(min(2*t.resendEvery, r.busyInterval()/2), t.resendEvery)
 	t.status = r.tick + r.busyInterval()
 	r.sendStatus(true)
 	r.relayPending(0)
-}
-
-// slowRetransmit steps up the recovery well before the primary would be suspected. If this replica is waiting for a
-// batch and nothing has been executed for half the timeout, it also asks which batches are committed. It repeats
-// with exponential backoff.
-func (r *Replica) slowRetransmit() {
-	t := &r.timers
-	if t.slow == 0 {
-		t.slow = t.progress + r.timeout()/2
-	}
-	if r.tick < t.slow {
+	if r.tick < t.progress+r.timeout()/2 {
 		return
 	}
-	if t.slowEvery == 0 {
+	if !t.stalled {
+		t.stalled = true
 		r.event(Event{Kind: EvStalled, N: r.lastExec})
-		t.slowEvery = r.retryAfter()
-	} else {
-		t.slowEvery = min(2*t.slowEvery, r.busyInterval())
 	}
 	if r.grace(r.bytesUnderWay()) > r.timeout()/4 {
 		r.startTrial()
 	}
-	t.slow = r.tick + t.slowEvery
-	r.sendStatus(true)
-	r.fetchCommitted(r.lastCommitted + 1)
-	r.relayPending(0)
 }
 
 // busyInterval returns the number of ticks between two Status messages while something is missing.

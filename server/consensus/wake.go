@@ -8,7 +8,6 @@ type wake struct {
 	atUS    int64  // atUS is the latest Executed.WakeUS, or 0 if there are no timers.
 	overdue bool   // overdue reports whether every correct primary must have noticed that a timer is due.
 	since   uint64 // since is the serviceTime at which the timer became overdue, or at which timers last fired.
-	starved overdue
 
 	clock      Clock // clock is the latest Executed.Clock.
 	correction correction
@@ -36,15 +35,6 @@ func (r *Replica) watchWake() {
 		w.since = r.serviceTime()
 	}
 	w.overdue = overdue
-}
-
-// checkWake applies the fairness check to an application timer that is overdue. The progress timer alone is not
-// enough, because a faulty primary could satisfy it with batches whose timestamps are too early to fire the timer.
-func (r *Replica) checkWake() {
-	since := max(r.wake.since, r.timers.servingSince) + r.timers.paused
-	if r.wake.overdue && r.normal() && !r.isPrimary() && r.tick >= since+fairFactor*r.timeout() {
-		r.suspectOnceExecuted(&r.wake.starved, since)
-	}
 }
 
 // isWakeDue reports whether the primary should propose a batch for a timer or a correction, even an empty one. It first

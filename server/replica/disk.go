@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -48,7 +49,7 @@ type disk struct {
 
 // buildMemory creates the core and the engine for a replica without a data directory.
 func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.Engine, err error) {
-	c := r.coreConfig()
+	c := r.coreConfig(sm)
 	c.Fresh = true
 	if err := r.requireFirstState(&c, "memory"); err != nil {
 		return nil, err
@@ -114,7 +115,7 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	if err := r.beginEpoch(d.store, loaded.State); err != nil {
 		return nil, err
 	}
-	c := r.coreConfig()
+	c := r.coreConfig(sm)
 	c.SetAside = storage.HasAside(dir)
 	// Without this, a cluster whose disks were all damaged would start afresh with an empty state.
 	c.Invited = c.Invited || c.SetAside
@@ -329,9 +330,10 @@ func engineConfig(c *config.Config, index int) execution.Config {
 }
 
 // coreConfig returns the configuration of this replica's core, including what it needs in order to rejoin.
-func (r *Replica) coreConfig() consensus.Config {
+func (r *Replica) coreConfig(sm statemachine.StateMachine) consensus.Config {
 	c := coreConfig(r.cfg, r.o.Index)
 	r.useKey(&c, r.key)
+	c.Cheap = apps.Cheap(sm)
 	c.Nonce, c.Reconfigure = rand.Uint64()|1, r.reconfigure
 	c.File, c.Invited = config.EncodeValues(r.cfg.Shared()), r.file.ClusterState == config.Existing
 	return c

@@ -129,6 +129,7 @@ func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport,
 		Config: cfg, Index: r.o.Index, Verifier: message.NewVerifier(&p), Epoch: start, Limits: limits(cfg),
 		Logger: r.log, Addrs: r.o.PeerAddrs, ConfigMismatch: r.configMismatch, Key: r.key, Auth: r.auth,
 		Cluster: r.known, Forged: func(peer int) { r.noteDissent(memberOf(cfg, peer), dissent.Messages) },
+		Banned: (*handler)(r).banned,
 	}, (*handler)(r))
 }
 

@@ -332,3 +332,8 @@ func (h *handler) Connected(peer message.ReplicaID, up bool) {
 		h.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InConnected, From: peer}})
 	}
 }
+
+// banned tells the core about a ban. A primary could otherwise keep its view by ordering a batch between two bans.
+func (h *handler) banned(peer message.ReplicaID) {
+	h.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InBanned, From: peer}})
+}

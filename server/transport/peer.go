@@ -211,6 +211,9 @@ func (p *peer) refuse(err error) error {
 	if ban == 0 {
 		return nil
 	}
+	if p.t.o.Banned != nil {
+		p.t.o.Banned(p.index)
+	}
 	p.t.log.Warn("peer is temporarily banned because it sent too many invalid messages", "peer", int(p.index), "for", ban)
 	return status.Errorf(codes.ResourceExhausted, "replica %d sent too many invalid messages (most recently: %v): "+
 		"try again in %s",

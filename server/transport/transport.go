@@ -63,6 +63,8 @@ type Options struct {
 	// Forged, if not nil, is called when a peer sends an invalid signed message, or one in another replica's name. Unlike
 	// other refusals, these cannot result from different versions or settings. Forged must not block.
 	Forged func(peer int)
+	// Banned, if not nil, is called when a peer is banned for sending invalid messages. It must not block.
+	Banned func(peer message.ReplicaID)
 
 	// ConfigMismatch, if not nil, is called once f+1 peers report the same configuration digest and it differs from this
 	// replica's, which means that at least one correct replica runs with different values. differing lists the differences

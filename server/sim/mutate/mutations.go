@@ -42,7 +42,6 @@ const (
 	epochFile      = "server/consensus/epoch.go"
 	signedFile     = "server/message/signed.go"
 	durableFile    = "server/consensus/durable.go"
-	clientsFile    = "server/consensus/clients.go"
 	liveFile       = "server/storage/wal/live.go"
 	anchorFile     = "internal/trust/anchor.go"
 	chainFile      = "internal/trust/chain.go"
@@ -173,7 +172,7 @@ var mutations = []mutation{
 		{accuseFile, "|| recent > r.f", "|| false && recent > r.f"},
 	}},
 	{id: "m56", what: "the fairness timer never expires", scenario: "TestAPrimaryThatPadsItsBatchesIsBoundByTheDeadline", patches: []patch{
-		{suspectFile, "since, ok := r.oldestWatched(); ok && r.tick", "since, ok := r.oldestWatched(); false && ok && r.tick"},
+		{suspectFile, "if !watches ||", "if true || !watches ||"},
 	}},
 	{id: "m61", what: "a primary continues to propose after a restart", patches: []patch{
 		{restartFile, "	if r.started != 0 && r.isPrimary() && r.c.N > 1 {", "	if false {"},
@@ -232,7 +231,7 @@ var mutations = []mutation{
 		{restartFile, "	return first && !r.rejoin.lost", "	return false && first && !r.rejoin.lost"},
 	}},
 	{id: "m81", what: "requests to rejoin with the same number count as duplicates", scenario: "TestABackupCannotDeposeCorrectPrimaries", patches: []patch{
-		{clientsFile, "rejoins := g.Rejoin(); !rejoins {", "rejoins := g.Rejoin(); !rejoins || true {"},
+		{"internal/request/pending.go", "rejoins := g.Rejoin(); !rejoins {", "rejoins := g.Rejoin(); !rejoins || true {"},
 		{pendingFile, "waits.view.Signer(), g.Signer()", "waits.view.Signature, g.Signature"},
 	}},
 	{id: "m82", what: "f+1 trusted keys can sign the proof of an epoch", scenario: "TestAReplicaThatMissedTwoKeysFollowsOnlyTheChain", patches: []patch{
@@ -257,7 +256,7 @@ var mutations = []mutation{
 		{paceFile, "		r.timeRequest()\n", ""},
 	}},
 	{id: "m93", what: "the allowance is learned from the primary", scenario: "TestAPrimaryThatGetsWorseSlowlyIsReplaced", patches: []patch{
-		{paceFile, "	p.turnaround.add(took)\n", "	p.turnaround.add(took)\n	allowed = max(allowed, p.turnaround.mean*3/2)\n"},
+		{paceFile, "	p.turnaround.Add(took)\n", "	p.turnaround.Add(took)\n	allowed = max(allowed, p.turnaround.Mean*3/2)\n"},
 	}},
 	{id: "m94", what: "one backup can raise the allowance without limit", scenario: "TestLiarsCannotKeepASlowPrimary", patches: []patch{
 		{allowanceFile, "min(max(own, reported), limit)", "max(own, reported)"},
@@ -279,7 +278,8 @@ var mutations = []mutation{
 		{relayFile, "return size > smallBytes && (", "return size < 0 && ("},
 	}},
 	{id: "m111", what: "a primary proposes more than its links can carry", scenario: "TestL10ASmallRequestOvertakesABurst", patches: []patch{
-		{flightFile, "	if r.flight.limit == 0 {\n		return cmp.Or(r.c.FirstFlight,", "	if r.flight.limit >= 0 {\n		return cmp.Or(1<<30,"},
+		{replicaFile, "cmp.Or(c.FirstFlight,", "cmp.Or(1<<30,"},
+		{flightFile, "*r.c.Limits.MaxBatchBytes)\n", "*r.c.Limits.MaxBatchBytes)\n	r.flight.Limit = 1 << 30\n"},
 	}},
 	{id: "m112", what: "a proposal is sent again whenever a Status lacks it", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
 		{statusFile, "r.tick < since+r.lossTimeout(int(to), size, last.tries) ||", "r.tick < since ||"},

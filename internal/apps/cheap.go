@@ -1,0 +1,29 @@
+package apps
+
+import (
+	"bytes"
+
+	etcd "github.com/pbft-go/pbft/internal/etcd/app"
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/statemachine/kv"
+	"github.com/pbft-go/pbft/server/statemachine/log"
+)
+
+// Cheap returns a function that recognises the operations of a built-in application whose cost depends only on their
+// own size. It returns nil for all other applications.
+func Cheap(app statemachine.StateMachine) func(operation []byte) bool {
+	switch app.(type) {
+	case log.Log:
+		return func([]byte) bool { return true }
+	case *kv.KV, *kv.WithPast:
+		return func(b []byte) bool { return bytes.HasPrefix(b, []byte("put ")) }
+	case *etcd.App:
+		return func(b []byte) bool {
+			var o op.Op
+			isPut := op.KindOf(b) == op.KindRequest && o.Decode(b) == op.OK && o.Request.Kind == op.Put
+			return isPut && !o.Request.PrevKV && !o.Request.IgnoreValue
+		}
+	}
+	return nil
+}
