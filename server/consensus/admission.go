@@ -60,8 +60,8 @@ func (r *Replica) admitsBacklog(c *client, size int) bool {
 	switch {
 	case p.own.bytes <= limit || !r.hasStandingQueue(r.c.Timeout/8+2*r.ticksToQuorum()):
 		return true
-	case r.isPrimary() && p.own.bytes <= batchesPerFlight*min(size, request.MaxGroupBytes):
-		return true // With fewer groups of this size, the links would fall idle.
+	case r.isPrimary() && p.own.bytes <= batchesPerFlight*size:
+		return true // Fewer groups would leave the links idle, and a refused one has to cross them again.
 	case c.pending.Len() == 0 && p.own.bytes <= 2*limit:
 		return true // The group may be larger than any share, or another client of the same name may be busy.
 	case c.owner.bytes == 0 && p.ownOwners < fewOwners:

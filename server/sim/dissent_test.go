@@ -38,7 +38,7 @@ func TestOtherLiarsAreNamed(t *testing.T) {
 		{"B36 floods of queries", []string{named, "dissent: messages"}},
 		{"B38 twins", []string{named}},
 		{"B40 colluding primaries", []string{named}},
-	}, 4, anyLiars)
+	}, 12, anyLiars)
 }
 
 func TestFalseVotesOfBackupsAreNotHeldAgainstThePrimary(t *testing.T) {

@@ -45,7 +45,7 @@ func TestReview_LoadAloneCausesNoViewChanges(t *testing.T) {
 		{equal(4, 10), 1000 << 10, 1, 8 * oneSecond, 0.7}, // The uplink is idle while the client sends its next value.
 		{unequal, 16 << 10, 128, oneSecond, 0.4},          // The client's own retries take half of the slow links.
 		{unequal, 16 << 10, 128, 8 * oneSecond, 0.7},
-		{unequal, 1000 << 10, 3, 8 * oneSecond, 0.7},
+		{unequal, 1000 << 10, 3, 8 * oneSecond, 0.85},
 	} {
 		t.Run(fmt.Sprint(c.mbit, c.size, c.retry), func(t *testing.T) {
 			light := steady(ModeStream)
