@@ -27,12 +27,17 @@ func (t *table[Q, A]) find(replica int, slot uint64, q Q) *entry[Q, A] {
 	return nil
 }
 
-// put records a replica's first answer to a question, and returns the entry that holds it.
-func (t *table[Q, A]) put(replica int, slot uint64, q Q, a A) *entry[Q, A] {
+// row returns a replica's entries, including the unused ones.
+func (t *table[Q, A]) row(replica int) []entry[Q, A] {
 	for len(*t) <= replica {
 		*t = append(*t, make([]entry[Q, A], slots))
 	}
-	e := &(*t)[replica][slot%slots]
+	return (*t)[replica]
+}
+
+// put records a replica's first answer to a question, and returns the entry that holds it.
+func (t *table[Q, A]) put(replica int, slot uint64, q Q, a A) *entry[Q, A] {
+	e := &t.row(replica)[slot%slots]
 	if !e.used || e.question != q {
 		*e = entry[Q, A]{question: q, answer: a, used: true}
 	}
@@ -63,6 +68,11 @@ func (t *table[Q, A]) vote(replica int, slot uint64, q Q, a A, enough func(agree
 	case enough(equal):
 		e.agreed, wrong = true, others
 	}
+	return t.blame(wrong, slot, q)
+}
+
+// blame marks some replicas' answers as wrong, and returns the replicas for which that is new.
+func (t *table[Q, A]) blame(wrong agree.Set, slot uint64, q Q) agree.Set {
 	for i := range wrong.All() {
 		if !t.find(i, slot, q).blame() {
 			wrong = wrong.Without(i)

@@ -5,8 +5,10 @@
 package witness
 
 import (
+	"cmp"
 	"hash/crc32"
 	"hash/maphash"
+	"slices"
 	"sync"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -39,6 +41,9 @@ type Witness struct {
 	replies table[executed, uint64]
 	seed    maphash.Seed
 }
+
+// unreachable is higher than any view or sequence number that a cluster can count up to.
+const unreachable = 1 << 63
 
 type round struct{ view, n uint64 }
 
@@ -95,14 +100,40 @@ func (w *Witness) received(from int, m message.Message) {
 		for _, e := range m.Entries {
 			w.blame(w.committed.vote(from, e.N, e.N, e.Digest, w.certain), dissent.Votes)
 		}
+	case *message.Status:
+		if max(m.View, m.LastExecuted, m.LastCommitted) >= unreachable {
+			w.blame(agree.SetOf(from), dissent.Messages)
+		}
 	case *message.Checkpoint:
 		if int(m.Replica) == from { // Anybody else may be replaying a vote from an abandoned seal.
 			w.checkpoint(m)
 		}
 	case *message.ViewChange:
 		w.compareSigned(dissent.ViewChange, signed{m, int(m.Replica), m.NewView, &m.Signature}, m.NewView%keptViews)
+		if int(m.Replica) == from {
+			w.viewChange(from, m)
+		}
 	case *message.NewView:
 		w.compareSigned(dissent.NewView, signed{m, int(m.Replica), m.View, &m.Signature}, m.View%keptViews)
+	}
+}
+
+// viewChange compares what a replica claims to have prepared with the Commits. A correct replica sends a Commit exactly
+// when it has prepared a batch, and remembers the latest one for each number above its checkpoint.
+func (w *Witness) viewChange(from int, m *message.ViewChange) {
+	wrong := m.NewView >= unreachable
+	for _, p := range m.P {
+		_, _, refuted := w.commits.compare(p.N, round{p.View, p.N}, p.Digest)
+		wrong = wrong || refuted
+	}
+	for _, e := range w.commits.row(from) {
+		if r := e.question; r.n > m.H && r.view < m.NewView {
+			i, ok := slices.BinarySearchFunc(m.P, r.n, func(p message.PQ, n uint64) int { return cmp.Compare(p.N, n) })
+			wrong = wrong || !ok || m.P[i].View < r.view
+		}
+	}
+	if wrong {
+		w.blame(agree.SetOf(from), dissent.Views)
 	}
 }
 
@@ -123,19 +154,21 @@ func (w *Witness) recorded(r *consensus.Record) {
 	}
 }
 
-// prepare records a proposal or a Prepare. A backup is blamed only for contradicting itself, because it may have
-// prepared whatever a faulty primary sent it. The primary is also blamed if f+1 backups have prepared something other
-// than what it told this replica, since one of them is correct.
+// prepare records a proposal or a Prepare. A backup may have prepared whatever a faulty primary sent it, so only the
+// primary can blame it for that, and the others only for contradicting itself. The primary is also blamed if f+1
+// backups have prepared something other than what it told this replica, since one of them is correct.
 func (w *Witness) prepare(from int, r round, d crypto.Digest) {
 	primary, kind := w.primary(r.view), dissent.Votes
 	if from == primary {
 		kind = dissent.Proposals
 	}
-	if e := w.prepares.put(from, r.n, r, d); e.answer != d && e.blame() {
+	if e := w.prepares.put(from, r.n, r, d); (e.answer != d || max(r.view, r.n) >= unreachable) && e.blame() {
 		w.blame(agree.SetOf(from), kind)
 	}
 	if told := w.prepares.find(primary, r.n, r); told != nil && (from == primary || d != told.answer) {
-		if _, others, _ := w.prepares.compare(r.n, r, told.answer); w.certain(others) && told.blame() {
+		if _, others, _ := w.prepares.compare(r.n, r, told.answer); primary == w.self {
+			w.blame(w.prepares.blame(others, r.n, r), dissent.Votes)
+		} else if w.certain(others) && told.blame() {
 			w.blame(agree.SetOf(primary), dissent.Proposals)
 		}
 	}

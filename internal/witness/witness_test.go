@@ -37,6 +37,10 @@ func TestTheRightReplicaIsBlamedOnceInAnyOrder(t *testing.T) {
 		{"another backup was deceived", "", inputs{from(0, a), from(2, a), from(3, b)}},
 		{"this backup was deceived", "0 proposals", inputs{from(0, a), from(2, b), from(3, b), from(3, b)}},
 		{"a liar and a replica without a vote", "", inputs{from(0, a), from(3, b), from(4, b)}},
+		{"a Prepare for what this primary has not proposed", "3 votes", inputs{
+			from(1, &message.Prepare{View: 1, N: 1}), from(2, &message.Prepare{View: 1, N: 1}),
+			from(3, &message.Prepare{View: 1, N: 1, Digest: b.Digest}),
+		}},
 		{"a false Commit", "3 votes", inputs{from(0, x), from(2, x), from(3, y), from(3, y)}},
 		{"a Commit in another view", "", inputs{from(0, later), from(2, later), from(3, y)}},
 		{"a false checkpoint", "3 checkpoints", inputs{vote(0, 1), vote(1, 1), vote(2, 1), vote(3, 2)}},
@@ -52,6 +56,32 @@ func TestTheRightReplicaIsBlamedOnceInAnyOrder(t *testing.T) {
 			if got != test.want {
 				t.Fatalf("%s, seed %d: blamed %q, want %q", test.name, seed, got, test.want)
 			}
+		}
+	}
+}
+
+func TestAViewChangeMustAgreeWithTheCommits(t *testing.T) {
+	agreed := crypto.Digest{1}
+	for name, test := range map[string]struct {
+		m     message.ViewChange
+		wrong bool
+	}{
+		"the truth":             {message.ViewChange{NewView: 3, P: []message.PQ{{N: 8, View: 1, Digest: agreed}}}, false},
+		"a later batch":         {message.ViewChange{NewView: 3, P: []message.PQ{{N: 8, View: 2}}}, false},
+		"a later checkpoint":    {message.ViewChange{NewView: 3, H: 8}, false},
+		"a delayed view change": {message.ViewChange{NewView: 1}, false},
+		"a forgotten batch":     {message.ViewChange{NewView: 3}, true},
+		"an earlier batch":      {message.ViewChange{NewView: 3, P: []message.PQ{{N: 8}}}, true},
+		"an invented batch":     {message.ViewChange{NewView: 3, P: []message.PQ{{N: 8, View: 1}}}, true},
+	} {
+		var blamed agree.Set
+		w := backup(func(i int, _ string, _ *pbftv1.Exhibit) { blamed = blamed.With(i) })
+		commit := &message.Commit{View: 1, N: 8, Digest: agreed}
+		for _, in := range []consensus.Input{from(0, commit), from(2, commit), from(0, &test.m), from(2, &test.m)} {
+			w.Stepped(&in, &consensus.Effects{})
+		}
+		if blamed.Has(0) != test.wrong || blamed.Has(2) { // Replica 2 has only passed it on.
+			t.Errorf("%s: blamed %b", name, blamed)
 		}
 	}
 }

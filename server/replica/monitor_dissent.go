@@ -43,6 +43,9 @@ func (r *Replica) watchEpoch(before *config.Config) {
 		if x != nil && kind == dissent.Views && r.disk == nil {
 			return // A liar may have replayed a message from before the cluster started afresh.
 		}
+		if kind == dissent.Votes && r.lies.twins != nil {
+			return // The demo's liars take turns, and must not add up to f+1 witnesses against a backup that they deceived.
+		}
 		m := memberOf(cfg, peer)
 		if x != nil && cfg.Keyed() {
 			x.Key = m.Key

@@ -9,7 +9,7 @@ import (
 // blame checks that a replica reports only faulty peers, and that a third party would accept its exhibits (I60). Losing
 // data is no excuse for blaming a peer, unless the peer failed to notice the loss and voted again.
 func (h *host) blame(peer int, kind string, x *pbftv1.Exhibit) {
-	if h.liar != nil {
+	if h.liar != nil || h.votedAfterLoss && kind == dissent.Votes { // It may have forgotten what it proposed.
 		return
 	}
 	w, accused := h.w, h.w.hosts[peer]
