@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -20,8 +21,9 @@ func (c *Cluster) nearlyFull(of func(*Claim) *pbftv1.Usage) (used, limit uint64,
 
 func stateLimit(c *Cluster) Problem {
 	if used, limit, yes := c.nearlyFull((*Claim).GetStateUsage); yes {
-		return warning("state_limit", "the state takes up %.1f of %.1f MiB, and writes that do not fit are refused; "+
-			"delete data, or raise max_state_bytes (see docs/memory.md)", float64(used)/(1<<20), float64(limit)/(1<<20))
+		return warning("state_limit", "the state takes up %.0f%% of its %.1f MiB, and writes that do not fit are refused; "+
+			"delete data, or raise max_state_bytes (see docs/memory.md)",
+			math.Floor(100*float64(used)/float64(limit)), float64(limit)/(1<<20))
 	}
 	return none
 }

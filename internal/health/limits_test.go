@@ -45,3 +45,14 @@ func TestVersionsAreMixedUnlessOnlyTheCompilersDiffer(t *testing.T) {
 		}
 	}
 }
+
+func TestAStateWithRoomLeftIsNotShownAsFull(t *testing.T) {
+	c := fourReplicas(t, func(r []Replica) {
+		for i := range r {
+			r[i].Claim.StateUsage = &pbftv1.Usage{Used: 1<<20 - 1, Limit: 1 << 20}
+		}
+	})
+	if got := stateLimit(c).Text; !strings.Contains(got, "99% of its 1.0 MiB") {
+		t.Errorf("the warning is %q", got)
+	}
+}
