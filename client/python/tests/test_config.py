@@ -1,4 +1,6 @@
+import tempfile
 import unittest
+from pathlib import Path
 
 from pbft_client import Config, ConfigError, Key, Replica
 
@@ -16,6 +18,14 @@ nodes:
 class ConfigTest(unittest.TestCase):
     def test_removed_and_joining_replicas_keep_their_indexes(self) -> None:
         self.assertEqual(Config.parse(FILE).replicas, (Replica(A, "::1", 1), None, Replica(B, "b", 2, votes=False)))
+
+    def test_a_saved_file_loads_unchanged(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory, "members.yaml")
+            for config in Config.parse(FILE), Config.parse(FILE + "epoch: 7\nclient_window: 64"):
+                config.save(path)
+                self.assertEqual(Config.load(path), config)
+            self.assertEqual(list(path.parent.iterdir()), [path])
 
     def test_unusable_files_are_refused(self) -> None:
         for text in "", "[", FILE.replace("cluster_id", "id"), FILE.replace(B, A, 1), FILE.replace(A, "none"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import secrets
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -59,7 +60,7 @@ class Config:
 
     @classmethod
     def load(cls, path: str | os.PathLike[str]) -> Config:
-        """Read pbft.yaml."""
+        """Read pbft.yaml, or a file that `save` has written."""
         return cls.parse(Path(path).read_text(encoding="utf-8"))
 
     @classmethod
@@ -81,3 +82,18 @@ class Config:
             return cls(file.string("cluster_id"), replicas, file.uint("epoch"), window)
         except (yaml.YAMLError, VerificationError) as error:
             raise ConfigError(f"cannot parse the configuration: {error}") from error
+
+    def save(self, path: str | os.PathLike[str]) -> None:
+        """Write a file for `load`, atomically. It lacks the replicas' settings, so do not overwrite pbft.yaml."""
+        nodes = [{"host": r.host, "port": r.port, "key": r.key} if r else {"removed": True} for r in self.replicas]
+        values = {"cluster_id": self.cluster_id, "epoch": self.epoch, "client_window": self.client_window}
+        temporary = Path(f"{os.fspath(path)}.{secrets.token_hex(8)}")
+        try:
+            with temporary.open("x", encoding="utf-8") as file:
+                yaml.safe_dump(dict(values, nodes=nodes), file)
+                file.writelines(f"# no vote yet: {r.key}\n" for r in self.replicas if r and not r.votes)
+                file.flush()
+                os.fsync(file.fileno())
+            os.replace(temporary, path)
+        finally:
+            temporary.unlink(missing_ok=True)
