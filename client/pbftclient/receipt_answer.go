@@ -1,6 +1,7 @@
 package pbftclient
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -65,12 +66,18 @@ func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *p
 // replica. It uses the configuration as [VerifyReceipt] does. The result was true at one of the batches that those
 // signatures name. To know that it is current, the caller must have chosen the nonce. It must also check that the
 // subject, the operation and any caller's name are the ones that it expects.
+//
+// Unlike a receipt, an answer is valid only if the configuration and the answer's chain lead to exactly the voters of
+// its epoch. So a configuration from after a later change of voters does not verify it.
 func VerifyAnswer(cfg *config.Config, x *pbftv1.Answer) ([]*pbftv1.AnswerSignature, error) {
 	anchor, _, err := anchorFor(cfg, x)
 	if err != nil {
 		return nil, err
 	}
 	valid, err := answer.Verify(anchor, x)
+	if err == nil && !bytes.Equal(x.GetVotersDigest(), answer.VotersDigest(anchor)) {
+		return nil, fmt.Errorf("its chain of proofs does not lead from this file to the voters of epoch %d", x.GetEpoch())
+	}
 	slices.SortFunc(valid, func(a, b *pbftv1.AnswerSignature) int { return int(a.GetReplica()) - int(b.GetReplica()) })
 	return valid, err
 }

@@ -41,10 +41,21 @@ func QuestionDigest(c crypto.ClusterID, q *pbftv1.ProveRequest) []byte {
 	return digest[:]
 }
 
+// VotersDigest returns the digest of the indexes and keys of an anchor's voters. Signers commit to it, so that a relay
+// cannot keep a verifier trusting retired keys by withholding the proofs of later epochs.
+func VotersDigest(a trust.Anchor) []byte {
+	var b []byte
+	for i := range agree.SetOf(a.Voters...).All() {
+		b = append(crypto.AppendU32(b, uint32(i)), a.Keys[i]...)
+	}
+	digest := a.Cluster.Hash("pbft1/voters\x00", b)
+	return digest[:]
+}
+
 // Statement returns the part of the signed bytes that is the same for all signers.
 func Statement(c crypto.ClusterID, a *pbftv1.Answer) []byte {
 	b := crypto.AppendU32(crypto.AppendU64(nil, a.GetEpoch()), a.GetVoters())
-	b = append(append(b, byte(a.GetSubject())), a.GetNonce()...)
+	b = slices.Concat(b, a.GetVotersDigest(), []byte{byte(a.GetSubject())}, a.GetNonce())
 	op, result := c.ValueDigest(a.GetOp()), c.ValueDigest(a.GetResult())
 	return slices.Concat(crypto.AppendString(b, a.GetCaller()), op[:], result[:])
 }
@@ -80,15 +91,17 @@ func Matches(x *pbftv1.ProveResponse, q *pbftv1.ProveRequest, caller string) boo
 		bytes.Equal(a.GetOp(), q.GetOp()) && (a.GetCaller() == "" || a.GetCaller() == caller)
 }
 
-// Verify returns the valid signatures of an anchor's voters, one for each, or an error if there are too few.
+// Verify returns the valid signatures of an anchor's voters, one for each, or an error if there are too few. A
+// caller that may have missed a change of voters must also compare [VotersDigest].
 func Verify(trusted trust.Anchor, a *pbftv1.Answer) (valid []*pbftv1.AnswerSignature, err error) {
 	c := trusted.Cluster
 	switch {
 	case !bytes.Equal(a.GetClusterId(), c[:]):
 		return nil, fmt.Errorf("it belongs to cluster %.64x, not to cluster %x", a.GetClusterId(), c[:])
 	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_EVENTS,
-		len(a.GetNonce()) != NonceSize, len(a.GetSignatures()) > protocol.MaxReplicas:
-		return nil, errors.New("it has an unknown subject, a nonce of the wrong size, or too many signatures")
+		len(a.GetNonce()) != NonceSize, len(a.GetVotersDigest()) != len(crypto.Digest{}),
+		len(a.GetSignatures()) > protocol.MaxReplicas:
+		return nil, errors.New("it has an unknown subject, a nonce or digest of the wrong size, or too many signatures")
 	}
 	statement, voters := Statement(c, a), agree.SetOf(trusted.Voters...)
 	for _, s := range a.GetSignatures() {

@@ -117,7 +117,8 @@ func open(a trust.Anchor, subject string, s *pbftv1.SignedStatement) (question s
 	r := crypto.NewReader(signed)
 	switch subject {
 	case Read:
-		epoch, _, asked, nonce, caller := r.U64(), r.U32(), r.U8(), [2]uint64{r.U64(), r.U64()}, r.Bytes()
+		epoch, _, _ := r.U64(), r.U32(), r.Digest()
+		asked, nonce, caller := r.U8(), [2]uint64{r.U64(), r.U64()}, r.Bytes()
 		op, result, n, _ := r.Digest(), r.Digest(), r.U64(), r.U64()
 		// Pages are signed in the same form, but correct replicas may end them at different places, or have gaps.
 		if r.Err() == nil && r.Len() == 0 && pbftv1.Subject(asked) == pbftv1.Subject_SUBJECT_READ {

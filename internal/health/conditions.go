@@ -211,7 +211,7 @@ func accuses(c *Cluster, r *Replica) Problem {
 	}
 	if peers != 0 {
 		return warning("accuses", "says that it has received false or contradictory messages from %s, "+
-			"which too few others confirm to tell who is at fault", Names(peers))
+			"which too few others confirm to tell who is at fault; pbft evidence exports any signed proof", Names(peers))
 	}
 	return none
 }

@@ -33,6 +33,8 @@ type signing struct {
 	callers *turns
 	peers   [protocol.MaxReplicas]*rate.Limiter
 	awaited sync.Map // awaited maps the peerQuestion of each open question to a chan peerSignature.
+
+	inquiries [protocol.MaxReplicas]*rate.Limiter // inquiries limits the attempts to prove each peer wrong.
 }
 
 type peerQuestion struct {
@@ -49,23 +51,30 @@ func newSigning(s *Server) *signing {
 	g := &signing{s: s, callers: newTurns(maxProofs)}
 	g.drafter, _ = s.backend.(backends.Drafter)
 	for i := range g.peers {
-		g.peers[i] = rate.NewLimiter(2*maxProofs, 2*maxProofs)
+		g.peers[i], g.inquiries[i] = rate.NewLimiter(2*maxProofs, 2*maxProofs), rate.NewLimiter(1, proofAttempts)
 	}
 	return g
 }
 
-// signedBytes returns what the signature m covers if its signer agrees with a draft.
-func signedBytes(d *backends.Draft, m *message.Signature) (crypto.Tag, []byte) {
-	if d.Receipt != nil {
-		return crypto.TagReply, d.Statement
+// signedBytes returns what the signature m covers if its signer has made the statement of a receipt or an answer.
+func signedBytes(receipt bool, statement []byte, m *message.Signature) (crypto.Tag, []byte) {
+	if receipt {
+		return crypto.TagReply, statement
 	}
-	return answers.Tag, answers.Dated(d.Statement, m.N, m.TimeUS)
+	return answers.Tag, answers.Dated(statement, m.N, m.TimeUS)
+}
+
+// splitStatement cuts off the digest of the result, with which both receipts and answers end.
+func splitStatement(d *backends.Draft) (question []byte, result crypto.Digest) {
+	end := len(d.Statement) - len(result)
+	return d.Statement[:end], crypto.Digest(d.Statement[end:])
 }
 
 func (g *signing) sign(id uint64, d *backends.Draft) *message.Signature {
 	m := &message.Signature{ID: id, N: d.N, TimeUS: d.TimeUS}
 	if key := g.key.Load(); key != nil && d.Err == nil {
-		tag, signed := signedBytes(d, m)
+		tag, signed := signedBytes(d.Receipt != nil, d.Statement, m)
+		_, m.Result = splitStatement(d)
 		m.Bytes = key.Sign(g.s.cluster, tag, signed)
 	}
 	return m
@@ -85,23 +94,52 @@ func (g *signing) take(peer int, m *message.Signature) {
 	}
 }
 
+// A poll holds the signatures for one question.
+type poll struct {
+	members  []int
+	asked    int // asked counts the replicas that were asked, including this one.
+	arriving chan peerSignature
+	heard    []peerSignature
+}
+
+// ask opens a question and, unless own is set, sends it to the peers.
+func (g *signing) ask(q *message.FetchSignature, own bool) *poll {
+	p := &poll{members: *g.s.members.Load(), asked: 1}
+	q.ID, p.arriving = rand.Uint64(), make(chan peerSignature, len(p.members)+1)
+	for _, peer := range p.members {
+		g.awaited.Store(peerQuestion{peer, q.ID}, p.arriving)
+		if !own && peer != g.s.index && g.s.send(peer, q) {
+			p.asked++
+		}
+	}
+	return p
+}
+
+// finish closes a question in the background, once its signatures have been compared with d, which may be nil.
+func (g *signing) finish(p *poll, q *message.FetchSignature, d *backends.Draft) {
+	var ours backends.Draft // It leaves out the result, which may be large.
+	if d != nil {
+		ours = backends.Draft{Statement: d.Statement, N: d.N, Anchor: d.Anchor}
+	}
+	go func() {
+		if subject := provable[pbftv1.Subject(q.Subject)]; subject != "" && ours.Statement != nil {
+			g.keepFalse(p, subject, &ours)
+		}
+		for _, peer := range p.members {
+			g.awaited.Delete(peerQuestion{peer, q.ID})
+		}
+	}()
+}
+
 // gather makes one attempt to have this replica's answer signed by enough voters or, if own is set, by itself. The
 // peers work out their answers at the same time as this replica, so it takes a single round trip.
 func (g *signing) gather(
 	ctx context.Context, q message.FetchSignature, own bool, patience time.Duration,
 ) (*backends.Draft, error) {
-	q.ID = rand.Uint64()
-	s, members, open := g.s, *g.s.members.Load(), 1
-	drafted, signatures := make(chan *backends.Draft, 1), make(chan peerSignature, len(members)+1)
-	for _, peer := range members {
-		g.awaited.Store(peerQuestion{peer, q.ID}, signatures)
-		defer g.awaited.Delete(peerQuestion{peer, q.ID})
-		if !own && peer != s.index && s.send(peer, &q) {
-			open++
-		}
-	}
-	g.drafter.Draft(s.index, &q, func(d *backends.Draft) { drafted <- d })
 	var d *backends.Draft
+	s, p, drafted := g.s, g.ask(&q, own), make(chan *backends.Draft, 1)
+	defer func() { g.finish(p, &q, d) }()
+	g.drafter.Draft(s.index, &q, func(d *backends.Draft) { drafted <- d })
 	select {
 	case d = <-drafted:
 	case <-ctx.Done():
@@ -117,7 +155,7 @@ func (g *signing) gather(
 			return nil, err
 		}
 	}
-	signatures <- peerSignature{s.index, g.sign(q.ID, d)}
+	p.arriving <- peerSignature{s.index, g.sign(q.ID, d)}
 	voters, needed := agree.NewVoters(d.Anchor.Voters...), answers.Needed(d.Anchor, d.Answer)
 	if own {
 		needed = 1
@@ -126,9 +164,10 @@ func (g *signing) gather(
 	}
 	// The round trip may be longer than measured, so there is no hurry unless a second attempt could end differently.
 	late, failure := time.After(patience+time.Second), errFewSigners
-	for ; needed > 0 && open >= needed; open-- {
+	for open := p.asked; needed > 0 && open >= needed; open-- {
 		select {
-		case m := <-signatures:
+		case m := <-p.arriving:
+			p.heard = append(p.heard, m)
 			switch {
 			case !voters.Has(m.peer) || m.Bytes == [crypto.SignatureSize]byte{}:
 			case addSignature(d, m):
@@ -152,7 +191,7 @@ var errFewSigners = errors.New("too few replicas sign its answer: they are down,
 
 // addSignature adds a voter's signature to a draft, and reports whether it is valid.
 func addSignature(d *backends.Draft, m peerSignature) bool {
-	tag, signed := signedBytes(d, m.Signature)
+	tag, signed := signedBytes(d.Receipt != nil, d.Statement, m.Signature)
 	switch replica := uint32(m.peer); {
 	case crypto.Verify(d.Anchor.Keys[m.peer], d.Anchor.Cluster, tag, signed, m.Bytes[:]) != nil,
 		!answers.FitsJSON(m.N, m.TimeUS):

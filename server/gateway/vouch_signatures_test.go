@@ -25,6 +25,7 @@ func TestOnlyOneUsableSignatureOfEachPeerIsGathered(t *testing.T) {
 	} {
 		s := &Server{}
 		d := &backends.Draft{Answer: &pbftv1.Answer{}, Anchor: trust.Anchor{Voters: []int{0, 1, 2, 3}}}
+		d.Statement = make([]byte, len(crypto.Digest{}))
 		for i := range 4 {
 			d.Anchor.Keys = append(d.Anchor.Keys, crypto.DevelopmentSigner(s.cluster, i).Public())
 		}
@@ -37,7 +38,7 @@ func TestOnlyOneUsableSignatureOfEachPeerIsGathered(t *testing.T) {
 			if to == 1 {
 				spoil(m)
 			}
-			tag, signed := signedBytes(d, m)
+			tag, signed := signedBytes(d.Receipt != nil, d.Statement, m)
 			m.Bytes = crypto.DevelopmentSigner(s.cluster, to).Sign(s.cluster, tag, signed)
 			for range 10 {
 				g.take(to, m)

@@ -23,6 +23,7 @@ type Signature struct {
 	N      uint64 // N is the sender's last executed batch, and TimeUS is its agreed time.
 	TimeUS int64
 	Bytes  [crypto.SignatureSize]byte // Bytes is all zeros if the sender cannot answer.
+	Result crypto.Digest              // Result is the digest of the result that the sender has signed.
 }
 
 func (*FetchSignature) message() {}

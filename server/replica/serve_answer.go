@@ -49,7 +49,7 @@ func (b backend) Draft(asker int, q *message.FetchSignature, done func(*backends
 func (b backend) fillDraft(d *backends.Draft, q *message.FetchSignature) error {
 	e, a := b.exec.Engine, &pbftv1.Answer{
 		ClusterId: b.cluster[:], Epoch: d.Anchor.Epoch, Voters: uint32(len(d.Anchor.Voters)),
-		Subject: pbftv1.Subject(q.Subject), Nonce: q.Nonce[:], Op: q.Op,
+		VotersDigest: answer.VotersDigest(d.Anchor), Subject: pbftv1.Subject(q.Subject), Nonce: q.Nonce[:], Op: q.Op,
 	}
 	switch a.GetSubject() {
 	case pbftv1.Subject_SUBJECT_RECEIPT:

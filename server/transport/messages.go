@@ -304,4 +304,5 @@ func signature(c *protobuf.Coder, m *message.Signature) {
 	protobuf.Int(c, 2, &m.N)
 	protobuf.Int(c, 3, &m.TimeUS)
 	c.Array(4, "signature", m.Bytes[:])
+	c.Array(5, "result_digest", m.Result[:])
 }

@@ -123,7 +123,7 @@ func everyMessage() []message.Message {
 		&message.FetchSignature{
 			ID: 7, Subject: 4, Op: []byte("1.0"), Number: 2, Nonce: [16]byte{4}, Caller: "shop", Batch: 9, Index: 3,
 		},
-		&message.Signature{ID: 7, N: 9, TimeUS: 11, Bytes: [64]byte{5}},
+		&message.Signature{ID: 7, N: 9, TimeUS: 11, Bytes: [64]byte{5}, Result: digestOf("result")},
 		&message.Voucher{ID: 5, N: 9, Epoch: 3, Digest: digestOf("block"), MAC: [16]byte{3}},
 		&message.FetchManifest{N: 128, Digest: digestOf("ckpt")},
 		&message.Manifest{State: message.State{

@@ -26,7 +26,7 @@ def verify(case: Message) -> None:
     if subject == Subject.RECEIPT:
         cluster._receipt_in(response, question.op.decode(), question.number)
     else:
-        check_answer(*cluster._open(response, "answer"), question, cluster.name, 0)
+        check_answer(*cluster._open(response, "answer"), question, cluster.name)
 
 
 class VectorTest(unittest.TestCase):

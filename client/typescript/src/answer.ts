@@ -51,7 +51,6 @@ export async function checkAnswer(
   document: Message,
   question: Question,
   name: string,
-  confirmedVoters: number,
 ): Promise<Answer> {
   const { cluster } = members;
   const { subject, nonce, op } = question;
@@ -65,25 +64,28 @@ export async function checkAnswer(
   );
   check(caller === "" || caller === name, `the answer is meant for a caller other than "${name}"`);
   check(epoch >= members.epoch, `the answer is from epoch ${epoch}, but epoch ${members.epoch} has begun`);
+  const votersDigest = await members.votersDigest();
+  check(
+    voters === members.voters && equal(document.bytes("voters_digest"), votersDigest),
+    `no proofs lead to the voters of epoch ${epoch}: they are being withheld, or you need the current pbft.yaml`,
+  );
 
-  const n = Math.max(members.voters, voters, confirmedVoters);
   // Entries never change, so one correct signer is enough for them.
   const hasEntries = (subject === Subject.LOG || subject === Subject.EVENTS) && result[0] === PageState.ENTRIES;
   const digests = [await digest("value", cluster, op), await digest("value", cluster, result)];
-  const statement = [u64(epoch), u32(voters), u8(subject), nonce, sized(caller), ...digests];
-  const valid = await members.signatures(
-    document,
-    hasEntries ? maxFaulty(Math.max(n, members.size)) + 1 : quorum(n),
-    (s) => tagged("answer", cluster, ...statement, u64(s.uint("n")), u64(s.uint("time_us"))),
+  const statement = [u64(epoch), u32(voters), votersDigest, u8(subject), nonce, sized(caller), ...digests];
+  const valid = await members.signatures(document, hasEntries ? maxFaulty(members.size) + 1 : quorum(voters), (s) =>
+    tagged("answer", cluster, ...statement, u64(s.uint("n")), u64(s.uint("time_us"))),
   );
 
   const signatures = Array.from(valid, ([replica, s]) => {
     return { replica, n: s.uint("n"), time_us: s.uint("time_us"), signature: toBase64(s.bytes("signature")) };
   });
-  const batch = signatures.map((s) => s.n).sort((a, b) => b - a)[maxFaulty(n)] ?? 0;
+  const batch = signatures.map((s) => s.n).sort((a, b) => b - a)[maxFaulty(voters)] ?? 0;
   const proof = JSON.stringify({
     ...{ cluster_id: toBase64(cluster), epoch, voters, subject: SUBJECTS[subject], nonce: toBase64(nonce), caller },
     ...{ op: toBase64(op), result: toBase64(result), signatures, chain: members.encodedChain },
+    voters_digest: toBase64(votersDigest),
   });
   return { result, text: toText(result), batch, epoch, signers: [...valid.keys()], proof };
 }

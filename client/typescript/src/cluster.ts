@@ -35,8 +35,8 @@ export class Cluster {
   members: Members;
   /** The highest batch that is known to have been executed. */
   executed = 0;
-  /** What a quorum last signed. A relay that withholds proofs can keep the members behind this. */
-  #confirmed = { epoch: 0, voters: 0, at: -Infinity };
+  /** What a quorum last signed. The members can be behind this epoch only if it has the same voters. */
+  #confirmed = { epoch: 0, at: -Infinity };
   #preferred = "";
   readonly #hedges = new HedgeBudget();
 
@@ -118,7 +118,7 @@ export class Cluster {
     const { members, document } = await ("signature" in request
       ? this.#post(endpoint, "/v1/submit", { ...request, prove: true }, "receipt", signal)
       : this.#prove(endpoint, newQuestion(Subject.RECEIPT, request.client, request.number), "receipt", signal));
-    const receipt = await checkReceipt(members, document, this.#confirmed.voters);
+    const receipt = await checkReceipt(members, document);
     check(receipt.client === request.client && receipt.number === request.number, "the receipt is for another request");
     this.executed = Math.max(this.executed, receipt.batch);
     return receipt;
@@ -132,11 +132,10 @@ export class Cluster {
   async askAt(endpoint: Endpoint, question: Question, signal: AbortSignal): Promise<Answer> {
     const at = Date.now();
     const { members, document } = await this.#prove(endpoint, question, "answer", signal);
-    const answer = await checkAnswer(members, document, question, this.name, this.#confirmed.voters);
+    const answer = await checkAnswer(members, document, question, this.name);
     this.executed = Math.max(this.executed, answer.batch);
-    const voters = document.uint("voters");
-    if (answer.signers.length >= quorum(Math.max(voters, members.voters)) && answer.epoch >= this.#confirmed.epoch) {
-      this.#confirmed = { epoch: answer.epoch, voters, at };
+    if (answer.signers.length >= quorum(members.voters) && answer.epoch >= this.#confirmed.epoch) {
+      this.#confirmed = { epoch: answer.epoch, at };
     }
     return answer;
   }
@@ -167,7 +166,7 @@ export class Cluster {
       0,
       all.findIndex(({ url }) => url === this.#preferred),
     );
-    // An endpoint that withholds proofs must not stay the favourite, or we would never learn of new members.
+    // An endpoint that withholds proofs must not stay the favourite, or we would never learn of new addresses.
     const start = this.#confirmed.epoch > this.members.epoch ? first + 1 : first;
     return [...all.slice(start), ...all.slice(0, start)];
   }

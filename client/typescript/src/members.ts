@@ -1,8 +1,8 @@
 // Decides whom to trust, by the rules of docs/epochs.md section 12.2.
 
 import { checkConfig, type Config, MAX_REPLICAS, type Replica } from "./config.js";
-import { tagged, verify } from "./crypto.js";
-import { fromHex, toBase64 } from "./encoding.js";
+import { digest, rawKey, tagged, verify } from "./crypto.js";
+import { fromHex, toBase64, u32 } from "./encoding.js";
 import { check } from "./errors.js";
 import type { Message } from "./message.js";
 import { checkDigests, encodeChain, type Epoch, parseChain, type Proof, replicasOf, type Settings } from "./proof.js";
@@ -39,6 +39,12 @@ export class Members {
 
   get voters(): number {
     return countVoters(this.replicas);
+  }
+
+  /** Returns the digest of the voters' indexes and keys, which every answer signs. */
+  votersDigest(): Promise<Uint8Array> {
+    const voters = this.replicas.flatMap((replica, i) => (replica?.votes ? [u32(i), rawKey(replica.key)] : []));
+    return digest("voters", this.cluster, ...voters);
   }
 
   /** The number of replicas, including those without a vote. */

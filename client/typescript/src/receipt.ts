@@ -33,8 +33,8 @@ export async function verifyReceipt(config: Config, json: string): Promise<Recei
   return checkReceipt(await Members.of(config).follow(document), document);
 }
 
-/** Checks a receipt whose chain has been followed. The cluster is known to have at least the given number of voters. */
-export async function checkReceipt(members: Members, document: Message, voters = 0): Promise<Receipt> {
+/** Checks a receipt whose chain has been followed. */
+export async function checkReceipt(members: Members, document: Message): Promise<Receipt> {
   const { cluster } = members;
   check(equal(document.bytes("cluster_id"), cluster), "the receipt belongs to another cluster");
   const [client, number, op] = [document.string("client"), document.uint("number"), document.bytes("op")];
@@ -46,7 +46,7 @@ export async function checkReceipt(members: Members, document: Message, voters =
   const request = [sized(client), u64(number), u64(batch), await digest("request", cluster, u8(kind), op)];
   const signed = tagged("reply", cluster, u64(epoch), ...request, u8(STATUS_OK), hash);
   // Replicas without a vote count towards f, so forgers cannot lower it by ending the chain before one got its vote.
-  const valid = await members.signatures(document, maxFaulty(Math.max(members.size, voters)) + 1, () => signed);
+  const valid = await members.signatures(document, maxFaulty(members.size) + 1, () => signed);
 
   // The proof is rebuilt from what was verified, so that a relay cannot spoil it with additions.
   const proof = JSON.stringify({

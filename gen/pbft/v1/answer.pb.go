@@ -265,7 +265,9 @@ type Answer struct {
 	// Signatures from distinct replicas.
 	Signatures []*AnswerSignature `protobuf:"bytes,9,rep,name=signatures,proto3" json:"signatures,omitempty"`
 	// The proofs of the epochs after proofs_after, encoded as in a receipt.
-	Chain         []byte `protobuf:"bytes,10,opt,name=chain,proto3,oneof" json:"chain,omitempty"`
+	Chain []byte `protobuf:"bytes,10,opt,name=chain,proto3,oneof" json:"chain,omitempty"`
+	// The digest of the voters' indexes and keys in that epoch, 32 bytes. It shows whether the chain is complete.
+	VotersDigest  []byte `protobuf:"bytes,11,opt,name=voters_digest,json=votersDigest,proto3" json:"voters_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -370,6 +372,13 @@ func (x *Answer) GetChain() []byte {
 	return nil
 }
 
+func (x *Answer) GetVotersDigest() []byte {
+	if x != nil {
+		return x.VotersDigest
+	}
+	return nil
+}
+
 // AnswerSignature is the signature of one replica.
 type AnswerSignature struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -458,7 +467,7 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\x03own\x18\a \x01(\bR\x03own\"d\n" +
 	"\rProveResponse\x12'\n" +
 	"\x06answer\x18\x01 \x01(\v2\x0f.pbft.v1.AnswerR\x06answer\x12*\n" +
-	"\areceipt\x18\x02 \x01(\v2\x10.pbft.v1.ReceiptR\areceipt\"\xb6\x02\n" +
+	"\areceipt\x18\x02 \x01(\v2\x10.pbft.v1.ReceiptR\areceipt\"\xdb\x02\n" +
 	"\x06Answer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x14\n" +
@@ -473,7 +482,8 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"signatures\x18\t \x03(\v2\x18.pbft.v1.AnswerSignatureR\n" +
 	"signatures\x12\x19\n" +
 	"\x05chain\x18\n" +
-	" \x01(\fH\x00R\x05chain\x88\x01\x01B\b\n" +
+	" \x01(\fH\x00R\x05chain\x88\x01\x01\x12#\n" +
+	"\rvoters_digest\x18\v \x01(\fR\fvotersDigestB\b\n" +
 	"\x06_chain\"p\n" +
 	"\x0fAnswerSignature\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12\f\n" +

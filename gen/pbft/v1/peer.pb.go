@@ -2460,7 +2460,9 @@ type PeerSignature struct {
 	// The agreed time of its state, in microseconds.
 	TimeUs int64 `protobuf:"varint,3,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
 	// The signature, 64 bytes. All zeros mean that the sender cannot answer.
-	Signature     []byte `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
+	Signature []byte `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
+	// The digest of the result that the sender has signed, 32 bytes. With it, a false signature is evidence.
+	ResultDigest  []byte `protobuf:"bytes,5,opt,name=result_digest,json=resultDigest,proto3" json:"result_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2519,6 +2521,13 @@ func (x *PeerSignature) GetTimeUs() int64 {
 func (x *PeerSignature) GetSignature() []byte {
 	if x != nil {
 		return x.Signature
+	}
+	return nil
+}
+
+func (x *PeerSignature) GetResultDigest() []byte {
+	if x != nil {
+		return x.ResultDigest
 	}
 	return nil
 }
@@ -3519,12 +3528,13 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x05nonce\x18\x05 \x01(\fR\x05nonce\x12\x16\n" +
 	"\x06caller\x18\x06 \x01(\tR\x06caller\x12\x14\n" +
 	"\x05batch\x18\a \x01(\x04R\x05batch\x12\x14\n" +
-	"\x05index\x18\b \x01(\rR\x05index\"d\n" +
+	"\x05index\x18\b \x01(\rR\x05index\"\x89\x01\n" +
 	"\rPeerSignature\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\f\n" +
 	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x17\n" +
 	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\x12\x1c\n" +
-	"\tsignature\x18\x04 \x01(\fR\tsignature\"5\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature\x12#\n" +
+	"\rresult_digest\x18\x05 \x01(\fR\fresultDigest\"5\n" +
 	"\rFetchManifest\x12\f\n" +
 	"\x01n\x18\x01 \x01(\x04R\x01n\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\"\xc9\x02\n" +

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -105,6 +106,28 @@ func TestAFalseReadBecomesEvidence(t *testing.T) {
 		if x := s.GetPeers()[len(s.GetPeers())-1].GetExhibit(); !proto.Equal(x, &pbftv1.Exhibit{Subject: dissent.Read}) {
 			t.Errorf("the metrics right is shown the exhibit %v, want only its subject", x)
 		}
+	})
+}
+
+// Only replica 0 hears the liar, and only after the others have completed the proof.
+func TestAFalseSignatureForAProofBecomesEvidence(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		truthful := func() statemachine.StateMachine { return greeter{parrot("truth"), "hello "} }
+		r := withFiles(t, replicatest.StartApp(t, truthful, replicatest.Options{Keys: true}))
+		in := &pbftv1.SubmitRequest{}
+		sure(in, wire.Marshaler{}.Unmarshal([]byte(r.want(t, exitOK, r.grantAlice(t), "sign", "--number", "1", "x")), in))
+		r.Upgrade(3, func() statemachine.StateMachine { return greeter{parrot("lie"), "a lie "} })
+		testport.Shape(t, r.Config.Nodes[3].PeerAddr(), testport.Link{Delay: 50 * time.Millisecond})
+		time.Sleep(time.Second)
+		in.Prove = new(true)
+		sure(pbftv1.NewClientServiceClient(r.Conn(0)).Submit(t.Context(), in))
+		time.Sleep(time.Second)
+		sure(pbftv1.NewClusterServiceClient(r.Conn(0)).Prove(t.Context(), question(pbftv1.Subject_SUBJECT_READ, "")))
+		time.Sleep(time.Second)
+		text, _, _ := strings.Cut(r.want(t, exitOK, "evidence"), "\n")
+		const signed = "replica 3 signed a statement about the "
+		wantVerdict(t, text, r.file, exitOK, signed+"result of a read", signed+"outcome of request 1")
 	})
 }
 

@@ -125,6 +125,7 @@ func (m *vectorMaker) firstEpoch() {
 	m.edit("another subject", false, func(a A) { a.Subject++ }, 0, 1, 2)
 	m.edit("another cluster", false, func(a A) { a.ClusterId[0]++ }, 0, 1, 2)
 	m.edit("an altered result", false, func(a A) { a.Result[0]++ })
+	m.edit("other voters", false, func(a A) { a.VotersDigest[0]++ }, 0, 1, 2)
 	m.edit("an altered batch", false, func(a A) { a.Signatures[0].N++ })
 	m.edit("a repeated signer", false, nil, 0, 1, 1)
 	m.edit("a read with f+1 signatures, whose result resembles a page", false, func(a A) { a.Result[0] = 0 }, 0, 1)
@@ -159,6 +160,7 @@ func (m *vectorMaker) laterEpochs() {
 	time.Sleep(time.Second)
 	r.want(t, exitOK, "member", "remove", "0")
 	r.WaitRemoved(0)
+	beforeKey := r.want(t, exitOK, "member", "list", "--file")
 	keyFile(t, r.Keys[1]+".next")
 	m.keys[1] = sure(identity.ReadKey(r.Keys[1] + ".next"))
 	r.want(t, exitOK, "member", "key", "1", "--write")
@@ -180,10 +182,21 @@ func (m *vectorMaker) laterEpochs() {
 		votes := c.Latest().Certificate.Votes
 		votes[0].Signature, votes[1].Signature = votes[1].Signature, votes[0].Signature
 	})
+	m.withheldProofs(beforeKey, retired[1])
 	m.config = r.want(t, exitOK, "member", "list", "--file")
 	m.add("a read under the current file", true, m.x)
 	m.x, m.keys = early, retired
 	m.edit("a chain that leads back to retired keys", false, nil, 0, 1, 2)
+}
+
+// withheldProofs adds answers that have enough signatures under a file in which replica 1 still has its old key.
+func (m *vectorMaker) withheldProofs(file string, old ed25519.PrivateKey) {
+	withhold := func(a *pbftv1.Answer) { a.Chain = nil }
+	m.config = file
+	m.edit("a new key whose proof is included", true, nil, 2, 3, 4)
+	m.edit("a new key whose proof is withheld", false, withhold, 2, 3, 4)
+	m.keys[1] = old
+	m.edit("a retired key that completes a quorum while its proof is withheld", false, withhold, 1, 2, 3)
 }
 
 func TestProofsFollowChangesOfMembersAndForgeriesAreRefused(t *testing.T) {

@@ -68,7 +68,7 @@ class Answer:
         return self.result.decode(errors="replace")
 
 
-def check_answer(members: Members, document: Message, question: Question, name: str, confirmed_voters: int) -> Answer:
+def check_answer(members: Members, document: Message, question: Question, name: str) -> Answer:
     """Check that a document, whose chain has been followed, answers the question that the named client asked."""
     cluster, subject, nonce, op = members.cluster, question.subject, question.nonce, question.op
     epoch, voters = document.uint("epoch"), document.uint("voters")
@@ -78,18 +78,23 @@ def check_answer(members: Members, document: Message, question: Question, name: 
     check((document.choice("subject", SUBJECTS), document.binary("op")) == (subject, op), "it answers another question")
     check(caller in ("", name), f'the answer is meant for a caller other than "{name}"')
     check(epoch >= members.epoch, f"the answer is from epoch {epoch}, but epoch {members.epoch} has begun")
+    voters_digest = members.voters_digest
+    check(
+        (voters, document.binary("voters_digest")) == (len(members.voters), voters_digest),
+        f"no proofs lead to the voters of epoch {epoch}: they are being withheld, or you need the current pbft.yaml",
+    )
 
-    n = max(len(members.voters), voters, confirmed_voters)
     # Entries never change, so one correct signer is enough for them.
     has_entries = subject in (Subject.LOG, Subject.EVENTS) and result[:1] == u8(PageState.ENTRIES)
     digests = digest("value", cluster, op) + digest("value", cluster, result)
-    statement = tagged("answer", cluster, u64(epoch), u32(voters), u8(subject), nonce, sized(caller), digests)
-    needed = max_faulty(max(n, len(members.keys))) + 1 if has_entries else quorum(n)
+    signers = u64(epoch) + u32(voters) + voters_digest
+    statement = tagged("answer", cluster, signers, u8(subject), nonce, sized(caller), digests)
+    needed = max_faulty(len(members.keys)) + 1 if has_entries else quorum(voters)
     valid = members.signatures(document, needed, lambda s: statement + u64(s.uint("n")) + u64(s.uint("time_us")))
 
-    batch = sorted((s.uint("n") for s in valid.values()), reverse=True)[max_faulty(n)]
+    batch = sorted((s.uint("n") for s in valid.values()), reverse=True)[max_faulty(voters)]
     proof = dict(cluster_id=cluster, epoch=epoch, voters=voters, subject=SUBJECTS[subject], nonce=nonce, caller=caller)
-    proof.update(op=op, result=result, chain=encode_chain(members.chain))
+    proof.update(op=op, result=result, chain=encode_chain(members.chain), voters_digest=voters_digest)
     proof["signatures"] = [
         {"replica": i, "n": s.uint("n"), "time_us": s.uint("time_us"), "signature": s.binary("signature")}
         for i, s in valid.items()

@@ -37,10 +37,9 @@ T = TypeVar("T")
 
 
 class _Confirmation(NamedTuple):
-    """What a quorum last signed. A relay that withholds proofs can keep the members behind this."""
+    """What a quorum last signed. The members can be behind this epoch only if it has the same voters."""
 
     epoch: int = 0
-    voters: int = 0
     at: float = -math.inf
 
 
@@ -129,7 +128,7 @@ class Cluster:
         return self._receipt_in(response, client, number)
 
     def _receipt_in(self, response: Message, client: str, number: int) -> Receipt:
-        receipt = check_receipt(*self._open(response, "receipt"), self._confirmation.voters)
+        receipt = check_receipt(*self._open(response, "receipt"))
         check((receipt.client, receipt.number) == (client, number), "the receipt is for another request")
         with self._lock:
             self.executed = max(self.executed, receipt.batch)
@@ -142,13 +141,12 @@ class Cluster:
     def _ask_at(self, endpoint: Endpoint, question: Question, cancellation: Cancellation) -> Answer:
         at = time.time()
         members, document = self._open(self._prove(endpoint, question, cancellation), "answer")
-        answer = check_answer(members, document, question, self.name, self._confirmation.voters)
-        voters = document.uint("voters")
-        has_quorum = len(answer.signers) >= quorum(max(voters, len(members.voters)))
+        answer = check_answer(members, document, question, self.name)
+        has_quorum = len(answer.signers) >= quorum(len(members.voters))
         with self._lock:
             self.executed = max(self.executed, answer.batch)
             if has_quorum and answer.epoch >= self._confirmation.epoch:
-                self._confirmation = _Confirmation(answer.epoch, voters, at)
+                self._confirmation = _Confirmation(answer.epoch, at)
         return answer
 
     def _prove(self, endpoint: Endpoint, question: Question, cancellation: Cancellation) -> Message:
@@ -174,7 +172,7 @@ class Cluster:
     def _endpoints(self) -> list[Endpoint]:
         endpoints = self._relays or self._replica_endpoints()
         start = next((i for i, endpoint in enumerate(endpoints) if endpoint == self._preferred), 0)
-        # An endpoint that withholds proofs must not stay the favourite, or we would never learn of new members.
+        # An endpoint that withholds proofs must not stay the favourite, or we would never learn of new addresses.
         if self._confirmation.epoch > self.members.epoch:
             start += 1
         return endpoints[start:] + endpoints[:start]

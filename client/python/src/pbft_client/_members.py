@@ -6,7 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from ._config import MAX_REPLICAS, Config, Replica
-from ._crypto import tagged, verify
+from ._crypto import digest, raw_key, tagged, verify
+from ._encoding import u32
 from ._errors import check
 from ._message import Message
 from ._proof import Epoch, Proof, Settings, check_digests, parse_chain, replicas_of
@@ -43,6 +44,11 @@ class Members:
     def voters(self) -> dict[int, str]:
         """The voters' keys by index."""
         return {i: replica.key for i, replica in enumerate(self.replicas) if replica and replica.votes}
+
+    @property
+    def voters_digest(self) -> bytes:
+        """The digest of the voters' indexes and keys, which every answer signs."""
+        return digest("voters", self.cluster, *(u32(i) + raw_key(key) for i, key in self.voters.items()))
 
     def follow(self, document: Message) -> Members:
         """Follow the chain in an answer or a receipt towards its epoch. Raise an error if a proof is forged."""

@@ -45,8 +45,8 @@ def verify_receipt(config: Config, text: str | bytes) -> Receipt:
     return check_receipt(Members.of(config).follow(document), document)
 
 
-def check_receipt(members: Members, document: Message, voters: int = 0) -> Receipt:
-    """Check a receipt whose chain has been followed. The cluster is known to have at least that many voters."""
+def check_receipt(members: Members, document: Message) -> Receipt:
+    """Check a receipt whose chain has been followed."""
     cluster = members.cluster
     check(document.binary("cluster_id") == cluster, "the receipt belongs to another cluster")
     client, number, op = document.string("client"), document.uint("number"), document.binary("op")
@@ -61,7 +61,7 @@ def check_receipt(members: Members, document: Message, voters: int = 0) -> Recei
     request = sized(client) + u64(number) + u64(batch) + digest("request", cluster, u8(kind), op)
     signed = tagged("reply", cluster, u64(epoch), request, u8(_STATUS_OK), hashed)
     # Replicas without a vote count towards f, so forgers cannot lower it by ending the chain before one got its vote.
-    valid = members.signatures(document, max_faulty(max(len(members.keys), voters)) + 1, lambda _: signed)
+    valid = members.signatures(document, max_faulty(len(members.keys)) + 1, lambda _: signed)
 
     # The proof is rebuilt from what was verified, so that a relay cannot spoil it with additions.
     proof = dict(cluster_id=cluster, epoch=epoch, client=client, number=number, kind=_KINDS[kind], op=op, n=batch)

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { copyFile } from "node:fs/promises";
 import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
@@ -79,7 +80,10 @@ export async function survival(t: TestContext, cluster: TestCluster): Promise<vo
     const withholder = await Relay.start(t);
     const relayed = await openAll({ urls: [withholder.url] });
     await Promise.all(relayed.map(openAccount));
+    const outdated = cluster.path("outdated.yaml");
+    await copyFile(cluster.path("pbft.yaml"), outdated);
     await during(() => cluster.replace(3, PORT + 3));
+    relayed.push(...(await openAll({ urls: [withholder.url], config: outdated }))); // These have seen no proof yet.
     await cluster.killReplica(3); // All signatures now come from keys that the programs know.
     for (const program of relayed) {
       withholder.lies.push(edit(() => ({ chain: "" })));
