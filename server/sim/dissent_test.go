@@ -64,7 +64,7 @@ func TestEveryBehaviourIsEitherNamedOrUnprovable(t *testing.T) {
 	tested := slices.Concat(namedForOrder, namedForOtherLies, namedForState, namedForAmnesia)
 	for _, r := range slices.Concat(registry, paceRegistry, timerRegistry) {
 		isTested := slices.ContainsFunc(tested, func(l lieTest) bool { return l.name == r.name })
-		if isTested == slices.ContainsFunc(unprovable, func(prefix string) bool { return strings.HasPrefix(r.name, prefix) }) {
+		if isTested == slices.ContainsFunc(unprovable, func(s string) bool { return strings.HasPrefix(r.name, s) }) {
 			t.Errorf("%q must be in exactly one of the lists in this file", r.name)
 		}
 	}

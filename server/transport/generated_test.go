@@ -73,7 +73,9 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 		}}}
 	case *message.Signature:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Signature{
-			Signature: &pbftv1.PeerSignature{Id: m.ID, N: m.N, TimeUs: m.TimeUS, Signature: m.Bytes[:], ResultDigest: m.Result[:]},
+			Signature: &pbftv1.PeerSignature{
+				Id: m.ID, N: m.N, TimeUs: m.TimeUS, Signature: m.Bytes[:], ResultDigest: m.Result[:],
+			},
 		}}
 	case *message.FetchHistory:
 		x := &pbftv1.FetchHistory{Subject: pbftv1.HistorySubject(m.Subject), First: m.First, Last: m.Last, Offset: m.Offset}
