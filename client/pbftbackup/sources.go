@@ -15,6 +15,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 const (
@@ -159,9 +160,7 @@ func (j *job) currentStates(ctx context.Context) (at sources, err error) {
 		if n > 0 && len(at.replicas) >= j.Voters().Witnesses() {
 			return at, nil
 		}
-		select {
-		case <-time.After(checkpointPause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, checkpointPause) {
 			return at, context.Cause(ctx)
 		}
 		if time.Since(checked) < quorumPause {

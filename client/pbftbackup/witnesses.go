@@ -16,6 +16,7 @@ import (
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/backup"
 )
 
@@ -168,9 +169,7 @@ func insist(ctx context.Context, timeout time.Duration, call func(context.Contex
 			time.Since(began) > retryFor {
 			return data, err
 		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, retryPause) {
 			return nil, err
 		}
 	}

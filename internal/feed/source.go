@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // A Source connects a [Hub] to the replicas. Its methods must be safe for concurrent use.
@@ -70,10 +71,7 @@ func keepStreaming(
 		if !deliver(report{replica: replica, err: err}) {
 			return
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		wait.Sleep(ctx, pause)
 	}
 }
 

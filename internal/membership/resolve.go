@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 const (
@@ -191,9 +193,7 @@ func (s *search) askAll(ctx context.Context) {
 			pause = min(pause, redialPause)
 		}
 		s.wg.Go(func() {
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
+			if !wait.Sleep(ctx, pause) {
 				return
 			}
 			select {

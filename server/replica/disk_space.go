@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -42,10 +43,8 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 	if r.disk == nil {
 		return
 	}
-	ticker := time.NewTicker(checkInterval)
-	defer ticker.Stop()
 	rewritten := 0
-	for {
+	wait.Every(ctx, checkInterval, func() {
 		r.disk.checkPresence()
 		in, cancel := context.WithTimeout(ctx, checkInterval)
 		if n, err := inspectExecutor(in, r.exec, r.disk.bytesToWrite); err == nil {
@@ -64,12 +63,7 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 				"and the others are still accepting requests", "view", r.view.Load())
 			r.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDrain}})
 		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
-	}
+	})
 }
 
 // bytesToWrite returns the number of bytes that the replica may have to write even if it accepts no more requests: the

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -176,16 +177,9 @@ const (
 
 // logReadiness logs when the replica stops being ready, and when it is ready again.
 func (r *Replica) logReadiness(ctx context.Context) {
-	ticker := time.NewTicker(checkInterval)
-	defer ticker.Stop()
 	var lost, logged time.Time // when readiness was lost, and when that was last logged
 	was := false
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
+	for wait.Sleep(ctx, checkInterval) {
 		err := backend{r}.Ready()
 		now := time.Now()
 		switch {

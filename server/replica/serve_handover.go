@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/message"
@@ -51,9 +51,7 @@ func (b backend) HandOver(ctx context.Context, view uint64) (next uint64, primar
 		if err != nil || next > view {
 			return next, primary, err
 		}
-		select {
-		case <-time.After(tick):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, tick) {
 			return 0, 0, ctx.Err()
 		}
 	}

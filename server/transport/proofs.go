@@ -19,6 +19,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -136,12 +137,7 @@ func (t *Transport) followKeeper() {
 // replica's chain has gaps, it starts by asking for the whole chain.
 func (t *Transport) exchangeWith(index int) {
 	wantAll := !t.o.Cluster.Cluster().Chain().Complete()
-	for pause := exchangeFirst; ; {
-		select {
-		case <-t.ctx.Done():
-			return
-		case <-time.After(pause):
-		}
+	for pause := exchangeFirst; wait.Sleep(t.ctx, pause); {
 		if t.linked(index) && !wantAll {
 			pause = exchangeFirst
 			continue

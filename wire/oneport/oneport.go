@@ -13,6 +13,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // These are the default values of Options.
@@ -127,9 +129,7 @@ func (m *Mux) Serve() error {
 			if m.options.AcceptFailed != nil {
 				m.options.AcceptFailed(err)
 			}
-			select {
-			case <-time.After(pause):
-			case <-m.closed.Done():
+			if !wait.Sleep(m.closed, pause) {
 				return nil
 			}
 			pause = min(2*pause, pauseMost)

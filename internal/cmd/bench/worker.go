@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // worker is one client of the load. Its goroutine submits requests. The replies arrive on the client library's
@@ -112,7 +113,7 @@ func (x *worker) runOpen(at time.Time, rate float64) {
 		if early > 0 || len(x.free) == 0 {
 			x.submit() // Send what has accumulated before waiting.
 		}
-		if early > 0 && !sleep(x.l.ctx, early) {
+		if early > 0 && !wait.Sleep(x.l.ctx, early) {
 			return
 		}
 		select {
@@ -121,17 +122,5 @@ func (x *worker) runOpen(at time.Time, rate float64) {
 		case p := <-x.free:
 			x.add(p, due)
 		}
-	}
-}
-
-// sleep waits for d. It reports false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/cmd/ui"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // sendLoad submits one request at a time, at up to the given rate, until ctx ends. It goes through the page's client,
@@ -16,17 +17,13 @@ func sendLoad(ctx context.Context, page *ui.Server, app string, rate float64) {
 		return
 	}
 	const longestPause = 24 * 60 * 60 // longestPause, in seconds, keeps a tiny rate from overflowing the interval.
-	ticker := time.NewTicker(time.Duration(min(1/rate, longestPause) * float64(time.Second)))
-	defer ticker.Stop()
-	for i := 0; ctx.Err() == nil; i++ {
+	i := 0
+	wait.Every(ctx, time.Duration(min(1/rate, longestPause)*float64(time.Second)), func() {
 		// The error is ignored: the client retries for as long as it takes, and the page shows why the cluster does not
 		// answer.
 		_ = page.Submit(ctx, request.AdminClient+"/load", operation(app, i))
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-		}
-	}
+		i++
+	})
 }
 
 var (

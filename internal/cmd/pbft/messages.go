@@ -16,6 +16,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // sendMessages acts as the original client.
@@ -125,8 +126,8 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 			}
 			failures, target = 0, (target+1)%m.c.n()
 			if _, again := refusals.Of(target); again { // All replicas were asked, and they disagree.
-				if err := wait(ctx, maxPause); err != nil {
-					return err
+				if !wait.Sleep(ctx, maxPause) {
+					return context.Cause(ctx)
 				}
 			}
 			continue
@@ -140,8 +141,8 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 			pause = firstPause // The attempt itself has already waited long enough.
 			continue
 		}
-		if err := wait(ctx, pause); err != nil {
-			return err
+		if !wait.Sleep(ctx, pause) {
+			return context.Cause(ctx)
 		}
 		pause = min(2*pause, maxPause)
 	}
@@ -159,14 +160,12 @@ func (m *messenger) try(ctx context.Context, target int, number uint64, data str
 			return word{}, err
 		}
 	}
-	t := time.NewTimer(m.c.cfg.NetworkTimeout)
-	defer t.Stop()
 	select {
 	case w := <-agreed:
 		return w, nil
 	case <-ctx.Done():
 		return word{}, context.Cause(ctx)
-	case <-t.C:
+	case <-time.After(m.c.cfg.NetworkTimeout):
 		return word{}, fmt.Errorf("%w: fewer than %d matching replies arrived within %v",
 			errNoQuorum, m.c.voters().Witnesses(), m.c.cfg.NetworkTimeout)
 	}
@@ -205,17 +204,5 @@ func (m *messenger) askNextNumber(ctx context.Context) (uint64, error) {
 			return next, err
 		}
 		m.logf("asking again: %v", err)
-	}
-}
-
-// wait sleeps for d, or until ctx ends.
-func wait(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-t.C:
-		return nil
 	}
 }

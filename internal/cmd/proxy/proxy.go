@@ -24,6 +24,7 @@ import (
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/message"
@@ -137,9 +138,7 @@ func (d *proxy) watchKey(ctx context.Context) {
 		if refused, ok := errors.AsType[*pbftclient.RefusedError](err); ok || err == nil {
 			d.refusal.Store(refused)
 		}
-		select {
-		case <-time.After(keyInterval):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, keyInterval) {
 			return
 		}
 	}

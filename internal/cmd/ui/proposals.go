@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 const (
@@ -46,7 +47,7 @@ func (s *Server) watchProposals(ctx context.Context) {
 	if s.o.Client.Key == nil {
 		return
 	}
-	every(ctx, proposalInterval, func() {
+	wait.Every(ctx, proposalInterval, func() {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		all, err := s.client.ReviewProposals(ctx, false)

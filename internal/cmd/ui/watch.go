@@ -9,6 +9,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 const (
@@ -40,35 +41,22 @@ type sample struct {
 func (w *watcher) run(ctx context.Context, v *clusterview.View) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { every(ctx, pollInterval, w.record) })
+	wg.Go(func() { wait.Every(ctx, pollInterval, w.record) })
 	started := 0
 	startPolling := func() {
 		for ; started < len(v.Conns); started++ {
 			i := started
-			wg.Go(func() { every(ctx, pollInterval, func() { w.poll(ctx, i) }) })
+			wg.Go(func() { wait.Every(ctx, pollInterval, func() { w.poll(ctx, i) }) })
 		}
 	}
 	startPolling()
-	every(ctx, resolveInterval, func() {
+	wait.Every(ctx, resolveInterval, func() {
 		if err := v.ResolveWith(ctx, clusterview.AskTimeout, pollInterval); err != nil {
 			v.Unconfirmed = err
 		}
 		w.adopt(*v)
 		startPolling()
 	})
-}
-
-// every calls f at once, and then at the given interval until ctx ends.
-func every(ctx context.Context, interval time.Duration, f func()) {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
-	for ctx.Err() == nil {
-		f()
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-		}
-	}
 }
 
 // adopt replaces the view, and forgets the answers of the replicas that have been replaced or removed.

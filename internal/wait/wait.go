@@ -1,0 +1,28 @@
+// Package wait provides pauses and periodic work that end with a context.
+package wait
+
+import (
+	"context"
+	"time"
+)
+
+// Sleep waits for d, and reports false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Every calls f at once, and then at the given interval until ctx ends.
+func Every(ctx context.Context, interval time.Duration, f func()) {
+	for ticks := time.Tick(interval); ctx.Err() == nil; {
+		f()
+		select {
+		case <-ticks:
+		case <-ctx.Done():
+		}
+	}
+}
