@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -155,9 +156,7 @@ func (p *program) checkCertificates(c *cluster, i int, shown identity.Stored) er
 		if err == nil {
 			return nil
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 	}
 	return fmt.Errorf("%w: the replica is faulty, or its configuration file names another host for it", first)
 }

@@ -56,8 +56,8 @@ func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, fro
 			p.names.Notef(p.stderr, "batches %d to %d are missing", page.From.Batch, page.Next.Batch-1)
 		}
 		lines = wire.AppendFeedLines(lines[:0], kind, &page)
-		if _, err := p.stdout.Write(lines); err != nil {
-			return fmt.Errorf("standard output: %w", err)
+		if err := p.print(lines); err != nil {
+			return err
 		}
 		if page.Next.Batch > last {
 			break

@@ -46,16 +46,12 @@ Exit codes: 0 another view has begun; 1 the primary cannot be reached or cannot 
 over; 3 it refuses this key or was asked too recently; 4 no new view began in time.`,
 		Args: cli.Args(0, 0, "no arguments"),
 	}
-	timeout := cmd.Flags().Duration("timeout", handoverTimeout, "wait this `DURATION` for the new view")
 	o := defineChange(cmd)
-	cmd.PreRunE = func(*cobra.Command, []string) error { return checkTimeout(*timeout) }
-	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, _ []string) error {
+	p.runWithTimeout(cmd, handoverTimeout, "the new view", func(ctx context.Context, c *cluster, _ []string) error {
 		client, err := c.admin()
 		if err != nil {
 			return err
 		}
-		ctx, cancel := c.withTimeout(ctx, *timeout)
-		defer cancel()
 		report, text, err := handOver(ctx, client, *o.dryRun)
 		if c.ownReplica() < 0 && !errors.Is(err, pbftclient.ErrRefused) { // An operator relies on their own replica alone.
 			p.warnUnconfirmed(c)

@@ -80,10 +80,7 @@ uses the id first. "` + p.names.Self + ` ids" lists the ids that are in use.`,
 func (p *program) clientIDCommand(
 	cmd *cobra.Command, run func(context.Context, *cluster, *pbftclient.Client, []string) error,
 ) *cobra.Command {
-	var timeout time.Duration
-	cmd.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "wait this `DURATION` for the replicas")
-	cmd.PreRunE = func(*cobra.Command, []string) error { return checkTimeout(timeout) }
-	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+	p.runWithTimeout(cmd, 30*time.Second, "the replicas", func(ctx context.Context, c *cluster, args []string) error {
 		o := c.clientOptions()
 		o.ClientID = c.name
 		if c.name == "" && len(args) > 0 {
@@ -93,8 +90,6 @@ func (p *program) clientIDCommand(
 		if err != nil {
 			return err
 		}
-		ctx, cancel := c.withTimeout(ctx, timeout)
-		defer cancel()
 		return run(ctx, c, client, args)
 	})
 	return cmd

@@ -6,8 +6,6 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
 )
 
 // ownReplica returns the index of the replica whose key this client uses, or -1. An operator may use
@@ -16,7 +14,7 @@ func (c *cluster) ownReplica() int {
 	if c.key == nil {
 		return -1
 	}
-	line := crypto.FormatPublicKey(identity.Public(c.key))
+	line := c.publicKey()
 	if slices.Contains(c.cfg.Admins, line) {
 		return -1
 	}

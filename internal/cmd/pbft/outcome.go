@@ -14,8 +14,6 @@ import (
 )
 
 func (p *program) outcomeCommand() *cobra.Command {
-	var timeout time.Duration
-	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "outcome CLIENT NUMBER",
 		Short: "Show what became of a request",
@@ -30,20 +28,16 @@ the read right.
 Exit codes: 0 executed; 3 refused; 4 too few replicas agree within the timeout;
 5 expired, so the replicas no longer know whether it was executed; 7 not executed so
 far. "` + p.names.Self + ` --help" lists the others.`,
-		Args:    cli.Args(2, 2, "a client id and a number"),
-		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(timeout) },
-		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-			id, number, err := parseRequestID(args)
-			if err != nil {
-				return err
-			}
-			ctx, cancel := c.withTimeout(ctx, timeout)
-			defer cancel()
-			return p.outcome(ctx, c, id, number, *asJSON)
-		}),
+		Args: cli.Args(2, 2, "a client id and a number"),
 	}
-	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "wait this `DURATION` for the replicas")
-	asJSON = cli.JSONFlag(cmd)
+	asJSON := cli.JSONFlag(cmd)
+	p.runWithTimeout(cmd, 10*time.Second, "the replicas", func(ctx context.Context, c *cluster, args []string) error {
+		id, number, err := parseRequestID(args)
+		if err != nil {
+			return err
+		}
+		return p.outcome(ctx, c, id, number, *asJSON)
+	})
 	return cmd
 }
 

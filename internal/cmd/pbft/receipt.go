@@ -16,7 +16,6 @@ import (
 )
 
 func (p *program) receiptCommand() *cobra.Command {
-	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "receipt CLIENT NUMBER",
 		Short: "Print a signed receipt of a request",
@@ -30,19 +29,9 @@ right can get the receipts of any client.
 
 Exit codes: 0 signed by at least f+1 replicas; 3 refused; 5 expired, and not in the
 history; 7 not executed so far. "` + p.names.Self + ` --help" lists the others.`,
-		Args:    cli.Args(2, 2, "a client id and a number"),
-		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(timeout) },
-		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-			client, number, err := parseRequestID(args)
-			if err != nil {
-				return err
-			}
-			ctx, cancel := c.withTimeout(ctx, timeout)
-			defer cancel()
-			return p.receipt(ctx, c, client, number)
-		}),
+		Args: cli.Args(2, 2, "a client id and a number"),
 	}
-	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "wait this `DURATION` for the replicas")
+	p.runWithTimeout(cmd, time.Minute, "the replicas", p.receipt)
 	cli.AlwaysJSON(cmd)
 	return cmd
 }
@@ -61,7 +50,11 @@ func parseRequestID(args []string) (client string, number uint64, err error) {
 }
 
 // receipt prints a receipt with the signatures of f+1 replicas or more.
-func (p *program) receipt(ctx context.Context, c *cluster, client string, number uint64) error {
+func (p *program) receipt(ctx context.Context, c *cluster, args []string) error {
+	client, number, err := parseRequestID(args)
+	if err != nil {
+		return err
+	}
 	if c.cfg == nil || !c.cfg.Keyed() {
 		return cli.Misused(errors.New("a receipt needs replicas with keys, and the configuration file that lists them (-c)"))
 	}

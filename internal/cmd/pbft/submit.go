@@ -216,17 +216,9 @@ func (p *program) operation(ctx context.Context, args []string) ([]byte, error) 
 	if len(args) == 1 && args[0] != "-" {
 		return []byte(args[0]), nil
 	}
-	var op []byte
-	var err error
-	done := make(chan struct{})
-	go func() { // Read in the background, so that a signal can interrupt the wait for input.
-		defer close(done)
-		op, err = io.ReadAll(io.LimitReader(p.stdin, maxStdin+1))
-	}()
-	select {
-	case <-ctx.Done():
+	op, err := unlessStopped(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(p.stdin, maxStdin+1)) })
+	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
-	case <-done:
 	}
 	if err != nil {
 		return nil, fmt.Errorf("standard input: %w", err)

@@ -24,3 +24,15 @@ func (c *cluster) withTimeout(ctx context.Context, timeout time.Duration) (conte
 }
 
 func timeoutGiven(cmd *cobra.Command) bool { return cmd.Flags().Changed("timeout") }
+
+// runWithTimeout adds --timeout to cmd, and makes it call run as withFile does, within that time. In the help text of
+// the flag, what names the thing that the command waits for.
+func (p *program) runWithTimeout(cmd *cobra.Command, usual time.Duration, what string, run clusterCommand) {
+	timeout := cmd.Flags().Duration("timeout", usual, "wait this `DURATION` for "+what)
+	cmd.PreRunE = func(*cobra.Command, []string) error { return checkTimeout(*timeout) }
+	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+		ctx, cancel := c.withTimeout(ctx, *timeout)
+		defer cancel()
+		return run(ctx, c, args)
+	})
+}
