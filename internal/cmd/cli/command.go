@@ -3,6 +3,8 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"runtime/debug"
 	"strings"
 
@@ -117,4 +119,18 @@ func describeBuild(info *debug.BuildInfo) (v string) {
 		}
 	}
 	return v + " " + info.GoVersion
+}
+
+// ReadInput reads the named file, or stdin if the name is "-". It stops after limit+1 bytes, which is enough for the
+// caller to tell that the input is too large.
+func ReadInput(name string, stdin io.Reader, limit int64) ([]byte, error) {
+	if name != "-" {
+		f, err := os.Open(name)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = f.Close() }()
+		stdin = f
+	}
+	return io.ReadAll(io.LimitReader(stdin, limit+1))
 }

@@ -5,8 +5,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -142,16 +140,7 @@ func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 }
 
 func (p *program) readProof(name string) ([]byte, error) {
-	in := p.stdin
-	if name != "-" {
-		f, err := os.Open(name)
-		if err != nil {
-			return nil, err
-		}
-		defer func() { _ = f.Close() }()
-		in = f
-	}
-	text, err := io.ReadAll(io.LimitReader(in, pbftclient.MaxReceipt+1))
+	text, err := cli.ReadInput(name, p.stdin, pbftclient.MaxReceipt)
 	return unwrapProof(text), err
 }
 

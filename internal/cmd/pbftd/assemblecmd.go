@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -109,25 +108,14 @@ func parseSettings(assignments []string) (map[string]string, error) {
 }
 
 func (p *program) readDescriptions(file string) ([]*founding.Description, error) {
-	name, in := "standard input", p.stdin
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, err
-		}
-		defer func() { _ = f.Close() }()
-		name, in = file, f
-	}
-	text, err := readLimited(in)
+	text, err := cli.ReadInput(file, p.stdin, founding.MaxFile)
 	if err != nil {
 		return nil, err
 	}
-	return founding.Read(escape.Printable(name), text)
-}
-
-// readLimited reads enough of a file to tell whether it exceeds founding.MaxFile.
-func readLimited(r io.Reader) ([]byte, error) {
-	return io.ReadAll(io.LimitReader(r, founding.MaxFile+1))
+	if file == "-" {
+		file = "standard input"
+	}
+	return founding.Read(escape.Printable(file), text)
 }
 
 type newFile struct {

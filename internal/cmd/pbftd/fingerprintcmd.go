@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -63,7 +62,7 @@ func (p *program) fingerprint(dir, file string) error {
 	if err != nil {
 		return err
 	}
-	if err := checkCertificates(filepath.Join(filepath.Dir(file), certificates), cfg); err != nil {
+	if err := p.checkCertificates(filepath.Join(filepath.Dir(file), certificates), cfg); err != nil {
 		return err
 	}
 	if err := p.printFingerprint(file, cfg, own); err != nil {
@@ -76,16 +75,11 @@ func (p *program) fingerprint(dir, file string) error {
 }
 
 // checkCertificates checks a file of certificates that may have come with the configuration.
-func checkCertificates(file string, c *config.Config) error {
+func (p *program) checkCertificates(file string, c *config.Config) error {
 	if !exists(file) {
 		return nil
 	}
-	f, err := os.Open(file)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
-	text, err := readLimited(f)
+	text, err := cli.ReadInput(file, p.stdin, founding.MaxFile)
 	if err != nil {
 		return err
 	}
@@ -179,7 +173,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 		p.names.Notef(p.stderr, "warning: %s", warning)
 	}
 	_, err = p.stdout.Write(b.Bytes())
-	return cmp.Or(err, p.emitFingerprint(file, c, own))
+	return cmp.Or(err, p.emitFingerprint(file, c, own, settings, fingerprint))
 }
 
 // startLine returns the command that starts this organisation's replica.

@@ -85,15 +85,9 @@ func (p *program) emitCluster(file string) error {
 }
 
 // emitFingerprint emits what an organisation must check before it starts its replica.
-func (p *program) emitFingerprint(file string, c *config.Config, own ownKeys) error {
-	settings, err := founding.Settings(c)
-	if err != nil {
-		return err
-	}
-	fingerprint, err := founding.Fingerprint(c)
-	if err != nil {
-		return err
-	}
+func (p *program) emitFingerprint(
+	file string, c *config.Config, own ownKeys, settings []config.Value, fingerprint string,
+) error {
 	return p.emit(struct {
 		Fingerprint string `json:"fingerprint"`
 		clusterJSON
