@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"runtime/debug"
 	"time"
@@ -37,38 +36,19 @@ type Replica struct {
 	Status *pbftv1.GetStatusResponse // Status is nil if the replica did not answer.
 }
 
-// A Benchmark measures one load, or a series of them.
-type Benchmark struct {
-	out    *results
-	stderr io.Writer
-}
-
-// New prepares a benchmark of the given points, which come from [Options.Points]. It creates the output files at once,
-// so that an invalid name does not waste a measurement. The caller must call Close.
-func New(points []*Options, stdout, stderr io.Writer) (*Benchmark, error) {
-	out, err := openResults(points, stdout)
-	if err != nil {
-		return nil, err
-	}
-	return &Benchmark{out: out, stderr: stderr}, nil
-}
-
-// Close closes the output files.
-func (b *Benchmark) Close() { b.out.close() }
-
 // Run measures all points in order. If a point fails, Run still reports the earlier points.
 func (b *Benchmark) Run(ctx context.Context, c Cluster) error {
 	if os.Getenv("GOGC") == "" {
 		defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
 	}
 	var err error
-	for _, point := range b.out.points {
+	for _, point := range b.points {
 		err = b.runPoint(ctx, point, c)
 		if err != nil {
 			break
 		}
 	}
-	return cmp.Or(err, b.out.end())
+	return cmp.Or(err, b.end())
 }
 
 // runPoint measures and reports one load.
@@ -81,13 +61,13 @@ func (b *Benchmark) runPoint(ctx context.Context, o *Options, c Cluster) error {
 	if err := load.prepare(ctx); err != nil {
 		return err
 	}
-	bar := newProgress(b.stderr, b.out.next(), o.warmup+o.duration)
+	bar := newProgress(b.stderr, b.next(), o.warmup+o.duration)
 	r, err := measure(ctx, o, c, load, bar)
 	_ = bar.Finish()
 	if r == nil {
 		return err
 	}
-	if e := b.out.add(r); e != nil || err != nil {
+	if e := b.add(r); e != nil || err != nil {
 		return cmp.Or(err, e)
 	}
 	if r.Requests == 0 {

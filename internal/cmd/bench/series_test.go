@@ -31,13 +31,13 @@ func parse(t *testing.T, args string) []*Options {
 }
 
 // open opens the results of a benchmark.
-func open(t *testing.T, stdout io.Writer, args string) *results {
+func open(t *testing.T, stdout io.Writer, args string) *Benchmark {
 	t.Helper()
-	out, err := openResults(parse(t, args), stdout)
+	out, err := New(parse(t, args), stdout, io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(out.close)
+	t.Cleanup(out.Close)
 	return out
 }
 
