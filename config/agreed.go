@@ -21,12 +21,7 @@ func (c *Config) Digest() crypto.Digest { return DigestOf(c.ClusterID, c.Agreed(
 
 // DigestOf returns the digest of the values that the replicas of a cluster agree on.
 func DigestOf(id crypto.ClusterID, values []Value) crypto.Digest {
-	b := crypto.AppendU32(nil, uint32(len(values)))
-	for _, v := range values {
-		b = crypto.AppendString(b, v.Name)
-		b = crypto.AppendString(b, v.Value)
-	}
-	return id.Hash(crypto.TagConfig, b)
+	return id.Hash(crypto.TagConfig, EncodeValues(values))
 }
 
 // clusterIDOf derives a cluster id from the replicas' addresses, in order.

@@ -114,16 +114,7 @@ func yes(to *bool) func(scalar) error {
 	}
 }
 
-func port(to *int) func(scalar) error {
-	return func(v scalar) error {
-		n, err := v.decimal()
-		if err != nil || n < 1 || n > maxPort {
-			return v.mustBeBetween(1, maxPort)
-		}
-		*to = int(n)
-		return nil
-	}
-}
+func port(to *int) func(scalar) error { return integer{1, maxPort, 1, to}.read }
 
 // A privateKeyError reports that a setting contains a private key. Unlike other errors, it does not quote the value.
 type privateKeyError struct{ setting string }

@@ -27,12 +27,7 @@ func (v scalar) decimal() (int64, error) {
 }
 
 func isDecimal(s string) bool {
-	for _, r := range s {
-		if r < '0' || r > '9' {
-			return false
-		}
-	}
-	return s != "" && (s == "0" || s[0] != '0')
+	return s != "" && strings.Trim(s, "0123456789") == "" && (s == "0" || s[0] != '0')
 }
 
 // units maps the lower-case name of each unit of size to its number of bytes. It has the powers of 1000 and of 1024,

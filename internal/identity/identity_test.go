@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/crowd"
 )
 
 func TestAKeyFileIsReadBackAndNeverOverwritten(t *testing.T) {
@@ -338,7 +339,7 @@ func TestOneAddressMakesFewConnectionsPerSecond(t *testing.T) {
 			t.Errorf("%d handshakes were allowed and %d refused in %v, want at most %d allowed",
 				done.Load(), refused.Load(), time.Since(began), most)
 		}
-		if a, b := sourceOf(from("fd00::1")), sourceOf(from("fd00::2:1")); a != b {
+		if a, b := crowd.Source(from("fd00::1")), crowd.Source(from("fd00::2:1")); a != b {
 			t.Errorf("two addresses of one host have the different sources %s and %s", a, b)
 		}
 	})

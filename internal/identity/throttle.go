@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/pbft-go/pbft/internal/crowd"
 )
 
 // Throttle limits the number of concurrent TLS handshakes, so that half of the cores stay free for other work. Each
@@ -105,26 +107,11 @@ const (
 func (s *sources) wait(ctx context.Context, from net.Addr) error {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	source := sourceOf(from)
+	source := crowd.Source(from)
 	if err := s.limiter(source).Wait(ctx); err != nil {
 		return fmt.Errorf("too many connections from %s at once: %w", source, err)
 	}
 	return nil
-}
-
-// sourceOf returns the address range of one host: an IPv4 address or an IPv6 network.
-func sourceOf(a net.Addr) netip.Prefix {
-	at, err := netip.ParseAddrPort(a.String())
-	if err != nil {
-		return netip.Prefix{} // Connections without an IP address share one bucket.
-	}
-	ip := at.Addr().Unmap()
-	bits := ip.BitLen()
-	if ip.Is6() {
-		bits = 64
-	}
-	p, _ := ip.Prefix(bits) // This cannot fail, because bits is in range.
-	return p
 }
 
 func (s *sources) limiter(source netip.Prefix) *rate.Limiter {

@@ -36,13 +36,14 @@ const minVoters = 4
 // is computed for one replica fewer. That is still more than f+1.
 func NewAnchor(p *message.Params) Anchor {
 	a := Anchor{Cluster: p.Cluster, Epoch: p.Epoch, Keys: p.Keys, Settle: p.Settle}
-	a.Voters = votersOf(p.Keys, nil)
+	a.Voters = VotersOf(p.Keys, nil)
 	n := len(a.Voters)
 	a.Quorum = protocol.Quorum(min(n, max(n-1, minVoters)))
 	return a
 }
 
-func votersOf(keys []crypto.PublicKey, e *message.Epoch) (voters []int) {
+// VotersOf returns the replicas that have a key and a vote in an epoch. The epoch is nil if it began with a file.
+func VotersOf(keys []crypto.PublicKey, e *message.Epoch) (voters []int) {
 	for i, key := range keys {
 		if key != nil && e.Incarnation(i).Number > 0 {
 			voters = append(voters, i)
@@ -187,7 +188,7 @@ func (a Anchor) at(number uint64, e *message.Epoch, first []byte) (Anchor, error
 	if e != nil && len(e.Replicas) != len(a.Keys) {
 		return a, fmt.Errorf("it has %d replicas, but there are keys for %d", len(e.Replicas), len(a.Keys))
 	}
-	a.Epoch, a.Voters = number, votersOf(a.Keys, e)
+	a.Epoch, a.Voters = number, VotersOf(a.Keys, e)
 	a.Quorum = protocol.Quorum(len(a.Voters))
 	return a, nil
 }

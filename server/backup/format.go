@@ -83,10 +83,7 @@ func appendRecord(b []byte, kind message.Component, index uint32, data []byte) [
 // AppendHeader appends the start of a file: the magic, the format version and the header record.
 func AppendHeader(b []byte, h *Header) []byte {
 	data := h.State.Append(append([]byte(nil), h.Cluster[:]...))
-	data = crypto.AppendU32(data, uint32(len(h.Agreed)))
-	for _, v := range h.Agreed {
-		data = crypto.AppendString(crypto.AppendString(data, v.Name), v.Value)
-	}
+	data = append(data, config.EncodeValues(h.Agreed)...)
 	data = message.AppendEpoch(data, h.Epoch)
 	data = crypto.AppendU32(data, uint32(len(h.Certificate.Votes)))
 	for i := range h.Certificate.Votes {

@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -46,7 +47,8 @@ func (h *Header) Panel() *archive.Panel {
 	keys, _ := h.keys()
 	return &archive.Panel{
 		Cluster: h.Cluster, State: message.CheckpointDigest(h.Cluster, &h.State),
-		Voters: agree.NewVoters(h.voters(keys)...), Keys: keys, Latest: make([]*archive.Attestation, len(keys)),
+		Voters: agree.NewVoters(trust.VotersOf(keys, h.Epoch)...), Keys: keys,
+		Latest: make([]*archive.Attestation, len(keys)),
 	}
 }
 

@@ -125,21 +125,11 @@ func (h *Header) checkCertificate() ([]crypto.PublicKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := trust.Anchor{Cluster: h.Cluster, Epoch: h.State.Epoch, Keys: keys, Voters: h.voters(keys)}
+	own := trust.Anchor{Cluster: h.Cluster, Epoch: h.State.Epoch, Keys: keys, Voters: trust.VotersOf(keys, h.Epoch)}
 	if least := min(minVoters, len(keys)); len(own.Voters) < least {
 		return nil, fmt.Errorf("its epoch must have at least %d voters, got %d", least, len(own.Voters))
 	}
 	return keys, own.Verifier(h.Epoch).Certificate(&h.Certificate)
-}
-
-// voters returns the voters of the state's epoch, given its keys.
-func (h *Header) voters(keys []crypto.PublicKey) (list []int) {
-	for i, key := range keys {
-		if key != nil && h.Epoch.Incarnation(i).Number > 0 {
-			list = append(list, i)
-		}
-	}
-	return list
 }
 
 // keys returns the replicas' keys in the state's epoch, with nil for a removed replica.
