@@ -235,7 +235,10 @@ func openHistory(i *storage.Inspection) (e *execution.Engine, lost execution.Ran
 	if saved, now := y.Reach(); now < saved {
 		lost = execution.Range{First: now + 1, Last: saved}
 	}
-	executeLog(y, e, loaded)
+	for _, x := range loggedBatches(y.Replica()) {
+		x.Checkpoint = false
+		e.Execute(&x)
+	}
 	return e, lost, nil
 }
 
@@ -244,19 +247,11 @@ func recovery(c consensus.Config, sign consensus.SignFunc, from *execution.Loade
 	return consensus.NewRecovery(c, sign, from.Restored())
 }
 
-// executeLog executes the batches in the log that lie above the loaded state, without taking checkpoints. It returns
-// the number and time of the last batch.
-func executeLog(y *consensus.Recovery, e *execution.Engine, from *execution.Loaded) (last uint64, timeUS int64) {
-	last, timeUS = from.N, from.LastTimeUS
+// loggedBatches starts a restored core, and returns the committed batches in its log that follow the loaded state.
+func loggedBatches(core *consensus.Replica) []consensus.Exec {
 	var out consensus.Effects
-	y.Replica().Step(&consensus.Input{Kind: consensus.InStart}, &out)
-	for i := range out.Execs {
-		x := &out.Execs[i]
-		x.Checkpoint = false
-		e.Execute(x)
-		last, timeUS = x.N, x.TimeUS
-	}
-	return last, timeUS
+	core.Step(&consensus.Input{Kind: consensus.InStart}, &out)
+	return out.Execs
 }
 
 // noApplication is an application whose operations have no effect and empty results.

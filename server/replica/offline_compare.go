@@ -224,9 +224,7 @@ func (w *testimony) load(app statemachine.StateMachine) (*execution.Engine, []co
 	if _, err := data.Replay(y.Take); err != nil {
 		return nil, nil, err
 	}
-	var out consensus.Effects
-	y.Replica().Step(&consensus.Input{Kind: consensus.InStart}, &out)
-	return engine, out.Execs, nil
+	return engine, loggedBatches(y.Replica()), nil
 }
 
 func (c *comparer) noteChecked(n uint64) {

@@ -140,11 +140,10 @@ func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution
 // earlier run in the report. It returns the number and time of the last batch.
 func (f *finisher) replay(core *consensus.Replica, from *execution.Loaded) (last uint64, timeUS int64) {
 	last, timeUS = from.N, from.LastTimeUS
-	var out consensus.Effects
-	core.Step(&consensus.Input{Kind: consensus.InStart}, &out)
+	batches := loggedBatches(core)
 	e, proof := f.engine, core.Certificate()
-	for i := range out.Execs {
-		x := &out.Execs[i]
+	for i := range batches {
+		x := &batches[i]
 		x.Checkpoint = x.N == proof.N()
 		blocks := e.Execute(x).Blocks
 		if earlier, ok := f.earlier[x.N]; ok && earlier.Batch == x.Digest {
