@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/protocol"
 )
 
@@ -273,10 +274,4 @@ func describe(t json.Token) string {
 }
 
 // clip shortens a piece of input that is quoted in an error.
-func clip(s string) string {
-	const most = 64
-	if len(s) <= most {
-		return s
-	}
-	return strings.ToValidUTF8(s[:most], "") + "…"
-}
+func clip(s string) string { return escape.Clip(s, 64) }

@@ -181,11 +181,7 @@ func (r *report) hasOtherKey() bool {
 // Describe returns the text of an error from a call to a replica, without the wrapping that gRPC adds. The
 // replica may have chosen the text, so Describe truncates it and turns it into a single printable line.
 func Describe(err error) string {
-	text := unwrapped(err)
-	if len(text) > maxDescription {
-		text = strings.ToValidUTF8(text[:maxDescription], "") + "…"
-	}
-	return escape.Printable(text)
+	return escape.Printable(escape.Clip(unwrapped(err), maxDescription))
 }
 
 // maxDescription is the length at which Describe truncates a text, in bytes. No correct replica sends a longer one.

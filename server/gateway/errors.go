@@ -8,7 +8,6 @@ import (
 	"math"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -21,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
@@ -35,12 +35,7 @@ func withDetails(code codes.Code, text string, details ...protoadapt.MessageV1) 
 }
 
 // clip truncates s if it is longer than most bytes, and marks the cut with an ellipsis.
-func clip(s string, most int) string {
-	if len(s) <= most {
-		return s
-	}
-	return strings.ToValidUTF8(s[:most], "") + "…"
-}
+func clip(s string, most int) string { return escape.Clip(s, most) }
 
 // invalid returns INVALID_ARGUMENT for one field.
 func invalid(field, format string, args ...any) error {

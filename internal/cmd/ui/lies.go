@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/health"
 )
 
@@ -39,7 +40,7 @@ type answer struct {
 }
 
 func answerOf(number uint64, result []byte) answer {
-	return answer{number, sha256.Sum256(result), shorten(show(result), maxTitle)}
+	return answer{number, sha256.Sum256(result), escape.Clip(show(result), maxTitle)}
 }
 
 // explainOutvoted marks the replies that differ from the accepted result, and returns a sentence about each of them.

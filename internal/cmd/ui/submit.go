@@ -85,8 +85,8 @@ func (s *Server) timed(
 	result, err := submit(ctx, op)
 	if err == nil {
 		text, _ := s.describe(op, result.Value)
-		s.stopwatch.submitted(ownRequest{batch: result.N, number: result.Number, began: began, op: shorten(text, maxTitle),
-			answer: answerOf(result.Number, result.Value)})
+		s.stopwatch.submitted(ownRequest{batch: result.N, number: result.Number, began: began,
+			op: escape.Clip(text, maxTitle), answer: answerOf(result.Number, result.Value)})
 	}
 	return result, err
 }
@@ -122,7 +122,7 @@ func (s *Server) describe(op, result []byte) (opText, resultText string) {
 
 // show returns the beginning of some bytes, as text with visible escapes or, if they are not UTF-8, in hexadecimal.
 func show(b []byte) string {
-	text := escape.Printable(shorten(string(b[:min(len(b), maxShown+1)]), maxShown))
+	text := escape.Printable(escape.Clip(string(b[:min(len(b), maxShown+1)]), maxShown))
 	limit := maxShown
 	if !utf8.Valid(b) {
 		limit = maxShown / 8

@@ -15,17 +15,7 @@ import (
 const maxQuoted = 400
 
 // quote makes untrusted text safe to show on the page: short, on one line, and without invisible characters.
-func quote(text string) string { return escape.Printable(shorten(text, maxQuoted)) }
-
-func shorten(text string, limit int) string {
-	if len(text) <= limit {
-		return text
-	}
-	for limit > 0 && !utf8.RuneStart(text[limit]) {
-		limit--
-	}
-	return text[:limit] + "…"
-}
+func quote(text string) string { return escape.Printable(escape.Clip(text, maxQuoted)) }
 
 // subject names replicas at the beginning of a sentence.
 func subject(s agree.Set) string { return capital(health.Names(s)) }
