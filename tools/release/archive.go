@@ -4,69 +4,47 @@ import (
 	"archive/tar"
 	"archive/zip"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"testing/fstest"
 	"time"
 )
 
-// eachFile calls add for each file in dir, in the order of their names. It passes on no metadata that depends on when
-// or by whom the file was written.
-func eachFile(dir string, add func(name string, mode fs.FileMode, data []byte) error) error {
+// snapshot returns the files in dir, without any metadata that depends on when or by whom they were written.
+func snapshot(dir string, modified time.Time) (fs.FS, error) {
 	entries, err := os.ReadDir(dir)
+	files := fstest.MapFS{}
+	for _, e := range entries {
+		info, statErr := e.Info()
+		data, readErr := os.ReadFile(filepath.Join(dir, e.Name()))
+		if err := cmp.Or(statErr, readErr); err != nil {
+			return nil, err
+		}
+		files[e.Name()] = &fstest.MapFile{Data: data, Mode: info.Mode().Perm(), ModTime: modified}
+	}
+	return files, err
+}
+
+// writeArchive writes the files in dir to a zip file if the name ends in .zip, and otherwise to a tarball.
+func writeArchive(file, dir string, modified time.Time) error {
+	files, err := snapshot(dir, modified)
 	if err != nil {
 		return err
 	}
-	for _, e := range entries {
-		info, err := e.Info()
-		if err != nil {
-			return err
-		}
-		data, err := os.ReadFile(filepath.Join(dir, e.Name()))
-		if err != nil {
-			return err
-		}
-		if err := add(e.Name(), info.Mode().Perm(), data); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// writeTarball writes the files in dir to a compressed tar file.
-func writeTarball(file, dir string, modified time.Time) error {
 	var b bytes.Buffer
-	compressor := gzip.NewWriter(&b)
-	w := tar.NewWriter(compressor)
-	err := eachFile(dir, func(name string, mode fs.FileMode, data []byte) error {
-		err := w.WriteHeader(&tar.Header{Name: name, Mode: int64(mode), Size: int64(len(data)), ModTime: modified})
-		if err == nil {
-			_, err = w.Write(data)
-		}
-		return err
-	})
-	if err := errors.Join(err, w.Close(), compressor.Close()); err != nil {
-		return err
+	if filepath.Ext(file) == ".zip" {
+		w := zip.NewWriter(&b)
+		err = errors.Join(w.AddFS(files), w.Close())
+	} else {
+		compressor := gzip.NewWriter(&b)
+		w := tar.NewWriter(compressor)
+		err = errors.Join(w.AddFS(files), w.Close(), compressor.Close())
 	}
-	return writeFile(file, b.Bytes())
-}
-
-// writeZip writes the files in dir to a zip file.
-func writeZip(file, dir string, modified time.Time) error {
-	var b bytes.Buffer
-	w := zip.NewWriter(&b)
-	err := eachFile(dir, func(name string, mode fs.FileMode, data []byte) error {
-		header := &zip.FileHeader{Name: name, Method: zip.Deflate, Modified: modified}
-		header.SetMode(mode)
-		entry, err := w.CreateHeader(header)
-		if err == nil {
-			_, err = entry.Write(data)
-		}
-		return err
-	})
-	if err := errors.Join(err, w.Close()); err != nil {
+	if err != nil {
 		return err
 	}
 	return writeFile(file, b.Bytes())

@@ -128,9 +128,9 @@ func (r *release) add(t target) error {
 	}
 	name := fmt.Sprintf("pbft_%s_%s", r.source.version, t)
 	if t.os == "windows" {
-		return writeZip(filepath.Join(r.dir, name+".zip"), programs, r.source.time)
+		return writeArchive(filepath.Join(r.dir, name+".zip"), programs, r.source.time)
 	}
-	err := writeTarball(filepath.Join(r.dir, name+".tar.gz"), programs, r.source.time)
+	err := writeArchive(filepath.Join(r.dir, name+".tar.gz"), programs, r.source.time)
 	if err != nil || t.os != "linux" {
 		return err
 	}
