@@ -38,7 +38,6 @@ type Incarnation struct {
 }
 
 const (
-	epochHead        = 8 + 8 + 32 + 4
 	incarnationBytes = 4 + 8 + 8
 
 	// withSettings is a flag in the encoded number of replicas. It is set if settings follow the replicas.

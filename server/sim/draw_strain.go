@@ -20,7 +20,6 @@ const (
 	Overload             // Clients send more than the links can carry, and retry with all replicas (L10).
 	MissedBatches        // A replica misses batches that the others still have (L11).
 	MissedState          // A replica misses batches, and needs the others' state (L11).
-	numStrains
 )
 
 func (s Strain) String() string {

@@ -198,7 +198,6 @@ func (k *sketch) byWitnesses(holds func(event) bool) (int64, bool) {
 type message struct {
 	kind          pbftv1.TraceKind
 	from, to      int
-	view          uint64
 	sent, arrived *event
 }
 
@@ -217,7 +216,7 @@ func (k *sketch) messages() []*message {
 			id.view = 0
 		}
 		if byKey[id] == nil {
-			byKey[id] = &message{kind: e.kind, from: from, to: to, view: e.view}
+			byKey[id] = &message{kind: e.kind, from: from, to: to}
 			all = append(all, byKey[id])
 		}
 		return byKey[id]
