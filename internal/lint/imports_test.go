@@ -7,11 +7,11 @@ import (
 )
 
 // shared lists the packages that any package may import. They hold the protocol's common limits, the rules for when to
-// believe replicas, the choice of whom to evict at a shared limit, the sharing of time, the escaping of text, and the
-// types of requests, results and vouchers.
+// believe replicas, the choice of whom to evict at a shared limit, the sharing of time, waiting, the escaping of text,
+// and the types of requests, results and vouchers.
 var shared = []string{
 	"internal/agree", "internal/crowd", "internal/escape", "internal/fair",
-	"internal/protocol", "internal/request", "internal/voucher",
+	"internal/protocol", "internal/request", "internal/voucher", "internal/wait",
 }
 
 // mayImport lists, for each package, the packages of this module that it may import. The pattern x/... matches x and
@@ -126,6 +126,7 @@ var mayImport = map[string][]string{
 	"internal/trace":    {"crypto", "gen/...", "server/consensus", "server/message"},
 	"internal/trust":    {"crypto", "server/message"},
 	"internal/voucher":  {"crypto", "crypto/sha256pair"},
+	"internal/wait":     {},
 	"internal/witness":  {"crypto", "gen/...", "internal/dissent", "server/consensus", "server/message"},
 	"internal/zip215":   {},
 	"server":            {"internal/cmd/cli", "internal/cmd/demo", "internal/cmd/pbftd"},
@@ -142,6 +143,7 @@ var mayImport = map[string][]string{
 	},
 	"server/execution/merkle": {"crypto", "server/statemachine"},
 	"server/gateway": {
+		"internal/dissent",
 		"internal/answer",
 		"internal/site",
 		"internal/locate",
