@@ -10,8 +10,8 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine/log"
 )
 
-// Cheap returns a function that recognises the operations of a built-in application whose cost depends only on their
-// own size. It returns nil for all other applications.
+// Cheap returns a function that recognises the operations of a built-in application whose cost, on average, follows
+// their own size. It returns nil for all other applications.
 func Cheap(app statemachine.StateMachine) func(operation []byte) bool {
 	switch app.(type) {
 	case log.Log:
@@ -21,8 +21,8 @@ func Cheap(app statemachine.StateMachine) func(operation []byte) bool {
 	case *etcd.App:
 		return func(b []byte) bool {
 			var o op.Op
-			isPut := op.KindOf(b) == op.KindRequest && o.Decode(b) == op.OK && o.Request.Kind == op.Put
-			return isPut && !o.Request.PrevKV && !o.Request.IgnoreValue
+			isPut := op.KindOf(b) == op.KindRequest && len(b) > 2 && op.RequestKind(b[2]) == op.Put
+			return isPut && o.Decode(b) == op.OK && !o.Request.PrevKV && !o.Request.IgnoreValue
 		}
 	}
 	return nil

@@ -27,3 +27,6 @@ func (f *Failures) Answer(now, interval uint64, inTime bool) {
 		f.Count, f.at = f.Count-1, now
 	}
 }
+
+// NextParty returns the count for another party, which gets no credit for the punctuality of the previous one.
+func (f *Failures) NextParty() Failures { return Failures{Count: f.Count, at: f.at} }

@@ -1,7 +1,7 @@
 // Package flow provides the estimators and limiters with which a replica adapts to its links (docs/flow-control.md).
 // They know nothing of views or votes; package consensus feeds them and decides what their results mean.
 //
-// The package is deterministic, and its types are not safe for concurrent use. Their zero values are ready to use.
+// The package is deterministic, and its types are not safe for concurrent use.
 // Times are in ticks unless they are described as fine steps.
 package flow
 

@@ -51,7 +51,7 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 	if request.NameOf(o.name) == request.AdminClient {
 		expected = max(expected, adminUS*int64(o.flying))
 	} else if harmless && o.flying >= most && r.c.Cheap != nil && g.view.All(r.c.Cheap) {
-		most = o.flying + 1
+		most = o.flying + 1 // These requests are the exception: they cannot turn expensive.
 	}
 	full := o.flying >= most || expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS
 	rests := now < o.account.RestsUntil() && r.tick >= o.lateUntil

@@ -106,7 +106,7 @@ func (r *Replica) startPace() {
 	if p := &r.pace; p.gen != r.gen() {
 		*p = pace{
 			gen: r.gen(), executed: r.lastExec, arrived: r.lastCommitted,
-			trials: p.trials, deposed: p.deposed, sawStart: p.sawStart,
+			trials: p.trials, deposed: p.deposed.NextParty(), sawStart: p.sawStart,
 		}
 		r.dropProbes()
 	}

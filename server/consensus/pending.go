@@ -226,10 +226,7 @@ func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 	for i := range b.Groups {
 		g := &b.Groups[i]
 		c := p.clients[string(request.PendingID(g))]
-		skip := len(skipped) > 0 && skipped[0] == i
-		if skip {
-			skipped = skipped[1:]
-		}
+		_, skip := slices.BinarySearch(skipped, i)
 		if c == nil || c.pending.Len() == 0 {
 			continue
 		}

@@ -45,9 +45,7 @@ func (r *Replica) chargeRelay(bytes, copies int) {
 // continueRelays refills the budget and announces the groups that are due, taking their owners in turn.
 func (r *Replica) continueRelays() {
 	x := &r.pend.relays
-	if x.spent > 0 {
-		x.spent = max(x.spent-r.relayRate()*int(min(r.timers.elapsed, r.timeout())), 0)
-	}
+	x.spent = max(x.spent-r.relayRate()*int(min(r.timers.elapsed, r.timeout())), 0)
 	if x.owners.Len() == 0 || !r.takesPart() {
 		return
 	}

@@ -144,18 +144,22 @@ func (r *Replica) isBusy() bool {
 // satisfy it with batches whose timestamps are too early to fire the timer.
 func (r *Replica) checkFairness() {
 	t := &r.timers
-	since, watches := r.oldestWatched()
-	if !watches || r.tick < since+r.patience() {
-		since = max(r.wake.since, t.servingSince) + t.paused
-		if !r.wake.overdue || r.tick < since+fairFactor*r.timeout() {
+	check := func(e *expiry, since, patience uint64) {
+		if r.tick < since+patience || r.isPrimary() {
 			return
 		}
+		if since >= e.next+t.paused {
+			*e = expiry{since - t.paused + 1, r.lastCommitted}
+		}
+		if r.lastExec >= e.committed {
+			r.grounds.timer = Starved
+		}
 	}
-	if started := since - t.paused + 1; started > t.lateSince {
-		t.lateSince, t.inTime = started, r.lastCommitted
+	if since, ok := r.oldestWatched(); ok {
+		check(&t.group, since, r.patience())
 	}
-	if r.lastExec >= t.inTime && !r.isPrimary() {
-		r.grounds.timer = Starved
+	if r.wake.overdue {
+		check(&t.wake, max(r.wake.since, t.servingSince)+t.paused, fairFactor*r.timeout())
 	}
 }
 

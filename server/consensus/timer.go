@@ -20,9 +20,11 @@ type timers struct {
 	repeat       uint64 // repeat is the tick at which this replica resends its view change.
 	repeatEvery  uint64 // repeatEvery is the current interval between those repetitions.
 	status       uint64 // status is the tick of the next periodic Status.
-	lateSince    uint64 // lateSince is the serviceTime at which the last fairness timer to expire had started, plus one.
-	inTime       uint64 // inTime is the last batch that was committed before that timer expired.
+	group, wake  expiry // These are the last fairness timers to expire, for a group and for an application's timer.
 }
+
+// An expiry holds the serviceTime just after a timer was started, and the last committed batch when it expired.
+type expiry struct{ next, committed uint64 }
 
 // progressed restarts the progress timer.
 func (t *timers) progressed(now uint64) { t.progress, t.resend, t.stalled = now, 0, false }
@@ -71,7 +73,7 @@ func (r *Replica) retransmitAfter() uint64 {
 // retransmit exchanges Status with all peers as soon as execution has stalled for longer than a batch normally
 // takes. A lost vote therefore costs only that much time, rather than the interval between two periodic Status
 // messages. A repair takes several messages, any of which may be lost too, so the second attempt follows after the same
-// delay as the first. Later attempts back off exponentially.
+// delay as the first. Later ones back off. After half the timeout, it reports a stall and may try the links.
 func (r *Replica) retransmit() {
 	t := &r.timers
 	if t.resend == 0 {

@@ -12,11 +12,7 @@ import (
 // docs/protocol.md section 7). newview.go and decide.go handle what follows from a quorum of view changes.
 
 // suspect abandons the current view and asks for the next one. Only the primary may do that of its own accord.
-func (r *Replica) suspect(why Cause) {
-	if r.normal() {
-		r.changeView(r.view+1, why)
-	}
-}
+func (r *Replica) suspect(why Cause) { r.changeView(r.view+1, why) }
 
 // changeView asks for view w. From then on this replica never votes in a view below w. Only a new view for w or
 // later lets it vote again.

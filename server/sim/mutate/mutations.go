@@ -172,7 +172,7 @@ var mutations = []mutation{
 		{accuseFile, "|| recent > r.f", "|| false && recent > r.f"},
 	}},
 	{id: "m56", what: "the fairness timer never expires", scenario: "TestAPrimaryThatPadsItsBatchesIsBoundByTheDeadline", patches: []patch{
-		{suspectFile, "if !watches ||", "if true || !watches ||"},
+		{suspectFile, "r.oldestWatched(); ok {", "r.oldestWatched(); false && ok {"},
 	}},
 	{id: "m61", what: "a primary continues to propose after a restart", patches: []patch{
 		{restartFile, "	if r.started != 0 && r.isPrimary() && r.c.N > 1 {", "	if false {"},
