@@ -77,7 +77,7 @@ func TestLiarsAboutOrderAreNamed(t *testing.T) {
 
 func TestOtherLiarsAreNamed(t *testing.T) {
 	longtest.Slow(t)
-	runLies(t, namedForOtherLies, 4, anyLiars)
+	runLies(t, namedForOtherLies, 12, anyLiars)
 }
 
 func TestLiarsThatHideALossOfDataAreNamed(t *testing.T) {
