@@ -114,6 +114,10 @@ func (c *Config) SetAgreed(name, value string) error {
 	}
 	names := []string{keyAdmins}
 	for _, k := range keysOf(c) {
+		if !k.agreed && k.name == name {
+			return fmt.Errorf("%q is not one of the values that all replicas agree on: "+
+				"set it in each replica's configuration file, and restart that replica", name)
+		}
 		if !k.agreed {
 			continue
 		}

@@ -92,7 +92,9 @@ func (c *Client) submitAsAdmin(ctx context.Context, op []byte, kind request.Kind
 		id = request.AdminClient
 		number, err = c.freeNumber(ctx, id, minSpread)
 	}
-	if request.Lacks(err, request.RightAdmin) && kind == request.KindConfig && c.standing().version < rules.RightsSince {
+	x := c.standing() // A key without any rights cannot learn the version.
+	tooEarly := x.unowned || x.version > 0 && x.version < rules.RightsSince
+	if request.Lacks(err, request.RightAdmin) && kind == request.KindConfig && tooEarly {
 		err = fmt.Errorf("%w; a client can revoke its own name only from rules_version %d on", err, rules.RightsSince)
 	}
 	if err != nil {
@@ -184,5 +186,5 @@ func (c *Client) canRescue(ctx context.Context) bool {
 	next := *m.Config
 	next.RulesVersion = rules.RightsSince
 	_, err = c.freeNumber(ctx, request.AdminClient, minSpread)
-	return m.checkSupport(&next, err != nil) == nil
+	return m.checkSupport(&next, errors.As(err, new(*RefusedError))) == nil
 }

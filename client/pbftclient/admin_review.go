@@ -207,7 +207,8 @@ func (a *agenda) whyVoid(x *Proposal, history membership.SettingsIndex) string {
 	if x.Space != nil {
 		return "the space was set or removed since, or the author was not an administrator for a while"
 	}
-	return "the name was granted or revoked since, or its author was not an administrator for a while"
+	return "the name was granted or revoked since, the key has revoked itself, " +
+		"or the author was not an administrator for a while"
 }
 
 func (a *agenda) parse(settings []byte) (*config.Config, error) {

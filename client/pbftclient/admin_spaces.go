@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 
@@ -129,6 +130,9 @@ func (a *agenda) describeSpace(ctx context.Context, s *Space, pending bool) []st
 	if removes {
 		lines[0] = "remove the space " + quoteName(s.Prefix) + ", but keep its keys"
 	}
+	if !removes && strings.Contains(s.Prefix, "*") {
+		lines = append(lines, `cover only keys that have a literal "*" there, because a prefix has no wildcards`)
+	}
 	if !pending {
 		return lines
 	}
@@ -143,13 +147,19 @@ func (a *agenda) describeSpace(ctx context.Context, s *Space, pending bool) []st
 		lines = append(lines, "make those keys read-only, or open all keys to all clients if no other space is left by then")
 	case i >= 0:
 		lines = append(lines, fmt.Sprintf("replace %s; %d bytes are in use", now[i].describe(), now[i].Used))
+	case outside == 1:
+		lines = append(lines, "make the one key outside this first space read-only")
 	case outside >= 0:
 		lines = append(lines, fmt.Sprintf("make the %d keys outside this first space read-only", outside))
 	case len(now) == 0 && s.Prefix != "":
 		lines = append(lines, "make all keys outside this first space read-only")
 	}
 	for _, name := range s.Writers {
-		if i := slices.IndexFunc(grants, func(g GrantInfo) bool { return g.Name == name }); i < 0 {
+		i := slices.IndexFunc(grants, func(g GrantInfo) bool { return g.Name == name })
+		if i >= 0 && grants[i].Rights&RightSubmit == 0 {
+			lines = append(lines, "list "+quoteName(name)+", which cannot write until it is granted the submit right")
+		}
+		if i < 0 {
 			lines = append(lines, "reserve the name "+quoteName(name)+", which has no grant yet, for the administrators")
 		} else if manager := grants[i].Manager; manager != "" {
 			lines = append(lines, "trust "+quoteName(manager)+", which has chosen the key of "+quoteName(name))

@@ -109,11 +109,14 @@ func (s *Session) underReadersID(ctx context.Context, order func(*Session) (Resu
 	c.mu.Lock()
 	chosen := s.chosen
 	c.mu.Unlock()
-	if next, _ := s.NextNumber(ctx); next >= leastFromClock && !chosen {
+	next, own := s.NextNumber(ctx)
+	if refused, ok := errors.AsType[*RefusedError](own); ok && refused.Reason == "UNAUTHENTICATED" {
+		return Result{}, own // The key itself is refused.
+	}
+	if next >= leastFromClock && !chosen {
 		return order(s)
 	}
-	return Result{}, fmt.Errorf("this read has to be ordered, which takes the client id %q; "+
-		"if the name has no id left, an administrator can grant it more with --ids: %w", owner+readsSuffix, err)
+	return Result{}, fmt.Errorf("this read has to be ordered, which takes the client id %q: %w", owner+readsSuffix, err)
 }
 
 // readSession returns the session in which a client without a key orders its reads. It has a random client id.

@@ -162,10 +162,12 @@ func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []er
 	var book dissent.Book
 	var doubtful []*pbftv1.Exhibit
 	holders := map[dissent.Member]agree.Set{}
-	d := &agree.Disagreement{Needed: v.Voters().Witnesses()}
+	l := newListing()
 	for a := range clusterview.Poll(ctx, v, list) {
 		if a.Err != nil {
-			d.Failures = append(d.Failures, agree.Failure{Replica: a.Replica, Err: a.Err})
+			if err := l.fail(v.Voters(), a.Replica, a.Err); err != nil {
+				return nil, nil, err
+			}
 		}
 		all := a.Value.GetExhibits()
 		for _, x := range all[:min(len(all), dissent.MaxExhibits)] {
@@ -197,8 +199,8 @@ func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []er
 			skipped = append(skipped, fmt.Errorf("only %s can show an inconclusive exhibit", health.Names(holders[m])))
 		}
 	}
-	if v.Voters().Len()-len(d.Failures) < d.Needed {
-		return nil, nil, d
+	if needed := v.Voters().Witnesses(); v.Voters().Len()-len(l.failures) < needed {
+		return nil, nil, &agree.Disagreement{Needed: needed, Failures: l.failures}
 	}
 	return &pbftv1.Evidence{Exhibits: book.Exhibits(), Chain: chain.Append(nil)}, skipped, nil
 }

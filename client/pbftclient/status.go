@@ -198,7 +198,7 @@ func (c *Client) WaitHealthy(ctx context.Context) (*Status, error) {
 			return s, err
 		}
 		if s.refused() {
-			err := errors.New("the cluster refuses this key: the status of all replicas needs a key with the read right")
+			err := errors.New("the cluster refuses this key: the status of all replicas needs the metrics or the read right")
 			return s, markedError{err, ErrRefused}
 		}
 		// A round that the deadline has cut short may blame replicas that merely had no time to answer.

@@ -86,6 +86,10 @@ func (l *lab) start(t *testing.T, line, addr, serverName string) port {
 }
 
 func newLab(t *testing.T) *lab {
+	var files syscall.Rlimit
+	if must(0, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)); files.Cur < 12000 {
+		t.Skipf("this test needs 12000 open files, but the limit is %d", files.Cur)
+	}
 	l := &lab{dir: t.TempDir(), ports: map[string]port{}, keys: map[string]tls.Certificate{}}
 	output(t, exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", l.dir, "../..."))
 	var hosts []string
@@ -107,11 +111,7 @@ func newLab(t *testing.T) *lab {
 	}
 	output(t, l.command("pbft status --wait"))
 	for name, ids := range map[string]int{"eve": 0, "alice": 4, "bob": 100, "carol": 100, "dave": 4, "proxy": 100} {
-		key := must(identity.MakeClient(filepath.Join(l.dir, name+".pem"), name))
-		l.keys[name] = must(identity.ClientCertificate(key, name))
-		if line := crypto.FormatPublicKey(identity.Public(key)); ids > 0 {
-			output(t, l.command(fmt.Sprintf("pbft grant %s %s --ids %d --rights submit,read", name, line, ids)))
-		}
+		l.addKey(t, name, ids)
 	}
 	for name, command := range map[string]string{
 		"etcd0": "serve --etcd ", "etcd1": "serve --etcd ", "serve": "serve --listen ", "ui": "ui --listen ",
@@ -122,6 +122,15 @@ func newLab(t *testing.T) *lab {
 		l.ports[name] = p
 	}
 	return l
+}
+
+// addKey creates a key, and grants it its name unless ids is 0.
+func (l *lab) addKey(t *testing.T, name string, ids int) {
+	key := must(identity.MakeClient(filepath.Join(l.dir, name+".pem"), name))
+	l.keys[name] = must(identity.ClientCertificate(key, name))
+	if line := crypto.FormatPublicKey(identity.Public(key)); ids > 0 {
+		output(t, l.command(fmt.Sprintf("pbft grant %s %s --ids %d --rights submit,read", name, line, ids)))
+	}
 }
 
 // A trial calls one port with one key, and watches for an expected text in all responses.

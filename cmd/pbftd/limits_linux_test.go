@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -193,7 +192,7 @@ func excesses() map[string][]excess {
 const responses = "responses"
 
 func (e excess) try(t *testing.T, l *lab, p port) {
-	most := cmp.Or(map[string]int{"eve": 320}[e.who], 640) // docs/security.md promises these peaks, in MiB.
+	most := cmp.Or(map[string]int{"eve": 320, crowd: 1024}[e.who], 640) // docs/security.md promises these peaks, in MiB.
 	if e.row == responses {
 		if most = 3072; !longtest.Enabled() {
 			t.Skip("this needs 3 GiB of memory; run: make long")
@@ -218,10 +217,6 @@ func (e excess) try(t *testing.T, l *lab, p port) {
 
 func TestRealProcessesKeepTheirLimits(t *testing.T) {
 	longtest.Slow(t)
-	var files syscall.Rlimit
-	if must(0, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)); files.Cur < 12000 {
-		t.Skipf("this test needs 12000 open files, but the limit is %d", files.Cur)
-	}
 	l, all := newLab(t), excesses()
 	storeLargeValues(&trial{T: t, lab: l, port: l.ports["etcd0"]})
 	var timeouts sync.WaitGroup

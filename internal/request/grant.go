@@ -155,6 +155,8 @@ func ParseGrant(op []byte) (g Grant, err error) {
 		return g, fmt.Errorf("grant: the name %q must not contain a slash; a name already covers every client id that "+
 			"consists of it, a slash and a suffix",
 			g.Name)
+	case g.Name == AdminClient && kind == opRevoke:
+		return g, errors.New(`administrators have no grant to revoke: remove a key with "pbft member set admins=…"`)
 	case g.Name == AdminClient || g.Name == MemberClient:
 		return g, fmt.Errorf("grant: the name %q is reserved for the cluster itself: choose another one", g.Name)
 	case kind == opRevoke:
@@ -174,9 +176,10 @@ func ParseGrant(op []byte) (g Grant, err error) {
 // grantBytes is the number of bytes that Grant.Append appends.
 const grantBytes = ed25519.PublicKeySize + 1 + 4
 
-// Append appends the grant's key, rights and number of ids, as they are stored in the state.
+// Append appends the grant's key, rights and number of ids, as they are stored in the client table. That excludes
+// NarrowRights.
 func (g *Grant) Append(b []byte) []byte {
-	return crypto.AppendU32(append(append(b, g.Key[:]...), byte(g.Rights)), g.IDs)
+	return crypto.AppendU32(append(append(b, g.Key[:]...), byte(g.Rights&^NarrowRights)), g.IDs)
 }
 
 var errGrant = errors.New("grant: the stored grant is malformed")
@@ -191,7 +194,8 @@ func ReadGrant(name string, b []byte) (g Grant, err error) {
 	g.Name = name
 	g.Key = r.Digest()
 	g.Rights, g.IDs = Rights(r.U8()), r.U32()
-	if g.IDs < 1 || g.IDs > MaxIDs || g.Rights != 0 && bytes.Equal(g.Key[:], make([]byte, len(g.Key))) {
+	if g.Rights&NarrowRights != 0 || g.IDs < 1 || g.IDs > MaxIDs ||
+		g.Rights != 0 && bytes.Equal(g.Key[:], make([]byte, len(g.Key))) {
 		return g, errGrant
 	}
 	return g, nil

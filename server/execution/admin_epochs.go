@@ -193,11 +193,11 @@ func (e *Engine) takeRejoins(x *consensus.Exec) (taken []int) {
 // certified, so that a restart rarely has to replay batches under earlier settings and versions.
 func (e *Engine) endEpoch(n uint64) {
 	if e.epochs.endAt(n) {
-		before, version := e.cfg.Admins, e.cfg.RulesVersion
+		admins, before := e.cfg.Admins, adminRulesOf(&e.cfg.Params)
 		// No primary would order a former administrator's pending requests, so the replicas must stop waiting for them.
-		// New rules also change what may be submitted under that name.
+		// New rules or a new quorum also change what may be submitted under that name.
 		e.adoptParams()
-		if !slices.Equal(before, e.cfg.Admins) || version != e.cfg.RulesVersion && e.cfg.Limits.Signed {
+		if !slices.Equal(admins, e.cfg.Admins) || before != adminRulesOf(&e.cfg.Params) && e.cfg.Limits.Signed {
 			e.out.Executed.Revoked = append(e.out.Executed.Revoked, request.AdminClient)
 		}
 		e.SaveSoon()

@@ -94,3 +94,55 @@ func TestAThiefCannotKeepAKeyFromRevokingItself(t *testing.T) {
 	a.wantUnder(2, id, 7, revocationOf("alice"), "skipped") // This is a replay.
 	a.wantUnder(2, id, 8, revocationOf("alice"), "revoked")
 }
+
+func TestASelfRevocationVoidsOnlyTheProposalsForItsKey(t *testing.T) {
+	a := &authority{lab: newLab(t, &echo{}, func(c *Config) {
+		withQuorum(c)
+		c.RulesVersion = 3
+	})}
+	c := &council{t: t, run: a.exec}
+	c.approve(1, c.grant(0, grantFor("alice", 5, request.RightSubmit, 1)))
+	stolen := c.grant(0, grantFor("alice", 5, request.RightSubmit, 2))
+	fresh := c.grant(0, grantFor("alice", 6, request.RightSubmit, 1))
+	a.wantUnder(5, request.RevocationID(keyOfClient(5), "alice"), 1, revocationOf("alice"), "revoked")
+	if got := c.approve(1, stolen); !strings.Contains(got, "is void") {
+		t.Errorf("approving the stolen key: got %q, want a void proposal", got)
+	}
+	if got := c.approve(1, fresh); got != "granted" {
+		t.Errorf("approving a new key: got %q, want granted", got)
+	}
+}
+
+func TestNarrowRightsAreStoredOutsideTheClientTable(t *testing.T) {
+	cfg := persistConfig()
+	signedConfig(&cfg)
+	cfg.RulesVersion = 3
+	h := newHost(t, cfg, newKV)
+	timing := &lab{t: t}
+	c := &council{t: t, run: func(groups ...request.GroupView) *Output {
+		timing.Engine = h.Engine
+		x := timing.next(groups...)
+		x.Checkpoint = true
+		return h.execute(x)
+	}}
+	for _, rights := range []request.Rights{request.RightQuery, request.RightSubmit | request.RightBackup, 0} {
+		c.grant(0, grantFor("alice", 5, rights, 1))
+		for range 3 { // Keep going until a later state has been saved.
+			c.run()
+			h.settle()
+		}
+		h.crash()
+		g := h.clients.grantOf("alice")
+		if indexed := h.clients.grants.owners[keyOfClient(5)] != nil; g.Rights != rights || indexed != (rights != 0) {
+			t.Errorf("after a crash, the rights are %q (indexed: %t), want %q", g.Rights, indexed, rights)
+		}
+		if stored := g.Append(nil)[len(g.Key)]; stored > 7 {
+			t.Errorf("the stored rights are %d, which release 727abc05 refuses", stored)
+		}
+		h.clients.byName["alice"].grant.Rights |= request.RightEvents // This is an entry that a transfer keeps.
+		if h.replaceClients(h.clients.sortedClients()); h.clients.grantOf("alice") != g {
+			t.Error("an outdated right has survived a transfer")
+		}
+		h.crash()
+	}
+}

@@ -39,13 +39,20 @@ func (e *Engine) clientOf(g *request.GroupView, known *client, n uint64) *client
 	return e.openClient(g.Client, known, n)
 }
 
-// revokeOwnName executes a self-revocation. The name keeps its manager, who can then give it a new key.
+// revokeOwnName executes a self-revocation. The name keeps its manager, who can then give it a new key. Open
+// proposals to grant the key become void, because their authors did not know that it was stolen.
 func (e *Engine) revokeOwnName(g request.Grant, signer publicKey, n uint64, out *Output) (string, error) {
 	a, before := actBy(request.ActRevoke, signer), e.standingOf(g.Name)
 	result, err := e.clients.changeGrant(g, e.clients.grants.register.managers[g.Name], n, e.grantableIDs(&g), out)
 	if err == nil {
 		a.Client, a.Changes = g.Name, before.compare(e.standingOf(g.Name))
 		e.recordAct(a)
+		r := &e.clients.grants.register
+		for _, p := range r.proposals {
+			if p.State == request.ProposalOpen && p.op.Grant.Key == signer {
+				p.State, r.changed = request.ProposalVoid, true
+			}
+		}
 	}
 	return result, err
 }

@@ -65,7 +65,7 @@ func (a *Adoption) addBucket(i int, piece []byte) error {
 // Done completes the adoption of the state after batch s.N. The next batch to execute is s.N+1.
 func (a *Adoption) Done(s *message.State) {
 	e := a.e
-	e.clients.replace(a.clients)
+	e.replaceClients(a.clients)
 	e.frontier = a.frontier
 	e.lastN, e.lastTimeUS, e.checkpointN = s.N, s.LastTimeUS, s.N
 	e.history.unsavedFrom = s.N + 1

@@ -160,7 +160,7 @@ func (e *Engine) replaceState(c *checkpoint, clients []*client) {
 	e.epochs = c.epochs
 	e.epochs.endAt(e.lastN)
 	e.adoptParams()
-	e.clients.replace(clients)
+	e.replaceClients(clients)
 	c.clients = e.clients.beginVersion()
 	e.checkpointList = checkpointList{checkpoints: []*checkpoint{c}, checkpointN: c.state.N}
 }

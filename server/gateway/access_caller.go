@@ -158,9 +158,9 @@ func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
 		return status.Errorf(codes.Unauthenticated, "%s: this needs a client's key; a replica's key "+
 			"reads only the configuration, and the status and metrics of that replica", missing)
 	case c.rights == 0:
-		line := crypto.FormatPublicKey(c.key)
 		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: it was revoked, removed or replaced, or "+
-			"was never granted; an administrator can admit its client with: pbft grant NAME %s", line, line)
+			"was never granted; an administrator can admit a new key with \"pbft grant\", but a revoked one may have been "+
+			"stolen", crypto.FormatPublicKey(c.key))
 	}
 	if right&request.NarrowRights != 0 {
 		right |= request.RightRead

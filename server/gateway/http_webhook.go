@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -24,13 +26,13 @@ import (
 )
 
 // These limits apply to webhooks, the POSTs to reply URLs. A slow or dead host blocks only its own workers and its own
-// queue.
+// queue. Each name has separate queues, and may hold no more queues or workers than remain free.
 const (
 	// maxPosts bounds the number of concurrent POSTs.
 	maxPosts = 256
-	// maxHostPosts bounds the concurrent POSTs to one host and port. Small programs accept few connections at once.
+	// maxHostPosts bounds the concurrent POSTs of one queue. Small programs accept few connections at once.
 	maxHostPosts = 4
-	// maxHostQueued bounds the number of queued POSTs for one host and port.
+	// maxHostQueued bounds the number of POSTs in one queue.
 	maxHostQueued = 1024
 	// maxPostHosts bounds the number of queues, which the executor has to search when they are full.
 	maxPostHosts = 1024
@@ -52,14 +54,22 @@ type poster struct {
 	mu     sync.Mutex
 	hosts  map[string]*postHost // hosts holds the hosts that have queued or running POSTs.
 	ready  []*postHost          // ready is the round-robin queue of hosts that could start another POST.
+	shares map[string]*postShare
 	active int
 	bytes  int // bytes is the total size of the queued bodies.
 
 	sent, failed, dropped uint64
 }
 
-// postHost is the queue of one host and port.
+// A postShare is what the queues of one name hold together. If clients have no keys, each queue has its own.
+type postShare struct {
+	name                  string
+	queues, active, bytes int
+}
+
+// postHost is the queue of one name for one host and port.
 type postHost struct {
+	share  *postShare
 	name   string
 	queue  []post // queue holds the waiting POSTs, oldest first.
 	bytes  int
@@ -68,15 +78,16 @@ type postHost struct {
 }
 
 type post struct {
-	url  *url.URL
-	body []byte
-	void func() bool // void, if set, reports whether the client has lost its key since the post was queued.
+	owner string // owner is the client's name followed by a slash, or empty if clients have no keys.
+	url   *url.URL
+	body  []byte
+	void  func() bool // void, if set, reports whether the client has lost its key since the post was queued.
 }
 
 func newPoster(timeout time.Duration, log *slog.Logger) *poster {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &poster{
-		log: log, ctx: ctx, cancel: cancel, hosts: map[string]*postHost{},
+		log: log, ctx: ctx, cancel: cancel, hosts: map[string]*postHost{}, shares: map[string]*postShare{},
 		client: &http.Client{
 			Timeout: timeout,
 			// A redirect could lead to a host that is not allowed.
@@ -102,18 +113,21 @@ func (p *poster) add(x post) {
 	if p.ctx.Err() != nil {
 		return
 	}
-	name := postKey(x.url)
+	name := x.owner + postKey(x.url)
 	h := p.hosts[name]
-	if h == nil && len(p.hosts) >= maxPostHosts {
-		p.dropped++
-		return
-	}
 	if h == nil {
-		h = &postHost{name: name}
-		p.hosts[name] = h
+		owner := cmp.Or(x.owner, name)
+		h = &postHost{name: name, share: cmp.Or(p.shares[owner], &postShare{name: owner})}
+		if len(p.hosts)+h.share.queues >= maxPostHosts {
+			p.dropped++
+			return
+		}
+		h.share.queues++
+		p.hosts[name], p.shares[owner] = h, h.share
 	}
 	h.queue = append(h.queue, x)
 	h.bytes += len(x.body)
+	h.share.bytes += len(x.body)
 	p.bytes += len(x.body)
 	if len(h.queue) > maxHostQueued {
 		p.drop(h)
@@ -145,7 +159,7 @@ func (p *poster) drop(h *postHost) {
 func (p *poster) heaviest() *postHost {
 	var most *postHost
 	for _, h := range p.hosts {
-		if most == nil || h.bytes > most.bytes {
+		if most == nil || cmp.Or(h.share.bytes-most.share.bytes, h.bytes-most.bytes) > 0 {
 			most = h
 		}
 	}
@@ -157,6 +171,7 @@ func (p *poster) pop(h *postHost) post {
 	h.queue[0] = post{}
 	h.queue = h.queue[1:]
 	h.bytes -= len(x.body)
+	h.share.bytes -= len(x.body)
 	p.bytes -= len(x.body)
 	return x
 }
@@ -171,10 +186,13 @@ func (p *poster) list(h *postHost) {
 
 // dispatch starts as many workers as it may, taking the ready hosts in turn.
 func (p *poster) dispatch() {
-	for p.active < maxPosts && len(p.ready) > 0 {
-		h := p.ready[0]
-		p.ready[0] = nil
-		p.ready = p.ready[1:]
+	for p.active < maxPosts {
+		i := slices.IndexFunc(p.ready, func(h *postHost) bool { return p.active+h.share.active < maxPosts })
+		if i < 0 {
+			return
+		}
+		h := p.ready[i]
+		p.ready = slices.Delete(p.ready, i, i+1)
 		h.listed = false
 		if len(h.queue) == 0 {
 			p.forget(h) // Its queue was dropped in the meantime.
@@ -182,6 +200,7 @@ func (p *poster) dispatch() {
 		}
 		x := p.pop(h)
 		h.active++
+		h.share.active++
 		p.active++
 		p.list(h)
 		p.wg.Go(func() { p.work(h, x) })
@@ -192,6 +211,9 @@ func (p *poster) dispatch() {
 func (p *poster) forget(h *postHost) {
 	if len(h.queue) == 0 && h.active == 0 && !h.listed {
 		delete(p.hosts, h.name)
+		if h.share.queues--; h.share.queues == 0 {
+			delete(p.shares, h.share.name)
+		}
 	}
 }
 
@@ -208,6 +230,7 @@ func (p *poster) work(h *postHost, x post) {
 		p.failed++
 	}
 	h.active--
+	h.share.active--
 	p.active--
 	p.list(h)
 	p.forget(h)
@@ -283,6 +306,9 @@ func (s *Server) PostReply(p Posting) {
 		return // The replica that admitted the request is faulty, or has a different allow-list.
 	}
 	x := post{url: u, body: p.body(s.index)}
+	if s.auth != nil {
+		x.owner = request.OwnerOf(p.Client) + "/"
+	}
 	if name := request.NameOf(p.Client); s.auth != nil && name != request.AdminClient {
 		key := s.auth.Holder(name)
 		x.void = func() bool { return s.holderOf(key).rights&request.RightSubmit == 0 }

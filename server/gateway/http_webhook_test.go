@@ -262,3 +262,32 @@ func TestStopCutsDeliveriesOff(t *testing.T) {
 		t.Errorf("%d POSTs failed and the hosts are %v, want 1 and none", failed, p.hosts)
 	}
 }
+
+func TestOneNameCannotCrowdOutTheWebhooksOfAnother(t *testing.T) {
+	p, mk := newSink(t)
+	hold, started := make(chan struct{}), make(chan struct{}, 1)
+	defer close(hold)
+	add := func(owner string, port int, body []byte, void func() bool) {
+		p.add(post{owner: owner, url: mk(fmt.Sprint("127.0.0.1:", port), 0).url, body: body, void: void})
+	}
+	stall := func() bool { <-hold; return true } // The POST occupies a worker, and is never sent.
+	for range maxHostPosts + 1 {
+		add("alice/", 1, make([]byte, 2<<20), stall)
+	}
+	body := make([]byte, 256<<10)
+	for i := range 2 * maxPostHosts {
+		add("mallory/", 1, nil, stall)
+		add("mallory/", 2+i, body, stall)
+	}
+	add("bob/", 1, nil, func() bool { started <- struct{}{}; return true })
+	select {
+	case <-started:
+	case <-time.After(time.Minute):
+		t.Error("the flood has left bob no queue or no worker")
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.hosts["alice/localhost:1"].queue) != 1 {
+		t.Error("the flood has displaced alice's reply")
+	}
+}

@@ -60,7 +60,7 @@ func checkQuorum(answers []statusAnswer) error {
 	switch {
 	case got == 0 && denied > 0:
 		return fmt.Errorf("%d of %d replicas refuse this client's key, and none reported its status: "+
-			"use a key with the read right", denied, len(answers))
+			"use a key with the metrics or the read right", denied, len(answers))
 	case got == 0:
 		return fmt.Errorf("none of the %d replicas answered", len(answers))
 	case got < int(quorum):

@@ -57,7 +57,8 @@ func TestStatusReportsHowManyReplicasAnswered(t *testing.T) {
 		{[]statusAnswer{up, up, up, down}, ""},
 		{[]statusAnswer{up, up, down, down}, "only 2 of 4 replicas answered, and a quorum is 3"},
 		{[]statusAnswer{denied, denied, denied, down},
-			"3 of 4 replicas refuse this client's key, and none reported its status: use a key with the read right"},
+			"3 of 4 replicas refuse this client's key, and none reported its status: " +
+				"use a key with the metrics or the read right"},
 		{[]statusAnswer{down, down, down, down}, "none of the 4 replicas answered"},
 	} {
 		if err := checkQuorum(tt.answers); (err == nil) != (tt.want == "") || err != nil && err.Error() != tt.want {

@@ -11,6 +11,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/history"
 	"github.com/pbft-go/pbft/wire"
@@ -195,7 +196,12 @@ func (d *dump) pointTo(claimants agree.Set) {
 // cutShort returns the error for a dump that lacks the batches from next on.
 func (d *dump) cutShort(next uint64) error {
 	var errs []error
+	var denials agree.Tally[string]
 	for _, f := range d.failures {
+		if errors.Is(f.Err, clusterview.ErrDenied) && d.c.voters().Vouch(denials.Add(f.Replica, f.Err.Error())) {
+			errs = []error{f.Err}
+			break
+		}
 		errs = append(errs, fmt.Errorf("replica %d at %s: %w", f.Replica, d.c.addrs[f.Replica], f.Err))
 	}
 	if next > 1 || len(errs) == 0 {

@@ -148,3 +148,25 @@ func TestTheLogOfAProxyShowsTheClustersClientIDs(t *testing.T) {
 		wantAll(t, call("/v1/log", ""), `"web/alice"`)
 	})
 }
+
+func TestRefusalsGiveNoMisleadingAdvice(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "state_machine: kv\nrules_version: 3")
+		key := r.keyWith(t, "alice", "submit")
+		check := func(code int, want, misleading string, args ...string) {
+			t.Helper()
+			if out := r.want(t, code, args...); !strings.Contains(out, want) || strings.Contains(out, misleading) {
+				t.Errorf("%q printed %q, want %q without %q", args, out, want, misleading)
+			}
+		}
+		check(exitFailed, "the metrics or the read right", "known to take part", key, "status")
+		check(exitFailed, "the history right is missing", "replica 0", key, "dump")
+		check(exitRefused, "the read right is missing", "replica 0", key, "evidence")
+		check(exitUsage, "member set admins", "another one", "revoke", "admin")
+		check(exitUsage, "restart", "which are", "member", "set", "primary_term=75")
+		r.want(t, exitOK, key, "revoke", "alice")
+		check(exitRefused, "already been revoked", "rules_version", key, "revoke", "alice")
+		check(exitRefused, "was revoked", "ordered", key, "get", "a")
+		check(exitRefused, "to a new one", "pbft grant", key, "submit", "x")
+	})
+}

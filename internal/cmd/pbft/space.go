@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -51,8 +52,10 @@ func (p *program) spaceSetCommand() *cobra.Command {
 		if s.Quota, ok = rules.ParseQuota(*quota); !ok {
 			return cli.Misused(fmt.Errorf("--quota must be a positive size such as 100MiB, got %q", *quota))
 		}
-		if len(s.Writers) == 0 {
-			return cli.Misused(errors.New("--write must list at least one name, as in --write north,south"))
+		padded := func(name string) bool { return name != strings.TrimSpace(name) }
+		if len(s.Writers) == 0 || slices.ContainsFunc(s.Writers, padded) {
+			return cli.Misused(fmt.Errorf("--write must list names without blanks around them, as in north,south; got %q",
+				strings.Join(s.Writers, ",")))
 		}
 		return nil
 	}
