@@ -18,6 +18,9 @@ import (
 // unknownGrant is added to the description of a grant if the name's current grant could not be determined.
 const unknownGrant = "replace the name's current grant, if it has one: the replicas have not confirmed that"
 
+// holderPower says what a holder of RightAdmin may do while admin_quorum is 1.
+const holderPower = "give any name a new key and any rights, and so act as that client, unless a space protects it"
+
 // describeGrant describes a grant or a revocation. The argument now is the name's current grant, or zero if it has
 // none.
 func describeGrant(g *Grant, now GrantInfo) []string {
@@ -28,8 +31,9 @@ func describeGrant(g *Grant, now GrantInfo) []string {
 			quoteName(g.Name), g.Rights, g.IDs, key)
 	}
 	if g.Rights&RightAdmin != 0 {
-		lines = append(lines, fmt.Sprintf("let it grant submit and read to names of its own, "+
-			"with up to %d further client ids", g.IDs))
+		// The grant outlasts the present quorum, so both cases matter.
+		lines = append(lines, "while admin_quorum is 1, let it "+holderPower, fmt.Sprintf("with a higher quorum, let it "+
+			"grant all rights but admin to new names, with up to %d further client ids", g.IDs))
 		if now.Name != "" {
 			lines = append(lines, "let it act as any client that this name has granted before")
 		}
@@ -146,7 +150,8 @@ func describeValues(from, to *config.Config) (lines []string) {
 		}
 		line := fmt.Sprintf("change %s from %s to %s", name, cmp.Or(old[name], "0"), cmp.Or(next[name], "0"))
 		if name == rules.AdminQuorumName && to.AdminQuorum == 1 {
-			line += ", so that any one administrator can change everything"
+			line += ", so that any one administrator can change everything, and any holder of the admin right can " +
+				holderPower
 		}
 		lines = append(lines, line)
 	}

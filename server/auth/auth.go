@@ -242,7 +242,7 @@ func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (kno
 		return a.known, fmt.Errorf("client %q is registered with a key other than %s", id, crypto.FormatPublicKey(k))
 	case granted:
 		return a.known, fmt.Errorf("client %q was revoked, so its key is not known here any more: "+
-			"that key may have been stolen, so ask an administrator to grant the name to a new one", id)
+			"that key may have been stolen, so ask an administrator to grant the name to a new one (pbft grant)", id)
 	}
 	return a.known, fmt.Errorf("client %q is not known here: an administrator can admit it with: %s",
 		id, grantCommand(name, k))
@@ -267,8 +267,8 @@ func (a *Auth) speaksAsAdmin(k key, id string) error {
 	switch {
 	case a.isRevocationID(k, id):
 	case !a.admins[k] && a.names[k] == "":
-		return fmt.Errorf("%s: %s is not an administrator's key, and is not known here: it has already been revoked or "+
-			"replaced, or was never granted", request.Missing(request.RightAdmin), crypto.FormatPublicKey(k[:]))
+		return fmt.Errorf("%s: the key %s has already been revoked or replaced, or was never granted; client %q is "+
+			"reserved for administrators", request.Missing(request.RightAdmin), crypto.FormatPublicKey(k[:]), id)
 	case !a.admins[k] && a.grants[a.names[k]].Rights&request.RightAdmin == 0:
 		return fmt.Errorf("%s: client %q is reserved for administrators, and %s is not an administrator's key",
 			request.Missing(request.RightAdmin), id, crypto.FormatPublicKey(k[:]))

@@ -162,11 +162,13 @@ func TestRefusalsGiveNoMisleadingAdvice(t *testing.T) {
 		check(exitFailed, "the metrics or the read right", "known to take part", key, "status")
 		check(exitFailed, "the history right is missing", "replica 0", key, "dump")
 		check(exitRefused, "the read right is missing", "replica 0", key, "evidence")
+		check(exitOK, "give any name a new key", "of its own",
+			"grant", "desk", keyFile(t, filepath.Join(t.TempDir(), "desk.pem")), "--rights", "admin", "--dry-run")
 		check(exitUsage, "member set admins", "another one", "revoke", "admin")
 		check(exitUsage, "restart", "which are", "member", "set", "primary_term=75")
 		r.want(t, exitOK, key, "revoke", "alice")
 		check(exitRefused, "already been revoked", "rules_version", key, "revoke", "alice")
 		check(exitRefused, "was revoked", "ordered", key, "get", "a")
-		check(exitRefused, "to a new one", "pbft grant", key, "submit", "x")
+		check(exitRefused, "to a new one", "MCow", key, "submit", "x")
 	})
 }
