@@ -22,8 +22,8 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
-// etcdLoad is a load together with the system that it is sent to.
-type etcdLoad struct {
+// targetLoad is a load together with the system that it is sent to.
+type targetLoad struct {
 	load
 	target
 }
@@ -36,24 +36,16 @@ const (
 	errorPause = 10 * time.Millisecond
 )
 
-// runLoad sends a load through etcd's Go client, and prints the figures as "pbft bench --json -" does.
+// runLoad sends a load to etcd's API or to CometBFT, and prints the figures as "pbft bench --json -" does.
 func runLoad(arg string) error {
-	var l etcdLoad
+	var l targetLoad
 	if err := json.Unmarshal([]byte(arg), &l); err != nil {
 		return err
 	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
-	clients := make([]*clientv3.Client, l.Connections)
-	for i := range clients {
-		var err error
-		clients[i], err = connect(l.Certificate, l.Endpoint)
-		if err != nil {
-			return err
-		}
-	}
-	f, err := l.run(clients)
+	f, err := l.run()
 	if err != nil {
 		return err
 	}
@@ -62,7 +54,18 @@ func runLoad(arg string) error {
 
 // run keeps l.InFlight requests in flight, and measures those that are answered between the end of the warm-up and the
 // end of the load.
-func (l *etcdLoad) run(clients []*clientv3.Client) (*figures, error) {
+func (l *targetLoad) run() (_ *figures, err error) {
+	var validator *cometClient
+	if l.Comet {
+		validator, err = dialComet(l.Endpoint, l.Connections)
+	}
+	clients := make([]*clientv3.Client, l.Connections)
+	for i := 0; i < len(clients) && err == nil && !l.Comet; i++ {
+		clients[i], err = connect(l.Certificate, l.Endpoint)
+	}
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var measured atomic.Bool
@@ -71,7 +74,7 @@ func (l *etcdLoad) run(clients []*clientv3.Client) (*figures, error) {
 	for i := range workers {
 		w := &worker{
 			client: clients[i%len(clients)], random: rand.New(rand.NewPCG(uint64(l.Seed), uint64(i))),
-			reads: l.Reads, errors: map[string]int{},
+			reads: l.Reads, errors: map[string]int{}, validator: validator, conn: i % l.Connections,
 		}
 		w.value = w.letters(valueBytes)
 		if l.Watched {
@@ -110,6 +113,8 @@ func cpuTime(pids []int) (time.Duration, error) {
 // A worker keeps one request in flight.
 type worker struct {
 	client    *clientv3.Client
+	validator *cometClient // validator replaces client in a load on CometBFT.
+	conn      int          // conn is the index of the connection to the validator.
 	random    *rand.Rand
 	reads     bool
 	events    clientv3.WatchChan // events is nil unless the worker waits for the event of each put.
@@ -147,6 +152,9 @@ func (w *worker) run(ctx context.Context, measured *atomic.Bool) {
 
 func (w *worker) request(ctx context.Context) error {
 	k := key(w.random.IntN(keys))
+	if w.validator != nil {
+		return w.validator.put(ctx, w.conn, k, w.value)
+	}
 	if !w.reads {
 		return w.put(ctx, k)
 	}

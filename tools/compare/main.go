@@ -1,10 +1,11 @@
 //go:build linux
 
-// Command compare puts the same load on a cluster of this repository's replicas and on an etcd cluster, in turn, and
+// Command compare puts the same load on a cluster of this repository's replicas and on etcd or CometBFT, in turn, and
 // prints how they compare:
 //
-//	go -C tools/compare run .                              five rounds, about 16 minutes
+//	go -C tools/compare run .                              five rounds, about 23 minutes
 //	go -C tools/compare run . --only clientv3              only the loads through etcd's API
+//	go -C tools/compare run . --only CometBFT              only the comparison with CometBFT
 //	go -C tools/compare run . --rounds 1 --duration 1s     a quick check that it works
 //	go -C tools/compare run . --json /tmp/figures.json --plot /tmp/plot.svg
 //
@@ -13,10 +14,13 @@
 // and with clients. The replicas' clients also sign every request. Every node runs as a separate process on this
 // machine, and so does the load generator.
 //
-// There are two sets of loads. In the first, the replicas run kv and are driven by "pbft bench", while etcd gets an
+// There are three sets of loads. In the first, the replicas run kv and are driven by "pbft bench", while etcd gets an
 // equivalent closed loop through its Go client, clientv3. In the second, whose names start with "clientv3", that same
 // loop drives both systems. The replicas then run the etcd application behind "pbft serve --etcd". The latency of a
 // watched put is the time from sending it until a watch on another connection delivers its event.
+//
+// The third set compares kv with four validators of CometBFT, which tools/cometbft pins and cometbft.toml tunes. Their
+// job is easier: their store is not hashed, and their client neither signs nor uses TLS, and believes one validator.
 //
 // On a machine with fewer than four CPUs, all processes of both systems run with GOMAXPROCS=1 and a timer slack of 1
 // ms. The flag --tune=false leaves those settings alone.
@@ -59,7 +63,7 @@ func (o *options) define(fs *flag.FlagSet) {
 	fs.DurationVar(&o.duration, "duration", 5*time.Second, "length of the measured part of a load")
 	fs.DurationVar(&o.warmup, "warmup", 4*time.Second, "length of the unmeasured warm-up before each load")
 	fs.StringVar(&o.json, "json", "", "write all figures to this `FILE`; a relative path starts from tools/compare")
-	fs.StringVar(&o.plot, "plot", "", "plot the throughput to this SVG `FILE`; for the clientv3 loads, add --only")
+	fs.StringVar(&o.plot, "plot", "", "plot the throughput to this SVG `FILE`; for a later set of loads, add --only")
 	fs.BoolVar(&o.tls, "tls", true, "use keys and TLS in both systems; without them, a replica can impersonate others")
 	fs.BoolVar(&o.tune, "tune", true,
 		"give all processes one thread and a timer slack of 1 ms if they outnumber the CPUs")

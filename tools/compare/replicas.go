@@ -56,7 +56,7 @@ func (c pbft) fill(ctx context.Context) error {
 			return err
 		}
 		done += int(f.Requests)
-		if time.Since(since) > limit {
+		if done < puts && time.Since(since) > limit {
 			return fmt.Errorf("only %d of %d puts finished within %v; %s", done, puts, limit, slowDisk)
 		}
 	}

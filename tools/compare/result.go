@@ -48,7 +48,7 @@ func mediansOf(rounds []*figures) medians {
 func throughput(f *figures) float64 { return f.Throughput }
 func p50(f *figures) float64        { return f.Latency.P50 }
 
-// ratio summarises pbft's value divided by etcd's, which is computed separately for each round.
+// ratio summarises pbft's value divided by the other system's, which is computed separately for each round.
 type ratio struct {
 	Median   float64 `json:"median"`
 	Least    float64 `json:"least"`
@@ -85,17 +85,17 @@ func write(o *options, results []*result) error {
 	return nil
 }
 
-// draw renders the throughput as an SVG document. There is no room for all shapes, so it draws the proxied ones only if
-// no others were measured.
+// draw renders the throughput as an SVG document. There is no room for all shapes, so it draws only those of the first
+// pair of systems.
 func draw(o *options, results []*result) []byte {
 	var groups []plot.Group
 	for _, r := range results {
-		if r.Proxied == results[0].Proxied {
+		if r.sameSystems(results[0].shape) {
 			values := [2]float64{mediansOf(r.Rounds[0]).Throughput, mediansOf(r.Rounds[1]).Throughput}
 			groups = append(groups, plot.Group{Label: r.Name, Values: values})
 		}
 	}
-	return plot.Bars("Requests per second, by requests in flight", about(o), names, groups)
+	return plot.Bars("Requests per second, by requests in flight", about(o, results[0].shape), results[0].names(), groups)
 }
 
 // tryFile checks that an output file can be created, so that a bad name is noticed before the measurement rather than
@@ -150,7 +150,7 @@ func report(o *options, results []*result) ([]byte, error) {
 	for _, r := range results {
 		t, p := r.ratio(throughput), r.ratio(p50)
 		x := row{shape: r.shape, Throughput: &t, P50: &p, Systems: map[string]*system{}}
-		for i, name := range names {
+		for i, name := range r.names() {
 			x.Systems[name] = &system{mediansOf(r.Rounds[i]), r.Rounds[i]}
 		}
 		all.Shapes = append(all.Shapes, x)

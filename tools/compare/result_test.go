@@ -94,3 +94,17 @@ func TestPlotIsXML(t *testing.T) {
 		}
 	}
 }
+
+func TestCometBFTIsNeverLabelledAsEtcd(t *testing.T) {
+	r := measured("x", [2]float64{500, 20})
+	r.Comet = true
+	o := &options{rounds: 1}
+	for _, text := range [][]byte{table(o, []*result{r}), draw(o, []*result{r})} {
+		if bytes.Contains(text, []byte("etcd")) || !bytes.Contains(text, []byte("cometbft")) {
+			t.Errorf("got\n%s\nwant cometbft in place of etcd", text)
+		}
+	}
+	if !bytes.Equal(draw(o, append(results(), r)), draw(o, results())) {
+		t.Error("CometBFT's figures changed the plot of the comparison with etcd")
+	}
+}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -19,9 +21,6 @@ type system interface {
 	measure(context.Context, *load) (*figures, error)
 }
 
-// names holds the names of the systems, in the order used in results.
-var names = [2]string{"pbft", "etcd"}
-
 // run starts the systems, measures them and reports the results. It leaves no process or data behind.
 func (o *options) run(ctx context.Context, dir string) (err error) {
 	for _, name := range []string{o.json, o.plot} {
@@ -30,8 +29,12 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 		}
 	}
 	warnOfMemory(dir)
-	progress("building pbftd, pbft and etcd")
-	if o.programs, err = (cluster.Source{}).Programs(ctx, dir, "pbftd", "pbft", "etcd"); err != nil {
+	programs := []string{"pbftd", "pbft"}
+	for _, s := range shapesNamed(o.only) {
+		programs = slices.Compact(append(programs, s.names()[1]))
+	}
+	progress("building %s", strings.Join(programs, ", "))
+	if o.programs, err = (cluster.Source{}).Programs(ctx, dir, programs...); err != nil {
 		return err
 	}
 	if o.tune {
@@ -39,24 +42,22 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 			return err
 		}
 	}
-	return o.with(ctx, filepath.Join(dir, "etcd"), "", startEtcd, func(reference system) error {
-		direct, err := o.compare(ctx, dir, false, reference)
+	var all []*result
+	for i, kind := range slices.CompactFunc(shapesNamed(o.only), shape.sameSystems) {
+		results, err := o.compare(ctx, filepath.Join(dir, fmt.Sprint(i)), kind)
 		if err != nil {
 			return err
 		}
-		proxied, err := o.compare(ctx, dir, true, reference)
-		if err != nil {
-			return err
-		}
-		return write(o, append(direct, proxied...))
-	})
+		all = append(all, results...)
+	}
+	return write(o, all)
 }
 
-// with starts a system in the given directory, stores a value under every key, calls use, and stops the system.
-func (o *options) with(ctx context.Context, dir, app string,
+// with starts a system in the given directory, fills it if kind needs that, calls use, and stops the system.
+func (o *options) with(ctx context.Context, dir, app string, kind shape,
 	start func(context.Context, *cluster.Cluster) (system, error), use func(system) error) error {
 	name := filepath.Base(dir)
-	progress("%s: starting, and storing %d keys", name, keys)
+	progress("%s: starting", name)
 	c, err := cluster.New(ctx, cluster.Options{
 		Dir: dir, Programs: o.programs, Replicas: replicas, App: app, NoKeys: !o.tls, Env: threads(),
 		StartLimit: 30 * time.Second,
@@ -66,7 +67,7 @@ func (o *options) with(ctx context.Context, dir, app string,
 	}
 	defer c.Close()
 	s, err := start(ctx, c)
-	if err == nil {
+	if err == nil && !kind.Comet { // CometBFT's queries are not linearizable, so none of its loads reads.
 		err = s.fill(ctx)
 	}
 	if err != nil {
@@ -75,23 +76,23 @@ func (o *options) with(ctx context.Context, dir, app string,
 	return use(s)
 }
 
-// compare measures either the proxied shapes or the direct ones. It starts replicas only if any of them are selected.
-func (o *options) compare(ctx context.Context, dir string, proxied bool, reference system) ([]*result, error) {
-	var results []*result
+// compare starts the two systems that kind needs, and measures all selected shapes that run on them.
+func (o *options) compare(ctx context.Context, dir string, kind shape) (results []*result, err error) {
 	for _, s := range shapesNamed(o.only) {
-		if s.Proxied == proxied {
+		if s.sameSystems(kind) {
 			results = append(results, &result{shape: s})
 		}
 	}
-	if len(results) == 0 {
-		return nil, nil
-	}
-	app, start := "kv", startReplicas
-	if proxied {
+	app, start, startOther := "kv", startReplicas, startEtcd
+	if kind.Proxied {
 		app, start = "etcd", startProxied
+	} else if kind.Comet {
+		startOther = startComet
 	}
-	return results, o.with(ctx, filepath.Join(dir, "pbft-"+app), app, start, func(own system) error {
-		return measureAll(ctx, o, [2]system{own, reference}, results)
+	return results, o.with(ctx, filepath.Join(dir, kind.names()[1]), "", kind, startOther, func(other system) error {
+		return o.with(ctx, filepath.Join(dir, "pbft-"+app), app, kind, start, func(own system) error {
+			return measureAll(ctx, o, [2]system{own, other}, results)
+		})
 	})
 }
 
@@ -105,10 +106,10 @@ func measureAll(ctx context.Context, o *options, systems [2]system, results []*r
 				l := load{shape: r.shape, Seed: round + 1, Warmup: o.warmup, Duration: o.duration}
 				f, err := systems[at].measure(ctx, &l)
 				if err != nil {
-					return fmt.Errorf("%s, %s: %w", names[at], r.Name, err)
+					return fmt.Errorf("%s, %s: %w", r.names()[at], r.Name, err)
 				}
 				r.Rounds[at] = append(r.Rounds[at], f)
-				progress("round %d of %d, %s, %s: %.0f/s", round+1, o.rounds, r.Name, names[at], f.Throughput)
+				progress("round %d of %d, %s, %s: %.0f/s", round+1, o.rounds, r.Name, r.names()[at], f.Throughput)
 			}
 		}
 	}

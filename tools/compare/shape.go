@@ -30,7 +30,19 @@ type shape struct {
 	// Proxied makes the replicas run the etcd application behind a proxy, so that both systems get the very same load.
 	// Otherwise they run kv, and get an equivalent load from "pbft bench".
 	Proxied bool `json:"proxied"`
+	Comet   bool `json:"cometbft"` // Comet compares the replicas with CometBFT instead of etcd.
 }
+
+// names returns the names of the two systems, in the order used in results.
+func (s shape) names() [2]string {
+	if s.Comet {
+		return [2]string{"pbft", "cometbft"}
+	}
+	return [2]string{"pbft", "etcd"}
+}
+
+// sameSystems reports whether two shapes run on the same pair of clusters.
+func (s shape) sameSystems(t shape) bool { return s.Proxied == t.Proxied && s.Comet == t.Comet }
 
 var shapes = []shape{
 	{Name: "1 put", InFlight: 1, Connections: 1},
@@ -44,6 +56,11 @@ var shapes = []shape{
 	{Name: "clientv3, 1 read", InFlight: 1, Connections: 1, Reads: true, Proxied: true},
 	{Name: "clientv3, 200 reads", InFlight: 200, Connections: 1, Reads: true, Proxied: true},
 	{Name: "clientv3, 1 watched put", InFlight: 1, Connections: 1, Watched: true, Proxied: true},
+
+	{Name: "CometBFT, 1 write", InFlight: 1, Connections: 1, Comet: true},
+	{Name: "CometBFT, 200 connections", InFlight: 200, Connections: 200, Comet: true},
+	{Name: "CometBFT, 1,000 writes", InFlight: 1000, Connections: 1, Comet: true},
+	{Name: "CometBFT, 10,000 writes", InFlight: 10_000, Connections: 1, Comet: true},
 }
 
 // shapesNamed returns the shapes whose name contains text.

@@ -12,7 +12,7 @@ import (
 )
 
 // about returns a one-line description of what was compared.
-func about(o *options) string {
+func about(o *options, s shape) string {
 	with := "without keys"
 	if o.tls {
 		with = "with keys and TLS"
@@ -20,15 +20,24 @@ func about(o *options) string {
 	if o.tune {
 		with += ", one thread each"
 	}
-	return fmt.Sprintf("%d PBFT replicas and %d etcd %s nodes on one machine, %s, synced to disk; medians of %d × %v",
-		replicas, members, version.Version, with, o.rounds, o.duration)
+	other := fmt.Sprintf("%d etcd %s nodes", members, version.Version)
+	if s.Comet {
+		other = fmt.Sprintf("%d CometBFT validators (clients without keys)", replicas)
+	}
+	return fmt.Sprintf("%d PBFT replicas and %s on one machine, %s, synced to disk; medians of %d × %v",
+		replicas, other, with, o.rounds, o.duration)
 }
 
 // table formats the results, with one line per shape and system, followed by a list of any failed requests.
 func table(o *options, results []*result) []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "%s\nLatencies are in ms. CPU is the time of all processes, in µs per request.\n"+
-		"Each ratio divides pbft by etcd within a round, and shows the median (lowest-highest).\n\n", about(o))
+	for i, r := range results {
+		if i == 0 || r.Comet != results[i-1].Comet {
+			fmt.Fprintln(&b, about(o, r.shape))
+		}
+	}
+	fmt.Fprint(&b, "Latencies are in ms. CPU is the time of all processes, in µs per request.\n"+
+		"Each ratio divides pbft by the other system within a round, and shows the median (lowest-highest).\n\n")
 	var rows bytes.Buffer
 	w := tabwriter.NewWriter(&rows, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "IN FLIGHT\tSYSTEM\tREQUESTS/S\tP50\tP99\tCPU\tRATIO OF REQUESTS/S\tRATIO OF P50")
@@ -36,7 +45,7 @@ func table(o *options, results []*result) []byte {
 	for _, r := range results {
 		ratios := fmt.Sprintf("\t%v\t%v", r.ratio(throughput), r.ratio(p50))
 		name := r.Name
-		for i, system := range names {
+		for i, system := range r.names() {
 			m := mediansOf(r.Rounds[i])
 			fmt.Fprintf(w, "%s\t%s\t%.0f\t%.2f\t%.2f\t%.1f%s\n", name, system, m.Throughput, m.P50/1000, m.P99/1000, m.CPU,
 				ratios)
@@ -59,7 +68,7 @@ func failures(r *result, system int) (all []string) {
 	for i, f := range r.Rounds[system] {
 		if f.Errors > 0 {
 			all = append(all, fmt.Sprintf("%s, %s, round %d: %d requests failed: %v",
-				r.Name, names[system], i+1, f.Errors, f.ErrorTexts))
+				r.Name, r.names()[system], i+1, f.Errors, f.ErrorTexts))
 		}
 	}
 	return all

@@ -25,8 +25,7 @@ const (
 	askTimeout = 5 * time.Second
 )
 
-// A target is a system that serves etcd's API: either etcd itself or the proxy. Both are filled and measured through
-// this type.
+// A target is a system whose load comes from this program: etcd, the proxy for etcd's API, or CometBFT.
 type target struct {
 	Endpoint    string
 	Certificate string // Certificate names the file for TLS, and is empty without TLS.
@@ -58,7 +57,7 @@ func (t *target) fill(ctx context.Context) error {
 
 // measure puts a load on the target, using this program's subcommand "load".
 func (t *target) measure(ctx context.Context, l *load) (*figures, error) {
-	text, _ := json.Marshal(etcdLoad{load: *l, target: *t}) // Marshalling these fields cannot fail.
+	text, _ := json.Marshal(targetLoad{load: *l, target: *t}) // Marshalling these fields cannot fail.
 	cmd := exec.Command("/proc/self/exe", "load", string(text))
 	cmd.Env = threads()
 	p, err := cluster.StartProcess(cmd, "")
@@ -68,7 +67,7 @@ func (t *target) measure(ctx context.Context, l *load) (*figures, error) {
 	return p.Report(ctx, l.limit())
 }
 
-// start starts a process that serves etcd's API, and counts it and the replicas as the target's processes.
+// start starts a server, and counts it and the replicas as the target's processes.
 func (t *target) start(c *cluster.Cluster, name string, cmd *exec.Cmd) error {
 	p, err := c.Spawn(cluster.Clients, name, cmd)
 	if err != nil {
