@@ -84,7 +84,7 @@ etcd-faults: ## check long histories of etcd's calls and watches while replicas 
 etcd-compat: ## run etcdctl, clients in Python and Node.js, Patroni and kube-apiserver on etcd's API; RUN=Patroni selects one (see docs/etcd.md)
 	PBFT_COMPAT=1 go -C tools/etcd test -count=1 -v -timeout 0 ./compat -run '$(RUN)'
 
-compare: ## run the same loads against this service and etcd, both with keys and TLS (needs Linux)
+compare: ## run the same loads against this service, etcd and CometBFT (needs Linux)
 	go -C tools/compare run .
 
 ci: ## run every check that a change must pass

@@ -34,7 +34,7 @@ func warning(kind, format string, args ...any) Problem {
 }
 
 func noQuorum(c *Cluster) Problem {
-	if c.Voters.Decide(c.InState(Normal, Changing, Connecting)) {
+	if c.Voters.Decide(c.InState(Normal, Changing, Connecting)) || c.Voters.Decide(c.InState(Refuses)) {
 		return none
 	}
 	return problem("no_quorum", "only %d of %d voters are known to take part, and ordering requests takes %d",

@@ -109,6 +109,7 @@ var mayImport = map[string][]string{
 	"internal/history":  {"crypto", "gen/..."},
 	"internal/identity": {"crypto"},
 	"internal/longtest": {},
+	"internal/model":    {},
 	"internal/locate":   {"internal/archive"},
 	"internal/membership": {
 		"config", "crypto", "gen/...", "internal/identity", "internal/rules", "internal/trust", "server/message",

@@ -35,7 +35,8 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	switch {
 	case vouched || s.inQ(b.Digest):
 		return OK // A correct replica, possibly this one, has already checked it.
-	case r.c.RulesVersion < 3 && slices.ContainsFunc(b.Groups, request.NeedsRules3):
+	case r.c.RulesVersion < 3 && slices.ContainsFunc(b.Groups, request.NeedsRules3),
+		slices.ContainsFunc(b.Groups, r.misusesRescue):
 		return BadBatch // Replicas of earlier releases could not parse it.
 	case !r.acceptsTime(b.Header.WallUS) && !r.wasTimely(s, b):
 		return ClockSkew // rule 7

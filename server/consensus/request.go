@@ -61,10 +61,10 @@ func (r *Replica) passOn(g *group, src Source) {
 	}
 }
 
-// fitsBatch reports whether a group fits into a batch. A primary that queued a larger group from a faulty peer
+// fitsBatch reports whether a group may go into a batch. A primary that queued any other group from a faulty peer
 // would propose a batch that every backup must reject.
 func (r *Replica) fitsBatch(g *request.GroupView) bool {
-	return message.BodySize(g) <= r.c.Limits.MaxBatchBytes && g.Count <= r.c.Limits.MaxBatch
+	return message.BodySize(g) <= r.c.Limits.MaxBatchBytes && g.Count <= r.c.Limits.MaxBatch && !r.misusesRescue(*g)
 }
 
 // sortRequests classifies the requests in resend.Group. For closed requests, it asks the host to resend the results.

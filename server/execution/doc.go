@@ -38,6 +38,7 @@
 //
 //	admin_grants.go         what each client is allowed to do
 //	admin_rights.go         what administrators and holders of the admin right are allowed to do
+//	admin_narrow.go         how the narrow rights are stored
 //	admin_selfrevoke.go     keys that revoke their own name
 //	admin_spaces.go         the writers and quotas of key prefixes
 //	admin_change.go         changes to the members and settings

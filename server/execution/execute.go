@@ -170,6 +170,7 @@ func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
 	e.applyOperations(x, out)
 	e.storeResults(x, entry, out)
 	e.clients.saveRegister(x.N)
+	e.saveNarrowRights(out.Grants)
 	if e.cfg.Limits.Signed {
 		out.GoneIDs = e.clients.uncountEvicted()
 	}

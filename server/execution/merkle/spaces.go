@@ -66,7 +66,10 @@ func KeysOutside(s *Store, prefix []byte) (n int) {
 const (
 	rationedFrom         = 32 << 20 // the size from which a bucket is rationed
 	rationedFromNoSpaces = 60 << 20 // the same for a store without spaces
-	ration               = 64 << 10 // what one space may then hold in the bucket; all spaces add at most 16 MiB
+	ration               = 64 << 10 // what one space may always hold in the bucket; all spaces add at most 16 MiB
+
+	// If it is more, a space may instead hold a quarter of what remains free below this size.
+	sharedUpTo, sharedUpToNoSpaces = 47 << 20, 63 << 20
 )
 
 // SetRationing says whether the buckets of s are rationed, as they are in a new store.
@@ -95,15 +98,19 @@ func (s *Store) exceedsRation(i int, key []byte, size int) bool {
 	} else if len(prefix) == 0 {
 		return size > ration
 	}
-	held := grow
+	top := sharedUpTo
+	if len(spaces) == 0 {
+		top = sharedUpToNoSpaces
+	}
+	held, most := grow, max(ration, (top-b.bytes()-grow)/4)
 	b.eachFrom(prefix, func(key []byte, size int) bool {
 		within := bytes.HasPrefix(key, prefix)
 		if within && !IsMark(i, key) {
 			held += size
 		}
-		return within && held <= ration
+		return within && held <= most
 	})
-	return held > ration
+	return held > most
 }
 
 // eachFrom calls f with the key and wire size of each entry of the bucket from start on, until f returns false.

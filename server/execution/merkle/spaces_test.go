@@ -31,14 +31,38 @@ func TestOneClientCannotFillTheBucketOfAnother(t *testing.T) {
 				value = value[:len(value)/2]
 			}
 		}
-		if !s.Put(victim, make([]byte, ration-EntryOverhead-len(victim))) {
+		size := 512 << 10
+		if spaces != nil {
+			size = 2 << 20
+		}
+		if !s.Put(victim, make([]byte, size)) {
 			t.Errorf("keys under %q have blocked %q, with %d MiB in use", prefix, victim, s.Size()>>20)
 		}
-		if s.Put(victim, make([]byte, ration)) {
+		if s.Put(victim, make([]byte, 2*size)) {
 			t.Error("an entry has exceeded its ration")
 		}
 		if SetRationing(s, false); !s.Put(colliding(), make([]byte, 1<<20)) {
 			t.Error("the older rules refuse an entry that fits into its bucket")
+		}
+	}
+}
+
+func TestAllOtherSpacesTogetherLeaveARation(t *testing.T) {
+	s, spaces := New(crypto.ClusterID{1}), make(statemachine.Spaces, 256)
+	for i := range spaces {
+		spaces[i].Prefix = fmt.Sprintf("%03d/", i)
+	}
+	s.SetSpaces(spaces, 1)
+	value := make([]byte, 4<<20)
+	for i, space := range spaces {
+		key := []byte(space.Prefix)
+		if !s.put(0, key, value[:ration-EntryOverhead-len(key)]) {
+			t.Fatalf("%d spaces have blocked the next one", i)
+		}
+		for size, n := len(value), 0; size > 0; n++ {
+			if !s.put(0, fmt.Append(key, n), value[:size]) {
+				size /= 2
+			}
 		}
 	}
 }

@@ -22,6 +22,7 @@ var recipes = map[string][]string{
 	"liar":      {".", "-tags", "liar", "./cmd/pbftd"},
 	"loader":    {"."}, // Its source is always the current one, whichever client library it is built with.
 	"etcd":      {"tools/etcd", "go.etcd.io/etcd/server/v3"},
+	"cometbft":  {"tools/cometbft", "github.com/cometbft/cometbft/cmd/cometbft"},
 	"etcdctl":   {"tools/etcd", "go.etcd.io/etcd/etcdctl/v3"},
 	"etcd-liar": {"tools/etcd", "-tags", "liar", "./internal/liar"},
 }
