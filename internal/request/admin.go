@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -180,4 +181,12 @@ func (g *GroupView) hasOp(matches func(kind Kind, code byte) bool) bool {
 		}
 	}
 	return false
+}
+
+// MisusesRescue reports whether a group has an operation from Rescue that must not be ordered. Replicas of earlier
+// releases cannot parse one, and would be left behind. While the rules still allow such replicas, only an
+// administrator who could also remove them alone may bring that about.
+func (g *GroupView) MisusesRescue(admins []Key, alone bool) bool {
+	return string(NameOf(g.Client)) == AdminClient && g.HasRescue() &&
+		(!alone || !slices.Contains(admins, Key(g.Signer())))
 }

@@ -63,7 +63,7 @@
 // traces in testdata. The following files implement the papers; the numbers are sections of OSDI '99.
 //
 //	Requests and clients (4.1)           request.go, pending.go, clients.go
-//	Pre-prepare, prepare, commit (4.2)   batch.go, preprepare.go, rescue.go, prepare.go, commit.go, log.go
+//	Pre-prepare, prepare, commit (4.2)   batch.go, preprepare.go, prepare.go, commit.go, log.go
 //	Execution and agreed time (4.6)      execute.go, proposaltime.go, wake.go; replies are built in server/execution
 //	Clocks that were set back (4.6)      correction.go
 //	Garbage collection (4.3)             checkpoint.go, fill.go

@@ -1,6 +1,8 @@
 package consensus
 
 import (
+	"cmp"
+
 	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -74,12 +76,7 @@ func (r *Replica) noteTransfer(bytes int, ticks uint64) {
 func (r *Replica) noteBodySize(size int) { r.bodySize = max(size, r.bodySize-r.bodySize/32) }
 
 // expectedBodySize returns the size to expect of a body of which only the digest is known.
-func (r *Replica) expectedBodySize() int {
-	if r.bodySize == 0 {
-		return r.c.Limits.MaxBatchBytes / 4
-	}
-	return r.bodySize
-}
+func (r *Replica) expectedBodySize() int { return cmp.Or(r.bodySize, r.c.Limits.MaxBatchBytes/4) }
 
 // transferTime returns how many ticks a link may need for the given bytes, with a safety factor of two. Every
 // executed body has crossed a link, so the links are at least as fast as the rate of execution.

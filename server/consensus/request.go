@@ -67,6 +67,10 @@ func (r *Replica) fitsBatch(g *request.GroupView) bool {
 	return message.BodySize(g) <= r.c.Limits.MaxBatchBytes && g.Count <= r.c.Limits.MaxBatch && !r.misusesRescue(*g)
 }
 
+func (r *Replica) misusesRescue(g request.GroupView) bool {
+	return r.c.RulesVersion < 3 && g.MisusesRescue(r.c.Admins, r.c.AdminQuorum <= 1)
+}
+
 // sortRequests classifies the requests in resend.Group. For closed requests, it asks the host to resend the results.
 // It returns the numbers of new requests in open. The remaining requests are already pending, and it returns their
 // groups in known. open is valid until the next call.
