@@ -1,6 +1,7 @@
 package etcdproxy
 
 import (
+	"cmp"
 	"context"
 	"path"
 	"slices"
@@ -33,7 +34,7 @@ const (
 func (p *proxy) newGRPCServer() *grpc.Server {
 	s := grpc.NewServer(append(p.guard.Options(),
 		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.MaxSendMsgSize(maxResponseBytes),
-		grpc.MaxHeaderListSize(maxHeaderBytes), grpc.MaxConcurrentStreams(maxCalls+maxStreams),
+		grpc.MaxHeaderListSize(maxHeaderBytes), grpc.MaxConcurrentStreams(maxConnectionCalls),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
 		grpc.NumStreamWorkers(workers), grpc.WaitForHandlers(true),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
@@ -50,6 +51,7 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 	p.register(s, p, pb.Maintenance_ServiceDesc, "Alarm", "Status", "Defragment")
 	p.register(s, p, pb.Auth_ServiceDesc, "AuthStatus", "Authenticate")
 	p.register(s, p.quorum.health, healthv1.Health_ServiceDesc, "Check", "List", "Watch")
+	p.registerLocks(s)
 	return s
 }
 
@@ -60,6 +62,9 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 	some.Methods, some.Streams = nil, nil
 	for _, m := range all.Methods {
 		if slices.Contains(names, m.MethodName) {
+			if m.MethodName == "Lock" || m.MethodName == "Campaign" {
+				m.Handler = p.interruptible(m.Handler)
+			}
 			m.Handler = p.admitCall(m.Handler)
 			some.Methods = append(some.Methods, m)
 		}
@@ -74,42 +79,53 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 }
 
 func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
+	calls := limit{max: maxCalls}
 	return func(srv any, ctx context.Context, recv func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
 		if p.quorum.lost.Load() && requiresLeader(ctx) {
 			return nil, rpctypes.ErrGRPCNoLeader
 		}
-		if !p.calls.take(1) {
+		if !calls.take(1) {
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
-		defer p.calls.release(1)
+		defer calls.release(1)
 		held := reservation{of: &p.decoded}
 		defer held.end()
 		return handle(srv, ctx, func(m any) error { return p.decode(ctx, recv, m, &held) }, i)
 	}
 }
 
-// admitStream enforces the limit on streams. It also cancels a stream's context when the proxy stops or, if the caller
-// requires a leader, when the cluster loses its quorum. The context's cause then becomes the stream's error.
 func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
+	streams := limit{max: maxCalls}
 	return func(srv any, stream grpc.ServerStream) error {
-		if !p.streams.take(1) {
+		if !streams.take(1) {
 			return rpctypes.ErrGRPCRequestTooManyRequests
 		}
-		defer p.streams.release(1)
-		ctx, end := context.WithCancelCause(stream.Context())
-		defer end(nil)
-		defer context.AfterFunc(p.stopping, func() { end(rpctypes.ErrGRPCStopped) })()
-		if requiresLeader(ctx) {
-			present := p.quorum.present()
-			if present.Err() != nil {
-				return rpctypes.ErrGRPCNoLeader
-			}
-			defer context.AfterFunc(present, func() { end(rpctypes.ErrGRPCNoLeader) })()
-		}
-		s := &admittedStream{stream, p, reservation{of: &p.decoded}, ctx}
-		defer s.held.end()
-		return handle(srv, s)
+		defer streams.release(1)
+		return p.whileServing(stream.Context(), func(ctx context.Context) error {
+			s := &admittedStream{stream, p, reservation{of: &p.decoded}, ctx}
+			defer s.held.end()
+			return cmp.Or(handle(srv, s), ctx.Err()) // Observe may return nil when it is interrupted.
+		})
 	}
+}
+
+// whileServing runs a call, and cancels its context when the proxy stops or, if the caller requires a leader, when the
+// cluster loses its quorum. The context's cause then becomes the call's error.
+func (p *proxy) whileServing(ctx context.Context, call func(context.Context) error) error {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	defer context.AfterFunc(p.stopping, func() { end(rpctypes.ErrGRPCStopped) })()
+	if requiresLeader(ctx) {
+		present := p.quorum.present()
+		if present.Err() != nil {
+			return rpctypes.ErrGRPCNoLeader
+		}
+		defer context.AfterFunc(present, func() { end(rpctypes.ErrGRPCNoLeader) })()
+	}
+	if err := call(ctx); err == nil || ctx.Err() == nil {
+		return err
+	}
+	return endedBy(ctx)
 }
 
 type admittedStream struct {
@@ -132,9 +148,6 @@ func requiresLeader(ctx context.Context) bool {
 	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader
 }
 
-const useRecipes = "use the locks and elections that clients build from transactions, leases and watches, " +
-	"such as those of clientv3's concurrency package and of etcdctl"
-
 // adviceFor says what to use instead of an unsupported method, which is given as "/package.Service/Method".
 func adviceFor(method string) string {
 	service, name := path.Split(method)
@@ -143,8 +156,6 @@ func adviceFor(method string) string {
 		return `there are no users or roles; give each proxy a key with "pbft grant", and limit it with --read-only`
 	case service == "/etcdserverpb.Cluster/":
 		return `change the replicas with "pbft member"`
-	case service == "/v3lockpb.Lock/", service == "/v3electionpb.Election/":
-		return useRecipes
 	case name == "Snapshot":
 		return `take a backup with "pbft backup"`
 	case name == "Hash", name == "HashKV":

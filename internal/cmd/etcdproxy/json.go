@@ -13,6 +13,8 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	electiongw "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb/gw"
+	lockgw "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb/gw"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -46,6 +48,7 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 		gw.RegisterKVHandler(ctx, api, conn), gw.RegisterWatchHandler(ctx, api, conn),
 		gw.RegisterLeaseHandler(ctx, api, conn), gw.RegisterClusterHandler(ctx, api, conn),
 		gw.RegisterMaintenanceHandler(ctx, api, conn), gw.RegisterAuthHandler(ctx, api, conn),
+		lockgw.RegisterLockHandler(ctx, api, conn), electiongw.RegisterElectionHandler(ctx, api, conn),
 	)
 	if err != nil {
 		return nil, err
@@ -89,9 +92,6 @@ func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Reques
 	b := &body{ReadCloser: http.MaxBytesReader(nil, r.Body, maxBodyBytes), held: reservation{of: &p.json}, cancel: cancel}
 	defer b.held.end()
 	switch path := r.URL.Path; {
-	case strings.HasPrefix(path, "/v3/lock/"), strings.HasPrefix(path, "/v3/election/"):
-		refuse(path, useRecipes)(w, r)
-		return
 	case r.ContentLength > maxBodyBytes:
 		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
 		return

@@ -52,7 +52,6 @@ func TestEtcdsJSONPaths(t *testing.T) {
 		p.want(200, `"TTL":"60"`, "/v3/lease/keepalive", `{"ID":7}`)
 		p.want(200, "http://"+p.addr, "/v3/cluster/member/list", `{}`)
 		p.want(501, "pbft grant", "/v3/auth/user/list", `{}`)
-		p.want(501, "concurrency package", "/v3/lock/lock", `{}`)
 		p.want(200, `"etcdserver":"3.7.0"`, "/version", "")
 		p.want(200, `"health":"true"`, "/health", "")
 	})

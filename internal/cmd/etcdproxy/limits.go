@@ -22,9 +22,11 @@ const (
 
 	// maxConnections limits the open connections. At the limit, the connection that has been idle longest is closed.
 	maxConnections = 8192
-	// maxCalls and maxStreams limit the unary calls and the streams in progress. Further ones are refused.
-	maxCalls   = 8192
-	maxStreams = 8192
+	// maxCalls limits the calls or streams of one method that are in progress. Further ones are refused. Methods share
+	// no limit, so that watches cannot shut out keep-alives, nor the waiters for a lock the call that releases it.
+	maxCalls = 16384
+	// maxConnectionCalls limits the calls and streams of one connection. Further ones wait.
+	maxConnectionCalls = 4 * maxCalls
 	// maxPendingBytes limits the total size of the operations that are waiting for the cluster. Each counts as its own
 	// size plus pendingOverhead. Further operations are refused.
 	maxPendingBytes = 256 << 20

@@ -9,21 +9,25 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 func TestStreamsBeyondTheLimitAreRefusedUntilOneEnds(t *testing.T) {
+	longtest.Slow(t)
 	withoutKeys(t, func(t *testing.T, l *lab) {
 		p := l.start()
-		for range maxStreams - 1 {
-			must(p.LeaseKeepAlive(t.Context()))(t)
+		for range maxCalls - 1 {
+			must(pb.NewWatchClient(p.conn).Watch(t.Context()))(t)
 		}
 		last, end := context.WithCancel(t.Context())
 		defer end()
 		p.watch(last, &pb.WatchCreateRequest{Key: []byte("k")})
 		synctest.Wait()
-		excess := must(p.LeaseKeepAlive(t.Context()))(t)
+		excess := must(pb.NewWatchClient(p.conn).Watch(t.Context()))(t)
 		wantError(t, errorOf(excess.Recv()), codes.ResourceExhausted, "etcdserver: too many requests")
 		p.put("k", "calls have a limit of their own")
+		p.want(200, `"ID":"7"`, "/v3/lease/keepalive", `{"ID":7}`)
 		end()
 		time.Sleep(time.Second)
 		p.watch(t.Context(), &pb.WatchCreateRequest{Key: []byte("k")})

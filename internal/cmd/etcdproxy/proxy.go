@@ -89,10 +89,9 @@ type proxy struct {
 	clusterID, memberID uint64
 	stopping            context.Context //nolint:containedctx // it ends the streams, which have contexts of their own
 
-	guard          *gateway.Guard
-	calls, streams limit
-	decoded, json  limit // These count the bytes of the requests in progress.
-	joined         limit // joined counts the bytes of the responses that are being assembled from pages or sent as JSON.
+	guard         *gateway.Guard
+	decoded, json limit // These count the bytes of the requests in progress.
+	joined        limit // joined counts the bytes of the responses that are being assembled from pages or sent as JSON.
 
 	// revision is the highest revision that the proxy has reported.
 	revision atomic.Int64
@@ -103,6 +102,7 @@ type proxy struct {
 func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	defer ln.Close()
 	s := newStore(o)
+	defer s.close()
 	if err := s.connect(ctx, o.ReadOnly); err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func newProxy(stopping context.Context, s *store, o Options) *proxy {
 	p := &proxy{
 		o: o, store: s, reads: &gatherer{store: s}, quorum: newQuorum(), stopping: stopping,
 		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]), memberID: member.Sum64(),
-		calls: limit{max: maxCalls}, streams: limit{max: maxStreams}, joined: limit{max: maxJoinedBytes},
+		joined:  limit{max: maxJoinedBytes},
 		decoded: limit{max: maxDecodedBytes}, json: limit{max: maxJSONBytes},
 		guard: gateway.NewGuard(o.Logger, maxUnfinishedBytes, maxUnreadBytes),
 	}
@@ -172,15 +172,14 @@ func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
 	}
 	<-ctx.Done()
 	_ = port.Close() // Nothing can be done about an error.
-	shutDown(web, rpc)
+	defer time.AfterFunc(stopTimeout, p.store.close).Stop()
+	shutDown(p.store.life, web, rpc)
 	running.Wait()
 	return errors.Join(errs...)
 }
 
-// shutDown gives the calls in progress stopTimeout to finish, and then ends them.
-func shutDown(web *http.Server, rpc *grpc.Server) {
-	late, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
+// shutDown lets the calls in progress finish until late ends, and then ends them.
+func shutDown(late context.Context, web *http.Server, rpc *grpc.Server) {
 	defer context.AfterFunc(late, rpc.Stop)()
 	if web.Shutdown(late) != nil {
 		_ = web.Close() // Nothing can be done about an error.

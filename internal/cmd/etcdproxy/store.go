@@ -42,12 +42,17 @@ type store struct {
 	timeout time.Duration
 	pending limit // pending counts the bytes of the operations in progress.
 
+	life  context.Context //nolint:containedctx // it ends the operations that outlast their callers
+	close context.CancelFunc
+
 	undatedUntil atomic.Pointer[time.Time] // undatedUntil is when changeLease will next try to send its time.
 }
 
 func newStore(o Options) *store {
 	timeout := max(minTimeout, callTimeouts*o.Config.ViewChangeTimeout)
+	life, end := context.WithCancel(context.Background())
 	return &store{
+		life: life, close: end,
 		client: o.Client, session: &sessions{client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout},
 		config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
 	}
