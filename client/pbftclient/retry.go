@@ -147,6 +147,9 @@ func (s *Session) checkDeadlines(t *timeouts, ended []*Call) []*Call {
 			return
 		}
 		c.oldest = min(c.oldest, r.begun)
+		if c.inTransit(r, t, target) {
+			return
+		}
 		lost := s.isLost(r, t)
 		if r.sentToAll() {
 			// The backoff ends with the primary that caused it.
@@ -205,7 +208,7 @@ func (s *Session) retry(r *slot, t *timeouts) {
 	}
 	s.ask(r)
 	r.wait = min(max(2*r.wait, time.Duration(t.client)), time.Duration(maxBackoff*t.patience))
-	r.sentAt, r.due, r.lost = t.now, t.now+int64(r.wait), false
+	r.sentAt, r.due, r.lost = t.now, t.now+max(int64(r.wait), s.c.transit(r, t.now)), false
 	for _, k := range s.c.conns {
 		if !k.behind {
 			k.resend = append(k.resend, outstanding{s, r.number})

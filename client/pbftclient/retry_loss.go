@@ -1,6 +1,9 @@
 package pbftclient
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // A request that merely waits in the queue of a busy cluster must not be sent again, because every
 // copy adds to the load that delays it. This file decides when a request counts as lost.
@@ -14,11 +17,18 @@ const (
 	// evidence of loss. It exposes a primary that keeps refusing the request, or only lets a trickle of answers
 	// through.
 	maxAge = 8
+
+	// A request of at least largeRequest bytes gets time to cross the client's uplink, together with the requests ahead
+	// of it up to a total of maxAhead bytes. It never gets more than slowestKiB for each KiB.
+	largeRequest = 16 << 10
+	maxAhead     = 1 << 20
+	slowestKiB   = time.Second / 64
 )
 
 // pacing is what the client has observed of the cluster's speed. It is guarded by the client's mutex.
 type pacing struct {
 	roundTrip time.Duration // see Client.roundTrip
+	perKiB    time.Duration // perKiB is the measured time for each KiB of a large request, or 0.
 	reachedAt int64         // reachedAt is when the client settled on the cluster's limits, if it has.
 
 	sends      uint64 // sends counts the requests that were sent to a single replica.
@@ -100,6 +110,13 @@ func (s *Session) observe(r *slot, err error) {
 		p.answeredAt, s.progress.answeredAt = now, now
 		c.weighDetour(r, now)
 	}
+	if r.size() >= largeRequest && err == nil {
+		// Only a request that was slow through the backups too raises the estimate, so the primary cannot creep up on it.
+		took := time.Duration(now-r.sentAt) / time.Duration(r.load()>>10)
+		if p.perKiB == 0 || took < p.perKiB || r.sentToAll() {
+			p.perKiB = max(took, 1)
+		}
+	}
 	if r.sentToAll() {
 		p.budget.rescued += r.size()
 		return
@@ -132,6 +149,24 @@ func (c *Client) timeouts(now int64) timeouts {
 	}
 	t.ignored = c.gaveUp != 0 && now-c.gaveUp >= t.client
 	return t
+}
+
+// transit returns how long a request may need to cross the uplink. It leaves the backups half of the caller's time.
+func (c *Client) transit(r *slot, now int64) int64 {
+	if r.size() < largeRequest {
+		return 0
+	}
+	d := time.Duration(r.load()>>10) * min(cmp.Or(3*c.pace.perKiB, slowestKiB), slowestKiB)
+	if deadline, ok := r.ctx.Deadline(); ok {
+		d = min(d, (time.Until(deadline)+time.Duration(now-r.begun))/2)
+	}
+	return int64(d)
+}
+
+// inTransit reports whether a request may still be on its way to the target, where copies would only slow it down.
+func (c *Client) inTransit(r *slot, t *timeouts, target *conn) bool {
+	return !r.lost && !t.ignored && !r.sentToAll() && target != nil && (!r.sent || r.to == target.index) &&
+		t.now-max(r.begun, c.pace.primaryAt) < c.transit(r, t.now)
 }
 
 // isLost reports whether there is evidence that the primary will not answer a request.

@@ -86,6 +86,7 @@ func (c *Client) launched(r *slot, to int, now int64) {
 	r.queued, r.sent, r.to, r.serial, r.sentAt = false, true, to, p.sends, now
 	r.inFlight, r.overdue = r.size(), false
 	p.throttle.inFlight += r.inFlight
+	r.ahead = p.throttle.inFlight
 }
 
 // landed records that a request is no longer in flight, and returns the bytes that this frees.

@@ -28,6 +28,7 @@ type slot struct {
 
 	serial   uint64 // the value of pacing.sends when it was last sent to a single replica
 	inFlight int    // the number of bytes that it contributes to throttle.inFlight
+	ahead    int    // the value of throttle.inFlight when it was last sent to a single replica, including itself
 	quick    int    // the number of refusals that were retried without a pause; see quickRetries
 	lost     bool   // set if its stream has failed, or a replica has refused it permanently
 	overdue  bool   // set if it has counted as lost since it was last sent to a single replica
@@ -42,6 +43,9 @@ type slot struct {
 
 // size returns the approximate size of the request in a message.
 func (r *slot) size() int { return requestBytes + len(r.call.Op) }
+
+// load returns the number of bytes that must cross the uplink for the request to arrive.
+func (r *slot) load() int { return max(r.size(), min(r.ahead, maxAhead)) }
 
 func (r *slot) sentToAll() bool { return r.wait > 0 }
 

@@ -106,7 +106,7 @@ func (b *body) Read(p []byte) (int, error) {
 	switch {
 	case b.messages > maxMessages:
 		refusal = rpctypes.ErrGRPCTooManyOps
-	case errors.As(err, new(*http.MaxBytesError)):
+	case errors.As(err, new(*http.MaxBytesError)), b.size > maxBodyBytes:
 		refusal = rpctypes.ErrGRPCRequestTooLarge
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		refusal = status.Errorf(codes.DeadlineExceeded, "pbft: a request must arrive within %v", bodyTimeout)

@@ -3,12 +3,14 @@ package etcdproxy
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/pkg/v3/adt"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -38,22 +40,20 @@ type feed struct {
 	catchingUp chan struct{} // catchingUp is a semaphore for the streams that are fetching a page.
 	memory     limit         // memory counts the bytes that all watches occupy.
 
+	watches, streams atomic.Int64 // These are counted for the metrics.
+
 	// mu guards the fields below, and the mutable fields of all watches and watch streams. It is not held during I/O.
-	mu       sync.Mutex
-	attached map[*watch]struct{}
-	group    *group // group caches the attached watches, and is nil after they have changed.
-	queued   int    // queued is the total size of the responses in the queues of all streams.
-}
+	mu     sync.Mutex
+	queued int                       // queued is the total size of the responses in the queues of all streams.
+	asking map[*watchStream]struct{} // asking holds the streams that wait for a report of progress.
 
-// A group is a list of watches that get the same pages. It is never modified.
-type group struct {
-	watches []*watch
-	filter  filter
-}
-
-func groupOf(watches map[*watch]struct{}) *group {
-	list := slices.Collect(maps.Keys(watches))
-	return &group{list, filterOf(list)}
+	// An attached watch is joining until it has had all events before next. It then moves to the index, where only a page
+	// with one of its keys touches it.
+	attached, joining watchSet
+	index             index
+	next              int64
+	filter            filter // filter covers the watches in the index.
+	removed           int    // removed counts the watches that have left since the filter was built.
 }
 
 // A signal wakes one goroutine. If no goroutine is waiting, it remembers one call to raise.
@@ -81,7 +81,8 @@ func (s signal) await(ctx context.Context) bool {
 func newFeed(s *store, header func(int64) *pb.ResponseHeader) *feed {
 	return &feed{
 		store: s, header: header, due: newSignal(), needed: newSignal(), catchingUp: make(chan struct{}, maxCatchingUp),
-		memory: limit{max: maxWatchBytes}, attached: make(map[*watch]struct{}),
+		memory: limit{max: maxWatchBytes}, attached: watchSet{}, joining: watchSet{}, index: index{adt.NewIntervalTree()},
+		asking: make(map[*watchStream]struct{}),
 	}
 }
 
@@ -111,20 +112,15 @@ func (f *feed) hasWatches() bool {
 // run serves the attached watches until ctx ends.
 func (f *feed) run(ctx context.Context) {
 	for f.due.await(ctx) {
-		f.mu.Lock()
-		if f.group == nil {
-			f.group = groupOf(f.attached)
-		}
-		g, from := f.group, firstNeeded(f.group.watches)
-		f.mu.Unlock()
-		if len(g.watches) == 0 {
+		joining, from := f.prepare()
+		if from == math.MaxInt64 {
 			continue
 		}
-		p, err := f.store.fetch(ctx, f.head.Load(), from, g.filter)
+		p, err := f.store.fetch(ctx, f.head.Load(), from, f.filter, 0) // Only this goroutine changes the filter.
 		if err != nil {
-			f.handleFailure(ctx, g, err)
+			f.handleFailure(ctx, f.attached, err)
 		} else {
-			f.deliver(g, p)
+			f.publish(joining, p)
 		}
 		if err != nil || p.more || p.compacted != 0 {
 			f.due.raise()
@@ -132,13 +128,54 @@ func (f *feed) run(ctx context.Context) {
 	}
 }
 
-// handleFailure handles a failure to read the page for a group. err is a gRPC status. It ends the group's streams,
+// prepare extends the filter to the joining watches. It returns them, and the first revision that any watch needs.
+func (f *feed) prepare() (joining []*watch, from int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.removed > len(f.attached)/16 { // This keeps the cost of a removal constant on average.
+		f.filter, f.removed = filter{}, 0
+		f.filter.add(f.attached)
+	}
+	f.filter.add(f.joining)
+	joining = slices.Collect(maps.Keys(f.joining))
+	if len(joining) == len(f.attached) {
+		return joining, firstNeeded(joining)
+	}
+	return joining, min(f.next, firstNeeded(joining))
+}
+
+// publish passes a page on to the watches in the index, and to those that were joining when it was requested.
+func (f *feed) publish(joining []*watch, p *page) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if p.compacted != 0 {
+		f.deliver(slices.Collect(maps.Keys(f.attached)), p)
+		f.next = max(f.next, p.compacted) // Every watch that needed an earlier revision has ended.
+		return
+	}
+	f.deliver(append(f.index.match(p.events), joining...), p)
+	f.next = max(f.next, min(p.next, p.revision+1)) // The page may start in the future.
+	for _, w := range joining {
+		if w.attached && w.next >= f.next {
+			delete(f.joining, w)
+			f.index.add(w)
+			w.indexed = true
+		}
+	}
+	for s := range f.asking {
+		s.reportProgress()
+	}
+}
+
+// handleFailure handles a failure to read the page for some watches. err is a gRPC status. It ends their streams,
 // unless the cluster is merely unavailable or busy, and then pauses before the next attempt.
-func (f *feed) handleFailure(ctx context.Context, g *group, err error) {
+func (f *feed) handleFailure(ctx context.Context, watches watchSet, err error) {
 	if ctx.Err() == nil && !isTemporary(err) {
-		for _, w := range g.watches {
+		f.mu.Lock()
+		for w := range watches {
 			w.stream.end(err)
 		}
+		f.mu.Unlock()
 	}
 	sleep(ctx, retryPause)
 }
@@ -148,26 +185,17 @@ func isTemporary(err error) bool {
 	return code == codes.Unavailable || code == codes.ResourceExhausted
 }
 
-// deliver passes a page on to the group for which it was fetched.
-func (f *feed) deliver(g *group, p *page) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	var asking []*watchStream
-	for _, w := range g.watches {
-		s := w.stream
+// deliver passes a page on to watches for which it was fetched. f.mu must be held.
+func (f *feed) deliver(watches []*watch, p *page) {
+	for _, w := range watches {
+		w.sync()
 		switch {
 		case w.ended:
 		case p.compacted == 0:
 			f.advance(w, p)
 		case w.next < p.compacted || w.next == p.from:
-			s.cancelCompacted(w, p.compacted)
+			w.stream.cancelCompacted(w, p.compacted)
 		}
-		if s.progressWanted != 0 && !slices.Contains(asking, s) {
-			asking = append(asking, s)
-		}
-	}
-	for _, s := range asking {
-		s.reportProgress()
 	}
 }
 
@@ -183,10 +211,10 @@ func (f *feed) advance(w *watch, p *page) {
 	for len(events) > 0 {
 		r, size := firstResponse(w, events)
 		// Some clients resume a watch after the revision in the last header, so a header must not cover events that are still
-		// to be sent.
+		// to be sent. Fragments count as one response.
 		r.Header = f.header(r.Events[len(r.Events)-1].Kv.ModRevision)
 		events = events[len(r.Events):]
-		if len(events) == 0 {
+		if len(events) == 0 || r.Fragment {
 			r.Header = f.header(p.next - 1)
 		}
 		s.enqueue(r, size)
@@ -203,7 +231,7 @@ func (f *feed) attach(w *watch) {
 		return
 	}
 	delete(w.stream.behind, w)
-	w.attached, f.attached[w], f.group = true, struct{}{}, nil
+	w.attached, f.attached[w], f.joining[w] = true, struct{}{}, struct{}{}
 	f.needed.raise()
 	f.due.raise()
 }
@@ -217,9 +245,13 @@ func (f *feed) detach(w *watch) {
 
 // forget removes a watch from the feed, if it is attached. f.mu must be held.
 func (f *feed) forget(w *watch) {
+	if w.indexed {
+		f.index.remove(w)
+	}
 	if w.attached {
 		delete(f.attached, w)
-		w.attached, f.group = false, nil
+		delete(f.joining, w)
+		w.attached, w.indexed, f.removed = false, false, f.removed+1
 	}
 }
 
@@ -228,24 +260,31 @@ func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 	for s.lagging.await(ctx) {
 		f.mu.Lock()
 		// The writer raises the signal again when it has emptied the queue.
-		idle := len(s.behind) == 0 || s.isFull()
-		g := groupOf(s.behind)
-		from := firstNeeded(g.watches)
-		f.mu.Unlock()
-		if idle {
+		if len(s.behind) == 0 || s.isFull() {
+			f.mu.Unlock()
 			continue
 		}
+		behind, wanted, minBytes := slices.Collect(maps.Keys(s.behind)), filter{}, 0
+		wanted.add(s.behind)
+		from := firstNeeded(behind)
+		if len(behind) == 1 && behind[0].fragment && f.queued < maxAllQueuedBytes {
+			minBytes = fragmentedBytes
+		}
+		f.mu.Unlock()
 		select {
 		case f.catchingUp <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
-		p, err := f.store.fetch(ctx, 0, from, g.filter)
+		p, err := f.store.fetch(ctx, 0, from, wanted, minBytes)
 		<-f.catchingUp
 		if err != nil {
-			f.handleFailure(ctx, g, err)
+			f.handleFailure(ctx, s.behind, err)
 		} else {
-			f.deliver(g, p)
+			f.mu.Lock()
+			f.deliver(behind, p)
+			s.reportProgress()
+			f.mu.Unlock()
 		}
 		s.lagging.raise()
 	}

@@ -39,6 +39,7 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 		grpc.NumStreamWorkers(workers), grpc.WaitForHandlers(true),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
+		grpc.ChainUnaryInterceptor(p.calls.UnaryServerInterceptor(), p.allowStale),
 		grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 			method, _ := grpc.MethodFromServerStream(stream)
 			return unsupported(strings.TrimPrefix(method, "/"), adviceFor(method))
@@ -48,7 +49,7 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 	p.register(s, p, pb.Watch_ServiceDesc, "Watch")
 	p.register(s, p, pb.Lease_ServiceDesc, "LeaseGrant", "LeaseRevoke", "LeaseKeepAlive", "LeaseTimeToLive", "LeaseLeases")
 	p.register(s, p, pb.Cluster_ServiceDesc, "MemberList")
-	p.register(s, p, pb.Maintenance_ServiceDesc, "Alarm", "Status", "Defragment")
+	p.register(s, p, pb.Maintenance_ServiceDesc, "Alarm", "Status", "Defragment", "Snapshot")
 	p.register(s, p, pb.Auth_ServiceDesc, "AuthStatus", "Authenticate")
 	p.register(s, p.quorum.health, healthv1.Health_ServiceDesc, "Check", "List", "Watch")
 	p.registerLocks(s)
@@ -71,7 +72,7 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 	}
 	for _, m := range all.Streams {
 		if slices.Contains(names, m.StreamName) {
-			m.Handler = p.admitStream(m.Handler)
+			m.Handler = p.admitStream(p.countStream(all.ServiceName, m))
 			some.Streams = append(some.Streams, m)
 		}
 	}
@@ -116,7 +117,7 @@ func (p *proxy) whileServing(ctx context.Context, call func(context.Context) err
 	defer end(nil)
 	defer context.AfterFunc(p.stopping, func() { end(rpctypes.ErrGRPCStopped) })()
 	if requiresLeader(ctx) {
-		present := p.quorum.present()
+		present := *p.quorum.present.Load()
 		if present.Err() != nil {
 			return rpctypes.ErrGRPCNoLeader
 		}
@@ -153,11 +154,9 @@ func adviceFor(method string) string {
 	service, name := path.Split(method)
 	switch {
 	case service == "/etcdserverpb.Auth/":
-		return `there are no users or roles; give each proxy a key with "pbft grant", and limit it with --read-only`
+		return `there are no users or roles; give each proxy a key with "pbft grant", as in docs/etcd-migration.md`
 	case service == "/etcdserverpb.Cluster/":
 		return `change the replicas with "pbft member"`
-	case name == "Snapshot":
-		return `take a backup with "pbft backup"`
 	case name == "Hash", name == "HashKV":
 		return `the replicas compare their states at every checkpoint, and "pbft status" shows the result`
 	case name == "MoveLeader":

@@ -5,11 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"strings"
 	"time"
 
+	"github.com/gorilla/websocket"
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -32,8 +32,6 @@ const (
 	bodyTimeout = 30 * time.Second
 	// idleTimeout is how long an HTTP connection stays open between two requests.
 	idleTimeout = 10 * time.Minute
-	// healthTimeout is how long a health check waits for the cluster.
-	healthTimeout = 5 * time.Second
 )
 
 // newHTTPServer returns the server for etcd's JSON API. It translates each request into a gRPC call on conn, because
@@ -43,7 +41,7 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 	api := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, bodyMarshaler{&runtime.JSONPb{
 		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
-	}}), runtime.WithErrorHandler(writeCallError))
+	}}), runtime.WithErrorHandler(writeCallError), runtime.WithIncomingHeaderMatcher(runtime.LegacyHeaderMatcher))
 	err := errors.Join(
 		gw.RegisterKVHandler(ctx, api, conn), gw.RegisterWatchHandler(ctx, api, conn),
 		gw.RegisterLeaseHandler(ctx, api, conn), gw.RegisterClusterHandler(ctx, api, conn),
@@ -60,24 +58,27 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 			p.serveAPI(api, w, r)
 		})
 	}
-	mux.HandleFunc("/v2/", refuse("etcd's v2 API", "configure the client for the v3 API"))
-	mux.HandleFunc("/metrics", refuse("/metrics", "read the metrics of the replicas"))
+	mux.HandleFunc("/v2/", func(w http.ResponseWriter, _ *http.Request) {
+		writeError(w, unsupported("etcd's v2 API", "configure the client for the v3 API"))
+	})
+	mux.HandleFunc("/metrics", p.serveMetrics)
 	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
 		writeJSON(w, http.StatusOK, map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version})
 	})
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
-	mux.HandleFunc("GET /readyz", p.serveReady)
-	mux.HandleFunc("GET /health", p.serveHealth)
+	p.handleHealth(mux)
 	guard := func(w http.ResponseWriter, r *http.Request) {
+		if _, origin, _ := strings.Cut(r.Header.Get("Origin"), "://"); origin == r.Host && strings.Contains(origin, ":") {
+			r.Header.Del("Origin") // WebSocket libraries send the proxy's own address, at which there is no page.
+		}
 		err := cmp.Or(site.CheckReply(r), site.CheckPage(r))
 		if err == nil && checkHost {
 			err = site.CheckHost(r, p.o.Config.PublicHosts)
 		}
 		if err != nil {
 			writeError(w, status.Errorf(codes.PermissionDenied, "pbft: %v", err))
-			return
+		} else if r.Method != http.MethodOptions {
+			mux.ServeHTTP(w, r)
 		}
-		mux.ServeHTTP(w, r)
 	}
 	return &http.Server{
 		Handler: http.HandlerFunc(guard), ReadHeaderTimeout: headerTimeout, ReadTimeout: bodyTimeout,
@@ -91,18 +92,26 @@ func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Reques
 	defer cancel()
 	b := &body{ReadCloser: http.MaxBytesReader(nil, r.Body, maxBodyBytes), held: reservation{of: &p.json}, cancel: cancel}
 	defer b.held.end()
-	switch path := r.URL.Path; {
+	r = r.WithContext(ctx)
+	duplex := r.URL.Path == "/v3/watch" || r.URL.Path == "/v3/lease/keepalive"
+	switch {
+	case websocket.IsWebSocketUpgrade(r):
+		s, err := upgrade(w, r, duplex, cancel)
+		if err != nil {
+			return // The caller has been told why.
+		}
+		defer s.close()
+		w, r.Method, b.ReadCloser, b.stream = s, http.MethodPost, s.requests, http.NewResponseController(s)
 	case r.ContentLength > maxBodyBytes:
 		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
 		return
-	case path == "/v3/watch", path == "/v3/lease/keepalive":
+	case duplex:
 		// The caller may send more requests after the first response. The call below fails only for HTTP/2, which is always
 		// full duplex.
-		b.stream = http.NewResponseController(w)
+		b.ReadCloser, b.stream = r.Body, http.NewResponseController(w)
 		_ = b.stream.EnableFullDuplex()
 		w.Header().Set("Connection", "close") // The generated handler may still be reading the body when it returns.
 	}
-	r = r.WithContext(ctx)
 	r.Body = b
 	api.ServeHTTP(countedWriter{w, &p.joined}, r)
 }
@@ -122,34 +131,6 @@ func (w countedWriter) Write(b []byte) (int, error) {
 		panic(http.ErrAbortHandler)
 	}
 	return w.ResponseWriter.Write(b)
-}
-
-// checkHealth returns nil if the cluster answers a read.
-func (p *proxy) checkHealth(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
-	defer cancel()
-	_, err := p.store.status(ctx)
-	return err
-}
-
-func (p *proxy) serveHealth(w http.ResponseWriter, r *http.Request) {
-	code, health := http.StatusOK, map[string]string{"health": "true", "reason": ""}
-	if err := p.checkHealth(r.Context()); err != nil {
-		code, health["health"], health["reason"] = http.StatusServiceUnavailable, "false", status.Convert(err).Message()
-	}
-	writeJSON(w, code, health)
-}
-
-func (p *proxy) serveReady(w http.ResponseWriter, r *http.Request) {
-	if err := p.checkHealth(r.Context()); err != nil {
-		http.Error(w, status.Convert(err).Message(), http.StatusServiceUnavailable)
-		return
-	}
-	fmt.Fprintln(w, "ok")
-}
-
-func refuse(what, instead string) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) { writeError(w, unsupported(what, instead)) }
 }
 
 // writeError writes a gRPC status in the same form as the generated handlers.

@@ -3,10 +3,13 @@ package etcdproxy
 import (
 	"bufio"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gorilla/websocket"
 
 	"github.com/pbft-go/pbft/internal/testport"
 )
@@ -101,5 +104,63 @@ func TestAJSONStreamMayPauseOnlyBetweenMessages(t *testing.T) {
 		must(io.WriteString(conn, create[:len(create)-1]))(t)
 		must(0, conn.SetDeadline(time.Now().Add(2*bodyTimeout)))(t)
 		must(io.ReadAll(open))(t)
+	})
+}
+
+func TestWhatJSONCallersSeeWithoutAQuorum(t *testing.T) {
+	withKeys(t, 2, func(t *testing.T, l *lab) {
+		p, leader := l.start(), []string{"Grpc-Metadata-Hasleader", "true"}
+		p.put("k", "v")
+		p.want(200, "[+]linearizable_read ok", "/readyz?verbose", "")
+		p.want(200, "etcd_server_has_leader 1", "/metrics", "")
+		p.want(200, `grpc_server_handled_total{grpc_code="OK",grpc_method="Put"`, "/metrics", "")
+		watch := p.send("/v3/watch", `{"create_request":{"key":"aw=="}}`, leader...)
+		l.StopReplica(2)
+		l.StopReplica(3)
+		p.want(200, `"value":"dg=="`, "/v3/kv/range", `{"key":"aw==","serializable":true}`)
+		if text := string(must(io.ReadAll(watch.Body))(t)); !strings.Contains(text, "no leader") {
+			t.Errorf("the watch sent %s, want no leader", text)
+		}
+		p.want(503, "no leader", "/v3/kv/range", `{"key":"aw=="}`, leader...)
+		p.want(503, "timed out", "/v3/cluster/member/list", `{"linearizable":true}`)
+		p.want(503, "[-]linearizable_read", "/readyz/linearizable_read", "")
+		p.want(200, "ok", "/readyz?exclude=linearizable_read", "")
+		p.want(200, "ok", "/livez/serializable_read", "")
+		p.want(200, "true", "/health?serializable=true", "")
+		p.want(200, "etcd_server_has_leader 0", "/metrics", "")
+		l.StopReplica(1)
+		p.want(503, "timed out", "/v3/kv/range", `{"key":"aw==","serializable":true}`)
+	})
+}
+
+func TestCallsOverWebSocket(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		p := l.start()
+		d := websocket.Dialer{NetDial: func(_, addr string) (net.Conn, error) { return testport.Dial(t.Context(), addr) }}
+		open := func(path, origin string) (*websocket.Conn, error) {
+			c, _, err := d.Dial("ws://"+p.addr+path, http.Header{"Origin": {"http://" + origin}})
+			return c, err
+		}
+		exchange := func(c *websocket.Conn, send, want string) {
+			t.Helper()
+			must(0, c.WriteMessage(websocket.TextMessage, []byte(send)))(t)
+			if _, got, err := c.ReadMessage(); !strings.Contains(string(got), want) {
+				t.Fatalf("got %s, %v, want %s", got, err, want)
+			}
+		}
+		if _, err := open("/v3/watch", "other.example:80"); err == nil {
+			t.Error("a web page could open a WebSocket")
+		}
+		watch := must(open("/v3/watch", p.addr))(t)
+		for range 5 { // The limit on a body applies to each message.
+			exchange(watch, strings.Repeat(" ", 1<<20)+`{"create_request":{"key":"aw=="}}`, `"created":true`)
+		}
+		time.Sleep(bodyTimeout + time.Second)
+		exchange(must(open("/v3/kv/put", p.addr))(t), `{"key":"aw==","value":"dg=="}`, `"revision":"2"`)
+		exchange(watch, "", `"value":"dg=="`)
+		p.want(200, "mvcc_watcher_total 5", "/metrics", "")
+		must(0, watch.Close())(t)
+		time.Sleep(time.Second)
+		p.want(200, "mvcc_watcher_total 0", "/metrics", "")
 	})
 }

@@ -27,7 +27,7 @@ const (
 	maxCalls = 16384
 	// maxConnectionCalls limits the calls and streams of one connection. Further ones wait.
 	maxConnectionCalls = 4 * maxCalls
-	// maxPendingBytes limits the total size of the operations that are waiting for the cluster. Each counts as its own
+	// maxPendingBytes limits the total size of the reads and keep-alives that are in progress. Each counts as its own
 	// size plus pendingOverhead. Further operations are refused.
 	maxPendingBytes = 256 << 20
 	pendingOverhead = 4 << 10
@@ -45,7 +45,7 @@ const (
 	// call that would exceed it fails.
 	maxJoinedBytes = maxResponseBytes - 16<<20
 	// maxKeepAlives limits the unanswered keep-alives of one stream. At the limit, the proxy stops reading the stream.
-	maxKeepAlives = 256
+	maxKeepAlives = 1024
 
 	// maxWatchBytes limits the memory of all watches. Each counts as watchOverhead plus the size of its keys. Further
 	// watches are refused.

@@ -6,11 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net"
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
+	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/pbft-go/pbft/config"
 )
@@ -114,8 +119,28 @@ func (a Address) URL(ln net.Listener, secure bool) string {
 }
 
 // LoadTLS returns the configuration of a proxy that presents the certificate in certFile, and that accepts only
-// callers whose certificate was issued by one of the authorities in caFile.
+// callers whose certificate was issued by one of the authorities in caFile. It reads the files again for each
+// connection. While they are invalid, as they are halfway through a renewal, the last valid ones remain in use.
 func LoadTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
+	valid, err := readTLS(certFile, keyFile, caFile)
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	warning := rate.Sometimes{Interval: time.Minute}
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if renewed, err := readTLS(certFile, keyFile, caFile); err != nil {
+			warning.Do(func() { slog.Warn("the previous certificates remain in use", "err", err) })
+		} else {
+			valid = renewed
+		}
+		return valid, nil
+	}}, nil
+}
+
+func readTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 	own, err := tls.LoadX509KeyPair(certFile, keyFile)
 	if err != nil {
 		return nil, fmt.Errorf("cannot load the certificate %s with the key %s: %w", certFile, keyFile, err)

@@ -98,3 +98,16 @@ func TestCallersNeedACertificateFromTheAuthority(t *testing.T) {
 		}
 	})
 }
+
+func TestRenewedCertificatesApplyOnceTheyAreValid(t *testing.T) {
+	file, renewed := selfSigned(t), selfSigned(t)
+	c := must(LoadTLS(file, file, file))(t)
+	want := must(readTLS(renewed, renewed, renewed))(t)
+	for _, text := range [][]byte{must(os.ReadFile(renewed))(t), []byte("half written")} {
+		must(0, os.WriteFile(file, text, 0o600))(t)
+		got := must(c.GetConfigForClient(nil))(t)
+		if !got.Certificates[0].Leaf.Equal(want.Certificates[0].Leaf) || !got.ClientCAs.Equal(want.ClientCAs) {
+			t.Errorf("with %.20q in the file, the renewed certificates are not in use", text)
+		}
+	}
+}

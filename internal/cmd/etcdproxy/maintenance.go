@@ -59,7 +59,12 @@ func (p *proxy) Defragment(context.Context, *pb.DefragmentRequest) (*pb.Defragme
 
 // MemberList implements pb.ClusterServer. It must not list the replicas, because clients connect to the listed
 // addresses.
-func (p *proxy) MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+func (p *proxy) MemberList(ctx context.Context, in *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	if in.GetLinearizable() {
+		if _, err := p.store.status(ctx); err != nil {
+			return nil, err
+		}
+	}
 	urls := []string{p.o.URL}
 	return &pb.MemberListResponse{
 		Header:  p.header(0), // etcd also omits the revision here.

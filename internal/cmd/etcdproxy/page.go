@@ -2,6 +2,7 @@ package etcdproxy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -13,9 +14,8 @@ import (
 )
 
 const (
-	// maxFilterBytes limits the total size of the keys in a filter, since the filter is sent to the replicas with every
-	// read. If the watched keys are larger than that, the proxy fetches the events of all keys.
-	maxFilterBytes = 8 << 10
+	// fragmentedBytes is how much of the past a watch that accepts fragments gets as one response.
+	fragmentedBytes = 16 << 20
 	// responseBytes is the size above which the events of several revisions are split across several responses. It is far
 	// below the 4 MiB that many gRPC clients accept by default.
 	responseBytes = 1 << 20
@@ -23,33 +23,10 @@ const (
 	eventOverhead = 128
 )
 
-// A filter selects at least the events that a group of watches needs.
-type filter struct {
-	spans  []op.Span
-	prevKV bool
-}
-
-func filterOf(watches []*watch) filter {
-	var f filter
-	seen, size := make(map[[2]string]bool), 0
-	for _, w := range watches {
-		f.prevKV = f.prevKV || w.prevKV
-		if size > maxFilterBytes {
-			continue
-		}
-		if id := [2]string{string(w.Key), string(w.End)}; !seen[id] {
-			seen[id], f.spans, size = true, append(f.spans, w.Span), size+len(w.Key)+len(w.End)
-		}
-	}
-	if size > maxFilterBytes || len(f.spans) > op.MaxSpans {
-		f.spans = []op.Span{{Key: []byte{0}, End: []byte{0}}}
-	}
-	return f
-}
-
 // A page holds all events that pass a filter, for a run of whole revisions.
 type page struct {
 	from, next int64 // The page covers the revisions in the half-open range [from, next).
+	revision   int64 // revision is the store's revision.
 	more       bool  // more is set if the store has later revisions.
 	// compacted is non-zero if the events of the first requested revision no longer exist. It is then the first revision
 	// that can be watched, and the page is empty.
@@ -60,8 +37,9 @@ type page struct {
 	messages [][2]*mvccpb.Event // messages caches each converted event, without and with the previous pair.
 }
 
-// fetch reads the page of events that starts at the given revision. See store.readAt for the meaning of batch.
-func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter) (*page, error) {
+// fetch reads the page of events that starts at the given revision. See store.readAt for the meaning of batch. If
+// there are enough events, they add up to at least minBytes.
+func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, minBytes int) (*page, error) {
 	p := &page{from: from}
 	read := op.Op{Kind: op.KindEvents, At: op.Position{Revision: from}, Spans: f.spans, PrevKV: f.prevKV}
 	for {
@@ -75,12 +53,15 @@ func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter) (
 			return nil, statusOf(r.Error)
 		}
 		p.events, read.At = append(p.events, r.Events...), r.Next
-		if r.More && r.Next.Revision == from { // The first revision is not complete yet.
+		for _, e := range r.Events {
+			minBytes -= eventOverhead + len(e.Pair.Key) + len(e.Pair.Value) + len(cmp.Or(e.Prev, new(op.Pair)).Value)
+		}
+		if r.More && (r.Next.Revision == from || minBytes > 0) { // The first revision must be complete.
 			continue
 		}
 		// If the last revision is incomplete, the next page reads it again.
 		p.events = slices.DeleteFunc(p.events, func(e op.Event) bool { return e.Pair.Mod >= r.Next.Revision })
-		p.next, p.more = r.Next.Revision, r.More
+		p.next, p.more, p.revision = r.Next.Revision, r.More, r.Revision
 		p.index()
 		return p, nil
 	}
@@ -121,7 +102,7 @@ func (p *page) eventsFor(w *watch) []*mvccpb.Event {
 	slices.Sort(chosen)
 	events := make([]*mvccpb.Event, len(chosen))
 	for k, i := range chosen {
-		events[k] = p.message(i, w.prevKV)
+		events[k] = p.message(i, w.prevKV && p.events[i].Pair.Mod > w.compacted)
 	}
 	return events
 }
@@ -165,18 +146,14 @@ func eventSize(e *mvccpb.Event) int {
 func firstResponse(w *watch, events []*mvccpb.Event) (r *pb.WatchResponse, size int) {
 	count := 0
 	for count < len(events) {
-		end, more := count, 0
-		for end < len(events) && events[end].Kv.ModRevision == events[count].Kv.ModRevision {
-			next := eventSize(events[end])
-			if w.fragment && count == 0 && end > 0 && more+next > maxMessageBytes {
-				return &pb.WatchResponse{WatchId: w.id, Events: events[:end], Fragment: true}, more
-			}
-			end, more = end+1, more+next
+		end, more := count+1, eventSize(events[count])
+		for !w.fragment && end < len(events) && events[end].Kv.ModRevision == events[count].Kv.ModRevision {
+			end, more = end+1, more+eventSize(events[end])
 		}
 		if count > 0 && size+more > responseBytes {
 			break
 		}
 		count, size = end, size+more
 	}
-	return &pb.WatchResponse{WatchId: w.id, Events: events[:count]}, size
+	return &pb.WatchResponse{WatchId: w.id, Events: events[:count], Fragment: w.fragment && count < len(events)}, size
 }

@@ -6,8 +6,8 @@
 // one cluster, and a caller can move from one to another at any time. Its callers must trust it, and it trusts them.
 //
 // A call passes through grpc.go and decode.go, then through the file of its service, such as kv.go or watch.go,
-// and reaches the cluster in store.go. A JSON request becomes a gRPC call in json.go. The events of all watches are
-// fetched in feed.go.
+// and reaches the cluster in store.go, where a write may wait in a lane. A JSON request becomes a gRPC call in
+// json.go. The events of all watches are fetched in feed.go.
 //
 // This is the only package that imports etcd's API module. That module registers protobuf files whose names could
 // collide with those of a user's program, so no importable package may depend on this one.
@@ -28,6 +28,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	grpcprom "github.com/grpc-ecosystem/go-grpc-middleware/providers/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -65,6 +66,8 @@ type Options struct {
 	TLS *tls.Config
 	// ReadOnly makes the proxy refuse every call that could change the store.
 	ReadOnly bool
+	// NotifyInterval, if it is not 0, replaces the constant of the same name.
+	NotifyInterval time.Duration
 	// Logger receives warnings about the cluster.
 	Logger *slog.Logger
 	// Ready, if it is not nil, is called once the proxy has begun to serve.
@@ -85,6 +88,7 @@ type proxy struct {
 	reads  *gatherer
 	quorum *quorum
 	feed   *feed
+	calls  *grpcprom.ServerMetrics
 
 	clusterID, memberID uint64
 	stopping            context.Context //nolint:containedctx // it ends the streams, which have contexts of their own
@@ -124,7 +128,7 @@ func newProxy(stopping context.Context, s *store, o Options) *proxy {
 	p := &proxy{
 		o: o, store: s, reads: &gatherer{store: s}, quorum: newQuorum(), stopping: stopping,
 		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]), memberID: member.Sum64(),
-		joined:  limit{max: maxJoinedBytes},
+		calls: grpcprom.NewServerMetrics(grpcprom.WithServerHandlingTimeHistogram()), joined: limit{max: maxJoinedBytes},
 		decoded: limit{max: maxDecodedBytes}, json: limit{max: maxJSONBytes},
 		guard: gateway.NewGuard(o.Logger, maxUnfinishedBytes, maxUnreadBytes),
 	}

@@ -3,7 +3,6 @@ package etcdproxy
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,36 +25,35 @@ type quorum struct {
 	lost   atomic.Bool
 	health *health.Server // health is gRPC's standard health service.
 
-	mu    sync.Mutex
-	until context.Context //nolint:containedctx // it ends when the quorum is lost, and is replaced when it is back
-	lose  context.CancelFunc
+	present atomic.Pointer[context.Context] // present ends when the quorum is lost, and is replaced when it is back.
+	lose    context.CancelFunc              // lose ends present. Only monitor calls it.
 }
 
 func newQuorum() *quorum {
 	q := &quorum{health: health.NewServer()}
-	q.until, q.lose = context.WithCancel(context.Background())
+	q.regain()
 	return q
 }
 
-// present returns a context that is cancelled when the cluster stops answering. It may have been cancelled already.
-func (q *quorum) present() context.Context {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.until
+func (q *quorum) regain() {
+	present, lose := context.WithCancel(context.Background())
+	q.present.Store(&present)
+	q.lose = lose
 }
 
 // monitor reads from the cluster at intervals until ctx ends.
 func (q *quorum) monitor(ctx context.Context, s *store, o Options) {
 	for sleep(ctx, probeInterval) {
 		probe, cancel := context.WithTimeout(ctx, probeTimeouts*o.Config.ViewChangeTimeout)
-		_, err := s.exchange(probe, statusOp, true)
+		r, err := s.exchange(probe, statusOp, true)
 		cancel()
 		if ctx.Err() != nil {
 			return
 		}
-		serving := healthv1.HealthCheckResponse_SERVING
-		if err != nil {
-			serving = healthv1.HealthCheckResponse_NOT_SERVING
+		serving := healthv1.HealthCheckResponse_NOT_SERVING
+		if err == nil {
+			serving = healthv1.HealthCheckResponse_SERVING
+			s.probed.Store(r)
 		}
 		q.health.SetServingStatus("", serving)
 		// If the cluster refuses the key, it has still answered. Callers need to see the reason, which "no leader" would
@@ -64,24 +62,15 @@ func (q *quorum) monitor(ctx context.Context, s *store, o Options) {
 		if lost == q.lost.Load() {
 			continue
 		}
-		q.set(lost)
+		q.lost.Store(lost)
 		if lost {
+			q.lose()
 			o.Logger.Warn("the cluster does not answer", "err", err)
 		} else {
+			q.regain()
 			o.Logger.Info("the cluster answers again")
 		}
 	}
-}
-
-func (q *quorum) set(lost bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.lost.Store(lost)
-	if lost {
-		q.lose()
-		return
-	}
-	q.until, q.lose = context.WithCancel(context.Background())
 }
 
 // sleep waits for d. It returns false if ctx ends first.

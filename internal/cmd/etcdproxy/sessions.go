@@ -26,43 +26,27 @@ type sessions struct {
 
 	current atomic.Pointer[pbftclient.Session] // current is nil while the proxy has no id.
 
-	mu       sync.Mutex
-	claiming chan struct{} // claiming is closed when the attempt in progress has ended, and is nil if there is none.
-	release  func()        // release gives up the id of current.
+	claiming chan struct{} // claiming is a semaphore that lets one goroutine at a time claim an id.
+
+	mu      sync.Mutex
+	release func() // release gives up the id of current.
 }
 
 // get returns the current session, and first claims an id if the proxy has none.
-func (s *sessions) get(ctx context.Context) (*pbftclient.Session, error) {
-	for {
-		if session := s.current.Load(); session != nil {
-			return session, nil
-		}
-		s.mu.Lock()
-		other := s.claiming
-		if other == nil {
-			s.claiming = make(chan struct{})
-		}
-		s.mu.Unlock()
-		if other == nil {
-			if err := s.claim(ctx); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		select {
-		case <-other:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+func (s *sessions) get(ctx context.Context) (session *pbftclient.Session, err error) {
+	if session = s.current.Load(); session != nil {
+		return session, nil
 	}
-}
-
-// claim obtains a client id and a session for it. Only the goroutine that has set s.claiming may call it.
-func (s *sessions) claim(ctx context.Context) (err error) {
-	var session *pbftclient.Session
+	select {
+	case s.claiming <- struct{}{}:
+		defer func() { <-s.claiming }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 	var release func()
-	switch {
-	case s.current.Load() != nil: // Another goroutine has just succeeded.
+	switch session = s.current.Load(); {
+	case session != nil: // Another goroutine has just succeeded.
+		return session, nil
 	case s.name == "":
 		session, err = s.client.Session(s.client.ID())
 	default:
@@ -70,13 +54,9 @@ func (s *sessions) claim(ctx context.Context) (err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if session != nil {
-		s.current.Store(session)
-		s.release = release
-	}
-	close(s.claiming)
-	s.claiming = nil
-	return err
+	s.current.Store(session)
+	s.release = release
+	return session, err
 }
 
 // giveUp stops using a session whose request numbers have been used by another program. That can happen if the other

@@ -40,7 +40,11 @@ type store struct {
 	config  *config.Config
 	log     *slog.Logger
 	timeout time.Duration
-	pending limit // pending counts the bytes of the operations in progress.
+	pending limit // pending counts the bytes of the operations in progress that have no lane.
+
+	small, medium, large *lane
+	probed               atomic.Pointer[op.Result] // probed is the status that the latest successful probe returned.
+	compactions          atomic.Int64              // compactions counts this proxy's attempts to compact the store.
 
 	life  context.Context //nolint:containedctx // it ends the operations that outlast their callers
 	close context.CancelFunc
@@ -50,11 +54,12 @@ type store struct {
 
 func newStore(o Options) *store {
 	timeout := max(minTimeout, callTimeouts*o.Config.ViewChangeTimeout)
+	delay := min(o.Config.ViewChangeTimeout/4, time.Second)
 	life, end := context.WithCancel(context.Background())
 	return &store{
-		life: life, close: end,
-		client: o.Client, session: &sessions{client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout},
-		config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
+		life: life, close: end, small: newLane(delay), medium: newLane(delay), large: newLane(delay),
+		session: &sessions{client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout, claiming: newSignal()},
+		client:  o.Client, config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
 	}
 }
 
@@ -73,11 +78,12 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 		attempt, cancel := context.WithTimeout(ctx, connectInterval)
 		// Only an ordered request shows whether the grant has a client id to spare. It also lets any later read that has to
 		// be ordered use this id, instead of taking up another one.
-		_, err := s.exchange(attempt, statusOp, false)
+		r, err := s.exchange(attempt, statusOp, false)
 		if readOnly && request.Lacks(err, request.RightSubmit) {
-			_, err = s.exchange(attempt, statusOp, true)
+			r, err = s.exchange(attempt, statusOp, true)
 		}
 		cancel()
+		s.probed.Store(r)
 		switch {
 		case err == nil, errors.Is(err, errOtherApplication), errors.As(err, new(*pbftclient.RefusedError)):
 			return err
@@ -108,24 +114,61 @@ func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 	if len(encoded) > maxRequestBytes {
 		return nil, rpctypes.ErrGRPCRequestTooLarge
 	}
-	if !s.pending.take(pendingOverhead + len(encoded)) {
-		return nil, rpctypes.ErrGRPCRequestTooManyRequests
+	var l *lane
+	switch {
+	case len(encoded) > mediumWrite:
+		l = s.large
+	case isRepeatable(o): // Reads and keep-alives never wait.
+		if !s.pending.take(pendingOverhead + len(encoded)) {
+			return nil, rpctypes.ErrGRPCRequestTooManyRequests
+		}
+		defer s.pending.release(pendingOverhead + len(encoded))
+		return s.send(ctx, o, encoded)
+	case len(encoded) > smallWrite:
+		l = s.medium
+	default:
+		l = s.small
 	}
-	defer s.pending.release(pendingOverhead + len(encoded))
+	size := writeOverhead + len(encoded)
+	load, err := l.enter(ctx, size)
+	if err != nil {
+		return nil, err
+	}
+	if l == s.large {
+		ctx = s.life // The bytes occupy the uplink even if the caller gives up.
+	}
+	began := time.Now()
+	r, err := s.send(ctx, o, encoded)
+	took := time.Since(began)
+	l.leave(size, load, took, err == nil, err != nil && took >= s.timeout)
+	if o.Kind == op.KindCompact {
+		s.compactions.Add(1)
+	}
+	return r, err
+}
+
+func isRepeatable(o *op.Op) bool {
+	return o.ReadOnly() || o.Kind == op.KindKeepAlive || o.Kind == op.KindTimeToLive || o.Kind == op.KindLeases
+}
+
+// send sends an operation until it has a result, or until another attempt would be unsafe or too late.
+func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (*op.Result, error) {
 	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > s.timeout {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, rpctypes.ErrGRPCTimeout)
 		defer cancel()
 	}
 	readOnly := o.ReadOnly()
-	repeatable := readOnly || o.Kind == op.KindKeepAlive || o.Kind == op.KindTimeToLive || o.Kind == op.KindLeases
+	if r := s.readSerializable(ctx, encoded); r != nil {
+		return r, nil
+	}
 	for {
 		r, err := s.exchange(ctx, encoded, readOnly)
 		switch {
 		case err == nil && r.Error != op.ErrAgain:
 			return r, nil
 		case err == nil, errors.Is(err, pbftclient.ErrNumberReused): // The operation had no effect.
-		case repeatable && (errors.Is(err, errResultGone) || errors.Is(err, pbftclient.ErrExpired)):
+		case isRepeatable(o) && (errors.Is(err, errResultGone) || errors.Is(err, pbftclient.ErrExpired)):
 		default:
 			return nil, explain(ctx, err)
 		}

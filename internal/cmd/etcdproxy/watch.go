@@ -2,6 +2,7 @@ package etcdproxy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,8 +17,11 @@ import (
 )
 
 const (
-	// notifyInterval is how often a watch without events is told the revision, if it has asked for that.
-	notifyInterval = 5 * time.Second
+	// NotifyInterval is how often a watch without events is told the revision, if it has asked for that.
+	NotifyInterval = 5 * time.Second
+	// Once a stream has manyWatches, those that it creates within groupPeriod share one read of the store's revision.
+	manyWatches = 8
+	groupPeriod = 200 * time.Millisecond
 	// noWatch is the id in a response that concerns no single watch.
 	noWatch = -1
 	// controlSize is roughly the memory that a response without events takes.
@@ -39,17 +43,27 @@ type watch struct {
 	stream *watchStream
 	id     int64
 	start  int64 // start is the revision that the caller asked for, or 0.
+	// compacted is the compacted revision when the watch was created. As in etcd, its events have no previous pairs.
+	compacted int64
 
 	noPut, noDelete, prevKV, fragment, notify bool
 
 	// The feed's mutex guards the remaining fields.
-	next     int64 // next is the first revision whose events have not been queued.
+	next     int64 // next is the first revision whose events have not been queued; see sync.
+	indexed  bool  // indexed is set while the watch is in the feed's index.
 	attached bool  // attached is set while the feed serves the watch.
 	quiet    bool  // quiet is set if the watch has had no events since the last round of notifications.
 	ended    bool
 }
 
 func (w *watch) size() int { return watchOverhead + len(w.Key) + len(w.End) }
+
+// sync moves w.next past the pages that had nothing for w. The feed's mutex must be held.
+func (w *watch) sync() {
+	if w.indexed {
+		w.next = max(w.next, w.stream.feed.next)
+	}
+}
 
 // A watchStream is one call to Watch. Three goroutines serve it: one handles the requests, one fetches the events of
 // watches that are behind, and one sends the responses. All responses pass through one queue, so that a report of
@@ -63,9 +77,14 @@ type watchStream struct {
 	drained signal // drained wakes the reader of requests when responses have been sent.
 	lagging signal // lagging wakes feed.catchUp.
 
+	// Only the reader of requests uses these fields, which describe the current group of new watches.
+	groupStatus      *op.Result
+	groupUntil       time.Time
+	groupCompactions int64
+
 	// The feed's mutex guards the remaining fields.
 	watches map[int64]*watch
-	behind  map[*watch]struct{} // behind holds the watches that are not attached to the feed.
+	behind  watchSet // behind holds the watches that are not attached to the feed.
 	nextID  int64
 	queue   []*pb.WatchResponse
 	queued  int // queued is the size of the responses that are in the queue or being sent.
@@ -81,8 +100,9 @@ func (p *proxy) Watch(stream pb.Watch_WatchServer) error {
 	defer end(nil)
 	s := &watchStream{
 		p: p, feed: p.feed, end: end, ready: newSignal(), drained: newSignal(), lagging: newSignal(),
-		watches: make(map[int64]*watch), behind: make(map[*watch]struct{}),
+		watches: make(map[int64]*watch), behind: watchSet{},
 	}
+	p.feed.streams.Add(1)
 	defer s.close()
 	go p.feed.catchUp(ctx, s)
 	go func() {
@@ -91,7 +111,7 @@ func (p *proxy) Watch(stream pb.Watch_WatchServer) error {
 			end(err)
 		}
 	}()
-	notifications := time.NewTicker(notifyInterval)
+	notifications := time.NewTicker(cmp.Or(p.o.NotifyInterval, NotifyInterval))
 	defer notifications.Stop()
 	for {
 		select {
@@ -153,14 +173,33 @@ func (s *watchStream) status(ctx context.Context) (*op.Result, error) {
 	}
 }
 
+// startingPoint returns the state from which a new watch starts. clientv3 asks for a watch only once the previous one
+// exists, so a group cannot be collected in advance, and shares the read for its first watch instead. As at a member of
+// etcd that lags, a watch may then start a little early, but never before anything that this proxy has reported.
+func (s *watchStream) startingPoint(ctx context.Context) (*op.Result, error) {
+	s.feed.mu.Lock()
+	few, compactions := len(s.watches) < manyWatches, s.p.store.compactions.Load()
+	s.feed.mu.Unlock()
+	if few || compactions != s.groupCompactions || time.Now().After(s.groupUntil) {
+		now, err := s.status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		s.groupStatus, s.groupUntil, s.groupCompactions = now, time.Now().Add(groupPeriod), compactions
+	} else {
+		s.groupStatus.Revision = max(s.groupStatus.Revision, s.p.revision.Load())
+	}
+	return s.groupStatus, nil
+}
+
 func (s *watchStream) create(ctx context.Context, q *pb.WatchCreateRequest) error {
-	now, err := s.status(ctx)
+	now, err := s.startingPoint(ctx)
 	if err != nil {
 		return err
 	}
 	w := &watch{
 		Span: op.Span{Key: q.GetKey(), End: q.GetRangeEnd()}, stream: s, id: q.GetWatchId(),
-		start: q.GetStartRevision(), next: q.GetStartRevision(), quiet: true,
+		start: q.GetStartRevision(), next: q.GetStartRevision(), quiet: true, compacted: now.Compacted,
 		noPut:    slices.Contains(q.GetFilters(), pb.WatchCreateRequest_NOPUT),
 		noDelete: slices.Contains(q.GetFilters(), pb.WatchCreateRequest_NODELETE),
 		prevKV:   q.GetPrevKv(), fragment: q.GetFragment(), notify: q.GetProgressNotify(),
@@ -215,6 +254,7 @@ func (s *watchStream) admit(w *watch) (reason string) {
 		w.id, s.nextID = s.nextID, s.nextID+1
 	}
 	s.watches[w.id] = w
+	s.feed.watches.Add(1)
 	return ""
 }
 
@@ -223,6 +263,7 @@ func (s *watchStream) remove(w *watch) {
 	s.feed.forget(w)
 	delete(s.behind, w)
 	delete(s.watches, w.id)
+	s.feed.watches.Add(-1)
 	s.feed.memory.release(w.size())
 }
 
@@ -260,7 +301,7 @@ func (s *watchStream) requestProgress(ctx context.Context) error {
 	if s.progressWanted == 0 { // An earlier request must not be put off for ever by later ones.
 		s.progressWanted = now.Revision
 	}
-	s.progressLatest = now.Revision
+	s.progressLatest, s.feed.asking[s] = now.Revision, struct{}{}
 	s.reportProgress()
 	return nil
 }
@@ -273,18 +314,20 @@ func (s *watchStream) reportProgress() {
 	}
 	next := int64(0)
 	for _, w := range s.watches {
+		w.sync()
 		if w.start >= w.next || w.next <= s.progressWanted || next != 0 && w.next != next {
 			return
 		}
 		next = w.next
 	}
 	s.progressWanted = 0
+	delete(s.feed.asking, s)
 	if next == 0 { // etcd does not answer on a stream without watches.
 		return
 	}
 	s.enqueue(&pb.WatchResponse{Header: s.p.header(next - 1), WatchId: noWatch}, controlSize)
 	if next <= s.progressLatest {
-		s.progressWanted = s.progressLatest
+		s.progressWanted, s.feed.asking[s] = s.progressLatest, struct{}{}
 	}
 }
 
@@ -294,6 +337,7 @@ func (s *watchStream) notifyQuiet() {
 	s.feed.mu.Lock()
 	defer s.feed.mu.Unlock()
 	for _, w := range s.watches {
+		w.sync()
 		if w.notify && w.quiet && w.attached && w.start < w.next && !s.isFull() {
 			s.enqueue(&pb.WatchResponse{Header: s.p.header(w.next - 1), WatchId: w.id}, controlSize)
 		}
@@ -341,6 +385,8 @@ func (s *watchStream) close() {
 	for _, w := range s.watches {
 		s.remove(w)
 	}
+	delete(s.feed.asking, s)
+	s.feed.streams.Add(-1)
 	s.feed.queued -= s.queued
 	s.closed, s.queue, s.queued = true, nil, 0
 }

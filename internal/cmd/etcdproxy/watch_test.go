@@ -66,9 +66,10 @@ func TestAFullStreamGetsNoMoreEvents(t *testing.T) {
 	f.attach(w)
 	for revision := int64(2); revision < 100; revision++ {
 		pair := op.Pair{Key: w.Key, Value: make([]byte, maxQueuedBytes/4), Mod: revision, Version: 1}
-		p := &page{from: revision, next: revision + 1, events: []op.Event{{Pair: pair}}}
+		p := &page{from: revision, revision: revision, next: revision + 1, events: []op.Event{{Pair: pair}}}
 		p.index()
-		f.deliver(groupOf(f.attached), p)
+		joining, _ := f.prepare()
+		f.publish(joining, p)
 	}
 	if _, behind := s.behind[w]; len(s.queue) != 4 || w.next != 6 || !behind {
 		t.Errorf("got %d queued responses, next revision %d and behind %v, want 4, 6 and true", len(s.queue), w.next, behind)
@@ -102,7 +103,7 @@ func TestAWatchOfTheFutureGetsNothingEarlier(t *testing.T) {
 		stream := p.watch(t.Context(), &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 4, ProgressNotify: true})
 		must(0, stream.Send(progress))(t)
 		p.put("k", "2")
-		time.Sleep(3 * notifyInterval)
+		time.Sleep(3 * NotifyInterval)
 		p.put("k", "3")
 		p.put("k", "4")
 		if r := must(stream.Recv())(t); len(r.Events) != 1 || r.Events[0].Kv.ModRevision != 4 {
@@ -145,7 +146,7 @@ func TestARevisionIsDividedOnlyIntoFragments(t *testing.T) {
 	for _, revision := range []int64{2, 3, 3, 3, 4, 5} {
 		events = append(events, &mvccpb.Event{Kv: &mvccpb.KeyValue{ModRevision: revision, Value: make([]byte, 900<<10)}})
 	}
-	for fragment, want := range map[bool]string{false: "1 3 1 1 ", true: "1 2+ 1 1 1 "} {
+	for fragment, want := range map[bool]string{false: "1 3 1 1 ", true: "1+ 1+ 1+ 1+ 1+ 1 "} {
 		got := ""
 		for rest := events; len(rest) > 0; {
 			r, _ := firstResponse(&watch{fragment: fragment}, rest)

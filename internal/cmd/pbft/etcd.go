@@ -31,11 +31,14 @@ const usualViewChangeTimeout = 2 * time.Second
 // would multiply the memory that a large response needs.
 const ballastBytes = 32 << 20
 
+const notifyFlag = "watch-progress-notify-interval"
+
 // etcdOptions are the flags of serve that concern etcd's API.
 type etcdOptions struct {
 	listen                    string
 	certFile, keyFile, caFile string
 	readOnly                  bool
+	notifyInterval            time.Duration
 
 	// The check method sets the remaining fields.
 	given   bool
@@ -47,6 +50,8 @@ func (o *etcdOptions) define(fs *pflag.FlagSet) {
 	fs.SortFlags = false
 	fs.StringVar(&o.listen, "etcd", "", "serve etcd's API at `ADDRESS`, which is HOST:PORT or unix:PATH")
 	fs.BoolVar(&o.readOnly, "read-only", false, "with --etcd: refuse all calls that could change the store")
+	fs.DurationVar(&o.notifyInterval, notifyFlag, etcdproxy.NotifyInterval,
+		"with --etcd: the `TIME` between progress notifications")
 	fs.StringVar(&o.certFile, "tls-cert", "", "with --etcd: the `FILE` with the proxy's certificate")
 	fs.StringVar(&o.keyFile, "tls-key", "", "with --etcd: the `FILE` with that certificate's private key")
 	fs.StringVar(&o.caFile, "client-ca", "", "with --etcd: the `FILE` with the authorities that issue client certificates")
@@ -56,7 +61,7 @@ func (o *etcdOptions) define(fs *pflag.FlagSet) {
 func (o *etcdOptions) check(cmd *cobra.Command, _ []string) (err error) {
 	o.given = cmd.Flags().Changed("etcd")
 	if !o.given {
-		for _, name := range []string{"read-only", "tls-cert", "tls-key", "client-ca"} {
+		for _, name := range []string{notifyFlag, "read-only", "tls-cert", "tls-key", "client-ca"} {
 			if cmd.Flags().Changed(name) {
 				return cli.Misused(fmt.Errorf("--%s works only together with --etcd", name))
 			}
@@ -67,6 +72,8 @@ func (o *etcdOptions) check(cmd *cobra.Command, _ []string) (err error) {
 	switch {
 	case cmd.Flags().Changed("listen"):
 		return cli.Misused(errors.New("--etcd and --listen cannot be combined; run one proxy for each API"))
+	case o.notifyInterval < 100*time.Millisecond:
+		return cli.Misused(fmt.Errorf("--%s must be at least 100ms, got %v", notifyFlag, o.notifyInterval))
 	case secure && (o.certFile == "" || o.keyFile == "" || o.caFile == ""):
 		return cli.Misused(errors.New("--tls-cert, --tls-key and --client-ca must be given together"))
 	}
@@ -115,6 +122,8 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 	return etcdproxy.Serve(ctx, ln, etcdproxy.Options{
 		Client: client, Name: name, Config: cfg, URL: url, TLS: o.tls, ReadOnly: o.readOnly, Logger: log,
 		Ready: func() { fmt.Fprintf(p.stdout, "Serving etcd's API at %s.\nPress Ctrl-C to stop.\n", url) },
+
+		NotifyInterval: o.notifyInterval,
 	})
 }
 

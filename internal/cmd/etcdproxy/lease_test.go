@@ -1,0 +1,102 @@
+package etcdproxy
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testhook"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+)
+
+// A censor makes replica 0 of a cluster without keys ignore every message that contains a text. It sits in all
+// connections, and begins once it has been given the cluster.
+type censor struct {
+	t       *testing.T
+	text    string
+	cluster atomic.Pointer[replicatest.Cluster]
+}
+
+func (c *censor) dial(ctx context.Context, addr string) (net.Conn, error) {
+	far := must(grpc.NewClient("passthrough:///"+addr, grpc.WithContextDialer(testport.Dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials())))(c.t)
+	near, s := bufconn.Listen(pipeBytes), grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
+		method, _ := grpc.MethodFromServerStream(in)
+		out, err := far.NewStream(in.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method)
+		if err != nil {
+			return err
+		}
+		var fromPrimary atomic.Bool
+		go func() {
+			for m := new(emptypb.Empty); in.RecvMsg(m) == nil; m = new(emptypb.Empty) {
+				var q pbftv1.ConnectRequest
+				if proto.Unmarshal(m.ProtoReflect().GetUnknown(), &q) == nil && q.GetFrame().GetHello() != nil {
+					fromPrimary.Store(q.Frame.Hello.GetIndex() == 0)
+				}
+				if l := c.cluster.Load(); !c.matches(m) || addr != l.Addr(0) && addr != l.Config.Nodes[0].PeerAddr() {
+					_ = out.SendMsg(m)
+				}
+			}
+			_ = out.CloseSend()
+		}()
+		for m := new(emptypb.Empty); out.RecvMsg(m) == nil; m = new(emptypb.Empty) {
+			if !c.matches(m) || !fromPrimary.Load() {
+				_ = in.SendMsg(m)
+			}
+		}
+		return nil
+	}))
+	go func() { _ = s.Serve(near) }()
+	context.AfterFunc(c.t.Context(), func() {
+		far.Close()
+		s.Stop()
+	})
+	return near.DialContext(ctx)
+}
+
+func (c *censor) matches(m proto.Message) bool {
+	return c.cluster.Load() != nil && bytes.Contains(m.ProtoReflect().GetUnknown(), []byte(c.text))
+}
+
+func TestLeasesWithTheRecommendedTTLsOutlastAPrimaryThatIgnoresTheirKeepAlives(t *testing.T) {
+	longtest.Slow(t)
+	for ttl, valueBytes := range map[int64]int{15: 1, 45: 100 << 10} {
+		t.Run(fmt.Sprint(ttl), func(t *testing.T) {
+			testport.Simulate(t, func(t *testing.T) {
+				const id = 0x7878787878787878
+				c := &censor{t: t, text: "xxxxxxxx"}
+				testhook.SetDialer(c.dial)
+				l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nview_change_timeout: 2\nrules_version: 3"), t: t}
+				p := l.start()
+				must(p.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: id, TTL: ttl}))(t)
+				go func() {
+					for sleep(t.Context(), 330*time.Millisecond) {
+						_, _ = p.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, valueBytes)})
+					}
+				}()
+				time.Sleep(time.Duration(ttl) * time.Second / 3)
+				c.cluster.Store(l.Cluster)
+				began := time.Now()
+				p.want(200, fmt.Sprintf(`"TTL":"%d"`, ttl), "/v3/lease/keepalive", fmt.Sprintf(`{"ID":%d}`, int64(id)))
+				t.Log("the keep-alive took", time.Since(began))
+				if l.Status(1).GetView() == 0 {
+					t.Error("the keep-alive got past the primary")
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,54 @@
+package etcdproxy
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/gorilla/websocket"
+)
+
+// A socket presents a WebSocket to the JSON handlers as a request body and a response writer. Unlike the library that
+// etcd uses for this, it does not buffer messages, so the limits on bodies apply.
+type socket struct {
+	conn     *websocket.Conn
+	requests io.ReadCloser
+}
+
+// upgrade opens a WebSocket, and arranges for gone to be called when it is closed. Unless duplex is set, the body ends
+// with the first message.
+func upgrade(w http.ResponseWriter, r *http.Request, duplex bool, gone func()) (*socket, error) {
+	conn, err := (&websocket.Upgrader{Subprotocols: []string{"Bearer"}}).Upgrade(w, r, nil)
+	if err != nil {
+		return nil, err
+	}
+	requests, body := io.Pipe()
+	go func() {
+		defer gone()
+		_, message, err := conn.NextReader()
+		for ; err == nil; _, message, err = conn.NextReader() {
+			if _, err := io.Copy(body, message); err != nil || !duplex {
+				body.CloseWithError(err)
+			}
+		}
+		body.CloseWithError(err)
+	}()
+	return &socket{conn, requests}, nil
+}
+
+func (*socket) Header() http.Header { return http.Header{} }
+func (*socket) WriteHeader(int)     {}
+func (*socket) Flush()              {}
+
+func (s *socket) SetReadDeadline(t time.Time) error { return s.conn.NetConn().SetReadDeadline(t) }
+
+// Write sends a response as one message. The handlers write the newline between two responses separately.
+func (s *socket) Write(b []byte) (n int, err error) {
+	if len(bytes.TrimSpace(b)) > 0 {
+		err = s.conn.WriteMessage(websocket.TextMessage, b)
+	}
+	return len(b), err
+}
+
+func (s *socket) close() { _, _ = s.requests.Close(), s.conn.Close() } // Nothing can be done about an error.
