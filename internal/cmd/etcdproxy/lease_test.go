@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testhook"
 	"github.com/pbft-go/pbft/internal/testport"
@@ -34,7 +35,8 @@ type censor struct {
 func (c *censor) dial(ctx context.Context, addr string) (net.Conn, error) {
 	far := must(grpc.NewClient("passthrough:///"+addr, grpc.WithContextDialer(testport.Dial),
 		grpc.WithTransportCredentials(insecure.NewCredentials())))(c.t)
-	near, s := bufconn.Listen(pipeBytes), grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
+	near := bufconn.Listen(pipeBytes)
+	s := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
 		method, _ := grpc.MethodFromServerStream(in)
 		out, err := far.NewStream(in.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method)
 		if err != nil {
@@ -78,7 +80,7 @@ func TestLeasesWithTheRecommendedTTLsOutlastAPrimaryThatIgnoresTheirKeepAlives(t
 		t.Run(fmt.Sprint(ttl), func(t *testing.T) {
 			testport.Simulate(t, func(t *testing.T) {
 				const id = 0x7878787878787878
-				c := &censor{t: t, text: "xxxxxxxx"}
+				c := &censor{t: t, text: string((&op.Op{Kind: op.KindKeepAlive, Lease: id}).Encode()[2:9])}
 				testhook.SetDialer(c.dial)
 				l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nview_change_timeout: 2\nrules_version: 3"), t: t}
 				p := l.start()
@@ -99,4 +101,19 @@ func TestLeasesWithTheRecommendedTTLsOutlastAPrimaryThatIgnoresTheirKeepAlives(t
 			})
 		})
 	}
+}
+
+func TestAPrimaryGainsBoundedTimeByIgnoringALargeWrite(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		c := &censor{t: t, text: "unwelcome"}
+		testhook.SetDialer(c.dial)
+		l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nview_change_timeout: 2"), t: t}
+		p := l.start()
+		c.cluster.Store(l.Cluster)
+		began := time.Now()
+		p.put(c.text, string(make([]byte, 256<<10)))
+		if took := time.Since(began); took > 8*time.Second || l.Status(1).GetView() == 0 {
+			t.Errorf("the put took %v, want 4s for the uplink, and then a view change", took)
+		}
+	})
 }

@@ -32,7 +32,7 @@ func upgrade(w http.ResponseWriter, r *http.Request, duplex bool, gone func()) (
 				body.CloseWithError(err)
 			}
 		}
-		body.CloseWithError(err)
+		body.CloseWithError(io.EOF)
 	}()
 	return &socket{conn, requests}, nil
 }
