@@ -60,6 +60,8 @@ func (c *Client) weighDetour(r *slot, now int64) {
 	d, took := &c.pace.detour, time.Duration(now-r.sentAt)
 	switch {
 	case r.sentAt < c.pace.primaryAt:
+	case d.via == nil && r.ahead > detourBytes: // the client's own bytes may have caused the delay
+		d.since = now
 	case d.via == nil:
 		d.direct = meanWith(d.direct, took)
 		c.beginDetour(now)

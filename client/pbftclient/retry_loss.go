@@ -165,8 +165,11 @@ func (c *Client) transit(r *slot, now int64) int64 {
 
 // inTransit reports whether a request may still be on its way to the target, where copies would only slow it down.
 func (c *Client) inTransit(r *slot, t *timeouts, target *conn) bool {
-	return !r.lost && !t.ignored && !r.sentToAll() && target != nil && (!r.sent || r.to == target.index) &&
-		t.now-max(r.begun, c.pace.primaryAt) < c.transit(r, t.now)
+	if r.lost || r.sentToAll() || t.now-max(r.begun, c.pace.primaryAt) >= c.transit(r, t.now) {
+		return false
+	}
+	_, timed := r.ctx.Deadline() // Without a deadline, there is no telling when this caller will give up too.
+	return (timed || !t.ignored) && (!r.sent || r.sentAt >= c.pace.primaryAt || target != nil && r.to == target.index)
 }
 
 // isLost reports whether there is evidence that the primary will not answer a request.

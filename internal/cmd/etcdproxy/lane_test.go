@@ -16,7 +16,9 @@ import (
 
 func TestSmallCallsOvertakeBulkWritesThatCrossTheUplinkOnce(t *testing.T) {
 	longtest.Slow(t)
-	for _, c := range []struct{ count, size, rate int }{{8, 1e6, 1e6}, {4, 1e6, 1e5}, {200, 2e4, 25e4}, {3000, 900, 25e4}} {
+	for _, c := range []struct{ count, size, rate, pauseMS int }{
+		{8, 1e6, 1e6, 300}, {4, 1e6, 1e5, 300}, {8, 1e6, 2e5, 2000}, {200, 2e4, 25e4, 300}, {3000, 900, 25e4, 300},
+	} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			withKeys(t, 2, func(t *testing.T, l *lab) {
 				p := l.start()
@@ -41,7 +43,7 @@ func TestSmallCallsOvertakeBulkWritesThatCrossTheUplinkOnce(t *testing.T) {
 					}()
 				}
 				for i := 0; done.Load() < int64(c.count); i++ {
-					time.Sleep(300 * time.Millisecond)
+					time.Sleep(time.Duration(c.pauseMS) * time.Millisecond)
 					asked := time.Now()
 					call := [][2]string{{"lease/keepalive", `"TTL":"15"`}, {"kv/put", "revision"}, {"kv/range", "kvs"}}[i%3]
 					p.want(200, call[1], "/v3/"+call[0], `{"ID":7,"key":"cw=="}`, "Grpc-Metadata-Hasleader", "true")
@@ -50,8 +52,8 @@ func TestSmallCallsOvertakeBulkWritesThatCrossTheUplinkOnce(t *testing.T) {
 				total := float64(c.count * c.size)
 				copies, use := float64(sent()-before)/total, total/float64(c.rate)/time.Since(began).Seconds()
 				t.Logf("the slowest small call took %v; %.2f copies; %.2f of the link", slowest, copies, use)
-				if slowest > 5*time.Second || copies > 1.25 || use < 0.7 {
-					t.Error("want at most 5s and 1.25 copies, and at least 0.7 of the link")
+				if slowest > 5*time.Second || copies > 1.15 || use < 0.7 {
+					t.Error("want at most 5s and 1.15 copies, and at least 0.7 of the link")
 				}
 			})
 		})

@@ -25,7 +25,8 @@ func BenchmarkWatchesAndLeases(b *testing.B) {
 	cluster.Background(b, exec.Command(cluster.Program(b, "etcd"), "--data-dir", b.TempDir(),
 		"--listen-client-urls", reference, "--advertise-client-urls", reference,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer))
-	for _, side := range [][2]string{{"etcd", reference}, {"pbft", cluster.Start(b, cluster.Options{}).StartProxy().Addr}} {
+	proxy := cluster.Start(b, cluster.Options{}).StartProxy()
+	for _, side := range [][2]string{{"etcd", reference}, {"pbft", proxy.Addr}} {
 		for _, n := range []int{1000, 10_000} {
 			b.Run(fmt.Sprint(side[0], "/", n), func(b *testing.B) { watchAndRenew(b, cluster.Client(b, side[1]), n) })
 		}
