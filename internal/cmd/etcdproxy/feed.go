@@ -111,15 +111,19 @@ func (f *feed) hasWatches() bool {
 
 // run serves the attached watches until ctx ends.
 func (f *feed) run(ctx context.Context) {
+	batch, revision := uint64(0), int64(0) // The store had no later revision at that batch.
 	for f.due.await(ctx) {
 		joining, from := f.prepare()
-		if from == math.MaxInt64 {
+		head := f.head.Load()
+		if from == math.MaxInt64 || head != 0 && head == batch && from > revision { // There is nothing to fetch.
+			f.publish(joining, &page{from: from, next: from, revision: revision})
 			continue
 		}
-		p, err := f.store.fetch(ctx, f.head.Load(), from, f.filter, 0) // Only this goroutine changes the filter.
+		p, err := f.store.fetch(ctx, head, from, f.filter, 0) // Only this goroutine changes the filter.
 		if err != nil {
 			f.handleFailure(ctx, f.attached, err)
 		} else {
+			batch, revision = head, p.revision
 			f.publish(joining, p)
 		}
 		if err != nil || p.more || p.compacted != 0 {

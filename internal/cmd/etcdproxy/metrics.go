@@ -2,6 +2,7 @@ package etcdproxy
 
 import (
 	"net/http"
+	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -18,10 +19,7 @@ func (p *proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	gauge := func(name, help string, value int64) {
 		promauto.With(all).NewGauge(prometheus.GaugeOpts{Name: name, Help: help}).Set(float64(value))
 	}
-	leader := int64(1)
-	if p.quorum.lost.Load() {
-		leader = 0
-	}
+	leader := map[bool]int64{false: 1, true: 0}[p.quorum.lost.Load()]
 	gauge("etcd_server_has_leader", "Whether the cluster answers.", leader)
 	gauge("etcd_server_is_leader", "Whether the cluster answers.", leader)
 	gauge("etcd_debugging_mvcc_watcher_total", "The number of watches.", p.feed.watches.Load())
@@ -34,6 +32,11 @@ func (p *proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	gauge("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction.", s.Compacted)
 	promauto.With(all).NewGaugeVec(prometheus.GaugeOpts{Name: "etcd_server_version", Help: "The version of etcd's API."},
 		[]string{"server_version"}).WithLabelValues(version).Set(1)
+	outvoted := prometheus.CounterOpts{Name: "pbft_peer_dissent_total", Help: "How often a replica has been outvoted."}
+	dissent := promauto.With(all).NewCounterVec(outvoted, []string{"peer", "kind"})
+	for _, d := range p.o.Client.Dissent() {
+		dissent.WithLabelValues(strconv.Itoa(d.Replica), d.Kind).Add(float64(d.Count))
+	}
 	promhttp.HandlerFor(all, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 }
 

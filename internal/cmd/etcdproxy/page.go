@@ -48,7 +48,7 @@ func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, m
 		case err != nil:
 			return nil, err
 		case r.Error == op.ErrCompacted:
-			return &page{from: from, compacted: r.Compacted}, nil
+			return &page{from: from, compacted: r.Compacted, revision: r.Revision}, nil
 		case r.Error != op.OK:
 			return nil, statusOf(r.Error)
 		}

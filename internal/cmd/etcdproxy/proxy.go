@@ -22,7 +22,6 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -177,18 +176,13 @@ func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
 	<-ctx.Done()
 	_ = port.Close() // Nothing can be done about an error.
 	defer time.AfterFunc(stopTimeout, p.store.close).Stop()
-	shutDown(p.store.life, web, rpc)
-	running.Wait()
-	return errors.Join(errs...)
-}
-
-// shutDown lets the calls in progress finish until late ends, and then ends them.
-func shutDown(late context.Context, web *http.Server, rpc *grpc.Server) {
-	defer context.AfterFunc(late, rpc.Stop)()
-	if web.Shutdown(late) != nil {
+	defer context.AfterFunc(p.store.life, rpc.Stop)()
+	if web.Shutdown(p.store.life) != nil {
 		_ = web.Close() // Nothing can be done about an error.
 	}
 	rpc.GracefulStop()
+	running.Wait()
+	return errors.Join(errs...)
 }
 
 func (p *proxy) portOptions(ctx context.Context) oneport.Options {
