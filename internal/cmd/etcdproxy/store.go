@@ -158,12 +158,11 @@ func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (*op.Result,
 		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, rpctypes.ErrGRPCTimeout)
 		defer cancel()
 	}
-	readOnly := o.ReadOnly()
 	if r := s.readSerializable(ctx, encoded); r != nil {
 		return r, nil
 	}
 	for {
-		r, err := s.exchange(ctx, encoded, readOnly)
+		r, err := s.exchange(ctx, encoded, o.ReadOnly())
 		switch {
 		case err == nil && r.Error != op.ErrAgain:
 			return r, nil
