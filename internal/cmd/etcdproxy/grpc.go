@@ -53,6 +53,7 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 	p.register(s, p, pb.Auth_ServiceDesc, "AuthStatus", "Authenticate")
 	p.register(s, p.quorum.health, healthv1.Health_ServiceDesc, "Check", "List", "Watch")
 	p.registerLocks(s)
+	p.calls.InitializeMetrics(s)
 	return s
 }
 
@@ -66,8 +67,7 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 			if m.MethodName == "Lock" || m.MethodName == "Campaign" {
 				m.Handler = p.interruptible(m.Handler)
 			}
-			m.Handler = p.admitCall(m.Handler)
-			some.Methods = append(some.Methods, m)
+			some.Methods = append(some.Methods, grpc.MethodDesc{MethodName: m.MethodName, Handler: p.admitCall(m.Handler)})
 		}
 	}
 	for _, m := range all.Streams {

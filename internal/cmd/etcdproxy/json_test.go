@@ -113,7 +113,7 @@ func TestWhatJSONCallersSeeWithoutAQuorum(t *testing.T) {
 		p.put("k", "v")
 		p.want(200, "[+]linearizable_read ok", "/readyz?verbose", "")
 		p.want(200, "etcd_server_has_leader 1", "/metrics", "")
-		p.want(200, `grpc_server_handled_total{grpc_code="OK",grpc_method="Put"`, "/metrics", "")
+		p.want(200, `"OK",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1`, "/metrics", "")
 		watch := p.send("/v3/watch", `{"create_request":{"key":"aw=="}}`, leader...)
 		l.StopReplica(2)
 		l.StopReplica(3)
