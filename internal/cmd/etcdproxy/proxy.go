@@ -6,8 +6,8 @@
 // one cluster, and a caller can move from one to another at any time. Its callers must trust it, and it trusts them.
 //
 // A call passes through grpc.go and decode.go, then through the file of its service, such as kv.go or watch.go,
-// and reaches the cluster in store.go. A JSON request becomes a gRPC call in json.go. The events of all watches are
-// fetched in feed.go.
+// and reaches the cluster in store.go, where a write may wait in a lane. A JSON request becomes a gRPC call in
+// json.go. The events of all watches are fetched in feed.go.
 //
 // This is the only package that imports etcd's API module. That module registers protobuf files whose names could
 // collide with those of a user's program, so no importable package may depend on this one.
@@ -22,12 +22,12 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	grpcprom "github.com/grpc-ecosystem/go-grpc-middleware/providers/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -65,6 +65,8 @@ type Options struct {
 	TLS *tls.Config
 	// ReadOnly makes the proxy refuse every call that could change the store.
 	ReadOnly bool
+	// NotifyInterval, if it is not 0, replaces the constant of the same name.
+	NotifyInterval time.Duration
 	// Logger receives warnings about the cluster.
 	Logger *slog.Logger
 	// Ready, if it is not nil, is called once the proxy has begun to serve.
@@ -85,14 +87,14 @@ type proxy struct {
 	reads  *gatherer
 	quorum *quorum
 	feed   *feed
+	calls  *grpcprom.ServerMetrics
 
 	clusterID, memberID uint64
 	stopping            context.Context //nolint:containedctx // it ends the streams, which have contexts of their own
 
-	guard          *gateway.Guard
-	calls, streams limit
-	decoded, json  limit // These count the bytes of the requests in progress.
-	joined         limit // joined counts the bytes of the responses that are being assembled from pages or sent as JSON.
+	guard         *gateway.Guard
+	decoded, json limit // These count the bytes of the requests in progress.
+	joined        limit // joined counts the bytes of the responses that are being assembled from pages or sent as JSON.
 
 	// revision is the highest revision that the proxy has reported.
 	revision atomic.Int64
@@ -103,6 +105,7 @@ type proxy struct {
 func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	defer ln.Close()
 	s := newStore(o)
+	defer s.close()
 	if err := s.connect(ctx, o.ReadOnly); err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -124,7 +127,7 @@ func newProxy(stopping context.Context, s *store, o Options) *proxy {
 	p := &proxy{
 		o: o, store: s, reads: &gatherer{store: s}, quorum: newQuorum(), stopping: stopping,
 		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]), memberID: member.Sum64(),
-		calls: limit{max: maxCalls}, streams: limit{max: maxStreams}, joined: limit{max: maxJoinedBytes},
+		calls: grpcprom.NewServerMetrics(grpcprom.WithServerHandlingTimeHistogram()), joined: limit{max: maxJoinedBytes},
 		decoded: limit{max: maxDecodedBytes}, json: limit{max: maxJSONBytes},
 		guard: gateway.NewGuard(o.Logger, maxUnfinishedBytes, maxUnreadBytes),
 	}
@@ -172,20 +175,14 @@ func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
 	}
 	<-ctx.Done()
 	_ = port.Close() // Nothing can be done about an error.
-	shutDown(web, rpc)
-	running.Wait()
-	return errors.Join(errs...)
-}
-
-// shutDown gives the calls in progress stopTimeout to finish, and then ends them.
-func shutDown(web *http.Server, rpc *grpc.Server) {
-	late, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
-	defer context.AfterFunc(late, rpc.Stop)()
-	if web.Shutdown(late) != nil {
+	defer time.AfterFunc(stopTimeout, p.store.close).Stop()
+	defer context.AfterFunc(p.store.life, rpc.Stop)()
+	if web.Shutdown(p.store.life) != nil {
 		_ = web.Close() // Nothing can be done about an error.
 	}
 	rpc.GracefulStop()
+	running.Wait()
+	return errors.Join(errs...)
 }
 
 func (p *proxy) portOptions(ctx context.Context) oneport.Options {
