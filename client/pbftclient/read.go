@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -24,6 +25,9 @@ const (
 	// slowFor is how long a replica remains the last choice for reads after it was late, as a multiple of
 	// Client.hedgeAfter.
 	slowFor = 20
+
+	// largeWait is how much longer a read waits for a large result, because a second copy would share its link.
+	largeWait = 2 * time.Second
 )
 
 // hedgeAfter returns how long a read waits for the nearest quorum before it asks the other replicas.
@@ -359,11 +363,17 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 			continue
 		}
 		c.oldest = min(c.oldest, r.begun)
-		if age >= c.hedgeAfter() && !r.hedged {
-			c.markSlow(r, now)
-			c.askOthers(r)
+		var extra time.Duration
+		if _, full := r.agreed(); full == nil && r.ctx.Value(request.LargeResult{}) != nil && c.unanswered(r) > 0 {
+			extra = largeWait
 		}
-		if age > c.lateAfter()+r.goal.slack || r.through != nil && !r.through.up {
+		if age >= c.hedgeAfter() && !r.hedged {
+			c.markSlow(r, now+int64(slowFor*min(age, extra))) // A replica that abuses the wait rarely gets another turn.
+			if age >= c.hedgeAfter()+extra {
+				c.askOthers(r)
+			}
+		}
+		if age > c.lateAfter()+r.goal.slack+2*extra || r.through != nil && !r.through.up {
 			ended = c.order(r, ended)
 		}
 	}
@@ -374,7 +384,7 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 func (c *Client) markSlow(r *reading, now int64) {
 	for _, i := range c.members {
 		if r.asked&(1<<i) != 0 && !r.answered(i) {
-			c.conns[i].slowUntil = now + int64(slowFor*c.hedgeAfter())
+			c.conns[i].slowUntil = max(c.conns[i].slowUntil, now+int64(slowFor*c.hedgeAfter()))
 		}
 	}
 }

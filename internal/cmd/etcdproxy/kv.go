@@ -2,6 +2,7 @@ package etcdproxy
 
 import (
 	"context"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -33,11 +34,37 @@ func (p *proxy) firstPage(ctx context.Context, o *op.Op) (*op.Response, int64, e
 	if canGather(&o.Request) {
 		return p.reads.read(ctx, &o.Request)
 	}
+	if q := o.Request; q.Kind == op.Range && q.Revision > 0 && !q.Single() {
+		if r, revision, err := p.readPast(ctx, q); r != nil || err != nil {
+			return r, revision, err
+		}
+	}
 	r, err := p.store.do(ctx, o)
+	for r != nil && r.Error == op.ErrUnfinished {
+		o.Resume(r)
+		r, err = p.store.do(ctx, o)
+	}
 	if err != nil {
 		return nil, 0, err
 	}
 	return &r.Response, r.Revision, nil
+}
+
+// readPast reads a range that names its revision. It reads the store's revision separately, because that would make the
+// replicas' answers differ while writes continue, so that several had to send the pairs. It returns neither a response
+// nor an error if only an ordinary read can tell what is wrong.
+func (p *proxy) readPast(ctx context.Context, q op.Request) (*op.Response, int64, error) {
+	page, answer := &op.Op{Kind: op.KindPage, Request: q, At: op.After(q.Revision)}, make(chan *op.Result, 1)
+	page.Request.Revision = 0
+	go func() {
+		r, _ := p.store.do(ctx, page)
+		answer <- r
+	}()
+	now, err := p.store.status(ctx)
+	if r := <-answer; err == nil && r != nil && r.Error == op.OK && now.Compacted <= q.Revision {
+		return &r.Response, max(now.Revision, q.Revision), nil
+	}
+	return nil, 0, err
 }
 
 // change executes an operation that is not a key-value request, and that may change the store.
@@ -51,7 +78,7 @@ func (p *proxy) change(ctx context.Context, o *op.Op) (*op.Result, error) {
 // Range implements pb.KVServer. Even a serializable read is served as a linearizable one, since no single replica can
 // be trusted.
 func (p *proxy) Range(ctx context.Context, in *pb.RangeRequest) (*pb.RangeResponse, error) {
-	q, err := rangeRequest(in)
+	q, err := p.rangeRequest(in)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +109,10 @@ func (p *proxy) DeleteRange(ctx context.Context, in *pb.DeleteRangeRequest) (*pb
 
 // Txn implements pb.KVServer.
 func (p *proxy) Txn(ctx context.Context, in *pb.TxnRequest) (*pb.TxnResponse, error) {
-	q, err := txnRequest(in, new(int))
+	q, err := p.txnRequest(in, new(int))
+	if err == nil {
+		err = statusOf(q.CheckFields(p.o.txnOps()))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -105,19 +135,21 @@ func (p *proxy) Compact(ctx context.Context, in *pb.CompactionRequest) (*pb.Comp
 // RangeStream implements pb.KVServer. It sends each page as it arrives. Only the last message has the header and the
 // count.
 func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
-	q, err := rangeRequest(in)
+	q, err := p.rangeRequest(in)
 	switch {
 	case err != nil:
 		return err
 	case len(q.Key) == 0:
 		return statusOf(op.ErrEmptyKey)
-	case !inKeyOrder(in): // This error message and the next one are copied from etcd.
+	case !inKeyOrder(in) && in.GetSortOrder() != pb.RangeRequest_NONE: // Both messages are copied from etcd.
 		return status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
 	case hasFilters(in):
 		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
 	}
+	q.KeysOnly = in.GetKeysOnly()
+	const lastChunk = 10 // As in etcd, more pairs than this take at least two messages.
 	last, sent := new(pb.RangeResponse), int64(0)
-	for page := (&op.Op{Kind: op.KindRequest, Request: q}); ; {
+	for page := (&op.Op{Kind: op.KindRequest, Request: q}); page != nil; {
 		r, err := p.store.do(stream.Context(), page)
 		if err != nil {
 			return err
@@ -126,21 +158,22 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 			last.Header = p.header(r.Revision)
 		}
 		pairs := r.Response.Pairs
+		slices.SortStableFunc(pairs, orderOf(in).Compare) // Like etcd, this sorts each page on its own.
 		if limit := in.GetLimit(); limit > 0 && int64(len(pairs)) > limit-sent {
 			pairs, last.More = pairs[:limit-sent], true
 		}
 		sent, last.Count = sent+int64(len(pairs)), last.Count+r.Response.Count
 		page = r.Response.NextPage(&page.Request)
 		if page == nil {
-			last.Kvs = keyValues(pairs)
-			return stream.Send(&pb.RangeStreamResponse{RangeResponse: last})
+			early := max(len(pairs)-lastChunk, 0)
+			pairs, last.Kvs = pairs[:early], keyValues(pairs[early:])
 		}
-		if len(pairs) == 0 {
-			continue
+		if len(pairs) > 0 {
+			err = stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: keyValues(pairs)}})
 		}
-		err = stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: keyValues(pairs)}})
 		if err != nil {
 			return err
 		}
 	}
+	return stream.Send(&pb.RangeStreamResponse{RangeResponse: last})
 }

@@ -25,9 +25,9 @@ func deleteRequest(q *pb.DeleteRangeRequest) op.Request {
 	return op.Request{Kind: op.Delete, Span: op.Span{Key: q.GetKey(), End: q.GetRangeEnd()}, PrevKV: q.GetPrevKv()}
 }
 
-// rangeRequest converts a range request. The application returns pairs only in key order, so if q asks for another
-// order, the proxy usually has to fetch all pairs, sort them, and apply the limit itself.
-func rangeRequest(q *pb.RangeRequest) (op.Request, error) {
+// rangeRequest converts a range request. If the application cannot sort it, the proxy has to fetch all pairs, sort
+// them, and apply the limit itself.
+func (p *proxy) rangeRequest(q *pb.RangeRequest) (op.Request, error) {
 	_, knownOrder := pb.RangeRequest_SortOrder_name[int32(q.GetSortOrder())]
 	_, knownTarget := pb.RangeRequest_SortTarget_name[int32(q.GetSortTarget())]
 	if len(q.GetKey()) > 0 && (!knownOrder || !knownTarget) { // etcd complains about a missing key first.
@@ -39,17 +39,22 @@ func rangeRequest(q *pb.RangeRequest) (op.Request, error) {
 		MinCreate: q.GetMinCreateRevision(), MaxCreate: q.GetMaxCreateRevision(),
 		KeysOnly: q.GetKeysOnly() && q.GetSortTarget() != pb.RangeRequest_VALUE, CountOnly: q.GetCountOnly(),
 	}
+	switch limit := q.GetLimit(); {
+	case limit <= 0 || limit == math.MaxInt64:
 	// If a request has a sort target but no order and no filter, etcd applies the limit before it sorts.
-	cutFirst := inKeyOrder(q) || q.GetSortOrder() == pb.RangeRequest_NONE && !hasFilters(q)
-	if limit := q.GetLimit(); cutFirst && limit > 0 && limit < math.MaxInt64 {
+	case inKeyOrder(q), q.GetSortOrder() == pb.RangeRequest_NONE && !hasFilters(q):
 		r.Limit = limit + 1 // The extra pair shows whether there are more.
+	case p.store.extended.Load() && (limit < op.MaxRanked || q.GetSortTarget() == pb.RangeRequest_KEY):
+		r.Limit, r.Order, r.KeysOnly = limit+1, orderOf(q), q.GetKeysOnly()
 	}
 	return r, nil
 }
 
-func inKeyOrder(q *pb.RangeRequest) bool {
-	return q.GetSortTarget() == pb.RangeRequest_KEY && q.GetSortOrder() != pb.RangeRequest_DESCEND
+func orderOf(q *pb.RangeRequest) op.Order {
+	return op.Order{By: uint8(q.GetSortTarget()), Descending: q.GetSortOrder() == pb.RangeRequest_DESCEND}
 }
+
+func inKeyOrder(q *pb.RangeRequest) bool { return orderOf(q) == op.Order{} }
 
 func hasFilters(q *pb.RangeRequest) bool {
 	return q.GetMinModRevision()|q.GetMaxModRevision()|q.GetMinCreateRevision()|q.GetMaxCreateRevision() != 0
@@ -57,12 +62,12 @@ func hasFilters(q *pb.RangeRequest) bool {
 
 // txnRequest converts a transaction. entries counts its comparisons and requests, so that the conversion of an
 // oversized transaction stops before it has used much memory.
-func txnRequest(q *pb.TxnRequest, entries *int) (r op.Request, err error) {
-	if max(len(q.GetCompare()), len(q.GetSuccess()), len(q.GetFailure())) > op.MaxTxnOps {
+func (p *proxy) txnRequest(q *pb.TxnRequest, entries *int) (r op.Request, err error) {
+	if max(len(q.GetCompare()), len(q.GetSuccess()), len(q.GetFailure())) > p.o.txnOps() {
 		return r, rpctypes.ErrGRPCTooManyOps
 	}
 	*entries += len(q.GetCompare()) + len(q.GetSuccess()) + len(q.GetFailure())
-	if *entries > op.MaxTxnEntries {
+	if *entries > op.MaxExtendedEntries {
 		return r, statusOf(op.ErrTxnTooLarge)
 	}
 	r = op.Request{Kind: op.Txn, Compares: make([]op.Compare, len(q.GetCompare()))}
@@ -72,26 +77,26 @@ func txnRequest(q *pb.TxnRequest, entries *int) (r op.Request, err error) {
 			return r, err
 		}
 	}
-	r.Success, err = branch(q.GetSuccess(), entries)
+	r.Success, err = p.branch(q.GetSuccess(), entries)
 	if err != nil {
 		return r, err
 	}
-	r.Failure, err = branch(q.GetFailure(), entries)
+	r.Failure, err = p.branch(q.GetFailure(), entries)
 	return r, err
 }
 
-func branch(steps []*pb.RequestOp, entries *int) (requests []op.Request, err error) {
+func (p *proxy) branch(steps []*pb.RequestOp, entries *int) (requests []op.Request, err error) {
 	requests = make([]op.Request, len(steps))
 	for i, step := range steps {
 		switch q := step.GetRequest().(type) {
 		case *pb.RequestOp_RequestRange:
-			requests[i], err = rangeRequest(q.RequestRange)
+			requests[i], err = p.rangeRequest(q.RequestRange)
 		case *pb.RequestOp_RequestPut:
 			requests[i] = putRequest(q.RequestPut)
 		case *pb.RequestOp_RequestDeleteRange:
 			requests[i] = deleteRequest(q.RequestDeleteRange)
 		case *pb.RequestOp_RequestTxn:
-			requests[i], err = txnRequest(q.RequestTxn, entries)
+			requests[i], err = p.txnRequest(q.RequestTxn, entries)
 		}
 		if err != nil {
 			return nil, err

@@ -1,8 +1,6 @@
 package etcdproxy
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"slices"
 
@@ -87,7 +85,7 @@ func rangeResponse(q *pb.RangeRequest, r *op.Response, h *pb.ResponseHeader) *pb
 	out := &pb.RangeResponse{Header: h, Count: r.Count}
 	pairs := r.Pairs
 	if !inKeyOrder(q) {
-		sortPairs(pairs, q.GetSortTarget(), q.GetSortOrder() == pb.RangeRequest_DESCEND)
+		slices.SortStableFunc(pairs, orderOf(q).Compare)
 	}
 	if limit := q.GetLimit(); limit > 0 && int64(len(pairs)) > limit {
 		pairs, out.More = pairs[:limit], true
@@ -124,26 +122,6 @@ func txnResponse(q *pb.TxnRequest, r *op.Response, h *pb.ResponseHeader) *pb.Txn
 		out.Responses[i] = step
 	}
 	return out
-}
-
-// sortPairs sorts pairs, which must be in key order. Pairs that compare equal stay in that order.
-func sortPairs(pairs []op.Pair, by pb.RangeRequest_SortTarget, descending bool) {
-	slices.SortStableFunc(pairs, func(a, b op.Pair) int {
-		if descending {
-			a, b = b, a
-		}
-		switch by {
-		case pb.RangeRequest_VERSION:
-			return cmp.Compare(a.Version, b.Version)
-		case pb.RangeRequest_CREATE:
-			return cmp.Compare(a.Create, b.Create)
-		case pb.RangeRequest_MOD:
-			return cmp.Compare(a.Mod, b.Mod)
-		case pb.RangeRequest_VALUE:
-			return bytes.Compare(a.Value, b.Value)
-		}
-		return bytes.Compare(a.Key, b.Key)
-	})
 }
 
 // keyValues converts pairs. The result shares their keys and values.

@@ -1,7 +1,7 @@
 // Package app is the application behind `state_machine: etcd`: a key-value store with etcd's revisions,
 // transactions, compaction and leases. Package op defines its operations, and docs/etcd-encoding.md its state.
 //
-// Every change to a key adds one record to the replicated state, under its position in the history. Records never
+// Every change to a key belongs to a record in the replicated state, stored under its position. Records never
 // change, so they serve both as the versions of the keys and as the log of events that watches read. A compaction only
 // advances the compacted revision. A background sweep later removes the records that no read can reach, a few in each
 // batch.
@@ -42,6 +42,7 @@ type App struct {
 	meta   meta
 	index  index
 	leases leases
+	runs   map[op.Position][]string // the keys that each run has deleted, in ascending order
 	past   past
 	tenancy
 
@@ -68,7 +69,7 @@ type App struct {
 
 // New returns an application with an empty store.
 func New() statemachine.StateMachine {
-	a := &App{meta: initialMeta, leases: newLeases(), workOf: make(map[string]int)}
+	a := &App{meta: initialMeta, leases: newLeases(), workOf: make(map[string]int), runs: make(map[op.Position][]string)}
 	a.past.add(0, snapshot{marks: a.meta.marks})
 	return a
 }
@@ -117,12 +118,12 @@ func (a *App) execute(data []byte, st statemachine.State) op.Result {
 	}
 	a.work += visitCost + len(data)/bytesPerUnit
 	o := &a.op
-	err := o.Decode(data)
-	if o.SentUS != 0 && a.generation == 0 { // The rules are older than version 3.
-		err = op.ErrMalformed
-	}
+	err := a.decode(data, a.generation)
 	if err != op.OK {
 		a.work += min(len(data), op.MaxTxnEntries) // The decoder may have allocated this many requests.
+		if o.Extended {
+			a.work += min(len(data), op.MaxExtendedEntries)
+		}
 		return op.Result{Kind: op.KindOf(data), Error: err, Revision: a.meta.revision}
 	}
 	entries, depth := o.Request.Size()
@@ -138,10 +139,31 @@ func (a *App) execute(data []byte, st statemachine.State) op.Result {
 		result.Error = a.update(o, st, &result)
 	}
 	result.Revision = a.meta.revision
-	if result.Error == op.ErrCompacted {
-		result.Compacted = a.meta.compacted
-	}
+	explain(&result, o, a.meta.compacted)
 	return result
+}
+
+// decode sets a.op. If generation is 0, it refuses what needs version 3 of the rules.
+func (a *App) decode(data []byte, generation uint64) op.Error {
+	if generation == 0 && op.KindOf(data)&op.ExtendedBit != 0 {
+		return op.ErrMalformed
+	}
+	if err := a.op.Decode(data); generation > 0 || a.op.SentUS == 0 {
+		return err
+	}
+	return op.ErrMalformed
+}
+
+// explain adds the details of the error, if any, with which o has failed.
+func explain(result *op.Result, o *op.Op, compacted int64) {
+	switch result.Error {
+	case op.ErrCompacted:
+		result.Compacted = compacted
+	case op.ErrUnfinished:
+		for _, c := range o.Request.RangeCompares() {
+			result.Checked = append(result.Checked, c.Checked)
+		}
+	}
 }
 
 // admit reports whether the batch has time for another operation of the given kind.
@@ -174,7 +196,7 @@ func (a *App) update(o *op.Op, st statemachine.State, result *op.Result) op.Erro
 	case op.KindKeepAlive:
 		result.TTL = a.keepAlive(o.Lease, o.SentUS, st)
 	case op.KindTimeToLive:
-		a.describeLease(o.Lease, o.WithKeys, result)
+		return a.describeLease(o.Lease, o.WithKeys, result)
 	case op.KindLeases:
 		a.listLeases(o.Lease, result)
 	}
@@ -201,7 +223,7 @@ func (a *App) ReadAt(n uint64, data []byte, st statemachine.View, b []byte) (res
 func (a *App) read(data []byte, st statemachine.View, at snapshot, b []byte) ([]byte, bool) {
 	defer a.release()
 	o := &a.op
-	if o.Decode(data) != op.OK || !o.ReadOnly() {
+	if _, generation := statemachine.SpacesOf(st); a.decode(data, generation) != op.OK || !o.ReadOnly() {
 		return b, false
 	}
 	rd := a.newReader(st, at)

@@ -43,8 +43,10 @@ func (a *App) schedule(st statemachine.State) {
 		return
 	}
 	wait := int64(tickUS)
-	if next != nil && !a.snapshot(st).exhausted(next.deletionSize()) {
-		wait = min(wait, max(next.deadlineUS-a.meta.clockUS, 0))
+	if next != nil {
+		if size, _ := a.revocationSize(next, st); !a.snapshot(st).exhausted(size) {
+			wait = min(wait, max(next.deadlineUS-a.meta.clockUS, 0))
+		}
 	}
 	if a.canSweep(st) {
 		wait = 0

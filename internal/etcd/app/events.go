@@ -22,6 +22,8 @@ func (r *reader) events(o *op.Op, result *op.Result) {
 	for _, s := range o.Spans {
 		spanBytes += len(s.Key) + len(s.End)
 	}
+	// Matching a key against a span costs about as much as copying the shorter of the two.
+	matchCost := func(size int) int { return len(o.Spans)/4 + min(2*len(o.Spans)*size, spanBytes)/(8*bytesPerUnit) }
 	result.Compacted = r.at.compacted
 	at := o.At
 	for at.Revision <= r.at.revision {
@@ -30,15 +32,36 @@ func (r *reader) events(o *op.Op, result *op.Result) {
 			at = op.After(at.Revision)
 			continue
 		}
-		if r.left.work <= 0 || !r.takeEvent(o, &rec, at, result) {
+		if r.left.work <= 0 || !r.takeEvents(o, &rec, at, result, matchCost) {
 			result.More = true
 			break
 		}
-		// Matching a key against a span costs about as much as copying the shorter of the two.
-		r.spend(getCost + len(o.Spans)/4 + min(2*len(o.Spans)*len(rec.Key), spanBytes)/(8*bytesPerUnit))
+		r.spend(getCost + matchCost(len(rec.Key)))
 		at.Index++
 	}
 	result.Next = at
+}
+
+// takeEvents is like takeEvent, but also accepts a run. No cursor points into a run, so it may exceed the allowance.
+func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, result *op.Result, matchCost func(int) int) bool {
+	if rec.kind != runRecord {
+		return r.takeEvent(o, rec, at, result)
+	}
+	r.spend(8 * matchCost(runBytes))
+	keys := r.app.runs[at]
+	if r.left.bytes <= 0 || !slices.ContainsFunc(o.Spans, func(s op.Span) bool {
+		i, _ := slices.BinarySearch(keys, string(s.Key))
+		return i < len(keys) && s.Contains([]byte(keys[i]))
+	}) {
+		return r.left.bytes > 0
+	}
+	for _, key := range keys {
+		r.returned = false
+		r.takeEvent(o, &record{Pair: op.Pair{Key: []byte(key), Mod: at.Revision}}, at, result)
+		r.spend(visitCost + len(key)/bytesPerUnit + matchCost(len(key)))
+	}
+	r.returned = true
+	return true
 }
 
 // takeEvent adds the event for rec, the record at the given position, to result if its key is in one of o's spans. It
@@ -50,9 +73,11 @@ func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position, result *op.Res
 	event, size := op.Event{Pair: rec.Pair}, pairSize(&rec.Pair)
 	if o.PrevKV && rec.Version != 1 {
 		r.spend(2 * getCost)
-		previous, _ := r.app.index.find(rec.Key).around(stampAt(at))
-		event.Prev = new(r.app.pair(r.st, previous))
-		size += pairSize(event.Prev)
+		// An imported history may lack the previous version.
+		if previous, _ := r.app.index.find(rec.Key).around(stampAt(at)); previous.exists() {
+			event.Prev = new(r.app.pair(r.st, previous))
+			size += pairSize(event.Prev)
+		}
 	}
 	if !r.fits(size) {
 		return false

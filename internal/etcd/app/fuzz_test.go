@@ -42,17 +42,29 @@ func (s mapState) Scan([]byte) iter.Seq2[[]byte, []byte] {
 	}
 }
 
+// ruledState has version 3 of the rules if its generation is not 0.
+type ruledState struct {
+	mapState
+	generation uint64
+}
+
+func (s ruledState) Spaces() (statemachine.Spaces, uint64) { return nil, s.generation }
+func (s ruledState) SpaceBytes(int) int                    { return 0 }
+
 // Any bytes that a client sends must produce a result, and must leave a state that can be restored and swept.
 func FuzzApply(f *testing.F) {
 	for _, o := range goldenOps {
 		f.Add(o.Encode(), events(1).Encode())
+		extended := *o
+		extended.Extended = true
+		f.Add(extended.Encode(), request(del(everything)).Encode())
 	}
 	f.Add([]byte("put k v"), []byte{})
 	setup := encode([]*op.Op{
 		grant(1, 2), request(txn(put("a", []byte("1"), 1), put("b", nil, 0))), request(del(key("b"))),
 	})
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		a, st, b := New().(*App), mapState{}, statemachine.Batch{}
+		a, st, b := New().(*App), ruledState{mapState{}, uint64(op.KindOf(first) & op.ExtendedBit)}, statemachine.Batch{}
 		apply := func(afterUS int64, data []byte) []byte {
 			var results statemachine.Results
 			b.N, b.TimeUS, b.Ops = b.N+1, b.TimeUS+afterUS, []statemachine.Op{{Data: data}}

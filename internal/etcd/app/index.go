@@ -13,7 +13,8 @@ const fanout = 64
 //
 // It is a custom tree because each subtree has to record when its last key was deleted. A walk can thus skip the keys
 // that were deleted before the position that it reads, however many of them await the sweep. This keeps the work of a
-// range in proportion to what it finds, and independent of how far the sweep has progressed.
+// range in proportion to what it finds, and independent of how far the sweep has progressed. Each subtree also
+// counts its keys, so a walk can count those that have not changed instead of visiting them.
 type index struct{ root node }
 
 // A node is a leaf with items, or an inner node with children. Nodes are split when they are full, and are removed when
@@ -27,8 +28,14 @@ type child struct {
 	*node
 	// first separates the keys of this child from those of the previous one. It is unused in the first child.
 	first string
-	// until is the greatest value of item.until in the subtree.
-	until stamp
+	summary
+}
+
+// A summary describes the last versions of the keys in a subtree.
+type summary struct {
+	live int // the number of keys that exist
+	// put is the latest version of an existing key. No key that is still deleted has a later version than deleted.
+	put, deleted stamp
 }
 
 // search returns the index of the first item whose key is not below key, and reports whether they are equal.
@@ -59,15 +66,19 @@ func (n *node) route(key []byte) int {
 
 func (n *node) size() int { return len(n.items) + len(n.children) }
 
-func (n *node) latestUntil() (until stamp) {
-	// Ranges are deleted in ascending order, so a key that still exists is most likely at the end.
-	for i := len(n.items) - 1; i >= 0 && until != never; i-- {
-		until = max(until, n.items[i].until())
+func (n *node) summarize() (s summary) {
+	for i := range n.items {
+		if last := n.items[i].last; last.exists() {
+			s.live, s.put = s.live+1, max(s.put, last)
+		} else {
+			s.deleted = max(s.deleted, last)
+		}
 	}
-	for i := len(n.children) - 1; i >= 0 && until != never; i-- {
-		until = max(until, n.children[i].until)
+	for i := range n.children {
+		c := &n.children[i]
+		s = summary{s.live + c.live, max(s.put, c.put), max(s.deleted, c.deleted)}
 	}
-	return until
+	return s
 }
 
 // find returns the item of key, or nil. It is valid until the next call of add or remove.
@@ -82,41 +93,43 @@ func (x *index) find(key []byte) *item {
 	return nil
 }
 
-// add records a new version of key. It returns the index's own copy of the key, and the previous version.
-func (x *index) add(key []byte, s stamp) (stored string, previous stamp) {
-	stored, previous = x.root.add(key, s)
+// add records a new version of key, and calls update with its item.
+func (x *index) add(key []byte, s stamp, update func(*item)) {
+	x.root.add(key, s, update)
 	if x.root.size() == fanout {
 		old := x.root
 		x.root = node{children: []child{{node: &old}}}
 		x.root.split(0)
 	}
-	return stored, previous
 }
 
-func (n *node) add(key []byte, s stamp) (stored string, previous stamp) {
+func (n *node) add(key []byte, s stamp, update func(*item)) (previous stamp) {
 	if len(n.children) == 0 {
 		i, found := n.search(key)
 		if !found {
-			n.items = slices.Insert(n.items, i, item{key: string(key), last: s})
-			return n.items[i].key, 0
+			n.items = slices.Insert(n.items, i, item{key: string(key)})
 		}
 		it := &n.items[i]
-		previous = it.last
-		it.older, it.last = append(it.older, previous), s
-		return it.key, previous
+		if previous, it.last = it.last, s; found {
+			it.older = append(slices.Grow(it.older, 2), previous)
+		}
+		update(it)
+		return previous
 	}
 	i := n.route(key)
 	c := &n.children[i]
-	stored, previous = c.add(key, s)
+	previous = c.add(key, s, update)
 	switch {
 	case c.size() == fanout:
 		n.split(i)
+	case s.exists() && previous.exists():
+		c.put = s
 	case s.exists():
-		c.until = never
+		c.live, c.put = c.live+1, s
 	default:
-		c.until = c.latestUntil()
+		c.summary = c.summarize()
 	}
-	return stored, previous
+	return previous
 }
 
 // split replaces child i with two of half the size.
@@ -130,12 +143,12 @@ func (n *node) split(i int) {
 		left.children, right.children = slices.Clone(left.children[:half]), slices.Clone(left.children[half:])
 		right.first = right.children[0].first
 	}
-	left.until, right.until = left.latestUntil(), right.latestUntil()
+	left.summary, right.summary = left.summarize(), right.summarize()
 	n.children[i] = left
 	n.children = slices.Insert(n.children, i+1, right)
 }
 
-// remove forgets key, which must be in the index.
+// remove forgets key, which must be in the index and deleted.
 func (x *index) remove(key []byte) {
 	x.root.remove(key)
 	for len(x.root.children) == 1 {
@@ -152,59 +165,79 @@ func (n *node) remove(key []byte) {
 	i := n.route(key)
 	c := &n.children[i]
 	c.remove(key)
-	c.until = c.latestUntil()
 	if c.size() == 0 {
 		n.children = slices.Delete(n.children, i, i+1)
 	}
 }
 
-// walk calls visit, in ascending order, for the items in span. It skips the keys whose last version is a deletion
-// before the stamp since. It stops when visit returns false. visit must not change the index.
+// A walker calls visit for the items in a span, in the order of their keys, until visit returns false.
+type walker struct {
+	visit func(*item) bool
+	// The walker skips the keys whose last version is a deletion before since, or a put before known. It counts the
+	// latter in skipped.
+	since, known stamp
+	skipped      int
+	backward     bool
+	deletes      bool // deletes allows visit to add a deletion to its item. No other change to the index is allowed.
+}
+
 func (x *index) walk(span op.Span, since stamp, visit func(*item) bool) {
+	(&walker{since: since, visit: visit}).walk(x, span)
+}
+
+func (w *walker) walk(x *index, span op.Span) {
 	switch {
 	case span.Single():
-		if it := x.find(span.Key); it != nil && it.until() >= since {
-			visit(it)
+		if it := x.find(span.Key); it != nil {
+			w.item(it)
 		}
 	case span.Unbounded():
-		x.root.walk(span.Key, nil, since, visit)
+		w.subtree(&x.root, span.Key, nil)
 	default:
-		x.root.walk(span.Key, span.End, since, visit)
+		w.subtree(&x.root, span.Key, span.End)
 	}
 }
 
-// walk visits the keys from start up to end. A nil bound means that there is none within this subtree.
-func (n *node) walk(start, end []byte, since stamp, visit func(*item) bool) bool {
-	if len(n.children) == 0 {
-		from, to := 0, len(n.items)
-		if start != nil {
-			from, _ = n.search(start)
-		}
-		if end != nil {
-			to, _ = n.search(end)
-		}
-		for i := from; i < to; i++ {
-			if it := &n.items[i]; it.until() >= since && !visit(it) {
-				return false
-			}
-		}
+func (w *walker) item(it *item) bool {
+	if it.last.exists() && it.last < w.known {
+		w.skipped++
 		return true
 	}
-	from, to := 0, len(n.children)-1
+	return !it.last.exists() && it.last < w.since || w.visit(it)
+}
+
+// subtree visits the keys from start up to end. A nil bound means that there is none within this subtree.
+func (w *walker) subtree(n *node, start, end []byte) bool {
+	from, to, more := 0, n.size()-1, true
 	if start != nil {
-		from = n.route(start)
+		from, _ = n.search(start)
+		from += n.route(start) // A node has either items or children, so one of the two terms is 0.
 	}
 	if end != nil {
-		to = n.route(end)
+		to, _ = n.search(end)
+		to = max(to-1, min(n.route(end), len(n.children)-1))
 	}
-	for i := from; i <= to; i, start = i+1, nil {
-		var childEnd []byte
-		if i == to {
-			childEnd = end
+	for k := from; k <= to && more; k++ {
+		i := k
+		if w.backward {
+			i = from + to - k
 		}
-		if c := &n.children[i]; c.until >= since && !c.walk(start, childEnd, since, visit) {
-			return false
+		if len(n.children) == 0 {
+			more = w.item(&n.items[i])
+			continue
+		}
+		c, start, end := &n.children[i], start, end
+		if i > from {
+			start = nil
+		}
+		if i < to {
+			end = nil
+		}
+		if c.deleted < w.since && (c.live == 0 || c.put < w.known && start == nil && end == nil) {
+			w.skipped += c.live
+		} else if more = w.subtree(c.node, start, end); w.deletes {
+			c.summary = c.summarize()
 		}
 	}
-	return true
+	return more
 }

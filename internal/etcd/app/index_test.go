@@ -34,12 +34,24 @@ func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Fatalf("the walk of %q found %d keys, want %d", span, len(got), len(want))
 		}
+		got = nil
+		w := walker{since: since, known: since, backward: true, visit: func(it *item) bool {
+			got = append(got, it.key)
+			return true
+		}}
+		w.walk(&x, span)
+		all := len(want)
+		want = slices.DeleteFunc(want, func(name string) bool { return last[name] < since })
+		if slices.Reverse(got); !slices.Equal(got, want) || w.skipped != all-len(want) {
+			t.Fatalf("%q has %d changed keys and %d others, want %d of %d", span, len(got), w.skipped, len(want), all)
+		}
 	}
 	const steps = 30_000
 	for now := int64(1); now <= steps; now++ {
 		// Towards the end, nearly all changes are deletions, so that whole subtrees can be skipped.
 		name, s := draw(), newStamp(op.Position{Revision: now}, r.Int64N(steps/2) < now)
-		if _, previous := x.add(name, s); previous != last[string(name)] {
+		x.add(name, s, func(*item) {})
+		if previous, _ := x.find(name).around(s); previous != last[string(name)] {
 			t.Fatalf("the previous version of %s is %d, want %d", name, previous, last[string(name)])
 		}
 		last[string(name)] = s
@@ -50,6 +62,7 @@ func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 	names := slices.Sorted(maps.Keys(last))
 	r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	for i, name := range names {
+		x.add([]byte(name), newStamp(op.After(steps), true), func(*item) {})
 		x.remove([]byte(name))
 		delete(last, name)
 		if i%200 == 0 {

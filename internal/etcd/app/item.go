@@ -37,16 +37,15 @@ func (s stamp) exists() bool { return s != 0 && s&1 == 0 }
 type item struct {
 	key  string
 	last stamp
-	// older holds the versions before the last one, oldest first. Most keys have none.
+	// older holds the versions before the last one, oldest first. Most keys have none. Otherwise it has room for one
+	// more, so that deleting a range need not copy it.
 	older []stamp
-}
-
-// until returns the stamp of the key's final deletion. If the key still exists, it returns the constant never.
-func (it *item) until() stamp {
-	if it.last.exists() {
-		return never
-	}
-	return it.last
+	// size is the charge of the last version, and tie is its link to a lease. They let a range be deleted without
+	// reading its records. Both are zero after a deletion.
+	size int
+	tie  *tie
+	// deletedIn is the serial number of the last operation that planned to delete the key.
+	deletedIn uint64
 }
 
 // around returns the versions on either side of s. before is the last version below s, or 0 if there is none. next is

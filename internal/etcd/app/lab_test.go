@@ -12,17 +12,27 @@ import (
 // A lab runs the application on a store, as a replica would.
 type lab struct {
 	testing.TB
-	app     *App
-	store   *execution.Store
-	n       uint64
-	client  string // client submits the operations.
-	timeUS  int64
-	results statemachine.Results
+	app      *App
+	store    *execution.Store
+	n        uint64
+	client   string // client submits the operations.
+	extended bool   // extended applies to further pages.
+	timeUS   int64
+	results  statemachine.Results
 }
 
 func newLab(t testing.TB) *lab {
 	return &lab{TB: t, app: New().(*App), store: execution.NewStore(crypto.ClusterID{}), timeUS: 1_700_000_000 * secondUS}
 }
+
+// upgrade raises the rules to version 3.
+func (l *lab) upgrade() *lab {
+	l.store.SetSpaces(nil, 1)
+	l.extended = true
+	return l
+}
+
+func extended(q op.Request) *op.Op { return &op.Op{Kind: op.KindRequest, Request: q, Extended: true} }
 
 // applyEncoded executes one batch, afterUS microseconds after the previous one. The results are in l.results.
 func (l *lab) applyEncoded(afterUS int64, ops ...[]byte) {
@@ -95,6 +105,7 @@ func (l *lab) complete(q *op.Request, r *op.Response) (pages int) {
 		pages += l.complete(&q.Branch(r.Succeeded)[i], &r.Responses[i])
 	}
 	for page := r.NextPage(q); page != nil; pages++ {
+		page.Extended = l.extended
 		next := l.read(page)
 		if next.Error != op.OK {
 			l.Fatalf("reading a further page: %v", next.Error)

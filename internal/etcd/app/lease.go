@@ -2,7 +2,6 @@ package app
 
 import (
 	"errors"
-	"maps"
 	"math/bits"
 	"slices"
 
@@ -62,24 +61,53 @@ func (a *App) revoke(l *lease, st statemachine.State) op.Error {
 		return op.ErrLeaseNotFound
 	}
 	a.work += writeCost
-	if len(l.keys) > 0 && a.snapshot(st).exhausted(l.deletionSize()) {
+	size, inRuns := a.revocationSize(l, st)
+	if l.keys > 0 && a.snapshot(st).exhausted(size) {
 		return op.ErrNoSpace
 	}
-	changes := make([]change, len(l.keys))
-	for i, key := range a.sortedKeys(l) {
-		changes[i] = deletion(key)
-	}
-	if err := a.commit(changes, st); err != op.OK {
-		return err
+	for l.keys > 0 { // One revision holds enough runs for tens of millions of keys, or for 32 GiB.
+		if err := a.commit(a.planRevocation(l, inRuns), st); err != op.OK {
+			return err
+		}
 	}
 	st.Delete(leaseKey(l.id))
 	a.leases.remove(l)
 	return op.OK
 }
 
-func (a *App) sortedKeys(l *lease) []string {
-	a.work += len(l.keys)*bits.Len(uint(len(l.keys)))/2 + l.keyBytes/bytesPerUnit
-	return slices.Sorted(maps.Keys(l.keys))
+// revocationSize returns the space that must be free to revoke l, and reports whether its keys are deleted in runs.
+// Finding runs takes a walk over the whole index, so that pays only for a large lease.
+func (a *App) revocationSize(l *lease, st statemachine.View) (size int, inRuns bool) {
+	size = deletionSize(l.keys, l.keyBytes)
+	if large := min(largeLease, a.snapshot(st).limit/16); size > large && a.generation > 0 {
+		return large, true
+	}
+	return size, false
+}
+
+func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
+	if !inRuns {
+		for _, key := range a.sortedKeys(l) {
+			changes = append(changes, a.deletion(key, 0))
+		}
+		return changes
+	}
+	a.index.walk(op.Span{End: []byte{0}}, never, func(it *item) bool {
+		if a.work += visitCost; it.hasLease(l.id) {
+			changes = a.appendToRun(changes, 0, it, l.id)
+		}
+		return len(changes) < op.MaxExtendedEntries
+	})
+	return changes
+}
+
+func (a *App) sortedKeys(l *lease) (keys []string) {
+	a.work += l.keys*bits.Len(uint(l.keys))/2 + l.keyBytes/bytesPerUnit
+	for t := l.ties; t != nil; t = t.next {
+		keys = append(keys, t.key)
+	}
+	slices.Sort(keys)
+	return keys
 }
 
 // expire revokes the leases that have expired, in the order of their deadlines. It stops once it has used half of the
@@ -93,12 +121,15 @@ func (a *App) expire(st statemachine.State) {
 	}
 }
 
-func (a *App) describeLease(id int64, withKeys bool, result *op.Result) {
+func (a *App) describeLease(id int64, withKeys bool, result *op.Result) op.Error {
 	a.work += getCost
 	l := a.leases.get(id)
 	if l == nil {
 		result.TTL = -1
-		return
+		return op.OK
+	}
+	if withKeys && (l.keys > op.MaxLeaseKeys || l.keyBytes > op.MaxLeaseKeyBytes) {
+		return op.ErrLeaseFull
 	}
 	result.TTL, result.GrantedTTL = min(max(l.deadlineUS-a.meta.clockUS, 0)/secondUS, l.ttl), l.ttl
 	if withKeys {
@@ -106,6 +137,7 @@ func (a *App) describeLease(id int64, withKeys bool, result *op.Result) {
 			result.Keys = append(result.Keys, []byte(key))
 		}
 	}
+	return op.OK
 }
 
 func (a *App) listLeases(from int64, result *op.Result) {
@@ -115,6 +147,12 @@ func (a *App) listLeases(from int64, result *op.Result) {
 			break
 		}
 		result.Leases = append(result.Leases, int64(id))
+	}
+	if a.generation > 0 && len(result.Leases) == a.leases.byID.Len() {
+		result.Leases = result.Leases[:0]
+		for e := range a.leases.byExpiry.Ascend(btreemap.Min[expiry](), btreemap.Max[expiry]()) {
+			result.Leases = append(result.Leases, e.id)
+		}
 	}
 	a.work += getCost + len(result.Leases)*visitCost
 }

@@ -19,13 +19,24 @@ type lease struct {
 	// checkedIn is the serial number of the last operation whose caller was found to be a writer of all the keys.
 	checkedIn uint64
 
-	// keys holds the keys that are attached to the lease, and keyBytes is their total length.
-	keys     map[string]struct{}
-	keyBytes int
+	// ties lists the keys that are attached to the lease. keys is their number, and keyBytes is their total length.
+	ties           *tie
+	keys, keyBytes int
+	// spaces, if it is not nil, counts the keys in each space of the given generation. Counts may be 0.
+	spaces     map[int]*int
+	generation uint64
 }
 
-// deletionSize returns the space that the state needs in order to delete the keys of l.
-func (l *lease) deletionSize() int { return deletionSize(len(l.keys), l.keyBytes) }
+// A tie is an element of a lease's list of keys. A map would be too slow for detaching a million keys at once.
+type tie struct {
+	key string
+	id  int64
+	// of is nil while Restored passes through the history of a lease that no longer exists.
+	of    *lease
+	next  *tie
+	link  **tie // link is the pointer that points to this tie.
+	count *int  // count is the element of lease.spaces that includes the key, or nil.
+}
 
 // An expiry orders leases by their deadlines, and then by their ids.
 type expiry struct{ deadlineUS, id int64 }
@@ -87,27 +98,49 @@ func (ls *leases) renew(l *lease, deadlineUS int64) {
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
 }
 
-// move detaches key from one lease and attaches it to another. It ignores ids that name no lease.
-func (ls *leases) move(key string, from, to int64) {
-	if from == to {
+func (it *item) hasLease(id int64) bool { return it.tie != nil && it.tie.id == id }
+
+func (it *item) detach() {
+	if t := it.tie; t != nil && t.of != nil {
+		if *t.link = t.next; t.next != nil {
+			t.next.link = t.link
+		}
+		if t.count != nil {
+			*t.count--
+		}
+		t.of.keys, t.of.keyBytes = t.of.keys-1, t.of.keyBytes-len(t.key)
+	}
+	it.tie = nil
+}
+
+// attach moves a key to the lease with the given id, or to none if that is 0.
+func (a *App) attach(it *item, id int64) {
+	if it.detach(); id == 0 {
 		return
 	}
-	if l := ls.get(from); l != nil {
-		delete(l.keys, key)
-		l.keyBytes -= len(key)
-	}
-	if l := ls.get(to); l != nil {
-		if l.keys == nil {
-			l.keys = make(map[string]struct{})
+	it.tie = &tie{key: it.key, id: id, of: a.leases.get(id)}
+	if t, l := it.tie, it.tie.of; l != nil {
+		if t.next, t.link, l.ties = l.ties, &l.ties, t; t.next != nil {
+			t.next.link = &t.next
 		}
-		l.keys[key] = struct{}{}
-		l.keyBytes += len(key)
+		if l.keys, l.keyBytes = l.keys+1, l.keyBytes+len(t.key); l.spaces != nil {
+			a.countInSpace(t)
+		}
 	}
+}
+
+func (a *App) countInSpace(t *tie) {
+	space := a.spaces.Find([]byte(t.key))
+	if t.count = t.of.spaces[space]; t.count == nil {
+		t.count = new(int)
+		t.of.spaces[space] = t.count
+	}
+	*t.count++
 }
 
 // checkRoom returns an error if the changes would make a lease too large to revoke. A revocation must fit into the work
 // budget of one batch, and into the space that is reserved for deletions when the state has the given limit. Keys that
-// the changes detach from a lease are not subtracted.
+// the changes detach from a lease are not subtracted. Version 3 of the rules has no such limit.
 func (ls *leases) checkRoom(changes []change, limit int) op.Error {
 	type size struct{ keys, keyBytes int }
 	added := make(map[int64]size)
@@ -119,7 +152,7 @@ func (ls *leases) checkRoom(changes []change, limit int) op.Error {
 		l, s := ls.get(c.Lease), added[c.Lease]
 		s = size{s.keys + 1, s.keyBytes + len(c.Key)}
 		added[c.Lease] = s
-		keys, keyBytes := len(l.keys)+s.keys, l.keyBytes+s.keyBytes
+		keys, keyBytes := l.keys+s.keys, l.keyBytes+s.keyBytes
 		switch {
 		case keys > op.MaxLeaseKeys || keyBytes > op.MaxLeaseKeyBytes:
 			return op.ErrLeaseFull

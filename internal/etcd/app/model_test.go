@@ -13,6 +13,7 @@ import (
 // executes a request on a further copy, which it discards if the request fails.
 type model struct {
 	revision, compacted, clockUS int64
+	upgraded                     bool // upgraded is set once the rules have version 3.
 
 	keys   map[int64]keys // keys holds the contents of the store at each revision.
 	events []op.Event
@@ -36,13 +37,16 @@ func (k keys) in(s op.Span) (pairs []op.Pair) {
 	return pairs
 }
 
+func (m *model) byExpiry() []int64 {
+	return slices.SortedFunc(maps.Keys(m.leases), func(a, b int64) int {
+		return cmp.Or(cmp.Compare(m.leases[a].deadlineUS, m.leases[b].deadlineUS), cmp.Compare(a, b))
+	})
+}
+
 // pass lets time pass, and revokes the leases that expire.
 func (m *model) pass(us int64) {
 	m.clockUS += min(us, secondUS)
-	ids := slices.SortedFunc(maps.Keys(m.leases), func(a, b int64) int {
-		return cmp.Or(cmp.Compare(m.leases[a].deadlineUS, m.leases[b].deadlineUS), cmp.Compare(a, b))
-	})
-	for _, id := range ids {
+	for _, id := range m.byExpiry() {
 		if m.leases[id].deadlineUS <= m.clockUS {
 			m.execute(&op.Op{Kind: op.KindRevoke, Lease: id})
 		}
@@ -116,6 +120,9 @@ func (m *model) update(o *op.Op, r *op.Result) op.Error {
 		}
 	case op.KindLeases:
 		r.Leases = slices.SortedFunc(maps.Keys(m.leases), func(a, b int64) int { return cmp.Compare(uint64(a), uint64(b)) })
+		if m.upgraded {
+			r.Leases = m.byExpiry()
+		}
 	}
 	return op.OK
 }
@@ -176,13 +183,15 @@ func (d *draft) find(q *op.Request, r *op.Response) {
 			d.err = cmp.Or(d.err, op.ErrCompacted)
 		}
 	}
-	for _, p := range from.in(q.Span) {
+	pairs := from.in(q.Span)
+	slices.SortStableFunc(pairs, q.Order.Compare)
+	for _, p := range pairs {
 		r.Count++
 		if q.KeysOnly {
 			p.Value = nil
 		}
 		filtered := p.Mod < q.MinMod || q.MaxMod > 0 && p.Mod > q.MaxMod ||
-			p.Create < q.MinCreate || q.MaxCreate > 0 && p.Create > q.MaxCreate
+			p.Create < q.MinCreate || q.MaxCreate > 0 && p.Create > q.MaxCreate || q.Lease != 0 && p.Lease != q.Lease
 		if !filtered && !q.CountOnly && (q.Limit <= 0 || len(r.Pairs) < int(q.Limit)) {
 			r.Pairs = append(r.Pairs, p)
 		}

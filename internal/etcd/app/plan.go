@@ -7,15 +7,20 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
+// compareWork is the work that one extended operation may spend on comparing ranges.
+var compareWork = op.MaxComparedKeys * getCost
+
 // A change is a record that is about to be written.
 type change struct {
 	record
-	// oldLease is the lease that the key had before the change.
+	// oldLease is the lease that the key had before a put.
 	oldLease int64
 	// valueFrom is the version whose value is kept by a put with IgnoreValue, and is otherwise 0.
 	valueFrom stamp
-	// oldSize is what the previous version counted towards the quota, and space is the index of the key's space.
+	// oldSize is what the previous version counted towards the quota, and space is the index of the key's space, or -1.
 	oldSize, space int
+	// keyBytes is the total length of the keys in a run, whose oldSize is a total too.
+	keyBytes int
 }
 
 // A plan works out what a request will change, and whether it will fail, without changing anything.
@@ -24,11 +29,11 @@ type change struct {
 // too, because a valid request writes no key twice.
 type plan struct {
 	*reader
-	changes []change
-	// deleted holds the keys of earlier deletions, which may overlap with later ones. It is nil until a second deletion is
-	// planned.
-	deleted map[string]bool
-	deletes int // the number of deletions that have been planned
+	changes    []change
+	overlap    int // the number of keys that deletions have found already deleted
+	kept       int // the size of the values that puts keep, and of the keys at which comparisons have stopped
+	rangeWork  int // the work that counts towards compareWork
+	unfinished bool
 }
 
 // prepare plans q. It fills in those fields of response that describe the plan, and leaves the rest to reader.respond.
@@ -41,9 +46,9 @@ func (p *plan) prepare(q *op.Request, response *op.Response) op.Error {
 		return p.put(q)
 	case op.Delete:
 		before := len(p.changes)
-		err := p.delete(q.Span)
-		response.Deleted = int64(len(p.changes) - before)
-		return err
+		response.Deleted = p.delete(q.Span)
+		p.records = append(p.records, uint16(len(p.changes)-before))
+		return p.checkLimits()
 	}
 	response.Succeeded = true
 	for i := 0; i < len(q.Compares) && response.Succeeded; i++ {
@@ -74,7 +79,13 @@ func (p *plan) checkRevision(revision int64) op.Error {
 
 func (p *plan) checkLimits() op.Error {
 	switch {
-	case len(p.changes) > op.MaxDeletedKeys:
+	case len(p.changes) > op.MaxExtendedEntries, p.overlap > op.MaxOverlap,
+		p.app.op.Extended && p.kept > op.MaxTouchedBytes:
+		return op.ErrTooMuchWork
+	case p.unfinished:
+		return op.ErrUnfinished
+	case p.app.op.Extended: // Everything else is bounded by the size of the request.
+	case len(p.changes) > op.MaxDeletedKeys && p.app.generation == 0:
 		return op.ErrTooManyDeletes
 	case p.compared > op.MaxComparedKeys:
 		return op.ErrTooManyCompares
@@ -85,17 +96,41 @@ func (p *plan) checkLimits() op.Error {
 }
 
 // holds evaluates a comparison. The result is meaningless if the evaluation exceeds a limit.
+//
+// It records its progress in c.Checked. A large comparison takes several extended operations,
+// and is still atomic, because each of them first examines the keys that have been put since the previous one.
 func (p *plan) holds(c *op.Compare) bool {
-	found, holds := false, true
-	p.each(c.Span, op.After(p.at.revision), func(_ *item, version stamp) bool {
+	at, done, examined, holds := op.After(p.at.revision), c.Checked, 0, true
+	if p.app.op.Extended && c.Target == op.TargetMod && c.Relation == op.Less && c.Number > 0 {
+		done = op.Checked{Revision: c.Number - 1} // It holds for all older versions.
+	}
+	c.Checked = op.Checked{Revision: p.at.revision}
+	examine := func(_ *item, version stamp) bool {
 		pair := p.app.pair(p.st, version)
-		found, holds = true, satisfies(&pair, c)
-		p.compared++
-		p.work += getCost
-		p.touch(min(len(pair.Value), len(c.Value)))
-		return holds && p.checkLimits() == op.OK
-	})
-	if !found {
+		size := min(len(pair.Value), len(c.Value))
+		holds, examined, p.compared, p.work = satisfies(&pair, c), examined+1, p.compared+1, p.work+getCost
+		// The first key is free, so that comparisons that have failed cannot keep later ones from making progress.
+		if p.touch(size); p.app.op.Extended && examined > 1 {
+			p.rangeWork += getCost + size/bytesPerUnit
+		}
+		if p.unfinished = holds && examined > 1 && p.rangeWork > compareWork; !holds || p.unfinished {
+			c.Checked.Below = pair.Key
+		}
+		return c.Checked.Below == nil && p.checkLimits() == op.OK
+	}
+	checked, partly := c.Span, len(done.Below) > 0
+	if partly && bytes.Compare(done.Below, c.Key) > 0 && c.Contains(done.Below) {
+		checked.End = done.Below
+	} else if partly {
+		done, partly = op.Checked{}, false
+	}
+	known := stampAt(op.After(min(max(done.Revision, 0), p.at.revision)))
+	skipped := p.each(checked, at, walker{known: known}, examine)
+	if partly && c.Checked.Below == nil {
+		p.each(op.Span{Key: done.Below, End: c.End}, at, walker{}, examine)
+	}
+	p.kept += len(c.Checked.Below)
+	if skipped+examined == 0 {
 		return c.Target != op.TargetValue && satisfies(&op.Pair{}, c)
 	}
 	return holds
@@ -135,7 +170,7 @@ func (p *plan) put(q *op.Request) op.Error {
 	if q.Lease != 0 && p.app.leases.get(q.Lease) == nil {
 		return op.ErrLeaseNotFound
 	}
-	c := change{record: record{kind: putRecord}}
+	c := change{record: record{kind: putRecord}, space: p.app.spaces.Find(q.Key)}
 	c.Pair = op.Pair{Key: q.Key, Value: q.Value, Create: p.at.revision + 1, Version: 1, Lease: q.Lease}
 	p.work += getCost
 	p.touch(len(q.Key) + len(q.Value))
@@ -148,6 +183,7 @@ func (p *plan) put(q *op.Request) op.Error {
 		if q.IgnoreValue {
 			c.valueFrom = it.last
 			p.touch(len(old.Value))
+			p.kept += len(old.Value)
 		}
 	} else if q.IgnoreValue || q.IgnoreLease {
 		return op.ErrKeyNotFound
@@ -156,35 +192,36 @@ func (p *plan) put(q *op.Request) op.Error {
 	return p.checkLimits()
 }
 
-func (p *plan) delete(span op.Span) op.Error {
-	p.deletes++
-	if p.deletes == 2 {
-		p.deleted = make(map[string]bool)
-		for i := range p.changes {
-			p.deleted[string(p.changes[i].Key)] = true
+// delete plans a deletion, and returns the number of its keys. The result is meaningless if it exceeds a limit.
+func (p *plan) delete(span op.Span) (keys int64) {
+	a, first := p.app, len(p.changes)
+	inRuns := a.generation > 0 && !span.Single()
+	p.work += getCost
+	a.index.walk(span, never, func(it *item) bool {
+		again := it.deletedIn == a.serial
+		if !again {
+			it.deletedIn, keys = a.serial, keys+1
 		}
-	}
-	p.each(span, op.After(p.at.revision), func(it *item, version stamp) bool {
+		if inRuns {
+			if p.work += visitCost; again {
+				p.overlap++
+			} else {
+				p.changes = a.appendToRun(p.changes, first, it, 0)
+			}
+			return true
+		}
 		p.work += getCost
-		p.touch(len(it.key))
-		if p.deleted[it.key] {
+		if p.touch(len(it.key)); again {
 			p.compared++ // This limits the work of deletions that overlap.
-			return p.checkLimits() == op.OK
+		} else {
+			p.changes = append(p.changes, a.deletion(it.key, it.size))
 		}
-		if p.deleted != nil {
-			p.deleted[it.key] = true
-		}
-		c := deletion(it.key)
-		if !p.app.leases.empty() || len(p.app.spaces) > 0 {
-			old := p.app.pair(p.st, version)
-			c.oldLease, c.oldSize = old.Lease, charge(&old)
-		}
-		p.changes = append(p.changes, c)
 		return p.checkLimits() == op.OK
 	})
-	return p.checkLimits()
+	return keys
 }
 
-func deletion(key string) change {
-	return change{record: record{kind: deleteRecord, Pair: op.Pair{Key: []byte(key)}}}
+func (a *App) deletion(key string, oldSize int) change {
+	r := record{kind: deleteRecord, Pair: op.Pair{Key: []byte(key)}}
+	return change{record: r, oldSize: oldSize, space: a.spaces.Find(r.Key)}
 }

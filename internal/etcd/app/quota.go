@@ -40,13 +40,16 @@ func charge(p *op.Pair) int { return quotaOverhead + len(p.Key) + len(p.Value) }
 
 // add accounts for a change.
 func (u *usage) add(c *change) {
-	size := charge(&c.Pair)
+	size, keys := charge(&c.Pair), 1
+	if c.kind == runRecord { // It counts as much as separate deletions would.
+		size, keys = int(c.Version)*quotaOverhead+c.keyBytes, int(c.Version)
+	}
 	if c.valueFrom != 0 {
 		size = c.oldSize
 	}
 	u.young += size
 	if c.oldSize > 0 {
-		u.live, u.deletions = u.live-c.oldSize, u.deletions-deletionSize(1, len(c.Key))
+		u.live, u.deletions = u.live-c.oldSize, u.deletions-deletionSize(keys, len(c.Key)+c.keyBytes)
 	}
 	if c.kind == putRecord {
 		u.live, u.deletions = u.live+size, u.deletions+deletionSize(1, len(c.Key))
@@ -79,24 +82,19 @@ func (a *App) loadSpaces(st statemachine.View) {
 }
 
 func (a *App) measure(st statemachine.View, prefix string) (u usage) {
-	size := func(s stamp) int { return charge(new(a.pair(st, s))) }
-	addRecent := func(s stamp) {
-		if revision := s.position().Revision; revision > a.meta.aging {
-			u.young += size(s)
-		} else if revision > a.meta.aged {
-			u.aging += size(s)
-		}
-	}
 	a.index.walk(op.Span{Key: []byte(prefix), End: []byte{0}}, 0, func(it *item) bool {
 		if !strings.HasPrefix(it.key, prefix) {
 			return false
 		}
-		for _, s := range it.older {
-			addRecent(s)
+		for _, s := range append(it.older, it.last) {
+			if revision := s.position().Revision; revision > a.meta.aging {
+				u.young += quotaOverhead + len(it.key) + len(a.pair(st, s).Value)
+			} else if revision > a.meta.aged {
+				u.aging += quotaOverhead + len(it.key) + len(a.pair(st, s).Value)
+			}
 		}
-		addRecent(it.last)
 		if it.last.exists() {
-			u.live, u.deletions = u.live+size(it.last), u.deletions+deletionSize(1, len(it.key))
+			u.live, u.deletions = u.live+it.size, u.deletions+deletionSize(1, len(it.key))
 		}
 		return true
 	})
@@ -111,9 +109,7 @@ func (a *App) checkQuotas(changes []change, store space) op.Error {
 	}
 	a.planned = append(a.planned, make([]usage, max(len(a.usage)-len(a.planned), 0))...)
 	for i := range changes {
-		c := &changes[i]
-		c.space = a.spaces.Find(c.Key)
-		a.planned[c.space] = a.usage[c.space]
+		a.planned[changes[i].space] = a.usage[changes[i].space]
 	}
 	for i := range changes {
 		a.planned[changes[i].space].add(&changes[i])
@@ -131,16 +127,6 @@ func (a *App) checkQuotas(changes []change, store space) op.Error {
 		}
 	}
 	return op.OK
-}
-
-// account adds a committed change to the usage. previous is the version that it has replaced.
-func (a *App) account(c *change, previous stamp, st statemachine.View) {
-	if i := a.spaces.Find(c.Key); i >= 0 {
-		if c.kind == deleteRecord && c.oldSize == 0 { // The deletions of a lease are not planned.
-			c.oldSize = charge(new(a.pair(st, previous)))
-		}
-		a.usage[i].add(c)
-	}
 }
 
 // SpaceUsage implements statemachine.SpaceMeter.

@@ -64,6 +64,12 @@ func (g generator) request(depth int) op.Request {
 	case n < 75 || depth == 3:
 		q := op.Request{Kind: op.Range, Span: g.span(20), Limit: g.Int64N(12) - 5}
 		q.KeysOnly, q.CountOnly = g.chance(15), g.chance(10)
+		if g.m.upgraded && g.chance(50) {
+			q.Order, q.Limit = op.Order{By: uint8(g.IntN(5)), Descending: g.chance(50)}, 1+g.Int64N(8)
+		}
+		if g.m.upgraded && g.chance(10) {
+			q.Lease = g.lease()
+		}
 		for _, field := range []*int64{&q.Revision, &q.Revision, &q.MinMod, &q.MaxMod, &q.MinCreate, &q.MaxCreate} {
 			if g.chance(12) {
 				*field = g.revision()
@@ -97,7 +103,18 @@ func (g generator) op() *op.Op {
 	case n < 170:
 		return &op.Op{Kind: op.KindLeases}
 	}
-	return request(g.request(1))
+	return g.wrap(g.request(1))
+}
+
+func (g generator) wrap(q op.Request) *op.Op {
+	return &op.Op{Kind: op.KindRequest, Request: q, Extended: g.m.upgraded}
+}
+
+// override changes a variable for one test.
+func override[T any](t *testing.T, variable *T, value T) {
+	old := *variable
+	t.Cleanup(func() { *variable = old })
+	*variable = value
 }
 
 // usePagesOf shrinks the pages for one test, so that most responses span several pages.
@@ -113,18 +130,24 @@ type answer struct {
 	op, result []byte
 }
 
-// The same batches go to the model and to two replicas, one of which restarts after each batch.
+// The same batches go to the model and to two replicas, one of which restarts after each batch. The rules are
+// raised on the way.
 func TestRandomOperationsAgreeWithAModelAndSurviveRestarts(t *testing.T) {
 	usePagesOf(t, allowance{bytes: 200, work: 30})
+	override(t, &runKeys, 3)
+	override(t, &largeLease, 30)
 	var pages, answered, forgotten int
-	for seed := range uint64(longtest.Pick(2, 60)) {
+	for seed := range uint64(longtest.Pick(3, 60)) {
 		g := generator{rand.New(rand.NewPCG(seed, 41)), newModel()}
 		steady, restarted := newLab(t), newLab(t)
 		var answers []answer
-		for range 300 {
+		for batch := range 300 {
+			if batch == int(seed%3)*120 {
+				g.m.upgraded, steady, restarted = true, steady.upgrade(), restarted.upgrade()
+			}
 			pages += checkBatch(g, steady, restarted)
 			watch := checkEvents(g, steady)
-			for _, o := range []*op.Op{request(g.request(1)), request(get(g.span(0))), watch, {Kind: op.KindStatus}} {
+			for _, o := range []*op.Op{g.wrap(g.request(1)), g.wrap(get(g.span(0))), watch, {Kind: op.KindStatus}} {
 				if result, ok := steady.app.Read(o.Encode(), steady.store, nil); ok {
 					answers = append(answers, answer{steady.n, o.Encode(), result})
 				}

@@ -23,6 +23,8 @@ const (
 	// A read as of an earlier batch has to skip the keys that were written after that batch. It gives up once it has
 	// skipped more than maxLaterKeys of them.
 	maxLaterKeys = 200_000
+	// A transaction with more entries than largeTxn gets an allowance in proportion, or it would need a page for each.
+	largeTxn = 512
 )
 
 // A reader answers the read-only parts of one operation, as of a snapshot.
@@ -39,6 +41,9 @@ type reader struct {
 	writes bool
 	// returned is set once a pair has been returned. Until then, a read accepts a pair of any size.
 	returned bool
+	// records holds the number of records of each planned deletion that has no response yet.
+	records []uint16
+	best    []*candidate // the leading pairs of the range that is being sorted
 
 	work      int
 	compared  int // the number of keys that comparisons have examined
@@ -50,7 +55,12 @@ type reader struct {
 
 // newReader returns a reader that is valid until the next call.
 func (a *App) newReader(st statemachine.View, at snapshot) *reader {
-	a.reader = reader{app: a, st: st, at: at, left: pageAllowance}
+	a.reader = reader{app: a, st: st, at: at, left: pageAllowance, writes: !a.op.ReadOnly()}
+	if entries, _ := a.op.Request.Size(); a.op.Extended && entries > largeTxn {
+		a.reader.left = allowance{bytes: 1<<20 + 128*entries, work: 100_000 + 2*getCost*entries}
+	} else if a.reader.writes {
+		a.reader.left = writeAllowance
+	}
 	return &a.reader
 }
 
@@ -76,9 +86,7 @@ func (r *reader) answer(o *op.Op) op.Result {
 		result.Compacted, result.Full = r.at.compacted, r.at.alarmed()
 		result.Used, result.Limit = int64(r.at.used), int64(r.at.limit)
 	}
-	if result.Error == op.ErrCompacted {
-		result.Compacted = r.at.compacted
-	}
+	explain(&result, o, r.at.compacted)
 	return result
 }
 
@@ -88,6 +96,8 @@ func (r *reader) page(o *op.Op, response *op.Response) op.Error {
 		return op.ErrFutureRevision
 	case o.At.Compare(r.at.swept) < 0:
 		return op.ErrCompacted
+	case !r.resumeRanking(o):
+		return op.ErrMalformed
 	}
 	response.Kind = op.Range
 	response.Count = r.collect(&o.Request, o.At, response)
@@ -107,7 +117,7 @@ func (r *reader) respond(q *op.Request, response *op.Response, at op.Position) o
 	case op.Put:
 		next.Index++
 	case op.Delete:
-		next.Index += uint16(response.Deleted)
+		next.Index, r.records = next.Index+r.records[0], r.records[1:]
 	case op.Txn:
 		branch := q.Branch(response.Succeeded)
 		for i := range branch {
@@ -128,7 +138,11 @@ func (r *reader) respond(q *op.Request, response *op.Response, at op.Position) o
 // the number of keys in the part of the range that it covered.
 func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (count int64) {
 	began := false
-	r.each(q.Span, at, func(it *item, version stamp) bool {
+	r.each(q.Span, at, walker{backward: q.Order.Descending && q.Order.By == op.ByKey}, func(it *item, version stamp) bool {
+		if r.app.op.Extended && r.left.work > 0 && enough(q, response) {
+			count = r.count(q.Span, at)
+			return false
+		}
 		if r.left.work > 0 && (!version.exists() || r.take(q, version, response)) {
 			r.spend(visitCost)
 			began = true
@@ -139,27 +153,53 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 		}
 		r.left.work = 0
 		response.Rest = &op.Rest{At: at}
-		if r.writes {
-			response.Pairs, count = nil, 0
-		} else if began {
+		if began {
 			response.Rest.From = []byte(it.key)
 		}
 		return false
 	})
+	r.endRanking(q, at, response)
+	if r.writes && response.Rest != nil {
+		response.Pairs, response.Rest, count = nil, &op.Rest{At: at}, 0
+	}
 	return count
+}
+
+// count returns the number of keys in span at the given position. It visits only those that have changed since.
+func (r *reader) count(span op.Span, at op.Position) (count int64) {
+	r.spend(getCost)
+	unchanged := r.each(span, at, walker{known: stampAt(at)}, func(_ *item, version stamp) bool {
+		if r.spend(visitCost); version.exists() {
+			count++
+		}
+		return true
+	})
+	return count + int64(unchanged)
+}
+
+func enough(q *op.Request, response *op.Response) bool {
+	return q.CountOnly || q.Limit > 0 && int64(len(response.Pairs)) >= q.Limit
 }
 
 // take adds a version of a key to the pairs of response if q asks for it. It reports false if there is no room.
 func (r *reader) take(q *op.Request, version stamp, response *op.Response) bool {
-	enough := q.CountOnly || q.Limit > 0 && int64(len(response.Pairs)) >= q.Limit
-	if enough || !within(version.position().Revision, q.MinMod, q.MaxMod) {
+	if enough(q, response) || !within(version.position().Revision, q.MinMod, q.MaxMod) {
 		return true
 	}
 	r.spend(getCost)
 	pair := r.app.pair(r.st, version)
-	if !within(pair.Create, q.MinCreate, q.MaxCreate) {
+	if !within(pair.Create, q.MinCreate, q.MaxCreate) || q.Lease != 0 && pair.Lease != q.Lease {
 		return true
 	}
+	if q.Order.By != op.ByKey {
+		r.rank(q, candidate{pair, version})
+		return true
+	}
+	return r.add(q, pair, response)
+}
+
+// add appends a pair to response, or reports false if there is no room.
+func (r *reader) add(q *op.Request, pair op.Pair, response *op.Response) bool {
 	if q.KeysOnly {
 		pair.Value = nil
 	}
@@ -195,20 +235,27 @@ func within(v, lowest, highest int64) bool {
 // each calls visit for the keys in span that existed at the given position, with their version at that position, until
 // visit returns false. It also visits the keys that were changed between the position and the snapshot, so that the
 // caller can limit the work of skipping them. For those keys, version may be 0 or a deletion.
-func (r *reader) each(span op.Span, at op.Position, visit func(it *item, version stamp) bool) {
+//
+// Of the other keys, each skips those whose version is before w.known, and returns their number.
+func (r *reader) each(span op.Span, at op.Position, w walker, visit func(it *item, version stamp) bool) (skipped int) {
 	r.work += getCost
 	if r.unknown || at.Compare(r.app.meta.swept) < 0 {
 		r.unknown = true
-		return
+		return 0
 	}
 	since, horizon := stampAt(at), stampAt(op.After(r.at.revision))
-	r.app.index.walk(span, since, func(it *item) bool {
+	known := w.known
+	w.since, w.visit = since, func(it *item) bool {
 		version, next := it.around(since)
-		if version.exists() || next < horizon {
+		if version.exists() && version >= known || next < horizon {
 			return visit(it, version)
 		}
-		r.laterKeys++
+		if r.laterKeys++; version.exists() {
+			skipped++
+		}
 		r.unknown = r.laterKeys > maxLaterKeys
 		return !r.unknown
-	})
+	}
+	w.walk(&r.app.index, span)
+	return skipped + w.skipped
 }

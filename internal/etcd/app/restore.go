@@ -14,7 +14,7 @@ var errForeignState = errors.New("the state was not written by the etcd applicat
 // Restored implements statemachine.Restorer. It rebuilds the caches, which takes time in proportion to the number of
 // records.
 func (a *App) Restored(n uint64, st statemachine.State) error {
-	*a = App{meta: initialMeta, leases: newLeases(), workOf: make(map[string]int)}
+	*a = App{meta: initialMeta, leases: newLeases(), workOf: make(map[string]int), runs: make(map[op.Position][]string)}
 	saved, hasMeta := st.Get(metaKey)
 	if hasMeta {
 		m, err := parseMeta(saved)
@@ -43,10 +43,7 @@ func (a *App) restoreEntry(st statemachine.View, key, value []byte) bool {
 	case len(key) == len(recordKey{}) && key[0] == recordPrefix:
 		at := (*recordKey)(key).position()
 		r, ok := parseRecord(value, at.Revision)
-		if ok && r.kind != gapRecord {
-			a.restoreRecord(st, at, &r)
-		}
-		return ok
+		return ok && (r.kind == gapRecord || a.indexChange(&change{record: r}, at, st))
 	case len(key) > 0 && key[0] == leasePrefix:
 		l, ok := parseLease(key, value)
 		if ok {
@@ -55,16 +52,4 @@ func (a *App) restoreEntry(st statemachine.View, key, value []byte) bool {
 		return ok
 	}
 	return string(key) == string(metaKey)
-}
-
-func (a *App) restoreRecord(st statemachine.View, at op.Position, r *record) {
-	key, previous := a.index.add(r.Key, newStamp(at, r.kind == deleteRecord))
-	if a.leases.empty() {
-		return
-	}
-	var from int64
-	if previous.exists() {
-		from = a.pair(st, previous).Lease
-	}
-	a.leases.move(key, from, r.Lease)
 }

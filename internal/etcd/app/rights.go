@@ -1,6 +1,9 @@
 package app
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
@@ -53,17 +56,24 @@ func (a *App) mayUse(l *lease, kind op.Kind) bool {
 	case l.owner == a.caller:
 	case l.owner != "" && (kind != op.KindRevoke || a.writers[l.owner] != nil):
 		return false
-	case kind == op.KindRevoke && len(l.keys) == 0: // No key shows whose lease this is.
+	case kind == op.KindRevoke && l.keys == 0: // No key shows whose lease this is.
 		return a.writer.compacts
 	case l.checkedIn == a.serial: // A transaction may name the lease thousands of times.
 		return true
 	}
-	a.work += len(l.keys)*visitCost + l.keyBytes/bytesPerUnit
-	if kind == op.KindKeepAlive {
-		a.keepAlives += len(l.keys) + l.keyBytes/bytesPerUnit // Only cheap keep-alives may be exempt from the budget.
+	if l.generation != a.generation { // This is not charged, because it also happens after a restart.
+		l.spaces, l.generation = make(map[int]*int), a.generation
+		for t := l.ties; t != nil; t = t.next {
+			a.countInSpace(t)
+		}
 	}
-	for key := range l.keys { //maporder: a conjunction
-		if a.buf = append(a.buf[:0], key...); !a.spaces.Allows(a.caller, a.buf) {
+	maps.DeleteFunc(l.spaces, func(_ int, keys *int) bool { return *keys == 0 })
+	a.work += len(l.spaces) * visitCost
+	if kind == op.KindKeepAlive {
+		a.keepAlives += len(l.spaces) // Only cheap keep-alives may be exempt from the budget.
+	}
+	for i := range l.spaces { //maporder: a conjunction
+		if i < 0 || !slices.Contains(a.spaces[i].Writers, a.caller) {
 			return false
 		}
 	}

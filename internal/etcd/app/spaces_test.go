@@ -119,6 +119,7 @@ func TestATenantCannotFillTheStore(t *testing.T) {
 
 func TestTheUsageIsWhatARestoredInstanceMeasures(t *testing.T) {
 	l, rnd := newLab(t).as("north"), rand.New(rand.NewPCG(3, 4))
+	override(t, &largeLease, 30)
 	l.store.SetLimit(32 << 10)
 	for i := range 3000 {
 		if i%500 == 50 {

@@ -100,10 +100,13 @@ const (
 	deleteRecord
 	// A gapRecord marks where the revision was raised, so that the sweep can skip the revisions that never existed.
 	gapRecord
+	// A runRecord deletes several keys; see run.go.
+	runRecord
 )
 
 // A record is one change. A put uses all fields of the pair, and a deletion uses Key and Mod. A gap uses only Create,
-// which holds the revision after the gap. Mod is not stored, because it is part of the record's key.
+// which holds the revision after the gap. Mod is not stored, because it is part of the record's key. A run deletes
+// Version keys, beginning with the one that has the stamp Create. If Lease is not 0, it skips keys without that lease.
 type record struct {
 	kind recordKind
 	op.Pair
@@ -122,6 +125,8 @@ func (r *record) append(b []byte) []byte {
 		return append(b, r.Key...)
 	case gapRecord:
 		return binary.AppendVarint(b, r.Create)
+	case runRecord:
+		return binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(b, r.Create), r.Version), r.Lease)
 	}
 	for _, v := range [...]int64{r.Create, r.Version, r.Lease, int64(len(r.Key))} {
 		b = binary.AppendVarint(b, v)
@@ -146,6 +151,8 @@ func parseRecord(b []byte, revision int64) (r record, ok bool) {
 		r.Key = b
 	case gapRecord:
 		r.Create = number()
+	case runRecord:
+		r.Create, r.Version, r.Lease = number(), number(), number()
 	case putRecord:
 		r.Create, r.Version, r.Lease = number(), number(), number()
 		n := number()

@@ -96,13 +96,26 @@ func (a *App) sweepRecord(st statemachine.State) (work int) {
 	}
 	a.meta.swept.Index++
 	a.meta.compacted = max(a.meta.compacted, at.Revision)
-	a.buf = append(a.buf[:0], r.Key...) // Deleting a record invalidates r.
+	if r.kind != runRecord {
+		a.buf = append(a.buf[:0], r.Key...) // Deleting a record invalidates r.
+		return a.sweepKey(st, at, r.kind)
+	}
+	for _, key := range a.runs[at] {
+		a.buf = append(a.buf[:0], key...)
+		work += a.sweepKey(st, at, r.kind)
+	}
+	delete(a.runs, at)
+	return work
+}
+
+// sweepKey sweeps the change that the record at the given position made to the key in a.buf.
+func (a *App) sweepKey(st statemachine.State, at op.Position, kind recordKind) (work int) {
 	it := a.index.find(a.buf)
 	if previous, _ := it.around(stampAt(at)); previous != 0 {
 		st.Delete(a.key.at(previous.position()))
 		it.dropOldest()
 	}
-	if r.kind == deleteRecord {
+	if kind != putRecord {
 		st.Delete(a.key.at(at))
 		if len(it.older) > 0 {
 			it.dropOldest()

@@ -29,11 +29,10 @@ func (s snapshot) alarmed() bool { return s.full(int(s.refused)) }
 // write executes a request that may change keys.
 func (a *App) write(q *op.Request, st statemachine.State, response *op.Response) op.Error {
 	r := a.newReader(st, a.snapshot(st))
-	r.left, r.writes = writeAllowance, true
 	p := plan{reader: r, changes: a.changes[:0]}
 	before := op.After(a.meta.revision)
 	err := p.prepare(q, response)
-	if err == op.OK {
+	if err == op.OK && a.generation == 0 {
 		err = a.leases.checkRoom(p.changes, r.at.limit)
 	}
 	if err == op.OK {
@@ -65,13 +64,28 @@ func (a *App) commit(changes []change, st statemachine.State) op.Error {
 	for i := range changes {
 		c := &changes[i]
 		at.Index = uint16(i)
-		key, previous := a.index.add(c.Key, newStamp(at, c.kind == deleteRecord))
-		a.leases.move(key, c.oldLease, c.Lease)
-		a.account(c, previous, st)
+		a.indexChange(c, at, st)
+		if c.space >= 0 {
+			a.usage[c.space].add(c)
+		}
 	}
 	a.meta.revision++
 	a.written += len(changes)
 	return op.OK
+}
+
+// indexChange adds a change to the index and the leases, sets its oldSize, and reports whether it is valid.
+func (a *App) indexChange(c *change, at op.Position, st statemachine.View) bool {
+	if c.kind == runRecord {
+		return a.indexRun(&c.record, at, st)
+	}
+	a.index.add(c.Key, newStamp(at, c.kind == deleteRecord), func(it *item) {
+		if c.oldSize, it.size = it.size, 0; c.kind == putRecord {
+			it.size = charge(&c.Pair)
+		}
+		a.attach(it, c.Lease)
+	})
+	return true
 }
 
 // putRecords adds either all the records of a revision, or none. It avoids the cost of statemachine.Atomically: the
@@ -90,9 +104,11 @@ func (a *App) putRecords(changes []change, at op.Position, st statemachine.State
 		at.Index = uint16(i)
 		var err op.Error
 		switch {
+		case a.generation > 0 && len(a.buf) > op.MaxRecordBytes:
+			err = op.ErrTooMuchWork
 		case c.kind == putRecord && !a.hasRoom(before, size):
 			err = op.ErrNoSpace
-		case c.kind == deleteRecord && before.exhausted(size):
+		case c.kind != putRecord && before.exhausted(size):
 			err = op.ErrNoRoomToDelete
 		case before.exhausted(size):
 			err = op.ErrNoSpace

@@ -5,6 +5,9 @@ import "encoding/binary"
 // Version is the first byte of every operation and result.
 const Version = 1
 
+// ExtendedBit is set in the encoded kind of an extended operation.
+const ExtendedBit = 0x80
+
 func appendInt(b []byte, v int64) []byte { return binary.AppendVarint(b, v) }
 
 func appendCount(b []byte, n int) []byte { return binary.AppendUvarint(b, uint64(n)) }
@@ -33,7 +36,8 @@ type decoder struct {
 	b   []byte
 	err Error
 	// entries is the number of comparisons, requests or responses in the transactions that have been read so far.
-	entries int
+	entries  int
+	extended bool
 }
 
 func (d *decoder) fail(err Error) {
@@ -89,7 +93,7 @@ func (d *decoder) count(size int) int {
 func (d *decoder) entryCount() int {
 	n := d.count(1)
 	d.entries += n
-	if d.entries > MaxTxnEntries {
+	if d.entries > MaxExtendedEntries || d.entries > MaxTxnEntries && !d.extended {
 		d.fail(ErrTxnTooLarge)
 		return 0
 	}

@@ -4,11 +4,17 @@ package op
 func (o *Op) Encode() []byte {
 	q := &o.Request
 	b := append(make([]byte, 0, 32+len(q.Key)+len(q.End)+len(q.Value)), Version, byte(o.Kind))
+	if o.Extended {
+		b[1] |= ExtendedBit
+	}
 	switch o.Kind {
 	case KindRequest:
-		b = q.append(b)
+		b = q.append(b, o.Extended)
 	case KindPage:
-		b = q.append(appendPosition(b, o.At))
+		b = q.append(appendPosition(b, o.At), o.Extended)
+		if o.Extended {
+			b = appendBytes(b, o.Best)
+		}
 	case KindEvents:
 		b = appendCount(appendFlags(appendPosition(b, o.At), o.PrevKV), len(o.Spans))
 		for _, s := range o.Spans {
@@ -31,7 +37,7 @@ func (o *Op) Encode() []byte {
 
 func (o *Op) datable() bool { return o.Kind == KindGrant || o.Kind == KindKeepAlive }
 
-// KindOf returns the kind of an encoded operation without decoding it, or 0 if b does not start like one.
+// KindOf returns the kind of an encoded operation, including its ExtendedBit, or 0 if b does not start like one.
 func KindOf(b []byte) Kind {
 	if len(b) < 2 || b[0] != Version {
 		return 0
@@ -46,13 +52,18 @@ func (o *Op) Decode(b []byte) Error {
 	if d.byte() != Version {
 		d.fail(ErrMalformed)
 	}
-	*o = Op{Kind: Kind(d.byte())}
+	kind := Kind(d.byte())
+	d.extended = kind&ExtendedBit != 0
+	*o = Op{Kind: kind &^ ExtendedBit, Extended: d.extended}
 	switch o.Kind {
 	case KindRequest:
 		d.request(&o.Request, 1)
 	case KindPage:
 		o.At = d.position()
 		d.request(&o.Request, 1)
+		if d.extended {
+			o.Best = d.bytes()
+		}
 	case KindEvents:
 		o.At = d.position()
 		d.flags(&o.PrevKV)
@@ -83,13 +94,16 @@ func (o *Op) Decode(b []byte) Error {
 	return d.finish()
 }
 
-func (q *Request) append(b []byte) []byte {
+func (q *Request) append(b []byte, extended bool) []byte {
 	b = append(b, byte(q.Kind))
 	switch q.Kind {
 	case Range:
 		b = appendFlags(appendSpan(b, q.Span), q.KeysOnly, q.CountOnly)
 		for _, v := range [...]int64{q.Revision, q.Limit, q.MinMod, q.MaxMod, q.MinCreate, q.MaxCreate} {
 			b = appendInt(b, v)
+		}
+		if extended {
+			b = appendInt(appendFlags(append(b, q.Order.By), q.Order.Descending), q.Lease)
 		}
 	case Put:
 		b = appendFlags(appendBytes(b, q.Key), q.PrevKV, q.IgnoreValue, q.IgnoreLease)
@@ -99,12 +113,12 @@ func (q *Request) append(b []byte) []byte {
 	case Txn:
 		b = appendCount(b, len(q.Compares))
 		for i := range q.Compares {
-			b = q.Compares[i].append(b)
+			b = q.Compares[i].append(b, extended)
 		}
 		for _, branch := range [][]Request{q.Success, q.Failure} {
 			b = appendCount(b, len(branch))
 			for i := range branch {
-				b = branch[i].append(b)
+				b = branch[i].append(b, extended)
 			}
 		}
 	}
@@ -120,6 +134,11 @@ func (d *decoder) request(q *Request, level int) {
 		d.flags(&q.KeysOnly, &q.CountOnly)
 		q.Revision, q.Limit = d.int(), d.int()
 		q.MinMod, q.MaxMod, q.MinCreate, q.MaxCreate = d.int(), d.int(), d.int(), d.int()
+		if d.extended {
+			q.Order.By = d.byte()
+			d.flags(&q.Order.Descending)
+			q.Lease = d.int()
+		}
 	case Put:
 		q.Key = d.bytes()
 		d.flags(&q.PrevKV, &q.IgnoreValue, &q.IgnoreLease)
@@ -149,8 +168,11 @@ func (d *decoder) branch(level int) []Request {
 	return branch
 }
 
-func (c *Compare) append(b []byte) []byte {
+func (c *Compare) append(b []byte, extended bool) []byte {
 	b = append(appendSpan(b, c.Span), byte(c.Target), byte(c.Relation))
+	if extended && !c.Single() {
+		b = appendBytes(appendInt(b, c.Checked.Revision), c.Checked.Below)
+	}
 	if c.Target == TargetValue {
 		return appendBytes(b, c.Value)
 	}
@@ -159,6 +181,9 @@ func (c *Compare) append(b []byte) []byte {
 
 func (d *decoder) compare(c *Compare) {
 	c.Span, c.Target, c.Relation = d.span(), Target(d.byte()), Relation(d.byte())
+	if d.extended && !c.Single() {
+		c.Checked = Checked{d.int(), d.bytes()}
+	}
 	if c.Target == TargetValue {
 		c.Value = d.bytes()
 	} else {

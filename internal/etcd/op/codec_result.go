@@ -12,7 +12,11 @@ var errNotAResult = errors.New("the cluster's answer is not a result of the etcd
 func (r *Result) Append(b []byte) []byte {
 	b = appendInt(append(b, Version, byte(r.Kind), byte(r.Error)), r.Revision)
 	if r.Error != OK {
-		return appendInt(b, r.Compacted)
+		b = appendInt(b, r.Compacted)
+		for _, c := range r.Checked {
+			b = appendBytes(appendInt(b, c.Revision), c.Below)
+		}
+		return b
 	}
 	switch r.Kind {
 	case KindRequest, KindPage:
@@ -47,7 +51,7 @@ func (r *Result) Append(b []byte) []byte {
 
 // DecodeResult decodes a result. It returns an error only if b is not one. The operation's own error is in the Result.
 func DecodeResult(b []byte) (*Result, error) {
-	d := decoder{b: b}
+	d := decoder{b: b, extended: true}
 	if d.byte() != Version {
 		return nil, errNotAResult
 	}
@@ -56,6 +60,9 @@ func DecodeResult(b []byte) (*Result, error) {
 		d.result(r)
 	} else {
 		r.Compacted = d.int()
+		for r.Error == ErrUnfinished && len(d.b) > 0 && len(r.Checked) < MaxExtendedEntries {
+			r.Checked = append(r.Checked, Checked{d.int(), d.bytes()})
+		}
 	}
 	if d.finish() != OK {
 		return nil, errNotAResult
@@ -133,9 +140,13 @@ func (r *Response) append(b []byte) []byte {
 	for i := range r.Pairs {
 		b = r.Pairs[i].append(b)
 	}
-	b = appendFlags(b, r.Rest != nil)
+	ranked := r.Rest != nil && len(r.Rest.Best) > 0
+	b = appendFlags(b, r.Rest != nil, ranked)
 	if r.Rest != nil {
 		b = appendBytes(appendPosition(b, r.Rest.At), r.Rest.From)
+	}
+	if ranked {
+		b = appendBytes(b, r.Rest.Best)
 	}
 	return b
 }
@@ -165,9 +176,15 @@ func (d *decoder) response(r *Response, level int) {
 	for i := range r.Pairs {
 		r.Pairs[i] = d.pair()
 	}
-	var incomplete bool
-	d.flags(&incomplete)
+	var incomplete, ranked bool
+	d.flags(&incomplete, &ranked)
 	if incomplete {
 		r.Rest = &Rest{At: d.position(), From: d.bytes(), Returned: int64(len(r.Pairs))}
+		if ranked {
+			r.Rest.Best = d.bytes()
+		}
+	}
+	if ranked && (!incomplete || len(r.Rest.Best) == 0) {
+		d.fail(ErrMalformed)
 	}
 }

@@ -35,6 +35,8 @@ const (
 	ErrBadRaise
 	ErrNoTimers
 	ErrNoRoomToDelete
+	ErrUnfinished
+	ErrTooMuchWork
 )
 
 var errorTexts = map[Error]string{
@@ -57,19 +59,23 @@ var errorTexts = map[Error]string{
 	ErrAgain:     "the batch had no time left for this operation; submit it again",
 	ErrMalformed: "the operation is not in the encoding of the etcd application; send it through `pbft serve --etcd`",
 	ErrTxnTooLarge: fmt.Sprintf("a transaction may have at most %d levels of nesting and %d comparisons and "+
-		"requests in all; split it", MaxTxnDepth, MaxTxnEntries),
-	ErrTooManyDeletes: fmt.Sprintf("a request may change at most %d keys; delete a larger range in several parts",
-		MaxDeletedKeys),
+		"requests in all (%d before rules_version 3); split it", MaxTxnDepth, MaxExtendedEntries, MaxTxnEntries),
+	ErrTooManyDeletes: fmt.Sprintf("a request may change at most %d keys; delete a larger range in several parts, "+
+		"or raise rules_version to 3", MaxDeletedKeys),
 	ErrTooManyCompares: fmt.Sprintf("the comparisons and overlapping deletions of a transaction may examine at most "+
-		"%d keys; use smaller ranges", MaxComparedKeys),
+		"%d keys; use smaller ranges, or raise rules_version to 3", MaxComparedKeys),
 	ErrTooManyBytes: fmt.Sprintf("a request may compare or write at most %d MiB of keys and values; split it",
 		MaxTouchedBytes>>20),
 	ErrLeaseFull: fmt.Sprintf("a lease may have at most %d keys, whose names may take up %d MiB in all; use "+
-		"several leases", MaxLeaseKeys, MaxLeaseKeyBytes>>20),
+		"several leases, or upgrade the proxy and raise rules_version to 3", MaxLeaseKeys, MaxLeaseKeyBytes>>20),
 	ErrNoTimers: "leases need rules_version 2 or later; raise it as docs/upgrade.md describes",
 	ErrBadRaise: fmt.Sprintf("the revision must be raised by at least 1, and to at most %d", int64(MaxRaisedRevision)),
 	ErrNoRoomToDelete: "the store is too full to record this deletion; delete fewer keys at a time, with a few " +
 		"seconds in between, or raise max_state_bytes",
+	ErrUnfinished: "the comparisons need more time; submit the operation again with their progress",
+	ErrTooMuchWork: fmt.Sprintf("a request may write at most %d records of %d MiB, keep %d MiB with ignore_value, "+
+		"and delete ranges that overlap in %d keys; split it",
+		MaxExtendedEntries, MaxRecordBytes>>20, MaxTouchedBytes>>20, MaxOverlap),
 }
 
 func (e Error) Error() string {

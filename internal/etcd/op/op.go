@@ -5,10 +5,12 @@
 // A caller builds an [Op], checks it with [Op.Validate], and sends the bytes of [Op.Encode] to the cluster. If
 // [Op.ReadOnly] is true, the operation may be sent as a read, at the latest batch or at an earlier one. Every
 // operation may also be ordered, with the same result. The caller decodes the answer with [DecodeResult], and must
-// then handle two cases besides success and failure:
+// then handle three cases besides success and failure:
 //
 //   - The error [ErrAgain] means that the batch had no time left for the operation, which changed nothing. The
 //     caller submits it again as a new request.
+//   - The error [ErrUnfinished] means that the comparisons need more time, and that nothing has changed. The caller
+//     calls [Op.Resume], and sends the operation again.
 //   - A [Response] may hold only some of its pairs. [Response.NextPage] returns the read that fetches more.
 //
 // Decoded values refer to the bytes that they were decoded from.
@@ -16,7 +18,8 @@ package op
 
 import "cmp"
 
-// These limits are part of the application's rules. Changing one changes what execution computes.
+// These limits are part of the application's rules. Changing one changes what execution computes. From
+// rules_version 3 on, those on deleted and leased keys no longer apply, and [Op.Extended] lifts others.
 const (
 	// MaxTxnOps is etcd's limit on the length of the lists in a transaction. The longest list at each level of
 	// nesting counts towards it.
@@ -36,6 +39,15 @@ const (
 	MaxLeaseKeys = MaxDeletedKeys
 	// MaxLeaseKeyBytes is the total size of the keys, without their values, that may be attached to one lease.
 	MaxLeaseKeyBytes = 2 << 20
+	// MaxExtendedEntries replaces MaxTxnOps and MaxTxnEntries in an extended operation. It is also the number of records
+	// that one revision can have.
+	MaxExtendedEntries = 1<<16 - 1
+	// MaxOverlap is the number of keys that the deletions of a transaction may select although an earlier one has.
+	MaxOverlap = 2_000_000
+	// MaxRecordBytes lets an event with its previous value fit into a replica's queue of replies.
+	MaxRecordBytes = 15 << 20
+	// MaxRanked is the highest limit of a Range that is not sorted by key.
+	MaxRanked = 10_001
 	// MinTTL is the minimum time to live of a lease, in seconds. A shorter TTL is raised to this value.
 	MinTTL = 2
 	// MaxTTL is the maximum time to live of a lease, in seconds.
@@ -78,10 +90,12 @@ const (
 	// KindKeepAlive renews Lease. It sets TTL, which is 0 if the lease does not exist.
 	KindKeepAlive
 	// KindTimeToLive describes Lease. It sets TTL to the remaining seconds, or to -1 if the lease does not exist. It
-	// also sets GrantedTTL and, if WithKeys is set, Keys. It must be ordered, but is safe to repeat.
+	// also sets GrantedTTL and, if WithKeys is set, Keys. It must be ordered, but is safe to repeat. It fails with
+	// ErrLeaseFull if the keys do not fit into one result. A Range can then select them by their lease.
 	KindTimeToLive
 	// KindLeases lists the ids of leases, in ascending order as unsigned numbers, starting from Lease. It sets Leases
-	// and More. The next page starts at the last id plus one. It must be ordered, but is safe to repeat.
+	// and More. The next page starts at the last id plus one. It must be ordered, but is safe to repeat. From
+	// rules_version 3 on, a page that holds all leases is in the order of their expiry.
 	KindLeases
 )
 
@@ -99,6 +113,19 @@ type Op struct {
 	// SentUS is the sender's time for a grant or a keep-alive, in microseconds since the Unix epoch, or 0. Below
 	// rules_version 3, an operation that has one fails with ErrMalformed.
 	SentUS int64
+	// Extended selects the encoding that needs rules_version 3. It adds the Order and Lease of a Range, Compare.Checked
+	// and Best. It also allows larger transactions, and lets a Range count its keys without visiting them.
+	Extended bool
+	// Best is the value of [Rest.Best] in the response that a page continues.
+	Best []byte
+}
+
+// Resume makes o continue its comparisons where they stopped. r is its result, with the error ErrUnfinished.
+func (o *Op) Resume(r *Result) {
+	compares := o.Request.RangeCompares()
+	for i := range min(len(compares), len(r.Checked)) {
+		compares[i].Checked = r.Checked[i]
+	}
 }
 
 // ReadOnly reports whether o can be answered without being ordered.

@@ -1,6 +1,9 @@
 package op
 
-import "bytes"
+import (
+	"bytes"
+	"cmp"
+)
 
 // A Span is a set of keys, in etcd's notation. If End is empty, it holds only Key. If End is a single zero byte, it
 // holds Key and all greater keys. Otherwise it holds the keys from Key up to, but not including, End.
@@ -40,15 +43,18 @@ type Request struct {
 
 	// Revision is the revision that a Range reads. If it is 0 or less, the Range reads the latest.
 	Revision int64
-	// Limit, if positive, is the maximum number of pairs that a Range returns. Pairs always come in ascending order of
-	// their keys. To sort them differently, ask for all of them. To learn whether there are more than n, ask for n+1.
+	// Limit, if positive, is the maximum number of pairs that a Range returns. To learn whether there are more than n,
+	// ask for n+1.
 	Limit int64
+	// Order applies to a Range before Limit does. Unless it is by key, Limit must be between 1 and MaxRanked.
+	Order Order
 	// These four filters apply to the pairs of a Range before Limit does. They do not affect the count.
 	MinMod, MaxMod, MinCreate, MaxCreate int64
 	// KeysOnly makes a Range omit the values, and CountOnly makes it omit the pairs.
 	KeysOnly, CountOnly bool
 
 	// Value and Lease are what a Put stores, unless IgnoreValue or IgnoreLease makes it keep the current one.
+	// For a Range, a Lease other than 0 is a further filter.
 	Value                    []byte
 	Lease                    int64
 	IgnoreValue, IgnoreLease bool
@@ -80,6 +86,54 @@ func (q *Request) readOnly() bool {
 		}
 	}
 	return true
+}
+
+// RangeCompares returns the comparisons in all branches of q that name a range of keys.
+func (q *Request) RangeCompares() (all []*Compare) {
+	for i := range q.Compares {
+		if !q.Compares[i].Single() {
+			all = append(all, &q.Compares[i])
+		}
+	}
+	for _, branch := range [][]Request{q.Success, q.Failure} {
+		for i := range branch {
+			all = append(all, branch[i].RangeCompares()...)
+		}
+	}
+	return all
+}
+
+// An Order says how pairs are sorted. Pairs that compare equal stay in ascending order of their keys.
+type Order struct {
+	By         uint8
+	Descending bool
+}
+
+// The fields by which pairs can be sorted have the same numbers as in etcd's API.
+const (
+	ByKey = iota
+	ByVersion
+	ByCreate
+	ByMod
+	ByValue
+)
+
+// Compare returns -1 if a comes before b, +1 if it comes after b, and otherwise 0.
+func (o Order) Compare(a, b Pair) int {
+	if o.Descending {
+		a, b = b, a
+	}
+	switch o.By {
+	case ByVersion:
+		return cmp.Compare(a.Version, b.Version)
+	case ByCreate:
+		return cmp.Compare(a.Create, b.Create)
+	case ByMod:
+		return cmp.Compare(a.Mod, b.Mod)
+	case ByValue:
+		return bytes.Compare(a.Value, b.Value)
+	}
+	return bytes.Compare(a.Key, b.Key)
 }
 
 // Target is the field of a pair that a comparison examines.
@@ -114,4 +168,12 @@ type Compare struct {
 	Relation Relation
 	Number   int64
 	Value    []byte
+	Checked  Checked
+}
+
+// Checked says that at Revision, a comparison held for all keys below Below, or for all keys if Below is empty. Of
+// those keys, only the ones that have been put since are examined. A false claim weakens only the caller's own request.
+type Checked struct {
+	Revision int64
+	Below    []byte
 }

@@ -12,6 +12,8 @@ type Result struct {
 	Compacted int64
 
 	Response Response
+	// Checked accompanies ErrUnfinished, and has an element for each of [Request.RangeCompares].
+	Checked []Checked
 
 	// Events are in the order in which they happened. A page may end inside a revision, in which case Next.Index is
 	// not 0, and the caller must fetch the rest before it passes the revision on.
@@ -57,7 +59,7 @@ type Response struct {
 	// Revision belongs in the response's header. Inside a transaction, it rises with the first change.
 	Revision int64
 
-	// Pairs are the pairs that a Range found, or that a Put or Delete replaced, in ascending order of their keys.
+	// Pairs are the pairs that a Range found, or that a Put or Delete replaced, in the request's Order.
 	Pairs []Pair
 	// Count is the number of keys in the part of a Range that this response covers, regardless of limit and filters.
 	// The count of the whole range is the sum over all its pages.
@@ -78,13 +80,16 @@ type Rest struct {
 	At Position
 	// From is the first key that has not been examined. It is empty if no key has been examined.
 	From []byte
+	// Best identifies the leading pairs that a sorted Range has found but not returned. If there are any, an
+	// empty From means that all keys have been examined.
+	Best []byte
 	// Returned is the number of pairs in this response, which count towards the request's limit.
 	// DecodeResult sets it.
 	Returned int64
 }
 
-// NextPage returns the read that continues r, which must answer q, or nil if r is complete. The response to that read
-// may be incomplete too, and is continued by passing the read's own Request to NextPage:
+// NextPage returns the read that continues r, which must answer q, or nil if r is complete. The read must be extended
+// if q was. Its response may be incomplete too, and is continued by passing the read's own Request to NextPage:
 //
 //	for page := r.NextPage(q); page != nil; page = r.NextPage(&page.Request) {
 //		r = &read(page).Response
@@ -102,12 +107,17 @@ func (r *Response) NextPage(q *Request) *Op {
 	case Put:
 		next.End = nil
 	}
-	if len(r.Rest.From) > 0 {
-		next.Key = r.Rest.From
+	switch from := r.Rest.From; {
+	case len(from) > 0 && q.Order == Order{By: ByKey, Descending: true}:
+		next.End = append(from[:len(from):len(from)], 0)
+	case len(from) > 0:
+		next.Key = from
+	case len(r.Rest.Best) > 0:
+		next.Span = Span{Key: []byte{1}, End: []byte{1}} // This span is empty.
 	}
 	if next.Limit > 0 {
 		next.Limit -= r.Rest.Returned
 		next.CountOnly = next.CountOnly || next.Limit <= 0
 	}
-	return &Op{Kind: KindPage, Request: next, At: r.Rest.At}
+	return &Op{Kind: KindPage, Request: next, At: r.Rest.At, Best: r.Rest.Best}
 }

@@ -10,12 +10,12 @@ import (
 func (o *Op) Validate() Error {
 	switch o.Kind {
 	case KindRequest:
-		return o.Request.validate()
+		return o.validateRequest()
 	case KindPage:
 		if o.Request.Kind != Range || o.Request.Revision != 0 || o.At.Revision < 1 {
 			return ErrMalformed
 		}
-		return o.Request.validate()
+		return o.validateRequest()
 	case KindEvents:
 		if o.At.Revision < 1 || len(o.Spans) > MaxSpans {
 			return ErrMalformed
@@ -38,13 +38,17 @@ func (o *Op) Validate() Error {
 	return OK
 }
 
-func (q *Request) validate() Error {
-	err := q.checkFields(MaxTxnOps)
+func (o *Op) validateRequest() Error {
+	q, maxOps, maxEntries := &o.Request, MaxTxnOps, MaxTxnEntries
+	if o.Extended {
+		maxOps, maxEntries = MaxExtendedEntries, MaxExtendedEntries
+	}
+	err := q.CheckFields(maxOps)
 	if err != OK || q.Kind != Txn {
 		return err
 	}
 	entries, depth := q.Size()
-	if entries > MaxTxnEntries || depth > MaxTxnDepth {
+	if entries > maxEntries || depth > MaxTxnDepth {
 		return ErrTxnTooLarge
 	}
 	_, ok := q.appendWrites(nil)
@@ -70,8 +74,8 @@ func (q *Request) Size() (entries, depth int) {
 	return entries, depth + 1
 }
 
-// checkFields checks each request on its own. The lists of a transaction may have at most maxOps elements.
-func (q *Request) checkFields(maxOps int) Error {
+// CheckFields checks each request on its own. The lists of a transaction may have at most maxOps elements.
+func (q *Request) CheckFields(maxOps int) Error {
 	switch {
 	case q.Kind < Range || q.Kind > Txn:
 		return ErrKeyNotFound
@@ -83,6 +87,8 @@ func (q *Request) checkFields(maxOps int) Error {
 		return ErrValueProvided
 	case q.Kind == Put && q.IgnoreLease && q.Lease != 0:
 		return ErrLeaseProvided
+	case q.Order.By > ByValue, q.Order.By != ByKey && (q.Limit < 1 || q.Limit > MaxRanked):
+		return ErrMalformed
 	}
 	return OK
 }
@@ -103,7 +109,7 @@ func (q *Request) checkTxnFields(maxOps int) Error {
 	}
 	for _, branch := range [][]Request{q.Success, q.Failure} {
 		for i := range branch {
-			if err := branch[i].checkFields(maxOps - longest); err != OK {
+			if err := branch[i].CheckFields(maxOps - longest); err != OK {
 				return err
 			}
 		}

@@ -1,0 +1,37 @@
+package pbftclient_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/wire"
+)
+
+func TestALargeResultIsAwaitedButAReplicaThatWithholdsItIsAvoided(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c, liar := startFakes(t, 4), -1
+		k := c.client(nil)
+		for i, f := range c.replicas {
+			c.do(func() {
+				f.read = func(a *wire.ReadAnswer) bool {
+					if liar < 0 && a.Digest.IsZero() {
+						liar = i
+					}
+					return i != liar
+				}
+			})
+		}
+		for i := range 3 {
+			began := time.Now()
+			r, err := k.Read(context.WithValue(deadline(t), request.LargeResult{}, true), []byte("x"))
+			if took := time.Since(began); err != nil || string(r.Value) != "read x" || took > time.Second != (i == 0) {
+				t.Errorf("read %d returned %q and %v after %v; only the first should wait", i, r.Value, err, took)
+			}
+			time.Sleep(5 * time.Second)
+		}
+	})
+}

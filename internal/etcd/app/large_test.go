@@ -1,0 +1,173 @@
+package app
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+func TestManyKeysAreDeletedInOneRevisionWithFewRecords(t *testing.T) {
+	const keys = op.MaxDeletedKeys + 2000
+	for name, remove := range map[string]func(*lab){
+		"range":  func(l *lab) { l.do(request(txn(del(key("n/0000000")), del(prefix("n/0000")), del(prefix("n/"))))) },
+		"revoke": func(l *lab) { l.do(&op.Op{Kind: op.KindRevoke, Lease: 1}) },
+		"expire": func(l *lab) { l.idle(3 * secondUS) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLab(t).upgrade().divide(1 << 20).as("north")
+			l.do(grant(1, 2))
+			l.fill("n/", keys, 1)
+			if l.do(&op.Op{Kind: op.KindKeepAlive, Lease: 1}); l.app.work > 100 {
+				t.Errorf("a keep-alive took %d units of work", l.app.work)
+			}
+			before, size := l.app.meta.revision, l.store.Size()
+			remove(l)
+			if grown := l.store.Size() - size; grown > 1000 || l.app.usage[0].live != 0 {
+				t.Errorf("the state grew by %d bytes, and the usage is %+v", grown, l.app.usage[0])
+			}
+			l.do(request(put("n/0000007", nil, 0)))
+			l.restart()
+			var got []op.Event
+			for o, more := events(before+1), true; more; {
+				r := l.read(o)
+				got, o.At, more = append(got, r.Events...), r.Next, r.More
+			}
+			if len(got) != keys+1 {
+				t.Fatalf("got %d events, want %d", len(got), keys+1)
+			}
+			for i, e := range got[:keys] {
+				if !e.Deleted() || e.Pair.Mod != before+1 || string(e.Prev.Key) != fmt.Sprintf("n/%07d", i) {
+					t.Fatalf("event %d is %+v", i, e)
+				}
+			}
+			l.do(compact(before + 2))
+			for l.app.meta.swept.Compare(op.Position{Revision: before + 1, Index: 5}) < 0 {
+				l.apply(secondUS)
+			}
+			l.restart()
+			if l.idle(secondUS); l.store.Size() > 200 || len(l.app.runs) > 0 || l.count("") != 1 {
+				t.Errorf("the sweep left %d bytes, %d runs and %d keys", l.store.Size(), len(l.app.runs), l.count(""))
+			}
+		})
+	}
+}
+
+func TestALeaseThatSpansSpacesIsCreditedToEach(t *testing.T) {
+	override(t, &largeLease, 30)
+	l := newLab(t)
+	l.do(grant(1, 2))
+	for _, name := range []string{"a", "n/", "o", "s/", "z"} {
+		l.fill(name, 3, 1)
+	}
+	l.do(request(put("s/0000001", nil, 0)))
+	l.divide(1000).idle(3 * secondUS)
+	if u := l.app.usage; u[0].live != 0 || u[1].live != quotaOverhead+9 || l.count("") != 1 {
+		t.Errorf("%d keys are left, with the usage %+v", l.count(""), u)
+	}
+}
+
+func TestAComparisonThatTakesSeveralOperationsSeesTheWritesBetweenThem(t *testing.T) {
+	override(t, &compareWork, 4*getCost)
+	g, l := generator{rand.New(rand.NewPCG(5, 6)), newModel()}, newLab(t).upgrade()
+	resumed := map[bool]int{}
+	for range 400 {
+		o := extended(txn([]op.Request{put("x", nil, 0), get(key("x"))}[g.IntN(2)]))
+		for _, s := range []op.Span{g.span(10), {Key: []byte("a"), End: []byte("f")}} {
+			o.Request.Compares = append(o.Request.Compares, op.Compare{Span: s, Target: op.TargetValue})
+		}
+		for attempt := 0; ; attempt++ {
+			q := op.Request{Kind: op.Put, Span: g.span(100)}
+			if g.chance(3) {
+				q.Value = []byte("other")
+			} else if g.chance(10) {
+				q = del(g.span(80))
+			}
+			g.m.execute(request(q))
+			got := l.apply(1, request(q), o)[1]
+			if got.Error == op.ErrUnfinished && attempt < 100 {
+				o.Resume(got)
+				continue
+			}
+			if want := g.m.execute(o); !reflect.DeepEqual(got, want) {
+				t.Fatalf("%+v\n got %+v\nwant %+v", o, got, want)
+			}
+			resumed[got.Response.Succeeded] += attempt
+			break
+		}
+	}
+	if resumed[true] == 0 || resumed[false] == 0 {
+		t.Errorf("the test missed an outcome: %v", resumed)
+	}
+}
+
+func TestALimitedRangeVisitsOnlyItsResultAndTheChangedKeys(t *testing.T) {
+	l := newLab(t).upgrade()
+	l.fill("k", 5000, 0)
+	q := op.Request{Kind: op.Range, Span: everything, Limit: 1, Revision: l.app.meta.revision}
+	l.do(request(txn(del(prefix("k000200")), put("k0003000x", nil, 0))))
+	for want, order := range map[string]op.Order{"k0000000": {}, "k0004999": {Descending: true}} {
+		q.Order = order
+		if r := l.do(extended(q)).Response; r.Count != 5000 || string(r.Pairs[0].Key) != want || l.app.work > 100 {
+			t.Errorf("got %+v for %d units of work", r, l.app.work)
+		}
+	}
+}
+
+func TestOlderRulesTreatAnExtendedOperationAsAnUnknownKind(t *testing.T) {
+	l, o := newLab(t), extended(txn(slices.Repeat([]op.Request{get(key("a"))}, op.MaxTxnEntries+1)...))
+	_, ok := l.app.Read(o.Encode(), l.store, nil)
+	if r := l.expect(op.ErrMalformed, o); ok || r.Kind != 0x81 {
+		t.Errorf("got %+v, and Read reported %t", r, ok)
+	}
+	l.upgrade().do(o)
+}
+
+func TestAPageWithInventedCandidatesIsRefused(t *testing.T) {
+	l := newLab(t).upgrade()
+	l.do(request(put("a", nil, 0)))
+	for _, best := range [][]byte{{1}, {0x80}, slices.Repeat([]byte{0x80, 0x80, 0x10}, op.MaxRanked+1)} {
+		l.expect(op.ErrMalformed, &op.Op{
+			Kind: op.KindPage, Extended: true, At: op.After(2), Request: get(everything), Best: best,
+		})
+	}
+}
+
+// BenchmarkMillion reports how long the work on a million keys holds the executor. The keys are in a space, have a
+// lease, and were written in random order, which is the slowest case. Run it with -benchtime 1x.
+func BenchmarkMillion(b *testing.B) {
+	const keys = 1_000_000
+	for name, remove := range map[string]*op.Op{
+		"delete": request(del(scaleSpan(0, keys))), "revoke": {Kind: op.KindRevoke, Lease: 1},
+	} {
+		b.Run(name, func(b *testing.B) {
+			s := &scale{lab: newLab(b).as("north"), b: b}
+			s.store.SetSpaces(statemachine.Spaces{{Prefix: "/", Writers: []string{"north"}, Quota: 300 << 20}}, 1)
+			s.do(grant(1, 3600))
+			for part := range slices.Chunk(rand.Perm(keys), fullBatch/2) {
+				s.batch(s.puts(len(part), 1, func() (i int) {
+					i, part = part[0], part[1:]
+					return i
+				})...)
+			}
+			b.ReportMetric(float64(heapInUse())/keys, "heap-B/key")
+			s.longest = 0
+			s.batch(&op.Op{Kind: op.KindKeepAlive, Lease: 1})
+			s.report("first-keep-alive")
+			o := extended(op.Request{Kind: op.Txn, Compares: []op.Compare{{Span: everything, Number: 1}}})
+			for s.batch(o); s.decode(s.results.Get(0)).Error == op.ErrUnfinished; s.batch(o) {
+				o.Resume(s.decode(s.results.Get(0)))
+			}
+			s.report("compare")
+			found := s.count("")
+			s.batch(remove)
+			if s.report(name); found != keys || s.count("") != 0 {
+				b.Fatalf("%d of %d keys are left", s.count(""), found)
+			}
+		})
+	}
+}

@@ -1,0 +1,56 @@
+package app
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"slices"
+	"sort"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+// A candidate is one of the leading pairs of a range that is not sorted by key. Such a range returns no pair until it
+// has examined all keys. If that takes several pages, only the stamps of the candidates travel between them.
+type candidate struct {
+	op.Pair
+	version stamp
+}
+
+// rank adds c to the candidates, if it is among the first q.Limit. Its key must be greater than theirs.
+func (r *reader) rank(q *op.Request, c candidate) {
+	if q.Order.By == op.ByValue {
+		r.spend(len(c.Value) * bits.Len(uint(len(r.best))) / (8 * bytesPerUnit))
+	}
+	i := sort.Search(len(r.best), func(i int) bool { return q.Order.Compare(c.Pair, r.best[i].Pair) < 0 })
+	if limit := int(q.Limit); i < limit {
+		r.best = slices.Insert(r.best[:min(len(r.best), limit-1)], i, new(c))
+	}
+}
+
+// resumeRanking loads the candidates of the previous page, and reports whether they exist.
+func (r *reader) resumeRanking(o *op.Op) bool {
+	for b := o.Best; len(b) > 0; {
+		version, n := binary.Uvarint(b)
+		r.work += getCost
+		rec, ok := r.app.record(r.st, stamp(version).position())
+		if n <= 0 || len(r.best) == op.MaxRanked || !ok || rec.kind != putRecord || stamp(version) >= stampAt(o.At) {
+			r.unknown = r.at.swept != r.app.meta.swept
+			return false
+		}
+		r.best, b = append(r.best, &candidate{rec.Pair, stamp(version)}), b[n:]
+	}
+	return true
+}
+
+// endRanking returns as many candidates as fit, if all keys have been examined, and leaves the others to the next page.
+func (r *reader) endRanking(q *op.Request, at op.Position, response *op.Response) {
+	for _, c := range r.best {
+		if response.Rest == nil && !r.add(q, c.Pair, response) {
+			response.Rest = &op.Rest{At: at}
+		}
+		if response.Rest != nil {
+			response.Rest.Best = binary.AppendUvarint(response.Rest.Best, uint64(c.version))
+		}
+	}
+	r.best = nil
+}
