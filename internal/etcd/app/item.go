@@ -40,10 +40,10 @@ type item struct {
 	// older holds the versions before the last one, oldest first. Most keys have none. Otherwise it has room for one
 	// more, so that deleting a range need not copy it.
 	older []stamp
-	// size is the charge of the last version, and tie is its link to a lease. They let a range be deleted without
-	// reading its records. Both are zero after a deletion.
-	size int
-	tie  *tie
+	// size is the charge of the last version, or 0 for a deletion, and slot is the key's place in its lease. They let a
+	// range be deleted without reading its records.
+	size, slot int32
+	lease      *lease
 	// deletedIn is the serial number of the last operation that planned to delete the key.
 	deletedIn uint64
 }

@@ -71,6 +71,27 @@ func TestALeaseThatSpansSpacesIsCreditedToEach(t *testing.T) {
 	}
 }
 
+func TestALeaseKeepsItsRemainingKeysAfterADeletionAcrossSpaces(t *testing.T) {
+	l, north := newLab(t).as("north"), []string{"north"}
+	l.store.SetSpaces(statemachine.Spaces{
+		{Prefix: "a", Writers: north, Quota: 1 << 20}, {Prefix: "b", Writers: north, Quota: 1 << 20},
+	}, 1)
+	l.do(grant(1, 60))
+	l.fill("a", 200, 1)
+	l.fill("b", 3, 1)
+	for i, s := range []op.Span{{Key: []byte("a"), End: []byte("b0000001")}, key("b0000001")} {
+		l.do(&op.Op{Kind: op.KindKeepAlive, Lease: 1})
+		l.do(request(del(s)))
+		keys, u := l.do(&op.Op{Kind: op.KindTimeToLive, Lease: 1, WithKeys: true}).Keys, l.app.usage
+		if len(keys) != 2-i || string(keys[1-i]) != "b0000002" || u[0].live != 0 || u[1].live != (2-i)*(quotaOverhead+8) {
+			t.Fatalf("the lease has the keys %q, and the usage is %+v", keys, u)
+		}
+		if got := l.app.spacesOf(l.app.leases.get(1)); len(got) != 1 || got[1] != 2-i {
+			t.Fatalf("the lease counts its keys as %v", got)
+		}
+	}
+}
+
 func TestAComparisonThatTakesSeveralOperationsSeesTheWritesBetweenThem(t *testing.T) {
 	override(t, &compareWork, 4*getCost)
 	g, l := generator{rand.New(rand.NewPCG(5, 6)), newModel()}, newLab(t).upgrade()
@@ -138,7 +159,7 @@ func TestAPageWithInventedCandidatesIsRefused(t *testing.T) {
 }
 
 // BenchmarkMillion reports how long the work on a million keys holds the executor. The keys are in a space, have a
-// lease, and were written in random order, which is the slowest case. Run it with -benchtime 1x.
+// lease, and were written in random order. Run it with -benchtime 1x.
 func BenchmarkMillion(b *testing.B) {
 	const keys = 1_000_000
 	for name, remove := range map[string]*op.Op{

@@ -92,22 +92,19 @@ func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
 		}
 		return changes
 	}
+	mixed := len(a.spaces) > 0 && len(a.spacesOf(l)) > 1
 	a.index.walk(op.Span{End: []byte{0}}, never, func(it *item) bool {
-		if a.work += visitCost; it.hasLease(l.id) {
-			changes = a.appendToRun(changes, 0, it, l.id)
+		if a.work += visitCost; it.lease == l {
+			changes = a.appendToRun(changes, 0, it, l.id, mixed)
 		}
 		return len(changes) < op.MaxExtendedEntries
 	})
 	return changes
 }
 
-func (a *App) sortedKeys(l *lease) (keys []string) {
+func (a *App) sortedKeys(l *lease) []string {
 	a.work += l.keys*bits.Len(uint(l.keys))/2 + l.keyBytes/bytesPerUnit
-	for t := l.ties; t != nil; t = t.next {
-		keys = append(keys, t.key)
-	}
-	slices.Sort(keys)
-	return keys
+	return slices.Sorted(slices.Values(a.keysOf(l)))
 }
 
 // expire revokes the leases that have expired, in the order of their deadlines. It stops once it has used half of the

@@ -2,6 +2,8 @@ package app
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 
 	"github.com/RaduBerinde/btreemap"
 
@@ -19,23 +21,14 @@ type lease struct {
 	// checkedIn is the serial number of the last operation whose caller was found to be a writer of all the keys.
 	checkedIn uint64
 
-	// ties lists the keys that are attached to the lease. keys is their number, and keyBytes is their total length.
-	ties           *tie
+	// slots holds the keys that are attached to the lease, and next was filled last. A map would be too slow for
+	// detaching a million keys at once. keys is their number, and keyBytes is their total length.
+	slots          []string
+	next           int
 	keys, keyBytes int
-	// spaces, if it is not nil, counts the keys in each space of the given generation. Counts may be 0.
-	spaces     map[int]*int
+	// spaces counts the keys in each space. It is valid only while generation is current; see App.spacesOf.
+	spaces     map[int]int
 	generation uint64
-}
-
-// A tie is an element of a lease's list of keys. A map would be too slow for detaching a million keys at once.
-type tie struct {
-	key string
-	id  int64
-	// of is nil while Restored passes through the history of a lease that no longer exists.
-	of    *lease
-	next  *tie
-	link  **tie // link is the pointer that points to this tie.
-	count *int  // count is the element of lease.spaces that includes the key, or nil.
 }
 
 // An expiry orders leases by their deadlines, and then by their ids.
@@ -98,44 +91,53 @@ func (ls *leases) renew(l *lease, deadlineUS int64) {
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
 }
 
-func (it *item) hasLease(id int64) bool { return it.tie != nil && it.tie.id == id }
-
-func (it *item) detach() {
-	if t := it.tie; t != nil && t.of != nil {
-		if *t.link = t.next; t.next != nil {
-			t.next.link = t.link
-		}
-		if t.count != nil {
-			*t.count--
-		}
-		t.of.keys, t.of.keyBytes = t.of.keys-1, t.of.keyBytes-len(t.key)
+// move detaches it, a key in the given space, from its lease, and attaches it to l unless that is nil.
+func (it *item) move(l *lease, space int) {
+	if old := it.lease; old != nil {
+		old.slots[it.slot] = ""
+		old.count(it.key, space, -1)
 	}
-	it.tie = nil
-}
-
-// attach moves a key to the lease with the given id, or to none if that is 0.
-func (a *App) attach(it *item, id int64) {
-	if it.detach(); id == 0 {
+	if it.lease = l; l == nil {
 		return
 	}
-	it.tie = &tie{key: it.key, id: id, of: a.leases.get(id)}
-	if t, l := it.tie, it.tie.of; l != nil {
-		if t.next, t.link, l.ties = l.ties, &l.ties, t; t.next != nil {
-			t.next.link = &t.next
-		}
-		if l.keys, l.keyBytes = l.keys+1, l.keyBytes+len(t.key); l.spaces != nil {
-			a.countInSpace(t)
-		}
+	if len(l.slots) <= 2*l.keys { // With half of the slots empty, one is near on average.
+		l.slots = append(l.slots, "", "")
+	}
+	for l.slots[l.next] != "" {
+		l.next = (l.next + 1) % len(l.slots)
+	}
+	it.slot, l.slots[l.next] = int32(l.next), it.key
+	l.count(it.key, space, +1)
+}
+
+func (l *lease) count(key string, space, sign int) {
+	if l.keys, l.keyBytes = l.keys+sign, l.keyBytes+sign*len(key); l.spaces != nil {
+		l.spaces[space] += sign
 	}
 }
 
-func (a *App) countInSpace(t *tie) {
-	space := a.spaces.Find([]byte(t.key))
-	if t.count = t.of.spaces[space]; t.count == nil {
-		t.count = new(int)
-		t.of.spaces[space] = t.count
+// keysOf returns the keys of l in any order. It drops the empty slots if most are empty, since no caller pays for them.
+func (a *App) keysOf(l *lease) []string {
+	keys := slices.DeleteFunc(slices.Clone(l.slots), func(key string) bool { return key == "" })
+	if len(l.slots) > 64*len(keys) {
+		l.slots, l.next = append([]string(nil), keys...), 0
+		for i, key := range keys {
+			a.index.find([]byte(key)).slot = int32(i)
+		}
 	}
-	*t.count++
+	return keys
+}
+
+// spacesOf returns the spaces in which l has keys. Counting them anew is free, because a restart causes that too.
+func (a *App) spacesOf(l *lease) map[int]int {
+	if l.generation != a.generation {
+		l.spaces, l.generation = make(map[int]int), a.generation
+		for _, key := range a.keysOf(l) {
+			l.spaces[a.spaces.Find([]byte(key))]++
+		}
+	}
+	maps.DeleteFunc(l.spaces, func(_, keys int) bool { return keys == 0 })
+	return l.spaces
 }
 
 // checkRoom returns an error if the changes would make a lease too large to revoke. A revocation must fit into the work

@@ -196,6 +196,8 @@ func (p *plan) put(q *op.Request) op.Error {
 func (p *plan) delete(span op.Span) (keys int64) {
 	a, first := p.app, len(p.changes)
 	inRuns := a.generation > 0 && !span.Single()
+	i := a.spaces.Find(span.Key)
+	mixed := inRuns && i >= 0 && (span.Unbounded() || !a.spaces[i:i+1].Covers(a.caller, span.Key, span.End))
 	p.work += getCost
 	a.index.walk(span, never, func(it *item) bool {
 		again := it.deletedIn == a.serial
@@ -206,7 +208,7 @@ func (p *plan) delete(span op.Span) (keys int64) {
 			if p.work += visitCost; again {
 				p.overlap++
 			} else {
-				p.changes = a.appendToRun(p.changes, first, it, 0)
+				p.changes = a.appendToRun(p.changes, first, it, 0, mixed)
 			}
 			return true
 		}
@@ -214,7 +216,7 @@ func (p *plan) delete(span op.Span) (keys int64) {
 		if p.touch(len(it.key)); again {
 			p.compared++ // This limits the work of deletions that overlap.
 		} else {
-			p.changes = append(p.changes, a.deletion(it.key, it.size))
+			p.changes = append(p.changes, a.deletion(it.key, int(it.size)))
 		}
 		return p.checkLimits() == op.OK
 	})

@@ -1,7 +1,6 @@
 package app
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
@@ -61,14 +60,7 @@ func (a *App) mayUse(l *lease, kind op.Kind) bool {
 	case l.checkedIn == a.serial: // A transaction may name the lease thousands of times.
 		return true
 	}
-	if l.generation != a.generation { // This is not charged, because it also happens after a restart.
-		l.spaces, l.generation = make(map[int]*int), a.generation
-		for t := l.ties; t != nil; t = t.next {
-			a.countInSpace(t)
-		}
-	}
-	maps.DeleteFunc(l.spaces, func(_ int, keys *int) bool { return *keys == 0 })
-	a.work += len(l.spaces) * visitCost
+	a.work += len(a.spacesOf(l)) * visitCost
 	if kind == op.KindKeepAlive {
 		a.keepAlives += len(l.spaces) // Only cheap keep-alives may be exempt from the budget.
 	}

@@ -77,13 +77,17 @@ func (a *App) commit(changes []change, st statemachine.State) op.Error {
 // indexChange adds a change to the index and the leases, sets its oldSize, and reports whether it is valid.
 func (a *App) indexChange(c *change, at op.Position, st statemachine.View) bool {
 	if c.kind == runRecord {
-		return a.indexRun(&c.record, at, st)
+		return a.indexRun(c, at, st)
+	}
+	l := a.leases.get(c.Lease)
+	if l == nil && c.Lease != 0 { // Restored is passing through the history of a lease that has been revoked.
+		l = &lease{id: c.Lease}
 	}
 	a.index.add(c.Key, newStamp(at, c.kind == deleteRecord), func(it *item) {
-		if c.oldSize, it.size = it.size, 0; c.kind == putRecord {
-			it.size = charge(&c.Pair)
+		if c.oldSize, it.size = int(it.size), 0; c.kind == putRecord {
+			it.size = int32(charge(&c.Pair))
 		}
-		a.attach(it, c.Lease)
+		it.move(l, c.space)
 	})
 	return true
 }
