@@ -213,9 +213,11 @@ func (w *walker) subtree(n *node, start, end []byte) bool {
 		from, _ = n.search(start)
 		from += n.route(start) // A node has either items or children, so one of the two terms is 0.
 	}
-	if end != nil {
+	if end != nil && len(n.children) > 0 {
+		to = n.route(end)
+	} else if end != nil {
 		to, _ = n.search(end)
-		to = max(to-1, min(n.route(end), len(n.children)-1))
+		to--
 	}
 	for k := from; k <= to && more; k++ {
 		i := k
