@@ -2,6 +2,8 @@ package app
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 
 	"github.com/RaduBerinde/btreemap"
 
@@ -19,13 +21,15 @@ type lease struct {
 	// checkedIn is the serial number of the last operation whose caller was found to be a writer of all the keys.
 	checkedIn uint64
 
-	// keys holds the keys that are attached to the lease, and keyBytes is their total length.
-	keys     map[string]struct{}
-	keyBytes int
+	// slots holds the keys that are attached to the lease, and next was filled last. A map would be too slow for
+	// detaching a million keys at once. keys is their number, and keyBytes is their total length.
+	slots          []string
+	next           int
+	keys, keyBytes int
+	// spaces counts the keys in each space. It is valid only while generation is current; see App.spacesOf.
+	spaces     map[int]int
+	generation uint64
 }
-
-// deletionSize returns the space that the state needs in order to delete the keys of l.
-func (l *lease) deletionSize() int { return deletionSize(len(l.keys), l.keyBytes) }
 
 // An expiry orders leases by their deadlines, and then by their ids.
 type expiry struct{ deadlineUS, id int64 }
@@ -87,27 +91,58 @@ func (ls *leases) renew(l *lease, deadlineUS int64) {
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
 }
 
-// move detaches key from one lease and attaches it to another. It ignores ids that name no lease.
-func (ls *leases) move(key string, from, to int64) {
-	if from == to {
+// move detaches it, a key in the given space, from its lease, and attaches it to l unless that is nil.
+func (it *item) move(l *lease, space int) {
+	if old := it.lease; old != nil {
+		old.slots[it.slot] = ""
+		old.count(it.key, space, -1)
+	}
+	if it.lease = l; l == nil {
 		return
 	}
-	if l := ls.get(from); l != nil {
-		delete(l.keys, key)
-		l.keyBytes -= len(key)
+	if len(l.slots) <= 2*l.keys { // With half of the slots empty, one is near on average.
+		l.slots = append(l.slots, "", "")
 	}
-	if l := ls.get(to); l != nil {
-		if l.keys == nil {
-			l.keys = make(map[string]struct{})
+	for l.slots[l.next] != "" {
+		l.next = (l.next + 1) % len(l.slots)
+	}
+	it.slot, l.slots[l.next] = int32(l.next), it.key
+	l.count(it.key, space, +1)
+}
+
+func (l *lease) count(key string, space, sign int) {
+	if l.keys, l.keyBytes = l.keys+sign, l.keyBytes+sign*len(key); l.spaces != nil {
+		l.spaces[space] += sign
+	}
+}
+
+// keysOf returns the keys of l in any order. It drops the empty slots if most are empty, since no caller pays for them.
+func (a *App) keysOf(l *lease) []string {
+	keys := slices.DeleteFunc(slices.Clone(l.slots), func(key string) bool { return key == "" })
+	if len(l.slots) > 64*len(keys) {
+		l.slots, l.next = append([]string(nil), keys...), 0
+		for i, key := range keys {
+			a.index.find([]byte(key)).slot = int32(i)
 		}
-		l.keys[key] = struct{}{}
-		l.keyBytes += len(key)
 	}
+	return keys
+}
+
+// spacesOf returns the spaces in which l has keys. Counting them anew is free, because a restart causes that too.
+func (a *App) spacesOf(l *lease) map[int]int {
+	if l.generation != a.generation {
+		l.spaces, l.generation = make(map[int]int), a.generation
+		for _, key := range a.keysOf(l) {
+			l.spaces[a.spaces.Find([]byte(key))]++
+		}
+	}
+	maps.DeleteFunc(l.spaces, func(_, keys int) bool { return keys == 0 })
+	return l.spaces
 }
 
 // checkRoom returns an error if the changes would make a lease too large to revoke. A revocation must fit into the work
 // budget of one batch, and into the space that is reserved for deletions when the state has the given limit. Keys that
-// the changes detach from a lease are not subtracted.
+// the changes detach from a lease are not subtracted. Version 3 of the rules has no such limit.
 func (ls *leases) checkRoom(changes []change, limit int) op.Error {
 	type size struct{ keys, keyBytes int }
 	added := make(map[int64]size)
@@ -119,7 +154,7 @@ func (ls *leases) checkRoom(changes []change, limit int) op.Error {
 		l, s := ls.get(c.Lease), added[c.Lease]
 		s = size{s.keys + 1, s.keyBytes + len(c.Key)}
 		added[c.Lease] = s
-		keys, keyBytes := len(l.keys)+s.keys, l.keyBytes+s.keyBytes
+		keys, keyBytes := l.keys+s.keys, l.keyBytes+s.keyBytes
 		switch {
 		case keys > op.MaxLeaseKeys || keyBytes > op.MaxLeaseKeyBytes:
 			return op.ErrLeaseFull
