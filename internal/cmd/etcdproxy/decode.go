@@ -34,14 +34,14 @@ const (
 
 // decode reads a call's next message into m, and reserves its memory in held.
 func (p *proxy) decode(ctx context.Context, recv func(any) error, m any, held *reservation) error {
-	data, err := p.guard.Receive(ctx, recv, maxMessageBytes, rpctypes.ErrGRPCRequestTooManyRequests)
+	data, err := p.guard.Receive(ctx, recv, p.o.messageBytes(), rpctypes.ErrGRPCRequestTooManyRequests)
 	if err != nil {
 		return err
 	}
 	size, messages := len(data), 0
 	switch m := m.(type) {
 	case *pb.TxnRequest:
-		err = countMessages(data, m.ProtoReflect().Descriptor(), 0, &messages)
+		err = p.countMessages(data, m.ProtoReflect().Descriptor(), 0, &messages)
 	case *pb.WatchRequest:
 		size *= 4 // A filter of one byte becomes an int32.
 	}
@@ -58,7 +58,7 @@ func (p *proxy) decode(ctx context.Context, recv func(any) error, m any, held *r
 }
 
 // countMessages adds the number of messages inside an encoded message of the given type to total.
-func countMessages(data []byte, of protoreflect.MessageDescriptor, depth int, total *int) error {
+func (p *proxy) countMessages(data []byte, of protoreflect.MessageDescriptor, depth int, total *int) error {
 	for own := 0; len(data) > 0; {
 		number, kind, n := protowire.ConsumeField(data)
 		if n < 0 {
@@ -66,15 +66,15 @@ func countMessages(data []byte, of protoreflect.MessageDescriptor, depth int, to
 		}
 		if f := of.Fields().ByNumber(number); f != nil && f.Message() != nil && kind == protowire.BytesType {
 			own, *total = own+1, *total+1
-			if own > 3*op.MaxTxnOps { // A transaction has three lists.
+			if own > 3*p.o.txnOps() { // A transaction has three lists.
 				return rpctypes.ErrGRPCTooManyOps
 			}
-			if *total > maxMessages || depth > maxNesting {
+			if *total > p.o.messages() || depth > maxNesting {
 				return statusOf(op.ErrTxnTooLarge)
 			}
 			_, _, tag := protowire.ConsumeTag(data)
 			inner, _ := protowire.ConsumeBytes(data[tag:])
-			if err := countMessages(inner, f.Message(), depth+1, total); err != nil {
+			if err := p.countMessages(inner, f.Message(), depth+1, total); err != nil {
 				return err
 			}
 		}
@@ -86,6 +86,7 @@ func countMessages(data []byte, of protoreflect.MessageDescriptor, depth int, to
 // A body is the body of a JSON request. It reserves memory for each message before the decoder sees its bytes.
 type body struct {
 	io.ReadCloser
+	limits  *Options
 	held    reservation
 	stream  *http.ResponseController // stream is nil unless the body may have any number of messages.
 	cancel  func()                   // cancel ends the call. The generated handlers of streams ignore errors.
@@ -104,9 +105,9 @@ func (b *body) Read(p []byte) (int, error) {
 	b.largest = max(b.largest, b.size+b.messages*messageCost)
 	refusal := b.held.resize(b.largest)
 	switch {
-	case b.messages > maxMessages:
+	case b.messages > b.limits.messages():
 		refusal = rpctypes.ErrGRPCTooManyOps
-	case errors.As(err, new(*http.MaxBytesError)), b.size > maxBodyBytes:
+	case errors.As(err, new(*http.MaxBytesError)), int64(b.size) > b.limits.bodyBytes():
 		refusal = rpctypes.ErrGRPCRequestTooLarge
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		refusal = status.Errorf(codes.DeadlineExceeded, "pbft: a request must arrive within %v", bodyTimeout)

@@ -33,7 +33,7 @@ const (
 // suggests an alternative.
 func (p *proxy) newGRPCServer() *grpc.Server {
 	s := grpc.NewServer(append(p.guard.Options(),
-		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.MaxSendMsgSize(maxResponseBytes),
+		grpc.MaxRecvMsgSize(p.o.messageBytes()), grpc.MaxSendMsgSize(maxResponseBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes), grpc.MaxConcurrentStreams(maxConnectionCalls),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
 		grpc.NumStreamWorkers(workers), grpc.WaitForHandlers(true),

@@ -24,8 +24,6 @@ import (
 )
 
 const (
-	// maxBodyBytes limits the body of a JSON request. It leaves room for the largest request in base64.
-	maxBodyBytes = 2 * maxMessageBytes
 	// headerTimeout is how long a caller may take to send the headers of a request.
 	headerTimeout = 10 * time.Second
 	// bodyTimeout is how long a caller may take to send a whole request, or a large message on a stream.
@@ -90,7 +88,10 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	b := &body{ReadCloser: http.MaxBytesReader(nil, r.Body, maxBodyBytes), held: reservation{of: &p.json}, cancel: cancel}
+	b := &body{
+		ReadCloser: http.MaxBytesReader(nil, r.Body, p.o.bodyBytes()), held: reservation{of: &p.json},
+		cancel: cancel, limits: &p.o,
+	}
 	defer b.held.end()
 	r = r.WithContext(ctx)
 	duplex := r.URL.Path == "/v3/watch" || r.URL.Path == "/v3/lease/keepalive"
@@ -102,7 +103,7 @@ func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Reques
 		}
 		defer s.close()
 		w, r.Method, b.ReadCloser, b.stream = s, http.MethodPost, s.requests, http.NewResponseController(s)
-	case r.ContentLength > maxBodyBytes:
+	case r.ContentLength > p.o.bodyBytes():
 		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
 		return
 	case duplex:

@@ -31,7 +31,7 @@ func (p *proxy) execute(ctx context.Context, q op.Request) (*op.Response, *pb.Re
 
 // firstPage executes a key-value request. It returns the response, which may be incomplete, and the store's revision.
 func (p *proxy) firstPage(ctx context.Context, o *op.Op) (*op.Response, int64, error) {
-	if canGather(&o.Request) {
+	if canGather(&o.Request) && ctx.Value(oldestAllowed{}) == nil { // A gathering needs a quorum.
 		return p.reads.read(ctx, &o.Request)
 	}
 	if q := o.Request; q.Kind == op.Range && q.Revision > 0 && !q.Single() {
@@ -75,8 +75,7 @@ func (p *proxy) change(ctx context.Context, o *op.Op) (*op.Result, error) {
 	return p.store.do(ctx, o)
 }
 
-// Range implements pb.KVServer. Even a serializable read is served as a linearizable one, since no single replica can
-// be trusted.
+// Range implements pb.KVServer.
 func (p *proxy) Range(ctx context.Context, in *pb.RangeRequest) (*pb.RangeResponse, error) {
 	q, err := p.rangeRequest(in)
 	if err != nil {

@@ -43,7 +43,7 @@ func (p *proxy) LeaseRevoke(ctx context.Context, in *pb.LeaseRevokeRequest) (*pb
 func (p *proxy) LeaseTimeToLive(
 	ctx context.Context, in *pb.LeaseTimeToLiveRequest,
 ) (*pb.LeaseTimeToLiveResponse, error) {
-	r, err := p.store.do(ctx, &op.Op{Kind: op.KindTimeToLive, Lease: in.GetID(), WithKeys: in.GetKeys()})
+	r, err := p.describeLease(ctx, &op.Op{Kind: op.KindTimeToLive, Lease: in.GetID(), WithKeys: in.GetKeys()})
 	if err != nil {
 		return nil, err
 	}

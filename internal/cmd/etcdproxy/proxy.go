@@ -65,6 +65,8 @@ type Options struct {
 	TLS *tls.Config
 	// ReadOnly makes the proxy refuse every call that could change the store.
 	ReadOnly bool
+	// MaxTxnOps and MaxRequestBytes replace etcd's default limits on a request, unless they are 0.
+	MaxTxnOps, MaxRequestBytes int
 	// NotifyInterval, if it is not 0, replaces the constant of the same name.
 	NotifyInterval time.Duration
 	// Logger receives warnings about the cluster.
@@ -114,6 +116,8 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	defer background.Wait()
 	defer stop()
 	p := newProxy(ctx, s, o)
+	s.learnRules(ctx)
+	background.Go(func() { s.awaitRules(ctx) })
 	background.Go(func() { p.quorum.monitor(ctx, s, o) })
 	background.Go(func() { p.feed.run(ctx) })
 	background.Go(func() { p.feed.trackHead(ctx) })

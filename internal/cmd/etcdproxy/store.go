@@ -49,6 +49,8 @@ type store struct {
 	life  context.Context //nolint:containedctx // it ends the operations that outlast their callers
 	close context.CancelFunc
 
+	maxBytes     int                       // maxBytes limits the size of an operation.
+	extended     atomic.Bool               // extended is set once the cluster is known to accept extended operations.
 	undatedUntil atomic.Pointer[time.Time] // undatedUntil is when changeLease will next try to send its time.
 }
 
@@ -59,7 +61,7 @@ func newStore(o Options) *store {
 	return &store{
 		life: life, close: end, small: newLane(delay), medium: newLane(delay), large: newLane(delay),
 		session: &sessions{client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout, claiming: newSignal()},
-		client:  o.Client, config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
+		client:  o.Client, config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes}, maxBytes: o.requestBytes(),
 	}
 }
 
@@ -98,6 +100,7 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 // do executes o, without ordering it if it changes nothing. The error is a gRPC status. If the application rejects the
 // operation, that is returned as an error too.
 func (s *store) do(ctx context.Context, o *op.Op) (*op.Result, error) {
+	ctx = s.prepare(ctx, o)
 	if e := o.Validate(); e != op.OK {
 		return nil, statusOf(e)
 	}
@@ -111,7 +114,7 @@ func (s *store) do(ctx context.Context, o *op.Op) (*op.Result, error) {
 // try is like do, but leaves an error from the application in the result instead of returning it.
 func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 	encoded := o.Encode()
-	if len(encoded) > maxRequestBytes {
+	if len(encoded) > s.maxBytes {
 		return nil, rpctypes.ErrGRPCRequestTooLarge
 	}
 	var l *lane

@@ -37,6 +37,7 @@ const notifyFlag = "watch-progress-notify-interval"
 type etcdOptions struct {
 	listen                    string
 	certFile, keyFile, caFile string
+	txnOps, requestBytes      int
 	readOnly                  bool
 	notifyInterval            time.Duration
 
@@ -52,6 +53,9 @@ func (o *etcdOptions) define(fs *pflag.FlagSet) {
 	fs.BoolVar(&o.readOnly, "read-only", false, "with --etcd: refuse all calls that could change the store")
 	fs.DurationVar(&o.notifyInterval, notifyFlag, etcdproxy.NotifyInterval,
 		"with --etcd: the `TIME` between progress notifications")
+	fs.IntVar(&o.txnOps, "max-txn-ops", op.MaxTxnOps, "with --etcd: allow `N` operations in a transaction")
+	fs.IntVar(&o.requestBytes, "max-request-bytes", etcdproxy.DefaultRequestBytes,
+		"with --etcd: allow requests of `N` bytes, within max_batch_bytes")
 	fs.StringVar(&o.certFile, "tls-cert", "", "with --etcd: the `FILE` with the proxy's certificate")
 	fs.StringVar(&o.keyFile, "tls-key", "", "with --etcd: the `FILE` with that certificate's private key")
 	fs.StringVar(&o.caFile, "client-ca", "", "with --etcd: the `FILE` with the authorities that issue client certificates")
@@ -61,7 +65,9 @@ func (o *etcdOptions) define(fs *pflag.FlagSet) {
 func (o *etcdOptions) check(cmd *cobra.Command, _ []string) (err error) {
 	o.given = cmd.Flags().Changed("etcd")
 	if !o.given {
-		for _, name := range []string{notifyFlag, "read-only", "tls-cert", "tls-key", "client-ca"} {
+		for _, name := range []string{
+			notifyFlag, "read-only", "tls-cert", "tls-key", "client-ca", "max-txn-ops", "max-request-bytes",
+		} {
 			if cmd.Flags().Changed(name) {
 				return cli.Misused(fmt.Errorf("--%s works only together with --etcd", name))
 			}
@@ -74,6 +80,9 @@ func (o *etcdOptions) check(cmd *cobra.Command, _ []string) (err error) {
 		return cli.Misused(errors.New("--etcd and --listen cannot be combined; run one proxy for each API"))
 	case o.notifyInterval < 100*time.Millisecond:
 		return cli.Misused(fmt.Errorf("--%s must be at least 100ms, got %v", notifyFlag, o.notifyInterval))
+	case min(o.txnOps, o.requestBytes) < 1:
+		return cli.Misused(fmt.Errorf("--max-txn-ops and --max-request-bytes must be positive, got %d and %d",
+			o.txnOps, o.requestBytes))
 	case secure && (o.certFile == "" || o.keyFile == "" || o.caFile == ""):
 		return cli.Misused(errors.New("--tls-cert, --tls-key and --client-ca must be given together"))
 	}
@@ -121,6 +130,7 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 	url := o.address.URL(ln, o.tls != nil)
 	return etcdproxy.Serve(ctx, ln, etcdproxy.Options{
 		Client: client, Name: name, Config: cfg, URL: url, TLS: o.tls, ReadOnly: o.readOnly, Logger: log,
+		MaxTxnOps: o.txnOps, MaxRequestBytes: o.requestBytes,
 		Ready: func() { fmt.Fprintf(p.stdout, "Serving etcd's API at %s.\nPress Ctrl-C to stop.\n", url) },
 
 		NotifyInterval: o.notifyInterval,
