@@ -14,6 +14,7 @@ type optional interface {
 	statemachine.PastReader
 	statemachine.Restorer
 	statemachine.Versioned
+	statemachine.Ordered
 }
 
 // CheckMethods returns an error if app seems meant to implement an optional interface, but does not. A replica would

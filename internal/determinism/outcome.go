@@ -210,6 +210,10 @@ func (w *watcher) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
 	return statemachine.Scan(w.State, prefix)
 }
 
+func (w *watcher) KeysIn(start, end []byte) iter.Seq[[]byte] {
+	return statemachine.Keys(w.State, start, end)
+}
+
 func (w *watcher) Size() int {
 	used, _ := statemachine.Size(w.State)
 	return used

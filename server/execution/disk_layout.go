@@ -14,11 +14,13 @@ import (
 // This file defines the layout of the state on disk. A save updates all tables atomically, and records in
 // tablePosition which batch the state belongs to. An incompatible change requires a new layoutVersion. In version
 // 1, all bodies are in table 'i' and the position lists no segments. In version 2, the position has no epochs. A
-// state without epochs is still written as version 2, so that older programs can read it.
+// state without epochs is still written as version 2, so that older programs can read it. Version 4 replaces the
+// tables 'b' and 'v' with 'e'; see disk_rows.go.
 //
 //	key                     value
 //	b u16 bucket            the bucket's entries, with digests in place of long values; omitted if empty
 //	c u64 id                a client: its name, low, last execution and grant, if any
+//	e u64 swept, u16 bucket the bucket's row in the save whose position has that value of swept
 //	h u64 n                 a batch of the history, without its body
 //	i u64 n                 the batch's body, unless the write-ahead log holds it
 //	l u64 n                 the batch's link to the history tree; older programs ignore this table
@@ -32,6 +34,7 @@ import (
 const (
 	tableBuckets  = 'b'
 	tableClients  = 'c'
+	tableRows     = 'e'
 	tableHistory  = 'h'
 	tableBodies   = 'i'
 	tableLinks    = 'l'
@@ -41,7 +44,8 @@ const (
 	tableFetched  = 't'
 	tableValues   = 'v'
 
-	layoutVersion = 3
+	layoutVersion = 4
+	layoutBuckets = 3 // the version that is written before rowsSince
 	layoutPlain   = 2 // the version that is written for a state without epochs
 )
 
@@ -71,6 +75,7 @@ type position struct {
 	frontier crypto.Frontier
 	executed uint64
 	nextID   uint64 // the highest id that has been assigned to a client
+	swept    uint64 // the number of buckets that all saves have swept, or 0 before layout 4
 	epochs   epochs
 	history  []span    // oldest first
 	segments []segment // the log segments that the history refers to, in ascending order
@@ -103,8 +108,10 @@ type span struct {
 
 // put adds the position to a save, which makes it the state on disk once the save is committed.
 func (p *position) put(out Save, c *Config) error {
-	version := uint16(layoutVersion)
-	if p.epochs.isPlain() {
+	version := uint16(layoutBuckets)
+	if p.swept > 0 {
+		version = layoutVersion
+	} else if p.epochs.isPlain() {
 		version = layoutPlain
 	}
 	b := crypto.AppendU16(nil, version)
@@ -125,6 +132,9 @@ func (p *position) put(out Save, c *Config) error {
 	}
 	if version > layoutPlain {
 		b = p.epochs.append(b)
+	}
+	if version > layoutBuckets {
+		b = crypto.AppendU64(b, p.swept)
 	}
 	d := c.Cluster.ValueDigest(b)
 	return out.Put([]byte{tablePosition}, append(b, d[:]...))
@@ -177,6 +187,9 @@ func readPosition(cfg *Config, db StateStore) (*position, error) {
 		if p.epochs, err = readEpochs(&r); err != nil {
 			return nil, damaged("position: %w", err)
 		}
+	}
+	if version > layoutBuckets {
+		p.swept = r.U64()
 	}
 	r.Digest()
 	if err := r.Done(); err != nil {

@@ -64,6 +64,9 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 		e.store.TrackUnsaved()
 		e.history.unsavedFrom = e.lastN + 1
 	}
+	if app, ok := sm.(statemachine.Ordered); ok {
+		merkle.SetOrdered(e.store, app.OrderedPrefixes())
+	}
 	if err := e.notifyRestored(); err != nil {
 		return nil, nil, err
 	}
@@ -85,7 +88,7 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	if db == nil {
 		return e, nil
 	}
-	s := &saver{e: e, db: db, large: make([]bool, merkle.NumBuckets), headStart: int(c.Self % saveTurns)}
+	s := &saver{e: e, db: db, large: map[int][]crypto.Digest{}, headStart: int(c.Self % saveTurns)}
 	s.lost = func(_ uint64, err error) {
 		if c.Lost != nil {
 			c.Lost(err)
@@ -96,7 +99,7 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	if p == nil || err != nil {
 		return e, err
 	}
-	if err := s.loadStore(); err != nil {
+	if err := s.loadStore(p.swept); err != nil {
 		return nil, err
 	}
 	at := &checkpoint{state: &p.state, snapshot: e.store.Checkpoint(), frontier: p.frontier, epochs: p.epochs}
@@ -118,12 +121,12 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	}
 	e.replaceState(at, clients)
 	e.executed, e.clients.nextID = p.executed, p.nextID
-	s.disk, s.startedAt, s.executed = *p, p.state.N, p.executed
+	s.disk, s.startedAt, s.executed, s.swept = *p, p.state.N, p.executed, p.swept
 	return e, nil
 }
 
 // loadStore reads the application's state, starting with the long values.
-func (s *saver) loadStore() error {
+func (s *saver) loadStore(swept uint64) error {
 	loader := merkle.NewLoader(s.e.store)
 	// load scans a table in which every key must be size bytes long.
 	load := func(table byte, size int, add func(bucket int, key, value []byte) error) error {
@@ -138,23 +141,20 @@ func (s *saver) loadStore() error {
 		})
 	}
 	err := load(tableValues, 3+len(crypto.Digest{}), func(i int, key, value []byte) error {
+		s.large[i] = append(s.large[i], crypto.Digest(key[3:]))
 		return loader.AddValue(i, crypto.Digest(key[3:]), value)
 	})
-	if err != nil {
+	err = cmp.Or(err, load(tableBuckets, 3, func(i int, _, value []byte) error {
+		_, err := loader.AddBucket(i, value)
 		return err
-	}
-	err = load(tableBuckets, 3, func(i int, _, value []byte) error {
-		large, err := loader.AddBucket(i, value)
-		s.large[i] = large
-		return err
-	})
+	}))
 	if err != nil {
 		return err
 	}
 	if err := loader.Done(); err != nil {
 		return damaged("application: %w", err)
 	}
-	return nil
+	return s.loadRows(loader, swept)
 }
 
 // loadClients reads the clients. lastID is the highest id that a client on disk may have.

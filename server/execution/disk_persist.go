@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -67,9 +68,9 @@ type saver struct {
 
 	bytes     int          // the bytes executed since the last save began
 	startedAt uint64       // the batch at which the last save began
+	swept     uint64       // the value of position.swept for that save
 	wanted    bool         // set by SaveSoon
 	headStart int          // how early the first save is, in quarters of an interval; see saveTurns
-	large     []bool       // whether each bucket has long values on disk
 	disk      position     // describes the durable state; state.N is 0 if there is none
 	gathering *save        // the save that is being gathered, or nil
 	pending   *PendingSave // the save that is gathered but not yet durable, or nil
@@ -87,7 +88,8 @@ type saver struct {
 	gaveUp   bool           // whether unverifiable batches have been reported
 	executed uint64         // the value of Engine.executed at the last call to Refill
 
-	progress progress // the fetched pieces of a state transfer
+	large    map[int][]crypto.Digest // the sorted digests that each bucket has in tableValues; unused in layout 4
+	progress progress                // the fetched pieces of a state transfer
 
 	unsaved  []*LogEntry      // batches that a state transfer removed from memory before they were saved
 	deferred []*message.State // checkpoints to report once the required save is durable

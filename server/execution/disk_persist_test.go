@@ -313,6 +313,7 @@ func TestACrashedReplicaComesBackAsOneThatNeverCrashed(t *testing.T) {
 	for seed := range seeds {
 		rnd := rand.New(rand.NewPCG(seed, 5))
 		cfg := persistConfig()
+		cfg.RulesVersion = seed % 2 * rowsSince
 		cfg.SaveBytes = 1 + rnd.IntN(20_000)
 		cfg.HistoryBytes = rnd.IntN(20_000)
 		interval := 1 + rnd.Uint64N(7)
@@ -340,6 +341,7 @@ func TestACrashedReplicaComesBackAsOneThatNeverCrashed(t *testing.T) {
 			}
 			h.crash()
 			crashes++
+			checkIndex(t, h.Engine)
 			if h.loaded.N != durable {
 				t.Fatalf("seed %d: the state is at %d after a crash, but %d was durable", seed, h.loaded.N, durable)
 			}
@@ -357,6 +359,7 @@ func TestACrashedReplicaComesBackAsOneThatNeverCrashed(t *testing.T) {
 		}
 		r.catchUp(h, r.LastExecuted())
 		r.same(h)
+		checkIndex(t, h.Engine)
 		if h.SavedN() > 0 && h.HistoryFirst() != 1 {
 			t.Fatalf("seed %d: the history begins with batch %d, want 1", seed, h.HistoryFirst())
 		}

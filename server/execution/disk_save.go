@@ -1,8 +1,11 @@
 package execution
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
 // When much of the state has changed, gathering a save takes as long as executing hundreds of batches. So, like the
@@ -14,7 +17,8 @@ type save struct {
 	checkpoint checkpoint // the state being saved; it shares its snapshots with the engine's checkpoint
 	piece      int        // the units of work to do with each batch
 
-	buckets []int // the buckets still to be written
+	delta   *merkle.Delta // nil before layout 4
+	buckets []int         // the buckets still to be written
 	clients []clientSave
 	entries []*LogEntry // the batches still to be added to the history on disk
 	added   int64       // the size of all batches that the save adds, in bytes
@@ -37,6 +41,7 @@ const (
 // half as many batches as have been executed since the last save.
 func (s *saver) begin(c *checkpoint, full bool) {
 	e := s.e
+	delta := merkle.TakeDelta(e.store, uint16(s.swept), full)
 	w := &save{
 		checkpoint: checkpoint{state: c.state, snapshot: c.snapshot.Share(),
 			frontier: c.frontier, clients: c.clients, epochs: c.epochs},
@@ -44,6 +49,10 @@ func (s *saver) begin(c *checkpoint, full bool) {
 	}
 	w.checkpoint.clients.users++
 	w.bytes, w.full, w.disk = s.bytes, full, position{executed: e.executed, nextID: e.clients.nextID}
+	if s.swept > 0 || e.cfg.RulesVersion >= rowsSince {
+		s.swept += uint64(delta.Swept) // If this save is dropped, a full one follows, so no bucket is passed over.
+		w.delta, w.buckets, w.disk.swept = delta, delta.Buckets, s.swept
+	}
 	pieces := min(int(c.state.N-s.startedAt)/2, maxPieces)
 	if full || s.lacksRequired() {
 		pieces = min(pieces, urgentPieces)
@@ -117,13 +126,9 @@ func (s *saver) open(w *save) (err error) {
 	}
 	if w.full {
 		for _, t := range []byte{tableBuckets, tableClients, tablePages, tableValues} {
-			if err := w.save.DeleteRange([]byte{t}, []byte{t + 1}); err != nil {
-				return err
-			}
+			err = cmp.Or(err, w.save.DeleteRange([]byte{t}, []byte{t + 1}))
 		}
-		if err := s.deleteFetched(w.save); err != nil {
-			return err
-		}
+		err = cmp.Or(err, s.deleteFetched(w.save))
 		clear(s.large)
 	}
 	w.disk.history, w.disk.segments = slices.Clone(s.disk.history), slices.Clone(s.disk.segments)
@@ -138,5 +143,5 @@ func (s *saver) open(w *save) (err error) {
 		}
 		w.disk.history = append(list, added)
 	}
-	return nil
+	return cmp.Or(err, s.dropSwept(w))
 }

@@ -141,7 +141,7 @@ func TestALongValueIsWrittenOnce(t *testing.T) {
 	run(1, 1, "put "+keys[1]+" "+longer, "put "+keys[4]+" 1")
 	run(0, 1, "delete "+keys[1])
 	run(0, 0, "put "+keys[5]+" 1")
-	if h.saver.large[merkle.BucketOf([]byte(keys[0]))] {
+	if h.saver.large[merkle.BucketOf([]byte(keys[0]))] != nil {
 		t.Fatal("the bucket is still marked as having long values")
 	}
 }

@@ -31,6 +31,14 @@ func (a application) Apply(b *statemachine.Batch, st statemachine.State, r *stat
 // MaxVersion implements statemachine.Versioned.
 func (a application) MaxVersion() uint64 { return statemachine.MaxVersion(a.StateMachine) }
 
+// OrderedPrefixes implements statemachine.Ordered.
+func (a application) OrderedPrefixes() []string {
+	if o, ok := a.StateMachine.(statemachine.Ordered); ok {
+		return o.OrderedPrefixes()
+	}
+	return nil
+}
+
 // Restored implements statemachine.Restorer. It does nothing if the application is not a Restorer.
 func (a application) Restored(n uint64, st statemachine.State) error {
 	if r, ok := a.StateMachine.(statemachine.Restorer); ok {

@@ -20,6 +20,10 @@ func (s *recordingState) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
 	return statemachine.Scan(s.State, prefix)
 }
 
+func (s *recordingState) KeysIn(start, end []byte) iter.Seq[[]byte] {
+	return statemachine.Keys(s.State, start, end)
+}
+
 func (s *recordingState) Size() int {
 	used, _ := statemachine.Size(s.State)
 	return used

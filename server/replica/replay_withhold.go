@@ -115,6 +115,7 @@ type hosted interface {
 	statemachine.Restorer
 	statemachine.PastReader
 	statemachine.Versioned
+	statemachine.Ordered
 }
 
 // Read implements statemachine.Reader.

@@ -3,7 +3,6 @@ package statemachine
 import (
 	"errors"
 	"slices"
-	"strings"
 )
 
 // A Space is a key prefix with a list of writers and a quota (docs/spaces.md). The administrators define the spaces,
@@ -54,16 +53,7 @@ func (s Spaces) Covers(caller string, start, end []byte) bool {
 		return true
 	}
 	for i := s.Find(start); s.lists(i, caller); i = s.Find(start) {
-		prefix := s[i].Prefix
-		for strings.HasSuffix(prefix, "\xff") {
-			prefix = prefix[:len(prefix)-1]
-		}
-		if prefix == "" {
-			return true
-		}
-		start = []byte(prefix)
-		start[len(start)-1]++ // This is the first key after the space.
-		if end != nil && string(end) <= string(start) {
+		if start = PrefixEnd([]byte(s[i].Prefix)); start == nil || end != nil && string(end) <= string(start) {
 			return true
 		}
 	}

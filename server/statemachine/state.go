@@ -1,8 +1,10 @@
 package statemachine
 
 import (
+	"bytes"
 	"fmt"
 	"iter"
+	"slices"
 )
 
 // Scanner is implemented by states whose entries can be listed. Applications call [Scan].
@@ -17,12 +19,51 @@ type Scanner interface {
 // The keys and values are copies, which the caller may keep. The body of the loop may change the state: a key that it
 // deletes is skipped, a key that it adds is not visited, and each value is read when its key is reached.
 //
-// The state is a hash table, so every Scan looks at all keys, however few of them match. Use it to rebuild an index
-// in Restored, or for a rare operation on a small state. Do not use it for every request.
+// The state is a hash table, so Scan looks at all keys, however few of them match, unless the application has declared
+// the prefix with [Ordered]. Without that, do not use it for every request.
 //
 // Scan panics if st is not a [Scanner]. Both a replica's state and the result of execution.NewStore are Scanners.
 func Scan(st View, prefix []byte) iter.Seq2[[]byte, []byte] {
 	return need[Scanner](st, "Scan").Scan(prefix)
+}
+
+// Ordered is implemented by applications that list keys often.
+type Ordered interface {
+	// OrderedPrefixes returns the prefixes under which a replica indexes the keys. Within one of them, the cost of
+	// [Scan], [Range] and [Keys] follows the number of keys visited. No result depends on the prefixes.
+	OrderedPrefixes() []string
+}
+
+// Ranger is implemented by states whose keys can be listed from any point. Applications call [Range] or [Keys].
+type Ranger interface {
+	KeysIn(start, end []byte) iter.Seq[[]byte]
+}
+
+// Keys is like [Range], but does not read the values.
+func Keys(st View, start, end []byte) iter.Seq[[]byte] {
+	return need[Ranger](st, "Range").KeysIn(start, end)
+}
+
+// Range is like [Scan], but lists the entries from start up to, but not including, end. A nil end means no bound.
+// It panics if st is not a [Ranger].
+func Range(st View, start, end []byte) iter.Seq2[[]byte, []byte] {
+	return func(yield func(key, value []byte) bool) {
+		for key := range Keys(st, start, end) {
+			if value, _ := st.Get(key); !yield(key, bytes.Clone(value)) {
+				return
+			}
+		}
+	}
+}
+
+// PrefixEnd returns the end of the range of all keys that start with prefix.
+func PrefixEnd(prefix []byte) []byte {
+	for i, c := range slices.Backward(prefix) {
+		if c < 0xff {
+			return append(prefix[:i:i], c+1)
+		}
+	}
+	return nil
 }
 
 // Sizer is implemented by states that know their size. Applications call [Size].

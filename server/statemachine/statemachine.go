@@ -5,13 +5,13 @@
 // results on every replica. It must therefore take time and randomness only from the batch, keep everything
 // that matters in the State that it is given, and depend on nothing else.
 //
-// Only [StateMachine] is required. An application may also implement [Reader], [PastReader], [Restorer] and
-// [Versioned]. A replica refuses an application that has one of their methods with the wrong signature, or on a
+// Only [StateMachine] is required. An application may also implement [Reader], [PastReader], [Restorer], [Ordered]
+// and [Versioned]. A replica refuses an application that has one of their methods with the wrong signature, or on a
 // pointer receiver although the application is passed as a value.
 //
 // Besides the methods of [State], an application can use these functions:
 //
-//   - [Scan] lists entries, and [Size] reports how full the state is.
+//   - [Scan] and [Range] list entries, and [Size] reports how full the state is.
 //   - [Atomically] undoes an operation that fails half-way.
 //   - [SetTimer] arranges for Apply to be called at an agreed time, even in an idle cluster.
 //   - [Emit] publishes an event to the clients that follow the application.

@@ -150,10 +150,7 @@ func (c *chunk) put(at place, entry []byte, large *ref) {
 
 // split splits c, which is part i of bucket b, unless it has only one entry.
 func (b *chunk) split(c *chunk, i int) {
-	var large []ref
-	if c.more != nil {
-		large = c.more.large
-	}
+	large := c.large()
 	var parts []chunk
 	for data := c.data; len(data) > 0; {
 		end, longs := 0, 0
@@ -197,7 +194,7 @@ func (b *chunk) empty() bool { return len(b.data) == 0 && len(b.parts()) == 0 }
 // hasLarge reports whether the bucket has any long values.
 func (b *chunk) hasLarge() (found bool) {
 	if b.more != nil {
-		b.each(func(part *chunk) { found = found || part.more != nil && len(part.more.large) > 0 })
+		b.each(func(part *chunk) { found = found || len(part.large()) > 0 })
 	}
 	return found
 }
@@ -215,12 +212,7 @@ func (b *chunk) each(f func(part *chunk)) {
 
 // appendTo appends the bucket's entries to data and its long values to large.
 func (b *chunk) appendTo(data []byte, large []ref) ([]byte, []ref) {
-	b.each(func(part *chunk) {
-		data = append(data, part.data...)
-		if part.more != nil {
-			large = append(large, part.more.large...)
-		}
-	})
+	b.each(func(part *chunk) { data, large = append(data, part.data...), append(large, part.large()...) })
 	return data, large
 }
 
@@ -236,20 +228,28 @@ type unhashed struct{ entry, value []byte }
 
 // unhashed appends to list the chunk's long values whose digests have not been computed yet.
 func (c *chunk) unhashed(v *values, list []unhashed) []unhashed {
-	if c.more == nil || len(c.more.large) == 0 {
-		return list
-	}
-	large := 0
-	for at := 0; at < len(c.data); {
-		size, isLarge := entrySize(c.data[at:])
-		if isLarge {
-			in := c.data[at+size-len(noDigest) : at+size]
-			if bytes.Equal(in, noDigest[:]) {
-				list = append(list, unhashed{in, v.get(c.more.large[large])})
-			}
-			large++
+	eachLong(c.data, c.large(), func(at int, r ref) {
+		if in := c.data[at : at+len(noDigest)]; bytes.Equal(in, noDigest[:]) {
+			list = append(list, unhashed{in, v.get(r)})
 		}
-		at += size
-	}
+	})
 	return list
+}
+
+// eachLong calls f for each of the long values of some entries, with the offset of its digest.
+func eachLong(entries []byte, large []ref, f func(at int, r ref)) {
+	for end := 0; len(large) > 0; {
+		size, isLarge := entrySize(entries[end:])
+		if end += size; isLarge {
+			f(end-len(noDigest), large[0])
+			large = large[1:]
+		}
+	}
+}
+
+func (c *chunk) large() []ref {
+	if c.more == nil {
+		return nil
+	}
+	return c.more.large
 }

@@ -44,18 +44,11 @@ func wholeSize(data []byte, large []ref) int {
 // order of bucket. The Loader verifies each long value; the caller verifies the rest by checking the store's root.
 type Loader struct {
 	store  *Store
-	values []loadedValue // the values whose buckets have not been added yet
-}
-
-// loadedValue is a long value whose bucket has not been added yet.
-type loadedValue struct {
-	bucket int
-	used   bool
-	LongValue
+	values map[int][]LongValue // the values whose buckets have not been added yet
 }
 
 // NewLoader returns a loader that fills s.
-func NewLoader(s *Store) *Loader { return &Loader{store: s} }
+func NewLoader(s *Store) *Loader { return &Loader{s, map[int][]LongValue{}} }
 
 // AddValue verifies a long value against its digest, and adds it to the values of the given bucket.
 func (l *Loader) AddValue(bucket int, digest crypto.Digest, value []byte) error {
@@ -63,37 +56,27 @@ func (l *Loader) AddValue(bucket int, digest crypto.Digest, value []byte) error 
 		return fmt.Errorf("a long value of bucket %d hashes to %s, but was saved with digest %s",
 			bucket, got.Hex(), digest.Hex())
 	}
-	l.values = append(l.values, loadedValue{bucket: bucket, LongValue: LongValue{digest, l.store.values.add(value)}})
+	l.values[bucket] = append(l.values[bucket], LongValue{digest, l.store.values.add(value)})
 	return nil
 }
 
 // AddBucket adds bucket i, and reports whether it has long values.
 func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
-	end := 0
-	for end < len(l.values) && l.values[end].bucket == i {
-		end++
-	}
-	own := l.values[:end]
-	l.values = l.values[end:]
 	digests, err := ValueDigests(entries)
 	if err != nil {
 		return false, fmt.Errorf("bucket %d: %w", i, err)
 	}
-	refs := make([]ref, len(digests))
-	missing := false
-	for k, d := range digests {
-		at := slices.IndexFunc(own, func(v loadedValue) bool { return v.Digest == d })
-		if at < 0 {
-			missing = true
-			break
+	own, used, refs := l.values[i], map[int]bool{}, make([]ref, 0, len(digests))
+	delete(l.values, i)
+	for _, d := range digests {
+		at := slices.IndexFunc(own, func(v LongValue) bool { return v.Digest == d })
+		if used[at] { // Entries with equal values each get their own copy.
+			refs = append(refs, l.store.values.add(l.store.LongValue(own[at])))
+		} else if at >= 0 {
+			refs, used[at] = append(refs, own[at].ref), true
 		}
-		refs[k] = own[at].ref
-		if own[at].used { // Entries with equal values each get their own copy.
-			refs[k] = l.store.values.add(l.store.values.get(own[at].ref))
-		}
-		own[at].used = true
 	}
-	if missing || slices.ContainsFunc(own, func(v loadedValue) bool { return !v.used }) {
+	if len(refs) < len(digests) || len(used) < len(own) {
 		return false, fmt.Errorf("bucket %d does not match its long values", i)
 	}
 	l.store.fillBucket(i, bytes.Clone(entries), refs)
@@ -102,8 +85,8 @@ func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
 
 // Done returns an error if a long value was added but its bucket was not.
 func (l *Loader) Done() error {
-	if len(l.values) > 0 {
-		return fmt.Errorf("there are long values for bucket %d, but the bucket is missing", l.values[0].bucket)
+	for i := range l.values { //maporder: any of them will do
+		return fmt.Errorf("there are long values for bucket %d, but the bucket is missing", i)
 	}
 	return nil
 }

@@ -132,10 +132,8 @@ func (t *bucketTree) prefetch(buckets []chunk, work []hashing) {
 		}
 		b := &buckets[w.index]
 		sum += touch(b.data)
-		if b.more != nil {
-			for _, r := range b.more.large {
-				sum += uint64(t.values.get(r)[0])
-			}
+		for _, r := range b.large() {
+			sum += uint64(t.values.get(r)[0])
 		}
 	}
 	t.touched = sum

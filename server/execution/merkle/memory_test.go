@@ -68,3 +68,20 @@ func BenchmarkMemory(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkNewKeys measures what the index adds to a put of a new key. An overwrite does not touch the index.
+func BenchmarkNewKeys(b *testing.B) {
+	for _, prefixes := range [][]string{nil, {""}} {
+		b.Run(fmt.Sprint("indexed=", prefixes != nil), func(b *testing.B) {
+			s, key, value := New(crypto.ClusterID{}), []byte{}, []byte(text(100))
+			SetOrdered(s, prefixes)
+			began := cpuNanoseconds(b)
+			for i := range uint32(b.N) {
+				key = fmt.Appendf(key[:0], "%08x", i*0x9E3779B1)
+				s.Put(key, value)
+			}
+			b.ReportMetric((cpuNanoseconds(b)-began)/float64(b.N), "cpu-ns/op")
+			b.ReportMetric(liveMiB()*(1<<20)/float64(s.Keys()), "B/key")
+		})
+	}
+}

@@ -4,29 +4,60 @@ import (
 	"bytes"
 	"iter"
 	"slices"
+
+	"github.com/RaduBerinde/btreemap"
+
+	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// Scan returns copies of the entries whose keys start with prefix, in ascending order of key. It collects all keys
-// before it yields any, so that writes during the loop cannot make the result depend on how the buckets happen to be
-// laid out. It implements statemachine.Scanner.
+// Scan implements statemachine.Scanner.
 func (s *Store) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
-	return func(yield func(key, value []byte) bool) {
-		var keys [][]byte
-		for i := range s.buckets {
-			s.buckets[i].eachKey(func(key []byte) {
-				if bytes.HasPrefix(key, prefix) && BucketOf(key) == i {
-					keys = append(keys, bytes.Clone(key))
-				}
-			})
+	return statemachine.Range(s, prefix, statemachine.PrefixEnd(prefix))
+}
+
+// KeysIn implements statemachine.Ranger. With or without the index, it considers the keys that exist when the loop
+// begins, so that writes during the loop cannot make the result depend on how this replica stores them.
+func (s *Store) KeysIn(start, end []byte) iter.Seq[[]byte] {
+	start, end = bytes.Clone(start), bytes.Clone(end) // They may alias values that the loop changes.
+	beyond := func(key []byte) bool { return end != nil && bytes.Compare(key, end) >= 0 }
+	within := func(key []byte) bool { return bytes.Compare(key, start) >= 0 && !beyond(key) }
+	covers := func(prefix string) bool {
+		after := statemachine.PrefixEnd([]byte(prefix))
+		return bytes.HasPrefix(start, []byte(prefix)) && (after == nil || beyond(after))
+	}
+	return func(yield func([]byte) bool) {
+		x, changes := &s.order, s.order.changes
+		if !slices.ContainsFunc(x.prefixes, covers) {
+			x = s.newIndex([]string{""}, within)
 		}
-		slices.SortFunc(keys, bytes.Compare)
-		for _, key := range keys {
-			value, ok := s.Get(key)
-			if ok && !yield(key, bytes.Clone(value)) {
+		stops := func(key []byte) bool {
+			exists := within(key)
+			if exists && s.order.changes != changes {
+				_, exists = s.Get(key)
+			}
+			return exists && !yield(bytes.Clone(key))
+		}
+		x.readers++
+		defer func() { x.readers-- }()
+		first, _ := x.find(start)
+		for low, r := range x.runs.Clone().Ascend(btreemap.GE(first), btreemap.Max[[]byte]()) {
+			if beyond(low) || slices.ContainsFunc(r.keys(), stops) {
 				return
 			}
 		}
 	}
+}
+
+// count returns the number of keys for which f, given their bucket, reports true. It scans the whole store.
+func (s *Store) count(f func(i int, key []byte) bool) (n int) {
+	for i := range s.buckets {
+		s.buckets[i].eachKey(func(key []byte) {
+			if f(i, key) {
+				n++
+			}
+		})
+	}
+	return n
 }
 
 // eachKey calls f for each key in the bucket, in order. f must not change the bucket.

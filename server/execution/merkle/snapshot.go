@@ -42,12 +42,8 @@ func (s *Snapshot) Bucket(i int, scratch *Bucket) Bucket {
 
 // copied returns the first change made to bucket i after the snapshot, or nil if there is none.
 func (s *Snapshot) copied(i int) *change {
-	later := false
-	for _, v := range s.store.versions.list {
-		later = later || v == s.version
-		if !later {
-			continue
-		}
+	list := s.store.versions.list
+	for _, v := range list[slices.Index(list, s.version):] {
 		if b := v.find(i); b != nil {
 			return b
 		}
@@ -101,8 +97,7 @@ func (s *Snapshot) Nodes() []crypto.Digest {
 
 // Piece returns bucket i in wire format, in which every entry holds its full value.
 func (s *Snapshot) Piece(i int) []byte {
-	bucket := s.Bucket(i, &Bucket{})
-	return s.store.piece(&bucket)
+	return s.store.appendPiece(nil, new(s.Bucket(i, &Bucket{})))
 }
 
 // View is like Piece, but avoids allocating where it can. The result may alias scratch, and is valid until the
@@ -112,25 +107,16 @@ func (s *Snapshot) View(i int, scratch *Bucket) []byte {
 	if len(bucket.large) == 0 {
 		return bucket.Entries
 	}
-	return s.store.piece(&bucket)
+	return s.store.appendPiece(nil, &bucket)
 }
 
-func (s *Store) piece(bucket *Bucket) []byte {
-	b := slices.Grow([]byte(nil), wholeSize(bucket.Entries, bucket.large))
-	large := 0
-	for data := bucket.Entries; len(data) > 0; {
-		size, isLarge := entrySize(data)
-		key := entryKey(data)
-		b = crypto.AppendBytes(b, key)
-		if isLarge {
-			b = crypto.AppendBytes(b, s.values.get(bucket.large[large]))
-			large++
-		} else {
-			b = append(b, data[4+len(key):size]...)
-		}
-		data = data[size:]
-	}
-	return b
+func (s *Store) appendPiece(b []byte, bucket *Bucket) []byte {
+	b = slices.Grow(b, wholeSize(bucket.Entries, bucket.large))
+	from := 0
+	eachLong(bucket.Entries, bucket.large, func(at int, r ref) {
+		b, from = append(append(b, bucket.Entries[from:at]...), s.values.get(r)...), at+len(noDigest)
+	})
+	return append(b, bucket.Entries[from:]...)
 }
 
 // LongValue identifies a value that is stored outside its bucket. The bucket's entry holds only its digest.
@@ -141,15 +127,7 @@ type LongValue struct {
 
 // LongValues appends the bucket's long values to list, and returns the list sorted by digest and without duplicates.
 func (b *Bucket) LongValues(list []LongValue) []LongValue {
-	large := 0
-	for data := b.Entries; len(data) > 0; {
-		size, isLarge := entrySize(data)
-		if isLarge {
-			list = append(list, LongValue{crypto.Digest(data[size-len(noDigest) : size]), b.large[large]})
-			large++
-		}
-		data = data[size:]
-	}
+	eachLong(b.Entries, b.large, func(at int, r ref) { list = append(list, LongValue{crypto.Digest(b.Entries[at:]), r}) })
 	slices.SortFunc(list, func(a, b LongValue) int { return bytes.Compare(a.Digest[:], b.Digest[:]) })
 	return slices.CompactFunc(list, func(a, b LongValue) bool { return a.Digest == b.Digest })
 }

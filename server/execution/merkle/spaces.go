@@ -50,15 +50,8 @@ func (x *spaceIndex) count(i int, key []byte, grow int) {
 }
 
 // KeysOutside returns the number of the application's keys that do not begin with prefix. It scans the whole store.
-func KeysOutside(s *Store, prefix []byte) (n int) {
-	for i := range s.buckets {
-		s.buckets[i].eachKey(func(key []byte) {
-			if !bytes.HasPrefix(key, prefix) && BucketOf(key) == i {
-				n++
-			}
-		})
-	}
-	return n
+func KeysOutside(s *Store, prefix []byte) int {
+	return s.count(func(i int, key []byte) bool { return !bytes.HasPrefix(key, prefix) && BucketOf(key) == i })
 }
 
 // BucketOf has no secret, so a client can aim its keys at the bucket of somebody else's key. The upper part of each

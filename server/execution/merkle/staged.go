@@ -25,7 +25,7 @@ func (g *Staged) Leaf(i int) (leaf crypto.Digest, ok bool) {
 }
 
 // Piece returns bucket i in wire format, like Snapshot.Piece. The bucket must be staged.
-func (g *Staged) Piece(i int) []byte { return g.store.piece(g.list[i]) }
+func (g *Staged) Piece(i int) []byte { return g.store.appendPiece(nil, g.list[i]) }
 
 // Put verifies that piece, the wire format of bucket i, has the digest leaf, and then stages it.
 func (g *Staged) Put(i int, leaf crypto.Digest, piece []byte) error {
@@ -37,21 +37,15 @@ func (g *Staged) Put(i int, leaf crypto.Digest, piece []byte) error {
 	if got := t.bucket(i, &chunk{data: data}); got != leaf {
 		return fmt.Errorf("bucket %d hashes to %s, but the certified state has %s", i, got, leaf)
 	}
-	b := &Bucket{index: i, Entries: data, leaf: leaf}
-	for _, v := range large {
-		b.large = append(b.large, g.store.values.add(v))
-	}
 	g.Drop(i)
-	g.list[i] = b
+	g.list[i] = &Bucket{index: i, Entries: data, large: g.store.values.addAll(large), leaf: leaf}
 	return nil
 }
 
 // Drop unstages bucket i, if it is staged.
 func (g *Staged) Drop(i int) {
 	if b := g.list[i]; b != nil {
-		for _, r := range b.large {
-			g.store.values.remove(r)
-		}
+		g.store.values.removeAll(b.large)
 		g.list[i] = nil
 	}
 }
@@ -80,6 +74,7 @@ func (g *Staged) Install(base *Snapshot) {
 	s.versions.clear()
 	for i, b := range g.list {
 		if b != nil {
+			s.order.replaceBucket(i, &s.buckets[i], b.Entries)
 			s.empty(i)
 			s.fillBucket(i, b.Entries, b.large)
 			s.tree.setLeaf(i, b.leaf)
@@ -105,14 +100,6 @@ func (s *Store) empty(i int) {
 			}
 		})
 	}
-	if b.more != nil {
-		b.each(func(part *chunk) {
-			if part.more != nil {
-				for _, r := range part.more.large {
-					s.values.remove(r)
-				}
-			}
-		})
-	}
+	b.each(func(part *chunk) { s.values.removeAll(part.large()) })
 	*b = chunk{}
 }

@@ -5,6 +5,7 @@
 //
 //	store.go       Store: reads, writes and checkpoints
 //	scan.go        listing entries
+//	order.go       the index of the keys that are listed often
 //	undo.go        undoing the writes of a failed operation
 //	timers.go      the application's timers
 //	marks.go       entries that the service keeps for itself
@@ -16,6 +17,7 @@
 //	snapshot.go    reading the state as of a checkpoint
 //	versions.go    the copy-on-write versions behind snapshots
 //	changes.go     the copies and undo patches within a version
+//	delta.go       saving and loading only the entries that have changed
 //	fill.go        loading a saved state
 //	piece.go       the wire format of a bucket
 //	difference.go  sending only the entries that a peer lacks
@@ -98,6 +100,8 @@ type Store struct {
 	markBytes int // the part of size that marks take up
 	timers    timerIndex
 	journal   journal
+	order     keyIndex
+	delta     Delta // the writes since the last save
 
 	spaces     spaceIndex
 	unrationed bool // see SetRationing
@@ -133,22 +137,15 @@ func (s *Store) Size() int { return s.size - s.markBytes }
 const EntryOverhead = 8
 
 // Keys returns the number of keys, including those of timers. It scans the whole store.
-func (s *Store) Keys() (n int) {
-	for i := range s.buckets {
-		s.buckets[i].eachKey(func(key []byte) {
-			if !IsMark(i, key) {
-				n++
-			}
-		})
-	}
-	return n
-}
+func (s *Store) Keys() int { return s.count(func(i int, key []byte) bool { return !IsMark(i, key) }) }
 
 // Changed returns the number of buckets that have changed since the last checkpoint.
 func (s *Store) Changed() int { return s.dirty.count() }
 
-// TrackUnsaved starts recording which buckets change, for TakeUnsaved.
-func (s *Store) TrackUnsaved() { s.unsaved = newBitset() }
+// TrackUnsaved starts recording what changes, for TakeUnsaved and TakeDelta.
+func (s *Store) TrackUnsaved() {
+	s.unsaved, s.delta = newBitset(), Delta{keys: map[int][]byte{}, size: s.size}
+}
 
 // TakeUnsaved returns the buckets that changed, up to the last checkpoint, and that no earlier call has returned.
 // If all is set, it returns every non-empty bucket instead.
@@ -300,6 +297,12 @@ func (s *Store) replace(i int, key, entry []byte, large *ref, whole int) {
 	grow := whole - c.bytesOf(at)
 	size := b.bytes() + grow
 	s.spaces.count(i, key, grow)
+	s.noteWrite(i, key, max(whole, EntryOverhead+len(key)))
+	if at.size == 0 {
+		s.order.change(i, key, +1)
+	} else if entry == nil {
+		s.order.change(i, key, -1)
+	}
 	if at.isLarge {
 		digest := c.data[at.offset+at.size-len(noDigest) : at.offset+at.size]
 		s.versions.replaced(i, c.more.large[at.large], !bytes.Equal(digest, noDigest[:]))

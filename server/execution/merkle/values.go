@@ -53,6 +53,19 @@ func (v *values) add(value []byte) ref {
 	return r
 }
 
+func (v *values) addAll(list [][]byte) (refs []ref) {
+	for _, value := range list {
+		refs = append(refs, v.add(value))
+	}
+	return refs
+}
+
+func (v *values) removeAll(refs []ref) {
+	for _, r := range refs {
+		v.remove(r)
+	}
+}
+
 // slab registers s and returns its index.
 func (v *values) slab(s slab) uint32 {
 	if last := len(v.gone) - 1; last >= 0 {

@@ -4,6 +4,7 @@
 //	get K           the value, or NOT_FOUND
 //	delete K        OK, or NOT_FOUND
 //	cas K OLD NEW   OK, MISMATCH followed by the current value, or NOT_FOUND
+//	list P [AFTER]  OK, or MORE if others remain, followed by up to 1,000 keys with prefix P that sort after AFTER
 //
 // A value may itself be the text NOT_FOUND, which get returns as it is. The command "cas K NOT_FOUND NOT_FOUND"
 // distinguishes that from a missing key without changing anything.
@@ -73,11 +74,13 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	clear(kv.keys[:])
 }
 
-// Read implements statemachine.Reader. It answers get, and also a cas whose OLD and NEW are equal, since that
+// Read implements statemachine.Reader. It answers get and list, and also a cas whose OLD and NEW are equal, since that
 // changes nothing.
 func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	var c command
-	c.parse(op)
+	if c.parse(op); c.lists(st) {
+		return c.list(st, b), true
+	}
 	if len(c.key) == 0 || len(c.key) > MaxKey {
 		return b, false
 	}
@@ -119,6 +122,10 @@ func (c *command) parse(op []byte) {
 }
 
 func (c *command) run(by *author, st statemachine.State, r *statemachine.Results) {
+	if c.lists(st) {
+		give(r, func(b []byte) []byte { return c.list(st, b) })
+		return
+	}
 	if len(c.key) == 0 {
 		r.AddString("ERROR the command needs a key: put K V, get K, delete K, cas K OLD NEW")
 		return
@@ -155,7 +162,7 @@ func (c *command) getOrDelete(by *author, st statemachine.State, r *statemachine
 	case !found:
 		r.Add(notFound)
 	case c.name[0] == 'g':
-		give(r, "", value)
+		give(r, func(b []byte) []byte { return append(b, value...) })
 	default:
 		st.Delete(c.key)
 		r.Add(okText)
@@ -175,7 +182,7 @@ func (c *command) compareAndSwap(by *author, st statemachine.State, r *statemach
 	case !found:
 		r.Add(notFound)
 	case !bytes.Equal(value, before):
-		give(r, mismatch, value)
+		give(r, func(b []byte) []byte { return append(append(b, mismatch...), value...) })
 	case reads && len(by.spaces) > 0:
 		r.Add(okText)
 	default:
@@ -195,13 +202,13 @@ func put(by *author, st statemachine.State, r *statemachine.Results, key, value 
 	r.Add(okText)
 }
 
-// give adds prefix and value as a result, or an error if the batch's results are already too large. All
+// give adds the result that f appends, or an error if the batch's results are already too large. All
 // replicas execute the same batch, so they all make the same decision.
-func give(r *statemachine.Results, prefix string, value []byte) {
+func give(r *statemachine.Results, f func(b []byte) []byte) {
 	if r.Size() >= MaxResults {
 		r.AddString("ERROR the values of this batch have " + strconv.Itoa(MaxResults) +
 			" bytes already: ask again, under a new number")
 		return
 	}
-	r.Append(func(b []byte) []byte { return append(append(b, prefix...), value...) })
+	r.Append(f)
 }

@@ -133,13 +133,16 @@ func (w *writer) at(key []byte) (*table, error) {
 	if order := bytes.Compare(key, t.last); t.last != nil && (order < 0 || order == 0 && !t.ranged) {
 		return nil, fmt.Errorf("key %x follows %x, but the keys of a table must be in ascending order", key, t.last)
 	}
+	// One file that both trimmed a table's start and added to its end would be merged with every file in between.
+	trims := false
 	if t.to != nil && bytes.Compare(key, t.to) >= 0 {
+		trims = len(t.from) == 1
 		if err := w.closeRange(t, t.to); err != nil {
 			return nil, err
 		}
 	}
 	t.refilled = t.to != nil
-	if t.w != nil && t.size >= int(w.d.sizes.file) {
+	if t.w != nil && (trims || t.size >= int(w.d.sizes.file)) {
 		if err := w.finish(t, key); err != nil {
 			return nil, err
 		}

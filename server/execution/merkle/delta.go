@@ -1,0 +1,111 @@
+package merkle
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+)
+
+// A Delta says what a save by entry has to write: the entries that have changed since the last save, and all entries
+// of a run of buckets, the sweep. Each sweep continues where the last one ended, and wraps around.
+type Delta struct {
+	Buckets []int // the buckets to pass to AppendRow, in ascending order
+	Swept   int   // the number of buckets in the sweep
+
+	first   uint16         // the first bucket of the sweep
+	keys    map[int][]byte // the key list of each bucket's writes; nil if all buckets are to be swept
+	written int            // the wire size of those writes
+	size    int            // the size of the store at the last save
+}
+
+const (
+	// sweepRatio is the number of bytes written to the store for each byte that is swept. A higher ratio makes saves
+	// cheaper, but the disk then holds more obsolete entries.
+	sweepRatio = 2
+	// minSweep is the number of buckets in the shortest sweep. It limits the number of saves that the disk holds.
+	minSweep = 16
+)
+
+// noteWrite records a write of the given wire size. It stops once the writes pay for a sweep of the whole store, which
+// bounds the lists, and spares a small and busy state the work.
+func (s *Store) noteWrite(i int, key []byte, size int) {
+	d := &s.delta
+	if d.written += size; d.written/sweepRatio > s.size+size {
+		d.keys = nil
+	} else if d.keys != nil {
+		d.keys[i] = crypto.AppendBytes(d.keys[i], key)
+	}
+}
+
+// TakeDelta returns the changes since it or TrackUnsaved was last called. Call it right after a checkpoint, and before
+// TakeUnsaved. The sweep begins at bucket first, and covers every bucket if all is set.
+func TakeDelta(s *Store, first uint16, all bool) *Delta {
+	d := s.delta
+	s.delta = Delta{keys: map[int][]byte{}, size: s.size}
+	if d.first = first; all || d.keys == nil {
+		d.Swept = NumBuckets
+	}
+	// A deletion is a small write, but may make much of the disk obsolete.
+	budget := d.written/sweepRatio + max(d.size-s.size, 0)
+	for ; d.Swept < NumBuckets && (budget > 0 || d.Swept < minSweep); d.Swept++ {
+		budget -= s.buckets[first+uint16(d.Swept)].bytes()
+	}
+	for i := range s.buckets {
+		if d.sweeps(i) && !s.buckets[i].empty() || !d.sweeps(i) && s.unsaved.has(i) {
+			d.Buckets = append(d.Buckets, i)
+		}
+	}
+	return &d
+}
+
+func (d *Delta) sweeps(i int) bool { return int(uint16(i)-d.first) < d.Swept }
+
+// AppendRow appends the row for b, which is a bucket of s as of the save's checkpoint. A row consists of a key list of
+// the deletions, preceded by its length, and the entries to put, in wire format.
+func (d *Delta) AppendRow(row []byte, s *Store, b *Bucket) []byte {
+	if d.sweeps(b.index) {
+		return s.appendPiece(crypto.AppendU32(row, 0), b)
+	}
+	var deleted []byte
+	changed, rest, large := &s.versions.scratch, chunk{data: b.Entries}, b.large
+	changed.Entries, changed.large = changed.Entries[:0], changed.large[:0]
+	for _, key := range slices.CompactFunc(sortedKeys(make([][]byte, 0, 32), d.keys[b.index]), bytes.Equal) {
+		at := rest.find(key)
+		rest.data, large = rest.data[at.offset:], large[at.large:]
+		changed.Entries = append(changed.Entries, rest.data[:at.size]...)
+		if at.size == 0 {
+			deleted = crypto.AppendBytes(deleted, key)
+		} else if at.isLarge {
+			changed.large = append(changed.large, large[0])
+		}
+	}
+	return s.appendPiece(crypto.AppendBytes(row, deleted), changed)
+}
+
+// AddRow applies a row to bucket i. Add the rows after all buckets, oldest first. They need not have been verified.
+func (l *Loader) AddRow(i int, row []byte) error {
+	s, r := l.store, crypto.NewReader(row)
+	deleted := crypto.NewReader(r.Bytes())
+	for deleted.Len() > 0 && deleted.Err() == nil {
+		key := deleted.Bytes()
+		s.replace(i, key, nil, nil, 0)
+		s.indexTimer(i, key)
+	}
+	piece := row[len(row)-r.Len():]
+	if s.buckets[i].empty() {
+		data, large, err := entriesOf(s.tree.c, piece)
+		s.fillBucket(i, bytes.Clone(data), s.values.addAll(large)) // The clone drops the room for the long values.
+		return cmp.Or(r.Err(), deleted.Err(), err)
+	}
+	return cmp.Or(r.Err(), deleted.Err(), Entries(piece, func(key, value []byte) error {
+		if IsMark(i, key) {
+			s.ForceMark(key, value)
+		} else {
+			s.set(i, key, value)
+			s.indexTimer(i, key)
+		}
+		return nil
+	}))
+}

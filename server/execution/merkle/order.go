@@ -1,0 +1,126 @@
+package merkle
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/RaduBerinde/btreemap"
+
+	"github.com/pbft-go/pbft/crypto"
+)
+
+// keyIndex keeps the application's keys under some prefixes in order. It is not part of the replicated state.
+//
+// A tree with an item for each key would triple the cost of adding one. So the tree only divides the keys into runs, a
+// write appends its key to a run, and a run is sorted when it is read or split.
+type keyIndex struct {
+	prefixes []string
+	runs     *btreemap.BTreeMap[[]byte, *run] // by lower bound; the first bound is empty
+	readers  int                              // the number of loops that share the runs
+	changes  uint64                           // counts the entries that have appeared or disappeared
+}
+
+// A run has a key list to which a key is added whenever it appears or disappears. The key exists if it occurs an odd
+// number of times.
+type run struct {
+	list         []byte
+	listed, live int // the numbers of keys in the list, and of keys that exist
+}
+
+// maxRun is the number of keys at which a run is split in half.
+const maxRun = 256
+
+// sortedKeys sorts a key list, in which each key follows its length (u32). It reuses the memory of keys.
+func sortedKeys(keys [][]byte, list []byte) [][]byte {
+	for keys = keys[:0]; len(list) > 0; list = list[4+len(entryKey(list)):] {
+		keys = append(keys, entryKey(list))
+	}
+	slices.SortFunc(keys, bytes.Compare)
+	return keys
+}
+
+// keys returns the keys that exist, in order.
+func (r *run) keys() [][]byte {
+	all := sortedKeys(make([][]byte, 0, r.listed), r.list)
+	live := all[:0]
+	for _, key := range all {
+		if last := len(live) - 1; last >= 0 && bytes.Equal(live[last], key) {
+			live = live[:last]
+		} else {
+			live = append(live, key)
+		}
+	}
+	return live
+}
+
+// SetOrdered indexes the keys of s that have one of the given prefixes, from now on.
+func SetOrdered(s *Store, prefixes []string) { s.order = *s.newIndex(prefixes, nil) }
+
+// newIndex scans the whole store for the keys under the prefixes. filter, unless it is nil, selects among them.
+func (s *Store) newIndex(prefixes []string, filter func(key []byte) bool) *keyIndex {
+	x := &keyIndex{prefixes: slices.Clone(prefixes), runs: btreemap.New[[]byte, *run](16, bytes.Compare)}
+	x.setRun(nil, nil)
+	for i := 0; i < NumBuckets && len(prefixes) > 0; i++ {
+		s.buckets[i].eachKey(func(key []byte) {
+			if filter == nil || filter(key) {
+				x.change(i, key, +1)
+			}
+		})
+	}
+	return x
+}
+
+// find returns the run that key belongs to, and its lower bound.
+func (x *keyIndex) find(key []byte) (low []byte, r *run) {
+	for low, r = range x.runs.Descend(btreemap.LE(key), btreemap.Min[[]byte]()) {
+		break
+	}
+	return low, r
+}
+
+// change records that the entry for key in bucket i appears (+1) or disappears (-1). Timers and marks are left out.
+func (x *keyIndex) change(i int, key []byte, by int) {
+	x.changes++
+	under := func(prefix string) bool { return bytes.HasPrefix(key, []byte(prefix)) }
+	if !slices.ContainsFunc(x.prefixes, under) || BucketOf(key) != i {
+		return
+	}
+	low, r := x.find(key)
+	if x.readers > 0 { // The copy can share the list, which only grows.
+		r = new(*r)
+		x.runs.ReplaceOrInsert(low, r)
+	}
+	r.list, r.listed, r.live = crypto.AppendBytes(r.list, key), r.listed+1, r.live+by
+	switch {
+	case r.live == 0 && len(low) > 0:
+		x.runs.Delete(low)
+	case r.live == maxRun:
+		keys := r.keys()
+		x.setRun(low, keys[:maxRun/2])
+		x.setRun(bytes.Clone(keys[maxRun/2]), keys[maxRun/2:])
+	case r.listed > 2*r.live:
+		x.setRun(low, r.keys())
+	}
+}
+
+func (x *keyIndex) setRun(low []byte, keys [][]byte) {
+	r := &run{listed: len(keys), live: len(keys)}
+	for _, key := range keys {
+		r.list = crypto.AppendBytes(r.list, key)
+	}
+	x.runs.ReplaceOrInsert(low, r)
+}
+
+// replaceBucket records that bucket b, whose index is i, is about to have the given entries instead of its own.
+func (x *keyIndex) replaceBucket(i int, b *chunk, entries []byte) {
+	add := func(key []byte) { x.change(i, key, +1) }
+	rest := chunk{data: entries}
+	b.eachKey(func(key []byte) {
+		at := rest.find(key)
+		(&chunk{data: rest.data[:at.offset]}).eachKey(add)
+		if rest.data = rest.data[at.offset+at.size:]; at.size == 0 {
+			x.change(i, key, -1)
+		}
+	})
+	rest.eachKey(add)
+}
