@@ -23,6 +23,7 @@ func bytesWritten(b *testing.B) (written float64) {
 
 // BenchmarkGrowth measures kv with 100 MB and 1 GB of keys and values, under the rules that save by bucket and those
 // that save by entry. Run it with -benchtime 1x. The bytes written include compactions, and one copy of each batch.
+// With -short, it measures only listing and the restart.
 func BenchmarkGrowth(b *testing.B) {
 	for _, version := range []uint64{rowsSince - 1, rowsSince} {
 		for _, mb := range []int{100, 1000} {
@@ -37,7 +38,7 @@ func benchmarkGrowth(b *testing.B, version uint64, keys int) {
 	e, db := savedEngine(b, 0, cfg)
 	h, value, rnd := &host{t: b, Engine: e}, []byte(text(92)), rand.New(rand.NewPCG(1, 1))
 	for i := range keys {
-		if e.store.Put(fmt.Appendf(nil, "%08d", i), value); (i+1)%500_000 == 0 {
+		if e.store.Put(fmt.Appendf(nil, "%08d", i), value); (i+1)%1_000_000 == 0 {
 			e.SaveSoon()
 			saveNow(b, e)
 		}
@@ -66,8 +67,10 @@ func benchmarkGrowth(b *testing.B, version uint64, keys int) {
 		b.ReportMetric((bytesWritten(b)-before)/float64(100*(number-first)), name+"-B/B")
 		b.ReportMetric(pause.Seconds()*1000, name+"-pause-ms")
 	}
-	load("busy", 250, 2)
-	load("quiet", 10, 2)
+	if !testing.Short() {
+		load("busy", 250, 2)
+		load("quiet", 10, 2)
+	}
 
 	began := time.Now()
 	for range 1000 {

@@ -220,8 +220,7 @@ func (e *Engine) CopyBodies() error {
 			s.disk.segments = nil
 			failed = cmp.Or(failed, s.disk.put(out, &e.cfg))
 		}
-		err = cmp.Or(err, failed)
-		if err != nil {
+		if err := cmp.Or(err, failed); err != nil {
 			out.Abort()
 			return err
 		}

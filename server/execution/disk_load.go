@@ -64,7 +64,7 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 		e.store.TrackUnsaved()
 		e.history.unsavedFrom = e.lastN + 1
 	}
-	if app, ok := sm.(statemachine.Ordered); ok {
+	if app, ok := sm.(statemachine.Ordered); ok && len(app.OrderedPrefixes()) > 0 {
 		merkle.SetOrdered(e.store, app.OrderedPrefixes())
 	}
 	if err := e.notifyRestored(); err != nil {

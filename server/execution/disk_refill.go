@@ -2,7 +2,6 @@ package execution
 
 import (
 	"cmp"
-	"math"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -116,10 +115,9 @@ func (e *Engine) HistoryStatus() *HistoryStatus {
 	if s.lacksRequired() {
 		last = e.lastN
 	}
-	_, bytes := newest(s.disk.history, math.MaxInt64, func(h span) int64 { return h.bytes })
 	return &HistoryStatus{
 		Status: e.refiller.Status(), Held: e.Holdings(), Wanted: archive.Span(s.disk.floor, last), Suspect: s.scrub.suspect,
-		Oldest: cmp.Or(e.HistoryFirst(), last+1), Roomy: bytes < keepLimit(&e.cfg)/2,
+		Oldest: cmp.Or(e.HistoryFirst(), last+1), Roomy: e.SavedHistoryBytes() < keepLimit(&e.cfg)/2,
 	}
 }
 

@@ -148,7 +148,8 @@ func TestTheConversionSurvivesACrashAtEveryFileOperation(t *testing.T) {
 		closed(t, h.db)
 		h.fs = fs.left[i]
 		h.start()
-		if durable, _ := slices.BinarySearch(durableAt, i+1); h.lastN < uint64(durable) || outline(h.store) != want[h.lastN] {
+		durable, _ := slices.BinarySearch(durableAt, i+1)
+		if h.lastN < uint64(durable) || outline(h.store) != want[h.lastN] {
 			t.Fatalf("crash %d: state %d is wrong, or older than the durable state %d", i, h.lastN, durable)
 		}
 		if i%longtest.Pick(10, 1) == 0 { // The conversion continues from there.

@@ -17,8 +17,9 @@ func (s *saver) saveBucket(w *save, i int) (units int, err error) {
 	delete(s.large, i)
 	if w.delta != nil {
 		s.key = crypto.AppendU16(keyOf(s.key, tableRows, w.disk.swept), uint16(i))
-		s.value = w.delta.AppendRow(s.value[:0], s.e.store, &m)
-		return 1 + max(len(m.Entries), len(s.value))/unitBytes, w.save.Put(s.key, s.value)
+		row, work := w.delta.AppendRow(s.value[:0], s.e.store, &m)
+		s.value = row
+		return 1 + max(work, len(row))/unitBytes, w.save.Put(s.key, row)
 	}
 	s.values = m.LongValues(s.values[:0])
 	for values := s.values; err == nil && len(values)+len(old) > 0; units++ {

@@ -193,9 +193,7 @@ func (b *chunk) empty() bool { return len(b.data) == 0 && len(b.parts()) == 0 }
 
 // hasLarge reports whether the bucket has any long values.
 func (b *chunk) hasLarge() (found bool) {
-	if b.more != nil {
-		b.each(func(part *chunk) { found = found || len(part.large()) > 0 })
-	}
+	b.each(func(part *chunk) { found = found || len(part.large()) > 0 })
 	return found
 }
 

@@ -14,13 +14,17 @@ type Delta struct {
 	Buckets []int // the buckets to pass to AppendRow, in ascending order
 	Swept   int   // the number of buckets in the sweep
 
-	first   uint16         // the first bucket of the sweep
-	keys    map[int][]byte // the key list of each bucket's writes; nil if all buckets are to be swept
-	written int            // the wire size of those writes
-	size    int            // the size of the store at the last save
+	first   uint16  // the first bucket of the sweep
+	keys    *writes // nil if all buckets are to be swept
+	written int     // the wire size of those writes
+	size    int     // the size of the store at the last save
 }
 
+// writes lists the bucket (u8) and the key of each write. Buckets share a list so that appends find it in the cache.
+type writes [NumBuckets / bucketsPerList][]byte
+
 const (
+	bucketsPerList = 32
 	// sweepRatio is the number of bytes written to the store for each byte that is swept. A higher ratio makes saves
 	// cheaper, but the disk then holds more obsolete entries.
 	sweepRatio = 2
@@ -35,7 +39,7 @@ func (s *Store) noteWrite(i int, key []byte, size int) {
 	if d.written += size; d.written/sweepRatio > s.size+size {
 		d.keys = nil
 	} else if d.keys != nil {
-		d.keys[i] = crypto.AppendBytes(d.keys[i], key)
+		d.keys[i/bucketsPerList] = crypto.AppendBytes(append(d.keys[i/bucketsPerList], byte(i)), key)
 	}
 }
 
@@ -43,7 +47,7 @@ func (s *Store) noteWrite(i int, key []byte, size int) {
 // TakeUnsaved. The sweep begins at bucket first, and covers every bucket if all is set.
 func TakeDelta(s *Store, first uint16, all bool) *Delta {
 	d := s.delta
-	s.delta = Delta{keys: map[int][]byte{}, size: s.size}
+	s.delta = Delta{keys: new(writes), size: s.size}
 	if d.first = first; all || d.keys == nil {
 		d.Swept = NumBuckets
 	}
@@ -63,15 +67,21 @@ func TakeDelta(s *Store, first uint16, all bool) *Delta {
 func (d *Delta) sweeps(i int) bool { return int(uint16(i)-d.first) < d.Swept }
 
 // AppendRow appends the row for b, which is a bucket of s as of the save's checkpoint. A row consists of a key list of
-// the deletions, preceded by its length, and the entries to put, in wire format.
-func (d *Delta) AppendRow(row []byte, s *Store, b *Bucket) []byte {
+// the deletions, preceded by its length, and the entries to put, in wire format. work is measured in bytes.
+func (d *Delta) AppendRow(row []byte, s *Store, b *Bucket) (_ []byte, work int) {
 	if d.sweeps(b.index) {
-		return s.appendPiece(crypto.AppendU32(row, 0), b)
+		return s.appendPiece(crypto.AppendU32(row, 0), b), len(b.Entries)
 	}
-	var deleted []byte
+	listed, keys, deleted := d.keys[b.index/bucketsPerList], make([][]byte, 0, 32), []byte{}
+	for list := listed; len(list) > 0; list = list[5+len(entryKey(list[1:])):] {
+		if list[0] == byte(b.index) && (len(keys) == 0 || !bytes.Equal(keys[len(keys)-1], entryKey(list[1:]))) {
+			keys = append(keys, entryKey(list[1:]))
+		}
+	}
+	slices.SortFunc(keys, bytes.Compare)
 	changed, rest, large := &s.versions.scratch, chunk{data: b.Entries}, b.large
 	changed.Entries, changed.large = changed.Entries[:0], changed.large[:0]
-	for _, key := range slices.CompactFunc(sortedKeys(make([][]byte, 0, 32), d.keys[b.index]), bytes.Equal) {
+	for _, key := range slices.CompactFunc(keys, bytes.Equal) {
 		at := rest.find(key)
 		rest.data, large = rest.data[at.offset:], large[at.large:]
 		changed.Entries = append(changed.Entries, rest.data[:at.size]...)
@@ -81,7 +91,7 @@ func (d *Delta) AppendRow(row []byte, s *Store, b *Bucket) []byte {
 			changed.large = append(changed.large, large[0])
 		}
 	}
-	return s.appendPiece(crypto.AppendBytes(row, deleted), changed)
+	return s.appendPiece(crypto.AppendBytes(row, deleted), changed), len(b.Entries) + len(listed)/8
 }
 
 // AddRow applies a row to bucket i. Add the rows after all buckets, oldest first. They need not have been verified.

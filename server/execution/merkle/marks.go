@@ -43,9 +43,6 @@ func (s *Store) markSize(i int, key []byte) int {
 	if !IsMark(i, key) {
 		return 0
 	}
-	value, ok := s.get(i, key)
-	if !ok {
-		return 0
-	}
-	return EntryOverhead + len(key) + len(value)
+	c, _ := s.buckets[i].part(key)
+	return c.bytesOf(c.find(key))
 }

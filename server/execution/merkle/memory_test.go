@@ -73,7 +73,7 @@ func BenchmarkMemory(b *testing.B) {
 func BenchmarkNewKeys(b *testing.B) {
 	for _, prefixes := range [][]string{nil, {""}} {
 		b.Run(fmt.Sprint("indexed=", prefixes != nil), func(b *testing.B) {
-			s, key, value := New(crypto.ClusterID{}), []byte{}, []byte(text(100))
+			s, key, value := New(testCluster), []byte{}, []byte(text(100))
 			SetOrdered(s, prefixes)
 			began := cpuNanoseconds(b)
 			for i := range uint32(b.N) {

@@ -15,6 +15,7 @@ import (
 // write appends its key to a run, and a run is sorted when it is read or split.
 type keyIndex struct {
 	prefixes []string
+	wanted   func(key []byte) bool            // selects the keys; nil if there is no index
 	runs     *btreemap.BTreeMap[[]byte, *run] // by lower bound; the first bound is empty
 	readers  int                              // the number of loops that share the runs
 	changes  uint64                           // counts the entries that have appeared or disappeared
@@ -30,9 +31,9 @@ type run struct {
 // maxRun is the number of keys at which a run is split in half.
 const maxRun = 256
 
-// sortedKeys sorts a key list, in which each key follows its length (u32). It reuses the memory of keys.
-func sortedKeys(keys [][]byte, list []byte) [][]byte {
-	for keys = keys[:0]; len(list) > 0; list = list[4+len(entryKey(list)):] {
+// sortedKeys sorts a key list, in which each key follows its length (u32). count is the number of keys.
+func sortedKeys(list []byte, count int) (keys [][]byte) {
+	for keys = make([][]byte, 0, count); len(list) > 0; list = list[4+len(entryKey(list)):] {
 		keys = append(keys, entryKey(list))
 	}
 	slices.SortFunc(keys, bytes.Compare)
@@ -41,7 +42,7 @@ func sortedKeys(keys [][]byte, list []byte) [][]byte {
 
 // keys returns the keys that exist, in order.
 func (r *run) keys() [][]byte {
-	all := sortedKeys(make([][]byte, 0, r.listed), r.list)
+	all := sortedKeys(r.list, r.listed)
 	live := all[:0]
 	for _, key := range all {
 		if last := len(live) - 1; last >= 0 && bytes.Equal(live[last], key) {
@@ -54,20 +55,31 @@ func (r *run) keys() [][]byte {
 }
 
 // SetOrdered indexes the keys of s that have one of the given prefixes, from now on.
-func SetOrdered(s *Store, prefixes []string) { s.order = *s.newIndex(prefixes, nil) }
+func SetOrdered(s *Store, prefixes []string) {
+	s.order = keyIndex{prefixes: slices.Clone(prefixes), wanted: func(key []byte) bool {
+		return slices.ContainsFunc(s.order.prefixes, func(p string) bool { return bytes.HasPrefix(key, []byte(p)) })
+	}}
+	s.order.build(s)
+}
 
-// newIndex scans the whole store for the keys under the prefixes. filter, unless it is nil, selects among them.
-func (s *Store) newIndex(prefixes []string, filter func(key []byte) bool) *keyIndex {
-	x := &keyIndex{prefixes: slices.Clone(prefixes), runs: btreemap.New[[]byte, *run](16, bytes.Compare)}
+// build scans the whole store. It sorts a few megabytes of keys at a time, which avoids most cache misses in the tree.
+func (x *keyIndex) build(s *Store) {
+	x.runs = btreemap.New[[]byte, *run](16, bytes.Compare)
 	x.setRun(nil, nil)
-	for i := 0; i < NumBuckets && len(prefixes) > 0; i++ {
+	list, count := []byte{}, 0
+	for i := range s.buckets {
 		s.buckets[i].eachKey(func(key []byte) {
-			if filter == nil || filter(key) {
-				x.change(i, key, +1)
+			if x.wanted(key) && BucketOf(key) == i {
+				list, count = crypto.AppendBytes(list, key), count+1
 			}
 		})
+		if len(list) > 4<<20 || i == NumBuckets-1 {
+			for _, key := range sortedKeys(list, count) {
+				x.change(BucketOf(key), key, +1)
+			}
+			list, count = list[:0], 0
+		}
 	}
-	return x
 }
 
 // find returns the run that key belongs to, and its lower bound.
@@ -81,8 +93,7 @@ func (x *keyIndex) find(key []byte) (low []byte, r *run) {
 // change records that the entry for key in bucket i appears (+1) or disappears (-1). Timers and marks are left out.
 func (x *keyIndex) change(i int, key []byte, by int) {
 	x.changes++
-	under := func(prefix string) bool { return bytes.HasPrefix(key, []byte(prefix)) }
-	if !slices.ContainsFunc(x.prefixes, under) || BucketOf(key) != i {
+	if x.wanted == nil || !x.wanted(key) || BucketOf(key) != i {
 		return
 	}
 	low, r := x.find(key)

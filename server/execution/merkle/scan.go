@@ -28,7 +28,8 @@ func (s *Store) KeysIn(start, end []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		x, changes := &s.order, s.order.changes
 		if !slices.ContainsFunc(x.prefixes, covers) {
-			x = s.newIndex([]string{""}, within)
+			x = &keyIndex{wanted: within}
+			x.build(s)
 		}
 		stops := func(key []byte) bool {
 			exists := within(key)

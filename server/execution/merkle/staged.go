@@ -45,7 +45,9 @@ func (g *Staged) Put(i int, leaf crypto.Digest, piece []byte) error {
 // Drop unstages bucket i, if it is staged.
 func (g *Staged) Drop(i int) {
 	if b := g.list[i]; b != nil {
-		g.store.values.removeAll(b.large)
+		for _, r := range b.large {
+			g.store.values.remove(r)
+		}
 		g.list[i] = nil
 	}
 }
@@ -78,11 +80,9 @@ func (g *Staged) Install(base *Snapshot) {
 			s.empty(i)
 			s.fillBucket(i, b.Entries, b.large)
 			s.tree.setLeaf(i, b.leaf)
-			if s.unsaved != nil {
-				s.unsaved.add(i)
-			}
 		}
 	}
+	s.unsaved.join(s.dirty)
 	clear(s.dirty)
 	clear(s.patched)
 	clear(g.list)
@@ -100,6 +100,10 @@ func (s *Store) empty(i int) {
 			}
 		})
 	}
-	b.each(func(part *chunk) { s.values.removeAll(part.large()) })
+	b.each(func(part *chunk) {
+		for _, r := range part.large() {
+			s.values.remove(r)
+		}
+	})
 	*b = chunk{}
 }

@@ -144,7 +144,7 @@ func (s *Store) Changed() int { return s.dirty.count() }
 
 // TrackUnsaved starts recording what changes, for TakeUnsaved and TakeDelta.
 func (s *Store) TrackUnsaved() {
-	s.unsaved, s.delta = newBitset(), Delta{keys: map[int][]byte{}, size: s.size}
+	s.unsaved, s.delta = newBitset(), Delta{keys: new(writes), size: s.size}
 }
 
 // TakeUnsaved returns the buckets that changed, up to the last checkpoint, and that no earlier call has returned.

@@ -118,10 +118,7 @@ type timer struct {
 }
 
 func compareTimers(a, b *timer) int {
-	if a.atUS != b.atUS {
-		return cmp.Compare(a.atUS, b.atUS)
-	}
-	return cmp.Compare(a.key, b.key)
+	return cmp.Or(cmp.Compare(a.atUS, b.atUS), cmp.Compare(a.key, b.key))
 }
 
 func (x *timerIndex) add(t *timer) {

@@ -60,12 +60,6 @@ func (v *values) addAll(list [][]byte) (refs []ref) {
 	return refs
 }
 
-func (v *values) removeAll(refs []ref) {
-	for _, r := range refs {
-		v.remove(r)
-	}
-}
-
 // slab registers s and returns its index.
 func (v *values) slab(s slab) uint32 {
 	if last := len(v.gone) - 1; last >= 0 {

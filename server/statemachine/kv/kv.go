@@ -122,28 +122,20 @@ func (c *command) parse(op []byte) {
 }
 
 func (c *command) run(by *author, st statemachine.State, r *statemachine.Results) {
-	if c.lists(st) {
+	switch {
+	case c.lists(st):
 		give(r, func(b []byte) []byte { return c.list(st, b) })
-		return
-	}
-	if len(c.key) == 0 {
+	case len(c.key) == 0:
 		r.AddString("ERROR the command needs a key: put K V, get K, delete K, cas K OLD NEW")
-		return
-	}
-	if len(c.key) > MaxKey {
+	case len(c.key) > MaxKey:
 		r.AddString("ERROR the key has " + strconv.Itoa(len(c.key)) + " bytes, the most allowed is " + strconv.Itoa(MaxKey))
-		return
-	}
-	switch string(c.name) {
-	case "put":
-		if !c.more {
-			r.AddString("ERROR put needs a value: put K V")
-			return
-		}
+	case string(c.name) == "put" && !c.more:
+		r.AddString("ERROR put needs a value: put K V")
+	case string(c.name) == "put":
 		put(by, st, r, c.key, c.rest)
-	case "get", "delete":
+	case string(c.name) == "get", string(c.name) == "delete":
 		c.getOrDelete(by, st, r)
-	case "cas":
+	case string(c.name) == "cas":
 		c.compareAndSwap(by, st, r)
 	default:
 		r.AddString("ERROR unknown command: put K V, get K, delete K, cas K OLD NEW")
