@@ -57,6 +57,7 @@
 //	disk_save.go            the steps of one save
 //	disk_savepieces.go      writing buckets, clients and batches
 //	disk_layout.go          the format on disk
+//	disk_rows.go            the application's state as a circular log
 //	disk_load.go            starting from the saved state
 //	disk_archive.go         the history on disk
 //	disk_spill.go           dropping from memory the batch bodies that the write-ahead log holds

@@ -96,9 +96,7 @@ func (s *Snapshot) Nodes() []crypto.Digest {
 }
 
 // Piece returns bucket i in wire format, in which every entry holds its full value.
-func (s *Snapshot) Piece(i int) []byte {
-	return s.store.appendPiece(nil, new(s.Bucket(i, &Bucket{})))
-}
+func (s *Snapshot) Piece(i int) []byte { return s.store.appendPiece(nil, new(s.Bucket(i, &Bucket{}))) }
 
 // View is like Piece, but avoids allocating where it can. The result may alias scratch, and is valid until the
 // store changes or scratch is reused.
