@@ -30,7 +30,7 @@ func (p *Plan) hasBoard() bool { return p.Limits.Signed && p.Members.Board }
 
 // rulesVersion returns the version of the rules that a run uses throughout.
 func (p *Plan) rulesVersion() uint64 {
-	if p.latestRules {
+	if p.latestRules || p.Seed%5 >= 3 {
 		return rules.Latest
 	}
 	if p.hasTimers() {
