@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -115,6 +116,7 @@ func (w *writer) write(count int) {
 }
 
 func TestAFollowerSeesEveryEntryOnceThroughStopsViewsAndEpochs(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		cluster := replicatest.StartApp(t, newShouter,

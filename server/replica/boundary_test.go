@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/replica"
@@ -132,6 +133,7 @@ func (l *epochLab) wantRecovery() {
 }
 
 func TestASplitAtTheEndOfAnEpochCanBeSealed(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := boundaryLab(t, 1, 2, 3, 4)
 		l.endEpochWithAddition(nil)
@@ -153,6 +155,7 @@ func TestASplitAtTheEndOfAnEpochCanBeSealed(t *testing.T) {
 }
 
 func TestAReplicaThatAloneDiffersAtTheEndOfAnEpochRecoversAfterAStop(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := boundaryLab(t, 0, 0, 0, 1)
 		l.endEpochWithAddition(func(to int, in *consensus.Input) bool {
@@ -168,6 +171,7 @@ func TestAReplicaThatAloneDiffersAtTheEndOfAnEpochRecoversAfterAStop(t *testing.
 }
 
 func TestACrashBeforeAFetchedStateIsSavedLeavesTheLastCertifiedOne(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := boundaryLab(t, 0, 0, 0, 1)
 		crash := l.crashPoint(3)
@@ -183,6 +187,7 @@ func TestACrashBeforeAFetchedStateIsSavedLeavesTheLastCertifiedOne(t *testing.T)
 // The replica fetches the state at 4 and answers two more batches, but crashes before saving that state. Its log then
 // has a gap, and the only certified state is older than its last answer.
 func TestAnswersAboveAFetchedStateAreStillCompared(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
 		l.count(0, 2)

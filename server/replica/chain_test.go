@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -45,6 +46,7 @@ func (l *epochLab) move(c *config.Config, i int) {
 }
 
 func TestReplicasRestartAfterAllKeysWereRotated(t *testing.T) {
+	longtest.Slow(t)
 	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
@@ -63,6 +65,7 @@ func TestReplicasRestartAfterAllKeysWereRotated(t *testing.T) {
 // In TestOnePeerIsEnoughToCatchUp, a replica is down while every peer gets a new key and a new address. It restarts
 // with the original configuration file, so it can neither reach the peers nor recognise their keys.
 func TestOnePeerIsEnoughToCatchUp(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
 		l.stop(3)
@@ -177,6 +180,7 @@ func TestAMistypedFileCanBeCorrectedBeforeTheReplicaTookPart(t *testing.T) {
 // In TestAReplacedHostHandsItsProofOverAfterARestart, only the old host of replica 1 gets the epoch's last certificate,
 // and it stops before anyone has asked for it.
 func TestAReplacedHostHandsItsProofOverAfterARestart(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
 		l.pass(func(to int, in *consensus.Input) bool { return !endsEpoch(in) || to == 1 })
@@ -209,6 +213,7 @@ func TestAReplacedHostHandsItsProofOverAfterARestart(t *testing.T) {
 }
 
 func TestARemovedReplicaLearnsOfItHoweverLateItReturns(t *testing.T) {
+	longtest.Slow(t)
 	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
@@ -271,6 +276,7 @@ func TestARunningReplicaNeedsNoKeyFile(t *testing.T) {
 }
 
 func TestAReplicaThatMissedItsNewKeyAndAddressTakesThemFromItsFile(t *testing.T) {
+	longtest.Slow(t)
 	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
@@ -317,6 +323,7 @@ func TestTheFirstChangeLeavesAReplicaItsOwnAddress(t *testing.T) {
 // In TestANewerFileBridgesAGapInTheChain, a replica misses two key changes, and its peers keep only their latest proof,
 // as earlier releases did.
 func TestANewerFileBridgesAGapInTheChain(t *testing.T) {
+	longtest.Slow(t)
 	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
@@ -343,6 +350,7 @@ func TestANewerFileBridgesAGapInTheChain(t *testing.T) {
 }
 
 func TestAReplicaThatWasAddedAgainDoesNotRetire(t *testing.T) {
+	longtest.Slow(t)
 	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -112,6 +113,7 @@ func TestReleasedDataGoesIntoAClusterWithKeys(t *testing.T) {
 
 // The other replicas have sealed the state too, but start without data, as they would in the wrong working directory.
 func TestOneReplicaWithTheSealedStateIsEnough(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := released[0]

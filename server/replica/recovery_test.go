@@ -169,6 +169,7 @@ func (l *epochLab) seal(epoch uint64, from map[int]int, edit func(*replica.SealO
 var ownData = map[int]int{0: 0, 1: 1, 2: 2, 3: 3}
 
 func TestAnotherProgramKeepsTheAnswersFromBeforeAnOrderlyStop(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
 		l.count(0, 6) // a stable checkpoint, and batches after it
@@ -193,6 +194,7 @@ func TestAnotherProgramKeepsTheAnswersFromBeforeAnOrderlyStop(t *testing.T) {
 }
 
 func TestAnIdleClusterServesItsStateAfterAnOrderlyRestart(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
 		l.count(0, 6)
@@ -209,6 +211,7 @@ func TestAnIdleClusterServesItsStateAfterAnOrderlyRestart(t *testing.T) {
 }
 
 func TestAReplayThatChangesAnAnswerServesNothing(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
 		l.count(0, 2) // no checkpoint covers them
@@ -235,6 +238,7 @@ func TestAReplayThatChangesAnAnswerServesNothing(t *testing.T) {
 }
 
 func TestAReplicaThatAloneDiffersFetchesTheCertifiedState(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		var glitch atomic.Bool
 		l := adderLab(t, func(i int) statemachine.StateMachine {
@@ -275,6 +279,7 @@ func TestAReplicaThatAloneDiffersFetchesTheCertifiedState(t *testing.T) {
 }
 
 func TestASplitClusterRefusesRequestsUntilItIsSealed(t *testing.T) {
+	longtest.Slow(t)
 	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, func(i int) statemachine.StateMachine { return &adder{step: 1, note: strconv.Itoa(i / 2)} })

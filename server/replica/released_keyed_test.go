@@ -23,6 +23,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/backup"
@@ -79,6 +80,7 @@ func TestAClusterOfRulesVersion1GoesOn(t *testing.T) {
 
 // The replicas also replay the retirement of a client id, which the backup also records.
 func TestAClusterOfRulesVersion2GoesOn(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	sample := keyedSample{archive: "version2.tgz", checkpoint: 92, retired: "alice/old", receipts: []sampleReceipt{
 		{"put-colour", "OK"},

@@ -152,6 +152,7 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 // The database reports the damage while it is being opened. That must not halt the replica, which continues without the
 // data.
 func TestAReplicaWithADamagedStateRejoinsAtItsFirstStart(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	dir := unpack(t, filepath.Join("testdata", "released", released[0].archive))
 	damageState(t, dir, "2")
@@ -165,6 +166,7 @@ func TestAReplicaWithADamagedStateRejoinsAtItsFirstStart(t *testing.T) {
 }
 
 func TestAClusterWhoseDisksAreAllDamagedDoesNotStartEmpty(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	dir := unpack(t, filepath.Join("testdata", "released", released[0].archive))
 	c := replicatest.StartOn(t, dir, 4, released[0].config)

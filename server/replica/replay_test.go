@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -19,6 +20,7 @@ func (l *epochLab) logFile(i int, name string) string {
 // The certified state repairs the first answer that changed, but the same program would go on to change the later ones.
 // If that happened on one replica after another, those answers would change across the whole cluster.
 func TestAFetchedStateMustCoverAllEarlierAnswers(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
 		l.count(0, 6) // The stable checkpoint is at 4.
@@ -76,6 +78,7 @@ func TestWhatWasSavedForOtherBatchesIsIgnored(t *testing.T) {
 }
 
 func TestEffectsAreKeptUntilAFetchedStateIsSaved(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
 		l.count(0, 2)

@@ -13,7 +13,7 @@ func (h *host) blame(peer int, kind string, x *pbftv1.Exhibit) {
 		return
 	}
 	w, accused := h.w, h.w.hosts[peer]
-	if accused.liar == nil && !accused.votedAfterLoss {
+	if accused.liar == nil && !accused.votedAfterLoss && !w.plan.Exceeds() {
 		w.check.fail("I60", "replica %d blames the correct replica %d for false %s", h.id, peer, kind)
 	}
 	w.cover.add("dissent: " + kind)

@@ -14,6 +14,7 @@ var memberSeedsFlag = flag.Uint64("member-seeds", 8,
 
 // TestReplicasAreAddedAndRemovedUnderFaults runs seeds whose plans have enough changes to add and remove a replica.
 func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	total, seeds := Coverage{}, *memberSeedsFlag
 	for seed, runs := uint64(0), uint64(0); runs < seeds; seed++ {
@@ -99,6 +100,7 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 // then waits for, and ask to rejoin. If the new replica became a learner, the liar could stop the cluster by
 // falling silent.
 func TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	judge(t, Run(10901, Options{Edit: func(p *Plan) {
 		p.Fresh, p.Liars = true, []LiarPlan{{Replica: 0, Behaviours: []string{replaysVotes, "B36 false status"}}}
