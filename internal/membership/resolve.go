@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-
 	"github.com/pbft-go/pbft/internal/wait"
 )
 

@@ -159,3 +159,9 @@ func TestSection7_2_ABannedPrimaryIsAccused(t *testing.T) {
 	l.wantNone(l.do(Input{Kind: InBanned, From: 1}), "slow=true")
 	l.want(l.do(Input{Kind: InBanned, From: 0}), "slow=true")
 }
+
+func TestAPrimaryWhoseEpochIsEndingHasNoViewToHandOver(t *testing.T) {
+	l := newLab(t, 4, 0, nil)
+	l.status, l.epoch.start = message.Changing, &message.EpochStart{}
+	l.wantNone(l.do(Input{Kind: InDrain}), "view-change")
+}

@@ -114,7 +114,7 @@ func floodMessages(next floodMaker, first, size int) (msgs []message.Message) {
 }
 
 // TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers checks that the messages that one peer can have waiting are
-// cheap to handle, even if all of them are valid. Each of the first flow.MaxQueries may cause a walk over the log and an
+// cheap to handle, even if all of them are valid. Each one within the limit may cause a walk over the log and an
 // answer. The rest may only look at the entries that they name, must cause neither answers nor signatures, and may
 // allocate only a small multiple of their own size.
 func TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers(t *testing.T) {

@@ -224,7 +224,7 @@ func (r *Replica) Step(in *Input, out *Effects) {
 	case InBanned: // This counts against a primary like an invalid proposal.
 		r.onPrePrepare(in.From, &message.PrePrepare{View: r.view})
 	case InDrain:
-		if r.isPrimary() {
+		if r.normal() && r.isPrimary() {
 			r.suspect(Draining)
 		}
 	case InConnected:
