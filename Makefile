@@ -81,7 +81,7 @@ etcd-diff: ## compare this service's answers through etcd's API with those of et
 etcd-faults: ## check long histories of etcd's calls and watches while replicas crash or lie; SEED=1 selects the calls (needs Linux)
 	PBFT_LONG=1 go -C tools/etcd test -count=1 -v -timeout 0 ./faults -seed $(or $(SEED),1)
 
-etcd-compat: ## run etcdctl, clients in Python and Node.js, Patroni and kube-apiserver on etcd's API; RUN=Patroni selects one (see docs/etcd.md)
+etcd-compat: ## run etcd's programs, and the test suites of etcd and Kubernetes; RUN=Patroni selects one (see tools/etcd/README.md)
 	PBFT_COMPAT=1 go -C tools/etcd test -count=1 -v -timeout 0 ./compat -run '$(RUN)'
 
 compare: ## run the same loads against this service and etcd, both with keys and TLS (needs Linux)

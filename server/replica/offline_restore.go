@@ -17,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
 )
 
@@ -39,6 +40,8 @@ type RestoreOptions struct {
 	// KeyFiles has an entry for the index of each replica to restore. The value names that replica's private key file, or
 	// is empty if Config lists no keys.
 	KeyFiles map[int]string
+	// Fill, if it is not nil, replaces Backup and From. It writes the application's first state, the same on every host.
+	Fill func(statemachine.State) error
 }
 
 // Restored describes the result of Restore.
@@ -58,6 +61,9 @@ type Restored struct {
 // Restore creates, from a backup, the data directories with which replicas begin a new cluster. Each directory must be
 // missing or empty, or contain only what an interrupted Restore left behind.
 func Restore(o RestoreOptions) (done *Restored, err error) {
+	if o.Fill != nil {
+		return o.found(&Restored{}, nil, nil)
+	}
 	in, err := backup.NewReader(o.Backup, o.From)
 	if err != nil {
 		return nil, err
@@ -74,6 +80,11 @@ func Restore(o RestoreOptions) (done *Restored, err error) {
 	if err != nil {
 		return nil, err
 	}
+	return o.found(done, in, old)
+}
+
+// found creates the data directories, and adds their replicas to done. in and old are nil if there is no backup.
+func (o RestoreOptions) found(done *Restored, in *backup.Reader, old *config.Config) (_ *Restored, err error) {
 	var founders []*founder
 	var dirs []*restoreDir
 	defer func() {
@@ -95,12 +106,7 @@ func Restore(o RestoreOptions) (done *Restored, err error) {
 	for i, f := range founders {
 		work := dirs[i].work()
 		if i == 0 {
-			err = f.writeState(work, in, old, func(e *execution.Engine) (err error) {
-				if done.Warnings, err = restoreHistory(e, in, o); err != nil {
-					return fmt.Errorf("cannot restore the history (--history=false restores the state alone): %w", err)
-				}
-				return nil
-			})
+			err = f.writeState(work, in, old, o, done)
 		} else {
 			err = storage.Copy(dirs[0].work(), work) // the state is the same at all replicas
 		}
@@ -118,7 +124,6 @@ func Restore(o RestoreOptions) (done *Restored, err error) {
 			return nil, err
 		}
 	}
-	done.Backup = in.Describe()
 	return done, nil
 }
 
@@ -194,15 +199,24 @@ func compareSettings(next, old *config.Config, of *backup.Header) (differences [
 
 // anyVersion stands in for the application during a restore. It never receives an operation, so it can claim to support
 // every version.
-type anyVersion struct{ noApplication }
+type anyVersion struct {
+	noApplication
+	state statemachine.State // state is valid until the engine executes a batch.
+}
+
+// Restored implements statemachine.Restorer.
+func (a *anyVersion) Restored(_ uint64, st statemachine.State) error {
+	a.state = st
+	return nil
+}
 
 // MaxVersion implements statemachine.Versioned.
-func (anyVersion) MaxVersion() uint64 { return math.MaxUint64 }
+func (*anyVersion) MaxVersion() uint64 { return math.MaxUint64 }
 
 // writeState creates a data directory for the new cluster with the state from the backup. old holds the latest settings
-// in the backup. It calls finish once the state has been saved.
+// in the backup. It describes the backup in done. If in is nil, the state comes from o.Fill instead.
 func (f *founder) writeState(
-	dir string, in *backup.Reader, old *config.Config, finish func(*execution.Engine) error,
+	dir string, in *backup.Reader, old *config.Config, o RestoreOptions, done *Restored,
 ) (err error) {
 	var failed error
 	store, err := storage.Open(storage.Options{
@@ -215,15 +229,16 @@ func (f *founder) writeState(
 	defer func() { err = errors.Join(err, store.Close(), failed) }()
 	c := engineConfig(f.cfg, f.index)
 	c.SaveBytes = math.MaxInt
-	if c.MaxStateBytes >= old.MaxStateBytes {
+	if in != nil && c.MaxStateBytes >= old.MaxStateBytes {
 		c.MaxStateBytes = math.MaxInt // the old cluster may have lowered its limit below the size of its state
 	}
-	e, _, err := execution.Open(c, anyVersion{}, store.State)
+	app := &anyVersion{}
+	e, _, err := execution.Open(c, app, store.State)
 	if err != nil {
 		return err
 	}
-	if err := e.CheckVersions(); err != nil {
-		return err
+	if in == nil {
+		return errors.Join(o.Fill(app.state), storage.MarkRemembers(dir, f.cfg.Digest()), f.executeNull(e, &message.State{}))
 	}
 	if err := adopt(e, in); err != nil {
 		return err
@@ -237,7 +252,11 @@ func (f *founder) writeState(
 	if err := f.executeNull(e, &in.Header.State); err != nil {
 		return err
 	}
-	return finish(e)
+	if done.Warnings, err = restoreHistory(e, in, o); err != nil {
+		return fmt.Errorf("cannot restore the history (--history=false restores the state alone): %w", err)
+	}
+	done.Backup = in.Describe()
+	return nil
 }
 
 // adopt fills an empty engine from a backup. If it succeeds, the whole state has been verified.

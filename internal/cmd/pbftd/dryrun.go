@@ -39,7 +39,7 @@ func (p *program) rehearseCluster(r *restoration, b *openBackup, dir string) (er
 	// Describe the cluster before it gets its keys, since the real cluster will have different keys and a different id.
 	cluster := clusterAsJSON(filepath.Join(dir, defaultConfig), next)
 	cluster.ClusterID = ""
-	done, _, err := r.fillCluster(b, scratch, next)
+	done, err := r.createCluster(b, scratch, next)
 	if err != nil {
 		return err
 	}

@@ -149,6 +149,9 @@ func (p *program) command() *cobra.Command {
 	cmd.AddCommand(p.reporting(p.initCommand(), p.describeCommand(), p.assembleCommand(), p.fingerprintCommand(),
 		p.keyCommand(), p.configCommand(), p.checkCommand(), p.compareCommand(),
 		p.sealCommand(), p.restoreCommand())...)
+	if app, err := p.apps.Find("etcd"); err == nil {
+		cmd.AddCommand(p.reporting(p.importCommand(app))...)
+	}
 	cmd.AddCommand(p.dumpCommand(), cli.VersionCommand(p.title))
 	cmd.AddCommand(p.extra...)
 	return cmd

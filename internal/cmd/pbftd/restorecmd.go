@@ -20,6 +20,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // restoration holds the arguments of the restore command.
@@ -31,6 +32,7 @@ type restoration struct {
 	bases   []string
 	history bool
 	dryRun  *bool
+	fill    func(statemachine.State) error // fill replaces the backup in an import.
 }
 
 func (p *program) restoreCommand() *cobra.Command {
@@ -89,18 +91,19 @@ Finally, list the votes that this prints under "sealed" in every copy of NEW.`,
 			})
 		},
 	}
+	r.dryRun = cli.DryRunFlag(cmd)
+	fs := cmd.Flags()
+	fs.StringVar(&r.from, "from", "", "configuration `OLD` of the cluster that was backed up")
+	fs.StringSliceVar(&r.bases, "base", nil, "the earlier backups `FILE,…` that an increment builds on, in any order")
+	fs.BoolVar(&r.history, "history", true, "restore the history, if the backup has it")
 	r.defineFlags(cmd)
 	return cmd
 }
 
 func (r *restoration) defineFlags(cmd *cobra.Command) {
-	r.dryRun = cli.DryRunFlag(cmd)
 	fs := cmd.Flags()
-	fs.StringVar(&r.from, "from", "", "configuration `OLD` of the cluster that was backed up")
 	fs.StringSliceVar(&r.hosts, "hosts", nil, "one `HOST[:PORT],…` for each replica (default: all on this machine)")
-	fs.StringSliceVar(&r.bases, "base", nil, "the earlier backups `FILE,…` that an increment builds on, in any order")
-	fs.BoolVar(&r.history, "history", true, "restore the history, if the backup has it")
-	fs.IntVarP(&r.Index, "index", "i", 0, "restore only the replica with this `INDEX`, counting from 0")
+	fs.IntVarP(&r.Index, "index", "i", 0, "create only the replica with this `INDEX`, counting from 0")
 	fs.StringVarP(&r.config, "config", "c", defaultConfig, "configuration `NEW` of the new cluster; requires -i")
 	fs.StringVar(&r.KeyFile, "key", "",
 		"`FILE` with that replica's private key (default: replica-INDEX.pem beside the configuration)")
@@ -157,6 +160,7 @@ func (b *openBackup) restore(next *config.Config, keys map[int]string, dryRun bo
 	}
 	done, err := restore(replica.RestoreOptions{
 		Backup: b.whole, Bases: b.args.bases, SkipHistory: !b.args.history, From: b.from, Config: next, KeyFiles: keys,
+		Fill: b.args.fill,
 	})
 	if err != nil {
 		return nil, b.explain(err)
@@ -201,16 +205,9 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	if err != nil {
 		return err
 	}
-	target, err := openClusterDir(dir)
+	done, err := r.createCluster(b, dir, next)
 	if err != nil {
 		return err
-	}
-	done, text, err := r.fillCluster(b, dir, next)
-	if err == nil {
-		err = target.commit(text)
-	}
-	if err != nil {
-		return errors.Join(err, target.abandon())
 	}
 	admin := ""
 	switch {
@@ -273,31 +270,38 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 	return next, nil
 }
 
-// fillCluster creates the keys and the data of a cluster, and returns the text of its configuration.
-func (r *restoration) fillCluster(
-	b *openBackup, dir string, next *config.Config,
-) (done *replica.Restored, text []byte, err error) {
+// createCluster creates either all the files of a cluster, or none.
+func (r *restoration) createCluster(b *openBackup, dir string, next *config.Config) (_ *replica.Restored, err error) {
+	target, err := openClusterDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, target.abandon())
+		}
+	}()
 	file := filepath.Join(dir, defaultConfig)
 	if err := makeKeys(file, next.Nodes); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if next.Signed() {
 		admin, err := identity.MakeClient(filepath.Join(dir, adminKey), request.AdminClient)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		next.Admins = append([]string{crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey))}, next.Admins...)
 	}
 	if _, err := textOf(file, next); err != nil { // Fail early, before the state is read.
-		return nil, nil, err
+		return nil, err
 	}
 	keys := make(map[int]string)
 	for i := range next.Nodes {
 		keys[i] = keyFile(file, i)
 	}
-	done, err = b.restore(next, keys, false)
+	done, err := b.restore(next, keys, false)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	for _, s := range done.Replicas {
 		next.Sealed = append(next.Sealed, s.Vote)
@@ -305,8 +309,11 @@ func (r *restoration) fillCluster(
 	if r.hosts != nil {
 		next.DataDir = dataName
 	}
-	text, err = textOf(file, next)
-	return done, text, err
+	text, err := textOf(file, next)
+	if err != nil {
+		return nil, err
+	}
+	return done, target.commit(text)
 }
 
 // textOf returns a configuration as YAML, after checking that the text is valid.

@@ -83,8 +83,8 @@ func TestEtcdctl(t *testing.T) {
 		e.want("endpoint health", "is healthy")
 		e.want("alarm disarm", "")
 		e.want("defrag", "Finished defragmenting")
-		e.wantError("snapshot save "+t.TempDir()+"/snapshot", "pbft backup")
+		e.want("snapshot save "+t.TempDir()+"/snapshot", "Snapshot saved")
 		e.wantError("member remove 1", "pbft member")
-		e.wantError("auth enable", "pbft grant")
+		e.wantError("auth enable", "users")
 	})
 }

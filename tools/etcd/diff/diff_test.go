@@ -25,10 +25,12 @@ var (
 func TestMain(m *testing.M) { cluster.Main(m) }
 
 // startEtcd starts a new etcd of one node, and returns its endpoint.
-func startEtcd(t *testing.T) string {
+func startEtcd(t *testing.T) string { return startEtcdIn(t, t.TempDir()) }
+
+func startEtcdIn(t *testing.T, dir string) string {
 	client, peer := testport.Addr(testport.Reserve(t)), "http://"+testport.Addr(testport.Reserve(t))
 	cluster.Background(t, exec.Command(cluster.Program(t, "etcd"),
-		"--data-dir", t.TempDir(), "--unsafe-no-fsync", "--log-level", "error",
+		"--data-dir", dir, "--unsafe-no-fsync", "--log-level", "error",
 		"--listen-client-urls", "http://"+client, "--advertise-client-urls", "http://"+client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer))
 	return client

@@ -21,8 +21,9 @@ var recipes = map[string][]string{
 	"pbftd":     {".", "./cmd/pbftd"},
 	"liar":      {".", "-tags", "liar", "./cmd/pbftd"},
 	"loader":    {"."}, // Its source is always the current one, whichever client library it is built with.
-	"etcd":      {"tools/etcd", "go.etcd.io/etcd/server/v3"},
-	"etcdctl":   {"tools/etcd", "go.etcd.io/etcd/etcdctl/v3"},
+	"etcd":      {"tools/etcd/reference", "go.etcd.io/etcd/server/v3"},
+	"etcdctl":   {"tools/etcd/reference", "go.etcd.io/etcd/etcdctl/v3"},
+	"etcdutl":   {"tools/etcd/reference", "go.etcd.io/etcd/etcdutl/v3"},
 	"etcd-liar": {"tools/etcd", "-tags", "liar", "./internal/liar"},
 }
 

@@ -39,8 +39,8 @@ func Main(m *testing.M) {
 	os.Exit(code)
 }
 
-// Program returns the path of pbft, pbftd, etcd-liar, etcd or etcdctl. It builds the program on first use, unless the
-// program exists in the directory named by the environment variable PBFT_BIN.
+// Program returns the path of pbft, pbftd, etcd-liar, etcd, etcdctl or etcdutl. It builds the program on first use,
+// unless it exists in the directory named by the environment variable PBFT_BIN.
 func Program(t testing.TB, name string) string {
 	t.Helper()
 	built.Lock()

@@ -1,0 +1,75 @@
+package pbftd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/apps"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/etcd/snapshot"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+func (p *program) importCommand(app apps.App) *cobra.Command {
+	r := &restoration{}
+	cmd := &cobra.Command{
+		Use:   "import FILE DIR",
+		Short: "Create a new cluster from a snapshot of etcd",
+		Long: `import is like init, but the cluster begins with the keys, revisions and leases in FILE,
+from "etcdctl snapshot save". With --hosts, also copy DIR/data/INDEX to each host. If no
+key may leave its host, use -c and -i instead of DIR (docs/etcd-migration.md).`,
+		Args: cli.Args(1, 2, "a snapshot, and a directory for the new cluster"),
+	}
+	r.defineFlags(cmd)
+	set := cmd.Flags().StringArray("set", nil, "a `KEY=VALUE` of the configuration in DIR; may be repeated")
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		r.fill = func(st statemachine.State) error { return snapshot.Read(args[0], st, p.warnAll) }
+		b, given := &openBackup{args: r, name: args[0]}, cmd.Flags().Changed
+		switch {
+		case len(args) == 1 && given("index") && !given("hosts") && !given("set"):
+			return p.importReplica(r, b)
+		case len(args) == 1 || given("index") || given("config") || given("key") || given("data-dir"):
+			return cli.Misused(errors.New("import needs either DIR, with --hosts and --set, or the flags of one replica"))
+		}
+		return p.importCluster(b, args[1], app, *set)
+	}
+	return cmd
+}
+
+func (p *program) importCluster(b *openBackup, dir string, app apps.App, set []string) (err error) {
+	nodes, badHosts := nodesOf(b.args.hosts)
+	data, badDir := filepath.Abs(filepath.Join(dir, dataName))
+	app.Settings, err = parseSettings(append(set, "epoch=1", "state_machine=etcd", "durability=disk"))
+	next, badValue := config.Parse("--set", append(configOf(nodes, "", data), app.YAML()...))
+	if err := cmp.Or(badHosts, badDir, err, badValue); err != nil {
+		return cli.Misused(err)
+	}
+	next.ClientAuth, next.ReplyPolicy = config.Signature, config.ReplyListed
+	if _, err := b.args.createCluster(b, dir, next); err != nil {
+		return err
+	}
+	p.printMade(dir, nodes, soleAdmin, b.args.hosts != nil, app.Name)
+	return p.emitCluster(filepath.Join(dir, defaultConfig))
+}
+
+func (p *program) importReplica(r *restoration, b *openBackup) error {
+	next, err := r.loadConfig()
+	if err != nil {
+		return err
+	}
+	if next.Epoch == 0 || next.StateMachine != "etcd" || next.RulesVersion < 3 || next.Durability == config.Memory {
+		return cli.BadConfig(fmt.Errorf("for an import, every copy of %s needs epoch: 1, state_machine: etcd, "+
+			"durability: disk, and rules_version: 3 or higher", r.config))
+	}
+	done, err := b.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile}, false)
+	if err != nil {
+		return err
+	}
+	p.printState("imported", done.Replicas[0], false)
+	return p.emit(stateAsJSON(done.Replicas[0], false))
+}

@@ -1,0 +1,54 @@
+package app
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// Import fills an empty state with another store's leases and changes, except for those that compacting would remove.
+// The function each passes on the changes, oldest first. A change without a key only marks a revision.
+func Import(st statemachine.State, compacted int64, ttls map[int64]int64, each func(func(op.Pair) error) error) error {
+	a, at, latest := &App{meta: initialMeta}, op.Position{}, make(map[string]op.Position)
+	a.meta.compacted, a.meta.swept.Revision, a.meta.revision = compacted, max(compacted, 1), max(compacted, 1)
+	fits := true
+	err := each(func(p op.Pair) error {
+		if p.Mod != at.Revision {
+			at = op.Position{Revision: p.Mod}
+		}
+		a.meta.revision = max(a.meta.revision, p.Mod)
+		if p.Mod < 1 || a.meta.revision > op.MaxRaisedRevision || at.Index == math.MaxUint16 {
+			return fmt.Errorf("revision %d is not between 1 and 2^46, or holds more than 65535 keys; write them again", p.Mod)
+		}
+		if old, ok := latest[string(p.Key)]; ok && p.Mod < compacted {
+			st.Delete(a.key.at(old))
+		}
+		r := record{kind: putRecord, Pair: p}
+		if p.Version == 0 {
+			r.kind = deleteRecord
+		}
+		if len(p.Key) > 0 && (r.kind == putRecord || p.Mod >= compacted) {
+			fits, latest[string(p.Key)] = fits && st.Put(a.key.at(at), r.append(nil)), at
+			at.Index++
+		}
+		return nil
+	})
+	for _, at := range latest {
+		// In etcd, a key whose lease is missing never expires. Here, the lease of every key must exist.
+		if r, _ := a.record(st, at); r.Lease != 0 && ttls[r.Lease] == 0 {
+			ttls[r.Lease] = op.MaxTTL
+		}
+	}
+	for id, ttl := range ttls {
+		ttl = min(max(ttl, op.MinTTL), op.MaxTTL)
+		fits = fits && a.saveLease(st, &lease{id: id, ttl: ttl, deadlineUS: maxStepUS + ttl*secondUS})
+	}
+	a.meta.aged, a.meta.aging = a.meta.revision, a.meta.revision // The history counts towards no space's share.
+	a.saveMeta(st)
+	if s := a.snapshot(st); err == nil && (!fits || s.crowded()) {
+		return fmt.Errorf("the data exceeds 3/4 of max_state_bytes, which is %d; set it to twice the file's size", s.limit)
+	}
+	return err
+}

@@ -1,0 +1,101 @@
+// Package snapshot reads the files of "etcdctl snapshot save": a bbolt database, followed by its SHA-256.
+// It decodes etcd's two messages by hand, because a server program must not register etcd's protobuf files.
+package snapshot
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+
+	"go.etcd.io/bbolt"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/etcd/app"
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+var errForeign = errors.New(`the file is damaged, or was not written by "etcdctl snapshot save"; take a new snapshot`)
+
+// Read verifies a snapshot and imports it into an empty state.
+func Read(path string, st statemachine.State, warn func([]string)) error {
+	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, OpenFile: openVerified})
+	if err != nil {
+		return err
+	}
+	return errors.Join(db.View(func(tx *bbolt.Tx) error { return read(tx, st, warn) }), db.Close())
+}
+
+// openVerified checks the digest first, because bbolt does not notice damaged pages.
+func openVerified(path string, _ int, _ os.FileMode) (*os.File, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	hash, want := sha256.New(), make([]byte, sha256.Size)
+	size, _ := f.Seek(-sha256.Size, io.SeekEnd) // If the file is too short, the comparison fails.
+	_, _ = io.ReadFull(f, want)
+	if _, err := io.Copy(hash, io.NewSectionReader(f, 0, size)); err != nil || !bytes.Equal(hash.Sum(nil), want) {
+		return nil, errors.Join(cmp.Or(err, errForeign), f.Close())
+	}
+	return f, nil
+}
+
+func read(tx *bbolt.Tx, st statemachine.State, warn func([]string)) error {
+	meta, leases, keys := tx.Bucket([]byte("meta")), tx.Bucket([]byte("lease")), tx.Bucket([]byte("key"))
+	if meta == nil || leases == nil || keys == nil {
+		return errForeign
+	}
+	if users := tx.Bucket([]byte("authUsers")); users != nil && users.Stats().KeyN > 0 {
+		warn([]string{"etcd's users and roles are not imported; see docs/etcd-migration.md#users-and-roles"})
+	}
+	compacted, ttls := revisionOf(meta.Get([]byte("scheduledCompactRev"))), make(map[int64]int64)
+	cursor, last, changes := keys.Cursor(), int64(0), 0
+	for k, _ := cursor.First(); k != nil; k, _ = cursor.Next() {
+		gap := revisionOf(k) - max(last, compacted) // A watch would have to step through the unused revisions.
+		if changes++; revisionOf(k) != last {
+			last, changes = revisionOf(k), 1
+		}
+		if last >= compacted && (changes > math.MaxUint16 || gap > 1000) {
+			compacted = last + 1
+			warn([]string{fmt.Sprintf("revision %d is too large a change to keep, so the history begins after it", last)})
+		}
+	}
+	err := leases.ForEach(func(_, v []byte) error {
+		n, _, err := decode(v)
+		ttls[n[1]] = n[2]
+		return err
+	})
+	return cmp.Or(err, app.Import(st, compacted, ttls, func(add func(op.Pair) error) error {
+		return keys.ForEach(func(k, v []byte) error {
+			n, b, err := decode(v) // A deletion has only a key.
+			p := op.Pair{Key: b[1], Create: n[2], Mod: revisionOf(k), Version: n[4], Value: b[5], Lease: n[6]}
+			return cmp.Or(err, add(p))
+		})
+	}))
+}
+
+func revisionOf(key []byte) int64 { return int64(crypto.NewReader(key).U64()) }
+
+// decode returns the fields of a KeyValue or a Lease by their numbers. It refuses fields that it would have to drop.
+func decode(b []byte) (numbers [7]int64, data [7][]byte, err error) {
+	for len(b) > 0 {
+		field, kind, size := protowire.ConsumeField(b)
+		if size < 0 || int(field) >= len(numbers) {
+			return numbers, data, errForeign
+		}
+		if v, _ := protowire.ConsumeVarint(b[1:]); kind == protowire.VarintType {
+			numbers[field] = int64(v)
+		} else {
+			data[field], _ = protowire.ConsumeBytes(b[1:])
+		}
+		b = b[size:]
+	}
+	return numbers, data, nil
+}
