@@ -81,19 +81,19 @@ func read(tx *bbolt.Tx, st statemachine.State, warn func([]string)) error {
 	}))
 }
 
-func revisionOf(key []byte) int64 { return int64(crypto.NewReader(key).U64()) }
+func revisionOf(key []byte) int64 { return int64(new(crypto.NewReader(key)).U64()) }
 
 // decode returns the fields of a KeyValue or a Lease by their numbers. It refuses fields that it would have to drop.
 func decode(b []byte) (numbers [7]int64, data [7][]byte, err error) {
 	for len(b) > 0 {
 		field, kind, size := protowire.ConsumeField(b)
-		if size < 0 || int(field) >= len(numbers) {
+		if size < 0 || int(b[0]>>3) >= len(numbers) {
 			return numbers, data, errForeign
 		}
-		if v, _ := protowire.ConsumeVarint(b[1:]); kind == protowire.VarintType {
+		if v, _ := protowire.ConsumeVarint(b[1:size]); kind == protowire.VarintType {
 			numbers[field] = int64(v)
 		} else {
-			data[field], _ = protowire.ConsumeBytes(b[1:])
+			data[field], _ = protowire.ConsumeBytes(b[1:size])
 		}
 		b = b[size:]
 	}

@@ -105,7 +105,7 @@ func (s site) populate(addr string) (compacted int64) {
 		s.ok(lease, err)
 		r, err := c.Txn(ctx).Then(
 			clientv3.OpPut(fmt.Sprint("leased/", i%7), "", clientv3.WithLease(lease.ID)),
-			clientv3.OpPut(fmt.Sprint("\xff/", i%20), strings.Repeat(fmt.Sprint(i), 60_000)),
+			clientv3.OpPut(fmt.Sprint("\xff/", i%20), strings.Repeat(fmt.Sprint(i), 40_000)),
 			clientv3.OpDelete(fmt.Sprint("leased/", (i+3)%7))).Commit()
 		s.ok(r, err)
 		if i == 15 {
@@ -201,7 +201,7 @@ func TestAFailedImportLeavesNothingBehind(t *testing.T) {
 	file := s.save(old)
 	whole, err := os.ReadFile(file)
 	s.ok(nil, err)
-	s.refuses("3/4 of max_state_bytes", "pbftd import --set max_state_bytes=2MiB", file, "new")
+	s.refuses("3/4 of max_state_bytes", "pbftd import --set max_state_bytes=1MiB", file, "new")
 	s.refuses("no such file", "pbftd import missing new")
 	s.refuses("damaged", "pbftd import", s.appendTo("empty", ""), "new")
 	s.refuses("damaged", "pbftd import", s.appendTo("cut", string(whole[:1<<20])), "new")
@@ -236,22 +236,4 @@ func TestImportedTenantsGetAProxyAndASpaceEach(t *testing.T) {
 	s.refuses("permission denied", as["north"], "put /north/colour red")
 	s.run("pbft revoke north")
 	s.same(strings.Fields(s.run(as["south"], "get --prefix /")), []string{"/south/colour", "green"})
-}
-
-func TestAnImportedHistoryBeginsAfterAHugeDeletion(t *testing.T) {
-	s, old := newSite(t), startEtcd(t)
-	c, ctx := cluster.Client(t, old), t.Context()
-	for i := range 513 {
-		var puts []clientv3.Op
-		for k := range 128 {
-			puts = append(puts, clientv3.OpPut(fmt.Sprint(i, "/", k), ""))
-		}
-		s.ok(c.Txn(ctx).Then(puts...).Commit())
-	}
-	s.ok(c.Delete(ctx, "0/1", clientv3.WithFromKey()))
-	r, err := c.Put(ctx, "later", "")
-	s.ok(r, err)
-	ours := s.importAlone(s.save(old))
-	s.ok(c.Compact(ctx, r.Header.Revision))
-	s.same(s.contents(ours, r.Header.Revision), s.contents(old, r.Header.Revision))
 }

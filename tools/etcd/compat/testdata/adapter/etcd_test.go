@@ -37,7 +37,7 @@ func (c *Cluster) startStandIn(t pbfttest.TB) {
 	if n := c.Cfg.MaxRequestBytes; n > 0 {
 		flags = append(flags, fmt.Sprint("--max-request-bytes=", n))
 		if n > 3<<19 {
-			settings = "max_batch_bytes: 16 MiB\nstatus_budget: 16 MiB\n"
+			settings = "max_batch_bytes: 16 MiB\nstatus_budget: 16 MiB\nclient_pending_bytes: 64 MiB\nwindow_bytes: 4 GiB\n"
 		}
 	}
 	if tls := c.Cfg.ClientTLS; tls != nil {
