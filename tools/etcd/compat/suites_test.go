@@ -130,7 +130,7 @@ func (s *suite) run(pkg string, patterns ...string) {
 // time limits that a busy machine misses, so each gets three attempts to end as expected.
 func (s *suite) judge(t *testing.T, dir, name string) {
 	reason, listed := s.failures[name]
-	limit := "10m"
+	limit := "5m"
 	if listed {
 		limit = "1m"
 	}
@@ -157,7 +157,7 @@ func (s *suite) judge(t *testing.T, dir, name string) {
 	t.Fatal("the test fails, and is not in testdata/failures.txt")
 }
 
-var routine = regexp.MustCompile(`(?m)^(=== |\s*(logger\.go:|--- PASS)|.*\bINFO\b).*\n`)
+var routine = regexp.MustCompile(`(?m)^(=== |\s*(logger\.go:|.*Creating listener|--- PASS)|.*\bINFO\b).*\n`)
 
 // excerpt shortens the output of a test to what may explain its outcome.
 func excerpt(out []byte, err error) []byte {

@@ -16,13 +16,14 @@ import (
 
 // TB is the part of testing.TB that all suites provide.
 type TB interface {
+	Name() string
 	Cleanup(func())
 	Fatalf(format string, args ...any)
 }
 
-// A Cluster is one process with four replicas. It stops when the test ends.
+// A Cluster has four replicas. It stops when the test ends.
 type Cluster struct {
-	Replicas *os.Process
+	Replicas []*os.Process
 	t        TB
 	dir      string
 }
@@ -48,7 +49,9 @@ func Start(t TB, settings string) *Cluster {
 	text, err := os.ReadFile(file)
 	c.check(err)
 	c.check(os.WriteFile(file, append(text, settings...), 0o600))
-	c.Replicas = c.background(c.command("PBFTD", "--all"))
+	for i := range 4 {
+		c.Replicas = append(c.Replicas, c.background(c.command("PBFTD", "-i", fmt.Sprint(i))))
+	}
 	key, err := c.command("PBFT", "key", "proxy.pem").Output()
 	c.check(err)
 	for range 100 {
@@ -80,6 +83,7 @@ func (c *Cluster) Proxy(addr string, interval time.Duration, flags ...string) *o
 func (c *Cluster) command(variable string, args ...string) *exec.Cmd {
 	cmd := exec.Command(os.Getenv(variable), args...)
 	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = c.dir, os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
 	return cmd
 }
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -19,6 +19,7 @@ type standIn struct {
 	*pbfttest.Cluster
 	mu       sync.Mutex
 	size, up int
+	notice   time.Duration // notice is the time that the proxies are given to notice the loss of the quorum.
 }
 
 // A front is the proxy of one member.
@@ -40,6 +41,9 @@ func (c *Cluster) startStandIn(t pbfttest.TB) {
 			settings = "max_batch_bytes: 16 MiB\nstatus_budget: 16 MiB\nclient_pending_bytes: 64 MiB\nwindow_bytes: 4 GiB\n"
 		}
 	}
+	if n := c.Cfg.QuotaBackendBytes; n > 0 {
+		settings += fmt.Sprintln("max_state_bytes:", max(n, 1<<20))
+	}
 	if tls := c.Cfg.ClientTLS; tls != nil {
 		flags = append(flags, "--tls-cert", tls.CertFile, "--tls-key", tls.KeyFile, "--client-ca", tls.TrustedCAFile)
 	}
@@ -48,23 +52,31 @@ func (c *Cluster) startStandIn(t pbfttest.TB) {
 		interval = global
 	}
 	s := &standIn{Cluster: pbfttest.Start(t, settings), size: len(c.Members)}
+	if strings.Contains(t.Name(), "RequireLeader") {
+		s.notice = 9 * time.Second // These tests count on the framework's election timeout of 100 ms.
+	}
 	for _, m := range c.Members {
 		m.front = &front{standIn: s, addr: pbfttest.Address(), stop: func() {}}
 		s.Proxy(m.front.addr, interval, flags...)
 	}
 }
 
-// count suspends the replicas for as long as etcd would lack a quorum.
+// count suspends two replicas for as long as etcd would lack a quorum.
 func (s *standIn) count(change int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var signal os.Signal = syscall.SIGCONT
-	if s.up += change; change < 0 && s.up <= s.size/2 {
-		signal = syscall.SIGSTOP
-	} else if s.up <= s.size/2 {
-		return
+	had := s.up > s.size/2
+	s.up += change
+	if has := s.up > s.size/2; has != had {
+		signal := syscall.SIGCONT
+		if had {
+			signal = syscall.SIGSTOP
+			defer time.Sleep(s.notice)
+		}
+		for _, replica := range s.Replicas[2:] {
+			_ = replica.Signal(signal)
+		}
 	}
-	_ = s.Replicas.Signal(signal)
 }
 
 // serve relays the connections of a member's clients to its proxy, until stop is called.
