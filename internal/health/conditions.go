@@ -34,7 +34,7 @@ func warning(kind, format string, args ...any) Problem {
 }
 
 func noQuorum(c *Cluster) Problem {
-	if c.Voters.Decide(c.InState(Normal, Changing, Connecting)) {
+	if c.Voters.Decide(c.InState(Normal, Changing, Connecting)) || c.Voters.Decide(c.InState(Refuses)) {
 		return none
 	}
 	return problem("no_quorum", "only %d of %d voters are known to take part, and ordering requests takes %d",
@@ -211,7 +211,7 @@ func accuses(c *Cluster, r *Replica) Problem {
 	}
 	if peers != 0 {
 		return warning("accuses", "says that it has received false or contradictory messages from %s, "+
-			"which too few others confirm to tell who is at fault", Names(peers))
+			"which too few others confirm to tell who is at fault; pbft evidence exports any signed proof", Names(peers))
 	}
 	return none
 }

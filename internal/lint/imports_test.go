@@ -7,11 +7,11 @@ import (
 )
 
 // shared lists the packages that any package may import. They hold the protocol's common limits, the rules for when to
-// believe replicas, the choice of whom to evict at a shared limit, the sharing of time, the escaping of text, and the
-// types of requests, results and vouchers.
+// believe replicas, the choice of whom to evict at a shared limit, the sharing of time, waiting, the escaping of text,
+// and the types of requests, results and vouchers.
 var shared = []string{
 	"internal/agree", "internal/crowd", "internal/escape", "internal/fair",
-	"internal/protocol", "internal/request", "internal/voucher",
+	"internal/protocol", "internal/request", "internal/voucher", "internal/wait",
 }
 
 // mayImport lists, for each package, the packages of this module that it may import. The pattern x/... matches x and
@@ -41,8 +41,12 @@ var mayImport = map[string][]string{
 	"examples/ledger":   {"server/pbftd", "server/statemachine"},
 	"gen/...":           {},
 	"internal/agree":    {},
+	"internal/describe": {"server/message"},
+	"internal/flow":     {},
+	"internal/numbers":  {},
 	"internal/answer":   {"crypto", "gen/...", "internal/feed", "internal/trust"},
 	"internal/apps": {
+		"internal/etcd/op",
 		"internal/etcd/app", "internal/rules", "server/statemachine", "server/statemachine/kv",
 		"server/statemachine/log",
 	},
@@ -105,6 +109,7 @@ var mayImport = map[string][]string{
 	"internal/history":  {"crypto", "gen/..."},
 	"internal/identity": {"crypto"},
 	"internal/longtest": {},
+	"internal/model":    {},
 	"internal/locate":   {"internal/archive"},
 	"internal/membership": {
 		"config", "crypto", "gen/...", "internal/identity", "internal/rules", "internal/trust", "server/message",
@@ -122,6 +127,7 @@ var mayImport = map[string][]string{
 	"internal/trace":    {"crypto", "gen/...", "server/consensus", "server/message"},
 	"internal/trust":    {"crypto", "server/message"},
 	"internal/voucher":  {"crypto", "crypto/sha256pair"},
+	"internal/wait":     {},
 	"internal/witness":  {"crypto", "gen/...", "internal/dissent", "server/consensus", "server/message"},
 	"internal/zip215":   {},
 	"server":            {"internal/cmd/cli", "internal/cmd/demo", "internal/cmd/pbftd"},
@@ -130,7 +136,7 @@ var mayImport = map[string][]string{
 		"internal/archive",
 		"config", "crypto", "internal/membership", "internal/trust", "server/execution", "server/message",
 	},
-	"server/consensus": {"crypto", "server/message"},
+	"server/consensus": {"crypto", "internal/describe", "internal/flow", "internal/numbers", "server/message"},
 	"server/driver":    {"crypto", "server/consensus", "server/execution", "server/message"},
 	"server/execution": {
 		"crypto", "internal/archive", "internal/feed", "internal/refill", "internal/rules", "server/consensus",
@@ -138,6 +144,7 @@ var mayImport = map[string][]string{
 	},
 	"server/execution/merkle": {"crypto", "server/statemachine"},
 	"server/gateway": {
+		"internal/dissent",
 		"internal/answer",
 		"internal/site",
 		"internal/locate",

@@ -28,7 +28,7 @@ type relayBudget struct {
 // relayRate returns the rate at which the budget is refilled, in bytes per tick. All replicas together relay a
 // quarter of the cluster's throughput, or one burst per busy interval if that is more.
 func (r *Replica) relayRate() int {
-	return max(r.drained.rate()/4, relayBurst/int(r.busyInterval()), r.c.N) / r.c.N
+	return max(r.drained.Rate()/4, relayBurst/int(r.busyInterval()), r.c.N) / r.c.N
 }
 
 func (r *Replica) mayRelay() bool { return r.pend.relays.spent < relayBurst }
@@ -45,9 +45,7 @@ func (r *Replica) chargeRelay(bytes, copies int) {
 // continueRelays refills the budget and announces the groups that are due, taking their owners in turn.
 func (r *Replica) continueRelays() {
 	x := &r.pend.relays
-	if x.spent > 0 {
-		x.spent = max(x.spent-r.relayRate()*int(min(r.timers.elapsed, r.timeout())), 0)
-	}
+	x.spent = max(x.spent-r.relayRate()*int(min(r.timers.elapsed, r.timeout())), 0)
 	if x.owners.Len() == 0 || !r.takesPart() {
 		return
 	}

@@ -38,6 +38,7 @@
 //
 //	admin_grants.go         what each client is allowed to do
 //	admin_rights.go         what administrators and holders of the admin right are allowed to do
+//	admin_narrow.go         how the narrow rights are stored
 //	admin_selfrevoke.go     keys that revoke their own name
 //	admin_spaces.go         the writers and quotas of key prefixes
 //	admin_change.go         changes to the members and settings
@@ -57,6 +58,7 @@
 //	disk_save.go            the steps of one save
 //	disk_savepieces.go      writing buckets, clients and batches
 //	disk_layout.go          the format on disk
+//	disk_rows.go            the application's state as a circular log
 //	disk_load.go            starting from the saved state
 //	disk_archive.go         the history on disk
 //	disk_spill.go           dropping from memory the batch bodies that the write-ahead log holds

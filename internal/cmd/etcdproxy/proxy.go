@@ -22,7 +22,6 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -66,6 +65,8 @@ type Options struct {
 	TLS *tls.Config
 	// ReadOnly makes the proxy refuse every call that could change the store.
 	ReadOnly bool
+	// MaxTxnOps and MaxRequestBytes replace etcd's default limits on a request, unless they are 0.
+	MaxTxnOps, MaxRequestBytes int
 	// NotifyInterval, if it is not 0, replaces the constant of the same name.
 	NotifyInterval time.Duration
 	// Logger receives warnings about the cluster.
@@ -115,6 +116,8 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	defer background.Wait()
 	defer stop()
 	p := newProxy(ctx, s, o)
+	s.learnRules(ctx)
+	background.Go(func() { s.awaitRules(ctx) })
 	background.Go(func() { p.quorum.monitor(ctx, s, o) })
 	background.Go(func() { p.feed.run(ctx) })
 	background.Go(func() { p.feed.trackHead(ctx) })
@@ -177,18 +180,13 @@ func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
 	<-ctx.Done()
 	_ = port.Close() // Nothing can be done about an error.
 	defer time.AfterFunc(stopTimeout, p.store.close).Stop()
-	shutDown(p.store.life, web, rpc)
-	running.Wait()
-	return errors.Join(errs...)
-}
-
-// shutDown lets the calls in progress finish until late ends, and then ends them.
-func shutDown(late context.Context, web *http.Server, rpc *grpc.Server) {
-	defer context.AfterFunc(late, rpc.Stop)()
-	if web.Shutdown(late) != nil {
+	defer context.AfterFunc(p.store.life, rpc.Stop)()
+	if web.Shutdown(p.store.life) != nil {
 		_ = web.Close() // Nothing can be done about an error.
 	}
 	rpc.GracefulStop()
+	running.Wait()
+	return errors.Join(errs...)
 }
 
 func (p *proxy) portOptions(ctx context.Context) oneport.Options {

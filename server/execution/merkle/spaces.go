@@ -50,15 +50,8 @@ func (x *spaceIndex) count(i int, key []byte, grow int) {
 }
 
 // KeysOutside returns the number of the application's keys that do not begin with prefix. It scans the whole store.
-func KeysOutside(s *Store, prefix []byte) (n int) {
-	for i := range s.buckets {
-		s.buckets[i].eachKey(func(key []byte) {
-			if !bytes.HasPrefix(key, prefix) && BucketOf(key) == i {
-				n++
-			}
-		})
-	}
-	return n
+func KeysOutside(s *Store, prefix []byte) int {
+	return s.count(func(i int, key []byte) bool { return !bytes.HasPrefix(key, prefix) && BucketOf(key) == i })
 }
 
 // BucketOf has no secret, so a client can aim its keys at the bucket of somebody else's key. The upper part of each
@@ -66,7 +59,10 @@ func KeysOutside(s *Store, prefix []byte) (n int) {
 const (
 	rationedFrom         = 32 << 20 // the size from which a bucket is rationed
 	rationedFromNoSpaces = 60 << 20 // the same for a store without spaces
-	ration               = 64 << 10 // what one space may then hold in the bucket; all spaces add at most 16 MiB
+	ration               = 64 << 10 // what one space may always hold in the bucket; all spaces add at most 16 MiB
+
+	// If it is more, a space may instead hold a quarter of what remains free below this size.
+	sharedUpTo, sharedUpToNoSpaces = 47 << 20, 63 << 20
 )
 
 // SetRationing says whether the buckets of s are rationed, as they are in a new store.
@@ -95,15 +91,19 @@ func (s *Store) exceedsRation(i int, key []byte, size int) bool {
 	} else if len(prefix) == 0 {
 		return size > ration
 	}
-	held := grow
+	top := sharedUpTo
+	if len(spaces) == 0 {
+		top = sharedUpToNoSpaces
+	}
+	held, most := grow, max(ration, (top-b.bytes()-grow)/4)
 	b.eachFrom(prefix, func(key []byte, size int) bool {
 		within := bytes.HasPrefix(key, prefix)
 		if within && !IsMark(i, key) {
 			held += size
 		}
-		return within && held <= ration
+		return within && held <= most
 	})
-	return held > ration
+	return held > most
 }
 
 // eachFrom calls f with the key and wire size of each entry of the bucket from start on, until f returns false.

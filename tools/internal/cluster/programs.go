@@ -22,6 +22,7 @@ var recipes = map[string][]string{
 	"liar":      {".", "-tags", "liar", "./cmd/pbftd"},
 	"loader":    {"."}, // Its source is always the current one, whichever client library it is built with.
 	"etcd":      {"tools/etcd/reference", "go.etcd.io/etcd/server/v3"},
+	"cometbft":  {"tools/cometbft", "github.com/cometbft/cometbft/cmd/cometbft"},
 	"etcdctl":   {"tools/etcd/reference", "go.etcd.io/etcd/etcdctl/v3"},
 	"etcdutl":   {"tools/etcd/reference", "go.etcd.io/etcd/etcdutl/v3"},
 	"etcd-liar": {"tools/etcd", "-tags", "liar", "./internal/liar"},
