@@ -76,6 +76,7 @@ var mayImport = map[string][]string{
 		"internal/rules", "internal/trust", "server/backup", "server/message", "wire/...",
 	},
 	"internal/cmd/pbftd": {
+		"internal/etcd/snapshot",
 		"internal/site",
 		"config", "crypto", "internal/apps", "internal/cmd/cli", "internal/determinism", "internal/founding",
 		"internal/identity", "internal/membership", "internal/rules", "internal/trust", "server/backup",
@@ -97,7 +98,10 @@ var mayImport = map[string][]string{
 	"internal/dissent": {
 		"crypto", "gen/...", "internal/answer", "internal/membership", "internal/trust", "server/message",
 	},
-	"internal/escape":   {},
+	"internal/escape": {},
+	"internal/etcd/snapshot": {
+		"crypto", "internal/etcd/app", "internal/etcd/op", "server/statemachine",
+	},
 	"internal/etcd/app": {"internal/etcd/op", "server/statemachine"},
 	"internal/etcd/op":  {},
 	"internal/feed":     {"crypto"},

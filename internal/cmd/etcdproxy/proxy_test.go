@@ -275,7 +275,7 @@ func TestOnlyOurOwnProgramsLinkEtcdsAPI(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
-		return strings.Contains(string(out), "go.etcd.io/")
+		return strings.Contains(string(out), "go.etcd.io/etcd/")
 	}
 	if !links(".") {
 		t.Fatal("the check is broken: it does not find etcd's API among the proxy's own dependencies")
