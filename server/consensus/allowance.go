@@ -119,9 +119,9 @@ func (r *Replica) grace(bytes int) uint64 {
 	return min(r.deliveryTime(uint64(bytes))/fine, r.slowestBroadcast(bytes))
 }
 
-// startTrial starts a trial, unless there has been one recently.
+// startTrial starts a trial, unless there has been one recently or this replica needs its link to catch up.
 func (r *Replica) startTrial() {
-	if !r.normal() || r.isPrimary() || !r.pace.trials.Allow(r.tick, trialEvery*r.c.Timeout) {
+	if !r.normal() || r.isPrimary() || r.isBehind() || !r.pace.trials.Allow(r.tick, trialEvery*r.c.Timeout) {
 		return
 	}
 	for _, i := range r.members {

@@ -53,3 +53,11 @@ func TestL11AMissedStateIsFetchedOnce(t *testing.T) {
 	t.Parallel()
 	runStrains(t, MissedState, 0, "states transferred")
 }
+
+// With this seed, a trial of the links would add a third to the traffic of the transfer.
+func TestL11AReplicaThatCatchesUpHoldsNoTrial(t *testing.T) {
+	longtest.Slow(t)
+	if r := Run(9100790, options()); len(r.Violations) > 0 || r.Coverage["strain: missed batches"] == 0 {
+		t.Error(r)
+	}
+}
