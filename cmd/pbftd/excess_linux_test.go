@@ -300,29 +300,6 @@ func nested(levels, width int) *pb.TxnRequest {
 	return &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{inner}, width)}
 }
 
-// compares returns a transaction with n comparisons that hold for all keys in a range.
-func compares(n int, key, end string, size int) *pb.TxnRequest {
-	c := &pb.Compare{Key: []byte(key), RangeEnd: []byte(end), Target: pb.Compare_VALUE, Result: pb.Compare_NOT_EQUAL,
-		TargetUnion: &pb.Compare_Value{Value: bytes.Repeat([]byte("x"), size)}}
-	return &pb.TxnRequest{Compare: slices.Repeat([]*pb.Compare{c}, n)}
-}
-
-// fillsALease leaves 10,001 keys that begin with k, for the trials that follow it.
-func fillsALease(x *trial) {
-	kv := pb.NewKVClient(x.client())
-	must(pb.NewLeaseClient(x.client()).LeaseGrant(x.Context(), &pb.LeaseGrantRequest{ID: 1, TTL: 3600}))
-	for i := range 80 {
-		var puts pb.TxnRequest
-		for k := range 125 {
-			q := &pb.PutRequest{Key: fmt.Append(nil, "k", i, k), Lease: 1}
-			puts.Success = append(puts.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: q}})
-		}
-		must(kv.Txn(x.Context(), &puts))
-	}
-	must(kv.Put(x.Context(), &pb.PutRequest{Key: []byte("k")}))
-	calls(1, put, &pb.PutRequest{Key: []byte("k"), Lease: 1})(x)
-}
-
 func sendsKeepAlives(x *trial) {
 	x.suspendQuorum()
 	ctx, cancel := context.WithTimeout(x.Context(), time.Second)
@@ -367,4 +344,33 @@ func joinsPages(x *trial) {
 		[]*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: all}}}, 100)
 	_, err := pb.NewKVClient(x.client()).Txn(x.Context(), in)
 	x.saw(err)
+}
+
+func putOp(q *pb.PutRequest) *pb.RequestOp {
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: q}}
+}
+
+func deletesRepeatedly(x *trial) {
+	kv := pb.NewKVClient(x.client())
+	for i := range 128 {
+		var puts pb.TxnRequest
+		for k := range 128 {
+			puts.Success = append(puts.Success, putOp(&pb.PutRequest{Key: fmt.Append(nil, "k", i, k)}))
+		}
+		must(kv.Txn(x.Context(), &puts))
+	}
+	all := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{
+		RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")},
+	}}
+	calls(1, txn, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{all}, 128)})(x)
+}
+
+func keepsValues(x *trial) {
+	var puts pb.TxnRequest
+	for i := range 9 {
+		key := fmt.Append(nil, "kept", i)
+		must(pb.NewKVClient(x.client()).Put(x.Context(), &pb.PutRequest{Key: key, Value: make([]byte, mib)}))
+		puts.Success = append(puts.Success, putOp(&pb.PutRequest{Key: key, IgnoreValue: true}))
+	}
+	calls(1, txn, &puts)(x)
 }

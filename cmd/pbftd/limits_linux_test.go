@@ -141,18 +141,13 @@ func excesses() map[string][]excess {
 			excess{"requests that `pbft serve` has passed on", "", "OVERLOADED", abandonsRequests}),
 		"etcd0": append(foreign("/health"), []excess{
 			{"size of a request", "", "too large", calls(1, put, &pb.PutRequest{Key: make([]byte, 1600*kib)})},
-			{"comparisons or requests in one list of a transaction", "", "too many op", calls(20, txn, raw("\x0a\x00", 1e6))},
-			{"comparisons or requests in one list of a transaction", "", "too many op",
+			{"comparisons or requests in one list", "", "too many op", calls(20, txn, raw("\x0a\x00", 1e6))},
+			{"comparisons or requests in one list", "", "too many op",
 				sends(6, post("/v3/kv/txn", "", `{"compare":[`+strings.Repeat("{},", 1e6)+"{}]}", 0))},
 			{"a whole transaction", "", "16 levels", calls(1, txn, nested(17, 1))},
 			{"a whole transaction", "", "16 levels", calls(20, txn, nested(4, 60))},
-			{"keys of one lease", "", "pbft: .*lease", fillsALease},
-			{"keys that one request changes", "", "pbft: .*10000", calls(1, pb.KV_DeleteRange_FullMethodName,
-				&pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})},
-			{"keys that the comparisons of a transaction examine", "", "pbft: .*20000",
-				calls(1, txn, compares(3, "k", "l", 1))},
-			{"keys and values that one request compares or writes", "", "pbft: .*8 MiB",
-				calls(1, txn, compares(1, "big", "bih", largeValue))},
+			{"keys that a transaction deletes more than once", "", "split it", deletesRepeatedly},
+			{"data", "", "split it", keepsValues},
 			{"connections", "", "hung up", func(x *trial) {
 				x.repeat(8200, func() {
 					c := x.dial()
@@ -162,14 +157,15 @@ func excesses() map[string][]excess {
 				})
 			}},
 			{"headers of a request", "", " 431 ", sends(1, get("/livez", "X: "+strings.Repeat("x", 21*kib)+"\r\n"))},
-			{"calls in progress", "", "too many requests", begins(1, 8193, put, nil)},
-			{"calls in progress", "", "too many requests", func(x *trial) {
+			{"calls and streams in progress", "", "too many requests", begins(3, 5462, put, nil)},
+			{"calls and streams in progress", "", "too many requests", func(x *trial) {
 				x.suspendQuorum() // The requests are mostly an unknown field, so the cluster has little to do afterwards.
 				calls(150, put, &pbftv1.SubmitRequest{Client: "p", Signature: make([]byte, 2*mib-100)}, zip)(x)
 			}},
-			{"open streams", "", "too many requests", begins(1, 8193, "/grpc.health.v1.Health/Watch", nil)},
+			{"calls and streams in progress", "", "too many requests",
+				begins(3, 5462, "/grpc.health.v1.Health/Watch", nil)},
 			{"gRPC messages that have not arrived in full", "", "unfinished messages", begins(11, 100, put, unfinished)},
-			{"body of a JSON request, including that of a stream", "", "too large",
+			{"a JSON message", "", "too large",
 				sends(1, post("/v3/kv/put", "", "", 4*mib+1))},
 			{"JSON requests in progress", "", "too many requests", sends(34, post("/v3/kv/range", "", stalled, 1))},
 			{"JSON requests in progress", "", "too many requests", sends(34, post("/v3/watch", "", stalled, 1))},

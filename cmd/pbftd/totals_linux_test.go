@@ -53,7 +53,8 @@ func TestRealProcessesKeepTheirTotalLimits(t *testing.T) {
 		{"public0", excess{"replies for a client", "bob", "below the limit", queuesReplies}},
 		{"public1", excess{"connections of a client", crowd, "hung up", connects(1, 2049)}},
 		{"public2", excess{"connections of all clients", crowd, "hung up", connects(crowdSize, 1025)}},
-		{"public3", excess{"sessions of all clients", crowd, "limit of 1048576", asCrowd(crowdSize, opensSessions(2, 65536))}},
+		{"public3", excess{"sessions of all clients", crowd, "limit of 1048576",
+			asCrowd(crowdSize, opensSessions(2, 65536))}},
 	} {
 		t.Run(e.row, func(t *testing.T) { e.try(t, l, l.ports[e.port]) })
 	}

@@ -1,10 +1,12 @@
 package pbftd_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +16,8 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/etcd/app"
+	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
@@ -50,7 +54,8 @@ type flood struct {
 	ids, each  int
 	reads      bool
 	cheapFirst bool
-	lightReads bool // lightReads makes the light client read instead of write.
+	lightOp    string // lightOp is what the light client sends, if not "0".
+	lightReads bool   // lightReads makes the light client read instead of write.
 }
 
 var floods = []flood{
@@ -124,6 +129,37 @@ func BenchmarkBesideAFlood(b *testing.B) {
 	}
 }
 
+// BenchmarkBesideAnEtcdFlood is like BenchmarkBesideAFlood, with the most expensive operations on 100,000 keys of the
+// etcd application. The replicas share one process.
+func BenchmarkBesideAnEtcdFlood(b *testing.B) {
+	txn := func(list ...op.Request) string {
+		o := op.Op{Kind: op.KindRequest, Extended: true, Request: op.Request{Kind: op.Txn, Success: list}}
+		return string(o.Encode())
+	}
+	all, puts := op.Span{Key: []byte("k"), End: []byte("l")}, make([]op.Request, 100_000)
+	for i := range puts {
+		puts[i] = op.Request{Kind: op.Put, Span: op.Span{Key: fmt.Append(nil, "k", i)}}
+	}
+	ranges := txn(slices.Repeat([]op.Request{{Kind: op.Range, Span: all, Revision: 2, CountOnly: true}}, 65_000)...)
+	for _, f := range []flood{
+		{name: "deletions", op: txn(slices.Repeat([]op.Request{{Kind: op.Delete, Span: all}}, 128)...), each: 200},
+		{name: "puts", op: txn(puts[:65_000]...), each: 8},
+		{name: "counts", op: ranges, each: 8, reads: true},
+	} {
+		b.Run(f.name, func(b *testing.B) {
+			c := replicatest.StartApp(b, app.New, replicatest.Options{Keys: true})
+			light := c.Client("light")
+			for some := range slices.Chunk(puts, 10_000) {
+				must(light.Submit(b.Context(), []byte(txn(some...))))
+			}
+			f.ids, f.lightOp = 1, txn(puts[0])
+			f.judge(b, light, c.Client("heavy"), func() {
+				must(c.AdminClient().Grant(b.Context(), pbftclient.Grant{Name: "heavy"}))
+			})
+		})
+	}
+}
+
 func (f flood) measure(b *testing.B) {
 	startSpinners(b)
 	if f.op == "" {
@@ -150,7 +186,7 @@ func (f flood) judge(t testing.TB, light, heavy *pbftclient.Client, revoke func(
 	rate := func(d time.Duration) float64 {
 		count, began := 0, time.Now()
 		for ; time.Since(began) < d; count++ {
-			must(call(ctx, []byte("0")))
+			must(call(ctx, []byte(cmp.Or(f.lightOp, "0"))))
 		}
 		return float64(count) / time.Since(began).Seconds()
 	}

@@ -2,6 +2,7 @@ package etcdproxy
 
 import (
 	"context"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election"
@@ -21,7 +22,7 @@ func (p *proxy) registerLocks(s *grpc.Server) {
 	c.Lease = unrenewed{clientv3.NewLeaseFromLeaseClient(adapter.LeaseServerToLeaseClient(p), c, 0)}
 	context.AfterFunc(p.store.life, func() { _ = c.Close() }) // The error only says that the context has ended.
 	p.register(s, v3lock.NewLockServer(c), v3lockpb.Lock_ServiceDesc, "Lock", "Unlock")
-	p.register(s, v3election.NewElectionServer(c), v3electionpb.Election_ServiceDesc,
+	p.register(s, elections{v3election.NewElectionServer(c)}, v3electionpb.Election_ServiceDesc,
 		"Campaign", "Proclaim", "Leader", "Observe", "Resign")
 }
 
@@ -44,4 +45,34 @@ func (p *proxy) interruptible(handle grpc.MethodHandler) grpc.MethodHandler {
 		})
 		return out, err
 	}
+}
+
+// maxObserverLag is how far the caller of Observe may fall behind. etcd's service would queue its events without limit.
+const maxObserverLag = 5 * time.Second
+
+type elections struct{ v3electionpb.ElectionServer }
+
+func (e elections) Observe(q *v3electionpb.LeaderRequest, s v3electionpb.Election_ObserveServer) error {
+	ctx, cancel := context.WithCancel(s.Context())
+	defer cancel()
+	return e.ElectionServer.Observe(q, &observer{Election_ObserveServer: s, ctx: ctx, cancel: cancel})
+}
+
+// An observer cancels its context once it has spent maxObserverLag more on sending than on waiting for events.
+type observer struct {
+	v3electionpb.Election_ObserveServer
+	ctx    context.Context
+	cancel func()
+	lag    time.Duration
+	sent   time.Time
+}
+
+func (o *observer) Context() context.Context { return o.ctx }
+
+func (o *observer) Send(m *v3electionpb.LeaderResponse) error {
+	began, lag := time.Now(), max(o.lag-time.Since(o.sent), 0)
+	defer time.AfterFunc(maxObserverLag-lag, o.cancel).Stop()
+	err := o.Election_ObserveServer.Send(m)
+	o.lag, o.sent = lag+time.Since(began), time.Now()
+	return err
 }

@@ -61,7 +61,8 @@ func newStore(o Options) *store {
 	return &store{
 		life: life, close: end, small: newLane(delay), medium: newLane(delay), large: newLane(delay),
 		session: &sessions{client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout, claiming: newSignal()},
-		client:  o.Client, config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes}, maxBytes: o.requestBytes(),
+		client:  o.Client, config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
+		maxBytes: o.requestBytes(),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +35,7 @@ key may leave its host, use -c and -i instead of DIR (docs/etcd-migration.md).`,
 		case len(args) == 1 && given("index") && !given("hosts") && !given("set"):
 			return p.importReplica(r, b)
 		case len(args) == 1 || given("index") || given("config") || given("key") || given("data-dir"):
-			return cli.Misused(errors.New("import needs either DIR, with --hosts and --set, or the flags of one replica"))
+			return cli.Misused(errors.New("import needs either DIR, or -c and -i; --hosts and --set apply only to DIR"))
 		}
 		return p.importCluster(b, args[1], app, *set)
 	}
@@ -42,6 +43,12 @@ key may leave its host, use -c and -i instead of DIR (docs/etcd-migration.md).`,
 }
 
 func (p *program) importCluster(b *openBackup, dir string, app apps.App, set []string) (err error) {
+	for _, setting := range set {
+		switch key, _, _ := strings.Cut(setting, "="); key {
+		case "epoch", "state_machine", "durability", "rules_version":
+			return cli.Misused(fmt.Errorf("import sets %s itself; remove --set %s", key, setting))
+		}
+	}
 	nodes, badHosts := nodesOf(b.args.hosts)
 	data, badDir := filepath.Abs(filepath.Join(dir, dataName))
 	app.Settings, err = parseSettings(append(set, "epoch=1", "state_machine=etcd", "durability=disk"))
@@ -54,6 +61,10 @@ func (p *program) importCluster(b *openBackup, dir string, app apps.App, set []s
 		return err
 	}
 	p.printMade(dir, nodes, soleAdmin, b.args.hosts != nil, app.Name)
+	if b.args.hosts != nil {
+		p.warnAll([]string{fmt.Sprintf("each replica also needs its imported state: copy %s/INDEX to %s/INDEX under the "+
+			"directory in which it will run", data, dataName)})
+	}
 	return p.emitCluster(filepath.Join(dir, defaultConfig))
 }
 

@@ -54,8 +54,6 @@ func newLeases() leases {
 	}
 }
 
-func (ls *leases) empty() bool { return ls.byID.Len() == 0 }
-
 // get returns the lease with the given id, or nil.
 func (ls *leases) get(id int64) *lease {
 	if id == 0 {
