@@ -197,7 +197,8 @@ func (t *twoNewViews) Send(l *Liar, to int, m message.Message) []Outgoing {
 func (x *newViewPair) release(l *Liar) {
 	first := x.views[0]
 	x.views[1] = first
-	for range 4 {
+	// A change of members may have given the view to a correct replica, whose key the liars lack.
+	for i := 0; i < 4 && l.w.primaryOf(l.w.latestEpoch(), first.View) == int(first.Replica); i++ {
 		nv := l.anotherNewView(first)
 		if nv == nil {
 			break

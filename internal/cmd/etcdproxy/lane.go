@@ -120,7 +120,7 @@ func (l *lane) leave(size, load int, took time.Duration, answered, timedOut bool
 		l.fastest = min(cmp.Or(l.fastest, took), took)
 	}
 	// Growth is limited, because a link may let a short burst through at any speed.
-	factor := min(float64(l.fastest+l.delay)/float64(took+1), 4)
+	factor := min(float64(l.fastest+l.delay)/float64(took+1), 1.5)
 	if fits := int(factor * float64(load)); factor < 1 || answered && fits > l.window {
 		l.window = fits
 	}
