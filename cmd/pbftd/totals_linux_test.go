@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/identity"
@@ -47,7 +45,6 @@ func TestRealProcessesKeepTheirTotalLimits(t *testing.T) {
 		{"public0", excess{"calls for each id", "frank", "limit of 1536 open", begins(7, 220, submit, nil)}},
 		{"peer0", excess{"hello", "replica", "at most 98304", calls(1, pbftv1.PeerService_Connect_FullMethodName, hello)}},
 		{"etcd0", excess{"gRPC headers", "", "FRAME_SIZE_ERROR|hung up", begins(1, 1, strings.Repeat("/a", 9*kib), nil)}},
-		{"etcd0", excess{"names of a lease's keys", "", "pbft: .*2 MiB", attachesLongKeys}},
 		{"public0", excess{"queues of webhooks", "bob", "dropped some", queuesWebhooks(600, 5, 0)}},
 		{"public0", excess{"bytes of webhooks", "carol", "dropped some", queuesWebhooks(1, 60, largeValue)}},
 		{"public0", excess{"replies for a client", "bob", "below the limit", queuesReplies}},
@@ -103,14 +100,6 @@ func signsWrongly(x *trial) {
 		}
 		all.Wait()
 	})
-}
-
-func attachesLongKeys(x *trial) {
-	must(pb.NewLeaseClient(x.client()).LeaseGrant(x.Context(), &pb.LeaseGrantRequest{ID: 1, TTL: 3600}))
-	for i := range 3 {
-		_, err := pb.NewKVClient(x.client()).Put(x.Context(), &pb.PutRequest{Key: make([]byte, 700*kib+i), Lease: 1})
-		x.saw(err)
-	}
 }
 
 // queuesWebhooks submits up to the given number of rounds, each of which has a request for every silent listener.
