@@ -83,3 +83,12 @@ func TestTheFeeIsRolledOutWhilePaymentsContinue(t *testing.T) {
 	expect(ctx, t, north.Read, "balance north/anna", "499,")
 	cluster.CheckDeterminism()
 }
+
+func TestTheCheckOfDeterminismPassesACheckpointThatCoversEvents(t *testing.T) {
+	ctx, cluster := start(t, newLedger)
+	north := cluster.Client("north")
+	for range 140 {
+		expect(ctx, t, north.Submit, "transfer north/anna south/bert 1", "OK")
+	}
+	cluster.CheckDeterminism()
+}

@@ -179,6 +179,9 @@ func (c *Checker) check(b *statemachine.Batch, st statemachine.State, r *statema
 	if kept.failure != "" {
 		return fmt.Errorf("the application fails in batch %d: it %s", b.N, kept.failure)
 	}
+	for _, e := range kept.events { // Checkpoints cover the events too.
+		statemachine.Emit(st, e.topic, []byte(e.data))
+	}
 	for _, result := range kept.results {
 		r.AddString(result)
 	}

@@ -19,7 +19,8 @@ func TestTheRecommendedTTLsOutlastTheDeadlinesOfAPrimary(t *testing.T) {
 	page, _ := os.ReadFile("../../docs/etcd.md")
 	_, advice, _ := strings.Cut(strings.Join(strings.Fields(string(page)), " "), "so choose at least ")
 	var quiet, busy time.Duration
-	if _, err := fmt.Sscanf(advice, "%d seconds for a key that does little else, and %d", &quiet, &busy); err != nil {
+	_, err = fmt.Sscanf(advice, "%d seconds for a proxy whose key sends little else, and %d", &quiet, &busy)
+	if err != nil {
 		t.Fatalf("cannot find the advice in docs/etcd.md: %v", err)
 	}
 	const falseTimestamp = 250 * time.Millisecond
