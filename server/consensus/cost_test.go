@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 
@@ -137,8 +138,9 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 		prepare func(*lab)
 		want    int
 	}{
-		"unknown costs":  {"mallory", func(*lab) {}, unproven},
-		"administration": {"admin", func(l *lab) { l.pend.owner("admin").proven = 1000 }, 50},
+		"unknown costs":                 {"mallory", func(*lab) {}, unproven},
+		"an administrator's operations": {"admin", func(l *lab) { l.pend.owner("admin").proven = 1000 }, usualWindow},
+		"administration":                {"admin", func(l *lab) { l.pend.owner("admin").proven = 1000 }, 50},
 		"cheap so far, beside a light name": {"mallory", func(l *lab) {
 			l.pend.owner("mallory").proven = 1000
 			l.pend.pacer.Notice("alice", l.nowUS())
@@ -165,7 +167,11 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 		c.prepare(l)
 		for k := range uint64(1100) {
 			id := fmt.Sprint(c.client, "/", k%16)
-			l.pend.addGroup(l.pend.client([]byte(id)), signedBy(9, id, k, "x"), []uint64{k}, -1)
+			g := signedBy(9, id, k, "x")
+			if name == "administration" {
+				g.Raw[bytes.LastIndex(g.Raw, []byte{byte(request.KindOperation), 0, 0, 0, 1, 'x'})] = byte(request.KindConfig)
+			}
+			l.pend.addGroup(l.pend.client([]byte(id)), g, []uint64{k}, -1)
 		}
 		if got := len(l.selectGroups()) + len(l.selectGroups()); got != c.want {
 			t.Errorf("%s: %d requests are in flight, want %d", name, got, c.want)
