@@ -98,7 +98,7 @@ type Config struct {
 	// MaxDrift is the largest accepted difference between a proposal's timestamp and the local clock.
 	MaxDrift time.Duration
 
-	// CheckpointInterval is the number of batches between checkpoints, called K in docs/protocol.md.
+	// CheckpointInterval is the number of batches between checkpoints, called K in protocol.md.
 	CheckpointInterval int
 	// WindowCheckpoints is the size of the window L, measured in checkpoint intervals.
 	WindowCheckpoints int
@@ -115,7 +115,7 @@ type Config struct {
 	// WindowBytes is the maximum total size, in bytes, of one view's batches above the stable checkpoint.
 	WindowBytes int
 
-	// ClientWindow is the number of requests that one client may have in flight, called W in docs/protocol.md. It is a
+	// ClientWindow is the number of requests that one client may have in flight, called W in protocol.md. It is a
 	// multiple of 64.
 	ClientWindow int
 	// ReplyBytes is the number of bytes of results that are kept for each client, in case it retries.

@@ -39,7 +39,7 @@ type Open struct {
 	Tickets   []Ticket // Tickets holds a ticket from each replica whose vouchers this replica should pass on.
 }
 
-// Ticket is a ticket that the given replica has issued to the client (docs/extensions.md 4.10).
+// Ticket is a ticket that the given replica has issued to the client (extensions.md 4.10).
 type Ticket struct {
 	Replica int
 	Ticket  voucher.Ticket

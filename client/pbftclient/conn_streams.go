@@ -9,7 +9,7 @@ import (
 )
 
 // A client starts with a stream to every replica, and receives a ticket on each. It may then keep only its
-// stream to the primary, which forwards the other replicas' vouchers (docs/extensions.md 4.10). Anything unusual
+// stream to the primary, which forwards the other replicas' vouchers (extensions.md 4.10). Anything unusual
 // makes the client reopen all streams, so there is only one way of handling faults.
 
 // Streams determines how many replicas a client stays connected to. A single stream is cheaper for a cluster with many

@@ -14,7 +14,7 @@ import (
 )
 
 // An operation that does not change the state is answered without being ordered if a quorum gives the same
-// answer. That takes one round trip and no disk sync. Otherwise the operation is ordered (docs/extensions.md
+// answer. That takes one round trip and no disk sync. Otherwise the operation is ordered (extensions.md
 // section 10).
 
 const (

@@ -12,7 +12,7 @@ import (
 )
 
 // While writes are being executed, the replicas' first answers to a read differ, because each reflects a different
-// batch. The client then pins the read to one batch, and asks all replicas again (docs/extensions.md section 10).
+// batch. The client then pins the read to one batch, and asks all replicas again (extensions.md section 10).
 // agree.Read decides which batch to use, and when a result can be trusted.
 
 // A readGoal specifies which result a read must return, and what happens if the replicas do not agree on it.

@@ -8,7 +8,7 @@ import (
 // The backups do not see a request that goes straight to the primary, so they cannot notice if it is delayed. If a
 // client's requests take much longer than the network latency explains, the client therefore sends them through a
 // backup for a while. This is called a detour. The backup relays and times the requests, so the primary must order them
-// promptly or be replaced (docs/flow-control.md 8.2). A detour does not send any request twice.
+// promptly or be replaced (flow-control.md 8.2). A detour does not send any request twice.
 
 const (
 	// Requests are suspiciously slow if they take longer than three round trips plus detourSlack.

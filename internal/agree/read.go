@@ -1,6 +1,6 @@
 package agree
 
-// A Read counts the answers to a linearizable read while writes continue (docs/extensions.md section 10).
+// A Read counts the answers to a linearizable read while writes continue (extensions.md section 10).
 //
 // Each replica first answers from its current state, and says which batch that state reflects. It waits until it has
 // executed its read floor, the batch that its answer must include. If the answers differ, the caller asks the replicas

@@ -1,4 +1,4 @@
-// Package fair shares a replica's execution time among the names of its clients (docs/flow-control.md).
+// Package fair shares a replica's execution time among the names of its clients (flow-control.md).
 //
 // Taking turns is not enough, because execution cannot be interrupted: a client that sends one request at a time would
 // find the executor busy with somebody else's expensive work every time. So while a light name is active, a heavy one

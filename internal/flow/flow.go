@@ -1,4 +1,4 @@
-// Package flow provides the estimators and limiters with which a replica adapts to its links (docs/flow-control.md).
+// Package flow provides the estimators and limiters with which a replica adapts to its links (flow-control.md).
 // They know nothing of views or votes; package consensus feeds them and decides what their results mean.
 //
 // The package is deterministic, and its types are not safe for concurrent use.

@@ -197,12 +197,12 @@ func TestImportsRunOneWay(t *testing.T) {
 	report(t, checkImports(tree(t), mayImport))
 }
 
-// packageRow matches a row in the table of packages in docs/architecture.md.
+// packageRow matches a row in the table of packages in architecture.md.
 var packageRow = regexp.MustCompile("(?m)^\\| `([^`]+)` \\| .+ \\|$")
 
 func TestTheArchitectureDescribesEveryPackage(t *testing.T) {
 	t.Chdir(root)
-	text, err := os.ReadFile("docs/architecture.md")
+	text, err := os.ReadFile("docs/internals/architecture.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,12 +210,12 @@ func TestTheArchitectureDescribesEveryPackage(t *testing.T) {
 	for _, row := range packageRow.FindAllStringSubmatch(string(text), -1) {
 		described[row[1]] = true
 		if _, ok := mayImport[row[1]]; !ok {
-			t.Errorf("docs/architecture.md describes package %s, which is not in the table mayImport", row[1])
+			t.Errorf("docs/internals/architecture.md describes package %s, which is not in the table mayImport", row[1])
 		}
 	}
 	for pkg := range mayImport {
 		if !described[pkg] {
-			t.Errorf("docs/architecture.md does not describe package %s", pkg)
+			t.Errorf("docs/internals/architecture.md does not describe package %s", pkg)
 		}
 	}
 }

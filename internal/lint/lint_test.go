@@ -61,8 +61,9 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	internals, _ := filepath.Glob("docs/internals/*.md")
 	all := ""
-	for _, file := range append(files, "README.md") {
+	for _, file := range append(append(files, internals...), "README.md") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Error(err)

@@ -4,7 +4,7 @@
 // There are three sources, and each has one role. The configuration file says whom to trust at first, and how
 // this party reaches them. A replica's data directory records the settings that the cluster began with, and
 // holds the proofs of all changes since. The cluster itself has the last word on everything that its replicas
-// share. A Cluster combines the three, so the file may be older or newer than the other two (docs/epochs.md
+// share. A Cluster combines the three, so the file may be older or newer than the other two (epochs.md
 // 12.2).
 //
 // The files are:

@@ -8,7 +8,7 @@ const MaxReplicas = 64
 // MaxClients is the maximum value of the max_clients setting.
 const MaxClients = 1_000_000
 
-// M is the maximum number of distinct fresh digests that a replica accepts for one sequence number (docs/protocol.md
+// M is the maximum number of distinct fresh digests that a replica accepts for one sequence number (protocol.md
 // section 7.4).
 const M = 2
 

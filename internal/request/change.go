@@ -9,7 +9,7 @@ import (
 // MaxSettings is the maximum size of an epoch's encoded settings, in bytes.
 const MaxSettings = 32 << 10
 
-// Change is an administrator's request for a new epoch with different members or agreed values (docs/epochs.md
+// Change is an administrator's request for a new epoch with different members or agreed values (epochs.md
 // section 12).
 type Change struct {
 	// From is the digest of the settings that the change is based on. If two administrators make changes concurrently,

@@ -10,7 +10,7 @@ import (
 )
 
 // Receipt states that a request was executed, and with what result. Replicas sign receipts on demand. The signatures
-// of f+1 replicas prove the statement to anyone who knows their keys (docs/extensions.md section 11).
+// of f+1 replicas prove the statement to anyone who knows their keys (extensions.md section 11).
 type Receipt struct {
 	Epoch  uint64 // the epoch in which the receipt was signed
 	Client string

@@ -8,7 +8,7 @@ import "time"
 // set back.
 const CorrectionsSince = 3
 
-// These constants apply while the agreed time runs ahead of the clocks (docs/protocol.md section 4.6).
+// These constants apply while the agreed time runs ahead of the clocks (protocol.md section 4.6).
 const (
 	// SlewPercent is the speed of the agreed time relative to the clocks, which therefore catch up with it.
 	SlewPercent = 90

@@ -6,7 +6,7 @@
 // who delivers them. A Follower does this for a running replica, and Collect fetches a long chain in pages.
 //
 // The package is deterministic and does no I/O, so replicas, clients, the readers of
-// backups and the simulator all use the same rules. docs/epochs.md section 12.2 explains
+// backups and the simulator all use the same rules. epochs.md section 12.2 explains
 // them.
 package trust
 

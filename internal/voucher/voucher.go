@@ -1,5 +1,5 @@
 // Package voucher lets a replica vouch for an answer that another replica passes on to a client
-// (docs/extensions.md 4.10).
+// (extensions.md 4.10).
 //
 // A replica gives each client a ticket and a key over their direct connection. The ticket is public, and the
 // replica can derive the key from it again, so it need not store anything per client. A voucher is a MAC under

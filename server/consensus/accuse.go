@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file decides when a replica leaves its view (docs/protocol.md section 7.2). A replica that asks for a view
+// This file decides when a replica leaves its view (protocol.md section 7.2). A replica that asks for a view
 // change alone cannot vote until the others follow, so whatever it holds against the primary, it only accuses it and
 // keeps voting. Accusations spread like the votes in Bracha's broadcast: f+1 of them make every replica join in, and a
 // quorum triggers the view change. During a view change, they concern the primary of the awaited view. [differs]

@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// This file implements admission control based on the cluster's measured throughput (docs/protocol.md section 4.1).
+// This file implements admission control based on the cluster's measured throughput (protocol.md section 4.1).
 //
 // The quotas (S18) only bound the memory that pending requests use, and that many requests may take minutes on a
 // slow link. A replica therefore also refuses requests that would wait for about as long as the timeout. If it

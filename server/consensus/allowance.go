@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file computes the allowance: how long a primary may take to answer (docs/flow-control.md section 8.2). It is
+// This file computes the allowance: how long a primary may take to answer (flow-control.md section 8.2). It is
 // based only on measurements between backups, so a primary cannot raise its allowance by slowing down gradually.
 // Durations are in fine steps (see flow.Fine) unless they are described as ticks.
 

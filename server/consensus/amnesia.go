@@ -8,7 +8,7 @@ import (
 )
 
 // A replica whose disk or memory has lost votes that it sent must not vote again until it has rejoined. It can
-// detect the loss in two ways (docs/storage.md sections 5.5 to 5.7): its peers report votes that it has no record
+// detect the loss in two ways (storage.md sections 5.5 to 5.7): its peers report votes that it has no record
 // of, or a certificate carries its signature on a vote that it has no record of.
 
 // recordPeerVotes records each peer's highest vote when a checkpoint becomes stable, because the certificate holds

@@ -10,7 +10,7 @@ import (
 // many clients share a batch.
 const quantum = 4 << 10
 
-// proposeBatches proposes batches at the end of an event-loop iteration (docs/protocol.md section 4.2). While fewer
+// proposeBatches proposes batches at the end of an event-loop iteration (protocol.md section 4.2). While fewer
 // than Depth batches are in flight, the primary proposes whatever is queued. Beyond that it normally proposes only
 // full batches, so that requests accumulate for the next one. There is no batch timer, which would save CPU time but
 // add latency without raising throughput. At the end of an epoch, the primary fills all remaining sequence numbers,

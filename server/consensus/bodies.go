@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file fetches the batch bodies that a replica lacks (docs/flow-control.md section 8.1).
+// This file fetches the batch bodies that a replica lacks (flow-control.md section 8.1).
 //
 // A source answers queries in order, so a body is late only if the source has been silent for too long or has
 // already answered a later query. Each source has a window of outstanding queries, which keeps its link busy

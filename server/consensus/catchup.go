@@ -4,7 +4,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file lets a lagging replica catch up (docs/storage.md section 9). A replica learns that it lags from a
+// This file lets a lagging replica catch up (storage.md section 9). A replica learns that it lags from a
 // certificate, which proves that a quorum executed batches that it has not. The low watermark h follows the
 // certificate immediately, and the replica keeps voting above h, since voting requires bodies but no state.
 //

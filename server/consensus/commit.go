@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file decides when a batch is committed (docs/protocol.md section 4.4). A replica may always learn that a
+// This file decides when a batch is committed (protocol.md section 4.4). A replica may always learn that a
 // batch is committed, so Commit and Committed messages count in every status and for every view. Only voting is
 // restricted.
 

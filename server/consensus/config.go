@@ -60,7 +60,7 @@ type Config struct {
 	SyncInterval       uint64 // SyncInterval is the interval between Status messages when idle.
 	RetryFirst         uint64 // RetryFirst is the initial retransmission interval. The core assumes it is 100 ms.
 	StatusBudget       int    // StatusBudget limits the answers to each peer, in bytes per busy interval.
-	// Fresh reports whether the replica starts empty, and so must ask its peers whether it is new (docs/storage.md
+	// Fresh reports whether the replica starts empty, and so must ask its peers whether it is new (storage.md
 	// section 5.6).
 	Fresh bool
 

@@ -2,7 +2,7 @@ package consensus
 
 // The agreed time cannot go back, so it would stand still after the clocks have been set back. Instead, the primary
 // proposes a correction, which tells execution how far the agreed time is ahead of the clocks, and the time runs on
-// from there (docs/protocol.md section 4.6). A correction is a batch whose header holds that lead, negated, in place of
+// from there (protocol.md section 4.6). A correction is a batch whose header holds that lead, negated, in place of
 // a timestamp. [differs]
 //
 // Execution must not infer a correction from an old timestamp. A faulty primary can get old timestamps accepted after

@@ -5,7 +5,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// This file shares execution time among owners, if clients have keys (docs/flow-control.md).
+// This file shares execution time among owners, if clients have keys (flow-control.md).
 
 const (
 	// An owner floods if it has more than flood requests pending, and floodFactor times as many as all others.

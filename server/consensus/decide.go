@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file implements the decision procedure of a view change (TOCS figure 4; docs/protocol.md section 7.3). It
+// This file implements the decision procedure of a view change (TOCS figure 4; protocol.md section 7.3). It
 // computes the batches that a new view starts with from the view changes that justify it. The primary and the
 // backups run the same code.
 
@@ -189,7 +189,7 @@ func (d *decider) conditionB() bool {
 // which case it is filled with the null batch, which nobody rejects. This applies if f+1 replicas pre-prepared
 // something there, or if one replica pre-prepared the maximum of M digests. Otherwise the correct senders in the
 // set, of which there are at least f+1, have room for a fresh proposal, and their Prepares make the other replicas
-// accept it (docs/protocol.md section 7.4).
+// accept it (protocol.md section 7.4).
 func (d *decider) needsNullBatch() bool {
 	proposed := d.count(func(w *entries) bool { return w.aboveH && len(w.accepted) > 0 })
 	full := d.count(func(w *entries) bool { return w.aboveH && len(w.accepted) >= protocol.M })

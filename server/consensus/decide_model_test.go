@@ -16,7 +16,7 @@ import (
 
 // voteModel models view changes without a network. Correct replicas accept, prepare, commit, move their watermarks
 // and change views in any order. Faulty replicas vote for everything, and send arbitrary valid view changes. The
-// model follows the rules of sections 4.3, 4.4, 7.3 and 7.4 of docs/protocol.md, and runs the real decision
+// model follows the rules of sections 4.3, 4.4, 7.3 and 7.4 of protocol.md, and runs the real decision
 // procedure.
 type voteModel struct {
 	rnd      *rand.Rand
@@ -327,7 +327,7 @@ func (m *voteModel) checkpoint(r *modelReplica) {
 }
 
 // The view changes of all correct replicas always lead to a decision, and no schedule of lies gets two digests
-// committed at one number (docs/protocol.md section 7.5).
+// committed at one number (protocol.md section 7.5).
 func TestSection7_5_NoForkAndNoBlockedView(t *testing.T) {
 	for n := 4; n <= 7; n++ {
 		commits, views := 0, 0

@@ -35,7 +35,7 @@ func certified(h uint64) (c message.Certificate) {
 	return c
 }
 
-// oracle is a naive implementation of the decision procedure. It follows the text of docs/protocol.md section 7.3
+// oracle is a naive implementation of the decision procedure. It follows the text of protocol.md section 7.3
 // literally, using maps.
 func oracle(set []*message.ViewChange, q, f int, window uint64,
 	null func(n uint64) crypto.Digest) (h, top uint64, chosen []choice, ok bool) {

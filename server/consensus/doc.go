@@ -1,5 +1,5 @@
 // Package consensus implements PBFT (Castro and Liskov, OSDI '99 and TOCS 2002) as a pure state machine.
-// docs/protocol.md specifies the protocol. Comments cite its sections and use its notation (f, q, h, L, K, W, M, T)
+// Comments cite the specification, docs/internals/protocol.md, and use its notation (f, q, h, L, K, W, M, T)
 // and its numbered state (S11) and records (R4). The mark [differs] flags a departure from the papers.
 //
 // [Replica.Step] takes an [Input] and appends what the host must do to [Effects]. It starts no goroutines, reads no

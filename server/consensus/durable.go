@@ -7,7 +7,7 @@ import (
 )
 
 // A replica must never contradict a vote that it sent before a crash, so each of these steps waits until its record
-// has been synced to the write-ahead log (docs/storage.md section 5.2):
+// has been synced to the write-ahead log (storage.md section 5.2):
 //
 //	RecAccept      before Prepare
 //	RecPrepared    before Commit

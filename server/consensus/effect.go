@@ -55,7 +55,7 @@ func (e *Effects) Reset() {
 // RecordKind is the kind of a record. The values are part of the log's format.
 type RecordKind uint8
 
-// These are the records R1 to R8 of docs/storage.md section 5.1. R9, the application's state, is written by
+// These are the records R1 to R8 of storage.md section 5.1. R9, the application's state, is written by
 // execution. Each comment describes the fields of Record that its kind uses.
 const (
 	// RecAccept (R1) records that Digest was accepted at N in View. Batch is nil if the body has been recorded before,

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file ends one epoch and begins the next while the cluster is running (docs/epochs.md section 12).
+// This file ends one epoch and begins the next while the cluster is running (epochs.md section 12).
 //
 // Executing certain requests schedules the next epoch and fixes the last sequence number of the current one, its
 // boundary. Nothing above the boundary is ordered in this epoch, and the primary fills the numbers up to it with

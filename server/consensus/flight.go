@@ -2,7 +2,7 @@ package consensus
 
 import "github.com/pbft-go/pbft/internal/flow"
 
-// This file limits how much the primary has in flight (docs/protocol.md section 4.2).
+// This file limits how much the primary has in flight (protocol.md section 4.2).
 //
 // Requests that the links cannot carry yet are better left in the primary's queue than proposed. In the queue they
 // are selected fairly, they have no timestamp that can go stale, and a view change need not wait for them.

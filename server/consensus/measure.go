@@ -8,7 +8,7 @@ import (
 )
 
 // This file holds the measurements that let a replica tell a lost message from one that is still in transit
-// (docs/flow-control.md section 8.1). They only determine when something is sent. A faulty peer that distorts them can
+// (flow-control.md section 8.1). They only determine when something is sent. A faulty peer that distorts them can
 // therefore only cause delays, within the bounds that each caller applies.
 
 const (

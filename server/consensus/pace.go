@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file implements the pace check, in which the backups time the primary (docs/flow-control.md section 8.2). While
+// This file implements the pace check, in which the backups time the primary (flow-control.md section 8.2). While
 // the cluster has work, each backup sends probes to the primary and to the other backups. The backups' answers
 // determine how long the primary may take (allowance.go). The oldest waiting request is timed too (pacerequests.go).
 //

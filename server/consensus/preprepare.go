@@ -9,7 +9,7 @@ import (
 )
 
 // This file implements the first phase of normal-case operation (OSDI '99 section 4.2). The rule numbers are those
-// of docs/protocol.md section 3.3.
+// of protocol.md section 3.3.
 
 // admitBatch checks rules 1 to 4, 7 and 8, but does not check who proposed the batch. The transport checked rules 5
 // and 6 when it parsed the batch. vouched means that f+1 others prepared it.

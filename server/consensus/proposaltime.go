@@ -12,7 +12,7 @@ import (
 const TickUS = 10_000
 
 // clockErrorUS is how far a proposal's time may be ahead of a backup's clock without delaying its vote. It covers the
-// error of synchronised clocks, and limits how far a faulty primary can set the time ahead (docs/protocol.md 4.6).
+// error of synchronised clocks, and limits how far a faulty primary can set the time ahead (protocol.md 4.6).
 const clockErrorUS = 250_000
 
 // An outage is a period in which this replica did not hear from a quorum. Batches that a correct primary proposed

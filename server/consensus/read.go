@@ -2,7 +2,7 @@ package consensus
 
 import "github.com/pbft-go/pbft/server/message"
 
-// This file supports reads that are not ordered (docs/extensions.md section 10).
+// This file supports reads that are not ordered (extensions.md section 10).
 
 // ReadFloor describes the oldest state from which this replica may answer a read that arrives now.
 type ReadFloor struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file lets a replica that lost its votes vote again (docs/storage.md section 5.6). It fetches the state, and
+// This file lets a replica that lost its votes vote again (storage.md section 5.6). It fetches the state, and
 // then asks for its next incarnation with an ordered request. That request begins a new epoch, in which none of the
 // votes that it may have forgotten count. A new member gets its first vote in the same way.
 

@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file decides when pending groups are relayed (docs/protocol.md sections 4.1 and 8.1).
+// This file decides when pending groups are relayed (protocol.md sections 4.1 and 8.1).
 //
 // A group that only this replica has is sent to the primary immediately. Any further copy is probably a duplicate,
 // and clients cause most of those when the cluster is already overloaded. Further copies therefore draw on a budget

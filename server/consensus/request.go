@@ -11,7 +11,7 @@ import (
 // replicas to resend their stored results.
 const maxAnswersPerSecond = 64
 
-// onRequest admits or refuses a group from a client of this replica (docs/protocol.md section 4.1).
+// onRequest admits or refuses a group from a client of this replica (protocol.md section 4.1).
 func (r *Replica) onRequest(in *Input) {
 	why := r.admitRequest(in)
 	if in.Ticket != 0 {
@@ -107,7 +107,7 @@ func (r *Replica) relayForAnswers(in *Input, c *client) {
 }
 
 // checkQuota checks the limits on what one client, and all clients of this replica, may have pending
-// (docs/protocol.md section 4.1). A backup admits only 1/N of the total, including what it watches for peers, so
+// (protocol.md section 4.1). A backup admits only 1/N of the total, including what it watches for peers, so
 // that the primary has room for everything that the backups watch.
 func (r *Replica) checkQuota(c *client, open []uint64, size int) Reason {
 	p := &r.pend

@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file decides when a replica that has just started may vote, whether it has its disk (docs/storage.md
+// This file decides when a replica that has just started may vote, whether it has its disk (storage.md
 // section 5.5) or is empty (section 5.6).
 
 // restart is the state of a replica between its start and its first vote.
@@ -99,7 +99,7 @@ func (r *Replica) resumeFromRecords() {
 	r.sendStatus(true)
 }
 
-// countStartAnswers decides whether a replica that started empty may vote (docs/storage.md section 5.6).
+// countStartAnswers decides whether a replica that started empty may vote (storage.md section 5.6).
 //
 // If a quorum, including the replica itself, has seen no vote from it in any epoch, it is new and may vote. If f+1
 // peers have seen one, or a certificate carries its signature (see checkOwnSignature), it has forgotten votes and

@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file restores a replica from an intact disk (docs/storage.md section 5). Applying the records in the order
+// This file restores a replica from an intact disk (storage.md section 5). Applying the records in the order
 // in which they were written restores all its votes, so that it never contradicts them. Nothing is inferred. The
 // view, for example, comes from the newest record of a view change or new view.
 

@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// There is one test for each rule of docs/protocol.md that the core enforces, named after its section.
+// There is one test for each rule of protocol.md that the core enforces, named after its section.
 
 // A lab is a single replica under test in a cluster of n. The test supplies the messages of its peers.
 type lab struct {

@@ -8,7 +8,7 @@ import (
 )
 
 // notePeerVote records that a peer has voted. If the peer later starts empty, this shows that it has forgotten
-// votes (docs/storage.md section 5.6).
+// votes (storage.md section 5.6).
 func (r *Replica) notePeerVote(from message.ReplicaID, v message.PQ) {
 	p := &r.peers[from]
 	if !p.hasVoted {

@@ -2,7 +2,7 @@ package consensus
 
 import "github.com/pbft-go/pbft/server/message"
 
-// This file decides when a replica suspects its primary (docs/protocol.md section 7.2).
+// This file decides when a replica suspects its primary (protocol.md section 7.2).
 
 const (
 	// fairFactor is how many timeouts a client's oldest request may wait.

@@ -1,6 +1,6 @@
 package consensus
 
-// This file makes sure that the application's timers fire (docs/extensions.md section 4.12). Any batch whose time has
+// This file makes sure that the application's timers fire (extensions.md section 4.12). Any batch whose time has
 // reached a timer fires it, so the core only has to ensure that such a batch is proposed.
 
 // wake is what the core knows about the application's timers.

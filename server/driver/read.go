@@ -12,7 +12,7 @@ import (
 // ordered like writes.
 const maxReads = 10_000
 
-// Read is an operation that a client wants answered without ordering (docs/extensions.md section 10).
+// Read is an operation that a client wants answered without ordering (extensions.md section 10).
 type Read struct {
 	From consensus.ReadFloor // From is the read floor at the time when the read arrived.
 	Op   []byte

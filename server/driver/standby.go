@@ -10,7 +10,7 @@ import (
 
 // Most of the cost of a small batch lies in wake-ups and syncs, and a quorum is enough to order it. While small batches
 // arrive in quick succession, the replicas that are not needed for a quorum are therefore treated as standbys. They
-// receive proposals and votes once per tick, in a single frame, and sync them together (docs/extensions.md section
+// receive proposals and votes once per tick, in a single frame, and sync them together (extensions.md section
 // 4.11). To the protocol, this looks like a slow link.
 
 const (

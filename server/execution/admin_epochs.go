@@ -14,7 +14,7 @@ import (
 
 // The replicated state records the members, the agreed values, and which incarnation of each replica may vote. A
 // request to rejoin changes an incarnation, and an administrator's request changes the members or the agreed values.
-// Both take effect when the next epoch begins (docs/epochs.md section 12). Epochs are immutable, because the
+// Both take effect when the next epoch begins (epochs.md section 12). Epochs are immutable, because the
 // consensus core and the checkpoints share them.
 
 // epochs holds the current epoch and the next one.

@@ -13,7 +13,7 @@ import (
 
 // If clients have keys, only an id's entry in the client table keeps its old signed requests from being executed
 // again. An id that a client gives back is therefore retired permanently: its entry is replaced by a mark in the
-// store, and every later request under that id is answered as expired (docs/extensions.md section 4.13).
+// store, and every later request under that id is answered as expired (extensions.md section 4.13).
 
 // retiredKey returns the key of the mark for a retired id. The digest does not involve the cluster's id, because the
 // mark has to remain valid in a cluster that is restored from a backup.

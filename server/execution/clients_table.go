@@ -161,7 +161,7 @@ func (h *ageHeap) Pop() any {
 	return c
 }
 
-// storeResult stores the result of executed number x (rule 4 of docs/protocol.md section 4.7), unless a later request
+// storeResult stores the result of executed number x (rule 4 of protocol.md section 4.7), unless a later request
 // in the batch has moved the window past x. A result that is too large is replaced by a tombstone, which holds only
 // its digest and size. If the client's results then exceed ReplyBytes, more of them become tombstones, starting with
 // the lowest number.

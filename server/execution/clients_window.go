@@ -83,7 +83,7 @@ func (c *client) executed(x uint64) bool {
 // reply returns the outcome of an executed number.
 func (c *client) reply(x uint64) *reply { return c.pages.find(x / pageSize).reply(x % pageSize) }
 
-// admit applies rules 1 to 3 of docs/protocol.md section 4.7 to request number x in the given session. It reports
+// admit applies rules 1 to 3 of protocol.md section 4.7 to request number x in the given session. It reports
 // whether x should be executed in batch n, and writes the outcome to r, which must be zero.
 func (c *client) admit(x, session, n uint64, r *request.Result) (run bool) {
 	switch {

@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
-// This file computes the agreed time (docs/protocol.md section 4.6). Normally that is the primaries' clock, made
+// This file computes the agreed time (protocol.md section 4.6). Normally that is the primaries' clock, made
 // strictly monotonic. Once the clocks have been set back, a correction gives the agreed time a lead over them, and it
 // runs a little slower than they do until the lead is gone.
 

@@ -98,7 +98,7 @@ func (c *Config) check() error {
 //   - Batches are executed in sequence, without gaps. Only loading, fetching or adopting a state makes lastN jump.
 //   - Execution is deterministic: the same batches produce the same state, results and digests on every replica.
 //     Local settings, caches, ticks and the progress of saves never affect them.
-//   - A request is executed at most once while its client is in the client table (docs/protocol.md section 4.7).
+//   - A request is executed at most once while its client is in the client table (protocol.md section 4.7).
 //   - At most one digest is in progress. If the next checkpoint arrives first, Execute completes the old digest.
 //   - The newest stable checkpoint and all later ones are retained, so that peers can fetch them.
 //   - The state on disk is always that of a checkpoint, and a save replaces it atomically.

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// There is one test for each rule of docs/protocol.md that execution enforces, named after the rule's section.
+// There is one test for each rule of protocol.md that execution enforces, named after the rule's section.
 
 func TestSection4_5_StrictlyByNumber(t *testing.T) {
 	for _, n := range []uint64{0, 2, 3} {

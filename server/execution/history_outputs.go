@@ -13,7 +13,7 @@ import (
 )
 
 // The outputs of a batch are the application's results and events. The history keeps them for clients that follow a
-// feed, encoded as docs/history-format.md describes. A replica may lack the outputs of a batch that it has, because
+// feed, encoded as history-format.md describes. A replica may lack the outputs of a batch that it has, because
 // early releases did not record them, and because they are stored in files of their own.
 
 const (

@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// This file fires the application's timers (docs/extensions.md section 4.12). The store holds them.
+// This file fires the application's timers (extensions.md section 4.12). The store holds them.
 
 // settleTime corrects x.TimeUS to account for timers and corrections, and reports whether x advances the agreed time.
 //

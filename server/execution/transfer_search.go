@@ -11,7 +11,7 @@ import (
 // Before a transfer fetches anything, it asks all sources for the state of the newest certificate. Under load, that
 // state may already be gone everywhere. Each source then answers with the state that it offers instead, and retains
 // it. If f+1 sources offer the same state, at least one correct replica has reached it, so it needs no certificate
-// (docs/storage.md section 9).
+// (storage.md section 9).
 
 // search tracks the search for a state that the sources can supply.
 type search struct {

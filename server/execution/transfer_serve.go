@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A lagging replica fetches a state that the others have certified (docs/storage.md section 9). This file implements
+// A lagging replica fetches a state that the others have certified (storage.md section 9). This file implements
 // the serving side; transfer_requests.go implements the fetching side.
 
 const (

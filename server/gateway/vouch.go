@@ -52,7 +52,7 @@ func (s *Server) Linked(peer int) {
 func (s *Server) send(to int, m message.Message) bool { return s.o.Send != nil && s.o.Send(to, m) }
 
 // vouching issues vouchers for this replica's answers to clients that are connected to another replica
-// (docs/extensions.md 4.10).
+// (extensions.md 4.10).
 type vouching struct {
 	s      *Server
 	issuer *voucher.Issuer

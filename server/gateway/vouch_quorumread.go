@@ -42,7 +42,7 @@ const (
 )
 
 // quorumReads serves reads for callers that talk to this replica only. It asks the other replicas on their behalf and
-// waits for a quorum of matching answers (docs/extensions.md section 10). Sets of peers are bitmasks, indexed by
+// waits for a quorum of matching answers (extensions.md section 10). Sets of peers are bitmasks, indexed by
 // replica.
 type quorumReads struct {
 	s     *Server

@@ -22,7 +22,7 @@ const (
 )
 
 // subscriptions collects the other replicas' vouchers for clients that are connected to this replica only
-// (docs/extensions.md 4.10). Blocks and vouchers wait in the client's outbox until there are enough for an answer, so
+// (extensions.md 4.10). Blocks and vouchers wait in the client's outbox until there are enough for an answer, so
 // that the client is woken only once. Only the client can tell whether a voucher is valid.
 type subscriptions struct {
 	s *Server

@@ -68,7 +68,7 @@ type Limits struct {
 // takes about 30 ms.
 const MaxSignedGroups = 1024
 
-// ParseBatch decodes a received body and checks rules 5 and 6 for accepting a pre-prepare (docs/protocol.md 3.3): the
+// ParseBatch decodes a received body and checks rules 5 and 6 for accepting a pre-prepare (protocol.md 3.3): the
 // header matches the body, the root matches the groups as received, the sizes are within the limits, and every group is
 // valid.
 func ParseBatch(c crypto.ClusterID, lim Limits, h Header, body []byte) (*Batch, error) {

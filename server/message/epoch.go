@@ -10,7 +10,7 @@ import (
 )
 
 // Epoch describes an epoch that began while the cluster was running, either because replicas rejoined after losing
-// their votes or because the members or agreed values changed (docs/epochs.md section 12). It is part of the
+// their votes or because the members or agreed values changed (epochs.md section 12). It is part of the
 // replicated state. A nil *Epoch stands for the epoch that began with the configuration file.
 type Epoch struct {
 	Number uint64

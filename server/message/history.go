@@ -2,7 +2,7 @@ package message
 
 import "github.com/pbft-go/pbft/crypto"
 
-// HistorySubject says what a FetchHistory asks for. docs/history-format.md describes the answers.
+// HistorySubject says what a FetchHistory asks for. history-format.md describes the answers.
 type HistorySubject uint8
 
 // Values of HistorySubject, numbered as on the wire.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 )
 
-// CheckSets validates the sets P and Q of a view change (docs/protocol.md 3.7). Every entry must lie in the window and
+// CheckSets validates the sets P and Q of a view change (protocol.md 3.7). Every entry must lie in the window and
 // belong to an earlier view, each sequence number may have at most one entry in P and perNumber entries in Q, and each
 // entry in P must have a matching entry in Q from the same view or a later one. CheckSets does not verify the signature
 // or the certificate. A view change that fails these checks comes from a faulty replica and is ignored.

@@ -5,7 +5,7 @@ import (
 	"github.com/pbft-go/pbft/internal/voucher"
 )
 
-// The messages in this file serve clients that talk to a single replica (docs/extensions.md 4.10 and 10). They travel
+// The messages in this file serve clients that talk to a single replica (extensions.md 4.10 and 10). They travel
 // from gateway to gateway, and never enter the consensus core.
 
 // Subscribe asks the receiver to send a Voucher for each block of a session's results while the link stays up.

@@ -16,7 +16,7 @@ import (
 )
 
 // The members, their addresses and keys, and the agreed values can change with each epoch while the replica is running
-// (docs/epochs.md section 12). The core and the engine switch over by themselves. This file replaces the links and
+// (epochs.md section 12). The core and the engine switch over by themselves. This file replaces the links and
 // reconfigures the public port.
 
 // An epochConfig is the configuration of the epoch that the core is in.

@@ -15,7 +15,7 @@ import (
 
 // Answers such as "this key is unknown" and "this request was not executed" can be trusted only if they come from a
 // current state. Like reads, they therefore wait until the replica has executed every batch up to its read floor. This
-// ensures that at least one replica in any quorum would contradict an outdated answer (docs/extensions.md section 10).
+// ensures that at least one replica in any quorum would contradict an outdated answer (extensions.md section 10).
 
 // catchUpTimeout bounds the wait for a batch that may never be committed.
 const catchUpTimeout = 3 * time.Second

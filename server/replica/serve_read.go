@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// This file serves reads without ordering them (docs/extensions.md section 10). Reads bypass the event loop, which only
+// This file serves reads without ordering them (extensions.md section 10). Reads bypass the event loop, which only
 // publishes the read floor: the earliest state from which they may be answered.
 
 // ReadFrom implements driver.Env.

@@ -13,7 +13,7 @@ import (
 // The checker tracks the durable records of each replica. Every vote that a replica sends must have a durable
 // record, and a restart must bring all such records back.
 
-// durableState summarises a replica's durable records. R4 to R9 refer to section 5.1 of docs/protocol.md.
+// durableState summarises a replica's durable records. R4 to R9 refer to section 5.1 of protocol.md.
 type durableState struct {
 	records map[recordKey]crypto.Digest
 	// bodies is the set of batches whose bodies have been written, including writes that are not durable yet.

@@ -11,7 +11,7 @@ import (
 )
 
 // This file is a second implementation of the decision procedure for view changes, against which the core is
-// checked. It was written from section 7.3 of docs/protocol.md, not from the core's code.
+// checked. It was written from section 7.3 of protocol.md, not from the core's code.
 
 // decision is what a new view starts with.
 type decision struct {

@@ -69,7 +69,7 @@ func (o *outcome) is(r *request.Result) bool {
 	return r.N == o.n && bytes.Equal(r.Value, o.value)
 }
 
-// modelClient is an entry of the client table of docs/protocol.md section 4.7.
+// modelClient is an entry of the client table of protocol.md section 4.7.
 type modelClient struct {
 	low      uint64
 	executed map[uint64]bool

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// The tests in speed_*_test.go compare the replicas with the bounds that docs/flow-control.md states. They use
+// The tests in speed_*_test.go compare the replicas with the bounds that flow-control.md states. They use
 // the default settings of pbft.yaml and a network that loses nothing.
 
 const millisecond = 1000

@@ -1,4 +1,4 @@
-// Runs the demo, and writes the README's screenshot and the diagrams for docs/protocol.md into a directory.
+// Runs the demo, and writes the README's screenshot and the diagrams for docs/internals/protocol.md into a directory.
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// Decodes the proof that an epoch began (docs/epochs.md). Members decides whether to believe it.
+// Decodes the proof that an epoch began (docs/internals/epochs.md). Members decides whether to believe it.
 
 import { MAX_REPLICAS, type Replica } from "./config.js";
 import { digest, isPublicKey } from "./crypto.js";

@@ -295,7 +295,7 @@ func (x *ReadHistoryRequest) GetLast() uint64 {
 type ReadHistoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The bytes that follow those of the previous response. Together they are the records that the
-	// replica holds, in ascending order (docs/history-format.md). The stream ends after about 4 MiB.
+	// replica holds, in ascending order (docs/internals/history-format.md). The stream ends after about 4 MiB.
 	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

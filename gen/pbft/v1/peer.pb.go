@@ -3290,7 +3290,7 @@ type HistoryAnswer struct {
 	Last uint64 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
 	// The offset in the question.
 	Offset uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
-	// Up to 1 MiB of the answer, in the canonical bytes of docs/history-format.md.
+	// Up to 1 MiB of the answer, in the canonical bytes of docs/internals/history-format.md.
 	Data []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
 	// Set if the page continues.
 	More          bool `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`

@@ -1,5 +1,5 @@
 // Package app is the application behind `state_machine: etcd`: a key-value store with etcd's revisions,
-// transactions, compaction and leases. Package op defines its operations, and docs/etcd-encoding.md its state.
+// transactions, compaction and leases. Package op defines its operations, and etcd-encoding.md its state.
 //
 // Every change to a key belongs to a record in the replicated state, stored under its position. Records never
 // change, so they serve both as the versions of the keys and as the log of events that watches read. A compaction only

@@ -1,5 +1,5 @@
 // Package op defines the operations and results of the etcd application, and their canonical encoding, which
-// docs/etcd-encoding.md specifies. It does not import etcd's API module, because the bytes that protobuf produces
+// etcd-encoding.md specifies. It does not import etcd's API module, because the bytes that protobuf produces
 // may change between releases of the library, whereas these bytes are replicated state.
 //
 // A caller builds an [Op], checks it with [Op.Validate], and sends the bytes of [Op.Encode] to the cluster. If

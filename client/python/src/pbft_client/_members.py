@@ -1,4 +1,4 @@
-"""Decides whom to trust, by the rules of docs/epochs.md section 12.2."""
+"""Decides whom to trust, by the rules of docs/internals/epochs.md section 12.2."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Decodes the proof that an epoch began (docs/epochs.md). Members decides whether to believe it."""
+"""Decodes the proof that an epoch began (docs/internals/epochs.md). Members decides whether to believe it."""
 
 from __future__ import annotations
 
