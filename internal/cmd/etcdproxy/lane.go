@@ -40,9 +40,11 @@ type lane struct {
 	stalled          chan struct{} // stalled is closed and replaced when an operation times out.
 }
 
-func newLane(delay time.Duration) *lane {
+// newLane returns a lane whose operations delay each other by about maxDelay at most. It aims for half of that, because
+// answers come in bursts and the window overshoots. The client would take a long silence for a loss, and send copies.
+func newLane(maxDelay time.Duration) *lane {
 	return &lane{
-		delay: delay, front: make(chan struct{}, 1), room: newSignal(), stalled: make(chan struct{}),
+		delay: maxDelay / 2, front: make(chan struct{}, 1), room: newSignal(), stalled: make(chan struct{}),
 		turnstiles: make(map[net.Addr]chan struct{}), waiters: make(map[net.Addr]int),
 	}
 }
