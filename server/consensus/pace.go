@@ -263,12 +263,13 @@ func (r *Replica) timePrimary() {
 
 // isLate reports whether took is more ticks than w explains. Until the links have had a trial, even a few bytes explain
 // almost any delay, so it starts one if laps keep needing that excuse. length is the length of the lap.
+// A primary that has fallen silent is not worth a trial, whose traffic would only delay the view change.
 func (r *Replica) isLate(took uint64, w work, length uint64) bool {
 	took = took * fine >> r.leniency()
 	if took > w.time {
 		r.pace.doubt += length
 	}
-	if r.pace.doubt >= r.c.Timeout/4 {
+	if r.pace.doubt >= r.c.Timeout/4 && r.tick <= r.peers[r.primary()].heardAt+r.c.Timeout/8 {
 		r.pace.doubt = 0
 		r.startTrial()
 	}

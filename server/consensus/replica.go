@@ -128,6 +128,7 @@ type peer struct {
 	status            message.Status // status is its last Status.
 	statuses          flow.Throttle  // statuses limits how often it is sent a Status on request.
 	viewResendAt      uint64         // viewResendAt is the earliest tick at which view changes are resent to it.
+	viewsResent       int            // viewsResent rotates the choice of those view changes.
 	budget            flow.Budget    // budget limits the answers to its Status messages and queries.
 	discounted        int            // discounted is the number of bytes sent to it at a discount in this view.
 	load                             // The embedded load covers the pending groups that it relayed.

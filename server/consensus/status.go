@@ -47,13 +47,10 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		if e == nil {
 			continue
 		}
-		hasBody := e.missingBody.IsZero()
 		if e.accepted {
 			s.Accepted[i] = binary.BigEndian.Uint64(e.digest[:])
 		}
-		if !e.committed {
-			hasBody = e.accepted && e.body(e.digest) != nil
-		}
+		hasBody := e.committed && e.missingBody.IsZero() || !e.committed && e.accepted && e.body(e.digest) != nil
 		s.HasBody |= bit(hasBody, i)
 		s.Prepared |= bit(e.prepared, i)
 		s.Committed |= bit(e.committed, i)
@@ -167,11 +164,16 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 	default:
 		return
 	}
-	for _, vc := range set {
-		if has := m.VCView == w && m.ViewChanges&(1<<vc.Replica) != 0; !has && vc.Replica != to {
-			r.answer(to, viewChangeSize(vc), vc)
-			p.viewResendAt = r.tick + r.ticksTo(int(to))
+	set = slices.DeleteFunc(slices.Clone(set), func(vc *message.ViewChange) bool {
+		return vc.Replica == to || m.VCView == w && m.ViewChanges&(1<<vc.Replica) != 0
+	})
+	const most = 6 // If every replica forwarded every view change, the traffic would grow with the cube of N.
+	for i := range min(len(set), most) {
+		if len(set) > most {
+			i, p.viewsResent = (most*int(r.c.Self)+p.viewsResent)%len(set), p.viewsResent+1
 		}
+		r.answer(to, viewChangeSize(set[i]), set[i])
+		p.viewResendAt = r.tick + r.ticksTo(int(to))
 	}
 }
 

@@ -85,13 +85,9 @@ func (r *Replica) onViewChange(from message.ReplicaID, m *message.ViewChange) {
 	}
 	digest := m.Digest(r.c.Cluster) // Compute this only once, since it hashes up to a megabyte.
 	r.addToPendingNewViews(m, digest)
-	if m.NewView <= r.view {
-		return
+	if old := r.views.held[m.Replica].m; m.NewView > r.view && (old == nil || old.NewView < m.NewView) {
+		r.storeViewChange(m, digest)
 	}
-	if old := r.views.held[m.Replica].m; old != nil && old.NewView >= m.NewView {
-		return
-	}
-	r.storeViewChange(m, digest)
 }
 
 // storeViewChange stores a view change and acts on it.

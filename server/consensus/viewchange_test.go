@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/message"
@@ -245,5 +246,41 @@ func TestSection8_8_ALostVoteCostsLittle(t *testing.T) {
 		if late := c.tick - before; late > 2*c.nodes[0].Replica.c.RetryFirst {
 			t.Errorf("losing every %s delayed the request by %d ticks, want at most two retry intervals", kind, late)
 		}
+	}
+}
+
+func TestALargeClusterForwardsFewViewChangesAtATimeButAllInTheEnd(t *testing.T) {
+	const n, askers = 31, 20
+	c := newCluster(t, n, nil)
+	for _, nd := range c.nodes[2:][:askers] {
+		nd.do(func(r *Replica) { r.suspect(NoProgress) })
+		c.nodes[2].do(func(r *Replica) { r.onViewChange(nd.Replica.c.Self, nd.views.own) })
+	}
+	forwarded := map[message.ReplicaID]bool{}
+	for range 4 {
+		c.queue, c.nodes[2].peers[n-1].viewResendAt = nil, 0
+		c.nodes[2].do(func(r *Replica) { r.resendView(n-1, new(message.Status)) })
+		if len(c.queue) > 6 {
+			t.Fatalf("one Status was answered with %d view changes, want at most 6", len(c.queue))
+		}
+		for _, e := range c.queue {
+			forwarded[e.msg.(*message.ViewChange).Replica] = true
+		}
+	}
+	if len(forwarded) != askers {
+		t.Errorf("%d different view changes were forwarded, want %d", len(forwarded), askers)
+	}
+}
+
+func TestACrashedPrimaryIsReplacedWithoutATrialOfTheLinks(t *testing.T) {
+	s := newSpread(t, 4, 2)
+	s.runLoaded(200)
+	s.nodes[0].stopped = true
+	for i := range s.nodes {
+		s.request(i, Source{Retry: true}, "late", 1)
+	}
+	s.run(600, false)
+	if nd := s.nodes[2]; nd.view != 1 || nd.pace.trials != (flow.Throttle{}) {
+		t.Errorf("the view is %d and the trials are %+v, want view 1 and no trial", nd.view, nd.pace.trials)
 	}
 }
