@@ -97,6 +97,8 @@ func (d *Delta) AppendRow(row []byte, s *Store, b *Bucket) (_ []byte, work int) 
 // AddRow applies a row to bucket i. Add the rows after all buckets, oldest first. They need not have been verified.
 func (l *Loader) AddRow(i int, row []byte) error {
 	s, r := l.store, crypto.NewReader(row)
+	s.spares = &l.spares
+	defer func() { s.spares = nil }()
 	deleted := crypto.NewReader(r.Bytes())
 	for deleted.Len() > 0 && deleted.Err() == nil {
 		key := deleted.Bytes()

@@ -45,10 +45,11 @@ func wholeSize(data []byte, large []ref) int {
 type Loader struct {
 	store  *Store
 	values map[int][]LongValue // the values whose buckets have not been added yet
+	spares spares
 }
 
 // NewLoader returns a loader that fills s.
-func NewLoader(s *Store) *Loader { return &Loader{s, map[int][]LongValue{}} }
+func NewLoader(s *Store) *Loader { return &Loader{store: s, values: map[int][]LongValue{}} }
 
 // AddValue verifies a long value against its digest, and adds it to the values of the given bucket.
 func (l *Loader) AddValue(bucket int, digest crypto.Digest, value []byte) error {

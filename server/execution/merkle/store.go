@@ -106,9 +106,10 @@ type Store struct {
 	spaces     spaceIndex
 	unrationed bool // see SetRationing
 
-	entry   []byte // scratch space for Put
-	ahead   []int  // scratch space for Prefetch
-	touched uint64 // keeps the compiler from optimising away the reads in Prefetch
+	spares  *spares // nil except during Loader.AddRow
+	entry   []byte  // scratch space for Put
+	ahead   []int   // scratch space for Prefetch
+	touched uint64  // keeps the compiler from optimising away the reads in Prefetch
 }
 
 // MaxBucket is the maximum wire size of a bucket, in bytes. A limit is needed because a bucket can be verified only
@@ -307,7 +308,7 @@ func (s *Store) replace(i int, key, entry []byte, large *ref, whole int) {
 		digest := c.data[at.offset+at.size-len(noDigest) : at.offset+at.size]
 		s.versions.replaced(i, c.more.large[at.large], !bytes.Equal(digest, noDigest[:]))
 	}
-	c.put(at, entry, large)
+	c.put(at, entry, large, s.spares)
 	if len(c.data) == 0 {
 		b.drop(part)
 	} else if len(c.data) > chunkSize {
