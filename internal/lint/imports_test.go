@@ -8,10 +8,10 @@ import (
 
 // shared lists the packages that any package may import. They hold the protocol's common limits, the rules for when to
 // believe replicas, the choice of whom to evict at a shared limit, the sharing of time, waiting, the escaping of text,
-// and the types of requests, results and vouchers.
+// sockets, and the types of requests, results and vouchers.
 var shared = []string{
 	"internal/agree", "internal/crowd", "internal/escape", "internal/fair",
-	"internal/protocol", "internal/request", "internal/voucher", "internal/wait",
+	"internal/protocol", "internal/request", "internal/socket", "internal/voucher", "internal/wait",
 }
 
 // mayImport lists, for each package, the packages of this module that it may import. The pattern x/... matches x and
@@ -123,6 +123,7 @@ var mayImport = map[string][]string{
 	"internal/refill":   {"crypto", "internal/archive", "server/message"},
 	"internal/request":  {"crypto", "internal/zip215"},
 	"internal/rules":    {"crypto"},
+	"internal/socket":   {},
 	"internal/site":     {"wire/oneport"},
 	"internal/testdisk": {"internal/longtest", "internal/testhook"},
 	"internal/lie":      {"crypto"},

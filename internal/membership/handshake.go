@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/socket"
 )
 
 // measuring wraps a channel's credentials in order to measure the round trip during the handshake, so that it
@@ -23,7 +24,7 @@ func (m measuring) ClientHandshake(
 	m.channel.hop.Store(int64(hopOf(raw)))
 	began := time.Now()
 	// For any other server name, a replica may present the certificate that it keeps for browsers.
-	conn, info, err := m.TransportCredentials.ClientHandshake(ctx, identity.ServerName, raw)
+	conn, info, err := m.TransportCredentials.ClientHandshake(ctx, identity.ServerName, socket.Quiet(raw))
 	if _, secure := info.(credentials.TLSInfo); err != nil || !secure {
 		return conn, info, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/crowd"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/socket"
 )
 
 const (
@@ -88,7 +89,7 @@ func (s *conns) init(t *Transport, replicas int) {
 // add starts tracking a new connection. If the limit has been reached, it closes a connection that has no link, so that
 // strangers cannot lock a replica out by occupying every slot. It returns nil if every connection has a link.
 func (s *conns) add(c net.Conn) *conn {
-	w := &conn{Conn: c, conns: s, source: crowd.Source(c.RemoteAddr())}
+	w := &conn{Conn: socket.Quiet(c), conns: s, source: crowd.Source(c.RemoteAddr())}
 	s.mu.Lock()
 	var victim *conn
 	if len(s.open) >= s.limit {

@@ -5,6 +5,8 @@ import (
 	"net"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/pbft-go/pbft/internal/socket"
 )
 
 // The two streams of a link ultimately share one queue, made up of gRPC's write buffer and the kernel's send buffer,
@@ -30,7 +32,7 @@ func (s shortQueue) ClientHandshake(
 	ctx context.Context, authority string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	limitUnsent(raw)
-	return s.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	return s.TransportCredentials.ClientHandshake(ctx, authority, socket.Quiet(raw))
 }
 
 // Clone implements credentials.TransportCredentials.

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/socket"
 	"github.com/pbft-go/pbft/internal/wait"
 )
 
@@ -114,7 +115,7 @@ func (m *Mux) Serve() error {
 		c, err := m.listener.Accept()
 		switch {
 		case err == nil:
-			pause = pauseFirst
+			pause, c = pauseFirst, socket.Quiet(c)
 			e := m.waiting.add(c)
 			if e == nil {
 				c.Close()
