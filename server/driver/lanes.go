@@ -131,6 +131,9 @@ func (q *Queue) Charge(from int, name string, took int64) {
 			ways++
 		}
 	}
+	if l.Heavy(q.now) && !strings.HasPrefix(name, fair.Background) {
+		ways *= 2 // Reads that wait are ordered by their client, and then use its share for requests as well.
+	}
 	q.pacer.Charge(strings.TrimPrefix(name, fair.Background), &l.Account, q.now, (took-ordinaryQueryUS)*ways)
 }
 

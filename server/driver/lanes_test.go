@@ -40,9 +40,9 @@ func TestAHeavyReaderRestsOnlyForOtherNames(t *testing.T) {
 	}{
 		"alone":                 {1, func(*Queue) {}, 1},
 		"beside its own writes": {1, writes("heavy"), 1},
-		"beside a writer":       {1, writes("light"), 0.125},
-		"through all replicas":  {4, writes("light"), 0.125},
-		"beside a reader":       {1, func(q *Queue) { q.AskFor(2, "light", 0, func() {}) }, 0.125},
+		"beside a writer":       {1, writes("light"), 0.0625},
+		"through all replicas":  {4, writes("light"), 0.0625},
+		"beside a reader":       {1, func(q *Queue) { q.AskFor(2, "light", 0, func() {}) }, 0.0625},
 	} {
 		if got := heavyShare(c.replicas, c.beside); got < c.want-0.03 || got > c.want+0.03 {
 			t.Errorf("%s: the reader got %.3f of the time, want %.3f", name, got, c.want)
