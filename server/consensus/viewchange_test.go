@@ -284,3 +284,20 @@ func TestACrashedPrimaryIsReplacedWithoutATrialOfTheLinks(t *testing.T) {
 		t.Errorf("the view is %d and the trials are %+v, want view 1 and no trial", nd.view, nd.pace.trials)
 	}
 }
+
+func TestAnEpochPassesOverAFirstPrimaryThatIsDown(t *testing.T) {
+	for want, down := range []bool{false, true} {
+		s := newSpread(t, 4, 2)
+		config := &s.nodes[1].Replica.c
+		s.nodes[0].stopped = down
+		s.run(int(2*config.SyncInterval+config.Timeout), false)
+		s.wantView(0)
+		for _, nd := range s.nodes {
+			nd.pace.sawStart, nd.views.installed = true, nd.tick // This is what the start of an epoch does.
+		}
+		s.run(int(config.Timeout/4), false)
+		if got := s.nodes[2].view; got != uint64(want) {
+			t.Errorf("down=%t: the view is %d, want %d", down, got, want)
+		}
+	}
+}
