@@ -42,7 +42,7 @@ func (k *checker) checkDecision(h *host, nv *message.NewView) *decision {
 		}
 		set = append(set, m)
 	}
-	if len(set) < k.w.quorum(nv.Epoch) || !k.w.isPrimary(int(nv.Replica), nv.Epoch, nv.View) {
+	if len(set) < k.w.quorum(nv.Epoch) || k.w.primaryOf(nv.Epoch, nv.View) != int(nv.Replica) {
 		k.fail("I10", "replica %d entered view %d, announced by replica %d, on the basis of %d view changes",
 			h.id, nv.View, nv.Replica, len(set))
 		return nil
@@ -133,8 +133,5 @@ func (k *checker) checkAgreement(h *host, n uint64, d crypto.Digest, does string
 
 // firstAt returns the first digest seen at n. If there is none yet, it records and returns d.
 func firstAt(seen map[uint64]crypto.Digest, n uint64, d crypto.Digest) crypto.Digest {
-	if _, ok := seen[n]; !ok {
-		seen[n] = d
-	}
-	return seen[n]
+	return cached(&seen, n, func() crypto.Digest { return d })
 }

@@ -47,10 +47,6 @@ const maxMemory = 512
 // puppet is the name of a client that the liars control. It has the same rights as other clients.
 const puppet = "puppet"
 
-func newCollusion(w *world) *Collusion {
-	return &Collusion{w: w, versions: map[crypto.Digest]*message.ViewChange{}}
-}
-
 func remember[T any](list []T, more ...T) []T {
 	for _, x := range more {
 		if len(list) == maxMemory {

@@ -262,10 +262,7 @@ func (d *disk) frames() (list []frame) {
 			continue
 		}
 		name = path.Join(logDir, name)
-		b, err := d.files.Content(name)
-		if err != nil {
-			panic(err)
-		}
+		b := must(d.files.Content(name))
 		for at := 0; at < len(b) && string(b[at:at+4]) == "pblg"; {
 			counter := binary.BigEndian.Uint64(b[at+24:])
 			if next != 0 && counter != next {

@@ -76,8 +76,7 @@ func (h *host) submit(g request.GroupView, src consensus.Source) {
 func (h *host) refuse(g *request.GroupView, why consensus.Reason) {
 	h.w.cover.add("refused: " + why.String())
 	a := &Answer{Client: string(g.Client), Session: g.Session, View: h.core.View(), Refused: why}
-	var r request.Request
-	for cur := g.Cursor(); cur.Next(&r); {
+	for _, r := range groupOf(g).Requests {
 		a.Numbers = append(a.Numbers, r.Number)
 	}
 	h.sendAnswer(a)

@@ -199,12 +199,7 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 }
 
 func (h *history) client(name string) *modelClient {
-	c := h.clients[name]
-	if c == nil {
-		c = &modelClient{executed: map[uint64]bool{}}
-		h.clients[name] = c
-	}
-	return c
+	return cached(&h.clients, name, func() *modelClient { return &modelClient{executed: map[uint64]bool{}} })
 }
 
 // execute marks request number x as executed, and slides the window forward if x is beyond it.

@@ -153,13 +153,8 @@ func (h *host) start(fresh bool) {
 
 // startEmpty creates a core and an engine without data.
 func (h *host) startEmpty(fresh bool) {
-	var err error
-	if h.core, err = consensus.New(h.config(fresh), h.w.keys.signer(h.id)); err != nil {
-		panic(err) // The plan is invalid.
-	}
-	if h.engine, err = execution.New(h.w.engineConfig(h.id), h.w.plan.application()); err != nil {
-		panic(err)
-	}
+	h.core = must(consensus.New(h.config(fresh), h.w.keys.signer(h.id)))
+	h.engine = must(execution.New(h.w.engineConfig(h.id), h.w.plan.application()))
 	h.w.check.started(h)
 }
 

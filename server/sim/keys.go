@@ -87,11 +87,7 @@ func (k *keys) signGroupAs(g *request.Group, signer string) request.GroupView {
 
 // viewOfGroup encodes a group, whether or not its signature is valid.
 func viewOfGroup(g *request.Group) request.GroupView {
-	v, err := request.ParseGroup(g.Append(nil))
-	if err != nil {
-		panic(err) // The simulator built the group itself.
-	}
-	return v
+	return must(request.ParseGroup(g.Append(nil)))
 }
 
 func newRequest(number uint64, op []byte) request.Request {

@@ -13,19 +13,13 @@ type rejoining struct {
 
 func (j *rejoining) Tick(l *Liar) {
 	l.pause(1, l.timeout()/4)
-	now := uint32(message.FirstIncarnation)
-	if m := l.h.core.EpochStart(); m != nil {
-		now = m.Epoch.Replicas[l.Index].Number
-	}
+	_, now := l.envelope(message.ReplicaID(l.Index))
 	j.count++
 	r := request.Rejoin{Replica: l.Index, Incarnation: now + 1, Nonce: j.count<<8 | uint64(l.Index)}
 	if l.Rand.IntN(8) == 0 {
 		r.Replica = l.Rand.IntN(l.N) // Ask on behalf of another replica, whose key the liar lacks.
 	}
-	g, err := r.Group(l.w.keys.groupSigner(l.w.keys.replica(l.Index)))
-	if err != nil {
-		panic(err)
-	}
+	g := must(r.Group(l.w.keys.groupSigner(l.w.keys.replica(l.Index))))
 	l.countLie("B37 request to rejoin")
 	for to := range l.N {
 		l.Send(to, &message.Relay{Group: g, Watch: true})

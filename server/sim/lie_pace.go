@@ -106,10 +106,6 @@ func (falsePace) Send(l *Liar, to int, m message.Message) []Outgoing {
 }
 
 func (l *Liar) rejoinGroup(incarnation uint32, nonce uint64) request.GroupView {
-	g, err := (&request.Rejoin{Replica: l.Index, Incarnation: incarnation, Nonce: nonce}).Group(
-		l.w.keys.groupSigner(l.w.keys.replica(l.Index)))
-	if err != nil {
-		panic(err)
-	}
-	return g
+	r := request.Rejoin{Replica: l.Index, Incarnation: incarnation, Nonce: nonce}
+	return must(r.Group(l.w.keys.groupSigner(l.w.keys.replica(l.Index))))
 }

@@ -197,11 +197,5 @@ func uncover(l *Liar, m *message.ViewChange) {
 	m.Q = slices.Delete(m.Q, i, i+1)
 }
 
-// forgetOrInvent applies either forget or inventP, at random.
-func forgetOrInvent(l *Liar, m *message.ViewChange) {
-	if l.Rand.IntN(2) == 0 {
-		inventP(l, m)
-	} else {
-		forget(l, m)
-	}
-}
+// forgetOrInvent either invents prepared batches or forgets them.
+func forgetOrInvent(l *Liar, m *message.ViewChange) { pick(l.Rand, inventP, forget)(l, m) }

@@ -54,11 +54,9 @@ func (l *Liar) named(m *message.NewView) (set []*message.ViewChange) {
 
 // own reports whether the liar signed a ViewChange or a NewView.
 func (l *Liar) own(m message.Message) bool {
-	switch m := m.(type) {
-	case *message.ViewChange:
-		return int(m.Replica) == l.Index
-	case *message.NewView:
-		return int(m.Replica) == l.Index
+	switch m.(type) {
+	case *message.ViewChange, *message.NewView:
+		return !relayed(l.Index, m)
 	}
 	return false
 }

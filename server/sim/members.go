@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -140,11 +141,6 @@ func (w *world) countMembers(epoch, replicas uint64) (count int) {
 	return count
 }
 
-// isPrimary reports whether a replica leads a view of an epoch.
-func (w *world) isPrimary(replica int, epoch, view uint64) bool {
-	return w.primaryOf(epoch, view) == replica
-}
-
 func (w *world) primaryOf(epoch, view uint64) int {
 	all := w.members(epoch)
 	return all[protocol.Primary(view, len(all))]
@@ -156,14 +152,11 @@ func (w *world) latestEpoch() uint64 { return uint64(len(w.epochs.starts)) }
 // latest returns the running correct replica that has executed the most, and its latest settings. It returns
 // nil if all correct replicas are down.
 func (a *authority) latest() (h *host, now settings) {
-	for _, o := range a.w.hosts {
-		if o.liar == nil && !o.down && (h == nil || o.engine.LastExecuted() > h.engine.LastExecuted()) {
-			h = o
-		}
-	}
-	if h == nil {
+	all := a.w.live.followers()
+	if len(all) == 0 {
 		return nil, nil
 	}
+	h = slices.MaxFunc(all, func(a, b *host) int { return cmp.Compare(a.engine.LastExecuted(), b.engine.LastExecuted()) })
 	if latest := h.engine.LatestEpoch(); latest != nil && latest.Settings != nil {
 		return h, latest.Settings
 	}
@@ -246,12 +239,8 @@ func (w *world) mayShrinkBy(h *host) bool {
 // dispensable reports whether a replica is correct and can be removed: no client depends on it alone, and the
 // plan does not make it one of the f faulty replicas.
 func (w *world) dispensable(h *host) bool {
-	for _, c := range w.clients {
-		if c.plan.OneReplica && c.gateway == h.id {
-			return false
-		}
-	}
-	return h.correct() && !w.plan.losesData(h.id)
+	relies := func(c *client) bool { return c.plan.OneReplica && c.gateway == h.id }
+	return h.correct() && !w.plan.losesData(h.id) && !slices.ContainsFunc(w.clients, relies)
 }
 
 // enterMembers applies the membership of an epoch that the replica enters. A replica that was removed stops. If a

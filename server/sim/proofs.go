@@ -15,10 +15,7 @@ import (
 
 // anchorOf returns the trust anchor of a replica that has nothing but a configuration file.
 func (w *world) anchorOf(file settings) trust.Anchor {
-	p, err := w.settle(file)
-	if err != nil {
-		panic(err) // The simulator made the file itself.
-	}
+	p := must(w.settle(file))
 	a := trust.NewAnchor(&p)
 	a.Check = w.keys.check
 	return a

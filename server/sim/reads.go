@@ -158,12 +158,7 @@ func (r *reader) receive(id int, a readAnswer) {
 			equal |= 1 << o.from
 		}
 	}
-	count := 0
-	for _, i := range r.w.members(a.epoch) {
-		if equal&(1<<i) != 0 {
-			count++
-		}
-	}
+	count := r.w.countMembers(a.epoch, equal)
 	if count >= r.w.quorum(a.epoch) {
 		r.done = true
 		r.w.check.read(r.key, a.value, r.after)

@@ -65,10 +65,7 @@ func (w *world) readPinned(node int, key string, delay func() int64) {
 	}
 	for _, h := range w.hosts {
 		r.ask(h, driver.Read{}, func(epoch, n uint64, value string) {
-			if r.epochs[epoch] == nil {
-				r.epochs[epoch] = new(pinnedCount)
-			}
-			r.epochs[epoch].AddCurrent(h.id, n, value)
+			cached(&r.epochs, epoch, func() *pinnedCount { return new(pinnedCount) }).AddCurrent(h.id, n, value)
 			r.settle(epoch)
 		})
 	}

@@ -79,7 +79,7 @@ func newWorld(p *Plan, o *Options) *world {
 	w.verifier = newVerifier(p, &params, w.keys, w.isClient)
 	w.check = newChecker(w, o.Ignore)
 	w.net = newNetwork(w)
-	w.liars = newCollusion(w)
+	w.liars = &Collusion{w: w, versions: map[crypto.Digest]*message.ViewChange{}}
 	for i := range p.slots() {
 		w.hosts = append(w.hosts, newHost(w, i))
 	}
@@ -206,4 +206,12 @@ func (w *world) describe() (s string) {
 		}
 	}
 	return s
+}
+
+// must returns x, and panics if there is an error. It is for calls whose input the simulator has made itself.
+func must[T any](x T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return x
 }
