@@ -8,6 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // The client measures the round trip to each replica when a stream opens, and with probes while it is busy.
@@ -159,10 +161,7 @@ func (c *Client) withPatience() (context.Context, context.CancelFunc) {
 		}
 		patience := c.patience()
 		c.mu.Unlock()
-		select {
-		case <-time.After(patience):
-		case <-ctx.Done():
-		}
+		wait.Sleep(ctx, patience)
 	}()
 	return ctx, cancel
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -303,12 +304,7 @@ func (c *Client) finishRead(r *reading, n uint64, result []byte, ended []*Call) 
 }
 
 func (r *reading) answered(replica int) bool {
-	for i := range r.answers {
-		if r.answers[i].replica == replica {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.answers, func(a readAnswer) bool { return a.replica == replica })
 }
 
 // agreed returns the size of the largest set of matching answers. It also returns an answer from that set that

@@ -3,6 +3,8 @@ package feed
 import (
 	"context"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // headsLinger is how long the streams of the Heads feed stay open after the last caller has stopped waiting.
@@ -109,12 +111,7 @@ func (h *Hub) streamHeads(ctx context.Context, m Members) <-chan report {
 	for replica := range m.Voters.All() {
 		h.start(func() {
 			keepStreaming(ctx, h.src, m, replica, Heads, func() Position { return Position{} }, func(r report) bool {
-				select {
-				case reports <- r:
-					return true
-				case <-ctx.Done():
-					return false
-				}
+				return wait.Send(ctx, reports, r) == nil
 			})
 		})
 	}

@@ -30,9 +30,6 @@ type Merger struct {
 // NewMerger returns a merger that starts at the given position.
 func NewMerger(voters agree.Voters, from Position) *Merger { return &Merger{voters: voters, at: from} }
 
-// At returns the first position that has not been decided.
-func (m *Merger) At() Position { return m.at }
-
 // Needs reports whether the merger has room for a replica's next page.
 func (m *Merger) Needs(replica int) bool { return !m.heard.Has(replica) }
 

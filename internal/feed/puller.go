@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // A puller gets the confirmed pages of one feed, from a stream to each voter. It reads at most one page ahead on each
@@ -53,12 +54,7 @@ func (p *puller) open(m Members) {
 		proceed := make(chan struct{}, 1)
 		p.proceed[replica] = proceed
 		deliver := func(r report) bool {
-			select {
-			case reports <- r:
-			case <-ctx.Done():
-				return false
-			}
-			return r.page == nil || receive(ctx, proceed)
+			return wait.Send(ctx, reports, r) == nil && (r.page == nil || receive(ctx, proceed))
 		}
 		p.hub.start(func() {
 			keepStreaming(ctx, p.hub.src, m, replica, p.kind, func() Position { return *p.at.Load() }, deliver)

@@ -155,7 +155,7 @@ func TestAReplicaThatIsDownCostsOneWait(t *testing.T) {
 func TestTheHighestIndexOfATrimmedBatchIsAGap(t *testing.T) {
 	m := NewMerger(agree.Everybody(4), Position{1, math.MaxUint32})
 	for i := range 4 {
-		m.Add(i, Page{From: m.At(), Next: Position{Batch: 9}, Gap: true})
+		m.Add(i, Page{From: m.at, Next: Position{Batch: 9}, Gap: true})
 	}
 	if p, ok := m.Next(); !ok || !p.Gap || p.Next.Batch != 9 {
 		t.Errorf("the next page is %+v, %v; want a gap up to batch 9", p, ok)

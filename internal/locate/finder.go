@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 const (
@@ -55,14 +56,7 @@ type lock chan struct{}
 
 func (l lock) release() { <-l }
 
-func (l lock) acquire(ctx context.Context) error {
-	select {
-	case l <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+func (l lock) acquire(ctx context.Context) error { return wait.Send(ctx, l, struct{}{}) }
 
 // NewFinder returns a finder. The function use runs its argument on the goroutine that owns the history, and waits.
 func NewFinder(use func(func(History)) error) *Finder {

@@ -2,6 +2,7 @@ package plot
 
 import (
 	"fmt"
+	"slices"
 )
 
 // A Point is the measurement for one level of load.
@@ -61,10 +62,8 @@ func (a box) overlaps(b box) bool {
 // line.
 func placeLabels(points []Point, upper, lower []spot) []spot {
 	var taken []box
-	for _, spots := range [][]spot{upper, lower} {
-		for _, s := range spots {
-			taken = append(taken, box{s.x - markerSize, s.y - markerSize, s.x + markerSize, s.y + markerSize})
-		}
+	for _, s := range slices.Concat(upper, lower) {
+		taken = append(taken, box{s.x - markerSize, s.y - markerSize, s.x + markerSize, s.y + markerSize})
 	}
 	places := make([]spot, len(points))
 	for i := range points {
@@ -77,9 +76,7 @@ func placeLabels(points []Point, upper, lower []spot) []spot {
 		for j, at := range options {
 			covers := box{at.x, at.y - plotFont + 2, at.x + width, at.y + 2}
 			free := covers.left > plotLeft && covers.right < plotWidth && covers.top > plotTop-10 && covers.bottom < plotBottom
-			for _, b := range taken {
-				free = free && !covers.overlaps(b)
-			}
+			free = free && !slices.ContainsFunc(taken, covers.overlaps)
 			if free || j == len(options)-1 { // The labels of very close points may overlap.
 				places[i] = at
 				taken = append(taken, covers)

@@ -109,7 +109,6 @@ func (s *Server) permit(ctx context.Context, p policy) error {
 
 // A call is a gRPC call that was admitted.
 type call struct {
-	s       *Server
 	stream  *recvStream
 	account *account
 	load    *load // load accounts for the message that is being handled.
@@ -134,7 +133,7 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 		// occurs only once headers have been sent.
 		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	}
-	c := &call{s: s, stream: streamOf(ctx), account: s.accounts.of(who), limit: maxSmallMessage}
+	c := &call{stream: streamOf(ctx), account: s.accounts.of(who), limit: maxSmallMessage}
 	if p.large {
 		c.limit = s.maxMessage
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -68,18 +69,9 @@ const (
 // verify returns nil if every group is validly signed by the key that the group names.
 func (s *Server) verify(ctx context.Context, groups []request.GroupView) error {
 	err := s.auth.Verify(groups)
-	if err == nil {
-		return nil
-	}
-	select {
-	case s.late <- struct{}{}:
-		defer func() { <-s.late }()
-	case <-ctx.Done():
-		return err
-	}
-	select {
-	case <-time.After(answerLate):
-	case <-ctx.Done():
+	if err != nil && wait.Send(ctx, s.late, struct{}{}) == nil {
+		wait.Sleep(ctx, answerLate)
+		<-s.late
 	}
 	return err
 }

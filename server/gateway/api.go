@@ -231,10 +231,7 @@ func (a api) mayList(ctx context.Context, right request.Rights, field string, v 
 	if v > uint32(most) {
 		return 0, invalid(field, "is %d, but must be between 1 and %d, or 0 for the default of %d", v, most, usual)
 	}
-	if v == 0 {
-		return usual, nil
-	}
-	return int(v), nil
+	return cmp.Or(int(v), usual), nil
 }
 
 // answer queries the backend within the call's deadline.

@@ -362,6 +362,5 @@ func textOrBytes(v []byte) (*string, []byte) {
 	if !utf8.Valid(v) {
 		return nil, v
 	}
-	text := string(v)
-	return &text, nil
+	return new(string(v)), nil
 }

@@ -44,7 +44,7 @@ func (g *Guard) Listener(ln net.Listener) net.Listener { return &recvListener{ln
 // Receive reads and unpacks a call's next message, which may have up to limit bytes. It returns the error busy if too
 // many messages are being unpacked at once.
 func (g *Guard) Receive(ctx context.Context, recv func(any) error, limit int, busy error) ([]byte, error) {
-	c := call{s: &g.s, stream: streamOf(ctx), load: &load{s: &g.s, account: new(account)}, limit: limit}
+	c := call{stream: streamOf(ctx), load: &load{s: &g.s, account: new(account)}, limit: limit}
 	defer c.load.release()
 	var raw wire.Raw
 	err := c.receive(recv, &raw)

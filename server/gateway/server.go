@@ -21,6 +21,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/backends"
+	"github.com/pbft-go/pbft/internal/voucher"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/wire"
 	"github.com/pbft-go/pbft/wire/oneport"
@@ -135,7 +136,8 @@ func New(o Options, b Backend) (*Server, error) {
 	s.setBackend(b)
 	s.setConfig(o.Config)
 	s.members.Store(&[]int{o.Index})
-	s.vouching, s.subscriptions, s.reads = newVouching(s), newSubscriptions(s), newQuorumReads(s)
+	s.vouching = &vouching{s: s, issuer: voucher.NewIssuer(), routes: map[sessionKey][]clientRoute{}}
+	s.subscriptions, s.reads = &subscriptions{s: s, byID: map[uint64]*subscription{}}, newQuorumReads(s)
 	s.following, s.signing = &followService{s: s}, newSigning(s)
 	s.readNumbers.last.Store(uint64(time.Now().UnixMicro()))
 	if err := s.newGRPC(); err != nil {

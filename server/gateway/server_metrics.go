@@ -22,20 +22,14 @@ const maxScrapes = 4
 // share a process.
 func (s *Server) newMetrics(ofReplica prometheus.Collector) (http.Handler, error) {
 	r := prometheus.NewRegistry()
-	all := []prometheus.Collector{
-		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), portFigures{s},
-	}
-	if ofReplica != nil {
-		all = append(all, ofReplica)
-	}
-	for _, c := range all {
-		if err := r.Register(c); err != nil {
-			return nil, err
-		}
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	err := r.Register(portFigures{s})
+	if err == nil && ofReplica != nil {
+		err = r.Register(ofReplica)
 	}
 	return promhttp.HandlerFor(r, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), ErrorHandling: promhttp.ContinueOnError,
-	}), nil
+	}), err
 }
 
 // serveMetrics answers one scrape.

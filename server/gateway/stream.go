@@ -385,7 +385,7 @@ func (t *stream) answer(ctx context.Context, q *wire.OutcomeQuery, client string
 	if err == nil {
 		session = cmp.Or(q.Session, session) // REJECTED refers to the session that the query named.
 		t.out.addSingle(wire.Single{Handle: q.Handle, View: view, Client: client, Session: session,
-			Replica: t.s.index, Result: detached(r)})
+			Replica: t.s.index, Result: r})
 		return
 	}
 	d := t.s.refusalFor(consensus.NotReady)

@@ -226,13 +226,7 @@ func (s *Server) DeliverReply(m *message.Reply) {
 	s.sessions.each(sessionKey{m.Client, m.Session}, func(sub subscriber) {
 		sub.out.addSingle(wire.Single{
 			Handle: sub.handle, View: m.View, Client: m.Client, Session: m.Session,
-			Replica: s.index, Result: detached(m.Result),
+			Replica: s.index, Result: m.Result,
 		})
 	})
-}
-
-// detached returns r with its own copy of the value.
-func detached(r request.Result) request.Result {
-	r.Value = slices.Clone(r.Value)
-	return r
 }

@@ -69,10 +69,6 @@ type clientRoute struct {
 	key  voucher.Key
 }
 
-func newVouching(s *Server) *vouching {
-	return &vouching{s: s, issuer: voucher.NewIssuer(), routes: map[sessionKey][]clientRoute{}}
-}
-
 func (v *vouching) subscribe(peer int, m *message.Subscribe) {
 	key, ends := sessionKey{m.Client, m.Session}, m.Ticket == voucher.Ticket{}
 	v.mu.Lock()

@@ -50,10 +50,6 @@ type peerProgress struct {
 	ahead  int // ahead counts the peer's vouchers since this replica's latest block; see maxAhead.
 }
 
-func newSubscriptions(s *Server) *subscriptions {
-	return &subscriptions{s: s, byID: map[uint64]*subscription{}}
-}
-
 // open subscribes to the peers' vouchers for a session. It returns nil if there are no tickets, or if there are too
 // many subscriptions.
 func (u *subscriptions) open(key sessionKey, out *outbox, handle uint32, tickets []wire.Ticket) *subscription {

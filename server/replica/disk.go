@@ -54,7 +54,7 @@ func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.E
 	if err := r.requireFirstState(&c, "memory"); err != nil {
 		return nil, err
 	}
-	r.core, err = consensus.New(c, r.sign())
+	r.core, err = consensus.New(c, c.Sign)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 			return nil, err
 		}
 	}
-	y, err := recovery(c, r.sign(), loaded)
+	y, err := recovery(c, c.Sign, loaded)
 	if err != nil {
 		return nil, err
 	}

@@ -200,11 +200,8 @@ type inbox struct {
 }
 
 func newInbox(n int) *inbox {
-	b := &inbox{queue: driver.NewInbox(n), room: make([]*sync.Cond, n), bell: make(bell, 1)}
-	b.asked = make(chan struct{}, maxAsked)
-	for i := range b.room {
-		b.room[i] = sync.NewCond(&b.mu)
-	}
+	b := &inbox{queue: driver.NewInbox(n), asked: make(chan struct{}, maxAsked), bell: make(bell, 1)}
+	b.grow(n)
 	return b
 }
 

@@ -47,10 +47,7 @@ type scrape chan<- prometheus.Metric
 // describe calls f with a metric's descriptor, and again with that of its former name if it has one. labels holds
 // alternating names and values.
 func describe(name, help string, labels []string, f func(*prometheus.Desc)) {
-	var fixed prometheus.Labels
-	if len(labels) > 0 {
-		fixed = make(prometheus.Labels, len(labels)/2)
-	}
+	fixed := make(prometheus.Labels, len(labels)/2)
 	for i := 0; i < len(labels); i += 2 {
 		fixed[labels[i]] = labels[i+1]
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"sort"
 
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
@@ -60,12 +61,7 @@ func (c *recorder) release(n uint64) {
 func (c *recorder) upTo(n uint64) []storage.Effects {
 	i := len(c.effects)
 	if i > 0 && c.effects[i-1].N > n {
-		i, _ = slices.BinarySearchFunc(c.effects, n, func(e storage.Effects, n uint64) int {
-			if e.N <= n {
-				return -1
-			}
-			return 1
-		})
+		i = sort.Search(i, func(k int) bool { return c.effects[k].N > n })
 	}
 	return c.effects[:i]
 }

@@ -347,7 +347,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	wg.Go(func() { r.logReadiness(ctx) })
 	wg.Go(func() { r.watchDiskSpace(ctx) })
 	wg.Go(func() { r.storeEvidence(ctx) })
-	r.peerPort = newPeerPort(r.o.PeerListener)
+	r.peerPort = &peerPort{Listener: r.o.PeerListener, conns: make(chan net.Conn), closed: make(chan struct{})}
 	wg.Go(func() { r.peerPort.run(r.log) })
 	r.serveLinks(r.transport.Load())
 	wg.Go(r.loop)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -33,9 +34,9 @@ func (b backend) CatchUp(ctx context.Context) error {
 	}
 	for {
 		reached := make(chan bool, 1)
-		wait := &driver.Read{From: floor, WaitOnly: true, Answer: func(_ []byte, ok bool) { reached <- ok }}
-		wait.Owner = backends.Caller(ctx)
-		if !b.exec.askFor(b.o.Index, wait.Owner, readCost, func() { b.exec.Read(wait) }) {
+		read := &driver.Read{From: floor, WaitOnly: true, Answer: func(_ []byte, ok bool) { reached <- ok }}
+		read.Owner = backends.Caller(ctx)
+		if !b.exec.askFor(b.o.Index, read.Owner, readCost, func() { b.exec.Read(read) }) {
 			return errors.New("too many queries are waiting")
 		}
 		ok, err := await(ctx, b.Replica, reached)
@@ -48,10 +49,7 @@ func (b backend) CatchUp(ctx context.Context) error {
 			return err
 		}
 		// The executor holds a read for only a tick or two, and refuses it if too many are waiting, so try again.
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
-		}
+		wait.Sleep(ctx, 10*time.Millisecond)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
@@ -46,21 +47,17 @@ func (h *historyReaders) enter(ctx context.Context, caller string) (leave func()
 		}
 	}
 	end := func() { h.callers.Delete(caller); close(ended) }
-	select {
-	case h.slots <- struct{}{}:
-		return func() { <-h.slots; end() }, nil
-	case <-ctx.Done():
+	if err := wait.Send(ctx, h.slots, struct{}{}); err != nil {
 		end()
-		return nil, ctx.Err()
+		return nil, err
 	}
+	return func() { <-h.slots; end() }, nil
 }
 
 // step waits for the caller's turn, and calls work, which returns how long it kept the replica busy.
 func (h *historyReaders) step(ctx context.Context, work func() (time.Duration, error)) error {
-	select {
-	case h.turn <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := wait.Send(ctx, h.turn, struct{}{}); err != nil {
+		return err
 	}
 	took, err := work()
 	time.AfterFunc(historyRest*took, func() { <-h.turn })

@@ -132,7 +132,7 @@ func (r *Replica) reclaim() error {
 	if _, err := r.resolveCluster(); err != nil {
 		return err
 	}
-	return r.readKey()
+	return r.chooseFirstKey(false)
 }
 
 // checkFile compares the configuration file with the cluster's values.

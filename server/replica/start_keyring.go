@@ -116,12 +116,6 @@ func (k *keyring) signerWith(key ed25519.PrivateKey) crypto.Signer {
 	return crypto.NewSigner(key)
 }
 
-// sign returns the function with which the core signs its messages.
-func (k *keyring) sign() consensus.SignFunc {
-	signer := k.signer()
-	return func(tag crypto.Tag, b []byte) [crypto.SignatureSize]byte { return signer.Sign(k.cluster, tag, b) }
-}
-
 // useKey makes a core sign with a key, or with the development key if key is nil.
 func (k *keyring) useKey(c *consensus.Config, key ed25519.PrivateKey) {
 	signer := k.signerWith(key)

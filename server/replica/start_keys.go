@@ -11,12 +11,6 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// readKey reads this replica's private key, if the configuration lists a public key for it.
-func (r *Replica) readKey() (err error) {
-	r.key, err = r.keyFor(r.cfg)
-	return err
-}
-
 // isRetired reports whether a key once belonged to a replica of the cluster, and no longer does.
 func (r *Replica) isRetired(key ed25519.PrivateKey) bool {
 	if key == nil {

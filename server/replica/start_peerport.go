@@ -19,10 +19,6 @@ type peerPort struct {
 // acceptPause is how long to wait after Accept fails, for example because too many files are open.
 const acceptPause = 100 * time.Millisecond
 
-func newPeerPort(ln net.Listener) *peerPort {
-	return &peerPort{Listener: ln, conns: make(chan net.Conn), closed: make(chan struct{})}
-}
-
 // run accepts connections until the port is closed.
 func (p *peerPort) run(log *slog.Logger) {
 	for {

@@ -41,14 +41,12 @@ func (b *Benchmark) Run(ctx context.Context, c Cluster) error {
 	if os.Getenv("GOGC") == "" {
 		defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
 	}
-	var err error
 	for _, point := range b.points {
-		err = b.runPoint(ctx, point, c)
-		if err != nil {
-			break
+		if err := b.runPoint(ctx, point, c); err != nil {
+			return cmp.Or(err, b.end())
 		}
 	}
-	return cmp.Or(err, b.end())
+	return b.end()
 }
 
 // runPoint measures and reports one load.

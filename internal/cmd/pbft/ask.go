@@ -18,11 +18,6 @@ func askAll[T any](ctx context.Context, c *cluster, ask clusterview.Query[T]) []
 	return clusterview.AskAll(ctx, &c.View, ask)
 }
 
-// askOne queries replica i.
-func askOne[T any](ctx context.Context, c *cluster, i int, ask clusterview.Query[T]) (T, error) {
-	return clusterview.AskOne(ctx, &c.View, i, ask)
-}
-
 // askAgreed queries the voters, and returns an answer as soon as f+1 of them have given it.
 func askAgreed[T proto.Message](ctx context.Context, c *cluster, ask clusterview.Query[T]) (T, error) {
 	return clusterview.AskAgreed(ctx, &c.View, ask)

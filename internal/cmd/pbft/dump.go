@@ -159,9 +159,10 @@ func (d *dump) read(ctx context.Context, voters agree.Voters, from uint64) (hist
 }
 
 func (d *dump) fetch(ctx context.Context, i int, from uint64) (*pbftv1.DumpResponse, error) {
-	return askOne(ctx, d.c, i, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
 		return pbftv1.NewAdminServiceClient(g).Dump(ctx, &pbftv1.DumpRequest{From: from})
-	})
+	}
+	return clusterview.AskOne(ctx, &d.c.View, i, ask)
 }
 
 func (d *dump) printBatch(requests []*pbftv1.DumpEntry) error {

@@ -104,10 +104,8 @@ func (w *watcher) snapshot() *snapshot {
 func (w *watcher) record() {
 	s := w.snapshot()
 	thousandths := func(of func(replica) (uint64, bool)) *float64 {
-		if v, ok := s.reached(of); ok {
-			return new(float64(v) / 1e3)
-		}
-		return nil
+		v, ok := s.reached(of)
+		return optional(float64(v)/1e3, ok)
 	}
 	point := sample{Time: s.at, Throughput: thousandths(throughput), Latency: thousandths(latency)}
 	w.mu.Lock()

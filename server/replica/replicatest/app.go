@@ -41,7 +41,7 @@ func StartApp(t testing.TB, newApp func() statemachine.StateMachine, o Options) 
 	if o.Replicas < 0 {
 		t.Fatalf("Options.Replicas must not be negative, got %d", o.Replicas)
 	}
-	checkMethods(t, newApp)
+	check(t, apps.CheckMethods(newApp()))
 	settings := map[string]string{
 		"durability": config.Disk, rules.RulesVersionName: fmt.Sprint(rules.Latest),
 		"view_change_timeout": "2", // The test may stop the replica that is next in line to be the primary.
@@ -54,13 +54,6 @@ func StartApp(t testing.TB, newApp func() statemachine.StateMachine, o Options) 
 		return startSigned(c, n, extra)
 	}
 	return start(c, t.TempDir(), make([]string, n), extra)
-}
-
-func checkMethods(t testing.TB, newApp func() statemachine.StateMachine) {
-	t.Helper()
-	if err := apps.CheckMethods(newApp()); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // clientIDs is the number of client ids that Cluster.Client grants to a name.
@@ -86,9 +79,7 @@ func (c *Cluster) Client(name string) *pbftclient.Client {
 		o.Key = c.keyOf(statemachine.Op{Client: name}.Caller())
 	}
 	client, err := pbftclient.New(o)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	check(c.t, err)
 	c.t.Cleanup(func() { _ = client.Close() })
 	if c.clients == nil {
 		c.clients = make(map[string]*pbftclient.Client)
@@ -110,9 +101,7 @@ func (c *Cluster) keyOf(name string) ed25519.PrivateKey {
 		return key
 	}
 	public, key, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	check(c.t, err)
 	c.administer("grant rights to "+name, func(ctx context.Context, admin *pbftclient.Client) (pbftclient.Result, error) {
 		return admin.Grant(ctx, pbftclient.Grant{
 			Name: name, Key: [ed25519.PublicKeySize]byte(public), IDs: clientIDs,
@@ -242,8 +231,6 @@ func (c *Cluster) seal(edit func(next *config.Config)) {
 func (c *Cluster) DataDir(i int) string {
 	c.t.Helper()
 	dir, err := c.Config.LocateData(i)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	check(c.t, err)
 	return dir
 }

@@ -106,9 +106,7 @@ func MakeKeys(t testing.TB, n int) (files, lines []string) {
 	for i := range n {
 		name := filepath.Join(dir, fmt.Sprintf("replica-%d.pem", i))
 		key, err := identity.MakeKey(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		files = append(files, name)
 		lines = append(lines, ", key: "+crypto.FormatPublicKey(key.Public().(ed25519.PublicKey)))
 	}
@@ -131,9 +129,7 @@ func startSigned(c *Cluster, n int, extra string) *Cluster {
 	t := c.t
 	t.Helper()
 	_, admin, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	files, lines := MakeKeys(t, n)
 	extra += "\nclient_auth: signature\nadmins: [" + crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey)) + "]\n"
 	c.Keys, c.Admin = files, admin
@@ -153,9 +149,8 @@ func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
 		fmt.Fprintf(&nodes, "  - {host: 127.0.0.1, port: %d, peer_port: %d%s}\n", port(a), port(b), keys[i])
 	}
 	var err error
-	if c.Config, err = config.Parse("", []byte(nodes.String()+extra)); err != nil {
-		t.Fatal(err)
-	}
+	c.Config, err = config.Parse("", []byte(nodes.String()+extra))
+	check(t, err)
 	if !strings.Contains(extra, "durability:") {
 		c.Config.Durability = config.Memory // faster, and most tests are not about the disk
 	}
@@ -189,9 +184,7 @@ func (c *Cluster) run(i int, newApp func() statemachine.StateMachine, public, pe
 		o.StateMachine = newApp()
 	}
 	r, err := replica.New(o)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	check(c.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	n := &node{newApp: newApp, stop: cancel, done: make(chan struct{})}
 	n.maxVersion = statemachine.MaxVersion(o.StateMachine)
@@ -255,9 +248,7 @@ func (c *Cluster) Conn(i int) *grpc.ClientConn {
 		channel := insecure.NewCredentials()
 		if c.Keys != nil {
 			key, err := crypto.ParsePublicKey(c.Config.Nodes[i].Key)
-			if err != nil {
-				c.t.Fatal(err)
-			}
+			check(c.t, err)
 			pinned := identity.Pinned(key)
 			pinned.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 				if c.Admin == nil {
@@ -271,9 +262,7 @@ func (c *Cluster) Conn(i int) *grpc.ClientConn {
 		var err error
 		n.client, err = grpc.NewClient("passthrough:///"+c.Addr(i),
 			grpc.WithTransportCredentials(channel), grpc.WithContextDialer(testport.Dial))
-		if err != nil {
-			c.t.Fatal(err)
-		}
+		check(c.t, err)
 	})
 	return n.client
 }
@@ -366,4 +355,12 @@ func (c *Cluster) Backup(i int) (file []byte) {
 		c.t.Fatalf("backup of replica %d: %v", i, err)
 	}
 	return file
+}
+
+// check fails the test if there is an error.
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/determinism"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/replica"
@@ -48,7 +49,7 @@ func CheckDeterminismWithSpaces(
 	t testing.TB, newApp func() statemachine.StateMachine, spaces []statemachine.Space, batches ...statemachine.Batch,
 ) []string {
 	t.Helper()
-	checkMethods(t, newApp)
+	check(t, apps.CheckMethods(newApp()))
 	store := execution.NewStore(crypto.ClusterID{})
 	byPrefix := func(a, b statemachine.Space) int { return cmp.Compare(a.Prefix, b.Prefix) }
 	store.SetSpaces(slices.SortedFunc(slices.Values(spaces), byPrefix), 1)
@@ -74,12 +75,8 @@ func CheckDeterminismWithSpaces(
 		}
 		var r statemachine.Results
 		checker.Apply(&b, st, &r)
-		if err := checker.Err(); err != nil {
-			t.Fatal(err)
-		}
-		if err := checker.CheckReads(&b, st); err != nil {
-			t.Fatal(err)
-		}
+		check(t, checker.Err())
+		check(t, checker.CheckReads(&b, st))
 		for k := range r.Len() {
 			results = append(results, string(r.Get(k)))
 		}
@@ -102,9 +99,7 @@ func (c *Cluster) CheckDeterminism() {
 		o.Dirs = append(o.Dirs, c.DataDir(i))
 	}
 	comparison, err := replica.Compare(o)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	check(c.t, err)
 	if comparison.Batch != 0 {
 		c.t.Fatal(comparison.Difference)
 	}
