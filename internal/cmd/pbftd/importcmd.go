@@ -29,7 +29,13 @@ key may leave its host, use -c and -i instead of DIR (docs/etcd-migration.md).`,
 	r.defineFlags(cmd)
 	set := cmd.Flags().StringArray("set", nil, "a `KEY=VALUE` of the configuration in DIR; may be repeated")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		r.fill = func(st statemachine.State) error { return snapshot.Read(args[0], st, p.warnAll) }
+		r.fill = func(st statemachine.State) error {
+			done, err := snapshot.Read(args[0], st, p.warnAll)
+			if err == nil {
+				p.names.Notef(p.stderr, "read revision %d (keys: %d, leases: %d)", done.Revision, done.Keys, done.Leases)
+			}
+			return err
+		}
 		b, given := &openBackup{args: r, name: args[0]}, cmd.Flags().Changed
 		switch {
 		case len(args) == 1 && given("index") && !given("hosts") && !given("set"):

@@ -1,16 +1,28 @@
 package app
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
+// Imported describes the outcome of an import.
+type Imported struct {
+	Keys, Leases int
+	Revision     int64
+	// Spanning holds the leases whose keys differ in the first element of their paths, by which spaces are usually divided.
+	Spanning map[int64]bool
+}
+
 // Import fills an empty state with another store's leases and changes, except for those that compacting would remove.
 // The function each passes on the changes, oldest first. A change without a key only marks a revision.
-func Import(st statemachine.State, compacted int64, ttls map[int64]int64, each func(func(op.Pair) error) error) error {
+func Import(
+	st statemachine.State, compacted int64, ttls map[int64]int64, each func(func(op.Pair) error) error,
+) (Imported, error) {
 	a, at, latest := &App{meta: initialMeta}, op.Position{}, make(map[string]op.Position)
 	a.meta.compacted, a.meta.swept.Revision, a.meta.revision = compacted, max(compacted, 1), max(compacted, 1)
 	fits := true
@@ -35,11 +47,22 @@ func Import(st statemachine.State, compacted int64, ttls map[int64]int64, each f
 		}
 		return nil
 	})
-	for _, at := range latest {
-		// In etcd, a key whose lease is missing never expires. Here, the lease of every key must exist.
-		if r, _ := a.record(st, at); r.Lease != 0 && ttls[r.Lease] == 0 {
-			ttls[r.Lease] = op.MaxTTL
+	done, roots := Imported{Revision: a.meta.revision, Spanning: make(map[int64]bool)}, make(map[int64]string)
+	for key, at := range latest {
+		r, _ := a.record(st, at)
+		if r.Version > 0 {
+			done.Keys++
 		}
+		if r.Lease == 0 {
+			continue
+		}
+		// In etcd, a key whose lease is missing never expires. Here, the lease of every key must exist.
+		ttls[r.Lease] = cmp.Or(ttls[r.Lease], op.MaxTTL)
+		root, _, _ := strings.Cut(strings.TrimPrefix(key, "/"), "/")
+		if other, ok := roots[r.Lease]; ok && other != root {
+			done.Spanning[r.Lease] = true
+		}
+		roots[r.Lease] = root
 	}
 	for id, ttl := range ttls {
 		ttl = min(max(ttl, op.MinTTL), op.MaxTTL)
@@ -48,7 +71,8 @@ func Import(st statemachine.State, compacted int64, ttls map[int64]int64, each f
 	a.meta.aged, a.meta.aging = a.meta.revision, a.meta.revision // The history counts towards no space's share.
 	a.saveMeta(st)
 	if s := a.snapshot(st); err == nil && (!fits || s.crowded()) {
-		return fmt.Errorf("the data exceeds 3/4 of max_state_bytes, which is %d; set it to twice the file's size", s.limit)
+		err = fmt.Errorf("the data exceeds 3/4 of max_state_bytes, which is %d; set it to twice the file's size", s.limit)
 	}
-	return err
+	done.Leases = len(ttls)
+	return done, err
 }

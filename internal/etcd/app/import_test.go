@@ -9,7 +9,7 @@ import (
 )
 
 func (l *lab) importPairs(compacted int64, ttls map[int64]int64, pairs ...op.Pair) error {
-	err := Import(l.store, compacted, ttls, func(add func(op.Pair) error) error {
+	_, err := Import(l.store, compacted, ttls, func(add func(op.Pair) error) error {
 		for _, p := range pairs {
 			if err := add(p); err != nil {
 				return err

@@ -9,8 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"os"
+	"slices"
 
 	"go.etcd.io/bbolt"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -24,12 +26,14 @@ import (
 var errForeign = errors.New(`the file is damaged, or was not written by "etcdctl snapshot save"; take a new snapshot`)
 
 // Read verifies a snapshot and imports it into an empty state.
-func Read(path string, st statemachine.State, warn func([]string)) error {
+func Read(path string, st statemachine.State, warn func([]string)) (app.Imported, error) {
 	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, OpenFile: openVerified})
 	if err != nil {
-		return err
+		return app.Imported{}, err
 	}
-	return errors.Join(db.View(func(tx *bbolt.Tx) error { return read(tx, st, warn) }), db.Close())
+	var done app.Imported
+	err = db.View(func(tx *bbolt.Tx) error { return read(tx, st, warn, &done) })
+	return done, errors.Join(err, db.Close())
 }
 
 // openVerified checks the digest first, because bbolt does not notice damaged pages.
@@ -47,7 +51,7 @@ func openVerified(path string, _ int, _ os.FileMode) (*os.File, error) {
 	return f, nil
 }
 
-func read(tx *bbolt.Tx, st statemachine.State, warn func([]string)) error {
+func read(tx *bbolt.Tx, st statemachine.State, warn func([]string), done *app.Imported) (err error) {
 	meta, leases, keys := tx.Bucket([]byte("meta")), tx.Bucket([]byte("lease")), tx.Bucket([]byte("key"))
 	if meta == nil || leases == nil || keys == nil {
 		return errForeign
@@ -67,18 +71,23 @@ func read(tx *bbolt.Tx, st statemachine.State, warn func([]string)) error {
 			warn([]string{fmt.Sprintf("revision %d is too large a change to keep, so the history begins after it", last)})
 		}
 	}
-	err := leases.ForEach(func(_, v []byte) error {
+	badLease := leases.ForEach(func(_, v []byte) error {
 		n, _, err := decode(v)
 		ttls[n[1]] = n[2]
 		return err
 	})
-	return cmp.Or(err, app.Import(st, compacted, ttls, func(add func(op.Pair) error) error {
+	*done, err = app.Import(st, compacted, ttls, func(add func(op.Pair) error) error {
 		return keys.ForEach(func(k, v []byte) error {
 			n, b, err := decode(v) // A deletion has only a key.
 			p := op.Pair{Key: b[1], Create: n[2], Mod: revisionOf(k), Version: n[4], Value: b[5], Lease: n[6]}
 			return cmp.Or(err, add(p))
 		})
-	}))
+	})
+	if ids := slices.Sorted(maps.Keys(done.Spanning)); len(ids) > 0 {
+		warn([]string{fmt.Sprintf("leases with keys under several top-level prefixes: %d, such as %016x; if you put these "+
+			"prefixes into different spaces, only a writer of all of them can renew the lease", len(ids), uint64(ids[0]))})
+	}
+	return cmp.Or(badLease, err)
 }
 
 func revisionOf(key []byte) int64 { return int64(new(crypto.NewReader(key)).U64()) }

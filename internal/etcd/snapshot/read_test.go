@@ -43,7 +43,11 @@ func TestTheHistoryBeginsAfterARevisionThatIsTooLarge(t *testing.T) {
 	}), db.Close())
 	data, err := os.ReadFile(path)
 	sum, store, warnings := sha256.Sum256(data), execution.NewStore(crypto.ClusterID{}), 0
-	check(t, err, os.WriteFile(path, append(data, sum[:]...), 0o600), Read(path, store, func([]string) { warnings++ }))
+	check(t, err, os.WriteFile(path, append(data, sum[:]...), 0o600))
+	done, err := Read(path, store, func([]string) { warnings++ })
+	if err != nil || done.Keys != 1 {
+		t.Errorf("got %+v, %v, want one key", done, err)
+	}
 	if store.Keys() != 2 || warnings != 1 {
 		t.Errorf("got %d entries and %d warnings, want one key, the metadata and one warning", store.Keys(), warnings)
 	}

@@ -237,3 +237,23 @@ func TestImportedTenantsGetAProxyAndASpaceEach(t *testing.T) {
 	s.run("pbft revoke north")
 	s.same(strings.Fields(s.run(as["south"], "get --prefix /")), []string{"/south/colour", "green"})
 }
+
+func TestAnImportCountsItsDataAndWarnsOfLeasesThatTenantsShare(t *testing.T) {
+	s, old := newSite(t), startEtcd(t)
+	c, shared := cluster.Client(t, old), clientv3.LeaseID(0)
+	for _, keys := range []string{"/north/a /north/b /south/gone", "/north/c /south/a"} {
+		lease, err := c.Grant(t.Context(), 3600)
+		s.ok(lease, err)
+		shared = lease.ID
+		for key := range strings.FieldsSeq(keys) {
+			s.ok(c.Put(t.Context(), key, "", clientv3.WithLease(lease.ID)))
+		}
+	}
+	s.ok(c.Delete(t.Context(), "/south/gone"))
+	out := cluster.Output(t, s.command("pbftd import", s.save(old), "new"))
+	for _, want := range []string{"revision 7 (keys: 4, leases: 2)", fmt.Sprintf("prefixes: 1, such as %016x", shared)} {
+		if strings.Count(out, want) != 1 {
+			t.Errorf("the import printed %q, want %q once", out, want)
+		}
+	}
+}
