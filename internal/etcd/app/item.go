@@ -44,6 +44,8 @@ type item struct {
 	// range be deleted without reading its records.
 	size, slot int32
 	lease      *lease
+	// create and version belong to the last version. They let a range be compared or sorted without reading its records.
+	create, version int64
 	// deletedIn is the serial number of the last operation that planned to delete the key.
 	deletedIn uint64
 }

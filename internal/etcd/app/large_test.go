@@ -139,6 +139,19 @@ func TestALimitedRangeVisitsOnlyItsResultAndTheChangedKeys(t *testing.T) {
 	}
 }
 
+func TestNumbersAreComparedAndSortedWithoutReadingRecords(t *testing.T) {
+	const keys = 1000
+	l := newLab(t).upgrade()
+	l.fill("k", keys, 0)
+	l.do(request(put("k0000007", []byte("again"), 0)))
+	q := op.Request{Kind: op.Range, Span: everything, Limit: 1, Order: op.Order{By: op.ByVersion, Descending: true}}
+	positive := []op.Compare{{Span: everything, Target: op.TargetCreate, Relation: op.Greater}}
+	r := l.do(extended(op.Request{Kind: op.Txn, Compares: positive, Success: []op.Request{q}})).Response
+	if !r.Succeeded || string(r.Responses[0].Pairs[0].Value) != "again" || l.app.work > keys*getCost {
+		t.Errorf("got %+v for %d units of work", r, l.app.work)
+	}
+}
+
 func TestOlderRulesTreatAnExtendedOperationAsAnUnknownKind(t *testing.T) {
 	l, o := newLab(t), extended(txn(slices.Repeat([]op.Request{get(key("a"))}, op.MaxTxnEntries+1)...))
 	_, ok := l.app.Read(o.Encode(), l.store, nil)

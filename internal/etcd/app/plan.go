@@ -105,16 +105,16 @@ func (p *plan) holds(c *op.Compare) bool {
 		done = op.Checked{Revision: c.Number - 1} // It holds for all older versions.
 	}
 	c.Checked = op.Checked{Revision: p.at.revision}
-	examine := func(_ *item, version stamp) bool {
-		pair := p.app.pair(p.st, version)
+	examine := func(it *item, version stamp) bool {
+		pair, cost := p.inspect(it, version, p.app.op.Extended && c.Target != op.TargetValue && c.Target != op.TargetLease)
 		size := min(len(pair.Value), len(c.Value))
-		holds, examined, p.compared, p.work = satisfies(&pair, c), examined+1, p.compared+1, p.work+getCost
+		holds, examined, p.compared, p.work = satisfies(&pair, c), examined+1, p.compared+1, p.work+cost
 		// The first key is free, so that comparisons that have failed cannot keep later ones from making progress.
 		if p.touch(size); p.app.op.Extended && examined > 1 {
-			p.rangeWork += getCost + size/bytesPerUnit
+			p.rangeWork += cost + size/bytesPerUnit
 		}
 		if p.unfinished = holds && examined > 1 && p.rangeWork > compareWork; !holds || p.unfinished {
-			c.Checked.Below = pair.Key
+			c.Checked.Below = []byte(it.key)
 		}
 		return c.Checked.Below == nil && p.checkLimits() == op.OK
 	}

@@ -12,7 +12,7 @@ import (
 // A candidate is one of the leading pairs of a range that is not sorted by key. Such a range returns no pair until it
 // has examined all keys. If that takes several pages, only the stamps of the candidates travel between them.
 type candidate struct {
-	op.Pair
+	op.Pair // Only the field by which the range is sorted need be set.
 	version stamp
 }
 
@@ -44,8 +44,9 @@ func (r *reader) resumeRanking(o *op.Op) bool {
 
 // endRanking returns as many candidates as fit, if all keys have been examined, and leaves the others to the next page.
 func (r *reader) endRanking(q *op.Request, at op.Position, response *op.Response) {
+	r.spend(len(r.best) * getCost)
 	for _, c := range r.best {
-		if response.Rest == nil && !r.add(q, c.Pair, response) {
+		if response.Rest == nil && !r.add(q, r.app.pair(r.st, c.version), response) {
 			response.Rest = &op.Rest{At: at}
 		}
 		if response.Rest != nil {

@@ -25,6 +25,8 @@ const (
 	maxLaterKeys = 200_000
 	// A transaction with more entries than largeTxn gets an allowance in proportion, or it would need a page for each.
 	largeTxn = 512
+	// numbersCost is the work of comparing or sorting a key by a number that the index holds.
+	numbersCost = 3
 )
 
 // A reader answers the read-only parts of one operation, as of a snapshot.
@@ -143,7 +145,7 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 			count = r.count(q.Span, at)
 			return false
 		}
-		if r.left.work > 0 && (!version.exists() || r.take(q, version, response)) {
+		if r.left.work > 0 && (!version.exists() || r.take(q, it, version, response)) {
 			r.spend(visitCost)
 			began = true
 			if version.exists() {
@@ -182,12 +184,12 @@ func enough(q *op.Request, response *op.Response) bool {
 }
 
 // take adds a version of a key to the pairs of response if q asks for it. It reports false if there is no room.
-func (r *reader) take(q *op.Request, version stamp, response *op.Response) bool {
+func (r *reader) take(q *op.Request, it *item, version stamp, response *op.Response) bool {
 	if enough(q, response) || !within(version.position().Revision, q.MinMod, q.MaxMod) {
 		return true
 	}
-	r.spend(getCost)
-	pair := r.app.pair(r.st, version)
+	pair, cost := r.inspect(it, version, q.Order.By != op.ByKey && q.Order.By != op.ByValue && q.Lease == 0)
+	r.spend(cost)
 	if !within(pair.Create, q.MinCreate, q.MaxCreate) || q.Lease != 0 && pair.Lease != q.Lease {
 		return true
 	}
@@ -196,6 +198,18 @@ func (r *reader) take(q *op.Request, version stamp, response *op.Response) bool 
 		return true
 	}
 	return r.add(q, pair, response)
+}
+
+// inspect returns a version of a key, and the work to charge for it. With numbersOnly, the pair may have only its
+// revisions and its version. The charge must not depend on whether the key has changed since the snapshot.
+func (r *reader) inspect(it *item, version stamp, numbersOnly bool) (op.Pair, int) {
+	switch {
+	case !numbersOnly:
+		return r.app.pair(r.st, version), getCost
+	case version != it.last:
+		return r.app.pair(r.st, version), numbersCost
+	}
+	return op.Pair{Create: it.create, Mod: version.position().Revision, Version: it.version}, numbersCost
 }
 
 // add appends a pair to response, or reports false if there is no room.

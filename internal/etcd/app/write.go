@@ -85,7 +85,7 @@ func (a *App) indexChange(c *change, at op.Position, st statemachine.View) bool 
 	}
 	a.index.add(c.Key, newStamp(at, c.kind == deleteRecord), func(it *item) {
 		if c.oldSize, it.size = int(it.size), 0; c.kind == putRecord {
-			it.size = int32(charge(&c.Pair))
+			it.size, it.create, it.version = int32(charge(&c.Pair)), c.Create, c.Version
 		}
 		it.move(l, c.space)
 	})
