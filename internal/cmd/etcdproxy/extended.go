@@ -7,6 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 const (
@@ -42,7 +43,7 @@ func (s *store) learnRules(ctx context.Context) {
 // awaitRules calls learnRules until it succeeds or ctx ends.
 func (s *store) awaitRules(ctx context.Context) {
 	for !s.extended.Load() && ctx.Err() == nil {
-		sleep(ctx, rulesInterval)
+		wait.Sleep(ctx, rulesInterval)
 		s.learnRules(ctx)
 	}
 }

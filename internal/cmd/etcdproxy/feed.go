@@ -10,9 +10,12 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/pkg/v3/adt"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // retryPause is the time between a failed read of events and the next attempt.
@@ -29,7 +32,8 @@ const retryPause = 100 * time.Millisecond
 // Watches that are up to date are attached to the feed, which reads one page for all of them whenever the cluster has
 // executed a batch. A watch that starts in the past, or whose caller reads too slowly, is detached. Its own stream then
 // fetches pages at the caller's pace, and attaches the watch again once it has caught up. As a result, no queue grows
-// without bound, and no caller delays another.
+// without bound, and no caller delays another. For the same reason, the watches of a very large revision are set aside,
+// and one goroutine fetches it for all of them.
 type feed struct {
 	store  *store
 	header func(revision int64) *pb.ResponseHeader
@@ -93,7 +97,7 @@ func (f *feed) trackHead(ctx context.Context) {
 			head, err := f.store.client.AwaitBatch(ctx, f.head.Load()+1)
 			if err != nil { // With head at 0, run reads the latest state, which shows whether the error is permanent.
 				f.head.Store(0)
-				sleep(ctx, probeInterval)
+				wait.Sleep(ctx, probeInterval)
 			} else {
 				f.head.Store(head)
 			}
@@ -119,10 +123,13 @@ func (f *feed) run(ctx context.Context) {
 			f.publish(joining, &page{from: from, next: from, revision: revision})
 			continue
 		}
-		p, err := f.store.fetch(ctx, head, from, f.filter, 0) // Only this goroutine changes the filter.
-		if err != nil {
+		p, err := f.store.fetch(ctx, head, from, f.filter, partly) // Only this goroutine changes the filter.
+		switch {
+		case err != nil:
 			f.handleFailure(ctx, f.attached, err)
-		} else {
+		case p.partial:
+			go f.serveAside(ctx, f.setAside(p))
+		default:
 			batch, revision = head, p.revision
 			f.publish(joining, p)
 		}
@@ -181,7 +188,7 @@ func (f *feed) handleFailure(ctx context.Context, watches watchSet, err error) {
 		}
 		f.mu.Unlock()
 	}
-	sleep(ctx, retryPause)
+	wait.Sleep(ctx, retryPause)
 }
 
 func isTemporary(err error) bool {
@@ -193,21 +200,23 @@ func isTemporary(err error) bool {
 func (f *feed) deliver(watches []*watch, p *page) {
 	for _, w := range watches {
 		w.sync()
-		switch {
-		case w.ended:
-		case p.compacted == 0:
-			f.advance(w, p)
-		case w.next < p.compacted || w.next == p.from:
-			w.stream.cancelCompacted(w, p.compacted)
-		}
+		f.advance(w, p, p.eventsFor(w))
 	}
 }
 
-// advance queues the events of a page for a watch. If the stream's queue is full, it detaches the watch instead. f.mu
-// must be held.
-func (f *feed) advance(w *watch, p *page) {
-	s, events := w.stream, p.eventsFor(w)
-	if len(events) > 0 && s.isFull() {
+// advance queues a watch's events from a page. If the stream's queue is full, it detaches the watch instead. f.mu must
+// be held.
+func (f *feed) advance(w *watch, p *page, events []*mvccpb.Event) {
+	s := w.stream
+	switch {
+	case w.ended:
+		return
+	case p.compacted != 0:
+		if w.next < p.compacted || w.next == p.from {
+			s.cancelCompacted(w, p.compacted)
+		}
+		return
+	case len(events) > 0 && s.isFull():
 		f.detach(w)
 		return
 	}
@@ -259,37 +268,72 @@ func (f *feed) forget(w *watch) {
 	}
 }
 
+// setAside removes from the feed the watches on whose behalf a partial page was fetched, and returns them.
+func (f *feed) setAside(p *page) watchSet {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	aside := watchSet{}
+	for w := range f.attached {
+		if len(p.within(f.filter.widen(w.Span))) > 0 {
+			w.sync()
+			f.forget(w)
+			aside[w] = struct{}{}
+		}
+	}
+	f.removed = math.MaxInt / 2 // This makes prepare build a filter without them.
+	return aside
+}
+
+func (f *feed) serveAside(ctx context.Context, aside watchSet) {
+	for len(aside) > 0 && ctx.Err() == nil {
+		f.servePage(ctx, f.head.Load(), aside)
+	}
+}
+
 // catchUp serves the detached watches of a stream until ctx ends.
 func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 	for s.lagging.await(ctx) {
 		f.mu.Lock()
-		// The writer raises the signal again when it has emptied the queue.
-		if len(s.behind) == 0 || s.isFull() {
-			f.mu.Unlock()
-			continue
+		behind, full := maps.Clone(s.behind), s.isFull()
+		f.mu.Unlock()
+		if len(behind) > 0 && !full { // The writer raises the signal again when it has emptied the queue.
+			f.servePage(ctx, 0, behind)
+			s.lagging.raise()
 		}
-		behind, wanted, minBytes := slices.Collect(maps.Keys(s.behind)), filter{}, 0
-		wanted.add(s.behind)
-		from := firstNeeded(behind)
-		if len(behind) == 1 && behind[0].fragment && f.queued < maxAllQueuedBytes {
-			minBytes = fragmentedBytes
+	}
+}
+
+// servePage fetches the next page for watches that no other goroutine serves. It leaves only those in the set for which
+// neither the feed nor their stream is responsible afterwards.
+func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet) {
+	list, wanted, minBytes := slices.Collect(maps.Keys(watches)), filter{}, 0
+	wanted.add(watches)
+	f.mu.Lock()
+	if len(list) == 1 && list[0].fragment && f.queued < maxAllQueuedBytes {
+		minBytes = fragmentedBytes
+	}
+	f.mu.Unlock()
+	select {
+	case f.catchingUp <- struct{}{}:
+	case <-ctx.Done():
+		return
+	}
+	p, err := f.store.fetch(ctx, batch, firstNeeded(list), wanted, minBytes)
+	<-f.catchingUp
+	if err != nil {
+		if f.handleFailure(ctx, watches, err); !isTemporary(err) {
+			clear(watches)
+		}
+		return
+	}
+	for _, w := range list {
+		events := p.eventsFor(w) // This may take too long to hold the mutex.
+		f.mu.Lock()
+		f.advance(w, p, events)
+		w.stream.reportProgress()
+		if _, behind := w.stream.behind[w]; behind || w.attached || w.ended {
+			delete(watches, w)
 		}
 		f.mu.Unlock()
-		select {
-		case f.catchingUp <- struct{}{}:
-		case <-ctx.Done():
-			return
-		}
-		p, err := f.store.fetch(ctx, 0, from, wanted, minBytes)
-		<-f.catchingUp
-		if err != nil {
-			f.handleFailure(ctx, s.behind, err)
-		} else {
-			f.mu.Lock()
-			f.deliver(behind, p)
-			s.reportProgress()
-			f.mu.Unlock()
-		}
-		s.lagging.raise()
 	}
 }

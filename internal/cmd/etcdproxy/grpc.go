@@ -39,7 +39,7 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 		grpc.NumStreamWorkers(workers), grpc.WaitForHandlers(true),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(p.calls.UnaryServerInterceptor(), p.allowStale),
+		grpc.UnaryInterceptor(p.calls.UnaryServerInterceptor()),
 		grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 			method, _ := grpc.MethodFromServerStream(stream)
 			return unsupported(strings.TrimPrefix(method, "/"), adviceFor(method))
@@ -51,7 +51,7 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 	p.register(s, p, pb.Cluster_ServiceDesc, "MemberList")
 	p.register(s, p, pb.Maintenance_ServiceDesc, "Alarm", "Status", "Defragment", "Snapshot")
 	p.register(s, p, pb.Auth_ServiceDesc, "AuthStatus", "Authenticate")
-	p.register(s, p.quorum.health, healthv1.Health_ServiceDesc, "Check", "List", "Watch")
+	p.register(s, p.store.quorum.health, healthv1.Health_ServiceDesc, "Check", "List", "Watch")
 	p.registerLocks(s)
 	p.calls.InitializeMetrics(s)
 	return s
@@ -72,7 +72,7 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 	}
 	for _, m := range all.Streams {
 		if slices.Contains(names, m.StreamName) {
-			m.Handler = p.admitStream(p.countStream(all.ServiceName, m))
+			m.Handler = p.countStream(all.ServiceName, m, p.admitStream(m.Handler))
 			some.Streams = append(some.Streams, m)
 		}
 	}
@@ -82,7 +82,8 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 	calls := limit{max: maxCalls}
 	return func(srv any, ctx context.Context, recv func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
-		if p.quorum.lost.Load() && requiresLeader(ctx) {
+		p.countRequest(ctx, "unary")
+		if p.store.quorum.lost() && requiresLeader(ctx) {
 			return nil, rpctypes.ErrGRPCNoLeader
 		}
 		if !calls.take(1) {
@@ -98,6 +99,7 @@ func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 	streams := limit{max: maxCalls}
 	return func(srv any, stream grpc.ServerStream) error {
+		p.countRequest(stream.Context(), "stream")
 		if !streams.take(1) {
 			return rpctypes.ErrGRPCRequestTooManyRequests
 		}
@@ -117,7 +119,7 @@ func (p *proxy) whileServing(ctx context.Context, call func(context.Context) err
 	defer end(nil)
 	defer context.AfterFunc(p.stopping, func() { end(rpctypes.ErrGRPCStopped) })()
 	if requiresLeader(ctx) {
-		present := *p.quorum.present.Load()
+		present := *p.store.quorum.present.Load()
 		if present.Err() != nil {
 			return rpctypes.ErrGRPCNoLeader
 		}

@@ -2,15 +2,18 @@ package etcdproxy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
 )
 
-// healthTimeout is how long a health check waits for the cluster.
+// healthTimeout is the least time for which a health check waits for the cluster.
 const healthTimeout = 5 * time.Second
 
 // handleHealth adds etcd's health paths to mux.
@@ -27,24 +30,28 @@ func (p *proxy) handleHealth(mux *http.ServeMux) {
 	}
 }
 
-// checkHealth returns nil if the cluster answers a read. Checks that are not linearizable concern only one member of
-// etcd, and get it restarted if they fail. Restarting a proxy does not help a cluster, so they always pass.
-func (p *proxy) checkHealth(ctx context.Context, linearizable bool) error {
-	if !linearizable {
-		return nil
+// checkHealth returns nil if the cluster answers a read of the given kind.
+func (p *proxy) checkHealth(ctx context.Context, serializable bool) error {
+	if !serializable && p.store.quorum.lost() {
+		return rpctypes.ErrGRPCNoLeader
 	}
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	// A serializable read first waits view_change_timeout for a quorum.
+	timeout := max(healthTimeout, 2*p.o.Config.ViewChangeTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, rpctypes.ErrGRPCTimeout)
 	defer cancel()
-	_, err := p.store.status(ctx)
+	_, err := p.store.status(p.store.staleIf(ctx, serializable))
 	return err
 }
 
+// serveHealth gives the same reasons as etcd.
 func (p *proxy) serveHealth(w http.ResponseWriter, r *http.Request) {
-	code, health := http.StatusOK, map[string]string{"health": "true", "reason": ""}
-	if err := p.checkHealth(r.Context(), r.URL.Query().Get("serializable") != "true"); err != nil {
-		code, health["health"], health["reason"] = http.StatusServiceUnavailable, "false", status.Convert(err).Message()
+	code, reason := http.StatusServiceUnavailable, "RAFT NO LEADER"
+	if err := p.checkHealth(r.Context(), r.URL.Query().Get("serializable") == "true"); err == nil {
+		code, reason = http.StatusOK, ""
+	} else if !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+		reason = "RANGE ERROR:" + status.Convert(err).Message()
 	}
-	writeJSON(w, code, health)
+	writeJSON(w, code, map[string]string{"health": fmt.Sprint(code == http.StatusOK), "reason": reason})
 }
 
 func (p *proxy) serveChecks(names ...string) http.HandlerFunc {
@@ -54,7 +61,12 @@ func (p *proxy) serveChecks(names ...string) http.HandlerFunc {
 			if slices.Contains(query["exclude"], name) {
 				continue
 			}
-			if err := p.checkHealth(r.Context(), name == "linearizable_read"); err != nil {
+			// Only the reads apply to a proxy. If /livez failed, the proxy would be restarted, which does not help the cluster.
+			var err error
+			if strings.HasSuffix(name, "_read") && r.URL.Path != "/livez" {
+				err = p.checkHealth(r.Context(), name == "serializable_read")
+			}
+			if err != nil {
 				http.Error(w, report+"[-]"+name+" failed: "+status.Convert(err).Message(), http.StatusServiceUnavailable)
 				return
 			}

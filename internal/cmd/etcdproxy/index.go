@@ -82,7 +82,8 @@ func (f *filter) add(watches watchSet) {
 	}
 }
 
-func (f *filter) cover(s op.Span) {
+// widen returns the span by which the filter covers s.
+func (f *filter) widen(s op.Span) op.Span {
 	n := maxFilterBytes - f.cut
 	if s.Single() && len(s.Key) > n {
 		s.End = s.Key
@@ -93,6 +94,11 @@ func (f *filter) cover(s op.Span) {
 	if s.Key = s.Key[:min(n, len(s.Key))]; n == 0 {
 		s.Key = []byte{0}
 	}
+	return s
+}
+
+func (f *filter) cover(s op.Span) {
+	s = f.widen(s)
 	same := func(t op.Span) bool { return bytes.Equal(s.Key, t.Key) && bytes.Equal(s.End, t.End) }
 	if !slices.ContainsFunc(f.spans, same) {
 		f.spans, f.size = append(f.spans, s), f.size+spanOverhead+len(s.Key)+len(s.End)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -71,6 +72,14 @@ func TestWatchesThatComeAndGoGetExactlyTheirEvents(t *testing.T) {
 	}
 	if len(f.joining) > 20 {
 		t.Errorf("%d watches are outside the index", len(f.joining))
+	}
+	// The feed would fetch a large revision for ever if it could not find the watches behind a span of its filter.
+	f.removed = len(f.attached)
+	f.prepare()
+	for _, s := range f.filter.spans {
+		if !slices.ContainsFunc(watches, func(w *watch) bool { return reflect.DeepEqual(f.filter.widen(w.Span), s) }) {
+			t.Errorf("the filter's span %q belongs to no watch", s)
+		}
 	}
 	for _, w := range watches {
 		finish(w)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/pbft-go/pbft/internal/testport"
 )
@@ -128,7 +129,17 @@ func TestWhatJSONCallersSeeWithoutAQuorum(t *testing.T) {
 		p.want(200, "ok", "/livez/serializable_read", "")
 		p.want(200, "true", "/health?serializable=true", "")
 		p.want(200, "etcd_server_has_leader 0", "/metrics", "")
+		p.want(503, "RAFT NO LEADER", "/health", "")
+		const stale = `{"compare":[{"key":"aw=="}],"failure":[{"request_range":{"key":"aw==","serializable":true}}]`
+		p.want(200, `"value":"dg=="`, "/v3/kv/txn", stale+"}")
+		p.want(503, "timed out", "/v3/kv/txn", stale+`,"success":[{"request_range":{"key":"aw=="}}]}`)
+		p.want(503, "timed out", "/v3/kv/txn", `{"compare":[{"key":"aw=="}]}`)
+		p.want(503, "no leader", "/v3/lease/keepalive", `{"ID":7}`)
+		wantRevisions(t, p.watch(t.Context(), &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 1}), 2, 2)
 		l.StopReplica(1)
+		p.want(503, "RANGE ERROR:etcdserver: request timed out", "/health?serializable=true", "")
+		p.want(503, "[-]serializable_read", "/livez/serializable_read", "")
+		p.want(200, "ok", "/livez", "")
 		p.want(503, "timed out", "/v3/kv/range", `{"key":"aw==","serializable":true}`)
 	})
 }
@@ -162,5 +173,16 @@ func TestCallsOverWebSocket(t *testing.T) {
 		must(0, watch.Close())(t)
 		time.Sleep(time.Second)
 		p.want(200, "mvcc_watcher_total 0", "/metrics", "")
+	})
+}
+
+func TestCallersCannotInventVersionsForTheMetrics(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		p := l.start()
+		for _, version := range []string{"3.5", "3.500", "other"} {
+			p.want(200, "", "/v3/kv/range", `{"key":"aw=="}`, "Grpc-Metadata-Client-Api-Version", version)
+		}
+		p.want(200, `etcd_server_client_requests_total{client_api_version="3.5",type="unary"} 1`, "/metrics", "")
+		p.want(200, `etcd_server_client_requests_total{client_api_version="unknown",type="unary"} 2`, "/metrics", "")
 	})
 }

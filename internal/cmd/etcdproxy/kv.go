@@ -81,7 +81,7 @@ func (p *proxy) Range(ctx context.Context, in *pb.RangeRequest) (*pb.RangeRespon
 	if err != nil {
 		return nil, err
 	}
-	r, h, err := p.execute(ctx, q)
+	r, h, err := p.execute(p.store.staleIf(ctx, in.GetSerializable()), q)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (p *proxy) Txn(ctx context.Context, in *pb.TxnRequest) (*pb.TxnResponse, er
 	if err != nil {
 		return nil, err
 	}
-	r, h, err := p.execute(ctx, q)
+	r, h, err := p.execute(p.store.staleIf(ctx, isSerializable(in)), q)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 	const lastChunk = 10 // As in etcd, more pairs than this take at least two messages.
 	last, sent := new(pb.RangeResponse), int64(0)
 	for page := (&op.Op{Kind: op.KindRequest, Request: q}); page != nil; {
-		r, err := p.store.do(stream.Context(), page)
+		r, err := p.store.do(p.store.staleIf(stream.Context(), in.GetSerializable()), page)
 		if err != nil {
 			return err
 		}

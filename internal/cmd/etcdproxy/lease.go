@@ -128,6 +128,9 @@ func (p *proxy) startRenewals(stream pb.Lease_LeaseKeepAliveServer, renewals cha
 
 func (p *proxy) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
 	r, err := p.changeLease(ctx, &op.Op{Kind: op.KindKeepAlive, Lease: id})
+	if errors.Is(err, rpctypes.ErrGRPCTimeout) && p.store.quorum.lost() {
+		return nil, rpctypes.ErrGRPCNoLeader
+	}
 	if err != nil {
 		return nil, err
 	}

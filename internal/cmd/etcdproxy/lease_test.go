@@ -21,6 +21,7 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testhook"
 	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -86,7 +87,7 @@ func TestLeasesWithTheRecommendedTTLsOutlastAPrimaryThatIgnoresTheirKeepAlives(t
 				p := l.start()
 				must(p.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: id, TTL: ttl}))(t)
 				go func() {
-					for sleep(t.Context(), 330*time.Millisecond) {
+					for wait.Sleep(t.Context(), 330*time.Millisecond) {
 						_, _ = p.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, valueBytes)})
 					}
 				}()

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// These limits bound the proxy's memory. docs/etcd.md lists them.
+// These limits bound the proxy's memory. docs/internals/etcd-proxy.md lists them.
 const (
 	// maxRequestBytes is etcd's default limit on the size of a request.
 	maxRequestBytes = 1536 << 10

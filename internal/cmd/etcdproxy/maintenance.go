@@ -54,7 +54,7 @@ func (p *proxy) Alarm(ctx context.Context, in *pb.AlarmRequest) (*pb.AlarmRespon
 
 // Defragment implements pb.MaintenanceServer. It has nothing to do, because a compaction frees the space by itself.
 func (p *proxy) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
-	return &pb.DefragmentResponse{Header: p.header(p.revision.Load())}, nil
+	return &pb.DefragmentResponse{Header: p.header(p.store.reported.Load())}, nil
 }
 
 // MemberList implements pb.ClusterServer. It must not list the replicas, because clients connect to the listed
@@ -74,7 +74,7 @@ func (p *proxy) MemberList(ctx context.Context, in *pb.MemberListRequest) (*pb.M
 
 // AuthStatus implements pb.AuthServer.
 func (p *proxy) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	return &pb.AuthStatusResponse{Header: p.header(p.revision.Load()), AuthRevision: 1}, nil
+	return &pb.AuthStatusResponse{Header: p.header(p.store.reported.Load()), AuthRevision: 1}, nil
 }
 
 // Authenticate implements pb.AuthServer. Clients that have a password take this error to mean that they can continue

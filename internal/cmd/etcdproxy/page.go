@@ -6,6 +6,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"sort"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -16,6 +17,8 @@ import (
 const (
 	// fragmentedBytes is how much of the past a watch that accepts fragments gets as one response.
 	fragmentedBytes = 16 << 20
+	// partly takes the place of a size for fetch, and makes it return a partial page if a revision is very large.
+	partly = -1
 	// responseBytes is the size above which the events of several revisions are split across several responses. It is far
 	// below the 4 MiB that many gRPC clients accept by default.
 	responseBytes = 1 << 20
@@ -28,6 +31,7 @@ type page struct {
 	from, next int64 // The page covers the revisions in the half-open range [from, next).
 	revision   int64 // revision is the store's revision.
 	more       bool  // more is set if the store has later revisions.
+	partial    bool  // partial is set if the page holds only the first events of one revision. It must not be delivered.
 	// compacted is non-zero if the events of the first requested revision no longer exist. It is then the first revision
 	// that can be watched, and the page is empty.
 	compacted int64
@@ -40,7 +44,7 @@ type page struct {
 // fetch reads the page of events that starts at the given revision. See store.readAt for the meaning of batch. If
 // there are enough events, they add up to at least minBytes.
 func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, minBytes int) (*page, error) {
-	p := &page{from: from}
+	p, size := &page{from: from}, 0
 	read := op.Op{Kind: op.KindEvents, At: op.Position{Revision: from}, Spans: f.spans, PrevKV: f.prevKV}
 	for {
 		r, err := s.readAt(ctx, batch, &read)
@@ -54,13 +58,15 @@ func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, m
 		}
 		p.events, read.At = append(p.events, r.Events...), r.Next
 		for _, e := range r.Events {
-			minBytes -= eventOverhead + len(e.Pair.Key) + len(e.Pair.Value) + len(cmp.Or(e.Prev, new(op.Pair)).Value)
+			size += eventOverhead + len(e.Pair.Key) + len(e.Pair.Value) + len(cmp.Or(e.Prev, new(op.Pair)).Value)
 		}
-		if r.More && (r.Next.Revision == from || minBytes > 0) { // The first revision must be complete.
+		p.partial = r.More && r.Next.Revision == from
+		if r.More && size < minBytes || p.partial && (minBytes != partly || size < responseBytes) {
 			continue
 		}
-		// If the last revision is incomplete, the next page reads it again.
-		p.events = slices.DeleteFunc(p.events, func(e op.Event) bool { return e.Pair.Mod >= r.Next.Revision })
+		if !p.partial { // If the last revision is incomplete, the next page reads it again.
+			p.events = slices.DeleteFunc(p.events, func(e op.Event) bool { return e.Pair.Mod >= r.Next.Revision })
+		}
 		p.next, p.more, p.revision = r.Next.Revision, r.More, r.Revision
 		p.index()
 		return p, nil
@@ -84,17 +90,20 @@ func (p *page) index() {
 	slices.SortFunc(p.byKey, func(a, b int) int { return bytes.Compare(p.events[a].Pair.Key, p.events[b].Pair.Key) })
 }
 
-// eventsFor returns the events that have not yet been sent to w, in the order in which they happened.
-func (p *page) eventsFor(w *watch) []*mvccpb.Event {
-	start, _ := slices.BinarySearchFunc(p.byKey, w.Key, func(i int, key []byte) int {
+// within returns the part of p.byKey whose keys lie in s.
+func (p *page) within(s op.Span) []int {
+	start, _ := slices.BinarySearchFunc(p.byKey, s.Key, func(i int, key []byte) int {
 		return bytes.Compare(p.events[i].Pair.Key, key)
 	})
+	rest := p.byKey[start:]
+	return rest[:sort.Search(len(rest), func(i int) bool { return !s.Contains(p.events[rest[i]].Pair.Key) })]
+}
+
+// eventsFor returns the events that have not yet been sent to w, in the order in which they happened.
+func (p *page) eventsFor(w *watch) []*mvccpb.Event {
 	var chosen []int
-	for _, i := range p.byKey[start:] {
+	for _, i := range p.within(w.Span) {
 		e := &p.events[i]
-		if !w.Contains(e.Pair.Key) {
-			break
-		}
 		if e.Pair.Mod >= w.next && (e.Deleted() && !w.noDelete || !e.Deleted() && !w.noPut) {
 			chosen = append(chosen, i)
 		}

@@ -24,10 +24,10 @@ import (
 	"net"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	grpcprom "github.com/grpc-ecosystem/go-grpc-middleware/providers/prometheus"
+	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -84,12 +84,12 @@ type proxy struct {
 	pb.UnimplementedMaintenanceServer
 	pb.UnimplementedAuthServer
 
-	o      Options
-	store  *store
-	reads  *gatherer
-	quorum *quorum
-	feed   *feed
-	calls  *grpcprom.ServerMetrics
+	o        Options
+	store    *store
+	reads    *gatherer
+	feed     *feed
+	calls    *grpcprom.ServerMetrics
+	requests *prometheus.CounterVec
 
 	clusterID, memberID uint64
 	stopping            context.Context //nolint:containedctx // it ends the streams, which have contexts of their own
@@ -97,9 +97,6 @@ type proxy struct {
 	guard         *gateway.Guard
 	decoded, json limit // These count the bytes of the requests in progress.
 	joined        limit // joined counts the bytes of the responses that are being assembled from pages or sent as JSON.
-
-	// revision is the highest revision that the proxy has reported.
-	revision atomic.Int64
 }
 
 // Serve serves etcd's API on ln until ctx ends, and closes ln. It fails if the cluster runs another application or
@@ -118,7 +115,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	p := newProxy(ctx, s, o)
 	s.learnRules(ctx)
 	background.Go(func() { s.awaitRules(ctx) })
-	background.Go(func() { p.quorum.monitor(ctx, s, o) })
+	background.Go(func() { s.quorum.monitor(ctx, s) })
 	background.Go(func() { p.feed.run(ctx) })
 	background.Go(func() { p.feed.trackHead(ctx) })
 	return p.serve(ctx, ln, stop)
@@ -129,7 +126,7 @@ func newProxy(stopping context.Context, s *store, o Options) *proxy {
 	member := fnv.New64a()
 	fmt.Fprint(member, host, " ", o.URL)
 	p := &proxy{
-		o: o, store: s, reads: &gatherer{store: s}, quorum: newQuorum(), stopping: stopping,
+		o: o, store: s, reads: &gatherer{store: s}, requests: newRequestCounter(), stopping: stopping,
 		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]), memberID: member.Sum64(),
 		calls: grpcprom.NewServerMetrics(grpcprom.WithServerHandlingTimeHistogram()), joined: limit{max: maxJoinedBytes},
 		decoded: limit{max: maxDecodedBytes}, json: limit{max: maxJSONBytes},
@@ -205,8 +202,8 @@ func (p *proxy) portOptions(ctx context.Context) oneport.Options {
 
 // header returns the header of a response that reflects the given revision.
 func (p *proxy) header(revision int64) *pb.ResponseHeader {
-	for seen := p.revision.Load(); revision > seen && !p.revision.CompareAndSwap(seen, revision); {
-		seen = p.revision.Load()
+	for seen := p.store.reported.Load(); revision > seen && !p.store.reported.CompareAndSwap(seen, revision); {
+		seen = p.store.reported.Load()
 	}
 	return &pb.ResponseHeader{ClusterId: p.clusterID, MemberId: p.memberID, Revision: revision, RaftTerm: 1}
 }

@@ -10,6 +10,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 const (
@@ -22,7 +23,6 @@ const (
 // A quorum tracks whether the cluster answers, which is what etcd's clients mean when they ask whether there is a
 // leader. It is safe for concurrent use.
 type quorum struct {
-	lost   atomic.Bool
 	health *health.Server // health is gRPC's standard health service.
 
 	present atomic.Pointer[context.Context] // present ends when the quorum is lost, and is replaced when it is back.
@@ -35,6 +35,8 @@ func newQuorum() *quorum {
 	return q
 }
 
+func (q *quorum) lost() bool { return (*q.present.Load()).Err() != nil }
+
 func (q *quorum) regain() {
 	present, lose := context.WithCancel(context.Background())
 	q.present.Store(&present)
@@ -42,9 +44,9 @@ func (q *quorum) regain() {
 }
 
 // monitor reads from the cluster at intervals until ctx ends.
-func (q *quorum) monitor(ctx context.Context, s *store, o Options) {
-	for sleep(ctx, probeInterval) {
-		probe, cancel := context.WithTimeout(ctx, probeTimeouts*o.Config.ViewChangeTimeout)
+func (q *quorum) monitor(ctx context.Context, s *store) {
+	for wait.Sleep(ctx, probeInterval) {
+		probe, cancel := context.WithTimeout(ctx, probeTimeouts*s.config.ViewChangeTimeout)
 		r, err := s.exchange(probe, statusOp, true)
 		cancel()
 		if ctx.Err() != nil {
@@ -59,26 +61,15 @@ func (q *quorum) monitor(ctx context.Context, s *store, o Options) {
 		// If the cluster refuses the key, it has still answered. Callers need to see the reason, which "no leader" would
 		// hide.
 		lost := err != nil && !errors.As(err, new(*pbftclient.RefusedError))
-		if lost == q.lost.Load() {
+		if lost == q.lost() {
 			continue
 		}
-		q.lost.Store(lost)
 		if lost {
 			q.lose()
-			o.Logger.Warn("the cluster does not answer", "err", err)
+			s.log.Warn("the cluster does not answer", "err", err)
 		} else {
 			q.regain()
-			o.Logger.Info("the cluster answers again")
+			s.log.Info("the cluster answers again")
 		}
-	}
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

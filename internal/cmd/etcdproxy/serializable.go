@@ -2,22 +2,33 @@ package etcdproxy
 
 import (
 	"context"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
 // oldestAllowed is the context key for the lowest revision that a serializable read may reflect.
 type oldestAllowed struct{}
 
-// allowStale is an interceptor. As at a member of etcd, a serializable read never goes back in time.
-func (p *proxy) allowStale(ctx context.Context, in any, _ *grpc.UnaryServerInfo, call grpc.UnaryHandler) (any, error) {
-	if q, ok := in.(*pb.RangeRequest); ok && q.GetSerializable() {
-		ctx = context.WithValue(ctx, oldestAllowed{}, p.revision.Load())
+// staleIf makes the reads under the returned context serializable, if allowed is set. As at a member of etcd, such a
+// read never goes back in time.
+func (s *store) staleIf(ctx context.Context, allowed bool) context.Context {
+	if !allowed {
+		return ctx
 	}
-	return call(ctx, in)
+	return context.WithValue(ctx, oldestAllowed{}, s.reported.Load())
+}
+
+// isSerializable reports whether a transaction consists of serializable ranges. It must compare only single keys,
+// because comparing a range may take several reads, of which a later one must not see an earlier state.
+func isSerializable(q *pb.TxnRequest) bool {
+	steps := slices.Concat(q.GetSuccess(), q.GetFailure())
+	return len(steps) > 0 &&
+		!slices.ContainsFunc(steps, func(s *pb.RequestOp) bool { return !s.GetRequestRange().GetSerializable() }) &&
+		!slices.ContainsFunc(q.GetCompare(), func(c *pb.Compare) bool { return len(c.GetRangeEnd()) > 0 })
 }
 
 // readSerializable asks a quorum or, failing that, reads the latest state that f+1 replicas confirm. It returns nil if
@@ -27,10 +38,13 @@ func (s *store) readSerializable(ctx context.Context, encoded []byte) *op.Result
 	if !ok {
 		return nil
 	}
-	attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
-	defer cancel()
-	got, ok, _ := s.client.TryRead(attempt, encoded) // The caller's linearizable read reports any lasting error.
-	if !ok {
+	got, confirmed := pbftclient.Result{}, false
+	if !s.quorum.lost() {
+		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
+		defer cancel()
+		got, confirmed, _ = s.client.TryRead(attempt, encoded) // The caller's linearizable read reports any lasting error.
+	}
+	if !confirmed {
 		head, err := s.client.AwaitBatch(ctx, 0)
 		if err != nil {
 			return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 const (
@@ -37,6 +38,7 @@ var (
 type store struct {
 	client  *pbftclient.Client
 	session *sessions
+	quorum  *quorum
 	config  *config.Config
 	log     *slog.Logger
 	timeout time.Duration
@@ -44,6 +46,7 @@ type store struct {
 
 	small, medium, large *lane
 	probed               atomic.Pointer[op.Result] // probed is the status that the latest successful probe returned.
+	reported             atomic.Int64              // reported is the highest revision that the proxy has reported.
 	compactions          atomic.Int64              // compactions counts this proxy's attempts to compact the store.
 
 	life  context.Context //nolint:containedctx // it ends the operations that outlast their callers
@@ -62,7 +65,7 @@ func newStore(o Options) *store {
 		life: life, close: end, small: newLane(delay), medium: newLane(delay), large: newLane(delay),
 		session: &sessions{client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout, claiming: newSignal()},
 		client:  o.Client, config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
-		maxBytes: o.requestBytes(),
+		maxBytes: o.requestBytes(), quorum: newQuorum(),
 	}
 }
 
@@ -92,7 +95,7 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 			return err
 		case ctx.Err() == nil:
 			s.log.Warn("waiting for the cluster", "err", err)
-			sleep(ctx, probeInterval)
+			wait.Sleep(ctx, probeInterval)
 		}
 	}
 	return nil
@@ -225,5 +228,5 @@ func (s *store) readAt(ctx context.Context, batch uint64, o *op.Op) (*op.Result,
 			return decode(snapshot.Value)
 		}
 	}
-	return s.try(ctx, o)
+	return s.try(s.staleIf(ctx, s.quorum.lost()), o)
 }

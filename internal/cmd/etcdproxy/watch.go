@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 const (
@@ -166,8 +167,8 @@ func (s *watchStream) awaitRoom(ctx context.Context) bool {
 // status reads the state of the store. A watch outlasts an outage of the cluster, so status retries until ctx ends.
 func (s *watchStream) status(ctx context.Context) (*op.Result, error) {
 	for {
-		r, err := s.p.store.status(ctx)
-		if !isTemporary(err) || !sleep(ctx, retryPause) {
+		r, err := s.p.store.status(s.p.store.staleIf(ctx, s.p.store.quorum.lost()))
+		if !isTemporary(err) || !wait.Sleep(ctx, retryPause) {
 			return r, err
 		}
 	}
@@ -187,7 +188,7 @@ func (s *watchStream) startingPoint(ctx context.Context) (*op.Result, error) {
 		}
 		s.groupStatus, s.groupUntil, s.groupCompactions = now, time.Now().Add(groupPeriod), compactions
 	} else {
-		s.groupStatus.Revision = max(s.groupStatus.Revision, s.p.revision.Load())
+		s.groupStatus.Revision = max(s.groupStatus.Revision, s.p.store.reported.Load())
 	}
 	return s.groupStatus, nil
 }
@@ -279,7 +280,7 @@ func (s *watchStream) cancel(id int64) {
 	defer s.feed.mu.Unlock()
 	if w := s.watches[id]; w != nil {
 		s.remove(w)
-		s.enqueue(&pb.WatchResponse{Header: s.p.header(s.p.revision.Load()), WatchId: id, Canceled: true}, controlSize)
+		s.enqueue(&pb.WatchResponse{Header: s.p.header(s.p.store.reported.Load()), WatchId: id, Canceled: true}, controlSize)
 		s.reportProgress()
 	}
 }

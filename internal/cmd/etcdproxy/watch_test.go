@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 func create(q *pb.WatchCreateRequest) *pb.WatchRequest {
@@ -157,4 +158,35 @@ func TestARevisionIsDividedOnlyIntoFragments(t *testing.T) {
 			t.Errorf("with fragment %v, the responses have %q events, want %q", fragment, got, want)
 		}
 	}
+}
+
+func TestALargeRevisionDelaysOnlyItsOwnWatches(t *testing.T) {
+	longtest.Slow(t)
+	withKeys(t, 2, func(t *testing.T, l *lab) {
+		const keys = 24
+		p := l.start()
+		for i := range keys {
+			p.put(fmt.Sprint("dir/", i), strings.Repeat("x", 600<<10))
+		}
+		dir := &pb.WatchCreateRequest{Key: []byte("dir/"), RangeEnd: []byte("dir0"), PrevKv: true}
+		both, second := p.watch(t.Context(), dir), p.watch(t.Context(), dir)
+		must(0, both.Send(create(&pb.WatchCreateRequest{Key: []byte("other")})))(t)
+		must(both.Recv())(t)
+		l.Spread(10 * time.Millisecond)
+		must(p.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: dir.Key, RangeEnd: dir.RangeEnd}))(t)
+		other := p.put("other", "")
+		must(0, both.Send(progress))(t)
+		wantRevisions(t, both, other, other)
+		for _, stream := range []pb.Watch_WatchClient{both, second} {
+			if got := len(must(stream.Recv())(t).Events); got != keys {
+				t.Fatalf("the deletion arrived with %d events, want %d", got, keys)
+			}
+		}
+		if r := must(both.Recv())(t); r.WatchId != noWatch || r.Header.Revision != other {
+			t.Errorf("got %v, want progress to revision %d", r, other)
+		}
+		last := p.put("dir/new", "")
+		wantRevisions(t, both, last, last)
+		wantRevisions(t, second, last, last)
+	})
 }

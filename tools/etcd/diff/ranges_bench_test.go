@@ -3,6 +3,7 @@
 package diff
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -63,9 +64,14 @@ func (b rangeBench) run() time.Duration {
 			b.Errorf("the comparison returned %v, %v", r, err)
 		}
 	})
+	deletions := cluster.Client(b, b.client.Endpoints()[0]).
+		Watch(b.Context(), "dir/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	<-deletions
 	b.besideLightClient("delete", func() {
 		if r, err := b.client.Delete(b.Context(), "dir/", clientv3.WithPrefix()); err != nil || int(r.Deleted) != b.keys {
 			b.Errorf("the deletion returned %v, %v", r, err)
+		} else if r := <-deletions; len(r.Events) != b.keys {
+			b.Errorf("the watch got %d events and the error %v", len(r.Events), r.Err())
 		}
 	})
 	return listing
@@ -128,21 +134,29 @@ func (b rangeBench) measure(name string, work func()) time.Duration {
 	return took
 }
 
-// besideLightClient also reports the longest put of another caller.
+// besideLightClient also reports the longest put of another caller, and the longest wait for its event after that.
 func (b rangeBench) besideLightClient(name string, work func()) {
+	ctx, cancel := context.WithCancel(b.Context())
+	defer cancel()
+	events := b.client.Watch(ctx, "light", clientv3.WithCreatedNotify())
+	<-events
 	var done atomic.Bool
 	go func() {
 		defer done.Store(true)
 		b.measure(name, work)
 		time.Sleep(time.Second) // The work may have left some for later.
 	}()
-	var longest time.Duration
+	var longest, latest time.Duration
 	for ; !done.Load(); time.Sleep(5 * time.Millisecond) {
 		began := time.Now()
 		if _, err := b.client.Put(b.Context(), "light", ""); err != nil {
 			b.Error(err)
+			continue
 		}
-		longest = max(longest, time.Since(began))
+		longest, began = max(longest, time.Since(began)), time.Now()
+		<-events
+		latest = max(latest, time.Since(began))
 	}
+	b.ReportMetric(latest.Seconds()*1000, name+"-event-ms")
 	b.ReportMetric(longest.Seconds()*1000, name+"-pause-ms")
 }
