@@ -34,9 +34,12 @@ func underEachFault(t *testing.T, test func(*testing.T, target)) {
 	})
 	t.Run("liar", func(t *testing.T) {
 		c := cluster.Start(t, cluster.Options{Lie: "replies"}) // The liar is the primary.
-		test(t, target{c.StartProxy().Addr, func() {}})
-		if !strings.Contains(c.Replica(0).Log(), "liar: ") {
-			t.Error("the liar was never asked for a value or an event")
+		p := c.StartProxy()
+		before := len(p.Log())
+		test(t, target{p.Addr, func() {}})
+		// Not every read reaches the liar, so a program with few reads may meet only its false replies to writes.
+		if !strings.Contains(c.Replica(0).Log(), "liar: ") && !strings.Contains(p.Log()[before:], "outvoted") {
+			t.Error("the liar has falsified none of the program's answers")
 		}
 	})
 }

@@ -53,6 +53,9 @@ func falsify(result, b []byte) []byte {
 	case len(r.Response.Pairs) > 0:
 		r.Response.Pairs[0].Value = []byte("a lie")
 		confess("changed a value")
+	case len(r.Response.Responses) > 0 && len(r.Response.Responses[0].Pairs) > 0: // This is how single keys are read.
+		r.Response.Responses[0].Pairs[0].Value = []byte("a lie")
+		confess("changed a value")
 	default:
 		r.Revision--
 	}
