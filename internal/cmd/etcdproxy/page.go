@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/request"
 )
 
 const (
@@ -46,7 +47,11 @@ type page struct {
 func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, minBytes int) (*page, error) {
 	p, size := &page{from: from}, 0
 	read := op.Op{Kind: op.KindEvents, At: op.Position{Revision: from}, Spans: f.spans, PrevKV: f.prevKV}
+	large := context.WithValue(ctx, request.LargeResult{}, true)
 	for {
+		if size >= responseBytes { // Otherwise a slow link would make the client ask several replicas for each page.
+			ctx = large
+		}
 		r, err := s.readAt(ctx, batch, &read)
 		switch {
 		case err != nil:
