@@ -14,7 +14,7 @@ import (
 type Imported struct {
 	Keys, Leases int
 	Revision     int64
-	// Spanning holds the leases whose keys differ in the first element of their paths, by which spaces are usually divided.
+	// Spanning holds the leases whose keys differ in the first element of their paths, which usually names the space.
 	Spanning map[int64]bool
 }
 
