@@ -27,6 +27,7 @@ func (p *parser) check() {
 		p.config.ClusterID = clusterIDOf(p.config.Nodes)
 	}
 	p.checkVersions()
+	p.checkOwners()
 	p.checkViewChange()
 	p.checkBytes()
 	p.checkPending()

@@ -81,6 +81,10 @@ type Config struct {
 	// Zero means 1. A larger value needs version 1 of the rules.
 	AdminQuorum int
 
+	// Organisations says who holds which replicas and administrators, as in "north=0,KEY south=1,KEY". Entries for
+	// members that no longer exist are ignored. It needs version 3 of the rules.
+	Organisations string
+
 	// LossPercent is the percentage of messages between replicas to drop, from 0 to 100. It is meant for testing.
 	LossPercent float64
 	// RetryTimesBeforeViewChange is the number of failed attempts after which a client complains about the primary.

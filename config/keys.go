@@ -54,6 +54,8 @@ func keysOf(c *Config) []key {
 		{rules.AppVersionName, "0", yes, version{&c.AppVersion}, "version of the application's rules"},
 		{rules.AdminQuorumName, "1", yes, integer{1, maxAdmins, 1, &c.AdminQuorum},
 			"number of administrators who must approve a change or a grant"},
+		{rules.OrganisationsName, "", yes, owners{word{&c.Organisations}},
+			"the replicas and administrators of each organisation"},
 		{"cluster_state", NewCluster, no, choice{[]string{NewCluster, Existing}, word{&c.ClusterState}},
 			"if set to existing, a replica without data waits for the others' state instead of starting a new cluster"},
 		{"durability", Disk, no, choice{[]string{Disk, Memory}, word{&c.Durability}},

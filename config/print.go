@@ -49,6 +49,10 @@ func (c *Config) YAML() ([]byte, error) {
 		switch k.kind.(type) {
 		case name, path, address:
 			v = str(v.Value)
+		case owners:
+			if v = str(c.settings().Organisations); v.Value == "" {
+				continue
+			}
 		case version:
 			if v.Value == "0" {
 				continue // Earlier releases do not know the key, and must be able to read the file.

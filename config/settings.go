@@ -17,6 +17,7 @@ func (c *Config) settings() *rules.Settings {
 	s := &rules.Settings{
 		Admins:             c.Admins,
 		AdminQuorum:        c.AdminQuorum,
+		Organisations:      c.Organisations,
 		Epoch:              c.Epoch,
 		Versions:           c.versions(),
 		StateMachine:       c.StateMachine,
@@ -35,6 +36,7 @@ func (c *Config) settings() *rules.Settings {
 	for _, n := range c.Nodes {
 		s.Nodes = append(s.Nodes, rules.Node(n))
 	}
+	s.Organisations = s.Owners().String()
 	return s
 }
 
@@ -46,6 +48,7 @@ func (c *Config) adopt(s *rules.Settings) {
 	}
 	c.Admins, c.AdminQuorum = s.Admins, max(s.AdminQuorum, 1)
 	c.RulesVersion, c.AppVersion = s.Versions.Rules, s.Versions.App
+	c.Organisations = s.Organisations
 	c.StateMachine = s.StateMachine
 	c.ClientAuth = s.ClientAuth
 	c.CheckpointInterval = s.CheckpointInterval

@@ -18,7 +18,7 @@ import (
 const minFounders = 4
 
 // fixed lists the configuration keys that are derived from the descriptions, and therefore cannot be set.
-var fixed = []string{"nodes", "admins", "client_auth", "epoch", "sealed"}
+var fixed = []string{"nodes", "admins", "client_auth", "epoch", "sealed", rules.OrganisationsName}
 
 // A Cluster holds the public files of a new cluster.
 type Cluster struct {
@@ -42,7 +42,11 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 	})
 	c := &Cluster{}
 	var fields [][]byte
-	for _, d := range all {
+	owners := rules.Owners{}
+	for i, d := range all {
+		if d.Name != "" {
+			owners[strconv.Itoa(i)], owners[d.Admin] = d.Name, d.Name
+		}
 		fields = append(fields, d.fields())
 		c.Certificates = append(c.Certificates, d.Certificates.PEM()...)
 	}
@@ -50,6 +54,9 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 		"cluster_id":           noCluster.Hash(tagFounders, fields...).Hex(),
 		rules.RulesVersionName: fmt.Sprint(rules.Latest),
 		rules.AdminQuorumName:  strconv.Itoa(protocol.Quorum(len(all))),
+	}
+	if len(owners) > 0 {
+		values[rules.OrganisationsName] = owners.String()
 	}
 	for _, name := range fixed {
 		if _, ok := settings[name]; ok {
@@ -69,12 +76,15 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 	return c, nil
 }
 
-// checkDistinct returns an error if two descriptions share a key or an address.
+// checkDistinct returns an error if two descriptions share a name, a key or an address.
 func checkDistinct(all []*Description) error {
 	owners := map[string]*Description{}
 	for _, d := range all {
 		claims := []string{
 			"key " + d.Node.Key, "key " + d.Admin, "address " + d.Node.Addr(), "address " + d.Node.PeerAddr(),
+		}
+		if d.Name != "" {
+			claims = append(claims, "name "+d.Name)
 		}
 		for _, claim := range claims {
 			switch other := owners[claim]; {

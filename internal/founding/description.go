@@ -39,6 +39,7 @@ var noCluster crypto.ClusterID
 
 // A Description is what one organisation contributes to a cluster. It holds no secret.
 type Description struct {
+	Name         string      // Name is the name of the organisation, or empty.
 	Node         config.Node // Node has the replica's addresses and its public key.
 	Admin        string      // Admin is the public key of the organisation's administrator.
 	Certificates identity.Stored
@@ -51,7 +52,7 @@ type Description struct {
 
 // Describe returns the signed description of a replica and its administrator. The same arguments always produce
 // the same description.
-func Describe(node config.Node, replica, admin ed25519.PrivateKey) (*Description, error) {
+func Describe(name string, node config.Node, replica, admin ed25519.PrivateKey) (*Description, error) {
 	node, err := CheckAddress(node)
 	if err != nil {
 		return nil, err
@@ -64,7 +65,7 @@ func Describe(node config.Node, replica, admin ed25519.PrivateKey) (*Description
 		return nil, err
 	}
 	node.Key = crypto.FormatPublicKey(identity.Public(replica))
-	d := &Description{Node: node, Certificates: certificates.Stored()}
+	d := &Description{Name: name, Node: node, Certificates: certificates.Stored()}
 	d.Admin = crypto.FormatPublicKey(identity.Public(admin))
 	for _, key := range []ed25519.PrivateKey{replica, admin} {
 		signature := crypto.NewSigner(key).Sign(noCluster, tagDescription, d.signed())
@@ -89,11 +90,15 @@ func CheckAddress(n config.Node) (config.Node, error) {
 	return c.Nodes[0], nil
 }
 
-// fields returns the canonical bytes of the addresses and keys.
+// fields returns the canonical bytes of the addresses, the keys and the name.
 func (d *Description) fields() []byte {
 	b := crypto.AppendString(nil, d.Node.Host)
 	b = crypto.AppendU16(crypto.AppendU16(b, uint16(d.Node.Port)), uint16(d.Node.PeerPort))
-	return crypto.AppendString(crypto.AppendString(b, d.Node.Key), d.Admin)
+	b = crypto.AppendString(crypto.AppendString(b, d.Node.Key), d.Admin)
+	if d.Name != "" { // A description without a name has the bytes that earlier releases gave it.
+		b = crypto.AppendString(b, d.Name)
+	}
+	return b
 }
 
 func (d *Description) signed() []byte { return append(d.fields(), d.certificates()...) }
@@ -109,8 +114,12 @@ func (d *Description) certificates() (der []byte) {
 // for email.
 func (d *Description) Text() []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "-----BEGIN %s-----\nhost: %s\nport: %d\npeer-port: %d\nreplica: %s\nadmin: %s\nproof:\n",
-		blockType, d.Node.Host, d.Node.Port, d.Node.PeerPort, d.Node.Key, d.Admin)
+	fmt.Fprintf(&b, "-----BEGIN %s-----\n", blockType)
+	if d.Name != "" {
+		fmt.Fprintf(&b, "name: %s\n", d.Name)
+	}
+	fmt.Fprintf(&b, "host: %s\nport: %d\npeer-port: %d\nreplica: %s\nadmin: %s\nproof:\n",
+		d.Node.Host, d.Node.Port, d.Node.PeerPort, d.Node.Key, d.Admin)
 	proof := base64.StdEncoding.AppendEncode(nil, slices.Concat(d.signatures, d.certificates()))
 	for line := range slices.Chunk(proof, 64) {
 		fmt.Fprintf(&b, "%s\n", line)
@@ -121,7 +130,8 @@ func (d *Description) Text() []byte {
 
 var (
 	// layout matches the text of a description without its white space.
-	layout = regexp.MustCompile(`^host:(.+)port:(\d{1,5})peer-port:(\d{1,5})replica:([^:]+)admin:([^:]+)proof:([^:]+)$`)
+	layout = regexp.MustCompile(`^(?:name:([a-z0-9-]+))?` +
+		`host:(.+)port:(\d{1,5})peer-port:(\d{1,5})replica:([^:]+)admin:([^:]+)proof:([^:]+)$`)
 
 	// bareKey matches the beginning of an Ed25519 private key that lacks its BEGIN line.
 	bareKey = regexp.MustCompile(`MC4CAQAwBQYDK2Vw|MFECAQEwBQYDK2Vw`)
@@ -191,11 +201,12 @@ func parse(b identity.Block) (*Description, error) {
 	if m == nil {
 		return nil, changed("it does not have the lines host, port, peer-port, replica, admin and proof, in this order")
 	}
+	name, m := m[1], m[1:]
 	proof, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(m[6], "="))
 	if err != nil || len(proof) < 2*crypto.SignatureSize {
 		return nil, changed("its proof is incomplete")
 	}
-	d := &Description{Node: config.Node{Host: m[1]}, signatures: proof[:2*crypto.SignatureSize]}
+	d := &Description{Name: name, Node: config.Node{Host: m[1]}, signatures: proof[:2*crypto.SignatureSize]}
 	d.Node.Port, _ = strconv.Atoi(m[2]) // layout admits only digits
 	d.Node.PeerPort, _ = strconv.Atoi(m[3])
 	if d.Node, err = CheckAddress(d.Node); err != nil {

@@ -22,7 +22,7 @@ func keyOf(seed int) ed25519.PrivateKey {
 
 func describe(t testing.TB, host string, replica, admin int) *Description {
 	t.Helper()
-	d, err := Describe(config.Node{Host: host, Port: 30000}, keyOf(replica), keyOf(admin))
+	d, err := Describe("", config.Node{Host: host, Port: 30000}, keyOf(replica), keyOf(admin))
 	if err != nil {
 		t.Fatal(err)
 	}

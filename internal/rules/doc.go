@@ -54,4 +54,5 @@
 // Version 3, which adds the audit trail and corrections of the agreed time:
 //
 //	version3.go      the texts and limits
+//	owners.go        the names of organisations
 package rules

@@ -44,6 +44,8 @@ type Settings struct {
 	Versions    Versions
 	AdminQuorum int // 0 if the settings omit it, which is equivalent to 1
 
+	Organisations string // the canonical form of Owners
+
 	StateMachine       string
 	ClientAuth         string
 	CheckpointInterval int
@@ -122,6 +124,9 @@ func (s *Settings) Agreed() []Value {
 	}
 	for i, key := range s.Admins {
 		values = append(values, Value{adminName(i), key})
+	}
+	if s.Organisations != "" {
+		values = append(values, Value{OrganisationsName, s.Organisations})
 	}
 	return values
 }

@@ -24,13 +24,22 @@ func ValidZone(zone string) bool { return zoneName.MatchString(zone) }
 type strictReader struct {
 	rest         map[string]string // the values that have not been taken yet
 	placeholders bool              // whether missing addresses are replaced by placeholders
+	owners       string            // the organisations, which only version 3 takes
 	err          error             // the first problem
 }
 
 // readVersion1 validates settings that name a version of the rules, even an unknown one.
 func readVersion1(values map[string]string, placeholders bool) (*Settings, error) {
 	r := &strictReader{rest: maps.Clone(values), placeholders: placeholders}
-	s := &Settings{}
+	if versionsIn(values).Rules >= OrganisationsSince && values[OrganisationsName] != "" {
+		r.owners = values[OrganisationsName]
+		delete(r.rest, OrganisationsName)
+	}
+	return r.settings()
+}
+
+func (r *strictReader) settings() (*Settings, error) {
+	s := &Settings{Organisations: r.owners}
 	s.Versions.Rules = uint64(r.number(RulesVersionName, MaxVersion))
 	if r.has(AppVersionName) {
 		s.Versions.App = uint64(r.number(AppVersionName, MaxVersion))
@@ -58,7 +67,7 @@ func readVersion1(values map[string]string, placeholders bool) (*Settings, error
 	if r.err != nil {
 		return nil, r.err
 	}
-	if err := cmp.Or(s.checkNodes(), s.checkAdmins(), s.checkWindow()); err != nil {
+	if err := cmp.Or(s.checkNodes(), s.checkAdmins(), s.checkWindow(), s.checkOwners()); err != nil {
 		return nil, err
 	}
 	return s, nil

@@ -15,35 +15,41 @@ import (
 	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // founderKey is the name of the replica key file that describe creates.
 const founderKey = identity.FounderKey
 
 func (p *program) describeCommand() *cobra.Command {
-	var dir string
+	var dir, name string
 	var peerPort int
 	cmd := &cobra.Command{
 		Use:   "describe HOST[:PORT]",
-		Short: "Create an organisation's keys for a new cluster, and print its public description",
-		Long: `describe is the first step in founding a cluster with other organisations. It creates
+		Short: "Create an organisation's keys, and print its public description",
+		Long: `describe is the first step in founding or joining a cluster of organisations. It creates
 the private keys of this organisation's replica (` + founderKey + `) and administrator
 (` + adminKey + `), and prints a description that both keys have signed. HOST and PORT
 (default: 30000) are where the other organisations and the clients reach the replica.
 
 The description holds no secret: send it to the others, and continue with
 "` + p.names.Self + ` assemble". Existing keys are reused and never overwritten, so run
-describe again to print the description once more, or to correct the address.`,
+describe again to print the description once more, or to correct the address.
+To join a running cluster, send it to an administrator for "` + p.names.Other + ` org add".`,
 		Args: cli.Args(1, 1, "the address of this organisation's replica"),
-		RunE: func(_ *cobra.Command, args []string) error { return p.describe(dir, args[0], peerPort) },
+		RunE: func(_ *cobra.Command, args []string) error { return p.describe(name, dir, args[0], peerPort) },
 	}
 	cmd.Flags().StringVar(&dir, "dir", ".", "the `DIR` that holds the keys")
+	cmd.Flags().StringVar(&name, "name", "", "the `NAME` of this organisation, in lower-case letters, digits and hyphens")
 	cmd.Flags().IntVar(&peerPort, "peer-port", 0,
 		"the `PORT` at which the other replicas connect (default: the port plus 100)")
 	return cmd
 }
 
-func (p *program) describe(dir, addr string, peerPort int) error {
+func (p *program) describe(name, dir, addr string, peerPort int) error {
+	if err := rules.CheckNames(name); err != nil && name != "" {
+		return cli.Misused(fmt.Errorf("--name: %w", err))
+	}
 	nodes, err := nodesOf([]string{addr})
 	if err != nil {
 		return cli.Misused(fmt.Errorf("the address must be HOST or HOST:PORT, got %q", addr))
@@ -65,7 +71,7 @@ func (p *program) describe(dir, addr string, peerPort int) error {
 	if err != nil {
 		return err
 	}
-	d, err := founding.Describe(node, replica, admin)
+	d, err := founding.Describe(name, node, replica, admin)
 	if err != nil {
 		return err
 	}

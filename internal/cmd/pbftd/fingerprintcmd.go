@@ -17,7 +17,6 @@ import (
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
@@ -146,21 +145,26 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 		return err
 	}
 	yours := map[bool]string{true: "  (yours)"}
+	owners := founding.Owners(c)
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "%d replicas, of which %d may be faulty:\n", c.NumReplicas(), c.F())
 	for i, n := range c.Nodes {
 		if !n.Removed {
-			fmt.Fprintf(&b, "  %d  %s  %s, peer port %d%s\n", i, n.Key, n.Addr(), n.PeerPort, yours[i == own.replica])
+			fmt.Fprintf(&b, "  %s  %s  %s, peer port %d%s\n",
+				owners.Label(fmt.Sprint(i)), n.Key, n.Addr(), n.PeerPort, yours[i == own.replica])
 		}
 	}
 	fmt.Fprintf(&b, "%d administrators, of which %d must approve a change:\n",
 		rules.CountAdmins(c.Admins), max(c.AdminQuorum, 1))
 	for i, key := range c.Admins {
-		fmt.Fprintf(&b, "     %s%s\n", key, yours[i == own.admin])
+		fmt.Fprintf(&b, "     %s%s\n", owners.Label(key), yours[i == own.admin])
 	}
 	b.WriteString("Settings that differ from their defaults:\n")
 	ofOneHost := map[bool]string{true: "  (not in the fingerprint)"}
 	for _, v := range settings {
+		if v.Name == rules.OrganisationsName { // The lists above have the names.
+			continue
+		}
 		fmt.Fprintf(&b, "  %s: %s%s\n", v.Name, escape.Printable(v.Value),
 			ofOneHost[slices.Contains(founding.OfOneHost, v.Name)])
 	}
@@ -200,23 +204,5 @@ func (p *program) warningsOf(c *config.Config, own ownKeys) (warnings []string) 
 	warn(err != nil, "this program cannot run the cluster: %v", err)
 	warn(len(c.Joining) > 0, "the comment \"# no vote yet\" marks %s, whose signatures would not count on receipts; "+
 		"a new cluster has no such comments", strings.Join(c.Joining, " and "))
-	if !c.Signed() {
-		return append(warnings, "clients need no keys in this cluster, so anybody can submit and read")
-	}
-	n, admins, approvals := c.NumReplicas(), rules.CountAdmins(c.Admins), max(c.AdminQuorum, 1)
-	warn(admins < len(c.Admins), "admins lists a key twice, but each key has only one vote")
-	warn(admins != n, "there are %d administrators for %d replicas, so the organisations do not have one each", admins, n)
-	warn(approvals < protocol.Quorum(n), "admin_quorum is %d, so fewer administrators than a quorum of %d can "+
-		"replace all the others", approvals, protocol.Quorum(n))
-	warn(approvals > admins-c.F(), "admin_quorum is %d of %d, so the faulty organisations that the cluster "+
-		"tolerates can block every change", approvals, admins)
-	local := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return config.IsLoopback(n.Host) })
-	remote := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return !n.Removed && !config.IsLoopback(n.Host) })
-	warn(local && remote, "some replicas have a loopback address, at which the others cannot reach them")
-	for i, n := range c.Nodes {
-		first := slices.IndexFunc(c.Nodes, func(other config.Node) bool { return other.Host == n.Host })
-		warn(first < i && !n.Removed && !config.IsLoopback(n.Host),
-			"replicas %d and %d both name the host %s, so %s cannot tell them apart", first, i, n.Host, certificates)
-	}
-	return warnings
+	return append(warnings, founding.Warnings(c)...)
 }
