@@ -15,6 +15,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/backup"
@@ -112,7 +113,8 @@ func receiptAsJSON(r *pbftv1.Receipt, signers []int) receiptJSON {
 // hintAtOtherKeys returns advice on where to find the keys that verify a receipt, or "". The copies from --write
 // are only suggested, because it is for the user to decide whether retired keys can still be trusted.
 func (p *program) hintAtOtherKeys(cfg *config.Config, r *pbftv1.Receipt) string {
-	for _, name := range slices.Backward(formerFiles(p.options.config)) {
+	former, _ := configfile.Former(p.options.config)
+	for _, name := range slices.Backward(former) {
 		former, _, err := config.LoadForClient(name)
 		if err == nil {
 			_, err = pbftclient.VerifyReceipt(former, r)

@@ -1,6 +1,6 @@
 //go:build !unix
 
-package pbft
+package configfile
 
 import "os"
 

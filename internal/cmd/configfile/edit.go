@@ -1,4 +1,4 @@
-package pbft
+package configfile
 
 import (
 	"bytes"
@@ -57,8 +57,8 @@ func plainValue(n *yaml.Node) any {
 	return all
 }
 
-// changedKeys returns the configuration keys whose effective values differ between two configurations.
-func changedKeys(old, next *config.Config) (keys []string, err error) {
+// ChangedKeys returns the configuration keys whose effective values differ between two configurations.
+func ChangedKeys(old, next *config.Config) (keys []string, err error) {
 	a, errA := mappingOf(old)
 	b, errB := mappingOf(next)
 	if err := cmp.Or(errA, errB); err != nil {
@@ -109,7 +109,7 @@ func editFile(name string, text []byte, keys []string, next *config.Config) ([]b
 		if got.ClusterID == next.ClusterID && slices.Equal(got.Shared(), next.Shared()) {
 			return out.Bytes(), nil
 		}
-		keys, err = changedKeys(got, next)
+		keys, err = ChangedKeys(got, next)
 		if err != nil {
 			return nil, err
 		}

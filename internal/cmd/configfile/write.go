@@ -1,0 +1,91 @@
+// Package configfile updates a user's pbft.yaml in place, and keeps its comments, its mode and its owner.
+package configfile
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/pbft-go/pbft/config"
+)
+
+// Write changes some keys of a configuration file to their values in next.
+func Write(name string, changed []string, next *config.Config, warn func(string)) error {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return err
+	}
+	text, err = editFile(name, text, changed, next)
+	if err != nil {
+		warn(fmt.Sprintf("rewriting %s from scratch, without its comments: %v", name, err))
+		text, err = next.YAML()
+		if err != nil {
+			return err
+		}
+		if _, err := config.Parse(name, text); err != nil {
+			return err
+		}
+	}
+	return Replace(name, next.MarkJoining(text))
+}
+
+// Replace replaces the contents of a file atomically. It follows symbolic links, and keeps the
+// file's mode and, if the caller may set it, its owner.
+func Replace(name string, text []byte) (err error) {
+	name, err = filepath.EvalSymlinks(name)
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(name)
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a regular file", name)
+	}
+	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*")
+	if err != nil {
+		return err
+	}
+	copyOwner(f, info)
+	_, err = f.Write(text)
+	err = errors.Join(err, f.Chmod(info.Mode().Perm()), f.Sync(), f.Close())
+	if err == nil {
+		err = os.Rename(f.Name(), name)
+	}
+	if err != nil {
+		_ = os.Remove(f.Name()) // The first error is the one to report.
+	}
+	return err
+}
+
+// Former returns the names of the earlier versions that were kept of a file, oldest first, and the name for the next.
+func Former(name string) (names []string, next string) {
+	for {
+		next = fmt.Sprintf("%s.old-%d", name, len(names)+1)
+		if _, err := os.Lstat(next); err != nil {
+			return names, next
+		}
+		names = append(names, next)
+	}
+}
+
+// Copy copies a file, with its mode and owner, to a name that must not be in use.
+func Copy(from, to string) error {
+	info, err := os.Stat(from)
+	if err != nil {
+		return err
+	}
+	text, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	f, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, info.Mode().Perm())
+	if err != nil {
+		return err
+	}
+	copyOwner(f, info)
+	_, err = f.Write(text)
+	return errors.Join(err, f.Sync(), f.Close())
+}
