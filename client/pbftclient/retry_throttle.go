@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -112,6 +113,12 @@ func (s *Session) requeue(r *slot) {
 // for long; see maxAge.
 func (s *Session) postpone(k *conn, r *slot, x *wire.Refusal) {
 	c, t := s.c, &s.c.pace.throttle
+	if x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY {
+		if why := x.Message[:min(len(x.Message), maxReason)]; why != k.notReady {
+			k.notReady = strings.Clone(why)
+		}
+		k.notReadyAt = c.now()
+	}
 	if r.inFlight == 0 || r.to != k.index {
 		return
 	}

@@ -235,7 +235,13 @@ func (s *Session) giveUp(r *slot, cause error) *Call {
 	}
 	s.c.gaveUp = cmp.Or(s.c.gaveUp, s.c.now())
 	s.c.countLost(r.begun)
-	return s.end(r, Result{}, &UnknownError{Client: s.id, Number: r.number, Cause: cause, state: s.c.state()})
+	state := s.c.state()
+	for _, k := range s.c.conns {
+		if k.notReady != "" && k.notReadyAt >= r.begun {
+			state += fmt.Sprintf("; replica %d says %q", k.index, k.notReady)
+		}
+	}
+	return s.end(r, Result{}, &UnknownError{Client: s.id, Number: r.number, Cause: cause, state: state})
 }
 
 // abandon ends a call whose caller has stopped waiting, and returns it. It returns nil if the call is not pending.
