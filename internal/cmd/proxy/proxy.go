@@ -42,6 +42,8 @@ const (
 	stopTimeout = 5 * time.Second
 	// connectTime is the period after start-up during which requests wait for the replicas to be connected.
 	connectTime = 10 * time.Second
+	// reconnectTime is how long they wait later on. A change of the voters can end all streams at once.
+	reconnectTime = 2 * time.Second
 	// keyInterval is the time between two checks that the cluster still accepts the proxy's key.
 	keyInterval = 5 * time.Second
 )
@@ -122,6 +124,7 @@ type proxy struct {
 	bytes  atomic.Int64 // bytes is the memory of the groups in progress.
 	orders sync.WaitGroup
 	began  time.Time
+	lost   atomic.Int64 // lost is how long after began too few replicas were found connected, or 0.
 
 	complaining  atomic.Bool   // complaining is set while a complaint is being passed on.
 	lastExecuted atomic.Uint64 // lastExecuted is the latest batch that has answered a request.
@@ -216,10 +219,15 @@ func (d *proxy) connected() error {
 // Accepts implements gateway.Backend. It fails while fewer than f+1 replicas are connected, except just after start-up,
 // so that callers do not wait for an answer that cannot come.
 func (d *proxy) Accepts() error {
-	if time.Since(d.began) < connectTime || d.o.Client.Connected() >= d.voters().Witnesses() {
-		return nil
+	for time.Since(d.began) >= connectTime && d.o.Client.Connected() < d.voters().Witnesses() {
+		d.lost.CompareAndSwap(0, int64(time.Since(d.began)))
+		if lost := d.lost.Load(); lost != 0 && time.Since(d.began) >= time.Duration(lost)+reconnectTime {
+			return d.connected()
+		}
+		time.Sleep(reconnectTime / 100)
 	}
-	return d.connected()
+	d.lost.Store(0)
+	return nil
 }
 
 // Submit implements gateway.Backend. The gateway calls Forward instead.
