@@ -39,12 +39,16 @@ type departure struct {
 	epoch uint64
 	final bool   // final is false if the replica has only moved, and can be started again.
 	key   string // key is the public key that the process was using.
+	idle  bool   // idle is set if the process has not voted.
 }
 
 func (d *departure) Unwrap() error { return d.error }
 
 // Is makes a departure match ErrLeft.
 func (d *departure) Is(target error) bool { return target == ErrLeft }
+
+// MovedBeforeVoting reports whether the replica has only moved, and the process learned that before it cast any vote.
+func (d *departure) MovedBeforeVoting() bool { return !d.final && d.idle }
 
 // An exit records that this process has left its cluster.
 type exit struct {
@@ -71,7 +75,7 @@ func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
 		return nil // the core is about to enter a later epoch, and that one decides
 	}
 	depart := func(final bool, why error) *departure {
-		d := &departure{error: why, epoch: epoch, final: final}
+		d := &departure{error: why, epoch: epoch, final: final, idle: r.disk != nil && r.disk.founding.joined.Load() == 0}
 		if r.key != nil {
 			d.key = publicLine(r.key)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/server/storage"
 )
 
 // runner is a replica whose ports are open.
@@ -136,6 +137,8 @@ func (p *program) open(o *options, cfg *config.Config, app apps.App, indices []i
 		options := o.of(cfg, i)
 		options.Logger, options.Version = logs.replicas[k], cli.Version(p.title)
 		options.StateMachine, options.ReplicasInProcess = app.New(), len(indices)
+		dir, _ := cfg.LocateData(i) // loadConfig has checked the path.
+		agreed, _ := storage.Agreed(dir)
 		r, err := p.start(options)
 		if err != nil && o.host.dataDir != "" && strings.Contains(err.Error(), "data_dir") {
 			return nil, fmt.Errorf("%w (note that --data-dir or PBFT_DATA_DIR overrides data_dir with %s)", err, o.host.dataDir)
@@ -143,9 +146,35 @@ func (p *program) open(o *options, cfg *config.Config, app apps.App, indices []i
 		if err != nil {
 			return nil, err
 		}
+		if agreed == nil && cfg.Listen == "" {
+			r = movable{r, func() (runner, error) {
+				options.StateMachine = app.New()
+				return p.start(options)
+			}}
+		}
 		runners = append(runners, r)
 	}
 	return runners, nil
+}
+
+// A movable is a replica that starts without data, and so may learn from its peers that its file has an old address.
+// It then starts again. That succeeds only on the right host, provided that no listen address is set.
+type movable struct {
+	runner
+	restart func() (runner, error)
+}
+
+func (m movable) Run(ctx context.Context) error {
+	left := m.runner.Run(ctx)
+	var why interface{ MovedBeforeVoting() bool }
+	if !errors.As(left, &why) || !why.MovedBeforeVoting() || ctx.Err() != nil {
+		return left
+	}
+	r, err := m.restart()
+	if err != nil {
+		return errors.Join(left, err)
+	}
+	return r.Run(ctx)
 }
 
 // announce logs notes and warnings about the configuration.
