@@ -33,6 +33,9 @@ type RestoreOptions struct {
 	Bases []string
 	// SkipHistory restores only the state. The history is then not read, and no bases are needed.
 	SkipHistory bool
+	// Newer names later records of the cluster: data directories, backups, or the output of "pbft audit --json". Restore
+	// warns of each revocation in them that it undoes.
+	Newer []string
 	// From is a configuration of the cluster that was backed up. Its replicas' keys are used to verify the backup.
 	From *config.Config
 	// Config is the configuration of the new cluster.
@@ -54,7 +57,7 @@ type Restored struct {
 	// administrators, limits and versions in the backup.
 	Differences []string
 
-	// Warnings says what the restored history lacks, and what the new cluster would not keep of it.
+	// Warnings says what the restored history lacks, what the new cluster would not keep of it, and what is undone.
 	Warnings []string
 }
 
@@ -190,6 +193,9 @@ func compareSettings(next, old *config.Config, of *backup.Header) (differences [
 			note("%s is %s in the new configuration, but %s in the backup", v.Name, v.Value, was)
 		}
 	}
+	if next.Organisations == "" && old.Organisations != "" {
+		note("the new configuration lacks the backup's organisations: %s", old.Organisations)
+	}
 	if !slices.Contains(next.FormerIDs, of.Cluster) {
 		note("former_ids in the new configuration lacks %s, "+
 			"so clients that repeat a request will not recognise the original", crypto.Digest(of.Cluster).Hex())
@@ -243,6 +249,10 @@ func (f *founder) writeState(
 	if err := adopt(e, in); err != nil {
 		return err
 	}
+	undone, err := o.undone(e, in.Header)
+	if err != nil {
+		return err
+	}
 	e.RecordRestore(in.Header.Cluster, config.EncodeValues(in.Header.Latest()))
 	if old.Epoch == 0 && e.Clients() < old.MaxClients { // The old cluster's table has never been full.
 		if err := storage.MarkRemembers(dir, f.cfg.Digest()); err != nil {
@@ -255,7 +265,7 @@ func (f *founder) writeState(
 	if done.Warnings, err = restoreHistory(e, in, o); err != nil {
 		return fmt.Errorf("cannot restore the history (--history=false restores the state alone): %w", err)
 	}
-	done.Backup = in.Describe()
+	done.Backup, done.Warnings = in.Describe(), append(done.Warnings, undone...)
 	return nil
 }
 

@@ -38,6 +38,13 @@ type SealOptions struct {
 	Replay bool
 	// Borrowed allows Dir to hold the data of another replica, which the caller then trusts.
 	Borrowed bool
+
+	// Current is the configuration that this host has used so far, if it is known. It supplies the previous addresses of
+	// a cluster that has never recorded any.
+	Current *config.Config
+	// Next, if it is not nil, derives the next configuration and its key file from the number of the next epoch and the
+	// cluster's latest encoded settings. Config then only identifies the cluster and locates the new data directory.
+	Next func(epoch uint64, settings []byte) (next *config.Config, keyFile string, err error)
 }
 
 // Sealed describes a sealed state and this replica's vote for it.
@@ -54,7 +61,8 @@ type Sealed struct {
 	Undecided uint64 // Undecided counts further batches that were only accepted, but that others may have answered.
 	ChangedAt uint64 // ChangedAt is the first batch at which the replay differed from the earlier run, or 0.
 	Changed   string // Changed describes that difference.
-	Settings  string // Settings has a line for each agreed value that differs from the cluster's latest one.
+	Settings  string // Settings has a line for each shared value that differs from the cluster's latest one.
+	Warnings  string // Warnings has a line for each weakness of the new configuration.
 }
 
 // Seal creates the data directory with which a replica begins the next epoch. It leaves the old directory unchanged, so
@@ -63,10 +71,6 @@ type Sealed struct {
 // Seal succeeds even if this program gives different answers from the previous one, or if batches are missing. The
 // result reports both cases.
 func Seal(o SealOptions) (s *Sealed, err error) {
-	f, err := newFounder(o.Config, o.Index, o.KeyFile)
-	if err != nil {
-		return nil, err
-	}
 	old, err := storage.Inspect(o.Dir, execution.Expendable)
 	if err != nil {
 		return nil, err
@@ -88,10 +92,11 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 		return nil, err
 	}
 	s = &Sealed{Dir: dir}
-	if err := (&finisher{o: &o, old: old, report: s}).run(work); err != nil {
+	f := &finisher{o: &o, old: old, report: s}
+	if err := f.run(work); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
-	if err := f.voteFor(work, s); err != nil {
+	if err := f.founder.voteFor(work, s); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
 	return s, os.Rename(work, dir)
@@ -194,6 +199,15 @@ func parseVote(text string, epoch uint64) (m message.Checkpoint, err error) {
 	}
 	copy(m.Signature[:], b[len(b)-len(m.Signature):])
 	return m, nil
+}
+
+// CheckVote verifies a vote for the first state of c's epoch, and returns the replica that cast it and that state.
+func CheckVote(c *config.Config, vote string) (replica int, state Sealed, err error) {
+	m, err := parseVote(vote, c.Epoch)
+	if err == nil {
+		err = message.NewVerifier(new(params(c))).Checkpoint(&m)
+	}
+	return int(m.Replica), Sealed{N: m.N, State: m.Digest}, err
 }
 
 // sealAgain is the remedy for replicas that have sealed different states.

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
+	review "github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -28,6 +30,7 @@ type finisher struct {
 	report *Sealed
 
 	engine  *execution.Engine
+	founder *founder
 	earlier map[uint64]storage.Answers
 }
 
@@ -38,11 +41,6 @@ func (f *finisher) run(dir string) (err error) {
 	sm, err := stateMachine(f.o.StateMachine, first.StateMachine)
 	if err != nil {
 		return err
-	}
-	if err := (rules.Versions{
-		Rules: f.o.Config.RulesVersion, App: f.o.Config.AppVersion,
-	}).Check(statemachine.MaxVersion(sm)); err != nil {
-		return fmt.Errorf("new configuration: %w", err)
 	}
 	var failed error
 	store, err := storage.Open(storage.Options{
@@ -75,10 +73,6 @@ func (f *finisher) run(dir string) (err error) {
 	}
 	core := y.Replica()
 	at := y.Position()
-	if next := f.o.Config.Epoch; next != at.Epoch+1 { // configuration changes and rejoins also begin epochs
-		return fmt.Errorf("epoch is %d in the new configuration, but %d in %s: write epoch: %d",
-			next, at.Epoch, f.o.Dir, at.Epoch+1)
-	}
 	effects, _ := store.ReadEffects() // If the file is damaged, the missing batches are executed again and compared.
 	app.load(effects, loaded.N)
 	if f.o.Replay {
@@ -90,7 +84,7 @@ func (f *finisher) run(dir string) (err error) {
 		known = max(known, n)
 	}
 	f.report.Executed, f.report.Lacks, f.report.Undecided = last, known-last, max(at.Highest, known)-known
-	if err := f.compareSettings(); err != nil {
+	if err := f.prepare(at.Epoch+1, statemachine.MaxVersion(sm)); err != nil {
 		return err
 	}
 	if f.engine.Remembers() {
@@ -166,37 +160,54 @@ func (f *finisher) noteChange(n uint64, what string) {
 	}
 }
 
-// compareSettings records in the report how the new configuration differs from the cluster's latest one, since an
-// outdated file would undo changes. It returns an error if the new configuration lowers a version.
-func (f *finisher) compareSettings() (err error) {
-	now, next := f.old.Config, f.o.Config
+// prepare settles and checks the configuration of the next epoch, once the log has been replayed.
+func (f *finisher) prepare(epoch, maxVersion uint64) (err error) {
+	o, settings := f.o, config.EncodeValues(f.old.Config.Agreed())
 	if e := f.engine.LatestEpoch(); e != nil && e.Settings != nil {
-		now, err = now.WithShared(e.Settings)
-		if err != nil {
+		settings = e.Settings
+	}
+	if o.Next != nil {
+		if o.Config, o.KeyFile, err = o.Next(epoch, settings); err != nil {
 			return err
 		}
 	}
-	f.report.Settings = describeChanges(now.Agreed(), next.Agreed())
-	return checkSealedVersions(f.engine, next)
+	next := o.Config
+	if f.founder, err = newFounder(next, o.Index, o.KeyFile); err != nil {
+		return err
+	}
+	if err := (rules.Versions{Rules: next.RulesVersion, App: next.AppVersion}).Check(maxVersion); err != nil {
+		return fmt.Errorf("new configuration: %w", err)
+	}
+	if next.Epoch != epoch { // configuration changes and rejoins also begin epochs
+		return fmt.Errorf("epoch is %d in the new configuration, but %d in %s: write epoch: %d",
+			next.Epoch, epoch-1, o.Dir, epoch)
+	}
+	return cmp.Or(checkNextEpoch(f.old, o), checkSealedVersions(f.engine, next), f.describe(settings))
 }
 
-// describeChanges returns a line for each value that differs, except for the epoch.
-func describeChanges(from, to []config.Value) string {
-	values := make(map[string][2]string)
-	for i, list := range [][]config.Value{from, to} {
-		for _, v := range list {
-			pair := values[v.Name]
-			pair[i] = v.Value
-			values[v.Name] = pair
+// describe reports how the next configuration differs from the cluster's latest settings, and what is weak about it.
+func (f *finisher) describe(settings []byte) error {
+	next := f.o.Config
+	now, err := review.Combine(cmp.Or(f.o.Current, next), settings)
+	if err != nil {
+		return err
+	}
+	now.Epoch = next.Epoch
+	for _, line := range review.Difference(now, next) {
+		if strings.HasPrefix(line, "warning: ") {
+			f.report.Warnings += line + "\n"
+		} else {
+			f.report.Settings += line + "\n"
 		}
 	}
-	var b strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		if v := values[name]; v[0] != v[1] && name != "epoch" {
-			fmt.Fprintf(&b, "%s changes from %s to %s\n", name, cmp.Or(v[0], "(not set)"), cmp.Or(v[1], "(not set)"))
+	voters := membersOf(now, f.engine.LatestEpoch())
+	for _, i := range membersOf(next, nil) {
+		if !slices.Contains(voters, i) {
+			f.report.Warnings += fmt.Sprintf("warning: replica %d has had no vote so far, but gets one; a quorum is then "+
+				"%d of %d replicas\n", i, protocol.Quorum(next.NumReplicas()), next.NumReplicas())
 		}
 	}
-	return b.String()
+	return nil
 }
 
 // endEpoch executes null batches up to a checkpoint of the next epoch, and saves the resulting state.

@@ -347,7 +347,7 @@ func TestSealContinuesAChangedClusterThatLostThreeDisks(t *testing.T) {
 		s := l.seal(5, map[int]int{1: added, 2: added, 3: added, added: added}, func(o *replica.SealOptions) {
 			o.Config.AppVersion, o.Config.RulesVersion, o.Config.ClusterState = 1, 1, config.Existing
 		})
-		if s.ChangedAt != 0 || s.Lacks != 0 || !strings.Contains(s.Settings, "app_version changes") ||
+		if s.ChangedAt != 0 || s.Lacks != 0 || !strings.Contains(s.Settings, "change app_version from") ||
 			strings.Count(s.Settings, "\n") != 2 {
 			t.Errorf("seal reported %+v, want nothing but the two versions", s)
 		}

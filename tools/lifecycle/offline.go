@@ -5,8 +5,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -90,7 +88,7 @@ func (r *run) endpoints(m *model) string {
 // distribute hands out the keys that "pbftd init" or "pbftd restore" has created in the directory made.
 func (r *run) distribute(ctx context.Context, m *model, made string) error {
 	for i, replica := range m.members {
-		if err := os.MkdirAll(r.onHost(replica.host, m.dataDir), 0o755); err != nil {
+		if err := os.MkdirAll(r.onHost(replica.host, "data"), 0o755); err != nil {
 			return err
 		}
 		if err := os.Rename(filepath.Join(made, keyName(i)), r.onHost(replica.host, keyName(i))); err != nil {
@@ -103,17 +101,11 @@ func (r *run) distribute(ctx context.Context, m *model, made string) error {
 	return r.clientKey(ctx, m, m.admin(), "admin", filepath.Join(made, "admin.pem"))
 }
 
-// stopAll stops all replicas, and returns their configuration for the operator to edit.
-func (r *run) stopAll(ctx context.Context, s *step, kill bool) (cluster.Config, error) {
-	f, err := cluster.ReadConfig(r.file(s.number - 1))
-	return f, cmp.Or(err, r.stop(ctx, s.before, kill, s.before.indexes()...))
-}
-
 // renumber moves all replicas to new addresses at once, by editing their configuration files. If the cluster has a
 // record of the old addresses, it then corrects that record.
 func (r *run) renumber(ctx context.Context, s *step) error {
-	f, err := r.stopAll(ctx, s, s.kill)
-	if err != nil {
+	f, err := cluster.ReadConfig(r.file(s.number - 1))
+	if err := cmp.Or(err, r.stop(ctx, s.before, s.kill, s.before.indexes()...)); err != nil {
 		return err
 	}
 	for _, i := range s.after.indexes() {
@@ -146,25 +138,25 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 	return nil
 }
 
-// abandon takes a last backup of the cluster, and destroys it. It returns the backup and the old configuration.
-func (r *run) abandon(ctx context.Context, s *step) (backup string, f cluster.Config, err error) {
+// abandon takes a last backup of the cluster, and destroys it. It returns the backup.
+func (r *run) abandon(ctx context.Context, s *step) (backup string, err error) {
 	backup = filepath.Join(r.dir, "backups", fmt.Sprintf("before-%d.pbft", s.number))
 	args := []string{"backup", backup}
 	if !r.released {
 		args = append(args, "--history")
 	}
 	if _, err := r.insist(ctx, r.pbft(s.before, r.file(s.file), args...)...); err != nil {
-		return "", nil, err
+		return "", err
 	}
-	f, err = r.stopAll(ctx, s, true)
+	err = r.stop(ctx, s.before, true, s.before.indexes()...)
 	for _, i := range s.before.indexes() {
 		err = cmp.Or(err, os.RemoveAll(r.onHost(s.before.members[i].host)))
 	}
-	return backup, f, err
+	return backup, err
 }
 
 func (r *run) restore(ctx context.Context, s *step) error {
-	backup, _, err := r.abandon(ctx, s)
+	backup, err := r.abandon(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -189,52 +181,49 @@ func (r *run) restore(ctx context.Context, s *step) error {
 
 // restoreByHost restores a backup on each host separately, so that no private key leaves its host.
 func (r *run) restoreByHost(ctx context.Context, s *step) error {
-	backup, f, err := r.abandon(ctx, s)
+	backup, err := r.abandon(ctx, s)
 	if err != nil {
 		return err
 	}
-	var nodes []any
+	args := []string{"restore", backup, "--id", fmt.Sprintf("%064x", s.number)}
 	for i, replica := range s.after.members {
-		if err := r.replicaKey(ctx, s.after, i, keyName(i)); err != nil {
+		err := copyFile(r.file(s.file), r.onHost(replica.host, "pbft.yaml"))
+		if err := cmp.Or(err, r.replicaKey(ctx, s.after, i, keyName(i))); err != nil {
 			return err
 		}
-		host, key := r.address(replica.host), r.keys[replica.key]
-		nodes = append(nodes, map[string]any{"host": host, "port": cluster.Port, "key": key})
+		args = append(args, fmt.Sprintf("--address=%d=%s", i, r.endpoint(replica.host)),
+			fmt.Sprintf("--replica-key=%d=%s", i, r.keys[replica.key]))
 	}
-	var id [32]byte
-	_, _ = rand.Read(id[:]) // never fails
-	f["former_ids"] = append([]any{f["cluster_id"]}, cluster.ListOf[any](f["former_ids"])...)
-	f["cluster_id"], f["nodes"], f["epoch"] = hex.EncodeToString(id[:]), nodes, 1
-	return r.beginEpoch(ctx, s, f, func(int) []string { return []string{"restore", backup, "--from", r.file(s.file)} })
+	for _, i := range s.before.indexes(s.after.indexes()...) {
+		args = append(args, fmt.Sprint("--remove=", i))
+	}
+	return r.beginEpoch(ctx, s, args)
 }
 
-// beginEpoch has every host run a command that creates its data directory for the new file and prints a vote. It then
-// adds the votes to the file, and starts the replicas.
-func (r *run) beginEpoch(ctx context.Context, s *step, f cluster.Config, command func(i int) []string) error {
-	delete(f, "sealed")
-	f["data_dir"] = s.after.dataDir
-	var votes []string
-	for _, i := range s.after.indexes() {
-		host := s.after.members[i].host
-		if err := f.Write(r.onHost(host, "new.yaml")); err != nil {
+// beginEpoch has every host vote with "pbftd recover" and the given arguments, finish the recovery, and start.
+func (r *run) beginEpoch(ctx context.Context, s *step, args []string) error {
+	m, file, votes := s.after, filepath.Join(r.dir, "votes"), ""
+	for _, args := range [][]string{args, {"finish", file}} {
+		for _, i := range m.indexes() {
+			out, err := r.pbftd(ctx, m, m.members[i].host, append([]string{"recover", fmt.Sprint("-i=", i)}, args...)...)
+			votes += out
+			if err := cmp.Or(err, os.WriteFile(file, []byte(votes), 0o600)); err != nil {
+				return err
+			}
+		}
+	}
+	for _, i := range m.indexes() {
+		err := copyFile(r.onHost(m.members[i].host, "pbft.yaml"), r.file(s.number))
+		if err := cmp.Or(err, r.checkFile(r.file(s.number), m, false), os.RemoveAll(r.disk(m, i)+".old-1")); err != nil {
 			return err
 		}
-		out, err := r.pbftd(ctx, s.after, host, append(command(i), "-i", strconv.Itoa(i), "-c", "new.yaml")...)
-		if err != nil {
-			return err
-		}
-		votes = append(votes, strings.TrimPrefix(strings.TrimSpace(out), "- "))
 	}
-	f["sealed"] = votes
-	if err := f.Write(r.file(s.number)); err != nil {
-		return err
-	}
-	return r.start(s.after, s.after.indexes()...)
+	return r.start(m, m.indexes()...)
 }
 
 // standstill waits until all replicas have executed the same batches, at least up to batch least. It returns their
-// epoch and their last executed batch.
-func (r *run) standstill(ctx context.Context, m *model, least int) (epoch, executed int, err error) {
+// last executed batch.
+func (r *run) standstill(ctx context.Context, m *model, least int) (executed int, err error) {
 	all, err := r.await(ctx, m, func(all []*observation) string {
 		for _, o := range all {
 			if a, b := &o.status, &all[0].status; a.LastExecuted < least || a.LastExecuted != b.LastExecuted ||
@@ -247,49 +236,38 @@ func (r *run) standstill(ctx context.Context, m *model, least int) (epoch, execu
 		return ""
 	})
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
-	return all[0].status.Epoch, all[0].status.LastExecuted, nil
+	return all[0].status.LastExecuted, nil
 }
 
-func (r *run) seal(ctx context.Context, s *step) error {
-	return r.sealWith(ctx, s, func(i int) []string { return []string{"seal", r.disk(s.before, i)} })
-}
+func (r *run) seal(ctx context.Context, s *step) error { return r.sealWith(ctx, s, "seal") }
 
 // sealBorrowed has every host seal the data of the target, as if no other disk had survived.
 func (r *run) sealBorrowed(ctx context.Context, s *step) error {
-	return r.sealWith(ctx, s, func(int) []string { return []string{"seal", r.disk(s.before, s.target), "--borrowed"} })
+	return r.sealWith(ctx, s, "seal", r.disk(s.before, s.target), "--borrowed")
 }
 
-// sealWith stops the cluster, seals it with the command for each host, and deletes the old data.
-func (r *run) sealWith(ctx context.Context, s *step, command func(i int) []string) error {
-	epoch, _, err := r.standstill(ctx, s.before, 0)
-	if err != nil {
+// sealWith stops the cluster, and seals it with the given arguments and the changes of the step.
+func (r *run) sealWith(ctx context.Context, s *step, args ...string) error {
+	if _, err := r.standstill(ctx, s.before, 0); err != nil {
 		return err
 	}
-	f, err := r.stopAll(ctx, s, s.kill)
-	if err != nil {
+	if err := r.stop(ctx, s.before, s.kill, s.before.indexes()...); err != nil {
 		return err
 	}
 	if s.after.admin() != s.before.admin() {
 		if err := r.clientKey(ctx, s.after, s.after.admin(), "admin", ""); err != nil {
 			return err
 		}
+		args = append(args, "--set=admins="+strings.Join(r.adminKeys(s.after), ","))
 	}
 	for name, value := range s.after.settings {
-		f[name] = value
-	}
-	delete(f, "pipeline") // The listed value may not be valid for a different window.
-	f["epoch"], f["admins"] = epoch+1, r.adminKeys(s.after)
-	if err := r.beginEpoch(ctx, s, f, command); err != nil {
-		return err
-	}
-	for _, i := range s.before.indexes() {
-		if err := os.RemoveAll(r.disk(s.before, i)); err != nil {
-			return err
+		if value != s.before.settings[name] {
+			args = append(args, fmt.Sprintf("--set=%s=%v", name, value))
 		}
 	}
-	return nil
+	return r.beginEpoch(ctx, s, args)
 }
 
 // copyProofs copies a surviving replica's proofs, if it has any, to a replica that lost its disk.
@@ -304,7 +282,7 @@ func (r *run) copyProofs(s *step, to int) error {
 // sealLostDisks recovers from the loss of so many disks that no quorum is left. The empty
 // replicas fetch the state from the others, and then all of them seal it.
 func (r *run) sealLostDisks(ctx context.Context, s *step) error {
-	_, executed, err := r.standstill(ctx, s.before, 0)
+	executed, err := r.standstill(ctx, s.before, 0)
 	if err != nil {
 		return err
 	}
@@ -324,7 +302,7 @@ func (r *run) sealLostDisks(ctx context.Context, s *step) error {
 	if err := r.start(empty, s.lost...); err != nil {
 		return err
 	}
-	if _, _, err := r.standstill(ctx, s.before, executed); err != nil {
+	if _, err := r.standstill(ctx, s.before, executed); err != nil {
 		return err
 	}
 	return r.seal(ctx, s)

@@ -1,12 +1,20 @@
 package pbftd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/replica"
@@ -68,11 +76,9 @@ must be stopped, and must have executed the same batches.
 seal prints the digest of the state, which must be the same on all hosts, and a vote for
 it. List the votes of a quorum under "sealed" in FILE, and start the replicas with it.
 
-seal can also recover a cluster that has lost too many disks, or whose replicas
-disagree (docs/recovery.md). Any batches whose effects were not saved by a graceful
-stop are executed again by this program. On standard error, seal reports the first
-answer that changes, the batches that are dropped, and the settings that differ from
-the cluster's.`,
+On standard error, seal reports the first answer that changes, the batches that are
+dropped, and every setting that changes. "` + p.names.Self + ` recover seal" does the same without
+a hand-written FILE (docs/recovery.md).`,
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("index") || !cmd.Flags().Changed("config") {
@@ -89,13 +95,19 @@ the cluster's.`,
 			if *dryRun {
 				seal = replica.RehearseSeal
 			}
+			current := currentConfig(cfg)
 			s, err := seal(replica.SealOptions{
 				Dir: args[0], Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile,
-				StateMachine: p.appOrStandIn(cfg.StateMachine), Replay: replay, Borrowed: borrowed,
+				StateMachine: p.appOrStandIn(cfg.StateMachine), Replay: replay, Borrowed: borrowed, Current: current,
 			})
 			if err != nil {
 				return err
 			}
+			local, err := describeLocal(current, cfg)
+			if err != nil {
+				return err
+			}
+			s.Settings += local
 			p.printState("sealed", s, *dryRun)
 			p.reportSeal(s)
 			return p.emitSealed(s, *dryRun)
@@ -108,10 +120,57 @@ the cluster's.`,
 		"`FILE` with the replica's private key in that epoch (default: replica-INDEX.pem beside the configuration)")
 	o.host.defineDataDir(fs)
 	dryRun = cli.DryRunFlag(cmd)
-	fs.BoolVar(&replay, "replay", false,
-		"execute the batches after the last stable checkpoint again, even if a graceful stop saved them")
-	fs.BoolVar(&borrowed, "borrowed", false, "DIR holds the data of another replica, which you trust")
+	defineSealFlags(cmd, &replay, &borrowed)
 	return cmd
+}
+
+func defineSealFlags(cmd *cobra.Command, replay, borrowed *bool) {
+	cmd.Flags().BoolVar(replay, "replay", false,
+		"execute the batches after the last stable checkpoint again, even if a graceful stop saved them")
+	cmd.Flags().BoolVar(borrowed, "borrowed", false, "DIR holds the data of another replica, which you trust")
+}
+
+// currentConfig returns the configuration that next is going to replace on this host, or nil if none is found.
+func currentConfig(next *config.Config) *config.Config {
+	beside := filepath.Join(filepath.Dir(next.File), defaultConfig)
+	for _, name := range []string{os.Getenv(cli.EnvName("config")), beside, defaultConfig} {
+		if c, err := config.Load(name); err == nil && c.ClusterID == next.ClusterID && c.Epoch < next.Epoch {
+			return c
+		}
+	}
+	return nil
+}
+
+// describeLocal returns a line for each local setting that next changes. If current is nil, it lists everything that
+// may have changed: the addresses, and the local settings that differ from their defaults.
+func describeLocal(current, next *config.Config) (text string, err error) {
+	values, was := map[string][2]string{}, "its default"
+	for i, c := range []*config.Config{next, current} {
+		if c == nil {
+			was = "(unknown)"
+			for _, m := range clusterAsJSON("", next).Members {
+				text += fmt.Sprintf("replica %d will be at %s, peer port %d\n", m.Index, m.Address, m.PeerPort)
+			}
+			break
+		}
+		settings, err := founding.Settings(c)
+		if err != nil {
+			return "", err
+		}
+		for _, v := range settings {
+			if v.Name != "sealed" && !slices.ContainsFunc(c.Agreed(), func(a config.Value) bool { return a.Name == v.Name }) {
+				pair := values[v.Name]
+				pair[i] = escape.Printable(v.Value)
+				values[v.Name] = pair
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if v := values[name]; v[0] != v[1] {
+			text += fmt.Sprintf("this host's %s changes from %s to %s\n", name, cmp.Or(v[1], was), cmp.Or(v[0], "its default"))
+		}
+	}
+	return text, nil
 }
 
 // appOrStandIn returns an instance of the named application. If this program does not contain it, the result is a
@@ -138,7 +197,7 @@ func (standIn) MaxVersion() uint64 { return rules.MaxVersion }
 
 // reportSeal tells the operator what starting the sealed state would change or lose.
 func (p *program) reportSeal(s *replica.Sealed) {
-	fmt.Fprintf(p.stderr, "the state contains the batches up to %d\n%s", s.Executed, s.Settings)
+	fmt.Fprintf(p.stderr, "the state contains the batches up to %d\n%s%s", s.Executed, s.Settings, s.Warnings)
 	if s.ChangedAt > 0 {
 		fmt.Fprintf(p.stderr, "warning: %s; later answers may have changed too\n", s.Changed)
 	}

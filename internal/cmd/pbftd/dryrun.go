@@ -53,5 +53,6 @@ func (p *program) rehearseCluster(r *restoration, b *openBackup, dir string) (er
 	if next.Signed() {
 		fmt.Fprintf(p.stdout, "\n%s would be the key of an additional administrator.\n", adminKey)
 	}
+	p.warnAll(done.Warnings)
 	return p.emitRestored(r, b, done, &cluster)
 }

@@ -186,6 +186,10 @@ func TestCompareFindsWhereAClusterHasSplit(t *testing.T) {
 	seal := sealCommand(t, c)
 	expectRun(t, stock(), exitFailed, seal, `state_machine is "app", but this program runs only`)
 	expectRun(t, own(), exitOK, seal, "sealed at")
+	text, _ := c.Config.YAML()
+	file := filepath.Join(t.TempDir(), defaultConfig)
+	writeText(t, file, string(text))
+	expectRun(t, own(), exitOK, []string{"recover", "seal", "--replay", "-i=0", "-c", file}, "recover seal --replay >")
 
 	// Simulate a crash, which saves no effects. All replicas returned the same results, so only their votes show the
 	// split.

@@ -23,6 +23,7 @@ import (
 // discarded, and standard output holds only the value that the command passes to emit.
 func (p *program) reporting(commands ...*cobra.Command) []*cobra.Command {
 	for _, cmd := range commands {
+		p.reporting(cmd.Commands()...)
 		asJSON, run := cli.JSONFlag(cmd), cmd.RunE
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
 			if *asJSON {
@@ -206,12 +207,12 @@ func (p *program) emitSealed(s *replica.Sealed, dryRun bool) error {
 		Undecided   uint64   `json:"undecided"`
 		ChangedAt   uint64   `json:"changed_at"`
 		Differences []string `json:"differences"`
-	}{stateAsJSON(s, dryRun), s.Executed, s.Lacks, s.Undecided, s.ChangedAt, linesOf(s.Settings)})
+		Warnings    []string `json:"warnings"`
+	}{stateAsJSON(s, dryRun), s.Executed, s.Lacks, s.Undecided, s.ChangedAt, linesOf(s.Settings), linesOf(s.Warnings)})
 }
 
 // emitRestored emits the result of restore, with its warnings. cluster is nil if only one replica was restored.
 func (p *program) emitRestored(r *restoration, b *openBackup, done *replica.Restored, cluster *clusterJSON) error {
-	p.warnAll(done.Warnings)
 	state := stateAsJSON(done.Replicas[0], *r.dryRun)
 	if cluster != nil {
 		state.Dir, state.Vote = filepath.Dir(cluster.Config), "" // The votes are in the configuration file.

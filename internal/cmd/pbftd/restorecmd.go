@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/backup"
@@ -30,6 +32,7 @@ type restoration struct {
 	from    string
 	hosts   []string
 	bases   []string
+	newer   []string
 	history bool
 	dryRun  *bool
 	fill    func(statemachine.State) error // fill replaces the backup in an import.
@@ -54,14 +57,9 @@ If FILE has the history, the new cluster gets it too. If FILE is an increment, n
 earlier backups of its series with --base.
 
 Whoever runs this holds all keys, so it does not suit a cluster of several organisations.
-If no key may leave its host, copy OLD to NEW. In NEW, set the new nodes, epoch: 1, a
-new cluster_id, the old cluster_id under former_ids, and the settings that
-"` + p.names.Other + ` backup verify FILE" prints. Compare what "` + p.names.Self + ` fingerprint NEW" prints
-on each host, and then run this on each of them:
-
-  restore FILE --from OLD -c NEW -i INDEX
-
-Finally, list the votes that this prints under "sealed" in every copy of NEW.`,
+They use "` + p.names.Self + ` recover restore" instead. With -c NEW and -i in place of DIR, restore
+creates one replica of a configuration that you have written, and prints its vote
+(docs/internals/recovery.md).`,
 		Args: cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 2, "a file, and a directory for the new cluster")),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.file = args[0]
@@ -92,12 +90,19 @@ Finally, list the votes that this prints under "sealed" in every copy of NEW.`,
 		},
 	}
 	r.dryRun = cli.DryRunFlag(cmd)
+	r.defineSources(cmd)
+	r.defineFlags(cmd)
+	return cmd
+}
+
+func (r *restoration) defineSources(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	fs.StringVar(&r.from, "from", "", "configuration `OLD` of the cluster that was backed up")
 	fs.StringSliceVar(&r.bases, "base", nil, "the earlier backups `FILE,…` that an increment builds on, in any order")
 	fs.BoolVar(&r.history, "history", true, "restore the history, if the backup has it")
-	r.defineFlags(cmd)
-	return cmd
+	fs.StringSliceVar(&r.newer, "newer", nil,
+		"list the revocations that are undone, according to these later `RECORD,…`: "+
+			"data directories, backups or the output of \"pbft audit --json\"")
 }
 
 func (r *restoration) defineFlags(cmd *cobra.Command) {
@@ -160,7 +165,7 @@ func (b *openBackup) restore(next *config.Config, keys map[int]string, dryRun bo
 	}
 	done, err := restore(replica.RestoreOptions{
 		Backup: b.whole, Bases: b.args.bases, SkipHistory: !b.args.history, From: b.from, Config: next, KeyFiles: keys,
-		Fill: b.args.fill,
+		Fill: b.args.fill, Newer: b.args.newer,
 	})
 	if err != nil {
 		return nil, b.explain(err)
@@ -196,6 +201,7 @@ func (p *program) restoreReplica(r *restoration, b *openBackup) error {
 		fmt.Fprintf(p.stderr, "If that is not intended, correct %s, delete %s, and restore again.\n", r.config, s.Dir)
 	}
 	p.printState("restored", s, *r.dryRun)
+	p.warnAll(done.Warnings)
 	return p.emitRestored(r, b, done, nil)
 }
 
@@ -227,6 +233,7 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 		fmt.Fprintf(p.stdout, "\nAlso give each host its own subdirectory of %s, such as data/0 for replica 0.\n",
 			escape.ShellWord(filepath.Join(dir, dataName)))
 	}
+	p.warnAll(done.Warnings)
 	return p.emitRestored(r, b, done, new(clusterAsJSON(filepath.Join(dir, defaultConfig), next)))
 }
 
@@ -237,7 +244,8 @@ func (p *program) warnOfOneParty(dir string, next *config.Config) {
 			"which is enough to control it alone, and the key of an additional administrator",
 			next.AdminQuorum, len(next.Nodes)),
 		fmt.Sprintf("unless the other organisations trust you with that, delete %s and have each of them restore its own "+
-			"replica with -c and -i (\"If no key may leave its host\" in docs/backup.md)", escape.ShellWord(dir)),
+			"replica with \"recover restore\" (\"If no key may leave its host\" in docs/backup.md)",
+			escape.ShellWord(dir)),
 	})
 }
 
@@ -264,6 +272,14 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 	if err != nil {
 		return nil, cli.BadConfig(err)
 	}
+	owners := founding.Owners(next) // The new cluster closes the gaps that removed replicas have left.
+	for i, m := range clusterAsJSON("", next).Members {
+		if name := owners[strconv.Itoa(m.Index)]; name != "" {
+			delete(owners, strconv.Itoa(m.Index))
+			owners[strconv.Itoa(i)] = name
+		}
+	}
+	next.Organisations = owners.String()
 	next.ClusterID, next.Nodes, next.DataDir = fresh.ClusterID, fresh.Nodes, data
 	next.Epoch, next.Sealed, next.Durability, next.ClusterState = 1, nil, config.Disk, fresh.ClusterState
 	next.FormerIDs = append([]crypto.ClusterID{b.head.Header.Cluster}, b.from.FormerIDs...)

@@ -1,0 +1,215 @@
+package pbftd
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/server/storage/file"
+)
+
+func (p *program) recoverFinishCommand() *cobra.Command {
+	r := &recovery{program: p}
+	cmd := &cobra.Command{
+		Use:   "finish FILE...",
+		Short: "Check the organisations' votes, and switch this host to the new epoch",
+		Long: `finish needs a quorum of votes that match this host's, and names those that it ignores.
+The files may be saved emails. It updates the configuration, puts the new data directory
+in place, and keeps the previous ones under names that end in .old-N.`,
+		Args: cli.Args(1, math.MaxInt, "the files with the votes"),
+	}
+	start := cmd.Flags().Bool("start", false, "then run the replica")
+	fetch := cmd.Flags().Bool("fetch", false, "follow a quorum without a matching vote, and fetch the state from it")
+	return r.bind(cmd, func(files []string) error {
+		if err := r.finish(files, *fetch); err != nil || !*start {
+			return err
+		}
+		r.indexGiven = true
+		return p.serve(&r.options)
+	})
+}
+
+func (r *recovery) finish(files []string, fetch bool) error {
+	var voted pending
+	text, unread := os.ReadFile(r.staged + pendingSuffix)
+	_ = json.Unmarshal(text, &voted) // A damaged file has no valid ballot.
+	mine, err := readBallot(voted.Ballot, r.own)
+	if err != nil || !exists(r.staged) {
+		if mine = nil; !fetch {
+			return errors.Join(errors.New(`this host has no pending vote. If it has finished already, start the replica; `+
+				`otherwise run "recover seal" or "recover restore" first, or add --fetch`), unread)
+		}
+	}
+	all, err := r.readBallots(files)
+	if err != nil {
+		return err
+	}
+	won, err := r.count(all, mine, fetch)
+	if err != nil {
+		return err
+	}
+	next := won.next
+	if mine != nil && mine.plan == won.plan {
+		next.Nodes = voted.Nodes
+	} else {
+		r.compareWithFile(next, &replica.Sealed{})
+	}
+	switch x, _ := replica.Examine(r.live, io.Discard); { // The directory may be lost or damaged.
+	case fetch && x.Cluster == next.ClusterID && x.Epoch >= next.Epoch:
+		return fmt.Errorf("the votes are for epoch %d, but %s has already reached epoch %d", next.Epoch, r.live, x.Epoch)
+	case !fetch && x.Committed > voted.Committed:
+		return fmt.Errorf("the replica has gone on from batch %d to %d since it voted: all must vote once more with "+
+			"--again; if the others have finished already, add --fetch to drop those batches", voted.Committed, x.Committed)
+	}
+	if err := r.install(next, fetch); err != nil {
+		return err
+	}
+	fmt.Fprintf(r.stdout, "Replica %d is ready to start in epoch %d. Send %s to your clients.\n"+
+		"If a replica's key or host has changed, run \"%s certs\" once the cluster is up.\n",
+		r.Index, next.Epoch, r.config, r.names.Other)
+	return r.emit(clusterAsJSON(r.config, next))
+}
+
+// readBallots returns the valid ballots in some files. It skips the others, so that no party can block a recovery.
+func (r *recovery) readBallots(files []string) (all []*ballot, err error) {
+	for _, name := range files {
+		text, err := cli.ReadInput(name, r.stdin, founding.MaxFile)
+		if err != nil {
+			return nil, err
+		}
+		blocks := slices.DeleteFunc(identity.Blocks(text), func(b identity.Block) bool { return b.Type != ballotType })
+		if len(blocks) == 0 || len(blocks) > 4*config.MaxNodes {
+			r.ignore("%s, which has %d votes instead of 1 to %d", name, len(blocks), 4*config.MaxNodes)
+			continue
+		}
+		for _, block := range blocks {
+			data, damaged := block.Bytes()
+			if b, err := readBallot(data, r.own); cmp.Or(damaged, err) != nil {
+				r.ignore("a vote in %s, which was edited or damaged: %.200v", name, cmp.Or(damaged, err))
+			} else {
+				b.source, all = name, append(all, b)
+			}
+		}
+	}
+	return all, nil
+}
+
+func (r *recovery) ignore(format string, args ...any) {
+	r.warnAll([]string{"ignoring " + escape.Printable(fmt.Sprintf(format, args...))})
+}
+
+// count returns the ballot on which a quorum agrees, with the votes in its configuration. Unless fetch is set, it must
+// match mine. Anybody can make up a plan with keys of their own, so a plan that this host has not voted for also needs
+// a quorum of the keys in this host's file.
+func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, err error) {
+	if mine != nil {
+		all = append(all, mine)
+	}
+	for _, b := range all {
+		same := mine != nil && b.plan == mine.plan
+		if !fetch && !b.matches(mine) {
+			r.ignore("the vote of replica %d in %s: %s", b.replica, b.source, b.against(mine))
+			continue
+		}
+		votes, known := map[int]string{}, map[int]bool{}
+		for _, o := range all {
+			if i := o.replica; o.matches(b) {
+				votes[i] = o.vote
+				if i < len(r.own.Nodes) && !r.own.Nodes[i].Removed && r.own.Nodes[i].Key == b.next.Nodes[i].Key {
+					known[i] = true
+				}
+			}
+		}
+		follows := b.plan.Of == r.own.ClusterID
+		if b.plan.Cluster == r.own.ClusterID {
+			follows = b.plan.Epoch >= r.own.Epoch
+		}
+		switch {
+		case len(votes) < protocol.Quorum(b.next.NumReplicas()):
+		case !same && (!follows || len(known) < protocol.Quorum(r.own.NumReplicas())):
+		case won == nil:
+			won, b.next.Sealed = b, slices.Sorted(maps.Values(votes))
+			fmt.Fprintf(r.stderr, "the replicas %v agree on state %s\n", slices.Sorted(maps.Keys(votes)), b.state.State.Hex())
+		case !b.matches(won):
+			return nil, errors.New("the votes are from two attempts that each have a quorum: pass only those of the last")
+		}
+	}
+	switch {
+	case won != nil:
+		return won, nil
+	case fetch:
+		return nil, fmt.Errorf("fewer than %d of the replicas in %s agree on its successor: ask for the missing votes, "+
+			"or vote on this host too", protocol.Quorum(r.own.NumReplicas()), r.config)
+	}
+	return nil, fmt.Errorf("fewer than %d votes match this host's, including its own: ask for the missing ones, "+
+		"or see \"If the votes differ\" in docs/recovery.md", protocol.Quorum(mine.next.NumReplicas()))
+}
+
+func (b *ballot) matches(o *ballot) bool { return b.plan == o.plan && b.state == o.state }
+
+// against says how a ballot differs from this host's.
+func (b *ballot) against(mine *ballot) string {
+	lines := difference(mine.next, b.next)
+	lines = slices.DeleteFunc(lines, func(s string) bool { return strings.HasPrefix(s, "warning: ") })
+	switch {
+	case b.plan.Cluster != mine.plan.Cluster || b.plan.Epoch != mine.plan.Epoch:
+		return fmt.Sprintf("it is for epoch %d of cluster %x", b.plan.Epoch, b.plan.Cluster[:])
+	case b.plan != mine.plan:
+		return "it was made with other changes: " + strings.Join(lines, "; ")
+	}
+	return fmt.Sprintf("it is for another state, %s at batch %d", b.state.State.Hex(), b.state.N)
+}
+
+// install switches the host to next. The file goes first, because the old data refuses to start under it. An
+// interrupted call can be repeated.
+func (r *recovery) install(next *config.Config, fetch bool) error {
+	if exists(r.live) {
+		lock, err := file.Lock(filepath.Join(r.live, "LOCK"))
+		if err != nil {
+			return fmt.Errorf("the replica must be stopped first: %w", err)
+		}
+		defer lock.Close()
+	}
+	changed, err := configfile.ChangedKeys(r.own, next)
+	if err == nil && len(changed) > 0 {
+		_, kept := configfile.Former(r.config)
+		if err = configfile.Copy(r.config, kept); err == nil {
+			r.names.Notef(r.stderr, "kept the previous file as %s, which verifies older receipts and backups", kept)
+			err = configfile.Write(r.config, changed, next, func(w string) { r.warnAll([]string{w}) })
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if _, kept := configfile.Former(r.live); exists(r.live) {
+		if err := os.Rename(r.live, kept); err != nil {
+			return fmt.Errorf("%w; if it is a mount point, move its contents away, put those of %s in their place, "+
+				"and start the replica", err, r.staged)
+		}
+		r.names.Notef(r.stderr, "kept the previous data as %s: never start it, and delete it once all is well", kept)
+	}
+	if !fetch {
+		if err := cmp.Or(os.Rename(r.staged, r.live), file.OS().SyncDir(filepath.Dir(r.live))); err != nil {
+			return err
+		}
+	}
+	return r.discard()
+}

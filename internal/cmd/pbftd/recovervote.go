@@ -1,0 +1,151 @@
+package pbftd
+
+import (
+	"cmp"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/server/storage/file"
+)
+
+const (
+	ballotType               = "PBFT VOTE"
+	tagBallot     crypto.Tag = "pbft1/ballot\x00"
+	pendingSuffix            = ".json"
+)
+
+// A ballot is what a host sends to the others. It has a signature of its own, because the vote covers no addresses.
+type ballot struct {
+	plan plan
+	vote string // vote is the line for "sealed" in the configuration.
+
+	// The remaining fields are not sent.
+	next    *config.Config
+	replica int
+	source  string // source names the file that the ballot came in.
+	state   replica.Sealed
+}
+
+// pending is what a host remembers between its vote and the end of the recovery.
+type pending struct {
+	Ballot    []byte
+	Nodes     []config.Node // Nodes includes this host's own routes, such as tunnels.
+	Committed uint64        // Committed is how far the replica had got when it voted.
+}
+
+// readBallot decodes a ballot, and verifies it with the keys in its own plan. The caller must judge that plan.
+func readBallot(data []byte, own *config.Config) (_ *ballot, err error) {
+	in := crypto.NewReader(data)
+	signature := in.Bytes()
+	signed := data[len(data)-in.Len():]
+	b := &ballot{
+		plan: plan{crypto.ClusterID(in.Digest()), crypto.ClusterID(in.Digest()), in.U64(), string(in.Bytes())},
+		vote: string(in.Bytes()),
+	}
+	if err := in.Done(); err != nil {
+		return nil, err
+	}
+	if b.next, err = b.plan.apply(own); err != nil {
+		return nil, err
+	}
+	if b.replica, b.state, err = replica.CheckVote(b.next, b.vote); err != nil {
+		return nil, err
+	}
+	if strings.ContainsAny(b.vote, "\r\n") { // Base64 ignores them, but they would end up in the configuration.
+		return nil, errors.New("it contains a line break")
+	}
+	key := crypto.DevelopmentSigner(b.plan.Cluster, b.replica).Public()
+	if b.next.Keyed() {
+		if key, err = crypto.ParsePublicKey(b.next.Nodes[b.replica].Key); err != nil {
+			return nil, err
+		}
+	}
+	return b, crypto.Verify(key, b.plan.Cluster, tagBallot, signed, signature)
+}
+
+func (p plan) sign(signer crypto.Signer, vote string) []byte {
+	b := crypto.AppendU64(slices.Concat(p.Cluster[:], p.Of[:]), p.Epoch)
+	b = crypto.AppendString(crypto.AppendString(b, p.Settings), vote)
+	signature := signer.Sign(p.Cluster, tagBallot, b)
+	return append(crypto.AppendBytes(nil, signature[:]), b...)
+}
+
+// vote signs a plan and the state s, prints the ballot, and puts it into s.Vote. chain holds the old cluster's proofs,
+// and command is what the other organisations have to run.
+func (r *recovery) vote(p plan, next *config.Config, s *replica.Sealed, chain trust.Chain, command string) error {
+	signer := crypto.DevelopmentSigner(p.Cluster, r.Index)
+	if next.Keyed() {
+		files, unreadable := keyOwners(next, r.keyFiles())
+		key, err := identity.ReadKey(files[r.Index])
+		if err != nil {
+			return cmp.Or(unreadable, err)
+		}
+		signer = crypto.NewSigner(key)
+	}
+	if known, err := membership.FromData(r.own, r.own, chain); err == nil {
+		for i, n := range next.Nodes {
+			// A first of two routes is one of this host's own, which is kept unless the replica moves.
+			if routes := known.Routes(i); len(routes) > 1 && routes[1].Addr == n.Addr() && !slices.Contains(r.moved, i) {
+				next.Nodes[i] = r.own.Nodes[i]
+				next.Nodes[i].Key = n.Key
+			}
+		}
+	}
+	r.compareWithFile(next, s)
+	x, _ := replica.Examine(r.live, io.Discard) // The directory may be lost or damaged.
+	signed := p.sign(signer, s.Vote)
+	text, _ := json.Marshal(pending{signed, next.Nodes, x.Committed}) // These types can always be encoded.
+	if err := file.WriteFileAtomic(r.staged+pendingSuffix, text); err != nil {
+		return err
+	}
+	fmt.Fprintf(r.stderr, `replica %d votes to begin epoch %d at batch %d with state %s
+
+If you agree with all of the above, send the vote on standard output to every other organisation.
+Those that have not voted yet run:  %[5]s recover %[6]s >NAME.vote
+Once you have their votes, run:     %[5]s recover finish *.vote
+`, r.Index, p.Epoch, s.N, s.State.Hex(), r.names.Self, command+r.words)
+	s.Vote = string(pem.EncodeToMemory(&pem.Block{Type: ballotType, Bytes: signed}))
+	_, err := io.WriteString(r.stdout, s.Vote)
+	return err
+}
+
+// compareWithFile adds to the report s how next differs from this host's file. Borrowed data could hide a change
+// otherwise, by claiming that the cluster had already made it.
+func (r *recovery) compareWithFile(next *config.Config, s *replica.Sealed) {
+	for _, line := range difference(r.own, next) {
+		switch {
+		case slices.Contains(linesOf(s.Settings+s.Warnings), strings.TrimSpace(line)):
+			continue
+		case strings.HasPrefix(line, "warning: "):
+			s.Warnings += line + "\n"
+		default:
+			line = "compared with " + r.config + ": " + line
+			s.Settings += line + "\n"
+		}
+		fmt.Fprintln(r.stderr, line)
+	}
+	admin := filepath.Join(filepath.Dir(r.config), adminKey)
+	if _, err := findKey(admin, "administrator", next.Admins); err != nil {
+		r.warnAll([]string{"the key in " + admin + " is unreadable, or will not be that of an administrator"})
+	}
+}
+
+// difference is like founding.Difference, but ignores the epoch.
+func difference(from, to *config.Config) []string {
+	c := *from
+	c.Epoch = to.Epoch
+	return founding.Difference(&c, to)
+}

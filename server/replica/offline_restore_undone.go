@@ -1,0 +1,158 @@
+package replica
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/backup"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/storage"
+)
+
+// undone returns a warning for each power that comes back with e, the state of a backup, although a newer record
+// shows that it was taken away. The records cause nothing but warnings, so they need not be trusted.
+func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings []string, err error) {
+	for _, name := range o.Newer {
+		acts, last, err := o.readRecord(name)
+		if err != nil {
+			return nil, fmt.Errorf("cannot use %s as a newer record: %w", name, err)
+		}
+		note := func(format string, args ...any) {
+			warnings = append(warnings, escape.Printable("according to "+name+", "+fmt.Sprintf(format, args...)))
+		}
+		if last <= of.State.N {
+			note("nothing was revoked after the backup, but that record ends at batch %d and may be older", last)
+			continue
+		}
+		grants, keys := powersAfter(acts)
+		for _, g := range e.Grants() {
+			later := grants[g.Name]
+			if later["key"] != crypto.FormatPublicKey(g.Key[:]) {
+				later = nil
+			}
+			kept, _ := request.ParseRights(later["rights"]) // A revoked name has none.
+			if lost := g.Rights &^ kept; lost != 0 {
+				note("the restore undoes a revocation: the key %s of client %+q gets back the rights %s; "+
+					"repeat \"pbft revoke\" or \"pbft grant\"", crypto.FormatPublicKey(g.Key[:]), g.Name, lost)
+			}
+		}
+		for _, v := range o.Config.Agreed() {
+			restored := slices.ContainsFunc(of.Latest(), func(w config.Value) bool { return w.Value == v.Value })
+			if restored && !keys[v.Value] && (strings.HasPrefix(v.Name, "admins[") || strings.HasSuffix(v.Name, "].key")) {
+				note("the restore undoes a revocation: %s is again %s; replace that key", v.Name, v.Value)
+			}
+		}
+		for _, a := range acts {
+			if a.Batch > of.State.N && (a.Kind == request.ActSpace || a.Kind == request.ActChange) {
+				note("the backup lacks act %d (%s): %v", a.Serial, a.Kind, a.Changes)
+			}
+		}
+	}
+	for _, p := range e.Proposals(false) {
+		if p.State == request.ProposalOpen {
+			warnings = append(warnings, fmt.Sprintf("proposal %s is open in the backup, and keeps its approvals even if it "+
+				"was withdrawn or rejected later; check \"pbft proposals\"", p.ID()))
+		}
+	}
+	return warnings, nil
+}
+
+// powersAfter returns the values of each name's last grant in an audit trail, and the keys that administrators and
+// replicas have at its end.
+func powersAfter(acts []request.Act) (grants map[string]map[string]string, keys map[string]bool) {
+	grants, keys = map[string]map[string]string{}, map[string]bool{}
+	for _, a := range acts {
+		if a.Kind == request.ActStart || a.Kind == request.ActPresent { // The acts before these are incomplete.
+			clear(grants)
+			clear(keys)
+		}
+		grants[a.Client] = map[string]string{}
+		for _, d := range a.Changes {
+			grants[a.Client][d.Name] = d.After
+			if d.Name == "admin" || strings.HasSuffix(d.Name, "].key") {
+				keys[d.Before], keys[d.After] = false, true
+			}
+		}
+	}
+	return grants, keys
+}
+
+// maxRecord is the size limit for a saved audit trail, in bytes.
+const maxRecord = 256 << 20
+
+// readRecord returns the audit trail in a data directory, a backup or a JSON file, and the last batch that it covers.
+func (o RestoreOptions) readRecord(name string) (acts []request.Act, last uint64, err error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer func() { _ = f.Close() }()
+	var e *execution.Engine
+	switch info, err := f.Stat(); {
+	case err == nil && info.IsDir():
+		i, err := storage.Inspect(name, execution.Expendable)
+		if err != nil {
+			return nil, 0, err
+		}
+		defer func() { _ = i.Close() }()
+		if i.Cluster != o.From.ClusterID {
+			return nil, 0, errors.New("it belongs to another cluster")
+		}
+		if e, _, err = openHistory(i); err != nil {
+			return nil, 0, err
+		}
+	case backup.IsFile(name):
+		if e, err = loadBackup(f, o.From); err != nil {
+			return nil, 0, err
+		}
+	default:
+		var saved []struct {
+			Serial, Batch uint64
+			Kind, Client  string
+			Changes       []request.Difference
+		}
+		err := json.NewDecoder(io.LimitReader(f, maxRecord)).Decode(&saved)
+		for _, a := range saved {
+			acts = append(acts,
+				request.Act{Serial: a.Serial, Batch: a.Batch, Kind: a.Kind, Client: a.Client, Changes: a.Changes})
+		}
+		if err != nil || len(acts) == 0 || acts[0].Serial != 1 {
+			return nil, 0, errors.Join(errors.New(`it is not the complete output of "pbft audit --json"`), err)
+		}
+		return acts, cmp.Or(acts[len(acts)-1].Batch, math.MaxUint64), nil // Earlier rules do not date their acts.
+	}
+	for page, _ := e.Acts(0); len(page) > 0; page, _ = e.Acts(uint64(len(acts))) {
+		acts = append(acts, page...)
+	}
+	return acts, e.LastExecuted(), nil
+}
+
+// loadBackup returns an engine that holds the state of a backup in memory.
+func loadBackup(r io.Reader, from *config.Config) (*execution.Engine, error) {
+	in, err := backup.NewReader(r, from)
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := from.WithShared(config.EncodeValues(in.Header.Latest()))
+	if err != nil {
+		return nil, err
+	}
+	c := engineConfig(cfg, 0)
+	c.MaxStateBytes = math.MaxInt
+	e, err := execution.New(c, noApplication{})
+	if err != nil {
+		return nil, err
+	}
+	return e, adopt(e, in)
+}
