@@ -12,6 +12,7 @@ import (
 func TestEveryAgreedKeyIsASetting(t *testing.T) {
 	c := defaults()
 	c.RulesVersion, c.AppVersion, c.AdminQuorum = 1, 1, 2 // Agreed omits these keys while they have their defaults.
+	c.Nodes, c.Organisations = make([]Node, 1), "north=0"
 	for _, k := range keysOf(c) {
 		if covered := slices.Contains(c.Agreed(), Value{k.name, k.kind.text()}); covered != k.agreed {
 			t.Errorf("%s: agreed is %v in the table of keys, but %v in package rules", k.name, k.agreed, covered)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // The shared values are a cluster's members, their addresses, and the values that the replicas agree on. They can be
@@ -160,6 +161,10 @@ func (c *Config) setAdmins(list string) error {
 			return err
 		}
 		admins = append(admins, key)
+	}
+	// A single key that takes the place of another belongs to the same organisation.
+	if gone, added := rules.Without(c.Admins, admins), rules.Without(admins, c.Admins); len(gone) == 1 && len(added) == 1 {
+		c.Organisations = strings.ReplaceAll(c.Organisations, gone[0], added[0])
 	}
 	c.Admins = admins
 	return nil

@@ -32,6 +32,11 @@ type Act struct {
 	Approvals []string `json:"approvals,omitempty"` // Approvals holds the approving administrators, starting with By.
 	Proposal  string   `json:"proposal,omitempty"`  // Proposal is the id of the proposal, if there was one.
 
+	Reason string `json:"reason,omitempty"` // Reason is the reason that the author gave.
+
+	// Organisations maps the keys and replica indexes in the act to the organisations that held them at the time.
+	Organisations map[string]string `json:"organisations,omitempty"`
+
 	Client  string      `json:"client,omitempty"` // Client is the name whose grant the act concerns.
 	Changes []ActChange `json:"changes"`
 }
@@ -170,6 +175,7 @@ func actOf(x *pbftv1.Act) Act {
 	a := Act{
 		Serial: x.GetSerial(), Kind: x.GetKind(), Batch: x.GetBatch(), By: x.GetBy(), Holder: x.GetHolder(),
 		Approvals: x.GetApprovals(), Proposal: x.GetProposal(), Client: x.GetClient(), Changes: []ActChange{},
+		Reason: x.GetReason(), Organisations: x.GetOrganisations(),
 	}
 	if x.GetTimeUs() != 0 {
 		a.Time = time.UnixMicro(x.GetTimeUs()).UTC()
@@ -196,7 +202,7 @@ func (c *Client) describeFromTrail(ctx context.Context, a *agenda, all []Review)
 	defer cancel()
 	for act, err := range c.Audit(ctx, 0) {
 		if r := missing[act.Proposal]; r != nil && act.Batch != 0 { // An act without a batch predates the trail.
-			r.Changes = r.Changes[:0]
+			r.Changes = describeRevocation(r.Organisation)
 			for _, d := range act.Changes {
 				r.Changes = append(r.Changes, "set "+d.String())
 			}

@@ -38,9 +38,7 @@ func (m *members) checkAdmins(next *config.Config) error {
 	if slices.Equal(next.Admins, m.Config.Admins) || slices.Contains(next.Admins, m.own) {
 		return nil
 	}
-	staying := slices.DeleteFunc(slices.Clone(next.Admins), func(key string) bool {
-		return !slices.Contains(m.Config.Admins, key)
-	})
+	staying := rules.Without(next.Admins, rules.Without(next.Admins, m.Config.Admins))
 	if m.Config.AdminQuorum > 1 && rules.CountAdmins(staying) >= next.AdminQuorum {
 		return nil
 	}

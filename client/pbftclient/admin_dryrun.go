@@ -36,7 +36,7 @@ func (c *Client) DryRun(ctx context.Context, p *Plan) (Effect, error) {
 		return Effect{}, err
 	}
 	f, err := withView(ctx, c, func(ctx context.Context, v *clusterview.View) (forecast, error) {
-		return rehearse(ctx, v, p.op)
+		return rehearse(ctx, v, p.note.Wrap(p.op))
 	})
 	switch {
 	case err != nil:

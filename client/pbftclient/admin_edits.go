@@ -21,7 +21,8 @@ const (
 )
 
 // An Edit is a change to a cluster's members or settings, for [Client.PlanEdit]. It is created by [AddReplica],
-// [RemoveReplica], [ReplaceReplica], [ChangeKey] or [SetValues].
+// [RemoveReplica], [ReplaceReplica], [ChangeKey], [SetValues], [AddOrganisation], [RemoveOrganisation] or
+// [NameOrganisations].
 type Edit struct {
 	// apply modifies p.After, and checks that the cluster can cope with the change.
 	apply func(m *members, p *Plan) error
@@ -98,8 +99,8 @@ func ChangeKey(index int, key string) Edit {
 				"if it has lost its key, make a new one on its host and run \"pbft member key %[1]d KEY\"",
 				index, escape.Printable(s.Err.Error()))
 		case reported == "":
-			return fmt.Errorf("replica %d has no next key: run \"pbftd key replica-%[1]d.pem.next\" on its host, "+
-				"next to its current key file", index)
+			return fmt.Errorf("replica %d has no next key: on its host, run \"pbftd key\" with the name of its "+
+				"key file and the suffix .next, such as replica.pem.next or replica-%[1]d.pem.next", index)
 		}
 		next, err := parseKey(p.After, cmp.Or(key, reported))
 		if err != nil {

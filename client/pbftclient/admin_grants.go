@@ -19,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 const (
@@ -46,6 +47,9 @@ type GrantInfo struct {
 	// Manager is the holder of [RightAdmin] who granted the name and may change it. It is set only while admin_quorum is
 	// above 1.
 	Manager string
+
+	// Organisation is the organisation whose removal revokes the name. It is empty or "none" if there is none.
+	Organisation string
 }
 
 // NewGrant returns a grant of rights to the holder of a public key, which is written as "pbft key" prints it. Its IDs
@@ -114,7 +118,7 @@ func listGrants(after string) clusterview.Query[*pbftv1.ListGrantsResponse] {
 func grantInfo(x *pbftv1.Grant) GrantInfo {
 	names := slices.Concat(x.GetRights(), x.GetNarrowRights())
 	rights, _ := request.ParseRights(strings.Join(names, ",")) // An empty or invalid list gives no rights.
-	return GrantInfo{x.GetName(), x.GetKey(), rights, x.GetClientIds(), x.GetManager()}
+	return GrantInfo{x.GetName(), x.GetKey(), rights, x.GetClientIds(), x.GetManager(), x.GetOrganisation()}
 }
 
 // PlanGrant prepares a grant or, if g.Rights is 0, the revocation of g.Name. If g.IDs is 0, the name gets 16 client
@@ -122,6 +126,12 @@ func grantInfo(x *pbftv1.Grant) GrantInfo {
 //
 // While admin_quorum is above 1, the plan is unneeded if the administrators have already made exactly this grant.
 func (c *Client) PlanGrant(ctx context.Context, g Grant) (*Plan, error) {
+	return c.PlanGrantFor(ctx, g, "")
+}
+
+// PlanGrantFor is like [Client.PlanGrant], but gives the name to an organisation, or to "none". By default, the name
+// keeps its organisation, or else gets that of the caller. Only an administrator can choose another.
+func (c *Client) PlanGrantFor(ctx context.Context, g Grant, organisation string) (*Plan, error) {
 	if c.o.Key == nil {
 		return nil, errNoKey
 	}
@@ -130,6 +140,9 @@ func (c *Client) PlanGrant(ctx context.Context, g Grant) (*Plan, error) {
 		g.IDs = defaultIDs
 	}
 	if _, err := request.ParseGrant(g.AppendOp(nil)); err != nil {
+		return nil, markedError{err, ErrInvalid}
+	}
+	if err := rules.CheckNames(organisation); err != nil && organisation != "" && organisation != rules.Nobody {
 		return nil, markedError{err, ErrInvalid}
 	}
 	if err := c.awaitLimits(ctx); err != nil {
@@ -142,14 +155,20 @@ func (c *Client) PlanGrant(ctx context.Context, g Grant) (*Plan, error) {
 	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
 		ctx, cancel := clusterview.WithTrips(ctx, lookupTimeout, clusterview.AskTrips, v.Dialer.Pool.RoundTrip)
 		defer cancel()
-		p := &Plan{Grant: &g, Replica: -1}
+		p := &Plan{Grant: &g, Replica: -1, note: request.Note{Organisation: organisation}}
 		wanted := GrantInfo{Name: g.Name, Key: crypto.FormatPublicKey(g.Key[:]), Rights: g.Rights, IDs: g.IDs}
 		now, witnesses := lookUpGrant(ctx, v, wanted)
+		wanted.Organisation = cmp.Or(organisation, now.Organisation)
 		if several && g.Rights != 0 && now == wanted && v.Voters().Decide(witnesses) && isAdmin(v) {
 			p.Unneeded = true
 			return p, nil
 		}
 		p.Changes, p.op = describeGrant(&g, now), g.AppendOp(nil)
+		owners := v.Found.Owners()
+		if organisation == "" && now.Organisation != rules.Nobody && !owners.Has(now.Organisation) {
+			wanted.Organisation = owners[publicKey(v.Dialer.Key)]
+		}
+		p.Changes = append(p.Changes, describeOwner(&g, wanted.Organisation, now)...)
 		if witnesses == 0 && g.Rights != 0 {
 			p.Changes = append(p.Changes, unknownGrant)
 		}
@@ -189,7 +208,7 @@ func lookUpGrant(ctx context.Context, v *clusterview.View, wanted GrantInfo) (no
 			continue
 		}
 		if same := tally.Add(a.Replica, a.Value); v.Voters().Vouch(same) {
-			now, witnesses = a.Value, same
+			now, witnesses, wanted.Organisation = a.Value, same, a.Value.Organisation
 		}
 		if witnesses != 0 && (now != wanted || v.Voters().Decide(witnesses)) {
 			break

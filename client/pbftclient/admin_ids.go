@@ -29,6 +29,8 @@ type standing struct {
 	several  bool   // several is set if admin_quorum is above 1.
 	spent    bool   // spent is set if the id "admin" has no numbers left.
 	readOnly bool   // readOnly is set if the key was last found to lack RightSubmit.
+
+	removedIn uint64 // removedIn is the epoch in which a change by this client removes its own key, or 0.
 }
 
 func (c *Client) standing() standing {

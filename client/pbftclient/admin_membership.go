@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
@@ -14,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // A Membership is the latest configuration that a cluster has ordered, as confirmed by f+1 voters.
@@ -99,6 +101,7 @@ func askMembers(ctx context.Context, v *clusterview.View, timeout time.Duration)
 		return nil, cmp.Or(needQuorum(v), err)
 	}
 	m.Latest, m.unchanging = latest, v.Found.Unchanging
+	owners := rules.ParseOwners(m.Config.Organisations)
 	for i, n := range m.Config.Nodes {
 		absent := ReplicaStatus{
 			Index: i, Addr: n.Addr(), Key: n.Key, State: "unreachable", Err: errors.New("its epoch has not begun"),
@@ -109,7 +112,7 @@ func askMembers(ctx context.Context, v *clusterview.View, timeout time.Duration)
 		case errors.Is(m.status[i].Err, clusterview.ErrRemoved) && !n.Removed:
 			m.status[i] = absent
 		}
-		m.status[i].Votes = m.votes(i)
+		m.status[i].Votes, m.status[i].Organisation = m.votes(i), owners[strconv.Itoa(i)]
 	}
 	return m, nil
 }
@@ -168,7 +171,8 @@ func (c *Client) AwaitEpoch(ctx context.Context, epoch uint64) error {
 	defer done()
 	for {
 		err := v.Resolve(ctx, clusterview.AskTimeout)
-		if err == nil && hasEntered(v, epoch) {
+		// If the epoch removes this key, a refusal by f+1 voters is the only sign of it that the client will get.
+		if err == nil && (hasEntered(v, epoch) || v.Found.Refused && epoch <= c.standing().removedIn) {
 			return nil
 		}
 		if err != nil && ctx.Err() == nil {

@@ -10,8 +10,10 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // A client changes a cluster in three steps. It edits a copy of the cluster's latest configuration, submits the copy,
@@ -64,8 +66,21 @@ type Plan struct {
 	Grant    *Grant  // Grant is the grant or revocation that the request makes or approves, or nil.
 	Proposal *Review // Proposal is the proposal that the request approves, or nil.
 
+	note          request.Note // note precedes op in the request.
+	removesCaller bool
+
 	op    []byte // op is the encoded operation.
 	epoch uint64 // epoch is the latest epoch that had been ordered when a change was planned.
+}
+
+// SetReason attaches a reason of up to 256 bytes to the request, such as the number of a ticket. The approvers and the
+// audit trail see it. It needs rules_version 3.
+func (p *Plan) SetReason(reason string) error {
+	if err := (request.Note{Reason: reason}).Check(); err != nil {
+		return markedError{err, ErrInvalid}
+	}
+	p.note.Reason = reason
+	return nil
 }
 
 // An Effect says what an administrator's request has done or, after [Client.DryRun], would do.
@@ -120,6 +135,10 @@ func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (
 	if err := edit.apply(m, p); err != nil {
 		return nil, err
 	}
+	next.Organisations = founding.Owners(&next).String()
+	if next.Organisations != "" && m.Config.RulesVersion < rules.OrganisationsSince {
+		return nil, &RejectedError{rules.NamesTooEarly.With()}
+	}
 	settings, err := membership.Settings(&next)
 	if err != nil {
 		return nil, markedError{err, ErrInvalid}
@@ -132,6 +151,8 @@ func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (
 		return nil, err
 	}
 	p.Changes, p.op = describeChange(m.Config, &next), (&Change{From: m.Digest, Settings: settings}).AppendOp(nil)
+	p.Changes = append(p.Changes, describeClients(grantsOf(ctx, v), m.Config, &next, p.note.Organisation)...)
+	p.removesCaller = !slices.Contains(next.Admins, m.own)
 	return p, nil
 }
 
@@ -167,6 +188,15 @@ func PlanWithdrawal(id ProposalID) *Plan {
 	}
 }
 
+// PlanRejection prepares the rejection of a proposal. Rejections close it once the remaining administrators are too
+// few to approve it.
+func PlanRejection(id ProposalID) *Plan {
+	return &Plan{
+		Changes: []string{"reject proposal " + id.String()}, Replica: -1,
+		op: (&request.Vote{Proposal: id, Reject: true}).AppendOp(nil),
+	}
+}
+
 var errNoPlan = invalidf("the Plan is empty: create it with a method such as PlanEdit")
 
 // Apply sends the request of a plan, and waits until it has been executed. If the cluster's rules do not allow it, the
@@ -177,7 +207,7 @@ func (c *Client) Apply(ctx context.Context, p *Plan) (Effect, error) {
 	if done, err := c.checkPlan(p); done {
 		return Effect{}, err
 	}
-	r, err := c.submitAsAdmin(ctx, p.op, request.KindConfig)
+	r, err := c.submitAsAdmin(ctx, p.note.Wrap(p.op), request.KindConfig)
 	if err != nil {
 		return Effect{}, err
 	}
@@ -194,6 +224,11 @@ func (c *Client) Apply(ctx context.Context, p *Plan) (Effect, error) {
 	}
 	if _, err := fmt.Sscanf(e.Message, "epoch %d", &e.Epoch); err != nil && p.After != nil {
 		e.Epoch = p.epoch + 1
+	}
+	if p.removesCaller {
+		c.mu.Lock()
+		c.confirm.standing.removedIn = e.Epoch
+		c.mu.Unlock()
 	}
 	return e, nil
 }

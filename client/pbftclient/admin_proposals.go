@@ -36,6 +36,7 @@ const (
 	ProposalWithdrawn ProposalState = request.ProposalWithdrawn // Its author has withdrawn it.
 	ProposalExpired   ProposalState = request.ProposalExpired   // It did not get enough approvals in time.
 	ProposalVoid      ProposalState = request.ProposalVoid      // Something that it depended on has changed.
+	ProposalRejected  ProposalState = request.ProposalRejected  // Too few administrators are left to approve it.
 )
 
 // A Proposal is a grant, a revocation or a change that an administrator has asked for. It takes effect
@@ -46,11 +47,17 @@ type Proposal struct {
 	Change *Change // Change is nil unless the proposal changes the members or settings.
 	Space  *Space  // Space is nil unless the proposal sets or removes a space.
 
-	// State is the state as of the cluster's last request. An open proposal may have expired since.
+	// State may be out of date if the replicas run an earlier release: an open proposal may have expired.
 	State ProposalState
 
 	Author    string   // Author is the public key of the proposing administrator, as written in the configuration.
 	Approvals []string // Approvals holds the keys that have approved the proposal, beginning with Author.
+
+	Rejections []string // Rejections holds the keys that have rejected the proposal.
+	Rationale  string   // Rationale is the reason that the author gave. It is neither checked nor escaped.
+
+	// Organisation is the owner of the name that Grant concerns, or the organisation whose clients Change revokes.
+	Organisation string
 
 	Created, Expires time.Time
 	Enacted          time.Time // Enacted is zero unless the proposal has taken effect.
@@ -239,7 +246,8 @@ func (l *listing) confirmed(voters agree.Voters) (all []*pbftv1.AdminProposal, c
 
 // isLater reports whether a is a later version of a proposal than b. Both versions must have been confirmed.
 func isLater(a, b *pbftv1.AdminProposal) bool {
-	return cmp.Or(cmp.Compare(a.GetState(), b.GetState()), cmp.Compare(len(a.GetApprovals()), len(b.GetApprovals()))) > 0
+	return cmp.Or(cmp.Compare(a.GetState(), b.GetState()), cmp.Compare(len(a.GetApprovals()), len(b.GetApprovals())),
+		cmp.Compare(len(a.GetRejections()), len(b.GetRejections()))) > 0
 }
 
 func decodeProposals(confirmed []*pbftv1.AdminProposal) ([]Proposal, error) {
@@ -270,6 +278,7 @@ func decodeProposal(x *pbftv1.AdminProposal) (Proposal, error) {
 	p := Proposal{
 		ID: content.ID(), Change: op.Change, State: ProposalState(x.GetState()),
 		Author: x.GetAuthor(), Approvals: x.GetApprovals(), Created: time.UnixMicro(x.GetCreatedUs()),
+		Rejections: x.GetRejections(), Rationale: op.Reason, Organisation: op.Organisation,
 	}
 	p.Expires = p.Created.Add(rules.ProposalLifetime)
 	if p.Space = (*Space)(op.Space); op.Change == nil && op.Space == nil {

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
@@ -31,6 +33,8 @@ type Review struct {
 
 	Needed int    // Needed is the number of approvals that an open proposal needs. It is 0 for other proposals.
 	Reason string // Reason says why a void proposal has become void.
+
+	Organisations map[string]string // Organisations maps the keys of the administrators to their organisations.
 }
 
 // ReviewProposals is like [Client.Proposals], but also describes each proposal. The client needs a key.
@@ -80,12 +84,12 @@ func (c *Client) agenda(ctx context.Context, v *clusterview.View, enacted bool) 
 
 // review describes the chosen proposals.
 func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
-	grants, grantsErr := a.currentGrants(ctx, chosen)
+	grants := grantsOf(ctx, a.view)
 	history := a.history()
 	all := make([]Review, len(chosen))
 	for i, x := range chosen {
 		r := &all[i]
-		r.Proposal = x
+		r.Proposal, r.Organisations = x, founding.Owners(a.Config)
 		if x.State == ProposalOpen {
 			r.Needed = a.Config.AdminQuorum
 		}
@@ -96,35 +100,47 @@ func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
 		case x.Space != nil:
 			r.Changes = a.describeSpace(ctx, x.Space, x.State == ProposalOpen)
 		case x.Change != nil:
-			next, err := a.parse(x.Change.Settings)
-			if err != nil {
-				r.Changes = []string{fmt.Sprintf("make a change that this program does not understand: %v", err)}
-			} else {
-				r.Changes = describeChange(a.base(x.Change, history), next)
-			}
-		case x.State != ProposalOpen:
-			r.Changes = describeGrant(x.Grant, GrantInfo{})
-		case grantsErr != nil:
-			r.Changes = append(describeGrant(x.Grant, GrantInfo{}), unknownGrant)
+			a.reviewChange(r, a.base(x.Change, history), grants)
 		default:
-			r.Changes = describeGrant(x.Grant, grants[x.Grant.Name])
+			reviewGrant(r, grants)
 		}
 	}
 	return all
 }
 
-// currentGrants returns the cluster's grants by name. It fetches them only if one of the chosen proposals is an open
-// grant or revocation, and otherwise returns an empty map.
-func (a *agenda) currentGrants(ctx context.Context, chosen []Proposal) (map[string]GrantInfo, error) {
-	byName := make(map[string]GrantInfo)
-	if !slices.ContainsFunc(chosen, func(x Proposal) bool { return x.Grant != nil && x.State == ProposalOpen }) {
-		return byName, nil
+// reviewChange describes a change of the members or settings. base may be nil.
+func (a *agenda) reviewChange(r *Review, base *config.Config, grants grantSource) {
+	if base != nil {
+		r.Organisations = founding.Owners(base)
 	}
-	all, err := askGrants(ctx, a.view)
-	for _, g := range all {
-		byName[g.Name] = g
+	switch next, err := a.parse(r.Change.Settings); {
+	case err != nil:
+		r.Changes = []string{fmt.Sprintf("make a change that this program does not understand: %v", err)}
+	case base != nil && r.State == ProposalOpen:
+		r.Changes = append(describeChange(base, next), describeClients(grants, base, next, r.Organisation)...)
+	default:
+		r.Changes = append(describeChange(base, next), describeRevocation(r.Organisation)...)
 	}
-	return byName, err
+}
+
+func reviewGrant(r *Review, grants grantSource) {
+	var now GrantInfo
+	var doubts []string
+	if r.State == ProposalOpen {
+		if all, err := grants(); err != nil {
+			doubts = []string{unknownGrant}
+		} else if i := slices.IndexFunc(all, func(g GrantInfo) bool { return g.Name == r.Grant.Name }); i >= 0 {
+			now = all[i]
+		}
+	}
+	r.Changes = slices.Concat(describeGrant(r.Grant, now), describeOwner(r.Grant, r.Organisation, now), doubts)
+}
+
+// A grantSource returns the cluster's grants, which it fetches when they are first needed.
+type grantSource func() ([]GrantInfo, error)
+
+func grantsOf(ctx context.Context, v *clusterview.View) grantSource {
+	return sync.OnceValues(func() ([]GrantInfo, error) { return askGrants(ctx, v) })
 }
 
 // PlanApproval prepares the approval of a proposal, which [Plan.Proposal] describes. Read that description first,
@@ -160,7 +176,7 @@ func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*
 		return p, nil
 	}
 	if r.Change.From != a.Digest {
-		return nil, errors.New("the configuration has just changed: try again")
+		return nil, notYetError{errors.New("the configuration has just changed: try again")}
 	}
 	next, err := a.parse(r.Change.Settings)
 	if err != nil {
@@ -178,7 +194,7 @@ func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*
 			return nil, err
 		}
 	}
-	p.Before, p.After = a.Config, next
+	p.Before, p.After, p.removesCaller = a.Config, next, !slices.Contains(next.Admins, a.own)
 	return p, nil
 }
 
@@ -196,7 +212,9 @@ func (a *agenda) whyVoid(x *Proposal, history membership.SettingsIndex) string {
 		case x.Change != nil && later.Change != nil && later.Change.From == x.Change.From:
 			reason := fmt.Sprintf("proposal %s has changed the members or settings since", later.ID)
 			if next, err := a.parse(later.Change.Settings); err == nil {
-				reason += " (" + strings.Join(describeChange(a.base(later.Change, history), next), "; ") + ")"
+				all := strings.Join(describeChange(a.base(later.Change, history), next), "; ")
+				changes, _, _ := strings.Cut(all, "; warning: ")
+				reason += " (" + changes + ")"
 			}
 			return reason
 		}

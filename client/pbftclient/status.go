@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -66,6 +67,8 @@ type ReplicaStatus struct {
 	Key   string // Key is the replica's public key, or empty if the replicas have no keys.
 	Votes bool   // Votes is false for a member that has been added and does not vote yet.
 
+	Organisation string // Organisation is the confirmed name of the replica's organisation, or empty.
+
 	// State describes the replica in one word. If the replica has answered, State is its own claim: "starting", "normal",
 	// "changing", "learner" or "halted". Otherwise State is "unreachable", or "refuses" if the replica does not accept
 	// this client's key.
@@ -122,11 +125,12 @@ func askStatus(ctx context.Context, v *clusterview.View) (*Status, error) {
 // askReplicas returns the status of each replica by index, including those that were removed.
 func askReplicas(ctx context.Context, v *clusterview.View) []ReplicaStatus {
 	answers := clusterview.AskAll(ctx, v, clusterview.GetStatus)
-	all := make([]ReplicaStatus, len(answers))
+	all, owners := make([]ReplicaStatus, len(answers)), v.Found.Owners()
 	for i, a := range answers {
 		all[i] = ReplicaStatus{
 			Index: i, Addr: v.Addrs[i], Key: v.Known.Endpoint(i).Key, Votes: v.Voters().Has(i),
 			State: (&health.Replica{Claim: a.Value, Err: a.Err}).State(), Claim: a.Value, Err: a.Err,
+			Organisation: owners[strconv.Itoa(i)],
 		}
 	}
 	return all

@@ -198,6 +198,14 @@ groups:
           summary: The space {{ $labels.prefix }} uses more than 80 % of its quota.
           description: Its writes will soon be refused. Delete keys, or raise the quota. See docs/spaces.md.
 
+      - alert: PBFTProposalOpen
+        expr: max by (job) (pbft_open_proposals) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: A proposal is waiting for the administrators.
+          description: Read it with "pbft proposals", and approve or reject it. See docs/administrators.md.
+
       - alert: PBFTAgreedTimeAhead
         expr: pbft_agreed_time_ahead_seconds > 0
         for: 2m

@@ -266,6 +266,19 @@ tests:
         eval_time: 6m
         exp_samples: [{labels: '{prefix="north/"}', value: 1}]
 
+  - name: PBFTProposalOpen
+    interval: 1m
+    input_series:
+      - {series: 'pbft_open_proposals{job="pbft", instance="a"}', values: '0 1 1 0 0'}
+      - {series: 'pbft_open_proposals{job="pbft", instance="b"}', values: '0 1 1 0 0'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="PBFTProposalOpen", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{job="pbft"}', value: 1}]
+      - expr: count by (job) (ALERTS{alertname="PBFTProposalOpen", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+
   - name: PBFTAgreedTimeAhead
     interval: 1m
     input_series:

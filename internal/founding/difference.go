@@ -80,7 +80,8 @@ func describeNodes(from, to []config.Node, was, is rules.Owners) (lines []string
 		case n.Key == old.Key:
 			line = fmt.Sprintf("move %s from %s to %s", was.Replica(i), where(old), where(n))
 		case where(n) == where(old):
-			line = fmt.Sprintf("give %s at %s the key %s in place of %s", was.Replica(i), n.Addr(), n.Key, old.Key)
+			line = fmt.Sprintf("give %s at %s the key %s in place of %s", was.Replica(i), n.Addr(),
+				cmp.Or(n.Key, "(none)"), cmp.Or(old.Key, "(none)"))
 		default:
 			line = fmt.Sprintf("replace %s at %s with one at %s, which has the key %s",
 				was.Replica(i), old.Addr(), where(n), n.Key)
@@ -91,15 +92,11 @@ func describeNodes(from, to []config.Node, was, is rules.Owners) (lines []string
 }
 
 func describeAdmins(from, to []string, was, is rules.Owners) (lines []string) {
-	for _, key := range from {
-		if !slices.Contains(to, key) {
-			lines = append(lines, "remove the administrator "+was.Label(key))
-		}
+	for _, key := range rules.Without(from, to) {
+		lines = append(lines, "remove the administrator "+was.Label(key))
 	}
-	for _, key := range to {
-		if !slices.Contains(from, key) {
-			lines = append(lines, "add the administrator "+is.Label(key))
-		}
+	for _, key := range rules.Without(to, from) {
+		lines = append(lines, "add the administrator "+is.Label(key))
 	}
 	switch {
 	case len(to) > rules.CountAdmins(to) && !slices.Equal(from, to):

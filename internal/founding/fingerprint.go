@@ -64,6 +64,16 @@ func CheckCertificates(c *config.Config, file []byte) error {
 	return nil
 }
 
+// FindCertificates returns a replica's valid certificates in the text of a cluster.crt, or nil if it has none.
+func FindCertificates(n config.Node, file []byte) []byte {
+	for pair := range slices.Chunk(identity.Blocks(file), 2) {
+		if stored, err := checkPair(n, pair); err == nil {
+			return stored.PEM()
+		}
+	}
+	return nil
+}
+
 func checkPair(n config.Node, blocks []identity.Block) (stored identity.Stored, err error) {
 	key, err := crypto.ParsePublicKey(n.Key)
 	if err != nil {

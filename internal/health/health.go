@@ -172,13 +172,14 @@ func (c *Cluster) Problems() (all []Problem) {
 	for _, find := range clusterConditions {
 		add(find(c), -1, "")
 	}
+	owners := c.view.Found.Owners()
 	for _, r := range c.Replicas {
 		role := ""
 		if c.Position != nil && c.Position.Primary == r.Index {
 			role = " (the primary)"
 		}
 		for _, find := range replicaConditions {
-			add(find(c, &r), r.Index, fmt.Sprintf("replica %d%s at %s ", r.Index, role, r.Addr))
+			add(find(c, &r), r.Index, fmt.Sprintf("%s%s at %s ", owners.Replica(r.Index), role, r.Addr))
 		}
 	}
 	return all

@@ -3,6 +3,8 @@ package membership
 import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // SeveralAdmins reports whether f+1 voters say that admin_quorum is above 1, now or in the next epoch.
@@ -12,6 +14,26 @@ func (r Resolution) SeveralAdmins() bool {
 		x := r.Responses[i]
 		return max(x.GetPresent().GetAdminQuorum(), x.GetNext().GetAdminQuorum()) > 1
 	}))
+}
+
+// Owners returns the organisations of the current epoch, as far as its proof or f+1 voters confirm them.
+func (r Resolution) Owners() rules.Owners {
+	if r.Cluster == nil {
+		return nil
+	}
+	if r.Cluster.settings != nil {
+		return rules.OwnersOf(r.Cluster.settings)
+	}
+	var reported agree.Tally[string]
+	for i, x := range r.Responses {
+		if x != nil {
+			reported.Add(i, rules.ValuesOf(SettingsOf(x.GetPresent()))[rules.OrganisationsName])
+		}
+	}
+	if text, ok := reported.Agreed(r.Cluster.Voters()); ok {
+		return rules.ParseOwners(text)
+	}
+	return nil
 }
 
 // InForce reports whether f+1 voters say that the current epoch has the settings with this digest.

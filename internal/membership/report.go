@@ -138,6 +138,8 @@ type report struct {
 	// id and proofs may be set despite an error, if the endpoint answered with an unexpected key.
 	id     crypto.ClusterID
 	proofs trust.Chain
+
+	strangerDenied bool // strangerDenied is set if the holder of that key has refused the client.
 }
 
 // fetch asks a replica for its configuration, and for the proofs of the epochs after the given one.

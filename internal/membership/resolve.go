@@ -96,7 +96,7 @@ func (r Resolver) Resolve(ctx context.Context, c *Cluster) (Resolution, error) {
 	}
 	found := Resolution{Cluster: s.cluster}
 	if errors.Is(err, ErrUnconfirmed) || errors.Is(err, ErrDenied) {
-		found.Refused = s.cluster.Voters().Vouch(s.where((*report).denied))
+		found.Refused = errors.Is(err, ErrDenied) || s.cluster.Voters().Vouch(s.where((*report).denied))
 	}
 	for _, src := range s.current {
 		found.Responses = append(found.Responses, src.last.response)
@@ -253,7 +253,7 @@ func (s *search) ask(ctx context.Context, src *source, after uint64) report {
 	}
 	defer func() { _ = l.Close() }()
 	stranger := fetch(ctx, l, after)
-	r.id, r.proofs = stranger.id, stranger.proofs
+	r.id, r.proofs, r.strangerDenied = stranger.id, stranger.proofs, stranger.denied()
 	return r
 }
 

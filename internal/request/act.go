@@ -1,6 +1,7 @@
 package request
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -25,6 +26,7 @@ const (
 	ActPropose  = "propose"
 	ActApprove  = "approve"
 	ActWithdraw = "withdraw"
+	ActReject   = "reject"
 )
 
 // Unknown stands for a value that was never recorded.
@@ -41,12 +43,25 @@ type Act struct {
 	Approvals  []string
 	Proposal   string
 
+	Reason        string
+	Organisations string // in the form of rules.Owners
+
 	Client  string
 	Changes []Difference
 }
 
 // A Difference holds a value before and after an act. A value that is not set is empty.
 type Difference struct{ Name, Before, After string }
+
+// Member returns the index of the replica or the key of the administrator that the difference concerns, if any.
+func (d Difference) Member() string {
+	if d.Name == "admin" {
+		return cmp.Or(d.After, d.Before)
+	}
+	_, rest, _ := strings.Cut(d.Name, "nodes[")
+	index, _, _ := strings.Cut(rest, "]")
+	return index
+}
 
 // String describes the difference in one line. It does not escape the values.
 func (d Difference) String() string {
@@ -67,6 +82,9 @@ func (a *Act) Append(b []byte) []byte {
 	for _, s := range []string{a.Kind, a.By, a.Holder, strings.Join(a.Approvals, " "), a.Proposal, a.Client} {
 		b = crypto.AppendString(b, s)
 	}
+	if a.Reason != "" || a.Organisations != "" { // They take the form of a change without a name.
+		b = crypto.AppendString(crypto.AppendString(crypto.AppendString(b, ""), a.Reason), a.Organisations)
+	}
 	for _, d := range a.Changes {
 		b = crypto.AppendString(crypto.AppendString(crypto.AppendString(b, d.Name), d.Before), d.After)
 	}
@@ -82,7 +100,11 @@ func ReadAct(serial uint64, b []byte) Act {
 		By: text(), Holder: text(), Approvals: strings.Fields(text()), Proposal: text(), Client: text(),
 	}
 	for r.Len() > 0 && r.Err() == nil {
-		a.Changes = append(a.Changes, Difference{text(), text(), text()})
+		if name := text(); name == "" {
+			a.Reason, a.Organisations = text(), text()
+		} else {
+			a.Changes = append(a.Changes, Difference{name, text(), text()})
+		}
 	}
 	return a
 }

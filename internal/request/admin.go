@@ -131,12 +131,16 @@ func (g *GroupView) SelfRevocation() (name string, number uint64, ok bool) {
 
 // GrantsNarrowRights reports whether a group grants any of NarrowRights.
 func (g *GroupView) GrantsNarrowRights() bool {
+	return g.hasConfigOp(func(op *ConfigOp) bool { return op.Grant.Rights&NarrowRights != 0 })
+}
+
+func (g *GroupView) hasConfigOp(matches func(*ConfigOp) bool) bool {
 	var r Request
 	for cur := g.Cursor(); cur.Next(&r); {
 		if r.Kind != KindConfig {
 			continue
 		}
-		if op, _ := ParseConfigOp(r.Op); op.Grant.Rights&NarrowRights != 0 {
+		if op, _ := ParseConfigOp(r.Op); matches(&op) {
 			return true
 		}
 	}
@@ -168,19 +172,23 @@ func (g *GroupView) HasVote() bool {
 }
 
 // hasOp reports whether any request in the group matches, given its kind and the first byte of its operation. After
-// opRescue, it also tries the second byte.
+// opRescue, it also tries the operation that follows. It skips notes.
 func (g *GroupView) hasOp(matches func(kind Kind, code byte) bool) bool {
 	var r Request
 	for cur := g.Cursor(); cur.Next(&r); {
-		var code byte
-		if len(r.Op) > 0 {
-			code = r.Op[0]
-		}
-		if matches(r.Kind, code) || code == opRescue && len(r.Op) > 1 && matches(r.Kind, r.Op[1]) {
+		first := codeOf(r.Op)
+		if matches(r.Kind, first) || first == opRescue && len(r.Op) > 1 && matches(r.Kind, codeOf(r.Op[1:])) {
 			return true
 		}
 	}
 	return false
+}
+
+func codeOf(op []byte) byte {
+	if _, op = cutNote(op); len(op) == 0 {
+		return 0
+	}
+	return op[0]
 }
 
 // MisusesRescue reports whether a group has an operation from Rescue that must not be ordered. Replicas of earlier

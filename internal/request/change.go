@@ -44,6 +44,7 @@ func namesVersion(settings []byte) bool {
 
 // ConfigOp is a decoded operation of KindConfig. It is a grant or a revocation unless Change, Vote or Space is set.
 type ConfigOp struct {
+	Note
 	Grant  Grant
 	Change *Change
 	Vote   *Vote
@@ -62,11 +63,12 @@ func ParseConfigOp(op []byte) (x ConfigOp, err error) {
 	if len(op) > 0 && op[0] == opRescue {
 		op = op[1:]
 	}
+	x.Note, op = cutNote(op)
 	if len(op) > 0 && isSpaceOp(KindConfig, op[0]) {
 		x.Space, err = ParseSpace(op)
 		return x, err
 	}
-	if len(op) > 0 && (op[0] == opApprove || op[0] == opWithdraw) {
+	if len(op) > 0 && (op[0] == opApprove || op[0] == opWithdraw || op[0] == opReject) {
 		x.Vote, err = parseVote(op)
 		return x, err
 	}

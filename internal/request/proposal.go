@@ -37,14 +37,15 @@ const (
 	ProposalWithdrawn
 	ProposalExpired
 	ProposalVoid
+	ProposalRejected
 )
 
 // String returns the state as one word.
 func (s ProposalState) String() string {
-	if s < ProposalOpen || s > ProposalVoid {
+	if s < ProposalOpen || s > ProposalRejected {
 		return "unknown"
 	}
-	return [...]string{"open", "enacted", "withdrawn", "expired", "void"}[s-ProposalOpen]
+	return [...]string{"open", "enacted", "withdrawn", "expired", "void", "rejected"}[s-ProposalOpen]
 }
 
 // A Proposal is a grant, a revocation or a change, together with the administrators who have
@@ -58,7 +59,12 @@ type Proposal struct {
 	Approvals []Key // the administrators who have approved, starting with Author
 	CreatedUS int64 // the agreed time at which the proposal was made, in microseconds
 	EnactedUS int64 // the agreed time at which it took effect, or 0 if it has not
+
+	Rejections []Key // the administrators who have rejected it, and have not approved it since
 }
+
+// hasRejections is set in the stored state of a proposal if a list of rejections follows its approvals.
+const hasRejections = 0x80
 
 // ID computes the id of the proposal. It does not depend on the cluster's id, so that it stays the
 // same when a backup is restored. The signature of an approval names the cluster.
@@ -70,32 +76,51 @@ func (p *Proposal) ID() ProposalID {
 // Append appends the proposal in the encoding that is stored in the state.
 func (p *Proposal) Append(b []byte) []byte {
 	b = crypto.AppendBytes(append(crypto.AppendU64(b, p.Serial), p.Author[:]...), p.Op)
-	b = crypto.AppendU32(append(b, byte(p.State)), uint32(len(p.Approvals)))
-	for i := range p.Approvals {
-		b = append(b, p.Approvals[i][:]...)
+	if len(p.Rejections) == 0 {
+		b = appendKeys(append(b, byte(p.State)), p.Approvals)
+	} else {
+		b = appendKeys(appendKeys(append(b, byte(p.State)|hasRejections), p.Approvals), p.Rejections)
 	}
 	return crypto.AppendU64(crypto.AppendU64(b, uint64(p.CreatedUS)), uint64(p.EnactedUS))
 }
 
 // Size returns the number of bytes that Append appends.
 func (p *Proposal) Size() int {
-	return 8 + len(p.Author) + 4 + len(p.Op) + 1 + 4 + len(p.Approvals)*len(p.Author) + 8 + 8
+	rejections := 4*min(len(p.Rejections), 1) + len(p.Rejections)*len(p.Author)
+	return rejections + 8 + len(p.Author) + 4 + len(p.Op) + 1 + 4 + len(p.Approvals)*len(p.Author) + 8 + 8
 }
 
 // ReadProposal decodes the output of Proposal.Append. Op aliases the reader's bytes.
 func ReadProposal(r *crypto.Reader) (p Proposal) {
 	p.Serial, p.Author, p.Op, p.State = r.U64(), r.Digest(), r.Bytes(), ProposalState(r.U8())
-	for n := r.U32(); n > 0 && r.Err() == nil; n-- {
-		p.Approvals = append(p.Approvals, r.Digest())
+	p.Approvals = readKeys(r)
+	if p.State&hasRejections != 0 {
+		p.State, p.Rejections = p.State&^hasRejections, readKeys(r)
 	}
 	p.CreatedUS, p.EnactedUS = int64(r.U64()), int64(r.U64())
 	return p
 }
 
-// A Vote is an administrator's request to approve a proposal, or to withdraw one of their own.
+func appendKeys(b []byte, keys []Key) []byte {
+	b = crypto.AppendU32(b, uint32(len(keys)))
+	for i := range keys {
+		b = append(b, keys[i][:]...)
+	}
+	return b
+}
+
+func readKeys(r *crypto.Reader) (keys []Key) {
+	for n := r.U32(); n > 0 && r.Err() == nil; n-- {
+		keys = append(keys, r.Digest())
+	}
+	return keys
+}
+
+// A Vote is an administrator's request to approve or reject a proposal, or to withdraw one of their own.
 type Vote struct {
 	Proposal ProposalID
 	Withdraw bool
+	Reject   bool
 }
 
 // AppendOp appends the vote to b, encoded as an operation of KindConfig.
@@ -103,14 +128,16 @@ func (v *Vote) AppendOp(b []byte) []byte {
 	code := byte(opApprove)
 	if v.Withdraw {
 		code = opWithdraw
+	} else if v.Reject {
+		code = opReject
 	}
 	return append(append(b, code), v.Proposal[:]...)
 }
 
-// parseVote decodes an operation whose code is opApprove or opWithdraw.
+// parseVote decodes an operation whose code is opApprove, opWithdraw or opReject.
 func parseVote(op []byte) (*Vote, error) {
 	if size := len(ProposalID{}); len(op) != 1+size {
 		return nil, fmt.Errorf("the id of a proposal must have %d bytes, got %d", size, len(op)-1)
 	}
-	return &Vote{Proposal: ProposalID(op[1:]), Withdraw: op[0] == opWithdraw}, nil
+	return &Vote{Proposal: ProposalID(op[1:]), Withdraw: op[0] == opWithdraw, Reject: op[0] == opReject}, nil
 }

@@ -56,7 +56,7 @@ func HasSpace(g *GroupView) bool { return g.hasOp(isSpaceOp) }
 
 // NeedsRules3 reports whether a valid group has an operation that is reserved for version 3 of the rules.
 func NeedsRules3(g GroupView) bool {
-	return string(NameOf(g.Client)) == AdminClient && (HasSpace(&g) || g.GrantsNarrowRights())
+	return string(NameOf(g.Client)) == AdminClient && (HasSpace(&g) || g.GrantsNarrowRights() || NotesOrRejects(&g))
 }
 
 // ParseSpace decodes and validates the output of Space.AppendOp. The set of operations that it accepts must not change;

@@ -17,6 +17,11 @@ func CountAdmins(admins []string) int {
 	return len(slices.Compact(slices.Sorted(slices.Values(admins))))
 }
 
+// Without returns the keys in admins that are not in others.
+func Without(admins, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(admins), func(key string) bool { return slices.Contains(others, key) })
+}
+
 // The limits on proposals in version 1. They apply to each administrator separately.
 const (
 	// ProposalLifetime is how long a proposal can be approved, in agreed time.

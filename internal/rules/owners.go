@@ -29,7 +29,7 @@ const (
 	AlreadyApproved Text = "you have approved proposal %s, and an approval cannot be taken back"
 
 	badOwners  Text = "organisations must list only current replicas and administrators, once each and in canonical order"
-	badName    Text = "a name must have 1 to 32 lower-case letters, digits and hyphens, and begin with a letter, got %q"
+	badOwner   Text = "a name must have 1 to 32 lower-case letters, digits and hyphens, and begin with a letter, got %q"
 	lookAlikes Text = "the name %q could be mistaken for %q: choose another one"
 )
 
@@ -118,7 +118,7 @@ func CheckNames(names ...string) error {
 		shape := similarPairs.Replace(similarLetters.Replace(name))
 		switch {
 		case !organisationName.MatchString(name):
-			return badName.Err(shorten(name))
+			return badOwner.Err(shorten(name))
 		case seen[shape] != "":
 			return lookAlikes.Err(name, seen[shape])
 		}

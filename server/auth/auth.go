@@ -192,7 +192,9 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 		return known, errors.New("there are no proposals in this cluster, because its rules_version is 0")
 	case a.version < rules.SpacesSince && request.HasSpace(g): // The same goes for spaces.
 		return known, rules.NoSpacesYet.Err(a.version)
-	// The same goes for the next two kinds of request.
+	// The same goes for the next three kinds of request.
+	case a.version < rules.OrganisationsSince && request.NotesOrRejects(g):
+		return known, rules.NamesTooEarly.Err()
 	case a.version < rules.RightsSince && g.GrantsNarrowRights():
 		return known, rules.NarrowRightsTooEarly.Err()
 	case a.adminRules.Separate() && g.HasRescue():

@@ -102,6 +102,11 @@ func (e *Engine) readChange(
 	if len(settings) > request.MaxSettings {
 		return nil, p, rules.SettingsTooLarge.Err(request.MaxSettings, len(settings))
 	}
+	if version < rules.OrganisationsSince {
+		if err := rules.RefuseOwners(settings); err != nil {
+			return nil, p, err
+		}
+	}
 	p, err = e.cfg.Settle(settings)
 	if err != nil && !rules.WellFormed(settings) {
 		err = rules.Malformed.Err()

@@ -21,6 +21,9 @@ import (
 
 // administer executes an operation of KindConfig that signer has signed, and returns its result.
 func (e *Engine) administer(op *request.ConfigOp, signer publicKey, x *consensus.Exec, out *Output) string {
+	if err := e.checkNote(op); err != nil {
+		return rules.Refusal(err)
+	}
 	latest := e.latestParams()
 	if latest.RulesVersion == 0 && !op.Versioned && op.Vote == nil {
 		return resultOf(e.enact(op, actBy(kindOf(op), signer), x, out))
@@ -30,9 +33,9 @@ func (e *Engine) administer(op *request.ConfigOp, signer publicKey, x *consensus
 	}
 	e.clients.grants.register.review(e.basis(x.TimeUS))
 	if op.Vote != nil {
-		return resultOf(e.vote(op.Vote, signer, x, out))
+		return resultOf(e.vote(op, signer, x, out))
 	}
-	return resultOf(e.propose(op, signer, x, out))
+	return resultOf(e.propose(e.withOwner(*op, signer), signer, x, out))
 }
 
 func resultOf(result string, refusal error) string {
@@ -44,6 +47,10 @@ func resultOf(result string, refusal error) string {
 
 // enact carries out a grant or a change, and records it as act a. If it is refused, nothing has changed.
 func (e *Engine) enact(op *request.ConfigOp, a request.Act, x *consensus.Exec, out *Output) (result string, err error) {
+	if err := e.checkNote(op); err != nil { // The organisation may have left since the proposal was made.
+		return "", err
+	}
+	owners := e.owners()
 	if op.Change != nil {
 		before := e.latestSettings()
 		result, err = e.change(op, x, out)
@@ -55,11 +62,18 @@ func (e *Engine) enact(op *request.ConfigOp, a request.Act, x *consensus.Exec, o
 		a.Client, a.Changes = op.Grant.Name, e.effectOf(op)
 		result, err = e.clients.changeGrant(op.Grant, "", x.N, e.grantableIDs(&op.Grant), out)
 	}
-	if err == nil {
-		e.renewAllowance(&op.Grant)
-		e.recordAct(a)
+	if err != nil {
+		return "", err
 	}
-	return result, err
+	e.renewAllowance(&op.Grant)
+	e.setOwner(&op.Grant, op.Organisation)
+	a.Reason = op.Reason
+	nameMembers(&a, owners)
+	e.recordAct(a)
+	if op.Change != nil {
+		e.settleClients(owners, op.Organisation, a, x.N, out)
+	}
+	return result, nil
 }
 
 // rehearse returns an operation in the form in which it would be carried out now, or the reason why it
@@ -67,17 +81,17 @@ func (e *Engine) enact(op *request.ConfigOp, a request.Act, x *consensus.Exec, o
 func (e *Engine) rehearse(op *request.ConfigOp, x *consensus.Exec) ([]byte, error) {
 	if op.Space != nil {
 		_, err := e.planSpace(op.Space)
-		return op.Space.AppendOp(nil), err
+		return op.Wrap(op.Space.AppendOp(nil)), err
 	}
 	if op.Change == nil {
 		_, err := e.clients.checkGrant(op.Grant, e.grantableIDs(&op.Grant))
-		return op.Grant.AppendOp(nil), err
+		return op.Wrap(op.Grant.AppendOp(nil)), cmp.Or(e.checkNote(op), err)
 	}
 	next, err := e.planChange(op, x)
 	if err != nil {
 		return nil, err
 	}
-	return (&request.Change{From: op.Change.From, Settings: next.Settings}).AppendOp(nil), nil
+	return op.Wrap((&request.Change{From: op.Change.From, Settings: next.Settings}).AppendOp(nil)), nil
 }
 
 // propose creates a proposal and approves it on behalf of its author. If the author already has an identical proposal
@@ -111,21 +125,48 @@ func (e *Engine) propose(op *request.ConfigOp, author publicKey, x *consensus.Ex
 	return e.approve(p, author, x, out)
 }
 
-// vote approves or withdraws a proposal.
-func (e *Engine) vote(v *request.Vote, admin publicKey, x *consensus.Exec, out *Output) (string, error) {
+// vote approves, rejects or withdraws a proposal.
+//
+// Rejections close a proposal only once the remaining administrators are too few to approve it, so they give nobody
+// more power than staying silent would.
+func (e *Engine) vote(op *request.ConfigOp, admin publicKey, x *consensus.Exec, out *Output) (string, error) {
 	r := &e.clients.grants.register
-	p, err := r.findOpen(v.Proposal)
+	p, err := r.checkVote(op.Vote, admin)
 	switch {
 	case err != nil:
 		return "", err
-	case !v.Withdraw:
+	case op.Vote.Withdraw:
+		p.State, r.changed = request.ProposalWithdrawn, true
+		e.reportAct(p.act(request.ActWithdraw, admin, p.Approvals)).Reason = op.Reason
+		return rules.Withdrawn.With(), nil
+	case !op.Vote.Reject:
 		return e.approve(p, admin, x, out)
-	case p.Author != admin:
-		return "", rules.NotTheAuthor.Err(p.id.String())
+	case !slices.Contains(p.Rejections, admin):
+		p.Rejections, r.changed = append(slices.Clip(p.Rejections), admin), true
+		e.reportAct(p.act(request.ActReject, admin, p.Approvals)).Reason = op.Reason
 	}
-	p.State, r.changed = request.ProposalWithdrawn, true
-	e.reportAct(p.act(request.ActWithdraw, admin, p.Approvals))
-	return rules.Withdrawn.With(), nil
+	distinct := map[publicKey]bool{}
+	for _, key := range e.latestParams().Admins {
+		distinct[key] = true
+	}
+	needed := len(distinct) - e.adminRules().Quorum + 1
+	if len(p.Rejections) >= needed {
+		p.State, r.changed = request.ProposalRejected, true
+	}
+	return rules.Rejected.With(len(p.Rejections), needed), nil
+}
+
+// checkVote returns the proposal that a vote concerns, or the reason for refusing the vote.
+func (r *register) checkVote(v *request.Vote, admin publicKey) (*proposal, error) {
+	p, err := r.findOpen(v.Proposal)
+	switch {
+	case err != nil:
+	case v.Withdraw && p.Author != admin:
+		err = rules.NotTheAuthor.Err(p.id.String())
+	case v.Reject && slices.Contains(p.Approvals, admin):
+		err = rules.AlreadyApproved.Err(p.id.String())
+	}
+	return p, err
 }
 
 // approve adds an approval to an open proposal, and enacts it if that completes the quorum.
@@ -137,6 +178,7 @@ func (e *Engine) approve(p *proposal, admin publicKey, x *consensus.Exec, out *O
 	if !slices.Contains(approvals, admin) {
 		approvals = append(slices.Clip(approvals), admin)
 	}
+	rejections := slices.DeleteFunc(slices.Clone(p.Rejections), func(key publicKey) bool { return key == admin })
 	if quorum := e.latestParams().AdminQuorum; len(approvals) < quorum {
 		r.changed = r.changed || len(approvals) > len(p.Approvals)
 		if len(p.Approvals) == 0 {
@@ -144,7 +186,7 @@ func (e *Engine) approve(p *proposal, admin publicKey, x *consensus.Exec, out *O
 		} else if len(approvals) > len(p.Approvals) {
 			e.reportAct(p.act(request.ActApprove, admin, approvals))
 		}
-		p.Approvals = approvals
+		p.Approvals, p.Rejections = approvals, rejections
 		return "", rules.Waiting.Err(p.id.String(), len(approvals), quorum)
 	}
 	result, err := e.enact(&p.op, p.act(kindOf(&p.op), p.Author, approvals), x, out)
@@ -152,6 +194,7 @@ func (e *Engine) approve(p *proposal, admin publicKey, x *consensus.Exec, out *O
 		return "", err
 	}
 	p.State, p.Approvals, p.EnactedUS = request.ProposalEnacted, approvals, e.dateUS(x.TimeUS)
+	p.Rejections = rejections
 	r.moveToRecord(p)
 	r.review(e.basis(x.TimeUS))
 	return result, nil
@@ -170,6 +213,8 @@ func (r *register) findOpen(id request.ProposalID) (*proposal, error) {
 		return nil, rules.AlreadyWithdrawn.Err(id.String())
 	case r.proposals[i].State == request.ProposalExpired:
 		return nil, rules.AlreadyExpired.Err(id.String())
+	case r.proposals[i].State == request.ProposalRejected:
+		return nil, rules.AlreadyRejected.Err(id.String())
 	case r.proposals[i].State == request.ProposalVoid:
 		return nil, rules.AlreadyVoid.Err(id.String())
 	}
@@ -233,17 +278,18 @@ func (e *Engine) basis(timeUS int64) *basis {
 	return &basis{e.dateUS(timeUS), e.SettingsDigest(), e.latestParams().Admins}
 }
 
+func (b *basis) removed(key publicKey) bool { return !slices.Contains(b.admins, key) }
+
 // judge returns the current state of a proposal, and the approvals that still count.
 func (b *basis) judge(p *proposal) (request.ProposalState, []publicKey) {
-	removed := func(key publicKey) bool { return !slices.Contains(b.admins, key) }
 	switch {
 	case p.State != request.ProposalOpen:
 	case b.nowUS-p.CreatedUS >= rules.ProposalLifetime.Microseconds():
 		return request.ProposalExpired, p.Approvals
-	case removed(p.Author), p.op.Change != nil && p.op.Change.From != b.settings:
+	case b.removed(p.Author), p.op.Change != nil && p.op.Change.From != b.settings:
 		return request.ProposalVoid, p.Approvals
-	case slices.ContainsFunc(p.Approvals, removed):
-		return p.State, slices.DeleteFunc(slices.Clone(p.Approvals), removed)
+	case slices.ContainsFunc(p.Approvals, b.removed):
+		return p.State, slices.DeleteFunc(slices.Clone(p.Approvals), b.removed)
 	}
 	return p.State, p.Approvals
 }
@@ -261,6 +307,9 @@ func (r *register) review(b *basis) {
 		state, approvals := b.judge(p)
 		r.changed = r.changed || state != p.State || len(approvals) < len(p.Approvals)
 		p.State, p.Approvals = state, approvals
+		if state == request.ProposalOpen && slices.ContainsFunc(p.Rejections, b.removed) {
+			p.Rejections, r.changed = slices.DeleteFunc(slices.Clone(p.Rejections), b.removed), true
+		}
 	}
 }
 

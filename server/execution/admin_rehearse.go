@@ -32,12 +32,13 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 	}
 	x := &consensus.Exec{N: e.lastN + 1, TimeUS: max(nowUS+e.leadUS(), e.lastTimeUS)}
 	reviewed := t.grants.register.reviewed(e.basis(x.TimeUS))
-	var err error
+	err := e.checkNote(op)
 	switch {
+	case err != nil:
 	case latest.RulesVersion == 0 && !op.Versioned && op.Vote == nil:
 	case slices.Contains(latest.Admins, signer):
 		return e.rehearseAsAdmin(op, signer, reviewed, x)
-	case !isGrant || !t.grants.holders[signer]:
+	case !isGrant || op.Organisation != "" || !t.grants.holders[signer]:
 		err = rules.NotAnAdmin.Err()
 	case e.adminRules().Separate():
 		// checkHolder consults the register, which execution would have reviewed first.
@@ -74,15 +75,11 @@ func (e *Engine) rehearseAsAdmin(op *request.ConfigOp, admin publicKey, r *regis
 	var p *proposal
 	var err error
 	if op.Vote != nil {
-		p, err = r.findOpen(op.Vote.Proposal)
+		p, err = r.checkVote(op.Vote, admin)
 	} else {
-		p, err = e.rehearseProposal(op, admin, r, x)
+		p, err = e.rehearseProposal(e.withOwner(*op, admin), admin, r, x)
 	}
-	withdraws := op.Vote != nil && op.Vote.Withdraw
-	if err == nil && withdraws && p.Author != admin {
-		err = rules.NotTheAuthor.Err(p.id.String())
-	}
-	if err != nil || withdraws {
+	if err != nil || op.Vote != nil && (op.Vote.Withdraw || op.Vote.Reject) {
 		return Rehearsal{Rejection: err}
 	}
 	approvals := len(p.Approvals)

@@ -140,7 +140,7 @@ func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consen
 	if e.revokesItself(&g, signer) {
 		return e.revokeOwnName(g, signer, x.N, out)
 	}
-	if op.Change != nil || op.Vote != nil || op.Space != nil || !t.grants.holders[signer] {
+	if op.Change != nil || op.Vote != nil || op.Space != nil || op.Organisation != "" || !t.grants.holders[signer] {
 		return "", rules.NotAnAdmin.Err()
 	}
 	holder, r := t.grants.owners[signer].grant, e.adminRules()
@@ -163,11 +163,15 @@ func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consen
 	if err != nil {
 		return "", err
 	}
-	before := e.standingOf(g.Name)
+	before, owner := e.standingOf(g.Name), OrganisationOf(e, holder.Name)
 	result, err := t.changeGrant(g, manager, x.N, e.grantableIDs(&g), out)
+	if err == nil {
+		e.setOwner(&g, owner)
+	}
 	if after := e.standingOf(g.Name); after != before {
 		a := actBy(kindOf(op), signer)
-		a.Holder, a.Client, a.Changes = holder.Name, g.Name, before.compare(after)
+		a.Holder, a.Client, a.Reason, a.Changes = holder.Name, g.Name, op.Reason, before.compare(after)
+		nameMembers(&a, rules.Owners{a.By: owner})
 		e.recordAct(a)
 		if used > 0 {
 			e.setPair(e.allowanceKey(holder.Name), sinceUS, used)

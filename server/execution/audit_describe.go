@@ -22,7 +22,7 @@ func actBy(kind string, signer publicKey) request.Act {
 // act returns an act that concerns the proposal.
 func (p *proposal) act(kind string, signer publicKey, approvals []publicKey) request.Act {
 	a := actBy(kind, signer)
-	a.Proposal, a.Client = p.id.String(), p.op.Grant.Name
+	a.Proposal, a.Client, a.Reason = p.id.String(), p.op.Grant.Name, p.op.Reason
 	for _, key := range approvals {
 		a.Approvals = append(a.Approvals, crypto.FormatPublicKey(key[:]))
 	}
@@ -49,7 +49,7 @@ func (e *Engine) effectOf(op *request.ConfigOp) []request.Difference {
 	if op.Change != nil {
 		return compareSettings(e.latestSettings(), op.Change.Settings)
 	}
-	return e.standingOf(op.Grant.Name).compare(newStanding(op.Grant, ""))
+	return e.standingOf(op.Grant.Name).compare(newStanding(op.Grant, "", op.Organisation))
 }
 
 // recalledAct describes a proposal that took effect before the trail began. earlier holds those that preceded it.
@@ -57,7 +57,7 @@ func (e *Engine) recalledAct(p *proposal, earlier []*proposal) request.Act {
 	a := p.act(kindOf(&p.op), p.Author, p.Approvals)
 	a.TimeUS = p.EnactedUS
 	if p.op.Change == nil { // A holder may have changed the name since any earlier proposal.
-		a.Changes = standing{request.Unknown, request.Unknown, request.Unknown}.compare(newStanding(p.op.Grant, ""))
+		a.Changes = standing{request.Unknown, request.Unknown, request.Unknown}.compare(newStanding(p.op.Grant, "", ""))
 		return a
 	}
 	for _, q := range slices.Backward(earlier) {
@@ -77,23 +77,23 @@ func (e *Engine) recalledAct(p *proposal, earlier []*proposal) request.Act {
 	return a
 }
 
-// A standing holds a name's key, rights, number of client ids and manager, as the trail shows them.
-type standing [4]string
+// A standing holds a name's key, rights, number of client ids, manager and organisation, as the trail shows them.
+type standing [5]string
 
-func newStanding(g request.Grant, manager string) standing {
+func newStanding(g request.Grant, manager, owner string) standing {
 	if g.Rights == 0 {
 		return standing{3: manager}
 	}
-	return standing{crypto.FormatPublicKey(g.Key[:]), g.Rights.String(), strconv.Itoa(int(g.IDs)), manager}
+	return standing{crypto.FormatPublicKey(g.Key[:]), g.Rights.String(), strconv.Itoa(int(g.IDs)), manager, owner}
 }
 
 func (e *Engine) standingOf(name string) standing {
-	return newStanding(e.clients.grantOf(name), e.clients.grants.register.managers[name])
+	return newStanding(e.clients.grantOf(name), e.clients.grants.register.managers[name], OrganisationOf(e, name))
 }
 
 // compare includes the values that stay the same, so that each act shows which key got which rights.
 func (s standing) compare(after standing) (all []request.Difference) {
-	for i, name := range (standing{"key", "rights", "ids", "manager"}) {
+	for i, name := range (standing{"key", "rights", "ids", "manager", "organisation"}) {
 		if s[i] != "" || after[i] != "" {
 			all = append(all, request.Difference{Name: name, Before: s[i], After: after[i]})
 		}
@@ -137,6 +137,8 @@ func auditedValues(settings []byte) map[string]string {
 		switch node, field, _ := strings.Cut(name, "."); {
 		case strings.HasPrefix(name, "admins["):
 			out["admin "+value] = value
+		case name == rules.OrganisationsName:
+			auditedOwners(value, out)
 		case field == "host":
 			out[node+".address"] = fmt.Sprintf("%s, ports %s and %s", value, values[node+".port"], values[node+".peer_port"])
 		case field != "port" && field != "peer_port":

@@ -53,6 +53,7 @@ func (e *Engine) appendAct(a *request.Act) {
 // reportAct dates an act of the current batch, and passes it to the host for its log.
 func (e *Engine) reportAct(a request.Act) *request.Act {
 	a.Batch, a.TimeUS = e.lastN, e.run.wallUS
+	nameMembers(&a, e.owners())
 	e.out.Acts = append(e.out.Acts, a)
 	return &e.out.Acts[len(e.out.Acts)-1]
 }

@@ -5,6 +5,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // ListActs returns a page of this replica's audit trail.
@@ -27,6 +28,7 @@ func actOf(a *request.Act) *pbftv1.Act {
 	x := &pbftv1.Act{
 		Serial: a.Serial, Kind: a.Kind, Batch: a.Batch, TimeUs: a.TimeUS,
 		By: a.By, Holder: a.Holder, Approvals: a.Approvals, Proposal: a.Proposal, Client: a.Client,
+		Reason: a.Reason, Organisations: rules.ParseOwners(a.Organisations),
 	}
 	for _, d := range a.Changes {
 		x.Changes = append(x.Changes, &pbftv1.ActChange{Name: d.Name, Before: d.Before, After: d.After})

@@ -20,7 +20,7 @@ func (a api) ListProposals(ctx context.Context,
 		out := &pbftv1.ListProposalsResponse{}
 		for i := range all {
 			op, _ := request.ParseConfigOp(all[i].Op)
-			if in.GetSpaces() || op.Space == nil && op.Grant.Rights&request.NarrowRights == 0 {
+			if in.GetSpaces() || op.Space == nil && op.Grant.Rights&request.NarrowRights == 0 && !op.NotesOrRejects() {
 				out.Proposals = append(out.Proposals, proposalOf(&all[i]))
 			}
 		}
@@ -36,12 +36,15 @@ func proposalOf(p *request.Proposal) *pbftv1.AdminProposal {
 	for _, key := range p.Approvals {
 		x.Approvals = append(x.Approvals, crypto.FormatPublicKey(key[:]))
 	}
+	for _, key := range p.Rejections {
+		x.Rejections = append(x.Rejections, crypto.FormatPublicKey(key[:]))
+	}
 	return x
 }
 
-// withManagers fills in the manager of each name in a page of grants.
+// withManagers fills in the manager and the organisation of each name in a page of grants.
 func (a api) withManagers(ctx context.Context, page *pbftv1.ListGrantsResponse) (*pbftv1.ListGrantsResponse, error) {
-	if a.config().AdminQuorum <= 1 {
+	if a.config().AdminQuorum <= 1 && a.config().Organisations == "" {
 		return page, nil
 	}
 	names := make([]string, len(page.GetGrants()))
@@ -51,7 +54,7 @@ func (a api) withManagers(ctx context.Context, page *pbftv1.ListGrantsResponse) 
 	return answer(ctx, func(ctx context.Context) (*pbftv1.ListGrantsResponse, error) {
 		managers, err := a.backend.Managers(ctx, names)
 		for i, manager := range managers {
-			page.Grants[i].Manager = manager
+			page.Grants[i].Manager, page.Grants[i].Organisation = manager[0], manager[1]
 		}
 		return page, err
 	})

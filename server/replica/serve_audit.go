@@ -63,6 +63,7 @@ func actFields(a *request.Act) []any {
 	for _, f := range [][2]string{
 		{"client", a.Client}, {"by", a.By}, {"holder", a.Holder}, {"proposal", a.Proposal},
 		{"approvals", strings.Join(a.Approvals, ",")}, {"changes", strings.Join(changes, "; ")},
+		{"organisations", a.Organisations}, {"reason", a.Reason},
 	} {
 		if f[1] != "" {
 			fields = append(fields, f[0], escape.Printable(f[1]))

@@ -2,22 +2,44 @@ package replica
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
 // Proposals returns the administrators' proposals. Those that have taken effect are included only if enacted is true.
 func (b backend) Proposals(ctx context.Context, enacted bool) ([]request.Proposal, error) {
-	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) []request.Proposal { return e.Proposals(enacted) })
+	return b.proposals(ctx, enacted)
 }
 
-// Managers returns, for each name, the client with the admin right that manages it, or "" if there is none.
-func (b backend) Managers(ctx context.Context, names []string) ([]string, error) {
-	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) []string {
-		managers := make([]string, len(names))
+// proposals judges expiry by this replica's clock, because the agreed time stands still in an idle cluster.
+func (r *Replica) proposals(ctx context.Context, enacted bool) ([]request.Proposal, error) {
+	all, err := inspectExecutor(ctx, r.exec, func(e *execution.Engine) []request.Proposal { return e.Proposals(enacted) })
+	for i, p := range all {
+		if p.State == request.ProposalOpen && time.Since(time.UnixMicro(p.CreatedUS)) >= rules.ProposalLifetime {
+			all[i].State = request.ProposalExpired
+		}
+	}
+	return all, err
+}
+
+func (r *Replica) collectProposals(ctx context.Context, to scrape) {
+	if all, err := r.proposals(ctx, false); err == nil {
+		open := slices.DeleteFunc(all, func(p request.Proposal) bool { return p.State != request.ProposalOpen })
+		gauge(to, "pbft_open_proposals", "Number of proposals that are waiting for approvals.", len(open))
+	}
+}
+
+// Managers returns, for each name, the client with the admin right that manages it, and its organisation. Either
+// may be empty.
+func (b backend) Managers(ctx context.Context, names []string) ([][2]string, error) {
+	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) [][2]string {
+		managers := make([][2]string, len(names))
 		for i, name := range names {
-			managers[i] = e.Manager(name)
+			managers[i] = [2]string{e.Manager(name), execution.OrganisationOf(e, name)}
 		}
 		return managers
 	})

@@ -74,7 +74,8 @@ func (n *names) facts(m *model) facts {
 	}
 	delete(want, "admin_quorum")
 	if m.partners != nil {
-		want["admin_quorum"] = strconv.Itoa(adminQuorum)
+		want["admin_quorum"] = strconv.Itoa(m.approvals)
+		want["organisations"] = n.organisations(m)
 	}
 	for name, value := range m.settings {
 		want[name] = strconv.Itoa(value)
@@ -152,7 +153,7 @@ func mayOmit(name, value string) bool {
 			return false
 		}
 	}
-	return name != "admin_quorum" && !strings.HasPrefix(name, "replica ")
+	return name != "admin_quorum" && name != "organisations" && !strings.HasPrefix(name, "replica ")
 }
 
 // inBytes converts a size such as "4 KiB" to a number of bytes, and returns any other value unchanged.

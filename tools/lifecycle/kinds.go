@@ -231,6 +231,6 @@ func planRaise(p *planner, s *step)   { p.raise(s.after) }
 func (p *planner) raise(m *model) {
 	m.raised = true
 	if p.several {
-		m.partners = partnerKeys
+		m.partners, m.approvals, m.orgs = partnerKeys, adminQuorum, map[int]int{}
 	}
 }

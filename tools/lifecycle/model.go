@@ -18,8 +18,12 @@ type model struct {
 	settings map[string]int   // settings holds the agreed values that the plan varies.
 	shutOut  int              // shutOut is the key that most recently lost its rights, or 0.
 
-	// If partners is not empty, those keys are administrators too, and adminQuorum keys must approve a change.
-	partners []int
+	// If partners is not empty, those keys are administrators too, and a change needs several approvals.
+	partners  []int
+	approvals int
+
+	// orgs maps the partners that joined as organisations to their replicas' indexes, or to -1 once those are gone.
+	orgs map[int]int
 
 	machine  string // machine is the application, "log" or "kv".
 	dataDir  string
@@ -59,6 +63,7 @@ func (m *model) clone() *model {
 	c := *m
 	c.members, c.admins = slices.Clone(m.members), slices.Clone(m.admins)
 	c.grants, c.settings = maps.Clone(m.grants), maps.Clone(m.settings)
+	c.partners, c.orgs = slices.Clone(m.partners), maps.Clone(m.orgs)
 	return &c
 }
 
@@ -82,5 +87,7 @@ func (m *model) indexes(except ...int) (all []int) {
 
 func (m *model) size() int   { return len(m.indexes()) }
 func (m *model) f() int      { return (m.size() - 1) / 3 }
-func (m *model) quorum() int { return (m.size()+m.f())/2 + 1 }
+func (m *model) quorum() int { return quorumOf(m.size()) }
 func (m *model) admin() int  { return m.admins[len(m.admins)-1] }
+
+func quorumOf(n int) int { return (n+(n-1)/3)/2 + 1 }

@@ -79,12 +79,21 @@ func (r *run) reassign(ctx context.Context, s *step) error {
 
 func (r *run) addMember(ctx context.Context, s *step) error {
 	next := s.after.members[s.target]
+	if len(s.after.orgs) > len(s.before.orgs) {
+		return r.addOrganisation(ctx, s)
+	}
 	return r.administer(ctx, s, "member", "add", r.endpoint(next.host), r.keys[next.key])
 }
 
 func (r *run) remove(ctx context.Context, s *step) error {
 	r.expectEnd(s.before, s.target)
-	if err := r.administer(ctx, s, "member", "remove", strconv.Itoa(s.target)); err != nil {
+	args := []string{"member", "remove", strconv.Itoa(s.target)}
+	for key := range s.before.orgs {
+		if !slices.Contains(s.after.partners, key) {
+			args = []string{"org", "remove", orgName(key)}
+		}
+	}
+	if err := r.administer(ctx, s, args...); err != nil {
 		return err
 	}
 	return r.awaitEnd(ctx, s.before, s.target, true)

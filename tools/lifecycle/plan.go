@@ -36,6 +36,7 @@ type planner struct {
 	used     map[*kind]bool
 	shrinks  bool // shrinks is true from the time the cluster has seven replicas until it has four.
 	several  bool // several is true if changes need several administrators, as soon as the rules allow that.
+	names    bool // names is false if the whole run uses a release, which has no organisations.
 	lastHost int
 	lastKey  int
 }
@@ -49,7 +50,7 @@ func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
 		grants:   map[string]grant{libraryClient: {p.newKey(), "submit,read", 16}, commandClient: {p.newKey(), "submit", 16}},
 		released: upgrade && p.theme == upgrading,
 	}
-	p.several = (seed+seed/uint64(themes))%2 == 0
+	p.several, p.names = (seed+seed/uint64(themes))%2 == 0, upgrade
 	if !m.released {
 		p.raise(m)
 	}
@@ -68,6 +69,9 @@ func (p *planner) next() *step {
 	m := p.history[len(p.history)-1]
 	s := &step{number: len(p.history), kind: p.chooseKind(m), before: m, after: m.clone(), target: -1, copyDisk: -1}
 	s.kind.plan(p, s)
+	if p.names {
+		planOrganisations(s)
+	}
 	if m.released {
 		// The old release has known bugs under all the harder circumstances, such as outages, so none is chosen.
 		s.file, s.checkFile = s.number-1, s.number

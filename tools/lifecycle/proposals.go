@@ -46,16 +46,17 @@ func (r *run) decidingLine(ctx context.Context, m *model, want facts, file strin
 	if m.partners == nil {
 		return r.pbft(m, file, args...), nil
 	}
-	turn := len(r.proposals)
-	second, last := m.partners[turn%len(m.partners)], m.partners[(turn+1)%len(m.partners)]
-	p, err := r.propose(ctx, m, m.admin(), second, file, args...)
+	turn := len(r.proposals) % len(m.partners)
+	order := slices.Concat(m.partners[turn:], m.partners[:turn])
+	last := order[m.approvals-2]
+	p, err := r.propose(ctx, m, append([]int{m.admin()}, order[:m.approvals-2]...), file, args...)
 	if err != nil {
 		return nil, err
 	}
 	_, err = r.await(ctx, m, func(all []*observation) string {
 		for _, o := range all {
 			if differences(o.facts(), want) == "" {
-				return fmt.Sprintf("replica %d has carried out proposal %s with only two approvals", o.index, p.ID)
+				return fmt.Sprintf("replica %d has carried out proposal %s before its last approval", o.index, p.ID)
 			}
 		}
 		return r.missingProposals(ctx, m, p)
@@ -68,12 +69,11 @@ func (r *run) decidingLine(ctx context.Context, m *model, want facts, file strin
 
 var proposalID = regexp.MustCompile(`proposal ([0-9a-f]{64})`)
 
-// propose has one administrator make a proposal, and a second one approve it. The author also approves it explicitly,
+// propose has the first key make a proposal, and the others approve it. The author also approves it explicitly,
 // which must not count as a further approval. All of these commands are safe to repeat.
-func (r *run) propose(ctx context.Context, m *model, author, second int, file string,
-	args ...string) (proposal, error) {
-	p := proposal{State: "PROPOSAL_STATE_OPEN", Approvals: []string{r.keys[author], r.keys[second]}}
-	_, err := r.insist(ctx, r.pbftAs(m, author, file, args...)...)
+func (r *run) propose(ctx context.Context, m *model, keys []int, file string, args ...string) (proposal, error) {
+	p := proposal{State: "PROPOSAL_STATE_OPEN"}
+	_, err := r.insist(ctx, r.pbftAs(m, keys[0], file, args...)...)
 	e, ok := errors.AsType[*commandError](err)
 	switch {
 	case err == nil:
@@ -82,7 +82,8 @@ func (r *run) propose(ctx context.Context, m *model, author, second int, file st
 		return p, err
 	}
 	p.ID = proposalID.FindStringSubmatch(e.stderr)[1]
-	for _, key := range []int{author, second} {
+	for _, key := range keys {
+		p.Approvals = append(p.Approvals, r.keys[key])
 		if _, err := r.insist(ctx, r.pbftAs(m, key, file, "approve", p.ID)...); err != nil {
 			return p, err
 		}
@@ -90,12 +91,12 @@ func (r *run) propose(ctx context.Context, m *model, author, second int, file st
 	return p, nil
 }
 
-// leaveProposalOpen proposes to revoke the Go client's rights, and leaves the proposal permanently one approval short.
+// leaveProposalOpen proposes to revoke the Go client's rights, and leaves the proposal short of approvals for good.
 func (r *run) leaveProposalOpen(ctx context.Context, m *model, file string) error {
 	if m.partners == nil {
 		return nil
 	}
-	p, err := r.propose(ctx, m, m.partners[0], m.partners[1], file, "revoke", libraryClient)
+	p, err := r.propose(ctx, m, m.partners[:2], file, "revoke", libraryClient)
 	r.proposals = append(r.proposals, p)
 	return err
 }

@@ -142,7 +142,9 @@ type Grant struct {
 	Manager string `protobuf:"bytes,5,opt,name=manager,proto3" json:"manager,omitempty"`
 	// The further rights, which may be any of query, events, history, metrics and backup. They have
 	// their own field, because older programs show no rights at all if one of them is unknown.
-	NarrowRights  []string `protobuf:"bytes,6,rep,name=narrow_rights,json=narrowRights,proto3" json:"narrow_rights,omitempty"`
+	NarrowRights []string `protobuf:"bytes,6,rep,name=narrow_rights,json=narrowRights,proto3" json:"narrow_rights,omitempty"`
+	// The organisation that the name belongs to. It is empty or "none" if there is none.
+	Organisation  string `protobuf:"bytes,7,opt,name=organisation,proto3" json:"organisation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -219,6 +221,13 @@ func (x *Grant) GetNarrowRights() []string {
 	return nil
 }
 
+func (x *Grant) GetOrganisation() string {
+	if x != nil {
+		return x.Organisation
+	}
+	return ""
+}
+
 var File_pbft_v1_access_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_access_proto_rawDesc = "" +
@@ -228,7 +237,7 @@ const file_pbft_v1_access_proto_rawDesc = "" +
 	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\"<\n" +
 	"\x12ListGrantsResponse\x12&\n" +
-	"\x06grants\x18\x01 \x03(\v2\x0e.pbft.v1.GrantR\x06grants\"\xa3\x01\n" +
+	"\x06grants\x18\x01 \x03(\v2\x0e.pbft.v1.GrantR\x06grants\"\xc7\x01\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
@@ -236,7 +245,8 @@ const file_pbft_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"client_ids\x18\x04 \x01(\rR\tclientIds\x12\x18\n" +
 	"\amanager\x18\x05 \x01(\tR\amanager\x12#\n" +
-	"\rnarrow_rights\x18\x06 \x03(\tR\fnarrowRights2V\n" +
+	"\rnarrow_rights\x18\x06 \x03(\tR\fnarrowRights\x12\"\n" +
+	"\forganisation\x18\a \x01(\tR\forganisation2V\n" +
 	"\rAccessService\x12E\n" +
 	"\n" +
 	"ListGrants\x12\x1a.pbft.v1.ListGrantsRequest\x1a\x1b.pbft.v1.ListGrantsResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"

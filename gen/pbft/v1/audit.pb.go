@@ -146,7 +146,11 @@ type Act struct {
 	// The name whose grant it concerns, if any.
 	Client string `protobuf:"bytes,9,opt,name=client,proto3" json:"client,omitempty"`
 	// The values before and after it.
-	Changes       []*ActChange `protobuf:"bytes,10,rep,name=changes,proto3" json:"changes,omitempty"`
+	Changes []*ActChange `protobuf:"bytes,10,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The reason that its author gave, if any.
+	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The organisation that each key and replica index in the act belonged to at the time, if it had one.
+	Organisations map[string]string `protobuf:"bytes,12,rep,name=organisations,proto3" json:"organisations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +255,20 @@ func (x *Act) GetChanges() []*ActChange {
 	return nil
 }
 
+func (x *Act) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Act) GetOrganisations() map[string]string {
+	if x != nil {
+		return x.Organisations
+	}
+	return nil
+}
+
 // ActChange holds a value before and after an act. A value is empty if it is not set, and "(unknown)" if it was never
 // recorded.
 type ActChange struct {
@@ -325,7 +343,7 @@ const file_pbft_v1_audit_proto_rawDesc = "" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\"J\n" +
 	"\x10ListActsResponse\x12 \n" +
 	"\x04acts\x18\x01 \x03(\v2\f.pbft.v1.ActR\x04acts\x12\x14\n" +
-	"\x05total\x18\x02 \x01(\x04R\x05total\"\x88\x02\n" +
+	"\x05total\x18\x02 \x01(\x04R\x05total\"\xa9\x03\n" +
 	"\x03Act\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\x04R\x06serial\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -337,7 +355,12 @@ const file_pbft_v1_audit_proto_rawDesc = "" +
 	"\bproposal\x18\b \x01(\tR\bproposal\x12\x16\n" +
 	"\x06client\x18\t \x01(\tR\x06client\x12,\n" +
 	"\achanges\x18\n" +
-	" \x03(\v2\x12.pbft.v1.ActChangeR\achanges\"M\n" +
+	" \x03(\v2\x12.pbft.v1.ActChangeR\achanges\x12\x16\n" +
+	"\x06reason\x18\v \x01(\tR\x06reason\x12E\n" +
+	"\rorganisations\x18\f \x03(\v2\x1f.pbft.v1.Act.OrganisationsEntryR\rorganisations\x1a@\n" +
+	"\x12OrganisationsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
 	"\tActChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
@@ -355,21 +378,23 @@ func file_pbft_v1_audit_proto_rawDescGZIP() []byte {
 	return file_pbft_v1_audit_proto_rawDescData
 }
 
-var file_pbft_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_pbft_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_pbft_v1_audit_proto_goTypes = []any{
 	(*ListActsRequest)(nil),  // 0: pbft.v1.ListActsRequest
 	(*ListActsResponse)(nil), // 1: pbft.v1.ListActsResponse
 	(*Act)(nil),              // 2: pbft.v1.Act
 	(*ActChange)(nil),        // 3: pbft.v1.ActChange
+	nil,                      // 4: pbft.v1.Act.OrganisationsEntry
 }
 var file_pbft_v1_audit_proto_depIdxs = []int32{
 	2, // 0: pbft.v1.ListActsResponse.acts:type_name -> pbft.v1.Act
 	3, // 1: pbft.v1.Act.changes:type_name -> pbft.v1.ActChange
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	4, // 2: pbft.v1.Act.organisations:type_name -> pbft.v1.Act.OrganisationsEntry
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_audit_proto_init() }
@@ -383,7 +408,7 @@ func file_pbft_v1_audit_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_audit_proto_rawDesc), len(file_pbft_v1_audit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

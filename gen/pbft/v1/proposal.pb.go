@@ -40,6 +40,8 @@ const (
 	// The state on which the proposal was based has changed, or its author is no longer an
 	// administrator.
 	ProposalState_PROPOSAL_STATE_VOID ProposalState = 5
+	// So many administrators have rejected the proposal that the others cannot approve it.
+	ProposalState_PROPOSAL_STATE_REJECTED ProposalState = 6
 )
 
 // Enum value maps for ProposalState.
@@ -51,6 +53,7 @@ var (
 		3: "PROPOSAL_STATE_WITHDRAWN",
 		4: "PROPOSAL_STATE_EXPIRED",
 		5: "PROPOSAL_STATE_VOID",
+		6: "PROPOSAL_STATE_REJECTED",
 	}
 	ProposalState_value = map[string]int32{
 		"PROPOSAL_STATE_UNSPECIFIED": 0,
@@ -59,6 +62,7 @@ var (
 		"PROPOSAL_STATE_WITHDRAWN":   3,
 		"PROPOSAL_STATE_EXPIRED":     4,
 		"PROPOSAL_STATE_VOID":        5,
+		"PROPOSAL_STATE_REJECTED":    6,
 	}
 )
 
@@ -94,7 +98,8 @@ type ListProposalsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether to include the proposals that have taken effect.
 	Enacted bool `protobuf:"varint,1,opt,name=enacted,proto3" json:"enacted,omitempty"`
-	// Whether to include proposals about spaces or narrow rights, which older programs cannot decode.
+	// Whether to include proposals about spaces or narrow rights, and those with a reason or an
+	// organisation. Older programs cannot decode any of these.
 	Spaces        bool `protobuf:"varint,2,opt,name=spaces,proto3" json:"spaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -208,7 +213,9 @@ type AdminProposal struct {
 	// The agreed time at which it was made, in microseconds since 1970.
 	CreatedUs int64 `protobuf:"varint,7,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
 	// The agreed time at which it took effect, or 0 if it has not.
-	EnactedUs     int64 `protobuf:"varint,8,opt,name=enacted_us,json=enactedUs,proto3" json:"enacted_us,omitempty"`
+	EnactedUs int64 `protobuf:"varint,8,opt,name=enacted_us,json=enactedUs,proto3" json:"enacted_us,omitempty"`
+	// The public keys of the administrators who have rejected it.
+	Rejections    []string `protobuf:"bytes,9,rep,name=rejections,proto3" json:"rejections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -299,6 +306,13 @@ func (x *AdminProposal) GetEnactedUs() int64 {
 	return 0
 }
 
+func (x *AdminProposal) GetRejections() []string {
+	if x != nil {
+		return x.Rejections
+	}
+	return nil
+}
+
 var File_pbft_v1_proposal_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_proposal_proto_rawDesc = "" +
@@ -308,7 +322,7 @@ const file_pbft_v1_proposal_proto_rawDesc = "" +
 	"\aenacted\x18\x01 \x01(\bR\aenacted\x12\x16\n" +
 	"\x06spaces\x18\x02 \x01(\bR\x06spaces\"M\n" +
 	"\x15ListProposalsResponse\x124\n" +
-	"\tproposals\x18\x01 \x03(\v2\x16.pbft.v1.AdminProposalR\tproposals\"\xf7\x01\n" +
+	"\tproposals\x18\x01 \x03(\v2\x16.pbft.v1.AdminProposalR\tproposals\"\x97\x02\n" +
 	"\rAdminProposal\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x12\x16\n" +
@@ -319,14 +333,18 @@ const file_pbft_v1_proposal_proto_rawDesc = "" +
 	"\n" +
 	"created_us\x18\a \x01(\x03R\tcreatedUs\x12\x1d\n" +
 	"\n" +
-	"enacted_us\x18\b \x01(\x03R\tenactedUs*\xb7\x01\n" +
+	"enacted_us\x18\b \x01(\x03R\tenactedUs\x12\x1e\n" +
+	"\n" +
+	"rejections\x18\t \x03(\tR\n" +
+	"rejections*\xd4\x01\n" +
 	"\rProposalState\x12\x1e\n" +
 	"\x1aPROPOSAL_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13PROPOSAL_STATE_OPEN\x10\x01\x12\x1a\n" +
 	"\x16PROPOSAL_STATE_ENACTED\x10\x02\x12\x1c\n" +
 	"\x18PROPOSAL_STATE_WITHDRAWN\x10\x03\x12\x1a\n" +
 	"\x16PROPOSAL_STATE_EXPIRED\x10\x04\x12\x17\n" +
-	"\x13PROPOSAL_STATE_VOID\x10\x052a\n" +
+	"\x13PROPOSAL_STATE_VOID\x10\x05\x12\x1b\n" +
+	"\x17PROPOSAL_STATE_REJECTED\x10\x062a\n" +
 	"\x0fProposalService\x12N\n" +
 	"\rListProposals\x12\x1d.pbft.v1.ListProposalsRequest\x1a\x1e.pbft.v1.ListProposalsResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 

@@ -29,7 +29,7 @@ refuses the approval, or there is no such open proposal.`,
 	o := defineMemberChange(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		id, err := parseProposalID(args[0])
-		if err := cmp.Or(err, p.checkWrite(o.write)); err != nil {
+		if err := cmp.Or(err, p.checkWrite(o.writes())); err != nil {
 			return err
 		}
 		return p.approve(ctx, c, id, o)
@@ -70,12 +70,23 @@ func (p *program) approve(ctx context.Context, c *cluster, id pbftclient.Proposa
 }
 
 func (p *program) withdrawCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "withdraw ID",
-		Short: "Withdraw one of your own proposals",
-		Args:  cli.Args(1, 1, "the id of a proposal"),
-	}
-	o := defineChange(cmd)
+	cmd := &cobra.Command{Use: "withdraw ID", Short: "Withdraw one of your own proposals"}
+	return p.closingCommand(cmd, pbftclient.PlanWithdrawal)
+}
+
+func (p *program) rejectCommand() *cobra.Command {
+	return p.closingCommand(&cobra.Command{
+		Use:   "reject ID",
+		Short: "Reject another administrator's proposal",
+		Long: `reject records that you oppose the proposal ID. The proposal is closed once the
+remaining administrators are too few to approve it. Until then, you can still approve it.`,
+	}, pbftclient.PlanRejection)
+}
+
+// closingCommand completes a command that withdraws or rejects a proposal.
+func (p *program) closingCommand(cmd *cobra.Command, plan func(pbftclient.ProposalID) *pbftclient.Plan) *cobra.Command {
+	o := defineChange(cmd).withReason(cmd)
+	cmd.Args = cli.Args(1, 1, "the id of a proposal")
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		id, err := parseProposalID(args[0])
 		if err != nil {
@@ -85,8 +96,8 @@ func (p *program) withdrawCommand() *cobra.Command {
 			return err
 		}
 		return p.carryOut(ctx, c, &change{
-			Plan: pbftclient.PlanWithdrawal(id), changeOptions: o, timeout: grantTimeout,
-			text: func(pbftclient.Effect) string { return fmt.Sprintf("proposal %s: withdrawn", id) },
+			Plan: plan(id), changeOptions: o, timeout: grantTimeout,
+			text: func(e pbftclient.Effect) string { return fmt.Sprintf("proposal %s: %s", id, e.Message) },
 		})
 	})
 	return cmd

@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 func (p *program) auditCommand() *cobra.Command {
@@ -91,25 +92,31 @@ func actText(a *pbftclient.Act) string {
 	if a.Client != "" {
 		heading += fmt.Sprintf(" %+q", a.Client) // Without escapes, a name that is not ASCII could imitate another.
 	}
-	lines := []string{heading}
+	lines, owners := []string{heading}, rules.Owners(a.Organisations)
 	alters := a.Kind == request.ActChange || a.Kind == request.ActSeal || a.Kind == request.ActRestore
 	for _, d := range a.Changes {
 		if alters && (d.Name == "admin" || strings.HasPrefix(d.Name, "nodes[")) {
 			d.Before = cmp.Or(d.Before, "(none)") // An addition must not look like a value that was already there.
 		}
+		if name := owners[request.Difference(d).Member()]; name != "" {
+			d.Name += " (" + name + ")"
+		}
 		lines = append(lines, d.String())
 	}
-	switch {
+	if a.Reason != "" {
+		lines = append(lines, fmt.Sprintf("the author's reason: %q", a.Reason))
+	}
+	switch by := owners.Label(a.By); {
 	case a.Holder != "":
-		lines = append(lines, fmt.Sprintf("done by %+q, a holder of the admin right, with the key %s", a.Holder, a.By))
+		lines = append(lines, fmt.Sprintf("done by %+q, a holder of the admin right, with the key %s", a.Holder, by))
 	case a.Proposal != "":
-		lines = append(lines, "proposal "+a.Proposal, "proposed by "+a.By)
+		lines = append(lines, "proposal "+a.Proposal, "proposed by "+by)
 	case a.By != "":
-		lines = append(lines, "done by "+a.By)
+		lines = append(lines, "done by "+by)
 	}
 	for _, key := range a.Approvals {
 		if key != a.By {
-			lines = append(lines, "approved by "+key)
+			lines = append(lines, "approved by "+owners.Label(key))
 		}
 	}
 	for i := range lines {

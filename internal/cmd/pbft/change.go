@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 const (
@@ -27,8 +29,17 @@ const (
 
 // changeOptions are the flags of the commands that change the cluster.
 type changeOptions struct {
-	json, dryRun *bool
-	write, force bool // write and force exist only for changes of members and settings.
+	json, dryRun       *bool
+	write, force, wait bool // These exist only for changes of members and settings, and for approvals.
+	reason             string
+}
+
+func (o *changeOptions) writes() bool { return o.write || o.wait }
+
+// withReason adds --reason to cmd.
+func (o *changeOptions) withReason(cmd *cobra.Command) *changeOptions {
+	cmd.Flags().StringVar(&o.reason, "reason", "", "a `TEXT` for the record, such as the number of a ticket")
+	return o
 }
 
 // defineChange adds to cmd the flags that all changes have in common.
@@ -39,7 +50,10 @@ func defineChange(cmd *cobra.Command) *changeOptions {
 // defineMemberChange is like defineChange, for a command that may change the members or the settings.
 func defineMemberChange(cmd *cobra.Command) *changeOptions {
 	o := defineChange(cmd)
-	cmd.Flags().BoolVar(&o.write, "write", false, "update the configuration file once the change has taken effect")
+	cmd.Flags().BoolVar(&o.write, "write", false,
+		"update the configuration file and cluster.crt if the change takes effect")
+	cmd.Flags().BoolVar(&o.wait, "wait", false,
+		"like --write, but wait for the other approvals and for a new replica, and complete a change of key")
 	cmd.Flags().BoolVar(&o.force, "force", false,
 		"go ahead if a quorum of the voters supports the change, even if others do not")
 	return o
@@ -77,7 +91,7 @@ type change struct {
 // carryOut applies a change, or rehearses it in a dry run, and reports the outcome.
 func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 	client, err := c.admin()
-	if err != nil {
+	if err := cmp.Or(err, x.SetReason(x.reason)); err != nil {
 		return err
 	}
 	send := client.Apply
@@ -87,7 +101,26 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 	limited, cancel := c.withTimeout(ctx, x.timeout)
 	defer cancel()
 	e, err := send(limited, x.Plan)
+	if r, ok := errors.AsType[*pbftclient.RejectedError](err); ok && x.Proposal != nil &&
+		r.Reason == rules.AlreadyEnacted.With(x.Proposal.ID.String()) { // Another approval has overtaken this one.
+		x.Unneeded, err = true, nil
+	}
+	if w := e.Waiting; w != nil && !*x.dryRun && x.Proposal == nil {
+		err = p.say(x.changeOptions, "%s", w.ID)
+	}
+	for _, line := range x.Changes { // An approver and a dry run see the whole description anyway.
+		if strings.HasPrefix(line, "warning: ") && err == nil && !*x.dryRun && !*x.json && x.Proposal == nil {
+			p.names.Notef(p.stderr, "%s", printable(line))
+		}
+	}
 	report := x.report(e, err)
+	if w := e.Waiting; w != nil && x.wait && !*x.dryRun {
+		p.names.Notef(p.stderr, "waiting with %d of %d approvals; the others approve with \"%s approve %s --wait\"",
+			w.Approvals, w.Needed, p.names.Self, w.ID)
+		e, err = c.awaitDecision(ctx, x, w.ID)
+		report = x.report(e, err)
+		report.Proposal = w.ID.String()
+	}
 	switch {
 	case err != nil:
 		err = p.whatToDo(err, request.AdminClient, 0)
@@ -181,7 +214,7 @@ func (p *program) showWaiting(c *cluster, x *change, w *pbftclient.Waiting) erro
 	err := fmt.Errorf("nothing has changed yet: this is proposal %s, "+
 		"which has %d of %d approvals\nthe other administrators can read it with \"%s proposals\", "+
 		"and approve it with \"%[4]s approve %[1]s\"", w.ID, w.Approvals, w.Needed, p.names.Self)
-	return cmp.Or(p.say(x.changeOptions, "%s", w.ID), error(coded{err, exitProposed}))
+	return coded{err, exitProposed}
 }
 
 // complete reports a request that the cluster has accepted. For a change of members or settings, it then waits for the
@@ -190,14 +223,20 @@ func (p *program) complete(ctx context.Context, c *cluster, x *change, e pbftcli
 	if err := p.say(x.changeOptions, "%s", printable(x.text(e))); err != nil {
 		return err
 	}
-	if x.Unneeded && x.write {
+	if x.Unneeded && x.writes() {
+		if err := c.confirm(ctx); err != nil { // The members may have been read just before the change.
+			return err
+		}
 		latest, err := c.Found.Latest()
+		if err == nil && latest.Pending {
+			err = c.awaitEpoch(ctx, latest.Epoch)
+		}
 		if err != nil {
 			return err
 		}
-		return p.refreshFile(c, latest.Config, latest.Config, true)
+		return p.renewFiles(ctx, c, latest.Config, latest.Config, x.changeOptions)
 	}
-	if x.After == nil || x.Unneeded {
+	if x.After == nil || e.Epoch == 0 {
 		return nil
 	}
 	if err := c.awaitEpoch(ctx, e.Epoch); err != nil {
@@ -208,13 +247,12 @@ func (p *program) complete(ctx context.Context, c *cluster, x *change, e pbftcli
 	if latest, err := c.Found.Latest(); err == nil && latest.Epoch >= e.Epoch {
 		now = latest.Config // This includes any changes that others have made since.
 	}
-	err := p.refreshFile(c, now, x.Before, x.write)
 	if x.then != "" && *x.json {
 		fmt.Fprintln(p.stderr, x.then)
 	} else if x.then != "" {
 		fmt.Fprintln(p.stdout, x.then)
 	}
-	if err != nil {
+	if err := p.renewFiles(ctx, c, now, x.Before, x.changeOptions); err != nil {
 		return fmt.Errorf("the change is in effect, but the file was not updated: %w", err)
 	}
 	return nil

@@ -45,7 +45,9 @@ that it may hand out.`,
 	list := cmd.Flags().String("rights", "submit,read", "what the client may do, as a `LIST` of the rights above")
 	ids := cmd.Flags().Uint32("ids", 16,
 		"the `NUMBER` of client ids that it may use; programs that run at the same time need one each")
-	o := defineChange(cmd)
+	owner := cmd.Flags().String("org", "", "the `NAME` of the organisation that the client belongs to, or none "+
+		"(default: its current one, or else yours)")
+	o := defineChange(cmd).withReason(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		rights, err := request.ParseRights(*list)
 		if err != nil {
@@ -61,7 +63,7 @@ that it may hand out.`,
 				return cli.Misused(err)
 			}
 		}
-		return p.grant(ctx, c, g, o)
+		return p.grant(ctx, c, g, *owner, o)
 	})
 	return cmd
 }
@@ -80,13 +82,17 @@ A client whose key was stolen can revoke its own name, with that key and without
 approvals. That needs rules_version 3.`,
 		Args: cli.Args(1, 1, "a name"),
 	}
-	o := defineChange(cmd)
+	o := defineChange(cmd).withReason(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		name, err := c.grantedName(ctx, args[0])
 		if err != nil {
 			return err
 		}
-		return p.grant(ctx, c, pbftclient.Grant{Name: name}, o)
+		if name == c.name && o.reason != "" { // The revocation of a stolen key must not fail over this.
+			o.reason = ""
+			p.names.Notef(p.stderr, "warning: no reason is recorded when a client revokes itself")
+		}
+		return p.grant(ctx, c, pbftclient.Grant{Name: name}, "", o)
 	})
 	return cmd
 }
@@ -121,14 +127,14 @@ func (c *cluster) grantedName(ctx context.Context, arg string) (string, error) {
 }
 
 // grant makes a grant or a revocation.
-func (p *program) grant(ctx context.Context, c *cluster, g pbftclient.Grant, o *changeOptions) error {
+func (p *program) grant(ctx context.Context, c *cluster, g pbftclient.Grant, owner string, o *changeOptions) error {
 	client, err := c.keyedAdmin()
 	if err != nil {
 		return err
 	}
 	planning, cancel := c.withTimeout(ctx, grantTimeout)
 	defer cancel()
-	plan, err := client.PlanGrant(planning, g)
+	plan, err := client.PlanGrantFor(planning, g, owner)
 	if err != nil {
 		return err
 	}
@@ -163,17 +169,18 @@ func (p *program) grantsCommand() *cobra.Command {
 
 // grantJSON is an element of the output of grants --json.
 type grantJSON struct {
-	Name      string   `json:"name"`
-	Key       string   `json:"key"`
-	Rights    []string `json:"rights"`
-	ClientIDs uint32   `json:"client_ids"`
-	Manager   string   `json:"manager,omitempty"`
+	Name         string   `json:"name"`
+	Key          string   `json:"key"`
+	Rights       []string `json:"rights"`
+	ClientIDs    uint32   `json:"client_ids"`
+	Manager      string   `json:"manager,omitempty"`
+	Organisation string   `json:"organisation,omitempty"`
 }
 
 func grantsAsJSON(all []pbftclient.GrantInfo) []grantJSON {
 	out := make([]grantJSON, len(all))
 	for i, g := range all {
-		out[i] = grantJSON{g.Name, g.Key, []string{}, g.IDs, g.Manager}
+		out[i] = grantJSON{g.Name, g.Key, []string{}, g.IDs, g.Manager, g.Organisation}
 		if g.Rights != 0 {
 			out[i].Rights = strings.Split(g.Rights.String(), ",")
 		}
@@ -181,11 +188,15 @@ func grantsAsJSON(all []pbftclient.GrantInfo) []grantJSON {
 	return out
 }
 
-// printGrants prints a table of grants. It has a column for managers only if there are any.
+// printGrants prints a table of grants. It has columns for organisations and managers only if there are any.
 func (p *program) printGrants(all []pbftclient.GrantInfo) error {
 	managed := slices.ContainsFunc(all, func(g pbftclient.GrantInfo) bool { return g.Manager != "" })
+	owned := slices.ContainsFunc(all, func(g pbftclient.GrantInfo) bool { return g.Organisation != "" })
 	w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	row := func(cells ...string) {
+		if !owned {
+			cells = slices.Delete(cells, 4, 5)
+		}
 		if !managed {
 			cells = cells[:len(cells)-1]
 		}
@@ -194,9 +205,9 @@ func (p *program) printGrants(all []pbftclient.GrantInfo) error {
 		}
 		fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
-	row("NAME", "RIGHTS", "CLIENT IDS", "KEY", "MANAGED BY")
+	row("NAME", "RIGHTS", "CLIENT IDS", "KEY", "ORGANISATION", "MANAGED BY")
 	for _, g := range grantsAsJSON(all) {
-		row(g.Name, cmp.Or(strings.Join(g.Rights, ","), "none"), fmt.Sprint(g.ClientIDs), g.Key, g.Manager)
+		row(g.Name, cmp.Or(strings.Join(g.Rights, ","), "none"), fmt.Sprint(g.ClientIDs), g.Key, g.Organisation, g.Manager)
 	}
 	return w.Flush()
 }

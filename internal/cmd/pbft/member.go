@@ -18,7 +18,7 @@ import (
 )
 
 func (p *program) memberCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return withCommands(&cobra.Command{
 		Use:   "member",
 		Short: "List, add, remove and replace replicas, and change their shared settings",
 		Long: `member changes the cluster while it is running. All replicas switch to the change at
@@ -28,18 +28,21 @@ command also updates the configuration file. With --dry-run, it only checks the
 change and shows what it would do.
 
 If admin_quorum is above 1, a command only proposes its change. It prints the id that
-the other administrators must approve, and exits with code 10.`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			commands := commandNames(cmd)
-			if len(args) > 0 {
-				return cli.Misused(fmt.Errorf("unknown command %q; the commands are %s", args[0], commands))
-			}
-			return cli.Misused(errors.New("member needs a command; the commands are " + commands))
-		},
-		RunE: func(*cobra.Command, []string) error { return nil },
-	}
-	cmd.AddCommand(p.memberListCommand(), p.memberAddCommand(), p.memberRemoveCommand(), p.memberReplaceCommand(),
+the other administrators must approve, and exits with code 10 unless --wait is given.`,
+	}, p.memberListCommand(), p.memberAddCommand(), p.memberRemoveCommand(), p.memberReplaceCommand(),
 		p.memberKeyCommand(), p.memberSetCommand())
+}
+
+// withCommands completes a command that only groups others.
+func withCommands(cmd *cobra.Command, commands ...*cobra.Command) *cobra.Command {
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return cli.Misused(fmt.Errorf("unknown command %q; the commands are %s", args[0], commandNames(cmd)))
+		}
+		return cli.Misused(fmt.Errorf("%s needs a command; the commands are %s", cmd.Name(), commandNames(cmd)))
+	}
+	cmd.RunE = func(*cobra.Command, []string) error { return nil }
+	cmd.AddCommand(commands...)
 	return cmd
 }
 
@@ -53,13 +56,13 @@ type editor struct {
 
 // editCommand adds the flags and the implementation to a command that changes the members or the settings.
 func (p *program) editCommand(cmd *cobra.Command, e editor) *cobra.Command {
-	o := defineMemberChange(cmd)
+	o := defineMemberChange(cmd).withReason(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		if !c.CanChange() {
 			return errCannotChange
 		}
 		edit, err := e.parse(args)
-		if err := cmp.Or(p.checkWrite(o.write), err); err != nil {
+		if err := cmp.Or(p.checkWrite(o.writes()), err); err != nil {
 			return err
 		}
 		client, err := c.admin()
@@ -68,7 +71,7 @@ func (p *program) editCommand(cmd *cobra.Command, e editor) *cobra.Command {
 		}
 		plan, err := client.PlanEdit(ctx, edit, o.force)
 		if err != nil {
-			return err
+			return refusedIfDenied(err)
 		}
 		x := &change{Plan: plan, changeOptions: o, timeout: changeTimeout, text: messageOf}
 		if plan.Unneeded { // Unlike a redundant grant, a redundant edit has always been an error.
@@ -167,8 +170,10 @@ func (p *program) memberKeyCommand() *cobra.Command {
 		Use:   "key INDEX [KEY]",
 		Short: "Switch a replica to a new key",
 		Long: `key switches a replica to its next key. First create that key on the replica's host,
-next to the current key file and with the suffix ".next":
-"` + p.names.Other + ` key replica-INDEX.pem.next". Afterwards, rename the new file over the old one.
+next to the current key file and with the suffix ".next", for example with
+"` + p.names.Other + ` key replica.pem.next". Keep the old file until the change has taken effect,
+and only then rename the new one over it. --wait does that for you if both files are
+beside the configuration file.
 
 If a replica has lost its key, create a new key file on its host, pass the public key
 as KEY, and then start the replica.`,
@@ -194,10 +199,10 @@ func (p *program) howToChangeKey(x *pbftclient.Plan, args []string) string {
 			"and pass it as KEY", i, x.After.Nodes[i].Key)
 	}
 	if x.NeedsStart {
-		return fmt.Sprintf("Start replica %d again, with the new key in replica-%[1]d.pem.\n%s", i, p.howToRenewCerts())
+		return fmt.Sprintf("Start replica %d again, with the new key in its key file.\n%s", i, p.howToRenewCerts())
 	}
-	return fmt.Sprintf("Replica %d now uses its next key: rename replica-%[1]d.pem.next to replica-%[1]d.pem on its "+
-		"host.\n\"%s\" renews the certificates for curl and Prometheus.", i, p.line("certs", "cluster.crt"))
+	return fmt.Sprintf("Replica %d now uses its next key. Unless --wait does so, rename the file that ends in .next "+
+		"over its old key file.\n\"%s\" renews each party's files.", i, p.line("member", "list", "--write"))
 }
 
 func (p *program) memberSetCommand() *cobra.Command {
@@ -206,8 +211,9 @@ func (p *program) memberSetCommand() *cobra.Command {
 		Short: "Change settings on which all replicas agree",
 		Long: `set changes settings that all replicas must agree on, such as max_clients=20000. The
 cluster stores the new values, so the configuration files may keep the old ones.
-admins=KEY,KEY sets the administrators, who must include the caller, and
-admin_quorum=N says how many of them must approve each later change and grant.
+admins=KEY,KEY sets the administrators, and admin_quorum=N says how many of them must
+approve each later change and grant. The list must keep the caller or, in a proposal,
+admin_quorum of the current administrators.
 
 rules_version and app_version can only be raised. That needs the support of every
 voter or, with --force, of a quorum.`,

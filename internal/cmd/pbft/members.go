@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/server/backup"
 )
 
@@ -41,7 +41,7 @@ the replicas.`,
 		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error { return p.listMembers(ctx, c, &o) }),
 	}
 	cmd.Flags().BoolVar(&o.file, "file", false, "print a configuration file for a new host")
-	cmd.Flags().BoolVar(&o.write, "write", false, "update the configuration file")
+	cmd.Flags().BoolVar(&o.write, "write", false, "update the configuration file and cluster.crt")
 	o.json = cli.JSONFlag(cmd)
 	return cmd
 }
@@ -86,7 +86,12 @@ func (p *program) listMembers(ctx context.Context, c *cluster, o *listOptions) e
 	if err != nil || m.Unconfirmed != nil || o.file && !o.write {
 		return err
 	}
-	return p.refreshFile(c, m.Config, m.Config, o.write)
+	if !*o.json && !founding.OfOneParty(m.Config) {
+		for _, warning := range founding.Warnings(m.Config) {
+			p.names.Notef(p.stderr, "warning: %s", warning)
+		}
+	}
+	return p.renewFiles(ctx, c, m.Config, m.Config, &changeOptions{write: o.write})
 }
 
 func membersTable(m *pbftclient.Membership) []byte {
@@ -98,18 +103,22 @@ func membersTable(m *pbftclient.Membership) []byte {
 	fmt.Fprintf(&b, ": %d replicas vote, %d of them may be faulty\n", len(m.Voters), m.MaxFaulty)
 	fmt.Fprintf(&b, "rules_version %d, app_version %d\n\n", m.Config.RulesVersion, m.Config.AppVersion)
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "INDEX\tADDRESS\tPEER PORT\tVOTES\tSTATUS\tKEY")
+	owner, owners := ownerColumn(m.Replicas), founding.Owners(m.Config)
+	fmt.Fprintln(w, "INDEX\tADDRESS"+owner("ORGANISATION")+"\tPEER PORT\tVOTES\tSTATUS\tKEY")
 	for _, r := range m.Replicas {
 		n, votes := m.Config.Nodes[r.Index], "no"
 		if r.Votes {
 			votes = "yes"
 		}
-		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\n", r.Index, n.Addr(), n.PeerPort, votes, r.State, n.Key)
+		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\n",
+			r.Index, n.Addr()+owner(r.Organisation), n.PeerPort, votes, r.State, n.Key)
 	}
 	_ = w.Flush() // Writing to memory cannot fail.
-	if m.Config.AdminQuorum > 1 {
-		fmt.Fprintf(&b, "\n%d of these administrators must approve a change:\n%s\n",
-			m.Config.AdminQuorum, strings.Join(m.Config.Admins, "\n"))
+	if m.Config.AdminQuorum > 1 || len(owners) > 0 {
+		fmt.Fprintf(&b, "\n%d of these administrators must approve a change:\n", m.Config.AdminQuorum)
+		for _, key := range m.Config.Admins {
+			fmt.Fprintln(&b, owners.Label(key))
+		}
 	}
 	return b.Bytes()
 }
@@ -128,6 +137,8 @@ type membersJSON struct {
 	AdminQuorum  int               `json:"admin_quorum"`
 	Settings     map[string]string `json:"settings"`
 	File         string            `json:"file,omitempty"`
+
+	Organisations map[string]string `json:"organisations,omitempty"`
 }
 
 type memberJSON struct {
@@ -146,7 +157,7 @@ func membersAsJSON(m *pbftclient.Membership, file []byte) membersJSON {
 		Epoch: m.Epoch, BeginsAfter: m.BeginsAfter, Pending: m.Pending, Confirmed: m.Unconfirmed == nil,
 		MaxFaulty: m.MaxFaulty, RulesVersion: cfg.RulesVersion, AppVersion: cfg.AppVersion,
 		Admins: cli.List(cfg.Admins), AdminQuorum: max(cfg.AdminQuorum, 1),
-		Settings: cli.Settings(backup.Limits(cfg.Agreed())), File: string(file),
+		Settings: cli.Settings(backup.Limits(cfg.Agreed())), File: string(file), Organisations: founding.Owners(cfg),
 	}
 	for _, r := range m.Replicas {
 		n := cfg.Nodes[r.Index]

@@ -3,6 +3,7 @@ package pbft
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 func (p *program) proposalsCommand() *cobra.Command {
@@ -19,7 +21,7 @@ func (p *program) proposalsCommand() *cobra.Command {
 		Use:   "proposals [ID]",
 		Short: "Show what administrators have proposed, and who has approved it",
 		Long: `proposals shows the open proposals: what each would change, and who has approved it.
-With --all it also shows those that were withdrawn, have expired or are void, and the
+With --all it also shows those that have ended without taking effect, and the
 record of past changes with the administrators who approved them. With ID it shows
 that one proposal, in whichever state it is.
 
@@ -84,12 +86,17 @@ type shownProposal struct {
 	Created   time.Time `json:"created"`
 	Expires   time.Time `json:"expires,omitzero"`
 	Enacted   time.Time `json:"enacted,omitzero"`
+
+	Rationale     string       `json:"rationale,omitempty"` // Rationale is the author's --reason.
+	Rejections    []string     `json:"rejections,omitempty"`
+	Organisations rules.Owners `json:"organisations,omitempty"`
 }
 
 func showProposal(x *pbftclient.Review) *shownProposal {
 	s := &shownProposal{
 		ID: x.ID.String(), State: x.State.String(), Reason: x.Reason, Changes: x.Changes, Author: x.Author,
 		Approvals: x.Approvals, Needed: x.Needed, Created: x.Created.UTC(), Enacted: x.Enacted.UTC(),
+		Rationale: x.Rationale, Rejections: x.Rejections, Organisations: x.Organisations,
 	}
 	if x.State == pbftclient.ProposalOpen {
 		s.Expires = x.Expires.UTC()
@@ -113,10 +120,16 @@ func (s *shownProposal) text(own string) string {
 	for _, line := range s.Changes {
 		fmt.Fprintf(&b, "  %s\n", escape.Printable(line))
 	}
-	for _, key := range s.Approvals {
-		line := "approved by " + key
-		if key == s.Author {
-			line = fmt.Sprintf("proposed by %s at %s", key, s.Created.Format(time.RFC3339))
+	if s.Rationale != "" { // The quotes keep the author's words apart from the description.
+		fmt.Fprintf(&b, "  the author's reason: %q\n", s.Rationale)
+	}
+	for i, key := range slices.Concat(s.Approvals, s.Rejections) {
+		who := s.Organisations.Label(key)
+		line := "approved by " + who
+		if i >= len(s.Approvals) {
+			line = "rejected by " + who
+		} else if key == s.Author {
+			line = fmt.Sprintf("proposed by %s at %s", who, s.Created.Format(time.RFC3339))
 		}
 		if key == own {
 			line += " (you)"

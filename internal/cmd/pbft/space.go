@@ -65,7 +65,7 @@ func (p *program) spaceSetCommand() *cobra.Command {
 
 // changesSpace makes cmd apply s to the prefix that is its argument.
 func (p *program) changesSpace(cmd *cobra.Command, s *pbftclient.Space) {
-	o := defineChange(cmd)
+	o := defineChange(cmd).withReason(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		client, err := c.keyedAdmin()
 		if err != nil {

@@ -19,9 +19,11 @@ import (
 func statusTable(s, before *pbftclient.Status) []byte {
 	var b bytes.Buffer
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "INDEX\tADDRESS\tSTATUS\tVIEW\tPRIMARY\tH\tEXECUTED\tCOMMITTED\tPENDING\t"+
+	owner := ownerColumn(s.Replicas)
+	fmt.Fprintln(w, "INDEX\tADDRESS"+owner("ORGANISATION")+"\tSTATUS\tVIEW\tPRIMARY\tH\tEXECUTED\tCOMMITTED\tPENDING\t"+
 		"PEERS\tCLIENTS\tRULES\tAPP\tREASON")
 	for _, r := range s.Replicas {
+		r.Addr += owner(r.Organisation)
 		remark := statusRemark(s, before, r.Index)
 		if r.Err != nil {
 			remark = strings.TrimSuffix(printable(r.Err.Error())+"; "+remark, "; ")
@@ -41,6 +43,14 @@ func statusTable(s, before *pbftclient.Status) []byte {
 	}
 	_ = w.Flush() // Writing to memory cannot fail.
 	return trailing.ReplaceAll(b.Bytes(), []byte("\n"))
+}
+
+// ownerColumn returns a function that formats a cell of the column of organisations, which an unnamed cluster lacks.
+func ownerColumn(all []pbftclient.ReplicaStatus) func(string) string {
+	if slices.ContainsFunc(all, func(r pbftclient.ReplicaStatus) bool { return r.Organisation != "" }) {
+		return func(name string) string { return "\t" + cmp.Or(name, "-") }
+	}
+	return func(string) string { return "" }
 }
 
 // trailing matches the spaces that an empty last column leaves at the end of a line.
@@ -88,6 +98,8 @@ type replicaJSON struct {
 	Cluster  clusterJSON     `json:"cluster"`
 	Status   json.RawMessage `json:"status,omitempty"`
 	Error    string          `json:"error,omitempty"`
+
+	Organisation string `json:"organisation,omitempty"`
 }
 
 type clusterJSON struct {
@@ -133,7 +145,7 @@ func statusJSON(s, _ *pbftclient.Status) ([]byte, error) {
 	for _, r := range s.Replicas {
 		line := replicaJSON{
 			Index: r.Index, Address: r.Addr, State: r.State, Votes: r.Votes, Lag: r.Lag,
-			Problems: problemsOf(s, r.Index), Cluster: whole,
+			Problems: problemsOf(s, r.Index), Cluster: whole, Organisation: r.Organisation,
 		}
 		var err error
 		if r.Err != nil {

@@ -1,0 +1,196 @@
+package pbftclient
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// AddOrganisation adds the replica and the administrator in a description from "pbftd describe", and raises
+// admin_quorum to a quorum of the administrators. name may be empty if the description has one. If replaces is not
+// empty, that organisation leaves in the same change, as with [RemoveOrganisation], and the new replica takes its index.
+func AddOrganisation(description []byte, name, replaces string) Edit {
+	return Edit{ofReplica: replaces != "", apply: func(m *members, p *Plan) error {
+		d, err := readNewcomer(description, name, p.Before)
+		if err == nil && replaces != "" {
+			err = p.expel(replaces)
+		}
+		if err != nil {
+			return err
+		}
+		next, edit := p.After, AddReplica(d.Node.Addr(), d.Node.Key, d.Node.PeerPort)
+		if p.Replica >= 0 {
+			edit = ReplaceReplica(p.Replica, d.Node.Addr(), d.Node.Key, d.Node.PeerPort)
+		}
+		if err := edit.apply(m, p); err != nil {
+			return err
+		}
+		next.Admins = append(next.Admins, d.Admin)
+		p.fitQuorum()
+		return assign(next, rules.Owners{strconv.Itoa(p.Replica): d.Name, d.Admin: d.Name})
+	}}
+}
+
+// readNewcomer returns the description of an organisation that has nothing in common with the members of c.
+func readNewcomer(text []byte, name string, c *config.Config) (*founding.Description, error) {
+	all, err := founding.Read("the file", text)
+	if all = founding.Merge(all); err != nil {
+		return nil, markedError{err, ErrInvalid}
+	}
+	d, owners, keys := all[0], founding.Owners(c), slices.Clone(c.Admins)
+	for _, n := range c.Nodes {
+		keys = append(keys, n.Key)
+	}
+	switch d.Name = cmp.Or(d.Name, name); {
+	case len(all) > 1:
+		return nil, invalidf("the file has %d descriptions: save the newcomer's alone", len(all))
+	case d.Name == "":
+		return nil, invalidf("the description has no name: give the organisation one with --name")
+	case name != "" && name != d.Name:
+		return nil, invalidf("the description is that of %q, not of %q", d.Name, name)
+	case owners.Has(d.Name):
+		return nil, invalidf("the cluster already has an organisation %q", d.Name)
+	case slices.Contains(keys, d.Admin) || slices.Contains(keys, d.Node.Key):
+		return nil, invalidf("a key in the description already belongs to a member, but a newcomer needs its own")
+	}
+	return d, nil
+}
+
+// RemoveOrganisation removes an organisation's replica and administrators, revokes its clients and those that they
+// manage, and adjusts admin_quorum. Its approvals cease to count, and its open proposals become void.
+func RemoveOrganisation(name string) Edit {
+	return Edit{ofReplica: true, apply: func(m *members, p *Plan) error {
+		if err := p.expel(name); err != nil {
+			return err
+		}
+		p.fitQuorum()
+		switch {
+		case p.Replica < 0:
+			return nil
+		case len(m.Voters) == 4 && m.votes(p.Replica):
+			return fmt.Errorf("3 replicas would be left, and it takes 4 to tolerate a faulty one: "+
+				"put another organisation in its place with \"pbft org add FILE --replace %s\"", name)
+		}
+		return RemoveReplica(p.Replica).apply(m, p)
+	}}
+}
+
+// expel plans the removal of an organisation's administrators and clients, and sets p.Replica to its replica.
+func (p *Plan) expel(name string) error {
+	owners := founding.Owners(p.Before)
+	if !owners.Has(name) {
+		return invalidf("there is no organisation %q among %q; \"pbft org name\" names the members", name, owners.Names())
+	}
+	for i := range p.Before.Nodes {
+		if owners[strconv.Itoa(i)] != name {
+			continue
+		}
+		if p.Replica >= 0 {
+			return fmt.Errorf("%s has several replicas, and only one can safely leave at a time: "+
+				"first run \"pbft member remove %d\"", name, i)
+		}
+		p.Replica = i
+	}
+	p.After.Admins = slices.DeleteFunc(p.After.Admins, func(key string) bool { return owners[key] == name })
+	p.note.Organisation = name
+	return nil
+}
+
+// fitQuorum makes admin_quorum at least a quorum of the administrators. A stricter one drops only by those who leave.
+func (p *Plan) fitQuorum() {
+	n := rules.CountAdmins(p.After.Admins)
+	leaving := max(rules.CountAdmins(p.Before.Admins)-n, 0)
+	p.After.AdminQuorum = max(protocol.Quorum(n), p.Before.AdminQuorum-leaving)
+}
+
+// NameOrganisations assigns current members to organisations, and leaves the others as they are. Each entry has the
+// form NAME=MEMBER,MEMBER, in which a member is the index of a replica or the key of an administrator.
+func NameOrganisations(entries ...string) Edit {
+	return Edit{apply: func(_ *members, p *Plan) error {
+		var given config.Config
+		if err := given.SetAgreed(rules.OrganisationsName, strings.Join(entries, " ")); err != nil {
+			return markedError{err, ErrInvalid}
+		}
+		return assign(p.After, rules.ParseOwners(given.Organisations))
+	}}
+}
+
+// assign gives some members of c to organisations.
+func assign(c *config.Config, some rules.Owners) error {
+	all := founding.Owners(c)
+	maps.Copy(all, some)
+	c.Organisations = all.String()
+	kept := founding.Owners(c)
+	for member := range some {
+		if kept[member] == "" {
+			return invalidf("%.24q is not a replica's index or an administrator's key in \"pbft member list\"", member)
+		}
+	}
+	return nil
+}
+
+// describeClients says what a change means for the current clients. leaves is the organisation that it revokes, if any.
+func describeClients(grants grantSource, from, to *config.Config, leaves string) []string {
+	lines, added, owners := describeRevocation(leaves), rules.Without(to.Admins, from.Admins), founding.Owners(to)
+	gone := slices.DeleteFunc(founding.Owners(from).Names(), owners.Has)
+	if leaves == "" && len(added)+len(gone) == 0 {
+		return nil
+	}
+	all, err := grants()
+	if err != nil { // A holder can bring this about by granting all the time, so it must not prevent the change.
+		return append(lines, "warning: the replicas have not confirmed the current clients, so they were not checked")
+	}
+	list := func(what string, chosen func(GrantInfo) bool) {
+		var names []string
+		for _, g := range all {
+			if g.Rights != 0 && chosen(g) {
+				names = append(names, quoteName(g.Name))
+			}
+		}
+		if most := 20; len(names) > most {
+			names = append(names[:most], fmt.Sprintf("and %d more in \"pbft grants\"", len(names)-most))
+		}
+		if len(names) > 0 {
+			lines = append(lines, what+": "+strings.Join(names, ", "))
+		}
+	}
+	revoked := func(g GrantInfo) bool { return leaves != "" && g.Organisation == leaves }
+	list("  at present, these are", revoked)
+	list("warning: these clients keep their rights, and may belong to the organisation that goes", func(g GrantInfo) bool {
+		return len(gone) > 0 && !revoked(g) && !owners.Has(g.Organisation)
+	})
+	list("warning: the keys of these clients become administrators", func(g GrantInfo) bool {
+		return slices.Contains(added, g.Key)
+	})
+	return lines
+}
+
+func describeRevocation(leaves string) []string {
+	if leaves == "" {
+		return nil
+	}
+	return []string{"revoke all clients of " + quoteName(leaves) + ", and those that they have granted"}
+}
+
+// describeOwner says which organisation a grant or a revocation concerns. now is as for describeGrant.
+func describeOwner(g *Grant, owner string, now GrantInfo) []string {
+	switch was := now.Organisation; {
+	case g.Rights == 0 && was != "" && was != rules.Nobody:
+		return []string{"  the name belongs to the organisation " + was}
+	case g.Rights == 0 || owner == "":
+		return nil
+	case was != "" && was != owner:
+		return []string{fmt.Sprintf("move the name and those that it manages from the organisation %s to %s", was, owner)}
+	case owner == rules.Nobody:
+		return []string{"let the name belong to no organisation, so that it stays whoever leaves"}
+	}
+	return []string{"let the name belong to the organisation " + owner}
+}

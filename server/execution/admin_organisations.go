@@ -1,0 +1,112 @@
+package execution
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// The settings say which organisation each replica and administrator belongs to. For a client, a mark says so.
+
+func ownerKey(name string) []byte { return append([]byte{'o'}, name...) }
+
+func (e *Engine) owners() rules.Owners { return rules.OwnersOf(e.latestSettings()) }
+
+// maxDelegations bounds the search for a client's organisation. A holder's grant also marks the name itself, so a
+// longer chain of holders is no way to escape.
+const maxDelegations = 8
+
+// OrganisationOf returns the organisation of a client's name, or "" if it has none. A managed name follows its manager.
+func OrganisationOf(e *Engine, name string) (owner string) {
+	for i := 0; i < maxDelegations && name != ""; i++ {
+		mark, _ := e.store.Mark(ownerKey(name))
+		owner, name = cmp.Or(string(mark), owner), e.clients.grants.register.managers[name]
+	}
+	return owner
+}
+
+func (e *Engine) setOwner(g *request.Grant, owner string) {
+	if g.Rights != 0 && owner != "" {
+		e.store.ForceMark(ownerKey(g.Name), []byte(owner))
+	}
+}
+
+func (e *Engine) mayOwn(name string) bool { return name == rules.Nobody || e.owners().Has(name) }
+
+// withOwner completes a grant that names no organisation. The name keeps its own, or else gets that of the author.
+func (e *Engine) withOwner(op request.ConfigOp, author publicKey) *request.ConfigOp {
+	if op.Grant.Rights != 0 && op.Organisation == "" {
+		if op.Organisation = OrganisationOf(e, op.Grant.Name); !e.mayOwn(op.Organisation) {
+			op.Organisation = e.owners()[crypto.FormatPublicKey(author[:])]
+		}
+	}
+	return &op
+}
+
+// checkNote refuses what the rules in force do not know, and a grant to an organisation that does not exist.
+func (e *Engine) checkNote(op *request.ConfigOp) error {
+	switch {
+	case op.NotesOrRejects() && e.cfg.RulesVersion < rules.OrganisationsSince:
+		return rules.NamesTooEarly.Err()
+	case op.Change == nil && op.Organisation != "" && !e.mayOwn(op.Organisation):
+		return rules.NoOrganisation.Err(op.Organisation)
+	}
+	return nil
+}
+
+// settleClients completes the change that act a records. It revokes the clients of the organisation that leaves, if
+// any, and lets the clients of a renamed organisation follow its members.
+//
+// The clients are chosen now rather than in the proposal, because their organisation could keep granting new ones.
+func (e *Engine) settleClients(before rules.Owners, leaves string, a request.Act, n uint64, out *Output) {
+	after, renamed := e.owners(), map[string]string{}
+	for _, name := range slices.DeleteFunc(before.Names(), after.Has) {
+		for _, member := range before.Members(name) {
+			renamed[name] = cmp.Or(renamed[name], after[member])
+		}
+	}
+	if leaves == "" && len(renamed) == 0 {
+		return
+	}
+	all, owners, limit := e.Grants(), map[string]string{}, e.grantableIDs(&request.Grant{})
+	for _, g := range all { // Revoking a name cuts the link to its manager, so look them all up first.
+		owners[g.Name] = OrganisationOf(e, g.Name)
+	}
+	for _, g := range all {
+		if leaves == "" || owners[g.Name] != leaves {
+			e.setOwner(&g, renamed[owners[g.Name]])
+			continue
+		}
+		a.Kind, a.Client, a.Changes = request.ActRevoke, g.Name, e.standingOf(g.Name).compare(standing{})
+		if _, err := e.clients.changeGrant(request.Grant{Name: g.Name}, "", n, limit, out); err == nil {
+			e.recordAct(a) // The only possible refusal is that the name has been revoked already.
+		}
+	}
+}
+
+// nameMembers adds to an act the organisations of the replicas and administrators that it mentions. The names are
+// stored, because they may be gone or belong to somebody else by the time that the act is read.
+func nameMembers(a *request.Act, owners rules.Owners) {
+	members, names := append([]string{a.By}, a.Approvals...), rules.ParseOwners(a.Organisations)
+	for _, d := range a.Changes {
+		members = append(members, d.Member())
+	}
+	for _, member := range members {
+		if names[member] == "" && owners[member] != "" {
+			names[member] = owners[member]
+		}
+	}
+	a.Organisations = names.String()
+}
+
+// auditedOwners returns one value for each organisation, so that an act lists only those that it changes.
+func auditedOwners(setting string, to map[string]string) {
+	for entry := range strings.SplitSeq(setting, " ") {
+		name, members, _ := strings.Cut(entry, "=")
+		to[rules.OrganisationsName+"."+name] = members
+	}
+}
