@@ -16,7 +16,7 @@ import (
 
 // AddOrganisation adds the replica and the administrator in a description from "pbftd describe", and raises
 // admin_quorum to a quorum of the administrators. name may be empty if the description has one. If replaces is not
-// empty, that organisation leaves in the same change, as with [RemoveOrganisation], and the new replica takes its index.
+// empty, that organisation leaves in the same change, as with [RemoveOrganisation], and the newcomer takes its index.
 func AddOrganisation(description []byte, name, replaces string) Edit {
 	return Edit{ofReplica: replaces != "", apply: func(m *members, p *Plan) error {
 		d, err := readNewcomer(description, name, p.Before)

@@ -22,7 +22,7 @@ const (
 
 // These texts are part of version 3, and must never change.
 const (
-	NamesTooEarly   Text = "organisations, reasons and rejections need newer rules: run \"pbft member set rules_version=3\""
+	NamesTooEarly   Text = "organisations, reasons and rejections need \"pbft member set rules_version=3\" first"
 	NoOrganisation  Text = "there is no organisation %q"
 	Rejected        Text = "rejected by %d of the %d administrators that it takes to close the proposal"
 	AlreadyRejected Text = "proposal %s was rejected"
