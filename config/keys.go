@@ -43,8 +43,7 @@ const MaxTimeout = time.Minute
 
 // keysOf returns the table of keys, bound to the fields of c.
 func keysOf(c *Config) []key {
-	const yes, no = true, false
-	const short = 10 * time.Millisecond
+	const yes, no, short = true, false, 10 * time.Millisecond
 	return []key{
 		{"state_machine", "log", yes, name{word{&c.StateMachine}},
 			"application: log, kv, etcd, or the name of your own"},
