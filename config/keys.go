@@ -43,8 +43,7 @@ const MaxTimeout = time.Minute
 
 // keysOf returns the table of keys, bound to the fields of c.
 func keysOf(c *Config) []key {
-	const yes, no = true, false
-	const short = 10 * time.Millisecond
+	const yes, no, short = true, false, 10 * time.Millisecond
 	return []key{
 		{"state_machine", "log", yes, name{word{&c.StateMachine}},
 			"application: log, kv, etcd, or the name of your own"},
@@ -54,8 +53,7 @@ func keysOf(c *Config) []key {
 		{rules.AppVersionName, "0", yes, version{&c.AppVersion}, "version of the application's rules"},
 		{rules.AdminQuorumName, "1", yes, integer{1, maxAdmins, 1, &c.AdminQuorum},
 			"number of administrators who must approve a change or a grant"},
-		{rules.OrganisationsName, "", yes, owners{word{&c.Organisations}},
-			"the replicas and administrators of each organisation"},
+		{rules.OrganisationsName, "", yes, owners{word{&c.Organisations}}, "the members of each organisation"},
 		{"cluster_state", NewCluster, no, choice{[]string{NewCluster, Existing}, word{&c.ClusterState}},
 			"if set to existing, a replica without data waits for the others' state instead of starting a new cluster"},
 		{"durability", Disk, no, choice{[]string{Disk, Memory}, word{&c.Durability}},
