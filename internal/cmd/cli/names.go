@@ -45,3 +45,12 @@ func (n Names) Root(cmd *cobra.Command, program string, examples [][2]string) {
 	}
 	cmd.Example = strings.Join(lines, "\n")
 }
+
+// Group adds commands to root, under a heading of its help.
+func Group(root *cobra.Command, heading string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: heading, Title: heading + ":"})
+	for _, cmd := range commands {
+		cmd.GroupID = heading
+	}
+	root.AddCommand(commands...)
+}

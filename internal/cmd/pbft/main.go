@@ -104,13 +104,14 @@ Exit codes:
   0    success
   1    failure: no connection, a port in use, or fewer than a quorum answer
   2    the command line or the configuration is wrong
-  3    the request was refused, and retrying will not help
+  3    the request or the key was refused, and retrying will not help
   4    the outcome is unknown: the request may have been executed, or may still be
   5    expired: the number is below the client's window, and the request may
        have been executed earlier
   6    the number was used by another request, and this one was not executed
   7    the request that was asked about has not been executed so far
-  8    the request was executed, and the application answered with an error
+  8    the request was executed, and the application or the cluster's rules
+       answered with an error
   9    the key that was asked for does not exist
   10   the change is a proposal, and is waiting for other administrators
   130  SIGINT (143 for SIGTERM); requests already sent may still be executed
@@ -160,13 +161,18 @@ func (p *program) command() *cobra.Command {
 	cmd.Flags().IntVar(&count, "num_messages", 10, "send `COUNT` messages (also -nm)")
 	p.options.define(cmd.PersistentFlags())
 	p.names.Root(cmd, programName, examples)
-	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(),
-		p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
-		p.spaceCommand(),
-		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.proposalsCommand(),
-		p.approveCommand(), p.withdrawCommand(), p.auditCommand(), p.handoverCommand(), p.serveCommand(), p.uiCommand(),
-		p.idsCommand(), p.retireCommand(), p.certsCommand(), p.tokenCommand(), p.bumpCommand(), p.benchCommand(),
-		cli.VersionCommand(programName), p.evidenceCommand())
+	cli.Group(cmd, "Requests", p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(),
+		p.idsCommand(), p.retireCommand())
+	cli.Group(cmd, "Keys and rights", p.keyCommand(), p.tokenCommand(), p.certsCommand(),
+		p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.spaceCommand())
+	cli.Group(cmd, "Members and proposals", p.memberCommand(),
+		p.proposalsCommand(), p.approveCommand(), p.withdrawCommand())
+	cli.Group(cmd, "Operating a cluster", p.statusCommand(), p.uiCommand(), p.handoverCommand(),
+		p.backupCommand(), p.benchCommand())
+	cli.Group(cmd, "Auditing", p.auditCommand(), p.dumpCommand(), p.receiptCommand(), p.evidenceCommand(),
+		p.verifyCommand())
+	cli.Group(cmd, "Proxies and etcd", p.serveCommand(), p.bumpCommand())
+	cmd.AddCommand(cli.VersionCommand(programName))
 	return cmd
 }
 

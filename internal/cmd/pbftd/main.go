@@ -146,14 +146,16 @@ func (p *program) command() *cobra.Command {
 	}
 	p.names.Root(cmd, p.title, examples)
 	o.define(cmd.Flags())
-	cmd.AddCommand(p.reporting(p.initCommand(), p.describeCommand(), p.assembleCommand(), p.fingerprintCommand(),
-		p.keyCommand(), p.configCommand(), p.checkCommand(), p.compareCommand(),
-		p.sealCommand(), p.restoreCommand())...)
+	creating := p.reporting(p.initCommand(), p.describeCommand(), p.assembleCommand(),
+		p.fingerprintCommand(), p.keyCommand())
 	if app, err := p.apps.Find("etcd"); err == nil {
-		cmd.AddCommand(p.reporting(p.importCommand(app))...)
+		creating = append(creating, p.reporting(p.importCommand(app))...)
 	}
-	cmd.AddCommand(p.dumpCommand(), cli.VersionCommand(p.title))
-	cmd.AddCommand(p.extra...)
+	cli.Group(cmd, "Creating a cluster", append(creating, p.extra...)...)
+	cli.Group(cmd, "Examining files and data",
+		append(p.reporting(p.configCommand(), p.checkCommand(), p.compareCommand()), p.dumpCommand())...)
+	cli.Group(cmd, "Recovery", p.reporting(p.sealCommand(), p.restoreCommand())...)
+	cmd.AddCommand(cli.VersionCommand(p.title))
 	return cmd
 }
 
