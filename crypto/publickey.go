@@ -10,6 +10,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"filippo.io/edwards25519"
@@ -29,8 +30,8 @@ func FormatPublicKey(key PublicKey) string {
 var ErrPrivateKey = errors.New("a private key, which must never leave its file: " +
 	"generate a new key, since this one has been exposed, and put its public key here")
 
-// ParsePublicKey parses the output of FormatPublicKey, or a whole PEM file. It rejects unsafe keys: anyone can
-// sign for a key of small order, and a key with two encodings could be counted twice.
+// ParsePublicKey parses the output of FormatPublicKey, a whole PEM file, or OpenSSH's "ssh-ed25519 AAAA… comment". It
+// rejects unsafe keys: anyone can sign for a key of small order, and a key with two encodings could be counted twice.
 func ParsePublicKey(text string) (PublicKey, error) {
 	line := strings.Join(strings.Fields(strings.NewReplacer(
 		"-----BEGIN PUBLIC KEY-----", "", "-----END PUBLIC KEY-----", "").Replace(text)), "")
@@ -38,8 +39,8 @@ func ParsePublicKey(text string) (PublicKey, error) {
 	case strings.Contains(text, "PRIVATE KEY") || strings.HasPrefix(line, "MC4CAQAwBQYDK2Vw") ||
 		strings.HasPrefix(line, "MFECAQEwBQYDK2Vw"):
 		return nil, ErrPrivateKey
-	case strings.HasPrefix(text, "ssh-"):
-		return nil, errors.New("an SSH key: use the line between BEGIN and END of a PEM file instead")
+	case sshType.MatchString(text):
+		return parseSSH(text)
 	}
 	der, err := base64.RawStdEncoding.Strict().DecodeString(strings.TrimRight(line, "="))
 	if err != nil {
@@ -50,6 +51,24 @@ func ParsePublicKey(text string) (PublicKey, error) {
 	if !ok || len(raw) != ed25519.PublicKeySize {
 		return nil, fmt.Errorf("%s, not an Ed25519 public key, which has 60 characters and begins with MCowBQYDK2VwAyEA",
 			kindOfKey(der))
+	}
+	return PublicKey(raw), CheckPublicKey(raw)
+}
+
+// sshPrefix precedes the 32 bytes of an Ed25519 public key in SSH (RFC 8709).
+const sshPrefix = "\x00\x00\x00\x0bssh-ed25519\x00\x00\x00\x20"
+
+var sshType = regexp.MustCompile(`^\s*(ssh|sk|ecdsa)-`)
+
+func parseSSH(text string) (PublicKey, error) {
+	words := append(strings.Fields(text), "")
+	blob, err := base64.StdEncoding.DecodeString(words[1])
+	raw, ok := bytes.CutPrefix(blob, []byte(sshPrefix))
+	switch {
+	case words[0] != "ssh-ed25519":
+		return nil, fmt.Errorf("an SSH key of the type %.40q, but only ssh-ed25519 works: see docs/keys.md", words[0])
+	case err != nil || !ok || len(raw) != ed25519.PublicKeySize || strings.Count(text, " AAAA") > 1:
+		return nil, errors.New("not exactly one SSH key: use one whole line of a .pub file, in quotes")
 	}
 	return PublicKey(raw), CheckPublicKey(raw)
 }

@@ -14,11 +14,14 @@ MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=
 -----END PUBLIC KEY-----
 `
 
+// sshKey is the same key as OpenSSH writes it.
+const sshKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIBm/RAlphM3+hUG6wWfcO5bIUIaqMLa2ywxcOK1wMWbh"
+
 func TestPublicKeysAreReadAsPeoplePasteThem(t *testing.T) {
 	line := strings.Split(opensslKey, "\n")[1]
 	for _, text := range []string{
 		line, opensslKey, strings.ReplaceAll(opensslKey, "\n", "\r\n"), " " + line + "\n", strings.TrimSuffix(line, "="),
-		line[:30] + "\n  " + line[30:],
+		line[:30] + "\n  " + line[30:], sshKey, " " + sshKey + " Anna's laptop\r\n",
 	} {
 		key, err := ParsePublicKey(text)
 		if err != nil {
@@ -39,7 +42,11 @@ func TestPublicKeysThatCannotIdentifyAnybodyAreRefused(t *testing.T) {
 				"lhzr7pEbeg5l3gk7JdPGWGqg5lJJx/8C4GfZpcyGRWlkZULr2zkf59XwvA==",
 			"an ECDSA key, not an Ed25519",
 		},
-		{"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIBm/RAlphM3+hUG6wWfcO5bIUIaqMLa2ywxcOK1wMWbh", "SSH"},
+		{"ssh-ed25519", "not exactly one"},
+		{sshKey[:len(sshKey)-4], "not exactly one"},
+		{sshKey + " anna\n" + sshKey, "not exactly one"},
+		{sshKey[:37] + strings.Repeat("A", 43), "small order"},
+		{"sk-ssh-ed25519@openssh.com AAAA", "only ssh-ed25519 works"},
 		{"MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZg==", "43 bytes"},
 	} {
 		if _, err := ParsePublicKey(test.text); err == nil || !strings.Contains(err.Error(), test.want) {

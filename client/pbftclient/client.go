@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"context"
+	gocrypto "crypto"
 	"crypto/ed25519"
 	"crypto/rand"
 	"encoding/binary"
@@ -40,7 +41,15 @@ type Options struct {
 	// Key is the client's private key. It is needed if the cluster requires signatures. ReadKey reads one from a file.
 	Key ed25519.PrivateKey
 
-	// Signed says that the cluster requires signatures, so that New fails if Key is nil.
+	// Signer takes the place of Key for an Ed25519 key that is held elsewhere, such as in ssh-agent ([ReadSigner]) or
+	// in an HSM. It signs once for each connection and for each group of requests, and must be safe for concurrent use.
+	//
+	// It may be slow: calls still end with their contexts, and Close does not wait for it. But it must return
+	// eventually, and replicas allow only 5 seconds for a handshake. If it fails to sign a new request, that call's error
+	// matches both the signer's error and [ErrNotSent]. Failed handshakes and retransmissions are tried again.
+	Signer gocrypto.Signer
+
+	// Signed says that the cluster requires signatures, so that New fails if both Key and Signer are nil.
 	Signed bool
 
 	// ClientID is the client id of the default session. If it is empty, a random id is used. If Key is set,
@@ -143,7 +152,8 @@ type Client struct {
 	waiters sync.Pool     // idle *waiter values
 	feeds   *feed.Hub     // serves the followers; it has a lock of its own
 
-	retryLoop retryLoop
+	retryLoop  retryLoop
+	lastSigned atomic.Pointer[signedGroup] // see signExternally
 
 	// mu guards the fields below, and the mutable fields of all sessions and conns.
 	mu sync.Mutex
@@ -216,6 +226,9 @@ func New(o Options) (*Client, error) {
 
 // check sets defaults and validates the options.
 func (o *Options) check() error {
+	if err := o.checkSigner(); err != nil {
+		return err
+	}
 	n := len(o.Replicas)
 	index := make(map[string]int, n)
 	for i, addr := range o.Replicas {
@@ -243,12 +256,12 @@ func (o *Options) check() error {
 	switch {
 	case o.Streams < AutoStreams || o.Streams > AllStreams:
 		return fmt.Errorf("pbftclient: Options.Streams must be AutoStreams, OneStream or AllStreams, got %d", o.Streams)
-	case o.Signed && o.Key == nil:
+	case o.Signed && o.Signer == nil:
 		return errors.New("pbftclient: clients sign their requests in this cluster: " +
 			"set Options.Key, and ClientID to a name that was granted to it")
-	case o.Key != nil && o.Keys == nil:
+	case o.Signer != nil && o.Keys == nil:
 		return errors.New("pbftclient: a client with a key also needs the replicas' keys: set Options.Keys")
-	case o.Key != nil && o.ClientID == "":
+	case o.Signer != nil && o.ClientID == "":
 		return errors.New("pbftclient: a key needs the name that was granted to it: set Options.ClientID")
 	}
 	if o.shared.Pool == nil {
@@ -273,6 +286,9 @@ func (o *Options) check() error {
 func (o *Options) keyOf(i int) string {
 	if o.Keys == nil {
 		return ""
+	}
+	if key, err := crypto.ParsePublicKey(o.Keys[i]); err == nil { // Keys are compared as text.
+		return crypto.FormatPublicKey(key)
 	}
 	return o.Keys[i]
 }

@@ -1,7 +1,12 @@
 package pbftclient
 
 import (
+	"bytes"
+	gocrypto "crypto"
 	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/identity"
@@ -12,6 +17,44 @@ import (
 // if the file contains one, as the files written by "pbft key" do. It refuses a file that other users can read.
 func ReadKey(file string) (key ed25519.PrivateKey, name string, err error) {
 	return identity.ReadClient(file)
+}
+
+// ReadSigner is like [ReadKey], but returns a value for [Options.Signer], and also accepts a file with a public key or
+// with an encrypted key in OpenSSH's format. It then signs through the ssh-agent at SSH_AUTH_SOCK. If the agent does
+// not hold an encrypted key, ReadSigner calls passphrase, which may be nil.
+func ReadSigner(file string, passphrase func(file string) ([]byte, error)) (s gocrypto.Signer, name string, err error) {
+	return identity.ReadSigner(file, passphrase)
+}
+
+// checkSigner validates the client's key. Afterwards, Signer is set for any key, and Key only for one in memory.
+func (o *Options) checkSigner() error {
+	switch {
+	case o.Key != nil && o.Signer != nil:
+		return errors.New("pbftclient: set either Options.Key or Options.Signer, not both")
+	case o.Key != nil:
+		o.Signer = o.Key
+	case o.Signer == nil:
+		return nil
+	}
+	if public, _ := o.Signer.Public().(ed25519.PublicKey); len(public) != ed25519.PublicKeySize {
+		return fmt.Errorf("pbftclient: Options.Signer must have an Ed25519 key, got %T", o.Signer.Public())
+	}
+	o.Key, _ = o.Signer.(ed25519.PrivateKey)
+	if o.external() && o.Streams == AutoStreams {
+		o.Streams = AllStreams // Every reconnection would cost a signature.
+	}
+	return nil
+}
+
+// external reports whether the client's key is outside this process, so that signing may block or fail.
+func (o *Options) external() bool { return o.Key == nil && o.Signer != nil }
+
+// secret returns bytes that no other party can predict. They outlast the client only if its key is in memory.
+func (c *Client) secret() []byte {
+	if c.o.external() {
+		return crypto.AppendU64(nil, c.spread)
+	}
+	return c.o.Key.Seed()
 }
 
 // detach copies the frame's operations, because their callers may modify them once the client's mutex is released.
@@ -35,4 +78,42 @@ func (f *frame) sign(key ed25519.PrivateKey) {
 		sig := request.SignGroup(signer, f.cluster, f.signed)
 		f.out.Groups[i].Signature = sig[:]
 	}
+}
+
+type signedGroup struct{ message, signature []byte }
+
+// signExternally signs every group with Options.Signer, and drops the groups that it fails to sign. It remembers the
+// last signature, so that retransmitting a lone request to all replicas needs no further ones.
+func (c *Client) signExternally(f *frame) {
+	groups, errs := slices.Clone(f.out.Groups), make([]error, len(f.owners))
+	f.out.Groups = f.out.Groups[:0]
+	for i, s := range f.owners {
+		g := request.Group{Client: s.id, Session: s.session, Requests: groups[i].Requests}
+		message, x := crypto.SignedBytes(f.cluster, crypto.TagGroup, g.AppendSigned(nil)), c.lastSigned.Load()
+		if x == nil || !bytes.Equal(x.message, message) {
+			x = &signedGroup{message: message}
+			if x.signature, errs[i] = identity.Sign(c.ctx, c.o.Signer, message); errs[i] != nil {
+				continue
+			}
+			c.lastSigned.Store(x)
+		}
+		groups[i].Signature = slices.Concat(identity.Public(c.o.Signer), x.signature)
+		f.out.Groups = append(f.out.Groups, groups[i])
+	}
+	var ended []*Call
+	c.mu.Lock()
+	for i, s := range f.owners {
+		for _, q := range groups[i].Requests {
+			switch r := s.out.at(q.Number); {
+			case r == nil || r.unsignedIn != f: // If there is another copy, the call may still succeed.
+			case errs[i] != nil:
+				r.sent = false
+				ended = append(ended, s.end(r, Result{}, fmt.Errorf("%w: %w", ErrNotSent, errs[i])))
+			default: // The signer's delay must not be held against the primary.
+				r.unsignedIn, r.begun, r.sentAt = nil, c.now(), c.now()
+			}
+		}
+	}
+	c.mu.Unlock()
+	finished(ended)
 }

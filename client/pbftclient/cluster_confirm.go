@@ -47,7 +47,7 @@ type confirmation struct {
 }
 
 // membersCanChange reports whether the cluster's members can change, which is only possible if clients have keys.
-func (c *Client) membersCanChange() bool { return c.o.Key != nil }
+func (c *Client) membersCanChange() bool { return c.o.Signer != nil }
 
 // confirmations returns the number of confirmations so far.
 func (c *Client) confirmations() uint64 {

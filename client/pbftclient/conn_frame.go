@@ -63,6 +63,10 @@ func (f *frame) add(s *Session, r *slot) bool {
 	f.requests = append(f.requests, request.Request{
 		Number: r.number, Kind: s.kind, Op: r.call.Op, ClientTime: request.NoClientTime,
 	})
+	r.unsignedIn = nil
+	if !r.sent && s.c.o.external() {
+		r.unsignedIn = f
+	}
 	g := f.group()
 	g.Requests = f.requests[n-len(g.Requests):] // append may have reallocated f.requests
 	f.bytes += need

@@ -85,7 +85,7 @@ func (c *Client) sendAndUnlock() {
 	c.retryLoop.wake()
 	s, k := &c.streams, c.streams.through
 	alone := s.phase == vouched && s.served && s.lost == 0 && c.outstanding+len(c.reads) == 1
-	if target, _ := c.target(); alone && k == target {
+	if target, _ := c.target(); alone && k == target && !c.o.external() { // A slow signer would block the caller.
 		c.mu.Unlock()
 		if !k.trySend() {
 			k.wakeUp()
@@ -133,13 +133,17 @@ func (k *conn) gather() (b []byte, more bool) {
 		c.mu.Unlock()
 		return nil, more
 	}
-	if c.o.Key == nil {
+	if c.o.Signer == nil {
 		defer c.mu.Unlock()
 		return f.encode(), more
 	}
 	f.detach()
 	c.mu.Unlock()
-	f.sign(c.o.Key)
+	if c.o.external() {
+		c.signExternally(f)
+	} else {
+		f.sign(c.o.Key)
+	}
 	return f.encode(), more
 }
 

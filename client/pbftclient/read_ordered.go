@@ -79,7 +79,7 @@ func (c *Client) noteRefusal(err error) {
 // orderAside orders a read under a client id that only reads use.
 func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
 	c := s.c
-	if c.o.Key == nil {
+	if c.o.Signer == nil {
 		return c.readSession().Submit(ctx, op)
 	}
 	return s.underReadersID(ctx, func(under *Session) (Result, error) { return under.SubmitShared(ctx, op) })

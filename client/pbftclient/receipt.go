@@ -55,7 +55,7 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 		}
 		v.Patience = max(v.Patience, time.Since(began)) // Searching a long history takes time.
 		r, err := s.collectReceipt(ctx, v, number)
-		if err == nil && s.c.o.Key != nil { // Members can change only if clients have keys.
+		if err == nil && s.c.o.Signer != nil { // Members can change only if clients have keys.
 			err = attachChain(ctx, v, r)
 		}
 		if err == nil || errors.Is(err, ErrExpired) {

@@ -50,7 +50,7 @@ func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *p
 		r, receipt, err = under.withReceipt(ctx, op, under.SubmitShared)
 		return r, err
 	}
-	if s.c.o.Key == nil {
+	if s.c.o.Signer == nil {
 		r, err = order(s.c.readSession())
 	} else {
 		r, err = s.underReadersID(ctx, order)

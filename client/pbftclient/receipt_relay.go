@@ -66,7 +66,7 @@ func (c *Client) relay(
 	}
 	var chain trust.Chain
 	epoch := max(x.GetAnswer().GetEpoch(), x.GetReceipt().GetEpoch())
-	if after < epoch && c.o.Key != nil { // Members can change only if clients have keys.
+	if after < epoch && c.o.Signer != nil { // Members can change only if clients have keys.
 		if chain, err = collectChain(ctx, v, epoch); err != nil {
 			return nil, status.Errorf(codes.Unavailable, "collecting the proofs of the changes of members: %v", err)
 		}

@@ -143,7 +143,7 @@ func (s *Session) checkDeadlines(t *timeouts, ended []*Call) []*Call {
 			ended = append(ended, s.giveUp(r, err))
 			return
 		}
-		if r.elsewhere {
+		if r.elsewhere || r.unsignedIn != nil {
 			return
 		}
 		c.oldest = min(c.oldest, r.begun)

@@ -48,7 +48,7 @@ func (c *Client) DryRunRetireID(ctx context.Context, id string) error {
 }
 
 func (c *Client) retireID(ctx context.Context, id string, dryRun bool) error {
-	if c.o.Key == nil {
+	if c.o.Signer == nil {
 		return invalid("there is no need to retire client ids if clients have no keys: the cluster forgets idle ids")
 	}
 	if err := errors.Join(request.CheckClient(id), request.CheckRetirable(id)); err != nil {

@@ -35,6 +35,8 @@ type slot struct {
 
 	elsewhere bool // set if the slot only reserves the number for a request in a temporary session
 
+	unsignedIn *frame // the message with its only copy, while that waits for Options.Signer
+
 	queued bool   // set while it is in the session's queue
 	sent   bool   // set once it has been sent to any replica
 	to     int    // the replica to which it was last sent individually

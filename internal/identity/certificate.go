@@ -33,15 +33,19 @@ func Certificate(key ed25519.PrivateKey, host string) (tls.Certificate, error) {
 	return issue(t, t, key, key)
 }
 
-// ClientCertificate returns a self-signed certificate for a client's key. The name in it is purely informational.
-func ClientCertificate(key ed25519.PrivateKey, name string) (tls.Certificate, error) {
+// ClientCertificate returns a certificate for a client's key. The name in it is purely informational.
+func ClientCertificate(key Signer, name string) (tls.Certificate, error) {
 	t := template(Public(key))
 	t.Subject.CommonName = name
-	return issue(t, t, key, key)
+	issuer, inMemory := key.(ed25519.PrivateKey)
+	if !inMemory { // The handshake proves the key. Nobody checks this signature, so it is not worth asking a token for.
+		issuer = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	}
+	return issue(t, t, key, issuer)
 }
 
 // Public returns the public half of a key.
-func Public(key ed25519.PrivateKey) crypto.PublicKey { return key.Public().(ed25519.PublicKey) }
+func Public(key Signer) crypto.PublicKey { return key.Public().(ed25519.PublicKey) }
 
 // template returns the fields that all certificates for the given key have in common.
 func template(key crypto.PublicKey) *x509.Certificate {

@@ -3,6 +3,7 @@
 //
 // The files are:
 //   - keyfile.go reads and writes private key files, and mode_*.go checks their permissions.
+//   - protected.go, agent.go and signer.go handle keys that have a passphrase, or are held outside the process.
 //   - pem.go is a lenient PEM reader.
 //   - certificate.go makes the self-signed certificates that carry public keys in TLS.
 //   - public.go makes and checks the certificates of the public port, which other TLS libraries must accept.
@@ -21,6 +22,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/escape"
@@ -28,6 +31,7 @@ import (
 
 const (
 	privateKey  = "PRIVATE KEY" // PKCS#8
+	openSSHKey  = "OPENSSH PRIVATE KEY"
 	certificate = "CERTIFICATE"
 
 	// maxKeyFile is the maximum size of a key file, in bytes. A key takes 119 bytes, and a certificate about 500 more.
@@ -55,7 +59,7 @@ func ReadKey(name string) (ed25519.PrivateKey, error) {
 	return key, err
 }
 
-// readSecret reads a file, and refuses it if other users have access to it.
+// readSecret reads a file, and refuses it if it holds only a public key, or if other users have access to it.
 func readSecret(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -69,13 +73,18 @@ func readSecret(name string) ([]byte, error) {
 	if !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("key file %s is not a regular file", name)
 	}
-	if problem, safe := exposure(info); problem != "" {
-		return nil, fmt.Errorf("key file %s has mode %04o, so %s: run chmod %o %s",
-			name, info.Mode().Perm(), problem, safe, escape.ShellWord(name))
-	}
 	text, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
 	if err != nil {
 		return nil, fmt.Errorf("key file: %w", err)
+	}
+	if public, err := crypto.ParsePublicKey(string(text)); err == nil {
+		return nil, fmt.Errorf("key file %s: %w", name, &protectedKey{public: public})
+	} else if filepath.Ext(name) == ".pub" && !errors.Is(err, crypto.ErrPrivateKey) {
+		return nil, fmt.Errorf("key file %s: the key is %w", name, err)
+	}
+	if problem, safe := exposure(info); problem != "" {
+		return nil, fmt.Errorf("key file %s has mode %04o, so %s: run chmod %o %s",
+			name, info.Mode().Perm(), problem, safe, escape.ShellWord(name))
 	}
 	return text, nil
 }
@@ -89,7 +98,7 @@ func parseKey(text []byte) (ed25519.PrivateKey, error) {
 	var found ed25519.PrivateKey
 	var other string
 	for _, block := range Blocks(text) {
-		if block.Type != privateKey {
+		if block.Type != privateKey && block.Type != openSSHKey {
 			other = block.Type
 			continue
 		}
@@ -98,6 +107,11 @@ func parseKey(text []byte) (ed25519.PrivateKey, error) {
 			return nil, fmt.Errorf("holds a damaged private key (%w): %s", err, restoreIt)
 		}
 		key, err := x509.ParsePKCS8PrivateKey(der)
+		if block.Type == openSSHKey {
+			if key, err = parseOpenSSH(der, nil); err != nil {
+				return nil, err
+			}
+		}
 		if err != nil {
 			return nil, fmt.Errorf("holds a damaged private key (%w): %s", err, restoreIt)
 		}
@@ -114,8 +128,8 @@ func parseKey(text []byte) (ed25519.PrivateKey, error) {
 	case found != nil:
 		return found, nil
 	case other == "ENCRYPTED "+privateKey:
-		return nil, errors.New("is protected by a passphrase, which would prevent unattended restarts; remove it with: " +
-			"openssl pkey -in FILE -out NEWFILE")
+		return nil, errors.New("is protected by a passphrase in a format other than OpenSSH's; remove it with " +
+			`"openssl pkey -in FILE -out NEWFILE", and protect a client's key with "pbft key --protect NEWFILE"`)
 	case other != "":
 		return nil, fmt.Errorf("holds %q instead of %q: %s", other, privateKey, makeOne)
 	}
@@ -163,33 +177,53 @@ func MakeClient(file, name string) (ed25519.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
+	return key, writeClient(file, name, key, text)
+}
+
+// writeClient writes the text of a key to a new file, followed by a certificate unless name is empty.
+func writeClient(file, name string, key ed25519.PrivateKey, text []byte) error {
 	if name != "" {
 		c, err := ClientCertificate(key, name)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		text = append(text, PEM(c.Certificate[0])...)
 	}
-	return key, WriteNew(file, text, 0o600)
+	return WriteNew(file, text, 0o600)
 }
 
-// ReadClient reads a client's key, and the name in its certificate, if there is one.
+// NameOfFile returns the name of the client that a key file is named after.
+func NameOfFile(file string) string {
+	return strings.TrimSuffix(filepath.Base(file), filepath.Ext(file))
+}
+
+// ReadClient reads a client's plain key, and the name in its certificate, if there is one. For a key with a passphrase,
+// it returns the name together with the error.
 func ReadClient(file string) (key ed25519.PrivateKey, name string, err error) {
 	text, err := readSecret(file)
 	if err != nil {
 		return nil, "", err
 	}
-	if key, err = parseKey(text); err != nil {
-		return nil, "", fmt.Errorf("key file %s: %w", file, err)
+	key, err = parseKey(text)
+	if err == nil {
+		return key, nameIn(text, Public(key)), nil
 	}
+	if p, ok := errors.AsType[*protectedKey](err); ok {
+		name = nameIn(text, p.public)
+	}
+	return nil, name, fmt.Errorf("key file %s: %w", file, err)
+}
+
+// nameIn returns the name in the certificate that a key file has for its key, or "" if it has none.
+func nameIn(text []byte, key crypto.PublicKey) (name string) {
 	for _, block := range Blocks(text) {
 		der, err := block.Bytes()
 		if block.Type != certificate || err != nil {
 			continue
 		}
-		if c, err := x509.ParseCertificate(der); err == nil && Public(key).Equal(c.PublicKey) {
+		if c, err := x509.ParseCertificate(der); err == nil && key.Equal(c.PublicKey) {
 			name = c.Subject.CommonName
 		}
 	}
-	return key, name, nil
+	return name
 }

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"context"
 	"crypto/ed25519"
 	"encoding/base64"
 	"encoding/binary"
@@ -39,12 +40,20 @@ type Token struct {
 	raw []byte
 }
 
-// MakeToken returns the text of a token, as docs/signing.md defines it.
+// MakeToken is SignToken for a key in memory, which cannot fail.
 func MakeToken(key ed25519.PrivateKey, cluster crypto.ClusterID, replica crypto.PublicKey, expires time.Time) string {
+	token, _ := SignToken(context.Background(), key, cluster, replica, expires)
+	return token
+}
+
+// SignToken returns the text of a token, as docs/signing.md defines it.
+func SignToken(
+	ctx context.Context, key Signer, cluster crypto.ClusterID, replica crypto.PublicKey, expires time.Time,
+) (string, error) {
 	b := append(make([]byte, 0, tokenSize), Public(key)...)
 	b = crypto.AppendU64(append(b, replica...), uint64(expires.Unix()))
-	signature := crypto.NewSigner(key).Sign(cluster, tagToken, b)
-	return TokenPrefix + base64.RawURLEncoding.EncodeToString(append(b, signature[:]...))
+	signature, err := Sign(ctx, key, crypto.SignedBytes(cluster, tagToken, b))
+	return TokenPrefix + base64.RawURLEncoding.EncodeToString(append(b, signature...)), err
 }
 
 // ParseToken decodes a token without checking it.

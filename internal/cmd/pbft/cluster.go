@@ -2,7 +2,6 @@ package pbft
 
 import (
 	"context"
-	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -36,11 +36,11 @@ const maxMessage = 16 << 20
 type cluster struct {
 	clusterview.View
 
-	file *config.Config     // file is the configuration file, or nil if only --replicas is given.
-	own  []string           // own holds the addresses from the file or from --replicas, by index.
-	key  ed25519.PrivateKey // key is this client's key, if the cluster requires one.
-	name string             // name is the client's name from the key file.
-	open []io.Closer        // open holds the clients that must be closed when the command ends.
+	file *config.Config  // file is the configuration file, or nil if only --replicas is given.
+	own  []string        // own holds the addresses from the file or from --replicas, by index.
+	key  identity.Signer // key is this client's key, if the cluster requires one.
+	name string          // name is the client's name from the key file.
+	open []io.Closer     // open holds the clients that must be closed when the command ends.
 
 	pool         membership.Pool // pool holds the connections, which the View shares with the clients.
 	timeoutGiven bool            // timeoutGiven is set if the command line has --timeout.
@@ -79,7 +79,7 @@ func (c *cluster) separateOptions() pbftclient.Options {
 		return pbftclient.Options{Replicas: c.addrs}
 	}
 	o := pbftclient.FromConfig(c.file)
-	o.Replicas, o.Key, o.ClientID = c.own, c.key, c.name
+	o.Replicas, o.Signer, o.ClientID = c.own, c.key, c.name
 	return o
 }
 

@@ -37,8 +37,8 @@ func (o *options) define(fs *pflag.FlagSet) {
 	fs.SortFlags = false
 	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE`")
 	fs.StringVar(&o.key, "key", "",
-		"the `FILE` with this client's private key, if the cluster requires one "+
-			"(default: "+adminKey+" beside the configuration)")
+		"the `FILE` with this client's private key, or its public key to sign through ssh-agent "+
+			"(default: "+adminKey+" or admin.pub beside the configuration)")
 	fs.StringSliceVar(&o.replicas, "replicas", nil,
 		"use these public addresses, `HOST:PORT,…` in the order of the indexes, instead of the configured ones")
 	cli.MentionEnv(fs, "config", "key")

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"strings"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/request"
 )
 
 // adminKey is the name of the default key file, which is looked for next to the configuration file.
@@ -28,14 +29,19 @@ func (c *cluster) identify(o *options) error {
 		}
 		return nil
 	}
-	file := cmp.Or(o.key, filepath.Join(filepath.Dir(o.config), adminKey))
+	file := cmp.Or(o.key, identity.AdminFile(filepath.Dir(o.config)))
 	var err error
-	c.key, c.name, err = pbftclient.ReadKey(file)
+	c.key, c.name, err = pbftclient.ReadSigner(file, cli.Passphrase)
 	if errors.Is(err, fs.ErrNotExist) && o.key == "" {
 		err = fmt.Errorf("clients need a key in this cluster, but %s does not exist: specify your key file with --key", file)
 	}
 	if err != nil {
 		return cli.BadConfig(err)
+	}
+	if c.name == "" && slices.Contains(c.cfg.Admins, c.publicKey()) {
+		c.name = request.AdminClient
+	} else if c.name == "" && request.CheckClient(identity.NameOfFile(file)) == nil {
+		c.name = identity.NameOfFile(file)
 	}
 	return nil
 }
@@ -57,23 +63,32 @@ func (p *program) keyCommand() *cobra.Command {
 		Long: `key prints the public half of the private key in FILE, which an administrator needs
 for "` + p.names.Self + ` grant". If FILE does not exist, it first creates a new key there, for the
 client that the file is named after: alice.pem belongs to alice. The file also works
-with curl --cert.`,
-		Args: cli.Args(1, 1, "one file"),
+with curl --cert.
+
+--protect encrypts the new or existing file with a passphrase. The file then works with
+ssh-add, but no longer with curl. FILE may also be an SSH key; see docs/keys.md.`,
+		Args: cobra.MatchAll(cli.NoDetachedValue("protect"), cli.Args(1, 1, "one file")),
 	}
 	asJSON := cli.JSONFlag(cmd)
+	protect := cmd.Flags().Bool("protect", false, "encrypt the file with a passphrase")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		out := cli.KeyJSON{File: args[0]}
-		key, err := identity.ReadKey(out.File)
-		name := strings.TrimSuffix(filepath.Base(out.File), filepath.Ext(out.File))
-		if errors.Is(err, fs.ErrNotExist) {
-			out.Created = true
-			out.Key, err = pbftclient.NewKey(out.File, name)
-		} else if err == nil {
-			out.Key = crypto.FormatPublicKey(identity.Public(key))
+		_, err := identity.ReadPublic(out.File)
+		name := identity.NameOfFile(out.File)
+		out.Created = errors.Is(err, fs.ErrNotExist) && filepath.Ext(out.File) != ".pub" // People share such files.
+		if *protect && (out.Created || err == nil) {
+			err = identity.Protect(out.File, name, cli.NewPassphrase)
+		} else if out.Created {
+			_, err = pbftclient.NewKey(out.File, name)
 		}
 		if err != nil {
 			return err
 		}
+		key, err := identity.ReadPublic(out.File)
+		if err != nil {
+			return err
+		}
+		out.Key = crypto.FormatPublicKey(key)
 		if out.Created {
 			p.names.Notef(p.stderr, "created %s, the key of client %q", out.File, name)
 		}

@@ -5,11 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -77,8 +79,11 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 			{Number: o.number, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime},
 		},
 	}
-	sig := request.SignGroup(crypto.NewSigner(c.key), c.cfg.ClusterID, g.AppendSigned(nil))
-	line, err := json.Marshal(signedRequest{o.client, o.number, op, sig[:]})
+	sig, err := identity.Sign(ctx, c.key, crypto.SignedBytes(c.cfg.ClusterID, crypto.TagGroup, g.AppendSigned(nil)))
+	if err != nil {
+		return err
+	}
+	line, err := json.Marshal(signedRequest{o.client, o.number, op, slices.Concat(identity.Public(c.key), sig)})
 	if err != nil {
 		return err
 	}

@@ -74,7 +74,10 @@ func (p *program) token(ctx context.Context, c *cluster, replica string, valid t
 		return err
 	}
 	expires := time.Now().Add(valid)
-	token := identity.MakeToken(c.key, c.cfg.ClusterID, key, expires)
+	token, err := identity.SignToken(ctx, c.key, c.cfg.ClusterID, key, expires)
+	if err != nil {
+		return err
+	}
 	return p.report(asJSON, tokenJSON{token, i, expires.UTC().Truncate(time.Second)}, []byte(token+"\n"))
 }
 

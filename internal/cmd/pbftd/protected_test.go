@@ -1,0 +1,30 @@
+package pbftd
+
+import (
+	"os"
+	"testing"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/identity"
+)
+
+func TestAFounderMayHaveAProtectedKey(t *testing.T) {
+	files := describeAll(t)
+	plain := runs(t, exitOK, "", "describe", "--dir", "a", "a.example")
+	t.Setenv("SSH_AUTH_SOCK", "missing.sock")
+	t.Setenv("PBFT_PASSPHRASE_FILE", "passphrase")
+	writeText(t, "passphrase", "sesame")
+	if err := identity.Protect("a/admin.pem", "", cli.NewPassphrase); err != nil {
+		t.Fatal(err)
+	}
+	runs(t, exitOK, plain, "describe", "--dir", "a", "a.example")
+
+	public, err := identity.ReadPublic("a/admin.pem")
+	if err != nil || os.Remove("a/admin.pem") != nil {
+		t.Fatal("cannot replace the key with its public half:", err)
+	}
+	writeText(t, "a/admin.pub", crypto.FormatPublicKey(public))
+	runs(t, exitFailed, "ssh-agent", "describe", "--dir", "a", "a.example")
+	runs(t, exitOK, `"own_admin":0`, append([]string{"assemble", "--json", "--dir", "a"}, files...)...)
+}
