@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
@@ -27,6 +28,8 @@ import (
 
 const alertsFile = "prometheus/alerts.yml"
 
+var manifests = []string{"kubernetes/statefulset.yaml", "kubernetes/single/replica.yaml"}
+
 func read(t *testing.T, file string) string {
 	t.Helper()
 	text, err := os.ReadFile(file)
@@ -40,10 +43,6 @@ func read(t *testing.T, file string) string {
 // one.
 func valuesOf(t *testing.T, file, key string) (values []string) {
 	t.Helper()
-	var root yaml.Node
-	if err := yaml.Unmarshal([]byte(read(t, file)), &root); err != nil {
-		t.Fatalf("%s: %v", file, err)
-	}
 	var walk func(n *yaml.Node)
 	walk = func(n *yaml.Node) {
 		for i, child := range n.Content {
@@ -53,7 +52,13 @@ func valuesOf(t *testing.T, file, key string) (values []string) {
 			walk(child)
 		}
 	}
-	walk(&root)
+	for document := range strings.SplitSeq(read(t, file), "\n---\n") {
+		var root yaml.Node
+		if err := yaml.Unmarshal([]byte(document), &root); err != nil {
+			t.Fatalf("%s: %v", file, err)
+		}
+		walk(&root)
+	}
 	if len(values) == 0 {
 		t.Fatalf("%s has no key %q", file, key)
 	}
@@ -181,10 +186,41 @@ func TestEveryAlertIsTestedAndDocumented(t *testing.T) {
 func TestTheKubeletsProbesNeedNoKey(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartSigned(t, 4, "")
-		const manifest = "kubernetes/statefulset.yaml"
-		schemes := valuesOf(t, manifest, "scheme")
-		for i, path := range valuesOf(t, manifest, "path") {
-			get(t, strings.ToLower(schemes[i])+"://"+c.Addr(0)+path)
+		for _, manifest := range manifests {
+			schemes := valuesOf(t, manifest, "scheme")
+			for i, path := range valuesOf(t, manifest, "path") {
+				get(t, strings.ToLower(schemes[i])+"://"+c.Addr(0)+path)
+			}
+		}
+	})
+}
+
+func TestNoTwoReplicasShareANode(t *testing.T) {
+	rule := regexp.MustCompile(`podAntiAffinity:\s+requiredDuring\w+:\s+- topologyKey: kubernetes.io/hostname`)
+	for _, manifest := range manifests {
+		if !rule.MatchString(read(t, manifest)) {
+			t.Errorf("%s has no required anti-affinity", manifest)
+		}
+	}
+}
+
+func TestARestartedReplicaIsReadyOnlyOnceItHasCaughtUp(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.StartSigned(t, 4, "durability: disk\nckpt_interval: 10")
+		c.StopReplica(3)
+		client, last := c.AdminClient(), uint64(0)
+		for range 45 {
+			r, err := client.Submit(t.Context(), []byte("op"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			last = r.N
+		}
+		c.Spread(100 * time.Millisecond)
+		c.Restart(3)
+		c.WaitReady(3)
+		if got := c.Status(3).GetLastExecuted(); got < last {
+			t.Errorf("the replica is ready after executing %d of %d batches", got, last)
 		}
 	})
 }

@@ -1,5 +1,5 @@
-# Four replicas, for Kubernetes 1.28 or newer. docs/install.md explains how to create the ConfigMap
-# pbft-config and the Secret pbft-keys.
+# Four replicas on four nodes, for Kubernetes 1.28 or newer. docs/install.md explains how to create the
+# ConfigMap pbft-config and the Secret pbft-keys.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -14,7 +14,7 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # A restarted replica is ready as soon as it votes. This delay gives it time to catch up as well.
+  # This is only a margin, which some versions of Kubernetes ignore. The readiness probe makes updates safe.
   minReadySeconds: 15
   selector:
     matchLabels:
@@ -35,15 +35,15 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
-      # Replicas that share a node or a zone fail together.
+      # Replicas that share a node fail together, so a pod stays pending until it can have a node to itself.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: pbft
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
-          maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
-          nodeTaintsPolicy: Honor
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: pbft
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
@@ -77,16 +77,18 @@ spec:
             periodSeconds: 20
             timeoutSeconds: 10
             failureThreshold: 6
-          # /readyz requires a quorum. Rolling updates and the disruption budget rely on that.
+          # /readyz requires that the replica has a quorum and has caught up. Rolling updates and the
+          # disruption budget rely on that.
           readinessProbe:
             httpGet: {scheme: HTTPS, port: public, path: /readyz}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
           # This is enough for the default max_state_bytes with small values; see docs/memory.md. There
-          # is no CPU limit, because a throttled primary slows down the whole cluster.
+          # is no CPU limit, because a throttled primary slows down the whole cluster. The memory request
+          # equals the limit, because a node evicts pods that exceed their requests first.
           resources:
-            requests: {cpu: 250m, memory: 1Gi}
+            requests: {cpu: 250m, memory: 3Gi}
             limits: {memory: 3Gi}
           securityContext:
             allowPrivilegeEscalation: false

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -28,6 +29,7 @@ type loopState struct {
 	info     consensus.Info
 	changing time.Time // changing is when the current view change began, or zero if there is none.
 	full     time.Time // full is when the window became full, or zero if it is not full.
+	pursuit  pursuit
 }
 
 // publish stores a new loopState. Only the event loop calls it.
@@ -37,8 +39,9 @@ func (r *Replica) publish(now time.Time, info *consensus.Info) {
 	r.trace.Tick(r.tracePosition(info))
 	p := &loopState{at: now, info: *info}
 	if last := r.loopState.Load(); last != nil {
-		p.changing, p.full = last.changing, last.full
+		p.changing, p.full, p.pursuit = last.changing, last.full, last.pursuit
 	}
+	p.pursuit.update(now, r.stallTimeout(), info, r.lagBehindMembers(*info))
 	since(&p.changing, now, info.Status == message.Changing)
 	since(&p.full, now, info.LastCommitted >= info.LowWatermark+window)
 	r.loopState.Store(p)
@@ -212,6 +215,35 @@ func lag(info *consensus.Info, self, f int) uint64 {
 		reached = max(reached, reported[k])
 	}
 	return reached - min(reached, info.LastExecuted)
+}
+
+// lagBehindMembers is like lag, but ignores replicas that have yet to join, since any number of them may be faulty.
+func (r *Replica) lagBehindMembers(info consensus.Info) uint64 {
+	members, peers := r.members(), make([]message.Status, len(info.Peers))
+	for i := range peers {
+		if slices.Contains(members, i) {
+			peers[i] = info.Peers[i]
+		}
+	}
+	info.Peers = peers
+	return lag(&info, r.o.Index, protocol.MaxFaulty(len(members)))
+}
+
+// A pursuit decides whether a replica has caught up. Under load, the others may always be a little ahead, so it is
+// enough to reach, within a time limit, the batch that they had reached.
+type pursuit struct {
+	goal   uint64
+	due    time.Time
+	behind bool
+}
+
+func (p *pursuit) update(now time.Time, limit time.Duration, info *consensus.Info, lag uint64) {
+	if late := now.After(p.due); late || lag == 0 || info.LastExecuted >= p.goal {
+		*p = pursuit{goal: info.LastExecuted + lag, due: now.Add(limit), behind: late && lag > 0}
+	}
+	if info.Status == message.Starting || info.Status == message.Learner {
+		p.due = time.Time{} // The goal means nothing until the replica has heard from a quorum.
+	}
 }
 
 // windowClock accumulates the time that requests have spent waiting for a checkpoint. Only the event loop uses it.

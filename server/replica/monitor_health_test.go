@@ -100,3 +100,33 @@ func TestAPanicOfTheApplicationIsTracedToItsLine(t *testing.T) {
 	application{careless{}, &w}.Apply(&statemachine.Batch{N: 812, Ops: make([]statemachine.Op, 2)},
 		nil, &statemachine.Results{})
 }
+
+func TestAReplicaHasCaughtUpOnceItKeepsPaceWithTheMembers(t *testing.T) {
+	r, now := idle(t), time.Now()
+	for _, step := range []struct {
+		what     string
+		after    time.Duration
+		status   message.ReplicaStatus
+		executed []uint64 // by index, beginning with the replica itself
+		behind   bool
+	}{
+		{"nobody has answered", 0, message.Starting, []uint64{5, 0, 0, 0}, false},
+		{"it votes again", 1, message.Normal, []uint64{5, 90, 90, 0}, true},
+		{"a long transfer ends", time.Hour, message.Normal, []uint64{90, 500, 500, 500}, true},
+		{"it is nearly there", 1, message.Normal, []uint64{499, 501, 501, 501}, true},
+		{"it trails under load", 1, message.Normal, []uint64{500, 503, 503, 503}, false},
+		{"it pauses briefly", time.Second, message.Normal, []uint64{500, 600, 600, 600}, false},
+		{"it is stuck", time.Hour, message.Normal, []uint64{500, 600, 600, 600}, true},
+		{"a member and a newcomer lie", time.Hour, message.Normal, []uint64{600, 600, 600, 999, 999}, false},
+	} {
+		info := consensus.Info{Status: step.status, LastExecuted: step.executed[0]}
+		for _, n := range step.executed {
+			info.Peers = append(info.Peers, message.Status{LastExecuted: n})
+		}
+		now = now.Add(step.after)
+		r.publish(now, &info)
+		if got := r.loopState.Load().pursuit.behind; got != step.behind {
+			t.Errorf("%s: behind is %t, want %t", step.what, got, step.behind)
+		}
+	}
+}

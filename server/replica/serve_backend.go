@@ -77,7 +77,7 @@ func (r *Replica) ordering() error {
 	return nil
 }
 
-// Ready returns nil if the replica is able to order requests, and otherwise the reason why it is not ready.
+// Ready returns nil if the replica has caught up and can order requests, and otherwise the reason why it is not ready.
 func (b backend) Ready() error {
 	if b.stopping.Load() {
 		return fmt.Errorf("replica %d is stopping", b.o.Index)
@@ -91,6 +91,10 @@ func (b backend) Ready() error {
 	if n, q := b.voters(), b.quorum(); n < q && !b.isMoving() {
 		return fmt.Errorf("replica %d knows of only %d of %d replicas that are voting, including itself, but a quorum "+
 			"is %d: run pbft status to see which ones are learners", b.o.Index, n, len(b.members()), q)
+	}
+	if p := b.loopState.Load(); p != nil && p.pursuit.behind {
+		return fmt.Errorf("replica %d is catching up: it has executed batch %d, but the others have reached batch %d",
+			b.o.Index, p.info.LastExecuted, p.pursuit.goal)
 	}
 	return nil
 }
