@@ -1,4 +1,4 @@
-# The Debian package. tools/release reads this file and sets the variables in it.
+# The Debian package. tools/release reads this file, sets the variables in it, and adds the manual.
 name: pbft
 version: ${VERSION}
 arch: ${ARCH}
@@ -42,7 +42,6 @@ contents:
 
   - {src: "${PROGRAMS}/LICENSE", dst: /usr/share/doc/pbft/copyright, expand: true, file_info: *text}
   - {src: "${PROGRAMS}/THIRD-PARTY-LICENSES", dst: /usr/share/doc/pbft/, expand: true, file_info: *text}
-  - {src: docs/*.md, dst: /usr/share/doc/pbft/, file_info: *text}
   - {src: deploy/prometheus/prometheus.yml, dst: /usr/share/pbft/, file_info: *text}
   - {src: deploy/prometheus/alerts.yml, dst: /usr/share/pbft/, file_info: *text}
   - {src: deploy/grafana/dashboard.json, dst: /usr/share/pbft/, file_info: *text}

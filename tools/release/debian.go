@@ -5,10 +5,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
+	"slices"
 
 	"github.com/goreleaser/nfpm/v2"
 	"github.com/goreleaser/nfpm/v2/deb"
+	"github.com/goreleaser/nfpm/v2/files"
 )
 
 // packageConfig describes the Debian package to nFPM.
@@ -31,6 +34,11 @@ func (r *release) writePackage(t target, programs string) error {
 	if err != nil {
 		return err
 	}
+	for _, file := range addLinked(addLinked(nil, "docs/*.md"), "docs/*/*.md") {
+		config.Contents = append(config.Contents, &files.Content{
+			Source: file, Destination: "/usr/share/doc/pbft/" + file, FileInfo: &files.ContentFileInfo{Mode: 0o644},
+		})
+	}
 	config.MTime = r.source.time
 	info, err := config.Get("deb")
 	if err != nil {
@@ -42,6 +50,29 @@ func (r *release) writePackage(t target, programs string) error {
 		return err
 	}
 	return writeFile(filepath.Join(r.dir, deb.Default.ConventionalFileName(info)), b.Bytes())
+}
+
+// localLink matches a link in Markdown to another file.
+var localLink = regexp.MustCompile(`\]\(([\w./-]+)[#)]`)
+
+// addLinked adds the files that match a pattern to list, and all files that their links lead to. A link to a directory
+// stands for the sources in it, so that whatever else lies around in a clone stays out of the package.
+func addLinked(list []string, pattern string) []string {
+	matches, _ := filepath.Glob(pattern) // The patterns are well formed.
+	for _, file := range matches {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			for _, sources := range []string{"*.md", "*.go", "*.proto", "*.yaml", "*.py", "*.ts"} {
+				list = addLinked(list, filepath.Join(file, sources))
+			}
+		} else if !slices.Contains(list, file) {
+			list = append(list, file)
+			for _, link := range localLink.FindAllSubmatch(text, -1) {
+				list = addLinked(list, filepath.Join(filepath.Dir(file), string(link[1])))
+			}
+		}
+	}
+	return list
 }
 
 // writeCompletions writes the shell completion scripts to dir, as PROGRAM.SHELL. The programs print these scripts

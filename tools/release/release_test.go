@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -136,5 +137,17 @@ func TestMistakesAreRefusedBeforeAnythingIsDeleted(t *testing.T) {
 	}
 	if changes := mustGit(t, "status", "--porcelain"); changes != "" {
 		t.Errorf("the repository was changed:\n%s", changes)
+	}
+}
+
+func TestTheManualComesWithWhatItLinksTo(t *testing.T) {
+	t.Chdir("../..")
+	list := addLinked(nil, "docs/*.md")
+	for _, file := range []string{
+		"docs/ui.png", "docs/internals/protocol.md", "deploy/systemd/pbftd.service", "deploy/kubernetes/service.yaml",
+	} {
+		if !slices.Contains(list, file) {
+			t.Errorf("%s is missing from %q", file, list)
+		}
 	}
 }
