@@ -20,6 +20,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -205,6 +206,7 @@ func TestNoTwoReplicasShareANode(t *testing.T) {
 }
 
 func TestARestartedReplicaIsReadyOnlyOnceItHasCaughtUp(t *testing.T) {
+	longtest.Slow(t)
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartSigned(t, 4, "durability: disk\nckpt_interval: 10")
 		c.StopReplica(3)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -37,6 +38,7 @@ func (k *fakeToken) Sign(r io.Reader, message []byte, o crypto.SignerOpts) ([]by
 }
 
 func TestASignerMayBeSlowOrFail(t *testing.T) {
+	longtest.Slow(t)
 	testport.Simulate(t, func(t *testing.T) {
 		cluster := replicatest.StartSigned(t, 4, "")
 		token := &fakeToken{Signer: cluster.Admin}

@@ -34,7 +34,7 @@ func (r *release) writePackage(t target, programs string) error {
 	if err != nil {
 		return err
 	}
-	for _, file := range addLinked(addLinked(nil, "docs/*.md"), "docs/*/*.md") {
+	for _, file := range manual() {
 		config.Contents = append(config.Contents, &files.Content{
 			Source: file, Destination: "/usr/share/doc/pbft/" + file, FileInfo: &files.ContentFileInfo{Mode: 0o644},
 		})
@@ -50,6 +50,11 @@ func (r *release) writePackage(t target, programs string) error {
 		return err
 	}
 	return writeFile(filepath.Join(r.dir, deb.Default.ConventionalFileName(info)), b.Bytes())
+}
+
+// manual returns the paths of the manual's pages, and of all that they link to.
+func manual() []string {
+	return addLinked(addLinked(addLinked(nil, "README.md"), "docs/*.md"), "docs/*/*.md")
 }
 
 // localLink matches a link in Markdown to another file.

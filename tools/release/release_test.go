@@ -142,7 +142,7 @@ func TestMistakesAreRefusedBeforeAnythingIsDeleted(t *testing.T) {
 
 func TestTheManualComesWithWhatItLinksTo(t *testing.T) {
 	t.Chdir("../..")
-	list := addLinked(nil, "docs/*.md")
+	list := manual()
 	for _, file := range []string{
 		"docs/ui.png", "docs/internals/protocol.md", "deploy/systemd/pbftd.service", "deploy/kubernetes/service.yaml",
 	} {
