@@ -85,7 +85,8 @@ func (l *lab) start(t *testing.T, line, addr, serverName string) port {
 	return port{cmd.Process, addr, log.Name(), serverName}
 }
 
-func newLab(t *testing.T) *lab {
+// newLab starts a lab. Each setting is a line for pbft.yaml.
+func newLab(t *testing.T, settings ...string) *lab {
 	var files syscall.Rlimit
 	if must(0, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)); files.Cur < 12000 {
 		t.Skipf("this test needs 12000 open files, but the limit is %d", files.Cur)
@@ -98,7 +99,8 @@ func newLab(t *testing.T) *lab {
 	}
 	output(t, l.command("pbftd init . --app etcd --hosts "+strings.Join(hosts, ",")))
 	file := filepath.Join(l.dir, "pbft.yaml")
-	const more = "allow_reply_hosts: [127.0.0.2]\nview_change_timeout: 30\nckpt_interval: 16\n"
+	more := "allow_reply_hosts: [127.0.0.2]\nview_change_timeout: 30\nckpt_interval: 16\n" +
+		strings.Join(settings, "\n")
 	must(0, os.WriteFile(file, append(must(os.ReadFile(file)), more...), 0o600))
 	c := must(config.Load(file))
 	l.cluster = c.ClusterID
@@ -116,12 +118,17 @@ func newLab(t *testing.T) *lab {
 	for name, command := range map[string]string{
 		"etcd0": "serve --etcd ", "etcd1": "serve --etcd ", "serve": "serve --listen ", "ui": "ui --listen ",
 	} {
-		addr := testport.Addr(testport.Reserve(t))
-		p := l.start(t, "pbft --key proxy.pem "+command+addr, addr, "")
-		testport.Until(t, name+" has started", func() bool { return bytes.Contains(must(os.ReadFile(p.log)), []byte(addr)) })
-		l.ports[name] = p
+		l.serve(t, name, command)
 	}
 	return l
+}
+
+// serve starts a command of pbft whose last flag takes an address, and adds that port under the given name.
+func (l *lab) serve(t *testing.T, name, command string) {
+	addr := testport.Addr(testport.Reserve(t))
+	p := l.start(t, "pbft --key proxy.pem "+command+addr, addr, "")
+	testport.Until(t, name+" has started", func() bool { return bytes.Contains(must(os.ReadFile(p.log)), []byte(addr)) })
+	l.ports[name] = p
 }
 
 // addKey creates a key, and grants it its name unless ids is 0.

@@ -188,7 +188,7 @@ func excesses() map[string][]excess {
 const responses = "responses"
 
 func (e excess) try(t *testing.T, l *lab, p port) {
-	most := cmp.Or(map[string]int{"eve": 320, crowd: 1024}[e.who], 640) // docs/security.md promises these peaks, in MiB.
+	most := cmp.Or(map[string]int{"eve": 320, crowd: 1024}[e.who], 640) // The manual promises these peaks, in MiB.
 	if e.row == responses {
 		if most = 3072; !longtest.Enabled() {
 			t.Skip("this needs 3 GiB of memory; run: make long")
@@ -235,9 +235,11 @@ func TestEveryLimitInTheManualIsExceeded(t *testing.T) {
 	for _, list := range excesses() {
 		all = append(all, list...)
 	}
-	for _, page := range []string{"security.md", "etcd.md"} {
+	for _, page := range []string{"internals/limits.md", "etcd.md"} {
 		_, text, _ := strings.Cut(string(must(os.ReadFile("../../docs/"+page))), "# Limits\n")
-		text, _, _ = strings.Cut(text, "\n## ")
+		if page == "etcd.md" { // Its limits are one section among others.
+			text, _, _ = strings.Cut(text, "\n## ")
+		}
 		rows := regexp.MustCompile(`(?m)^\| (\w.*?) \|`).FindAllStringSubmatch(text, -1)
 		if len(rows) == 0 {
 			t.Errorf("%s has no table of limits", page)

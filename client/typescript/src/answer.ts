@@ -1,4 +1,4 @@
-// Questions and their signed answers, as docs/answers.md defines them.
+// Questions and their signed answers, as docs/internals/answers.md defines them.
 
 import { digest, tagged } from "./crypto.js";
 import { equal, sized, toBase64, toBytes, toText, u32, u64, u8 } from "./encoding.js";

@@ -1,4 +1,4 @@
-"""Questions and their signed answers, as docs/answers.md defines them."""
+"""Questions and their signed answers, as docs/internals/answers.md defines them."""
 
 import enum
 import json

@@ -1,4 +1,4 @@
-"""The pages of the log and of the events (docs/answers.md)."""
+"""The pages of the log and of the events (docs/internals/answers.md)."""
 
 import enum
 from dataclasses import dataclass
