@@ -15,6 +15,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -336,6 +337,27 @@ func ignoresEvents(x *trial) {
 		n += len(must(s.Recv()).GetEvents())
 	}
 	x.saw("all events")
+}
+
+// observesSlowly lets a leader proclaim more than gRPC buffers, and reads that only after a pause.
+func observesSlowly(x *trial) {
+	const changes = 4
+	c, in := x.client(), &pb.PutRequest{Key: []byte("election/leader"), Value: make([]byte, 200*kib)}
+	must(pb.NewKVClient(c).Put(x.Context(), in))
+	s := must(v3electionpb.NewElectionClient(c).Observe(x.Context(),
+		&v3electionpb.LeaderRequest{Name: []byte("election")}))
+	must(s.Recv())
+	x.repeat(10, func() {
+		for range changes {
+			must(pb.NewKVClient(c).Put(x.Context(), in))
+		}
+		time.Sleep(6 * time.Second)
+		x.repeat(changes, func() {
+			if _, err := s.Recv(); err != nil {
+				x.saw(fmt.Sprint("observing ended: ", err))
+			}
+		})
+	})
 }
 
 func joinsPages(x *trial) {

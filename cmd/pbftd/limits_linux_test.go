@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -140,6 +141,9 @@ func excesses() map[string][]excess {
 			excess{"lists", "", "at most 4096", sends(1, post("/request", "", `{"id":[`+strings.Repeat("0,", mib), 0))},
 			excess{"requests that `pbft serve` has passed on", "", "OVERLOADED", abandonsRequests}),
 		"etcd0": append(foreign("/health"), []excess{
+			{"snapshots in progress", "", "too many requests",
+				ignores(5, pb.Maintenance_Snapshot_FullMethodName, framed(new(pb.SnapshotRequest)))},
+			{"an election's Observe stream", "", "observing ended: (EOF|.*Canceled)", observesSlowly},
 			{"size of a request", "", "too large", calls(1, put, &pb.PutRequest{Key: make([]byte, 1600*kib)})},
 			{"comparisons or requests in one list", "", "too many op", calls(20, txn, raw("\x0a\x00", 1e6))},
 			{"comparisons or requests in one list", "", "too many op",
@@ -235,19 +239,18 @@ func TestEveryLimitInTheManualIsExceeded(t *testing.T) {
 	for _, list := range excesses() {
 		all = append(all, list...)
 	}
-	for _, page := range []string{"internals/limits.md", "etcd.md"} {
-		_, text, _ := strings.Cut(string(must(os.ReadFile("../../docs/"+page))), "# Limits\n")
-		if page == "etcd.md" { // Its limits are one section among others.
-			text, _, _ = strings.Cut(text, "\n## ")
-		}
-		rows := regexp.MustCompile(`(?m)^\| (\w.*?) \|`).FindAllStringSubmatch(text, -1)
-		if len(rows) == 0 {
-			t.Errorf("%s has no table of limits", page)
-		}
-		for _, row := range rows {
-			if row[1] != "what" && !slices.ContainsFunc(all, func(e excess) bool { return e.row == row[1] }) {
-				t.Errorf("%s limits %q, but no test exceeds that limit", page, row[1])
+	table, tables := regexp.MustCompile(`\| beyond the limit \|\n(\|.*\n)+`), 0
+	for _, page := range append(must(filepath.Glob("../../docs/*.md")), must(filepath.Glob("../../docs/*/*.md"))...) {
+		for _, text := range table.FindAllString(string(must(os.ReadFile(page))), -1) {
+			tables++
+			for _, row := range regexp.MustCompile(`\n\| ([^-].*?) \|`).FindAllStringSubmatch(text, -1) {
+				if !slices.ContainsFunc(all, func(e excess) bool { return e.row == row[1] }) {
+					t.Errorf("%s limits %q, but no test exceeds that limit", page, row[1])
+				}
 			}
 		}
+	}
+	if tables < 4 {
+		t.Errorf("found %d tables of limits, want those of the public, peer and other ports and of the etcd proxy", tables)
 	}
 }
