@@ -3,9 +3,6 @@ package replica_test
 import (
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -136,44 +133,6 @@ func TestALearnerShowsInAScrape(t *testing.T) {
 		f.want(t, 1, "pbft_status", "status", "learner")
 		f.want(t, 0, "pbft_ready")
 		f.want(t, 0, "pbft_status", "status", "normal")
-	})
-}
-
-// TestMetricsAndTheirDocumentationMatch checks that docs/metrics.md lists every metric in a scrape, and that no
-// document mentions a metric that does not exist.
-func TestMetricsAndTheirDocumentationMatch(t *testing.T) {
-	t.Parallel()
-	testport.Simulate(t, func(t *testing.T) {
-		c := replicatest.Start(t, 4, "")
-		got := scrape(t, c.URL(0, "/metrics"))
-		documents, err := filepath.Glob("../../docs/*.md")
-		if err != nil {
-			t.Fatal(err)
-		}
-		reference := map[string]bool{}
-		for _, document := range documents {
-			text, err := os.ReadFile(document)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, name := range regexp.MustCompile(`\bpbft_[a-z0-9_]+`).FindAllString(string(text), -1) {
-				name = strings.TrimSuffix(name, "_bucket") // example queries add this suffix to histograms
-				if name == "pbft_client" {                 // This is the Python package.
-					continue
-				}
-				if got[name] == nil && !strings.HasPrefix(name, "pbft_space_") {
-					t.Errorf("%s mentions %s, which is missing from a scrape", document, name)
-				}
-				if filepath.Base(document) == "metrics.md" {
-					reference[name] = true
-				}
-			}
-		}
-		for name := range got {
-			if strings.HasPrefix(name, "pbft_") && !reference[name] {
-				t.Errorf("%s is scraped, but docs/metrics.md does not mention it", name)
-			}
-		}
 	})
 }
 

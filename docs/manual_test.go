@@ -1,0 +1,97 @@
+package docs_test
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// maxWords limits the pages for users, so that the manual stays short enough to be read. Words are counted as by wc.
+const maxWords = 40_000
+
+var (
+	generatedPages = []string{"commands.md", "metrics.md"}
+	// pinnedInternals would be in the folder internals if released programs did not name their paths.
+	pinnedInternals = []string{"encoding.md", "log-format.md", "signing.md"}
+
+	generatedTable = regexp.MustCompile(`(?s)<!-- [^\n]* -update -->.*?<!-- end of [^\n]* -->`)
+	earlierRelease = regexp.MustCompile(`(?i)9ab5057|d59798c|727abc05|(earlier|older)\s+releases?`)
+)
+
+func TestEveryPageIsInTheIndex(t *testing.T) {
+	listed := linksOf(read(t, "README.md"))
+	for _, page := range markdownFiles(t, ".") {
+		if page != "README.md" && !slices.Contains(listed, page) {
+			t.Errorf("docs/README.md does not list %s", page)
+		}
+	}
+}
+
+func TestTheUsersPagesStayShort(t *testing.T) {
+	total := 0
+	for _, page := range usersPages(t) {
+		words := len(strings.Fields(generatedTable.ReplaceAllString(read(t, page), "")))
+		t.Logf("%5d %s", words, page)
+		total += words
+	}
+	t.Logf("%5d in all", total)
+	if total > maxWords {
+		t.Errorf("the users' pages have %d words, but the limit is %d: remove repetition, or move mechanisms that no "+
+			"user acts on to docs/internals", total, maxWords)
+	}
+}
+
+func TestOnlyTheUpgradePageMentionsEarlierReleases(t *testing.T) {
+	for _, page := range usersPages(t) {
+		if found := earlierRelease.FindString(read(t, page)); found != "" && page != "upgrade.md" {
+			t.Errorf("docs/%s mentions %q: move the remark to docs/upgrade.md", page, found)
+		}
+	}
+}
+
+// usersPages returns the pages that are neither internals nor generated references.
+func usersPages(t *testing.T) []string {
+	return slices.DeleteFunc(markdownFiles(t, "."), func(page string) bool {
+		return path.Dir(page) == "internals" || slices.Contains(pinnedInternals, page) ||
+			slices.Contains(generatedPages, page)
+	})
+}
+
+// markdownFiles returns the Markdown files below dir, relative to it. It skips hidden directories, and those that
+// builds and package managers fill.
+func markdownFiles(t *testing.T, dir string) (files []string) {
+	t.Helper()
+	check(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil || name == ".":
+			return err
+		case d.IsDir() && (d.Name()[0] == '.' || slices.Contains([]string{"bin", "dist", "node_modules"}, d.Name())):
+			return fs.SkipDir
+		case path.Ext(name) == ".md":
+			files = append(files, name)
+		}
+		return nil
+	}))
+	if len(files) == 0 {
+		t.Fatalf("found no Markdown files in %s", dir)
+	}
+	return files
+}
+
+func read(t *testing.T, file string) string {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	check(t, err)
+	return string(text)
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
