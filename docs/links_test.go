@@ -30,7 +30,7 @@ func TestEveryLinkResolves(t *testing.T) {
 
 func TestBrokenLinksAreFound(t *testing.T) {
 	const text = "# Top\n[a](#top) [`b`](../b.md#12-a-replicas-max_drift) [c](../b.md#twice-1)\n" +
-		"[d](https://x.example/y) `f[T](x)`\n```\ng[T](x)\n```\n" +
+		"[d](https://x.example/y) `f[T](x)`\n````\n```\ng[T](x)\n````\n" +
 		"[two\nlines](b.md) ![e](gone.png) [f](#twice) [g](../b.md#comment) [h](../b.md#twice-2)\n[i]: gone.md\n"
 	root := fstest.MapFS{
 		"docs/a.md": {Data: []byte(text)},
@@ -90,12 +90,16 @@ func anchorsOf(text string) map[string]bool {
 
 func withoutCodeBlocks(text string) string {
 	var b strings.Builder
-	inBlock := false
+	fence := "" // fence holds the backticks that opened the current block.
 	for line := range strings.Lines(text) {
-		if strings.HasPrefix(strings.TrimSpace(line), "```") {
-			inBlock = !inBlock
-		} else if !inBlock {
+		trimmed := strings.TrimSpace(line)
+		switch {
+		case fence == "" && strings.HasPrefix(trimmed, "```"):
+			fence = trimmed[:strings.LastIndex(trimmed, "`")+1]
+		case fence == "":
 			b.WriteString(line)
+		case trimmed == fence:
+			fence = ""
 		}
 	}
 	return b.String()
