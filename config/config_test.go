@@ -60,7 +60,7 @@ func parse(t *testing.T, text string) *Config {
 	return c
 }
 
-func TestSampleOfTheProofOfConceptLoads(t *testing.T) {
+func TestTheOriginalSampleLoads(t *testing.T) {
 	c := parse(t, sample)
 	want := defaults()
 	for i := range 4 {

@@ -105,6 +105,8 @@ func allowedText(k kind) string {
 		return fmt.Sprintf("0 to %d", rules.MaxVersion)
 	case name:
 		return "a name"
+	case owners:
+		return "entries NAME=INDEX,KEY"
 	case path:
 		return "a directory"
 	case address:

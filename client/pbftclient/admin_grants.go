@@ -132,7 +132,7 @@ func (c *Client) PlanGrant(ctx context.Context, g Grant) (*Plan, error) {
 // PlanGrantFor is like [Client.PlanGrant], but gives the name to an organisation, or to "none". By default, the name
 // keeps its organisation, or else gets that of the caller. Only an administrator can choose another.
 func (c *Client) PlanGrantFor(ctx context.Context, g Grant, organisation string) (*Plan, error) {
-	if c.o.Key == nil {
+	if c.o.Signer == nil {
 		return nil, errNoKey
 	}
 	useDefault := g.IDs == 0 && g.Rights != 0

@@ -41,7 +41,7 @@ func (c *Client) standing() standing {
 
 // noteAdmins updates the client's standing. found must have been confirmed by a quorum.
 func (c *Client) noteAdmins(found membership.Resolution) {
-	if c.o.Key == nil {
+	if c.o.Signer == nil {
 		return
 	}
 	latest, err := found.Latest()
@@ -50,12 +50,12 @@ func (c *Client) noteAdmins(found membership.Resolution) {
 	x := &c.confirm.standing
 	x.several = found.SeveralAdmins()
 	if err == nil {
-		x.version, x.listed = latest.Config.RulesVersion, slices.Contains(latest.Config.Admins, publicKey(c.o.Key))
+		x.version, x.listed = latest.Config.RulesVersion, slices.Contains(latest.Config.Admins, publicKey(c.o.Signer))
 		x.unowned = x.version == 0
 	}
 }
 
-func (c *Client) ownKey() request.Key { return request.Key(c.o.Key.Public().(ed25519.PublicKey)) }
+func (c *Client) ownKey() request.Key { return request.Key(c.o.Signer.Public().(ed25519.PublicKey)) }
 
 // AdminID returns the client id under which this client's key submits operations as an administrator. While
 // admin_quorum is 1, the id is "admin", unless its numbers are found to be used up. Otherwise each key has an id of its
@@ -69,7 +69,7 @@ func (c *Client) AdminID(ctx context.Context) (string, error) {
 
 // adminID returns the preferred client id for a kind of request, according to what the client already knows.
 func (c *Client) adminID(kind request.Kind) string {
-	if x := c.standing(); c.o.Key != nil && (x.several || x.spent || kind == request.KindConfig && !x.unowned) {
+	if x := c.standing(); c.o.Signer != nil && (x.several || x.spent || kind == request.KindConfig && !x.unowned) {
 		return request.AdminID(c.ownKey())
 	}
 	return request.AdminClient
@@ -137,7 +137,7 @@ func (c *Client) adminNumber(
 ) (id string, number uint64, err error) {
 	usedUp := func() bool {
 		refused, ok := errors.AsType[*RefusedError](err)
-		return ok && refused.Reason == "INVALID" && c.o.Key != nil
+		return ok && refused.Reason == "INVALID" && c.o.Signer != nil
 	}
 	// A new client does not know the right id until it has heard from the cluster, which happens while it asks for the
 	// number. Guessing the id saves a round trip.
@@ -153,9 +153,9 @@ func (c *Client) adminNumber(
 		number, err = freeNumber(id)
 	}
 	// Under version 0 of the rules, another administrator and a faulty replica may have colluded to use up this id's
-	// numbers. The spare id is derived from the private key, so nobody else can predict it and use up its numbers too.
+	// numbers. The spare id is derived from a secret, so nobody else can predict it and use up its numbers too.
 	if usedUp() {
-		secret := sha256.Sum256(append(crypto.AppendString(nil, "pbft spare client id"), c.o.Key.Seed()...))
+		secret := sha256.Sum256(append(crypto.AppendString(nil, "pbft spare client id"), c.secret()...))
 		id = fmt.Sprintf("%s/%x", id, secret[:8])
 		number, err = freeNumber(id)
 	}

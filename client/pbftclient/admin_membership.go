@@ -3,7 +3,6 @@ package pbftclient
 import (
 	"cmp"
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"slices"
 	"strconv"
@@ -141,7 +140,7 @@ func needQuorum(v *clusterview.View) error {
 }
 
 // publicKey returns the public half of a key in the format of the configuration file, or "" if key is nil.
-func publicKey(key ed25519.PrivateKey) string {
+func publicKey(key identity.Signer) string {
 	if key == nil {
 		return ""
 	}

@@ -237,7 +237,7 @@ func (c *Client) Apply(ctx context.Context, p *Plan) (Effect, error) {
 // why, or is nil if the plan is unneeded.
 func (c *Client) checkPlan(p *Plan) (done bool, err error) {
 	switch {
-	case c.o.Key == nil:
+	case c.o.Signer == nil:
 		return true, errNoKey
 	case p == nil, p.op == nil && !p.Unneeded:
 		return true, errNoPlan

@@ -54,7 +54,7 @@ func TestOneReplicaNeitherInventsNorHidesNorAltersAProposal(t *testing.T) {
 
 func TestAnAdministratorWhoseNumbersAreUsedUpHasASpareID(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
-	own, c := request.AdminID(request.Key(key.Public().(ed25519.PublicKey))), &Client{o: Options{Key: key}}
+	own, c := request.AdminID(request.Key(key.Public().(ed25519.PublicKey))), &Client{o: Options{Key: key, Signer: key}}
 	freeNumber := func(id string) (uint64, error) {
 		c.confirm.standing.several = true // The client learns this while it asks.
 		if id == request.AdminClient || id == own {

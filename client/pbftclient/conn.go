@@ -73,6 +73,9 @@ type conn struct {
 	unconfirmed bool  // set while an open stream waits for the client's epoch to be confirmed
 	rejected    error // the reason why the client ended the stream after that confirmation
 
+	notReady   string // the reason that the replica last gave for accepting no requests
+	notReadyAt int64  // when it gave that reason
+
 	trips     roundTrips
 	slowUntil int64 // until this time, the replica is the last choice for reads
 

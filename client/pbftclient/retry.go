@@ -105,7 +105,9 @@ func (c *Client) checkDeadlines() (ended []*Call, next time.Duration) {
 		// A replica that has not accepted the previous retransmissions yet gets no further ones.
 		k.behind = !k.up || len(k.resend) > 0
 	}
-	c.oldest, c.retryLoop.longWait = now, c.streams.phase == vouched && c.questions == 0 && !c.retryLoop.contexts.Load()
+	c.oldest = now
+	// The loop can wait longer if it has only late answers on a single stream to look for.
+	c.retryLoop.longWait = c.streams.phase == vouched && c.questions == 0 && !c.retryLoop.contexts.Load()
 	t := c.timeouts(now)
 	c.renewBudget(now)
 	c.each(func(s *Session) { ended = s.checkDeadlines(&t, ended) })

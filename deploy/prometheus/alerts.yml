@@ -92,12 +92,15 @@ groups:
           summary: "{{ $labels.instance }} keeps asking for a new primary."
           description: Either the primaries keep failing, or view_change_timeout is too short for this network.
 
+      # Each replica gives its own reason for a view change, so more than a third of them must agree.
       - alert: PBFTSlowPrimaryReplaced
-        expr: increase(pbft_view_changes_total{cause="too_slow"}[1h]) > 0
+        expr: |
+          3 * count by (job) (sum by (job, instance) (increase(pbft_view_changes_total{cause="too_slow"}[1h])) > 0)
+            > count by (job) (up{job=~"pbft.*"})
         labels:
           severity: info
         annotations:
-          summary: "{{ $labels.instance }} helped to replace a slow primary."
+          summary: The replicas of {{ $labels.job }} have replaced a slow primary.
           description: Check the former primary's host and links.
 
   - name: pbft-replica

@@ -121,14 +121,18 @@ tests:
     interval: 1m
     input_series:
       - {series: 'pbft_view_changes_total{job="pbft", instance="a", cause="too_slow"}', values: '0 0 1x28'}
-      - {series: 'pbft_view_changes_total{job="pbft", instance="b", cause="too_slow"}', values: '0x30'}
+      - {series: 'pbft_view_changes_total{job="pbft", instance="b", cause="too_slow"}', values: '0x9 1x20'}
+      - {series: 'up{job="pbft", instance="a"}', values: '1x30'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x30'}
+      - {series: 'up{job="pbft", instance="c"}', values: '1x30'}
+      - {series: 'up{job="pbft", instance="d"}', values: '1x30'}
     promql_expr_test:
-      - expr: count by (instance) (ALERTS{alertname="PBFTSlowPrimaryReplaced", alertstate="firing"})
-        eval_time: 1m
+      - expr: count by (job) (ALERTS{alertname="PBFTSlowPrimaryReplaced", alertstate="firing"})
+        eval_time: 9m
         exp_samples: []
-      - expr: count by (instance) (ALERTS{alertname="PBFTSlowPrimaryReplaced", alertstate="firing"})
-        eval_time: 2m
-        exp_samples: [{labels: '{instance="a"}', value: 1}]
+      - expr: count by (job) (ALERTS{alertname="PBFTSlowPrimaryReplaced", alertstate="firing"})
+        eval_time: 11m
+        exp_samples: [{labels: '{job="pbft"}', value: 1}]
 
   - name: PBFTReplicaDown
     interval: 1m

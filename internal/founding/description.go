@@ -5,6 +5,7 @@ package founding
 
 import (
 	"bytes"
+	"context"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/base64"
@@ -52,12 +53,12 @@ type Description struct {
 
 // Describe returns the signed description of a replica and its administrator. The same arguments always produce
 // the same description.
-func Describe(name string, node config.Node, replica, admin ed25519.PrivateKey) (*Description, error) {
+func Describe(name string, node config.Node, replica ed25519.PrivateKey, admin identity.Signer) (*Description, error) {
 	node, err := CheckAddress(node)
 	if err != nil {
 		return nil, err
 	}
-	if replica.Equal(admin) {
+	if identity.Public(replica).Equal(admin.Public()) {
 		return nil, errSameKey
 	}
 	certificates, err := identity.NewCertificates(replica, node.Host)
@@ -67,9 +68,12 @@ func Describe(name string, node config.Node, replica, admin ed25519.PrivateKey) 
 	node.Key = crypto.FormatPublicKey(identity.Public(replica))
 	d := &Description{Name: name, Node: node, Certificates: certificates.Stored()}
 	d.Admin = crypto.FormatPublicKey(identity.Public(admin))
-	for _, key := range []ed25519.PrivateKey{replica, admin} {
-		signature := crypto.NewSigner(key).Sign(noCluster, tagDescription, d.signed())
-		d.signatures = append(d.signatures, signature[:]...)
+	for _, key := range []identity.Signer{replica, admin} {
+		signature, err := identity.Sign(context.Background(), key, crypto.SignedBytes(noCluster, tagDescription, d.signed()))
+		if err != nil {
+			return nil, err
+		}
+		d.signatures = append(d.signatures, signature...)
 	}
 	return d, nil
 }

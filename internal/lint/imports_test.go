@@ -27,6 +27,7 @@ var mayImport = map[string][]string{
 		"client/pbftclient", "config", "crypto", "gen/...", "internal/clusterview", "server/backup", "server/message",
 	},
 	"client/pbftclient": {
+		"internal/founding",
 		"internal/answer",
 		"internal/dissent",
 		"config", "crypto", "gen/...", "internal/clusterview", "internal/feed", "internal/health", "internal/history",
@@ -59,6 +60,7 @@ var mayImport = map[string][]string{
 	"internal/cmd/bench":       {"client/pbftclient", "gen/...", "internal/cmd/cli", "internal/plot"},
 	"internal/cmd/cli":         {"config", "internal/rules"},
 	"internal/cmd/cli/clitest": {},
+	"internal/cmd/configfile":  {"config"},
 	"internal/cmd/demo": {
 		"client/pbftclient", "config", "crypto", "internal/apps", "internal/cmd/cli", "internal/cmd/etcdproxy",
 		"internal/cmd/ui", "internal/etcd/op", "internal/identity", "internal/lie", "internal/rules",
@@ -68,6 +70,8 @@ var mayImport = map[string][]string{
 		"internal/site", "server/gateway",
 	},
 	"internal/cmd/pbft": {
+		"internal/cmd/configfile",
+		"internal/founding",
 		"internal/dissent",
 		"internal/site",
 		"client/pbftbackup", "client/pbftclient", "config", "crypto", "gen/...", "internal/clusterview",
@@ -76,6 +80,7 @@ var mayImport = map[string][]string{
 		"internal/rules", "internal/trust", "server/backup", "server/message", "wire/...",
 	},
 	"internal/cmd/pbftd": {
+		"internal/cmd/configfile", "server/message", "server/storage/file",
 		"internal/etcd/snapshot",
 		"internal/site",
 		"config", "crypto", "internal/apps", "internal/cmd/cli", "internal/determinism", "internal/founding",
@@ -149,6 +154,7 @@ var mayImport = map[string][]string{
 	},
 	"server/execution/merkle": {"crypto", "server/statemachine"},
 	"server/gateway": {
+		"internal/rules",
 		"internal/dissent",
 		"internal/answer",
 		"internal/site",
@@ -161,6 +167,7 @@ var mayImport = map[string][]string{
 	"server/pbftd":      {"internal/apps", "internal/cmd/pbftd", "server/statemachine"},
 	"server/perfbudget": {},
 	"server/replica": {
+		"internal/founding",
 		"internal/answer",
 		"internal/lie",
 		"internal/dissent", "internal/witness",

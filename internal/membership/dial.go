@@ -2,7 +2,6 @@ package membership
 
 import (
 	"cmp"
-	"crypto/ed25519"
 	"crypto/tls"
 	"fmt"
 	"net"
@@ -44,8 +43,8 @@ func (c *Cluster) Endpoint(i int) Endpoint {
 
 // A Dialer connects a client to replicas.
 type Dialer struct {
-	Key     ed25519.PrivateKey // Key is the client's own key, or nil if it has none.
-	Name    string             // Name is the name that was granted to Key.
+	Key     identity.Signer // Key is the client's own key, or nil if it has none.
+	Name    string          // Name is the name that was granted to Key.
 	Options []grpc.DialOption
 
 	// Pool, if it is not nil, holds connections to share. A shared connection keeps the Name and Options of the
@@ -89,9 +88,7 @@ func (d Dialer) showKey(c *tls.Config) (*tls.Config, error) {
 	if d.Key == nil {
 		return c, nil
 	}
-	own, err := identity.ClientCertificate(d.Key, d.Name)
-	c.Certificates = []tls.Certificate{own}
-	return c, err
+	return c, identity.Present(c, d.Key, d.Name)
 }
 
 // Dial returns a link to an endpoint, which must have an address. The link connects when it is first used.

@@ -13,7 +13,7 @@
 // and the syntax of IP addresses.
 //
 // Execution depends on this package in two main ways: [ReadChange] validates the settings of a change, and every
-// result is a [Text] from texts.go or texts1.go. Package config uses [Read] and [ReadValues] to read settings that
+// result is a [Text] declared in this package. Package config uses [Read] and [ReadValues] to read settings that
 // were accepted earlier.
 //
 // docs/encoding.md lists the texts, and the golden vectors in server/replica/testdata/results pin them.

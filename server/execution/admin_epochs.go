@@ -105,7 +105,7 @@ func (e *Engine) rejoin(r request.Rejoin, g *request.GroupView, x *consensus.Exe
 	p, next := e.nextEpoch(x)
 	if r.Nonce == 0 || r.Replica >= len(next.Replicas) || r.Replica >= len(p.Keys) || p.Keys[r.Replica] == nil ||
 		!e.checkRejoin(r.Replica, p.Keys[r.Replica], g) {
-		return
+		return // Only a member can sign for itself, and the nonce 0 is reserved for first incarnations.
 	}
 	old := &next.Replicas[r.Replica]
 	nowUS := x.TimeUS

@@ -42,6 +42,7 @@
 //	admin_selfrevoke.go     keys that revoke their own name
 //	admin_spaces.go         the writers and quotas of key prefixes
 //	admin_change.go         changes to the members and settings
+//	admin_organisations.go  the organisations that clients belong to
 //	admin_proposals.go      changes that need several approvals
 //	admin_rehearse.go       dry runs of administrative operations
 //	capacity.go             how close the state is to its limits

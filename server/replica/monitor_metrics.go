@@ -293,6 +293,7 @@ func (m *metrics) collectExecutor(to scrape) bool {
 	gauge(to, "pbft_clients", "Number of client ids in the client table.", a.clients)
 	gauge(to, "pbft_history_first", "Sequence number of the oldest batch in the history.", a.first)
 	m.r.collectSpaces(ctx, to)
+	m.r.collectProposals(ctx, to)
 	m.r.collectHistory(to, a.history)
 	collectCapacity(to, a.capacity)
 	gauge(to, "pbft_application_bytes", "Size of the application's keys and values in memory, in bytes.", a.bytes)

@@ -106,9 +106,9 @@ func checkContent(
 ) (start *message.EpochStart, err error) {
 	c := engineConfig(i.Config, i.Replica)
 	c.Bodies = i.Bodies
-	sum, lost := execution.Inspect(c, i.State)
-	if lost != nil && !errors.Is(lost, execution.ErrHistory) {
-		return nil, stateError(dir, lost)
+	sum, historyErr := execution.Inspect(c, i.State)
+	if historyErr != nil && !errors.Is(historyErr, execution.ErrHistory) {
+		return nil, stateError(dir, historyErr)
 	}
 	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are correct\n",
 		sum.N, sum.Keys, sum.KeyBytes, sum.Clients)
@@ -122,7 +122,7 @@ func checkContent(
 	}
 	if sealed, err := i.Sealed(); sealed || err != nil {
 		fmt.Fprintf(out, "log: none yet, epoch %d begins with this state\n", i.Config.Epoch)
-		return nil, errors.Join(err, lost)
+		return nil, errors.Join(err, historyErr)
 	}
 	y, err := consensus.NewRecovery(coreConfig(i.Config, i.Replica), noSignature, consensus.Restored{N: sum.N})
 	if err != nil {
@@ -160,9 +160,9 @@ func checkContent(
 		fmt.Fprintln(out, "this replica has never taken part")
 	}
 	if i.Lost != nil { // this error names the files
-		lost = fmt.Errorf("%w: %w", i.Lost, execution.ErrHistory)
+		historyErr = fmt.Errorf("%w: %w", i.Lost, execution.ErrHistory)
 	}
-	return start, lost
+	return start, historyErr
 }
 
 // lostSave returns the warning that the disk has lost a saved state, although the log still holds all the batches.

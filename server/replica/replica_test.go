@@ -138,7 +138,7 @@ func oldRequest(l *listener, id [2]uint64, timestamp float64, data string) strin
 	return string(b)
 }
 
-func TestProofOfConceptClientGetsRepliesWhicheverReplicaItAsks(t *testing.T) {
+func TestTheOriginalClientGetsRepliesWhicheverReplicaItAsks(t *testing.T) {
 	t.Parallel()
 	c := replicatest.Start(t, 4, patientPosts)
 	l := newListener(t)

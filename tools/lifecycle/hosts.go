@@ -74,7 +74,7 @@ func copyFile(from, to string) error {
 
 // disk returns the data directory of replica i.
 func (r *run) disk(m *model, i int) string {
-	return r.onHost(m.members[i].host, m.dataDir, strconv.Itoa(i))
+	return r.onHost(m.members[i].host, "data", strconv.Itoa(i))
 }
 
 // running returns the indexes of a model's replicas that were started and not stopped.

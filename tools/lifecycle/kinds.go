@@ -185,7 +185,7 @@ func planRevoke(p *planner, s *step) {
 }
 
 func planNewCluster(p *planner, s *step) {
-	s.after.members, s.after.firstFile, s.after.dataDir = nil, s.number, "data"
+	s.after.members, s.after.firstFile = nil, s.number
 	for range minReplicas + p.IntN(2) {
 		s.after.members = append(s.after.members, p.newMember(s.number))
 	}
@@ -199,7 +199,7 @@ func planRestore(p *planner, s *step) {
 
 // planSeal plans a seal that may change a limit, or replace a lost administrator key.
 func planSeal(p *planner, s *step) {
-	s.after.firstFile, s.after.dataDir = s.number, fmt.Sprint("data-", s.number)
+	s.after.firstFile = s.number
 	for _, i := range s.after.indexes() {
 		r := &s.after.members[i]
 		r.firstFile, r.file, r.oldDisk = s.number, s.number, false

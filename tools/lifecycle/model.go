@@ -26,10 +26,9 @@ type model struct {
 	orgs map[int]int
 
 	machine  string // machine is the application, "log" or "kv".
-	dataDir  string
-	released bool // released is true while the replicas run the programs of the release.
-	raised   bool // raised is true if rules_version is the newest one, and false if it is 0.
-	halfway  bool // halfway is true while rules_version is 1, on the way from 0 to the newest.
+	released bool   // released is true while the replicas run the programs of the release.
+	raised   bool   // raised is true if rules_version is the newest one, and false if it is 0.
+	halfway  bool   // halfway is true while rules_version is 1, on the way from 0 to the newest.
 
 	// firstFile is the oldest file from which a newcomer can reach the current epoch. Three things make older files
 	// useless: a seal or a restore, which begins a new chain of proofs; an upgrade, because the old release kept no

@@ -45,7 +45,7 @@ type planner struct {
 func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
 	p := &planner{Rand: rand.New(rand.NewPCG(seed, 0)), theme: theme(seed) % themes, used: map[*kind]bool{}, last: &step{}}
 	m := &model{
-		machine: pick(p, "log", "log", "kv"), dataDir: "data", admins: []int{p.newKey()},
+		machine: pick(p, "log", "log", "kv"), admins: []int{p.newKey()},
 		settings: map[string]int{"ckpt_interval": pick(p, 4, 8), "max_batch_bytes": 512 << 10},
 		grants:   map[string]grant{libraryClient: {p.newKey(), "submit,read", 16}, commandClient: {p.newKey(), "submit", 16}},
 		released: upgrade && p.theme == upgrading,

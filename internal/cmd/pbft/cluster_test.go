@@ -60,7 +60,7 @@ func (r *running) bench(t *testing.T, args ...string) string {
 	return b.stdout.String()
 }
 
-func TestMessagesOfTheProofOfConcept(t *testing.T) {
+func TestMessagesOfTheOriginalClient(t *testing.T) {
 	t.Parallel()
 	r := startCluster(t, "misc: {network_timeout: 3600}\n")
 	// Replies are posted over real sockets, so this test runs in real time. On a slow machine the

@@ -100,7 +100,8 @@ approvals. That needs rules_version 3.`,
 // grantedName returns the name that an argument stands for. A name may have characters that no command line can hold,
 // so the argument may also be the name with escapes, or its key. A key takes precedence, because a name can imitate it.
 func (c *cluster) grantedName(ctx context.Context, arg string) (string, error) {
-	if _, err := crypto.ParsePublicKey(arg); err != nil && !strings.Contains(arg, `\`) {
+	key, err := crypto.ParsePublicKey(arg)
+	if err != nil && !strings.Contains(arg, `\`) {
 		return arg, nil //nolint:nilerr // the argument is an ordinary name
 	}
 	client, err := c.keyedAdmin()
@@ -113,7 +114,7 @@ func (c *cluster) grantedName(ctx context.Context, arg string) (string, error) {
 	}
 	name, matches := arg, 0
 	for _, g := range all {
-		if g.Key == arg {
+		if g.Key == crypto.FormatPublicKey(key) {
 			return g.Name, nil
 		}
 		if g.Key != "" && escape.Printable(g.Name) == arg {

@@ -165,8 +165,10 @@ func (p *program) command() *cobra.Command {
 		p.idsCommand(), p.retireCommand())
 	cli.Group(cmd, "Keys and rights", p.keyCommand(), p.tokenCommand(), p.certsCommand(),
 		p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.spaceCommand())
-	cli.Group(cmd, "Members and proposals", p.memberCommand(),
-		p.proposalsCommand(), p.approveCommand(), p.withdrawCommand())
+	cli.Group(cmd, "Members and proposals", p.orgCommand(),
+		p.memberCommand(),
+		p.proposalsCommand(), p.approveCommand(), p.rejectCommand(),
+		p.withdrawCommand())
 	cli.Group(cmd, "Operating a cluster", p.statusCommand(), p.uiCommand(), p.handoverCommand(),
 		p.backupCommand(), p.benchCommand())
 	cli.Group(cmd, "Auditing", p.auditCommand(), p.dumpCommand(), p.receiptCommand(), p.evidenceCommand(),

@@ -3,13 +3,12 @@ package pbft
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/configfile"
 )
 
 // withShared returns a configuration that combines the local settings in file with the cluster's id, epoch and shared
@@ -78,7 +77,7 @@ func (p *program) refreshFile(c *cluster, shared, before *config.Config, write b
 		return err
 	}
 	name := p.options.config
-	changed, err := changedKeys(c.file, next)
+	changed, err := configfile.ChangedKeys(c.file, next)
 	if len(changed) == 0 && !slices.Equal(c.file.Joining, next.Joining) {
 		changed = []string{"nodes"}
 	}
@@ -109,53 +108,8 @@ func (p *program) writeFile(name string, changed []string, next *config.Config) 
 		return fmt.Errorf("%s was not updated, because that would drop keys that this program does not know (%s): "+
 			"correct them, or use a newer program", name, strings.Join(ignored, ", "))
 	}
-	text, err := os.ReadFile(name)
-	if err != nil {
-		return err
-	}
 	if next.Durability == config.Disk && next.ClusterState != config.Existing { // The cluster has evidently run.
 		next.ClusterState, changed = config.Existing, append(slices.Clip(changed), "cluster_state")
 	}
-	text, err = editFile(name, text, changed, next)
-	if err != nil {
-		fmt.Fprintf(p.stderr, "%s: warning: rewriting %s from scratch, without its comments: %v\n", p.names.Short, name, err)
-		text, err = next.YAML()
-		if err != nil {
-			return err
-		}
-		if _, err := config.Parse(name, text); err != nil {
-			return err
-		}
-	}
-	return replaceFile(name, next.MarkJoining(text))
-}
-
-// replaceFile replaces the contents of a file atomically. It follows symbolic links, and keeps the
-// file's mode and, if the caller may set it, its owner.
-func replaceFile(name string, text []byte) (err error) {
-	name, err = filepath.EvalSymlinks(name)
-	if err != nil {
-		return err
-	}
-	info, err := os.Stat(name)
-	if err != nil {
-		return err
-	}
-	if !info.Mode().IsRegular() {
-		return fmt.Errorf("%s is not a regular file", name)
-	}
-	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*")
-	if err != nil {
-		return err
-	}
-	copyOwner(f, info)
-	_, err = f.Write(text)
-	err = errors.Join(err, f.Chmod(info.Mode().Perm()), f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
-		_ = os.Remove(f.Name()) // The first error is the one to report.
-	}
-	return err
+	return configfile.Write(name, changed, next, func(w string) { p.names.Notef(p.stderr, "warning: %s", w) })
 }

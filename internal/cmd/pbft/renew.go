@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/wait"
@@ -145,7 +146,7 @@ func (p *program) renewCertificates(ctx context.Context, c *cluster, now *config
 	}
 	if err == nil && !slices.Equal(all, old) {
 		p.names.Notef(p.stderr, "updating %s", file)
-		err = replaceFile(file, all)
+		err = configfile.Replace(file, all)
 	}
 	return cmp.Or(err, lacking)
 }

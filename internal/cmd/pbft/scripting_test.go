@@ -15,7 +15,7 @@ import (
 
 func TestEveryCommandThatReportsHasJSONAndEveryChangeADryRun(t *testing.T) {
 	root := newTestbed("").command()
-	servers := []string{"serve", "ui", "member", "space"} // The last two are only groups of commands.
+	servers := []string{"serve", "ui", "member", "org", "space"} // The last three are only groups of commands.
 	clitest.RequireFlag(t, root, "json", servers...)
 	clitest.RequireFlag(t, root, "dry-run", append(servers, "submit", "get", "sign", "outcome", "receipt", "verify",
 		"status", "dump", "backup", "backup verify", "key", "grants", "member list", "proposals", "ids", "certs", "token",

@@ -35,7 +35,9 @@ the private keys of this organisation's replica (` + founderKey + `) and adminis
 The description holds no secret: send it to the others, and continue with
 "` + p.names.Self + ` assemble". Existing keys are reused and never overwritten, so run
 describe again to print the description once more, or to correct the address.
-To join a running cluster, send it to an administrator for "` + p.names.Other + ` org add".`,
+To join a running cluster, send it to an administrator for "` + p.names.Other + ` org add".
+
+To sign through ssh-agent, first save the administrator's public key as admin.pub.`,
 		Args: cli.Args(1, 1, "the address of this organisation's replica"),
 		RunE: func(_ *cobra.Command, args []string) error { return p.describe(name, dir, args[0], peerPort) },
 	}
@@ -67,7 +69,12 @@ func (p *program) describe(name, dir, addr string, peerPort int) error {
 		return err
 	}
 	makeAdmin := func(file string) (ed25519.PrivateKey, error) { return identity.MakeClient(file, request.AdminClient) }
-	admin, err := p.readOrMake(filepath.Join(dir, adminKey), "administrator", makeAdmin)
+	admin, _, err := identity.ReadSigner(identity.AdminFile(dir), cli.Passphrase)
+	if errors.Is(err, fs.ErrNotExist) {
+		admin, err = p.readOrMake(identity.AdminFile(dir), "administrator", makeAdmin)
+	} else if err == nil {
+		p.names.Notef(p.stderr, "using the administrator's existing key in %s", identity.AdminFile(dir))
+	}
 	if err != nil {
 		return err
 	}

@@ -53,7 +53,7 @@ func (p *program) fingerprint(dir, file string) error {
 	}
 	if dir == "" {
 		dir = filepath.Dir(file)
-		if !exists(filepath.Join(dir, founderKey)) && !exists(filepath.Join(dir, adminKey)) {
+		if !exists(filepath.Join(dir, founderKey)) && !exists(identity.AdminFile(dir)) {
 			dir = "."
 		}
 	}
@@ -112,7 +112,7 @@ func findOwnKeys(dir string, c *config.Config) (own ownKeys, err error) {
 	if err != nil {
 		return own, err
 	}
-	own.admin, err = findKey(filepath.Join(dir, adminKey), "administrator", c.Admins)
+	own.admin, err = findKey(identity.AdminFile(dir), "administrator", c.Admins)
 	return own, err
 }
 
@@ -120,11 +120,11 @@ func findKey(file, whose string, keys []string) (int, error) {
 	if !exists(file) {
 		return -1, nil
 	}
-	key, err := identity.ReadKey(file)
+	key, err := identity.ReadPublic(file)
 	if err != nil {
 		return -1, err
 	}
-	line := crypto.FormatPublicKey(identity.Public(key))
+	line := crypto.FormatPublicKey(key)
 	i := slices.Index(keys, line)
 	if i < 0 {
 		return -1, fmt.Errorf("the key in %s (%s) does not belong to any %s of this cluster: "+

@@ -4,7 +4,8 @@
 //
 // embedded.go is the entry point for users' programs. main.go defines the flags, and serve.go runs the replicas, with
 // the help of host.go, signals.go, logging.go, pprof.go and banner.go. The subcommands are in the files named *cmd.go,
-// in configuration.go and in restoredir.go. json.go and dryrun.go implement the --json and --dry-run flags. memory.go,
+// in configuration.go and in recover*.go and
+// restoredir.go. json.go and dryrun.go implement the --json and --dry-run flags. memory.go,
 // cgroup.go, gc.go and hugepages_*.go adapt the process to the memory that it may use.
 package pbftd
 
@@ -154,7 +155,7 @@ func (p *program) command() *cobra.Command {
 	cli.Group(cmd, "Creating a cluster", append(creating, p.extra...)...)
 	cli.Group(cmd, "Examining files and data",
 		append(p.reporting(p.configCommand(), p.checkCommand(), p.compareCommand()), p.dumpCommand())...)
-	cli.Group(cmd, "Recovery", p.reporting(p.sealCommand(), p.restoreCommand())...)
+	cli.Group(cmd, "Recovery", p.reporting(p.recoverCommand(), p.sealCommand(), p.restoreCommand())...)
 	cmd.AddCommand(cli.VersionCommand(p.title))
 	return cmd
 }

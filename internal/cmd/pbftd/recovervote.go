@@ -137,7 +137,7 @@ func (r *recovery) compareWithFile(next *config.Config, s *replica.Sealed) {
 		}
 		fmt.Fprintln(r.stderr, line)
 	}
-	admin := filepath.Join(filepath.Dir(r.config), adminKey)
+	admin := identity.AdminFile(filepath.Dir(r.config))
 	if _, err := findKey(admin, "administrator", next.Admins); err != nil {
 		r.warnAll([]string{"the key in " + admin + " is unreadable, or will not be that of an administrator"})
 	}

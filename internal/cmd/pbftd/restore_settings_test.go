@@ -1,6 +1,7 @@
 package pbftd
 
 import (
+	"crypto/ed25519"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -128,7 +129,7 @@ func TestRestoreWarnsIfOnePartyGetsAClusterOfSeveral(t *testing.T) {
 			admin := must(identity.MakeClient(filepath.Join(t.TempDir(), adminKey), "admin"))
 			extra += fmt.Sprintf("durability: disk\nclient_auth: signature\n"+
 				"rules_version: 1\nadmin_quorum: 2\nadmins: [%s, %s]\n",
-				crypto.FormatPublicKey(identity.Public(admin)), strings.TrimPrefix(other[0], ", key: "))
+				crypto.FormatPublicKey(identity.Public(ed25519.PrivateKey(admin))), strings.TrimPrefix(other[0], ", key: "))
 			c := replicatest.StartWith(t, t.TempDir(), files, lines, extra)
 			c.Admin = admin
 			c.RestartAll() // The new connections present the administrator's key.

@@ -270,7 +270,7 @@ func TestAFailedDatabaseBlocksNoCaller(t *testing.T) {
 		}
 		return nil
 	})
-	if err := write(d, 1); !errors.Is(err, errDead) {
+	if err := write(d, 1); !errors.Is(err, errDead) || !strings.Contains(err.Error(), errDisk.Error()) {
 		t.Fatal(err)
 	}
 	if m := d.Metrics(); m != (Metrics{}) || d.DiskUsage() != 0 {

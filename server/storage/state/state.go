@@ -83,6 +83,8 @@ type DB struct {
 	scheduler *scheduler
 	// dead is closed after a fatal error in Pebble.
 	dead chan struct{}
+	// cause wraps errDead and describes that error. It is written before dead is closed.
+	cause error
 	// spare holds empty buffers for saves to reuse.
 	spare chan []byte
 	// opened is closed once the attempts to open Pebble are over.
@@ -200,7 +202,7 @@ func plain(err error) error {
 func (d *DB) guard(f func() error) error {
 	select {
 	case <-d.dead:
-		return errDead
+		return d.cause
 	default:
 	}
 	done := make(chan error, 1)
@@ -209,7 +211,7 @@ func (d *DB) guard(f func() error) error {
 	case err := <-done:
 		return err
 	case <-d.dead:
-		return errDead
+		return d.cause
 	}
 }
 
@@ -367,6 +369,9 @@ func (l *logger) Errorf(format string, args ...any) { l.Infof(format, args...) }
 // locks that it holds.
 func (l *logger) Fatalf(format string, args ...any) {
 	_ = l.d.fail(fmt.Errorf("state: fatal error in Pebble: "+format, args...))
-	l.d.once.Do(func() { close(l.d.dead) })
+	l.d.once.Do(func() {
+		l.d.cause = fmt.Errorf("%w: %s", errDead, fmt.Sprintf(format, args...))
+		close(l.d.dead)
+	})
 	select {}
 }
