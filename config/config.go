@@ -81,6 +81,10 @@ type Config struct {
 	// Zero means 1. A larger value needs version 1 of the rules.
 	AdminQuorum int
 
+	// Organisations says who holds which replicas and administrators, as in "north=0,KEY south=1,KEY". Entries for
+	// members that no longer exist are ignored. It needs version 3 of the rules.
+	Organisations string
+
 	// LossPercent is the percentage of messages between replicas to drop, from 0 to 100. It is meant for testing.
 	LossPercent float64
 	// RetryTimesBeforeViewChange is the number of failed attempts after which a client complains about the primary.
@@ -98,7 +102,7 @@ type Config struct {
 	// MaxDrift is the largest accepted difference between a proposal's timestamp and the local clock.
 	MaxDrift time.Duration
 
-	// CheckpointInterval is the number of batches between checkpoints, called K in docs/protocol.md.
+	// CheckpointInterval is the number of batches between checkpoints, called K in protocol.md.
 	CheckpointInterval int
 	// WindowCheckpoints is the size of the window L, measured in checkpoint intervals.
 	WindowCheckpoints int
@@ -115,7 +119,7 @@ type Config struct {
 	// WindowBytes is the maximum total size, in bytes, of one view's batches above the stable checkpoint.
 	WindowBytes int
 
-	// ClientWindow is the number of requests that one client may have in flight, called W in docs/protocol.md. It is a
+	// ClientWindow is the number of requests that one client may have in flight, called W in protocol.md. It is a
 	// multiple of 64.
 	ClientWindow int
 	// ReplyBytes is the number of bytes of results that are kept for each client, in case it retries.

@@ -73,6 +73,9 @@ type conn struct {
 	unconfirmed bool  // set while an open stream waits for the client's epoch to be confirmed
 	rejected    error // the reason why the client ended the stream after that confirmation
 
+	notReady   string // the reason that the replica last gave for accepting no requests
+	notReadyAt int64  // when it gave that reason
+
 	trips     roundTrips
 	slowUntil int64 // until this time, the replica is the last choice for reads
 
@@ -123,7 +126,7 @@ func newConn(c *Client, e membership.Endpoint) (*conn, error) {
 
 func (c *Client) dialer() membership.Dialer {
 	options := append(wire.DialOptions(maxMessage), grpc.WithIdleTimeout(idleTimeout))
-	return membership.Dialer{Key: c.o.Key, Name: request.NameOf(c.o.ClientID), Options: options, Pool: c.o.shared.Pool}
+	return membership.Dialer{Key: c.o.Signer, Name: request.NameOf(c.o.ClientID), Options: options, Pool: c.o.shared.Pool}
 }
 
 // connected reports whether the replica has an open stream, or answers through the primary's stream.

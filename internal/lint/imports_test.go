@@ -8,10 +8,10 @@ import (
 
 // shared lists the packages that any package may import. They hold the protocol's common limits, the rules for when to
 // believe replicas, the choice of whom to evict at a shared limit, the sharing of time, waiting, the escaping of text,
-// and the types of requests, results and vouchers.
+// sockets, and the types of requests, results and vouchers.
 var shared = []string{
 	"internal/agree", "internal/crowd", "internal/escape", "internal/fair",
-	"internal/protocol", "internal/request", "internal/voucher", "internal/wait",
+	"internal/protocol", "internal/request", "internal/socket", "internal/voucher", "internal/wait",
 }
 
 // mayImport lists, for each package, the packages of this module that it may import. The pattern x/... matches x and
@@ -27,6 +27,7 @@ var mayImport = map[string][]string{
 		"client/pbftclient", "config", "crypto", "gen/...", "internal/clusterview", "server/backup", "server/message",
 	},
 	"client/pbftclient": {
+		"internal/founding",
 		"internal/answer",
 		"internal/dissent",
 		"config", "crypto", "gen/...", "internal/clusterview", "internal/feed", "internal/health", "internal/history",
@@ -59,6 +60,7 @@ var mayImport = map[string][]string{
 	"internal/cmd/bench":       {"client/pbftclient", "gen/...", "internal/cmd/cli", "internal/plot"},
 	"internal/cmd/cli":         {"config", "internal/rules"},
 	"internal/cmd/cli/clitest": {},
+	"internal/cmd/configfile":  {"config"},
 	"internal/cmd/demo": {
 		"client/pbftclient", "config", "crypto", "internal/apps", "internal/cmd/cli", "internal/cmd/etcdproxy",
 		"internal/cmd/ui", "internal/etcd/op", "internal/identity", "internal/lie", "internal/rules",
@@ -68,6 +70,8 @@ var mayImport = map[string][]string{
 		"internal/site", "server/gateway",
 	},
 	"internal/cmd/pbft": {
+		"internal/cmd/configfile",
+		"internal/founding",
 		"internal/dissent",
 		"internal/site",
 		"client/pbftbackup", "client/pbftclient", "config", "crypto", "gen/...", "internal/clusterview",
@@ -76,6 +80,7 @@ var mayImport = map[string][]string{
 		"internal/rules", "internal/trust", "server/backup", "server/message", "wire/...",
 	},
 	"internal/cmd/pbftd": {
+		"internal/cmd/configfile", "server/message", "server/storage/file",
 		"internal/etcd/snapshot",
 		"internal/site",
 		"config", "crypto", "internal/apps", "internal/cmd/cli", "internal/determinism", "internal/founding",
@@ -123,6 +128,7 @@ var mayImport = map[string][]string{
 	"internal/refill":   {"crypto", "internal/archive", "server/message"},
 	"internal/request":  {"crypto", "internal/zip215"},
 	"internal/rules":    {"crypto"},
+	"internal/socket":   {},
 	"internal/site":     {"wire/oneport"},
 	"internal/testdisk": {"internal/longtest", "internal/testhook"},
 	"internal/lie":      {"crypto"},
@@ -148,6 +154,7 @@ var mayImport = map[string][]string{
 	},
 	"server/execution/merkle": {"crypto", "server/statemachine"},
 	"server/gateway": {
+		"internal/rules",
 		"internal/dissent",
 		"internal/answer",
 		"internal/site",
@@ -160,6 +167,7 @@ var mayImport = map[string][]string{
 	"server/pbftd":      {"internal/apps", "internal/cmd/pbftd", "server/statemachine"},
 	"server/perfbudget": {},
 	"server/replica": {
+		"internal/founding",
 		"internal/answer",
 		"internal/lie",
 		"internal/dissent", "internal/witness",
@@ -197,12 +205,12 @@ func TestImportsRunOneWay(t *testing.T) {
 	report(t, checkImports(tree(t), mayImport))
 }
 
-// packageRow matches a row in the table of packages in docs/architecture.md.
+// packageRow matches a row in the table of packages in architecture.md.
 var packageRow = regexp.MustCompile("(?m)^\\| `([^`]+)` \\| .+ \\|$")
 
 func TestTheArchitectureDescribesEveryPackage(t *testing.T) {
 	t.Chdir(root)
-	text, err := os.ReadFile("docs/architecture.md")
+	text, err := os.ReadFile("docs/internals/architecture.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,12 +218,12 @@ func TestTheArchitectureDescribesEveryPackage(t *testing.T) {
 	for _, row := range packageRow.FindAllStringSubmatch(string(text), -1) {
 		described[row[1]] = true
 		if _, ok := mayImport[row[1]]; !ok {
-			t.Errorf("docs/architecture.md describes package %s, which is not in the table mayImport", row[1])
+			t.Errorf("docs/internals/architecture.md describes package %s, which is not in the table mayImport", row[1])
 		}
 	}
 	for pkg := range mayImport {
 		if !described[pkg] {
-			t.Errorf("docs/architecture.md does not describe package %s", pkg)
+			t.Errorf("docs/internals/architecture.md does not describe package %s", pkg)
 		}
 	}
 }

@@ -13,7 +13,7 @@
 // and the syntax of IP addresses.
 //
 // Execution depends on this package in two main ways: [ReadChange] validates the settings of a change, and every
-// result is a [Text] from texts.go or texts1.go. Package config uses [Read] and [ReadValues] to read settings that
+// result is a [Text] declared in this package. Package config uses [Read] and [ReadValues] to read settings that
 // were accepted earlier.
 //
 // docs/encoding.md lists the texts, and the golden vectors in server/replica/testdata/results pin them.
@@ -54,4 +54,5 @@
 // Version 3, which adds the audit trail and corrections of the agreed time:
 //
 //	version3.go      the texts and limits
+//	owners.go        the names of organisations
 package rules

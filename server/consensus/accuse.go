@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file decides when a replica leaves its view (docs/protocol.md section 7.2). A replica that asks for a view
+// This file decides when a replica leaves its view (protocol.md section 7.2). A replica that asks for a view
 // change alone cannot vote until the others follow, so whatever it holds against the primary, it only accuses it and
 // keeps voting. Accusations spread like the votes in Bracha's broadcast: f+1 of them make every replica join in, and a
 // quorum triggers the view change. During a view change, they concern the primary of the awaited view. [differs]
@@ -112,10 +112,11 @@ func (r *Replica) leniency() int { return max(r.pace.deposed.Count-r.f, 0) }
 
 // isShunned reports whether the primary should be passed over at the start of an epoch. The epoch number determines
 // the first primary, and any replica can start an epoch by asking to rejoin. To keep a replica from taking the lead
-// that way, a primary is replaced immediately if it is among the last f replicas that rejoined or were deposed.
+// that way, a primary is replaced at once if it is among the last f that rejoined or were deposed. So is a dead one.
 func (r *Replica) isShunned() bool {
 	since := r.peers[r.primary()].pace.shunnedAt
-	if since == 0 || !r.pace.sawStart || r.tick > since+shunFor*r.timers.second ||
+	down := !r.isPrimary() && r.views.installed > r.peers[r.primary()].heardAt+r.c.SyncInterval+r.c.Timeout
+	if !r.pace.sawStart || !down && (since == 0 || r.tick > since+shunFor*r.timers.second) ||
 		r.tick-r.views.installed > fairFactor*r.c.Timeout ||
 		r.view >= protocol.FirstView(r.c.Epoch, r.c.N, len(r.members))+uint64(r.f) {
 		return false
@@ -126,7 +127,7 @@ func (r *Replica) isShunned() bool {
 			later++
 		}
 	}
-	return later < r.f
+	return down || later < r.f
 }
 
 // inheritPace carries the measurements of the peers over from the previous epoch, and notes which peers rejoined.

@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file implements the pace check, in which the backups time the primary (docs/flow-control.md section 8.2). While
+// This file implements the pace check, in which the backups time the primary (flow-control.md section 8.2). While
 // the cluster has work, each backup sends probes to the primary and to the other backups. The backups' answers
 // determine how long the primary may take (allowance.go). The oldest waiting request is timed too (pacerequests.go).
 //
@@ -263,12 +263,13 @@ func (r *Replica) timePrimary() {
 
 // isLate reports whether took is more ticks than w explains. Until the links have had a trial, even a few bytes explain
 // almost any delay, so it starts one if laps keep needing that excuse. length is the length of the lap.
+// A primary that has fallen silent is not worth a trial, whose traffic would only delay the view change.
 func (r *Replica) isLate(took uint64, w work, length uint64) bool {
 	took = took * fine >> r.leniency()
 	if took > w.time {
 		r.pace.doubt += length
 	}
-	if r.pace.doubt >= r.c.Timeout/4 {
+	if r.pace.doubt >= r.c.Timeout/4 && r.tick <= r.peers[r.primary()].heardAt+r.c.Timeout/8 {
 		r.pace.doubt = 0
 		r.startTrial()
 	}

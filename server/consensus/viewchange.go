@@ -9,7 +9,7 @@ import (
 )
 
 // This file decides when a replica asks for a view change, and builds the request (OSDI '99 section 4.4;
-// docs/protocol.md section 7). newview.go and decide.go handle what follows from a quorum of view changes.
+// protocol.md section 7). newview.go and decide.go handle what follows from a quorum of view changes.
 
 // suspect abandons the current view and asks for the next one. Only an acting primary may do that on its own.
 func (r *Replica) suspect(why Cause) { r.changeView(r.view+1, why) }
@@ -85,13 +85,9 @@ func (r *Replica) onViewChange(from message.ReplicaID, m *message.ViewChange) {
 	}
 	digest := m.Digest(r.c.Cluster) // Compute this only once, since it hashes up to a megabyte.
 	r.addToPendingNewViews(m, digest)
-	if m.NewView <= r.view {
-		return
+	if old := r.views.held[m.Replica].m; m.NewView > r.view && (old == nil || old.NewView < m.NewView) {
+		r.storeViewChange(m, digest)
 	}
-	if old := r.views.held[m.Replica].m; old != nil && old.NewView >= m.NewView {
-		return
-	}
-	r.storeViewChange(m, digest)
 }
 
 // storeViewChange stores a view change and acts on it.

@@ -14,7 +14,7 @@ import (
 
 // The replicated state records the members, the agreed values, and which incarnation of each replica may vote. A
 // request to rejoin changes an incarnation, and an administrator's request changes the members or the agreed values.
-// Both take effect when the next epoch begins (docs/epochs.md section 12). Epochs are immutable, because the
+// Both take effect when the next epoch begins (epochs.md section 12). Epochs are immutable, because the
 // consensus core and the checkpoints share them.
 
 // epochs holds the current epoch and the next one.
@@ -105,7 +105,7 @@ func (e *Engine) rejoin(r request.Rejoin, g *request.GroupView, x *consensus.Exe
 	p, next := e.nextEpoch(x)
 	if r.Nonce == 0 || r.Replica >= len(next.Replicas) || r.Replica >= len(p.Keys) || p.Keys[r.Replica] == nil ||
 		!e.checkRejoin(r.Replica, p.Keys[r.Replica], g) {
-		return
+		return // Only a member can sign for itself, and the nonce 0 is reserved for first incarnations.
 	}
 	old := &next.Replicas[r.Replica]
 	nowUS := x.TimeUS

@@ -22,7 +22,7 @@ const (
 )
 
 // subscriptions collects the other replicas' vouchers for clients that are connected to this replica only
-// (docs/extensions.md 4.10). Blocks and vouchers wait in the client's outbox until there are enough for an answer, so
+// (extensions.md 4.10). Blocks and vouchers wait in the client's outbox until there are enough for an answer, so
 // that the client is woken only once. Only the client can tell whether a voucher is valid.
 type subscriptions struct {
 	s *Server
@@ -48,10 +48,6 @@ type peerProgress struct {
 	ticket wire.Ticket
 	n      uint64
 	ahead  int // ahead counts the peer's vouchers since this replica's latest block; see maxAhead.
-}
-
-func newSubscriptions(s *Server) *subscriptions {
-	return &subscriptions{s: s, byID: map[uint64]*subscription{}}
 }
 
 // open subscribes to the peers' vouchers for a session. It returns nil if there are no tickets, or if there are too

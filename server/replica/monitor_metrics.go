@@ -47,10 +47,7 @@ type scrape chan<- prometheus.Metric
 // describe calls f with a metric's descriptor, and again with that of its former name if it has one. labels holds
 // alternating names and values.
 func describe(name, help string, labels []string, f func(*prometheus.Desc)) {
-	var fixed prometheus.Labels
-	if len(labels) > 0 {
-		fixed = make(prometheus.Labels, len(labels)/2)
-	}
+	fixed := make(prometheus.Labels, len(labels)/2)
 	for i := 0; i < len(labels); i += 2 {
 		fixed[labels[i]] = labels[i+1]
 	}
@@ -296,6 +293,7 @@ func (m *metrics) collectExecutor(to scrape) bool {
 	gauge(to, "pbft_clients", "Number of client ids in the client table.", a.clients)
 	gauge(to, "pbft_history_first", "Sequence number of the oldest batch in the history.", a.first)
 	m.r.collectSpaces(ctx, to)
+	m.r.collectProposals(ctx, to)
 	m.r.collectHistory(to, a.history)
 	collectCapacity(to, a.capacity)
 	gauge(to, "pbft_application_bytes", "Size of the application's keys and values in memory, in bytes.", a.bytes)

@@ -7,7 +7,7 @@
 //
 // # Data flow
 //
-// Every arrow is a bounded queue. docs/architecture.md says what happens when one is full.
+// Every arrow is a bounded queue. architecture.md says what happens when one is full.
 //
 //	peer readers ─┐                         ┌─> peer senders (transport)
 //	client streams┼─> inbox ─> loop ────────┼─> log writer ─> inbox (Durable)
@@ -347,7 +347,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	wg.Go(func() { r.logReadiness(ctx) })
 	wg.Go(func() { r.watchDiskSpace(ctx) })
 	wg.Go(func() { r.storeEvidence(ctx) })
-	r.peerPort = newPeerPort(r.o.PeerListener)
+	r.peerPort = &peerPort{Listener: r.o.PeerListener, conns: make(chan net.Conn), closed: make(chan struct{})}
 	wg.Go(func() { r.peerPort.run(r.log) })
 	r.serveLinks(r.transport.Load())
 	wg.Go(r.loop)

@@ -18,14 +18,17 @@ type model struct {
 	settings map[string]int   // settings holds the agreed values that the plan varies.
 	shutOut  int              // shutOut is the key that most recently lost its rights, or 0.
 
-	// If partners is not empty, those keys are administrators too, and adminQuorum keys must approve a change.
-	partners []int
+	// If partners is not empty, those keys are administrators too, and a change needs several approvals.
+	partners  []int
+	approvals int
+
+	// orgs maps the partners that joined as organisations to their replicas' indexes, or to -1 once those are gone.
+	orgs map[int]int
 
 	machine  string // machine is the application, "log" or "kv".
-	dataDir  string
-	released bool // released is true while the replicas run the programs of the release.
-	raised   bool // raised is true if rules_version is the newest one, and false if it is 0.
-	halfway  bool // halfway is true while rules_version is 1, on the way from 0 to the newest.
+	released bool   // released is true while the replicas run the programs of the release.
+	raised   bool   // raised is true if rules_version is the newest one, and false if it is 0.
+	halfway  bool   // halfway is true while rules_version is 1, on the way from 0 to the newest.
 
 	// firstFile is the oldest file from which a newcomer can reach the current epoch. Three things make older files
 	// useless: a seal or a restore, which begins a new chain of proofs; an upgrade, because the old release kept no
@@ -59,6 +62,7 @@ func (m *model) clone() *model {
 	c := *m
 	c.members, c.admins = slices.Clone(m.members), slices.Clone(m.admins)
 	c.grants, c.settings = maps.Clone(m.grants), maps.Clone(m.settings)
+	c.partners, c.orgs = slices.Clone(m.partners), maps.Clone(m.orgs)
 	return &c
 }
 
@@ -82,5 +86,7 @@ func (m *model) indexes(except ...int) (all []int) {
 
 func (m *model) size() int   { return len(m.indexes()) }
 func (m *model) f() int      { return (m.size() - 1) / 3 }
-func (m *model) quorum() int { return (m.size()+m.f())/2 + 1 }
+func (m *model) quorum() int { return quorumOf(m.size()) }
 func (m *model) admin() int  { return m.admins[len(m.admins)-1] }
+
+func quorumOf(n int) int { return (n+(n-1)/3)/2 + 1 }

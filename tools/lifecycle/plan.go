@@ -36,6 +36,7 @@ type planner struct {
 	used     map[*kind]bool
 	shrinks  bool // shrinks is true from the time the cluster has seven replicas until it has four.
 	several  bool // several is true if changes need several administrators, as soon as the rules allow that.
+	names    bool // names is false if the whole run uses a release, which has no organisations.
 	lastHost int
 	lastKey  int
 }
@@ -44,12 +45,12 @@ type planner struct {
 func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
 	p := &planner{Rand: rand.New(rand.NewPCG(seed, 0)), theme: theme(seed) % themes, used: map[*kind]bool{}, last: &step{}}
 	m := &model{
-		machine: pick(p, "log", "log", "kv"), dataDir: "data", admins: []int{p.newKey()},
+		machine: pick(p, "log", "log", "kv"), admins: []int{p.newKey()},
 		settings: map[string]int{"ckpt_interval": pick(p, 4, 8), "max_batch_bytes": 512 << 10},
 		grants:   map[string]grant{libraryClient: {p.newKey(), "submit,read", 16}, commandClient: {p.newKey(), "submit", 16}},
 		released: upgrade && p.theme == upgrading,
 	}
-	p.several = (seed+seed/uint64(themes))%2 == 0
+	p.several, p.names = (seed+seed/uint64(themes))%2 == 0, upgrade
 	if !m.released {
 		p.raise(m)
 	}
@@ -68,6 +69,9 @@ func (p *planner) next() *step {
 	m := p.history[len(p.history)-1]
 	s := &step{number: len(p.history), kind: p.chooseKind(m), before: m, after: m.clone(), target: -1, copyDisk: -1}
 	s.kind.plan(p, s)
+	if p.names {
+		planOrganisations(s)
+	}
 	if m.released {
 		// The old release has known bugs under all the harder circumstances, such as outages, so none is chosen.
 		s.file, s.checkFile = s.number-1, s.number
