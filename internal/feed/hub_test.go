@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // endless is a source of four replicas. Each batch has one entry of 64 KiB, and there are batches up to last.
@@ -74,7 +75,7 @@ func followAll(t *testing.T, h *Hub, s *endless, from uint64, pause time.Duratio
 }
 
 func TestManyFollowersEndUpSharingOneStreamToEachReplica(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		s := &endless{last: 100, finish: make(chan struct{})}
 		h := NewHub(ctx, s, errHubClosed)
@@ -101,7 +102,7 @@ func TestManyFollowersEndUpSharingOneStreamToEachReplica(t *testing.T) {
 }
 
 func TestNothingIsFetchedForAFollowerThatDoesNotRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		s := &endless{last: 1 << 40}
 		h := NewHub(t.Context(), s, errHubClosed)
 		for range h.Pages(t.Context(), Log, First) { //nolint:errcheck // the test counts the pages that are fetched
@@ -119,7 +120,7 @@ func TestNothingIsFetchedForAFollowerThatDoesNotRead(t *testing.T) {
 }
 
 func TestFollowersOfTheFutureLeaveRoomForOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		s := &endless{last: 3}
 		h := NewHub(t.Context(), s, errHubClosed)
 		for i := range uint64(2 * maxRuns) {

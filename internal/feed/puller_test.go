@@ -6,10 +6,10 @@ import (
 	"math"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // A script plays one stream of a replica. It returns nil if the stream is to stay open.
@@ -114,7 +114,7 @@ func TestALiarCannotStopAFollowerByContradictingTheOnlyCopyOfAnEvent(t *testing.
 }
 
 func TestALiarCannotSlowAFollowerDownByConfirmingOneEventAtATime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		liar := serving(1, 1, patience-time.Second)
 		got, took := followToEnd(t, scripted{correct(1), correct(1000), correct(1500), liar}, First)
 		wantEvents(t, got, 1000)
@@ -125,7 +125,7 @@ func TestALiarCannotSlowAFollowerDownByConfirmingOneEventAtATime(t *testing.T) {
 }
 
 func TestWaitingInVainForALiarCostsACorrectReplicaNoPatience(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		// The liar speaks just after the follower has given up on it, and before replica 1 has sent its first events.
 		liar := serving(math.MaxUint64, 1, 2*time.Second+patience+time.Millisecond)
 		distant := serving(100, MaxBatches, 2*time.Second)
@@ -135,7 +135,7 @@ func TestWaitingInVainForALiarCostsACorrectReplicaNoPatience(t *testing.T) {
 }
 
 func TestADistantReplicaIsWaitedForAsLongAsItSendsFullPages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		distant := serving(1, MaxBatches, patience-time.Second)
 		got, _ := followToEnd(t, scripted{correct(1), distant, correct(lastBatch), correct(lastBatch)}, First)
 		wantEvents(t, got, 1)
@@ -143,7 +143,7 @@ func TestADistantReplicaIsWaitedForAsLongAsItSendsFullPages(t *testing.T) {
 }
 
 func TestAReplicaThatIsDownCostsOneWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		got, took := followToEnd(t, scripted{correct(1), correct(1900), correct(1900), silent}, First)
 		wantEvents(t, got, 1900)
 		if took < patience || took > patience+time.Second {
@@ -165,7 +165,7 @@ func TestTheHighestIndexOfATrimmedBatchIsAGap(t *testing.T) {
 // One replica is down, and another has sent a page just before the revocation. The follower must still hear the
 // refusal of a quorum.
 func TestAFollowerLearnsOfARevocationWhileItHoldsAnUnconfirmedPage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		denying := func(context.Context, Position, func(Page) bool) error { return errDenied }
 		var streams atomic.Int64
 		ahead := func(ctx context.Context, at Position, take func(Page) bool) error {

@@ -15,11 +15,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/crowd"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 func TestAKeyFileIsReadBackAndNeverOverwritten(t *testing.T) {
@@ -252,7 +252,7 @@ func TestTheFirstMessageIsNotCutIntoSmallRecords(t *testing.T) {
 }
 
 func TestARenewedCertificateIsReadAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		names := [2]string{filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key")}
 		write := func(seed byte) []byte {
@@ -305,7 +305,7 @@ func TestARenewedCertificateIsReadAgain(t *testing.T) {
 // TestOneAddressMakesFewConnectionsPerSecond also checks that other addresses are not affected, and that a handshake
 // that would have to wait too long is refused at once.
 func TestOneAddressMakesFewConnectionsPerSecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		s := NewThrottle().BySource().sources
 		from := func(ip string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(ip), Port: 5} }
 		began := time.Now()

@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -137,7 +138,7 @@ func TestAFullSummaryStopsGrowingAndForgetsNothing(t *testing.T) {
 }
 
 func TestEndlessSearchesLeaveTimeForOrderingAndForOtherCallers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		l := newLab(t, 1<<30, evenNumbers)
 		l.delay = time.Millisecond
 		ctx, cancel := context.WithTimeout(WithCaller(t.Context(), "greedy"), 195*l.delay)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -19,6 +18,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -150,7 +150,7 @@ func TestResolveBelievesProofsAndQuorumsOnly(t *testing.T) {
 			3, ErrConflict},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testport.Bubble(t, func(t *testing.T) {
 				found, err := c.network.resolve(t, fileOf(t, c.file))
 				if !errors.Is(err, c.err) || found.Cluster.Epoch() != c.epoch {
 					t.Errorf("got epoch %d and %v, want epoch %d and %v", found.Cluster.Epoch(), err, c.epoch, c.err)
@@ -161,7 +161,7 @@ func TestResolveBelievesProofsAndQuorumsOnly(t *testing.T) {
 }
 
 func TestBeforeTheFirstChangeTheReplicasFilesMayDiffer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		// Each replica, and the client, reaches one other replica through a tunnel.
 		n := network{}
 		for i, name := range "abcd" {

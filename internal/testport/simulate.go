@@ -10,7 +10,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/testhook"
@@ -37,7 +36,7 @@ func Simulate(t *testing.T, f func(t *testing.T)) {
 func SimulateAt(t *testing.T, start time.Time, f func(t *testing.T)) {
 	t.Helper()
 	testhook.SetDialer(Dial)
-	synctest.Test(t, func(t *testing.T) {
+	Bubble(t, func(t *testing.T) {
 		time.Sleep(time.Until(start))
 		simulated.Store(t, true)
 		watchdog := time.AfterFunc(hangAfter, func() {

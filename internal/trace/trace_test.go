@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -122,7 +122,7 @@ func (h *host) expect(t *testing.T, events []*pbftv1.TraceEvent, want string) {
 }
 
 func TestEachStepOfABatchIsRecordedOnceWithItsTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		h := newHost(t, time.Millisecond)
 		h.in.Group = h.batch.Groups[0]
 		h.iterate(consensus.InRequest, 0, nil)
@@ -157,7 +157,7 @@ func TestABatchIsTracedInTheViewThatCommitsIt(t *testing.T) {
 }
 
 func TestAViewChangeIsRecordedWithItsCause(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		h := newHost(t, time.Millisecond)
 		h.receive(0, &message.Status{})
 		h.in.Group = h.batch.Groups[0]

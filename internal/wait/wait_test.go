@@ -4,12 +4,13 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 func TestEveryKeepsItsIntervalUntilTheContextEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 22*time.Second)
 		defer cancel()
 		began := time.Now()

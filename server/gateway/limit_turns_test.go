@@ -4,12 +4,13 @@ import (
 	"context"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 func TestOneCallerCannotUseUpAllReceipts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		shared := newTurns(maxReceipts)
 		ctx, cancel := context.WithCancel(t.Context())
 		var greedy sync.WaitGroup

@@ -2,11 +2,11 @@ package gateway
 
 import (
 	"testing"
-	"testing/synctest"
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/backends"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -53,7 +53,7 @@ func TestOnlyOneUsableSignatureOfEachPeerIsGathered(t *testing.T) {
 }
 
 func TestEachPeerHasItsOwnBudgetOfSignatures(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		var drafts [3]int
 		g := newSigning(&Server{})
 		g.drafter = draftFunc(func(asker int, _ func(*backends.Draft)) { drafts[asker]++ })

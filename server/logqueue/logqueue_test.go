@@ -7,8 +7,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // pipe is a log destination whose reader can stall or go away.
@@ -78,7 +79,7 @@ func TestALogWithoutAReaderOnlyLosesLines(t *testing.T) {
 }
 
 func TestFlushGivesUpOnALogThatHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		var p pipe
 		log, q := logTo(&p)
 		hang := make(chan struct{})

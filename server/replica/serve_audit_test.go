@@ -5,14 +5,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 func TestOneKeyCannotCrowdOthersOutOfTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		var out strings.Builder
 		var l actLog
 		log, flood := slog.New(slog.NewTextHandler(&out, nil)), []request.Act{{Kind: "grant", By: "flood"}}

@@ -5,12 +5,13 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 func TestEachReaderOfTheHistoryGetsOneSlot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		var h historyReaders
 		enter := func(caller int) func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -35,7 +36,7 @@ func TestEachReaderOfTheHistoryGetsOneSlot(t *testing.T) {
 }
 
 func TestAllReadersOfTheHistoryShareAFifthOfTheTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		h, began := historyReaders{turn: make(chan struct{}, 1)}, time.Now()
 		var all sync.WaitGroup
 		for range 10 {

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -130,7 +130,7 @@ func TestLogLinesAreLimited(t *testing.T) {
 }
 
 func TestALinkThatDoesNotAnswerAPingIsDetected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		l := newLink(&peer{}, "", nil, nil)
 		l.ponged(1) // an unsolicited pong
 		if l.answers() {

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -72,7 +72,7 @@ func TestObsoleteProposalsAreNotSent(t *testing.T) {
 }
 
 func TestCommittedProposalsDoNotQueueForLong(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		r := newRouter()
 		r.put(proposalAt(0, 1), maxBulkFrame)
 		r.put(proposalAt(0, 2), maxBulkFrame)

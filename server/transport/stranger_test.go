@@ -6,7 +6,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -295,7 +294,7 @@ func TestPenaltyGrowsAndIsForgotten(t *testing.T) {
 }
 
 func TestHelloMustComeInTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		tr := &Transport{ctx: t.Context()}
 		_, err := tr.awaitHello(&silent{r: r})

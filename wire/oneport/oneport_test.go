@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,6 +21,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/pbft-go/pbft/internal/crowd"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // patience is the timeout for things that should happen at once. Only a failing test waits this long.
@@ -426,7 +426,7 @@ func TestTheBusiestSourceGivesWay(t *testing.T) {
 }
 
 func TestAStalledHandshakeGivesWayToItsSource(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		w := newWaiting(8, 1)
 		e := w.add(&fakeConn{from: "192.0.2.1:1"})
 		e.served.Store(true)

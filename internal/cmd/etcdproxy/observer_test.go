@@ -3,10 +3,11 @@ package etcdproxy
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 type slowReader struct {
@@ -20,7 +21,7 @@ func (slowReader) Send(*v3electionpb.LeaderResponse) error {
 
 func TestOnlyAnObserverThatFallsBehindIsDropped(t *testing.T) {
 	for pause, want := range map[time.Duration]bool{0: true, time.Second: false} {
-		synctest.Test(t, func(t *testing.T) {
+		testport.Bubble(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			o := &observer{Election_ObserveServer: slowReader{}, ctx: ctx, cancel: cancel}
 			for range 6 {

@@ -15,12 +15,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica"
 )
 
@@ -137,7 +137,7 @@ func TestLogToFileMeansWhatItSays(t *testing.T) {
 	} {
 		t.Run(strings.Join(tt.args, " "), func(t *testing.T) {
 			t.Chdir(t.TempDir())
-			synctest.Test(t, func(t *testing.T) {
+			testport.Bubble(t, func(t *testing.T) {
 				b := newTestbed(1, untilEnd, syscall.SIGTERM)
 				args := append([]string{"-i", "2", "-c", path + "/" + sample}, tt.args...)
 				if code := b.main(args); code != exitOK {
@@ -159,7 +159,7 @@ func TestLogToFileMeansWhatItSays(t *testing.T) {
 }
 
 func TestOneReplicaRunsUntilASignal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM} {
 			b := newTestbed(1, untilEnd, s)
 			if code := b.main([]string{"--index", "3", "--config", sample}); code != exitOK {
@@ -179,7 +179,7 @@ func TestOneReplicaRunsUntilASignal(t *testing.T) {
 }
 
 func TestAllRunsEveryReplicaAndSaysWhatToType(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		b := newTestbed(4, untilEnd, syscall.SIGINT)
 		start := b.start
 		b.start = func(o replica.Options) (runner, error) {
@@ -214,7 +214,7 @@ func TestAllRunsEveryReplicaAndSaysWhatToType(t *testing.T) {
 // Process managers often send the same signal twice in quick succession, which must not cut the handover short.
 func TestASecondSignalEndsTheProcessOnceTheViewIsHandedOver(t *testing.T) {
 	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT} {
-		synctest.Test(t, func(t *testing.T) {
+		testport.Bubble(t, func(t *testing.T) {
 			release := make(chan struct{})
 			b := newTestbed(1, func(context.Context) error { <-release; return nil }, s, s)
 			var code int
@@ -229,7 +229,7 @@ func TestASecondSignalEndsTheProcessOnceTheViewIsHandedOver(t *testing.T) {
 }
 
 func TestASecondSignalIsHarmlessIfTheReplicaStopsInTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		b := newTestbed(1, untilEnd, syscall.SIGTERM, syscall.SIGTERM)
 		if code := b.main([]string{"-i", "0", "-c", sample}); code != exitOK {
 			t.Errorf("got exit code %d, want 0", code)
@@ -238,7 +238,7 @@ func TestASecondSignalIsHarmlessIfTheReplicaStopsInTime(t *testing.T) {
 }
 
 func TestASignalEndsAReplicaThatStillReadsItsDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		ch, ended := make(chan os.Signal, 1), make(chan int, 1)
 		b := newTestbed(1, untilEnd)
 		b.signals = func() <-chan os.Signal { return ch }

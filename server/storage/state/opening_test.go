@@ -6,12 +6,14 @@ import (
 	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // TestDamageFoundWhileOpeningWaitsForTheDatabase simulates Pebble's background work reporting a damaged file before
 // there is a database to delete it from.
 func TestDamageFoundWhileOpeningWaitsForTheDatabase(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
 		d := &DB{dead: make(chan struct{}), opened: make(chan struct{}), o: Options{
 			Expendable: []byte{'h'},
 			Lost:       func(err error) { t.Errorf("a file was abandoned although no database is open: %v", err) },
