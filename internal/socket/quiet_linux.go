@@ -25,7 +25,9 @@ func Quiet(c net.Conn) net.Conn {
 	if err != nil {
 		return c
 	}
-	return &conn{tcp, direction(c, "read", syscall.SYS_READ, raw.Read), direction(c, "write", syscall.SYS_WRITE, raw.Write)}
+	return &conn{
+		tcp, direction(c, "read", syscall.SYS_READ, raw.Read), direction(c, "write", syscall.SYS_WRITE, raw.Write),
+	}
 }
 
 type conn struct {

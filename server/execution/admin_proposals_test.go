@@ -161,7 +161,7 @@ func TestTheRecordDropsItsOldestEntries(t *testing.T) {
 	for i := range uint64(40) {
 		r.moveToRecord(newProposal(request.Proposal{Serial: i + 1, Op: change.AppendOp(nil)}))
 	}
-	if size := len(r.append(nil)); len(r.record) != 31 || r.record[30].Serial != 40 || size > rules.MaxRecordBytes {
+	if size := len(r.encode()); len(r.record) != 31 || r.record[30].Serial != 40 || size > rules.MaxRecordBytes {
 		t.Errorf("the record has %d entries in %d bytes, want the newest 31 within MaxRecordBytes", len(r.record), size)
 	}
 }

@@ -46,8 +46,8 @@ func newProposal(p request.Proposal) *proposal {
 	return &proposal{p, p.ID(), op}
 }
 
-func (r *register) append(b []byte) []byte {
-	b = crypto.AppendU64(b, r.serial)
+func (r *register) encode() []byte {
+	b := crypto.AppendU64(nil, r.serial)
 	for _, list := range [][]*proposal{r.proposals, r.record} {
 		b = crypto.AppendU32(b, uint32(len(list)))
 		for _, p := range list {
@@ -103,7 +103,7 @@ func (t *clientTable) saveRegister(n uint64) {
 	}
 	r.changed = false
 	c := t.open([]byte(registerID), nil, n)
-	x, value := c.high, r.append(nil)
+	x, value := c.high, r.encode()
 	c.slide(x)
 	c.markExecuted(x, n, 0, request.StatusOK, 0)
 	c.writablePage(x).putValue(x%pageSize, false, value)

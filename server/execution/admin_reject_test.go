@@ -18,7 +18,7 @@ func TestOneRejectionIsNoVeto(t *testing.T) {
 			t.Fatalf("administrator %d got %q, want %q", by, got, want)
 		}
 		r := loadRegister(l.clients.byName[registerID])
-		if !reflect.DeepEqual(r.append(nil), l.clients.grants.register.append(nil)) {
+		if !reflect.DeepEqual(r.encode(), l.clients.grants.register.encode()) {
 			t.Fatalf("after %q, the stored register is out of date", want)
 		}
 	}

@@ -44,7 +44,8 @@ type SealOptions struct {
 	Current *config.Config
 	// Next, if it is not nil, derives the next configuration and its key file from the number of the next epoch and the
 	// cluster's latest encoded settings. Config then only identifies the cluster and locates the new data directory.
-	Next func(epoch uint64, settings []byte) (next *config.Config, keyFile string, err error)
+	// It is a pointer so that SealOptions stays comparable.
+	Next *func(epoch uint64, settings []byte) (next *config.Config, keyFile string, err error)
 }
 
 // Sealed describes a sealed state and this replica's vote for it.

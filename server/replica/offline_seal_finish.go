@@ -167,7 +167,7 @@ func (f *finisher) prepare(epoch, maxVersion uint64) (err error) {
 		settings = e.Settings
 	}
 	if o.Next != nil {
-		if o.Config, o.KeyFile, err = o.Next(epoch, settings); err != nil {
+		if o.Config, o.KeyFile, err = (*o.Next)(epoch, settings); err != nil {
 			return err
 		}
 	}

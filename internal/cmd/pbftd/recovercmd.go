@@ -75,7 +75,7 @@ func (r *recovery) bind(cmd *cobra.Command, run func(args []string) error) *cobr
 
 // bindVoting is like bind, for the commands that vote.
 func (r *recovery) bindVoting(cmd *cobra.Command, run func(args []string) error) *cobra.Command {
-	r.edits.define(cmd.Flags())
+	r.define(cmd.Flags())
 	cmd.Flags().BoolVar(&r.again, "again", false, "discard this host's earlier attempt")
 	return r.bind(cmd, func(args []string) error {
 		if exists(r.staged) && exists(r.staged+pendingSuffix) && !r.again {
@@ -119,7 +119,7 @@ The replica's data and configuration stay as they are until "recover finish".`,
 		o.Config.DataDir = filepath.Dir(r.staged)
 		planned := plan{Cluster: r.own.ClusterID, Of: r.own.ClusterID}
 		var next *config.Config
-		o.Next = func(epoch uint64, settings []byte) (_ *config.Config, keyFile string, err error) {
+		o.Next = new(func(epoch uint64, settings []byte) (_ *config.Config, keyFile string, err error) {
 			if epoch <= r.own.Epoch { // Beginning an epoch twice would make the replica forget its votes.
 				return nil, "", fmt.Errorf("%s is from before epoch %d, with which %s begins", o.Dir, r.own.Epoch, r.config)
 			}
@@ -127,7 +127,7 @@ The replica's data and configuration stay as they are until "recover finish".`,
 				return nil, "", err
 			}
 			return next, r.of(next, r.Index).KeyFile, nil
-		}
+		})
 		s, err := replica.Seal(o)
 		if err != nil {
 			return err
