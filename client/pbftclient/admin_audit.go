@@ -175,7 +175,13 @@ func actOf(x *pbftv1.Act) Act {
 	a := Act{
 		Serial: x.GetSerial(), Kind: x.GetKind(), Batch: x.GetBatch(), By: x.GetBy(), Holder: x.GetHolder(),
 		Approvals: x.GetApprovals(), Proposal: x.GetProposal(), Client: x.GetClient(), Changes: []ActChange{},
-		Reason: x.GetReason(), Organisations: x.GetOrganisations(),
+		Reason: x.GetReason(),
+	}
+	for _, o := range x.GetOrganisations() {
+		if a.Organisations == nil {
+			a.Organisations = map[string]string{}
+		}
+		a.Organisations[o.GetMember()] = o.GetOrganisation()
 	}
 	if x.GetTimeUs() != 0 {
 		a.Time = time.UnixMicro(x.GetTimeUs()).UTC()

@@ -2,6 +2,8 @@ package gateway
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
@@ -28,7 +30,11 @@ func actOf(a *request.Act) *pbftv1.Act {
 	x := &pbftv1.Act{
 		Serial: a.Serial, Kind: a.Kind, Batch: a.Batch, TimeUs: a.TimeUS,
 		By: a.By, Holder: a.Holder, Approvals: a.Approvals, Proposal: a.Proposal, Client: a.Client,
-		Reason: a.Reason, Organisations: rules.ParseOwners(a.Organisations),
+		Reason: a.Reason,
+	}
+	owners := rules.ParseOwners(a.Organisations)
+	for _, member := range slices.Sorted(maps.Keys(owners)) { // Clients compare the replicas' answers.
+		x.Organisations = append(x.Organisations, &pbftv1.ActOwner{Member: member, Organisation: owners[member]})
 	}
 	for _, d := range a.Changes {
 		x.Changes = append(x.Changes, &pbftv1.ActChange{Name: d.Name, Before: d.Before, After: d.After})

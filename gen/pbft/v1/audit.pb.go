@@ -150,7 +150,7 @@ type Act struct {
 	// The reason that its author gave, if any.
 	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The organisation that each key and replica index in the act belonged to at the time, if it had one.
-	Organisations map[string]string `protobuf:"bytes,12,rep,name=organisations,proto3" json:"organisations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Organisations []*ActOwner `protobuf:"bytes,12,rep,name=organisations,proto3" json:"organisations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -262,7 +262,7 @@ func (x *Act) GetReason() string {
 	return ""
 }
 
-func (x *Act) GetOrganisations() map[string]string {
+func (x *Act) GetOrganisations() []*ActOwner {
 	if x != nil {
 		return x.Organisations
 	}
@@ -334,6 +334,61 @@ func (x *ActChange) GetAfter() string {
 	return ""
 }
 
+// ActOwner names the organisation that a key or a replica belonged to.
+type ActOwner struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A public key, or the index of a replica.
+	Member string `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	// The name of the organisation.
+	Organisation  string `protobuf:"bytes,2,opt,name=organisation,proto3" json:"organisation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ActOwner) Reset() {
+	*x = ActOwner{}
+	mi := &file_pbft_v1_audit_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ActOwner) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ActOwner) ProtoMessage() {}
+
+func (x *ActOwner) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_audit_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ActOwner.ProtoReflect.Descriptor instead.
+func (*ActOwner) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_audit_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ActOwner) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *ActOwner) GetOrganisation() string {
+	if x != nil {
+		return x.Organisation
+	}
+	return ""
+}
+
 var File_pbft_v1_audit_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_audit_proto_rawDesc = "" +
@@ -343,7 +398,7 @@ const file_pbft_v1_audit_proto_rawDesc = "" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\"J\n" +
 	"\x10ListActsResponse\x12 \n" +
 	"\x04acts\x18\x01 \x03(\v2\f.pbft.v1.ActR\x04acts\x12\x14\n" +
-	"\x05total\x18\x02 \x01(\x04R\x05total\"\xa9\x03\n" +
+	"\x05total\x18\x02 \x01(\x04R\x05total\"\xd9\x02\n" +
 	"\x03Act\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\x04R\x06serial\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -356,15 +411,15 @@ const file_pbft_v1_audit_proto_rawDesc = "" +
 	"\x06client\x18\t \x01(\tR\x06client\x12,\n" +
 	"\achanges\x18\n" +
 	" \x03(\v2\x12.pbft.v1.ActChangeR\achanges\x12\x16\n" +
-	"\x06reason\x18\v \x01(\tR\x06reason\x12E\n" +
-	"\rorganisations\x18\f \x03(\v2\x1f.pbft.v1.Act.OrganisationsEntryR\rorganisations\x1a@\n" +
-	"\x12OrganisationsEntry\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
+	"\x06reason\x18\v \x01(\tR\x06reason\x127\n" +
+	"\rorganisations\x18\f \x03(\v2\x11.pbft.v1.ActOwnerR\rorganisations\"M\n" +
 	"\tActChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\tR\x05afterB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"\x05after\x18\x03 \x01(\tR\x05after\"F\n" +
+	"\bActOwner\x12\x16\n" +
+	"\x06member\x18\x01 \x01(\tR\x06member\x12\"\n" +
+	"\forganisation\x18\x02 \x01(\tR\forganisationB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
 var (
 	file_pbft_v1_audit_proto_rawDescOnce sync.Once
@@ -384,12 +439,12 @@ var file_pbft_v1_audit_proto_goTypes = []any{
 	(*ListActsResponse)(nil), // 1: pbft.v1.ListActsResponse
 	(*Act)(nil),              // 2: pbft.v1.Act
 	(*ActChange)(nil),        // 3: pbft.v1.ActChange
-	nil,                      // 4: pbft.v1.Act.OrganisationsEntry
+	(*ActOwner)(nil),         // 4: pbft.v1.ActOwner
 }
 var file_pbft_v1_audit_proto_depIdxs = []int32{
 	2, // 0: pbft.v1.ListActsResponse.acts:type_name -> pbft.v1.Act
 	3, // 1: pbft.v1.Act.changes:type_name -> pbft.v1.ActChange
-	4, // 2: pbft.v1.Act.organisations:type_name -> pbft.v1.Act.OrganisationsEntry
+	4, // 2: pbft.v1.Act.organisations:type_name -> pbft.v1.ActOwner
 	3, // [3:3] is the sub-list for method output_type
 	3, // [3:3] is the sub-list for method input_type
 	3, // [3:3] is the sub-list for extension type_name

@@ -33,7 +33,6 @@ type joint struct {
 }
 
 func withJoint(t *testing.T, test func(*testing.T, *joint)) {
-	longtest.Slow(t)
 	testport.Simulate(t, func(t *testing.T) {
 		j := &joint{replicatest.StartSigned(t, 4, "state_machine: kv\ndurability: disk\nrules_version: 3\nckpt_interval: 8"),
 			t, t.TempDir()}
@@ -127,6 +126,7 @@ func (j *joint) resume() {
 }
 
 func TestASealReplacesLostDisksAndKeys(t *testing.T) {
+	longtest.Slow(t)
 	withJoint(t, func(t *testing.T, j *joint) {
 		j.halt()
 		j.ok(os.RemoveAll(j.DataDir(2)), os.RemoveAll(j.DataDir(3)), os.Remove(j.Keys[1]))
@@ -155,6 +155,7 @@ func TestASealReplacesLostDisksAndKeys(t *testing.T) {
 }
 
 func TestOnePartyCannotAlterASeal(t *testing.T) {
+	longtest.Slow(t)
 	withJoint(t, func(t *testing.T, j *joint) {
 		j.halt()
 		j.vote(0, "compared with", "seal")
@@ -185,6 +186,7 @@ func TestOnePartyCannotAlterASeal(t *testing.T) {
 }
 
 func TestASealDoesNotDropWhatWasAnsweredAfterTheVote(t *testing.T) {
+	longtest.Slow(t)
 	withJoint(t, func(t *testing.T, j *joint) {
 		j.halt()
 		for i := range 3 {
@@ -200,6 +202,7 @@ func TestASealDoesNotDropWhatWasAnsweredAfterTheVote(t *testing.T) {
 }
 
 func TestAJointRestoreListsTheRevocationsThatItUndoes(t *testing.T) {
+	longtest.Slow(t)
 	withJoint(t, func(t *testing.T, j *joint) {
 		j.submit("mallory", "get colour", "green")
 		backup, newer, audit := j.path(0, "backup"), j.path(0, "newer"), j.path(0, "audit")
