@@ -96,7 +96,7 @@ func (r Resolver) Resolve(ctx context.Context, c *Cluster) (Resolution, error) {
 	}
 	found := Resolution{Cluster: s.cluster}
 	if errors.Is(err, ErrUnconfirmed) || errors.Is(err, ErrDenied) {
-		found.Refused = errors.Is(err, ErrDenied) || s.cluster.Voters().Vouch(s.where((*report).denied))
+		found.Refused = s.cluster.Voters().Vouch(s.where((*report).denied))
 	}
 	for _, src := range s.current {
 		found.Responses = append(found.Responses, src.last.response)

@@ -89,14 +89,16 @@ func (s *search) verdict() error {
 		}
 		return fmt.Errorf("%w: %s", ErrDenied, agree.Explain(&reasons, c.Voters()))
 	}
-	// A revoked client gets no proofs, so it cannot verify the replicas' new keys. Their unverified refusals count only
-	// until the client has first reached the cluster, when they can cost it no more than a cut connection would.
-	refusing := s.where(func(r *report) bool { return r.denied() || r.strangerDenied })
-	if !c.established() && c.Voters().Decide(refusing) {
-		return fmt.Errorf("%w, and some have keys that the configuration does not name: unless this key was revoked, "+
-			"check the addresses, and get a current file", ErrDenied)
-	}
 	var b strings.Builder
+	// A revoked client gets no proofs, so it cannot verify the replicas' new keys. Anybody could have sent such refusals,
+	// so they complete a quorum only before the first contact, and only if a correct voter has refused too.
+	if c.Voters().Decide(s.where(func(r *report) bool { return r.denied() || r.strangerDenied })) {
+		b.WriteString("; some of those who refuse this key have keys that the configuration does not name: " +
+			"unless it was revoked, check the addresses, and get a current file")
+		if !c.established() && c.Voters().Vouch(s.where((*report).denied)) {
+			return fmt.Errorf("%w%s", ErrDenied, &b)
+		}
+	}
 	for _, i := range c.anchor.Voters {
 		if why := s.objection(s.current[i]); why != "" {
 			fmt.Fprintf(&b, "; replica %d at %s: %s", i, strings.Join(s.current[i].Addrs, " or "), why)
