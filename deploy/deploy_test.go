@@ -196,6 +196,12 @@ func TestTheKubeletsProbesNeedNoKey(t *testing.T) {
 	})
 }
 
+func TestARollingUpdatePausesEvenIfMinReadySecondsIsIgnored(t *testing.T) {
+	if got := valuesOf(t, "kubernetes/statefulset.yaml", "successThreshold"); !slices.Equal(got, []string{"4"}) {
+		t.Errorf("successThreshold is %q, but docs/install.md promises four probes", got)
+	}
+}
+
 func TestNoTwoReplicasShareANode(t *testing.T) {
 	rule := regexp.MustCompile(`podAntiAffinity:\s+requiredDuring\w+:\s+- topologyKey: kubernetes.io/hostname`)
 	for _, manifest := range manifests {

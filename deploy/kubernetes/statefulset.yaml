@@ -14,7 +14,7 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # This is only a margin, which some versions of Kubernetes ignore. The readiness probe makes updates safe.
+  # Some versions of Kubernetes ignore this under the Parallel policy, so the readiness probe has its own margin.
   minReadySeconds: 15
   selector:
     matchLabels:
@@ -78,11 +78,12 @@ spec:
             timeoutSeconds: 10
             failureThreshold: 6
           # /readyz requires that the replica has a quorum and has caught up. Rolling updates and the
-          # disruption budget rely on that.
+          # disruption budget rely on that. Four successes in a row show that it keeps up for about 15 seconds.
           readinessProbe:
             httpGet: {scheme: HTTPS, port: public, path: /readyz}
             periodSeconds: 5
             timeoutSeconds: 5
+            successThreshold: 4
             failureThreshold: 2
           # This is enough for the default max_state_bytes with small values; see docs/memory.md. There
           # is no CPU limit, because a throttled primary slows down the whole cluster. The memory request
