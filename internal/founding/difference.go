@@ -23,6 +23,10 @@ func Difference(from, to *config.Config) []string {
 	if OfOneParty(from) && OfOneParty(to) {
 		return lines
 	}
+	if len(was) == 0 && len(is) > 0 {
+		lines = append(lines, "warning: once organisations have names, clients of earlier releases can no longer show "+
+			"the status, take backups or administer the cluster, so upgrade them first (docs/upgrade.md)")
+	}
 	for _, warning := range Warnings(to) {
 		lines = append(lines, "warning: "+warning)
 	}

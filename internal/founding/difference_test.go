@@ -60,6 +60,11 @@ func TestADifferenceShowsWhoGainsPower(t *testing.T) {
 	if lines := Difference(from, from); len(lines) > 0 {
 		t.Errorf("a founded cluster differs from itself: %q", lines)
 	}
+	unnamed := *from
+	unnamed.Organisations = ""
+	if got := strings.Join(Difference(&unnamed, from), "\n"); !strings.Contains(got, "upgrade them first") {
+		t.Errorf("the first names come without a warning about earlier releases:\n%s", got)
+	}
 	keys, replica := from.Admins, from.Nodes[0].Key
 	for _, c := range [][3]string{
 		{"admin_quorum", "2", "warning: admin_quorum is 2, so fewer"},
