@@ -197,6 +197,15 @@ func NameOfFile(file string) string {
 	return strings.TrimSuffix(filepath.Base(file), filepath.Ext(file))
 }
 
+// ImpliedName is like NameOfFile, but returns "" for a plain PKCS#8 key. Such files may predate the convention, so
+// their names mean nothing.
+func ImpliedName(file string) string {
+	if text, _ := readSecret(file); strings.Contains(string(text), "BEGIN "+privateKey) {
+		return ""
+	}
+	return NameOfFile(file)
+}
+
 // ReadClient reads a client's plain key, and the name in its certificate, if there is one. For a key with a passphrase,
 // it returns the name together with the error.
 func ReadClient(file string) (key ed25519.PrivateKey, name string, err error) {

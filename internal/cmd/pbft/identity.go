@@ -40,8 +40,8 @@ func (c *cluster) identify(o *options) error {
 	}
 	if c.name == "" && slices.Contains(c.cfg.Admins, c.publicKey()) {
 		c.name = request.AdminClient
-	} else if c.name == "" && request.CheckClient(identity.NameOfFile(file)) == nil {
-		c.name = identity.NameOfFile(file)
+	} else if name := identity.ImpliedName(file); c.name == "" && request.CheckClient(name) == nil {
+		c.name = name
 	}
 	return nil
 }

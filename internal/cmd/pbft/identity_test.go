@@ -13,6 +13,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
 
+	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 )
@@ -77,6 +78,14 @@ func TestCommandsWorkWithAPassphraseAndThroughSSHAgent(t *testing.T) {
 	r.want(t, exitOK, "revoke", alice)
 	r.want(t, exitOK, "member", "set", "max_clients=20000")
 	r.want(t, exitRefused, "--key", "alice.pub", "submit", "late")
+}
+
+func TestAPlainKeyWithoutANameStillNeedsOne(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r, file := startSigned(t), filepath.Join(t.TempDir(), "key.pem")
+		sure(identity.MakeKey(file))
+		r.wants(t, exitUsage, "--client", "--key", file, "sign", "--number", "1", "op")
+	})
 }
 
 type countingAgent struct {

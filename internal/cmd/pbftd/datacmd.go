@@ -107,7 +107,11 @@ a hand-written FILE (docs/recovery.md).`,
 			if err != nil {
 				return err
 			}
-			s.Settings += local
+			if current == nil { // Scripts expect the differences to be empty unless something is known to change.
+				s.Warnings += local
+			} else {
+				s.Settings += local
+			}
 			p.printState("sealed", s, *dryRun)
 			p.reportSeal(s)
 			return p.emitSealed(s, *dryRun)
@@ -166,7 +170,7 @@ func describeLocal(current, next *config.Config) (text string, err error) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		if v := values[name]; v[0] != v[1] {
+		if v := values[name]; v[0] != v[1] && name != "data_dir" { // Every seal has a new directory, and prints it.
 			text += fmt.Sprintf("this host's %s changes from %s to %s\n", name, cmp.Or(v[1], was), cmp.Or(v[0], "its default"))
 		}
 	}

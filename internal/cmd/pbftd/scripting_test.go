@@ -83,8 +83,9 @@ func TestDryRunsOfRestoreAndSealWriteNothing(t *testing.T) {
 		seal := []string{"seal", c.DataDir(0), "-i", "0", "-c", next}
 		dry := runJSON(t, exitOK, append(seal, "--dry-run")...)
 		absent(cfg.DataDir)
-		if dry["vote"] != nil || !strings.Contains(fmt.Sprint(dry["differences"]), "7777") {
-			t.Errorf("the dry run printed %v, want no vote and the changed max_clients", dry)
+		changes, _ := dry["differences"].([]any)
+		if dry["vote"] != nil || len(changes) != 1 || !strings.Contains(fmt.Sprint(changes), "7777") {
+			t.Errorf("the dry run printed %v, want no vote and only the changed max_clients", dry)
 		}
 		want(t, runJSON(t, exitOK, seal...), "state", dry["state"].(string), "dir", dry["dir"].(string))
 		runs(t, exitFailed, "a data_dir of its own", append(seal, "--dry-run")...)
