@@ -62,12 +62,13 @@ func CheckHost(r *http.Request, names []string) error {
 		"public_hosts in the configuration, got %.100q", r.Host)
 }
 
-// maxConns limits the connections of a port that only a few people use.
+// maxConns limits the connections of a port that only a few people use. Half of them are reserved for connections
+// that have not sent a request yet.
 const maxConns = 256
 
 // Serve is like s.Serve, but limits the connections. At the limit, the one that has been idle longest is closed.
 func Serve(s *http.Server, ln net.Listener) error {
-	port, failed := oneport.New(ln, oneport.Options{Max: maxConns, MaxOpen: maxConns}), make(chan error, 1)
+	port, failed := oneport.New(ln, oneport.Options{Max: maxConns / 2, MaxOpen: maxConns / 2}), make(chan error, 1)
 	port.GRPC.Close()
 	go func() { failed <- port.Serve() }()
 	err := s.Serve(port.HTTP)
