@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/message"
@@ -121,13 +122,8 @@ func (r *Replica) isShunned() bool {
 		r.view >= protocol.FirstView(r.c.Epoch, r.c.N, len(r.members))+uint64(r.f) {
 		return false
 	}
-	later := 0
-	for _, i := range r.members {
-		if r.peers[i].pace.shunnedAt > since {
-			later++
-		}
-	}
-	return down || later < r.f
+	later := slices.DeleteFunc(slices.Clone(r.members), func(i int) bool { return r.peers[i].pace.shunnedAt <= since })
+	return down || len(later) < r.f
 }
 
 // inheritPace carries the measurements of the peers over from the previous epoch, and notes which peers rejoined.

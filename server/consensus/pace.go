@@ -219,12 +219,13 @@ func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
 		r.bodySize = max(r.bodySize, int(min(m.Sending, uint32(r.c.Limits.MaxBatchBytes))))
 	}
 	switch {
-	case m.Echo == 0:
+	case m.Echo == 0 || m.Echo != p.trial.Nonce && m.Echo != p.probe.Nonce:
 	case m.Echo == p.trial.Nonce:
 		r.onTrialAnswer(i, m)
-	case m.Echo != p.probe.Nonce:
 	case i != r.primary():
-		p.answers.Add(r.tick - p.probe.SentAt)
+		if !p.answers.Known || r.tick > p.trial.SentAt+r.c.Timeout/4 { // A trial's own traffic must not excuse the primary.
+			p.answers.Add(r.tick - p.probe.SentAt)
+		}
 		p.probe.Nonce, p.nextAt = 0, r.tick+r.timers.second
 	case !r.pace.answered:
 		// The answer counts only once everything that the primary had proposed before it has arrived. Otherwise the

@@ -268,7 +268,7 @@ var mutations = []mutation{
 		{allowanceFile, "		return p.pace.reach\n", "		return 0\n"},
 	}},
 	{id: "m97", what: "a replica that rejoins may lead the next epoch", scenario: "TestALiarCannotTakeTheLeadAndKeepIt", patches: []patch{
-		{accuseFile, "	return down || later < r.f\n", "	return later < 0\n"},
+		{accuseFile, "	return down || len(later) < r.f\n", "	return len(later) < 0\n"},
 	}},
 	{id: "m98", what: "a replica leaves its view on its own timer", scenario: "TestReview_AFaultyBackupCannotSlowACorrectPrimary", patches: []patch{
 		{accuseFile, "if standing > r.f && standing+deaf >= r.q {", "if is || standing+deaf >= r.q {"},
