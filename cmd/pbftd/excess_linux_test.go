@@ -172,6 +172,22 @@ func (x *trial) signed(id string, number uint64, url string) *pbftv1.SubmitReque
 	return &pbftv1.SubmitRequest{Client: g.Client, Number: number, ReplyUrl: url, Signature: sig[:]}
 }
 
+// execute waits until the trial's replica has executed a request. Submit alone waits only for the first f+1 replicas.
+func (x *trial) execute(in *pbftv1.SubmitRequest) {
+	c := x.client()
+	testport.Until(x, "the replica has executed the request", func() bool {
+		_, err := pbftv1.NewClientServiceClient(c).Submit(x.Context(), in)
+		if err == nil {
+			_, err = pbftv1.NewReceiptServiceClient(c).GetReceipt(x.Context(),
+				&pbftv1.GetReceiptRequest{Client: in.Client, Number: in.Number})
+		}
+		if err != nil {
+			x.Log("trying again after: ", err)
+		}
+		return err == nil
+	})
+}
+
 func sharesASession(x *trial) {
 	in, streams := x.signed("shared", 0, ""), make([]pbftv1.ClientService_SessionClient, 65)
 	for i := range streams {
@@ -210,7 +226,7 @@ func readsSlowly(n int) func(*trial) {
 
 func asksForReceipts(x *trial) {
 	c, in := x.client(), x.signed("receipt", 0, "")
-	must(pbftv1.NewClientServiceClient(c).Submit(x.Context(), in))
+	x.execute(in)
 	x.takes(950*time.Millisecond, 200, func() {
 		must(pbftv1.NewReceiptServiceClient(c).GetReceipt(x.Context(), &pbftv1.GetReceiptRequest{Client: in.Client}))
 	})
@@ -264,7 +280,10 @@ func ignoresWebhooks(x *trial) {
 		}
 		all.Wait()
 	}
-	x.saw(x.fetch(x.dial(), "/metrics"))
+	testport.Until(x, "a webhook is dropped", func() bool { // This replica may be the last to execute the requests.
+		x.saw(x.fetch(x.dial(), "/metrics"))
+		return x.done()
+	})
 }
 
 func abandonsRequests(x *trial) {

@@ -100,6 +100,7 @@ func newLab(t *testing.T, settings ...string) *lab {
 	output(t, l.command("pbftd init . --app etcd --hosts "+strings.Join(hosts, ",")))
 	file := filepath.Join(l.dir, "pbft.yaml")
 	more := "allow_reply_hosts: [127.0.0.2]\nview_change_timeout: 30\nckpt_interval: 16\n" +
+		"misc: {network_timeout: 3600}\n" + // Webhooks that time out would drain their queues on a slow machine.
 		strings.Join(settings, "\n")
 	must(0, os.WriteFile(file, append(must(os.ReadFile(file)), more...), 0o600))
 	c := must(config.Load(file))
@@ -118,15 +119,15 @@ func newLab(t *testing.T, settings ...string) *lab {
 	for name, command := range map[string]string{
 		"etcd0": "serve --etcd ", "etcd1": "serve --etcd ", "serve": "serve --listen ", "ui": "ui --listen ",
 	} {
-		l.serve(t, name, command)
+		l.serve(t, name, "pbft", command)
 	}
 	return l
 }
 
 // serve starts a command of pbft whose last flag takes an address, and adds that port under the given name.
-func (l *lab) serve(t *testing.T, name, command string) {
+func (l *lab) serve(t *testing.T, name, program, command string) {
 	addr := testport.Addr(testport.Reserve(t))
-	p := l.start(t, "pbft --key proxy.pem "+command+addr, addr, "")
+	p := l.start(t, program+" --key proxy.pem "+command+addr, addr, "")
 	testport.Until(t, name+" has started", func() bool { return bytes.Contains(must(os.ReadFile(p.log)), []byte(addr)) })
 	l.ports[name] = p
 }
@@ -173,6 +174,7 @@ func (x *trial) suspendQuorum() {
 	for _, name := range []string{"public2", "public3"} {
 		must(0, x.ports[name].Signal(syscall.SIGSTOP))
 		x.Cleanup(func() { must(0, x.ports[name].Signal(syscall.SIGCONT)) })
+		must(syscall.Wait4(x.ports[name].Pid, nil, syscall.WUNTRACED, nil)) // Its threads do not stop at once.
 	}
 }
 

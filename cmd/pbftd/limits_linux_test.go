@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -198,6 +199,11 @@ func (e excess) try(t *testing.T, l *lab, p port) {
 			t.Skip("this needs 3 GiB of memory; run: make long")
 		}
 	}
+	defer func() { // A panic would stop the processes, and the trials in the background would then hide its cause.
+		if err := recover(); err != nil {
+			t.Errorf("%v\n%s", err, debug.Stack())
+		}
+	}()
 	x := &trial{T: t, lab: l, port: p, who: e.who, want: regexp.MustCompile(e.want)}
 	if x.done() {
 		t.Fatalf("the log matches %q before the limit is exceeded", e.want)

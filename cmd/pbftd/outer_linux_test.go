@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -15,18 +17,22 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// This file exceeds the limits that lie behind other limits, and so take larger settings or dozens of names to reach.
+// This file exceeds the limits that lie behind other limits, and so take other settings or dozens of names to reach.
 
 func TestRealProcessesKeepTheirOuterLimits(t *testing.T) {
 	longtest.Slow(t)
 	l := newLab(t, "max_batch_bytes: 16 MiB", "status_budget: 16 MiB", "client_pending_bytes: 16 MiB")
-	l.serve(t, "large", "serve --max-txn-ops 65535 --max-request-bytes 16000000 --etcd ")
+	l.serve(t, "large", "pbft", "serve --max-txn-ops 65535 --max-request-bytes 16000000 --etcd ")
+	must(0, os.Symlink("/bin/sh", filepath.Join(l.dir, "sh")))
+	must(0, os.WriteFile(filepath.Join(l.dir, "small.sh"), []byte(`ulimit -n 512 && exec ./pbft "$@"`), 0o600))
+	l.serve(t, "small", "sh small.sh", "serve --listen ")
 	for _, e := range []struct {
 		port string
 		excess
 	}{
 		{"public1", excess{"replies for all strangers", "eve", "below the limit", queuesRefusals}},
 		{"public1", excess{"reads of all clients", crowd, "^8192 reads wait", fillsTheReads}},
+		{"small", excess{"half of the files", "", "bounded", holdsSockets(450, 256, get("/healthz", ""))}},
 		{"large", excess{"entries of a transaction", "", "65535 comparisons and requests", comparesTooOften}},
 		{"large", excess{"records of a revision", "", "at most 65535 records", writesTooManyRecords}},
 		{"large", excess{"size of a pair", "", "records of 15 MiB", putsTooLargeAPair}},
@@ -83,9 +89,10 @@ func fillsTheReads(x *trial) {
 	for i := range names {
 		x.addKey(x.T, fmt.Sprint("crowd", i), 1)
 	}
-	output(x.T, x.command("pbft status --wait")) // Every replica now knows the names.
-	x.suspendQuorum()
+	x.who = "bob"
+	x.execute(x.signed("last", 0, "")) // The replica now knows the names.
 	asCrowd(names, func(x *trial) { all = append(all, x.session(x.who, 1, 1, tickets()...)) })(x)
+	x.suspendQuorum() // This comes last, because the links to suspended replicas soon time out.
 
 	// The last read has no session, so it is refused at once, after any others for which there is no room.
 	reads := slices.Repeat([]*pbftv1.ReadQuery{{Id: 1, Op: readOf("none"), Vouched: true}}, each)

@@ -40,6 +40,7 @@ func TestRealProcessesKeepTheirTotalLimits(t *testing.T) {
 		port string
 		excess
 	}{
+		{"public0", excess{"time for the history", crowd, "slowed down", attestsHistory}},
 		{"public0", excess{"waiting handshakes", "eve", "internal error|EOF|reset", queuesHandshakes}},
 		{"public0", excess{"invalid signatures", "bob", "slowed down", signsWrongly}},
 		{"public0", excess{"calls for each id", "frank", "limit of 1536 open", begins(7, 220, submit, nil)}},
@@ -48,6 +49,7 @@ func TestRealProcessesKeepTheirTotalLimits(t *testing.T) {
 		{"public0", excess{"queues of webhooks", "bob", "dropped some", queuesWebhooks(600, 5, 0)}},
 		{"public0", excess{"bytes of webhooks", "carol", "dropped some", queuesWebhooks(1, 60, largeValue)}},
 		{"public0", excess{"replies for a client", "bob", "below the limit", queuesReplies}},
+		{"public0", excess{"stream of a revoked key", "dave", "Unauthenticated|PermissionDenied", outlivesItsKey}},
 		{"public1", excess{"connections of a client", crowd, "hung up", connects(1, 2049)}},
 		{"public2", excess{"connections of all clients", crowd, "hung up", connects(crowdSize, 1025)}},
 		{"public3", excess{"sessions of all clients", crowd, "limit of 1048576",
@@ -80,6 +82,19 @@ func connects(names, each int) func(*trial) {
 			x.send(c, "")
 		})
 	})
+}
+
+func outlivesItsKey(x *trial) {
+	s := x.session(x.who, 1, 1)
+	x.settle(s)
+	output(x.T, x.command("pbft revoke "+x.who))
+	go func() {
+		var err error
+		for err == nil {
+			_, err = s.Recv()
+		}
+		x.saw(err)
+	}()
 }
 
 // queuesHandshakes begins more handshakes than one address can complete in 5 s.

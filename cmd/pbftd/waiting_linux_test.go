@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
@@ -56,9 +57,8 @@ func wantsVouchers(x *trial) {
 	beyond := &pbftv1.Open{Handle: limit, Client: x.who + "/beyond", Session: id, Tickets: tickets()}
 	must(0, s.Send(&pbftv1.SessionRequest{Opens: []*pbftv1.Open{beyond}}))
 	x.settle(s)
-	c := pbftv1.NewClientServiceClient(x.client())
-	must(c.Submit(x.Context(), x.signed("beyond", 0, "")))
-	must(c.Submit(x.Context(), x.signed("within", 0, "")))
+	x.execute(x.signed("beyond", 0, ""))
+	x.execute(x.signed("within", 0, ""))
 	for {
 		if v := must(s.Recv()).GetVouchers(); len(v) > 0 {
 			x.saw(fmt.Sprint("the first voucher is for session ", v[0].GetHandle()))
@@ -79,9 +79,10 @@ func readsWithoutAQuorum(steps, each int, op []byte) func(*trial) {
 		read()
 		x.suspendQuorum()
 		read() // After a success, this times out quickly, and the replica then gives later reads five seconds.
+		var longest time.Duration
 		x.repeat(5, func() {
 			var ordered []uint64
-			plain := 0
+			began, plain := time.Now(), 0
 			receive := func() {
 				for _, a := range must(s.Recv()).GetReads() {
 					if a.GetId() == 0 {
@@ -102,18 +103,21 @@ func readsWithoutAQuorum(steps, each int, op []byte) func(*trial) {
 					receive()
 				}
 			}
+			longest = max(longest, time.Since(began))
 			x.saw(fmt.Sprint("ordered ", ordered))
 			for !x.done() && len(ordered) < steps*each {
 				receive()
 			}
 		})
+		if !x.done() && longest >= 5*time.Second {
+			x.Skip("this machine cannot reach the limit before the first reads time out")
+		}
 	}
 }
 
 func searchesForReceipts(x *trial) {
-	c := pbftv1.NewClientServiceClient(x.client())
-	must(c.Submit(x.Context(), x.signed("old", 0, "")))
-	must(c.Submit(x.Context(), x.signed("old", 1<<20, ""))) // The client table now forgets the first request.
+	x.execute(x.signed("old", 0, ""))
+	x.execute(x.signed("old", 1<<20, "")) // The client table now forgets the first request.
 	busy := x.session(x.who, 1, 1)
 	go func() { // A busy executor makes the searches last long enough to be seen.
 		in := &pbftv1.SessionRequest{Reads: []*pbftv1.ReadQuery{{Op: readLarge, Digest: true}}}
@@ -147,4 +151,32 @@ func stallsHistory(callers ...string) func(*trial) {
 			return x.done()
 		})
 	}
+}
+
+// attestsHistory keeps four callers asking, and samples how often the replica serves none of them. The pauses are
+// proportional to the work, so they outnumber it at any speed, and the sampling goes on until chance cannot explain it.
+func attestsHistory(x *trial) {
+	in := &pbftv1.AttestHistoryRequest{First: 1, Last: 1 << 30, State: make([]byte, len(crypto.Digest{}))}
+	asCrowd(4, func(x *trial) {
+		c := pbftv1.NewClusterServiceClient(x.client())
+		go func() {
+			for x.Context().Err() == nil {
+				_, _ = c.AttestHistory(x.Context(), in) // Calls that fail yield no samples.
+			}
+		}()
+	})(x)
+	working, pausing := 0, 0
+	defer func() { x.Logf("the replica was working in %d samples, and pausing in %d", working, pausing) }()
+	testport.Until(x, "the replica pauses far more than it works", func() bool {
+		for range 10 {
+			time.Sleep(5 * time.Millisecond)
+			if s := x.stacks(); strings.Contains(s, ".scanHistory.func") {
+				working++
+			} else if strings.Contains(s, ".scanHistory(") {
+				pausing++
+			}
+		}
+		return working > 0 && pausing > 2*working+50
+	})
+	x.saw("slowed down")
 }
