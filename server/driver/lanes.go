@@ -18,6 +18,11 @@ const (
 	sweepUS = 1_000_000
 	// adminQueries is the number of queries that each administrator may have waiting even if the queue is full.
 	adminQueries = 16
+	// maxOrderedUS bounds lane.ordered, so that it is paid off within seconds after the requests have stopped.
+	maxOrderedUS = 500_000
+	// maxSurcharge is how many times its own cost a query pays towards lane.ordered. Without a bound, a name's requests
+	// would starve its queries, some of which cannot be ordered.
+	maxSurcharge = 7
 )
 
 // asker holds the waiting queries of one replica.
@@ -36,6 +41,7 @@ type lane struct {
 	name    string
 	queries []query
 	bytes   int
+	ordered int64 // ordered is the time that a heavy name's requests took, and that its queries have yet to make up for.
 }
 
 // lane returns the lane of a name. A peer can invent names, so the excess shares the lane of the empty name.
@@ -132,17 +138,32 @@ func (q *Queue) Charge(from int, name string, took int64) {
 		}
 	}
 	if l.Heavy(q.now) && !strings.HasPrefix(name, fair.Background) {
-		ways *= 2 // Reads that wait are ordered by their client, and then use its share for requests as well.
+		ways *= 2 // Replicas answer a read at different moments, so it can delay others more than once.
 	}
-	q.pacer.Charge(strings.TrimPrefix(name, fair.Background), &l.Account, q.now, (took-ordinaryQueryUS)*ways)
+	if !l.Heavy(q.now) {
+		l.ordered = 0
+	}
+	cost := (took - ordinaryQueryUS) * ways
+	surcharge := min(l.ordered, maxSurcharge*max(cost, 0))
+	l.ordered -= surcharge
+	q.pacer.Charge(strings.TrimPrefix(name, fair.Background), &l.Account, q.now, cost+surcharge)
 }
 
 // Executed makes heavy readers yield to the owners in a batch. It also sets the Rival of each cost, so that the core
 // can make costly owners yield to light readers.
+//
+// Clients order the reads that wait too long, so a heavy reader would get two shares unless its requests counted
+// against its queries. The reverse would be unsafe, because the backups cannot see the primary's queries, and would
+// accuse it of holding the requests back.
 func (q *Queue) Executed(costs []fair.Cost) {
 	for i := range costs {
 		c := &costs[i]
 		c.Rival = q.readers.Rival(c.Owner, q.now) // The clock still shows the beginning of the batch.
 		q.pacer.Notice(c.Owner, q.now+c.Took)
+		for from := 0; c.Excess() > 0 && from < len(q.askers); from++ {
+			if l := q.askers[from].lanes[c.Owner]; l != nil {
+				l.ordered = min(l.ordered+c.Excess(), maxOrderedUS)
+			}
+		}
 	}
 }

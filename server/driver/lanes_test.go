@@ -50,6 +50,35 @@ func TestAHeavyReaderRestsOnlyForOtherNames(t *testing.T) {
 	}
 }
 
+func TestAHeavyReadersRequestsCountAgainstItsReads(t *testing.T) {
+	const interval = 400_000
+	for name, c := range map[string]struct {
+		owner       string
+		took        int64 // took is the time that the owner's requests take in each interval.
+		least, most float64
+	}{
+		"half of its share":       {"heavy", interval / 16, 0.03, 0.035},
+		"all of its share":        {"heavy", interval / 8, 0.007, 0.015},
+		"more than its share":     {"heavy", interval, 0.007, 0.015},
+		"another name's requests": {"other", interval / 8, 0.06, 0.065},
+	} {
+		for _, replicas := range []int{1, 4} {
+			var next int64
+			got := heavyShare(replicas, func(q *Queue) {
+				if q.now >= next {
+					next += interval
+					q.Executed([]fair.Cost{{Owner: c.owner, Took: c.took}})
+				}
+				q.Executed([]fair.Cost{{Owner: "light"}})
+			})
+			if most := c.most + 0.006*float64(replicas); got < c.least || got > most { // Each lane begins with a burst.
+				t.Errorf("%s: reads through %d replicas got %.3f of the time, want %.3f to %.3f",
+					name, replicas, got, c.least, most)
+			}
+		}
+	}
+}
+
 func TestAdministratorsShareNoQueueWithClients(t *testing.T) {
 	const names = 200
 	q := NewQueue(4, 0)
