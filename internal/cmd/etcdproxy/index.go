@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/pkg/v3/adt"
 
@@ -49,10 +50,10 @@ func (x index) remove(w *watch) {
 }
 
 // match returns the watches that contain the key of any of the events.
-func (x index) match(events []op.Event) (watches []*watch) {
+func (x index) match(events []*mvccpb.Event) (watches []*watch) {
 	seen := make(map[*adt.IntervalValue]bool)
 	for i := range events {
-		for _, node := range x.tree.Stab(adt.NewBytesAffinePoint(events[i].Pair.Key)) {
+		for _, node := range x.tree.Stab(adt.NewBytesAffinePoint(events[i].Kv.Key)) {
 			if !seen[node] {
 				seen[node], watches = true, slices.AppendSeq(watches, maps.Keys(node.Val.(watchSet)))
 			}

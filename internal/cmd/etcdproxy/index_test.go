@@ -64,7 +64,7 @@ func TestWatchesThatComeAndGoGetExactlyTheirEvents(t *testing.T) {
 		p := &page{from: from, next: max(from, min(from+1+random.Int64N(20), now+1)), revision: now}
 		for r := from; r < p.next; r++ {
 			if slices.ContainsFunc(f.filter.spans, func(s op.Span) bool { return s.Contains(history[r].Pair.Key) }) {
-				p.events = append(p.events, history[r])
+				p.add(history[r])
 			}
 		}
 		p.index()

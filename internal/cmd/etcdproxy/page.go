@@ -2,7 +2,6 @@ package etcdproxy
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -37,9 +36,9 @@ type page struct {
 	// that can be watched, and the page is empty.
 	compacted int64
 
-	events   []op.Event
-	byKey    []int              // byKey lists the indexes of the events in the order of their keys.
-	messages [][2]*mvccpb.Event // messages caches each converted event, without and with the previous pair.
+	events []*mvccpb.Event // All watches share the events.
+	bare   []*mvccpb.Event // bare caches the events without their previous pairs.
+	byKey  []int           // byKey lists the indexes of the events in the order of their keys.
 }
 
 // fetch reads the page of events that starts at the given revision. See store.readAt for the meaning of batch. If
@@ -61,16 +60,13 @@ func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, m
 		case r.Error != op.OK:
 			return nil, statusOf(r.Error)
 		}
-		p.events, read.At = append(p.events, r.Events...), r.Next
-		for _, e := range r.Events {
-			size += eventOverhead + len(e.Pair.Key) + len(e.Pair.Value) + len(cmp.Or(e.Prev, new(op.Pair)).Value)
-		}
+		size, read.At = size+p.add(r.Events...), r.Next
 		p.partial = r.More && r.Next.Revision == from
 		if r.More && size < minBytes || p.partial && (minBytes != partly || size < responseBytes) {
 			continue
 		}
 		if !p.partial { // If the last revision is incomplete, the next page reads it again.
-			p.events = slices.DeleteFunc(p.events, func(e op.Event) bool { return e.Pair.Mod >= r.Next.Revision })
+			p.events = slices.DeleteFunc(p.events, func(e *mvccpb.Event) bool { return e.Kv.ModRevision >= r.Next.Revision })
 		}
 		p.next, p.more, p.revision = r.Next.Revision, r.More, r.Revision
 		p.index()
@@ -88,58 +84,59 @@ func firstNeeded(watches []*watch) int64 {
 }
 
 func (p *page) index() {
-	p.byKey, p.messages = make([]int, len(p.events)), make([][2]*mvccpb.Event, len(p.events))
+	p.byKey, p.bare = make([]int, len(p.events)), make([]*mvccpb.Event, len(p.events))
 	for i := range p.byKey {
 		p.byKey[i] = i
 	}
-	slices.SortFunc(p.byKey, func(a, b int) int { return bytes.Compare(p.events[a].Pair.Key, p.events[b].Pair.Key) })
+	slices.SortFunc(p.byKey, func(a, b int) int { return bytes.Compare(p.events[a].Kv.Key, p.events[b].Kv.Key) })
 }
 
 // within returns the part of p.byKey whose keys lie in s.
 func (p *page) within(s op.Span) []int {
 	start, _ := slices.BinarySearchFunc(p.byKey, s.Key, func(i int, key []byte) int {
-		return bytes.Compare(p.events[i].Pair.Key, key)
+		return bytes.Compare(p.events[i].Kv.Key, key)
 	})
 	rest := p.byKey[start:]
-	return rest[:sort.Search(len(rest), func(i int) bool { return !s.Contains(p.events[rest[i]].Pair.Key) })]
+	return rest[:sort.Search(len(rest), func(i int) bool { return !s.Contains(p.events[rest[i]].Kv.Key) })]
 }
 
 // eventsFor returns the events that have not yet been sent to w, in the order in which they happened.
 func (p *page) eventsFor(w *watch) []*mvccpb.Event {
-	var chosen []int
-	for _, i := range p.within(w.Span) {
-		e := &p.events[i]
-		if e.Pair.Mod >= w.next && (e.Deleted() && !w.noDelete || !e.Deleted() && !w.noPut) {
-			chosen = append(chosen, i)
-		}
-	}
+	chosen := slices.Clone(p.within(w.Span))
 	slices.Sort(chosen)
-	events := make([]*mvccpb.Event, len(chosen))
-	for k, i := range chosen {
-		events[k] = p.message(i, w.prevKV && p.events[i].Pair.Mod > w.compacted)
+	events := make([]*mvccpb.Event, 0, len(chosen))
+	for _, i := range chosen {
+		e := p.events[i]
+		if deleted := e.Type == mvccpb.Event_DELETE; e.Kv.ModRevision < w.next || deleted && w.noDelete ||
+			!deleted && w.noPut {
+			continue
+		}
+		if e.PrevKv != nil && (!w.prevKV || e.Kv.ModRevision <= w.compacted) {
+			if p.bare[i] == nil {
+				p.bare[i] = &mvccpb.Event{Type: e.Type, Kv: e.Kv}
+			}
+			e = p.bare[i]
+		}
+		events = append(events, e)
 	}
 	return events
 }
 
-// message returns event i in etcd's form. All watches share it.
-func (p *page) message(i int, prevKV bool) *mvccpb.Event {
-	e, cached := &p.events[i], &p.messages[i][0]
-	prevKV = prevKV && e.Prev != nil
-	if prevKV {
-		cached = &p.messages[i][1]
+// add appends events in etcd's form, and returns their size. The page keeps only pointers, because the copying of a
+// growing slice cannot be preempted, and so stalls the whole proxy if the garbage collector is waiting for it.
+func (p *page) add(events ...op.Event) (size int) {
+	for i := range events {
+		e := &events[i]
+		m := &mvccpb.Event{Kv: copyOf(&e.Pair)}
+		if e.Deleted() {
+			m.Type = mvccpb.Event_DELETE
+		}
+		if e.Prev != nil {
+			m.PrevKv = copyOf(e.Prev)
+		}
+		p.events, size = append(p.events, m), size+eventSize(m)
 	}
-	if *cached != nil {
-		return *cached
-	}
-	m := &mvccpb.Event{Kv: copyOf(&e.Pair)}
-	if e.Deleted() {
-		m.Type = mvccpb.Event_DELETE
-	}
-	if prevKV {
-		m.PrevKv = copyOf(e.Prev)
-	}
-	*cached = m
-	return m
+	return size
 }
 
 // copyOf converts a pair. It copies the key and the value, so that a queued event does not keep its page in memory.

@@ -67,7 +67,8 @@ func TestAFullStreamGetsNoMoreEvents(t *testing.T) {
 	f.attach(w)
 	for revision := int64(2); revision < 100; revision++ {
 		pair := op.Pair{Key: w.Key, Value: make([]byte, maxQueuedBytes/4), Mod: revision, Version: 1}
-		p := &page{from: revision, revision: revision, next: revision + 1, events: []op.Event{{Pair: pair}}}
+		p := &page{from: revision, revision: revision, next: revision + 1}
+		p.add(op.Event{Pair: pair})
 		p.index()
 		joining, _ := f.prepare()
 		f.publish(joining, p)

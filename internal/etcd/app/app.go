@@ -11,6 +11,8 @@
 package app
 
 import (
+	"slices"
+
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -63,6 +65,7 @@ type App struct {
 	reader  reader
 	changes []change
 	planned []usage
+	page    eventPage
 	buf     []byte
 	key     recordKey
 }
@@ -106,7 +109,10 @@ func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 }
 
 // release drops the references to the last operation and the state, which an application must not retain.
-func (a *App) release() { a.op, a.reader = op.Op{}, reader{} }
+func (a *App) release() {
+	a.op, a.reader = op.Op{}, reader{}
+	a.page.reset()
+}
 
 // execute runs one ordered operation. The result may refer to the state, so it is valid only until the next write.
 func (a *App) execute(data []byte, st statemachine.State) op.Result {
@@ -230,6 +236,9 @@ func (a *App) read(data []byte, st statemachine.View, at snapshot, b []byte) ([]
 	result := rd.answer(o)
 	if rd.unknown {
 		return b, false
+	}
+	if len(result.Events) > 0 { // Growing step by step would allocate five times as much.
+		b = slices.Grow(b, pageAllowance.bytes-rd.left.bytes)
 	}
 	return result.Append(b), true
 }

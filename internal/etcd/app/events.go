@@ -6,7 +6,22 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// events reads a page of events.
+// An eventPage is the memory for one page of events. It is reused, because a watch of a large deletion would otherwise
+// keep the garbage collector running on every replica, which delays all clients.
+type eventPage struct {
+	events   []op.Event
+	previous []op.Pair
+	keys     []byte // the keys of the events that come from runs
+}
+
+// reset empties p, and drops its references to the state.
+func (p *eventPage) reset() {
+	clear(p.events)
+	clear(p.previous)
+	*p = eventPage{p.events[:0], p.previous[:0], p.keys[:0]}
+}
+
+// events reads a page of events, which is valid until the next call.
 func (r *reader) events(o *op.Op, result *op.Result) {
 	oldest := r.at.oldestEvent()
 	switch {
@@ -25,6 +40,7 @@ func (r *reader) events(o *op.Op, result *op.Result) {
 	// Matching a key against a span costs about as much as copying the shorter of the two.
 	matchCost := func(size int) int { return len(o.Spans)/4 + min(2*len(o.Spans)*size, spanBytes)/(8*bytesPerUnit) }
 	result.Compacted = r.at.compacted
+	r.app.page.reset()
 	at := o.At
 	for at.Revision <= r.at.revision {
 		rec, ok := r.app.record(r.st, at)
@@ -32,20 +48,20 @@ func (r *reader) events(o *op.Op, result *op.Result) {
 			at = op.After(at.Revision)
 			continue
 		}
-		if r.left.work <= 0 || !r.takeEvents(o, &rec, at, result, matchCost) {
+		if r.left.work <= 0 || !r.takeEvents(o, &rec, at, matchCost) {
 			result.More = true
 			break
 		}
 		r.spend(getCost + matchCost(len(rec.Key)))
 		at.Index++
 	}
-	result.Next = at
+	result.Events, result.Next = r.app.page.events, at
 }
 
 // takeEvents is like takeEvent, but also accepts a run. No cursor points into a run, so it may exceed the allowance.
-func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, result *op.Result, matchCost func(int) int) bool {
+func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, matchCost func(int) int) bool {
 	if rec.kind != runRecord {
-		return r.takeEvent(o, rec, at, result)
+		return r.takeEvent(o, rec, at)
 	}
 	r.spend(8 * matchCost(runBytes))
 	keys := r.app.runs[at]
@@ -55,34 +71,37 @@ func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, result *op.Re
 	}) {
 		return r.left.bytes > 0
 	}
+	page := &r.app.page
 	for _, key := range keys {
-		r.returned = false
-		r.takeEvent(o, &record{Pair: op.Pair{Key: []byte(key), Mod: at.Revision}}, at, result)
+		start := len(page.keys)
+		page.keys, r.returned = append(page.keys, key...), false
+		r.takeEvent(o, &record{Pair: op.Pair{Key: page.keys[start:], Mod: at.Revision}}, at)
 		r.spend(visitCost + len(key)/bytesPerUnit + matchCost(len(key)))
 	}
 	r.returned = true
 	return true
 }
 
-// takeEvent adds the event for rec, the record at the given position, to result if its key is in one of o's spans. It
+// takeEvent adds the event for rec, the record at the given position, to the page if its key is in one of o's spans. It
 // reports false if there is no room.
-func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position, result *op.Result) bool {
+func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position) bool {
 	if !slices.ContainsFunc(o.Spans, func(s op.Span) bool { return s.Contains(rec.Key) }) {
 		return true
 	}
-	event, size := op.Event{Pair: rec.Pair}, pairSize(&rec.Pair)
+	page, event, size := &r.app.page, op.Event{Pair: rec.Pair}, pairSize(&rec.Pair)
 	if o.PrevKV && rec.Version != 1 {
 		r.spend(2 * getCost)
 		// An imported history may lack the previous version.
 		if previous, _ := r.app.index.find(rec.Key).around(stampAt(at)); previous.exists() {
-			event.Prev = new(r.app.pair(r.st, previous))
+			page.previous = append(page.previous, r.app.pair(r.st, previous))
+			event.Prev = &page.previous[len(page.previous)-1]
 			size += pairSize(event.Prev)
 		}
 	}
 	if !r.fits(size) {
 		return false
 	}
-	result.Events = append(result.Events, event)
+	page.events = append(page.events, event)
 	return true
 }
 

@@ -205,3 +205,22 @@ func BenchmarkMillion(b *testing.B) {
 		})
 	}
 }
+
+// A replica collects its whole heap after a few dozen MiB of garbage, and that delays all clients.
+func TestTheEventsOfALargeDeletionLeaveLittleGarbage(t *testing.T) {
+	const keys = 3000
+	l := newLab(t).upgrade().as("north")
+	l.fill("n/", keys, 0)
+	l.do(request(del(prefix("n/"))))
+	for _, prevKV := range []bool{false, true} {
+		o := events(l.app.meta.revision)
+		o.PrevKV = prevKV
+		if got := len(l.read(o).Events); got != keys {
+			t.Fatalf("got %d events, want %d", got, keys)
+		}
+		data := o.Encode()
+		if n := testing.AllocsPerRun(10, func() { l.app.Read(data, l.store, nil) }); n > 10 {
+			t.Errorf("with PrevKV %v, a page took %v allocations, want at most 10", prevKV, n)
+		}
+	}
+}

@@ -33,7 +33,7 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 		return false
 	}
 	keys, room := make([]string, 0, run.Version), make([]stamp, run.Version)
-	leased := make([]*item, 0, run.Version)
+	leased := make([]*item, 0, 1024) // A constant size keeps it off the heap.
 	w := walker{since: never, deletes: true, visit: func(it *item) bool {
 		if run.Lease == 0 || it.lease != nil && it.lease.id == run.Lease {
 			if i := len(keys); it.older == nil {
