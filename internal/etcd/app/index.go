@@ -36,6 +36,19 @@ type summary struct {
 	live int // the number of keys that exist
 	// put is the latest version of an existing key. No key that is still deleted has a later version than deleted.
 	put, deleted stamp
+	// charge and keyBytes are totals over the existing keys. If lease is not nil, they are all attached to it.
+	charge, keyBytes int
+	lease            *lease
+}
+
+// include adds existing keys to s.
+func (s *summary) include(live, charge, keyBytes int, put stamp, l *lease) {
+	if s.live == 0 {
+		s.lease = l
+	} else if s.lease != l {
+		s.lease = nil
+	}
+	s.live, s.charge, s.keyBytes, s.put = s.live+live, s.charge+charge, s.keyBytes+keyBytes, max(s.put, put)
 }
 
 // search returns the index of the first item whose key is not below key, and reports whether they are equal.
@@ -68,15 +81,17 @@ func (n *node) size() int { return len(n.items) + len(n.children) }
 
 func (n *node) summarize() (s summary) {
 	for i := range n.items {
-		if last := n.items[i].last; last.exists() {
-			s.live, s.put = s.live+1, max(s.put, last)
+		if it := &n.items[i]; it.last.exists() {
+			s.include(1, int(it.size), len(it.key), it.last, it.lease)
 		} else {
-			s.deleted = max(s.deleted, last)
+			s.deleted = max(s.deleted, it.last)
 		}
 	}
 	for i := range n.children {
 		c := &n.children[i]
-		s = summary{s.live + c.live, max(s.put, c.put), max(s.deleted, c.deleted)}
+		if s.deleted = max(s.deleted, c.deleted); c.live > 0 {
+			s.include(c.live, c.charge, c.keyBytes, c.put, c.lease)
+		}
 	}
 	return s
 }
@@ -103,7 +118,8 @@ func (x *index) add(key []byte, s stamp, update func(*item)) {
 	}
 }
 
-func (n *node) add(key []byte, s stamp, update func(*item)) (previous stamp) {
+// add returns the previous version of key, the growth of its charge, and its new lease.
+func (n *node) add(key []byte, s stamp, update func(*item)) (previous stamp, growth int, l *lease) {
 	if len(n.children) == 0 {
 		i, found := n.search(key)
 		if !found {
@@ -113,23 +129,24 @@ func (n *node) add(key []byte, s stamp, update func(*item)) (previous stamp) {
 		if previous, it.last = it.last, s; found {
 			it.older = append(slices.Grow(it.older, 2), previous)
 		}
+		before := it.size
 		update(it)
-		return previous
+		return previous, int(it.size - before), it.lease
 	}
 	i := n.route(key)
 	c := &n.children[i]
-	previous = c.add(key, s, update)
+	previous, growth, l = c.add(key, s, update)
 	switch {
 	case c.size() == fanout:
 		n.split(i)
 	case s.exists() && previous.exists():
-		c.put = s
+		c.include(0, growth, 0, s, l)
 	case s.exists():
-		c.live, c.put = c.live+1, s
+		c.include(1, growth, len(key), s, l)
 	default:
 		c.summary = c.summarize()
 	}
-	return previous
+	return previous, growth, l
 }
 
 // split replaces child i with two of half the size.
@@ -173,6 +190,8 @@ func (n *node) remove(key []byte) {
 // A walker calls visit for the items in a span, in the order of their keys, until visit returns false.
 type walker struct {
 	visit func(*item) bool
+	// whole, if set, is offered each subtree inside the span. If it returns true, those keys count as skipped.
+	whole func(*summary) bool
 	// The walker skips the keys whose last version is a deletion before since, or a put before known. It counts the
 	// latter in skipped.
 	since, known stamp
@@ -235,7 +254,8 @@ func (w *walker) subtree(n *node, start, end []byte) bool {
 		if i < to {
 			end = nil
 		}
-		if c.deleted < w.since && (c.live == 0 || c.put < w.known && start == nil && end == nil) {
+		inside := start == nil && end == nil
+		if c.deleted < w.since && (c.live == 0 || inside && (c.put < w.known || w.whole != nil && w.whole(&c.summary))) {
 			w.skipped += c.live
 		} else if more = w.subtree(c.node, start, end); w.deletes {
 			c.summary = c.summarize()

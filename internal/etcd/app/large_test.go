@@ -224,3 +224,34 @@ func TestTheEventsOfALargeDeletionLeaveLittleGarbage(t *testing.T) {
 		}
 	}
 }
+
+// Replicas that have restarted have indexes of different shapes, and must still write the same records.
+func TestRunsArePlannedAsIfKeyByKey(t *testing.T) {
+	const keys = 5000
+	l, random := newLab(t).upgrade().as("north"), rand.New(rand.NewPCG(1, 2))
+	l.do(grant(1, 3600))
+	l.do(grant(2, 3600))
+	l.fill("n/", keys, 1)
+	for range 100 {
+		name := func() string { return fmt.Sprintf("n/%07d", random.IntN(keys)) }
+		l.do(request(put(name()+"x"[random.IntN(2):], make([]byte, random.IntN(80<<10)), random.Int64N(3))))
+		l.do(request(del(op.Span{Key: []byte(name()), End: []byte("n/0000200")})))
+		l.do(request(del(key(name()))))
+		a, live := l.app, 0
+		var all, leased []change
+		a.index.walk(everything, never, func(it *item) bool {
+			if all, live = a.appendToRun(all, 0, it, 0, false), live+1; it.lease == a.leases.get(1) {
+				leased = a.appendToRun(leased, 0, it, 1, false)
+			}
+			return true
+		})
+		a.work, a.op, a.serial = 0, *request(del(everything)), a.serial+1
+		if got := a.planRevocation(a.leases.get(1), true); !reflect.DeepEqual(got, leased) || a.work != live {
+			t.Fatalf("the revocation has the runs %v and the work %d, want %v and %d", got, a.work, leased, live)
+		}
+		p := plan{reader: &reader{app: a}}
+		if n := p.delete(everything); !reflect.DeepEqual(p.changes, all) || int(n) != live || p.work != getCost+live {
+			t.Fatalf("deleting %d of %d keys has the work %d and the runs %v, want %v", n, live, p.work, p.changes, all)
+		}
+	}
+}

@@ -93,12 +93,15 @@ func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
 		return changes
 	}
 	mixed := len(a.spaces) > 0 && len(a.spacesOf(l)) > 1
-	a.index.walk(op.Span{End: []byte{0}}, never, func(it *item) bool {
+	w := walker{since: never, whole: func(s *summary) bool { return !mixed && s.lease == l && extendRun(changes, s) }}
+	w.visit = func(it *item) bool {
 		if a.work += visitCost; it.lease == l {
 			changes = a.appendToRun(changes, 0, it, l.id, mixed)
 		}
 		return len(changes) < op.MaxExtendedEntries
-	})
+	}
+	w.walk(&a.index, op.Span{End: []byte{0}})
+	a.work += w.skipped * visitCost
 	return changes
 }
 

@@ -199,7 +199,7 @@ func (p *plan) delete(span op.Span) (keys int64) {
 	i := a.spaces.Find(span.Key)
 	mixed := inRuns && i >= 0 && (span.Unbounded() || !a.spaces[i:i+1].Covers(a.caller, span.Key, span.End))
 	p.work += getCost
-	a.index.walk(span, never, func(it *item) bool {
+	w := walker{since: never, visit: func(it *item) bool {
 		again := it.deletedIn == a.serial
 		if !again {
 			it.deletedIn, keys = a.serial, keys+1
@@ -219,8 +219,13 @@ func (p *plan) delete(span op.Span) (keys int64) {
 			p.changes = append(p.changes, a.deletion(it.key, int(it.size)))
 		}
 		return p.checkLimits() == op.OK
-	})
-	return keys
+	}}
+	if inRuns && !mixed && a.op.Request.Kind == op.Delete { // In a transaction, each key must be marked.
+		w.whole = func(s *summary) bool { return extendRun(p.changes, s) }
+	}
+	w.walk(&a.index, span)
+	p.work += w.skipped * visitCost
+	return keys + int64(w.skipped)
 }
 
 func (a *App) deletion(key string, oldSize int) change {

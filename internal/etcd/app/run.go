@@ -26,6 +26,20 @@ func (a *App) appendToRun(changes []change, first int, it *item, lease int64, mi
 	return changes
 }
 
+// extendRun adds a whole subtree of the same space to the last run, if it fits. The effect is that of appendToRun for
+// each key, so runs do not depend on the shape of the index, but the keys need not be loaded from memory.
+func extendRun(runs []change, s *summary) bool {
+	if len(runs) == 0 {
+		return false
+	}
+	c := &runs[len(runs)-1]
+	fits := c.Version+int64(s.live) <= runKeys && c.oldSize+s.charge < runBytes
+	if fits {
+		c.Version, c.oldSize, c.keyBytes = c.Version+int64(s.live), c.oldSize+s.charge, c.keyBytes+s.keyBytes
+	}
+	return fits
+}
+
 // indexRun adds the deletions of a run to the caches, and reports whether the run is valid.
 func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 	first, ok := a.record(st, stamp(run.Create).position()) // This record stays until the run itself is swept.
