@@ -57,27 +57,55 @@ func (b rangeBench) run() time.Duration {
 		}
 	})
 	b.measure("newest", func() { b.get("dir/", clientv3.WithLastRev()...) })
-	b.besideLightClient("compare", func() {
+	compare := func() {
 		r, err := b.client.Txn(b.Context()).If(clientv3.Compare(clientv3.Version("dir/"), ">", 0).WithPrefix()).
 			Then(clientv3.OpPut("compared", "")).Commit()
 		if err != nil || !r.Succeeded {
 			b.Errorf("the comparison returned %v, %v", r, err)
 		}
-	})
-	deletions := cluster.Client(b, b.client.Endpoints()[0]).
-		Watch(b.Context(), "dir/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
-	<-deletions
-	b.besideLightClient("delete", func() {
-		if r, err := b.client.Delete(b.Context(), "dir/", clientv3.WithPrefix()); err != nil || int(r.Deleted) != b.keys {
-			b.Errorf("the deletion returned %v, %v", r, err)
-		} else if r := <-deletions; len(r.Events) != b.keys {
-			b.Errorf("the watch got %d events and the error %v", len(r.Events), r.Err())
+	}
+	b.measure("compare-alone", compare) // The next measurement includes the light client's traffic.
+	b.besideLightClient("compare", compare)
+	b.deleteWatched("delete", func() error {
+		r, err := b.client.Delete(b.Context(), "dir/", clientv3.WithPrefix())
+		if err == nil && int(r.Deleted) != b.keys {
+			b.Errorf("the deletion returned %v", r)
 		}
+		return err
 	})
 	return listing
 }
 
-func (b rangeBench) fill() {
+// BenchmarkRevocation revokes a lease with a million keys. Run it with -benchtime 1x.
+func BenchmarkRevocation(b *testing.B) {
+	p := cluster.Start(b, cluster.Options{}).StartProxy()
+	r := rangeBench{b, cluster.Client(b, p.Addr), 1_000_000, p.Cmd.Process.Pid}
+	lease, err := r.client.Grant(b.Context(), 3600)
+	if err != nil {
+		b.Fatal(err)
+	}
+	r.fill(clientv3.WithLease(lease.ID))
+	r.deleteWatched("revoke", func() error {
+		_, err := r.client.Revoke(b.Context(), lease.ID)
+		return err
+	})
+}
+
+// deleteWatched measures a call that deletes all keys, until a watch has received their events.
+func (b rangeBench) deleteWatched(name string, call func() error) {
+	deletions := cluster.Client(b, b.client.Endpoints()[0]).
+		Watch(b.Context(), "dir/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	<-deletions
+	b.besideLightClient(name, func() {
+		if err := call(); err != nil {
+			b.Error(err)
+		} else if r := <-deletions; len(r.Events) != b.keys {
+			b.Errorf("the watch got %d events and the error %v", len(r.Events), r.Err())
+		}
+	})
+}
+
+func (b rangeBench) fill(options ...clientv3.OpOption) {
 	const writers, perTxn = 16, 125
 	var group sync.WaitGroup
 	for w := range writers {
@@ -85,7 +113,7 @@ func (b rangeBench) fill() {
 			for first := w * perTxn; first < b.keys && !b.Failed(); first += writers * perTxn {
 				var puts []clientv3.Op
 				for i := range perTxn {
-					puts = append(puts, clientv3.OpPut(b.key(first+i), fmt.Sprintf("%064d", i)))
+					puts = append(puts, clientv3.OpPut(b.key(first+i), fmt.Sprintf("%064d", i), options...))
 				}
 				if _, err := b.client.Txn(b.Context()).Then(puts...).Commit(); err != nil {
 					b.Error(err)
