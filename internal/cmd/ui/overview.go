@@ -2,6 +2,7 @@ package ui
 
 import (
 	"encoding/hex"
+	"strconv"
 
 	"github.com/pbft-go/pbft/internal/health"
 )
@@ -35,6 +36,7 @@ type overview struct {
 type replicaView struct {
 	Index   int    `json:"index"`
 	Address string `json:"address"`
+	Owner   string `json:"owner"` // Owner is the name of its organisation, or empty.
 	Votes   bool   `json:"votes"`
 	State   string `json:"state"`
 	Process string `json:"process"` // Process is what Controls.Condition says, or empty.
@@ -96,10 +98,10 @@ func summarise(s *snapshot) *overview {
 		n := r.last().report.trace.GetLatestBatch()
 		return n, n != 0
 	}))
-	liars := s.liars()
+	liars, owners := s.liars(), s.view.Found.Owners()
 	for _, r := range s.Replicas {
 		v := replicaView{Index: r.Index, Address: quote(r.Addr), Votes: s.Voters.Has(r.Index), State: s.State(&r)}
-		v.Caught = liars.Has(r.Index)
+		v.Caught, v.Owner = liars.Has(r.Index), quote(owners[strconv.Itoa(r.Index)])
 		if s.Claim(r.Index) != nil {
 			v.Claim = claimOf(s.polled[r.Index].last())
 			v.Claim.Differs = o.Position != nil && v.Claim.Position != *o.Position

@@ -131,7 +131,7 @@ class Card {
     this.badge.className = `badge ${level}`;
     setText(this.badge, word);
     setText(this.role, primary ? "primary" : !r.votes ? "no vote" : position ? "backup" : "");
-    setText(this.address, r.address);
+    setText(this.address, r.owner ? `${r.owner} at ${r.address}` : r.address);
     this.version.title = r.claim?.version ?? "";
     setText(this.version, r.claim?.version || "–");
     refresh(this.facts, r.claim, () => facts(r));

@@ -17,7 +17,7 @@
  *   state: number, stateLimit: number, disk: number, diskFree: number,
  * }} Claim
  * @typedef {{
- *   index: number, address: string, votes: boolean, state: string, process: string, claim: Claim | null,
+ *   index: number, address: string, owner: string, votes: boolean, state: string, process: string, claim: Claim | null,
  *   lying: boolean, caught: boolean,
  * }} ReplicaView
  */
