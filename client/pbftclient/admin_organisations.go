@@ -10,7 +10,6 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
@@ -34,7 +33,7 @@ func AddOrganisation(description []byte, name, replaces string) Edit {
 			return err
 		}
 		next.Admins = append(next.Admins, d.Admin)
-		p.fitQuorum()
+		p.After.AdminQuorum = founding.FitQuorum(p.Before, p.After.Admins)
 		return assign(next, rules.Owners{strconv.Itoa(p.Replica): d.Name, d.Admin: d.Name})
 	}}
 }
@@ -71,7 +70,7 @@ func RemoveOrganisation(name string) Edit {
 		if err := p.expel(name); err != nil {
 			return err
 		}
-		p.fitQuorum()
+		p.After.AdminQuorum = founding.FitQuorum(p.Before, p.After.Admins)
 		switch {
 		case p.Replica < 0:
 			return nil
@@ -102,13 +101,6 @@ func (p *Plan) expel(name string) error {
 	p.After.Admins = slices.DeleteFunc(p.After.Admins, func(key string) bool { return owners[key] == name })
 	p.note.Organisation = name
 	return nil
-}
-
-// fitQuorum makes admin_quorum at least a quorum of the administrators. A stricter one drops only by those who leave.
-func (p *Plan) fitQuorum() {
-	n := rules.CountAdmins(p.After.Admins)
-	leaving := max(rules.CountAdmins(p.Before.Admins)-n, 0)
-	p.After.AdminQuorum = max(protocol.Quorum(n), p.Before.AdminQuorum-leaving)
 }
 
 // NameOrganisations assigns current members to organisations, and leaves the others as they are. Each entry has the
@@ -190,7 +182,7 @@ func describeOwner(g *Grant, owner string, now GrantInfo) []string {
 	case was != "" && was != owner:
 		return []string{fmt.Sprintf("move the name and those that it manages from the organisation %s to %s", was, owner)}
 	case owner == rules.Nobody:
-		return []string{"let the name belong to no organisation, so that it stays whoever leaves"}
+		return []string{"assign the name to no organisation, so that removing one never revokes it"}
 	}
-	return []string{"let the name belong to the organisation " + owner}
+	return []string{"assign the name to the organisation " + owner}
 }

@@ -72,20 +72,31 @@ func (e *Engine) settleClients(before rules.Owners, leaves string, a request.Act
 	if leaves == "" && len(renamed) == 0 {
 		return
 	}
+	for _, revocation := range e.reassignClients([]string{leaves}, renamed, a, n, out) {
+		e.recordAct(revocation)
+	}
+}
+
+// reassignClients revokes the clients of the organisations that are leaving, and moves those of the renamed ones. It
+// returns an act for each revocation, which is based on a.
+func (e *Engine) reassignClients(
+	leaving []string, renamed map[string]string, a request.Act, n uint64, out *Output,
+) (acts []request.Act) {
 	all, owners, limit := e.Grants(), map[string]string{}, e.grantableIDs(&request.Grant{})
 	for _, g := range all { // Revoking a name cuts the link to its manager, so look them all up first.
 		owners[g.Name] = OrganisationOf(e, g.Name)
 	}
 	for _, g := range all {
-		if leaves == "" || owners[g.Name] != leaves {
-			e.setOwner(&g, renamed[owners[g.Name]])
+		if owner := owners[g.Name]; owner == "" || !slices.Contains(leaving, owner) {
+			e.setOwner(&g, renamed[owner])
 			continue
 		}
 		a.Kind, a.Client, a.Changes = request.ActRevoke, g.Name, e.standingOf(g.Name).compare(standing{})
 		if _, err := e.clients.changeGrant(request.Grant{Name: g.Name}, "", n, limit, out); err == nil {
-			e.recordAct(a) // The only possible refusal is that the name has been revoked already.
+			acts = append(acts, a) // The only possible refusal is that the name has been revoked already.
 		}
 	}
+	return acts
 }
 
 // nameMembers adds to an act the organisations of the replicas and administrators that it mentions. The names are

@@ -150,14 +150,25 @@ func (e *Engine) RecordRestore(of crypto.ClusterID, settings []byte) {
 	}
 }
 
-// recordBreak adds an act by which the operators of a stopped cluster have replaced its settings.
+// recordBreak adds an act by which the operators of a stopped cluster have replaced its settings. As in an ordered
+// change, clients share the fate of their organisation.
 func (e *Engine) recordBreak(kind string, before, after []byte, changes ...request.Difference) {
 	e.beginTrail(request.ActStart, before)
 	if e.lastTimeUS > 0 {
 		date := time.UnixMicro(e.dateUS(e.lastTimeUS)).UTC().Format(time.RFC3339)
 		changes = append(changes, request.Difference{Name: "state_as_of", After: date})
 	}
-	e.appendAct(&request.Act{Kind: kind, Changes: append(changes, compareSettings(before, after)...)})
+	a := request.Act{Kind: kind, Changes: append(changes, compareSettings(before, after)...)}
+	nameMembers(&a, rules.OwnersOf(before))
+	e.appendAct(&a)
+	if leaving, renamed := rules.Departures(before, after); e.cfg.Limits.Signed && len(leaving)+len(renamed) > 0 {
+		var out Output
+		for _, revocation := range e.reassignClients(leaving, renamed, request.Act{}, e.lastN+1, &out) {
+			e.appendAct(&revocation)
+		}
+		e.clients.saveRegister(e.lastN + 1)
+		e.saveNarrowRights(out.Grants)
+	}
 }
 
 // actPageBytes is the size at which a page of acts ends.

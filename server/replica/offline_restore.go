@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	review "github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -193,6 +194,9 @@ func compareSettings(next, old *config.Config, of *backup.Header) (differences [
 			note("%s is %s in the new configuration, but %s in the backup", v.Name, v.Value, was)
 		}
 	}
+	for _, line := range review.Revocations(old, next) {
+		note("the restore will %s", line)
+	}
 	if next.Organisations == "" && old.Organisations != "" {
 		note("the new configuration lacks the backup's organisations: %s", old.Organisations)
 	}
@@ -249,11 +253,11 @@ func (f *founder) writeState(
 	if err := adopt(e, in); err != nil {
 		return err
 	}
+	e.RecordRestore(in.Header.Cluster, config.EncodeValues(in.Header.Latest()))
 	undone, err := o.undone(e, in.Header)
 	if err != nil {
 		return err
 	}
-	e.RecordRestore(in.Header.Cluster, config.EncodeValues(in.Header.Latest()))
 	if old.Epoch == 0 && e.Clients() < old.MaxClients { // The old cluster's table has never been full.
 		if err := storage.MarkRemembers(dir, f.cfg.Digest()); err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/escape"
+	review "github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/execution"
@@ -23,6 +24,7 @@ import (
 // undone returns a warning for each power that comes back with e, the state of a backup, although a newer record
 // shows that it was taken away. The records cause nothing but warnings, so they need not be trusted.
 func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings []string, err error) {
+	owners := review.Owners(o.Config)
 	for _, name := range o.Newer {
 		acts, last, err := o.readRecord(name)
 		if err != nil {
@@ -49,8 +51,14 @@ func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings
 		}
 		for _, v := range o.Config.Agreed() {
 			restored := slices.ContainsFunc(of.Latest(), func(w config.Value) bool { return w.Value == v.Value })
-			if restored && !keys[v.Value] && (strings.HasPrefix(v.Name, "admins[") || strings.HasSuffix(v.Name, "].key")) {
-				note("the restore undoes a revocation: %s is again %s; replace that key", v.Name, v.Value)
+			switch {
+			case !restored || keys[v.Value]:
+			case strings.HasPrefix(v.Name, "admins["):
+				note("the restore undoes a revocation: %s is an administrator again; "+
+					"use \"recover restore\" with --admin-key or --remove", owners.Label(v.Value))
+			case strings.HasSuffix(v.Name, "].key"):
+				note("the restore undoes a revocation: replica %s gets back the key %s; use \"recover restore\" with "+
+					"--replica-key or --remove", owners.Label(request.Difference{Name: v.Name}.Member()), v.Value)
 			}
 		}
 		for _, a := range acts {

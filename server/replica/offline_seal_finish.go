@@ -193,7 +193,7 @@ func (f *finisher) describe(settings []byte) error {
 		return err
 	}
 	now.Epoch = next.Epoch
-	for _, line := range review.Difference(now, next) {
+	for _, line := range append(review.Difference(now, next), review.Revocations(now, next)...) {
 		if strings.HasPrefix(line, "warning: ") {
 			f.report.Warnings += line + "\n"
 		} else {

@@ -201,8 +201,9 @@ func (p *program) howToChangeKey(x *pbftclient.Plan, args []string) string {
 	if x.NeedsStart {
 		return fmt.Sprintf("Start replica %d again, with the new key in its key file.\n%s", i, p.howToRenewCerts())
 	}
-	return fmt.Sprintf("Replica %d now uses its next key. Unless --wait does so, rename the file that ends in .next "+
-		"over its old key file.\n\"%s\" renews each party's files.", i, p.line("member", "list", "--write"))
+	return fmt.Sprintf("Replica %d now uses its next key. If its host still has the file that ends in .next, "+
+		"rename that over the old key file.\n\"%s\" renews each party's files.",
+		i, p.line("member", "list", "--write"))
 }
 
 func (p *program) memberSetCommand() *cobra.Command {

@@ -188,6 +188,11 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 	if err != nil {
 		return err
 	}
+	held, _ := keyOwners(r.own, r.keyFiles()) // The restore itself reports an unreadable key.
+	if usable, _ := keyOwners(next, r.keyFiles()); held[r.Index] != "" && len(usable) == 0 {
+		return fmt.Errorf("this host's key would not be in the restored cluster; if it is newer than the backup, every "+
+			"organisation must vote with --again --replica-key %d=%s", r.Index, r.own.Nodes[r.Index].Key)
+	}
 	if x, err := replica.Examine(r.live, io.Discard); err == nil && x.Cluster == h.Cluster {
 		r.newer = append(r.newer, r.live)
 	}

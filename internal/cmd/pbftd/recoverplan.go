@@ -53,7 +53,7 @@ func (e *edits) define(fs *pflag.FlagSet) {
 		"admin-key":   "replace an administrator's public key, given as `OLD,NEW`",
 		"replica-key": "set a replica's public key, given as `INDEX=KEY`",
 		"address":     "move or add a replica, given as `INDEX=HOST:PORT[,PEERPORT]`",
-		"remove":      "remove the replica with this `INDEX`",
+		"remove":      "remove an organisation with all that it holds, or one replica, given as `NAME|INDEX`",
 	}
 	for _, name := range slices.Sorted(maps.Keys(flags)) {
 		fs.Func(name, flags[name]+"; may be repeated", func(arg string) error {
@@ -117,6 +117,9 @@ func (e *edits) edit(c *config.Config, flag, arg string) error {
 		return c.SetAgreed("admins", replace(strings.Join(c.Admins, ",")))
 	}
 	i, err := strconv.Atoi(name)
+	if err != nil && flag == "remove" {
+		return removeOrganisation(c, arg)
+	}
 	if err == nil && i == len(c.Nodes) && flag != "remove" {
 		c.Nodes = append(c.Nodes, config.Node{})
 	}
@@ -147,5 +150,23 @@ func (e *edits) edit(c *config.Config, flag, arg string) error {
 		*n, e.moved = to, append(e.moved, i)
 		return err
 	}
+	return nil
+}
+
+// removeOrganisation removes an organisation's replicas and administrators, which also revokes its clients.
+func removeOrganisation(c *config.Config, name string) error {
+	owners := founding.Owners(c)
+	if names := owners.Names(); !owners.Has(name) || len(names) == 1 {
+		return fmt.Errorf("%q must be a replica's index or one of the organisations %q, but not the last one", name, names)
+	}
+	for i := range c.Nodes {
+		if owners[strconv.Itoa(i)] == name {
+			c.Nodes[i] = config.Node{Removed: true}
+		}
+	}
+	admins := rules.Without(c.Admins, owners.Members(name))
+	c.AdminQuorum = founding.FitQuorum(c, admins)
+	c.Admins = admins
+	c.Organisations = founding.Owners(c).String() // A replica that takes a freed index must not inherit the name.
 	return nil
 }
