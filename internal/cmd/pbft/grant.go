@@ -28,8 +28,8 @@ func (p *program) grantCommand() *cobra.Command {
 		Short: "Give rights to the holder of a key",
 		Long: `grant lets the holder of the public key KEY use the client id NAME, and all ids that
 begin with NAME and a slash. KEY is what "` + p.names.Self + ` key FILE" prints. If the name already
-has a key, the new key replaces it. A grant takes effect at once, and needs an
-administrator's key.
+has a key, the new key replaces it. The command needs an administrator's key, or the
+admin right.
 
 The rights are submit (order operations), read (see everything) and admin (grant and
 revoke). These parts of read can also be granted alone: query (read from the

@@ -27,10 +27,7 @@ func (p *program) orgCommand() *cobra.Command {
 		Short: "Add, remove and name organisations",
 		Long: `org changes everything that an organisation holds in a single proposal, and keeps
 admin_quorum at a quorum of the administrators. "` + p.names.Self + ` member list" shows the
-organisations, and "` + p.names.Self + ` grants" their clients.
-
-Upgrade all programs before you name the first organisation. Earlier releases can then
-still submit and read, but no longer show the status, dump, back up or administer.`,
+organisations, and "` + p.names.Self + ` grants" their clients.`,
 	}, p.orgAddCommand(), remove, name)
 }
 

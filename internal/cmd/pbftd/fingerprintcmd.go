@@ -154,8 +154,11 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 				owners.Label(fmt.Sprint(i)), n.Key, n.Addr(), n.PeerPort, yours[i == own.replica])
 		}
 	}
-	fmt.Fprintf(&b, "%d administrators, of which %d must approve a change:\n",
-		rules.CountAdmins(c.Admins), max(c.AdminQuorum, 1))
+	if n := rules.CountAdmins(c.Admins); n == 1 {
+		b.WriteString("1 administrator, who decides alone:\n")
+	} else {
+		fmt.Fprintf(&b, "%d administrators, of which %d must approve a change:\n", n, max(c.AdminQuorum, 1))
+	}
 	for i, key := range c.Admins {
 		fmt.Fprintf(&b, "     %s%s\n", owners.Label(key), yours[i == own.admin])
 	}

@@ -41,7 +41,7 @@ func (p *program) initCommand() *cobra.Command {
 		Long: `init creates DIR and writes the configuration of a new cluster to it, along with a
 private key for each replica, and the replicas' certificates for programs such as
 curl. It never overwrites a file. By default, the replicas run on this machine and
-keep their data in DIR.
+keep their data in DIR. Unless DIR has a .gitignore, it gets one for the keys and data.
 
 With --hosts, they run on those hosts instead. Copy ` + defaultConfig + ` and one replica's key
 file to each host, and then delete the key file here. If several organisations run
@@ -95,6 +95,11 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 	nodes = checked.Nodes // The certificates need the hosts in canonical form.
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
+	}
+	if ignore := filepath.Join(dir, ".gitignore"); !exists(ignore) {
+		if err := identity.WriteNew(ignore, []byte("/*.pem\n/*.pem.*\n/data/\n/founded-*\n"), 0o644); err != nil {
+			return err
+		}
 	}
 	if err := makeKeys(file, nodes); err != nil {
 		return err
