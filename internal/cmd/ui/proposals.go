@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/internal/wait"
 )
 
@@ -67,7 +66,10 @@ func (s *Server) watchProposals(ctx context.Context) {
 func viewOf(r *pbftclient.Review) proposalView {
 	v := proposalView{ID: r.ID.String(), Approvals: []string{}, Needed: r.Needed, Expires: r.Expires}
 	for _, key := range r.Approvals {
-		v.Approvals = append(v.Approvals, rules.Owners(r.Organisations).Label(key))
+		if name := r.Organisations[key]; name != "" {
+			key += " (" + name + ")"
+		}
+		v.Approvals = append(v.Approvals, key)
 	}
 	for _, line := range r.Changes[:min(len(r.Changes), maxChanges)] {
 		v.Changes = append(v.Changes, show([]byte(line)))
