@@ -64,7 +64,13 @@ func (s *Server) watchProposals(ctx context.Context) {
 }
 
 func viewOf(r *pbftclient.Review) proposalView {
-	v := proposalView{ID: r.ID.String(), Approvals: r.Approvals, Needed: r.Needed, Expires: r.Expires}
+	v := proposalView{ID: r.ID.String(), Approvals: []string{}, Needed: r.Needed, Expires: r.Expires}
+	for _, key := range r.Approvals {
+		if name := r.Organisations[key]; name != "" {
+			key += " (" + name + ")"
+		}
+		v.Approvals = append(v.Approvals, key)
+	}
 	for _, line := range r.Changes[:min(len(r.Changes), maxChanges)] {
 		v.Changes = append(v.Changes, show([]byte(line)))
 	}
