@@ -24,6 +24,7 @@ type lease struct {
 	// slots holds the keys that are attached to the lease, and next was filled last. A map would be too slow for
 	// detaching a million keys at once. keys is their number, and keyBytes is their total length.
 	slots          []string
+	used           []bool // used says which slots are occupied.
 	next           int
 	keys, keyBytes int
 	// spaces counts the keys in each space. It is valid only while generation is current; see App.spacesOf.
@@ -91,21 +92,31 @@ func (ls *leases) renew(l *lease, deadlineUS int64) {
 
 // move detaches it, a key in the given space, from its lease, and attaches it to l unless that is nil.
 func (it *item) move(l *lease, space int) {
-	if old := it.lease; old != nil {
-		old.slots[it.slot] = ""
-		old.count(it.key, space, -1)
+	if it.lease != nil {
+		it.detach(space, false)
 	}
 	if it.lease = l; l == nil {
 		return
 	}
 	if len(l.slots) <= 2*l.keys { // With half of the slots empty, one is near on average.
-		l.slots = append(l.slots, "", "")
+		l.slots, l.used = append(l.slots, "", ""), append(l.used, false, false)
 	}
-	for l.slots[l.next] != "" {
+	for l.used[l.next] {
 		l.next = (l.next + 1) % len(l.slots)
 	}
-	it.slot, l.slots[l.next] = int32(l.next), it.key
+	it.slot, l.slots[l.next], l.used[l.next] = int32(l.next), it.key, true
 	l.count(it.key, space, +1)
+}
+
+// detach removes the item from its lease. If the lease is being revoked, its slots are freed together at the end.
+func (it *item) detach(space int, revoked bool) {
+	l := it.lease
+	it.lease, l.used[it.slot] = nil, false
+	if l.count(it.key, space, -1); l.keys == 0 {
+		l.slots, l.used, l.next = nil, nil, 0
+	} else if !revoked {
+		l.slots[it.slot] = ""
+	}
 }
 
 func (l *lease) count(key string, space, sign int) {
@@ -116,9 +127,14 @@ func (l *lease) count(key string, space, sign int) {
 
 // keysOf returns the keys of l in any order. It drops the empty slots if most are empty, since no caller pays for them.
 func (a *App) keysOf(l *lease) []string {
-	keys := slices.DeleteFunc(slices.Clone(l.slots), func(key string) bool { return key == "" })
+	keys := make([]string, 0, l.keys)
+	for i, used := range l.used {
+		if used {
+			keys = append(keys, l.slots[i])
+		}
+	}
 	if len(l.slots) > 64*len(keys) {
-		l.slots, l.next = append([]string(nil), keys...), 0
+		l.slots, l.used, l.next = slices.Clone(keys), slices.Repeat([]bool{true}, len(keys)), 0
 		for i, key := range keys {
 			a.index.find([]byte(key)).slot = int32(i)
 		}

@@ -47,26 +47,23 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 		return false
 	}
 	keys, room := make([]string, 0, run.Version), make([]stamp, run.Version)
-	leased := make([]*item, 0, 1024) // A constant size keeps it off the heap.
 	w := walker{since: never, deletes: true, visit: func(it *item) bool {
-		if run.Lease == 0 || it.lease != nil && it.lease.id == run.Lease {
-			if i := len(keys); it.older == nil {
-				it.older = room[i : i : i+1]
-			}
-			it.older, it.last, it.size = append(it.older, it.last), newStamp(at, true), 0
-			if keys = append(keys, it.key); it.lease != nil {
-				leased = append(leased, it)
-			}
+		if run.Lease != 0 && (it.lease == nil || it.lease.id != run.Lease) {
+			return true
+		}
+		// Writing a pointer is slow while the garbage collector runs, so this writes as few as possible.
+		if i := len(keys); it.older == nil {
+			room[i], it.older = it.last, room[i:i+1:i+1]
+		} else {
+			it.older = append(it.older, it.last)
+		}
+		keys = append(keys, it.key)
+		if it.last, it.size = newStamp(at, true), 0; it.lease != nil {
+			it.detach(run.space, run.Lease != 0)
 		}
 		return len(keys) < cap(keys)
 	}}
 	w.walk(&a.index, op.Span{Key: first.Key, End: []byte{0}})
-	for _, it := range leased { // In a loop of their own, the cache misses overlap.
-		it.lease.slots[it.slot] = ""
-	}
-	for _, it := range leased {
-		it.move(nil, run.space)
-	}
 	a.runs[at] = keys
 	return len(keys) == cap(keys)
 }
