@@ -25,7 +25,9 @@ func (r *Replica) proposeBatches() {
 			return
 		}
 		full := len(r.pend.held) == 0 && (ready.requests >= lim.MaxBatch || ready.bytes >= r.batchLimit())
-		if inFlight >= r.depth() && !full && !r.isFilling() && !r.isDueAtDistance() {
+		// Every batch carries a share of a checkpoint's hashing, so many small ones would build a queue for execution.
+		lags := r.execSent > r.lastExec+1 && r.tick < r.flight.proposedAt+leastAllowance/2
+		if !full && !r.isFilling() && (lags || inFlight >= r.depth() && !r.isDueAtDistance()) {
 			return
 		}
 		ahead := r.bytesInFlight()

@@ -38,6 +38,7 @@ type node struct {
 	held     []Send // held holds the messages that wait for their records.
 	liveGen  uint64
 	durable  PersistID
+	stuck    bool // stuck makes execution hang.
 	executed []Exec
 	done     map[string]int // done counts the executions of each request, keyed by "client#number".
 	low      map[string]*fakeWindow
@@ -162,7 +163,9 @@ func (n *node) perform() (more bool) {
 		more = true
 	}
 	for _, x := range out.Execs {
-		n.execute(x)
+		if !n.stuck {
+			n.execute(x)
+		}
 		more = true
 	}
 	return more

@@ -271,3 +271,21 @@ func TestSection9_1_ABehindReplicaFetchesTheOldestBodiesFirst(t *testing.T) {
 	l.do(Input{Kind: InStateInstalled, State: &message.State{N: 4}, Executed: &Executed{}})
 	l.want(l.ticks(1), "fetch-body")
 }
+
+func TestAPrimaryWhoseExecutionLagsHoldsPartialBatchesBriefly(t *testing.T) {
+	l := newLab(t, 4, 0, nil)
+	l.stuck = true
+	const proposal = "send all: pre-prepare"
+	for n := uint64(1); n <= 2; n++ {
+		if linesWith(l.do(Input{Kind: InRequest, Group: makeGroup("a", n)}), proposal) != 1 {
+			t.Fatalf("batch %d was held back", n)
+		}
+		l.commit(n, l.peek(n).body(l.peek(n).digest))
+	}
+	if linesWith(l.do(Input{Kind: InRequest, Group: makeGroup("a", 3)}), proposal) != 0 {
+		t.Error("a third batch was proposed while two awaited execution")
+	}
+	if linesWith(l.ticks(4), proposal) != 1 {
+		t.Error("the third batch was not proposed within 40 ms")
+	}
+}

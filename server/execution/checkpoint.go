@@ -81,11 +81,11 @@ const (
 	nodesPerLeaf     = 8  // hashing this many nodes of the client tree costs as much as a client's leaf
 )
 
-// beginCheckpoint takes a snapshot of the state after batch x and starts to digest it. The work is spread over half
-// as many batches as have been executed since the previous checkpoint.
+// beginCheckpoint takes a snapshot of the state after batch x and starts to digest it. The work is spread over three
+// quarters of a checkpoint interval, which leaves time for the votes before the window is full.
 func (e *Engine) beginCheckpoint(x *consensus.Exec) {
 	h := &checkpoint{}
-	e.beginDigest(h, int(x.N-e.checkpointN)/2)
+	e.beginDigest(h, int(x.N-e.checkpointN)*3/4)
 	e.checkpointN = x.N
 	last := len(e.checkpoints) - 1
 	h.offerable = last < 0 || e.checkpoints[last].state.LastTimeUS/offerUS != e.lastTimeUS/offerUS
