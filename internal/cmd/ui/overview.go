@@ -67,7 +67,7 @@ type claim struct {
 
 func (s *Server) overview() *overview {
 	o := summarise(s.watcher.snapshot())
-	o.Client, o.Keys, o.Demo = quote(s.client.ID()), s.o.Client.Key != nil, s.o.Controls != nil
+	o.Client, o.Keys, o.Demo = quote(s.client.ID()), s.hasKey(), s.o.Controls != nil
 	o.Samples, o.Journal = s.watcher.history()
 	o.Proposals = s.proposals.get()
 	if o.Demo {

@@ -44,7 +44,7 @@ func (l *proposalList) get() proposalsView {
 // watchProposals lists the proposals until ctx ends. It returns at once if clients have no keys, because such a cluster
 // has no administrators.
 func (s *Server) watchProposals(ctx context.Context) {
-	if s.o.Client.Key == nil {
+	if !s.hasKey() {
 		return
 	}
 	wait.Every(ctx, proposalInterval, func() {

@@ -58,7 +58,7 @@ func (s *Server) postSubmit(r *http.Request) (any, error) {
 
 // submitShared orders an operation under the key's client id, which other programs may be using at the same time.
 func (s *Server) submitShared(ctx context.Context, op []byte) (pbftclient.Result, error) {
-	if s.o.Client.Key != nil && s.client.ID() == request.AdminClient {
+	if s.hasKey() && s.client.ID() == request.AdminClient {
 		return s.client.SubmitAsAdmin(ctx, op)
 	}
 	session, err := s.client.Session(s.client.ID())
@@ -133,3 +133,6 @@ func show(b []byte) string {
 	}
 	return text
 }
+
+// hasKey reports whether the page's client signs its requests.
+func (s *Server) hasKey() bool { return s.o.Client.Key != nil || s.o.Client.Signer != nil }
