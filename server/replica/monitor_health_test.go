@@ -107,7 +107,7 @@ func TestAReplicaHasCaughtUpOnceItKeepsPaceWithTheMembers(t *testing.T) {
 		what     string
 		after    time.Duration
 		status   message.ReplicaStatus
-		executed []uint64 // by index, beginning with the replica itself
+		executed []uint64 // executed holds the last batch of each replica. Replica 0 is the one under test.
 		behind   bool
 	}{
 		{"nobody has answered", 0, message.Starting, []uint64{5, 0, 0, 0}, false},

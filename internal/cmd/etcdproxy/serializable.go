@@ -13,8 +13,8 @@ import (
 // oldestAllowed is the context key for the lowest revision that a serializable read may reflect.
 type oldestAllowed struct{}
 
-// staleIf makes the reads under the returned context serializable, if allowed is set. As at a member of etcd, such a
-// read never goes back in time.
+// staleIf returns a context in which reads are serializable if allowed is true, and otherwise returns ctx. As in etcd,
+// a serializable read may be stale, but it never returns older data than a previous read did.
 func (s *store) staleIf(ctx context.Context, allowed bool) context.Context {
 	if !allowed {
 		return ctx
