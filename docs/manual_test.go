@@ -45,6 +45,21 @@ func TestTheUsersPagesStayShort(t *testing.T) {
 	}
 }
 
+func TestTheSpecificationStaysShort(t *testing.T) {
+	for limit, pages := range map[int][]string{
+		6_000:  {"protocol"},
+		13_000: {"protocol", "storage", "epochs", "flow-control", "extensions"},
+	} {
+		total := 0
+		for _, page := range pages {
+			total += len(strings.Fields(read(t, "internals/"+page+".md")))
+		}
+		if total > limit {
+			t.Errorf("the pages %v have %d words, but the limit is %d", pages, total, limit)
+		}
+	}
+}
+
 func TestOnlyTheUpgradePageMentionsEarlierReleases(t *testing.T) {
 	for _, page := range usersPages(t) {
 		if found := earlierRelease.FindString(read(t, page)); found != "" && page != "upgrade.md" {
