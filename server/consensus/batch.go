@@ -18,7 +18,7 @@ const quantum = 4 << 10
 func (r *Replica) proposeBatches() {
 	ready, lim := &r.pend.ready, &r.c.Limits
 	for r.normal() && r.isPrimary() && (ready.requests > 0 || r.needsEmptyBatch()) {
-		r.lastProposed = max(r.lastProposed, r.maxS, r.lastCommitted)
+		r.lastProposed = r.lastUnderWay()
 		inFlight := int(r.lastProposed - r.lastCommitted)
 		fits := r.freshBytes+lim.MaxBatchBytes <= r.c.WindowBytes
 		if !fits || !r.inWindow(r.lastProposed+1) || inFlight >= r.c.Pipeline {

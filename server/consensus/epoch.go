@@ -61,7 +61,7 @@ func (r *Replica) readBoundary(c *message.Certificate) {
 // isFilling reports whether the primary should propose batches even without requests, in order to reach the
 // boundary or a checkpoint that somebody is waiting for.
 func (r *Replica) isFilling() bool {
-	return max(r.lastProposed, r.maxS, r.lastCommitted) < max(r.epoch.boundary, r.fill.to)
+	return r.lastUnderWay() < max(r.epoch.boundary, r.fill.to)
 }
 
 // epochOf returns the epoch of sequence number n. It distinguishes only the current epoch and the one before. For
