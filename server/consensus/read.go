@@ -1,7 +1,5 @@
 package consensus
 
-import "github.com/pbft-go/pbft/server/message"
-
 // This file supports reads that are not ordered (extensions.md section 10).
 
 // ReadFloor describes the oldest state from which this replica may answer a read that arrives now.
@@ -18,8 +16,7 @@ type ReadFloor struct {
 // contains a correct replica whose floor covers that batch. That replica sent Commit for the batch, so either it
 // prepared the batch in its current view, or a new view or a certificate has covered the batch since.
 func (r *Replica) ReadFloor() ReadFloor {
-	ok := (r.status == message.Normal || r.status == message.Changing) &&
-		r.hasVote(r.c.Self) && r.epoch.start == nil && !r.ckpt.diverged
+	ok := r.takesPart() && r.hasVote(r.c.Self) && r.epoch.start == nil && !r.ckpt.diverged
 	trip, _ := r.QuorumRoundTrip() // trip is zero until it has been measured.
 	return ReadFloor{
 		Epoch: r.c.Epoch, N: max(r.h, r.ckpt.highestVote, r.maxS, r.preparedUpTo), OK: ok, Wait: 2 * trip.Mean,

@@ -140,6 +140,10 @@ func (r *Replica) resendMissing(to message.ReplicaID, m *message.Status) {
 	}
 }
 
+// forwardsPerStatus is about how many view changes all peers together send in answer to one Status. If each peer sent
+// all the missing ones, the traffic would grow with the cube of N.
+const forwardsPerStatus = 42
+
 // resendView sends the NewView of the current view to a peer in a lower view. During a view change, it sends the
 // view changes that the peer lacks.
 func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
@@ -167,7 +171,7 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 	set = slices.DeleteFunc(slices.Clone(set), func(vc *message.ViewChange) bool {
 		return vc.Replica == to || m.VCView == w && m.ViewChanges&(1<<vc.Replica) != 0
 	})
-	const most = 6 // If every replica forwarded every view change, the traffic would grow with the cube of N.
+	most := max(1, forwardsPerStatus/r.c.N)
 	for i := range min(len(set), most) {
 		if len(set) > most {
 			i, p.viewsResent = (most*int(r.c.Self)+p.viewsResent)%len(set), p.viewsResent+1

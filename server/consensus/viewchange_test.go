@@ -257,11 +257,11 @@ func TestALargeClusterForwardsFewViewChangesAtATimeButAllInTheEnd(t *testing.T) 
 		c.nodes[2].do(func(r *Replica) { r.onViewChange(nd.Replica.c.Self, nd.views.own) })
 	}
 	forwarded := map[message.ReplicaID]bool{}
-	for range 4 {
+	for range askers {
 		c.queue, c.nodes[2].peers[n-1].viewResendAt = nil, 0
 		c.nodes[2].do(func(r *Replica) { r.resendView(n-1, new(message.Status)) })
-		if len(c.queue) > 6 {
-			t.Fatalf("one Status was answered with %d view changes, want at most 6", len(c.queue))
+		if len(c.queue) > 1 {
+			t.Fatalf("one Status was answered with %d view changes, want at most 1", len(c.queue))
 		}
 		for _, e := range c.queue {
 			forwarded[e.msg.(*message.ViewChange).Replica] = true

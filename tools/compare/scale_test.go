@@ -141,13 +141,16 @@ func BenchmarkState(b *testing.B) {
 	for _, size := range []float64{1e8, 5e8, 1e9} {
 		r.grow(size, fmt.Sprintf("--outstanding 20000 --duration %.1fs", size/2e8))
 		// Together, the two loads make each replica save its state more than once.
-		busy := r.puts("load", "--rate 2000 --outstanding 500 --duration 45s")
+		busy := r.puts("load", "--rate 2000 --outstanding 500 --duration 50s")
+		// At first, the replicas are still hashing and saving the bulk load.
+		first := r.puts("light", "--outstanding 1 --duration 5s")()
 		light := r.puts("light", "--outstanding 1 --duration 45s")()
 		busy()
 		_, memory, err := cluster.Usage(r.Procs[1].Cmd.Process.Pid)
 		r.must(err)
-		b.Logf("%.0f MB: %d MiB of memory; the light client's p99 is %.1f ms, and its longest put took %.0f ms",
-			r.metric(0, "pbft_application_bytes")/1e6, memory>>20, light.Latency.P99/1e3, light.Latency.Max/1e3)
+		b.Logf("%.0f MB: %d MiB of memory; the longest put took %.0f ms at first, and then %.0f ms with a p99 of %.1f ms",
+			r.metric(0, "pbft_application_bytes")/1e6, memory>>20, first.Latency.Max/1e3, light.Latency.Max/1e3,
+			light.Latency.P99/1e3)
 		r.Procs[1].Kill()
 		r.measure("restart", func() uint64 { r.restart(1); return 1 })
 	}
