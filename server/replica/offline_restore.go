@@ -17,7 +17,6 @@ import (
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
 )
@@ -248,7 +247,7 @@ func (f *founder) writeState(
 		return err
 	}
 	if in == nil {
-		return errors.Join(o.Fill(app.state), storage.MarkRemembers(dir, f.cfg.Digest()), f.executeNull(e, &message.State{}))
+		return errors.Join(o.Fill(app.state), storage.MarkRemembers(dir, f.cfg.Digest()), f.executeNull(e, f.cfg.Epoch, 0, 0))
 	}
 	if err := adopt(e, in); err != nil {
 		return err
@@ -263,7 +262,7 @@ func (f *founder) writeState(
 			return err
 		}
 	}
-	if err := f.executeNull(e, &in.Header.State); err != nil {
+	if err := f.executeNull(e, f.cfg.Epoch, in.Header.State.N, in.Header.State.LastTimeUS); err != nil {
 		return err
 	}
 	if done.Warnings, err = restoreHistory(e, in, o); err != nil {
@@ -291,14 +290,15 @@ func adopt(e *execution.Engine, in *backup.Reader) error {
 	}
 }
 
-// executeNull executes null batches up to the next checkpoint of the new cluster, and saves the resulting state.
-func (f *founder) executeNull(e *execution.Engine, s *message.State) error {
+// executeNull executes null batches of the given epoch, from the one after last up to the next checkpoint of the new
+// configuration, and saves the resulting state.
+func (f *founder) executeNull(e *execution.Engine, epoch, last uint64, timeUS int64) error {
 	interval := uint64(f.cfg.CheckpointInterval)
-	end := (s.N/interval + 1) * interval
+	end := (last/interval + 1) * interval
 	e.RequireSave(end)
-	for n := s.N + 1; n <= end; n++ {
-		e.Execute(&consensus.Exec{Epoch: f.cfg.Epoch, N: n, TimeUS: s.LastTimeUS,
-			Digest: f.cluster.NullDigest(f.cfg.Epoch, n), Checkpoint: n == end})
+	for n := last + 1; n <= end; n++ {
+		e.Execute(&consensus.Exec{Epoch: epoch, N: n, TimeUS: timeUS,
+			Digest: f.cluster.NullDigest(epoch, n), Checkpoint: n == end})
 	}
 	return save(e, end)
 }

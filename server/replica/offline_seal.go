@@ -238,7 +238,7 @@ func (r *Replica) beginEpoch(store *storage.Storage, state *message.State) error
 
 // firstState returns the certificate of the epoch's initial state, which it builds from the votes in the configuration.
 func (r *Replica) firstState() (*message.Certificate, error) {
-	verifier := r.verifier()
+	verifier := message.NewVerifier(new(params(r.cfg)))
 	c := &message.Certificate{}
 	for i, text := range r.cfg.Sealed {
 		m, err := parseVote(text, r.cfg.Epoch)

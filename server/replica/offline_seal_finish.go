@@ -215,12 +215,6 @@ func (f *finisher) endEpoch(last uint64, timeUS int64) error {
 	e, next := f.engine, f.o.Config
 	e.RecordSeal(config.EncodeValues(next.Agreed()))
 	e.LeaveEpochs(next.Epoch, next.Digest())
-	interval, epoch := uint64(next.CheckpointInterval), next.Epoch-1
-	end := (last/interval + 1) * interval
-	e.RequireSave(end)
-	for n := last + 1; n <= end; n++ {
-		e.Execute(&consensus.Exec{Epoch: epoch, N: n, TimeUS: timeUS,
-			Digest: f.old.Cluster.NullDigest(epoch, n), Checkpoint: n == end})
-	}
-	return errors.Join(save(e, end), e.CopyBodies()) // the bodies are copied because the log is about to be deleted
+	err := f.founder.executeNull(e, next.Epoch-1, last, timeUS)
+	return errors.Join(err, e.CopyBodies()) // the bodies are copied because the log is about to be deleted
 }

@@ -11,13 +11,9 @@ import (
 )
 
 // Proposals returns the administrators' proposals. Those that have taken effect are included only if enacted is true.
+// It judges expiry by this replica's clock, because the agreed time stands still in an idle cluster.
 func (b backend) Proposals(ctx context.Context, enacted bool) ([]request.Proposal, error) {
-	return b.proposals(ctx, enacted)
-}
-
-// proposals judges expiry by this replica's clock, because the agreed time stands still in an idle cluster.
-func (r *Replica) proposals(ctx context.Context, enacted bool) ([]request.Proposal, error) {
-	all, err := inspectExecutor(ctx, r.exec, func(e *execution.Engine) []request.Proposal { return e.Proposals(enacted) })
+	all, err := inspectExecutor(ctx, b.exec, func(e *execution.Engine) []request.Proposal { return e.Proposals(enacted) })
 	for i, p := range all {
 		if p.State == request.ProposalOpen && time.Since(time.UnixMicro(p.CreatedUS)) >= rules.ProposalLifetime {
 			all[i].State = request.ProposalExpired
@@ -27,7 +23,7 @@ func (r *Replica) proposals(ctx context.Context, enacted bool) ([]request.Propos
 }
 
 func (r *Replica) collectProposals(ctx context.Context, to scrape) {
-	if all, err := r.proposals(ctx, false); err == nil {
+	if all, err := (backend{r}).Proposals(ctx, false); err == nil {
 		open := slices.DeleteFunc(all, func(p request.Proposal) bool { return p.State != request.ProposalOpen })
 		gauge(to, "pbft_open_proposals", "Number of proposals that are waiting for approvals.", len(open))
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 // isRetired reports whether a key once belonged to a replica of the cluster, and no longer does.
@@ -32,12 +31,6 @@ func (r *Replica) chooseFirstKey(hasData bool) (err error) {
 		return nil
 	}
 	return err
-}
-
-// verifier returns a verifier for the epoch that the data began with.
-func (r *Replica) verifier() *message.Verifier {
-	p := params(r.cfg)
-	return message.NewVerifier(&p)
 }
 
 // memberKeys returns the public keys of all replicas by index, with nil for removed ones.
