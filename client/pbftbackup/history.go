@@ -149,7 +149,7 @@ func (j *job) appendHistory(ctx context.Context, r *backup.Reader, to io.Writer)
 	}
 	if !j.o.Stable && w.Voters.Vouch(w.failed&^w.old) {
 		return errors.Join(append(w.problems, errors.New("too many replicas failed while the history was being copied: "+
-			"try again, or leave the history out with --history=false"))...)
+			"remove the cause and try again, or leave the history out with --history=false"))...)
 	}
 	return nil
 }

@@ -72,14 +72,24 @@ type Disagreement struct {
 	Failures []Failure
 }
 
-// Error implements error.
+// Error implements error. If enough replicas have failed for the same reason, such as a missing right, it begins with
+// that reason, since trying again is unlikely to help.
 func (d *Disagreement) Error() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "fewer than %d replicas gave the same answer: try again", d.Needed)
+	headline := fmt.Sprintf("fewer than %d replicas gave the same answer: try again", d.Needed)
+	var reasons Tally[string]
+	var named Set
 	for _, f := range d.Failures {
-		fmt.Fprintf(&b, "\nreplica %d: %v", f.Replica, f.Err)
+		if alike := reasons.Add(f.Replica, f.Err.Error()); alike.Len() >= d.Needed {
+			headline, named = fmt.Sprintf("%v (replicas %v)", f.Err, slices.Collect(alike.All())), alike
+		}
 	}
-	return b.String()
+	lines := []string{headline}
+	for _, f := range d.Failures {
+		if !named.Has(f.Replica) {
+			lines = append(lines, fmt.Sprintf("replica %d: %v", f.Replica, f.Err))
+		}
+	}
+	return strings.Join(lines, "\n")
 }
 
 // Failed returns the replicas whose errors satisfy a condition.

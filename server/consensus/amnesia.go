@@ -71,7 +71,7 @@ func (r *Replica) becomeLearner(why string) {
 	}
 	r.restart.undecided, r.rejoin.lost = false, true
 	r.out.LiveGen = max(r.view, r.views.asked) + 2 // Discard all votes that are still held back.
-	r.setStatus(message.Learner, why+": it must not vote again")
+	r.setStatus(message.Learner, why+": it must not vote until it has rejoined")
 }
 
 // checkOwnSignature makes this replica a learner if c contains a vote of its own that it has no record of. Unlike a

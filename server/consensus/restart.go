@@ -37,7 +37,7 @@ func (r *Replica) onStart() {
 		return
 	}
 	if r.status == message.Learner {
-		why := "this replica has lost its votes, and must not vote again"
+		why := "this replica has lost its votes, and must not vote until it has rejoined"
 		if r.isInvited() && !r.rejoin.lost {
 			r.restart.undecided = r.hasVote(r.c.Self) && !r.c.SetAside
 			why = "this replica has no data, but its cluster is running: it will fetch the state, and then ask for its vote"

@@ -23,8 +23,9 @@ func (p *program) auditCommand() *cobra.Command {
 		Use:   "audit",
 		Short: "List every act that has changed who may do what",
 		Long: `audit lists the founding, all grants and revocations, all changes of the members, the
-administrators and the settings, and all seals and restores, oldest first. It shows who
-acted, who approved, when, and the values before and after (see docs/audit.md).
+administrators, the spaces and the settings, and all seals and restores, oldest first.
+It shows who acted, who approved, when, and the values before and after
+(see docs/audit.md).
 
 Every act is confirmed by f+1 replicas, and a quorum confirms that none is missing from
 the end. It needs the read right.`,

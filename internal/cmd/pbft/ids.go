@@ -21,7 +21,7 @@ func (p *program) idsCommand() *cobra.Command {
 		Short: "List the client ids that a name is using",
 		Long: `ids prints the client ids that count towards the limit of NAME, one on each line.
 NAME defaults to the name in the key file. Listing the ids of another name needs
-the read right. "` + p.names.Self + ` retire" gives an id back.`,
+the history right. "` + p.names.Self + ` retire" gives an id back.`,
 		Args: cli.Args(0, 1, "at most one name"),
 	}
 	asJSON := cli.JSONFlag(cmd)

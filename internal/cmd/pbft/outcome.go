@@ -23,7 +23,7 @@ its result. The result is shown as result_base64 unless it is one line of printa
 text. It takes a quorum to confirm that a request has not been executed.
 
 The command orders nothing. If clients have keys, it needs the client's own key or
-the read right.
+the history right.
 
 Exit codes: 0 executed; 3 refused; 4 too few replicas agree within the timeout;
 5 expired, so the replicas no longer know whether it was executed; 7 not executed so

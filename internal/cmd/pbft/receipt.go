@@ -24,7 +24,7 @@ result, and prints all of that as one line of JSON. Anybody who has the cluster'
 founding file can check it later with "` + p.names.Self + ` verify FILE", without the cluster.
 
 Receipts need replicas with keys. A replica signs one as long as the request is in its
-history. The first search of a long history may take a while. A key with the read
+history. The first search of a long history may take a while. A key with the history
 right can get the receipts of any client.
 
 Exit codes: 0 signed by at least f+1 replicas; 3 refused; 5 expired, and not in the
