@@ -53,8 +53,8 @@ func ParseOwners(text string) Owners {
 // OwnersOf returns the owners in settings that a cluster has accepted.
 func OwnersOf(settings []byte) Owners { return ParseOwners(ValuesOf(settings)[OrganisationsName]) }
 
-// Departures says what a seal or a restore does to the organisations whose names it drops. Those that have no key left
-// in the new settings leave, and the others take the name under which their keys are listed, if any. Nobody leaves if
+// Departures says what becomes of the organisations whose names the new settings drop. Those that have no key left
+// in those settings leave, and the others take the name under which their keys are listed, if any. Nobody leaves if
 // the new settings name no organisations at all, because a file that was written by hand may merely omit them.
 func Departures(before, after []byte) (leaving []string, renamed map[string]string) {
 	was, is, old, holders := OwnersOf(before), OwnersOf(after), ValuesOf(before), map[string]string{}

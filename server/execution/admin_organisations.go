@@ -16,8 +16,8 @@ func ownerKey(name string) []byte { return append([]byte{'o'}, name...) }
 
 func (e *Engine) owners() rules.Owners { return rules.OwnersOf(e.latestSettings()) }
 
-// maxDelegations bounds the search for a client's organisation. A holder's grant also marks the name itself, so a
-// longer chain of holders is no way to escape.
+// maxDelegations bounds the search along a name's chain of managers. A name at the end of a longer chain still has an
+// organisation, because a holder's grant copies the holder's organisation to the name.
 const maxDelegations = 8
 
 // OrganisationOf returns the organisation of a client's name, or "" if it has none. A managed name follows its manager.
@@ -29,9 +29,10 @@ func OrganisationOf(e *Engine, name string) (owner string) {
 	return owner
 }
 
-func (e *Engine) setOwner(g *request.Grant, owner string) {
-	if g.Rights != 0 && owner != "" {
-		e.store.ForceMark(ownerKey(g.Name), []byte(owner))
+// setOwner gives a client's name to an organisation. It does nothing if owner is empty.
+func (e *Engine) setOwner(name, owner string) {
+	if owner != "" {
+		e.store.ForceMark(ownerKey(name), []byte(owner))
 	}
 }
 
@@ -47,28 +48,23 @@ func (e *Engine) withOwner(op request.ConfigOp, author publicKey) *request.Confi
 	return &op
 }
 
-// checkNote refuses what the rules in force do not know, and a grant to an organisation that does not exist.
+// checkNote refuses what the rules in force do not know, and a note that names an unknown organisation.
 func (e *Engine) checkNote(op *request.ConfigOp) error {
 	switch {
 	case op.NotesOrRejects() && e.cfg.RulesVersion < rules.OrganisationsSince:
 		return rules.NamesTooEarly.Err()
-	case op.Change == nil && op.Organisation != "" && !e.mayOwn(op.Organisation):
+	case op.Organisation != "" && !e.mayOwn(op.Organisation):
 		return rules.NoOrganisation.Err(op.Organisation)
 	}
 	return nil
 }
 
 // settleClients completes the change that act a records. It revokes the clients of the organisation that leaves, if
-// any, and lets the clients of a renamed organisation follow its members.
+// any, and lets the clients of a renamed organisation follow its keys. before holds the previous settings.
 //
 // The clients are chosen now rather than in the proposal, because their organisation could keep granting new ones.
-func (e *Engine) settleClients(before rules.Owners, leaves string, a request.Act, n uint64, out *Output) {
-	after, renamed := e.owners(), map[string]string{}
-	for _, name := range slices.DeleteFunc(before.Names(), after.Has) {
-		for _, member := range before.Members(name) {
-			renamed[name] = cmp.Or(renamed[name], after[member])
-		}
-	}
+func (e *Engine) settleClients(before []byte, leaves string, a request.Act, n uint64, out *Output) {
+	_, renamed := rules.Departures(before, e.latestSettings())
 	if leaves == "" && len(renamed) == 0 {
 		return
 	}
@@ -88,7 +84,7 @@ func (e *Engine) reassignClients(
 	}
 	for _, g := range all {
 		if owner := owners[g.Name]; owner == "" || !slices.Contains(leaving, owner) {
-			e.setOwner(&g, renamed[owner])
+			e.setOwner(g.Name, renamed[owner]) // Revoked names move too, because they may still manage others.
 			continue
 		}
 		a.Kind, a.Client, a.Changes = request.ActRevoke, g.Name, e.standingOf(g.Name).compare(standing{})

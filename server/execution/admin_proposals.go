@@ -50,9 +50,8 @@ func (e *Engine) enact(op *request.ConfigOp, a request.Act, x *consensus.Exec, o
 	if err := e.checkNote(op); err != nil { // The organisation may have left since the proposal was made.
 		return "", err
 	}
-	owners := e.owners()
+	before := e.latestSettings()
 	if op.Change != nil {
-		before := e.latestSettings()
 		result, err = e.change(op, x, out)
 		a.Changes = compareSettings(before, e.latestSettings())
 	} else if op.Space != nil {
@@ -66,12 +65,14 @@ func (e *Engine) enact(op *request.ConfigOp, a request.Act, x *consensus.Exec, o
 		return "", err
 	}
 	e.renewAllowance(&op.Grant)
-	e.setOwner(&op.Grant, op.Organisation)
+	if op.Grant.Rights != 0 {
+		e.setOwner(op.Grant.Name, op.Organisation)
+	}
 	a.Reason = op.Reason
-	nameMembers(&a, owners)
+	nameMembers(&a, rules.OwnersOf(before))
 	e.recordAct(a)
 	if op.Change != nil {
-		e.settleClients(owners, op.Organisation, a, x.N, out)
+		e.settleClients(before, op.Organisation, a, x.N, out)
 	}
 	return result, nil
 }

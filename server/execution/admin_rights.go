@@ -165,8 +165,8 @@ func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consen
 	}
 	before, owner := e.standingOf(g.Name), OrganisationOf(e, holder.Name)
 	result, err := t.changeGrant(g, manager, x.N, e.grantableIDs(&g), out)
-	if err == nil {
-		e.setOwner(&g, owner)
+	if err == nil && g.Rights != 0 {
+		e.setOwner(g.Name, owner)
 	}
 	if after := e.standingOf(g.Name); after != before {
 		a := actBy(kindOf(op), signer)
