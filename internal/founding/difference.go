@@ -38,13 +38,19 @@ func Difference(from, to *config.Config) []string {
 	return lines
 }
 
-// describeOwners describes the organisations that come and go, and the members that stay but change hands.
+// describeOwners describes the organisations that come and go, and the members and clients that change hands.
 func describeOwners(from, to *config.Config, was, is rules.Owners) (lines []string) {
 	for _, name := range slices.DeleteFunc(was.Names(), is.Has) {
 		lines = append(lines, "remove the organisation "+name)
 	}
 	for _, name := range slices.DeleteFunc(is.Names(), was.Has) {
 		lines = append(lines, "add the organisation "+name)
+	}
+	renamed := Renamed(from, to)
+	for _, name := range was.Names() {
+		if renamed[name] != "" {
+			lines = append(lines, fmt.Sprintf("move the clients of %s to %s", name, renamed[name]))
+		}
 	}
 	describe := func(stays bool, kind, member string) {
 		if stays && was[member] != is[member] {

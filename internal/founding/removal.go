@@ -19,7 +19,21 @@ func FitQuorum(c *config.Config, admins []string) int {
 func Revocations(from, to *config.Config) (lines []string) {
 	leaving, _ := rules.Departures(config.EncodeValues(from.Agreed()), config.EncodeValues(to.Agreed()))
 	for _, name := range leaving {
-		lines = append(lines, fmt.Sprintf("revoke all clients of %q, and those that they have granted", name))
+		lines = append(lines, Revocation(name)...)
 	}
 	return lines
+}
+
+// Revocation describes the revocation of an organisation's clients. It returns nil if name is empty.
+func Revocation(name string) []string {
+	if name == "" {
+		return nil
+	}
+	return []string{fmt.Sprintf("revoke all clients of %+q, and those that they have granted", name)}
+}
+
+// Renamed maps the organisations whose names disappear to those that take over their keys, and thus their clients.
+func Renamed(from, to *config.Config) map[string]string {
+	_, renamed := rules.Departures(config.EncodeValues(from.Agreed()), config.EncodeValues(to.Agreed()))
+	return renamed
 }

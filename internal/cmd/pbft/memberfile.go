@@ -63,7 +63,7 @@ func (c *cluster) updatedFile(shared, before *config.Config) (*config.Config, er
 // caller's own addresses from outdated ones.
 func (p *program) checkWrite(write bool) error {
 	if write && p.options.replicas != nil {
-		return cli.Misused(errors.New("--write cannot be combined with --replicas: " +
+		return cli.Misused(errors.New("--wait and --write cannot be combined with --replicas: " +
 			"put those addresses into the file instead"))
 	}
 	return nil
