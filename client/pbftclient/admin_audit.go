@@ -17,6 +17,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -208,7 +209,7 @@ func (c *Client) describeFromTrail(ctx context.Context, a *agenda, all []Review)
 	defer cancel()
 	for act, err := range c.Audit(ctx, 0) {
 		if r := missing[act.Proposal]; r != nil && act.Batch != 0 { // An act without a batch predates the trail.
-			r.Changes = describeRevocation(r.Organisation)
+			r.Changes = founding.Revocation(r.Organisation)
 			for _, d := range act.Changes {
 				r.Changes = append(r.Changes, "set "+d.String())
 			}

@@ -20,7 +20,7 @@ func AddOrganisation(description []byte, name, replaces string) Edit {
 	return Edit{ofReplica: replaces != "", apply: func(m *members, p *Plan) error {
 		d, err := readNewcomer(description, name, p.Before)
 		if err == nil && replaces != "" {
-			err = p.expel(replaces)
+			err = p.expel(m, replaces)
 		}
 		if err != nil {
 			return err
@@ -60,14 +60,19 @@ func readNewcomer(text []byte, name string, c *config.Config) (*founding.Descrip
 	case slices.Contains(keys, d.Admin) || slices.Contains(keys, d.Node.Key):
 		return nil, invalidf("a key in the description already belongs to a member, but a newcomer needs its own")
 	}
+	if err := rules.CheckNames(d.Name); err != nil {
+		return nil, markedError{err, ErrInvalid}
+	}
 	return d, nil
 }
 
 // RemoveOrganisation removes an organisation's replica and administrators, revokes its clients and those that they
 // manage, and adjusts admin_quorum. Its approvals cease to count, and its open proposals become void.
+//
+// Only one replica can leave per epoch. If the organisation has several, first use [RemoveReplica] on all but one.
 func RemoveOrganisation(name string) Edit {
 	return Edit{ofReplica: true, apply: func(m *members, p *Plan) error {
-		if err := p.expel(name); err != nil {
+		if err := p.expel(m, name); err != nil {
 			return err
 		}
 		p.After.AdminQuorum = founding.FitQuorum(p.Before, p.After.Admins)
@@ -83,20 +88,28 @@ func RemoveOrganisation(name string) Edit {
 }
 
 // expel plans the removal of an organisation's administrators and clients, and sets p.Replica to its replica.
-func (p *Plan) expel(name string) error {
+func (p *Plan) expel(m *members, name string) error {
 	owners := founding.Owners(p.Before)
 	if !owners.Has(name) {
 		return invalidf("there is no organisation %q among %q; \"pbft org name\" names the members", name, owners.Names())
 	}
+	var steps []string
 	for i := range p.Before.Nodes {
 		if owners[strconv.Itoa(i)] != name {
 			continue
 		}
-		if p.Replica >= 0 {
-			return fmt.Errorf("%s has several replicas, and only one can safely leave at a time: "+
-				"first run \"pbft member remove %d\"", name, i)
+		// A voter leaves last, because it may have to be replaced rather than removed.
+		if p.Replica < 0 || !m.votes(p.Replica) {
+			p.Replica, i = i, p.Replica
 		}
-		p.Replica = i
+		if i >= 0 {
+			steps = append(steps, fmt.Sprintf(`"pbft member remove %d --wait"`, i))
+		}
+	}
+	if len(steps) > 0 {
+		return fmt.Errorf("%s has several replicas, and only one can safely leave at a time\n"+
+			"run %s, and then repeat this command\neach step needs its own approvals, and must leave 4 voters, "+
+			"so add replicas first if necessary", name, strings.Join(steps, ", then "))
 	}
 	p.After.Admins = slices.DeleteFunc(p.After.Admins, func(key string) bool { return owners[key] == name })
 	p.note.Organisation = name
@@ -131,8 +144,15 @@ func assign(c *config.Config, some rules.Owners) error {
 
 // describeClients says what a change means for the current clients. leaves is the organisation that it revokes, if any.
 func describeClients(grants grantSource, from, to *config.Config, leaves string) []string {
-	lines, added, owners := describeRevocation(leaves), rules.Without(to.Admins, from.Admins), founding.Owners(to)
-	gone := slices.DeleteFunc(founding.Owners(from).Names(), owners.Has)
+	lines, added, owners := founding.Revocation(leaves), rules.Without(to.Admins, from.Admins), founding.Owners(to)
+	renamed := founding.Renamed(from, to)
+	stays := func(name string) bool { return owners.Has(name) || renamed[name] != "" }
+	gone := slices.DeleteFunc(founding.Owners(from).Names(), stays)
+	for _, name := range gone {
+		if name != leaves {
+			lines = slices.Insert(lines, 0, "warning: the clients of "+name+" are not revoked")
+		}
+	}
 	if leaves == "" && len(added)+len(gone) == 0 {
 		return nil
 	}
@@ -157,19 +177,12 @@ func describeClients(grants grantSource, from, to *config.Config, leaves string)
 	revoked := func(g GrantInfo) bool { return leaves != "" && g.Organisation == leaves }
 	list("  at present, these are", revoked)
 	list("warning: these clients keep their rights, and may belong to the organisation that goes", func(g GrantInfo) bool {
-		return len(gone) > 0 && !revoked(g) && !owners.Has(g.Organisation)
+		return len(gone) > 0 && !revoked(g) && !stays(g.Organisation)
 	})
 	list("warning: the keys of these clients become administrators", func(g GrantInfo) bool {
 		return slices.Contains(added, g.Key)
 	})
 	return lines
-}
-
-func describeRevocation(leaves string) []string {
-	if leaves == "" {
-		return nil
-	}
-	return []string{"revoke all clients of " + quoteName(leaves) + ", and those that they have granted"}
 }
 
 // describeOwner says which organisation a grant or a revocation concerns. now is as for describeGrant.

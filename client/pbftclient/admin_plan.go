@@ -152,6 +152,7 @@ func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (
 	}
 	p.Changes, p.op = describeChange(m.Config, &next), (&Change{From: m.Digest, Settings: settings}).AppendOp(nil)
 	p.Changes = append(p.Changes, describeClients(grantsOf(ctx, v), m.Config, &next, p.note.Organisation)...)
+	p.Changes = append(p.Changes, founding.AuthorWarnings(m.Config, &next, m.own, p.note.Organisation)...)
 	p.removesCaller = !slices.Contains(next.Admins, m.own)
 	return p, nil
 }

@@ -117,9 +117,10 @@ func (a *agenda) reviewChange(r *Review, base *config.Config, grants grantSource
 	case err != nil:
 		r.Changes = []string{fmt.Sprintf("make a change that this program does not understand: %v", err)}
 	case base != nil && r.State == ProposalOpen:
-		r.Changes = append(describeChange(base, next), describeClients(grants, base, next, r.Organisation)...)
+		r.Changes = slices.Concat(describeChange(base, next), describeClients(grants, base, next, r.Organisation),
+			founding.AuthorWarnings(base, next, r.Author, r.Organisation))
 	default:
-		r.Changes = append(describeChange(base, next), describeRevocation(r.Organisation)...)
+		r.Changes = append(describeChange(base, next), founding.Revocation(r.Organisation)...)
 	}
 }
 
@@ -131,6 +132,10 @@ func reviewGrant(r *Review, grants grantSource) {
 			doubts = []string{unknownGrant}
 		} else if i := slices.IndexFunc(all, func(g GrantInfo) bool { return g.Name == r.Grant.Name }); i >= 0 {
 			now = all[i]
+		}
+		if r.Grant.Rights != 0 && now.Key != crypto.FormatPublicKey(r.Grant.Key[:]) {
+			doubts = append(doubts, founding.OnBehalf(r.Organisations, r.Author, "set the key of "+quoteName(r.Grant.Name),
+				now.Organisation, r.Organisation)...)
 		}
 	}
 	r.Changes = slices.Concat(describeGrant(r.Grant, now), describeOwner(r.Grant, r.Organisation, now), doubts)
