@@ -91,13 +91,17 @@ a hand-written FILE (docs/recovery.md).`,
 			if _, err := o.indices(len(cfg.Nodes)); err != nil {
 				return err
 			}
+			dir, err := sealSource(args[0], borrowed)
+			if err != nil {
+				return err
+			}
 			seal := replica.Seal
 			if *dryRun {
 				seal = replica.RehearseSeal
 			}
 			current := currentConfig(cfg)
 			s, err := seal(replica.SealOptions{
-				Dir: args[0], Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile,
+				Dir: dir, Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile,
 				StateMachine: p.appOrStandIn(cfg.StateMachine), Replay: replay, Borrowed: borrowed, Current: current,
 			})
 			if err != nil {
@@ -132,6 +136,21 @@ func defineSealFlags(cmd *cobra.Command, replay, borrowed *bool) {
 	cmd.Flags().BoolVar(replay, "replay", false,
 		"execute the batches after the last stable checkpoint again, even if a graceful stop saved them")
 	cmd.Flags().BoolVar(borrowed, "borrowed", false, "DIR holds the data of another replica, which you trust")
+}
+
+// sealSource returns the directory to seal, which dir may be a link to. A borrowed directory must contain only plain
+// files, or its sender could make the seal copy this host's private key, or read from a device forever.
+func sealSource(dir string, borrowed bool) (string, error) {
+	target, _ := filepath.EvalSymlinks(dir) // If this fails, so does reading the directory.
+	if target = cmp.Or(target, dir); !borrowed {
+		return target, nil
+	}
+	return target, filepath.WalkDir(target, func(name string, e os.DirEntry, err error) error {
+		if err == nil && !e.IsDir() && !e.Type().IsRegular() {
+			return fmt.Errorf("%q is a link or a special file, which no replica writes: ask for another copy", name)
+		}
+		return err
+	})
 }
 
 // currentConfig returns the configuration that next is going to replace on this host, or nil if none is found.

@@ -4,9 +4,8 @@
 //
 // embedded.go is the entry point for users' programs. main.go defines the flags, and serve.go runs the replicas, with
 // the help of host.go, signals.go, logging.go, pprof.go and banner.go. The subcommands are in the files named *cmd.go,
-// in configuration.go and in recover*.go and
-// restoredir.go. json.go and dryrun.go implement the --json and --dry-run flags. memory.go,
-// cgroup.go, gc.go and hugepages_*.go adapt the process to the memory that it may use.
+// and in configuration.go, recover*.go and restoredir.go. json.go and dryrun.go implement the --json and --dry-run
+// flags. memory.go, cgroup.go, gc.go and hugepages_*.go adapt the process to the memory that it may use.
 package pbftd
 
 import (

@@ -17,10 +17,12 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/server/storage/file"
 )
 
 // A recovery is one host's part in a seal or a joint restore (docs/internals/recovery.md). No configuration travels
@@ -31,7 +33,10 @@ type recovery struct {
 	edits
 	own          *config.Config // own is this host's configuration.
 	live, staged string         // These are the replica's data directory, and the one that is to replace it.
-	again        bool
+	here         string         // here repeats, for a shell, the flags that have located the replica.
+
+	held    replica.Examination // held describes the live directory, as far as it is readable.
+	damaged error               // damaged is nil if that directory exists and is intact.
 }
 
 func (p *program) recoverCommand() *cobra.Command {
@@ -53,12 +58,18 @@ to "recover finish". Local settings are kept. See docs/recovery.md.`,
 func (r *recovery) bind(cmd *cobra.Command, run func(args []string) error) *cobra.Command {
 	root := pflag.NewFlagSet("", pflag.ContinueOnError)
 	r.options.define(root)
-	for _, name := range []string{"config", "index", "key", "data-dir"} {
+	flags := []string{"config", "index", "key", "data-dir"}
+	for _, name := range flags {
 		cmd.Flags().AddFlag(root.Lookup(name))
 	}
 	cmd.RunE = func(_ *cobra.Command, args []string) (err error) {
 		if err := r.readEnv(root); err != nil {
 			return err
+		}
+		for _, name := range flags {
+			if root.Changed(name) {
+				r.here += " --" + name + " " + escape.ShellWord(root.Lookup(name).Value.String())
+			}
 		}
 		if r.own, err = r.loadConfig(); err != nil {
 			return err
@@ -68,6 +79,9 @@ func (r *recovery) bind(cmd *cobra.Command, run func(args []string) error) *cobr
 		}
 		r.live, _ = r.own.LocateData(r.Index) // loadConfig has checked the path.
 		r.staged = filepath.Join(filepath.Dir(r.live), "recovering", filepath.Base(r.live))
+		if r.held, r.damaged = replica.Examine(r.live, io.Discard); errors.Is(r.damaged, file.ErrLocked) {
+			return fmt.Errorf("the replica must be stopped first: %w", r.damaged)
+		}
 		return run(args)
 	}
 	return cmd
@@ -76,11 +90,16 @@ func (r *recovery) bind(cmd *cobra.Command, run func(args []string) error) *cobr
 // bindVoting is like bind, for the commands that vote.
 func (r *recovery) bindVoting(cmd *cobra.Command, run func(args []string) error) *cobra.Command {
 	r.define(cmd.Flags())
-	cmd.Flags().BoolVar(&r.again, "again", false, "discard this host's earlier attempt")
+	again := cmd.Flags().Bool("again", false, "discard this host's earlier attempt")
 	return r.bind(cmd, func(args []string) error {
-		if exists(r.staged) && exists(r.staged+pendingSuffix) && !r.again {
-			return errors.New(`this host has voted already: continue with "recover finish", ` +
-				"or add --again if no organisation has finished with that vote")
+		mine, voted := r.pendingVote()
+		if begun := mine != nil && slices.Contains(r.own.Sealed, mine.vote); begun || mine != nil && !*again {
+			fmt.Fprint(r.stdout, ballotText(voted.Ballot)) // The shell may just have emptied the file with this vote.
+			if begun {
+				return errors.New(`"recover finish" was interrupted on this host: run it again`)
+			}
+			return errors.New(`this host has voted already, and has printed that vote again: continue with ` +
+				`"recover finish", or add --again if no organisation has finished with that vote`)
 		}
 		if err := r.discard(); err != nil {
 			return err
@@ -89,6 +108,7 @@ func (r *recovery) bindVoting(cmd *cobra.Command, run func(args []string) error)
 	})
 }
 
+// discard deletes this host's vote and the directory that it has prepared.
 func (r *recovery) discard() error {
 	err := errors.Join(os.RemoveAll(r.staged+pendingSuffix), os.RemoveAll(r.staged))
 	_ = os.Remove(filepath.Dir(r.staged)) // Another replica on this host may still need it.
@@ -112,6 +132,9 @@ The replica's data and configuration stay as they are until "recover finish".`,
 			return fmt.Errorf("%s does not exist; if the disk is lost, name a copy of a survivor's data directory, "+
 				"and add --borrowed", o.Dir)
 		}
+		if o.Dir, err = sealSource(o.Dir, o.Borrowed); err != nil {
+			return err
+		}
 		if r.own.ClusterID, err = storage.SameCluster(o.Dir, r.own); err != nil {
 			return err
 		}
@@ -131,6 +154,10 @@ The replica's data and configuration stay as they are until "recover finish".`,
 		s, err := replica.Seal(o)
 		if err != nil {
 			return err
+		}
+		if r.held.Cluster == planned.Cluster && r.held.Committed > s.Executed+s.Lacks {
+			s.Warnings += fmt.Sprintf("warning: this host's own data goes on to batch %d, and those requests would be lost; "+
+				"seal that data instead, unless the cluster has two histories (docs/recovery.md)\n", r.held.Committed)
 		}
 		p.reportSeal(s)
 		proofs, _ := storage.ReadProofs(o.Dir) // Without them, the report shows the addresses that this host loses.
@@ -188,12 +215,12 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 	if err != nil {
 		return err
 	}
-	held, _ := keyOwners(r.own, r.keyFiles()) // The restore itself reports an unreadable key.
-	if usable, _ := keyOwners(next, r.keyFiles()); held[r.Index] != "" && len(usable) == 0 {
+	current, _ := keyOwners(r.own, r.keyFiles()) // The restore itself reports an unreadable key.
+	if usable, _ := keyOwners(next, r.keyFiles()); current[r.Index] != "" && len(usable) == 0 {
 		return fmt.Errorf("this host's key would not be in the restored cluster; if it is newer than the backup, every "+
 			"organisation must vote with --again --replica-key %d=%s", r.Index, r.own.Nodes[r.Index].Key)
 	}
-	if x, err := replica.Examine(r.live, io.Discard); err == nil && x.Cluster == h.Cluster {
+	if r.damaged == nil && r.held.Cluster == h.Cluster {
 		r.newer = append(r.newer, r.live)
 	}
 	next.DataDir = filepath.Dir(r.staged)
@@ -207,7 +234,9 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 	fmt.Fprintf(r.stderr, "The new cluster begins with %s.\n", done.Backup)
 	r.warnAll(slices.Concat(done.Differences, done.Warnings))
 	line := "restore BACKUP --id " + hex.EncodeToString(next.ClusterID[:])
-	if r.bases != nil {
+	if !r.history {
+		line += " --history=false"
+	} else if r.bases != nil {
 		line += " --base EARLIER-BACKUPS"
 	}
 	if err := r.vote(planned, next, done.Replicas[0], h.Chain, line); err != nil {

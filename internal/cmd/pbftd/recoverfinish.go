@@ -2,10 +2,8 @@ package pbftd
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math"
 	"os"
@@ -48,15 +46,10 @@ in place, and keeps the previous ones under names that end in .old-N.`,
 }
 
 func (r *recovery) finish(files []string, fetch bool) error {
-	var voted pending
-	text, unread := os.ReadFile(r.staged + pendingSuffix)
-	_ = json.Unmarshal(text, &voted) // A damaged file has no valid ballot.
-	mine, err := readBallot(voted.Ballot, r.own)
-	if err != nil || !exists(r.staged) {
-		if mine = nil; !fetch {
-			return errors.Join(errors.New(`this host has no pending vote. If it has finished already, start the replica; `+
-				`otherwise run "recover seal" or "recover restore" first, or add --fetch`), unread)
-		}
+	mine, voted := r.pendingVote()
+	if mine == nil && !fetch {
+		return fmt.Errorf(`this host has no pending vote that it can read in %s. If it has finished already, start the `+
+			`replica; otherwise run "recover seal" or "recover restore" first, or add --fetch`, filepath.Dir(r.staged))
 	}
 	all, err := r.readBallots(files)
 	if err != nil {
@@ -72,14 +65,19 @@ func (r *recovery) finish(files []string, fetch bool) error {
 	} else {
 		r.compareWithFile(next, &replica.Sealed{})
 	}
-	switch x, _ := replica.Examine(r.live, io.Discard); { // The directory may be lost or damaged.
-	case fetch && x.Cluster == next.ClusterID && x.Epoch >= next.Epoch:
+	// A replica that has run in the new epoch must not forget its votes. Data that was that far already when this host
+	// voted is from a second history, which the operator has chosen to drop.
+	unchanged := won.plan.Of == r.held.Cluster && r.held.Committed == voted.Committed
+	switch x := r.held; {
+	case r.Index < 0 || r.Index >= len(next.Nodes) || next.Nodes[r.Index].Removed:
+		return fmt.Errorf("the votes are for a cluster without replica %d, so this host has nothing to finish", r.Index)
+	case x.Cluster == next.ClusterID && x.Epoch >= next.Epoch && (fetch || !unchanged):
 		return fmt.Errorf("the votes are for epoch %d, but %s has already reached epoch %d", next.Epoch, r.live, x.Epoch)
 	case !fetch && x.Committed > voted.Committed:
 		return fmt.Errorf("the replica has gone on from batch %d to %d since it voted: all must vote once more with "+
 			"--again; if the others have finished already, add --fetch to drop those batches", voted.Committed, x.Committed)
 	}
-	if err := r.install(next, fetch); err != nil {
+	if err := r.install(next, mine != nil && mine.matches(won)); err != nil {
 		return err
 	}
 	fmt.Fprintf(r.stdout, "Replica %d is ready to start in epoch %d. Send %s to your clients.\n"+
@@ -178,9 +176,9 @@ func (b *ballot) against(mine *ballot) string {
 	return fmt.Sprintf("it is for another state, %s at batch %d", b.state.State.Hex(), b.state.N)
 }
 
-// install switches the host to next. The file goes first, because the old data refuses to start under it. An
-// interrupted call can be repeated.
-func (r *recovery) install(next *config.Config, fetch bool) error {
+// install switches the host to next. The file goes first, because the old data refuses to start under it. Unless
+// useStaged is set, the replica is left without data. An interrupted call can be repeated.
+func (r *recovery) install(next *config.Config, useStaged bool) error {
 	if exists(r.live) {
 		lock, err := file.Lock(filepath.Join(r.live, "LOCK"))
 		if err != nil {
@@ -196,8 +194,14 @@ func (r *recovery) install(next *config.Config, fetch bool) error {
 			err = configfile.Write(r.config, changed, next, func(w string) { r.warnAll([]string{w}) })
 		}
 	}
-	if err != nil {
+	// The new file must be on the disk before the directories change places.
+	written, _ := filepath.EvalSymlinks(r.config) // The file has just been read.
+	if err := cmp.Or(err, file.OS().SyncDir(filepath.Dir(written))); err != nil {
 		return err
+	}
+	if disk, err := os.Readlink(r.live); err == nil {
+		r.names.Notef(r.stderr, "warning: %s was a link to %s; to keep using that disk, move the new data there, "+
+			"and link to it again", r.live, disk)
 	}
 	if _, kept := configfile.Former(r.live); exists(r.live) {
 		if err := os.Rename(r.live, kept); err != nil {
@@ -206,7 +210,7 @@ func (r *recovery) install(next *config.Config, fetch bool) error {
 		}
 		r.names.Notef(r.stderr, "kept the previous data as %s: never start it, and delete it once all is well", kept)
 	}
-	if !fetch {
+	if useStaged {
 		if err := cmp.Or(os.Rename(r.staged, r.live), file.OS().SyncDir(filepath.Dir(r.live))); err != nil {
 			return err
 		}

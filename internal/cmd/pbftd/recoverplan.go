@@ -112,9 +112,7 @@ func (e *edits) edit(c *config.Config, flag, arg string) error {
 			!slices.Contains(c.Admins, pair.Admins[0]) {
 			return cmp.Or(err, fmt.Errorf("write OLD,NEW, where OLD is one of %v", c.Admins))
 		}
-		replace := strings.NewReplacer(pair.Admins...).Replace
-		c.Organisations = replace(c.Organisations)
-		return c.SetAgreed("admins", replace(strings.Join(c.Admins, ",")))
+		return c.SetAgreed("admins", strings.ReplaceAll(strings.Join(c.Admins, ","), pair.Admins[0], pair.Admins[1]))
 	}
 	i, err := strconv.Atoi(name)
 	if err != nil && flag == "remove" {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -46,6 +47,20 @@ type pending struct {
 	Committed uint64        // Committed is how far the replica had got when it voted.
 }
 
+// pendingVote returns the vote with which this host has yet to finish. The ballot is nil if there is none.
+func (r *recovery) pendingVote() (_ *ballot, voted pending) {
+	text, _ := os.ReadFile(r.staged + pendingSuffix)
+	_ = json.Unmarshal(text, &voted) // A missing or damaged file has no valid ballot.
+	if mine, err := readBallot(voted.Ballot, r.own); err == nil && exists(r.staged) {
+		return mine, voted
+	}
+	return nil, voted
+}
+
+func ballotText(b []byte) string {
+	return string(pem.EncodeToMemory(&pem.Block{Type: ballotType, Bytes: b}))
+}
+
 // readBallot decodes a ballot, and verifies it with the keys in its own plan. The caller must judge that plan.
 func readBallot(data []byte, own *config.Config) (_ *ballot, err error) {
 	in := crypto.NewReader(data)
@@ -76,6 +91,7 @@ func readBallot(data []byte, own *config.Config) (_ *ballot, err error) {
 	return b, crypto.Verify(key, b.plan.Cluster, tagBallot, signed, signature)
 }
 
+// sign returns the encoded ballot for the plan and a vote.
 func (p plan) sign(signer crypto.Signer, vote string) []byte {
 	b := crypto.AppendU64(slices.Concat(p.Cluster[:], p.Of[:]), p.Epoch)
 	b = crypto.AppendString(crypto.AppendString(b, p.Settings), vote)
@@ -97,7 +113,7 @@ func (r *recovery) vote(p plan, next *config.Config, s *replica.Sealed, chain tr
 	}
 	if known, err := membership.FromData(r.own, r.own, chain); err == nil {
 		for i, n := range next.Nodes {
-			// A first of two routes is one of this host's own, which is kept unless the replica moves.
+			// If there are two routes, the first is this host's own, such as a tunnel. Keep it unless the replica moves.
 			if routes := known.Routes(i); len(routes) > 1 && routes[1].Addr == n.Addr() && !slices.Contains(r.moved, i) {
 				next.Nodes[i] = r.own.Nodes[i]
 				next.Nodes[i].Key = n.Key
@@ -105,9 +121,8 @@ func (r *recovery) vote(p plan, next *config.Config, s *replica.Sealed, chain tr
 		}
 	}
 	r.compareWithFile(next, s)
-	x, _ := replica.Examine(r.live, io.Discard) // The directory may be lost or damaged.
 	signed := p.sign(signer, s.Vote)
-	text, _ := json.Marshal(pending{signed, next.Nodes, x.Committed}) // These types can always be encoded.
+	text, _ := json.Marshal(pending{signed, next.Nodes, r.held.Committed}) // These types can always be encoded.
 	if err := file.WriteFileAtomic(r.staged+pendingSuffix, text); err != nil {
 		return err
 	}
@@ -115,9 +130,9 @@ func (r *recovery) vote(p plan, next *config.Config, s *replica.Sealed, chain tr
 
 If you agree with all of the above, send the vote on standard output to every other organisation.
 Those that have not voted yet run:  %[5]s recover %[6]s >NAME.vote
-Once you have their votes, run:     %[5]s recover finish *.vote
-`, r.Index, p.Epoch, s.N, s.State.Hex(), r.names.Self, command+r.words)
-	s.Vote = string(pem.EncodeToMemory(&pem.Block{Type: ballotType, Bytes: signed}))
+Once you have their votes, run:     %[5]s recover finish%[7]s *.vote
+`, r.Index, p.Epoch, s.N, s.State.Hex(), r.names.Self, command+r.words, r.here)
+	s.Vote = ballotText(signed)
 	_, err := io.WriteString(r.stdout, s.Vote)
 	return err
 }
