@@ -33,6 +33,7 @@ const (
 	privateKey  = "PRIVATE KEY" // PKCS#8
 	openSSHKey  = "OPENSSH PRIVATE KEY"
 	certificate = "CERTIFICATE"
+	replicaName = "replica" // the name in the certificate of a replica's key file
 
 	// maxKeyFile is the maximum size of a key file, in bytes. A key takes 119 bytes, and a certificate about 500 more.
 	maxKeyFile = 64 << 10
@@ -142,7 +143,7 @@ func MakeKey(name string) (ed25519.PrivateKey, error) { return MakeClient(name, 
 
 // MakeReplicaKey is like MakeKey, but for a replica. Like a client's file, the file also contains a certificate, so
 // that the operator can present the key to the replica with curl --cert.
-func MakeReplicaKey(name string) (ed25519.PrivateKey, error) { return MakeClient(name, "replica") }
+func MakeReplicaKey(name string) (ed25519.PrivateKey, error) { return MakeClient(name, replicaName) }
 
 func pemOfKey(key ed25519.PrivateKey) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"crypto/ed25519"
+	"crypto/rand"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -87,10 +88,16 @@ func ReadSigner(file string, passphrase func(file string) ([]byte, error)) (key 
 // the given name, which never reaches the disk unencrypted.
 func Protect(file, name string, passphrase func(file string) ([]byte, error)) error {
 	key, known, err := ReadClient(file)
-	if errors.Is(err, os.ErrNotExist) {
+	isNew := errors.Is(err, os.ErrNotExist)
+	switch p, ok := errors.AsType[*protectedKey](err); {
+	case ok && p.encrypted != nil:
+		return fmt.Errorf("%s already has a passphrase, which \"ssh-keygen -p\" can change", file)
+	case known == replicaName:
+		return fmt.Errorf("%s is a replica's key, which must stay plain so that the replica can start unattended", file)
+	case isNew:
 		_, key, _ = ed25519.GenerateKey(nil) // The system's random source never fails.
 		err = os.MkdirAll(filepath.Dir(file), 0o700)
-	} else if err == nil {
+	case err == nil:
 		name = known
 		file, err = filepath.EvalSymlinks(file) // Replacing a link would leave the plain key behind.
 	}
@@ -105,10 +112,14 @@ func Protect(file, name string, passphrase func(file string) ([]byte, error)) er
 	if err != nil {
 		return err
 	}
-	if err := writeClient(file+".new", name, key, pem.EncodeToMemory(block)); err != nil {
+	if isNew {
+		return writeClient(file, name, key, pem.EncodeToMemory(block))
+	}
+	temporary := file + "." + rand.Text()
+	if err := writeClient(temporary, name, key, pem.EncodeToMemory(block)); err != nil {
 		return err
 	}
-	return os.Rename(file+".new", file)
+	return os.Rename(temporary, file)
 }
 
 // AdminFile returns the path of the administrator's key in dir: admin.pem, or admin.pub if only that exists.
