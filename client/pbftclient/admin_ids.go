@@ -85,7 +85,8 @@ func (c *Client) submitAsAdmin(ctx context.Context, op []byte, kind request.Kind
 	if s := c.revocationSession(ctx, op, kind); s != nil {
 		return s.submitAlone(ctx, uint64(time.Now().UnixMicro()), op, random(), kind)
 	}
-	id, number, err := c.adminNumber(kind, func(id string) (uint64, error) { return c.freeNumber(ctx, id, minSpread) })
+	id, number, err := c.adminNumber(ctx, kind,
+		func(id string) (uint64, error) { return c.freeNumber(ctx, id, minSpread) })
 	switch {
 	case err != nil, kind != request.KindConfig, c.hasRoomFor(ctx, id):
 	case c.canRescue(ctx):
@@ -133,7 +134,7 @@ func (c *Client) revocationSession(ctx context.Context, op []byte, kind request.
 
 // adminNumber returns the client id and a free number for an administrator's next request.
 func (c *Client) adminNumber(
-	kind request.Kind, freeNumber func(id string) (uint64, error),
+	ctx context.Context, kind request.Kind, freeNumber func(id string) (uint64, error),
 ) (id string, number uint64, err error) {
 	usedUp := func() bool {
 		refused, ok := errors.AsType[*RefusedError](err)
@@ -155,8 +156,12 @@ func (c *Client) adminNumber(
 	// Under version 0 of the rules, another administrator and a faulty replica may have colluded to use up this id's
 	// numbers. The spare id is derived from a secret, so nobody else can predict it and use up its numbers too.
 	if usedUp() {
-		secret := sha256.Sum256(append(crypto.AppendString(nil, "pbft spare client id"), c.secret()...))
-		id = fmt.Sprintf("%s/%x", id, secret[:8])
+		var secret []byte
+		if secret, err = c.secret(ctx); err != nil {
+			return id, 0, fmt.Errorf("%w: %w", ErrNotSent, err)
+		}
+		sum := sha256.Sum256(append(crypto.AppendString(nil, "pbft spare client id"), secret...))
+		id = fmt.Sprintf("%s/%x", id, sum[:8])
 		number, err = freeNumber(id)
 	}
 	return id, number, err

@@ -62,12 +62,20 @@ func TestAnAdministratorWhoseNumbersAreUsedUpHasASpareID(t *testing.T) {
 		}
 		return 7, nil
 	}
-	first, number, err := c.adminNumber(request.KindConfig, freeNumber)
+	first, number, err := c.adminNumber(t.Context(), request.KindConfig, freeNumber)
 	if err != nil || number != 7 || !strings.HasPrefix(first, own+"/") || request.CheckClient(first) != nil {
 		t.Fatalf("got number %d of %q, %v; want number 7 of a valid spare id", number, first, err)
 	}
-	if again, _, _ := c.adminNumber(request.KindConfig, freeNumber); again != first {
+	if again, _, _ := c.adminNumber(t.Context(), request.KindConfig, freeNumber); again != first {
 		t.Errorf("the spare id is first %q and then %q, which would use up the key's quota", first, again)
+	}
+	ids := map[string]bool{}
+	for range 2 {
+		c = &Client{o: Options{Signer: &key}, spread: random()}
+		id, _, _ := c.adminNumber(t.Context(), request.KindConfig, freeNumber)
+		if ids[id] = true; len(ids) > 1 || !strings.HasPrefix(id, own+"/") {
+			t.Errorf("clients with the same external key have the spare ids %v, want one", ids)
+		}
 	}
 }
 

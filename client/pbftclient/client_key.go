@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"bytes"
+	"context"
 	gocrypto "crypto"
 	"crypto/ed25519"
 	"errors"
@@ -36,10 +37,13 @@ func (o *Options) checkSigner() error {
 	case o.Signer == nil:
 		return nil
 	}
+	var inMemory bool
+	if o.Key, inMemory = o.Signer.(ed25519.PrivateKey); inMemory && len(o.Key) != ed25519.PrivateKeySize {
+		return fmt.Errorf("pbftclient: a private key must have %d bytes, got %d", ed25519.PrivateKeySize, len(o.Key))
+	}
 	if public, _ := o.Signer.Public().(ed25519.PublicKey); len(public) != ed25519.PublicKeySize {
 		return fmt.Errorf("pbftclient: Options.Signer must have an Ed25519 key, got %T", o.Signer.Public())
 	}
-	o.Key, _ = o.Signer.(ed25519.PrivateKey)
 	if o.external() && o.Streams == AutoStreams {
 		o.Streams = AllStreams // Every reconnection would cost a signature.
 	}
@@ -49,12 +53,13 @@ func (o *Options) checkSigner() error {
 // external reports whether the client's key is outside this process, so that signing may block or fail.
 func (o *Options) external() bool { return o.Key == nil && o.Signer != nil }
 
-// secret returns bytes that no other party can predict. They outlast the client only if its key is in memory.
-func (c *Client) secret() []byte {
+// secret returns bytes that depend only on the client's key, and that no other party can predict. For an external key,
+// they are a signature that is never sent, since Ed25519 is deterministic.
+func (c *Client) secret(ctx context.Context) ([]byte, error) {
 	if c.o.external() {
-		return crypto.AppendU64(nil, c.spread)
+		return identity.Sign(ctx, c.o.Signer, []byte("pbft1/secret\x00"))
 	}
-	return c.o.Key.Seed()
+	return c.o.Key.Seed(), nil
 }
 
 // detach copies the frame's operations, because their callers may modify them once the client's mutex is released.

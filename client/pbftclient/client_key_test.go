@@ -3,6 +3,7 @@ package pbftclient_test
 import (
 	"context"
 	"crypto"
+	"crypto/ed25519"
 	"errors"
 	"io"
 	"strings"
@@ -99,4 +100,12 @@ func TestASignerMayBeSlowOrFail(t *testing.T) {
 		cluster.Stop()
 		time.Sleep(100 * time.Second) // The fake clock needs the signer's goroutines to end.
 	})
+}
+
+func TestAKeyOfTheWrongLengthIsRefused(t *testing.T) {
+	for _, o := range []pbftclient.Options{{Key: make([]byte, ed25519.SeedSize)}, {Signer: ed25519.PrivateKey(nil)}} {
+		if _, err := pbftclient.New(o); err == nil || !strings.Contains(err.Error(), "must have 64 bytes") {
+			t.Errorf("got the error %v, want one about the length of the key", err)
+		}
+	}
 }
