@@ -114,7 +114,7 @@ groups:
           summary: "{{ $labels.instance }} cannot be scraped."
           description: >-
             If the replica is down, start it with its data. If it is running, check that the scraping key still has
-            the right to read, and renew cluster.crt.
+            the metrics right, and renew cluster.crt.
 
       - alert: PBFTReplicaHalted
         expr: pbft_status{status="halted"} == 1

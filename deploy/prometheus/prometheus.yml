@@ -13,7 +13,7 @@ scrape_configs:
     scheme: https
     tls_config:
       ca_file: cluster.crt
-      # This file holds both the key and its certificate. The key needs the right to read.
+      # This file holds both the key and its certificate. The key needs the metrics right.
       cert_file: monitor.pem
       key_file: monitor.pem
     # Another organisation's replica may be faulty, so limit what it can put into this database.
