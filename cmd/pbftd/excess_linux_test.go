@@ -164,12 +164,16 @@ func opensSessions(streams, each int) func(*trial) {
 }
 
 func (x *trial) signed(id string, number uint64, url string) *pbftv1.SubmitRequest {
+	return x.signedOp(id, number, url, nil)
+}
+
+func (x *trial) signedOp(id string, number uint64, url string, op []byte) *pbftv1.SubmitRequest {
 	id = x.who + "/" + id
-	g := request.Group{Client: id, Session: request.SessionOfData(x.cluster, nil), Requests: []request.Request{
-		{Number: number, Kind: request.KindOperation, ClientTime: request.NoClientTime, ReplyURL: []byte(url)},
+	g := request.Group{Client: id, Session: request.SessionOfData(x.cluster, op), Requests: []request.Request{
+		{Number: number, Kind: request.KindOperation, ClientTime: request.NoClientTime, Op: op, ReplyURL: []byte(url)},
 	}}
 	sig := request.SignGroup(x.signer(), x.cluster, g.AppendSigned(nil))
-	return &pbftv1.SubmitRequest{Client: g.Client, Number: number, ReplyUrl: url, Signature: sig[:]}
+	return &pbftv1.SubmitRequest{Client: g.Client, Number: number, Op: op, ReplyUrl: url, Signature: sig[:]}
 }
 
 // execute waits until the trial's replica has executed a request. Submit alone waits only for the first f+1 replicas.
@@ -256,14 +260,20 @@ func stallsFollowers(x *trial) {
 	}
 }
 
-func stallsBackups(x *trial) {
-	c, ready := pbftv1.NewBackupServiceClient(x.client()), new(pbftv1.PrepareBackupResponse)
+func (x *trial) prepareBackup(c pbftv1.BackupServiceClient) *pbftv1.ReadBackupRequest {
+	ready := new(pbftv1.PrepareBackupResponse)
 	testport.Until(x, "a checkpoint is stable", func() bool {
 		ready = must(c.PrepareBackup(x.Context(), &pbftv1.PrepareBackupRequest{N: ready.GetN()}))
 		return ready.GetStable() >= ready.GetN()
 	})
+	return &pbftv1.ReadBackupRequest{N: ready.GetN()}
+}
+
+func stallsBackups(x *trial) {
+	c := pbftv1.NewBackupServiceClient(x.client())
+	in := x.prepareBackup(c)
 	x.repeat(3, func() {
-		_, err := must(c.ReadBackup(x.Context(), &pbftv1.ReadBackupRequest{N: ready.GetN()})).Recv()
+		_, err := must(c.ReadBackup(x.Context(), in)).Recv()
 		x.saw(err)
 	})
 }

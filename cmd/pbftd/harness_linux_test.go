@@ -53,6 +53,7 @@ type port struct {
 // A lab is a cluster with keys, and the programs around it.
 type lab struct {
 	dir     string
+	began   time.Time // began precedes the start of every process.
 	cluster crypto.ClusterID
 	ports   map[string]port
 	keys    map[string]tls.Certificate
@@ -91,7 +92,7 @@ func newLab(t *testing.T, settings ...string) *lab {
 	if must(0, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)); files.Cur < 12000 {
 		t.Skipf("this test needs 12000 open files, but the limit is %d", files.Cur)
 	}
-	l := &lab{dir: t.TempDir(), ports: map[string]port{}, keys: map[string]tls.Certificate{}}
+	l := &lab{dir: t.TempDir(), began: time.Now(), ports: map[string]port{}, keys: map[string]tls.Certificate{}}
 	output(t, exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", l.dir, "../..."))
 	var hosts []string
 	for range 4 {
@@ -152,6 +153,11 @@ type trial struct {
 	last atomic.Value
 }
 
+// as returns a trial that calls another port, or with another key. What it sees does not count for x.
+func (x *trial) as(who, port string) *trial {
+	return &trial{T: x.T, lab: x.lab, port: x.ports[port], who: who, want: x.want}
+}
+
 func (x *trial) saw(v any) {
 	text := fmt.Sprint(v)
 	x.last.Store(text)
@@ -169,13 +175,20 @@ func (x *trial) repeat(n int, f func()) {
 	}
 }
 
-// suspendQuorum keeps the cluster from ordering anything until the trial ends.
-func (x *trial) suspendQuorum() {
-	for _, name := range []string{"public2", "public3"} {
+// suspendQuorum keeps the cluster from ordering anything until the trial ends or calls resume.
+func (x *trial) suspendQuorum() (resume func()) {
+	names := []string{"public2", "public3"}
+	resume = func() {
+		for _, name := range names {
+			must(0, x.ports[name].Signal(syscall.SIGCONT))
+		}
+	}
+	x.Cleanup(resume)
+	for _, name := range names {
 		must(0, x.ports[name].Signal(syscall.SIGSTOP))
-		x.Cleanup(func() { must(0, x.ports[name].Signal(syscall.SIGCONT)) })
 		must(syscall.Wait4(x.ports[name].Pid, nil, syscall.WUNTRACED, nil)) // Its threads do not stop at once.
 	}
+	return resume
 }
 
 func (p port) proc(file string) string { return fmt.Sprintf("/proc/%d/%s", p.Pid, file) }

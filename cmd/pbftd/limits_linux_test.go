@@ -73,6 +73,7 @@ func excesses() map[string][]excess {
 				Groups: slices.Repeat([]*pbftv1.Group{{Requests: slices.Repeat([]*pbftv1.Request{{}}, 64)}}, 1025)})},
 			{"gRPC calls", "eve", "REFUSED_STREAM", begins(1, 257, submit, nil)},
 			{"gRPC calls", "eve", "open calls of strangers", begins(9, 250, submit, nil)},
+			{"lines in the log", "eve", "logged rarely", losesConnections},
 			{"unfinished gRPC messages", "eve", "messages of strangers", begins(7, 10, submit, unfinished)},
 			{"gRPC responses that are not read", "eve", "strangers have not read",
 				ignores(700, reflection.ServerReflection_ServerReflectionInfo_FullMethodName, echoed)},
@@ -80,6 +81,10 @@ func excesses() map[string][]excess {
 			{"queued replies", "eve", "ResourceExhausted", readsSlowly(2000)},
 			{"refusals that are held back until the replica has caught up", "eve", "256 callers without", asksWithoutRights},
 
+			{"execution time for reads", "carol", "slowed down", readsCostly},
+			{"execution time for requests", "alice", "slowed down", submitsCostly},
+			{"invalid signature on a stream", "bob", "Unauthenticated.*signature", signsWronglyOnAStream},
+			{"copies of a request", "bob", "^1 of 4$", copiesARequest},
 			{"open connections", "alice", "hung up", sends(17, get("/healthz", ""))},
 			{"JSON body", "bob", " 413 ", sends(1, post("/v1/submit", gzipped, packed(5*mib), 0))},
 			{"gRPC message", "bob", "is 4194304 bytes", calls(1, submit, raw("x", 5*mib), zip)},
@@ -113,6 +118,8 @@ func excesses() map[string][]excess {
 			{"receipts", "bob", "slowed down", asksForReceipts},
 			{"scrapes of `/metrics`", "bob", "^HTTP/1.0 429 ", stallsScrapes},
 			{"large pages that followers have not read", "carol", "followers", stallsFollowers},
+			{"backup and dump of a revoked key", "grace", "Unauthenticated.*revoked", backsUpWhileRevoked},
+			{"webhooks of a revoked key", "heidi", "^4 of 10$", awaitsWebhooksWhileRevoked},
 			{"backups", "bob", "2 backups", stallsBackups},
 			{"queued webhooks", "bob", `outcome="dropped"} [1-9]`, ignoresWebhooks},
 			{"reply URLs", "bob", "is not allowed", func(x *trial) {
@@ -132,6 +139,8 @@ func excesses() map[string][]excess {
 				begins(1, 1, pbftv1.PeerService_Connect_FullMethodName, nil)},
 			{"streams of a connection", "eve", "REFUSED_STREAM", begins(1, 17, proofs, nil)},
 			{"compressed messages", "eve", "compress", calls(1, proofs, raw("x", mib), zip)},
+			{"lines in the log", "eve", "logged rarely", isTurnedAway},
+			{"deliveries of proofs", "eve", "slowed down", keepsDeliveringProofs},
 			{"deliveries of proofs", "eve", "nothing is left", deliversProofs},
 		},
 		"peer1":  {{"a connection without a link", "eve", "hung up", begins(1, 1, proofs, nil)}},
@@ -224,6 +233,8 @@ func (e excess) try(t *testing.T, l *lab, p port) {
 func TestRealProcessesKeepTheirLimits(t *testing.T) {
 	longtest.Slow(t)
 	l, all := newLab(t), excesses()
+	l.addKey(t, "grace", 4)
+	l.addKey(t, "heidi", 4)
 	storeLargeValues(&trial{T: t, lab: l, port: l.ports["etcd0"]})
 	var timeouts sync.WaitGroup
 	for _, name := range []string{"public1", "peer1", "etcd1", "peer0", "pprof0", "ui", "public0", "etcd0", "serve"} {

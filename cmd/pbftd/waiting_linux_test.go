@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
@@ -19,8 +18,7 @@ import (
 
 // stacks returns the stacks of replica 0's goroutines. Nothing else tells a call that waits from one that is slow.
 func (x *trial) stacks() string {
-	pprof := &trial{T: x.T, lab: x.lab, port: x.ports["pprof0"]}
-	c := pprof.dial()
+	c := x.as("", "pprof0").dial()
 	defer c.Close()
 	return x.fetch(c, "/debug/pprof/goroutine?debug=2")
 }
@@ -67,20 +65,30 @@ func wantsVouchers(x *trial) {
 	}
 }
 
+// readsVouched reports whether a quorum vouches for a read on a stream that has no other reads.
+func readsVouched(s pbftv1.ClientService_SessionClient) bool {
+	must(0, s.Send(&pbftv1.SessionRequest{Reads: []*pbftv1.ReadQuery{{Op: readOf("none"), Vouched: true}}}))
+	for {
+		if answers := must(s.Recv()).GetReads(); len(answers) > 0 {
+			return !answers[0].GetOrder()
+		}
+	}
+}
+
 // readsWithoutAQuorum sends reads in steps, and reports the first that it is told to order. If the earliest reads time
 // out before it reaches the limit, it starts again.
+//
+// Reads wait only for peers that have a link, and a long suspension, here or in an earlier trial, breaks the links. So
+// each attempt begins by waiting for vouchers from the two replicas that it will suspend.
 func readsWithoutAQuorum(steps, each int, op []byte) func(*trial) {
 	return func(x *trial) {
-		s := x.session(x.who, 1, 1, tickets()...)
-		read := func() {
-			must(0, s.Send(&pbftv1.SessionRequest{Reads: []*pbftv1.ReadQuery{{Op: readOf("none"), Vouched: true}}}))
-			testport.Until(x, "the read has ended", func() bool { return len(must(s.Recv()).GetReads()) > 0 })
-		}
-		read()
-		x.suspendQuorum()
-		read() // After a success, this times out quickly, and the replica then gives later reads five seconds.
 		var longest time.Duration
 		x.repeat(5, func() {
+			s := x.session(x.who, 1, 1, tickets()[1:]...)
+			testport.Until(x, "replicas 2 and 3 vouch for a read", func() bool { return readsVouched(s) })
+			resume := x.suspendQuorum()
+			defer resume()
+			readsVouched(s) // After a success, this times out quickly, and the replica then gives later reads five seconds.
 			var ordered []uint64
 			began, plain := time.Now(), 0
 			receive := func() {
@@ -151,32 +159,4 @@ func stallsHistory(callers ...string) func(*trial) {
 			return x.done()
 		})
 	}
-}
-
-// attestsHistory keeps four callers asking, and samples how often the replica serves none of them. The pauses are
-// proportional to the work, so they outnumber it at any speed, and the sampling goes on until chance cannot explain it.
-func attestsHistory(x *trial) {
-	in := &pbftv1.AttestHistoryRequest{First: 1, Last: 1 << 30, State: make([]byte, len(crypto.Digest{}))}
-	asCrowd(4, func(x *trial) {
-		c := pbftv1.NewClusterServiceClient(x.client())
-		go func() {
-			for x.Context().Err() == nil {
-				_, _ = c.AttestHistory(x.Context(), in) // Calls that fail yield no samples.
-			}
-		}()
-	})(x)
-	working, pausing := 0, 0
-	defer func() { x.Logf("the replica was working in %d samples, and pausing in %d", working, pausing) }()
-	testport.Until(x, "the replica pauses far more than it works", func() bool {
-		for range 10 {
-			time.Sleep(5 * time.Millisecond)
-			if s := x.stacks(); strings.Contains(s, ".scanHistory.func") {
-				working++
-			} else if strings.Contains(s, ".scanHistory(") {
-				pausing++
-			}
-		}
-		return working > 0 && pausing > 2*working+50
-	})
-	x.saw("slowed down")
 }
