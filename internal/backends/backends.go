@@ -77,6 +77,8 @@ type Replica interface {
 type StandIn interface {
 	Feed
 
+	// AwaitReplicas waits briefly for connections that have only just been lost, or until ctx ends.
+	AwaitReplicas(ctx context.Context)
 	// Unserved returns the gRPC status for something that only a replica can provide.
 	Unserved(what string) error
 	// ClientID returns the id under which the cluster knows a client of the stand-in.

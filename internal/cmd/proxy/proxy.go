@@ -81,6 +81,8 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	d.orders.Go(func() { d.watchKey(watching) })
+	// Even without callers, the proxy must know when an outage began.
+	d.orders.Go(func() { wait.Every(watching, reconnectTime/10, func() { _ = d.Accepts() }) })
 	served := make(chan error, 1)
 	go func() { served <- d.server.Serve(ln) }()
 	select {
@@ -124,8 +126,8 @@ type proxy struct {
 	bytes  atomic.Int64 // bytes is the memory of the groups in progress.
 	orders sync.WaitGroup
 	began  time.Time
-	lost   atomic.Int64 // lost is how long after began too few replicas were found connected, or 0.
 
+	accepted     atomic.Int64  // accepted is how long after began Accepts last succeeded.
 	complaining  atomic.Bool   // complaining is set while a complaint is being passed on.
 	lastExecuted atomic.Uint64 // lastExecuted is the latest batch that has answered a request.
 	view         atomic.Uint64 // view is the cluster's view as of the latest answer.
@@ -219,15 +221,18 @@ func (d *proxy) connected() error {
 // Accepts implements gateway.Backend. It fails while fewer than f+1 replicas are connected, except just after start-up,
 // so that callers do not wait for an answer that cannot come.
 func (d *proxy) Accepts() error {
-	for time.Since(d.began) >= connectTime && d.o.Client.Connected() < d.voters().Witnesses() {
-		d.lost.CompareAndSwap(0, int64(time.Since(d.began)))
-		if lost := d.lost.Load(); lost != 0 && time.Since(d.began) >= time.Duration(lost)+reconnectTime {
-			return d.connected()
-		}
-		time.Sleep(reconnectTime / 100)
+	if time.Since(d.began) < connectTime || d.o.Client.Connected() >= d.voters().Witnesses() {
+		d.accepted.Store(int64(time.Since(d.began)))
+		return nil
 	}
-	d.lost.Store(0)
-	return nil
+	return d.connected()
+}
+
+// AwaitReplicas implements backends.StandIn.
+func (d *proxy) AwaitReplicas(ctx context.Context) {
+	for ctx.Err() == nil && d.Accepts() != nil && time.Since(d.began) < time.Duration(d.accepted.Load())+reconnectTime {
+		wait.Sleep(ctx, reconnectTime/100)
+	}
 }
 
 // Submit implements gateway.Backend. The gateway calls Forward instead.
