@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -150,6 +153,38 @@ func TestNumbersAreComparedAndSortedWithoutReadingRecords(t *testing.T) {
 	if !r.Succeeded || string(r.Responses[0].Pairs[0].Value) != "again" || l.app.work > keys*getCost {
 		t.Errorf("got %+v for %d units of work", r, l.app.work)
 	}
+}
+
+func TestASortedRangePaysForTheCandidatesThatItMoves(t *testing.T) {
+	l := newLab(t).upgrade()
+	for i := range 5 {
+		l.fill(fmt.Sprint(i), 1000, 0)
+	}
+	work := func(descending bool) int {
+		order := op.Order{By: op.ByMod, Descending: descending}
+		l.do(extended(op.Request{Kind: op.Range, Span: everything, Limit: op.MaxRanked, Order: order}))
+		return l.app.work
+	}
+	if atEnd, inFront := work(false), work(true); inFront <= atEnd {
+		t.Errorf("inserting in front took %d units of work, and appending took %d", inFront, atEnd)
+	}
+}
+
+// BenchmarkNewest reports the longest page of a sorted range in which each key displaces all candidates, while the
+// garbage collector runs. Run it with -benchtime 1x.
+func BenchmarkNewest(b *testing.B) {
+	s, keys := &scale{lab: newLab(b).upgrade(), b: b}, 0
+	for keys < 200_000 {
+		s.batch(s.puts(fullBatch/2, 0, func() int { keys++; return keys })...)
+	}
+	go wait.Every(b.Context(), time.Millisecond, runtime.GC)
+	q := get(everything)
+	q.Limit, q.Order, s.longest = op.MaxRanked, op.Order{By: op.ByMod, Descending: true}, 0
+	for page := request(q); page != nil; {
+		page.Extended = true
+		s.timed(func() { page = s.read(page).Response.NextPage(&page.Request) })
+	}
+	s.report("page")
 }
 
 func TestOlderRulesTreatAnExtendedOperationAsAnUnknownKind(t *testing.T) {

@@ -21,9 +21,11 @@ func (r *reader) rank(q *op.Request, c candidate) {
 	if q.Order.By == op.ByValue {
 		r.spend(len(c.Value) * bits.Len(uint(len(r.best))) / (8 * bytesPerUnit))
 	}
-	i := sort.Search(len(r.best), func(i int) bool { return q.Order.Compare(c.Pair, r.best[i].Pair) < 0 })
+	i := sort.Search(len(r.best), func(i int) bool { return q.Order.Compare(c.Pair, r.candidates[r.best[i]].Pair) < 0 })
 	if limit := int(q.Limit); i < limit {
-		r.best = slices.Insert(r.best[:min(len(r.best), limit-1)], i, new(c))
+		r.spend((len(r.best) - i) / movesPerUnit)
+		r.best = slices.Insert(r.best[:min(len(r.best), limit-1)], i, int32(len(r.candidates)))
+		r.candidates = append(r.candidates, new(c))
 	}
 }
 
@@ -37,7 +39,8 @@ func (r *reader) resumeRanking(o *op.Op) bool {
 			r.unknown = r.at.swept != r.app.meta.swept
 			return false
 		}
-		r.best, b = append(r.best, &candidate{rec.Pair, stamp(version)}), b[n:]
+		r.best, b = append(r.best, int32(len(r.candidates))), b[n:]
+		r.candidates = append(r.candidates, &candidate{rec.Pair, stamp(version)})
 	}
 	return true
 }
@@ -45,7 +48,8 @@ func (r *reader) resumeRanking(o *op.Op) bool {
 // endRanking returns as many candidates as fit, if all keys have been examined, and leaves the others to the next page.
 func (r *reader) endRanking(q *op.Request, at op.Position, response *op.Response) {
 	r.spend(len(r.best) * getCost)
-	for _, c := range r.best {
+	for _, i := range r.best {
+		c := r.candidates[i]
 		if response.Rest == nil && !r.add(q, r.app.pair(r.st, c.version), response) {
 			response.Rest = &op.Rest{At: at}
 		}
@@ -53,5 +57,5 @@ func (r *reader) endRanking(q *op.Request, at op.Position, response *op.Response
 			response.Rest.Best = binary.AppendUvarint(response.Rest.Best, uint64(c.version))
 		}
 	}
-	r.best = nil
+	r.best, r.candidates = nil, nil
 }

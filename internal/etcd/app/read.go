@@ -27,6 +27,8 @@ const (
 	largeTxn = 512
 	// numbersCost is the work of comparing or sorting a key by a number that the index holds.
 	numbersCost = 3
+	// movesPerUnit is the number of elements of reader.best that can be moved for one unit of work.
+	movesPerUnit = 2048
 )
 
 // A reader answers the read-only parts of one operation, as of a snapshot.
@@ -45,7 +47,10 @@ type reader struct {
 	returned bool
 	// records holds the number of records of each planned deletion that has no response yet.
 	records []uint16
-	best    []*candidate // the leading pairs of the range that is being sorted
+	// best holds the leading pairs of the range that is being sorted, as indexes into candidates. Inserting into a slice
+	// of pointers would be many times slower while the garbage collector runs.
+	best       []int32
+	candidates []*candidate
 
 	work      int
 	compared  int // the number of keys that comparisons have examined
