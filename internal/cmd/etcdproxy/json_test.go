@@ -136,6 +136,7 @@ func TestWhatJSONCallersSeeWithoutAQuorum(t *testing.T) {
 		p.want(503, "timed out", "/v3/kv/txn", `{"compare":[{"key":"aw=="}]}`)
 		p.want(503, "no leader", "/v3/lease/keepalive", `{"ID":7}`)
 		wantRevisions(t, p.watch(t.Context(), &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 1}), 2, 2)
+		p.want(400, "future revision", "/v3/kv/range", `{"key":"aw==","range_end":"AA==","revision":9,"serializable":true}`)
 		l.StopReplica(1)
 		p.want(503, "RANGE ERROR:etcdserver: request timed out", "/health?serializable=true", "")
 		p.want(503, "[-]serializable_read", "/livez/serializable_read", "")

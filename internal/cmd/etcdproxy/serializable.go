@@ -52,8 +52,8 @@ func (s *store) readSerializable(ctx context.Context, encoded []byte) *op.Result
 		snapshot, _ := s.client.ReadAt(ctx, head, encoded) // After an error, there is nothing to decode.
 		got.Value = snapshot.Value
 	}
-	// The later pages of a range have no revision, because they name their own.
-	if r, err := decode(got.Value); err == nil && r.Error == op.OK && (r.Revision == 0 || r.Revision >= oldest) {
+	// The later pages of a range have no revision, because they name their own. They fail if the state is too old.
+	if r, err := decode(got.Value); err == nil && (r.Revision >= max(oldest, 1) || r.Revision == 0 && r.Error == op.OK) {
 		return r
 	}
 	return nil
