@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// DefaultRequestBytes is the default of [Options.MaxRequestBytes].
-	DefaultRequestBytes = maxRequestBytes
 	// rulesInterval is how often the proxy asks whether a cluster with older rules has raised them.
 	rulesInterval = 5 * time.Second
 	// fewPairs is the highest limit of a range for which a small result is expected.
@@ -22,9 +20,11 @@ const (
 func (o *Options) txnOps() int { return min(cmp.Or(o.MaxTxnOps, op.MaxTxnOps), op.MaxExtendedEntries) }
 
 // requestBytes returns the limit on a request. No cluster has batches of more than 64 MiB.
-func (o *Options) requestBytes() int { return min(cmp.Or(o.MaxRequestBytes, maxRequestBytes), 64<<20) }
+func (o *Options) requestBytes() int {
+	return min(cmp.Or(o.MaxRequestBytes, DefaultRequestBytes), 64<<20)
+}
 
-func (o *Options) messageBytes() int { return o.requestBytes() + maxMessageBytes - maxRequestBytes }
+func (o *Options) messageBytes() int { return o.requestBytes() + maxMessageBytes - DefaultRequestBytes }
 
 // bodyBytes returns the limit on a JSON body. It leaves room for the largest request in base64.
 func (o *Options) bodyBytes() int64 { return 2 * int64(o.messageBytes()) }

@@ -313,9 +313,7 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet) {
 		minBytes = fragmentedBytes
 	}
 	f.mu.Unlock()
-	select {
-	case f.catchingUp <- struct{}{}:
-	case <-ctx.Done():
+	if wait.Send(ctx, f.catchingUp, struct{}{}) != nil {
 		return
 	}
 	p, err := f.store.fetch(ctx, batch, firstNeeded(list), wanted, minBytes)

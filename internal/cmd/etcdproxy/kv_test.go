@@ -76,7 +76,7 @@ func TestLargeResponsesAreJoinedFromPages(t *testing.T) {
 func TestARequestOverALimitChangesNothing(t *testing.T) {
 	withoutKeys(t, func(t *testing.T, l *lab) {
 		p, ctx := l.start(), t.Context()
-		large := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, maxRequestBytes)}
+		large := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, DefaultRequestBytes)}
 		wantError(t, errorOf(p.Put(ctx, large)), codes.InvalidArgument, "etcdserver: request is too large")
 		long := &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{putOp("k")}, op.MaxTxnOps+1)}
 		wantError(t, errorOf(p.Txn(ctx, long)), codes.InvalidArgument, "etcdserver: too many operations in txn request")

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // LeaseGrant implements pb.LeaseServer. If the caller leaves the id to the server, the proxy picks a random one.
@@ -110,9 +111,7 @@ func (p *proxy) startRenewals(stream pb.Lease_LeaseKeepAliveServer, renewals cha
 	for {
 		in, err := stream.Recv()
 		r := &renewal{done: make(chan struct{}), err: err}
-		select {
-		case renewals <- r:
-		case <-ctx.Done():
+		if wait.Send(ctx, renewals, r) != nil {
 			return
 		}
 		if err != nil {

@@ -10,11 +10,11 @@ import (
 
 // These limits bound the proxy's memory. docs/internals/etcd-proxy.md lists them.
 const (
-	// maxRequestBytes is etcd's default limit on the size of a request.
-	maxRequestBytes = 1536 << 10
-	// maxMessageBytes is etcd's limit on a gRPC message. It is above maxRequestBytes, so that a request that is
+	// DefaultRequestBytes is etcd's default limit on the size of a request.
+	DefaultRequestBytes = 1536 << 10
+	// maxMessageBytes is etcd's limit on a gRPC message. It is above DefaultRequestBytes, so that a request that is
 	// slightly too large gets etcd's error instead of gRPC's.
-	maxMessageBytes = maxRequestBytes + 512<<10
+	maxMessageBytes = DefaultRequestBytes + 512<<10
 	// maxResponseBytes is the size of the largest message that protobuf can encode.
 	maxResponseBytes = math.MaxInt32
 	// maxHeaderBytes limits the metadata of a call.

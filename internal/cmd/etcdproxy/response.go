@@ -21,11 +21,7 @@ type joiner struct {
 	taken int  // taken is the number of bytes that the call has reserved from proxy.joined.
 }
 
-func (j *joiner) release() {
-	if j.taken > 0 {
-		j.p.joined.release(j.taken)
-	}
-}
+func (j *joiner) release() { j.p.joined.release(j.taken) }
 
 // complete adds the missing pairs to r, which answers q, and to the responses inside it.
 func (j *joiner) complete(ctx context.Context, q *op.Request, r *op.Response) error {
