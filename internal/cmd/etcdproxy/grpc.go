@@ -49,7 +49,7 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 	p.register(s, p, pb.Watch_ServiceDesc, "Watch")
 	p.register(s, p, pb.Lease_ServiceDesc, "LeaseGrant", "LeaseRevoke", "LeaseKeepAlive", "LeaseTimeToLive", "LeaseLeases")
 	p.register(s, p, pb.Cluster_ServiceDesc, "MemberList")
-	p.register(s, p, pb.Maintenance_ServiceDesc, "Alarm", "Status", "Defragment", "Snapshot")
+	p.register(s, p, pb.Maintenance_ServiceDesc, "Alarm", "Status", "Defragment", "Hash", "HashKV", "Snapshot")
 	p.register(s, p, pb.Auth_ServiceDesc, "AuthStatus", "Authenticate")
 	p.register(s, p.store.quorum.health, healthv1.Health_ServiceDesc, "Check", "List", "Watch")
 	p.registerLocks(s)
@@ -159,8 +159,6 @@ func adviceFor(method string) string {
 		return `there are no users or roles; give each proxy a key with "pbft grant", as in docs/etcd-migration.md`
 	case service == "/etcdserverpb.Cluster/":
 		return `change the replicas with "pbft member"`
-	case name == "Hash", name == "HashKV":
-		return `the replicas compare their states at every checkpoint, and "pbft status" shows the result`
 	case name == "MoveLeader":
 		return `move the primary with "pbft handover"`
 	case name == "Downgrade":

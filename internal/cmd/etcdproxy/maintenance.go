@@ -1,8 +1,10 @@
 package etcdproxy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"hash/fnv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -55,6 +57,36 @@ func (p *proxy) Alarm(ctx context.Context, in *pb.AlarmRequest) (*pb.AlarmRespon
 // Defragment implements pb.MaintenanceServer. It has nothing to do, because a compaction frees the space by itself.
 func (p *proxy) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	return &pb.DefragmentResponse{Header: p.header(p.store.reported.Load())}, nil
+}
+
+// HashKV implements pb.MaintenanceServer. It leaves out the history, which is discarded at other times than in etcd.
+func (p *proxy) HashKV(ctx context.Context, in *pb.HashKVRequest) (*pb.HashKVResponse, error) {
+	now, err := p.store.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	hash, revision := fnv.New32a(), cmp.Or(max(in.GetRevision(), 0), now.Revision)
+	q := op.Request{Kind: op.Range, Span: op.Span{Key: []byte{0}, End: []byte{0}}, Revision: revision}
+	for page := (&op.Op{Kind: op.KindRequest, Request: q}); page != nil; {
+		r, err := p.store.do(ctx, page)
+		if err != nil {
+			return nil, err
+		}
+		for _, kv := range r.Response.Pairs {
+			fmt.Fprintf(hash, "%x %x %d %d %d %d\n", kv.Key, kv.Value, kv.Create, kv.Mod, kv.Version, kv.Lease)
+		}
+		page = r.Response.NextPage(&page.Request)
+	}
+	return &pb.HashKVResponse{
+		Header: p.header(now.Revision), Hash: hash.Sum32(), HashRevision: revision,
+		CompactRevision: cmp.Or(now.Compacted, -1), // etcd reports -1 until the first compaction.
+	}, nil
+}
+
+// Hash implements pb.MaintenanceServer.
+func (p *proxy) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
+	r, err := p.HashKV(ctx, nil)
+	return &pb.HashResponse{Header: r.GetHeader(), Hash: r.GetHash()}, err
 }
 
 // MemberList implements pb.ClusterServer. It must not list the replicas, because clients connect to the listed

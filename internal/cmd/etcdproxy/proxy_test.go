@@ -259,7 +259,6 @@ func TestUnsupportedCallsSayWhatToUseInstead(t *testing.T) {
 		for method, advice := range map[string]string{
 			"/etcdserverpb.Cluster/MemberAdd": "pbft member", "/etcdserverpb.Auth/UserAdd": "pbft grant",
 			"/etcdserverpb.Maintenance/MoveLeader": "pbft handover",
-			"/etcdserverpb.Maintenance/HashKV":     "pbft status",
 		} {
 			err := p.conn.Invoke(t.Context(), method, &pb.StatusRequest{}, &pb.StatusResponse{})
 			wantError(t, err, codes.Unimplemented, advice)
