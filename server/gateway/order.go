@@ -72,6 +72,9 @@ func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names f
 	if err := s.verify(ctx, []request.GroupView{view}); err != nil {
 		return nil, status.Error(codes.Unauthenticated, err.Error())
 	}
+	if s.standIn != nil {
+		s.standIn.AwaitReplicas(ctx)
+	}
 	if err := s.backend.Accepts(); err != nil {
 		return nil, errNotReady(err)
 	}
