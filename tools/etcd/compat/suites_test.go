@@ -147,7 +147,7 @@ func (s *suite) judge(t *testing.T, dir, name string) {
 			t.Logf("attempt %d: %v\n%s", attempt, err, excerpt(out, err))
 		case !strings.Contains(string(out), "--- PASS: "+name+" "):
 			t.Skipf("the test skips itself:\n%s", excerpt(out, nil))
-		case !listed:
+		case !listed || strings.HasPrefix(reason, "Sometimes"):
 			return
 		}
 	}
