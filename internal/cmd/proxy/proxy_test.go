@@ -28,7 +28,9 @@ func serve(t *testing.T, c *replicatest.Cluster) (submit func() error) {
 	go func() { ended <- Serve(t.Context(), ln, o) }()
 	t.Cleanup(func() {
 		conn.Close()
-		<-ended
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
 	})
 	return func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
