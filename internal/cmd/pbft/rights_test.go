@@ -162,7 +162,7 @@ func TestRefusalsGiveNoMisleadingAdvice(t *testing.T) {
 		check(exitFailed, "the metrics or the read right", "known to take part", key, "status")
 		check(exitFailed, "the history right is missing", "replica 0", key, "dump")
 		check(exitRefused, "the read right is missing", "replica 0", key, "evidence")
-		check(exitFailed, "pbft: the read right is missing", "try again", r.keyWith(t, "resolver", "query"), "grants")
+		check(exitFailed, "client: the read right is missing", "try again", r.keyWith(t, "resolver", "query"), "grants")
 		check(exitOK, "give any name a new key", "of its own",
 			"grant", "desk", keyFile(t, filepath.Join(t.TempDir(), "desk.pem")), "--rights", "admin", "--dry-run")
 		check(exitUsage, "member set admins", "another one", "revoke", "admin")
