@@ -57,6 +57,11 @@ func TestHealthOfOneService(t *testing.T) {
 	p.locked(func() { p.ready = errors.New("alone") })
 	p.server.Changed()
 	until(healthv1.HealthCheckResponse_NOT_SERVING)
+	// The services change one after another.
+	if w, err = c.Watch(ctx, &healthv1.HealthCheckRequest{Service: "pbft.v1.CompatService"}); err != nil {
+		t.Fatal(err)
+	}
+	until(healthv1.HealthCheckResponse_NOT_SERVING)
 	for name, want := range map[string]healthv1.HealthCheckResponse_ServingStatus{
 		"pbft.v1.CompatService": healthv1.HealthCheckResponse_NOT_SERVING,
 		"pbft.v1.AdminService":  healthv1.HealthCheckResponse_SERVING, // It can say why the others are not ready.
