@@ -88,7 +88,7 @@ func (r *Replica) isProposalOnItsWay(s *slot) bool {
 	}
 	// A faulty primary can let proposals trickle in, so limit the wait if the others need this replica's vote.
 	needed := !s.committed || r.lastCommitted >= r.h+2*r.c.Interval
-	return r.tick < since+r.c.RetryFirst+r.grace(r.bodySize) &&
+	return r.tick < since+max(r.c.RetryFirst, r.grace(r.bodySize)) &&
 		(!needed || r.tick < s.fetch.since+r.timeout()+r.grace(fairFactor*r.bodySize))
 }
 
