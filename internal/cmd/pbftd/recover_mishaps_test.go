@@ -15,7 +15,6 @@ import (
 
 // withVotes runs a test on a stopped cluster whose hosts have all voted for a seal.
 func withVotes(t *testing.T, test func(*testing.T, *joint)) {
-	longtest.Slow(t)
 	withJoint(t, func(t *testing.T, j *joint) {
 		j.halt()
 		for i := range 4 {
@@ -26,6 +25,7 @@ func withVotes(t *testing.T, test func(*testing.T, *joint)) {
 }
 
 func TestFetchKeepsAStateThatTheQuorumVotedFor(t *testing.T) {
+	longtest.Slow(t)
 	withVotes(t, func(t *testing.T, j *joint) {
 		for i := range 4 {
 			if j.finish(i, exitOK, "agree", "--fetch"); !exists(j.DataDir(i)) {
@@ -37,6 +37,7 @@ func TestFetchKeepsAStateThatTheQuorumVotedFor(t *testing.T) {
 }
 
 func TestARepeatedCommandPrintsTheVoteAgain(t *testing.T) {
+	longtest.Slow(t)
 	withVotes(t, func(t *testing.T, j *joint) {
 		want, err := os.ReadFile(j.path(0, "vote"))
 		j.ok(err)
@@ -48,6 +49,7 @@ func TestARepeatedCommandPrintsTheVoteAgain(t *testing.T) {
 }
 
 func TestAnInterruptedFinishCanOnlyBeCompleted(t *testing.T) {
+	longtest.Slow(t)
 	withVotes(t, func(t *testing.T, j *joint) {
 		for i := range 4 {
 			live := j.DataDir(i)
@@ -92,6 +94,7 @@ func TestFinishDoesNotReplaceDataOfTheRestoredCluster(t *testing.T) {
 }
 
 func TestARemovedReplicaDoesNotFinish(t *testing.T) {
+	longtest.Slow(t)
 	withVotes(t, func(t *testing.T, j *joint) {
 		key := strings.TrimSpace(runs(t, exitOK, "created", "key", j.path(3, "newcomer.pem")))
 		for i := range 3 {
@@ -103,6 +106,7 @@ func TestARemovedReplicaDoesNotFinish(t *testing.T) {
 }
 
 func TestASealFollowsALinkToTheHostsOwnData(t *testing.T) {
+	longtest.Slow(t)
 	withVotes(t, func(_ *testing.T, j *joint) {
 		disk := j.DataDir(0) + "-disk"
 		j.ok(os.Rename(j.DataDir(0), disk), os.Symlink(disk, j.DataDir(0)))
@@ -112,6 +116,7 @@ func TestASealFollowsALinkToTheHostsOwnData(t *testing.T) {
 }
 
 func TestBorrowedDataMustNotLinkToTheHostsFiles(t *testing.T) {
+	longtest.Slow(t)
 	withVotes(t, func(t *testing.T, j *joint) {
 		j.ok(os.Symlink(j.Keys[1], filepath.Join(j.DataDir(0), "notes")))
 		args := []string{"recover", "seal", j.DataDir(0), "--borrowed", "-i=1", "-c", j.path(1, defaultConfig), "--again"}
