@@ -145,11 +145,13 @@ func (r *Replica) resendMissing(to message.ReplicaID, m *message.Status) {
 const forwardsPerStatus = 42
 
 // resendView sends the NewView of the current view to a peer in a lower view. During a view change, it sends the
-// view changes that the peer lacks.
+// view changes that the peer lacks. It leaves out whatever may still have been in transit when the Status was sent,
+// because duplicates would delay a busy peer further, and so cause more duplicates.
 func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
-	p := &r.peers[to]
-	if r.tick < p.viewResendAt {
-		return // This Status was probably sent before the last answer arrived.
+	// The Status reflects what this replica sent before the tick seen. Without an echo, that is the current tick.
+	p, seen := &r.peers[to], min(m.Echo-1, r.tick)
+	if r.tick < p.viewResendAt || seen < r.views.installed {
+		return
 	}
 	w, set := r.view, r.views.lastSet
 	switch {
@@ -160,8 +162,14 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 		r.answer(to, 256+64*len(r.views.last.ViewChanges), r.views.last)
 	case r.status == message.Changing && m.View < r.views.asked:
 		w, set = r.views.asked, nil
+		// Others repair their own losses first. A peer needs longer to process all view changes in a large cluster.
+		wait := min(uint64(max(r.f, 1)-1)*r.c.RetryFirst, r.timeout()/2)
 		for _, h := range r.views.held {
-			if h.m != nil && h.m.NewView >= w {
+			due := h.at+wait <= seen
+			if h.m == r.views.own {
+				due = h.at <= seen && m.HighestViewChange < w
+			}
+			if due && h.m != nil && h.m.NewView >= w {
 				set = append(set, h.m)
 			}
 		}

@@ -190,16 +190,3 @@ func (r *Replica) armNewViewTimer() {
 		r.timers.newView = r.tick + r.timeout()
 	}
 }
-
-// resendOwnViewChange resends this replica's view change, with exponential backoff.
-func (r *Replica) resendOwnViewChange() {
-	t := &r.timers
-	if r.status != message.Changing || r.tick < t.repeat {
-		return
-	}
-	t.repeatEvery = min(2*t.repeatEvery, 8*r.busyInterval())
-	t.repeat = r.tick + t.repeatEvery
-	if own := r.views.held[r.c.Self].m; own != nil && own.NewView == r.views.asked {
-		r.send(Everyone, own)
-	}
-}

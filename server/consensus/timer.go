@@ -17,8 +17,7 @@ type timers struct {
 	latency      uint64 // latency is eight times the mean time from accepting a batch to executing it.
 	accepted     uint64 // accepted is the highest slot.acceptedAt of the executed batches.
 	newView      uint64 // newView is the deadline for the new view, or 0 if it is not armed.
-	repeat       uint64 // repeat is the tick at which this replica resends its view change.
-	repeatEvery  uint64 // repeatEvery is the current interval between those repetitions.
+	repeatEvery  uint64 // repeatEvery is the interval between Status messages during a view change.
 	status       uint64 // status is the tick of the next periodic Status.
 	group, wake  expiry // These are the last fairness timers to expire, for a group and for an application's timer.
 }
@@ -59,7 +58,6 @@ func (r *Replica) onTick(tick uint64, wallUS int64) {
 	r.excuseBacklog()
 	r.checkPrimary()
 	r.weighAccusations()
-	r.resendOwnViewChange()
 	r.askToRejoin()
 	r.sendPeriodicStatus()
 }
@@ -122,7 +120,7 @@ func (r *Replica) sendPeriodicStatus() {
 		t.status = r.tick + every // This replica has just become busy.
 	}
 	if r.tick >= t.status {
-		t.status = r.tick + every
-		r.sendStatus(r.isAwaiting() || !r.heardQuorumWithin(every))
+		t.status, t.repeatEvery = r.tick+every, min(2*t.repeatEvery, 8*r.busyInterval())
+		r.sendStatus(r.isAwaiting() || r.status == message.Changing || !r.heardQuorumWithin(every))
 	}
 }

@@ -35,8 +35,7 @@ func (r *Replica) changeView(w uint64, why Cause) {
 	k := r.record(Record{Kind: RecViewChange, View: w, Msg: m})
 	r.whenDurable(k, countViewChange, w)
 	r.post(Send{To: Everyone, Msg: m, After: k})
-	r.timers.newView = 0
-	r.timers.repeat, r.timers.repeatEvery = r.tick+r.retransmitAfter(), r.retransmitAfter()
+	r.timers.newView, r.timers.repeatEvery = 0, r.retransmitAfter()
 }
 
 // makeViewChange builds the view change for w. It contains the stable certificate and, for each number above that
@@ -92,7 +91,7 @@ func (r *Replica) onViewChange(from message.ReplicaID, m *message.ViewChange) {
 
 // storeViewChange stores a view change and acts on it.
 func (r *Replica) storeViewChange(m *message.ViewChange, digest crypto.Digest) {
-	r.views.held[m.Replica] = heldViewChange{m, digest}
+	r.views.held[m.Replica] = heldViewChange{m, digest, r.tick}
 	if m.Replica != r.c.Self {
 		r.followAbdication(m)
 		r.joinViewChange()

@@ -256,6 +256,7 @@ func TestALargeClusterForwardsFewViewChangesAtATimeButAllInTheEnd(t *testing.T) 
 		nd.do(func(r *Replica) { r.suspect(NoProgress) })
 		c.nodes[2].do(func(r *Replica) { r.onViewChange(nd.Replica.c.Self, nd.views.own) })
 	}
+	c.nodes[2].tick += c.nodes[2].timeout() / 2
 	forwarded := map[message.ReplicaID]bool{}
 	for range askers {
 		c.queue, c.nodes[2].peers[n-1].viewResendAt = nil, 0
@@ -269,6 +270,43 @@ func TestALargeClusterForwardsFewViewChangesAtATimeButAllInTheEnd(t *testing.T) 
 	}
 	if len(forwarded) != askers {
 		t.Errorf("%d different view changes were forwarded, want %d", len(forwarded), askers)
+	}
+}
+
+func TestAViewChangeIsRepeatedOnlyOnEvidenceOfLoss(t *testing.T) {
+	const peer, askedAt = 12, 50
+	for name, test := range map[string]struct {
+		status message.Status
+		want   int
+	}{
+		"the Status crossed it":       {message.Status{Echo: askedAt}, 0},
+		"the peer has it":             {message.Status{Echo: askedAt + 2, HighestViewChange: 1}, 0},
+		"it was lost":                 {message.Status{Echo: askedAt + 2}, 1},
+		"another's is overdue too":    {message.Status{Echo: 10 * askedAt}, 2},
+		"the peer's release is early": {message.Status{}, 2},
+	} {
+		c := newCluster(t, 13, nil)
+		sender, other := c.nodes[2], c.nodes[3]
+		start := sender.tick
+		sender.tick += askedAt
+		other.do(func(r *Replica) { r.suspect(NoProgress) })
+		sender.do(func(r *Replica) { r.suspect(NoProgress) })
+		sender.do(func(r *Replica) { r.onViewChange(3, other.views.own) })
+		if test.status.Echo != 0 {
+			test.status.Echo += start
+		}
+		c.queue = nil
+		sender.do(func(r *Replica) { r.onTick(start+10*askedAt, r.wallUS) })
+		sender.do(func(r *Replica) { r.resendView(peer, &test.status) })
+		got := 0
+		for _, e := range c.queue {
+			if _, ok := e.msg.(*message.ViewChange); ok {
+				got++
+			}
+		}
+		if got != test.want {
+			t.Errorf("%s: %d view changes were sent, want %d", name, got, test.want)
+		}
 	}
 }
 

@@ -36,7 +36,7 @@ type liarRun struct {
 // runs. This only saves time: if a change to the replica alters what the seed does, the remaining runs are tried.
 var bestRuns = map[string]liarRun{
 	"B31 state that never ends":             {4, 9},
-	"B34 data lost, claims to be new":       {4, 137},
+	"B34 data lost, claims to be new":       {4, 95},
 	"B43 colluding primaries fill replicas": {7, 13},
 }
 
