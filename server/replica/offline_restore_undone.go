@@ -96,8 +96,42 @@ func powersAfter(acts []request.Act) (grants map[string]map[string]string, keys 
 	return grants, keys
 }
 
-// maxRecord is the size limit for a saved audit trail, in bytes.
-const maxRecord = 256 << 20
+// These limits on a saved audit trail are in bytes. maxRecord applies both to its text and to the memory that it needs.
+const maxRecord, maxSavedAct = 256 << 20, 1 << 20
+
+// readTrail decodes the output of "pbft audit --json". It takes one act at a time, because a few bytes of JSON can
+// decode to hundreds.
+func readTrail(r io.Reader) (acts []request.Act, err error) {
+	in := &io.LimitedReader{R: io.LimitReader(r, maxRecord), N: maxSavedAct}
+	d, memory := json.NewDecoder(in), 0
+	first, err := d.Token()
+	for ; first == json.Delim('[') && d.More(); in.N = maxSavedAct {
+		var a struct {
+			Serial, Batch uint64
+			Kind, Client  string
+			Changes       []request.Difference
+		}
+		err = d.Decode(&a)
+		memory += 512 + 4*len(a.Kind+a.Client) + 64*cap(a.Changes) // This allows for the maps and warnings of undone.
+		for _, c := range a.Changes {
+			memory += 4 * len(c.Name+c.Before+c.After)
+		}
+		if memory > maxRecord || err != nil && in.N == 0 {
+			return nil, fmt.Errorf("it is too large at act %d: the limits are %d MiB for an act and %d MiB of memory in "+
+				"all; use a backup or a data directory instead", len(acts)+1, maxSavedAct>>20, maxRecord>>20)
+		}
+		if err != nil || a.Serial != uint64(len(acts)+1) {
+			return nil, errors.Join(errPartialTrail, err)
+		}
+		acts = append(acts, request.Act{Serial: a.Serial, Batch: a.Batch, Kind: a.Kind, Client: a.Client, Changes: a.Changes})
+	}
+	if last, _ := d.Token(); last != json.Delim(']') || len(acts) == 0 {
+		return nil, errors.Join(errPartialTrail, err)
+	}
+	return acts, nil
+}
+
+var errPartialTrail = errors.New(`it is not the complete output of "pbft audit --json"`)
 
 // readRecord returns the audit trail in a data directory, a backup or a JSON file, and the last batch that it covers.
 func (o RestoreOptions) readRecord(name string) (acts []request.Act, last uint64, err error) {
@@ -125,18 +159,8 @@ func (o RestoreOptions) readRecord(name string) (acts []request.Act, last uint64
 			return nil, 0, err
 		}
 	default:
-		var saved []struct {
-			Serial, Batch uint64
-			Kind, Client  string
-			Changes       []request.Difference
-		}
-		err := json.NewDecoder(io.LimitReader(f, maxRecord)).Decode(&saved)
-		for _, a := range saved {
-			acts = append(acts,
-				request.Act{Serial: a.Serial, Batch: a.Batch, Kind: a.Kind, Client: a.Client, Changes: a.Changes})
-		}
-		if err != nil || len(acts) == 0 || acts[0].Serial != 1 {
-			return nil, 0, errors.Join(errors.New(`it is not the complete output of "pbft audit --json"`), err)
+		if acts, err = readTrail(f); err != nil {
+			return nil, 0, err
 		}
 		return acts, cmp.Or(acts[len(acts)-1].Batch, math.MaxUint64), nil // Earlier rules do not date their acts.
 	}
@@ -146,9 +170,16 @@ func (o RestoreOptions) readRecord(name string) (acts []request.Act, last uint64
 	return acts, e.LastExecuted(), nil
 }
 
-// loadBackup returns an engine that holds the state of a backup in memory.
-func loadBackup(r io.Reader, from *config.Config) (*execution.Engine, error) {
-	in, err := backup.NewReader(r, from)
+// loadBackup returns an engine that holds the state of a backup in memory. It verifies the whole state first, because
+// anybody can append forged pieces to a genuine header until they fill the memory.
+func loadBackup(r io.ReaderAt, from *config.Config) (*execution.Engine, error) {
+	in, err := backup.NewReader(io.NewSectionReader(r, 0, math.MaxInt64), from)
+	for err == nil {
+		_, err = in.Next()
+	}
+	if errors.Is(err, io.EOF) {
+		in, err = backup.NewReader(io.NewSectionReader(r, 0, math.MaxInt64), from)
+	}
 	if err != nil {
 		return nil, err
 	}
