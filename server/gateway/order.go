@@ -90,7 +90,7 @@ func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r requ
 	if err := request.CheckClient(in.GetClient()); err != nil {
 		return r, invalid("client", "%v", err)
 	}
-	if s.auth == nil && message.Reserved(in.GetClient()) {
+	if s.auth == nil && message.Reserved(s.idInCluster(in.GetClient())) {
 		return r, invalid("client", "%q is reserved for the cluster's own requests; choose another client id", in.GetClient())
 	}
 	if err := checkNumber(names.number, r.Number); err != nil {

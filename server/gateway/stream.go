@@ -311,7 +311,7 @@ func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 			"cluster",
 			len(in.Signature))
 	}
-	if !signed && message.Reserved(h.key.client) {
+	if !signed && message.Reserved(t.s.idInCluster(h.key.client)) {
 		return request.GroupView{}, fmt.Errorf("client %q is reserved for the cluster's own requests; choose another "+
 			"client id", h.key.client)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
@@ -140,5 +141,30 @@ func TestTheProxyReportsTheViewAndIsNotReadyOnceRevoked(t *testing.T) {
 		if got := ask("/readyz", ""); !strings.HasPrefix(got, "503") || !strings.Contains(got, "was revoked") {
 			t.Errorf("after the revocation, /readyz returned %s, want 503 and the reason", got)
 		}
+	})
+}
+
+func TestTheProxyAcceptsTheNameThatItAnnounces(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		addr := r.serveProxy(t, filepath.Join(filepath.Dir(r.file), "admin.pem"))
+		for body, want := range map[string]string{
+			`{"client":"admin"}`: "200",
+			`{"client":"admin","number":1,"kind":"REQUEST_KIND_CONFIG"}`: "501", // Callers must not administer the cluster.
+		} {
+			got := post(t, &http.Client{Transport: testport.Transport()}, "http://"+addr+"/v1/submit", body)
+			if !strings.HasPrefix(got, want) {
+				t.Errorf("%s: got %s, want %s", body, got, want)
+			}
+		}
+		client, err := pbftclient.New(pbftclient.Options{Replicas: []string{addr}, ClientID: "admin"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		if _, err := client.Submit(t.Context(), []byte("a")); err != nil {
+			t.Errorf("on a stream: %v", err)
+		}
+		r.wants(t, exitOK, "admin/admin", "ids", "admin")
 	})
 }
