@@ -137,7 +137,7 @@ func TestADataDirectoryIsExaminedAndDumped(t *testing.T) {
 			t.Errorf("check created %s", name)
 		}
 	}
-	for _, want := range []string{"replica 0 of 1", "orderly stop", "committed up to 6"} {
+	for _, want := range []string{"replica 0 of 1", "log: 1 segment,", "orderly stop", "committed up to 6"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the output of Check does not contain %q:\n%s", want, &out)
 		}

@@ -143,8 +143,8 @@ func checkContent(
 	if err := storage.CheckContinuity(dir, y); err != nil {
 		return nil, err
 	}
-	fmt.Fprintf(out, "log: %d segments, %d bytes, %d records in frames %d to %d; %s\n",
-		stats.Segments, stats.Bytes, records, stats.First, stats.Last, clean)
+	fmt.Fprintf(out, "log: %s, %d bytes, %d records in frames %d to %d; %s\n",
+		countSegments(stats.Segments), stats.Bytes, records, stats.First, stats.Last, clean)
 	start = y.Replica().EpochStart()
 	p := y.Position()
 	found.View, found.Committed = p.View, max(p.LastCommitted, sum.N)
@@ -163,6 +163,13 @@ func checkContent(
 		historyErr = fmt.Errorf("%w: %w", i.Lost, execution.ErrHistory)
 	}
 	return start, historyErr
+}
+
+func countSegments(n int) string {
+	if n == 1 {
+		return "1 segment"
+	}
+	return fmt.Sprintf("%d segments", n)
 }
 
 // lostSave returns the warning that the disk has lost a saved state, although the log still holds all the batches.

@@ -81,7 +81,7 @@ func (p *program) listMembers(ctx context.Context, c *cluster, o *listOptions) e
 	case o.file:
 		err = p.print(file)
 	default:
-		err = p.print(membersTable(m))
+		err = p.print(membersTable(m, c.ownReplica()))
 	}
 	if err != nil || m.Unconfirmed != nil || o.file && !o.write {
 		return err
@@ -94,7 +94,8 @@ func (p *program) listMembers(ctx context.Context, c *cluster, o *listOptions) e
 	return p.renewFiles(ctx, c, m.Config, m.Config, &changeOptions{write: o.write})
 }
 
-func membersTable(m *pbftclient.Membership) []byte {
+// membersTable lists the members. own is the replica whose key this client uses, or -1.
+func membersTable(m *pbftclient.Membership, own int) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "epoch %d", m.Epoch)
 	if m.BeginsAfter > 0 {
@@ -109,6 +110,9 @@ func membersTable(m *pbftclient.Membership) []byte {
 		n, votes := m.Config.Nodes[r.Index], "no"
 		if r.Votes {
 			votes = "yes"
+		}
+		if own >= 0 && r.Index != own && r.State == "refuses" {
+			r.State = "hidden" // Nothing is wrong: a replica's key may read only that replica's status.
 		}
 		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\n",
 			r.Index, n.Addr()+owner(r.Organisation), n.PeerPort, votes, r.State, n.Key)

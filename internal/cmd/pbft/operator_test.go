@@ -54,3 +54,18 @@ func TestAReplicasKeyWithAGrantSeesAllReplicas(t *testing.T) {
 		r.wants(t, exitOK, "\n0 ", "--key", r.Keys[1], "status")
 	})
 }
+
+func TestTheListOfMembersDoesNotBlameReplicasForAnOperatorsKey(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		r.StopReplica(3)
+		out := r.want(t, exitOK, "--key", r.Keys[1], "member", "list")
+		for text, want := range map[string]int{"refuses": 0, " hidden ": 2, " normal ": 1, " unreachable ": 1} {
+			if strings.Count(out, text) != want {
+				t.Errorf("want %q %d times, got:\n%s", text, want, out)
+			}
+		}
+		r.wants(t, exitOK, `"refuses"`, "--key", r.Keys[1], "member", "list", "--json")
+	})
+}

@@ -21,7 +21,7 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 		t.Fatalf("exit code %d: %s", code, b.stderr.String())
 	}
 	file := filepath.Join(dir, "pbft.yaml")
-	if out := b.stdout.String(); !strings.Contains(out, "private key of replica 3, which only localhost may have") ||
+	if out := b.stdout.String(); !strings.Contains(out, "private key of replica 3\n") ||
 		!strings.Contains(out, "--all -c "+file) {
 		t.Errorf("the output lacks the key files or the start command: %s", out)
 	}
@@ -118,4 +118,8 @@ func TestInitForHosts(t *testing.T) {
 			t.Errorf("%s: exit code %d, %q, want %q", test.hosts, code, got, test.want)
 		}
 	}
+}
+
+func TestInitSaysWhichHostMayHaveEachKey(t *testing.T) {
+	runs(t, exitOK, "private key of replica 3, which only d may have", "init", t.TempDir(), "--hosts", "a,b,c,d")
 }

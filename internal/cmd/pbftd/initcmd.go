@@ -201,7 +201,11 @@ func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts
 	line := func(name, what string) { fmt.Fprintf(p.stdout, "  %-16s %s\n", name, what) }
 	line(defaultConfig, fmt.Sprintf("configuration of %d replicas, which every host needs", len(nodes)))
 	for i, n := range nodes {
-		line(filepath.Base(keyFile("", i)), fmt.Sprintf("private key of replica %d, which only %s may have", i, n.Host))
+		what := fmt.Sprintf("private key of replica %d", i)
+		if !config.IsLoopback(n.Host) {
+			what += ", which only " + n.Host + " may have"
+		}
+		line(filepath.Base(keyFile("", i)), what)
 	}
 	if admin != "" {
 		line(adminKey, "private key of "+admin)
