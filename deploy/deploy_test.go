@@ -202,6 +202,24 @@ func TestARollingUpdatePausesEvenIfMinReadySecondsIsIgnored(t *testing.T) {
 	}
 }
 
+// OrderedReady would make every version of Kubernetes honour minReadySeconds, but the second pod would never start.
+func TestPodsStartTogetherBecauseNoneIsReadyAlone(t *testing.T) {
+	if got := valuesOf(t, "kubernetes/statefulset.yaml", "podManagementPolicy"); got[0] != "Parallel" {
+		t.Errorf("podManagementPolicy is %q, want Parallel", got)
+	}
+}
+
+func TestTheRecoveryPodHasTheReplicasUserKeyAndData(t *testing.T) {
+	for _, key := range []string{"runAsUser", "fsGroup", "secretName", "defaultMode", "mountPath", "value"} {
+		want := valuesOf(t, "kubernetes/single/replica.yaml", key)
+		for _, got := range valuesOf(t, "kubernetes/recovery/pod.yaml", key) {
+			if !slices.Contains(want, got) {
+				t.Errorf("%s is %q, but the replica has %q", key, got, want)
+			}
+		}
+	}
+}
+
 func TestNoTwoReplicasShareANode(t *testing.T) {
 	rule := regexp.MustCompile(`podAntiAffinity:\s+requiredDuring\w+:\s+- topologyKey: kubernetes.io/hostname`)
 	for _, manifest := range manifests {
