@@ -124,10 +124,11 @@ type peer struct {
 	sawOwnVote        bool           // sawOwnVote reports whether it has seen any vote from this replica.
 	hasForgotten      bool           // hasForgotten reports whether it has seen a vote that this replica has lost.
 	highestVote       message.PQ     // highestVote is its highest Prepare or Commit, by view and then number.
-	highestViewChange uint64         // highestViewChange is the highest view that it has asked for.
+	highestViewChange uint64         // highestViewChange is the highest view that it has asked for in this run.
 	status            message.Status // status is its last Status.
 	statuses          flow.Throttle  // statuses limits how often it is sent a Status on request.
 	viewResendAt      uint64         // viewResendAt is the earliest tick at which view changes are resent to it.
+	ownResends        flow.Throttle  // ownResends limits how often it is sent this replica's own view change.
 	viewsResent       int            // viewsResent rotates the choice of those view changes.
 	budget            flow.Budget    // budget limits the answers to its Status messages and queries.
 	discounted        int            // discounted is the number of bytes sent to it at a discount in this view.

@@ -73,7 +73,7 @@ func (r *Replica) resumeFromRecords() {
 	r.timers.progressed(r.tick)
 	if r.views.asked > r.view {
 		r.setStatus(message.Changing, fmt.Sprintf("restarted while asking for view %d", r.views.asked))
-		r.timers.repeatEvery = r.retransmitAfter()
+		r.timers.statusEvery = r.retransmitAfter()
 		r.sendOwnCheckpoints()
 		r.storeViewChange(r.views.own, r.views.own.Digest(r.c.Cluster))
 		return

@@ -148,7 +148,7 @@ const forwardsPerStatus = 42
 // view changes that the peer lacks. It leaves out whatever may still have been in transit when the Status was sent,
 // because duplicates would delay a busy peer further, and so cause more duplicates.
 func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
-	// The Status reflects what this replica sent before the tick seen. Without an echo, that is the current tick.
+	// seen is the last tick whose messages the Status can reflect. An Echo of 0 wraps around, and so gives this tick.
 	p, seen := &r.peers[to], min(m.Echo-1, r.tick)
 	if r.tick < p.viewResendAt || seen < r.views.installed {
 		return
@@ -162,15 +162,16 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 		r.answer(to, 256+64*len(r.views.last.ViewChanges), r.views.last)
 	case r.status == message.Changing && m.View < r.views.asked:
 		w, set = r.views.asked, nil
-		// Others repair their own losses first. A peer needs longer to process all view changes in a large cluster.
+		// Each signer gets time to resend its own view change, which takes longer in a large cluster.
 		wait := min(uint64(max(r.f, 1)-1)*r.c.RetryFirst, r.timeout()/2)
 		for _, h := range r.views.held {
-			due := h.at+wait <= seen
-			if h.m == r.views.own {
-				due = h.at <= seen && m.HighestViewChange < w
-			}
-			if due && h.m != nil && h.m.NewView >= w {
+			switch own := h.m == r.views.own; {
+			case h.m == nil || h.m.NewView < w || h.at > seen:
+			case !own && h.at+wait <= seen:
 				set = append(set, h.m)
+			case own && m.HighestViewChange < w && p.ownResends.Allow(r.tick, min(r.timers.statusEvery/2, r.busyInterval())):
+				r.send(int(to), h.m) // It bypasses the budget, which a faulty replica's large view change could use up.
+				p.viewResendAt = r.tick + r.ticksTo(int(to))
 			}
 		}
 	default:

@@ -17,7 +17,7 @@ type timers struct {
 	latency      uint64 // latency is eight times the mean time from accepting a batch to executing it.
 	accepted     uint64 // accepted is the highest slot.acceptedAt of the executed batches.
 	newView      uint64 // newView is the deadline for the new view, or 0 if it is not armed.
-	repeatEvery  uint64 // repeatEvery is the interval between Status messages during a view change.
+	statusEvery  uint64 // statusEvery is the interval between Status messages during a view change.
 	status       uint64 // status is the tick of the next periodic Status.
 	group, wake  expiry // These are the last fairness timers to expire, for a group and for an application's timer.
 }
@@ -111,7 +111,7 @@ func (r *Replica) sendPeriodicStatus() {
 	case r.status == message.Starting:
 		every = r.retryAfter()
 	case r.status == message.Changing:
-		every = r.timers.repeatEvery
+		every = r.timers.statusEvery
 	case r.isAwaiting():
 		every = r.busyInterval()
 	}
@@ -120,7 +120,7 @@ func (r *Replica) sendPeriodicStatus() {
 		t.status = r.tick + every // This replica has just become busy.
 	}
 	if r.tick >= t.status {
-		t.status, t.repeatEvery = r.tick+every, min(2*t.repeatEvery, 8*r.busyInterval())
+		t.status, t.statusEvery = r.tick+every, min(2*t.statusEvery, 8*r.busyInterval())
 		r.sendStatus(r.isAwaiting() || r.status == message.Changing || !r.heardQuorumWithin(every))
 	}
 }

@@ -35,7 +35,7 @@ func (r *Replica) changeView(w uint64, why Cause) {
 	k := r.record(Record{Kind: RecViewChange, View: w, Msg: m})
 	r.whenDurable(k, countViewChange, w)
 	r.post(Send{To: Everyone, Msg: m, After: k})
-	r.timers.newView, r.timers.repeatEvery = 0, r.retransmitAfter()
+	r.timers.newView, r.timers.statusEvery = 0, r.retransmitAfter()
 }
 
 // makeViewChange builds the view change for w. It contains the stable certificate and, for each number above that

@@ -260,7 +260,7 @@ func TestALargeClusterForwardsFewViewChangesAtATimeButAllInTheEnd(t *testing.T) 
 	forwarded := map[message.ReplicaID]bool{}
 	for range askers {
 		c.queue, c.nodes[2].peers[n-1].viewResendAt = nil, 0
-		c.nodes[2].do(func(r *Replica) { r.resendView(n-1, new(message.Status)) })
+		c.nodes[2].do(func(r *Replica) { r.resendView(n-1, &message.Status{HighestViewChange: 1}) })
 		if len(c.queue) > 1 {
 			t.Fatalf("one Status was answered with %d view changes, want at most 1", len(c.queue))
 		}
@@ -268,8 +268,8 @@ func TestALargeClusterForwardsFewViewChangesAtATimeButAllInTheEnd(t *testing.T) 
 			forwarded[e.msg.(*message.ViewChange).Replica] = true
 		}
 	}
-	if len(forwarded) != askers {
-		t.Errorf("%d different view changes were forwarded, want %d", len(forwarded), askers)
+	if len(forwarded) != askers-1 {
+		t.Errorf("%d different view changes were forwarded, want %d", len(forwarded), askers-1)
 	}
 }
 
@@ -279,11 +279,11 @@ func TestAViewChangeIsRepeatedOnlyOnEvidenceOfLoss(t *testing.T) {
 		status message.Status
 		want   int
 	}{
-		"the Status crossed it":       {message.Status{Echo: askedAt}, 0},
-		"the peer has it":             {message.Status{Echo: askedAt + 2, HighestViewChange: 1}, 0},
-		"it was lost":                 {message.Status{Echo: askedAt + 2}, 1},
-		"another's is overdue too":    {message.Status{Echo: 10 * askedAt}, 2},
-		"the peer's release is early": {message.Status{}, 2},
+		"the Status crossed it":    {message.Status{Echo: askedAt}, 0},
+		"the peer has it":          {message.Status{Echo: askedAt + 2, HighestViewChange: 1}, 0},
+		"it was lost":              {message.Status{Echo: askedAt + 2}, 1},
+		"another's is overdue too": {message.Status{Echo: 10 * askedAt}, 2},
+		"the Status has no echo":   {message.Status{}, 2},
 	} {
 		c := newCluster(t, 13, nil)
 		sender, other := c.nodes[2], c.nodes[3]
@@ -307,6 +307,22 @@ func TestAViewChangeIsRepeatedOnlyOnEvidenceOfLoss(t *testing.T) {
 		if got != test.want {
 			t.Errorf("%s: %d view changes were sent, want %d", name, got, test.want)
 		}
+	}
+}
+
+func TestAReplicaRepeatsItsOwnViewChangeEvenIfThePeersBudgetIsSpent(t *testing.T) {
+	c := newCluster(t, 4, nil)
+	c.nodes[2].do(func(r *Replica) { r.suspect(NoProgress) })
+	c.queue = nil
+	c.nodes[2].do(func(r *Replica) {
+		r.budget(3).SpendReserve(2 * r.c.StatusBudget)
+		r.budget(3).SpendReserve(r.c.StatusBudget / 16)
+		for range 10 {
+			r.resendView(3, new(message.Status))
+		}
+	})
+	if len(c.queue) != 1 {
+		t.Errorf("ten Status messages were answered with %d view changes, want 1", len(c.queue))
 	}
 }
 
