@@ -14,7 +14,7 @@ func (k owners) read(v scalar) error {
 	if _, empty := o[""]; empty || len(o) != len(strings.Fields(v.text))+strings.Count(v.text, ",") {
 		return must("consist of entries NAME=INDEX,KEY that are separated by spaces, and list no member twice")
 	}
-	if err := rules.CheckNames(o.Names()...); err != nil {
+	if err := o.Check(); err != nil {
 		return must("have valid names").withAdvice("%v", err)
 	}
 	*k.field = o.String()

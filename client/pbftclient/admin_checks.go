@@ -8,6 +8,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/health"
 	"github.com/pbft-go/pbft/internal/rules"
 )
@@ -92,14 +93,27 @@ func (m *members) lacksSupport(i int, next *config.Config) string {
 }
 
 // checkRemaining refuses a change that takes a replica out of service, unless the remaining replicas form a quorum.
+// That must also hold in each later epoch in which a replica leaves.
 func (m *members) checkRemaining(next *config.Config) error {
+	later := members{Latest: new(*m.Latest), status: slices.Clone(m.status)}
+	takeOut := func(i int, removed bool) error {
+		err := later.checkWithout(i, removed)
+		later.Voters = slices.DeleteFunc(slices.Clone(later.Voters), func(k int) bool { return removed && k == i })
+		later.status[i] = ReplicaStatus{}
+		return err
+	}
 	for i, old := range m.Config.Nodes {
 		n, s := next.Nodes[i], m.status[i].Claim
 		staysUp := n.Addr() == old.Addr() && n.PeerPort == old.PeerPort && n.Key == s.GetNextKey() && m.status[i].takesPart()
 		if old.Removed || n == old || staysUp {
 			continue
 		}
-		if err := m.checkWithout(i, n.Removed && m.votes(i)); err != nil {
+		if err := takeOut(i, n.Removed); err != nil {
+			return err
+		}
+	}
+	for _, i := range founding.Owners(next).Leavers() {
+		if err := takeOut(i, true); err != nil {
 			return err
 		}
 	}

@@ -161,7 +161,8 @@ func (m *members) joining() int {
 }
 
 // AwaitEpoch waits until a quorum of the replicas has entered the given epoch or a later one. After [Client.Apply] has
-// ordered a change, this is when the change takes effect. AwaitEpoch fails if ctx ends first.
+// ordered a change, this is when the change takes effect. If replicas are leaving one by one, AwaitEpoch also waits for
+// the last of them. It fails if ctx ends first.
 func (c *Client) AwaitEpoch(ctx context.Context, epoch uint64) error {
 	ctx, v, done, err := c.openView(ctx)
 	if err != nil {
@@ -186,7 +187,10 @@ func (c *Client) AwaitEpoch(ctx context.Context, epoch uint64) error {
 // hasEntered reports whether the view's last resolution found the cluster in the given epoch or a later one.
 func hasEntered(v *clusterview.View, epoch uint64) bool {
 	voters := v.Voters()
-	entered := voters.Where(func(i int) bool { return v.Found.Responses[i].GetPresent().GetEpoch() >= epoch })
+	entered := voters.Where(func(i int) bool {
+		now := v.Found.Responses[i].GetPresent()
+		return now.GetEpoch() >= epoch && (!v.Known.Changed() || rules.OwnersOf(membership.SettingsOf(now)).Leavers() == nil)
+	})
 	// If the replicas run a release that keeps no proofs, too few of them may remain to confirm the epoch after a member
 	// has left. However, a quorum confirmed these members a moment ago, so any f+1 of them still include a correct
 	// replica.

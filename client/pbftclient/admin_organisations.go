@@ -66,20 +66,25 @@ func readNewcomer(text []byte, name string, c *config.Config) (*founding.Descrip
 	return d, nil
 }
 
-// RemoveOrganisation removes an organisation's replica and administrators, revokes its clients and those that they
+// RemoveOrganisation removes an organisation's replicas and administrators, revokes its clients and those that they
 // manage, and adjusts admin_quorum. Its approvals cease to count, and its open proposals become void.
 //
-// Only one replica can leave per epoch. If the organisation has several, first use [RemoveReplica] on all but one.
+// Several replicas leave in successive epochs, without further approval. [Client.AwaitEpoch] waits for all of them.
 func RemoveOrganisation(name string) Edit {
 	return Edit{ofReplica: true, apply: func(m *members, p *Plan) error {
 		if err := p.expel(m, name); err != nil {
 			return err
 		}
 		p.After.AdminQuorum = founding.FitQuorum(p.Before, p.After.Admins)
+		owners := founding.Owners(p.Before)
+		staying := slices.DeleteFunc(slices.Clone(m.Voters), func(i int) bool { return owners[strconv.Itoa(i)] == name })
 		switch {
 		case p.Replica < 0:
 			return nil
-		case len(m.Voters) == 4 && m.votes(p.Replica):
+		case len(staying) < 3:
+			return fmt.Errorf("%d replicas would be left, and it takes 4 to tolerate a faulty one: add replicas first",
+				len(staying))
+		case len(staying) == 3:
 			return fmt.Errorf("3 replicas would be left, and it takes 4 to tolerate a faulty one: "+
 				"put another organisation in its place with \"pbft org add FILE --replace %s\"", name)
 		}
@@ -87,30 +92,27 @@ func RemoveOrganisation(name string) Edit {
 	}}
 }
 
-// expel plans the removal of an organisation's administrators and clients, and sets p.Replica to its replica.
+// expel plans the removal of an organisation's administrators and clients. It sets p.Replica to the replica that the
+// caller must remove or replace, and lists the others as rules.Leaving. That includes one without a vote, which could
+// otherwise invalidate the proposal by getting its vote.
 func (p *Plan) expel(m *members, name string) error {
 	owners := founding.Owners(p.Before)
 	if !owners.Has(name) {
 		return invalidf("there is no organisation %q among %q; \"pbft org name\" names the members", name, owners.Names())
 	}
-	var steps []string
 	for i := range p.Before.Nodes {
 		if owners[strconv.Itoa(i)] != name {
 			continue
 		}
-		// A voter leaves last, because it may have to be replaced rather than removed.
-		if p.Replica < 0 || !m.votes(p.Replica) {
+		// A voter goes first, because it may have to be replaced. One that is down is the easiest to do without.
+		if p.Replica < 0 || m.votes(i) && (!m.votes(p.Replica) || !m.status[i].takesPart()) {
 			p.Replica, i = i, p.Replica
 		}
 		if i >= 0 {
-			steps = append(steps, fmt.Sprintf(`"pbft member remove %d --wait"`, i))
+			owners[strconv.Itoa(i)] = rules.Leaving
 		}
 	}
-	if len(steps) > 0 {
-		return fmt.Errorf("%s has several replicas, and only one can safely leave at a time\n"+
-			"run %s, and then repeat this command\neach step needs its own approvals, and must leave 4 voters, "+
-			"so add replicas first if necessary", name, strings.Join(steps, ", then "))
-	}
+	p.After.Organisations = owners.String()
 	p.After.Admins = slices.DeleteFunc(p.After.Admins, func(key string) bool { return owners[key] == name })
 	p.note.Organisation = name
 	return nil

@@ -1,6 +1,7 @@
 package pbftclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -122,6 +123,8 @@ func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (
 	switch {
 	case err != nil:
 		return nil, err
+	case v.Known.Changed() && len(founding.Owners(m.Config).Leavers()) > 0: // The next removal would void a proposal.
+		return nil, errPending
 	case m.Pending && v.Found.InForce(m.Digest) &&
 		(m.Config.AdminQuorum > 1 || edit.ofReplica && m.Config.RulesVersion > 0):
 		// The pending change is only a rejoin. A faulty replica can request one rejoin after another, so neither a
@@ -147,7 +150,10 @@ func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (
 		p.Unneeded = true
 		return p, nil
 	}
-	if err := m.checkSupport(&next, force); err != nil {
+	if p.After = founding.Final(&next); !slices.Equal(p.After.Nodes, next.Nodes) {
+		err = m.checkRemaining(&next)
+	}
+	if err := cmp.Or(err, m.checkSupport(p.After, force)); err != nil {
 		return nil, err
 	}
 	p.Changes, p.op = describeChange(m.Config, &next), (&Change{From: m.Digest, Settings: settings}).AppendOp(nil)

@@ -187,7 +187,7 @@ func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*
 	if err != nil {
 		return nil, fmt.Errorf("this program does not understand proposal %s, and may need an upgrade: %w", id, err)
 	}
-	if err := a.checkSupport(next, force); err != nil {
+	if err := a.checkSupport(founding.Final(next), force); err != nil {
 		return nil, err
 	}
 	approvals := len(r.Approvals)
@@ -199,7 +199,7 @@ func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*
 			return nil, err
 		}
 	}
-	p.Before, p.After, p.removesCaller = a.Config, next, !slices.Contains(next.Admins, a.own)
+	p.Before, p.After, p.removesCaller = a.Config, founding.Final(next), !slices.Contains(next.Admins, a.own)
 	return p, nil
 }
 

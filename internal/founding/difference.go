@@ -15,11 +15,19 @@ import (
 const HolderPower = "give any name a new key and any rights, and so act as that client, unless a space protects it"
 
 // Difference describes every difference between the shared values of two configurations, one to a line. The Warnings
-// about the new configuration follow, in lines that begin with "warning: ".
-func Difference(from, to *config.Config) []string {
+// about the new configuration follow, in lines that begin with "warning: ". Replicas that are to leave in later epochs
+// count as removed.
+func Difference(from, first *config.Config) []string {
+	to := Final(first)
 	was, is := Owners(from), Owners(to)
 	lines := slices.Concat(describeOwners(from, to, was, is), describeNodes(from.Nodes, to.Nodes, was, is),
 		describeAdmins(from.Admins, to.Admins, was, is), describeValues(from, to))
+	for _, i := range Owners(first).Leavers() {
+		lines = append(lines, "let "+was.Replica(i)+" leave in a later epoch, without further approval")
+		if n := first.Nodes[i]; i >= len(from.Nodes) || n != from.Nodes[i] {
+			lines = append(lines, fmt.Sprintf("until then, move it to %s (peer port %d)", n.Addr(), n.PeerPort))
+		}
+	}
 	if OfOneParty(from) && OfOneParty(to) {
 		return lines
 	}

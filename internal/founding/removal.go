@@ -2,6 +2,7 @@ package founding
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/protocol"
@@ -36,4 +37,15 @@ func Revocation(name string) []string {
 func Renamed(from, to *config.Config) map[string]string {
 	_, renamed := rules.Departures(config.EncodeValues(from.Agreed()), config.EncodeValues(to.Agreed()))
 	return renamed
+}
+
+// Final returns the configuration that c becomes once the replicas that it lists as rules.Leaving have left.
+func Final(c *config.Config) *config.Config {
+	final := *c
+	final.Nodes = slices.Clone(c.Nodes)
+	for _, i := range Owners(c).Leavers() {
+		final.Nodes[i] = config.Node{Removed: true}
+	}
+	final.Organisations = Owners(&final).String()
+	return &final
 }

@@ -72,6 +72,10 @@ func Canonical(settings []byte) []byte {
 	if err != nil {
 		return settings
 	}
+	return s.encode()
+}
+
+func (s *Settings) encode() []byte {
 	all := append(s.Agreed(), s.Addresses()...)
 	b := crypto.AppendU32(nil, uint32(len(all)))
 	for _, v := range all {

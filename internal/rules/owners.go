@@ -66,6 +66,9 @@ func Departures(before, after []byte) (leaving []string, renamed map[string]stri
 			holders[key] = is[strings.TrimPrefix(node, "nodes[")]
 		}
 	}
+	isLeaving := func(_, name string) bool { return name == Leaving } // Such a replica counts as gone already.
+	maps.DeleteFunc(was, isLeaving)
+	maps.DeleteFunc(holders, isLeaving)
 	renamed = map[string]string{}
 	for _, name := range slices.DeleteFunc(was.Names(), is.Has) {
 		for _, member := range was.Members(name) {
@@ -127,7 +130,7 @@ func (s *Settings) checkOwners() error {
 	if o.String() != s.Organisations {
 		return badOwners.Err()
 	}
-	return CheckNames(o.Names()...)
+	return o.Check()
 }
 
 var (

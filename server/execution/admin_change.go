@@ -68,7 +68,7 @@ func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.E
 		err = e.checkStep(&old, &p, next)
 	}
 	if err == nil {
-		err = e.checkChange(version, &old, &p, next)
+		err = e.checkChange(version, &old, &p, next, rules.OwnersOf(settings).Leavers())
 	}
 	if err != nil {
 		return nil, err
@@ -140,10 +140,15 @@ func (e *Engine) checkStep(old, p *message.Params, next *message.Epoch) error {
 // checkChange refuses a change that would stop the cluster or that conflicts with the state. It may postpone
 // next.Boundary to suit the new checkpoint interval, unless the boundary has already been fixed by an earlier
 // request.
-func (e *Engine) checkChange(version uint64, old, p *message.Params, next *message.Epoch) error {
+func (e *Engine) checkChange(version uint64, old, p *message.Params, next *message.Epoch, leavers []int) error {
+	for _, i := range leavers { // Approvers are told that these replicas go, so none of them may bring in a key.
+		if i >= old.N || !bytes.Equal(old.Keys[i], p.Keys[i]) {
+			return rules.NotALeaver.Err(i)
+		}
+	}
 	votes := 0
 	for i := range next.Replicas {
-		if i < p.N && p.Keys[i] != nil && old.Keys[i] != nil && next.Replicas[i].Number > 0 {
+		if i < p.N && p.Keys[i] != nil && old.Keys[i] != nil && next.Replicas[i].Number > 0 && !slices.Contains(leavers, i) {
 			votes++
 		}
 	}
@@ -182,7 +187,7 @@ func (e *Engine) adoptParams() {
 	if now := e.epochs.now; now != nil {
 		p := e.paramsOf(now)
 		p.Epoch = e.cfg.Epoch
-		e.cfg.Params = p
+		e.cfg.Params, e.leavers = p, rules.OwnersOf(now.Settings).Leavers()
 		e.store.SetLimit(limitOf(&e.cfg))
 	}
 }

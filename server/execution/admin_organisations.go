@@ -2,12 +2,15 @@ package execution
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/message"
 )
 
 // The settings say which organisation each replica and administrator belongs to. For a client, a mark says so.
@@ -93,6 +96,29 @@ func (e *Engine) reassignClients(
 		}
 	}
 	return acts
+}
+
+// leaverIsDue reports whether the next batch orders the removal of a replica that is listed as rules.Leaving.
+func (e *Engine) leaverIsDue() bool {
+	return len(e.leavers) > 0 && e.epochs.now != nil && e.epochs.next == nil
+}
+
+// retireLeaver orders an epoch without the first replica that is waiting to leave. It runs before the first request of
+// the current epoch, so nobody can forestall it, and checkStep lets no other voter retire with it. checkChange has
+// already made sure that enough voters remain.
+func (e *Engine) retireLeaver(x *consensus.Exec) {
+	if !e.leaverIsDue() {
+		return
+	}
+	_, next := e.nextEpoch(x)
+	settings, err := rules.Retire(next.Settings, e.leavers[0])
+	p, invalid := e.cfg.Settle(settings)
+	if err := cmp.Or(err, invalid); err != nil {
+		panic(fmt.Sprintf("execution: cannot remove replica %d: %v (a bug: please report it)", e.leavers[0], err))
+	}
+	e.recordAct(request.Act{Kind: request.ActChange, Changes: compareSettings(next.Settings, settings)})
+	next.Config, next.Settings, next.Replicas[e.leavers[0]] = p.ConfigDigest, settings, message.Incarnation{}
+	e.epochs.next = next
 }
 
 // nameMembers adds to an act the organisations of the replicas and administrators that it mentions. The names are

@@ -117,6 +117,7 @@ type Engine struct {
 	lastTimeUS int64
 	executed   uint64 // the number of operations executed, not counting duplicates
 	epochs     epochs
+	leavers    []int // the replicas that epochs.now lists as rules.Leaving, unless it is nil
 
 	run       batchRun // the working memory for the batch being executed
 	out       Output   // the output of that batch

@@ -160,6 +160,7 @@ func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
 		panic(fmt.Sprintf("execution: batch %d must not be executed: %v", x.N, err))
 	}
 	e.openTrail()
+	e.retireLeaver(x)
 	out.Executed.Skipped = e.takeRejoins(x)
 	if e.cfg.Limits.Signed {
 		// This also skips the requests to rejoin, because no grant covers them.

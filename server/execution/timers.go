@@ -40,6 +40,8 @@ func (e *Engine) settleTime(x *consensus.Exec) (advances bool) {
 func (e *Engine) wakeUS() int64 {
 	atUS, ok := e.store.NextTimer()
 	switch {
+	case e.leaverIsDue():
+		return 1 // Even an idle cluster must order a batch, and replace a primary that withholds it.
 	case !ok && e.leadUS() > 0:
 		return e.nextTickUS(math.MaxInt64)
 	case !ok || e.cfg.RulesVersion < rules.TimersSince:

@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
@@ -140,6 +141,9 @@ type founder struct {
 func newFounder(cfg *config.Config, index int, keyFile string) (f *founder, err error) {
 	if err := checkPlace(cfg, index); err != nil {
 		return nil, err
+	}
+	if leavers := rules.ParseOwners(cfg.Organisations).Leavers(); len(leavers) > 0 { // They would keep their votes.
+		return nil, fmt.Errorf("the new configuration lists the replicas %v as %s: remove them", leavers, rules.Leaving)
 	}
 	f = &founder{keyring: keyring{cluster: cfg.ClusterID, index: index, keyFile: keyFile}, cfg: cfg}
 	f.key, err = f.keyFor(cfg)

@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 )
@@ -228,13 +229,13 @@ func (p *program) complete(ctx context.Context, c *cluster, x *change, e pbftcli
 			return err
 		}
 		latest, err := c.Found.Latest()
-		if err == nil && latest.Pending {
+		if err == nil && (latest.Pending || founding.Owners(latest.Config).Has(rules.Leaving)) {
 			err = c.awaitEpoch(ctx, latest.Epoch)
 		}
 		if err != nil {
 			return err
 		}
-		return p.renewFiles(ctx, c, latest.Config, latest.Config, x.changeOptions)
+		return p.renewFiles(ctx, c, founding.Final(latest.Config), latest.Config, x.changeOptions)
 	}
 	if x.After == nil || e.Epoch == 0 {
 		return nil

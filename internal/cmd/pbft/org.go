@@ -14,7 +14,7 @@ import (
 func (p *program) orgCommand() *cobra.Command {
 	remove := p.editCommand(&cobra.Command{
 		Use:   "remove NAME",
-		Short: "Remove an organisation with its replica, its administrators and its clients",
+		Short: "Remove an organisation with its replicas, its administrators and its clients",
 		Args:  cli.Args(1, 1, "the name of an organisation"),
 	}, editor{parse: func(args []string) (pbftclient.Edit, error) { return pbftclient.RemoveOrganisation(args[0]), nil }})
 	name := p.editCommand(&cobra.Command{

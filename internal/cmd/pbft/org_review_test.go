@@ -58,8 +58,9 @@ func TestOrgCommandsExplainTheirRefusals(t *testing.T) {
 		r, north, south, east, _ := consortium(t)
 		_, file, _ := r.newcomer(t, "")
 		north.wants(t, exitUsage, "a name must have", "org", "add", file, "--name=x=0 y", "--dry-run")
-		approveAll(t, north.propose(t, "org", "name", "west=1,2"), south, east)
-		north.wants(t, exitFailed, `"pbft member remove 2 --wait", then "pbft member remove 3 --wait", and then`,
-			"org", "remove", "west")
+		approveAll(t, north.propose(t, "org", "name", "west=2"), south, east)
+		north.wants(t, exitFailed, "2 replicas would be left", "org", "remove", "west")
+		north.wants(t, exitFailed, "3 replicas would be left", "org", "add", file, "--name=coast", "--replace=west")
+		north.wants(t, exitUsage, "a name must have", "org", "name", "LEAVING="+south.key)
 	})
 }

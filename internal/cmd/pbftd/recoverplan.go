@@ -71,6 +71,7 @@ func (e *edits) derive(p *plan, own *config.Config, epoch uint64, settings []byt
 	if err != nil {
 		return nil, err
 	}
+	next = founding.Final(next)
 	for _, v := range e.list {
 		if err := e.edit(next, v.Name, v.Value); err != nil {
 			return nil, cli.Misused(fmt.Errorf("--%s: %w", v.Name, err))

@@ -256,6 +256,7 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 	if err != nil {
 		return nil, b.explain(fmt.Errorf("cannot read its settings: %w", err))
 	}
+	next = founding.Final(next)
 	hosts := r.hosts
 	if hosts == nil {
 		hosts = slices.Repeat([]string{"localhost"}, next.NumReplicas())
