@@ -27,6 +27,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/identity"
@@ -54,6 +55,8 @@ type port struct {
 type lab struct {
 	dir     string
 	began   time.Time // began precedes the start of every process.
+	env     []string  // env is added to the environment of new processes.
+	config  *config.Config
 	cluster crypto.ClusterID
 	ports   map[string]port
 	keys    map[string]tls.Certificate
@@ -63,7 +66,7 @@ type lab struct {
 func (l *lab) command(line string) *exec.Cmd {
 	args := strings.Fields(line)
 	cmd := exec.Command(filepath.Join(l.dir, args[0]), args[1:]...)
-	cmd.Dir, cmd.Env = l.dir, []string{"GOMEMLIMIT=256MiB", "GOMAXPROCS=2", "HOME=" + l.dir}
+	cmd.Dir, cmd.Env = l.dir, append([]string{"GOMEMLIMIT=256MiB", "GOMAXPROCS=2", "HOME=" + l.dir}, l.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return cmd
 }
@@ -104,14 +107,13 @@ func newLab(t *testing.T, settings ...string) *lab {
 		"misc: {network_timeout: 3600}\n" + // Webhooks that time out would drain their queues on a slow machine.
 		strings.Join(settings, "\n")
 	must(0, os.WriteFile(file, append(must(os.ReadFile(file)), more...), 0o600))
-	c := must(config.Load(file))
-	l.cluster = c.ClusterID
-	for i, n := range c.Nodes {
-		pprof := testport.Addr(testport.Reserve(t))
-		p := l.start(t, fmt.Sprint("pbftd -i ", i, " --pprof ", pprof), n.Addr(), "localhost")
-		l.ports[fmt.Sprint("public", i)] = p
-		l.ports[fmt.Sprint("peer", i)] = port{p.Process, n.PeerAddr(), p.log, "proofs.pbft"}
-		l.ports[fmt.Sprint("pprof", i)] = port{p.Process, pprof, p.log, ""}
+	l.config = must(config.Load(file))
+	l.cluster = l.config.ClusterID
+	for i := range l.config.Nodes {
+		name := fmt.Sprint("replica-", i)
+		key, _, err := pbftclient.ReadKey(filepath.Join(l.dir, name+".pem"))
+		l.keys[name] = must(identity.ClientCertificate(must(key, err), "replica"))
+		l.startReplica(t, i)
 	}
 	output(t, l.command("pbft status --wait"))
 	for name, ids := range map[string]int{"eve": 0, "alice": 4, "bob": 100, "carol": 100, "dave": 4, "proxy": 100} {
@@ -123,6 +125,20 @@ func newLab(t *testing.T, settings ...string) *lab {
 		l.serve(t, name, "pbft", command)
 	}
 	return l
+}
+
+func (l *lab) startReplica(t *testing.T, i int) {
+	n, pprof := l.config.Nodes[i], testport.Addr(testport.Reserve(t))
+	p := l.start(t, fmt.Sprint("pbftd -i ", i, " --pprof ", pprof), n.Addr(), "localhost")
+	l.ports[fmt.Sprint("public", i)] = p
+	l.ports[fmt.Sprint("peer", i)] = port{p.Process, n.PeerAddr(), p.log, "proofs.pbft"}
+	l.ports[fmt.Sprint("pprof", i)] = port{p.Process, pprof, p.log, ""}
+}
+
+// kill kills the process, and waits until its ports are free.
+func (p port) kill() {
+	must(0, p.Kill())
+	must(p.Wait())
 }
 
 // serve starts a command of pbft whose last flag takes an address, and adds that port under the given name.
@@ -163,6 +179,13 @@ func (x *trial) saw(v any) {
 	x.last.Store(text)
 	if x.want.MatchString(text) {
 		x.seen.Store(true)
+	}
+}
+
+// concludes is like saw for a trial's last observation, so it fails at once if that is not the expected text.
+func (x *trial) concludes(v ...any) {
+	if x.saw(fmt.Sprint(v...)); !x.seen.Load() {
+		x.Fatalf("got %q, want %q", x.last.Load(), x.want)
 	}
 }
 
@@ -248,6 +271,19 @@ func (x *trial) fetch(c net.Conn, path string) string {
 	fmt.Fprintf(c, "GET %s HTTP/1.0\r\n\r\n", path)
 	response, _ := io.ReadAll(c)
 	return string(response)
+}
+
+// metric returns the value of a metric. A busy replica leaves some metrics out, so it may take several scrapes.
+func (x *trial) metric(name string) uint64 {
+	line := regexp.MustCompile(`\n` + regexp.QuoteMeta(name) + ` (\d+)\n`)
+	var match []string
+	testport.Until(x, "the replica reports "+name, func() bool {
+		c := x.dial()
+		defer c.Close()
+		match = line.FindStringSubmatch(x.fetch(c, "/metrics"))
+		return match != nil
+	})
+	return must(strconv.ParseUint(match[1], 10, 64))
 }
 
 func (x *trial) client() *grpc.ClientConn {

@@ -68,16 +68,33 @@ func attestsHistory(x *trial) {
 
 // keepsDeliveringProofs makes one call at a time with each key, so calls wait only if all strangers share one turn.
 func keepsDeliveringProofs(x *trial) {
-	in := &wire.Raw{Data: must(proto.Marshal(&pbftv1.ExchangeProofsRequest{Proofs: make([][]byte, 150*kib)}))}
-	for who := range x.keys {
-		stranger := x.as(who, "peer0")
+	x.floodsWithProofs([]string{"alice", "bob", "carol", "dave", "eve", "grace", "heidi", "proxy"}, "replica-1")
+}
+
+// floodsWithProofs expects the callers to share one turn with pauses, and each of the others to overtake their queue.
+func (x *trial) floodsWithProofs(callers []string, others ...string) {
+	const waits = `\[select\]:\n.*\.ExchangeProofs\(`
+	in := &wire.Raw{Data: must(proto.Marshal(&pbftv1.ExchangeProofsRequest{Proofs: make([][]byte, 50*kib)}))}
+	var ended atomic.Int64
+	for _, who := range callers {
+		caller := x.as(who, "peer0")
 		x.keepCalling(func() {
-			c := stranger.client() // A connection without a link may carry only one such call.
+			c := caller.client() // A connection without a link may carry only one such call.
 			defer c.Close()
 			_ = c.Invoke(x.Context(), proofs, in, new(wire.Raw)) // The proofs are invalid.
+			ended.Add(1)
 		})
 	}
-	x.pauses(2, `\[select\]:\n.*\.ExchangeProofs\(`, `proto\.Unmarshal\(.*\n.*\n.*\.ExchangeProofs\(`)
+	x.pauses(2, waits, `proto\.Unmarshal\(.*\n.*\n.*\.ExchangeProofs\(`)
+	for _, who := range others {
+		testport.Until(x, who+" overtakes most of the waiting calls", func() bool {
+			before, c := ended.Load(), x.as(who, "peer0").client()
+			defer c.Close()
+			waiting := len(regexp.MustCompile(waits).FindAllString(x.stacks(), -1))
+			err := c.Invoke(x.Context(), proofs, new(wire.Raw), new(wire.Raw))
+			return err == nil && waiting-int(ended.Load()-before) > len(callers)/2
+		})
+	}
 }
 
 // costlyOp returns a small operation that compares 16,384 keys.

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"net"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -11,9 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
@@ -32,8 +29,6 @@ func TestRealProcessesKeepTheirTotalLimits(t *testing.T) {
 		l.addKey(t, fmt.Sprint("crowd", i), 600)
 	}
 	l.addKey(t, "frank", 6)
-	key, _, err := pbftclient.ReadKey(filepath.Join(l.dir, "replica-1.pem"))
-	l.keys["replica"] = must(identity.ClientCertificate(must(key, err), "replica"))
 	storeLargeValues(&trial{T: t, lab: l, port: l.ports["etcd0"]})
 	hello := &wire.Raw{Data: make([]byte, 96*kib+1)}
 	for _, e := range []struct {
@@ -44,7 +39,7 @@ func TestRealProcessesKeepTheirTotalLimits(t *testing.T) {
 		{"public0", excess{"waiting handshakes", "eve", "internal error|EOF|reset", queuesHandshakes}},
 		{"public0", excess{"invalid signatures", "bob", "slowed down", signsWrongly}},
 		{"public0", excess{"calls for each id", "frank", "limit of 1536 open", begins(7, 220, submit, nil)}},
-		{"peer0", excess{"hello", "replica", "at most 98304", calls(1, pbftv1.PeerService_Connect_FullMethodName, hello)}},
+		{"peer0", excess{"hello", "replica-1", "at most 98304", calls(1, pbftv1.PeerService_Connect_FullMethodName, hello)}},
 		{"etcd0", excess{"gRPC headers", "", "FRAME_SIZE_ERROR|hung up", begins(1, 1, strings.Repeat("/a", 9*kib), nil)}},
 		{"public0", excess{"queues of webhooks", "bob", "dropped some", queuesWebhooks(600, 5, 0)}},
 		{"public0", excess{"bytes of webhooks", "carol", "dropped some", queuesWebhooks(1, 60, largeValue)}},
