@@ -38,6 +38,20 @@ func AddOrganisation(description []byte, name, replaces string) Edit {
 	}}
 }
 
+// AddReplicaTo is like [AddReplica], but also assigns the replica to an existing organisation, so that
+// [RemoveOrganisation] removes it too.
+func AddReplicaTo(organisation, addr, key string, peerPort int) Edit {
+	return Edit{apply: func(m *members, p *Plan) error {
+		if owners := founding.Owners(p.Before); !owners.Has(organisation) {
+			return invalidf("there is no organisation %q among %q", organisation, owners.Names())
+		}
+		if err := AddReplica(addr, key, peerPort).apply(m, p); err != nil {
+			return err
+		}
+		return assign(p.After, rules.Owners{strconv.Itoa(p.Replica): organisation})
+	}}
+}
+
 // readNewcomer returns the description of an organisation that has nothing in common with the members of c.
 func readNewcomer(text []byte, name string, c *config.Config) (*founding.Description, error) {
 	all, err := founding.Read("the file", text)

@@ -108,7 +108,11 @@ be that of a removed replica.`,
 	}
 	peerPort := cmd.Flags().Uint16("peer-port", 0,
 		"the `PORT` at which the other replicas connect (default: the port plus 100)")
+	owner := cmd.Flags().String("org", "", "the `NAME` of the organisation that the replica belongs to")
 	return p.editCommand(cmd, editor{advise: p.howToStart, parse: func(args []string) (pbftclient.Edit, error) {
+		if cmd.Flags().Changed("org") {
+			return pbftclient.AddReplicaTo(*owner, args[0], args[1], int(*peerPort)), nil
+		}
 		return pbftclient.AddReplica(args[0], args[1], int(*peerPort)), nil
 	}})
 }

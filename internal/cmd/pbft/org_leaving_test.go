@@ -88,3 +88,21 @@ func TestOneProposalReplacesAnOrganisationWithSeveralReplicas(t *testing.T) {
 		coast.wants(t, exitOK, "", "submit", "put bob 5")
 	})
 }
+
+func TestAReplicaThatWasAddedToAnOrganisationLeavesWithIt(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r, north, south, east, west := unequalConsortium(t)
+		addr, key := freeAddr(t), r.newActor(t, "replica").key
+		for _, name := range []string{"wets", "LEAVING", ""} {
+			west.wants(t, exitUsage, "there is no organisation", "member", "add", addr, key, "--org="+name)
+		}
+		approveAll(t, west.propose(t, "member", "add", addr, key, "--org=west"), north, south)
+		approveAll(t, north.propose(t, "org", "remove", "west"), south, east)
+		file := r.want(t, exitOK, "member", "list", "--file", "--key", north.file)
+		if now := sure(config.Parse("new.yaml", []byte(file))); now.NumReplicas() != 4 {
+			t.Errorf("got the replicas %v, want only the first four", now.Nodes)
+		}
+	})
+}
