@@ -363,6 +363,13 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 		if _, full := r.agreed(); full == nil && r.ctx.Value(request.LargeResult{}) != nil && c.unanswered(r) > 0 {
 			extra = largeWait
 		}
+		if r.ctx.Value(request.LongRead{}) != nil {
+			// No replica is late until a correct one has answered. Any that are asked after that need as long again.
+			if extra = largeWait; len(r.answers) < c.voters.Witnesses() && len(r.answers)+c.unanswered(r) >= c.quorum() {
+				r.begun, r.goal.slack = now, r.goal.slack+2*age
+				continue
+			}
+		}
 		if age >= c.hedgeAfter() && !r.hedged {
 			c.markSlow(r, now+int64(slowFor*min(age, extra))) // A replica that abuses the wait rarely gets another turn.
 			if age >= c.hedgeAfter()+extra {

@@ -35,3 +35,36 @@ func TestALargeResultIsAwaitedButAReplicaThatWithholdsItIsAvoided(t *testing.T) 
 		}
 	})
 }
+
+func TestALongReadIsAwaitedEvenIfOneReplicaStaysSilent(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c, liar := startFakes(t, 4), -1
+		k := c.client(nil)
+		if _, err := k.Read(deadline(t), []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+		for i, f := range c.replicas {
+			c.do(func() {
+				f.read = func(a *wire.ReadAnswer) bool {
+					if liar < 0 {
+						liar = i
+						return false
+					}
+					time.AfterFunc(8*time.Second, func() {
+						c.do(func() {
+							for s := range f.streams {
+								s.send(&wire.SessionResponse{Reads: []wire.ReadAnswer{*a}})
+							}
+						})
+					})
+					return false
+				}
+			})
+		}
+		r, ok, err := k.TryRead(context.WithValue(deadline(t), request.LongRead{}, true), []byte("x"))
+		if !ok || string(r.Value) != "read x" {
+			t.Errorf("got %q, %t and %v", r.Value, ok, err)
+		}
+	})
+}

@@ -1,4 +1,12 @@
 package request
 
+import "time"
+
 // LargeResult is a context key. It tells the Go client that the result of a read may take a while to arrive.
 type LargeResult struct{}
+
+// LongRead is a context key. It tells the Go client that the replicas may work on a read until the context ends.
+type LongRead struct{}
+
+// LongReadTime is how long a replica continues one read.
+const LongReadTime = 30 * time.Second

@@ -187,8 +187,9 @@ type Replica struct {
 	exit
 	timings
 
-	hasReads   bool // hasReads is set if the application can answer reads without ordering.
-	readsPast  bool // readsPast is set if it can also answer them as of an earlier batch.
+	hasReads   bool    // hasReads is set if the application can answer reads without ordering.
+	readsPast  bool    // readsPast is set if it can also answer them as of an earlier batch.
+	stepper    stepper // stepper is nil unless the application has long reads.
 	backups    backupService
 	complaints atomic.Uint64
 	skipped    atomic.Uint64 // skipped counts ordered groups whose clients lacked the right to submit them.
@@ -269,6 +270,7 @@ func (r *Replica) build() error {
 	}
 	_, r.hasReads = sm.(statemachine.Reader)
 	_, r.readsPast = sm.(statemachine.PastReader)
+	r.stepper, _ = sm.(stepper)
 	build := r.buildDurable
 	if r.cfg.Durability == config.Memory {
 		build = r.buildMemory

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -95,21 +96,69 @@ func (b backend) AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.R
 	}
 	read := &driver.Read{From: *from, Op: q.Op, Caller: caller, Pinned: q.Pinned, At: q.At}
 	read.Answer = func(result []byte, ok bool) {
-		out, last := refusal, b.exec.Engine.LastExecuted()
+		out := refusal
 		out.Epoch = from.Epoch
 		if !out.Pinned {
-			out.N = last
+			out.N = b.exec.Engine.LastExecuted()
 		}
-		switch {
-		case b.withheld() != nil:
-		case ok:
-			out.Result, out.Order = b.told(result), false
-		default:
-			out.Unknown = out.Pinned && out.N <= last
+		if ok && b.stepper != nil {
+			if next, all := b.stepper.ContinueRead(q.Op, nil, result); next != nil {
+				b.continueRead(&longRead{caller: caller, out: out, answer: answer, began: b.exec.clock()}, next, all)
+				return
+			}
 		}
-		answer(out)
+		answer(b.withResult(out, result, ok))
 	}
 	b.exec.queueReads(b.o.Index, caller, func(int) { answer(refusal) }, read)
+}
+
+// withResult turns a refusal into an answer, if there is a result that may be told.
+func (b backend) withResult(out wire.ReadAnswer, result []byte, ok bool) wire.ReadAnswer {
+	switch {
+	case b.withheld() != nil:
+	case ok:
+		out.Result, out.Order = b.told(result), false
+	default:
+		out.Unknown = out.Pinned && out.N <= b.exec.Engine.LastExecuted()
+	}
+	return out
+}
+
+// A stepper is an application that divides long reads into steps, as the etcd application does.
+type stepper interface {
+	ContinueRead(step, joined, result []byte) (next, all []byte)
+}
+
+// maxReadSteps is how often a read is continued before its client gets the result so far. It affects answers, so it
+// must be the same at all replicas.
+const maxReadSteps = 512
+
+// A longRead is a read that the replica continues on its client's behalf.
+type longRead struct {
+	caller string
+	out    wire.ReadAnswer // out is a refusal that names the batch of the first step.
+	answer func(wire.ReadAnswer)
+	began  int64
+	steps  int
+}
+
+// continueRead queues the next step like any other read of the caller, whose share thus pays for its time and memory.
+// Correct replicas must give the same answer for a batch, so all steps read as of one batch, and a read that runs out
+// of room or time is refused rather than cut short.
+func (b backend) continueRead(r *longRead, step, joined []byte) {
+	take := func() {
+		result, ok := b.exec.Engine.AnswerAt(r.out.N, r.caller, step)
+		next, all := b.stepper.ContinueRead(step, joined, result)
+		if r.steps++; ok && next != nil && r.steps < maxReadSteps {
+			b.continueRead(r, next, all)
+		} else {
+			r.answer(b.withResult(r.out, all, ok))
+		}
+	}
+	if b.exec.clock()-r.began > request.LongReadTime.Microseconds() ||
+		!b.exec.askFor(b.o.Index, r.caller, readCost+len(step)+len(joined), take) {
+		r.answer(r.out)
+	}
 }
 
 // ReadAt implements statemachine.PastReader. It refuses the read if the application is not a PastReader.

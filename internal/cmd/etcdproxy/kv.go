@@ -1,6 +1,7 @@
 package etcdproxy
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -34,14 +35,17 @@ func (p *proxy) firstPage(ctx context.Context, o *op.Op) (*op.Response, int64, e
 	if canGather(&o.Request) && ctx.Value(oldestAllowed{}) == nil { // A gathering needs a quorum.
 		return p.reads.read(ctx, &o.Request)
 	}
-	if q := o.Request; q.Kind == op.Range && q.Revision > 0 && !q.Single() {
+	if q := o.Request; q.Kind == op.Range && q.Revision > 0 && !q.Single() && !q.Sampled() {
 		if r, revision, err := p.readPast(ctx, q); r != nil || err != nil {
 			return r, revision, err
 		}
 	}
 	r, err := p.store.do(ctx, o)
-	for r != nil && r.Error == op.ErrUnfinished {
-		o.Resume(r)
+	for first := true; r != nil && r.Error == op.ErrUnfinished; first = false {
+		// If too many keys change during one long read, the same would happen during the next.
+		if o.Resume(r); first {
+			o.Resume(cmp.Or(p.store.readLong(ctx, op.Op{Kind: o.Kind, Request: o.Request.Comparisons()}), r))
+		}
 		r, err = p.store.do(ctx, o)
 	}
 	if err != nil {

@@ -19,6 +19,8 @@ type joiner struct {
 	p     *proxy
 	wrote bool // wrote is set if the operation may have changed the store.
 	taken int  // taken is the number of bytes that the call has reserved from proxy.joined.
+
+	stepwise bool // stepwise is set once a long read has failed.
 }
 
 func (j *joiner) release() { j.p.joined.release(j.taken) }
@@ -30,8 +32,16 @@ func (j *joiner) complete(ctx context.Context, q *op.Request, r *op.Response) er
 			return err
 		}
 	}
-	for page := r.NextPage(q); page != nil; {
-		result, err := j.p.store.do(ctx, page)
+	if r.Rest != nil && q.Sampled() {
+		return j.completeSampled(ctx, q, r)
+	}
+	return j.join(ctx, r.NextPage(q), r)
+}
+
+// join adds a page, and those that follow it, to r.
+func (j *joiner) join(ctx context.Context, page *op.Op, r *op.Response) error {
+	for page != nil {
+		result, err := j.readPage(ctx, page)
 		if err != nil && j.wrote { // Any other error would tell the caller that nothing has changed.
 			return rpctypes.ErrGRPCTimeout
 		}
@@ -42,7 +52,7 @@ func (j *joiner) complete(ctx context.Context, q *op.Request, r *op.Response) er
 		if err := j.reserve(more.Pairs); err != nil {
 			return err
 		}
-		r.Pairs, r.Count = append(r.Pairs, more.Pairs...), r.Count+more.Count
+		r.Pairs, r.Count, r.Rest = append(r.Pairs, more.Pairs...), r.Count+more.Count, more.Rest
 		page = more.NextPage(&page.Request)
 	}
 	return nil

@@ -43,6 +43,7 @@ type store struct {
 	log     *slog.Logger
 	timeout time.Duration
 	pending limit // pending counts the bytes of the operations in progress that have no lane.
+	long    limit // long counts the long reads in progress.
 
 	small, medium, large *lane
 	probed               atomic.Pointer[op.Result] // probed is the status that the latest successful probe returned.
@@ -65,7 +66,7 @@ func newStore(o Options) *store {
 		life: life, close: end, small: newLane(delay), medium: newLane(delay), large: newLane(delay),
 		session: &sessions{client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout, claiming: newSignal()},
 		client:  o.Client, config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
-		maxBytes: o.requestBytes(), quorum: newQuorum(),
+		maxBytes: o.requestBytes(), quorum: newQuorum(), long: limit{max: maxLongReads},
 	}
 }
 

@@ -226,6 +226,11 @@ func (a *App) ReadAt(n uint64, data []byte, st statemachine.View, b []byte) (res
 	return a.read(data, st, then, b)
 }
 
+// ContinueRead lets a replica take the steps of a long read. See op.ContinueRead.
+func (*App) ContinueRead(step, joined, result []byte) (next, all []byte) {
+	return op.ContinueRead(step, joined, result)
+}
+
 func (a *App) read(data []byte, st statemachine.View, at snapshot, b []byte) ([]byte, bool) {
 	defer a.release()
 	o := &a.op

@@ -1,6 +1,8 @@
 package app
 
 import (
+	"cmp"
+
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -79,6 +81,11 @@ func (r *reader) answer(o *op.Op) op.Result {
 	}
 	switch o.Kind {
 	case op.KindRequest:
+		if o.Long {
+			result.Error = r.advanceComparisons(&o.Request)
+			result.Revision = r.at.revision
+			break
+		}
 		p := plan{reader: r}
 		result.Error = p.prepare(&o.Request, &result.Response)
 		if result.Error == op.OK {
@@ -95,6 +102,21 @@ func (r *reader) answer(o *op.Op) op.Result {
 	}
 	explain(&result, o, r.at.compacted)
 	return result
+}
+
+// advanceComparisons takes a step of a long read. It stays at the revision of the previous step, so that the replicas
+// agree while writes continue.
+func (r *reader) advanceComparisons(q *op.Request) op.Error {
+	var checked int64
+	for _, c := range q.RangeCompares() {
+		checked = max(checked, c.Checked.Revision)
+	}
+	r.at.revision = min(r.at.revision, checked)
+	err := (&plan{reader: r}).prepare(q, new(op.Response))
+	if r.work += r.laterKeys * visitCost; r.unknown {
+		return op.ErrCompacted
+	}
+	return cmp.Or(err, op.ErrUnfinished)
 }
 
 func (r *reader) page(o *op.Op, response *op.Response) op.Error {
@@ -144,7 +166,11 @@ func (r *reader) respond(q *op.Request, response *op.Response, at op.Position) o
 // collect adds the pairs of the range q at the given position to response, until the allowance is used up. It returns
 // the number of keys in the part of the range that it covered.
 func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (count int64) {
-	began := false
+	began, allOrNone := false, r.writes
+	if q.Sampled() && r.app.op.Kind != op.KindPage { // A small range needs no sample.
+		q, allOrNone = new(*q), true
+		q.Limit = 0
+	}
 	r.each(q.Span, at, walker{backward: q.Order.Descending && q.Order.By == op.ByKey}, func(it *item, version stamp) bool {
 		if r.app.op.Extended && r.left.work > 0 && enough(q, response) {
 			count = r.count(q.Span, at)
@@ -166,7 +192,7 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 		return false
 	})
 	r.endRanking(q, at, response)
-	if r.writes && response.Rest != nil {
+	if allOrNone && response.Rest != nil {
 		response.Pairs, response.Rest, count = nil, &op.Rest{At: at}, 0
 	}
 	return count
@@ -190,7 +216,7 @@ func enough(q *op.Request, response *op.Response) bool {
 
 // take adds a version of a key to the pairs of response if q asks for it. It reports false if there is no room.
 func (r *reader) take(q *op.Request, it *item, version stamp, response *op.Response) bool {
-	if enough(q, response) || !within(version.position().Revision, q.MinMod, q.MaxMod) {
+	if enough(q, response) || !within(version.position().Revision, q.MinMod, q.MaxMod) || !inSample(q, version) {
 		return true
 	}
 	pair, cost := r.inspect(it, version, q.Order.By != op.ByKey && q.Order.By != op.ByValue && q.Lease == 0)
@@ -198,9 +224,16 @@ func (r *reader) take(q *op.Request, it *item, version stamp, response *op.Respo
 	if !within(pair.Create, q.MinCreate, q.MaxCreate) || q.Lease != 0 && pair.Lease != q.Lease {
 		return true
 	}
-	if q.Order.By != op.ByKey {
+	switch {
+	case q.Order.By == op.ByKey:
+	case q.Limit > 0:
 		r.rank(q, candidate{pair, version})
 		return true
+	case r.beyondBound(q, it.key, pair):
+		return true
+	case cost == numbersCost:
+		r.spend(getCost)
+		pair = r.app.pair(r.st, version)
 	}
 	return r.add(q, pair, response)
 }

@@ -8,6 +8,9 @@ const Version = 1
 // ExtendedBit is set in the encoded kind of an extended operation.
 const ExtendedBit = 0x80
 
+// longBits are set in the encoded kind of a long read.
+const longBits = ExtendedBit | 0x40
+
 func appendInt(b []byte, v int64) []byte { return binary.AppendVarint(b, v) }
 
 func appendCount(b []byte, n int) []byte { return binary.AppendUvarint(b, uint64(n)) }

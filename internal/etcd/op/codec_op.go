@@ -7,6 +7,9 @@ func (o *Op) Encode() []byte {
 	if o.Extended {
 		b[1] |= ExtendedBit
 	}
+	if o.Long {
+		b[1] |= longBits
+	}
 	switch o.Kind {
 	case KindRequest:
 		b = q.append(b, o.Extended)
@@ -55,6 +58,9 @@ func (o *Op) Decode(b []byte) Error {
 	kind := Kind(d.byte())
 	d.extended = kind&ExtendedBit != 0
 	*o = Op{Kind: kind &^ ExtendedBit, Extended: d.extended}
+	if kind == KindRequest|longBits || kind == KindPage|longBits {
+		o.Kind, o.Long = kind&^longBits, true
+	}
 	switch o.Kind {
 	case KindRequest:
 		d.request(&o.Request, 1)

@@ -46,7 +46,7 @@ const (
 	MaxOverlap = 2_000_000
 	// MaxRecordBytes lets an event with its previous value fit into a replica's queue of replies.
 	MaxRecordBytes = 15 << 20
-	// MaxRanked is the highest limit of a Range that is not sorted by key.
+	// MaxRanked is the number of candidates that a sorted Range may have. See [Request.Sampled] for higher limits.
 	MaxRanked = 10_001
 	// MinTTL is the minimum time to live of a lease, in seconds. A shorter TTL is raised to this value.
 	MinTTL = 2
@@ -116,6 +116,9 @@ type Op struct {
 	// Extended selects the encoding that needs rules_version 3. It adds the Order and Lease of a Range, Compare.Checked
 	// and Best. It also allows larger transactions, and lets a Range count its keys without visiting them.
 	Extended bool
+	// Long lets a replica continue an extended read by itself; see [ContinueRead]. A long read of KindRequest only
+	// advances its comparisons, as of the latest revision at which one was checked, and ends with ErrUnfinished.
+	Long bool
 	// Best is the value of [Rest.Best] in the response that a page continues.
 	Best []byte
 }

@@ -46,7 +46,8 @@ type Request struct {
 	// Limit, if positive, is the maximum number of pairs that a Range returns. To learn whether there are more than n,
 	// ask for n+1.
 	Limit int64
-	// Order applies to a Range before Limit does. Unless it is by key, Limit must be between 1 and MaxRanked.
+	// Order applies to a Range before Limit does. If it is not by key and Limit is 0, the pairs stay in key order, and a
+	// page omits those that would come after the candidate in Op.Best.
 	Order Order
 	// These four filters apply to the pairs of a Range before Limit does. They do not affect the count.
 	MinMod, MaxMod, MinCreate, MaxCreate int64
@@ -65,6 +66,11 @@ type Request struct {
 	Compares         []Compare
 	Success, Failure []Request
 }
+
+// Sampled reports whether q is a sorted Range whose limit is too high for a list of candidates. Its response has either
+// all pairs, in key order, or none. Its pages rank a sample of the keys, and return no pairs. The last page has one
+// candidate, which probably comes just after the first Limit pairs, or none if the range has hardly more than that.
+func (q *Request) Sampled() bool { return q.Order.By != ByKey && q.Limit > MaxRanked && !q.CountOnly }
 
 // Branch returns the requests that a Txn executes, depending on whether its comparisons held.
 func (q *Request) Branch(succeeded bool) []Request {

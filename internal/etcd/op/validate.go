@@ -87,7 +87,7 @@ func (q *Request) CheckFields(maxOps int) Error {
 		return ErrValueProvided
 	case q.Kind == Put && q.IgnoreLease && q.Lease != 0:
 		return ErrLeaseProvided
-	case q.Order.By > ByValue, q.Order.By != ByKey && (q.Limit < 1 || q.Limit > MaxRanked):
+	case q.Order.By > ByValue, q.Order.By != ByKey && q.Limit < 0:
 		return ErrMalformed
 	}
 	return OK

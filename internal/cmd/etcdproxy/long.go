@@ -1,0 +1,65 @@
+package etcdproxy
+
+import (
+	"context"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+const (
+	// maxLongReads limits the long reads in progress, because the proxy's other reads wait for one step of each. Further
+	// calls take a round trip for each step.
+	maxLongReads = 4
+	// maxLongBytes limits the size of a long read, which uses no lane. It has room for the largest cursor.
+	maxLongBytes = 128 << 10
+)
+
+// readLong has the replicas take many steps of o in one round trip. It returns nil if they do not, and the caller must
+// then take the steps itself.
+func (s *store) readLong(ctx context.Context, o op.Op) *op.Result {
+	o.Extended, o.Long = true, true
+	encoded := o.Encode()
+	if ctx.Err() != nil || !s.extended.Load() || s.quorum.lost() || len(encoded) > maxLongBytes || !s.long.take(1) {
+		return nil
+	}
+	defer s.long.release(1)
+	// The replicas go on working even if the caller gives up, so the read must keep its place.
+	attempt, cancel := context.WithTimeout(context.WithValue(s.life, request.LongRead{}, true), request.LongReadTime)
+	defer cancel()
+	got, _, _ := s.client.TryRead(attempt, encoded) // After a failure, there is nothing to decode.
+	r, _ := decode(got.Value)
+	return r
+}
+
+// readPage reads a further page. It uses a long read if the page may examine many more keys than it returns.
+func (j *joiner) readPage(ctx context.Context, page *op.Op) (*op.Result, error) {
+	q := &page.Request
+	if !j.stepwise && (q.Order.By != op.ByKey || q.MinMod|q.MaxMod|q.MinCreate|q.MaxCreate|q.Lease != 0) {
+		if r := j.p.store.readLong(ctx, *page); r != nil {
+			return r, statusOf(r.Error)
+		}
+		j.stepwise = true
+	}
+	return j.p.store.do(ctx, page)
+}
+
+// completeSampled reads the pairs of a range for which op.Request.Sampled is true. It first asks for a bound, and then
+// for the pairs up to that bound. If the sample was misleading and they are too few, it aims twice as far.
+func (j *joiner) completeSampled(ctx context.Context, q *op.Request, r *op.Response) error {
+	sample, bounded, start := *q, *q, op.Response{Kind: r.Kind, Revision: r.Revision, Rest: r.Rest}
+	for bounded.Limit = 0; ; sample.Limit *= 2 {
+		*r = start
+		if err := j.join(ctx, start.NextPage(&sample), r); err != nil {
+			return err
+		}
+		page := start.NextPage(&bounded)
+		if r.Rest != nil {
+			page.Best = r.Rest.Best
+		}
+		*r = start
+		if err := j.join(ctx, page, r); err != nil || page.Best == nil || int64(len(r.Pairs)) >= q.Limit {
+			return err
+		}
+	}
+}

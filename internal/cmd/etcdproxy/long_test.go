@@ -1,0 +1,130 @@
+package etcdproxy
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+)
+
+const manyKeys = 60_000
+
+// withManyKeys fills a store. The keys that a sample of every second key would select get the lowest values.
+func withManyKeys(t *testing.T, test func(*testing.T, *lab, *running)) {
+	testport.Simulate(t, func(t *testing.T) {
+		const perTxn = 3000
+		l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nrules_version: 3"), t: t}
+		p := must(l.tryStart(Options{MaxTxnOps: perTxn}))(t)
+		for n := range uint64(manyKeys / perTxn) {
+			fill := new(pb.TxnRequest)
+			for i := range uint64(perTxn) {
+				x := ((n+2)<<17 | i<<1) * 0xbf58476d1ce4e5b9
+				x = (x ^ x>>27) * 0x94d049bb133111eb
+				put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%04d/%02d", i, n)}
+				put.Value = fmt.Appendf(nil, "%d%030d", (x^x>>31)%2, i%7)
+				fill.Success = append(fill.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+			}
+			must(p.Txn(t.Context(), fill))(t)
+		}
+		test(t, l, p)
+	})
+}
+
+func sorted(by pb.RangeRequest_SortTarget, order pb.RangeRequest_SortOrder, limit int64) *pb.RangeRequest {
+	return &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), SortTarget: by, SortOrder: order, Limit: limit}
+}
+
+func TestSortingAndComparingTakeAFixedNumberOfRoundTrips(t *testing.T) {
+	longtest.Slow(t)
+	withManyKeys(t, func(t *testing.T, l *lab, p *running) {
+		const roundTrip = 20 * time.Millisecond
+		for i := range l.Config.Nodes {
+			testport.Shape(t, l.Addr(i), testport.Link{Delay: roundTrip / 2})
+		}
+		count := func(what string, want int, call func()) {
+			began := time.Now()
+			call()
+			if got := int(time.Since(began) / roundTrip); got != want {
+				t.Errorf("%s took %d round trips, want %d", what, got, want)
+			}
+		}
+		q := sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 1)
+		greatest := func() {
+			r, err := p.Range(t.Context(), q)
+			if err != nil || r.Count != manyKeys || string(r.Kvs[0].Value) != fmt.Sprintf("1%030d", 6) {
+				t.Errorf("got %v and the error %v", r, err)
+			}
+		}
+		count("sorting", 2, greatest)
+		var crowd sync.WaitGroup
+		for range maxLongReads + 1 { // One of them has to take the steps itself.
+			crowd.Go(greatest)
+		}
+		count("sorting in a crowd", 8, crowd.Wait)
+
+		filled := &pb.Compare{Key: q.Key, RangeEnd: q.RangeEnd, Target: pb.Compare_VALUE, Result: pb.Compare_GREATER}
+		inner := &pb.TxnRequest{Compare: []*pb.Compare{filled}, Success: []*pb.RequestOp{putOp("x")}}
+		outer := &pb.TxnRequest{Compare: inner.Compare, Success: []*pb.RequestOp{
+			putOp("y"), {Request: &pb.RequestOp_RequestTxn{RequestTxn: inner}},
+		}}
+		for _, want := range []bool{true, false} {
+			count("comparing", 3, func() {
+				if r := must(p.Txn(t.Context(), outer))(t); r.Succeeded != want {
+					t.Errorf("got %v, want the outcome %t", r, want)
+				}
+			})
+			p.put("kz", "")
+		}
+	})
+}
+
+func TestASortedRangeWithAHighLimitTransfersLittleMoreThanItsResult(t *testing.T) {
+	longtest.Slow(t)
+	withManyKeys(t, func(t *testing.T, l *lab, p *running) {
+		traffic := func() (bytes int) {
+			for _, port := range l.ClientTraffic() {
+				bytes += port.In + port.Out
+			}
+			return bytes
+		}
+		check := func(q *pb.RangeRequest) (bytes, result int) {
+			before := traffic()
+			got, limit := must(p.Range(t.Context(), q))(t), q.Limit
+			bytes, q.Limit = traffic()-before, 0
+			all := must(p.Range(t.Context(), q))(t)
+			want := all.Kvs[:min(int(limit), len(all.Kvs))]
+			same := slices.EqualFunc(got.Kvs, want, func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) })
+			if !same || got.Count != all.Count || got.More != (len(want) < len(all.Kvs)) {
+				t.Errorf("with the limit %d, %v has a wrong result, of %d pairs and count %d", limit, q, len(got.Kvs), got.Count)
+			}
+			return bytes, proto.Size(got)
+		}
+		past := sorted(pb.RangeRequest_CREATE, pb.RangeRequest_ASCEND, 11_000)
+		past.Revision, past.MinModRevision = 18, 4
+		small := sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 11_000)
+		small.RangeEnd = []byte("k0100")
+		for _, q := range []*pb.RangeRequest{
+			sorted(pb.RangeRequest_MOD, pb.RangeRequest_DESCEND, 10_001), past, small,
+			sorted(pb.RangeRequest_VERSION, pb.RangeRequest_DESCEND, 12_000),
+			sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 25_000),
+			sorted(pb.RangeRequest_MOD, pb.RangeRequest_ASCEND, math.MaxInt64-1),
+		} {
+			if bytes, result := check(q); bytes > result*11/10 {
+				t.Errorf("%v transferred %d bytes for a result of %d", q, bytes, result)
+			}
+		}
+		if bytes, result := check(sorted(pb.RangeRequest_VALUE, pb.RangeRequest_ASCEND, 10_001)); bytes < 2*result {
+			t.Errorf("the sample was meant to mislead, but %d bytes sufficed for a result of %d", bytes, result)
+		}
+	})
+}
