@@ -16,8 +16,7 @@ import (
 // A generator draws requests. They depend only on the seed, and on responses that both sides agreed on.
 //
 // It leaves out requests whose outcome in etcd 3.7 is an accident of the implementation:
-//   - A range with a limit and a sort target but no sort order, which etcd cuts off before it sorts.
-//   - A transaction that puts and deletes the same key in a way that etcd's check for duplicates misses.
+//   - A transaction that writes a key twice unnoticed. session.oddities covers the kind that this service accepts.
 //   - A negative revision inside a transaction, and a compaction at revision 0.
 type generator struct {
 	*rand.Rand
@@ -134,9 +133,6 @@ func (g *generator) get() *pb.RangeRequest {
 	}
 	if g.chance(35) {
 		q.SortTarget, q.SortOrder = pb.RangeRequest_SortTarget(g.IntN(5)), pb.RangeRequest_SortOrder(g.IntN(3))
-	}
-	if q.SortTarget != pb.RangeRequest_KEY && q.SortOrder == pb.RangeRequest_NONE {
-		q.Limit = 0
 	}
 	if q.SortTarget == pb.RangeRequest_VALUE {
 		q.KeysOnly = false // Without the values, normalize could not recognise ties.

@@ -49,7 +49,6 @@ func normalizeTxn(q *pb.TxnRequest, r *pb.TxnResponse) {
 		case x.GetResponseDeleteRange() != nil:
 			normalize(nil, x.GetResponseDeleteRange())
 		case x.GetResponseTxn() != nil && ops[i].GetRequestTxn() != nil:
-			x.GetResponseTxn().Header = nil // etcd leaves it empty.
 			normalizeTxn(ops[i].GetRequestTxn(), x.GetResponseTxn())
 		}
 	}

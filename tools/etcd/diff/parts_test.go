@@ -56,6 +56,30 @@ func (t *session) streams() {
 	}
 }
 
+// oddities covers transactions that etcd accepts although its API does not define them: comparisons with an undefined
+// target or result, and puts of keys that an unbounded deletion has just removed.
+func (t *session) oddities() {
+	key, rest := []byte("odd"), []byte{0}
+	put := &pb.PutRequest{Key: key, Value: key, PrevKv: true}
+	t.send(put)
+	for _, span := range [][2][]byte{{key}, {key, rest}, {[]byte("none")}, {[]byte("none"), key}} {
+		for _, target := range []pb.Compare_CompareTarget{-1, 0, 1, 2, 3, 4, 5, 256} {
+			for _, result := range []pb.Compare_CompareResult{-1, 0, 1, 2, 3, 4, 256} {
+				t.send(&pb.TxnRequest{Compare: []*pb.Compare{{Key: span[0], RangeEnd: span[1], Target: target, Result: result}}})
+			}
+		}
+	}
+	t.openWatch(&pb.WatchCreateRequest{Key: rest, RangeEnd: rest, PrevKv: true})
+	for _, from := range [][]byte{key, rest} {
+		t.send(&pb.TxnRequest{Success: []*pb.RequestOp{
+			op(&pb.DeleteRangeRequest{Key: from, RangeEnd: rest, PrevKv: true}), op(everything()),
+			op(put), op(&pb.TxnRequest{Success: []*pb.RequestOp{op(&pb.PutRequest{Key: t.key()})}}), op(everything()),
+		}})
+		t.send(everything())
+	}
+	t.closeWatch(0)
+}
+
 // large covers requests near the size limit, and responses and a revision of 42 MB.
 func (t *session) large() {
 	from, to := []byte("large/"), []byte("large0")

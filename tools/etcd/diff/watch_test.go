@@ -14,9 +14,8 @@ import (
 
 // A watch is open on both sides, on a stream of its own.
 type watch struct {
-	request   *pb.WatchCreateRequest
-	compacted int64 // compacted was the compacted revision when the watch began.
-	streams   map[*side]*stream
+	request *pb.WatchCreateRequest
+	streams map[*side]*stream
 }
 
 // A stream buffers the responses of a watch. It checks the rules that must hold regardless of how the server groups the
@@ -118,7 +117,7 @@ func (w *stream) drain(ctx context.Context, rev int64) (*pb.WatchResponse, error
 }
 
 func (t *session) openWatch(q *pb.WatchCreateRequest) {
-	w := &watch{request: q, compacted: t.compacted, streams: map[*side]*stream{}}
+	w := &watch{request: q, streams: map[*side]*stream{}}
 	for _, s := range t.sides {
 		var err error
 		w.streams[s], err = s.newStream()
@@ -139,13 +138,7 @@ func (t *session) compareWatch(w *watch) {
 		return // A watch that starts in the future gets no progress notifications.
 	}
 	got := t.must("WatchEvents", w.request, func(ctx context.Context, s *side) (proto.Message, error) {
-		all, err := w.streams[s].drain(ctx, t.rev)
-		for _, e := range all.GetEvents() {
-			if e.Kv.ModRevision == w.compacted && w.request.PrevKv {
-				e.PrevKv = nil // etcd may or may not have discarded it.
-			}
-		}
-		return all, err
+		return w.streams[s].drain(ctx, t.rev)
 	}).(*pb.WatchResponse)
 	t.seen["events"] += len(got.Events)
 	if got.CompactRevision != 0 {
