@@ -85,8 +85,6 @@ func TestARequestOverALimitChangesNothing(t *testing.T) {
 			deep = &pb.TxnRequest{Success: []*pb.RequestOp{txnOp(deep)}}
 		}
 		wantError(t, errorOf(p.Txn(ctx, deep)), codes.InvalidArgument, fmt.Sprint(op.MaxTxnDepth, " levels"))
-		odd := &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("k"), Result: 256}}, Success: []*pb.RequestOp{putOp("k")}}
-		wantError(t, errorOf(p.Txn(ctx, odd)), codes.InvalidArgument, "got 256")
 		if r := p.get("k"); r.Header.Revision != 1 {
 			t.Errorf("got %v, want an unchanged store at revision 1", r)
 		}

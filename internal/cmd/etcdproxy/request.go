@@ -5,8 +5,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
@@ -74,10 +72,7 @@ func (p *proxy) txnRequest(q *pb.TxnRequest, entries *int) (r op.Request, err er
 	}
 	r = op.Request{Kind: op.Txn, Compares: make([]op.Compare, len(q.GetCompare()))}
 	for i, c := range q.GetCompare() {
-		r.Compares[i], err = comparison(c)
-		if err != nil {
-			return r, err
-		}
+		r.Compares[i] = comparison(c)
 	}
 	r.Success, err = p.branch(q.GetSuccess(), entries)
 	if err != nil {
@@ -107,14 +102,19 @@ func (p *proxy) branch(steps []*pb.RequestOp, entries *int) (requests []op.Reque
 	return requests, nil
 }
 
-func comparison(c *pb.Compare) (op.Compare, error) {
+// comparison converts a comparison. If its result or target is undefined, a comparison of versions takes its place, and
+// has the outcome that etcd gives.
+func comparison(c *pb.Compare) op.Compare {
 	out := op.Compare{
 		Span:   op.Span{Key: c.GetKey(), End: c.GetRangeEnd()},
 		Target: op.Target(c.GetTarget()), Relation: op.Relation(c.GetResult()),
 	}
 	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known {
-		return out, status.Errorf(codes.InvalidArgument,
-			"pbft: the result of a comparison must be EQUAL, GREATER, LESS or NOT_EQUAL, got %d", c.GetResult())
+		out.Target, out.Relation = op.TargetVersion, op.Greater
+		if c.GetTarget() != pb.Compare_VALUE { // Only a comparison of values needs a key to exist.
+			out.Number = -1
+		}
+		return out
 	}
 	switch c.GetTarget() {
 	case pb.Compare_VERSION:
@@ -127,9 +127,11 @@ func comparison(c *pb.Compare) (op.Compare, error) {
 		out.Number = c.GetLease()
 	case pb.Compare_VALUE:
 		out.Value = c.GetValue()
-	default:
-		return out, status.Errorf(codes.InvalidArgument,
-			"pbft: the target of a comparison must be VERSION, CREATE, MOD, VALUE or LEASE, got %d", c.GetTarget())
+	default: // An undefined target equals every operand.
+		out.Target, out.Relation, out.Number = op.TargetVersion, op.Less, -1
+		if c.GetResult() == pb.Compare_EQUAL {
+			out.Relation = op.Greater
+		}
 	}
-	return out, nil
+	return out
 }

@@ -157,6 +157,9 @@ func (d *draft) run(q *op.Request) op.Response {
 		r.Pairs = d.now.in(q.Span)
 		r.Deleted = int64(len(r.Pairs))
 		for _, p := range r.Pairs {
+			if p.Mod > d.revision {
+				d.err = cmp.Or(d.err, op.ErrDuplicateKey)
+			}
 			delete(d.now, string(p.Key))
 			d.changes = append(d.changes, op.Event{Pair: op.Pair{Key: p.Key, Mod: d.revision + 1}, Prev: &p})
 		}

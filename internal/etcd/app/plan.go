@@ -26,7 +26,7 @@ type change struct {
 // A plan works out what a request will change, and whether it will fail, without changing anything.
 //
 // As in etcd, all comparisons, even nested ones, see the state before the request. Writes can be planned on that state
-// too, because a valid request writes no key twice.
+// too, because a request never changes a key that it has put.
 type plan struct {
 	*reader
 	changes    []change
@@ -34,6 +34,8 @@ type plan struct {
 	kept       int // the size of the values that puts keep, and of the keys at which comparisons have stopped
 	rangeWork  int // the work that counts towards compareWork
 	unfinished bool
+
+	highestPut []byte // the greatest key that has been put
 }
 
 // prepare plans q. It fills in those fields of response that describe the plan, and leaves the rest to reader.respond.
@@ -45,6 +47,9 @@ func (p *plan) prepare(q *op.Request, response *op.Response) op.Error {
 	case op.Put:
 		return p.put(q)
 	case op.Delete:
+		if q.Unbounded() && q.Contains(p.highestPut) { // Validate has checked all other deletions.
+			return op.ErrDuplicateKey
+		}
 		before := len(p.changes)
 		response.Deleted = p.delete(q.Span)
 		p.records = append(p.records, uint16(len(p.changes)-before))
@@ -174,7 +179,10 @@ func (p *plan) put(q *op.Request) op.Error {
 	c.Pair = op.Pair{Key: q.Key, Value: q.Value, Create: p.at.revision + 1, Version: 1, Lease: q.Lease}
 	p.work += getCost
 	p.touch(len(q.Key) + len(q.Value))
-	if it := p.app.index.find(q.Key); it != nil && it.last.exists() {
+	if bytes.Compare(q.Key, p.highestPut) > 0 {
+		p.highestPut = q.Key
+	}
+	if it := p.app.index.find(q.Key); it != nil && it.last.exists() && it.deletedIn != p.app.serial {
 		old := p.app.pair(p.st, it.last)
 		c.Create, c.Version, c.oldLease, c.oldSize = old.Create, old.Version+1, old.Lease, charge(&old)
 		if q.IgnoreLease {

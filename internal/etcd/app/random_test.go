@@ -102,6 +102,9 @@ func (g generator) op() *op.Op {
 		return &op.Op{Kind: kinds[g.IntN(3)], Lease: g.lease(), WithKeys: true}
 	case n < 170:
 		return &op.Op{Kind: op.KindLeases}
+	case n < 200:
+		rest := del(op.Span{Key: g.span(100).Key, End: []byte{0}})
+		return g.wrap(txn(g.request(2), rest, g.request(2), g.request(2)))
 	}
 	return g.wrap(g.request(1))
 }

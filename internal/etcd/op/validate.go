@@ -51,7 +51,7 @@ func (o *Op) validateRequest() Error {
 	if entries > maxEntries || depth > MaxTxnDepth {
 		return ErrTxnTooLarge
 	}
-	_, ok := q.appendWrites(nil)
+	_, ok := q.appendWrites(nil, o.Extended)
 	if !ok {
 		return ErrDuplicateKey
 	}
@@ -126,18 +126,19 @@ type write struct {
 
 // appendWrites appends the writes in all branches of q. It reports false if one execution of q could put a key and also
 // put or delete it. Deletions may overlap, because the second one finds nothing to delete.
-func (q *Request) appendWrites(writes []write) ([]write, bool) {
-	switch q.Kind {
-	case Range:
+// Like etcd, an extended operation leaves out unbounded deletions, so that it can replace the contents of the store.
+func (q *Request) appendWrites(writes []write, extended bool) ([]write, bool) {
+	switch {
+	case q.Kind == Range, q.Kind == Delete && q.Unbounded() && extended:
 		return writes, true
-	case Put, Delete:
+	case q.Kind != Txn:
 		return append(writes, write{Request: q}), true
 	}
 	for _, branch := range [][]Request{q.Success, q.Failure} {
 		first := len(writes)
 		for step := range branch {
 			from, ok := len(writes), false
-			writes, ok = branch[step].appendWrites(writes)
+			writes, ok = branch[step].appendWrites(writes, extended)
 			if !ok {
 				return nil, false
 			}
