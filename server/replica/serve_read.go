@@ -147,6 +147,10 @@ type longRead struct {
 // of room or time is refused rather than cut short.
 func (b backend) continueRead(r *longRead, step, joined []byte) {
 	take := func() {
+		if b.exec.clock()-r.began > request.LongReadTime.Microseconds() {
+			r.answer(r.out)
+			return
+		}
 		result, ok := b.exec.Engine.AnswerAt(r.out.N, r.caller, step)
 		next, all := b.stepper.ContinueRead(step, joined, result)
 		if r.steps++; ok && next != nil && r.steps < maxReadSteps {
@@ -155,8 +159,7 @@ func (b backend) continueRead(r *longRead, step, joined []byte) {
 			r.answer(b.withResult(r.out, all, ok))
 		}
 	}
-	if b.exec.clock()-r.began > request.LongReadTime.Microseconds() ||
-		!b.exec.askFor(b.o.Index, r.caller, readCost+len(step)+len(joined), take) {
+	if !b.exec.askFor(b.o.Index, r.caller, readCost+len(step)+len(joined), take) {
 		r.answer(r.out)
 	}
 }

@@ -20,16 +20,22 @@ func (work endless) ContinueRead(step, joined, _ []byte) (next, all []byte) {
 	return step, append(joined, 0)
 }
 
+func steppingExecutor(t *testing.T) *executor {
+	t.Helper()
+	e, err := execution.New(execution.Config{Params: message.Params{ClientWindow: 64, MaxClients: 8}}, kv.New())
+	if err != nil {
+		t.Fatal(err)
+	}
+	x := testExecutor(4)
+	x.Engine, x.keyed, x.r.exec = e, true, x
+	x.r.lies.init(x.r)
+	return x
+}
+
 func TestALongReadYieldsIsChargedToItsOwnerAndEnds(t *testing.T) {
 	for each, want := range map[time.Duration]int{10 * time.Millisecond: maxReadSteps, request.LongReadTime / 10: 0} {
 		testport.Bubble(t, func(t *testing.T) {
-			x, waiting := testExecutor(4), false
-			e, err := execution.New(execution.Config{Params: message.Params{ClientWindow: 64, MaxClients: 8}}, kv.New())
-			if err != nil {
-				t.Fatal(err)
-			}
-			x.Engine, x.keyed, x.r.exec = e, true, x
-			x.r.lies.init(x.r)
+			x, waiting := steppingExecutor(t), false
 			x.r.stepper = endless(func() {
 				if waiting {
 					t.Error("another read has waited for more than one step")
@@ -52,4 +58,15 @@ func TestALongReadYieldsIsChargedToItsOwnerAndEnds(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestALongReadThatExpiresInTheQueueTakesNoFurtherStep(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		x := steppingExecutor(t)
+		x.r.stepper = endless(func() { t.Error("a step was taken") })
+		r := &longRead{caller: "north", answer: func(wire.ReadAnswer) { x.close() }}
+		backend{x.r}.continueRead(r, []byte("get k"), nil)
+		time.Sleep(request.LongReadTime + time.Second)
+		x.run()
+	})
 }

@@ -23,13 +23,21 @@ func (s *store) readLong(ctx context.Context, o op.Op) *op.Result {
 	if ctx.Err() != nil || !s.extended.Load() || s.quorum.lost() || len(encoded) > maxLongBytes || !s.long.take(1) {
 		return nil
 	}
-	defer s.long.release(1)
-	// The replicas go on working even if the caller gives up, so the read must keep its place.
-	attempt, cancel := context.WithTimeout(context.WithValue(s.life, request.LongRead{}, true), request.LongReadTime)
-	defer cancel()
-	got, _, _ := s.client.TryRead(attempt, encoded) // After a failure, there is nothing to decode.
-	r, _ := decode(got.Value)
-	return r
+	answer := make(chan *op.Result, 1)
+	go func() { // The replicas go on working even if the caller gives up, so the read must keep its place.
+		attempt, cancel := context.WithTimeout(context.WithValue(s.life, request.LongRead{}, true), request.LongReadTime)
+		defer cancel()
+		got, _, _ := s.client.TryRead(attempt, encoded) // After a failure, there is nothing to decode.
+		s.long.release(1)
+		r, _ := decode(got.Value)
+		answer <- r
+	}()
+	select {
+	case r := <-answer:
+		return r
+	case <-ctx.Done():
+		return nil
+	}
 }
 
 // readPage reads a further page. It uses a long read if the page may examine many more keys than it returns.
@@ -48,8 +56,10 @@ func (j *joiner) readPage(ctx context.Context, page *op.Op) (*op.Result, error) 
 // for the pairs up to that bound. If the sample was misleading and they are too few, it aims twice as far.
 func (j *joiner) completeSampled(ctx context.Context, q *op.Request, r *op.Response) error {
 	sample, bounded, start := *q, *q, op.Response{Kind: r.Kind, Revision: r.Revision, Rest: r.Rest}
-	for bounded.Limit = 0; ; sample.Limit *= 2 {
-		*r = start
+	bounded.Limit = 0
+	for taken := j.taken; ; sample.Limit *= 2 {
+		j.p.joined.release(j.taken - taken) // The pairs of the previous attempt are discarded.
+		*r, j.taken = start, taken
 		if err := j.join(ctx, start.NextPage(&sample), r); err != nil {
 			return err
 		}

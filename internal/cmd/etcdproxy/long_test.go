@@ -1,7 +1,9 @@
 package etcdproxy
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"math"
 	"slices"
 	"sync"
@@ -12,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -125,6 +128,51 @@ func TestASortedRangeWithAHighLimitTransfersLittleMoreThanItsResult(t *testing.T
 		}
 		if bytes, result := check(sorted(pb.RangeRequest_VALUE, pb.RangeRequest_ASCEND, 10_001)); bytes < 2*result {
 			t.Errorf("the sample was meant to mislead, but %d bytes sufficed for a result of %d", bytes, result)
+		}
+	})
+}
+
+// store returns a store that belongs to no running proxy.
+func (l *lab) store() *store {
+	s := newStore(Options{Client: l.client(), Config: l.Config, Logger: slog.New(slog.DiscardHandler)})
+	l.t.Cleanup(s.close)
+	s.extended.Store(true)
+	must(s.status(l.t.Context()))(l.t)
+	return s
+}
+
+func TestAnAbandonedLongReadKeepsItsPlaceButNotItsCaller(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nrules_version: 3"), t: t}
+		s := l.store()
+		for i := range l.Config.Nodes {
+			testport.Shape(t, l.Addr(i), testport.Link{Delay: 100 * time.Millisecond})
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if s.readLong(ctx, op.Op{Kind: op.KindRequest, Request: op.Request{Kind: op.Txn}}) != nil {
+			t.Fatal("the caller had to wait for the result")
+		}
+		if s.long.take(maxLongReads) {
+			t.Fatal("the read lost its place while the replicas were working on it")
+		}
+		if time.Sleep(time.Second); !s.long.take(maxLongReads) {
+			t.Error("the read kept its place after it had ended")
+		}
+	})
+}
+
+func TestThePairsOfAMisledAttemptDoNotCountTowardsTheMemoryLimit(t *testing.T) {
+	longtest.Slow(t)
+	withManyKeys(t, func(t *testing.T, l *lab, _ *running) {
+		p := &proxy{store: l.store(), joined: limit{max: maxJoinedBytes}}
+		q := must(p.rangeRequest(sorted(pb.RangeRequest_VALUE, pb.RangeRequest_ASCEND, 10_001)))(t)
+		r := &must(p.store.do(t.Context(), &op.Op{Kind: op.KindRequest, Request: q}))(t).Response
+		got, want := joiner{p: p}, joiner{p: p}
+		defer got.release()
+		defer want.release()
+		if err := got.complete(t.Context(), &q, r); err != nil || want.reserve(r.Pairs) != nil || got.taken != want.taken {
+			t.Errorf("got %d reserved bytes and the error %v, want %d bytes", got.taken, err, want.taken)
 		}
 	})
 }
