@@ -21,7 +21,10 @@ import (
 
 func TestRealProcessesKeepTheirLimitsOnWork(t *testing.T) {
 	longtest.Slow(t)
-	l := newLab(t, "history_bytes: 1 MiB", "max_pending: 1024", "max_state_bytes: 24 MiB")
+	l := newLab(t, "history_bytes: 1 MiB", "max_pending: 1024", "max_state_bytes: 24 MiB", "depth: 2")
+	bob := &trial{T: t, lab: l, port: l.ports["public0"], who: "bob"}
+	sweeps := storeGarbage(bob)
+	bob.succeeds(putsOf("k", manyKeys, 30))
 	storeLargeValues(&trial{T: t, lab: l, port: l.ports["etcd0"]})
 	all := op.Request{Kind: op.Range, Span: op.Span{Key: []byte("big"), End: []byte("bih")}}
 	overwrite := op.Request{Kind: op.Put, Span: op.Span{Key: []byte("big9")}, PrevKV: true}
@@ -29,8 +32,25 @@ func TestRealProcessesKeepTheirLimitsOnWork(t *testing.T) {
 		port string
 		excess
 	}{
+		{"public0", excess{"requests in flight", "bob", "^reads limited, puts unlimited$", burstsUnderNewNames}},
+		{"public0", excess{"number of spaces", "bob", "(?s)^refused.*at most 256 spaces", setsTooManySpaces}},
+		{"public0", excess{"writers of a space", "bob", "more than 64 writers", listsTooManyWriters}},
+		{"public0", excess{"prefix of a space", "bob", "at most 128 bytes", setsTooLongAPrefix}},
+		{"public0", excess{"leases within a quota", "bob", "^errors 9$", grantsLeases(space("a/", 1, kib), kib)}},
+		{"public0", excess{"share of the leases", "bob", "^errors 9$", grantsLeases(space("a/", 64, mib), 24*mib/16/64)}},
+		{"public0", excess{"share of the history", "bob", "^errors( 0){12} 9 0 0$", overwritesTooFast}},
+		{"public0", excess{"entries of a transaction", "bob", "^errors 66$", sendsTooManyEntries}},
+		{"public0", excess{"levels of a transaction", "bob", "^errors 0 66$", nestsTooDeeply}},
+		{"public0", excess{"compared values", "bob", "^errors 0 74$", comparesKeys(op.TargetValue, 20_000)}},
+		{"public0", excess{"compared versions", "bob", "^errors 0 74$", comparesKeys(op.TargetVersion, 80_000)}},
+		{"public0", excess{"pairs of a large transaction", "bob", "^256 and 272$", readsInALargeTxn}},
+		{"public0", excess{"expired leases", "bob", `^\[29 11\]$`, expiresLeases}},
+		{"public0", excess{"size of a long read", "bob", "^7693 and more, 15386 and more, 20000$", readsManyPairs}},
+		{"public0", excess{"steps of a long read", "bob", "^512 further steps$", takesTooManySteps}},
 		{"public0", excess{"time for feeds", "carol", "slowed down", followsCostly}},
 		{"public0", excess{"time for repeated answers", "bob", "slowed down", repeatsCostly}},
+		{"public0", excess{"time for long reads", "alice", "slowed down", floodsWithLongReads}},
+		{"public0", excess{"the sweep", "bob", "^at most 1000$", sweeps}},
 		{"public0", excess{"work of a batch", "bob", "^errors 0 to 64$", overworksABatch}},
 		{"public0", excess{"pairs of a read", "bob", "^[12] pairs, incomplete: true$", asksForPairs("read", all)}},
 		{"public0", excess{"pairs of a write", "bob", "^0 pairs, incomplete: true$", asksForPairs("write", overwrite)}},
@@ -216,4 +236,41 @@ func fillsASpace(x *trial) {
 	output(x.T, x.command("pbft space set small/ --write proxy --quota 3MiB"))
 	fills("small/", 3)(x)
 	output(x.T, x.command("pbft space remove small/"))
+}
+
+// burstsUnderNewNames compares requests that might turn expensive with puts, which are exempt from the limit.
+func burstsUnderNewNames(x *trial) {
+	cheap := op.Op{Kind: op.KindRequest, Request: putOf("p", 0)}
+	x.concludes("reads ", x.burst("reader", readOf("none")), ", puts ", x.burst("putter", cheap.Encode()))
+}
+
+// burst queues up requests under a new name, and reports whether the batches kept to its limit in flight. That starts
+// at 32, and grows by at most one for each executed request. With a depth of 2, three batches could hold them all.
+func (x *trial) burst(name string, op []byte) string {
+	const groups, each = 16, 32
+	x.addKey(x.T, name, 1)
+	x.order(x.group(x.newID(), 0, nil)) // The replica now knows the name.
+	x = x.as(name, "public0")
+	from, s, in := x.metric("pbft_last_executed"), x.session(name, 1, 1), new(pbftv1.SessionRequest)
+	for i := range uint64(groups) {
+		in.Groups = append(in.Groups, onStream(0, x.group(name, i*each, slices.Repeat([][]byte{op}, each)...))...)
+	}
+	resume := x.suspendQuorum()
+	must(0, s.Send(in))
+	testport.Until(x, "the burst is pending", func() bool { return x.metric("pbft_pending_requests") >= groups*each })
+	resume()
+	var entries []*pbftv1.FeedEntry
+	testport.Until(x, "the burst is executed", func() bool {
+		entries = x.entriesOf(name, from+1)
+		return len(entries) == groups*each
+	})
+	inBatch := map[uint64]int{}
+	for i, e := range entries {
+		batch := e.GetPosition().GetBatch()
+		if earlier := i - inBatch[batch]; inBatch[batch] >= 32+earlier {
+			return "unlimited"
+		}
+		inBatch[batch]++
+	}
+	return "limited"
 }
