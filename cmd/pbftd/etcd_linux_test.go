@@ -212,6 +212,7 @@ func (x *trial) longComparison(steps int) op.Op {
 	return o
 }
 
+// takesTooManySteps needs the key of the lab's proxies. Any other name would have to pause for them, and time out.
 func takesTooManySteps(x *trial) {
 	r := x.read(x.longComparison(520))
 	finished := slices.IndexFunc(r.Checked, func(c op.Checked) bool { return len(c.Below) > 0 })

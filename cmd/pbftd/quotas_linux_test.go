@@ -46,7 +46,7 @@ func TestRealProcessesKeepTheirLimitsOnWork(t *testing.T) {
 		{"public0", excess{"pairs of a large transaction", "bob", "^256 and 272$", readsInALargeTxn}},
 		{"public0", excess{"expired leases", "bob", `^\[29 11\]$`, expiresLeases}},
 		{"public0", excess{"size of a long read", "bob", "^7693 and more, 15386 and more, 20000$", readsManyPairs}},
-		{"public0", excess{"steps of a long read", "bob", "^512 further steps$", takesTooManySteps}},
+		{"public0", excess{"steps of a long read", "proxy", "^512 further steps$", takesTooManySteps}},
 		{"public0", excess{"time for feeds", "carol", "slowed down", followsCostly}},
 		{"public0", excess{"time for repeated answers", "bob", "slowed down", repeatsCostly}},
 		{"public0", excess{"time for long reads", "alice", "slowed down", floodsWithLongReads}},
