@@ -103,9 +103,12 @@ func newLab(t *testing.T, settings ...string) *lab {
 	}
 	output(t, l.command("pbftd init . --app etcd --hosts "+strings.Join(hosts, ",")))
 	file := filepath.Join(l.dir, "pbft.yaml")
-	more := "allow_reply_hosts: [127.0.0.2]\nview_change_timeout: 30\nckpt_interval: 16\n" +
+	more := "allow_reply_hosts: [127.0.0.2]\nckpt_interval: 16\n" +
 		"misc: {network_timeout: 3600}\n" + // Webhooks that time out would drain their queues on a slow machine.
 		strings.Join(settings, "\n")
+	if !strings.Contains(more, "view_change_timeout:") {
+		more += "\nview_change_timeout: 30"
+	}
 	must(0, os.WriteFile(file, append(must(os.ReadFile(file)), more...), 0o600))
 	l.config = must(config.Load(file))
 	l.cluster = l.config.ClusterID
