@@ -50,6 +50,10 @@ func TestRealProcessesKeepTheirLimitsOnFlow(t *testing.T) {
 		log := r.pipeLog(t)
 		r.run(t, "log lines", "bob", func(x *trial) { r.ignoresTheLog(x, log) })
 	})
+	t.Run("backlog of a backup", func(t *testing.T) {
+		l := newLab(t)
+		excess{"backlog", "bob", `OVERLOADED.*retry_after_ms`, flowBacklogAtABackup}.try(t, l, l.ports["public0"])
+	})
 }
 
 const flowOverloaded = pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED
@@ -304,4 +308,23 @@ func (r *flowRig) relaysABacklog(x *trial) {
 		r.trickle()
 		return r.inFlight(x).bytes <= (64+16)*kib && r.level(x, "pbft_pending_bytes") > mib
 	})
+}
+
+// flowBacklogAtABackup leaves 120 KiB waiting, which a primary would always admit, and executes only tiny requests.
+func flowBacklogAtABackup(x *trial) {
+	p, c := x.playPrimary(), &flowClient{x: x, id: x.who, stream: x.session(x.who, 1, 1)}
+	send := func(op []byte) { must(0, c.stream.Send(&pbftv1.SessionRequest{Groups: onStream(0, c.group(1, op))})) }
+	for range 8 {
+		send(flowPut(15 * kib))
+	}
+	testport.Until(x, "the burst is admitted", func() bool { return x.metric("pbft_pending_requests") == 8 })
+	execute := func(pause time.Duration, g request.Group) {
+		send(nil)
+		x.settle(c.stream)
+		time.Sleep(pause)
+		n := p.propose(x, g).Batch.Header.N
+		testport.Until(x, "the batch is executed", func() bool { return x.metric("pbft_last_executed") >= n })
+	}
+	execute(2*time.Second, x.group(c.id, c.next, nil)) // The backup measures its rate only by its own clients' requests.
+	x.repeat(40, func() { execute(500*time.Millisecond, x.as("carol", "").group("carol", c.next, nil)) })
 }
