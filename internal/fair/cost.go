@@ -26,19 +26,23 @@ func (c *Cost) Excess() int64 { return max(c.Took-2*c.tolerance(), 0) }
 
 // A Gauge learns what an owner's requests cost, since applications do not declare that.
 type Gauge struct {
-	paid int64 // paid is like Account.paid.
-	each int64 // each is the time that a recent request took. It rises at once, and falls gradually.
+	paid  int64 // paid is like Account.paid.
+	each  int64 // each is the time that a recent request took. It rises at once, and falls gradually.
+	until int64 // until is the end of the last period in which the owner was costly.
 }
 
 // Add records a measurement.
 func (g *Gauge) Add(now int64, c *Cost) {
 	g.paid = min(max(g.paid, now)+(c.Took-c.tolerance())*gaugeShare, now+2*maxRest)
 	g.each = max(c.Took/int64(max(c.Requests, 1)), g.each*3/4)
+	if end := g.paid - burst*gaugeShare; end > now || g.until > now {
+		g.until = max(end, now)
+	}
 }
 
 // CostlyUntil returns the time until which the owner is costly, which means that its requests take much longer than
 // ordinary ones, and have used a considerable part of the time.
-func (g *Gauge) CostlyUntil() int64 { return g.paid - burst*gaugeShare }
+func (g *Gauge) CostlyUntil() int64 { return g.until }
 
 // Expect returns how long so many requests are likely to take, or 0 if the owner is not costly.
 func (g *Gauge) Expect(now int64, requests int) int64 {

@@ -1,0 +1,23 @@
+package fair
+
+import "testing"
+
+// Backups excuse a request that has waited since before CostlyUntil, so that time matters even after it has passed.
+func TestCheapRequestsDoNotExcuseEarlierDelays(t *testing.T) {
+	const second = 1_000_000
+	var g Gauge
+	cheap := &Cost{Requests: 1, Took: 1}
+	g.Add(10*second, cheap)
+	if got := g.CostlyUntil(); got > 0 {
+		t.Errorf("an owner with only cheap requests was costly until %d", got)
+	}
+	g.Add(20*second, &Cost{Requests: 1, Took: second / 10})
+	want := g.CostlyUntil()
+	if want <= 20*second {
+		t.Fatalf("an expensive request at 20 s made its owner costly only until %d", want)
+	}
+	g.Add(30*second, cheap)
+	if got := g.CostlyUntil(); got != want {
+		t.Errorf("a cheap request moved the end of the costly period from %d to %d", want, got)
+	}
+}
