@@ -260,7 +260,7 @@ func (r *flowRig) fillsAPeersInbox(x *trial) {
 
 // fillsTheClientsInbox repeats requests that have been executed, so nothing but the inbox can refuse them for overload.
 func (r *flowRig) fillsTheClientsInbox(x *trial) {
-	g := r.executedGroup(x, 100)
+	g := r.executedGroup(x, 0) // Empty requests need the most memory for their size.
 	in := &wire.Raw{Data: must(proto.Marshal(&pbftv1.SessionRequest{
 		Opens:  []*pbftv1.Open{{Client: g.Client, Session: 1}},
 		Groups: slices.Repeat(onStream(0, g), 32),

@@ -119,9 +119,12 @@ func (b backend) Submit(g request.GroupView, src consensus.Source, admitted func
 	return b.submit(g, src, admitted)
 }
 
+// minRequestBytes is the least that a request counts for in the inbox. Even an empty one needs memory to be answered.
+const minRequestBytes = 128
+
 func (b backend) submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
 	if !b.inbox.put(driver.Item{
-		From: driver.FromClient, Bytes: len(g.Raw), Decided: admitted,
+		From: driver.FromClient, Bytes: max(len(g.Raw), minRequestBytes*g.Count), Decided: admitted,
 		Input: consensus.Input{Kind: consensus.InRequest, Group: g, Source: src},
 	}) {
 		b.events.refuse(consensus.Overloaded)
