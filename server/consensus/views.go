@@ -36,7 +36,7 @@ type views struct {
 type heldViewChange struct {
 	m      *message.ViewChange // m is nil if no view change is held.
 	digest crypto.Digest
-	at     uint64 // at is the tick at which it was stored.
+	at     uint64 // at is the tick at which this replica stored the view change.
 }
 
 // Cause says why a replica asked for a view change.
