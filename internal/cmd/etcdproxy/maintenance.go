@@ -3,6 +3,7 @@ package etcdproxy
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 
@@ -59,23 +60,32 @@ func (p *proxy) Defragment(context.Context, *pb.DefragmentRequest) (*pb.Defragme
 	return &pb.DefragmentResponse{Header: p.header(p.store.reported.Load())}, nil
 }
 
-// HashKV implements pb.MaintenanceServer. It leaves out the history, which is discarded at other times than in etcd.
+// HashKV implements pb.MaintenanceServer. It covers the pairs at the compacted revision, and the changes since.
 func (p *proxy) HashKV(ctx context.Context, in *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	now, err := p.store.status(ctx)
 	if err != nil {
 		return nil, err
 	}
 	hash, revision := fnv.New32a(), cmp.Or(max(in.GetRevision(), 0), now.Revision)
-	q := op.Request{Kind: op.Range, Span: op.Span{Key: []byte{0}, End: []byte{0}}, Revision: revision}
-	for page := (&op.Op{Kind: op.KindRequest, Request: q}); page != nil; {
-		r, err := p.store.do(ctx, page)
-		if err != nil {
-			return nil, err
-		}
-		for _, kv := range r.Response.Pairs {
+	switch {
+	case revision > now.Revision:
+		return nil, rpctypes.ErrGRPCFutureRev
+	case revision < now.Compacted:
+		return nil, rpctypes.ErrGRPCCompacted
+	}
+	add := func(pairs []op.Pair) error {
+		for _, kv := range pairs {
 			fmt.Fprintf(hash, "%x %x %d %d %d %d\n", kv.Key, kv.Value, kv.Create, kv.Mod, kv.Version, kv.Lease)
 		}
-		page = r.Response.NextPage(&page.Request)
+		return nil
+	}
+	err = p.history(ctx, now.Compacted+1, revision, add)
+	if errors.Is(err, rpctypes.ErrGRPCCompacted) { // A crowded store never stops discarding its history.
+		hash, now.Compacted = fnv.New32a(), revision
+		err = p.history(ctx, revision+1, revision, add)
+	}
+	if err != nil {
+		return nil, err
 	}
 	return &pb.HashKVResponse{
 		Header: p.header(now.Revision), Hash: hash.Sum32(), HashRevision: revision,

@@ -68,34 +68,45 @@ func (p *proxy) export(ctx context.Context, db *bbolt.DB, history bool) error {
 	if !history {
 		now.Compacted = now.Revision + 1 // A watch may start at the compacted revision, so that one must lack no event.
 	}
-	all, from := op.Span{Key: []byte{0}, End: []byte{0}}, op.Position{Revision: max(now.Compacted, 1)}
-	read := &op.Op{Kind: op.KindPage, At: from, Request: op.Request{Kind: op.Range, Span: all}}
 	leaseOf, index := make(map[string]int64), uint64(0)
-	for read.Kind == op.KindPage || read.At.Revision <= now.Revision {
-		r, err := p.store.do(ctx, read)
-		if err != nil {
-			return err
-		}
-		pairs := r.Response.Pairs
-		for i := 0; i < len(r.Events) && r.Events[i].Pair.Mod <= now.Revision; i++ {
-			pairs = append(pairs, r.Events[i].Pair)
-		}
-		if err := putAll(db, "key", pairs, func(_ int, pair op.Pair) ([]byte, []byte) {
+	if err := p.history(ctx, max(now.Compacted, 1), now.Revision, func(pairs []op.Pair) error {
+		return putAll(db, "key", pairs, func(_ int, pair op.Pair) ([]byte, []byte) {
 			leaseOf[string(pair.Key)], index = pair.Lease, index+1
 			value, _ := proto.Marshal(copyOf(&pair)) // Bytes and numbers are always valid.
 			if pair.Version == 0 {
 				return append(revisionKey(pair.Mod, index), 't'), value
 			}
 			return revisionKey(pair.Mod, index), value
-		}); err != nil {
+		})
+	}); err != nil {
+		return err
+	}
+	return cmp.Or(putAll(db, "meta", []string{"scheduled", "finished"}, func(_ int, stage string) ([]byte, []byte) {
+		return []byte(stage + "CompactRev"), revisionKey(now.Compacted, 0)
+	}), p.exportLeases(ctx, db, slices.Collect(maps.Values(leaseOf))))
+}
+
+// history calls visit with pages of the pairs as they were before the revision first, and then of the changes from
+// first to last.
+func (p *proxy) history(ctx context.Context, first, last int64, visit func([]op.Pair) error) error {
+	all, from := op.Span{Key: []byte{0}, End: []byte{0}}, op.Position{Revision: first}
+	read := &op.Op{Kind: op.KindPage, At: from, Request: op.Request{Kind: op.Range, Span: all}}
+	for read.Kind == op.KindPage || read.At.Revision <= last {
+		r, err := p.store.do(ctx, read)
+		if err != nil {
+			return err
+		}
+		pairs := r.Response.Pairs
+		for i := 0; i < len(r.Events) && r.Events[i].Pair.Mod <= last; i++ {
+			pairs = append(pairs, r.Events[i].Pair)
+		}
+		if err := visit(pairs); err != nil {
 			return err
 		}
 		events := &op.Op{Kind: op.KindEvents, At: cmp.Or(r.Next, from), Spans: []op.Span{all}}
 		read = cmp.Or(r.Response.NextPage(&read.Request), events)
 	}
-	return cmp.Or(putAll(db, "meta", []string{"scheduled", "finished"}, func(_ int, stage string) ([]byte, []byte) {
-		return []byte(stage + "CompactRev"), revisionKey(now.Compacted, 0)
-	}), p.exportLeases(ctx, db, slices.Collect(maps.Values(leaseOf))))
+	return nil
 }
 
 // exportLeases writes the current leases and those in ids. One that has just ended expires soon after a restore.
