@@ -92,7 +92,7 @@ func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position) bool {
 	if o.PrevKV && rec.Version != 1 {
 		r.spend(2 * getCost)
 		// An imported history may lack the previous version.
-		if previous, _ := r.app.index.find(rec.Key).around(stampAt(at)); previous.exists() {
+		if previous := r.previous(r.app.index.find(rec.Key), at); previous.exists() {
 			page.previous = append(page.previous, r.app.pair(r.st, previous))
 			event.Prev = &page.previous[len(page.previous)-1]
 			size += pairSize(event.Prev)
@@ -103,6 +103,22 @@ func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position) bool {
 	}
 	page.events = append(page.events, event)
 	return true
+}
+
+// previous returns the version that an event reports as the previous one, or 0. As in etcd, it is from before the
+// event's revision, even if that revision changes the key twice. In that case, the sweep may have removed it.
+func (r *reader) previous(it *item, at op.Position) stamp {
+	start := op.Position{Revision: at.Revision}
+	version, _ := it.around(stampAt(at))
+	if version < stampAt(start) {
+		return version
+	}
+	if r.at.swept.Compare(start) > 0 {
+		return 0
+	}
+	r.unknown = r.unknown || r.app.meta.swept.Compare(start) > 0
+	version, _ = it.around(stampAt(start))
+	return version
 }
 
 // oldestEvent returns the earliest cursor from which all events can be read.

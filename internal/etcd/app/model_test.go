@@ -157,11 +157,12 @@ func (d *draft) run(q *op.Request) op.Response {
 		r.Pairs = d.now.in(q.Span)
 		r.Deleted = int64(len(r.Pairs))
 		for _, p := range r.Pairs {
-			if p.Mod > d.revision {
-				d.err = cmp.Or(d.err, op.ErrDuplicateKey)
+			e := op.Event{Pair: op.Pair{Key: p.Key, Mod: d.revision + 1}}
+			if old, ok := d.keys[d.revision][string(p.Key)]; ok {
+				e.Prev = &old
 			}
 			delete(d.now, string(p.Key))
-			d.changes = append(d.changes, op.Event{Pair: op.Pair{Key: p.Key, Mod: d.revision + 1}, Prev: &p})
+			d.changes = append(d.changes, e)
 		}
 	case op.Txn:
 		r.Succeeded = !slices.ContainsFunc(q.Compares, d.fails)

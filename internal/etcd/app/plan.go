@@ -23,10 +23,18 @@ type change struct {
 	keyBytes int
 }
 
+// size returns what a put or a single deletion counts towards the quota.
+func (c *change) size() int {
+	if c.valueFrom != 0 {
+		return c.oldSize
+	}
+	return charge(&c.Pair)
+}
+
 // A plan works out what a request will change, and whether it will fail, without changing anything.
 //
 // As in etcd, all comparisons, even nested ones, see the state before the request. Writes can be planned on that state
-// too, because a request never changes a key that it has put.
+// too, except that a deletion must also find the keys that the request has put.
 type plan struct {
 	*reader
 	changes    []change
@@ -35,7 +43,8 @@ type plan struct {
 	rangeWork  int // the work that counts towards compareWork
 	unfinished bool
 
-	highestPut []byte // the greatest key that has been put
+	puts    index // the keys of the puts in changes[:indexed]
+	indexed int
 }
 
 // prepare plans q. It fills in those fields of response that describe the plan, and leaves the rest to reader.respond.
@@ -47,9 +56,6 @@ func (p *plan) prepare(q *op.Request, response *op.Response) op.Error {
 	case op.Put:
 		return p.put(q)
 	case op.Delete:
-		if q.Unbounded() && q.Contains(p.highestPut) { // Validate has checked all other deletions.
-			return op.ErrDuplicateKey
-		}
 		before := len(p.changes)
 		response.Deleted = p.delete(q.Span)
 		p.records = append(p.records, uint16(len(p.changes)-before))
@@ -179,9 +185,6 @@ func (p *plan) put(q *op.Request) op.Error {
 	c.Pair = op.Pair{Key: q.Key, Value: q.Value, Create: p.at.revision + 1, Version: 1, Lease: q.Lease}
 	p.work += getCost
 	p.touch(len(q.Key) + len(q.Value))
-	if bytes.Compare(q.Key, p.highestPut) > 0 {
-		p.highestPut = q.Key
-	}
 	if it := p.app.index.find(q.Key); it != nil && it.last.exists() && it.deletedIn != p.app.serial {
 		old := p.app.pair(p.st, it.last)
 		c.Create, c.Version, c.oldLease, c.oldSize = old.Create, old.Version+1, old.Lease, charge(&old)
@@ -231,9 +234,37 @@ func (p *plan) delete(span op.Span) (keys int64) {
 	if inRuns && !mixed && a.op.Request.Kind == op.Delete { // In a transaction, each key must be marked.
 		w.whole = func(s *summary) bool { return extendRun(p.changes, s) }
 	}
-	w.walk(&a.index, span)
+	p.walkWithPuts(&w, span)
 	p.work += w.skipped * visitCost
 	return keys + int64(w.skipped)
+}
+
+// walkWithPuts walks over the span of a deletion as if the planned puts had been made.
+func (p *plan) walkWithPuts(w *walker, span op.Span) {
+	a := p.app
+	for ; a.op.Extended && p.indexed < len(p.changes); p.indexed++ {
+		if c := &p.changes[p.indexed]; c.kind == putRecord {
+			at := op.Position{Revision: p.at.revision + 1, Index: uint16(p.indexed)}
+			p.puts.add(c.Key, stampAt(at), func(it *item) { it.size = int32(c.size()) })
+			p.work += getCost
+		}
+	}
+	rest := span
+	puts := walker{since: never, deletes: true, visit: func(put *item) bool {
+		key := []byte(put.key)
+		if !bytes.Equal(rest.Key, key) {
+			w.walk(&a.index, op.Span{Key: rest.Key, End: key})
+		}
+		if replaced := a.index.find(key); replaced != nil {
+			replaced.deletedIn = a.serial
+		}
+		more := w.visit(put)
+		rest.Key, put.last = key, newStamp(put.last.position(), true)
+		p.work += 2 * getCost
+		return more
+	}}
+	puts.walk(&p.puts, span)
+	w.walk(&a.index, rest)
 }
 
 func (a *App) deletion(key string, oldSize int) change {

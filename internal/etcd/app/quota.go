@@ -40,12 +40,9 @@ func charge(p *op.Pair) int { return quotaOverhead + len(p.Key) + len(p.Value) }
 
 // add accounts for a change.
 func (u *usage) add(c *change) {
-	size, keys := charge(&c.Pair), 1
+	size, keys := c.size(), 1
 	if c.kind == runRecord { // It counts as much as separate deletions would.
 		size, keys = int(c.Version)*quotaOverhead+c.keyBytes, int(c.Version)
-	}
-	if c.valueFrom != 0 {
-		size = c.oldSize
 	}
 	u.young += size
 	if c.oldSize > 0 {

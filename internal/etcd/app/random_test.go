@@ -105,6 +105,8 @@ func (g generator) op() *op.Op {
 	case n < 200:
 		rest := del(op.Span{Key: g.span(100).Key, End: []byte{0}})
 		return g.wrap(txn(g.request(2), rest, g.request(2), g.request(2)))
+	case n < 240:
+		return g.wrap(txn(txn(g.request(2), g.request(2)), txn(del(g.span(30)), del(g.span(0))), get(everything)))
 	}
 	return g.wrap(g.request(1))
 }

@@ -126,7 +126,8 @@ type write struct {
 
 // appendWrites appends the writes in all branches of q. It reports false if one execution of q could put a key and also
 // put or delete it. Deletions may overlap, because the second one finds nothing to delete.
-// Like etcd, an extended operation leaves out unbounded deletions, so that it can replace the contents of the store.
+// Like etcd, an extended operation overlooks unbounded deletions, and lets a nested transaction delete what an earlier
+// one has put.
 func (q *Request) appendWrites(writes []write, extended bool) ([]write, bool) {
 	switch {
 	case q.Kind == Range, q.Kind == Delete && q.Unbounded() && extended:
@@ -146,7 +147,7 @@ func (q *Request) appendWrites(writes []write, extended bool) ([]write, bool) {
 				writes[i].step = step
 			}
 		}
-		if len(branch) > 1 && conflict(writes[first:]) {
+		if len(branch) > 1 && conflict(writes[first:], branch, extended) {
 			return nil, false
 		}
 	}
@@ -154,41 +155,52 @@ func (q *Request) appendWrites(writes []write, extended bool) ([]write, bool) {
 }
 
 // conflict reports whether the key of a Put is also written in another step. It reorders writes.
-func conflict(writes []write) bool {
+func conflict(writes []write, branch []Request, extended bool) bool {
 	slices.SortFunc(writes, func(a, b write) int {
 		if order := bytes.Compare(a.Key, b.Key); order != 0 {
 			return order
 		}
 		return int(b.Kind) - int(a.Kind) // A Delete comes before the Puts that it covers.
 	})
-	// furthest is the deletion seen so far whose span ends last. runnerUp is the one that ends last among the deletions of
-	// all other steps.
-	var furthest, runnerUp, lastPut write
+	// These hold the deletions seen so far. The steps of later are numbered backwards.
+	n := len(branch)
+	earlier, later := make(reach, n+1), make(reach, n+1)
+	var lastPut write
 	for _, w := range writes {
+		nested := branch[w.step].Kind == Txn
 		switch {
-		case w.Kind == Put:
-			if furthest.covers(w) || runnerUp.covers(w) {
-				return true
-			}
-			if lastPut.Request != nil && lastPut.step != w.step && bytes.Equal(lastPut.Key, w.Key) {
-				return true
-			}
+		case w.Kind == Delete && nested:
+			earlier.add(w.step+1, w)
+			later.add(n-w.step, w)
+		case w.Kind == Delete:
+			earlier.add(0, w) // It conflicts with the puts of all steps.
+		case earlier.covers(w.step, w.Key), (!extended || !nested) && later.covers(n-w.step-1, w.Key),
+			lastPut.Request != nil && lastPut.step != w.step && bytes.Equal(lastPut.Key, w.Key):
+			return true
+		default:
 			lastPut = w
-		case w.outreaches(furthest):
-			if furthest.step != w.step {
-				runnerUp = furthest
-			}
-			furthest = w
-		case w.step != furthest.step && w.outreaches(runnerUp):
-			runnerUp = w
 		}
 	}
 	return false
 }
 
-// covers reports whether the deletion d, if there is one, conflicts with put.
-func (d write) covers(put write) bool {
-	return d.Request != nil && d.step != put.step && d.Contains(put.Key)
+// A reach is a Fenwick tree of numbered deletions. Each element is the one that ends last among a block of numbers.
+type reach []write
+
+func (r reach) add(number int, d write) {
+	for i := number; i < len(r) && d.outreaches(r[i]); i |= i + 1 {
+		r[i] = d
+	}
+}
+
+// covers reports whether a deletion with at most the given number contains key. None of them may begin after key.
+func (r reach) covers(number int, key []byte) bool {
+	for i := number; i >= 0; i = i&(i+1) - 1 {
+		if r[i].Request != nil && r[i].Contains(key) {
+			return true
+		}
+	}
+	return false
 }
 
 // outreaches reports whether the deletion d ends after other does, or there is no other.

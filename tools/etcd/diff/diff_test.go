@@ -55,7 +55,9 @@ func TestTheProxyBehavesLikeEtcd(t *testing.T) {
 				}
 			}
 			half := func(s *session) { s.random(*ops / 2) }
-			parts := []func(*session){half, restart, half, (*session).streams, (*session).oddities, (*session).many}
+			parts := []func(*session){
+				half, (*session).overlaps, restart, half, (*session).streams, (*session).oddities, (*session).many,
+			}
 			if seed == first { // These parts make no random choices, so one seed is enough.
 				parts = append(parts, (*session).large, (*session).fresh, (*session).locks, (*session).expiry)
 			}

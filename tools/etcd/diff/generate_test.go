@@ -16,7 +16,7 @@ import (
 // A generator draws requests. They depend only on the seed, and on responses that both sides agreed on.
 //
 // It leaves out requests whose outcome in etcd 3.7 is an accident of the implementation:
-//   - A transaction that writes a key twice unnoticed. session.oddities covers the kind that this service accepts.
+//   - A transaction that writes a key twice unnoticed. session.overlaps covers those.
 //   - A negative revision inside a transaction, and a compaction at revision 0.
 type generator struct {
 	*rand.Rand

@@ -108,6 +108,9 @@ func (s site) populate(addr string) (compacted int64) {
 			clientv3.OpPut(fmt.Sprint("\xff/", i%20), strings.Repeat(fmt.Sprint(i), 40_000)),
 			clientv3.OpDelete(fmt.Sprint("leased/", (i+3)%7))).Commit()
 		s.ok(r, err)
+		s.ok(c.Txn(ctx).Then(
+			clientv3.OpPut("\xff\xff", "brief", clientv3.WithLease(lease.ID)),
+			clientv3.OpDelete("\xff/8", clientv3.WithFromKey())).Commit())
 		if i == 15 {
 			compacted = r.Header.Revision
 		}

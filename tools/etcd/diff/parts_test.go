@@ -259,3 +259,37 @@ func together(workers, rounds int, f func(worker, round int) error) error {
 	wg.Wait()
 	return errors.Join(errs...)
 }
+
+// overlaps sends transactions that may write a key twice, which etcd accepts or refuses depending on their shape.
+func (t *session) overlaps() {
+	var branch func(depth int) []*pb.RequestOp
+	branch = func(depth int) (ops []*pb.RequestOp) {
+		for range 1 + t.IntN(3) {
+			switch n := t.IntN(10); {
+			case t.chance(70 - 50*depth):
+				ops = append(ops, op(&pb.TxnRequest{
+					Compare: []*pb.Compare{t.compare()}, Success: branch(depth + 1), Failure: branch(depth + 1),
+				}))
+			case n < 6:
+				q := t.put()
+				q.IgnoreValue, q.IgnoreLease = false, false // etcd panics if the transaction has deleted the key.
+				ops = append(ops, op(q))
+			default:
+				q := t.delete()
+				q.Key, q.RangeEnd = t.span(20)
+				ops = append(ops, op(q), op(everything()))
+			}
+		}
+		return ops
+	}
+	t.openWatch(&pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true})
+	for range 500 {
+		t.send(&pb.TxnRequest{Success: branch(0)})
+		t.leaseCall()
+	}
+	t.closeWatch(0)
+	// If the compacted revision changed a key twice, etcd keeps only one of the events, so this compacts a later one.
+	t.send(&pb.PutRequest{Key: t.key()})
+	t.send(&pb.CompactionRequest{Revision: t.rev})
+	t.compacted = t.rev
+}
