@@ -8,8 +8,9 @@ import (
 const (
 	// FirstTransfer is the size of a trial's first transfer, in bytes.
 	FirstTransfer = 16 << 10
-	// untriedRate is the assumed rate of a link that has had no recent trial, in bytes per tick.
-	untriedRate = 128
+	// UntriedRate is the assumed rate of a link that has had no recent trial, in bytes per tick. It is also the lowest
+	// rate that a trial can report.
+	UntriedRate = 128
 )
 
 // A Lap is a timed query that is waiting for its answer.
@@ -40,7 +41,7 @@ type Trial struct {
 // Finish ends the outstanding transfer, given the round trip to the peer, and returns how long it took.
 func (t *Trial) Finish(now, roundTrip uint64) (took uint64) {
 	took = now - t.SentAt
-	t.Nonce, t.rate, t.measured = 0, max(t.Bytes/(took-min(took, roundTrip)+1), untriedRate), now
+	t.Nonce, t.rate, t.measured = 0, max(t.Bytes/(took-min(took, roundTrip)+1), UntriedRate), now
 	return took
 }
 
@@ -49,9 +50,9 @@ func (t *Trial) Finish(now, roundTrip uint64) (took uint64) {
 func (t *Trial) Rate(now, lifetime, patience uint64) uint64 {
 	switch {
 	case t.rate == 0 || now-t.measured > lifetime:
-		return untriedRate
+		return UntriedRate
 	case t.Nonce != 0 && now > t.SentAt+patience:
-		return min(t.rate, max(t.Bytes/(now-t.SentAt), untriedRate))
+		return min(t.rate, max(t.Bytes/(now-t.SentAt), UntriedRate))
 	}
 	return t.rate
 }

@@ -161,7 +161,7 @@ func (r *Replica) sendProbes() {
 				r.pace.delivered = work{}
 			}
 		}
-		p.nextAt = r.tick + r.c.RetryFirst
+		p.nextAt = r.tick + r.pollInterval()
 		r.sendPace(i, message.Pace{Ask: p.probe.Nonce})
 	}
 }
@@ -170,7 +170,7 @@ func (r *Replica) sendProbes() {
 // probed more often while the primary is in doubt, since whatever slows it down may be affecting all replicas.
 func (r *Replica) isDueInDoubt(i int) bool {
 	inDoubt := r.pace.probeDebt > 0 || r.pace.requestDebt > 0
-	return inDoubt && i != r.primary() && r.tick >= r.peers[i].pace.probe.SentAt+r.c.RetryFirst
+	return inDoubt && i != r.primary() && r.tick >= r.peers[i].pace.probe.SentAt+r.pollInterval()
 }
 
 // sendPace adds this replica's current opinion of the primary to m, and sends it.
@@ -267,7 +267,7 @@ func (r *Replica) timePrimary() {
 // A primary that has fallen silent is not worth a trial, whose traffic would only delay the view change.
 func (r *Replica) isLate(took uint64, w work, length uint64) bool {
 	took = took * fine >> r.leniency()
-	if took > w.time {
+	if took > w.time && took <= w.time+linkFactor*w.bytes*fine/flow.UntriedRate { // Only here does the rate matter.
 		r.pace.doubt += length
 	}
 	if r.pace.doubt >= r.c.Timeout/4 && r.tick <= r.peers[r.primary()].heardAt+r.c.Timeout/8 {

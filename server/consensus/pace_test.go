@@ -317,3 +317,16 @@ func TestSection8_2_OnlySteadyLatenessIsPunishedEarly(t *testing.T) {
 		})
 	}
 }
+
+func TestSection8_2_TheLinksAreTriedOnlyIfTheirRateMatters(t *testing.T) {
+	for bytes, want := range map[uint64]bool{200: false, 200_000: true} {
+		nd := newCluster(t, 4, nil).nodes[2]
+		nd.do(func(r *Replica) {
+			r.peers[0].heardAt = r.tick
+			r.isLate(50, work{bytes: bytes, time: 4 * fine}, r.c.Timeout)
+		})
+		if tried := nd.pace.trials != (flow.Throttle{}); tried != want {
+			t.Errorf("after %d bytes took half a second, a trial was held: %t, want %t", bytes, tried, want)
+		}
+	}
+}

@@ -130,6 +130,7 @@ type peer struct {
 	viewResendAt      uint64         // viewResendAt is the earliest tick at which view changes are resent to it.
 	ownResends        flow.Throttle  // ownResends limits how often it is sent this replica's own view change.
 	viewsResent       int            // viewsResent rotates the choice of those view changes.
+	turn              int            // turn counts the peer's Status messages for exchangeCertificates.
 	budget            flow.Budget    // budget limits the answers to its Status messages and queries.
 	discounted        int            // discounted is the number of bytes sent to it at a discount in this view.
 	load                             // The embedded load covers the pending groups that it relayed.

@@ -91,13 +91,13 @@ func (r *Replica) onStatus(from message.ReplicaID, m *message.Status) {
 	if !r.budget(from).Query() {
 		return
 	}
-	if m.WantStatus && p.statuses.Allow(r.tick, r.c.RetryFirst/2) {
+	if m.WantStatus && p.statuses.Allow(r.tick, r.pollInterval()/2) {
 		r.sendStatusTo(int(from), false)
 	}
 	if m.Probe && m.View == r.view && r.normal() && r.isPrimary() {
 		r.scheduleProbeBatch()
 	}
-	r.askCertificate(from, m)
+	r.exchangeCertificates(from, m.H)
 	if r.takesPart() {
 		r.resendMissing(from, m)
 	}
@@ -116,12 +116,8 @@ func (r *Replica) learnView() {
 	}
 }
 
-// resendMissing sends a peer the certificates, view changes, votes and proposals that it lacks according to its
-// Status.
+// resendMissing sends a peer the view changes, votes and proposals that it lacks according to its Status.
 func (r *Replica) resendMissing(to message.ReplicaID, m *message.Status) {
-	if m.H < r.h {
-		r.sendCertificate(to)
-	}
 	r.resendView(to, m)
 	r.resendCheckpoints(to, m.H)
 	if m.LastCommitted >= r.highest {

@@ -99,9 +99,7 @@ func (r *Replica) retransmit() {
 }
 
 // busyInterval returns the number of ticks between two Status messages while something is missing.
-func (r *Replica) busyInterval() uint64 {
-	return max(min(r.c.SyncInterval, r.c.Timeout/4), 1)
-}
+func (r *Replica) busyInterval() uint64 { return max(min(r.c.SyncInterval, r.c.Timeout/4), 1) }
 
 // sendPeriodicStatus sends Status to all peers when it is due. Their answers repair any lost message, so other
 // messages need no retransmission of their own.
@@ -116,9 +114,7 @@ func (r *Replica) sendPeriodicStatus() {
 		every = r.busyInterval()
 	}
 	t := &r.timers
-	if t.status > r.tick+every {
-		t.status = r.tick + every // This replica has just become busy.
-	}
+	t.status = min(t.status, r.tick+every) // This replica may just have become busy.
 	if r.tick >= t.status {
 		t.status, t.statusEvery = r.tick+every, min(2*t.statusEvery, 8*r.busyInterval())
 		r.sendStatus(r.isAwaiting() || r.status == message.Changing || !r.heardQuorumWithin(every))

@@ -355,3 +355,25 @@ func TestAnEpochPassesOverAFirstPrimaryThatIsDown(t *testing.T) {
 		}
 	}
 }
+
+func TestThePeersOfALargeClusterTakeTurnsExchangingCertificates(t *testing.T) {
+	const n = 31
+	c := newCluster(t, n, nil)
+	senders := map[int]bool{}
+	for range 3 {
+		c.queue = nil
+		for i, nd := range c.nodes[1:] {
+			before := len(c.queue)
+			nd.do(func(r *Replica) { r.exchangeCertificates(0, r.c.Interval) })
+			if len(c.queue) > before {
+				senders[i] = true
+			}
+		}
+		if len(c.queue) > 13 {
+			t.Errorf("%d peers reacted to one Status with a different h, want at most 13", len(c.queue))
+		}
+	}
+	if len(senders) != n-1 {
+		t.Errorf("%d peers had a turn, want all %d", len(senders), n-1)
+	}
+}
