@@ -26,6 +26,7 @@ func BenchmarkRanges(b *testing.B) {
 		b.Run(fmt.Sprint(keys, "/etcd"), func(b *testing.B) {
 			url, peer := "http://"+testport.Addr(testport.Reserve(b)), "http://"+testport.Addr(testport.Reserve(b))
 			cluster.Background(b, exec.Command(cluster.Program(b, "etcd"), "--data-dir", b.TempDir(), "--unsafe-no-fsync",
+				"--election-timeout", "20000", // This also extends etcd's request timeout, which the large deletion can exceed.
 				"--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", peer))
 			reference = rangeBench{b, cluster.Client(b, url), keys, os.Getpid()}.run()
 		})
