@@ -269,11 +269,11 @@ func (r *Replica) resendCheckpoints(to message.ReplicaID, h uint64) {
 }
 
 // exchangeCertificates sends the certificate to a peer whose h is lower, or asks for it if the peer's is higher. Its
-// size grows with N, so the peers take turns in groups of at most 13, or the traffic would grow with the cube of N.
+// size grows with N, so the peers take turns in groups of about 13, or the traffic would grow with the cube of N.
 func (r *Replica) exchangeCertificates(with message.ReplicaID, h uint64) {
 	p := &r.peers[with]
 	switch p.turn++; {
-	case (p.turn+int(with+r.c.Self))%((len(r.members)+12)/13) != 0:
+	case (p.turn+int(with+r.c.Self))%((len(r.members)+12)/13) != 0 && r.status != message.Starting:
 	case h < r.h && r.takesPart():
 		r.sendCertificate(with)
 	case h > r.h && p.fetches.Allow(r.tick, r.busyInterval()):

@@ -112,10 +112,4 @@ func (r *Replica) ticksToQuorum() uint64 {
 }
 
 // retryAfter returns how long to wait for the answer to a small query that went to all peers.
-func (r *Replica) retryAfter() uint64 { return max(r.pollInterval(), r.ticksToQuorum()*3/2) }
-
-// pollInterval returns the minimum time between two queries to all peers. Beyond 12 peers, it keeps the rate of
-// messages constant. Otherwise a large cluster would react to a delay with enough queries to prolong it.
-func (r *Replica) pollInterval() uint64 {
-	return r.c.RetryFirst * uint64(max(len(r.members)-1, 12)) / 12
-}
+func (r *Replica) retryAfter() uint64 { return max(r.timers.poll, r.ticksToQuorum()*3/2) }

@@ -161,7 +161,7 @@ func (r *Replica) sendProbes() {
 				r.pace.delivered = work{}
 			}
 		}
-		p.nextAt = r.tick + r.pollInterval()
+		p.nextAt = r.tick + r.timers.poll
 		r.sendPace(i, message.Pace{Ask: p.probe.Nonce})
 	}
 }
@@ -170,7 +170,7 @@ func (r *Replica) sendProbes() {
 // probed more often while the primary is in doubt, since whatever slows it down may be affecting all replicas.
 func (r *Replica) isDueInDoubt(i int) bool {
 	inDoubt := r.pace.probeDebt > 0 || r.pace.requestDebt > 0
-	return inDoubt && i != r.primary() && r.tick >= r.peers[i].pace.probe.SentAt+r.pollInterval()
+	return inDoubt && i != r.primary() && r.tick >= r.peers[i].pace.probe.SentAt+r.timers.poll
 }
 
 // sendPace adds this replica's current opinion of the primary to m, and sends it.

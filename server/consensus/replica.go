@@ -180,6 +180,9 @@ func New(c Config, sign SignFunc) (*Replica, error) {
 	r.flight.Limit = cmp.Or(c.FirstFlight, firstFlight)
 	r.pend.c, r.pend.clients, r.pend.owners = &r.c, make(map[string]*client), make(map[string]*owner)
 	r.timers.second = 10 * c.RetryFirst // RetryFirst is 100 ms.
+	// A large cluster would react to a delay with enough queries to prolong it. So the interval grows with the number
+	// of peers beyond 12, as long as eight attempts fit into the timeout.
+	r.timers.poll = max(c.RetryFirst, min(c.RetryFirst*uint64(len(members)-1)/12, c.Timeout/8))
 	switch {
 	case !r.hasVote(c.Self) || r.isInvited():
 		r.status = message.Learner

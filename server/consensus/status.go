@@ -91,7 +91,7 @@ func (r *Replica) onStatus(from message.ReplicaID, m *message.Status) {
 	if !r.budget(from).Query() {
 		return
 	}
-	if m.WantStatus && p.statuses.Allow(r.tick, r.pollInterval()/2) {
+	if m.WantStatus && p.statuses.Allow(r.tick, r.timers.poll/2) {
 		r.sendStatusTo(int(from), false)
 	}
 	if m.Probe && m.View == r.view && r.normal() && r.isPrimary() {

@@ -5,6 +5,7 @@ import "github.com/pbft-go/pbft/server/message"
 // timers holds the protocol's deadlines and intervals, all in ticks.
 type timers struct {
 	second       uint64 // second is the number of ticks in a second.
+	poll         uint64 // poll is the minimum time between two queries to all peers.
 	progress     uint64 // progress is the tick at which the progress timer last restarted.
 	executed     uint64 // executed is the tick at which the last batch was executed.
 	elapsed      uint64 // elapsed is the time between the last two InTick inputs.

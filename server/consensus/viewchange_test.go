@@ -377,3 +377,10 @@ func TestThePeersOfALargeClusterTakeTurnsExchangingCertificates(t *testing.T) {
 		t.Errorf("%d peers had a turn, want all %d", len(senders), n-1)
 	}
 }
+
+func TestAShortTimeoutKeepsALargeClusterPollingOften(t *testing.T) {
+	nd := newCluster(t, 31, func(c *Config) { c.Timeout = 4 * c.RetryFirst }).nodes[1]
+	if got, want := nd.retryAfter(), nd.Replica.c.RetryFirst; got != want {
+		t.Errorf("queries are repeated after %d ticks, want %d", got, want)
+	}
+}
