@@ -52,24 +52,34 @@ func (j *joiner) readPage(ctx context.Context, page *op.Op) (*op.Result, error) 
 	return j.p.store.do(ctx, page)
 }
 
-// completeSampled reads the pairs of a range for which op.Request.Sampled is true. It first asks for a bound, and then
-// for the pairs up to that bound. If the sample was misleading and they are too few, it aims twice as far.
+// completeSampled reads the pairs of a range for which op.Request.Sampled is true. A pass over the range can rank only
+// op.MaxRanked pairs, so it first fetches most of them unsorted, up to a bound that a sample suggests.
 func (j *joiner) completeSampled(ctx context.Context, q *op.Request, r *op.Response) error {
-	sample, bounded, start := *q, *q, op.Response{Kind: r.Kind, Revision: r.Revision, Rest: r.Rest}
-	bounded.Limit = 0
-	for taken := j.taken; ; sample.Limit *= 2 {
-		j.p.joined.release(j.taken - taken) // The pairs of the previous attempt are discarded.
-		*r, j.taken = start, taken
-		if err := j.join(ctx, start.NextPage(&sample), r); err != nil {
+	first := *r.NextPage(q)
+	pass := func(limit int64, best []byte) error {
+		page := first
+		page.Request.Limit, page.Best, r.Count = limit, best, 0
+		return j.join(ctx, &page, r)
+	}
+	last := []byte{0} // This cursor comes before all pairs.
+	// Without the values, the proxy could not sort by them.
+	if !q.KeysOnly || q.Order.By != op.ByValue {
+		if err := pass(q.Limit, nil); err != nil {
 			return err
 		}
-		page := start.NextPage(&bounded)
-		if r.Rest != nil {
-			page.Best = r.Rest.Best
+		if r.Rest == nil {
+			return pass(0, nil)
 		}
-		*r = start
-		if err := j.join(ctx, page, r); err != nil || page.Best == nil || int64(len(r.Pairs)) >= q.Limit {
+		last = r.Rest.Best
+		if err := pass(0, last); err != nil {
 			return err
 		}
 	}
+	for ; int64(len(r.Pairs)) < q.Limit; last = r.Rest.Best {
+		err := pass(min(q.Limit-int64(len(r.Pairs)), op.MaxRanked), append([]byte{op.CursorMark}, last...))
+		if err != nil || r.Rest == nil {
+			return err
+		}
+	}
+	return nil
 }

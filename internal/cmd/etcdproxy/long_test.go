@@ -91,7 +91,7 @@ func TestSortingAndComparingTakeAFixedNumberOfRoundTrips(t *testing.T) {
 	})
 }
 
-func TestASortedRangeWithAHighLimitTransfersLittleMoreThanItsResult(t *testing.T) {
+func TestASortedRangeWithAHighLimitTransfersOnlyItsResult(t *testing.T) {
 	longtest.Slow(t)
 	withManyKeys(t, func(t *testing.T, l *lab, p *running) {
 		traffic := func() (bytes int) {
@@ -110,23 +110,39 @@ func TestASortedRangeWithAHighLimitTransfersLittleMoreThanItsResult(t *testing.T
 			if !same || got.Count != all.Count || got.More != (len(want) < len(all.Kvs)) {
 				t.Errorf("with the limit %d, %v has a wrong result, of %d pairs and count %d", limit, q, len(got.Kvs), got.Count)
 			}
-			return bytes, proto.Size(got)
+			encoded := op.Result{Kind: op.KindPage, Response: op.Response{Kind: op.Range}}
+			for _, kv := range want { // The numbers are so small that they take as much room as zeros.
+				encoded.Response.Pairs = append(encoded.Response.Pairs, op.Pair{Key: kv.Key, Value: kv.Value})
+			}
+			return bytes, len(encoded.Append(nil))
 		}
 		past := sorted(pb.RangeRequest_CREATE, pb.RangeRequest_ASCEND, 11_000)
 		past.Revision, past.MinModRevision = 18, 4
 		small := sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 11_000)
 		small.RangeEnd = []byte("k0100")
+		keys := func(q *pb.RangeRequest) *pb.RangeRequest {
+			q = proto.CloneOf(q)
+			q.KeysOnly, q.SortTarget = true, pb.RangeRequest_VALUE
+			return q
+		}
+		short := sorted(pb.RangeRequest_MOD, pb.RangeRequest_DESCEND, 10_001) // One step can examine its keys.
+		short.RangeEnd = []byte("k0600")
+		exact := sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 2*op.MaxRanked) // It ends with a full pass.
+		exact.RangeEnd = []byte("k1000/02")
 		for _, q := range []*pb.RangeRequest{
-			sorted(pb.RangeRequest_MOD, pb.RangeRequest_DESCEND, 10_001), past, small,
+			sorted(pb.RangeRequest_MOD, pb.RangeRequest_DESCEND, 10_001), past, small, short, exact,
+			keys(past), keys(small), keys(short), keys(exact),
 			sorted(pb.RangeRequest_VERSION, pb.RangeRequest_DESCEND, 12_000),
 			sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 25_000),
+			sorted(pb.RangeRequest_VALUE, pb.RangeRequest_ASCEND, 10_001), // The sample yields only half of the pairs.
 			sorted(pb.RangeRequest_MOD, pb.RangeRequest_ASCEND, math.MaxInt64-1),
 		} {
-			if bytes, result := check(q); bytes > result*11/10 {
+			const envelopes = 8 << 10
+			if bytes, result := check(q); bytes > result+envelopes {
 				t.Errorf("%v transferred %d bytes for a result of %d", q, bytes, result)
 			}
 		}
-		if bytes, result := check(sorted(pb.RangeRequest_VALUE, pb.RangeRequest_ASCEND, 10_001)); bytes < 2*result {
+		if bytes, result := check(sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 10_001)); bytes < 2*result {
 			t.Errorf("the sample was meant to mislead, but %d bytes sufficed for a result of %d", bytes, result)
 		}
 	})

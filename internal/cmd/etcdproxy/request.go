@@ -42,10 +42,8 @@ func (p *proxy) rangeRequest(q *pb.RangeRequest) (op.Request, error) {
 	// If a request has a sort target but no order and no filter, etcd applies the limit before it sorts.
 	case inKeyOrder(q), q.GetSortOrder() == pb.RangeRequest_NONE && !hasFilters(q):
 		r.Limit = limit + 1 // The extra pair shows whether there are more.
-	case p.store.extended.Load() && (limit < op.MaxRanked || q.GetSortTarget() == pb.RangeRequest_KEY):
+	case p.store.extended.Load():
 		r.Limit, r.Order, r.KeysOnly = limit+1, orderOf(q), q.GetKeysOnly()
-	case p.store.extended.Load(): // The replicas select the pairs, and the proxy sorts them.
-		r.Limit, r.Order = limit+1, orderOf(q)
 	}
 	return r, nil
 }

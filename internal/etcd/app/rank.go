@@ -1,6 +1,7 @@
 package app
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math/bits"
 	"slices"
@@ -16,7 +17,7 @@ type candidate struct {
 	version stamp
 }
 
-// sampleMargin is the number of extra candidates in a sample. It amounts to at least four standard deviations.
+// sampleMargin is how many candidates a sample stays short of the limit. It is about four standard deviations.
 const sampleMargin = 400
 
 // sampling returns how many candidates q keeps, and how many keys each of them stands for.
@@ -24,8 +25,8 @@ func sampling(q *op.Request) (candidates int, stride uint64) {
 	if !q.Sampled() {
 		return int(q.Limit), 1
 	}
-	stride = uint64(q.Limit)/(op.MaxRanked-sampleMargin) + 1
-	return int(uint64(q.Limit)/stride) + sampleMargin, stride
+	stride = uint64(q.Limit)/op.MaxRanked + 1
+	return int(uint64(q.Limit)/stride) - sampleMargin, stride
 }
 
 // inSample reports whether q considers a version. It mixes the bits as SplitMix64 does, so that regular patterns of
@@ -37,16 +38,13 @@ func inSample(q *op.Request, version stamp) bool {
 	return stride == 1 || (x^x>>31)%stride == 0
 }
 
-// beyondBound reports whether a pair comes after the candidate, if any, that bounds a sorted range without a limit.
-func (r *reader) beyondBound(q *op.Request, key string, pair op.Pair) bool {
-	if len(r.candidates) == 0 {
-		return false
-	}
+// follows reports whether a pair comes after c in the order of q.
+func (r *reader) follows(q *op.Request, key string, pair op.Pair, c *candidate) bool {
 	if q.Order.By == op.ByValue {
 		r.spend(len(pair.Value) / (8 * bytesPerUnit))
 	}
-	order := q.Order.Compare(pair, r.candidates[0].Pair)
-	return order > 0 || order == 0 && key > string(r.candidates[0].Key)
+	order := q.Order.Compare(pair, c.Pair)
+	return order > 0 || order == 0 && key > string(c.Key)
 }
 
 // rank adds c to the candidates, if it is among the leading pairs. Its key must be greater than theirs.
@@ -62,9 +60,13 @@ func (r *reader) rank(q *op.Request, c candidate) {
 	}
 }
 
-// resumeRanking loads the candidates of the previous page, and reports whether they exist.
+// resumeRanking loads the cursor and the candidates of the previous page, and reports whether they exist.
 func (r *reader) resumeRanking(o *op.Op) bool {
-	for b := o.Best; len(b) > 0; {
+	b, marked := bytes.CutPrefix(o.Best, []byte{op.CursorMark})
+	if marked && len(b) > 0 && b[0] == 0 {
+		r.cursor, b = new(candidate), b[1:]
+	}
+	for len(b) > 0 {
 		version, n := binary.Uvarint(b)
 		r.work += getCost
 		rec, ok := r.app.record(r.st, stamp(version).position())
@@ -72,10 +74,14 @@ func (r *reader) resumeRanking(o *op.Op) bool {
 			r.unknown = r.at.swept != r.app.meta.swept
 			return false
 		}
-		r.best, b = append(r.best, int32(len(r.candidates))), b[n:]
-		r.candidates = append(r.candidates, &candidate{rec.Pair, stamp(version)})
+		if c := (&candidate{rec.Pair, stamp(version)}); marked && r.cursor == nil {
+			r.cursor = c
+		} else {
+			r.best, r.candidates = append(r.best, int32(len(r.candidates))), append(r.candidates, c)
+		}
+		b = b[n:]
 	}
-	return true
+	return !marked || r.cursor != nil && o.Request.Limit > 0 && o.Request.Order.By != op.ByKey
 }
 
 // endRanking returns as many candidates as fit, if all keys have been examined, and leaves the others to the next page.
@@ -88,14 +94,23 @@ func (r *reader) endRanking(q *op.Request, at op.Position, response *op.Response
 	case q.Sampled(), q.Limit == 0:
 		r.best = nil
 	}
+	var best []byte
+	if r.cursor != nil {
+		best = binary.AppendUvarint([]byte{op.CursorMark}, uint64(r.cursor.version))
+	}
 	for _, i := range r.best {
 		c := r.candidates[i]
 		if response.Rest == nil && !r.add(q, r.app.pair(r.st, c.version), response) {
 			response.Rest = &op.Rest{At: at}
 		}
 		if response.Rest != nil {
-			response.Rest.Best = binary.AppendUvarint(response.Rest.Best, uint64(c.version))
+			best = binary.AppendUvarint(best, uint64(c.version))
 		}
 	}
-	r.best, r.candidates = nil, nil
+	if n := len(r.best); response.Rest != nil {
+		response.Rest.Best = best
+	} else if r.cursor != nil && int64(n) == q.Limit {
+		response.Rest = &op.Rest{At: at, Best: binary.AppendUvarint(nil, uint64(r.candidates[r.best[n-1]].version))}
+	}
+	r.best, r.candidates, r.cursor = nil, nil, nil
 }

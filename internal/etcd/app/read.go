@@ -53,6 +53,7 @@ type reader struct {
 	// of pointers would be many times slower while the garbage collector runs.
 	best       []int32
 	candidates []*candidate
+	cursor     *candidate // See op.CursorMark.
 
 	work      int
 	compared  int // the number of keys that comparisons have examined
@@ -166,10 +167,10 @@ func (r *reader) respond(q *op.Request, response *op.Response, at op.Position) o
 // collect adds the pairs of the range q at the given position to response, until the allowance is used up. It returns
 // the number of keys in the part of the range that it covered.
 func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (count int64) {
-	began, allOrNone := false, r.writes
-	if q.Sampled() && r.app.op.Kind != op.KindPage { // A small range needs no sample.
-		q, allOrNone = new(*q), true
-		q.Limit = 0
+	began, capped := false, q.Sampled() && r.app.op.Kind != op.KindPage
+	if capped { // A small range needs no sample.
+		q = new(*q)
+		q.Limit = op.MaxRanked
 	}
 	r.each(q.Span, at, walker{backward: q.Order.Descending && q.Order.By == op.ByKey}, func(it *item, version stamp) bool {
 		if r.app.op.Extended && r.left.work > 0 && enough(q, response) {
@@ -192,7 +193,7 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 		return false
 	})
 	r.endRanking(q, at, response)
-	if allOrNone && response.Rest != nil {
+	if (r.writes || capped) && response.Rest != nil || capped && enough(q, response) {
 		response.Pairs, response.Rest, count = nil, &op.Rest{At: at}, 0
 	}
 	return count
@@ -226,10 +227,12 @@ func (r *reader) take(q *op.Request, it *item, version stamp, response *op.Respo
 	}
 	switch {
 	case q.Order.By == op.ByKey:
+	case r.cursor != nil && r.cursor.version != 0 && !r.follows(q, it.key, pair, r.cursor):
+		return true
 	case q.Limit > 0:
 		r.rank(q, candidate{pair, version})
 		return true
-	case r.beyondBound(q, it.key, pair):
+	case len(r.candidates) > 0 && r.follows(q, it.key, pair, r.candidates[0]): // The candidate bounds the range.
 		return true
 	case cost == numbersCost:
 		r.spend(getCost)

@@ -68,9 +68,13 @@ type Request struct {
 }
 
 // Sampled reports whether q is a sorted Range whose limit is too high for a list of candidates. Its response has either
-// all pairs, in key order, or none. Its pages rank a sample of the keys, and return no pairs. The last page has one
-// candidate, which probably comes just after the first Limit pairs, or none if the range has hardly more than that.
+// all pairs or none. Its pages rank a sample of the keys, and return no pairs. The last page has one candidate, which
+// is probably among the last of the first Limit pairs, or none if the range probably has fewer than that.
 func (q *Request) Sampled() bool { return q.Order.By != ByKey && q.Limit > MaxRanked && !q.CountOnly }
+
+// CursorMark at the start of [Op.Best] makes the first candidate a cursor: the page ranks only the pairs that come
+// after it, or all if it is 0. If they reach the limit, the last page ends with the next cursor as its candidate.
+const CursorMark = 0
 
 // Branch returns the requests that a Txn executes, depending on whether its comparisons held.
 func (q *Request) Branch(succeeded bool) []Request {
