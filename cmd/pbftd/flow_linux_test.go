@@ -47,6 +47,7 @@ func TestRealProcessesKeepTheirLimitsOnFlow(t *testing.T) {
 		r.run(t, "work in flight and its backlog", "carol", r.burstsCostly)
 		r.run(t, "inbox of a peer", "bob", r.fillsAPeersInbox)
 		r.run(t, "inbox of clients", "bob", r.fillsTheClientsInbox)
+		r.run(t, "budget for relays under load", "proxy", r.retriesAfterALoad)
 		log := r.pipeLog(t)
 		r.run(t, "log lines", "bob", func(x *trial) { r.ignoresTheLog(x, log) })
 	})
@@ -97,6 +98,44 @@ func (r *flowRig) retriesMany(x *trial) {
 	testport.Until(x, "the budget has been refilled", func() bool { return relayed.Load() > 64*kib })
 	time.Sleep(500 * time.Millisecond)
 	flowWithin(x, "relayed bytes", int(relayed.Load()), 1, (64+10+16*flowIntervals(began))*kib)
+}
+
+// retriesAfterALoad expects the budget to be 1/16 of the rate of execution, which the primary remembers while nothing
+// commits. It may need several attempts, because the test and the primary measure different rates if either is held up.
+func (r *flowRig) retriesAfterALoad(x *trial) {
+	const rounds, size, smallestBudget = 5, 2000 * kib, 32 * kib
+	var charged atomic.Int64
+	r.asker.watch(func(m message.Message) {
+		if m, ok := m.(*message.Relay); ok {
+			charged.Add(int64(6 * len(m.Group.Raw))) // Each of the three receivers is expected to forward its copy.
+		}
+	})
+	bulk, retrying := r.client(x), r.client(x.as("dave", r.name("public")))
+	retrying.retry = true
+	var want float64
+	testport.Until(x, "the relays take 1/16 of the rate of execution", func() bool {
+		r.drain(x)
+		began := time.Now()
+		for range rounds {
+			r.hold()
+			bulk.admit(1, 1, make([]byte, size))
+			time.Sleep(400 * time.Millisecond) // The backups seem to be behind links of 40 Mbit/s.
+			r.drain(x)
+		}
+		want = max(rounds*size/time.Since(began).Seconds()/16, smallestBudget)
+		r.hold()
+		retrying.admit(200, 1, flowPut(3*kib))
+		r.asker.sync(x) // The saved credit has now been spent.
+		before, began := charged.Load(), time.Now()
+		time.Sleep(time.Second)
+		r.asker.sync(x)
+		got := float64(charged.Load()-before) / time.Since(began).Seconds()
+		x.Logf("the relays take %.0f KiB per second, and should take %.0f", got/kib, want/kib)
+		return got > want*3/4 && got < want*3/2
+	})
+	if want < 2*smallestBudget {
+		x.Skip("this machine executes too slowly to raise the budget clearly above its minimum")
+	}
 }
 
 func (r *flowRig) fillsTheWindow(x *trial) {
