@@ -318,8 +318,10 @@ func (r *flowRig) pipeLog(t *testing.T) *os.File {
 // ignoresTheLog relies on a line for each of the operator's requests for a handover. The backups never take over.
 func (r *flowRig) ignoresTheLog(x *trial, log *os.File) {
 	operator := pbftv1.NewHandoverServiceClient(x.as(fmt.Sprint("replica-", r.primary), r.name("public")).client())
+	timeout := 100 * time.Millisecond
 	ask := func() {
-		ctx, cancel := context.WithTimeout(x.Context(), 100*time.Millisecond)
+		timeout += timeout / 16 // On a slow machine, calls with a fixed timeout might never reach the primary.
+		ctx, cancel := context.WithTimeout(x.Context(), timeout)
 		defer cancel()
 		var calls sync.WaitGroup
 		for range 250 {
