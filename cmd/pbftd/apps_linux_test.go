@@ -1,20 +1,14 @@
 package main
 
 import (
-	"crypto/tls"
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
 
-	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // This file exceeds those limits of the applications that take a long wait, a chosen batch or a cluster of their own.
@@ -83,28 +77,12 @@ func TestRealProcessesKeepTheLimitsOfTheirApplications(t *testing.T) {
 
 // withApplication starts another cluster with l's programs. It has no proxies, so it orders only what the trials send.
 func (l *lab) withApplication(t *testing.T, app string, rules int, settings ...string) *lab {
-	other := &lab{dir: t.TempDir(), began: l.began, ports: map[string]port{}, keys: map[string]tls.Certificate{}}
+	other := &lab{dir: t.TempDir(), began: l.began}
 	for _, program := range []string{"pbft", "pbftd"} {
 		must(0, os.Symlink(filepath.Join(l.dir, program), filepath.Join(other.dir, program)))
 	}
-	var hosts []string
-	for range 4 {
-		hosts = append(hosts, testport.Addr(testport.ReservePair(t, 100)))
-	}
-	output(t, other.command("pbftd init . --app "+app+" --hosts "+strings.Join(hosts, ",")))
-	file := filepath.Join(other.dir, "pbft.yaml")
 	settings = append(settings, fmt.Sprint("rules_version: ", rules), "view_change_timeout: 60", "ckpt_interval: 16")
-	text := regexp.MustCompile(`rules_version: \d+`).ReplaceAll(must(os.ReadFile(file)), nil)
-	must(0, os.WriteFile(file, append(text, strings.Join(settings, "\n")...), 0o600))
-	other.config = must(config.Load(file))
-	other.cluster = other.config.ClusterID
-	for i := range other.config.Nodes {
-		name := fmt.Sprint("replica-", i)
-		key, _, err := pbftclient.ReadKey(filepath.Join(other.dir, name+".pem"))
-		other.keys[name] = must(identity.ClientCertificate(must(key, err), "replica"))
-		other.startReplica(t, i)
-	}
-	output(t, other.command("pbft status --wait"))
+	other.startCluster(t, app, strings.Join(settings, "\n"))
 	for _, name := range []string{"bob", "carol", "dave"} {
 		other.addKey(t, name, 1000)
 	}

@@ -95,30 +95,15 @@ func newLab(t *testing.T, settings ...string) *lab {
 	if must(0, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)); files.Cur < 12000 {
 		t.Skipf("this test needs 12000 open files, but the limit is %d", files.Cur)
 	}
-	l := &lab{dir: t.TempDir(), began: time.Now(), ports: map[string]port{}, keys: map[string]tls.Certificate{}}
+	l := &lab{dir: t.TempDir(), began: time.Now()}
 	output(t, exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", l.dir, "../..."))
-	var hosts []string
-	for range 4 {
-		hosts = append(hosts, testport.Addr(testport.ReservePair(t, 100)))
-	}
-	output(t, l.command("pbftd init . --app etcd --hosts "+strings.Join(hosts, ",")))
-	file := filepath.Join(l.dir, "pbft.yaml")
 	more := "allow_reply_hosts: [127.0.0.2]\nckpt_interval: 16\n" +
 		"misc: {network_timeout: 3600}\n" + // Webhooks that time out would drain their queues on a slow machine.
 		strings.Join(settings, "\n")
 	if !strings.Contains(more, "view_change_timeout:") {
 		more += "\nview_change_timeout: 30"
 	}
-	must(0, os.WriteFile(file, append(must(os.ReadFile(file)), more...), 0o600))
-	l.config = must(config.Load(file))
-	l.cluster = l.config.ClusterID
-	for i := range l.config.Nodes {
-		name := fmt.Sprint("replica-", i)
-		key, _, err := pbftclient.ReadKey(filepath.Join(l.dir, name+".pem"))
-		l.keys[name] = must(identity.ClientCertificate(must(key, err), "replica"))
-		l.startReplica(t, i)
-	}
-	output(t, l.command("pbft status --wait"))
+	l.startCluster(t, "etcd", more)
 	for name, ids := range map[string]int{"eve": 0, "alice": 4, "bob": 100, "carol": 100, "dave": 4, "proxy": 100} {
 		l.addKey(t, name, ids)
 	}
@@ -128,6 +113,31 @@ func newLab(t *testing.T, settings ...string) *lab {
 		l.serve(t, name, "pbft", command)
 	}
 	return l
+}
+
+// startCluster starts four replicas of an application, with settings that are added to pbft.yaml.
+func (l *lab) startCluster(t *testing.T, app, settings string) {
+	l.ports, l.keys = map[string]port{}, map[string]tls.Certificate{}
+	var hosts []string
+	for range 4 {
+		hosts = append(hosts, testport.Addr(testport.ReservePair(t, 100)))
+	}
+	output(t, l.command("pbftd init . --app "+app+" --hosts "+strings.Join(hosts, ",")))
+	file := filepath.Join(l.dir, "pbft.yaml")
+	text := must(os.ReadFile(file))
+	if version := regexp.MustCompile(`rules_version: \d+`); version.MatchString(settings) {
+		text = version.ReplaceAll(text, nil) // A key may appear only once.
+	}
+	must(0, os.WriteFile(file, append(text, settings...), 0o600))
+	l.config = must(config.Load(file))
+	l.cluster = l.config.ClusterID
+	for i := range l.config.Nodes {
+		name := fmt.Sprint("replica-", i)
+		key, _, err := pbftclient.ReadKey(filepath.Join(l.dir, name+".pem"))
+		l.keys[name] = must(identity.ClientCertificate(must(key, err), "replica"))
+		l.startReplica(t, i)
+	}
+	output(t, l.command("pbft status --wait"))
 }
 
 func (l *lab) startReplica(t *testing.T, i int) {
