@@ -70,6 +70,7 @@ func TestRealProcessesKeepTheLimitsOfTheirApplications(t *testing.T) {
 		run(t, l,
 			excess{"candidates", "proxy", "^10001 pairs, 0 pairs and a bound, errors 0 65$", ranksTooManyCandidates},
 			excess{"lanes", "proxy", `^\[61 3 1\]$`, overfillsTheProxysLanes},
+			excess{"slow uplink", "proxy", "^adapted$", overloadsTheProxysUplink},
 			excess{"long reads in progress", "proxy", "^4 long, 4 stepwise$", startsTooManyLongReads},
 			excess{"time of a long read", "proxy", `^refused \[false true\]$`, outlastsALongRead})
 	})
