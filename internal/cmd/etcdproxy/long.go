@@ -13,6 +13,9 @@ const (
 	maxLongReads = 4
 	// maxLongBytes limits the size of a long read, which uses no lane. It has room for the largest cursor.
 	maxLongBytes = 128 << 10
+	// maxRankedKeys is the highest limit at which keys are sorted by value without fetching the values. That takes a pass
+	// over the range for every op.MaxRanked keys, so the time would otherwise be quadratic.
+	maxRankedKeys = 50_000
 )
 
 // readLong has the replicas take many steps of o in one round trip. It returns nil if they do not, and the caller must

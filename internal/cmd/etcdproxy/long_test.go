@@ -142,6 +142,10 @@ func TestASortedRangeWithAHighLimitTransfersOnlyItsResult(t *testing.T) {
 				t.Errorf("%v transferred %d bytes for a result of %d", q, bytes, result)
 			}
 		}
+		small.Limit = maxRankedKeys + 1
+		if bytes, result := check(keys(small)); bytes < 2*result {
+			t.Errorf("the proxy should have fetched the values, but %d bytes sufficed for a result of %d", bytes, result)
+		}
 		if bytes, result := check(sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 10_001)); bytes < 2*result {
 			t.Errorf("the sample was meant to mislead, but %d bytes sufficed for a result of %d", bytes, result)
 		}

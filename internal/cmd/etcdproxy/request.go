@@ -43,7 +43,8 @@ func (p *proxy) rangeRequest(q *pb.RangeRequest) (op.Request, error) {
 	case inKeyOrder(q), q.GetSortOrder() == pb.RangeRequest_NONE && !hasFilters(q):
 		r.Limit = limit + 1 // The extra pair shows whether there are more.
 	case p.store.extended.Load():
-		r.Limit, r.Order, r.KeysOnly = limit+1, orderOf(q), q.GetKeysOnly()
+		r.Limit, r.Order = limit+1, orderOf(q)
+		r.KeysOnly = r.KeysOnly || q.GetKeysOnly() && limit <= maxRankedKeys
 	}
 	return r, nil
 }
