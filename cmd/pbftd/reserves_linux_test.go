@@ -53,15 +53,16 @@ type peerReads struct {
 	peer     *flowPeer
 	last     uint64
 	outcomes sync.Map // outcomes maps the id of each answered read to whether it has a result.
-	answers  atomic.Uint64
+	open     atomic.Int64
 }
 
 func (r *flowRig) peerReads(x *trial) *peerReads {
-	p := &peerReads{x: x, peer: r.asker}
+	base := r.nonces.Add(1) << 32 // The answers to an earlier trial's reads may still be arriving.
+	p := &peerReads{x: x, peer: r.asker, last: base}
 	r.asker.watch(func(m message.Message) {
-		if v, ok := m.(*message.Voucher); ok {
+		if v, ok := m.(*message.Voucher); ok && v.ID > base {
 			p.outcomes.Store(v.ID, !v.Digest.IsZero())
-			p.answers.Add(1)
+			p.open.Add(-1)
 		}
 	})
 	return p
@@ -74,6 +75,7 @@ func (p *peerReads) send(n int, op []byte, owners ...string) uint64 {
 		p.last++
 		all = append(all, &message.Read{ID: p.last, Op: op, Owner: owner})
 	}
+	p.open.Add(int64(len(all)))
 	p.peer.tell(all...)
 	return p.last + 1 - uint64(len(all))
 }
@@ -91,7 +93,7 @@ func (p *peerReads) served(id uint64) bool {
 }
 
 func (p *peerReads) drain() {
-	testport.Until(p.x, "all reads are answered", func() bool { return p.answers.Load() == p.last })
+	testport.Until(p.x, "all reads are answered", func() bool { return p.open.Load() == 0 })
 }
 
 // queuesLargePeerQueries expects one name to get seven eighths of a peer's sixth of 128 MiB, and another name to find
