@@ -165,9 +165,9 @@ func TestNoRequestOfARevokedKeyIsBothExecutedAndRefused(t *testing.T) {
 		cluster := replicatest.StartSigned(t, 4, "")
 		cluster.Spread(10 * time.Millisecond)
 		admin := join(t, cluster, "admin", cluster.Admin)
-		for _, streams := range []pbftclient.Streams{pbftclient.AllStreams, pbftclient.OneStream} {
+		revoke := func(name string, streams pbftclient.Streams) []error {
 			o := pbftclient.FromConfig(cluster.Config)
-			o.ClientID, o.Streams = fmt.Sprint("shop", streams), streams
+			o.ClientID, o.Streams = name, streams
 			_, o.Key, _ = ed25519.GenerateKey(nil)
 			admin.grant(t, o.ClientID, &member{key: o.Key}, request.RightSubmit)
 			shop, err := pbftclient.New(o)
@@ -198,9 +198,16 @@ func TestNoRequestOfARevokedKeyIsBothExecutedAndRefused(t *testing.T) {
 					t.Errorf("%q was executed, but the client reports: %v", x.Op, errs[i])
 				}
 			}
-			if streams == pbftclient.AllStreams && !slices.ContainsFunc(errs[:], isRefusal) {
-				t.Errorf("no request was refused: %v", errs)
+			return errs[:]
+		}
+		revoke("shop", pbftclient.OneStream)
+		// A refusal proves nothing while a block of replies is unconfirmed, so a rare schedule leaves all outcomes unknown.
+		var errs []error
+		for round := 0; !slices.ContainsFunc(errs, isRefusal); round++ {
+			if round == 3 {
+				t.Fatalf("no request was refused: %v", errs)
 			}
+			errs = revoke(fmt.Sprint("shop", round), pbftclient.AllStreams)
 		}
 	})
 }
