@@ -24,8 +24,8 @@ func (a *faulty) Apply(b *statemachine.Batch, st statemachine.State, r *statemac
 		result := "OK"
 		switch string(op.Data) {
 		case "map":
-			st.Put([]byte("zebra"), []byte(anyKey()))
-			st.Put([]byte("aardvark"), []byte(anyKey()))
+			st.Put([]byte("zebra"), mapOrder())
+			st.Put([]byte("aardvark"), mapOrder())
 		case "cache":
 			st.Put([]byte("seen"), fmt.Append(nil, a.seen))
 		case "retain":
@@ -47,8 +47,8 @@ func (a *faulty) Apply(b *statemachine.Batch, st statemachine.State, r *statemac
 			statemachine.Emit(st, "count", fmt.Append(nil, a.shared.Add(1)))
 		case "undone":
 			_ = statemachine.Atomically(st, func(st statemachine.State) error {
-				st.Put([]byte("scratch"), []byte(anyKey()))
-				statemachine.Emit(st, "scratch", []byte(anyKey()))
+				st.Put([]byte("scratch"), mapOrder())
+				statemachine.Emit(st, "scratch", mapOrder())
 				return statemachine.ErrFull
 			})
 		case "panic":
@@ -61,16 +61,14 @@ func (a *faulty) Apply(b *statemachine.Batch, st statemachine.State, r *statemac
 	}
 }
 
-// anyKey returns whichever key of a map comes first.
-func anyKey() string {
-	m := map[string]bool{}
-	for i := range 100 {
-		m[fmt.Sprint(i)] = true
+// mapOrder returns the keys of many maps in their order of iteration. A single map would too often repeat its order.
+func mapOrder() (keys []byte) {
+	for range 32 {
+		for key := range map[byte]bool{0: true, 1: true, 2: true, 3: true, 4: true, 5: true, 6: true, 7: true} {
+			keys = append(keys, key)
+		}
 	}
-	for key := range m {
-		return key
-	}
-	return ""
+	return keys
 }
 
 // failure is a testing.TB that records the first fatal error instead of failing.
