@@ -112,7 +112,7 @@ func (r *Replica) selectGroups() []request.GroupView {
 			count += g.view.Count
 			size += 4 + len(g.view.Raw)
 			p.selected = append(p.selected, g.view)
-			o.flying += g.view.Count
+			o.flying.add(g, 1)
 			if c.turn != nil {
 				o.active.MoveToBack(c.turn)
 			}

@@ -39,8 +39,8 @@ type owner struct {
 	bytes   int           // bytes is the size of its pending groups that were submitted to this replica.
 
 	requests  int    // requests is the number of its pending requests.
-	flying    int    // flying is the number of requests in its pending groups that this replica has proposed.
-	proven    int    // proven counts such requests that were executed since its last long batch.
+	flying    load   // flying covers its pending groups that this replica has proposed.
+	proven    int    // proven counts the proposed requests that were executed since its last long batch.
 	lateUntil uint64 // lateUntil is the tick until which it must not rest.
 	dueUntil  uint64 // dueUntil is the tick until which it must not be held back.
 	account   fair.Account

@@ -15,6 +15,8 @@ const (
 	unproven = 32
 	// usualWindow is the number that it may have in flight later, unless the client window or the latency calls for more.
 	usualWindow = 1024
+	// usualBytes is the size above which a request counts as several, since it may hold the work of many.
+	usualBytes = 512
 	// sliceTicks bounds the expected work that an owner has in flight, since nothing can overtake a proposal.
 	sliceTicks = 5
 	// adminUS is the least that an administrative request is expected to take.
@@ -44,16 +46,18 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 	if harmless {
 		most = max(most, usualWindow, r.c.ClientWindow)
 	}
-	most, expected := min(most, unproven+max(o.proven, 0)), o.gauge.Expect(now, o.flying)
+	bulky := len(g.view.Raw) > usualBytes*g.view.Count && o.flying.bytes >= usualBytes*most
+	most, expected := min(most, unproven+max(o.proven, 0)), o.gauge.Expect(now, o.flying.requests)
 	if r.execSent > r.lastExec && r.tick >= r.timers.executed+sliceTicks { // Somebody's requests have become expensive.
 		most = unproven
 	}
+	full := bulky || o.flying.requests >= most
 	if request.NameOf(o.name) == request.AdminClient && !g.view.All(func([]byte) bool { return true }) {
-		expected = max(expected, adminUS*int64(o.flying)) // An administrator's ordinary operations are exempt.
-	} else if harmless && o.flying >= most && r.c.Cheap != nil && g.view.All(r.c.Cheap) {
-		most = o.flying + 1 // These requests are the exception: they cannot turn expensive.
+		expected = max(expected, adminUS*int64(o.flying.requests)) // Ordinary operations are exempt.
+	} else if harmless && full && r.c.Cheap != nil && g.view.All(r.c.Cheap) {
+		full = false // These requests are the exception: they cannot turn expensive.
 	}
-	full := o.flying >= most || expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS
+	full = full || expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS
 	rests := now < o.account.RestsUntil() && r.tick >= o.lateUntil
 	if rests || full && r.c.RulesVersion >= costRules && r.tick >= o.dueUntil {
 		// The backups must see progress even if every owner is resting, so propose an empty batch from time to time.
@@ -83,7 +87,7 @@ func (r *Replica) chargeCosts(costs []fair.Cost) {
 			}
 			p.pacer.Charge(o.name, &o.account, now, c.Excess())
 			if c.Excess() > sliceTicks*TickUS {
-				o.proven = -o.flying // The requests that were proposed along with these prove nothing.
+				o.proven = -o.flying.requests // The requests that were proposed along with these prove nothing.
 			}
 		}
 	}

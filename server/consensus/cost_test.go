@@ -179,6 +179,28 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 	}
 }
 
+// One large request, such as a transaction, can hold as much work as thousands of small ones.
+func TestFewLargeRequestsOfOneNameAreInFlight(t *testing.T) {
+	for cheap, want := range map[bool]int{false: 6, true: 20} {
+		l := newLab(t, 4, 0, func(c *Config) {
+			c.Limits.Signed, c.Limits.MaxBatch, c.Limits.MaxBatchBytes = true, 5000, 128<<10
+		})
+		l.Replica.c.RulesVersion, l.Replica.c.Cheap = costRules, func([]byte) bool { return cheap }
+		mallory, op := l.pend.client([]byte("mallory")), string(make([]byte, 100_000))
+		proposed := 0
+		for k := range uint64(20) {
+			l.pend.addGroup(mallory, signedBy(9, "mallory", k, op), []uint64{k}, -1)
+			proposed += len(l.selectGroups())
+		}
+		if proposed != want {
+			t.Errorf("cheap=%t: %d requests are in flight, want %d", cheap, proposed, want)
+		}
+		if l.removePending(mallory, 0); !cheap && len(l.selectGroups()) != 1 {
+			t.Error("an executed request did not make room for the next")
+		}
+	}
+}
+
 func TestAFullQuotaDoesNotLockOutAnAdministrator(t *testing.T) {
 	l := flooded(t)
 	l.Replica.c.MaxPending = 2000

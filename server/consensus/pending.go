@@ -119,7 +119,7 @@ func (p *pending) enqueue(g *group) {
 	c := g.client
 	if g.proposed != 0 { // The view has changed since the group was proposed.
 		g.proposed, c.minUnordered = 0, c.minPending
-		c.owner.flying -= g.view.Count
+		c.owner.flying.add(g, -1)
 	}
 	g.place = c.queue.PushBack(g)
 	if c.queue.Len() > 1 {
@@ -182,7 +182,8 @@ func (r *Replica) removePending(c *client, number uint64) {
 	p.cancelAnnouncement(g)
 	p.all.Remove(g.age)
 	if o := c.owner; g.proposed != 0 {
-		o.flying, o.proven = o.flying-g.view.Count, min(o.proven+g.view.Count, p.c.MaxPending)
+		o.flying.add(g, -1)
+		o.proven = min(o.proven+g.view.Count, p.c.MaxPending)
 	}
 	size := len(g.view.Raw)
 	p.bytes -= size
