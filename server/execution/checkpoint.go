@@ -106,7 +106,7 @@ func (e *Engine) beginDigest(h *checkpoint, pieces int) {
 	h.snapshot, h.clients = e.store.Checkpoint(), clients
 }
 
-// Advance does about 100 µs of background work: a step of the digest in progress or, if there is none, of the save
+// Advance does a little background work: a step of the digest in progress or, if there is none, of the save
 // in progress. It returns the state of a checkpoint that is now ready to be voted for, or nil. Each checkpoint is
 // reported at most once, either here or by Execute.
 func (e *Engine) Advance() *message.State {

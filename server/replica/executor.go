@@ -161,6 +161,8 @@ const (
 	// digestDelay replaces digestPause after a batch. While batches keep arriving, each one also advances the digest, and
 	// doing more would take CPU time from the batches that follow.
 	digestDelay = 5 * time.Millisecond
+	// busyPeriod is how long after a batch more of them are expected.
+	busyPeriod = 250 * time.Millisecond
 	// restPause is how often the executor checks whether a resting name may go on.
 	restPause = 5 * time.Millisecond
 	// maxQueriesAtOnce is the number of queries that are answered before the digest gets a turn, so that an endless stream
@@ -182,7 +184,7 @@ func (x *executor) run() {
 	wait, answered := digestPause, 0
 	worked := time.Now() // when the last task other than a query ended
 	x.feeds.advance(x.Engine.LastExecuted())
-	for now := worked; ; {
+	for now, executed := worked, worked; ; {
 		x.mu.Lock()
 		x.queue.SetTime(now.Sub(x.began).Microseconds())
 		t, ok := x.queue.Next()
@@ -195,6 +197,7 @@ func (x *executor) run() {
 				t.Do()
 			} else {
 				x.Execute(new(t.Exec)) // copied so that t stays on the stack and only batches allocate
+				executed = now
 			}
 			x.feeds.advance(x.Engine.LastExecuted())
 			began := now
@@ -215,14 +218,7 @@ func (x *executor) run() {
 		case closed:
 			return
 		case x.Engine.HasWork():
-			x.idle.Reset(wait)
-			select {
-			case <-x.bell:
-				x.idle.Stop()
-			case <-x.idle.C: // no task arrived, so work on the checkpoint
-				x.Advance()
-			}
-			wait = digestPause
+			wait = x.advanceAfter(wait, executed)
 		case resting > 0:
 			x.idle.Reset(restPause)
 			select {
@@ -234,6 +230,26 @@ func (x *executor) run() {
 		}
 		now = time.Now()
 	}
+}
+
+// advanceAfter does a step of background work unless a task arrives within wait, and returns the next pause.
+func (x *executor) advanceAfter(wait time.Duration, lastBatch time.Time) time.Duration {
+	x.idle.Reset(wait)
+	select {
+	case <-x.bell:
+		x.idle.Stop()
+		return digestPause
+	case <-x.idle.C:
+	}
+	began := time.Now()
+	x.Advance()
+	return pauseAfter(time.Since(began), time.Since(lastBatch))
+}
+
+// pauseAfter returns the pause that follows a step of background work. Steps take milliseconds if the state is large,
+// so while batches are being ordered, they get only an eighth of the time.
+func pauseAfter(step, sinceBatch time.Duration) time.Duration {
+	return max(digestPause, min(7*step, busyPeriod-sinceBatch))
 }
 
 // tick advances the clock for state transfer and triggers periodic disk work. Only the event loop calls it.
