@@ -13,8 +13,8 @@ const (
 	maxLongReads = 4
 	// maxLongBytes limits the size of a long read, which uses no lane. It has room for the largest cursor.
 	maxLongBytes = 128 << 10
-	// maxRankedKeys is the highest limit at which keys are sorted by value without fetching the values. That takes a pass
-	// over the range for every op.MaxRanked keys, so the time would otherwise be quadratic.
+	// maxRankedKeys is the highest limit at which keys are sorted by value on the replicas alone. That takes a pass
+	// over the range for every op.MaxRanked keys, so beyond it the proxy sorts abridged values.
 	maxRankedKeys = 50_000
 )
 

@@ -94,16 +94,10 @@ func TestSortingAndComparingTakeAFixedNumberOfRoundTrips(t *testing.T) {
 func TestASortedRangeWithAHighLimitTransfersOnlyItsResult(t *testing.T) {
 	longtest.Slow(t)
 	withManyKeys(t, func(t *testing.T, l *lab, p *running) {
-		traffic := func() (bytes int) {
-			for _, port := range l.ClientTraffic() {
-				bytes += port.In + port.Out
-			}
-			return bytes
-		}
 		check := func(q *pb.RangeRequest) (bytes, result int) {
-			before := traffic()
+			before := l.clientBytes()
 			got, limit := must(p.Range(t.Context(), q))(t), q.Limit
-			bytes, q.Limit = traffic()-before, 0
+			bytes, q.Limit = l.clientBytes()-before, 0
 			all := must(p.Range(t.Context(), q))(t)
 			want := all.Kvs[:min(int(limit), len(all.Kvs))]
 			same := slices.EqualFunc(got.Kvs, want, func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) })
@@ -141,10 +135,6 @@ func TestASortedRangeWithAHighLimitTransfersOnlyItsResult(t *testing.T) {
 			if bytes, result := check(q); bytes > result+envelopes {
 				t.Errorf("%v transferred %d bytes for a result of %d", q, bytes, result)
 			}
-		}
-		small.Limit = maxRankedKeys + 1
-		if bytes, result := check(keys(small)); bytes < 2*result {
-			t.Errorf("the proxy should have fetched the values, but %d bytes sufficed for a result of %d", bytes, result)
 		}
 		if bytes, result := check(sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 10_001)); bytes < 2*result {
 			t.Errorf("the sample was meant to mislead, but %d bytes sufficed for a result of %d", bytes, result)

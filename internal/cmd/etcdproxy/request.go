@@ -46,6 +46,7 @@ func (p *proxy) rangeRequest(q *pb.RangeRequest) (op.Request, error) {
 		r.Limit, r.Order = limit+1, orderOf(q)
 		r.KeysOnly = r.KeysOnly || q.GetKeysOnly() && limit <= maxRankedKeys
 	}
+	r.Abridged = q.GetKeysOnly() && !r.KeysOnly && p.store.extended.Load()
 	return r, nil
 }
 

@@ -27,8 +27,15 @@ func (j *joiner) release() { j.p.joined.release(j.taken) }
 
 // complete adds the missing pairs to r, which answers q, and to the responses inside it.
 func (j *joiner) complete(ctx context.Context, q *op.Request, r *op.Response) error {
+	if err := j.joinAll(ctx, q, r); err != nil {
+		return err
+	}
+	return j.breakTies(ctx, tiesIn(q, r), op.After(max(q.Revision, r.Revision)))
+}
+
+func (j *joiner) joinAll(ctx context.Context, q *op.Request, r *op.Response) error {
 	for i := range r.Responses {
-		if err := j.complete(ctx, &q.Branch(r.Succeeded)[i], &r.Responses[i]); err != nil {
+		if err := j.joinAll(ctx, &q.Branch(r.Succeeded)[i], &r.Responses[i]); err != nil {
 			return err
 		}
 	}

@@ -100,7 +100,7 @@ func (r *reader) endRanking(q *op.Request, at op.Position, response *op.Response
 	}
 	for _, i := range r.best {
 		c := r.candidates[i]
-		if response.Rest == nil && !r.add(q, r.app.pair(r.st, c.version), response) {
+		if response.Rest == nil && !r.add(q, r.app.pair(r.st, c.version), c.version, response) {
 			response.Rest = &op.Rest{At: at}
 		}
 		if response.Rest != nil {
@@ -113,4 +113,44 @@ func (r *reader) endRanking(q *op.Request, at op.Position, response *op.Response
 		response.Rest = &op.Rest{At: at, Best: binary.AppendUvarint(nil, uint64(r.candidates[r.best[n-1]].version))}
 	}
 	r.best, r.candidates, r.cursor = nil, nil, nil
+}
+
+// contrast returns the contrasts of as many values in o.Best as the allowance covers, and of at least one.
+func (r *reader) contrast(o *op.Op, response *op.Response) op.Error {
+	response.Kind = op.Range
+	var pivot []byte
+	for rest := o.Best; len(rest) > 0 && r.left.work > 0; {
+		b, isPivot := bytes.CutPrefix(rest, []byte{op.CursorMark})
+		version, n := binary.Uvarint(b)
+		if n <= 0 || stamp(version) >= stampAt(o.At) {
+			return op.ErrMalformed
+		}
+		r.spend(getCost)
+		rec, ok := r.app.record(r.st, stamp(version).position())
+		if !ok || rec.kind != putRecord {
+			r.unknown = r.at.swept != r.app.meta.swept
+			return op.ErrCompacted
+		}
+		if rest = b[n:]; isPivot {
+			pivot = rec.Value
+		} else {
+			response.Pairs = append(response.Pairs, op.Pair{Value: r.contrastOf(rec.Value, pivot)})
+		}
+	}
+	return op.OK
+}
+
+func (r *reader) contrastOf(value, pivot []byte) []byte {
+	var shared uint32
+	for len(value) > 0 && len(pivot) > 0 && value[0] == pivot[0] {
+		value, pivot, shared = value[1:], pivot[1:], shared+1
+	}
+	r.spend(int(shared) / bytesPerUnit)
+	switch bytes.Compare(value, pivot) {
+	case 0:
+		return []byte{op.SameValue}
+	case 1: // Above the pivot, the values that share the most with it come first.
+		shared = ^shared
+	}
+	return append(binary.BigEndian.AppendUint32(nil, shared), value[:min(len(value), op.ExcerptBytes)]...)
 }

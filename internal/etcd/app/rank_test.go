@@ -2,6 +2,7 @@ package app
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
@@ -45,4 +46,26 @@ func TestAPageWithAnInvalidCursorIsRefused(t *testing.T) {
 			Request: op.Request{Kind: op.Range, Span: everything, Limit: c.limit, Order: op.Order{By: c.by}},
 		})
 	}
+}
+
+func TestAPageOfContrastsIsBoundedAndChecksItsReferences(t *testing.T) {
+	l, value := newLab(t).upgrade().divide(4<<20), make([]byte, 1<<20)
+	l.as("north").do(request(put("n/a", value, 0)))
+	at := op.After(l.as("south").do(request(put("s/a", append(value, 'x'), 0))).Revision)
+	q := op.Request{Kind: op.Range, Span: everything, Abridged: true}
+	pairs := l.read(extended(q)).Response.Pairs
+	north, south := pairs[0].Value[op.ExcerptBytes:], pairs[1].Value[op.ExcerptBytes:]
+	l.do(request(put("s/a", nil, 0)))
+	page := func(at op.Position, references []byte) *op.Op {
+		best := slices.Concat([]byte{op.CursorMark}, north, references)
+		return &op.Op{Kind: op.KindPage, Extended: true, At: at, Request: q, Best: best}
+	}
+	got := l.read(page(at, bytes.Repeat(south, 100))).Response.Pairs
+	if want := "\xff\xef\xff\xffx"; len(got) != 4 || string(got[0].Value) != want {
+		t.Errorf("got %v, want four contrasts %q", got, want)
+	}
+	l.expect(op.ErrMalformed, page(op.After(pairs[0].Mod), south))
+	l.expect(op.ErrMalformed, page(at, []byte{op.CursorMark}))
+	l.expect(op.ErrMalformed, page(at, []byte{0x80}))
+	l.expect(op.ErrCompacted, page(at, []byte{2}))
 }

@@ -2,6 +2,7 @@ package app
 
 import (
 	"cmp"
+	"encoding/binary"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -126,6 +127,8 @@ func (r *reader) page(o *op.Op, response *op.Response) op.Error {
 		return op.ErrFutureRevision
 	case o.At.Compare(r.at.swept) < 0:
 		return op.ErrCompacted
+	case o.Request.Abridged && o.Request.Order.By == op.ByKey && len(o.Best) > 0:
+		return r.contrast(o, response)
 	case !r.resumeRanking(o):
 		return op.ErrMalformed
 	}
@@ -238,7 +241,7 @@ func (r *reader) take(q *op.Request, it *item, version stamp, response *op.Respo
 		r.spend(getCost)
 		pair = r.app.pair(r.st, version)
 	}
-	return r.add(q, pair, response)
+	return r.add(q, pair, version, response)
 }
 
 // inspect returns a version of a key, and the work to charge for it. With numbersOnly, the pair may have only its
@@ -254,9 +257,11 @@ func (r *reader) inspect(it *item, version stamp, numbersOnly bool) (op.Pair, in
 }
 
 // add appends a pair to response, or reports false if there is no room.
-func (r *reader) add(q *op.Request, pair op.Pair, response *op.Response) bool {
+func (r *reader) add(q *op.Request, pair op.Pair, version stamp, response *op.Response) bool {
 	if q.KeysOnly {
 		pair.Value = nil
+	} else if q.Abridged && len(pair.Value) >= op.ExcerptBytes {
+		pair.Value = binary.AppendUvarint(pair.Value[:op.ExcerptBytes:op.ExcerptBytes], uint64(version))
 	}
 	if !r.fits(pairSize(&pair)) {
 		return false

@@ -109,7 +109,7 @@ func (q *Request) append(b []byte, extended bool) []byte {
 			b = appendInt(b, v)
 		}
 		if extended {
-			b = appendInt(appendFlags(append(b, q.Order.By), q.Order.Descending), q.Lease)
+			b = appendInt(appendFlags(append(b, q.Order.By), q.Order.Descending, q.Abridged), q.Lease)
 		}
 	case Put:
 		b = appendFlags(appendBytes(b, q.Key), q.PrevKV, q.IgnoreValue, q.IgnoreLease)
@@ -142,7 +142,7 @@ func (d *decoder) request(q *Request, level int) {
 		q.MinMod, q.MaxMod, q.MinCreate, q.MaxCreate = d.int(), d.int(), d.int(), d.int()
 		if d.extended {
 			q.Order.By = d.byte()
-			d.flags(&q.Order.Descending)
+			d.flags(&q.Order.Descending, &q.Abridged)
 			q.Lease = d.int()
 		}
 	case Put:
