@@ -46,7 +46,7 @@ func (p *proxy) firstPage(ctx context.Context, o *op.Op) (*op.Response, int64, e
 		if o.Resume(r); first {
 			o.Resume(cmp.Or(p.store.readLong(ctx, op.Op{Kind: o.Kind, Request: o.Request.Comparisons()}), r))
 		}
-		r, err = p.store.do(ctx, o)
+		r, err = p.store.do(notBefore(ctx, r.Revision), o) // What has been checked may not hold in an earlier state.
 	}
 	if err != nil {
 		return nil, 0, err
@@ -89,6 +89,7 @@ func (p *proxy) Range(ctx context.Context, in *pb.RangeRequest) (*pb.RangeRespon
 	if err != nil {
 		return nil, err
 	}
+	p.omitLeases(in, r)
 	return rangeResponse(in, r, h), nil
 }
 
@@ -119,16 +120,23 @@ func (p *proxy) Txn(ctx context.Context, in *pb.TxnRequest) (*pb.TxnResponse, er
 	if err != nil {
 		return nil, err
 	}
-	r, h, err := p.execute(p.store.staleIf(ctx, isSerializable(in)), q)
+	if !p.o.Strict {
+		clearNegativeRevisions(&q)
+	}
+	r, h, err := p.execute(p.store.staleIf(ctx, p.isSerializable(in)), q)
 	if err != nil {
 		return nil, err
 	}
+	p.omitTxnLeases(in, r)
 	return txnResponse(in, r, h), nil
 }
 
-// Compact implements pb.KVServer. It does not wait for the space to be freed, even if the request asks for that.
+// Compact implements pb.KVServer.
 func (p *proxy) Compact(ctx context.Context, in *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	r, err := p.change(ctx, &op.Op{Kind: op.KindCompact, Revision: in.GetRevision()})
+	if err == nil && p.o.Strict && in.GetPhysical() && in.GetRevision() > 1 {
+		err = p.awaitSweep(ctx, in.GetRevision())
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -160,6 +168,7 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 		if last.Header == nil {
 			last.Header = p.header(r.Revision)
 		}
+		p.omitLeases(in, &r.Response)
 		pairs := r.Response.Pairs
 		slices.SortStableFunc(pairs, orderOf(in).Compare) // Like etcd, this sorts each page on its own.
 		if limit := in.GetLimit(); limit > 0 && int64(len(pairs)) > limit-sent {

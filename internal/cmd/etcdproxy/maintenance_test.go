@@ -1,11 +1,15 @@
 package etcdproxy
 
 import (
+	"context"
 	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
+
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
 func TestAHashCoversAllPagesOfItsRevisionAtEveryProxy(t *testing.T) {
@@ -45,6 +49,37 @@ func TestAHashCoversTheHistoryUntilItIsCompacted(t *testing.T) {
 		must(p.Compact(ctx, &pb.CompactionRequest{Revision: revision + 1}))(t)
 		if hash() != empty {
 			t.Error("the hash covers compacted history")
+		}
+	})
+}
+
+// A readHook is a context that calls a function before each operation that the store sends.
+type readHook struct {
+	context.Context //nolint:containedctx // it is a context itself
+	before          func()
+}
+
+func (h readHook) Value(key any) any {
+	if key == (oldestAllowed{}) {
+		h.before()
+	}
+	return h.Context.Value(key)
+}
+
+func TestAHashStartsAgainIfItsHistoryIsDiscardedMeanwhile(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nrules_version: 3"), t: t}
+		p, hasher, ctx := must(l.tryStart(Options{Strict: true}))(t), &proxy{store: l.store()}, t.Context()
+		must(p.Compact(ctx, &pb.CompactionRequest{Revision: p.put("k", "1")}))(t)
+		p.put("k", "2")
+		revision, reads := p.put("k", "3"), 0
+		got := must(hasher.HashKV(readHook{ctx, func() {
+			if reads++; reads == 3 { // The status and the pairs have been read, but not the events.
+				must(p.Compact(ctx, &pb.CompactionRequest{Revision: revision, Physical: true}))(t)
+			}
+		}}, nil))(t)
+		if want := must(hasher.HashKV(ctx, nil))(t); got.Hash != want.Hash || got.CompactRevision != revision {
+			t.Errorf("got %v, want %v, compacted at revision %d", got, want, revision)
 		}
 	})
 }

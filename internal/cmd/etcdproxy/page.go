@@ -2,6 +2,7 @@ package etcdproxy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -38,7 +39,7 @@ type page struct {
 
 	events []*mvccpb.Event // All watches share the events.
 	bare   []*mvccpb.Event // bare caches the events without their previous pairs.
-	byKey  []int           // byKey lists the indexes of the events in the order of their keys.
+	byKey  []int           // byKey lists the indexes of the events in the order of their keys, and then of their occurrence.
 }
 
 // fetch reads the page of events that starts at the given revision. See store.readAt for the meaning of batch. If
@@ -88,7 +89,9 @@ func (p *page) index() {
 	for i := range p.byKey {
 		p.byKey[i] = i
 	}
-	slices.SortFunc(p.byKey, func(a, b int) int { return bytes.Compare(p.events[a].Kv.Key, p.events[b].Kv.Key) })
+	slices.SortFunc(p.byKey, func(a, b int) int {
+		return cmp.Or(bytes.Compare(p.events[a].Kv.Key, p.events[b].Kv.Key), a-b)
+	})
 }
 
 // within returns the part of p.byKey whose keys lie in s.
@@ -111,6 +114,9 @@ func (p *page) eventsFor(w *watch) []*mvccpb.Event {
 			!deleted && w.noPut {
 			continue
 		}
+		if e.Kv.ModRevision == w.compacted && w.stream.p.o.Strict && p.superseded(i) {
+			continue
+		}
 		if e.PrevKv != nil && (!w.prevKV || e.Kv.ModRevision <= w.compacted) {
 			if p.bare[i] == nil {
 				p.bare[i] = &mvccpb.Event{Type: e.Type, Kv: e.Kv}
@@ -120,6 +126,14 @@ func (p *page) eventsFor(w *watch) []*mvccpb.Event {
 		events = append(events, e)
 	}
 	return events
+}
+
+// superseded reports whether event i is a put whose revision changes the key again. etcd's compaction removes those.
+func (p *page) superseded(i int) bool {
+	e := p.events[i]
+	same := p.within(op.Span{Key: e.Kv.Key})
+	next := sort.SearchInts(same, i+1)
+	return e.Type == mvccpb.Event_PUT && next < len(same) && p.events[same[next]].Kv.ModRevision == e.Kv.ModRevision
 }
 
 // add appends events in etcd's form, and returns their size. The page keeps only pointers, because the copying of a

@@ -65,6 +65,8 @@ type Options struct {
 	TLS *tls.Config
 	// ReadOnly makes the proxy refuse every call that could change the store.
 	ReadOnly bool
+	// Strict makes the proxy follow etcd 3.7 even where programs that already use the proxy may rely on a difference.
+	Strict bool
 	// MaxTxnOps and MaxRequestBytes replace etcd's default limits on a request, unless they are 0.
 	MaxTxnOps, MaxRequestBytes int
 	// NotifyInterval, if it is not 0, replaces the constant of the same name.

@@ -22,13 +22,19 @@ func (s *store) staleIf(ctx context.Context, allowed bool) context.Context {
 	return context.WithValue(ctx, oldestAllowed{}, s.reported.Load())
 }
 
-// isSerializable reports whether a transaction consists of serializable ranges. It must compare only single keys,
-// because comparing a range may take several reads, of which a later one must not see an earlier state.
-func isSerializable(q *pb.TxnRequest) bool {
+// notBefore returns a context in which reads, if they are serializable, reflect at least the given revision.
+func notBefore(ctx context.Context, revision int64) context.Context {
+	if oldest, ok := ctx.Value(oldestAllowed{}).(int64); ok && oldest < revision {
+		return context.WithValue(ctx, oldestAllowed{}, revision)
+	}
+	return ctx
+}
+
+// isSerializable reports whether a transaction consists of serializable ranges. In etcd, so does one without requests.
+func (p *proxy) isSerializable(q *pb.TxnRequest) bool {
 	steps := slices.Concat(q.GetSuccess(), q.GetFailure())
-	return len(steps) > 0 &&
-		!slices.ContainsFunc(steps, func(s *pb.RequestOp) bool { return !s.GetRequestRange().GetSerializable() }) &&
-		!slices.ContainsFunc(q.GetCompare(), func(c *pb.Compare) bool { return len(c.GetRangeEnd()) > 0 })
+	return (len(steps) > 0 || p.o.Strict) &&
+		!slices.ContainsFunc(steps, func(s *pb.RequestOp) bool { return !s.GetRequestRange().GetSerializable() })
 }
 
 // readSerializable asks a quorum or, failing that, reads the latest state that f+1 replicas confirm. It returns nil if

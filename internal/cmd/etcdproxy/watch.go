@@ -288,6 +288,12 @@ func (s *watchStream) cancel(id int64) {
 // requestProgress arranges for the caller to be told a revision up to which it has all events. The revision covers
 // every write that was answered before the request.
 func (s *watchStream) requestProgress(ctx context.Context) error {
+	s.feed.mu.Lock()
+	ignored := s.p.o.Strict && len(s.behind) > 0
+	s.feed.mu.Unlock()
+	if ignored {
+		return nil
+	}
 	now, err := s.status(ctx)
 	if err != nil {
 		return err

@@ -38,7 +38,7 @@ type etcdOptions struct {
 	listen                    string
 	certFile, keyFile, caFile string
 	txnOps, requestBytes      int
-	readOnly                  bool
+	readOnly, strict          bool
 	notifyInterval            time.Duration
 
 	// The check method sets the remaining fields.
@@ -51,6 +51,7 @@ func (o *etcdOptions) define(fs *pflag.FlagSet) {
 	fs.SortFlags = false
 	fs.StringVar(&o.listen, "etcd", "", "serve etcd's API at `ADDRESS`, which is HOST:PORT or unix:PATH")
 	fs.BoolVar(&o.readOnly, "read-only", false, "with --etcd: refuse all calls that could change the store")
+	fs.BoolVar(&o.strict, "strict", false, "with --etcd: follow etcd 3.7 more closely, as docs/etcd.md describes")
 	fs.DurationVar(&o.notifyInterval, notifyFlag, etcdproxy.NotifyInterval,
 		"with --etcd: the `TIME` between progress notifications")
 	fs.IntVar(&o.txnOps, "max-txn-ops", op.MaxTxnOps, "with --etcd: allow `N` operations in a transaction")
@@ -66,13 +67,16 @@ func (o *etcdOptions) check(cmd *cobra.Command, _ []string) (err error) {
 	o.given = cmd.Flags().Changed("etcd")
 	if !o.given {
 		for _, name := range []string{
-			notifyFlag, "read-only", "tls-cert", "tls-key", "client-ca", "max-txn-ops", "max-request-bytes",
+			notifyFlag, "read-only", "strict", "tls-cert", "tls-key", "client-ca", "max-txn-ops", "max-request-bytes",
 		} {
 			if cmd.Flags().Changed(name) {
 				return cli.Misused(fmt.Errorf("--%s works only together with --etcd", name))
 			}
 		}
 		return nil
+	}
+	if o.strict && !cmd.Flags().Changed(notifyFlag) {
+		o.notifyInterval = 10 * time.Minute // This is etcd's default.
 	}
 	secure := o.certFile != "" || o.keyFile != "" || o.caFile != ""
 	switch {
@@ -130,7 +134,7 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 	url := o.address.URL(ln, o.tls != nil)
 	return etcdproxy.Serve(ctx, ln, etcdproxy.Options{
 		Client: client, Name: name, Config: cfg, URL: url, TLS: o.tls, ReadOnly: o.readOnly, Logger: log,
-		MaxTxnOps: o.txnOps, MaxRequestBytes: o.requestBytes,
+		MaxTxnOps: o.txnOps, MaxRequestBytes: o.requestBytes, Strict: o.strict,
 		Ready: func() { fmt.Fprintf(p.stdout, "Serving etcd's API at %s.\nPress Ctrl-C to stop.\n", url) },
 
 		NotifyInterval: o.notifyInterval,

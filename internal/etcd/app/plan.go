@@ -84,6 +84,8 @@ func (p *plan) checkRevision(revision int64) op.Error {
 		return op.ErrFutureRevision
 	case revision > 0 && revision < p.at.compacted:
 		return op.ErrCompacted
+	case revision < 0 && revision < cmp.Or(p.at.compacted, -1) && p.app.op.Extended && p.app.op.Request.Kind == op.Txn:
+		return op.ErrCompacted // etcd's compacted revision starts at -1, and only transactions compare negative ones with it.
 	}
 	return op.OK
 }

@@ -45,7 +45,9 @@ func TestTheProxyBehavesLikeEtcd(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			reference := startEtcd(t)
 			c := cluster.Start(t, cluster.Options{})
-			s := newSession(seed, connect(t, reference), connect(t, c.StartProxy().Addr))
+			strict := seed%2 == 1
+			s := newSession(seed, connect(t, reference), connect(t, c.StartProxy(fmt.Sprint("--strict=", strict)).Addr))
+			s.strict = strict
 			// The replicas rebuild their indexes when they restart, which must make no difference either.
 			restart := func(*session) {
 				for i := range cluster.Replicas {

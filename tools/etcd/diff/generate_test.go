@@ -17,9 +17,10 @@ import (
 //
 // It leaves out requests whose outcome in etcd 3.7 is an accident of the implementation:
 //   - A transaction that writes a key twice unnoticed. session.overlaps covers those.
-//   - A negative revision inside a transaction, and a compaction at revision 0.
+//   - A negative revision inside a transaction unless strict is set, and a compaction at revision 0.
 type generator struct {
 	*rand.Rand
+	strict    bool // strict is set if the proxy runs with --strict.
 	rev       int64
 	compacted int64
 	// known holds the pairs that a recent range returned. Comparisons are based on them, so that many succeed.
@@ -211,6 +212,9 @@ func (g *generator) branch(depth int, w *writes) (ops []*pb.RequestOp) {
 		case n < 85 || depth == 3:
 			q := g.get()
 			q.Serializable = false
+			if g.strict && g.chance(8) {
+				q.Revision = pick[int64](g, -1, -2)
+			}
 			ops = append(ops, op(q))
 		default:
 			ops = append(ops, op(g.txn(depth+1, w)))

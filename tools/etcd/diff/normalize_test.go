@@ -13,7 +13,7 @@ import (
 )
 
 // normalize removes the parts of a response that the API leaves unspecified. Everything else must be equal.
-func normalize(request, response proto.Message) {
+func (t *session) normalize(request, response proto.Message) {
 	if m, ok := response.(interface{ GetHeader() *pb.ResponseHeader }); ok && m.GetHeader() != nil {
 		h := m.GetHeader()
 		h.ClusterId, h.MemberId, h.RaftTerm = 0, 0, 0
@@ -21,10 +21,10 @@ func normalize(request, response proto.Message) {
 	switch r := response.(type) {
 	case *pb.RangeResponse:
 		if q, ok := request.(*pb.RangeRequest); ok {
-			normalizeRange(q, r)
+			t.normalizeRange(q, r)
 		}
 	case *pb.TxnResponse:
-		normalizeTxn(request.(*pb.TxnRequest), r)
+		t.normalizeTxn(request.(*pb.TxnRequest), r)
 	case *pb.LeaseLeasesResponse:
 		slices.SortFunc(r.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
 	case *pb.LeaseTimeToLiveResponse:
@@ -35,7 +35,7 @@ func normalize(request, response proto.Message) {
 	}
 }
 
-func normalizeTxn(q *pb.TxnRequest, r *pb.TxnResponse) {
+func (t *session) normalizeTxn(q *pb.TxnRequest, r *pb.TxnResponse) {
 	ops := q.Failure
 	if r.Succeeded {
 		ops = q.Success
@@ -43,19 +43,19 @@ func normalizeTxn(q *pb.TxnRequest, r *pb.TxnResponse) {
 	for i, x := range r.Responses[:min(len(ops), len(r.Responses))] {
 		switch {
 		case x.GetResponseRange() != nil && ops[i].GetRequestRange() != nil:
-			normalize(ops[i].GetRequestRange(), x.GetResponseRange())
+			t.normalize(ops[i].GetRequestRange(), x.GetResponseRange())
 		case x.GetResponsePut() != nil:
-			normalize(nil, x.GetResponsePut())
+			t.normalize(nil, x.GetResponsePut())
 		case x.GetResponseDeleteRange() != nil:
-			normalize(nil, x.GetResponseDeleteRange())
+			t.normalize(nil, x.GetResponseDeleteRange())
 		case x.GetResponseTxn() != nil && ops[i].GetRequestTxn() != nil:
-			normalizeTxn(ops[i].GetRequestTxn(), x.GetResponseTxn())
+			t.normalizeTxn(ops[i].GetRequestTxn(), x.GetResponseTxn())
 		}
 	}
 }
 
-func normalizeRange(q *pb.RangeRequest, r *pb.RangeResponse) {
-	if q.KeysOnly {
+func (t *session) normalizeRange(q *pb.RangeRequest, r *pb.RangeResponse) {
+	if q.KeysOnly && !t.strict {
 		for _, kv := range r.Kvs {
 			kv.Lease = 0 // Releases of etcd differ in this.
 		}

@@ -288,8 +288,16 @@ func (t *session) overlaps() {
 		t.leaseCall()
 	}
 	t.closeWatch(0)
-	// If the compacted revision changed a key twice, etcd keeps only one of the events, so this compacts a later one.
-	t.send(&pb.PutRequest{Key: t.key()})
-	t.send(&pb.CompactionRequest{Revision: t.rev})
+	// The last transaction is fixed, because etcd's compaction mishandles a revision that deletes a key and then puts it.
+	last := []*pb.RequestOp{op(&pb.PutRequest{Key: []byte("a")}), op(&pb.PutRequest{Key: []byte("z")})}
+	if t.strict {
+		last = append(last, op(&pb.DeleteRangeRequest{Key: []byte("z"), RangeEnd: []byte{0}}))
+	}
+	if t.send(&pb.TxnRequest{Success: last}) == nil {
+		t.fail("both sides refused the last transaction")
+	}
+	t.send(&pb.CompactionRequest{Revision: t.rev, Physical: true})
 	t.compacted = t.rev
+	t.openWatch(&pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: t.rev})
+	t.closeWatch(0)
 }

@@ -109,7 +109,7 @@ func (t *session) compact() {
 	for _, w := range t.open {
 		t.compareWatch(w) // Otherwise the compaction could cancel a watch that lags on one side only.
 	}
-	q := &pb.CompactionRequest{Revision: t.revision(), Physical: t.chance(30)}
+	q := &pb.CompactionRequest{Revision: t.revision(), Physical: t.chance(30) && !t.strict} // It would take 20 seconds.
 	if t.send(q) == nil {
 		return
 	}

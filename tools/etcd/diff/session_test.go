@@ -102,7 +102,7 @@ func (t *session) both(kind string, request proto.Message, call call) (response 
 				errs[i] = st.Code().String() + ": " + st.Message()
 				return
 			}
-			normalize(request, m)
+			t.normalize(request, m)
 			got[i] = m
 		})
 	}

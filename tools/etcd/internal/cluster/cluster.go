@@ -108,12 +108,13 @@ type Proxy struct {
 	*Process
 	Addr    string // Addr is its HOST:PORT, which stays the same when it restarts.
 	cluster *Cluster
+	flags   []string
 }
 
 // StartProxy starts another proxy, and waits until it serves.
-func (c *Cluster) StartProxy() *Proxy {
+func (c *Cluster) StartProxy(flags ...string) *Proxy {
 	c.t.Helper()
-	p := &Proxy{Addr: c.c.Endpoint(Replicas + c.proxies), cluster: c}
+	p := &Proxy{Addr: c.c.Endpoint(Replicas + c.proxies), cluster: c, flags: flags}
 	c.proxies++
 	p.Start()
 	return p
@@ -130,7 +131,7 @@ func (c *Cluster) StartProxyAs(name string) *Proxy {
 func (p *Proxy) Start() {
 	c := p.cluster
 	c.t.Helper()
-	p.Process = Background(c.t, c.c.AsClient("serve", "--etcd", p.Addr))
+	p.Process = Background(c.t, c.c.AsClient(append([]string{"serve", "--etcd", p.Addr}, p.flags...)...))
 	p.AwaitLog(c.t, "Serving etcd's API")
 }
 
