@@ -39,7 +39,7 @@ type page struct {
 
 	events []*mvccpb.Event // All watches share the events.
 	bare   []*mvccpb.Event // bare caches the events without their previous pairs.
-	byKey  []int           // byKey lists the indexes of the events in the order of their keys, and then of their occurrence.
+	byKey  []int           // byKey lists the indexes of the events in the order of their keys, oldest first.
 }
 
 // fetch reads the page of events that starts at the given revision. See store.readAt for the meaning of batch. If

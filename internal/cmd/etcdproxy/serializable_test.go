@@ -18,6 +18,7 @@ func TestASerializableTransactionComparesALargeRangeWithoutAQuorum(t *testing.T)
 		p.put("kz", "")
 		for _, i := range []int{2, 3} { // Silence takes longer to notice than a closed connection.
 			testport.Shape(t, l.Addr(i), testport.Link{Delay: time.Minute})
+			l.StopReplica(i)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), request.LongReadTime/2)
 		defer cancel()
