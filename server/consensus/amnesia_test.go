@@ -168,3 +168,30 @@ func TestSection5_7_AnOldCopyIsNoticedAfterAllReplicasRestart(t *testing.T) {
 		})
 	}
 }
+
+// In a large cluster, the peers take turns exchanging certificates. A starting replica cannot wait for a peer's turn,
+// because that peer may hold the only proof of its forgotten votes.
+func TestAStartingReplicaAsksEveryPeerForItsCertificateAtOnce(t *testing.T) {
+	const n = 31
+	for peer := 1; peer <= 3; peer++ { // Each of these peers has a different turn.
+		c := newCluster(t, n, func(c *Config) { c.Fresh = true })
+		c.begin(0)
+		nd, from := c.nodes[0], message.ReplicaID(peer)
+		h := nd.Replica.c.Interval
+		nd.do(func(r *Replica) { r.onStatus(from, &message.Status{Status: message.Normal, H: h}) })
+		if !slices.ContainsFunc(c.queue, func(e envelope) bool {
+			_, ok := e.msg.(*message.FetchCertificate)
+			return ok && e.to == peer
+		}) {
+			t.Fatalf("replica %d was not asked for its certificate", peer)
+		}
+		proof := &message.StableCertificate{}
+		for i := range message.ReplicaID(nd.q) {
+			proof.Certificate.Votes = append(proof.Certificate.Votes, message.Checkpoint{Replica: i, N: h})
+		}
+		nd.do(func(r *Replica) { r.onStableCertificate(from, proof) })
+		if nd.status != message.Learner {
+			t.Errorf("the status is %s after a certificate with a forgotten vote, want %s", nd.status, message.Learner)
+		}
+	}
+}

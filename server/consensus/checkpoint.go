@@ -270,6 +270,7 @@ func (r *Replica) resendCheckpoints(to message.ReplicaID, h uint64) {
 
 // exchangeCertificates sends the certificate to a peer whose h is lower, or asks for it if the peer's is higher. Its
 // size grows with N, so the peers take turns in groups of about 13, or the traffic would grow with the cube of N.
+// A Starting replica skips the turns, because a certificate may reveal forgotten votes before it votes again.
 func (r *Replica) exchangeCertificates(with message.ReplicaID, h uint64) {
 	p := &r.peers[with]
 	switch p.turn++; {
