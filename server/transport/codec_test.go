@@ -41,6 +41,7 @@ func testDecoder() (*decoder, *[]error) {
 		from: 3, cluster: testCluster, limits: testLimits, verifier: testVerifier(),
 		refuse: func(err error) error { refused = append(refused, err); return nil },
 		pinged: func(uint64) {}, ponged: func(uint64) {}, relays: &atomic.Int64{},
+		rebuild: func(*abridged) message.Message { return nil }, asked: func(uint64) {}, verified: func(message.Message) {},
 	}, &refused
 }
 

@@ -28,6 +28,9 @@ type decoder struct {
 	verifier *message.Verifier
 	pinged   func(nonce uint64)
 	ponged   func(nonce uint64)
+	rebuild  func(*abridged) message.Message
+	asked    func(view uint64) // called when the peer asks for a whole view change
+	verified func(message.Message)
 	relays   *atomic.Int64 // points to peer.relaysPaused
 	auth     *auth.Auth
 	// refuse is called for each message that fails a check. If it returns an error, the
@@ -46,6 +49,7 @@ func newDecoder(l *link) *decoder {
 	return &decoder{
 		from: l.p.index, cluster: t.o.Config.ClusterID, limits: t.o.Limits, verifier: &verifier,
 		pinged: l.pinged, ponged: l.ponged, refuse: l.p.refuse, relays: &l.p.relaysPaused, auth: t.o.Auth,
+		rebuild: l.rebuild, asked: l.p.sendWhole, verified: t.votes.note,
 	}
 }
 
@@ -130,8 +134,8 @@ func outerFrame(b []byte) (frame []byte, err error) {
 	return frame, f.Err
 }
 
-// message decodes one PeerMessage. It returns nil for pings and pongs, and for relays while the peer's relays are
-// paused.
+// message decodes one PeerMessage. It returns nil for those that the transport handles itself, and for relays while
+// the peer's relays are paused.
 func (d *decoder) message(b []byte) (message.Message, error) {
 	kind, v, err := kindOf(b)
 	if err != nil {
@@ -164,7 +168,7 @@ func (d *decoder) message(b []byte) (message.Message, error) {
 	case kindVoucher: // A voucher retains no reference to v, so v need not be cloned.
 		m := new(message.Voucher)
 		return m, protobuf.Decode(v, m, voucher)
-	case kindPing, kindPong:
+	case kindPing, kindPong, kindFetchWhole:
 		return nil, d.nonce(kind, v)
 	case kindRelay:
 		if time.Now().UnixNano() < d.relays.Load() {
@@ -177,6 +181,9 @@ func (d *decoder) message(b []byte) (message.Message, error) {
 	m := kinds[kind].blank()
 	if err := protobuf.Decode(bytes.Clone(v), m, kinds[kind].describe); err != nil {
 		return nil, err
+	}
+	if a, ok := m.(*abridged); ok {
+		m = d.rebuild(a)
 	}
 	return m, d.check(m)
 }
@@ -210,6 +217,8 @@ func (d *decoder) nonce(kind int, b []byte) error {
 		return err
 	case kind == kindPing:
 		d.pinged(nonce)
+	case kind == kindFetchWhole:
+		d.asked(nonce)
 	default:
 		d.ponged(nonce)
 	}
@@ -308,6 +317,7 @@ func (d *decoder) check(m message.Message) error {
 	if err != nil {
 		return reject(BadSignature, "%w", err)
 	}
+	d.verified(m)
 	return nil
 }
 

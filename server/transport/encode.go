@@ -28,6 +28,7 @@ const (
 	kindVoucher    = 28
 	kindPace       = 29
 	kindLast       = kindPace
+	kindFetchWhole = 35
 )
 
 const (
@@ -214,7 +215,7 @@ func appendBatch(b []byte, kind int, f batchFields, view uint64, batch *message.
 	return endMessage(append(b, batch.Body...), outer, inner, 0)
 }
 
-// appendNonce appends a Ping or a Pong.
+// appendNonce appends a Ping, a Pong or a FetchWholeViewChange, each of which holds one number.
 func appendNonce(b []byte, kind int, nonce uint64) []byte {
 	b, outer, inner := beginMessage(b, kind)
 	return endMessage(protobuf.AppendVarint(b, 1, nonce), outer, inner, 0)

@@ -64,6 +64,7 @@ func (t *Transport) newEpoch(start *message.EpochStart) (*epoch, error) {
 	for i := range t.o.Config.Nodes {
 		h := newHello(&t.o, i)
 		h.Incarnation = e.verifier.Members[t.o.Index].Incarnation
+		h.Rebuilds = members >= abridgeFrom
 		if start != nil {
 			h.EpochStart = start.Append(nil)
 		}

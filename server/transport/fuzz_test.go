@@ -20,6 +20,7 @@ func FuzzDecodeFrame(f *testing.F) {
 	}
 	f.Add(frameOf(testEpoch, everyMessage()...))
 	f.Add(frameOf(testEpoch+1, &message.Prepare{N: 1}))
+	f.Add(frameOf(testEpoch, &abridged{ViewChange: *testViewChange(), voters: 11}))
 	f.Add([]byte{1<<3 | 2, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		d, refused := testDecoder()

@@ -144,6 +144,7 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 		t.peers[from].vouches.Store(h.GetVouches())
 		t.peers[from].refills.Store(h.GetRefills())
 		t.peers[from].signs.Store(h.GetSigns())
+		t.peers[from].rebuilds.Store(h.GetRebuilds())
 		return nil
 	}
 	differing := differences(t.o.Config.Agreed(), h.GetValues())

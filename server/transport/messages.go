@@ -59,6 +59,8 @@ var kinds = [...]kind{
 	31:             described(sizeFew+message.MaxHistory, historyAnswer),
 	32:             described(sizeFew+message.MaxReadBytes, fetchSignature),
 	33:             described(sizeFew, signature),
+	34:             described(sizeAbridged, abridgedViewChange),
+	kindFetchWhole: {most: sizeFew},
 }
 
 // kindOfType maps the type of each message that has a description to its field number in PeerMessage.
@@ -137,6 +139,12 @@ func viewChange(c *protobuf.Coder, m *message.ViewChange) {
 	protobuf.Messages(c, 7, "p", &m.P, math.MaxInt, pq)
 	protobuf.Messages(c, 8, "q", &m.Q, math.MaxInt, pq)
 	c.Array(9, "signature", m.Signature[:])
+}
+
+func abridgedViewChange(c *protobuf.Coder, m *abridged) {
+	protobuf.Message(c, 1, "view_change", &m.ViewChange, viewChange)
+	c.Fixed64(2, &m.voters)
+	c.Array(3, "digest", m.whole[:])
 }
 
 func viewChangeRef(c *protobuf.Coder, m *message.ViewChangeRef) {

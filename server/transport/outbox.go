@@ -32,8 +32,8 @@ const (
 	// maxBulkFrame is the corresponding limit for the Bulk stream. It is small because the receiver sees nothing of a
 	// frame until all of it has arrived, and interprets a long silence as a loss.
 	maxBulkFrame = 64 << 10
-	// maxUrgent is the maximum total size of the queued pings and pongs, in bytes. Any more are dropped, since a correct
-	// peer has only one ping in flight at a time.
+	// maxUrgent is the maximum total size of the queued pings, pongs and requests for whole view changes, in bytes. Any
+	// more are dropped, since a correct peer causes only a few at a time.
 	maxUrgent = 1 << 10
 )
 
@@ -74,7 +74,7 @@ type outbox struct {
 	seq    uint64
 	turn   class // the class that was served last, if shared is set
 	queues [numClasses]fifo
-	urgent []byte // encoded pings and pongs
+	urgent []byte // the fields that putUrgent has queued
 }
 
 func newOutbox(dropped *atomic.Uint64) *outbox {
@@ -126,7 +126,7 @@ func (o *outbox) putAs(c class, m message.Message, size int) {
 	o.ring()
 }
 
-// putUrgent queues an encoded ping or pong ahead of all messages.
+// putUrgent queues the output of appendNonce ahead of all messages.
 func (o *outbox) putUrgent(field []byte) {
 	o.mu.Lock()
 	if len(o.urgent)+len(field) <= maxUrgent {

@@ -179,7 +179,7 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 		"malformed: no indexes": frameOf(testEpoch, &message.FetchPieces{
 			N: 1, Component: message.Clients,
 		}),
-		"not_supported: this release does not support messages of kind 34": frameOfFields(field(34, nil)),
+		"not_supported: this release does not support messages of kind 36": frameOfFields(field(36, nil)),
 		"wrong_epoch: the frame belongs to epoch 6, but this replica is in epoch 7": frameOf(testEpoch-1,
 			&message.Prepare{}, &message.Prepare{}),
 	} {

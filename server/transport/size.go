@@ -9,6 +9,8 @@ const (
 	sizeDigest     = 34      // a digest in a list
 	sizeViewChange = 1 << 20 // an entire view change
 	sizeIndex      = 5       // an index of a node or a piece
+	// sizeAbridged leaves ample room for the certificate, so that a rebuilt view change is never too large to forward.
+	sizeAbridged = sizeViewChange / 2
 )
 
 // maxMessage is the size of the largest message in a frame.

@@ -81,8 +81,8 @@ type Options struct {
 //
 // There is no global lock. Send and Broadcast find a peer's link through an atomic pointer, and then briefly lock its
 // router and outbox, so they never wait for the network. peer.mu guards which link holds a peer, and the peer's
-// refusals and ban. link.mu guards a link's life cycle. conns, mismatch, verified and the limiters each have their own
-// lock. None of these locks is held while the Handler is called.
+// refusals and ban. link.mu guards a link's life cycle. conns, mismatch, verified, votes and the limiters each have
+// their own lock. None of these locks is held while the Handler is called.
 //
 // The following invariants hold:
 //   - A peer has at most one link. A new link starts only after the old one has ended and the Handler has been told so.
@@ -118,6 +118,7 @@ type Transport struct {
 	strangers limiter
 	gaps      limiter // gaps limits the warnings about proofs that cannot be verified.
 	verified  verified
+	votes     recentVotes
 }
 
 // New creates a transport. It does nothing until Serve and Start are called.
@@ -144,6 +145,7 @@ func New(o Options, h Handler) (*Transport, error) {
 		o: o, h: h, log: o.Logger, self: message.ReplicaID(o.Index), digest: o.Config.Digest(),
 		loss:     rand.New(rand.NewPCG(o.Seed, uint64(o.Index))),
 		mismatch: mismatch{tell: o.ConfigMismatch, digests: make(map[message.ReplicaID]crypto.Digest)},
+		votes:    recentVotes{by: make(map[message.ReplicaID][]message.Checkpoint)},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.conns.init(t, n)
@@ -252,8 +254,9 @@ func (t *Transport) Vouches(peer int) bool {
 // Broadcast queues a message for every peer.
 func (t *Transport) Broadcast(m message.Message) { t.send(m, t.peers...) }
 
-// send queues a message for each of the given peers that has a link, encoding it at most once.
+// send queues a message for each of the given peers that has a link, encoding it only once unless it is abridged.
 func (t *Transport) send(m message.Message, to ...*peer) {
+	t.votes.note(m)
 	var ready message.Message
 	var size int
 	for _, p := range to {
@@ -263,7 +266,7 @@ func (t *Transport) send(m message.Message, to ...*peer) {
 		if ready == nil {
 			ready, size = encode(m)
 		}
-		p.send(ready, size)
+		p.send(p.abridge(ready, size))
 	}
 }
 

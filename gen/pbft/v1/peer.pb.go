@@ -480,7 +480,9 @@ type Hello struct {
 	// Whether the sender understands FetchHistory.
 	Refills bool `protobuf:"varint,10,opt,name=refills,proto3" json:"refills,omitempty"`
 	// Whether the sender understands FetchSignature.
-	Signs         bool `protobuf:"varint,11,opt,name=signs,proto3" json:"signs,omitempty"`
+	Signs bool `protobuf:"varint,11,opt,name=signs,proto3" json:"signs,omitempty"`
+	// Whether the sender wants AbridgedViewChange messages. It does if at least 13 replicas vote.
+	Rebuilds      bool `protobuf:"varint,12,opt,name=rebuilds,proto3" json:"rebuilds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -592,6 +594,13 @@ func (x *Hello) GetSigns() bool {
 	return false
 }
 
+func (x *Hello) GetRebuilds() bool {
+	if x != nil {
+		return x.Rebuilds
+	}
+	return false
+}
+
 // ConfigValue is a setting that all replicas must agree on.
 type ConfigValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -687,6 +696,8 @@ type PeerMessage struct {
 	//	*PeerMessage_HistoryAnswer
 	//	*PeerMessage_FetchSignature
 	//	*PeerMessage_Signature
+	//	*PeerMessage_AbridgedViewChange
+	//	*PeerMessage_FetchWholeViewChange
 	Message       isPeerMessage_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1026,6 +1037,24 @@ func (x *PeerMessage) GetSignature() *PeerSignature {
 	return nil
 }
 
+func (x *PeerMessage) GetAbridgedViewChange() *AbridgedViewChange {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_AbridgedViewChange); ok {
+			return x.AbridgedViewChange
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetFetchWholeViewChange() *FetchWholeViewChange {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_FetchWholeViewChange); ok {
+			return x.FetchWholeViewChange
+		}
+	}
+	return nil
+}
+
 type isPeerMessage_Message interface {
 	isPeerMessage_Message()
 }
@@ -1195,6 +1224,16 @@ type PeerMessage_Signature struct {
 	Signature *PeerSignature `protobuf:"bytes,33,opt,name=signature,proto3,oneof"`
 }
 
+type PeerMessage_AbridgedViewChange struct {
+	// A view change without its certificate.
+	AbridgedViewChange *AbridgedViewChange `protobuf:"bytes,34,opt,name=abridged_view_change,json=abridgedViewChange,proto3,oneof"`
+}
+
+type PeerMessage_FetchWholeViewChange struct {
+	// Asks for that view change with its certificate.
+	FetchWholeViewChange *FetchWholeViewChange `protobuf:"bytes,35,opt,name=fetch_whole_view_change,json=fetchWholeViewChange,proto3,oneof"`
+}
+
 func (*PeerMessage_PrePrepare) isPeerMessage_Message() {}
 
 func (*PeerMessage_Prepare) isPeerMessage_Message() {}
@@ -1260,6 +1299,10 @@ func (*PeerMessage_HistoryAnswer) isPeerMessage_Message() {}
 func (*PeerMessage_FetchSignature) isPeerMessage_Message() {}
 
 func (*PeerMessage_Signature) isPeerMessage_Message() {}
+
+func (*PeerMessage_AbridgedViewChange) isPeerMessage_Message() {}
+
+func (*PeerMessage_FetchWholeViewChange) isPeerMessage_Message() {}
 
 // Status reports the sender's progress, so that the peer can send what it lacks.
 type Status struct {
@@ -1835,6 +1878,119 @@ func (x *FetchViewChange) GetView() uint64 {
 	return 0
 }
 
+// AbridgedViewChange is a view change whose certificate the receiver rebuilds from the checkpoint
+// votes that it has seen. The result is verified like any other view change.
+type AbridgedViewChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The view change, with an empty certificate.
+	ViewChange *ViewChange `protobuf:"bytes,1,opt,name=view_change,json=viewChange,proto3" json:"view_change,omitempty"`
+	// A bitmap of the replicas whose votes make up the certificate.
+	Voters uint64 `protobuf:"fixed64,2,opt,name=voters,proto3" json:"voters,omitempty"`
+	// The digest of the whole view change, 32 bytes. A receiver that arrives at a different one sends
+	// FetchWholeViewChange.
+	Digest        []byte `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AbridgedViewChange) Reset() {
+	*x = AbridgedViewChange{}
+	mi := &file_pbft_v1_peer_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AbridgedViewChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AbridgedViewChange) ProtoMessage() {}
+
+func (x *AbridgedViewChange) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_peer_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AbridgedViewChange.ProtoReflect.Descriptor instead.
+func (*AbridgedViewChange) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *AbridgedViewChange) GetViewChange() *ViewChange {
+	if x != nil {
+		return x.ViewChange
+	}
+	return nil
+}
+
+func (x *AbridgedViewChange) GetVoters() uint64 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
+func (x *AbridgedViewChange) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+// FetchWholeViewChange asks for a view change that the sender could not rebuild. It is answered at
+// most once for each AbridgedViewChange.
+type FetchWholeViewChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The view that the view change asks for.
+	View          uint64 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchWholeViewChange) Reset() {
+	*x = FetchWholeViewChange{}
+	mi := &file_pbft_v1_peer_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchWholeViewChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchWholeViewChange) ProtoMessage() {}
+
+func (x *FetchWholeViewChange) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_peer_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchWholeViewChange.ProtoReflect.Descriptor instead.
+func (*FetchWholeViewChange) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *FetchWholeViewChange) GetView() uint64 {
+	if x != nil {
+		return x.View
+	}
+	return 0
+}
+
 // FetchCommitted asks which batches in a range are committed.
 type FetchCommitted struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1848,7 +2004,7 @@ type FetchCommitted struct {
 
 func (x *FetchCommitted) Reset() {
 	*x = FetchCommitted{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[14]
+	mi := &file_pbft_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1860,7 +2016,7 @@ func (x *FetchCommitted) String() string {
 func (*FetchCommitted) ProtoMessage() {}
 
 func (x *FetchCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[14]
+	mi := &file_pbft_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1873,7 +2029,7 @@ func (x *FetchCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCommitted.ProtoReflect.Descriptor instead.
 func (*FetchCommitted) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FetchCommitted) GetFrom() uint64 {
@@ -1901,7 +2057,7 @@ type Committed struct {
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[15]
+	mi := &file_pbft_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2069,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[15]
+	mi := &file_pbft_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2082,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Committed) GetEntries() []*CommittedEntry {
@@ -1949,7 +2105,7 @@ type CommittedEntry struct {
 
 func (x *CommittedEntry) Reset() {
 	*x = CommittedEntry{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[16]
+	mi := &file_pbft_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1961,7 +2117,7 @@ func (x *CommittedEntry) String() string {
 func (*CommittedEntry) ProtoMessage() {}
 
 func (x *CommittedEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[16]
+	mi := &file_pbft_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1974,7 +2130,7 @@ func (x *CommittedEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedEntry.ProtoReflect.Descriptor instead.
 func (*CommittedEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CommittedEntry) GetN() uint64 {
@@ -2002,7 +2158,7 @@ type FetchCertificate struct {
 
 func (x *FetchCertificate) Reset() {
 	*x = FetchCertificate{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[17]
+	mi := &file_pbft_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2014,7 +2170,7 @@ func (x *FetchCertificate) String() string {
 func (*FetchCertificate) ProtoMessage() {}
 
 func (x *FetchCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[17]
+	mi := &file_pbft_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2027,7 +2183,7 @@ func (x *FetchCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCertificate.ProtoReflect.Descriptor instead.
 func (*FetchCertificate) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FetchCertificate) GetEpoch() uint64 {
@@ -2052,7 +2208,7 @@ type FetchReply struct {
 
 func (x *FetchReply) Reset() {
 	*x = FetchReply{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[18]
+	mi := &file_pbft_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2064,7 +2220,7 @@ func (x *FetchReply) String() string {
 func (*FetchReply) ProtoMessage() {}
 
 func (x *FetchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[18]
+	mi := &file_pbft_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2077,7 +2233,7 @@ func (x *FetchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchReply.ProtoReflect.Descriptor instead.
 func (*FetchReply) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FetchReply) GetClient() string {
@@ -2119,7 +2275,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[19]
+	mi := &file_pbft_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2131,7 +2287,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[19]
+	mi := &file_pbft_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2144,7 +2300,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Subscribe) GetId() uint64 {
@@ -2195,7 +2351,7 @@ type PeerRead struct {
 
 func (x *PeerRead) Reset() {
 	*x = PeerRead{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[20]
+	mi := &file_pbft_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2207,7 +2363,7 @@ func (x *PeerRead) String() string {
 func (*PeerRead) ProtoMessage() {}
 
 func (x *PeerRead) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[20]
+	mi := &file_pbft_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2220,7 +2376,7 @@ func (x *PeerRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRead.ProtoReflect.Descriptor instead.
 func (*PeerRead) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PeerRead) GetId() uint64 {
@@ -2278,7 +2434,7 @@ type PeerVoucher struct {
 
 func (x *PeerVoucher) Reset() {
 	*x = PeerVoucher{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[21]
+	mi := &file_pbft_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2446,7 @@ func (x *PeerVoucher) String() string {
 func (*PeerVoucher) ProtoMessage() {}
 
 func (x *PeerVoucher) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[21]
+	mi := &file_pbft_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2459,7 @@ func (x *PeerVoucher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerVoucher.ProtoReflect.Descriptor instead.
 func (*PeerVoucher) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PeerVoucher) GetId() uint64 {
@@ -2366,7 +2522,7 @@ type FetchSignature struct {
 
 func (x *FetchSignature) Reset() {
 	*x = FetchSignature{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[22]
+	mi := &file_pbft_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2378,7 +2534,7 @@ func (x *FetchSignature) String() string {
 func (*FetchSignature) ProtoMessage() {}
 
 func (x *FetchSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[22]
+	mi := &file_pbft_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2391,7 +2547,7 @@ func (x *FetchSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchSignature.ProtoReflect.Descriptor instead.
 func (*FetchSignature) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FetchSignature) GetId() uint64 {
@@ -2469,7 +2625,7 @@ type PeerSignature struct {
 
 func (x *PeerSignature) Reset() {
 	*x = PeerSignature{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[23]
+	mi := &file_pbft_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2637,7 @@ func (x *PeerSignature) String() string {
 func (*PeerSignature) ProtoMessage() {}
 
 func (x *PeerSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[23]
+	mi := &file_pbft_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2650,7 @@ func (x *PeerSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSignature.ProtoReflect.Descriptor instead.
 func (*PeerSignature) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PeerSignature) GetId() uint64 {
@@ -2545,7 +2701,7 @@ type FetchManifest struct {
 
 func (x *FetchManifest) Reset() {
 	*x = FetchManifest{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[24]
+	mi := &file_pbft_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2713,7 @@ func (x *FetchManifest) String() string {
 func (*FetchManifest) ProtoMessage() {}
 
 func (x *FetchManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[24]
+	mi := &file_pbft_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2726,7 @@ func (x *FetchManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchManifest.ProtoReflect.Descriptor instead.
 func (*FetchManifest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FetchManifest) GetN() uint64 {
@@ -2618,7 +2774,7 @@ type Manifest struct {
 
 func (x *Manifest) Reset() {
 	*x = Manifest{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[25]
+	mi := &file_pbft_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2630,7 +2786,7 @@ func (x *Manifest) String() string {
 func (*Manifest) ProtoMessage() {}
 
 func (x *Manifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[25]
+	mi := &file_pbft_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2643,7 +2799,7 @@ func (x *Manifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Manifest.ProtoReflect.Descriptor instead.
 func (*Manifest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Manifest) GetEpoch() uint64 {
@@ -2739,7 +2895,7 @@ type FetchNodes struct {
 
 func (x *FetchNodes) Reset() {
 	*x = FetchNodes{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[26]
+	mi := &file_pbft_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2751,7 +2907,7 @@ func (x *FetchNodes) String() string {
 func (*FetchNodes) ProtoMessage() {}
 
 func (x *FetchNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[26]
+	mi := &file_pbft_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2764,7 +2920,7 @@ func (x *FetchNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodes.ProtoReflect.Descriptor instead.
 func (*FetchNodes) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FetchNodes) GetN() uint64 {
@@ -2826,7 +2982,7 @@ type Nodes struct {
 
 func (x *Nodes) Reset() {
 	*x = Nodes{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[27]
+	mi := &file_pbft_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +2994,7 @@ func (x *Nodes) String() string {
 func (*Nodes) ProtoMessage() {}
 
 func (x *Nodes) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[27]
+	mi := &file_pbft_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +3007,7 @@ func (x *Nodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nodes.ProtoReflect.Descriptor instead.
 func (*Nodes) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Nodes) GetN() uint64 {
@@ -2927,7 +3083,7 @@ type FetchPieces struct {
 
 func (x *FetchPieces) Reset() {
 	*x = FetchPieces{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[28]
+	mi := &file_pbft_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2939,7 +3095,7 @@ func (x *FetchPieces) String() string {
 func (*FetchPieces) ProtoMessage() {}
 
 func (x *FetchPieces) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[28]
+	mi := &file_pbft_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2952,7 +3108,7 @@ func (x *FetchPieces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchPieces.ProtoReflect.Descriptor instead.
 func (*FetchPieces) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FetchPieces) GetN() uint64 {
@@ -3021,7 +3177,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[29]
+	mi := &file_pbft_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3033,7 +3189,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[29]
+	mi := &file_pbft_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3046,7 +3202,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Piece) GetN() uint64 {
@@ -3109,7 +3265,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[30]
+	mi := &file_pbft_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3121,7 +3277,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[30]
+	mi := &file_pbft_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3134,7 +3290,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Ping) GetNonce() uint64 {
@@ -3155,7 +3311,7 @@ type Pong struct {
 
 func (x *Pong) Reset() {
 	*x = Pong{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[31]
+	mi := &file_pbft_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3167,7 +3323,7 @@ func (x *Pong) String() string {
 func (*Pong) ProtoMessage() {}
 
 func (x *Pong) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[31]
+	mi := &file_pbft_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3180,7 +3336,7 @@ func (x *Pong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pong.ProtoReflect.Descriptor instead.
 func (*Pong) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Pong) GetNonce() uint64 {
@@ -3211,7 +3367,7 @@ type FetchHistory struct {
 
 func (x *FetchHistory) Reset() {
 	*x = FetchHistory{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[32]
+	mi := &file_pbft_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3223,7 +3379,7 @@ func (x *FetchHistory) String() string {
 func (*FetchHistory) ProtoMessage() {}
 
 func (x *FetchHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[32]
+	mi := &file_pbft_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3236,7 +3392,7 @@ func (x *FetchHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchHistory.ProtoReflect.Descriptor instead.
 func (*FetchHistory) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FetchHistory) GetSubject() HistorySubject {
@@ -3300,7 +3456,7 @@ type HistoryAnswer struct {
 
 func (x *HistoryAnswer) Reset() {
 	*x = HistoryAnswer{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[33]
+	mi := &file_pbft_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3468,7 @@ func (x *HistoryAnswer) String() string {
 func (*HistoryAnswer) ProtoMessage() {}
 
 func (x *HistoryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[33]
+	mi := &file_pbft_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3481,7 @@ func (x *HistoryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryAnswer.ProtoReflect.Descriptor instead.
 func (*HistoryAnswer) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HistoryAnswer) GetSubject() HistorySubject {
@@ -3379,7 +3535,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\tPeerFrame\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12$\n" +
 	"\x05hello\x18\x02 \x01(\v2\x0e.pbft.v1.HelloR\x05hello\x120\n" +
-	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\"\xc6\x02\n" +
+	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\"\xe2\x02\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -3394,10 +3550,11 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\avouches\x18\t \x01(\bR\avouches\x12\x18\n" +
 	"\arefills\x18\n" +
 	" \x01(\bR\arefills\x12\x14\n" +
-	"\x05signs\x18\v \x01(\bR\x05signs\"7\n" +
+	"\x05signs\x18\v \x01(\bR\x05signs\x12\x1a\n" +
+	"\brebuilds\x18\f \x01(\bR\brebuilds\"7\n" +
 	"\vConfigValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xc6\r\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xef\x0e\n" +
 	"\vPeerMessage\x126\n" +
 	"\vpre_prepare\x18\x01 \x01(\v2\x13.pbft.v1.PrePrepareH\x00R\n" +
 	"prePrepare\x12,\n" +
@@ -3439,7 +3596,9 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\rfetch_history\x18\x1e \x01(\v2\x15.pbft.v1.FetchHistoryH\x00R\ffetchHistory\x12?\n" +
 	"\x0ehistory_answer\x18\x1f \x01(\v2\x16.pbft.v1.HistoryAnswerH\x00R\rhistoryAnswer\x12B\n" +
 	"\x0ffetch_signature\x18  \x01(\v2\x17.pbft.v1.FetchSignatureH\x00R\x0efetchSignature\x126\n" +
-	"\tsignature\x18! \x01(\v2\x16.pbft.v1.PeerSignatureH\x00R\tsignatureB\t\n" +
+	"\tsignature\x18! \x01(\v2\x16.pbft.v1.PeerSignatureH\x00R\tsignature\x12O\n" +
+	"\x14abridged_view_change\x18\" \x01(\v2\x1b.pbft.v1.AbridgedViewChangeH\x00R\x12abridgedViewChange\x12V\n" +
+	"\x17fetch_whole_view_change\x18# \x01(\v2\x1d.pbft.v1.FetchWholeViewChangeH\x00R\x14fetchWholeViewChangeB\t\n" +
 	"\amessage\"\x89\x05\n" +
 	"\x06Status\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12.\n" +
@@ -3487,7 +3646,14 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x04body\x18\x02 \x01(\fR\x04body\"O\n" +
 	"\x0fFetchViewChange\x12(\n" +
 	"\x03ref\x18\x01 \x01(\v2\x16.pbft.v1.ViewChangeRefR\x03ref\x12\x12\n" +
-	"\x04view\x18\x02 \x01(\x04R\x04view\"4\n" +
+	"\x04view\x18\x02 \x01(\x04R\x04view\"z\n" +
+	"\x12AbridgedViewChange\x124\n" +
+	"\vview_change\x18\x01 \x01(\v2\x13.pbft.v1.ViewChangeR\n" +
+	"viewChange\x12\x16\n" +
+	"\x06voters\x18\x02 \x01(\x06R\x06voters\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\fR\x06digest\"*\n" +
+	"\x14FetchWholeViewChange\x12\x12\n" +
+	"\x04view\x18\x01 \x01(\x04R\x04view\"4\n" +
 	"\x0eFetchCommitted\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\">\n" +
@@ -3635,57 +3801,59 @@ func file_pbft_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_pbft_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pbft_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_pbft_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_pbft_v1_peer_proto_goTypes = []any{
-	(ReplicaStatus)(0),       // 0: pbft.v1.ReplicaStatus
-	(Component)(0),           // 1: pbft.v1.Component
-	(HistorySubject)(0),      // 2: pbft.v1.HistorySubject
-	(*ConnectRequest)(nil),   // 3: pbft.v1.ConnectRequest
-	(*ConnectResponse)(nil),  // 4: pbft.v1.ConnectResponse
-	(*BulkRequest)(nil),      // 5: pbft.v1.BulkRequest
-	(*BulkResponse)(nil),     // 6: pbft.v1.BulkResponse
-	(*PeerFrame)(nil),        // 7: pbft.v1.PeerFrame
-	(*Hello)(nil),            // 8: pbft.v1.Hello
-	(*ConfigValue)(nil),      // 9: pbft.v1.ConfigValue
-	(*PeerMessage)(nil),      // 10: pbft.v1.PeerMessage
-	(*Status)(nil),           // 11: pbft.v1.Status
-	(*Pace)(nil),             // 12: pbft.v1.Pace
-	(*Relay)(nil),            // 13: pbft.v1.Relay
-	(*FetchBody)(nil),        // 14: pbft.v1.FetchBody
-	(*Body)(nil),             // 15: pbft.v1.Body
-	(*FetchViewChange)(nil),  // 16: pbft.v1.FetchViewChange
-	(*FetchCommitted)(nil),   // 17: pbft.v1.FetchCommitted
-	(*Committed)(nil),        // 18: pbft.v1.Committed
-	(*CommittedEntry)(nil),   // 19: pbft.v1.CommittedEntry
-	(*FetchCertificate)(nil), // 20: pbft.v1.FetchCertificate
-	(*FetchReply)(nil),       // 21: pbft.v1.FetchReply
-	(*Subscribe)(nil),        // 22: pbft.v1.Subscribe
-	(*PeerRead)(nil),         // 23: pbft.v1.PeerRead
-	(*PeerVoucher)(nil),      // 24: pbft.v1.PeerVoucher
-	(*FetchSignature)(nil),   // 25: pbft.v1.FetchSignature
-	(*PeerSignature)(nil),    // 26: pbft.v1.PeerSignature
-	(*FetchManifest)(nil),    // 27: pbft.v1.FetchManifest
-	(*Manifest)(nil),         // 28: pbft.v1.Manifest
-	(*FetchNodes)(nil),       // 29: pbft.v1.FetchNodes
-	(*Nodes)(nil),            // 30: pbft.v1.Nodes
-	(*FetchPieces)(nil),      // 31: pbft.v1.FetchPieces
-	(*Piece)(nil),            // 32: pbft.v1.Piece
-	(*Ping)(nil),             // 33: pbft.v1.Ping
-	(*Pong)(nil),             // 34: pbft.v1.Pong
-	(*FetchHistory)(nil),     // 35: pbft.v1.FetchHistory
-	(*HistoryAnswer)(nil),    // 36: pbft.v1.HistoryAnswer
-	(*PrePrepare)(nil),       // 37: pbft.v1.PrePrepare
-	(*Prepare)(nil),          // 38: pbft.v1.Prepare
-	(*Commit)(nil),           // 39: pbft.v1.Commit
-	(*Checkpoint)(nil),       // 40: pbft.v1.Checkpoint
-	(*ViewChange)(nil),       // 41: pbft.v1.ViewChange
-	(*NewView)(nil),          // 42: pbft.v1.NewView
-	(*Reply)(nil),            // 43: pbft.v1.Reply
-	(*Certificate)(nil),      // 44: pbft.v1.Certificate
-	(*PQEntry)(nil),          // 45: pbft.v1.PQEntry
-	(*Header)(nil),           // 46: pbft.v1.Header
-	(*ViewChangeRef)(nil),    // 47: pbft.v1.ViewChangeRef
-	(Subject)(0),             // 48: pbft.v1.Subject
+	(ReplicaStatus)(0),           // 0: pbft.v1.ReplicaStatus
+	(Component)(0),               // 1: pbft.v1.Component
+	(HistorySubject)(0),          // 2: pbft.v1.HistorySubject
+	(*ConnectRequest)(nil),       // 3: pbft.v1.ConnectRequest
+	(*ConnectResponse)(nil),      // 4: pbft.v1.ConnectResponse
+	(*BulkRequest)(nil),          // 5: pbft.v1.BulkRequest
+	(*BulkResponse)(nil),         // 6: pbft.v1.BulkResponse
+	(*PeerFrame)(nil),            // 7: pbft.v1.PeerFrame
+	(*Hello)(nil),                // 8: pbft.v1.Hello
+	(*ConfigValue)(nil),          // 9: pbft.v1.ConfigValue
+	(*PeerMessage)(nil),          // 10: pbft.v1.PeerMessage
+	(*Status)(nil),               // 11: pbft.v1.Status
+	(*Pace)(nil),                 // 12: pbft.v1.Pace
+	(*Relay)(nil),                // 13: pbft.v1.Relay
+	(*FetchBody)(nil),            // 14: pbft.v1.FetchBody
+	(*Body)(nil),                 // 15: pbft.v1.Body
+	(*FetchViewChange)(nil),      // 16: pbft.v1.FetchViewChange
+	(*AbridgedViewChange)(nil),   // 17: pbft.v1.AbridgedViewChange
+	(*FetchWholeViewChange)(nil), // 18: pbft.v1.FetchWholeViewChange
+	(*FetchCommitted)(nil),       // 19: pbft.v1.FetchCommitted
+	(*Committed)(nil),            // 20: pbft.v1.Committed
+	(*CommittedEntry)(nil),       // 21: pbft.v1.CommittedEntry
+	(*FetchCertificate)(nil),     // 22: pbft.v1.FetchCertificate
+	(*FetchReply)(nil),           // 23: pbft.v1.FetchReply
+	(*Subscribe)(nil),            // 24: pbft.v1.Subscribe
+	(*PeerRead)(nil),             // 25: pbft.v1.PeerRead
+	(*PeerVoucher)(nil),          // 26: pbft.v1.PeerVoucher
+	(*FetchSignature)(nil),       // 27: pbft.v1.FetchSignature
+	(*PeerSignature)(nil),        // 28: pbft.v1.PeerSignature
+	(*FetchManifest)(nil),        // 29: pbft.v1.FetchManifest
+	(*Manifest)(nil),             // 30: pbft.v1.Manifest
+	(*FetchNodes)(nil),           // 31: pbft.v1.FetchNodes
+	(*Nodes)(nil),                // 32: pbft.v1.Nodes
+	(*FetchPieces)(nil),          // 33: pbft.v1.FetchPieces
+	(*Piece)(nil),                // 34: pbft.v1.Piece
+	(*Ping)(nil),                 // 35: pbft.v1.Ping
+	(*Pong)(nil),                 // 36: pbft.v1.Pong
+	(*FetchHistory)(nil),         // 37: pbft.v1.FetchHistory
+	(*HistoryAnswer)(nil),        // 38: pbft.v1.HistoryAnswer
+	(*PrePrepare)(nil),           // 39: pbft.v1.PrePrepare
+	(*Prepare)(nil),              // 40: pbft.v1.Prepare
+	(*Commit)(nil),               // 41: pbft.v1.Commit
+	(*Checkpoint)(nil),           // 42: pbft.v1.Checkpoint
+	(*ViewChange)(nil),           // 43: pbft.v1.ViewChange
+	(*NewView)(nil),              // 44: pbft.v1.NewView
+	(*Reply)(nil),                // 45: pbft.v1.Reply
+	(*Certificate)(nil),          // 46: pbft.v1.Certificate
+	(*PQEntry)(nil),              // 47: pbft.v1.PQEntry
+	(*Header)(nil),               // 48: pbft.v1.Header
+	(*ViewChangeRef)(nil),        // 49: pbft.v1.ViewChangeRef
+	(Subject)(0),                 // 50: pbft.v1.Subject
 }
 var file_pbft_v1_peer_proto_depIdxs = []int32{
 	7,  // 0: pbft.v1.ConnectRequest.frame:type_name -> pbft.v1.PeerFrame
@@ -3695,60 +3863,63 @@ var file_pbft_v1_peer_proto_depIdxs = []int32{
 	8,  // 4: pbft.v1.PeerFrame.hello:type_name -> pbft.v1.Hello
 	10, // 5: pbft.v1.PeerFrame.messages:type_name -> pbft.v1.PeerMessage
 	9,  // 6: pbft.v1.Hello.values:type_name -> pbft.v1.ConfigValue
-	37, // 7: pbft.v1.PeerMessage.pre_prepare:type_name -> pbft.v1.PrePrepare
-	38, // 8: pbft.v1.PeerMessage.prepare:type_name -> pbft.v1.Prepare
-	39, // 9: pbft.v1.PeerMessage.commit:type_name -> pbft.v1.Commit
-	40, // 10: pbft.v1.PeerMessage.checkpoint:type_name -> pbft.v1.Checkpoint
-	41, // 11: pbft.v1.PeerMessage.view_change:type_name -> pbft.v1.ViewChange
-	42, // 12: pbft.v1.PeerMessage.new_view:type_name -> pbft.v1.NewView
+	39, // 7: pbft.v1.PeerMessage.pre_prepare:type_name -> pbft.v1.PrePrepare
+	40, // 8: pbft.v1.PeerMessage.prepare:type_name -> pbft.v1.Prepare
+	41, // 9: pbft.v1.PeerMessage.commit:type_name -> pbft.v1.Commit
+	42, // 10: pbft.v1.PeerMessage.checkpoint:type_name -> pbft.v1.Checkpoint
+	43, // 11: pbft.v1.PeerMessage.view_change:type_name -> pbft.v1.ViewChange
+	44, // 12: pbft.v1.PeerMessage.new_view:type_name -> pbft.v1.NewView
 	11, // 13: pbft.v1.PeerMessage.status:type_name -> pbft.v1.Status
 	13, // 14: pbft.v1.PeerMessage.relay:type_name -> pbft.v1.Relay
-	43, // 15: pbft.v1.PeerMessage.reply:type_name -> pbft.v1.Reply
+	45, // 15: pbft.v1.PeerMessage.reply:type_name -> pbft.v1.Reply
 	14, // 16: pbft.v1.PeerMessage.fetch_body:type_name -> pbft.v1.FetchBody
 	15, // 17: pbft.v1.PeerMessage.body:type_name -> pbft.v1.Body
 	16, // 18: pbft.v1.PeerMessage.fetch_view_change:type_name -> pbft.v1.FetchViewChange
-	17, // 19: pbft.v1.PeerMessage.fetch_committed:type_name -> pbft.v1.FetchCommitted
-	18, // 20: pbft.v1.PeerMessage.committed:type_name -> pbft.v1.Committed
-	20, // 21: pbft.v1.PeerMessage.fetch_certificate:type_name -> pbft.v1.FetchCertificate
-	44, // 22: pbft.v1.PeerMessage.certificate:type_name -> pbft.v1.Certificate
-	21, // 23: pbft.v1.PeerMessage.fetch_reply:type_name -> pbft.v1.FetchReply
-	27, // 24: pbft.v1.PeerMessage.fetch_manifest:type_name -> pbft.v1.FetchManifest
-	28, // 25: pbft.v1.PeerMessage.manifest:type_name -> pbft.v1.Manifest
-	29, // 26: pbft.v1.PeerMessage.fetch_nodes:type_name -> pbft.v1.FetchNodes
-	30, // 27: pbft.v1.PeerMessage.nodes:type_name -> pbft.v1.Nodes
-	31, // 28: pbft.v1.PeerMessage.fetch_pieces:type_name -> pbft.v1.FetchPieces
-	32, // 29: pbft.v1.PeerMessage.piece:type_name -> pbft.v1.Piece
-	33, // 30: pbft.v1.PeerMessage.ping:type_name -> pbft.v1.Ping
-	34, // 31: pbft.v1.PeerMessage.pong:type_name -> pbft.v1.Pong
-	22, // 32: pbft.v1.PeerMessage.subscribe:type_name -> pbft.v1.Subscribe
-	23, // 33: pbft.v1.PeerMessage.read:type_name -> pbft.v1.PeerRead
-	24, // 34: pbft.v1.PeerMessage.voucher:type_name -> pbft.v1.PeerVoucher
+	19, // 19: pbft.v1.PeerMessage.fetch_committed:type_name -> pbft.v1.FetchCommitted
+	20, // 20: pbft.v1.PeerMessage.committed:type_name -> pbft.v1.Committed
+	22, // 21: pbft.v1.PeerMessage.fetch_certificate:type_name -> pbft.v1.FetchCertificate
+	46, // 22: pbft.v1.PeerMessage.certificate:type_name -> pbft.v1.Certificate
+	23, // 23: pbft.v1.PeerMessage.fetch_reply:type_name -> pbft.v1.FetchReply
+	29, // 24: pbft.v1.PeerMessage.fetch_manifest:type_name -> pbft.v1.FetchManifest
+	30, // 25: pbft.v1.PeerMessage.manifest:type_name -> pbft.v1.Manifest
+	31, // 26: pbft.v1.PeerMessage.fetch_nodes:type_name -> pbft.v1.FetchNodes
+	32, // 27: pbft.v1.PeerMessage.nodes:type_name -> pbft.v1.Nodes
+	33, // 28: pbft.v1.PeerMessage.fetch_pieces:type_name -> pbft.v1.FetchPieces
+	34, // 29: pbft.v1.PeerMessage.piece:type_name -> pbft.v1.Piece
+	35, // 30: pbft.v1.PeerMessage.ping:type_name -> pbft.v1.Ping
+	36, // 31: pbft.v1.PeerMessage.pong:type_name -> pbft.v1.Pong
+	24, // 32: pbft.v1.PeerMessage.subscribe:type_name -> pbft.v1.Subscribe
+	25, // 33: pbft.v1.PeerMessage.read:type_name -> pbft.v1.PeerRead
+	26, // 34: pbft.v1.PeerMessage.voucher:type_name -> pbft.v1.PeerVoucher
 	12, // 35: pbft.v1.PeerMessage.pace:type_name -> pbft.v1.Pace
-	35, // 36: pbft.v1.PeerMessage.fetch_history:type_name -> pbft.v1.FetchHistory
-	36, // 37: pbft.v1.PeerMessage.history_answer:type_name -> pbft.v1.HistoryAnswer
-	25, // 38: pbft.v1.PeerMessage.fetch_signature:type_name -> pbft.v1.FetchSignature
-	26, // 39: pbft.v1.PeerMessage.signature:type_name -> pbft.v1.PeerSignature
-	0,  // 40: pbft.v1.Status.status:type_name -> pbft.v1.ReplicaStatus
-	45, // 41: pbft.v1.Status.highest_vote:type_name -> pbft.v1.PQEntry
-	46, // 42: pbft.v1.Body.header:type_name -> pbft.v1.Header
-	47, // 43: pbft.v1.FetchViewChange.ref:type_name -> pbft.v1.ViewChangeRef
-	19, // 44: pbft.v1.Committed.entries:type_name -> pbft.v1.CommittedEntry
-	48, // 45: pbft.v1.FetchSignature.subject:type_name -> pbft.v1.Subject
-	1,  // 46: pbft.v1.FetchNodes.component:type_name -> pbft.v1.Component
-	1,  // 47: pbft.v1.Nodes.component:type_name -> pbft.v1.Component
-	1,  // 48: pbft.v1.FetchPieces.component:type_name -> pbft.v1.Component
-	1,  // 49: pbft.v1.Piece.component:type_name -> pbft.v1.Component
-	2,  // 50: pbft.v1.FetchHistory.subject:type_name -> pbft.v1.HistorySubject
-	2,  // 51: pbft.v1.HistoryAnswer.subject:type_name -> pbft.v1.HistorySubject
-	3,  // 52: pbft.v1.PeerService.Connect:input_type -> pbft.v1.ConnectRequest
-	5,  // 53: pbft.v1.PeerService.Bulk:input_type -> pbft.v1.BulkRequest
-	4,  // 54: pbft.v1.PeerService.Connect:output_type -> pbft.v1.ConnectResponse
-	6,  // 55: pbft.v1.PeerService.Bulk:output_type -> pbft.v1.BulkResponse
-	54, // [54:56] is the sub-list for method output_type
-	52, // [52:54] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	37, // 36: pbft.v1.PeerMessage.fetch_history:type_name -> pbft.v1.FetchHistory
+	38, // 37: pbft.v1.PeerMessage.history_answer:type_name -> pbft.v1.HistoryAnswer
+	27, // 38: pbft.v1.PeerMessage.fetch_signature:type_name -> pbft.v1.FetchSignature
+	28, // 39: pbft.v1.PeerMessage.signature:type_name -> pbft.v1.PeerSignature
+	17, // 40: pbft.v1.PeerMessage.abridged_view_change:type_name -> pbft.v1.AbridgedViewChange
+	18, // 41: pbft.v1.PeerMessage.fetch_whole_view_change:type_name -> pbft.v1.FetchWholeViewChange
+	0,  // 42: pbft.v1.Status.status:type_name -> pbft.v1.ReplicaStatus
+	47, // 43: pbft.v1.Status.highest_vote:type_name -> pbft.v1.PQEntry
+	48, // 44: pbft.v1.Body.header:type_name -> pbft.v1.Header
+	49, // 45: pbft.v1.FetchViewChange.ref:type_name -> pbft.v1.ViewChangeRef
+	43, // 46: pbft.v1.AbridgedViewChange.view_change:type_name -> pbft.v1.ViewChange
+	21, // 47: pbft.v1.Committed.entries:type_name -> pbft.v1.CommittedEntry
+	50, // 48: pbft.v1.FetchSignature.subject:type_name -> pbft.v1.Subject
+	1,  // 49: pbft.v1.FetchNodes.component:type_name -> pbft.v1.Component
+	1,  // 50: pbft.v1.Nodes.component:type_name -> pbft.v1.Component
+	1,  // 51: pbft.v1.FetchPieces.component:type_name -> pbft.v1.Component
+	1,  // 52: pbft.v1.Piece.component:type_name -> pbft.v1.Component
+	2,  // 53: pbft.v1.FetchHistory.subject:type_name -> pbft.v1.HistorySubject
+	2,  // 54: pbft.v1.HistoryAnswer.subject:type_name -> pbft.v1.HistorySubject
+	3,  // 55: pbft.v1.PeerService.Connect:input_type -> pbft.v1.ConnectRequest
+	5,  // 56: pbft.v1.PeerService.Bulk:input_type -> pbft.v1.BulkRequest
+	4,  // 57: pbft.v1.PeerService.Connect:output_type -> pbft.v1.ConnectResponse
+	6,  // 58: pbft.v1.PeerService.Bulk:output_type -> pbft.v1.BulkResponse
+	57, // [57:59] is the sub-list for method output_type
+	55, // [55:57] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_peer_proto_init() }
@@ -3792,6 +3963,8 @@ func file_pbft_v1_peer_proto_init() {
 		(*PeerMessage_HistoryAnswer)(nil),
 		(*PeerMessage_FetchSignature)(nil),
 		(*PeerMessage_Signature)(nil),
+		(*PeerMessage_AbridgedViewChange)(nil),
+		(*PeerMessage_FetchWholeViewChange)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3799,7 +3972,7 @@ func file_pbft_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_peer_proto_rawDesc), len(file_pbft_v1_peer_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   34,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
