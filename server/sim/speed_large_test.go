@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/longtest"
@@ -12,18 +13,54 @@ func lightlyLoaded(n int, faults ...Fault) *world {
 	return withDefaults(n, 10*millisecond, func(p *Plan) {
 		p.Clients, p.Faults = []ClientPlan{steady(ModeStream)}, faults
 		p.Clients[0].Pause = 100 * millisecond
+		p.Interval, p.Window = 16, 64 // Even a short run passes a checkpoint.
 	})
 }
 
+// trafficMeter measures messages as the transport of a large cluster sends them. The simulated network always charges
+// for a whole certificate, whereas the transport leaves it out of a replica's own view change. The whole message
+// follows only if the receiver has not seen all the votes.
+type trafficMeter map[seenVote]bool
+
+type seenVote struct {
+	by   int
+	vote message.Checkpoint
+}
+
+func (seen trafficMeter) size(from, to int, m message.Message) int {
+	size, _ := sizeOf(m)
+	switch m := m.(type) {
+	case *message.Checkpoint:
+		seen[seenVote{from, *m}], seen[seenVote{to, *m}] = true, true
+	case *message.ViewChange:
+		if int(m.Replica) != from {
+			break
+		}
+		abridged, _ := sizeOf(&message.ViewChange{P: m.P, Q: m.Q})
+		if slices.ContainsFunc(m.Certificate.Votes, func(v message.Checkpoint) bool { return !seen[seenVote{to, v}] }) {
+			return abridged + size
+		}
+		return abridged
+	}
+	return size
+}
+
 // failoverBytes returns the number of bytes that n replicas exchange between the death of their primary and the first
-// answer in the next view.
+// answer in the next view. The primary dies after a checkpoint.
 func failoverBytes(t *testing.T, n int) (total int) {
 	const death = 3 * oneSecond
 	w, answered := lightlyLoaded(n, Fault{Kind: Stop, At: death, Nodes: []int{0}}), 1<<30
 	w.at(death+oneSecond, func() { answered = w.clients[0].answered })
-	w.net.drop = func(_, to int, m message.Message) bool {
-		if size, _ := sizeOf(m); w.now > death && to != 0 {
+	meter, certified, votes := trafficMeter{}, false, 0
+	w.net.drop = func(from, to int, m message.Message) bool {
+		if size := meter.size(from, to, m); w.now > death && to != 0 {
 			total += size
+			if v, ok := m.(*message.ViewChange); ok && v.H > 0 {
+				certified = true
+				if whole, _ := sizeOf(v); size >= whole {
+					votes += len(v.Certificate.Votes)
+				}
+			}
 		}
 		w.done = w.done || w.clients[0].answered > answered
 		return false
@@ -31,6 +68,12 @@ func failoverBytes(t *testing.T, n int) (total int) {
 	w.runUntil(t, death+4*oneSecond)
 	if w.clients[0].answered <= answered {
 		t.Errorf("%d replicas did not replace their dead primary within 4 s", n)
+	}
+	if !certified {
+		t.Errorf("none of the view changes of %d replicas had a certificate", n)
+	}
+	if votes > n*n { // In the total, the periodic messages could hide this cubic term.
+		t.Errorf("the view changes of %d replicas carried %d checkpoint votes, want at most %d", n, votes, n*n)
 	}
 	return total
 }
@@ -43,6 +86,34 @@ func TestTheTrafficOfAFailoverGrowsAtMostQuadratically(t *testing.T) {
 	t.Logf("%d replicas sent %d bytes, and %d sent %d", few, small, many, large)
 	if limit := small * many * many / (few * few); large > limit {
 		t.Errorf("%d replicas sent %d bytes, want at most %d", many, large, limit)
+	}
+}
+
+func TestTheTrafficOfARequestGrowsWithTheNumberOfPairs(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	const warmUp, requests = 4, 16 // The requests span one checkpoint interval.
+	perPair := func(n int) (total int) {
+		w := lightlyLoaded(n)
+		w.net.drop = func(_, _ int, m message.Message) bool {
+			if size, _ := sizeOf(m); w.clients[0].answered >= warmUp {
+				total += size
+			}
+			w.done = w.done || w.clients[0].answered >= warmUp+requests
+			return false
+		}
+		w.runUntil(t, 10*oneSecond)
+		if got := w.clients[0].answered; got != warmUp+requests {
+			t.Fatalf("%d replicas answered %d requests, want %d", n, got, warmUp+requests)
+		}
+		return total / requests / (n * (n - 1))
+	}
+	small, large := perPair(13), perPair(31)
+	t.Logf("a request costs %d bytes per pair with 13 replicas, and %d with 31", small, large)
+	// The margin covers the periodic messages, whose share varies with the client's random pauses. Cubic growth would
+	// more than double the figure.
+	if limit := small * 6 / 5; large > limit {
+		t.Errorf("a request costs %d bytes per pair with 31 replicas, want at most %d", large, limit)
 	}
 }
 
