@@ -17,7 +17,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first seed; 0 draws a new one")
-	seeds     = flag.Uint64("seeds", 1, "the number of consecutive seeds")
+	seeds     = flag.Uint64("seeds", 2, "the number of consecutive seeds")
 	ops       = flag.Int("ops", 1500, "the number of random requests per seed")
 	outcomes  = flag.Bool("outcomes", false, "with -v, print how often each kind of call had each outcome")
 )
