@@ -39,6 +39,7 @@ func TestRealProcessesKeepTheirLimitsOnFlow(t *testing.T) {
 		r.run(t, "send queue for replies", "bob", r.ignoresReplies)
 		r.run(t, "send queue for bodies", "bob", r.ignoresBodies)
 		r.run(t, "send queue for proposals", "bob", r.ignoresProposals)
+		r.run(t, "large requests in flight", "carol", r.burstsLarge)
 	})
 	t.Run("short timeout", func(t *testing.T) {
 		r := newFlowRig(t, roomy, "view_change_timeout: 2")
@@ -170,6 +171,16 @@ func (r *flowRig) burstsUnderAnOldName(x *trial) {
 		rounds++
 		return rounds > 2 && flying >= 1024
 	})
+}
+
+// burstsLarge must follow a trial that has raised the limit on the bytes in flight of all names together.
+func (r *flowRig) burstsLarge(x *trial) {
+	c, began := r.client(x), time.Now()
+	c.order(nil)
+	ticks := 3 + int(time.Since(began)/(10*time.Millisecond))
+	r.hold()
+	c.admit(30, 1, make([]byte, 200*kib))
+	flowWithin(x, "bytes in flight", r.inFlight(x).bytes, 1, 512*max(1024, 256*ticks)+201*kib)
 }
 
 // floods may need several attempts, because a light client that the machine holds up no longer counts as active.

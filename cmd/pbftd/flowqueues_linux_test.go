@@ -222,7 +222,7 @@ func (r *flowRig) ignoresProposals(x *trial) {
 		r.drain(x)
 		r.hold()
 		defer r.asker.stall()()
-		c.submit(47, 1, make([]byte, 2000*kib))
+		c.submit(47, 1, flowPut(2000*kib))
 		x.Logf("%d bytes are in flight", r.inFlight(x).bytes)
 		dropped, queued := r.outbox(x, 64*mib)
 		return dropped > before && queued > 62*mib

@@ -142,6 +142,8 @@ func excesses() map[string][]excess {
 			{"lines in the log", "eve", "logged rarely", isTurnedAway},
 			{"deliveries of proofs", "eve", "slowed down", keepsDeliveringProofs},
 			{"deliveries of proofs", "eve", "nothing is left", deliversProofs},
+			{"remembered checkpoint votes", "eve", "^8 votes were kept$", votesForManyCheckpoints},
+			{"requests for a whole view change", "eve", "^the limit holds$", asksForAViewChangeRepeatedly},
 		},
 		"peer1":  {{"a connection without a link", "eve", "hung up", begins(1, 1, proofs, nil)}},
 		"pprof0": append(foreign("/debug/pprof/cmdline"), few),
@@ -224,8 +226,8 @@ func (e excess) try(t *testing.T, l *lab, p port) {
 			t.Fatalf("nothing matches %q; the last response was %.500q", e.want, x.last.Load())
 		}
 	}
-	t.Logf("the peak memory is %d MiB", p.peakMiB())
-	if p.peakMiB() > most {
+	t.Logf("the peak memory is %d MiB", max(p.peakMiB(), x.peakMiB()))
+	if max(p.peakMiB(), x.peakMiB()) > most {
 		t.Errorf("that is more than %d MiB", most)
 	}
 }

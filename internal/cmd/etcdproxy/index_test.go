@@ -47,7 +47,7 @@ func TestWatchesThatComeAndGoGetExactlyTheirEvents(t *testing.T) {
 	for now := range int64(800) {
 		history = append(history, op.Event{Pair: op.Pair{Key: key(), Mod: now, Version: 1}})
 		joining, from := f.prepare()
-		w := &watch{Span: op.Span{Key: key(), End: key()}, stream: &watchStream{feed: f}}
+		w := &watch{Span: op.Span{Key: key(), End: key()}, stream: &watchStream{p: new(proxy), feed: f}}
 		if !w.Unbounded() && bytes.Compare(w.Key, w.End) >= 0 {
 			w.End = nil
 		}

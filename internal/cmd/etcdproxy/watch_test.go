@@ -62,7 +62,7 @@ func TestASlowWatcherDelaysNobodyAndMissesNothing(t *testing.T) {
 
 func TestAFullStreamGetsNoMoreEvents(t *testing.T) {
 	f := newFeed(nil, func(int64) *pb.ResponseHeader { return nil })
-	s := &watchStream{feed: f, behind: make(map[*watch]struct{})}
+	s := &watchStream{p: new(proxy), feed: f, behind: make(map[*watch]struct{})}
 	w := &watch{Span: op.Span{Key: []byte("k")}, stream: s, next: 2}
 	f.attach(w)
 	for revision := int64(2); revision < 100; revision++ {
