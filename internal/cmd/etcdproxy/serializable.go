@@ -22,6 +22,19 @@ func (s *store) staleIf(ctx context.Context, allowed bool) context.Context {
 	return context.WithValue(ctx, oldestAllowed{}, s.reported.Load())
 }
 
+// readLatest is like try, but settles for a serializable read as soon as the quorum is known to be lost.
+func (s *store) readLatest(ctx context.Context, o *op.Op) (*op.Result, error) {
+	if present := *s.quorum.present.Load(); present.Err() == nil {
+		attempt, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(present, cancel)()
+		if r, err := s.try(attempt, o); err == nil || present.Err() == nil {
+			return r, err
+		}
+	}
+	return s.try(s.staleIf(ctx, true), o)
+}
+
 // notBefore returns a context in which reads, if they are serializable, reflect at least the given revision.
 func notBefore(ctx context.Context, revision int64) context.Context {
 	if oldest, ok := ctx.Value(oldestAllowed{}).(int64); ok && oldest < revision {

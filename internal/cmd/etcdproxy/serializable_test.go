@@ -46,3 +46,15 @@ func TestALaterStepOfASerializableReadRefusesAnEarlierState(t *testing.T) {
 		}
 	})
 }
+
+func TestAWatchThatIsCreatedAsTheQuorumIsLostStartsOnceThatIsNoticed(t *testing.T) {
+	withKeys(t, 2, func(t *testing.T, l *lab) {
+		p := l.start()
+		p.put("k", "v")
+		l.StopReplica(2)
+		l.StopReplica(3)
+		ctx, cancel := context.WithTimeout(t.Context(), minTimeout/2)
+		defer cancel()
+		wantRevisions(t, p.watch(ctx, &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 1}), 2, 2)
+	})
+}

@@ -229,5 +229,5 @@ func (s *store) readAt(ctx context.Context, batch uint64, o *op.Op) (*op.Result,
 			return decode(snapshot.Value)
 		}
 	}
-	return s.try(s.staleIf(ctx, s.quorum.lost()), o)
+	return s.readLatest(ctx, o)
 }

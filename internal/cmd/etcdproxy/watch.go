@@ -167,7 +167,7 @@ func (s *watchStream) awaitRoom(ctx context.Context) bool {
 // status reads the state of the store. A watch outlasts an outage of the cluster, so status retries until ctx ends.
 func (s *watchStream) status(ctx context.Context) (*op.Result, error) {
 	for {
-		r, err := s.p.store.status(s.p.store.staleIf(ctx, s.p.store.quorum.lost()))
+		r, err := s.p.store.readLatest(ctx, &op.Op{Kind: op.KindStatus})
 		if !isTemporary(err) || !wait.Sleep(ctx, retryPause) {
 			return r, err
 		}
