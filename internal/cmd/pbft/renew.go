@@ -76,7 +76,7 @@ func (p *program) renewFiles(ctx context.Context, c *cluster, now, before *confi
 		}
 	}
 	if lacking != nil {
-		p.names.Notef(p.stderr, "warning: the files are incomplete: %v\n\"%s\" completes them later",
+		p.names.Notef(p.stderr, "warning: the files are incomplete: %v; \"%s\" completes them later",
 			lacking, p.line("member", "list", "--write"))
 	}
 	return nil
