@@ -1,6 +1,8 @@
 package consensus
 
 import (
+	"cmp"
+
 	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
@@ -97,11 +99,13 @@ func (r *Replica) selectGroups() []request.GroupView {
 				p.active.MoveToBack(o.turn)
 				break
 			}
+			passing := r.overtaker(o)
+			g = cmp.Or(passing, g)
 			if count > 0 && (count+g.view.Count > lim.MaxBatch || size+4+len(g.view.Raw) > most ||
 				lim.Signed && len(p.selected) == message.MaxSignedGroups) {
 				return p.selected // The batch is full. This owner goes first in the next one.
 			}
-			if lim.Signed && !r.takeTurn(o, g) {
+			if lim.Signed && passing == nil && !r.takeTurn(o, g) {
 				p.removeTurn(o)
 				p.held = append(p.held, o)
 				break

@@ -43,6 +43,7 @@ type owner struct {
 	proven    int    // proven counts the proposed requests that were executed since its last long batch.
 	lateUntil uint64 // lateUntil is the tick until which it must not rest.
 	dueUntil  uint64 // dueUntil is the tick until which it must not be held back.
+	passAt    int64  // passAt is the time, in microseconds, from which another of its groups may overtake.
 	account   fair.Account
 	gauge     fair.Gauge
 

@@ -66,6 +66,8 @@ type Config struct {
 
 	// Cheap, if not nil, reports whether the time that an operation takes depends only on its size.
 	Cheap func(operation []byte) bool
+	// Overtakes, if not nil, reports whether an operation is so quick that it may pass its client's expensive ones.
+	Overtakes func(operation []byte) bool
 
 	// Nonce is a random value that identifies this replica's next incarnation if it has to rejoin. If it is 0, the
 	// replica never asks to rejoin. It also seeds the nonces of the pace check.

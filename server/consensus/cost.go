@@ -73,6 +73,31 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 	return true
 }
 
+// mayOvertake reports whether g is exempt from its owner's rests. The programs behind a proxy share an owner, and one's
+// expensive work must not end another's lease.
+func (r *Replica) mayOvertake(o *owner, g *request.GroupView) bool {
+	return r.c.Overtakes != nil && o.requests <= flood && len(g.Raw) <= smallBytes && g.All(r.c.Overtakes)
+}
+
+// overtaker returns a group that a resting owner may have proposed out of turn, or nil. Such groups get a sixteenth of
+// the time, and a search that finds none is not repeated within the tick.
+func (r *Replica) overtaker(o *owner) *group {
+	now := r.nowUS()
+	if now >= o.account.RestsUntil() || o.passAt >= now+TickUS || o.requests > flood {
+		return nil
+	}
+	for c := o.active.Front(); c != nil; c = c.Next() {
+		for e := c.Value.(*client).queue.Front(); e != nil; e = e.Next() {
+			if g := e.Value.(*group); r.mayOvertake(o, &g.view) {
+				o.passAt = max(o.passAt, now) + 16*fair.Nominal(g.view.Count, len(g.view.Raw), 1)
+				return g
+			}
+		}
+	}
+	o.passAt = now + TickUS
+	return nil
+}
+
 // chargeCosts records what this replica has measured while it executed a batch.
 func (r *Replica) chargeCosts(costs []fair.Cost) {
 	if r.c.RulesVersion < costRules {
@@ -101,7 +126,8 @@ func (r *Replica) reviewHeld() {
 		e = e.Prev()
 		switch o := g.client.owner; {
 		case g.place == nil:
-		case g.from < 0 && !g.shared && !g.urgent && now < o.account.RestsUntil() && r.hasWorkFor(o, r.c.Timeout/2):
+		case g.from < 0 && !g.shared && !g.urgent && now < o.account.RestsUntil() && r.hasWorkFor(o, r.c.Timeout/2) &&
+			!r.mayOvertake(o, &g.view):
 			r.dropIf(g.client, func(_ uint64, of *group) bool { return of == g })
 		case r.serviceTime() >= g.arrived+excuseFactor*r.timeout():
 			o.lateUntil, o.dueUntil = r.tick+1, r.tick+1

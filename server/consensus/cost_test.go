@@ -201,6 +201,31 @@ func TestFewLargeRequestsOfOneNameAreInFlight(t *testing.T) {
 	}
 }
 
+// The programs behind a proxy share a name, so the rest after one's transaction must not end another's lease.
+func TestKeepAlivesOvertakeTheirOwnersRestAtALimitedRate(t *testing.T) {
+	l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Limits.MaxBatch = true, 5000 })
+	l.Replica.c.RulesVersion, l.Replica.c.Overtakes = costRules, func(op []byte) bool { return string(op) == "renew" }
+	l.chargeCosts([]fair.Cost{{Owner: "proxy", Requests: 1, Took: 1_000_000, Rival: "alice"}})
+	proxy := l.pend.client([]byte("proxy"))
+	l.pend.addGroup(proxy, signedBy(9, "proxy", 0, "transaction"), []uint64{0}, -1)
+	for op, want := range map[string]Reason{"renew": OK, "transaction": Overloaded} {
+		if got := l.checkQuota(proxy, []uint64{1}, new(signedBy(9, "proxy", 1, op))); got != want {
+			t.Errorf("%s: got %v, want %v", op, got, want)
+		}
+	}
+	for k := range uint64(200) {
+		l.pend.addGroup(proxy, signedBy(9, "proxy", 1+k, "renew"), []uint64{1 + k}, -1)
+	}
+	renewed := 0
+	for range 10 {
+		l.tick++
+		renewed += gathered(l)["proxy"] + gathered(l)["proxy"]
+	}
+	if waits := proxy.pending.Get(0) != nil; renewed < 35 || renewed > 40 || !waits {
+		t.Errorf("%d requests were ordered in 100 ms, want about 40; the transaction waits: %t", renewed, waits)
+	}
+}
+
 func TestAFullQuotaDoesNotLockOutAnAdministrator(t *testing.T) {
 	l := flooded(t)
 	l.Replica.c.MaxPending = 2000

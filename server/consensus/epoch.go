@@ -232,7 +232,7 @@ func newForEpoch(c *Config, sign SignFunc, m *message.EpochStart) (*Replica, err
 		}
 	}
 	next.Epoch, next.Current, next.First, next.Fresh = m.Number(), &m.Epoch, m.State.N, false
-	next.Incarnation, next.Cheap = m.Epoch.Incarnation(int(c.Self)).Number, c.Cheap
+	next.Incarnation, next.Cheap, next.Overtakes = m.Epoch.Incarnation(int(c.Self)).Number, c.Cheap, c.Overtakes
 	return New(next, sign)
 }
 

@@ -34,7 +34,7 @@ func (r *Replica) admitRequest(in *Input) Reason {
 		r.relayForAnswers(in, c)
 	}
 	if len(open) > 0 {
-		if why := r.checkQuota(c, open, len(in.Group.Raw)); why != OK {
+		if why := r.checkQuota(c, open, &in.Group); why != OK {
 			return why
 		}
 		g := r.pend.addGroup(c, in.Group, open, -1)
@@ -109,8 +109,8 @@ func (r *Replica) relayForAnswers(in *Input, c *client) {
 // checkQuota checks the limits on what one client, and all clients of this replica, may have pending
 // (protocol.md section 4.1). A backup admits only 1/N of the total, including what it watches for peers, so
 // that the primary has room for everything that the backups watch.
-func (r *Replica) checkQuota(c *client, open []uint64, size int) Reason {
-	p := &r.pend
+func (r *Replica) checkQuota(c *client, open []uint64, g *request.GroupView) Reason {
+	p, size := &r.pend, len(g.Raw)
 	if c.exceedsWindow(slices.Max(open), uint64(r.c.ClientWindow), r.lastCommitted) {
 		return WindowExceeded
 	}
@@ -124,7 +124,7 @@ func (r *Replica) checkQuota(c *client, open []uint64, size int) Reason {
 	case c.owner.bytes > 0 && c.owner.bytes+size > r.c.ClientPendingBytes:
 		return ClientQuota
 	case r.isModest(c, size):
-	case r.hasWorkFor(c.owner, r.c.Timeout/4):
+	case r.hasWorkFor(c.owner, r.c.Timeout/4) && !r.mayOvertake(c.owner, g):
 		return Overloaded
 	case p.own.requests > 0 && !r.hasRoom(used, len(open), size, share), !r.admitsBacklog(c, size):
 		return Overloaded

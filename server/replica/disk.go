@@ -333,7 +333,7 @@ func engineConfig(c *config.Config, index int) execution.Config {
 func (r *Replica) coreConfig(sm statemachine.StateMachine) consensus.Config {
 	c := coreConfig(r.cfg, r.o.Index)
 	r.useKey(&c, r.key)
-	c.Cheap = apps.Cheap(sm)
+	c.Cheap, c.Overtakes = apps.Cheap(sm), apps.Overtakes(sm)
 	c.Nonce, c.Reconfigure = rand.Uint64()|1, r.reconfigure
 	c.File, c.Invited = config.EncodeValues(r.cfg.Shared()), r.file.ClusterState == config.Existing
 	return c
