@@ -234,11 +234,12 @@ func (x *executor) run() {
 
 // advanceAfter does a step of background work unless a task arrives within wait, and returns the next pause.
 func (x *executor) advanceAfter(wait time.Duration, lastBatch time.Time) time.Duration {
+	due := time.Now().Add(wait)
 	x.idle.Reset(wait)
 	select {
 	case <-x.bell:
 		x.idle.Stop()
-		return digestPause
+		return max(digestPause, time.Until(due))
 	case <-x.idle.C:
 	}
 	began := time.Now()
@@ -247,7 +248,7 @@ func (x *executor) advanceAfter(wait time.Duration, lastBatch time.Time) time.Du
 }
 
 // pauseAfter returns the pause that follows a step of background work. Steps take milliseconds if the state is large,
-// so while batches are being ordered, they get only an eighth of the time.
+// so while batches are being ordered, each is followed by a pause seven times as long.
 func pauseAfter(step, sinceBatch time.Duration) time.Duration {
 	return max(digestPause, min(7*step, busyPeriod-sinceBatch))
 }
