@@ -1,8 +1,6 @@
 package consensus
 
 import (
-	"cmp"
-
 	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
@@ -67,8 +65,8 @@ func (r *Replica) depth() int {
 	return r.c.Depth
 }
 
-// selectGroups selects the groups for one batch by round robin over the clients, oldest group first. Where clients have
-// keys, the round robin runs over names, and then over the client ids of each name.
+// selectGroups selects the groups for one batch by round robin over the clients, normally oldest first. Where clients
+// have keys, the round robin runs over names, and then over the client ids of each name.
 //
 // An owner may overdraw its credit with one group, and then sits out rounds until it has paid. So all owners get the
 // same number of bytes, and yet a single large request does not wait for hundreds of rounds. A debt lapses after two
@@ -100,7 +98,9 @@ func (r *Replica) selectGroups() []request.GroupView {
 				break
 			}
 			passing := r.overtaker(o)
-			g = cmp.Or(passing, g)
+			if passing != nil {
+				c, g = passing.client, passing
+			}
 			if count > 0 && (count+g.view.Count > lim.MaxBatch || size+4+len(g.view.Raw) > most ||
 				lim.Signed && len(p.selected) == message.MaxSignedGroups) {
 				return p.selected // The batch is full. This owner goes first in the next one.

@@ -15,8 +15,10 @@ const (
 	unproven = 32
 	// usualWindow is the number that it may have in flight later, unless the client window or the latency calls for more.
 	usualWindow = 1024
-	// usualBytes is the size above which a request counts as several, since it may hold the work of many.
+	// usualBytes per request of that limit may be in flight, since a large request may hold the work of many.
 	usualBytes = 512
+	// maxOvertaken is the number of pending requests above which an owner's queues are too long to search.
+	maxOvertaken = 2 * usualWindow
 	// sliceTicks bounds the expected work that an owner has in flight, since nothing can overtake a proposal.
 	sliceTicks = 5
 	// adminUS is the least that an administrative request is expected to take.
@@ -76,14 +78,14 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 // mayOvertake reports whether g is exempt from its owner's rests. The programs behind a proxy share an owner, and one's
 // expensive work must not end another's lease.
 func (r *Replica) mayOvertake(o *owner, g *request.GroupView) bool {
-	return r.c.Overtakes != nil && o.requests <= flood && len(g.Raw) <= smallBytes && g.All(r.c.Overtakes)
+	return r.c.Overtakes != nil && o.requests <= maxOvertaken && len(g.Raw) <= 4*smallBytes && g.All(r.c.Overtakes)
 }
 
 // overtaker returns a group that a resting owner may have proposed out of turn, or nil. Such groups get a sixteenth of
 // the time, and a search that finds none is not repeated within the tick.
 func (r *Replica) overtaker(o *owner) *group {
 	now := r.nowUS()
-	if now >= o.account.RestsUntil() || o.passAt >= now+TickUS || o.requests > flood {
+	if now >= o.account.RestsUntil() || !r.isCostly(o) || o.passAt >= now+TickUS || o.requests > maxOvertaken {
 		return nil
 	}
 	for c := o.active.Front(); c != nil; c = c.Next() {

@@ -213,7 +213,7 @@ func TestKeepAlivesOvertakeTheirOwnersRestAtALimitedRate(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", op, got, want)
 		}
 	}
-	for k := range uint64(200) {
+	for k := range uint64(1000) {
 		l.pend.addGroup(proxy, signedBy(9, "proxy", 1+k, "renew"), []uint64{1 + k}, -1)
 	}
 	renewed := 0
