@@ -126,9 +126,10 @@ func (n *node) add(key []byte, s stamp, update func(*item)) (previous stamp, gro
 			n.items = slices.Insert(n.items, i, item{key: string(key)})
 		}
 		it := &n.items[i]
-		if previous, it.last = it.last, s; found {
-			it.older = append(slices.Grow(it.older, 2), previous)
+		if found {
+			it.older = it.versions()
 		}
+		previous, it.last, it.ended = it.last, s, 0
 		before := it.size
 		update(it)
 		return previous, int(it.size - before), it.lease

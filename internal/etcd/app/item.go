@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -37,8 +38,10 @@ func (s stamp) exists() bool { return s != 0 && s&1 == 0 }
 type item struct {
 	key  string
 	last stamp
-	// older holds the versions before the last one, oldest first. Most keys have none. Otherwise it has room for one
-	// more, so that deleting a range need not copy it.
+	// ended is the version before the last one if a run has deleted it, and 0 otherwise. It is kept apart from older so
+	// that a large deletion need not grow a slice for each key.
+	ended stamp
+	// older holds the remaining versions, oldest first. Most keys have none.
 	older []stamp
 	// size is the charge of the last version, or 0 for a deletion, and slot is the key's place in its lease. They let a
 	// range be deleted without reading its records.
@@ -56,8 +59,11 @@ func (it *item) around(s stamp) (before, next stamp) {
 	if it.last < s {
 		return it.last, never
 	}
+	if it.ended != 0 && it.ended < s {
+		return it.ended, it.last
+	}
 	i, _ := slices.BinarySearch(it.older, s)
-	next = it.last
+	next = cmp.Or(it.ended, it.last)
 	if i < len(it.older) {
 		next = it.older[i]
 	}
@@ -67,10 +73,25 @@ func (it *item) around(s stamp) (before, next stamp) {
 	return before, next
 }
 
-// dropOldest forgets the first element of older.
-func (it *item) dropOldest() {
-	it.older = it.older[1:]
-	if len(it.older) == 0 {
-		it.older = nil
+// versions returns all versions, oldest first. The result may share memory with older.
+func (it *item) versions() []stamp {
+	if it.ended != 0 {
+		return append(it.older, it.ended, it.last)
 	}
+	return append(it.older, it.last)
+}
+
+// dropOldest forgets the oldest version. It reports false, and does nothing, if only the last one is left.
+func (it *item) dropOldest() bool {
+	switch {
+	case len(it.older) > 1:
+		it.older = it.older[1:]
+	case len(it.older) == 1:
+		it.older = nil
+	case it.ended != 0:
+		it.ended = 0
+	default:
+		return false
+	}
+	return true
 }

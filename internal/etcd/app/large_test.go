@@ -290,3 +290,22 @@ func TestRunsArePlannedAsIfKeyByKey(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletingARangeDetachesItsKeysFromEachOfTheirLeases(t *testing.T) {
+	l := newLab(t).upgrade().divide(1 << 20).as("north")
+	l.do(grant(1, 3600))
+	l.do(grant(2, 3600))
+	l.fill("n/", 3000, 1)
+	for i := 1000; i < 1030; i++ {
+		l.do(request(put(fmt.Sprintf("n/%07d", i), nil, int64(i/2%3))))
+	}
+	l.do(request(put("n/one", nil, 1)))
+	l.do(request(put("n/two", nil, 2)))
+	l.do(request(del(prefix("n/0"))))
+	for id, want := range map[int64]string{1: "n/one", 2: "n/two"} {
+		held := l.app.leases.get(id)
+		if got := l.app.keysOf(held); !slices.Equal(got, []string{want}) || held.keys != 1 || held.keyBytes != len(want) {
+			t.Errorf("lease %d counts %d keys of %d bytes and lists %q, want only %q", id, held.keys, held.keyBytes, got, want)
+		}
+	}
+}

@@ -93,7 +93,7 @@ func (ls *leases) renew(l *lease, deadlineUS int64) {
 // move detaches it, a key in the given space, from its lease, and attaches it to l unless that is nil.
 func (it *item) move(l *lease, space int) {
 	if it.lease != nil {
-		it.detach(space, false)
+		it.lease.detach([]int32{it.slot}, len(it.key), space, false)
 	}
 	if it.lease = l; l == nil {
 		return
@@ -105,23 +105,25 @@ func (it *item) move(l *lease, space int) {
 		l.next = (l.next + 1) % len(l.slots)
 	}
 	it.slot, l.slots[l.next], l.used[l.next] = int32(l.next), it.key, true
-	l.count(it.key, space, +1)
+	l.count(1, len(it.key), space)
 }
 
-// detach removes the item from its lease. If the lease is being revoked, its slots are freed together at the end.
-func (it *item) detach(space int, revoked bool) {
-	l := it.lease
-	it.lease, l.used[it.slot] = nil, false
-	if l.count(it.key, space, -1); l.keys == 0 {
+// detach frees the slots of keys in one space, whose total length is keyBytes. If l is being revoked, the memory of all
+// its slots is released at the end instead.
+func (l *lease) detach(slots []int32, keyBytes, space int, revoked bool) {
+	for _, slot := range slots {
+		if l.used[slot] = false; !revoked {
+			l.slots[slot] = ""
+		}
+	}
+	if l.count(-len(slots), -keyBytes, space); l.keys == 0 {
 		l.slots, l.used, l.next = nil, nil, 0
-	} else if !revoked {
-		l.slots[it.slot] = ""
 	}
 }
 
-func (l *lease) count(key string, space, sign int) {
-	if l.keys, l.keyBytes = l.keys+sign, l.keyBytes+sign*len(key); l.spaces != nil {
-		l.spaces[space] += sign
+func (l *lease) count(keys, keyBytes, space int) {
+	if l.keys, l.keyBytes = l.keys+keys, l.keyBytes+keyBytes; l.spaces != nil {
+		l.spaces[space] += keys
 	}
 }
 

@@ -83,7 +83,7 @@ func (a *App) measure(st statemachine.View, prefix string) (u usage) {
 		if !strings.HasPrefix(it.key, prefix) {
 			return false
 		}
-		for _, s := range append(it.older, it.last) {
+		for _, s := range it.versions() {
 			if revision := s.position().Revision; revision > a.meta.aging {
 				u.young += quotaOverhead + len(it.key) + len(a.pair(st, s).Value)
 			} else if revision > a.meta.aged {

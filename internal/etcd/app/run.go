@@ -46,24 +46,45 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 	if !ok || run.Version < 1 || run.Version > runKeys {
 		return false
 	}
-	keys, room := make([]string, 0, run.Version), make([]stamp, run.Version)
+	keys, deletion := make([]string, 0, run.Version), newStamp(at, true)
+	leaving := leavingKeys{run: run}
 	w := walker{since: never, deletes: true, visit: func(it *item) bool {
 		if run.Lease != 0 && (it.lease == nil || it.lease.id != run.Lease) {
 			return true
 		}
-		// Writing a pointer is slow while the garbage collector runs, so this writes as few as possible.
-		if i := len(keys); it.older == nil {
-			room[i], it.older = it.last, room[i:i+1:i+1]
-		} else {
-			it.older = append(it.older, it.last)
-		}
 		keys = append(keys, it.key)
-		if it.last, it.size = newStamp(at, true), 0; it.lease != nil {
-			it.detach(run.space, run.Lease != 0)
+		if it.ended, it.last, it.size = it.last, deletion, 0; it.lease != nil {
+			leaving.add(it)
 		}
 		return len(keys) < cap(keys)
 	}}
 	w.walk(&a.index, op.Span{Key: first.Key, End: []byte{0}})
+	leaving.flush()
 	a.runs[at] = keys
 	return len(keys) == cap(keys)
+}
+
+// leavingKeys collects the keys of a run that have the same lease, and detaches them together. Their slots are
+// scattered in memory, and only in a tight loop do the cache misses overlap.
+type leavingKeys struct {
+	run         *change
+	lease       *lease
+	slots       [256]int32
+	n, keyBytes int
+}
+
+func (k *leavingKeys) add(it *item) {
+	if it.lease != k.lease || k.n == len(k.slots) {
+		k.flush()
+		k.lease = it.lease
+	}
+	k.slots[k.n], it.lease = it.slot, nil
+	k.n, k.keyBytes = k.n+1, k.keyBytes+len(it.key)
+}
+
+func (k *leavingKeys) flush() {
+	if k.n > 0 {
+		k.lease.detach(k.slots[:k.n], k.keyBytes, k.run.space, k.run.Lease != 0)
+		k.n, k.keyBytes = 0, 0
+	}
 }

@@ -117,9 +117,7 @@ func (a *App) sweepKey(st statemachine.State, at op.Position, kind recordKind) (
 	}
 	if kind != putRecord {
 		st.Delete(a.key.at(at))
-		if len(it.older) > 0 {
-			it.dropOldest()
-		} else {
+		if !it.dropOldest() {
 			a.index.remove(a.buf)
 		}
 	}
