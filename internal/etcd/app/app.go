@@ -44,7 +44,7 @@ type App struct {
 	meta   meta
 	index  index
 	leases leases
-	runs   map[op.Position][]string // the keys that each run has deleted, in ascending order
+	runs   runs
 	past   past
 	tenancy
 
@@ -72,7 +72,7 @@ type App struct {
 
 // New returns an application with an empty store.
 func New() statemachine.StateMachine {
-	a := &App{meta: initialMeta, leases: newLeases(), workOf: make(map[string]int), runs: make(map[op.Position][]string)}
+	a := &App{meta: initialMeta, leases: newLeases(), workOf: make(map[string]int), runs: make(runs)}
 	a.past.add(0, snapshot{marks: a.meta.marks})
 	return a
 }

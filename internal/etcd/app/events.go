@@ -65,14 +65,11 @@ func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, matchCost fun
 	}
 	r.spend(8 * matchCost(runBytes))
 	keys := r.app.runs[at]
-	if r.left.bytes <= 0 || !slices.ContainsFunc(o.Spans, func(s op.Span) bool {
-		i, _ := slices.BinarySearch(keys, string(s.Key))
-		return i < len(keys) && s.Contains([]byte(keys[i]))
-	}) {
+	if r.left.bytes <= 0 || !slices.ContainsFunc(o.Spans, keys.intersects) {
 		return r.left.bytes > 0
 	}
 	page := &r.app.page
-	for _, key := range keys {
+	for _, key := range keys.all() {
 		start := len(page.keys)
 		page.keys, r.returned = append(page.keys, key...), false
 		r.takeEvent(o, &record{Pair: op.Pair{Key: page.keys[start:], Mod: at.Revision}}, at)

@@ -22,6 +22,16 @@ type index struct{ root node }
 type node struct {
 	items    []item
 	children []child
+	// pending is set if a run has deleted all keys of a leaf at once. Call settle before using the versions of its items.
+	pending *runPart
+}
+
+// settle brings the items of n up to date.
+func (n *node) settle() {
+	if n.pending != nil {
+		n.pending.settle()
+		n.pending = nil
+	}
 }
 
 type child struct {
@@ -39,6 +49,8 @@ type summary struct {
 	// charge and keyBytes are totals over the existing keys. If lease is not nil, they are all attached to it.
 	charge, keyBytes int
 	lease            *lease
+	// leased is false only if none of the existing keys has a lease.
+	leased bool
 }
 
 // include adds existing keys to s.
@@ -48,11 +60,13 @@ func (s *summary) include(live, charge, keyBytes int, put stamp, l *lease) {
 	} else if s.lease != l {
 		s.lease = nil
 	}
+	s.leased = s.leased || l != nil
 	s.live, s.charge, s.keyBytes, s.put = s.live+live, s.charge+charge, s.keyBytes+keyBytes, max(s.put, put)
 }
 
 // search returns the index of the first item whose key is not below key, and reports whether they are equal.
 func (n *node) search(key []byte) (int, bool) {
+	n.settle()
 	low, high := 0, len(n.items)
 	for low < high {
 		if middle := (low + high) / 2; n.items[middle].key < string(key) {
@@ -91,6 +105,7 @@ func (n *node) summarize() (s summary) {
 		c := &n.children[i]
 		if s.deleted = max(s.deleted, c.deleted); c.live > 0 {
 			s.include(c.live, c.charge, c.keyBytes, c.put, c.lease)
+			s.leased = s.leased || c.leased
 		}
 	}
 	return s
@@ -192,13 +207,13 @@ func (n *node) remove(key []byte) {
 type walker struct {
 	visit func(*item) bool
 	// whole, if set, is offered each subtree inside the span. If it returns true, those keys count as skipped.
-	whole func(*summary) bool
+	whole func(*child) bool
 	// The walker skips the keys whose last version is a deletion before since, or a put before known. It counts the
 	// latter in skipped.
 	since, known stamp
 	skipped      int
 	backward     bool
-	deletes      bool // deletes allows visit to add a deletion to its item. No other change to the index is allowed.
+	deletes      bool // deletes allows visit and whole to delete their keys. No other change to the index is allowed.
 }
 
 func (x *index) walk(span op.Span, since stamp, visit func(*item) bool) {
@@ -228,6 +243,7 @@ func (w *walker) item(it *item) bool {
 
 // subtree visits the keys from start up to end. A nil bound means that there is none within this subtree.
 func (w *walker) subtree(n *node, start, end []byte) bool {
+	n.settle()
 	from, to, more := 0, n.size()-1, true
 	if start != nil {
 		from, _ = n.search(start)
@@ -256,7 +272,7 @@ func (w *walker) subtree(n *node, start, end []byte) bool {
 			end = nil
 		}
 		inside := start == nil && end == nil
-		if c.deleted < w.since && (c.live == 0 || inside && (c.put < w.known || w.whole != nil && w.whole(&c.summary))) {
+		if c.deleted < w.since && (c.live == 0 || inside && (c.put < w.known || w.whole != nil && w.whole(c))) {
 			w.skipped += c.live
 		} else if more = w.subtree(c.node, start, end); w.deletes {
 			c.summary = c.summarize()

@@ -66,7 +66,10 @@ func (a *App) revoke(l *lease, st statemachine.State) op.Error {
 		return op.ErrNoSpace
 	}
 	for l.keys > 0 { // One revision holds enough runs for tens of millions of keys, or for 32 GiB.
-		if err := a.commit(a.planRevocation(l, inRuns), st); err != op.OK {
+		changes := a.planRevocation(l, inRuns)
+		l.ending = len(changes) < op.MaxExtendedEntries
+		if err := a.commit(changes, st); err != op.OK {
+			l.ending = false
 			return err
 		}
 	}
@@ -93,7 +96,7 @@ func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
 		return changes
 	}
 	mixed := len(a.spaces) > 0 && len(a.spacesOf(l)) > 1
-	w := walker{since: never, whole: func(s *summary) bool { return !mixed && s.lease == l && extendRun(changes, s) }}
+	w := walker{since: never, whole: func(c *child) bool { return !mixed && c.lease == l && extendRun(changes, c) }}
 	w.visit = func(it *item) bool {
 		if a.work += visitCost; it.lease == l {
 			changes = a.appendToRun(changes, 0, it, l.id, mixed)

@@ -20,6 +20,8 @@ type lease struct {
 	owner string
 	// checkedIn is the serial number of the last operation whose caller was found to be a writer of all the keys.
 	checkedIn uint64
+	// ending is set while a revocation deletes all the remaining keys, whose slots then need not be freed one by one.
+	ending bool
 
 	// slots holds the keys that are attached to the lease, and next was filled last. A map would be too slow for
 	// detaching a million keys at once. keys is their number, and keyBytes is their total length.
@@ -93,7 +95,7 @@ func (ls *leases) renew(l *lease, deadlineUS int64) {
 // move detaches it, a key in the given space, from its lease, and attaches it to l unless that is nil.
 func (it *item) move(l *lease, space int) {
 	if it.lease != nil {
-		it.lease.detach([]int32{it.slot}, len(it.key), space, false)
+		it.lease.detach([]int32{it.slot}, len(it.key), space)
 	}
 	if it.lease = l; l == nil {
 		return
@@ -108,11 +110,10 @@ func (it *item) move(l *lease, space int) {
 	l.count(1, len(it.key), space)
 }
 
-// detach frees the slots of keys in one space, whose total length is keyBytes. If l is being revoked, the memory of all
-// its slots is released at the end instead.
-func (l *lease) detach(slots []int32, keyBytes, space int, revoked bool) {
+// detach frees the slots of keys in one space, whose total length is keyBytes.
+func (l *lease) detach(slots []int32, keyBytes, space int) {
 	for _, slot := range slots {
-		if l.used[slot] = false; !revoked {
+		if l.used[slot] = false; !l.ending {
 			l.slots[slot] = ""
 		}
 	}

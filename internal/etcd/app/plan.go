@@ -234,7 +234,7 @@ func (p *plan) delete(span op.Span) (keys int64) {
 		return p.checkLimits() == op.OK
 	}}
 	if inRuns && !mixed && a.op.Request.Kind == op.Delete { // In a transaction, each key must be marked.
-		w.whole = func(s *summary) bool { return extendRun(p.changes, s) }
+		w.whole = func(c *child) bool { return extendRun(p.changes, c) }
 	}
 	p.walkWithPuts(&w, span)
 	p.work += w.skipped * visitCost

@@ -7,7 +7,7 @@ import (
 
 // Writing a record for each of a million deleted keys would take seconds. From version 3 of the rules on, a range or a
 // large lease is therefore deleted in runs: one small record stands for the deletions of many consecutive keys of one
-// space. Only the index is changed key by key, which is far faster.
+// space. In the index, most leaves are merely marked, and their items are updated when they are next used.
 //
 // Watches and the sweep handle a run in one step, so it ends once it has runKeys keys, or runBytes of keys and values.
 // A lease is large if separate records for its keys would take more than largeLease bytes.
@@ -28,7 +28,7 @@ func (a *App) appendToRun(changes []change, first int, it *item, lease int64, mi
 
 // extendRun adds a whole subtree of the same space to the last run, if it fits. The effect is that of appendToRun for
 // each key, so runs do not depend on the shape of the index, but the keys need not be loaded from memory.
-func extendRun(runs []change, s *summary) bool {
+func extendRun(runs []change, s *child) bool {
 	if len(runs) == 0 {
 		return false
 	}
@@ -46,28 +46,39 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 	if !ok || run.Version < 1 || run.Version > runKeys {
 		return false
 	}
-	keys, deletion := make([]string, 0, run.Version), newStamp(at, true)
-	leaving := leavingKeys{run: run}
+	keys, left := &runKeyList{first: string(first.Key)}, int(run.Version)
+	deletion, leaving := newStamp(at, true), leavingKeys{space: run.space}
 	w := walker{since: never, deletes: true, visit: func(it *item) bool {
-		if run.Lease != 0 && (it.lease == nil || it.lease.id != run.Lease) {
-			return true
+		if left > 0 && (run.Lease == 0 || it.lease != nil && it.lease.id == run.Lease) {
+			if it.lease != nil {
+				leaving.add(it)
+			}
+			keys.deleteItem(it, deletion, left)
+			left--
 		}
-		keys = append(keys, it.key)
-		if it.ended, it.last, it.size = it.last, deletion, 0; it.lease != nil {
-			leaving.add(it)
-		}
-		return len(keys) < cap(keys)
+		return left > 0
 	}}
+	w.whole = func(c *child) bool {
+		revoked := c.lease != nil && c.lease.id == run.Lease && c.lease.ending
+		if c.live > left || len(c.children) > 0 || !revoked && (c.leased || run.Lease != 0) {
+			return false
+		}
+		if left -= c.live; revoked {
+			c.lease.count(-c.live, -c.keyBytes, run.space)
+		}
+		keys.deleteLeaf(c, deletion)
+		return true
+	}
 	w.walk(&a.index, op.Span{Key: first.Key, End: []byte{0}})
 	leaving.flush()
 	a.runs[at] = keys
-	return len(keys) == cap(keys)
+	return left == 0
 }
 
 // leavingKeys collects the keys of a run that have the same lease, and detaches them together. Their slots are
 // scattered in memory, and only in a tight loop do the cache misses overlap.
 type leavingKeys struct {
-	run         *change
+	space       int
 	lease       *lease
 	slots       [256]int32
 	n, keyBytes int
@@ -78,13 +89,13 @@ func (k *leavingKeys) add(it *item) {
 		k.flush()
 		k.lease = it.lease
 	}
-	k.slots[k.n], it.lease = it.slot, nil
+	k.slots[k.n] = it.slot
 	k.n, k.keyBytes = k.n+1, k.keyBytes+len(it.key)
 }
 
 func (k *leavingKeys) flush() {
 	if k.n > 0 {
-		k.lease.detach(k.slots[:k.n], k.keyBytes, k.run.space, k.run.Lease != 0)
+		k.lease.detach(k.slots[:k.n], k.keyBytes, k.space)
 		k.n, k.keyBytes = 0, 0
 	}
 }

@@ -1,0 +1,85 @@
+package app
+
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+// runs maps the position of each run that has not been swept to its keys.
+type runs map[op.Position]*runKeyList
+
+// A runKeyList lists the keys that a run has deleted. It is put together when a watch or the sweep first needs it,
+// because visiting a million items within one batch would delay all clients.
+type runKeyList struct {
+	first, last string // first is the lowest key, and no key is above last.
+	parts       []*runPart
+	keys        []string // keys replaces parts once the list has been put together.
+}
+
+// A runPart holds consecutive keys of a run.
+type runPart struct {
+	keys []string
+	// unsettled holds the items of a leaf, until the deletion has been added to those that exist.
+	unsettled []item
+	deletion  stamp
+}
+
+// deleteItem deletes an existing key, and appends it to the list, which still lacks the given number of keys.
+func (l *runKeyList) deleteItem(it *item, deletion stamp, left int) {
+	if n := len(l.parts); n == 0 || len(l.parts[n-1].keys) == cap(l.parts[n-1].keys) {
+		l.parts = append(l.parts, &runPart{keys: make([]string, 0, min(left, fanout)), deletion: deletion})
+	}
+	l.parts[len(l.parts)-1].delete(it)
+	l.last = it.key
+}
+
+// deleteLeaf is like deleteItem for all existing keys of a leaf, but takes constant time.
+func (l *runKeyList) deleteLeaf(c *child, deletion stamp) {
+	c.pending, c.summary = &runPart{unsettled: c.items, deletion: deletion}, summary{deleted: deletion}
+	l.parts, l.last = append(l.parts, c.pending), c.items[len(c.items)-1].key
+}
+
+func (p *runPart) delete(it *item) {
+	it.ended, it.last, it.size, it.lease = it.last, p.deletion, 0, nil
+	p.keys = append(p.keys, it.key)
+}
+
+func (p *runPart) settle() {
+	p.keys = slices.Grow(p.keys, len(p.unsettled))
+	for i := range p.unsettled {
+		if it := &p.unsettled[i]; it.last.exists() {
+			p.delete(it)
+		}
+	}
+	p.unsettled = nil
+}
+
+// all returns the keys in ascending order.
+func (l *runKeyList) all() []string {
+	size := 0
+	for _, p := range l.parts {
+		size += len(p.keys) + len(p.unsettled)
+	}
+	l.keys = slices.Grow(l.keys, size)
+	for _, p := range l.parts {
+		p.keys = append(l.keys, p.keys...) // The part then appends its unsettled keys in place.
+		p.settle()
+		l.keys, p.keys = p.keys, nil
+	}
+	l.parts = nil
+	return l.keys
+}
+
+// intersects reports whether any of the keys is in s. A watch of other keys does not cause the list to be put together.
+func (l *runKeyList) intersects(s op.Span) bool {
+	if string(s.Key) <= l.first {
+		return s.Contains([]byte(l.first))
+	}
+	if string(s.Key) > l.last {
+		return false
+	}
+	keys := l.all()
+	i, _ := slices.BinarySearch(keys, string(s.Key))
+	return i < len(keys) && s.Contains([]byte(keys[i]))
+}

@@ -1,0 +1,133 @@
+package app
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
+	const keys = 20_000
+	for lease, remove := range []*op.Op{request(del(prefix("n/"))), {Kind: op.KindRevoke, Lease: 1}} {
+		l := newLab(t).upgrade().as("north")
+		l.do(grant(1, 3600))
+		l.fill("n/", keys, int64(lease))
+		l.do(remove)
+		o := events(l.app.meta.revision)
+		o.Spans = []op.Span{key("a"), prefix("z")}
+		if got := l.read(o).Events; len(got) > 0 || l.count("") > 0 {
+			t.Fatalf("other keys have the events %v, and %d keys are left", got, l.count(""))
+		}
+		untouched := 0
+		for _, run := range l.app.runs {
+			for _, p := range run.parts {
+				untouched += len(p.unsettled)
+			}
+		}
+		if untouched < keys*9/10 {
+			t.Errorf("with lease %d, %d of %d items were updated, want at most a tenth", lease, keys-untouched, keys)
+		}
+	}
+}
+
+// A deletionModel applies random operations both to a lab and to a map.
+type deletionModel struct {
+	*lab
+	random  *rand.Rand
+	leaseOf map[string]int64
+	deleted []string // deleted holds the keys of the deletions that have not been watched yet.
+}
+
+func (m *deletionModel) span() (from, to int, s op.Span) {
+	from = m.random.IntN(1000)
+	to = from + 1 + m.random.IntN(1<<m.random.IntN(11))
+	return from, to, op.Span{Key: fmt.Appendf(nil, "n/%04d", from), End: fmt.Appendf(nil, "n/%04d", to)}
+}
+
+func (m *deletionModel) delete(matches func(name string) bool) {
+	for _, name := range slices.Sorted(maps.Keys(m.leaseOf)) {
+		if matches(name) {
+			delete(m.leaseOf, name)
+			m.deleted = append(m.deleted, name)
+		}
+	}
+}
+
+func (m *deletionModel) step() {
+	from, to, span := m.span()
+	switch lease, kind := m.random.Int64N(3), m.random.IntN(20); {
+	case kind < 10:
+		for i := from; i < to; i++ {
+			name := fmt.Sprintf("n/%04d", i)
+			m.do(request(put(name, nil, lease)))
+			m.leaseOf[name] = lease
+		}
+	case kind < 16 || lease == 0:
+		m.do(request(del(span)))
+		m.delete(func(name string) bool { return span.Contains([]byte(name)) })
+	case kind < 19:
+		m.do(&op.Op{Kind: op.KindRevoke, Lease: lease})
+		m.do(grant(lease, 3600))
+		m.delete(func(name string) bool { return m.leaseOf[name] == lease })
+	default:
+		m.restart()
+	}
+}
+
+func (m *deletionModel) checkEvents(since int64, span op.Span) {
+	var got []string
+	for o, more := events(since+1), true; more; {
+		o.Spans = []op.Span{span}
+		r := m.read(o)
+		for _, e := range r.Events {
+			if e.Deleted() {
+				got = append(got, string(e.Prev.Key))
+			}
+		}
+		o.At, more = r.Next, r.More
+	}
+	want := slices.DeleteFunc(m.deleted, func(name string) bool { return !span.Contains([]byte(name)) })
+	if m.deleted = nil; !slices.Equal(got, want) {
+		m.Fatalf("a watch of %s got the deletions %q, want %q", span, got, want)
+	}
+}
+
+// The leaves of a run are updated by whatever comes first: a put, a read, a watch or the sweep.
+func TestLargeDeletionsAgreeWithAMap(t *testing.T) {
+	override(t, &runKeys, 150)
+	override(t, &largeLease, 1000)
+	m := deletionModel{newLab(t).upgrade().as("north"), rand.New(rand.NewPCG(3, 4)), map[string]int64{}, nil}
+	m.do(grant(1, 3600))
+	m.do(grant(2, 3600))
+	for round := range 150 {
+		since, before := m.app.meta.revision, len(m.leaseOf)
+		for range 8 {
+			m.step()
+		}
+		_, _, span := m.span()
+		m.checkEvents(since, []op.Span{span, span, everything}[round%3])
+		if got := m.count(""); got != int64(len(m.leaseOf)) {
+			t.Fatalf("round %d left %d keys, want %d", round, got, len(m.leaseOf))
+		}
+		for id := int64(1); id <= 2; id++ {
+			want := slices.DeleteFunc(slices.Sorted(maps.Keys(m.leaseOf)), func(k string) bool { return m.leaseOf[k] != id })
+			if got := m.app.sortedKeys(m.app.leases.get(id)); !slices.Equal(got, want) {
+				t.Fatalf("after round %d, lease %d has the keys %q, want %q", round, id, got, want)
+			}
+		}
+		if round%2 == 0 {
+			past := op.Request{Kind: op.Range, Span: everything, Revision: since, CountOnly: true}
+			if got := m.read(request(past)).Response.Count; got != int64(before) {
+				t.Fatalf("revision %d has %d keys, want %d", since, got, before)
+			}
+		}
+		if round%5 == 4 {
+			m.do(compact(m.app.meta.revision))
+			m.idle(25 * secondUS)
+		}
+	}
+}
