@@ -22,7 +22,7 @@ type index struct{ root node }
 type node struct {
 	items    []item
 	children []child
-	// pending is set if a run has deleted all keys of a leaf at once. Call settle before using the versions of its items.
+	// pending is set if a run has deleted all keys of a leaf at once. Call settle before reading or moving its items.
 	pending *runPart
 }
 
@@ -93,6 +93,7 @@ func (n *node) route(key []byte) int {
 
 func (n *node) size() int { return len(n.items) + len(n.children) }
 
+// summarize computes the summary of n, which must be settled.
 func (n *node) summarize() (s summary) {
 	for i := range n.items {
 		if it := &n.items[i]; it.last.exists() {

@@ -38,8 +38,8 @@ func (s stamp) exists() bool { return s != 0 && s&1 == 0 }
 type item struct {
 	key  string
 	last stamp
-	// ended is the version before the last one if a run has deleted it, and 0 otherwise. It is kept apart from older so
-	// that a large deletion need not grow a slice for each key.
+	// If last is a deletion by a run, ended is the version that it deleted. Otherwise ended is 0. It is kept apart from
+	// older so that a large deletion need not grow a slice for each key.
 	ended stamp
 	// older holds the remaining versions, oldest first. Most keys have none.
 	older []stamp

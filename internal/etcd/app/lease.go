@@ -67,7 +67,7 @@ func (a *App) revoke(l *lease, st statemachine.State) op.Error {
 	}
 	for l.keys > 0 { // One revision holds enough runs for tens of millions of keys, or for 32 GiB.
 		changes := a.planRevocation(l, inRuns)
-		l.ending = len(changes) < op.MaxExtendedEntries
+		l.ending = len(changes) < op.MaxExtendedEntries // A plan below the limit covers all remaining keys.
 		if err := a.commit(changes, st); err != op.OK {
 			l.ending = false
 			return err

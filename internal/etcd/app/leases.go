@@ -21,6 +21,7 @@ type lease struct {
 	// checkedIn is the serial number of the last operation whose caller was found to be a writer of all the keys.
 	checkedIn uint64
 	// ending is set while a revocation deletes all the remaining keys, whose slots then need not be freed one by one.
+	// Meanwhile, slots and used are out of date.
 	ending bool
 
 	// slots holds the keys that are attached to the lease, and next was filled last. A map would be too slow for

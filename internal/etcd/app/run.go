@@ -58,6 +58,7 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 		}
 		return left > 0
 	}}
+	// A leaf can be marked if the run takes all its keys, and no lease's slots have to be freed.
 	w.whole = func(c *child) bool {
 		revoked := c.lease != nil && c.lease.id == run.Lease && c.lease.ending
 		if c.live > left || len(c.children) > 0 || !revoked && (c.leased || run.Lease != 0) {
@@ -70,7 +71,7 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 		return true
 	}
 	w.walk(&a.index, op.Span{Key: first.Key, End: []byte{0}})
-	leaving.flush()
+	leaving.flush() // Being last, this also releases the slots of a lease that has no keys left.
 	a.runs[at] = keys
 	return left == 0
 }

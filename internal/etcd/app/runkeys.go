@@ -20,12 +20,13 @@ type runKeyList struct {
 // A runPart holds consecutive keys of a run.
 type runPart struct {
 	keys []string
-	// unsettled holds the items of a leaf, until the deletion has been added to those that exist.
+	// unsettled shares a leaf's items until settle has deleted their keys.
 	unsettled []item
 	deletion  stamp
 }
 
-// deleteItem deletes an existing key, and appends it to the list, which still lacks the given number of keys.
+// deleteItem deletes an existing key, and appends it to the list. left is the number of keys still to come, including
+// this one.
 func (l *runKeyList) deleteItem(it *item, deletion stamp, left int) {
 	if n := len(l.parts); n == 0 || len(l.parts[n-1].keys) == cap(l.parts[n-1].keys) {
 		l.parts = append(l.parts, &runPart{keys: make([]string, 0, min(left, fanout)), deletion: deletion})
@@ -71,7 +72,7 @@ func (l *runKeyList) all() []string {
 	return l.keys
 }
 
-// intersects reports whether any of the keys is in s. A watch of other keys does not cause the list to be put together.
+// intersects reports whether any of the keys is in s. Only a span that starts within the run needs the list.
 func (l *runKeyList) intersects(s op.Span) bool {
 	if string(s.Key) <= l.first {
 		return s.Contains([]byte(l.first))
