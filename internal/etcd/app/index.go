@@ -19,19 +19,20 @@ type index struct{ root node }
 
 // A node is a leaf with items, or an inner node with children. Nodes are split when they are full, and are removed when
 // they are empty. They are never merged, so the tree may keep memory that it needed when it was larger.
+// Leases point to leaves, so the root, which moves, never has items.
 type node struct {
 	items    []item
 	children []child
-	// pending is set if a run has deleted all keys of a leaf at once. Call settle before reading or moving its items.
-	pending *runPart
-}
 
-// settle brings the items of n up to date.
-func (n *node) settle() {
-	if n.pending != nil {
-		n.pending.settle()
-		n.pending = nil
-	}
+	// The remaining fields are used only in leaves.
+
+	shares []share
+	// pending holds the deletions, oldest first, that are reflected in the shares and the summary, but not yet in the
+	// items. Call settle before reading the versions of the items, or moving them.
+	pending []*runPart
+	// deletedIn is the serial number of the last operation that planned to delete all the keys at once, and touchedIn is
+	// that of the last one that set the deletedIn of an item.
+	deletedIn, touchedIn uint64
 }
 
 type child struct {
@@ -41,27 +42,26 @@ type child struct {
 	summary
 }
 
+// A tally holds the number of some existing keys, their total charge and their total length.
+type tally struct{ live, charge, keyBytes int }
+
+func (t *tally) add(u tally) {
+	*t = tally{t.live + u.live, t.charge + u.charge, t.keyBytes + u.keyBytes}
+}
+
+func (t *tally) subtract(u tally) { t.add(tally{-u.live, -u.charge, -u.keyBytes}) }
+
 // A summary describes the last versions of the keys in a subtree.
 type summary struct {
-	live int // the number of keys that exist
-	// put is the latest version of an existing key. No key that is still deleted has a later version than deleted.
+	tally
+	// No existing key has a later version than put. No key that is still deleted has a later version than deleted.
 	put, deleted stamp
-	// charge and keyBytes are totals over the existing keys. If lease is not nil, they are all attached to it.
-	charge, keyBytes int
-	lease            *lease
-	// leased is false only if none of the existing keys has a lease.
-	leased bool
 }
 
 // include adds existing keys to s.
-func (s *summary) include(live, charge, keyBytes int, put stamp, l *lease) {
-	if s.live == 0 {
-		s.lease = l
-	} else if s.lease != l {
-		s.lease = nil
-	}
-	s.leased = s.leased || l != nil
-	s.live, s.charge, s.keyBytes, s.put = s.live+live, s.charge+charge, s.keyBytes+keyBytes, max(s.put, put)
+func (s *summary) include(keys tally, put stamp) {
+	s.tally.add(keys)
+	s.put = max(s.put, put)
 }
 
 // search returns the index of the first item whose key is not below key, and reports whether they are equal.
@@ -97,7 +97,7 @@ func (n *node) size() int { return len(n.items) + len(n.children) }
 func (n *node) summarize() (s summary) {
 	for i := range n.items {
 		if it := &n.items[i]; it.last.exists() {
-			s.include(1, int(it.size), len(it.key), it.last, it.lease)
+			s.include(it.tally(), it.last)
 		} else {
 			s.deleted = max(s.deleted, it.last)
 		}
@@ -105,8 +105,7 @@ func (n *node) summarize() (s summary) {
 	for i := range n.children {
 		c := &n.children[i]
 		if s.deleted = max(s.deleted, c.deleted); c.live > 0 {
-			s.include(c.live, c.charge, c.keyBytes, c.put, c.lease)
-			s.leased = s.leased || c.leased
+			s.include(c.tally, c.put)
 		}
 	}
 	return s
@@ -114,18 +113,27 @@ func (n *node) summarize() (s summary) {
 
 // find returns the item of key, or nil. It is valid until the next call of add or remove.
 func (x *index) find(key []byte) *item {
+	_, it := x.locate(key)
+	return it
+}
+
+// locate is like find, but also returns the leaf.
+func (x *index) locate(key []byte) (*node, *item) {
 	n := &x.root
 	for len(n.children) > 0 {
 		n = n.children[n.route(key)].node
 	}
 	if i, found := n.search(key); found {
-		return &n.items[i]
+		return n, &n.items[i]
 	}
-	return nil
+	return n, nil
 }
 
-// add records a new version of key, and calls update with its item.
-func (x *index) add(key []byte, s stamp, update func(*item)) {
+// add records a new version of key, and calls update with its leaf and its item.
+func (x *index) add(key []byte, s stamp, update func(*node, *item)) {
+	if len(x.root.children) == 0 {
+		x.root.children = []child{{node: &node{}}}
+	}
 	x.root.add(key, s, update)
 	if x.root.size() == fanout {
 		old := x.root
@@ -134,8 +142,8 @@ func (x *index) add(key []byte, s stamp, update func(*item)) {
 	}
 }
 
-// add returns the previous version of key, the growth of its charge, and its new lease.
-func (n *node) add(key []byte, s stamp, update func(*item)) (previous stamp, growth int, l *lease) {
+// add returns the previous version of key, and the growth of its charge.
+func (n *node) add(key []byte, s stamp, update func(*node, *item)) (previous stamp, growth int) {
 	if len(n.children) == 0 {
 		i, found := n.search(key)
 		if !found {
@@ -147,23 +155,23 @@ func (n *node) add(key []byte, s stamp, update func(*item)) (previous stamp, gro
 		}
 		previous, it.last, it.ended = it.last, s, 0
 		before := it.size
-		update(it)
-		return previous, int(it.size - before), it.lease
+		update(n, it)
+		return previous, it.size - before
 	}
 	i := n.route(key)
 	c := &n.children[i]
-	previous, growth, l = c.add(key, s, update)
+	previous, growth = c.node.add(key, s, update)
 	switch {
 	case c.size() == fanout:
 		n.split(i)
 	case s.exists() && previous.exists():
-		c.include(0, growth, 0, s, l)
+		c.include(tally{charge: growth}, s)
 	case s.exists():
-		c.include(1, growth, len(key), s, l)
+		c.include(tally{live: 1, charge: growth, keyBytes: len(key)}, s)
 	default:
 		c.summary = c.summarize()
 	}
-	return previous, growth, l
+	return previous, growth
 }
 
 // split replaces child i with two of half the size.
@@ -173,6 +181,12 @@ func (n *node) split(i int) {
 	if len(left.items) > 0 {
 		left.items, right.items = slices.Clone(left.items[:half]), slices.Clone(left.items[half:])
 		right.first = right.items[0].key
+		for i := range right.items {
+			if it := &right.items[i]; it.lease != 0 {
+				right.addShare(share{it.lease, left.reduceShare(it.lease, it.tally()), it.tally()})
+			}
+		}
+		left.shares = slices.Clone(left.shares)
 	} else {
 		left.children, right.children = slices.Clone(left.children[:half]), slices.Clone(left.children[half:])
 		right.first = right.children[0].first
@@ -185,7 +199,7 @@ func (n *node) split(i int) {
 // remove forgets key, which must be in the index and deleted.
 func (x *index) remove(key []byte) {
 	x.root.remove(key)
-	for len(x.root.children) == 1 {
+	for len(x.root.children) == 1 && len(x.root.children[0].children) > 0 {
 		x.root = *x.root.children[0].node
 	}
 }
@@ -200,6 +214,7 @@ func (n *node) remove(key []byte) {
 	c := &n.children[i]
 	c.remove(key)
 	if c.size() == 0 {
+		*c.node = node{} // A lease may still point to the node, and must not keep its arrays alive.
 		n.children = slices.Delete(n.children, i, i+1)
 	}
 }
@@ -207,7 +222,8 @@ func (n *node) remove(key []byte) {
 // A walker calls visit for the items in a span, in the order of their keys, until visit returns false.
 type walker struct {
 	visit func(*item) bool
-	// whole, if set, is offered each subtree inside the span. If it returns true, those keys count as skipped.
+	leaf  *node // leaf holds the item that is being visited.
+	// whole, if set, is offered each leaf inside the span, unsettled. If it returns true, those keys count as skipped.
 	whole func(*child) bool
 	// The walker skips the keys whose last version is a deletion before since, or a put before known. It counts the
 	// latter in skipped.
@@ -224,7 +240,8 @@ func (x *index) walk(span op.Span, since stamp, visit func(*item) bool) {
 func (w *walker) walk(x *index, span op.Span) {
 	switch {
 	case span.Single():
-		if it := x.find(span.Key); it != nil {
+		if leaf, it := x.locate(span.Key); it != nil {
+			w.leaf = leaf
 			w.item(it)
 		}
 	case span.Unbounded():
@@ -242,9 +259,12 @@ func (w *walker) item(it *item) bool {
 	return !it.last.exists() && it.last < w.since || w.visit(it)
 }
 
+func (w *walker) takes(c *child) bool { return w.whole != nil && len(c.children) == 0 && w.whole(c) }
+
 // subtree visits the keys from start up to end. A nil bound means that there is none within this subtree.
 func (w *walker) subtree(n *node, start, end []byte) bool {
 	n.settle()
+	w.leaf = n
 	from, to, more := 0, n.size()-1, true
 	if start != nil {
 		from, _ = n.search(start)
@@ -273,7 +293,7 @@ func (w *walker) subtree(n *node, start, end []byte) bool {
 			end = nil
 		}
 		inside := start == nil && end == nil
-		if c.deleted < w.since && (c.live == 0 || inside && (c.put < w.known || w.whole != nil && w.whole(c))) {
+		if c.deleted < w.since && (c.live == 0 || inside && (c.put < w.known || w.takes(c))) {
 			w.skipped += c.live
 		} else if more = w.subtree(c.node, start, end); w.deletes {
 			c.summary = c.summarize()

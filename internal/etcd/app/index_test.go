@@ -50,7 +50,7 @@ func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 	for now := int64(1); now <= steps; now++ {
 		// Towards the end, nearly all changes are deletions, so that whole subtrees can be skipped.
 		name, s := draw(), newStamp(op.Position{Revision: now}, r.Int64N(steps/2) < now)
-		x.add(name, s, func(*item) {})
+		x.add(name, s, func(*node, *item) {})
 		if previous, _ := x.find(name).around(s); previous != last[string(name)] {
 			t.Fatalf("the previous version of %s is %d, want %d", name, previous, last[string(name)])
 		}
@@ -62,7 +62,7 @@ func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 	names := slices.Sorted(maps.Keys(last))
 	r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	for i, name := range names {
-		x.add([]byte(name), newStamp(op.After(steps), true), func(*item) {})
+		x.add([]byte(name), newStamp(op.After(steps), true), func(*node, *item) {})
 		x.remove([]byte(name))
 		delete(last, name)
 		if i%200 == 0 {

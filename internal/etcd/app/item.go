@@ -43,15 +43,19 @@ type item struct {
 	ended stamp
 	// older holds the remaining versions, oldest first. Most keys have none.
 	older []stamp
-	// size is the charge of the last version, or 0 for a deletion, and slot is the key's place in its lease. They let a
+	// size is the charge of the last version, and lease is the id of its lease. Both are 0 for a deletion. They let a
 	// range be deleted without reading its records.
-	size, slot int32
-	lease      *lease
+	size  int
+	lease int64
 	// create and version belong to the last version. They let a range be compared or sorted without reading its records.
 	create, version int64
-	// deletedIn is the serial number of the last operation that planned to delete the key.
+	// deletedIn is the serial number of the last operation that planned to delete the key by itself, rather than with
+	// its whole leaf.
 	deletedIn uint64
 }
+
+// tally describes the last version of it, which must exist.
+func (it *item) tally() tally { return tally{live: 1, charge: it.size, keyBytes: len(it.key)} }
 
 // around returns the versions on either side of s. before is the last version below s, or 0 if there is none. next is
 // the first version at or above s, or the constant never.

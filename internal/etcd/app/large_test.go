@@ -89,7 +89,7 @@ func TestALeaseKeepsItsRemainingKeysAfterADeletionAcrossSpaces(t *testing.T) {
 		if len(keys) != 2-i || string(keys[1-i]) != "b0000002" || u[0].live != 0 || u[1].live != (2-i)*(quotaOverhead+8) {
 			t.Fatalf("the lease has the keys %q, and the usage is %+v", keys, u)
 		}
-		if got := l.app.spacesOf(l.app.leases.get(1)); len(got) != 1 || got[1] != 2-i {
+		if got := l.app.leases.get(1).spaces; len(got) != 1 || got[0] != (spaceCount{1, 2 - i}) {
 			t.Fatalf("the lease counts its keys as %v", got)
 		}
 	}
@@ -206,41 +206,6 @@ func TestAPageWithInventedCandidatesIsRefused(t *testing.T) {
 	}
 }
 
-// BenchmarkMillion reports how long the work on a million keys holds the executor. The keys are in a space, have a
-// lease, and were written in random order. Run it with -benchtime 1x.
-func BenchmarkMillion(b *testing.B) {
-	const keys = 1_000_000
-	for name, remove := range map[string]*op.Op{
-		"delete": request(del(scaleSpan(0, keys))), "revoke": {Kind: op.KindRevoke, Lease: 1},
-	} {
-		b.Run(name, func(b *testing.B) {
-			s := &scale{lab: newLab(b).as("north"), b: b}
-			s.store.SetSpaces(statemachine.Spaces{{Prefix: "/", Writers: []string{"north"}, Quota: 300 << 20}}, 1)
-			s.do(grant(1, 3600))
-			for part := range slices.Chunk(rand.Perm(keys), fullBatch/2) {
-				s.batch(s.puts(len(part), 1, func() (i int) {
-					i, part = part[0], part[1:]
-					return i
-				})...)
-			}
-			b.ReportMetric(float64(heapInUse())/keys, "heap-B/key")
-			s.longest = 0
-			s.batch(&op.Op{Kind: op.KindKeepAlive, Lease: 1})
-			s.report("first-keep-alive")
-			o := extended(op.Request{Kind: op.Txn, Compares: []op.Compare{{Span: everything, Number: 1}}})
-			for s.batch(o); s.decode(s.results.Get(0)).Error == op.ErrUnfinished; s.batch(o) {
-				o.Resume(s.decode(s.results.Get(0)))
-			}
-			s.report("compare")
-			found := s.count("")
-			s.batch(remove)
-			if s.report(name); found != keys || s.count("") != 0 {
-				b.Fatalf("%d of %d keys are left", s.count(""), found)
-			}
-		})
-	}
-}
-
 // A replica collects its whole heap after a few dozen MiB of garbage, and that delays all clients.
 func TestTheEventsOfALargeDeletionLeaveLittleGarbage(t *testing.T) {
 	const keys = 3000
@@ -275,7 +240,7 @@ func TestRunsArePlannedAsIfKeyByKey(t *testing.T) {
 		a, live := l.app, 0
 		var all, leased []change
 		a.index.walk(everything, never, func(it *item) bool {
-			if all, live = a.appendToRun(all, 0, it, 0, false), live+1; it.lease == a.leases.get(1) {
+			if all, live = a.appendToRun(all, 0, it, 0, false), live+1; it.lease == 1 {
 				leased = a.appendToRun(leased, 0, it, 1, false)
 			}
 			return true
@@ -304,7 +269,8 @@ func TestDeletingARangeDetachesItsKeysFromEachOfTheirLeases(t *testing.T) {
 	l.do(request(del(prefix("n/0"))))
 	for id, want := range map[int64]string{1: "n/one", 2: "n/two"} {
 		held := l.app.leases.get(id)
-		if got := l.app.keysOf(held); !slices.Equal(got, []string{want}) || held.keys != 1 || held.keyBytes != len(want) {
+		got := l.app.sortedKeys(held)
+		if !slices.Equal(got, []string{want}) || held.keys != 1 || held.keyBytes != len(want) {
 			t.Errorf("lease %d counts %d keys of %d bytes and lists %q, want only %q", id, held.keys, held.keyBytes, got, want)
 		}
 	}

@@ -66,10 +66,7 @@ func (a *App) revoke(l *lease, st statemachine.State) op.Error {
 		return op.ErrNoSpace
 	}
 	for l.keys > 0 { // One revision holds enough runs for tens of millions of keys, or for 32 GiB.
-		changes := a.planRevocation(l, inRuns)
-		l.ending = len(changes) < op.MaxExtendedEntries // A plan below the limit covers all remaining keys.
-		if err := a.commit(changes, st); err != op.OK {
-			l.ending = false
+		if err := a.commit(a.planRevocation(l, inRuns), st); err != op.OK {
 			return err
 		}
 	}
@@ -95,10 +92,13 @@ func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
 		}
 		return changes
 	}
-	mixed := len(a.spaces) > 0 && len(a.spacesOf(l)) > 1
-	w := walker{since: never, whole: func(c *child) bool { return !mixed && c.lease == l && extendRun(changes, c) }}
+	mixed := len(l.spaces) > 1
+	w := walker{since: never, whole: func(c *child) bool {
+		keys := c.selected(l.id)
+		return keys.live == 0 || a.extendRun(changes, c.node, keys, mixed)
+	}}
 	w.visit = func(it *item) bool {
-		if a.work += visitCost; it.lease == l {
+		if a.work += visitCost; it.lease == l.id {
 			changes = a.appendToRun(changes, 0, it, l.id, mixed)
 		}
 		return len(changes) < op.MaxExtendedEntries
@@ -110,7 +110,17 @@ func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
 
 func (a *App) sortedKeys(l *lease) []string {
 	a.work += l.keys*bits.Len(uint(l.keys))/2 + l.keyBytes/bytesPerUnit
-	return slices.Sorted(slices.Values(a.keysOf(l)))
+	keys := make([]string, 0, l.keys)
+	l.prune()
+	for _, leaf := range l.leaves {
+		for i := range leaf.items { // The leaf need not be settled, because pending deletions take whole shares.
+			if it := &leaf.items[i]; it.lease == l.id {
+				keys = append(keys, it.key)
+			}
+		}
+	}
+	slices.Sort(keys)
+	return keys
 }
 
 // expire revokes the leases that have expired, in the order of their deadlines. It stops once it has used half of the

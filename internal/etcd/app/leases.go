@@ -2,8 +2,6 @@ package app
 
 import (
 	"cmp"
-	"maps"
-	"slices"
 
 	"github.com/RaduBerinde/btreemap"
 
@@ -20,19 +18,15 @@ type lease struct {
 	owner string
 	// checkedIn is the serial number of the last operation whose caller was found to be a writer of all the keys.
 	checkedIn uint64
-	// ending is set while a revocation deletes all the remaining keys, whose slots then need not be freed one by one.
-	// Meanwhile, slots and used are out of date.
-	ending bool
 
-	// slots holds the keys that are attached to the lease, and next was filled last. A map would be too slow for
-	// detaching a million keys at once. keys is their number, and keyBytes is their total length.
-	slots          []string
-	used           []bool // used says which slots are occupied.
-	next           int
+	// leaves includes every leaf of the index that has a share of the lease. Call prune to remove the other elements.
+	leaves []*node
+	// keys is the number of keys that are attached to the lease, and keyBytes is their total length.
 	keys, keyBytes int
-	// spaces counts the keys in each space. It is valid only while generation is current; see App.spacesOf.
-	spaces     map[int]int
-	generation uint64
+	// spaces lists the spaces in which the lease has keys, in ascending order. It starts out in firstSpace, which saves
+	// a large deletion one cache miss for each lease.
+	spaces     []spaceCount
+	firstSpace [1]spaceCount
 }
 
 // An expiry orders leases by their deadlines, and then by their ids.
@@ -74,6 +68,7 @@ func (ls *leases) next() *lease {
 }
 
 func (ls *leases) add(l *lease) {
+	l.spaces = l.firstSpace[:0]
 	ls.owned[l.owner]++
 	ls.byID.ReplaceOrInsert(uint64(l.id), l)
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
@@ -91,71 +86,6 @@ func (ls *leases) renew(l *lease, deadlineUS int64) {
 	ls.byExpiry.Delete(l.expiry())
 	l.deadlineUS = deadlineUS
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
-}
-
-// move detaches it, a key in the given space, from its lease, and attaches it to l unless that is nil.
-func (it *item) move(l *lease, space int) {
-	if it.lease != nil {
-		it.lease.detach([]int32{it.slot}, len(it.key), space)
-	}
-	if it.lease = l; l == nil {
-		return
-	}
-	if len(l.slots) <= 2*l.keys { // With half of the slots empty, one is near on average.
-		l.slots, l.used = append(l.slots, "", ""), append(l.used, false, false)
-	}
-	for l.used[l.next] {
-		l.next = (l.next + 1) % len(l.slots)
-	}
-	it.slot, l.slots[l.next], l.used[l.next] = int32(l.next), it.key, true
-	l.count(1, len(it.key), space)
-}
-
-// detach frees the slots of keys in one space, whose total length is keyBytes.
-func (l *lease) detach(slots []int32, keyBytes, space int) {
-	for _, slot := range slots {
-		if l.used[slot] = false; !l.ending {
-			l.slots[slot] = ""
-		}
-	}
-	if l.count(-len(slots), -keyBytes, space); l.keys == 0 {
-		l.slots, l.used, l.next = nil, nil, 0
-	}
-}
-
-func (l *lease) count(keys, keyBytes, space int) {
-	if l.keys, l.keyBytes = l.keys+keys, l.keyBytes+keyBytes; l.spaces != nil {
-		l.spaces[space] += keys
-	}
-}
-
-// keysOf returns the keys of l in any order. It drops the empty slots if most are empty, since no caller pays for them.
-func (a *App) keysOf(l *lease) []string {
-	keys := make([]string, 0, l.keys)
-	for i, used := range l.used {
-		if used {
-			keys = append(keys, l.slots[i])
-		}
-	}
-	if len(l.slots) > 64*len(keys) {
-		l.slots, l.used, l.next = slices.Clone(keys), slices.Repeat([]bool{true}, len(keys)), 0
-		for i, key := range keys {
-			a.index.find([]byte(key)).slot = int32(i)
-		}
-	}
-	return keys
-}
-
-// spacesOf returns the spaces in which l has keys. Counting them anew is free, because a restart causes that too.
-func (a *App) spacesOf(l *lease) map[int]int {
-	if l.generation != a.generation {
-		l.spaces, l.generation = make(map[int]int), a.generation
-		for _, key := range a.keysOf(l) {
-			l.spaces[a.spaces.Find([]byte(key))]++
-		}
-	}
-	maps.DeleteFunc(l.spaces, func(_, keys int) bool { return keys == 0 })
-	return l.spaces
 }
 
 // checkRoom returns an error if the changes would make a lease too large to revoke. A revocation must fit into the work

@@ -187,7 +187,7 @@ func (p *plan) put(q *op.Request) op.Error {
 	c.Pair = op.Pair{Key: q.Key, Value: q.Value, Create: p.at.revision + 1, Version: 1, Lease: q.Lease}
 	p.work += getCost
 	p.touch(len(q.Key) + len(q.Value))
-	if it := p.app.index.find(q.Key); it != nil && it.last.exists() && it.deletedIn != p.app.serial {
+	if leaf, it := p.app.index.locate(q.Key); it != nil && it.last.exists() && !p.deletes(leaf, it) {
 		old := p.app.pair(p.st, it.last)
 		c.Create, c.Version, c.oldLease, c.oldSize = old.Create, old.Version+1, old.Lease, charge(&old)
 		if q.IgnoreLease {
@@ -205,6 +205,11 @@ func (p *plan) put(q *op.Request) op.Error {
 	return p.checkLimits()
 }
 
+// deletes reports whether the plan deletes an item of the given leaf.
+func (p *plan) deletes(leaf *node, it *item) bool {
+	return it.deletedIn == p.app.serial || leaf.deletedIn == p.app.serial
+}
+
 // delete plans a deletion, and returns the number of its keys. The result is meaningless if it exceeds a limit.
 func (p *plan) delete(span op.Span) (keys int64) {
 	a, first := p.app, len(p.changes)
@@ -212,10 +217,11 @@ func (p *plan) delete(span op.Span) (keys int64) {
 	i := a.spaces.Find(span.Key)
 	mixed := inRuns && i >= 0 && (span.Unbounded() || !a.spaces[i:i+1].Covers(a.caller, span.Key, span.End))
 	p.work += getCost
-	w := walker{since: never, visit: func(it *item) bool {
-		again := it.deletedIn == a.serial
+	w := walker{since: never}
+	w.visit = func(it *item) bool {
+		again := p.deletes(w.leaf, it)
 		if !again {
-			it.deletedIn, keys = a.serial, keys+1
+			it.deletedIn, w.leaf.touchedIn, keys = a.serial, a.serial, keys+1
 		}
 		if inRuns {
 			if p.work += visitCost; again {
@@ -229,16 +235,24 @@ func (p *plan) delete(span op.Span) (keys int64) {
 		if p.touch(len(it.key)); again {
 			p.compared++ // This limits the work of deletions that overlap.
 		} else {
-			p.changes = append(p.changes, a.deletion(it.key, int(it.size)))
+			p.changes = append(p.changes, a.deletion(it.key, it.size))
 		}
 		return p.checkLimits() == op.OK
-	}}
-	if inRuns && !mixed && a.op.Request.Kind == op.Delete { // In a transaction, each key must be marked.
-		w.whole = func(c *child) bool { return extendRun(p.changes, c) }
+	}
+	w.whole = func(c *child) bool {
+		switch {
+		case c.deletedIn == a.serial:
+			p.overlap += c.live
+		case inRuns && c.touchedIn != a.serial && a.extendRun(p.changes[first:], c.node, c.tally, mixed):
+			c.deletedIn, keys = a.serial, keys+int64(c.live)
+		default:
+			return false
+		}
+		return true
 	}
 	p.walkWithPuts(&w, span)
 	p.work += w.skipped * visitCost
-	return keys + int64(w.skipped)
+	return keys
 }
 
 // walkWithPuts walks over the span of a deletion as if the planned puts had been made.
@@ -247,24 +261,26 @@ func (p *plan) walkWithPuts(w *walker, span op.Span) {
 	for ; a.op.Extended && p.indexed < len(p.changes); p.indexed++ {
 		if c := &p.changes[p.indexed]; c.kind == putRecord {
 			at := op.Position{Revision: p.at.revision + 1, Index: uint16(p.indexed)}
-			p.puts.add(c.Key, stampAt(at), func(it *item) { it.size = int32(c.size()) })
+			p.puts.add(c.Key, stampAt(at), func(_ *node, it *item) { it.size = c.size() })
 			p.work += getCost
 		}
 	}
 	rest := span
-	puts := walker{since: never, deletes: true, visit: func(put *item) bool {
+	puts := walker{since: never, deletes: true}
+	puts.visit = func(put *item) bool {
 		key := []byte(put.key)
 		if !bytes.Equal(rest.Key, key) {
 			w.walk(&a.index, op.Span{Key: rest.Key, End: key})
 		}
-		if replaced := a.index.find(key); replaced != nil {
-			replaced.deletedIn = a.serial
+		if leaf, replaced := a.index.locate(key); replaced != nil {
+			replaced.deletedIn, leaf.touchedIn = a.serial, a.serial
 		}
+		w.leaf = puts.leaf
 		more := w.visit(put)
 		rest.Key, put.last = key, newStamp(put.last.position(), true)
 		p.work += 2 * getCost
 		return more
-	}}
+	}
 	puts.walk(&p.puts, span)
 	w.walk(&a.index, rest)
 }

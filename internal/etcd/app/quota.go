@@ -1,6 +1,8 @@
 package app
 
 import (
+	"slices"
+	"sort"
 	"strings"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
@@ -61,6 +63,9 @@ func (a *App) loadSpaces(st statemachine.View) {
 	}
 	old := a.tenancy
 	a.tenancy = tenancy{spaces: spaces, generation: generation, writers: make(map[string]*writer)}
+	if !slices.EqualFunc(old.spaces, spaces, func(s, t statemachine.Space) bool { return s.Prefix == t.Prefix }) {
+		a.recountLeases()
+	}
 	for _, s := range spaces {
 		if i := old.spaces.Find([]byte(s.Prefix)); i >= 0 && old.spaces[i].Prefix == s.Prefix {
 			a.usage = append(a.usage, old.usage[i])
@@ -78,6 +83,20 @@ func (a *App) loadSpaces(st statemachine.View) {
 	}
 }
 
+// spaceOf returns the space of all keys in a leaf, or -1 if they are in no space. It reports false if a space begins or
+// ends within the leaf.
+func (a *App) spaceOf(leaf *node) (space int, ok bool) {
+	if len(a.spaces) == 0 {
+		return -1, true
+	}
+	first, last := leaf.items[0].key, leaf.items[len(leaf.items)-1].key
+	next := sort.Search(len(a.spaces), func(i int) bool { return a.spaces[i].Prefix > first })
+	if next > 0 && strings.HasPrefix(first, a.spaces[next-1].Prefix) {
+		return next - 1, strings.HasPrefix(last, a.spaces[next-1].Prefix)
+	}
+	return -1, next == len(a.spaces) || last < a.spaces[next].Prefix
+}
+
 func (a *App) measure(st statemachine.View, prefix string) (u usage) {
 	a.index.walk(op.Span{Key: []byte(prefix), End: []byte{0}}, 0, func(it *item) bool {
 		if !strings.HasPrefix(it.key, prefix) {
@@ -91,7 +110,7 @@ func (a *App) measure(st statemachine.View, prefix string) (u usage) {
 			}
 		}
 		if it.last.exists() {
-			u.live, u.deletions = u.live+int(it.size), u.deletions+deletionSize(1, len(it.key))
+			u.live, u.deletions = u.live+it.size, u.deletions+deletionSize(1, len(it.key))
 		}
 		return true
 	})

@@ -60,12 +60,12 @@ func (a *App) mayUse(l *lease, kind op.Kind) bool {
 	case l.checkedIn == a.serial: // A transaction may name the lease thousands of times.
 		return true
 	}
-	a.work += len(a.spacesOf(l)) * visitCost
+	a.work += len(l.spaces) * visitCost
 	if kind == op.KindKeepAlive {
 		a.keepAlives += len(l.spaces) // Only cheap keep-alives may be exempt from the budget.
 	}
-	for i := range l.spaces { //maporder: a conjunction
-		if i < 0 || !slices.Contains(a.spaces[i].Writers, a.caller) {
+	for _, c := range l.spaces {
+		if c.space < 0 || !slices.Contains(a.spaces[c.space].Writers, a.caller) {
 			return false
 		}
 	}

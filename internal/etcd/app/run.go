@@ -22,22 +22,38 @@ func (a *App) appendToRun(changes []change, first int, it *item, lease int64, mi
 		changes = append(changes, change{record: run, space: a.spaces.Find([]byte(it.key))})
 	}
 	c := &changes[len(changes)-1]
-	c.Version, c.oldSize, c.keyBytes = c.Version+1, c.oldSize+int(it.size), c.keyBytes+len(it.key)
+	c.Version, c.oldSize, c.keyBytes = c.Version+1, c.oldSize+it.size, c.keyBytes+len(it.key)
 	return changes
 }
 
-// extendRun adds a whole subtree of the same space to the last run, if it fits. The effect is that of appendToRun for
+// selected describes the keys of a leaf that have the given lease, or all its existing keys if lease is 0.
+func (c *child) selected(lease int64) tally {
+	if lease == 0 {
+		return c.tally
+	}
+	if s := c.shareOf(lease); s != nil {
+		return s.tally
+	}
+	return tally{}
+}
+
+// extendRun adds keys of a leaf to the last run, and reports whether they fit. The effect is that of appendToRun for
 // each key, so runs do not depend on the shape of the index, but the keys need not be loaded from memory.
-func extendRun(runs []change, s *child) bool {
+func (a *App) extendRun(runs []change, leaf *node, keys tally, mixed bool) bool {
 	if len(runs) == 0 {
 		return false
 	}
 	c := &runs[len(runs)-1]
-	fits := c.Version+int64(s.live) <= runKeys && c.oldSize+s.charge < runBytes
-	if fits {
-		c.Version, c.oldSize, c.keyBytes = c.Version+int64(s.live), c.oldSize+s.charge, c.keyBytes+s.keyBytes
+	if c.Version+int64(keys.live) > runKeys || c.oldSize+keys.charge >= runBytes {
+		return false
 	}
-	return fits
+	if mixed {
+		if space, ok := a.spaceOf(leaf); !ok || space != c.space {
+			return false
+		}
+	}
+	c.Version, c.oldSize, c.keyBytes = c.Version+int64(keys.live), c.oldSize+keys.charge, c.keyBytes+keys.keyBytes
+	return true
 }
 
 // indexRun adds the deletions of a run to the caches, and reports whether the run is valid.
@@ -47,56 +63,32 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 		return false
 	}
 	keys, left := &runKeyList{first: string(first.Key)}, int(run.Version)
-	deletion, leaving := newStamp(at, true), leavingKeys{space: run.space}
-	w := walker{since: never, deletes: true, visit: func(it *item) bool {
-		if left > 0 && (run.Lease == 0 || it.lease != nil && it.lease.id == run.Lease) {
-			if it.lease != nil {
-				leaving.add(it)
-			}
+	deletion, w := newStamp(at, true), walker{since: never, deletes: true}
+	w.visit = func(it *item) bool {
+		if left > 0 && (run.Lease == 0 || it.lease == run.Lease) {
+			w.leaf.detach(it.lease, it.tally(), run.space)
 			keys.deleteItem(it, deletion, left)
 			left--
 		}
 		return left > 0
-	}}
-	// A leaf can be marked if the run takes all its keys, and no lease's slots have to be freed.
+	}
 	w.whole = func(c *child) bool {
-		revoked := c.lease != nil && c.lease.id == run.Lease && c.lease.ending
-		if c.live > left || len(c.children) > 0 || !revoked && (c.leased || run.Lease != 0) {
+		selected := c.selected(run.Lease)
+		switch {
+		case left == 0 || selected.live > left:
 			return false
+		case selected.live == 0:
+			return true
+		case run.Lease == 0:
+			c.detachAll(run.space)
+		default:
+			c.detach(run.Lease, selected, run.space)
 		}
-		if left -= c.live; revoked {
-			c.lease.count(-c.live, -c.keyBytes, run.space)
-		}
-		keys.deleteLeaf(c, deletion)
+		keys.deleteLeaf(c, run.Lease, selected, deletion)
+		left -= selected.live
 		return true
 	}
 	w.walk(&a.index, op.Span{Key: first.Key, End: []byte{0}})
-	leaving.flush() // Being last, this also releases the slots of a lease that has no keys left.
 	a.runs[at] = keys
 	return left == 0
-}
-
-// leavingKeys collects the keys of a run that have the same lease, and detaches them together. Their slots are
-// scattered in memory, and only in a tight loop do the cache misses overlap.
-type leavingKeys struct {
-	space       int
-	lease       *lease
-	slots       [256]int32
-	n, keyBytes int
-}
-
-func (k *leavingKeys) add(it *item) {
-	if it.lease != k.lease || k.n == len(k.slots) {
-		k.flush()
-		k.lease = it.lease
-	}
-	k.slots[k.n] = it.slot
-	k.n, k.keyBytes = k.n+1, k.keyBytes+len(it.key)
-}
-
-func (k *leavingKeys) flush() {
-	if k.n > 0 {
-		k.lease.detach(k.slots[:k.n], k.keyBytes, k.space)
-		k.n, k.keyBytes = 0, 0
-	}
 }

@@ -19,10 +19,13 @@ type runKeyList struct {
 
 // A runPart holds consecutive keys of a run.
 type runPart struct {
-	keys []string
-	// unsettled shares a leaf's items until settle has deleted their keys.
-	unsettled []item
-	deletion  stamp
+	keys     []string
+	deletion stamp
+	// If leaf is not nil, the part is pending there. It then stands for size keys: those that have the given lease, or
+	// all that exist if lease is 0.
+	leaf  *node
+	lease int64
+	size  int
 }
 
 // deleteItem deletes an existing key, and appends it to the list. left is the number of keys still to come, including
@@ -35,37 +38,52 @@ func (l *runKeyList) deleteItem(it *item, deletion stamp, left int) {
 	l.last = it.key
 }
 
-// deleteLeaf is like deleteItem for all existing keys of a leaf, but takes constant time.
-func (l *runKeyList) deleteLeaf(c *child, deletion stamp) {
-	c.pending, c.summary = &runPart{unsettled: c.items, deletion: deletion}, summary{deleted: deletion}
-	l.parts, l.last = append(l.parts, c.pending), c.items[len(c.items)-1].key
+// deleteLeaf is like deleteItem for the keys in c.selected(lease), but only marks the leaf.
+func (l *runKeyList) deleteLeaf(c *child, lease int64, keys tally, deletion stamp) {
+	p := &runPart{deletion: deletion, leaf: c.node, lease: lease, size: keys.live}
+	c.subtract(keys)
+	c.pending, c.deleted = append(c.pending, p), deletion
+	l.parts, l.last = append(l.parts, p), c.items[len(c.items)-1].key
 }
 
 func (p *runPart) delete(it *item) {
-	it.ended, it.last, it.size, it.lease = it.last, p.deletion, 0, nil
+	it.ended, it.last, it.size, it.lease = it.last, p.deletion, 0, 0
 	p.keys = append(p.keys, it.key)
 }
 
-func (p *runPart) settle() {
-	p.keys = slices.Grow(p.keys, len(p.unsettled))
-	for i := range p.unsettled {
-		if it := &p.unsettled[i]; it.last.exists() {
+// settle brings the items of n up to date.
+func (n *node) settle() {
+	for n.pending != nil {
+		n.settleOldest()
+	}
+}
+
+func (n *node) settleOldest() {
+	p := n.pending[0]
+	p.keys = slices.Grow(p.keys, p.size)
+	for i := range n.items {
+		if it := &n.items[i]; it.last.exists() && (p.lease == 0 || it.lease == p.lease) {
 			p.delete(it)
 		}
 	}
-	p.unsettled = nil
+	p.leaf, p.size = nil, 0
+	if n.pending = n.pending[1:]; len(n.pending) == 0 {
+		n.pending = nil
+	}
 }
 
 // all returns the keys in ascending order.
 func (l *runKeyList) all() []string {
 	size := 0
 	for _, p := range l.parts {
-		size += len(p.keys) + len(p.unsettled)
+		size += len(p.keys) + p.size
 	}
 	l.keys = slices.Grow(l.keys, size)
 	for _, p := range l.parts {
 		p.keys = append(l.keys, p.keys...) // The part then appends its unsettled keys in place.
-		p.settle()
+		for p.leaf != nil {
+			p.leaf.settleOldest()
+		}
 		l.keys, p.keys = p.keys, nil
 	}
 	l.parts = nil

@@ -25,7 +25,7 @@ func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
 		untouched := 0
 		for _, run := range l.app.runs {
 			for _, p := range run.parts {
-				untouched += len(p.unsettled)
+				untouched += p.size
 			}
 		}
 		if untouched < keys*9/10 {

@@ -79,15 +79,14 @@ func (a *App) indexChange(c *change, at op.Position, st statemachine.View) bool 
 	if c.kind == runRecord {
 		return a.indexRun(c, at, st)
 	}
-	l := a.leases.get(c.Lease)
-	if l == nil && c.Lease != 0 { // Restored is passing through the history of a lease that has been revoked.
-		l = &lease{id: c.Lease}
-	}
-	a.index.add(c.Key, newStamp(at, c.kind == deleteRecord), func(it *item) {
-		if c.oldSize, it.size = int(it.size), 0; c.kind == putRecord {
-			it.size, it.create, it.version = int32(charge(&c.Pair)), c.Create, c.Version
+	a.index.add(c.Key, newStamp(at, c.kind == deleteRecord), func(leaf *node, it *item) {
+		oldLease, old := it.lease, it.tally()
+		if c.oldSize, it.size, it.lease = it.size, 0, c.Lease; c.kind == putRecord {
+			it.size, it.create, it.version = charge(&c.Pair), c.Create, c.Version
 		}
-		it.move(l, c.space)
+		// Attaching first keeps the share in place if the lease stays the same.
+		leaf.attach(share{c.Lease, a.leases.get(c.Lease), it.tally()}, c.space)
+		leaf.detach(oldLease, old, c.space)
 	})
 	return true
 }
