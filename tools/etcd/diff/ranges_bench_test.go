@@ -77,21 +77,6 @@ func (b rangeBench) run() time.Duration {
 	return listing
 }
 
-// BenchmarkRevocation revokes a lease with a million keys. Run it with -benchtime 1x.
-func BenchmarkRevocation(b *testing.B) {
-	p := cluster.Start(b, cluster.Options{}).StartProxy()
-	r := rangeBench{b, cluster.Client(b, p.Addr), 1_000_000, p.Cmd.Process.Pid}
-	lease, err := r.client.Grant(b.Context(), 3600)
-	if err != nil {
-		b.Fatal(err)
-	}
-	r.fill(clientv3.WithLease(lease.ID))
-	r.deleteWatched("revoke", func() error {
-		_, err := r.client.Revoke(b.Context(), lease.ID)
-		return err
-	})
-}
-
 // deleteWatched measures a call that deletes all keys, until a watch has received their events.
 func (b rangeBench) deleteWatched(name string, call func() error) {
 	deletions := cluster.Client(b, b.client.Endpoints()[0]).
@@ -106,7 +91,11 @@ func (b rangeBench) deleteWatched(name string, call func() error) {
 	})
 }
 
-func (b rangeBench) fill(options ...clientv3.OpOption) {
+// fill writes the keys, which take turns among the given leases.
+func (b rangeBench) fill(leases ...clientv3.LeaseID) {
+	if len(leases) == 0 {
+		leases = append(leases, clientv3.NoLease)
+	}
 	const writers, perTxn = 16, 125
 	var group sync.WaitGroup
 	for w := range writers {
@@ -114,7 +103,8 @@ func (b rangeBench) fill(options ...clientv3.OpOption) {
 			for first := w * perTxn; first < b.keys && !b.Failed(); first += writers * perTxn {
 				var puts []clientv3.Op
 				for i := range perTxn {
-					puts = append(puts, clientv3.OpPut(b.key(first+i), fmt.Sprintf("%064d", i), options...))
+					lease := clientv3.WithLease(leases[(first+i)%len(leases)])
+					puts = append(puts, clientv3.OpPut(b.key(first+i), fmt.Sprintf("%064d", i), lease))
 				}
 				if _, err := b.client.Txn(b.Context()).Then(puts...).Commit(); err != nil {
 					b.Error(err)

@@ -71,6 +71,21 @@ func (c *Cluster) StartReplica(i int) {
 	untilEnd(c.t, c.Replica(i))
 }
 
+// ChangeAndRestart gives the cluster a history. It adds a member that never starts, removes it again, and then kills
+// and restarts each replica.
+func (c *Cluster) ChangeAndRestart() {
+	key, err := c.c.NewKey(c.t.Context(), "pbftd", "extra.pem")
+	check(c.t, err)
+	c.Administer("member", "add", c.c.Endpoint(Replicas+c.proxies), key, "--write")
+	c.proxies++ // No proxy may use that member's host.
+	c.Administer("member", "remove", fmt.Sprint(Replicas), "--write")
+	for i := range Replicas {
+		c.Replica(i).Kill()
+		c.StartReplica(i)
+		c.AwaitHealthy()
+	}
+}
+
 // Replica returns the latest process of a replica.
 func (c *Cluster) Replica(i int) *harness.Process { return c.c.Procs[i] }
 

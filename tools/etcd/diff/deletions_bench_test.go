@@ -1,0 +1,91 @@
+//go:build linux
+
+package diff
+
+import (
+	"fmt"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
+)
+
+// BenchmarkDeletions deletes a million watched keys in different ways, beside a light client. The cluster has keys,
+// has changed its members and has been restarted. Run it with -benchtime 1x.
+func BenchmarkDeletions(b *testing.B) {
+	all := clientv3.OpDelete("dir/", clientv3.WithPrefix())
+	inTxn := clientv3.OpTxn(nil, []clientv3.Op{all, clientv3.OpPut("log", "")}, nil)
+	for _, c := range []struct {
+		name   string
+		leases int
+		op     clientv3.Op
+	}{
+		{"leased", 1, all},
+		{"txn", 0, inTxn},
+		{"leased-txn", 1, inTxn},
+		{"alternating-leases", 10_000, inTxn},
+		{"prev-kv", 0, clientv3.OpDelete("dir/", clientv3.WithPrefix(), clientv3.WithPrevKV())},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			_, r := startUsedCluster(b)
+			r.fill(r.grant(c.leases, 3600)...)
+			r.deleteWatched("delete", r.do(c.op))
+		})
+	}
+	b.Run("spaces", func(b *testing.B) {
+		c, r := startUsedCluster(b)
+		r.fill(r.grant(100, 3600)...)
+		c.Administer("space", "set", "l", "--write", "proxy", "--quota", "8MiB")
+		for i := range 10 {
+			c.Administer("space", "set", fmt.Sprintf("dir/%023d", i), "--write", "proxy", "--quota", "16MiB")
+		}
+		r.deleteWatched("delete", r.do(clientv3.OpDelete(r.key(0), clientv3.WithRange(r.key(r.keys-1)+"\x00"))))
+	})
+	for i, name := range []string{"revoke", "revoke-every-other-key"} {
+		b.Run(name, func(b *testing.B) {
+			_, r := startUsedCluster(b)
+			leases, store := r.grant(i+1, 3600), r
+			store.keys *= len(leases)
+			store.fill(leases...)
+			r.deleteWatched("delete", func() error {
+				_, err := r.client.Revoke(b.Context(), leases[0])
+				return err
+			})
+		})
+	}
+	b.Run("expire", func(b *testing.B) {
+		_, r := startUsedCluster(b)
+		lease, holder := r.grant(1, 5)[0], clientv3.NewLease(r.client)
+		if _, err := holder.KeepAlive(b.Context(), lease); err != nil {
+			b.Fatal(err)
+		}
+		r.fill(lease)
+		r.deleteWatched("delete", holder.Close)
+	})
+}
+
+func startUsedCluster(b *testing.B) (*cluster.Cluster, rangeBench) {
+	c := cluster.Start(b, cluster.Options{})
+	c.ChangeAndRestart()
+	p := c.StartProxy()
+	return c, rangeBench{b, cluster.Client(b, p.Addr), 1_000_000, p.Cmd.Process.Pid}
+}
+
+func (b rangeBench) grant(n int, ttl int64) (leases []clientv3.LeaseID) {
+	for range n {
+		lease, err := b.client.Grant(b.Context(), ttl)
+		if err != nil {
+			b.Fatal(err)
+		}
+		leases = append(leases, lease.ID)
+	}
+	return leases
+}
+
+func (b rangeBench) do(o clientv3.Op) func() error {
+	return func() error {
+		_, err := b.client.Do(b.Context(), o)
+		return err
+	}
+}
