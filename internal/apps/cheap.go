@@ -21,7 +21,7 @@ func Cheap(app statemachine.StateMachine) func(operation []byte) bool {
 	case *etcd.App:
 		return func(b []byte) bool {
 			var o op.Op
-			isPut := op.KindOf(b) == op.KindRequest && len(b) > 2 && op.RequestKind(b[2]) == op.Put
+			isPut := op.KindOf(b)&^op.ExtendedBit == op.KindRequest && len(b) > 2 && op.RequestKind(b[2]) == op.Put
 			return isPut && o.Decode(b) == op.OK && !o.Request.PrevKV && !o.Request.IgnoreValue
 		}
 	}
