@@ -47,6 +47,11 @@ func (j *joiner) joinAll(ctx context.Context, q *op.Request, r *op.Response) err
 
 // join adds a page, and those that follow it, to r.
 func (j *joiner) join(ctx context.Context, page *op.Op, r *op.Response) error {
+	if page == nil {
+		return nil
+	}
+	// The pages are joined at the end, because the copying of a large, growing slice can stall the whole proxy.
+	pages := [][]op.Pair{r.Pairs}
 	for page != nil {
 		result, err := j.readPage(ctx, page)
 		if err != nil && j.wrote { // Any other error would tell the caller that nothing has changed.
@@ -59,9 +64,10 @@ func (j *joiner) join(ctx context.Context, page *op.Op, r *op.Response) error {
 		if err := j.reserve(more.Pairs); err != nil {
 			return err
 		}
-		r.Pairs, r.Count, r.Rest = append(r.Pairs, more.Pairs...), r.Count+more.Count, more.Rest
+		pages, r.Count, r.Rest = append(pages, more.Pairs), r.Count+more.Count, more.Rest
 		page = more.NextPage(&page.Request)
 	}
+	r.Pairs = slices.Concat(pages...)
 	return nil
 }
 

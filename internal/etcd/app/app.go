@@ -65,7 +65,7 @@ type App struct {
 	reader  reader
 	changes []change
 	planned []usage
-	page    eventPage
+	page    pageMemory
 	buf     []byte
 	key     recordKey
 }
@@ -242,8 +242,8 @@ func (a *App) read(data []byte, st statemachine.View, at snapshot, b []byte) ([]
 	if rd.unknown {
 		return b, false
 	}
-	if len(result.Events) > 0 { // Growing step by step would allocate five times as much.
-		b = slices.Grow(b, pageAllowance.bytes-rd.left.bytes)
+	if len(result.Events) > 0 || o.Kind == op.KindPage { // Growing step by step would allocate five times as much.
+		b = slices.Grow(b, max(pageAllowance.bytes-rd.left.bytes, 0))
 	}
 	return result.Append(b), true
 }

@@ -6,19 +6,19 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// An eventPage is the memory for one page of events. It is reused, because a watch of a large deletion would otherwise
+// A pageMemory holds one page of events or pairs. It is reused, because reading a large deletion would otherwise
 // keep the garbage collector running on every replica, which delays all clients.
-type eventPage struct {
-	events   []op.Event
-	previous []op.Pair
-	keys     []byte // the keys of the events that come from runs
+type pageMemory struct {
+	events []op.Event
+	pairs  []op.Pair // the pairs of a range, or the previous pairs of the events
+	keys   []byte    // the keys of the events that come from runs
 }
 
 // reset empties p, and drops its references to the state.
-func (p *eventPage) reset() {
+func (p *pageMemory) reset() {
 	clear(p.events)
-	clear(p.previous)
-	*p = eventPage{p.events[:0], p.previous[:0], p.keys[:0]}
+	clear(p.pairs)
+	*p = pageMemory{p.events[:0], p.pairs[:0], p.keys[:0]}
 }
 
 // events reads a page of events, which is valid until the next call.
@@ -90,8 +90,8 @@ func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position) bool {
 		r.spend(2 * getCost)
 		// An imported history may lack the previous version.
 		if previous := r.previous(r.app.index.find(rec.Key), at); previous.exists() {
-			page.previous = append(page.previous, r.app.pair(r.st, previous))
-			event.Prev = &page.previous[len(page.previous)-1]
+			page.pairs = append(page.pairs, r.app.pair(r.st, previous))
+			event.Prev = &page.pairs[len(page.pairs)-1]
 			size += pairSize(event.Prev)
 		}
 	}

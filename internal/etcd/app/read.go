@@ -132,8 +132,10 @@ func (r *reader) page(o *op.Op, response *op.Response) op.Error {
 	case !r.resumeRanking(o):
 		return op.ErrMalformed
 	}
-	response.Kind = op.Range
+	r.app.page.reset()
+	response.Kind, response.Pairs = op.Range, r.app.page.pairs
 	response.Count = r.collect(&o.Request, o.At, response)
+	r.app.page.pairs = response.Pairs
 	return op.OK
 }
 
