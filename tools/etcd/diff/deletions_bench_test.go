@@ -11,9 +11,14 @@ import (
 	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
 )
 
-// BenchmarkDeletions deletes a million watched keys in different ways, beside a light client. The cluster has keys,
+// BenchmarkDeletions deletes a million watched keys in different ways, beside light callers. The cluster has keys,
 // has changed its members and has been restarted. Run it with -benchtime 1x.
 func BenchmarkDeletions(b *testing.B) {
+	b.Run("one-name", func(b *testing.B) { benchmarkDeletions(b, false) })
+	b.Run("two-names", func(b *testing.B) { benchmarkDeletions(b, true) })
+}
+
+func benchmarkDeletions(b *testing.B, neighbour bool) {
 	all := clientv3.OpDelete("dir/", clientv3.WithPrefix())
 	inTxn := clientv3.OpTxn(nil, []clientv3.Op{all, clientv3.OpPut("log", "")}, nil)
 	for _, c := range []struct {
@@ -28,23 +33,24 @@ func BenchmarkDeletions(b *testing.B) {
 		{"prev-kv", 0, clientv3.OpDelete("dir/", clientv3.WithPrefix(), clientv3.WithPrevKV())},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			_, r := startUsedCluster(b)
+			_, r := startUsedCluster(b, neighbour)
 			r.fill(r.grant(c.leases, 3600)...)
 			r.deleteWatched("delete", r.do(c.op))
 		})
 	}
 	b.Run("spaces", func(b *testing.B) {
-		c, r := startUsedCluster(b)
-		r.fill(r.grant(100, 3600)...)
-		c.Administer("space", "set", "l", "--write", "proxy", "--quota", "8MiB")
+		c, r := startUsedCluster(b, neighbour)
+		c.Administer("space", "set", "l", "--write", "proxy,neighbour", "--quota", "8MiB")
 		for i := range 10 {
 			c.Administer("space", "set", fmt.Sprintf("dir/%023d", i), "--write", "proxy", "--quota", "16MiB")
 		}
+		r.fill(r.grant(100, 3600)...)
+		r.besideLightCallers("compare", r.compare)
 		r.deleteWatched("delete", r.do(clientv3.OpDelete(r.key(0), clientv3.WithRange(r.key(r.keys-1)+"\x00"))))
 	})
 	for i, name := range []string{"revoke", "revoke-every-other-key"} {
 		b.Run(name, func(b *testing.B) {
-			_, r := startUsedCluster(b)
+			_, r := startUsedCluster(b, neighbour)
 			leases, store := r.grant(i+1, 3600), r
 			store.keys *= len(leases)
 			store.fill(leases...)
@@ -55,7 +61,7 @@ func BenchmarkDeletions(b *testing.B) {
 		})
 	}
 	b.Run("expire", func(b *testing.B) {
-		_, r := startUsedCluster(b)
+		_, r := startUsedCluster(b, neighbour)
 		lease, holder := r.grant(1, 5)[0], clientv3.NewLease(r.client)
 		if _, err := holder.KeepAlive(b.Context(), lease); err != nil {
 			b.Fatal(err)
@@ -65,11 +71,17 @@ func BenchmarkDeletions(b *testing.B) {
 	})
 }
 
-func startUsedCluster(b *testing.B) (*cluster.Cluster, rangeBench) {
+func startUsedCluster(b *testing.B, neighbour bool) (*cluster.Cluster, rangeBench) {
 	c := cluster.Start(b, cluster.Options{})
 	c.ChangeAndRestart()
 	p := c.StartProxy()
-	return c, rangeBench{b, cluster.Client(b, p.Addr), 1_000_000, p.Cmd.Process.Pid}
+	r, other := rangeBench{b, cluster.Client(b, p.Addr), 1_000_000, p.Cmd.Process.Pid, nil}, c.StartProxyAs("neighbour")
+	if neighbour {
+		r.neighbour = cluster.Client(b, other.Addr)
+	} else {
+		other.Kill()
+	}
+	return c, r
 }
 
 func (b rangeBench) grant(n int, ttl int64) (leases []clientv3.LeaseID) {

@@ -3,12 +3,10 @@
 package diff
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,11 +26,11 @@ func BenchmarkRanges(b *testing.B) {
 			cluster.Background(b, exec.Command(cluster.Program(b, "etcd"), "--data-dir", b.TempDir(), "--unsafe-no-fsync",
 				"--election-timeout", "20000", // This also extends etcd's request timeout, which the large deletion can exceed.
 				"--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", peer))
-			reference = rangeBench{b, cluster.Client(b, url), keys, os.Getpid()}.run()
+			reference = rangeBench{b, cluster.Client(b, url), keys, os.Getpid(), nil}.run()
 		})
 		b.Run(fmt.Sprint(keys, "/pbft"), func(b *testing.B) {
 			p := cluster.Start(b, cluster.Options{}).StartProxy()
-			took := rangeBench{b, cluster.Client(b, p.Addr), keys, p.Cmd.Process.Pid}.run()
+			took := rangeBench{b, cluster.Client(b, p.Addr), keys, p.Cmd.Process.Pid, nil}.run()
 			if reference > 0 && took > 2*reference {
 				b.Errorf("listing took %v, which is more than twice etcd's %v", took, reference)
 			}
@@ -44,6 +42,7 @@ type rangeBench struct {
 	*testing.B
 	client    *clientv3.Client
 	keys, pid int
+	neighbour *clientv3.Client // neighbour, if not nil, uses another proxy, which has a name of its own.
 }
 
 func (b rangeBench) key(i int) string { return fmt.Sprintf("dir/%028d", i) }
@@ -58,15 +57,8 @@ func (b rangeBench) run() time.Duration {
 		}
 	})
 	b.measure("newest", func() { b.get("dir/", clientv3.WithLastRev()...) })
-	compare := func() {
-		r, err := b.client.Txn(b.Context()).If(clientv3.Compare(clientv3.Version("dir/"), ">", 0).WithPrefix()).
-			Then(clientv3.OpPut("compared", "")).Commit()
-		if err != nil || !r.Succeeded {
-			b.Errorf("the comparison returned %v, %v", r, err)
-		}
-	}
-	b.measure("compare-alone", compare) // The next measurement includes the light client's traffic.
-	b.besideLightClient("compare", compare)
+	b.measure("compare-alone", b.compare) // The next measurement includes the light callers' traffic.
+	b.besideLightCallers("compare", b.compare)
 	b.deleteWatched("delete", func() error {
 		r, err := b.client.Delete(b.Context(), "dir/", clientv3.WithPrefix())
 		if err == nil && int(r.Deleted) != b.keys {
@@ -77,12 +69,20 @@ func (b rangeBench) run() time.Duration {
 	return listing
 }
 
+func (b rangeBench) compare() {
+	r, err := b.client.Txn(b.Context()).If(clientv3.Compare(clientv3.Version("dir/"), ">", 0).WithPrefix()).
+		Then(clientv3.OpPut("log", "")).Commit()
+	if err != nil || !r.Succeeded {
+		b.Errorf("the comparison returned %v, %v", r, err)
+	}
+}
+
 // deleteWatched measures a call that deletes all keys, until a watch has received their events.
 func (b rangeBench) deleteWatched(name string, call func() error) {
 	deletions := cluster.Client(b, b.client.Endpoints()[0]).
 		Watch(b.Context(), "dir/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	<-deletions
-	b.besideLightClient(name, func() {
+	b.besideLightCallers(name, func() {
 		if err := call(); err != nil {
 			b.Error(err)
 		} else if r := <-deletions; len(r.Events) != b.keys {
@@ -151,31 +151,4 @@ func (b rangeBench) measure(name string, work func()) time.Duration {
 	b.ReportMetric(took.Seconds()*1000, name+"-ms")
 	b.ReportMetric((received()-before)/1000, name+"-kB")
 	return took
-}
-
-// besideLightClient also reports the longest put of another caller, and the longest wait for its event after that.
-func (b rangeBench) besideLightClient(name string, work func()) {
-	ctx, cancel := context.WithCancel(b.Context())
-	defer cancel()
-	events := b.client.Watch(ctx, "light", clientv3.WithCreatedNotify())
-	<-events
-	var done atomic.Bool
-	go func() {
-		defer done.Store(true)
-		b.measure(name, work)
-		time.Sleep(time.Second) // The work may have left some for later.
-	}()
-	var longest, latest time.Duration
-	for ; !done.Load(); time.Sleep(5 * time.Millisecond) {
-		began := time.Now()
-		if _, err := b.client.Put(b.Context(), "light", ""); err != nil {
-			b.Error(err)
-			continue
-		}
-		longest, began = max(longest, time.Since(began)), time.Now()
-		<-events
-		latest = max(latest, time.Since(began))
-	}
-	b.ReportMetric(latest.Seconds()*1000, name+"-event-ms")
-	b.ReportMetric(longest.Seconds()*1000, name+"-pause-ms")
 }
