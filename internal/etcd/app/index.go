@@ -223,6 +223,7 @@ func (n *node) remove(key []byte) {
 type walker struct {
 	visit func(*item) bool
 	leaf  *node // leaf holds the item that is being visited.
+	space int   // space is its space, or -1. Only App.walkSpaces sets it.
 	// whole, if set, is offered each leaf inside the span, unsettled. If it returns true, those keys count as skipped.
 	whole func(*child) bool
 	// The walker skips the keys whose last version is a deletion before since, or a put before known. It counts the

@@ -240,8 +240,8 @@ func TestRunsArePlannedAsIfKeyByKey(t *testing.T) {
 		a, live := l.app, 0
 		var all, leased []change
 		a.index.walk(everything, never, func(it *item) bool {
-			if all, live = a.appendToRun(all, 0, it, 0, false), live+1; it.lease == 1 {
-				leased = a.appendToRun(leased, 0, it, 1, false)
+			if all, live = appendToRun(all, 0, it, 0, -1), live+1; it.lease == 1 {
+				leased = appendToRun(leased, 0, it, 1, -1)
 			}
 			return true
 		})

@@ -92,18 +92,18 @@ func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
 		}
 		return changes
 	}
-	mixed := len(l.spaces) > 1
-	w := walker{since: never, whole: func(c *child) bool {
+	w := walker{since: never}
+	w.whole = func(c *child) bool {
 		keys := c.selected(l.id)
-		return keys.live == 0 || a.extendRun(changes, c.node, keys, mixed)
-	}}
+		return keys.live == 0 || extendRun(changes, keys, w.space)
+	}
 	w.visit = func(it *item) bool {
 		if a.work += visitCost; it.lease == l.id {
-			changes = a.appendToRun(changes, 0, it, l.id, mixed)
+			changes = appendToRun(changes, 0, it, l.id, w.space)
 		}
 		return len(changes) < op.MaxExtendedEntries
 	}
-	w.walk(&a.index, op.Span{End: []byte{0}})
+	a.walkSpaces(&w, op.Span{End: []byte{0}})
 	a.work += w.skipped * visitCost
 	return changes
 }

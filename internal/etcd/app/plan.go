@@ -214,8 +214,6 @@ func (p *plan) deletes(leaf *node, it *item) bool {
 func (p *plan) delete(span op.Span) (keys int64) {
 	a, first := p.app, len(p.changes)
 	inRuns := a.generation > 0 && !span.Single()
-	i := a.spaces.Find(span.Key)
-	mixed := inRuns && i >= 0 && (span.Unbounded() || !a.spaces[i:i+1].Covers(a.caller, span.Key, span.End))
 	p.work += getCost
 	w := walker{since: never}
 	w.visit = func(it *item) bool {
@@ -227,7 +225,7 @@ func (p *plan) delete(span op.Span) (keys int64) {
 			if p.work += visitCost; again {
 				p.overlap++
 			} else {
-				p.changes = a.appendToRun(p.changes, first, it, 0, mixed)
+				p.changes = appendToRun(p.changes, first, it, 0, w.space)
 			}
 			return true
 		}
@@ -243,7 +241,7 @@ func (p *plan) delete(span op.Span) (keys int64) {
 		switch {
 		case c.deletedIn == a.serial:
 			p.overlap += c.live
-		case inRuns && c.touchedIn != a.serial && a.extendRun(p.changes[first:], c.node, c.tally, mixed):
+		case inRuns && c.touchedIn != a.serial && extendRun(p.changes[first:], c.tally, w.space):
 			c.deletedIn, keys = a.serial, keys+int64(c.live)
 		default:
 			return false
@@ -270,19 +268,19 @@ func (p *plan) walkWithPuts(w *walker, span op.Span) {
 	puts.visit = func(put *item) bool {
 		key := []byte(put.key)
 		if !bytes.Equal(rest.Key, key) {
-			w.walk(&a.index, op.Span{Key: rest.Key, End: key})
+			a.walkSpaces(w, op.Span{Key: rest.Key, End: key})
 		}
 		if leaf, replaced := a.index.locate(key); replaced != nil {
 			replaced.deletedIn, leaf.touchedIn = a.serial, a.serial
 		}
-		w.leaf = puts.leaf
+		w.leaf, w.space = puts.leaf, a.spaces.Find(key)
 		more := w.visit(put)
 		rest.Key, put.last = key, newStamp(put.last.position(), true)
 		p.work += 2 * getCost
 		return more
 	}
 	puts.walk(&p.puts, span)
-	w.walk(&a.index, rest)
+	a.walkSpaces(w, rest)
 }
 
 func (a *App) deletion(key string, oldSize int) change {

@@ -2,7 +2,6 @@ package app
 
 import (
 	"slices"
-	"sort"
 	"strings"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
@@ -83,19 +82,37 @@ func (a *App) loadSpaces(st statemachine.View) {
 	}
 }
 
-// spaceOf returns the space of all keys in a leaf, or -1 if they are in no space. It reports false if a space begins or
-// ends within the leaf.
-func (a *App) spaceOf(leaf *node) (space int, ok bool) {
-	if len(a.spaces) == 0 {
-		return -1, true
+// walkSpaces is like w.walk over the existing keys, but takes the spaces, and the gaps between them, one at a time. It
+// keeps w.space up to date, so that the walker need not read a key, and suffer a cache miss, to learn its space.
+func (a *App) walkSpaces(w *walker, span op.Span) {
+	for {
+		var end []byte
+		if w.space = a.spaces.Find(span.Key); w.space >= 0 {
+			end = statemachine.PrefixEnd([]byte(a.spaces[w.space].Prefix))
+		} else if next, _ := slices.BinarySearchFunc(a.spaces, string(span.Key), comparePrefix); next < len(a.spaces) {
+			end = []byte(a.spaces[next].Prefix)
+		}
+		if end == nil || !span.Contains(end) {
+			w.walk(&a.index, span)
+			return
+		}
+		if !w.subtree(&a.index.root, span.Key, end) {
+			return
+		}
+		// Skip the empty spaces, because the work that is charged does not cover them.
+		rest := op.Span{Key: end, End: span.End}
+		span.Key = nil
+		a.index.walk(rest, never, func(it *item) bool {
+			span.Key = []byte(it.key)
+			return false
+		})
+		if span.Key == nil {
+			return
+		}
 	}
-	first, last := leaf.items[0].key, leaf.items[len(leaf.items)-1].key
-	next := sort.Search(len(a.spaces), func(i int) bool { return a.spaces[i].Prefix > first })
-	if next > 0 && strings.HasPrefix(first, a.spaces[next-1].Prefix) {
-		return next - 1, strings.HasPrefix(last, a.spaces[next-1].Prefix)
-	}
-	return -1, next == len(a.spaces) || last < a.spaces[next].Prefix
 }
+
+func comparePrefix(s statemachine.Space, key string) int { return strings.Compare(s.Prefix, key) }
 
 func (a *App) measure(st statemachine.View, prefix string) (u usage) {
 	a.index.walk(op.Span{Key: []byte(prefix), End: []byte{0}}, 0, func(it *item) bool {

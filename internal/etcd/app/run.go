@@ -14,12 +14,11 @@ import (
 var runKeys, runBytes, largeLease = int64(1024), 512 << 10, 256 << 10
 
 // appendToRun plans the deletion of it. It extends the last change if it can, unless that is before the index first.
-// mixed says that the keys may be in different spaces. Only then are they read, which takes a cache miss each.
-func (a *App) appendToRun(changes []change, first int, it *item, lease int64, mixed bool) []change {
+func appendToRun(changes []change, first int, it *item, lease int64, space int) []change {
 	if last := len(changes) - 1; last < first || changes[last].Version >= runKeys || changes[last].oldSize >= runBytes ||
-		mixed && a.spaces.Find([]byte(it.key)) != changes[last].space {
+		changes[last].space != space {
 		run := record{kind: runRecord, Pair: op.Pair{Create: int64(it.last), Lease: lease}}
-		changes = append(changes, change{record: run, space: a.spaces.Find([]byte(it.key))})
+		changes = append(changes, change{record: run, space: space})
 	}
 	c := &changes[len(changes)-1]
 	c.Version, c.oldSize, c.keyBytes = c.Version+1, c.oldSize+it.size, c.keyBytes+len(it.key)
@@ -39,18 +38,13 @@ func (c *child) selected(lease int64) tally {
 
 // extendRun adds keys of a leaf to the last run, and reports whether they fit. The effect is that of appendToRun for
 // each key, so runs do not depend on the shape of the index, but the keys need not be loaded from memory.
-func (a *App) extendRun(runs []change, leaf *node, keys tally, mixed bool) bool {
+func extendRun(runs []change, keys tally, space int) bool {
 	if len(runs) == 0 {
 		return false
 	}
 	c := &runs[len(runs)-1]
-	if c.Version+int64(keys.live) > runKeys || c.oldSize+keys.charge >= runBytes {
+	if c.Version+int64(keys.live) > runKeys || c.oldSize+keys.charge >= runBytes || c.space != space {
 		return false
-	}
-	if mixed {
-		if space, ok := a.spaceOf(leaf); !ok || space != c.space {
-			return false
-		}
 	}
 	c.Version, c.oldSize, c.keyBytes = c.Version+int64(keys.live), c.oldSize+keys.charge, c.keyBytes+keys.keyBytes
 	return true

@@ -125,20 +125,20 @@ func (a *App) recountLeases() {
 	for _, l := range a.leases.byID.Ascend(btreemap.Min[uint64](), btreemap.Max[uint64]()) {
 		l.spaces = l.firstSpace[:0]
 	}
-	w := walker{since: never, visit: func(it *item) bool {
+	w := walker{since: never}
+	w.visit = func(it *item) bool {
 		if l := a.leases.get(it.lease); l != nil {
-			l.countInSpace(1, a.spaces.Find([]byte(it.key)))
+			l.countInSpace(1, w.space)
 		}
 		return true
-	}}
+	}
 	w.whole = func(c *child) bool {
-		space, ok := a.spaceOf(c.node)
 		for _, s := range c.shares {
-			if ok && s.lease != nil {
-				s.lease.countInSpace(s.live, space)
+			if s.lease != nil {
+				s.lease.countInSpace(s.live, w.space)
 			}
 		}
-		return ok
+		return true
 	}
-	w.walk(&a.index, op.Span{End: []byte{0}})
+	a.walkSpaces(&w, op.Span{End: []byte{0}})
 }
