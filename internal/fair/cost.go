@@ -19,6 +19,9 @@ func Nominal(requests, bytes, signatures int) int64 {
 // counts the remainder four times as heavily as a Pacer.
 const gaugeShare = 4 * share
 
+// maxWaiver is the most work that Gauge.Waive waives at once.
+const maxWaiver = 250_000
+
 func (c *Cost) tolerance() int64 { return 2 * Nominal(c.Requests, c.Bytes, 0) }
 
 // Excess returns the part of the time for which a costly owner has to rest.
@@ -26,9 +29,10 @@ func (c *Cost) Excess() int64 { return max(c.Took-2*c.tolerance(), 0) }
 
 // A Gauge learns what an owner's requests cost, since applications do not declare that.
 type Gauge struct {
-	paid  int64 // paid is like Account.paid.
-	each  int64 // each is the time that a recent request took. It rises at once, and falls gradually.
-	until int64 // until is the end of the last period in which the owner was costly.
+	paid   int64 // paid is like Account.paid.
+	each   int64 // each is the time that a recent request took. It rises at once, and falls gradually.
+	until  int64 // until is the end of the last period in which the owner was costly.
+	waived int64 // waived is like paid, for the work that Waive has waived.
 }
 
 // Add records a measurement.
@@ -38,6 +42,19 @@ func (g *Gauge) Add(now int64, c *Cost) {
 	if end := g.paid - burst*gaugeShare; end > now || g.until > now {
 		g.until = max(end, now)
 	}
+}
+
+// Waive returns the part of an excess for which the owner need not rest. The programs behind a proxy share an owner,
+// and would otherwise all wait eight times as long as one large deletion took. Waivers cover at most 1/gaugeShare of
+// the time, and are not spent on work that a Pacer tolerates anyway.
+func (g *Gauge) Waive(now, excess int64) int64 {
+	if excess < burst/2 {
+		return 0
+	}
+	g.waived = max(g.waived, now)
+	waiver := min(excess, maxWaiver-(g.waived-now)/gaugeShare)
+	g.waived += waiver * gaugeShare
+	return waiver
 }
 
 // CostlyUntil returns the time until which the owner is costly, which means that its requests take much longer than

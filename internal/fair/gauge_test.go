@@ -21,3 +21,17 @@ func TestCheapRequestsDoNotExcuseEarlierDelays(t *testing.T) {
 		t.Errorf("a cheap request moved the end of the costly period from %d to %d", want, got)
 	}
 }
+
+func TestWaiversCoverASmallShareOfTheTime(t *testing.T) {
+	const period = 64_000_000
+	for _, excess := range []int64{10_000, 100_000, 1_000_000} {
+		var g Gauge
+		var total int64
+		for now := int64(0); now <= period; now += excess {
+			total += g.Waive(now, excess)
+		}
+		if total < period/32 || total > period/32+250_000 {
+			t.Errorf("with an excess of %d µs each time, %d of %d µs were waived, want 1/32", excess, total, period)
+		}
+	}
+}

@@ -264,3 +264,25 @@ func TestABurstThatBackupsAwaitIsReleasedInSlicesFirst(t *testing.T) {
 		}
 	}
 }
+
+// The programs behind a proxy share a name, so one large deletion must not pause or refuse the others' requests.
+func TestOnlyRepeatedExpensiveRequestsHoldBackTheirOwner(t *testing.T) {
+	for expensive, wantHeld := range map[int]bool{1: false, 2: true} {
+		l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed = true })
+		l.Replica.c.RulesVersion = costRules
+		for range expensive {
+			l.chargeCosts([]fair.Cost{{Owner: "proxy", Requests: 1, Took: 200_000, Rival: "alice"}})
+		}
+		proxy := l.pend.client([]byte("proxy"))
+		for k := range uint64(16) {
+			l.pend.addGroup(proxy, signedBy(9, "proxy", k, "x"), []uint64{k}, -1)
+		}
+		refused := l.checkQuota(proxy, []uint64{16}, new(signedBy(9, "proxy", 16, "x"))) != OK
+		if paused := gathered(l)["proxy"] == 0; paused != wantHeld || refused != wantHeld {
+			t.Errorf("after %d expensive requests, paused=%t and refused=%t, want %t", expensive, paused, refused, wantHeld)
+		}
+		if !l.isCostly(proxy.owner) {
+			t.Error("the owner is not costly, so a backup would accuse a primary that has no waiver left")
+		}
+	}
+}
