@@ -72,7 +72,7 @@ func benchmarkDeletions(b *testing.B, neighbour bool) {
 }
 
 func startUsedCluster(b *testing.B, neighbour bool) (*cluster.Cluster, rangeBench) {
-	c := cluster.Start(b, cluster.Options{})
+	c := cluster.Start(b, cluster.Options{DefaultThreads: true})
 	c.ChangeAndRestart()
 	p := c.StartProxy()
 	r, other := rangeBench{b, cluster.Client(b, p.Addr), 1_000_000, p.Cmd.Process.Pid, nil}, c.StartProxyAs("neighbour")

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
 )
 
 // lightCallers make small calls until done is set, and record the longest of each kind.
@@ -27,8 +29,10 @@ type lightCallers struct {
 func (b rangeBench) besideLightCallers(name string, work func()) {
 	// The callers stand for other programs, which do not stall while this one collects the garbage of a million events.
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	time.Sleep(2 * time.Second) // A bulk load is followed by a pause of its own.
 	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
+	b.client = cluster.Client(b, b.client.Endpoints()[0])
 	events := b.client.Watch(ctx, "light", clientv3.WithCreatedNotify())
 	<-events
 	c := lightCallers{rangeBench: b, longest: map[string]time.Duration{}}

@@ -26,6 +26,8 @@ type Options struct {
 	// also runs with PBFT_LIE set to this value, which selects a further misbehaviour; see server/replica/lie_on.go.
 	Lie  string
 	Liar int
+	// DefaultThreads gives the replicas and proxies as many threads as they have in production, instead of one each.
+	DefaultThreads bool
 }
 
 // A Cluster is a running cluster. It stops when the test ends. Only the test's own goroutine may call its methods.
@@ -44,6 +46,9 @@ func Start(t testing.TB, o Options) *Cluster {
 	}
 	if o.Lie != "" {
 		options.Liars, options.Programs["liar"] = []int{o.Liar}, Program(t, "etcd-liar")
+	}
+	if o.DefaultThreads {
+		options.Env = append(options.Env, "GOMAXPROCS=")
 	}
 	h, err := harness.New(t.Context(), options)
 	check(t, err)
