@@ -23,6 +23,8 @@ const (
 	// maxSurcharge is how many times its own cost a query pays towards lane.ordered. Without a bound, a name's requests
 	// would starve its queries, some of which cannot be ordered.
 	maxSurcharge = 7
+	// maxPassed is the number of light queries that may pass a heavy one whose turn has come.
+	maxPassed = 32
 )
 
 // asker holds the waiting queries of one replica.
@@ -32,6 +34,7 @@ type asker struct {
 	most, mostBytes int     // most and mostBytes are the upper limits for the fields count and bytes.
 	count, bytes    int
 	state           int // state is the number of waiting state-transfer queries.
+	passed          int // passed is the number of consecutive queries that have passed a heavy one.
 }
 
 // A lane holds the queries that one replica asks on behalf of one name, oldest first. Replicas do not share lanes,
@@ -86,12 +89,12 @@ func (q *Queue) count(a *asker, l *lane, x query, sign int) {
 	}
 }
 
-// query removes and returns the next query in turn. It skips the lanes that are resting or waiting for a task.
+// query removes and returns the next query in turn.
 func (q *Queue) query() (t Task, ok bool) {
 	for range q.askers {
 		q.turn = (q.turn + 1) % len(q.askers)
 		a := &q.askers[q.turn]
-		i := slices.IndexFunc(a.active, func(l *lane) bool { return l.queries[0].after <= q.done && l.RestsUntil() <= q.now })
+		i := q.nextLane(a)
 		if i < 0 {
 			continue
 		}
@@ -107,6 +110,21 @@ func (q *Queue) query() (t Task, ok bool) {
 		return Task{Do: x.answer, Query: true, from: q.turn, name: l.name}, true
 	}
 	return t, false
+}
+
+// nextLane returns the index in a.active of the lane whose turn it is, or -1 if all are resting or waiting for a task.
+// A heavy lane lets light ones pass, because with one query per turn, they would fall further and further behind.
+func (q *Queue) nextLane(a *asker) int {
+	ready := func(l *lane) bool { return l.queries[0].after <= q.done && l.RestsUntil() <= q.now }
+	first := slices.IndexFunc(a.active, ready)
+	if first >= 0 && a.active[first].Heavy(q.now) && a.passed < maxPassed {
+		if i := slices.IndexFunc(a.active, func(l *lane) bool { return ready(l) && !l.Heavy(q.now) }); i >= 0 {
+			a.passed++
+			return i
+		}
+	}
+	a.passed = 0
+	return first
 }
 
 // SetTime advances the clock by which names rest, in microseconds. While names rest, Next may return nothing although

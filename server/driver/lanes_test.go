@@ -121,3 +121,18 @@ func TestOnlyReadsMakeAWriterRest(t *testing.T) {
 		}
 	}
 }
+
+func TestLightQueriesPassAHeavyOneButDoNotStarveIt(t *testing.T) {
+	q, light, passed := NewQueue(4, 0), 0, -1
+	q.Charge(0, "heavy", 100_000)
+	q.AskFor(0, "heavy", 0, func() { passed = light })
+	for range 100 {
+		q.AskFor(0, "light", 0, func() { light++ })
+	}
+	for task, ok := q.Next(); ok; task, ok = q.Next() {
+		task.Do()
+	}
+	if passed != 32 {
+		t.Errorf("the heavy query ran after %d light ones, want 32", passed)
+	}
+}

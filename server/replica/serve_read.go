@@ -1,6 +1,9 @@
 package replica
 
 import (
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -29,7 +32,7 @@ func (x *executor) queueReads(asker int, owner string, refuse func(i int), reads
 			r.Owner, r.Resume = owner, func() { x.resumeRead(asker, r, func(int) { refuse(i) }) }
 		}
 	}
-	queued := x.askFor(asker, owner, bytes, func() {
+	queued := x.askFor(asker, x.laneFor(owner, reads...), bytes, func() {
 		for i, r := range reads {
 			if x.keyed && x.now.Load() > deadline {
 				refuse(i)
@@ -43,11 +46,22 @@ func (x *executor) queueReads(asker int, owner string, refuse func(i int), reads
 	}
 }
 
+// laneFor returns the name under which reads are queued. Bulk reads use their owner's background share, because the
+// programs behind a proxy share an owner, and their small reads must not wait for the pauses that follow bulk reads.
+func (x *executor) laneFor(owner string, reads ...*driver.Read) string {
+	app := x.r.stepper
+	if app != nil && slices.ContainsFunc(reads, func(r *driver.Read) bool { return app.IsBulkRead(r.Op) }) {
+		return fair.Background + owner
+	}
+	return owner
+}
+
 // resumeRead continues a read whose batch has just been executed. Unless its owner is heavy, the read runs before the
 // next batch, which makes it likely that all replicas answer from the same state.
 func (x *executor) resumeRead(asker int, r *driver.Read, refuse func(int)) {
+	lane := x.laneFor(r.Owner, r)
 	x.mu.Lock()
-	heavy := x.queue.Heavy(asker, r.Owner)
+	heavy := x.queue.Heavy(asker, lane)
 	x.mu.Unlock()
 	if heavy {
 		x.queueReads(asker, r.Owner, refuse, r)
@@ -57,7 +71,7 @@ func (x *executor) resumeRead(asker int, r *driver.Read, refuse func(int)) {
 	x.Read(r)
 	took := x.clock() - began
 	x.mu.Lock()
-	x.queue.Charge(asker, r.Owner, took)
+	x.queue.Charge(asker, lane, took)
 	x.mu.Unlock()
 }
 
@@ -127,6 +141,7 @@ func (b backend) withResult(out wire.ReadAnswer, result []byte, ok bool) wire.Re
 // A stepper is an application that divides long reads into steps, as the etcd application does.
 type stepper interface {
 	ContinueRead(step, joined, result []byte) (next, all []byte)
+	IsBulkRead(op []byte) bool
 }
 
 // maxReadSteps is how often a read is continued before its client gets the result so far. It affects answers, so it
@@ -142,7 +157,7 @@ type longRead struct {
 	steps  int
 }
 
-// continueRead queues the next step like any other read of the caller, whose share thus pays for its time and memory.
+// continueRead queues the next step as a bulk read of the caller, whose share thus pays for its time and memory.
 // Correct replicas must give the same answer for a batch, so all steps read as of one batch, and a read that runs out
 // of room or time is refused rather than cut short.
 func (b backend) continueRead(r *longRead, step, joined []byte) {
@@ -159,7 +174,7 @@ func (b backend) continueRead(r *longRead, step, joined []byte) {
 			r.answer(b.withResult(r.out, all, ok))
 		}
 	}
-	if !b.exec.askFor(b.o.Index, r.caller, readCost+len(step)+len(joined), take) {
+	if !b.exec.askFor(b.o.Index, fair.Background+r.caller, readCost+len(step)+len(joined), take) {
 		r.answer(r.out)
 	}
 }

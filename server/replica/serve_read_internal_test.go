@@ -4,8 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
@@ -19,6 +21,8 @@ func (work endless) ContinueRead(step, joined, _ []byte) (next, all []byte) {
 	work()
 	return step, append(joined, 0)
 }
+
+func (endless) IsBulkRead(op []byte) bool { return string(op) == "page" }
 
 func steppingExecutor(t *testing.T) *executor {
 	t.Helper()
@@ -53,7 +57,7 @@ func TestALongReadYieldsIsChargedToItsOwnerAndEnds(t *testing.T) {
 			if got == nil || len(got.Result) != want || got.Order != (want == 0) {
 				t.Errorf("with steps of %v, got %+v, want the result of %d steps", each, got, want)
 			}
-			if !x.queue.Heavy(0, "north") {
+			if !x.queue.Heavy(0, fair.Background+"north") {
 				t.Error("the owner was not charged")
 			}
 		})
@@ -68,5 +72,29 @@ func TestALongReadThatExpiresInTheQueueTakesNoFurtherStep(t *testing.T) {
 		backend{x.r}.continueRead(r, []byte("get k"), nil)
 		time.Sleep(request.LongReadTime + time.Second)
 		x.run()
+	})
+}
+
+func TestASmallReadDoesNotWaitForThePauseAfterItsOwnersBulkRead(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		const pageTime = 100 * time.Millisecond
+		x, answered := steppingExecutor(t), map[string]time.Duration{}
+		x.r.stepper, x.began = endless(nil), time.Now()
+		read := func(op string, then func()) {
+			x.queueReads(0, "proxy", nil, &driver.Read{Op: []byte(op), Answer: func([]byte, bool) {
+				answered[op] = time.Since(x.began)
+				then()
+			}})
+		}
+		x.askFor(0, "neighbour", 0, func() {})
+		read("page", func() {
+			time.Sleep(pageTime)
+			read("page", x.close)
+			read("get", func() {})
+		})
+		x.run()
+		if answered["get"] != pageTime || answered["page"] < 5*pageTime {
+			t.Errorf("the reads were answered after %v, want a pause only before the second page", answered)
+		}
 	})
 }

@@ -123,7 +123,7 @@ func (f *feed) run(ctx context.Context) {
 			f.publish(joining, &page{from: from, next: from, revision: revision})
 			continue
 		}
-		p, err := f.store.fetch(ctx, head, from, f.filter, partly) // Only this goroutine changes the filter.
+		p, err := f.store.fetch(ctx, head, from, f.filter, partly, false) // Only this goroutine changes the filter.
 		switch {
 		case err != nil:
 			f.handleFailure(ctx, f.attached, err)
@@ -286,7 +286,7 @@ func (f *feed) setAside(p *page) watchSet {
 
 func (f *feed) serveAside(ctx context.Context, aside watchSet) {
 	for len(aside) > 0 && ctx.Err() == nil {
-		f.servePage(ctx, f.head.Load(), aside)
+		f.servePage(ctx, f.head.Load(), aside, true)
 	}
 }
 
@@ -297,7 +297,7 @@ func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 		behind, full := maps.Clone(s.behind), s.isFull()
 		f.mu.Unlock()
 		if len(behind) > 0 && !full { // The writer raises the signal again when it has emptied the queue.
-			f.servePage(ctx, 0, behind)
+			f.servePage(ctx, 0, behind, false)
 			s.lagging.raise()
 		}
 	}
@@ -305,7 +305,7 @@ func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 
 // servePage fetches the next page for watches that no other goroutine serves. It leaves only those in the set for which
 // neither the feed nor their stream is responsible afterwards.
-func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet) {
+func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bulk bool) {
 	list, wanted, minBytes := slices.Collect(maps.Keys(watches)), filter{}, 0
 	wanted.add(watches)
 	f.mu.Lock()
@@ -316,7 +316,7 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet) {
 	if wait.Send(ctx, f.catchingUp, struct{}{}) != nil {
 		return
 	}
-	p, err := f.store.fetch(ctx, batch, firstNeeded(list), wanted, minBytes)
+	p, err := f.store.fetch(ctx, batch, firstNeeded(list), wanted, minBytes, bulk)
 	<-f.catchingUp
 	if err != nil {
 		if f.handleFailure(ctx, watches, err); !isTemporary(err) {

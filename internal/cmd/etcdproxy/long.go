@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// maxLongReads limits the long reads in progress, because the proxy's other reads wait for one step of each. Further
-	// calls take a round trip for each step.
+	// maxLongReads limits the long reads in progress, because the proxy's other bulk reads wait for one step of each.
+	// Further calls take a round trip for each step.
 	maxLongReads = 4
 	// maxLongBytes limits the size of a long read, which uses no lane. It has room for the largest cursor.
 	maxLongBytes = 128 << 10

@@ -43,12 +43,13 @@ type page struct {
 }
 
 // fetch reads the page of events that starts at the given revision. See store.readAt for the meaning of batch. If
-// there are enough events, they add up to at least minBytes.
-func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, minBytes int) (*page, error) {
+// there are enough events, they add up to at least minBytes. If bulk is set, even the first read is a bulk read.
+func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, minBytes int, bulk bool) (*page, error) {
 	p, size := &page{from: from}, 0
 	read := op.Op{Kind: op.KindEvents, At: op.Position{Revision: from}, Spans: f.spans, PrevKV: f.prevKV}
 	large := context.WithValue(ctx, request.LargeResult{}, true)
-	for {
+	for ; ; bulk = true {
+		read.Extended = bulk && s.extended.Load()
 		if size >= responseBytes { // Otherwise a slow link would make the client ask several replicas for each page.
 			ctx = large
 		}

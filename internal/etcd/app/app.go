@@ -103,6 +103,7 @@ func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 		a.work += (r.Size() - before) / bytesPerUnit
 	}
 	a.sweep(st)
+	a.leases.continueDetaching(detachedPerBatch)
 	a.saveMeta(st)
 	a.schedule(st)
 	a.past.add(b.N, a.snapshot(st))
@@ -220,7 +221,7 @@ func (a *App) ReadAt(n uint64, data []byte, st statemachine.View, b []byte) (res
 	if !ok {
 		return b, false
 	}
-	if _, limit := statemachine.Size(st); limit != then.limit && op.KindOf(data) == op.KindStatus {
+	if _, limit := statemachine.Size(st); limit != then.limit && op.KindOf(data)&^op.ExtendedBit == op.KindStatus {
 		return b, false // The limit changes between calls of Apply, so its value at batch n is not known.
 	}
 	return a.read(data, st, then, b)
@@ -230,6 +231,10 @@ func (a *App) ReadAt(n uint64, data []byte, st statemachine.View, b []byte) (res
 func (*App) ContinueRead(step, joined, result []byte) (next, all []byte) {
 	return op.ContinueRead(step, joined, result)
 }
+
+// IsBulkRead lets a replica put other reads of the same name first. Unlike the other methods, it may be called from any
+// goroutine. See op.IsBulkRead.
+func (*App) IsBulkRead(data []byte) bool { return op.IsBulkRead(data) }
 
 func (a *App) read(data []byte, st statemachine.View, at snapshot, b []byte) ([]byte, bool) {
 	defer a.release()

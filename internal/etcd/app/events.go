@@ -48,7 +48,10 @@ func (r *reader) events(o *op.Op, result *op.Result) {
 			at = op.After(at.Revision)
 			continue
 		}
-		if r.left.work <= 0 || !r.takeEvents(o, &rec, at, matchCost) {
+		// Other reads of the same name wait for this one, so leave the rest of a large deletion to bulk reads.
+		large := !o.Extended && o.At.Index == 0 && at.Index > 0 && rec.kind == runRecord &&
+			len(r.app.page.events) >= int(runKeys)
+		if large || r.left.work <= 0 || !r.takeEvents(o, &rec, at, matchCost) {
 			result.More = true
 			break
 		}
@@ -69,6 +72,9 @@ func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, matchCost fun
 		return r.left.bytes > 0
 	}
 	page := &r.app.page
+	if n := len(page.events); n >= int(runKeys) && n+int(rec.Version) > cap(page.events) {
+		page.events = slices.Grow(page.events, 4*n) // Append would take many small steps, which all touch new memory.
+	}
 	for _, key := range keys.all() {
 		start := len(page.keys)
 		page.keys, r.returned = append(page.keys, key...), false

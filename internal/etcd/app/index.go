@@ -27,6 +27,9 @@ type node struct {
 	// The remaining fields are used only in leaves.
 
 	shares []share
+	// detached holds former shares, all in the space detachedFrom, that their leases still count; see detach.go.
+	detached     []share
+	detachedFrom int
 	// pending holds the deletions, oldest first, that are reflected in the shares and the summary, but not yet in the
 	// items. Call settle before reading the versions of the items, or moving them.
 	pending []*runPart
@@ -214,6 +217,7 @@ func (n *node) remove(key []byte) {
 	c := &n.children[i]
 	c.remove(key)
 	if c.size() == 0 {
+		c.finishDetaching()
 		*c.node = node{} // A lease may still point to the node, and must not keep its arrays alive.
 		n.children = slices.Delete(n.children, i, i+1)
 	}

@@ -128,7 +128,7 @@ func (a *App) sortedKeys(l *lease) []string {
 func (a *App) expire(st statemachine.State) {
 	for a.work < batchWork/2 {
 		l := a.leases.next()
-		if l == nil || l.deadlineUS > a.meta.clockUS || a.revoke(l, st) != op.OK {
+		if l == nil || l.deadlineUS > a.meta.clockUS || a.revoke(a.leases.refresh(l), st) != op.OK {
 			return
 		}
 	}

@@ -19,6 +19,8 @@ type lease struct {
 	// checkedIn is the serial number of the last operation whose caller was found to be a writer of all the keys.
 	checkedIn uint64
 
+	// refreshed is the value of leases.detachments at the last call of refresh.
+	refreshed uint64
 	// leaves includes every leaf of the index that has a share of the lease. Call prune to remove the other elements.
 	leaves []*node
 	// keys is the number of keys that are attached to the lease, and keyBytes is their total length.
@@ -39,6 +41,10 @@ type leases struct {
 	byID     *btreemap.BTreeMap[uint64, *lease]
 	byExpiry *btreemap.BTreeMap[expiry, *lease]
 	owned    map[string]int // the number of leases of each owner
+
+	// detaching includes every leaf that has detached shares, and detachments counts the leaves ever added to it.
+	detaching   []*node
+	detachments uint64
 }
 
 func newLeases() leases {
@@ -58,10 +64,10 @@ func (ls *leases) get(id int64) *lease {
 		return nil
 	}
 	_, l, _ := ls.byID.Get(uint64(id))
-	return l
+	return ls.refresh(l)
 }
 
-// next returns the lease that expires first, or nil.
+// next returns the lease that expires first, or nil. Its totals may be too high until it is refreshed.
 func (ls *leases) next() *lease {
 	_, l, _ := ls.byExpiry.Min()
 	return l

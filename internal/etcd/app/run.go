@@ -74,7 +74,7 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 		case selected.live == 0:
 			return true
 		case run.Lease == 0:
-			c.detachAll(run.space)
+			a.leases.detachAll(c.node, run.space)
 		default:
 			c.detach(run.Lease, selected, run.space)
 		}

@@ -12,11 +12,26 @@ import (
 
 func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
 	const keys = 20_000
-	for lease, remove := range []*op.Op{request(del(prefix("n/"))), {Kind: op.KindRevoke, Lease: 1}} {
-		l := newLab(t).upgrade().as("north")
+	all, revoke := del(prefix("n/")), func(id int64) *op.Op { return &op.Op{Kind: op.KindRevoke, Lease: id} }
+	for name, c := range map[string]struct {
+		leases []int64 // The keys take turns among these.
+		remove []*op.Op
+	}{
+		"range":              {[]int64{0}, []*op.Op{request(all)}},
+		"leased range":       {[]int64{0, 1, 2}, []*op.Op{request(all)}},
+		"transaction":        {[]int64{1}, []*op.Op{request(txn(del(key("n/0000500")), all, all))}},
+		"revocation":         {[]int64{1}, []*op.Op{revoke(1)}},
+		"alternating leases": {[]int64{1, 2}, []*op.Op{revoke(1), revoke(2)}},
+	} {
+		l := newLab(t).upgrade().divide(8 << 20).as("north")
 		l.do(grant(1, 3600))
-		l.fill("n/", keys, int64(lease))
-		l.do(remove)
+		l.do(grant(2, 3600))
+		for i := range keys {
+			l.do(request(put(fmt.Sprintf("n/%07d", i), nil, c.leases[i%len(c.leases)])))
+		}
+		for _, o := range c.remove {
+			l.do(o)
+		}
 		o := events(l.app.meta.revision)
 		o.Spans = []op.Span{key("a"), prefix("z")}
 		if got := l.read(o).Events; len(got) > 0 || l.count("") > 0 {
@@ -28,8 +43,14 @@ func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
 				untouched += p.size
 			}
 		}
-		if untouched < keys*9/10 {
-			t.Errorf("with lease %d, %d of %d items were updated, want at most a tenth", lease, keys-untouched, keys)
+		l.app.index.walk(everything, 0, func(it *item) bool {
+			if it.deletedIn != 0 {
+				untouched--
+			}
+			return true
+		})
+		if untouched < keys*8/10 {
+			t.Errorf("%s: planning and deleting updated %d of %d items, want at most a fifth", name, keys-untouched, keys)
 		}
 	}
 }
@@ -62,9 +83,22 @@ func (m *deletionModel) step() {
 	switch lease, kind := m.random.Int64N(3), m.random.IntN(20); {
 	case kind < 10:
 		for i := from; i < to; i++ {
+			if kind < 4 {
+				lease = int64(i % 3)
+			}
 			name := fmt.Sprintf("n/%04d", i)
 			m.do(request(put(name, nil, lease)))
 			m.leaseOf[name] = lease
+		}
+	case kind < 13:
+		_, _, other := m.span()
+		spans := []op.Span{key(fmt.Sprintf("n/%04d", from+70)), span, key(fmt.Sprintf("n/%04d", from+140)), other}
+		for i, r := range m.do(request(txn(del(spans[0]), del(spans[1]), del(spans[2]), del(spans[3])))).Response.Responses {
+			before := len(m.leaseOf)
+			m.delete(func(name string) bool { return spans[i].Contains([]byte(name)) })
+			if want := before - len(m.leaseOf); int(r.Deleted) != want {
+				m.Fatalf("deletion %d of %s found %d keys, want %d", i, spans, r.Deleted, want)
+			}
 		}
 	case kind < 16 || lease == 0:
 		m.do(request(del(span)))
@@ -100,6 +134,8 @@ func (m *deletionModel) checkEvents(since int64, span op.Span) {
 func TestLargeDeletionsAgreeWithAMap(t *testing.T) {
 	override(t, &runKeys, 150)
 	override(t, &largeLease, 1000)
+	override(t, &fewShares, 1)
+	override(t, &detachedPerBatch, 0)
 	m := deletionModel{newLab(t).upgrade().as("north"), rand.New(rand.NewPCG(3, 4)), map[string]int64{}, nil}
 	m.do(grant(1, 3600))
 	m.do(grant(2, 3600))
@@ -115,6 +151,9 @@ func TestLargeDeletionsAgreeWithAMap(t *testing.T) {
 		}
 		for id := int64(1); id <= 2; id++ {
 			want := slices.DeleteFunc(slices.Sorted(maps.Keys(m.leaseOf)), func(k string) bool { return m.leaseOf[k] != id })
+			if held := m.app.leases.get(id); held.keys != len(want) || held.keyBytes != len(want)*len("n/0000") {
+				t.Fatalf("lease %d counts %d keys of %d bytes, want %d keys", id, held.keys, held.keyBytes, len(want))
+			}
 			if got := m.app.sortedKeys(m.app.leases.get(id)); !slices.Equal(got, want) {
 				t.Fatalf("after round %d, lease %d has the keys %q, want %q", round, id, got, want)
 			}

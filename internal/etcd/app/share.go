@@ -75,15 +75,6 @@ func (n *node) detach(id int64, keys tally, space int) {
 	}
 }
 
-// detachAll detaches all keys of the leaf n, which must be in the given space.
-func (n *node) detachAll(space int) {
-	for i := range n.shares {
-		s := &n.shares[i]
-		s.lease.count(-s.live, -s.keyBytes, space)
-	}
-	n.shares = nil
-}
-
 // count adds to the totals of l, unless l is nil.
 func (l *lease) count(keys, keyBytes, space int) {
 	if l == nil {
@@ -110,6 +101,7 @@ func (l *lease) countInSpace(keys, space int) {
 
 // prune removes duplicates from l.leaves, as well as the leaves that no longer hold keys of l.
 func (l *lease) prune() {
+	l.finishDetaching()
 	seen := make(map[*node]bool)
 	l.leaves = slices.DeleteFunc(l.leaves, func(n *node) bool {
 		if seen[n] || n.shareOf(l.id) == nil {
@@ -122,6 +114,7 @@ func (l *lease) prune() {
 
 // recountLeases counts the keys that each lease has in each space, after the prefixes of the spaces have changed.
 func (a *App) recountLeases() {
+	a.leases.continueDetaching(len(a.leases.detaching))
 	for _, l := range a.leases.byID.Ascend(btreemap.Min[uint64](), btreemap.Max[uint64]()) {
 		l.spaces = l.firstSpace[:0]
 	}

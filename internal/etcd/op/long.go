@@ -35,6 +35,13 @@ func ContinueRead(step, joined, result []byte) (next, all []byte) {
 	return nil, result
 }
 
+// IsBulkRead reports whether an encoded operation is part of a larger read: a long read, a page of a range, or an
+// extended read of events. It takes constant time.
+func IsBulkRead(b []byte) bool {
+	kind := KindOf(b)
+	return kind&^ExtendedBit == KindPage || kind == KindEvents|ExtendedBit || kind&longBits == longBits
+}
+
 // Comparisons returns the transaction q with nothing but its comparisons, including the nested ones.
 func (q *Request) Comparisons() Request {
 	nested := func(branch []Request) (txns []Request) {

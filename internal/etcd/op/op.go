@@ -114,7 +114,8 @@ type Op struct {
 	// rules_version 3, an operation that has one fails with ErrMalformed.
 	SentUS int64
 	// Extended selects the encoding that needs rules_version 3. It adds the Order and Lease of a Range, Compare.Checked
-	// and Best. It also allows larger transactions, and lets a Range count its keys without visiting them.
+	// and Best. It also allows larger transactions, and lets a Range count its keys without visiting them. In a
+	// read of events, it marks a bulk read; see [IsBulkRead].
 	Extended bool
 	// Long lets a replica continue an extended read by itself; see [ContinueRead]. A long read of KindRequest only
 	// advances its comparisons, as of the latest revision at which one was checked, and ends with ErrUnfinished.

@@ -4,6 +4,8 @@ package diff
 
 import (
 	"fmt"
+	"slices"
+	"sync"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -84,14 +86,22 @@ func startUsedCluster(b *testing.B, neighbour bool) (*cluster.Cluster, rangeBenc
 	return c, r
 }
 
-func (b rangeBench) grant(n int, ttl int64) (leases []clientv3.LeaseID) {
-	for range n {
-		lease, err := b.client.Grant(b.Context(), ttl)
-		if err != nil {
-			b.Fatal(err)
-		}
-		leases = append(leases, lease.ID)
+func (b rangeBench) grant(n int, ttl int64) []clientv3.LeaseID {
+	var group sync.WaitGroup
+	leases := make([]clientv3.LeaseID, n)
+	for part := range slices.Chunk(leases, n/256+1) {
+		group.Go(func() {
+			for i := range part {
+				lease, err := b.client.Grant(b.Context(), ttl)
+				if err != nil {
+					b.Error(err)
+					return
+				}
+				part[i] = lease.ID
+			}
+		})
 	}
+	group.Wait()
 	return leases
 }
 
