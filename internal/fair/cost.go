@@ -19,8 +19,9 @@ func Nominal(requests, bytes, signatures int) int64 {
 // counts the remainder four times as heavily as a Pacer.
 const gaugeShare = 4 * share
 
-// maxWaiver is the most work that Gauge.Waive waives at once.
-const maxWaiver = 250_000
+// Only an excess between these bounds is waived, and waivers cover at most 1/gaugeShare of the time. The lower bound
+// keeps everyday work from using them up.
+const minWaiver, maxWaiver = 10_000, 250_000
 
 func (c *Cost) tolerance() int64 { return 2 * Nominal(c.Requests, c.Bytes, 0) }
 
@@ -32,29 +33,27 @@ type Gauge struct {
 	paid   int64 // paid is like Account.paid.
 	each   int64 // each is the time that a recent request took. It rises at once, and falls gradually.
 	until  int64 // until is the end of the last period in which the owner was costly.
-	waived int64 // waived is like paid, for the work that Waive has waived.
+	waived int64 // waived is like paid, for the work that has been waived.
 }
 
-// Add records a measurement.
-func (g *Gauge) Add(now int64, c *Cost) {
+// Add records a measurement, and returns the excess for which the owner has to rest if it is costly.
+//
+// If the owner is moderate, an occasional large excess is waived, and is not expected of its next requests. Otherwise
+// all programs behind a proxy would wait eight times as long as one large deletion took. The owner still becomes
+// costly, because a backup cannot know whether the primary has waived the excess too.
+func (g *Gauge) Add(now int64, c *Cost, moderate bool) (excess int64) {
+	excess = c.Excess()
+	if waived := max(g.waived, now) + excess*gaugeShare; moderate && excess >= minWaiver &&
+		waived <= now+maxWaiver*gaugeShare {
+		g.waived, excess = waived, 0
+	} else {
+		g.each = max(c.Took/int64(max(c.Requests, 1)), g.each*3/4)
+	}
 	g.paid = min(max(g.paid, now)+(c.Took-c.tolerance())*gaugeShare, now+2*maxRest)
-	g.each = max(c.Took/int64(max(c.Requests, 1)), g.each*3/4)
 	if end := g.paid - burst*gaugeShare; end > now || g.until > now {
 		g.until = max(end, now)
 	}
-}
-
-// Waive returns the part of an excess for which the owner need not rest. The programs behind a proxy share an owner,
-// and would otherwise all wait eight times as long as one large deletion took. Waivers cover at most 1/gaugeShare of
-// the time, and are not spent on work that a Pacer tolerates anyway.
-func (g *Gauge) Waive(now, excess int64) int64 {
-	if excess < burst/2 {
-		return 0
-	}
-	g.waived = max(g.waived, now)
-	waiver := min(excess, maxWaiver-(g.waived-now)/gaugeShare)
-	g.waived += waiver * gaugeShare
-	return waiver
+	return excess
 }
 
 // CostlyUntil returns the time until which the owner is costly, which means that its requests take much longer than

@@ -7,16 +7,16 @@ func TestCheapRequestsDoNotExcuseEarlierDelays(t *testing.T) {
 	const second = 1_000_000
 	var g Gauge
 	cheap := &Cost{Requests: 1, Took: 1}
-	g.Add(10*second, cheap)
+	g.Add(10*second, cheap, false)
 	if got := g.CostlyUntil(); got > 0 {
 		t.Errorf("an owner with only cheap requests was costly until %d", got)
 	}
-	g.Add(20*second, &Cost{Requests: 1, Took: second / 10})
+	g.Add(20*second, &Cost{Requests: 1, Took: second / 10}, false)
 	want := g.CostlyUntil()
 	if want <= 20*second {
 		t.Fatalf("an expensive request at 20 s made its owner costly only until %d", want)
 	}
-	g.Add(30*second, cheap)
+	g.Add(30*second, cheap, false)
 	if got := g.CostlyUntil(); got != want {
 		t.Errorf("a cheap request moved the end of the costly period from %d to %d", want, got)
 	}
@@ -24,11 +24,11 @@ func TestCheapRequestsDoNotExcuseEarlierDelays(t *testing.T) {
 
 func TestWaiversCoverASmallShareOfTheTime(t *testing.T) {
 	const period = 64_000_000
-	for _, excess := range []int64{10_000, 100_000, 1_000_000} {
+	for _, excess := range []int64{10_000, 100_000, 250_000} {
 		var g Gauge
 		var total int64
 		for now := int64(0); now <= period; now += excess {
-			total += g.Waive(now, excess)
+			total += excess - g.Add(now, &Cost{Took: excess}, true)
 		}
 		if total < period/32 || total > period/32+250_000 {
 			t.Errorf("with an excess of %d µs each time, %d of %d µs were waived, want 1/32", excess, total, period)

@@ -89,5 +89,5 @@ func Fits(held, used, limit int) bool { return used < limit-limit/8 || 16*held <
 
 // Background is the prefix of the name under which a name's feeds and repeated answers are queued. Others can cause
 // that work, by writing or by replaying requests, so it must neither delay the name's reads nor make writers rest.
-// etcd's bulk reads are queued there too.
+// etcd's bulk reads are queued there too, so that they do not delay the name's small reads.
 const Background = "/"

@@ -33,11 +33,6 @@ func (r *Replica) nowUS() int64 { return int64(r.tick) * TickUS }
 
 func (r *Replica) isCostly(o *owner) bool { return r.nowUS() < o.gauge.CostlyUntil() }
 
-// isModerate reports whether o has stayed within its share of the time, and has no large backlog.
-func (r *Replica) isModerate(o *owner) bool {
-	return !o.account.Heavy(r.nowUS()) && o.requests <= flood
-}
-
 // isFlood reports whether g is part of a flood. Old groups are exempt, because the backups do not excuse floods.
 func (r *Replica) isFlood(o *owner, g *group) bool {
 	return o.requests > max(flood, floodFactor*(r.pend.requests-o.requests)) && r.serviceTime() < g.since+2*r.timeout()
@@ -113,13 +108,10 @@ func (r *Replica) chargeCosts(costs []fair.Cost) {
 	p, now := &r.pend, r.nowUS()
 	for _, c := range costs {
 		o := p.owner(c.Owner)
-		if o.gauge.Add(now, &c); r.isCostly(o) {
+		excess := o.gauge.Add(now, &c, !o.account.Heavy(now) && o.requests <= flood)
+		if r.isCostly(o) {
 			if c.Rival != "" {
 				p.pacer.Notice(c.Rival, now)
-			}
-			excess := c.Excess()
-			if r.isModerate(o) {
-				excess -= o.gauge.Waive(now, excess)
 			}
 			p.pacer.Charge(o.name, &o.account, now, excess)
 			if c.Excess() > sliceTicks*TickUS {
@@ -149,10 +141,8 @@ func (r *Replica) reviewHeld() {
 }
 
 // hasWorkFor reports whether a costly owner's pending requests would take more than so many ticks plus two round trips.
-// One expensive request says little about the others, so the result is false for a moderate owner.
 func (r *Replica) hasWorkFor(o *owner, ticks uint64) bool {
-	return r.isCostly(o) && !r.isModerate(o) &&
-		o.gauge.Expect(r.nowUS(), o.requests) > int64(ticks+2*r.ticksToQuorum())*TickUS
+	return r.isCostly(o) && o.gauge.Expect(r.nowUS(), o.requests) > int64(ticks+2*r.ticksToQuorum())*TickUS
 }
 
 // excuseCostly keeps the groups of costly owners from being timed, or from counting as a standing queue, because a

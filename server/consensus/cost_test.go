@@ -156,8 +156,12 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 		}, unproven},
 		"older rules": {"mallory", func(l *lab) { l.Replica.c.RulesVersion-- }, 1100},
 		"measured costs": {"mallory", func(l *lab) {
-			l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 10, Took: 100_000}})
+			l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 30, Took: 300_000}})
 		}, 5},
+		"waived costs": {"mallory", func(l *lab) {
+			l.pend.owner("mallory").proven = 1000
+			l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 10, Took: 100_000}})
+		}, unproven},
 	} {
 		l := newLab(t, 4, 0, func(c *Config) {
 			c.Limits.Signed, c.Limits.MaxBatch, c.Limits.MaxBatchBytes = true, 5000, 128<<10
