@@ -113,7 +113,7 @@ func (q *Queue) query() (t Task, ok bool) {
 }
 
 // nextLane returns the index in a.active of the lane whose turn it is, or -1 if all are resting or waiting for a task.
-// A heavy lane lets light ones pass, because with one query per turn, they would fall further and further behind.
+// Light lanes may pass a heavy one, because with only one query per turn they would fall further and further behind.
 func (q *Queue) nextLane(a *asker) int {
 	ready := func(l *lane) bool { return l.queries[0].after <= q.done && l.RestsUntil() <= q.now }
 	first := slices.IndexFunc(a.active, ready)

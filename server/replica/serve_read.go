@@ -49,14 +49,14 @@ func (x *executor) queueReads(asker int, owner string, refuse func(i int), reads
 // laneFor returns the name under which reads are queued. Bulk reads use their owner's background share, because the
 // programs behind a proxy share an owner, and their small reads must not wait for the pauses that follow bulk reads.
 func (x *executor) laneFor(owner string, reads ...*driver.Read) string {
-	app := x.r.stepper
-	if app != nil && slices.ContainsFunc(reads, func(r *driver.Read) bool { return app.IsBulkRead(r.Op) }) {
+	isBulk := func(r *driver.Read) bool { return x.r.stepper.IsBulkRead(r.Op) }
+	if x.r.stepper != nil && owner != "" && slices.ContainsFunc(reads, isBulk) {
 		return fair.Background + owner
 	}
 	return owner
 }
 
-// resumeRead continues a read whose batch has just been executed. Unless its owner is heavy, the read runs before the
+// resumeRead continues a read whose batch has just been executed. Unless its lane is heavy, the read runs before the
 // next batch, which makes it likely that all replicas answer from the same state.
 func (x *executor) resumeRead(asker int, r *driver.Read, refuse func(int)) {
 	lane := x.laneFor(r.Owner, r)

@@ -304,7 +304,7 @@ func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 }
 
 // servePage fetches the next page for watches that no other goroutine serves. It leaves only those in the set for which
-// neither the feed nor their stream is responsible afterwards.
+// neither the feed nor their stream is responsible afterwards. See store.fetch for the meaning of bulk.
 func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bulk bool) {
 	list, wanted, minBytes := slices.Collect(maps.Keys(watches)), filter{}, 0
 	wanted.add(watches)

@@ -1,21 +1,21 @@
 package app
 
 // Every key of a large range may have a lease of its own, and updating a million leases at once would delay all
-// clients. A run therefore only sets the shares of a leaf aside. They are subtracted from a lease's totals before that
-// lease is next used, or else by one of the following batches, so no result depends on when this happens.
+// clients. A run therefore only sets the holdings of a leaf aside. They are subtracted from a lease's totals before
+// that lease is next used, or else by a later batch, so no result depends on when this happens.
 
 var (
-	// A leaf with up to fewShares shares is detached at once.
-	fewShares = 2
-	// detachedPerBatch is the number of leaves whose detached shares each batch subtracts.
+	// A leaf with up to fewHoldings holdings is detached at once.
+	fewHoldings = 2
+	// detachedPerBatch is the number of leaves whose detached holdings each batch subtracts.
 	detachedPerBatch = 64
 )
 
 // detachAll detaches all keys of the leaf n, which must be in the given space, from their leases.
 func (ls *leases) detachAll(n *node, space int) {
 	n.finishDetaching()
-	n.shares, n.detached, n.detachedFrom = nil, n.shares, space
-	if len(n.detached) <= fewShares {
+	n.holdings, n.detached, n.detachedFrom = nil, n.holdings, space
+	if len(n.detached) <= fewHoldings {
 		n.finishDetaching()
 		return
 	}
@@ -49,6 +49,7 @@ func (ls *leases) continueDetaching(leaves int) {
 // refresh brings the totals of l up to date, unless l is nil, and returns l.
 func (ls *leases) refresh(l *lease) *lease {
 	if l != nil && len(ls.detaching) > 0 && l.refreshed != ls.detachments {
+		ls.continueDetaching(len(l.leaves) / 8) // Nobody pays for the walk over l.leaves, so it must not recur for long.
 		l.finishDetaching()
 		l.refreshed = ls.detachments
 	}

@@ -26,11 +26,11 @@ type node struct {
 
 	// The remaining fields are used only in leaves.
 
-	shares []share
-	// detached holds former shares, all in the space detachedFrom, that their leases still count; see detach.go.
-	detached     []share
+	holdings []holding
+	// detached holds former holdings, all in the space detachedFrom, that their leases still count; see detach.go.
+	detached     []holding
 	detachedFrom int
-	// pending holds the deletions, oldest first, that are reflected in the shares and the summary, but not yet in the
+	// pending holds the deletions, oldest first, that are reflected in the holdings and the summary, but not yet in the
 	// items. Call settle before reading the versions of the items, or moving them.
 	pending []*runPart
 	// deletedIn is the serial number of the last operation that planned to delete all the keys at once, and touchedIn is
@@ -63,7 +63,7 @@ type summary struct {
 
 // include adds existing keys to s.
 func (s *summary) include(keys tally, put stamp) {
-	s.tally.add(keys)
+	s.add(keys)
 	s.put = max(s.put, put)
 }
 
@@ -163,7 +163,7 @@ func (n *node) add(key []byte, s stamp, update func(*node, *item)) (previous sta
 	}
 	i := n.route(key)
 	c := &n.children[i]
-	previous, growth = c.node.add(key, s, update)
+	previous, growth = c.add(key, s, update)
 	switch {
 	case c.size() == fanout:
 		n.split(i)
@@ -186,10 +186,10 @@ func (n *node) split(i int) {
 		right.first = right.items[0].key
 		for i := range right.items {
 			if it := &right.items[i]; it.lease != 0 {
-				right.addShare(share{it.lease, left.reduceShare(it.lease, it.tally()), it.tally()})
+				right.addHolding(holding{it.lease, left.reduceHolding(it.lease, it.tally()), it.tally()})
 			}
 		}
-		left.shares = slices.Clone(left.shares)
+		left.holdings = slices.Clone(left.holdings)
 	} else {
 		left.children, right.children = slices.Clone(left.children[:half]), slices.Clone(left.children[half:])
 		right.first = right.children[0].first
@@ -227,8 +227,9 @@ func (n *node) remove(key []byte) {
 type walker struct {
 	visit func(*item) bool
 	leaf  *node // leaf holds the item that is being visited.
-	space int   // space is its space, or -1. Only App.walkSpaces sets it.
-	// whole, if set, is offered each leaf inside the span, unsettled. If it returns true, those keys count as skipped.
+	space int   // space is its space, or -1. See App.walkSpaces.
+	// whole, if set, is offered the leaves that have existing keys, except at the bounds of the span. They may not be
+	// settled. If it returns true, their keys count as skipped.
 	whole func(*child) bool
 	// The walker skips the keys whose last version is a deletion before since, or a put before known. It counts the
 	// latter in skipped.
@@ -300,7 +301,12 @@ func (w *walker) subtree(n *node, start, end []byte) bool {
 		inside := start == nil && end == nil
 		if c.deleted < w.since && (c.live == 0 || inside && (c.put < w.known || w.takes(c))) {
 			w.skipped += c.live
-		} else if more = w.subtree(c.node, start, end); w.deletes {
+			continue
+		}
+		before := w.skipped
+		more = w.subtree(c.node, start, end)
+		// If all keys were known, a revocation may have left c.put too high. Nobody pays for such a visit, so correct it.
+		if w.deletes || inside && w.known != 0 && w.skipped-before == c.live {
 			c.summary = c.summarize()
 		}
 	}

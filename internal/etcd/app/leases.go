@@ -21,7 +21,7 @@ type lease struct {
 
 	// refreshed is the value of leases.detachments at the last call of refresh.
 	refreshed uint64
-	// leaves includes every leaf of the index that has a share of the lease. Call prune to remove the other elements.
+	// leaves includes every leaf of the index that has a holding of the lease. Call prune to remove the other elements.
 	leaves []*node
 	// keys is the number of keys that are attached to the lease, and keyBytes is their total length.
 	keys, keyBytes int
@@ -42,7 +42,7 @@ type leases struct {
 	byExpiry *btreemap.BTreeMap[expiry, *lease]
 	owned    map[string]int // the number of leases of each owner
 
-	// detaching includes every leaf that has detached shares, and detachments counts the leaves ever added to it.
+	// detaching includes every leaf that has detached holdings, and detachments counts the leaves ever added to it.
 	detaching   []*node
 	detachments uint64
 }

@@ -30,7 +30,7 @@ func (c *child) selected(lease int64) tally {
 	if lease == 0 {
 		return c.tally
 	}
-	if s := c.shareOf(lease); s != nil {
+	if s := c.holdingOf(lease); s != nil {
 		return s.tally
 	}
 	return tally{}

@@ -134,7 +134,7 @@ func (m *deletionModel) checkEvents(since int64, span op.Span) {
 func TestLargeDeletionsAgreeWithAMap(t *testing.T) {
 	override(t, &runKeys, 150)
 	override(t, &largeLease, 1000)
-	override(t, &fewShares, 1)
+	override(t, &fewHoldings, 1)
 	override(t, &detachedPerBatch, 0)
 	m := deletionModel{newLab(t).upgrade().as("north"), rand.New(rand.NewPCG(3, 4)), map[string]int64{}, nil}
 	m.do(grant(1, 3600))
@@ -168,5 +168,23 @@ func TestLargeDeletionsAgreeWithAMap(t *testing.T) {
 			m.do(compact(m.app.meta.revision))
 			m.idle(25 * secondUS)
 		}
+	}
+}
+
+// Skipping unchanged keys is not charged, so it must not keep visiting the leaves whose newest keys have been revoked.
+func TestAComparisonForgetsTheRevisionsOfRevokedKeys(t *testing.T) {
+	override(t, &largeLease, 30)
+	l := newLab(t).upgrade()
+	l.do(grant(1, 3600))
+	l.fill("k", 1000, 0)
+	next := l.app.meta.revision + 1
+	for i := 0; i < 1000; i += 20 {
+		l.do(request(put(fmt.Sprintf("k%07d", i), nil, 1)))
+	}
+	l.do(&op.Op{Kind: op.KindRevoke, Lease: 1})
+	older := op.Compare{Span: everything, Target: op.TargetMod, Relation: op.Less, Number: next}
+	holds := l.do(extended(op.Request{Kind: op.Txn, Compares: []op.Compare{older}})).Response.Succeeded
+	if newest := l.app.index.root.summarize().put.position().Revision; !holds || newest >= next {
+		t.Errorf("the comparison returned %t, and the index still reports a put at revision %d", holds, newest)
 	}
 }

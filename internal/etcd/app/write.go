@@ -84,8 +84,8 @@ func (a *App) indexChange(c *change, at op.Position, st statemachine.View) bool 
 		if c.oldSize, it.size, it.lease = it.size, 0, c.Lease; c.kind == putRecord {
 			it.size, it.create, it.version = charge(&c.Pair), c.Create, c.Version
 		}
-		// Attaching first keeps the share in place if the lease stays the same.
-		leaf.attach(share{c.Lease, a.leases.get(c.Lease), it.tally()}, c.space)
+		// Attaching first keeps the holding in place if the lease stays the same.
+		leaf.attach(holding{c.Lease, a.leases.get(c.Lease), it.tally()}, c.space)
 		leaf.detach(oldLease, old, c.space)
 	})
 	return true

@@ -12,8 +12,8 @@ import (
 // of its leases. A run can therefore take a leaf's keys away from their leases without visiting the items, even if the
 // keys of different leases alternate.
 
-// A share describes the keys of one leaf that are attached to one lease. It is never empty.
-type share struct {
+// A holding describes the keys of one leaf that are attached to one lease. It is never empty.
+type holding struct {
 	id int64
 	// lease is nil while Restored passes through the history of a lease that has been revoked.
 	lease *lease
@@ -23,23 +23,23 @@ type share struct {
 // A spaceCount is the number of keys that a lease has in one space.
 type spaceCount struct{ space, keys int }
 
-// shareOf returns the share of the lease with the given id, or nil.
-func (n *node) shareOf(id int64) *share {
-	for i := range n.shares {
-		if n.shares[i].id == id {
-			return &n.shares[i]
+// holdingOf returns the holding of the lease with the given id, or nil.
+func (n *node) holdingOf(id int64) *holding {
+	for i := range n.holdings {
+		if n.holdings[i].id == id {
+			return &n.holdings[i]
 		}
 	}
 	return nil
 }
 
-// addShare adds keys to the share of their lease.
-func (n *node) addShare(added share) {
-	if s := n.shareOf(added.id); s != nil {
+// addHolding adds keys to the holding of their lease.
+func (n *node) addHolding(added holding) {
+	if s := n.holdingOf(added.id); s != nil {
 		s.add(added.tally)
 		return
 	}
-	n.shares = append(n.shares, added)
+	n.holdings = append(n.holdings, added)
 	if l := added.lease; l != nil {
 		if len(l.leaves) == cap(l.leaves) { // Doubling the room spreads the cost of pruning over the additions.
 			l.prune()
@@ -49,21 +49,21 @@ func (n *node) addShare(added share) {
 	}
 }
 
-// reduceShare removes keys from the share of the lease with the given id, and returns that lease.
-func (n *node) reduceShare(id int64, keys tally) *lease {
-	s := n.shareOf(id)
-	l, last := s.lease, len(n.shares)-1
+// reduceHolding removes keys from the holding of the lease with the given id, and returns that lease.
+func (n *node) reduceHolding(id int64, keys tally) *lease {
+	s := n.holdingOf(id)
+	l, last := s.lease, len(n.holdings)-1
 	if s.subtract(keys); s.live == 0 {
-		*s = n.shares[last]
-		n.shares = slices.Delete(n.shares, last, last+1)
+		*s = n.holdings[last]
+		n.holdings = slices.Delete(n.holdings, last, last+1)
 	}
 	return l
 }
 
 // attach adds keys of the leaf n, which are all in the given space, to their lease if they have one.
-func (n *node) attach(keys share, space int) {
+func (n *node) attach(keys holding, space int) {
 	if keys.id != 0 {
-		n.addShare(keys)
+		n.addHolding(keys)
 		keys.lease.count(keys.live, keys.keyBytes, space)
 	}
 }
@@ -71,7 +71,7 @@ func (n *node) attach(keys share, space int) {
 // detach undoes attach.
 func (n *node) detach(id int64, keys tally, space int) {
 	if id != 0 {
-		n.reduceShare(id, keys).count(-keys.live, -keys.keyBytes, space)
+		n.reduceHolding(id, keys).count(-keys.live, -keys.keyBytes, space)
 	}
 }
 
@@ -104,7 +104,7 @@ func (l *lease) prune() {
 	l.finishDetaching()
 	seen := make(map[*node]bool)
 	l.leaves = slices.DeleteFunc(l.leaves, func(n *node) bool {
-		if seen[n] || n.shareOf(l.id) == nil {
+		if seen[n] || n.holdingOf(l.id) == nil {
 			return true
 		}
 		seen[n] = true
@@ -126,7 +126,7 @@ func (a *App) recountLeases() {
 		return true
 	}
 	w.whole = func(c *child) bool {
-		for _, s := range c.shares {
+		for _, s := range c.holdings {
 			if s.lease != nil {
 				s.lease.countInSpace(s.live, w.space)
 			}
