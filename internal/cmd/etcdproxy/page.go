@@ -45,13 +45,12 @@ type page struct {
 // fetch reads the page of events that starts at the given revision. See store.readAt for the meaning of batch. If
 // there are enough events, they add up to at least minBytes.
 //
-// bulk says whether the first read is a bulk read. Further reads are, except for those of the feed, for which all
-// watches wait.
+// bulk says whether the first read is a bulk read. Further reads always are.
 func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, minBytes int, bulk bool) (*page, error) {
 	p, size := &page{from: from}, 0
 	read := op.Op{Kind: op.KindEvents, At: op.Position{Revision: from}, Spans: f.spans, PrevKV: f.prevKV}
 	large := context.WithValue(ctx, request.LargeResult{}, true)
-	for ; ; bulk = minBytes != partly {
+	for ; ; bulk = true {
 		read.Extended = bulk && s.extended.Load()
 		if size >= responseBytes { // Otherwise a slow link would make the client ask several replicas for each page.
 			ctx = large

@@ -49,7 +49,7 @@ func (r *reader) events(o *op.Op, result *op.Result) {
 			continue
 		}
 		// Other reads of the same name wait for this one, so leave the rest of a large deletion to bulk reads.
-		large := !o.Extended && at.Index > 0 && rec.kind == runRecord && len(r.app.page.events) >= 4*int(runKeys)
+		large := !o.Extended && at.Index > 0 && rec.kind == runRecord && len(r.app.page.events) >= int(runKeys)
 		if large || r.left.work <= 0 || !r.takeEvents(o, &rec, at, matchCost) {
 			result.More = true
 			break

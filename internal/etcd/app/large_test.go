@@ -216,8 +216,8 @@ func TestTheEventsOfALargeDeletionLeaveLittleGarbage(t *testing.T) {
 		o := events(l.app.meta.revision)
 		o.PrevKV = prevKV
 		first := l.read(o)
-		if op.IsBulkRead(o.Encode()) || len(first.Events) != 4*int(runKeys) {
-			t.Fatalf("the first page has %d events, want an ordinary read of four runs", len(first.Events))
+		if op.IsBulkRead(o.Encode()) || len(first.Events) != int(runKeys) {
+			t.Fatalf("the first page has %d events, want an ordinary read of one run", len(first.Events))
 		}
 		o.At, o.Extended = first.Next, true
 		if got := len(l.read(o).Events); !op.IsBulkRead(o.Encode()) || got < 3000 {
