@@ -237,15 +237,14 @@ func (p *plan) delete(span op.Span) (keys int64) {
 		}
 		return p.checkLimits() == op.OK
 	}
+	// Keys that are deleted again are still visited. Otherwise a request could use up a whole batch's work in too little
+	// time for the primary to pause its owner.
 	w.whole = func(c *child) bool {
-		switch {
-		case c.deletedIn == a.serial:
-			p.overlap += c.live
-		case inRuns && c.touchedIn != a.serial && extendRun(p.changes[first:], c.tally, w.space):
-			c.deletedIn, keys = a.serial, keys+int64(c.live)
-		default:
+		fresh := c.deletedIn != a.serial && c.touchedIn != a.serial
+		if !inRuns || !fresh || !extendRun(p.changes[first:], c.tally, w.space) {
 			return false
 		}
+		c.deletedIn, keys = a.serial, keys+int64(c.live)
 		return true
 	}
 	p.walkWithPuts(&w, span)
