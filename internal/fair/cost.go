@@ -43,9 +43,9 @@ type Gauge struct {
 // costly, because a backup cannot know whether the primary has waived the excess too.
 func (g *Gauge) Add(now int64, c *Cost, moderate bool) (excess int64) {
 	excess = c.Excess()
-	if waived := max(g.waived, now) + excess*gaugeShare; moderate && excess >= minWaiver &&
-		waived <= now+maxWaiver*gaugeShare {
-		g.waived, excess = waived, 0
+	// A waiver may overdraw the allowance, so that a few small ones do not rule out a large one for seconds.
+	if moderate && excess >= minWaiver && excess <= maxWaiver && g.waived < now+maxRest {
+		g.waived, excess = max(g.waived, now)+excess*gaugeShare, 0
 	} else {
 		g.each = max(c.Took/int64(max(c.Requests, 1)), g.each*3/4)
 	}

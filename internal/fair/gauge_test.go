@@ -30,8 +30,18 @@ func TestWaiversCoverASmallShareOfTheTime(t *testing.T) {
 		for now := int64(0); now <= period; now += excess {
 			total += excess - g.Add(now, &Cost{Took: excess}, true)
 		}
-		if total < period/32 || total > period/32+250_000 {
+		if total < period/32 || total > period/32+125_000+excess {
 			t.Errorf("with an excess of %d µs each time, %d of %d µs were waived, want 1/32", excess, total, period)
 		}
+	}
+}
+
+func TestALargeExcessIsWaivedSoonAfterManySmallOnes(t *testing.T) {
+	var g Gauge
+	for range 100 {
+		g.Add(0, &Cost{Took: 20_000}, true)
+	}
+	if excess := g.Add(1_000_000, &Cost{Took: 200_000}, true); excess != 0 {
+		t.Errorf("a second later, the owner has to rest for an excess of %d µs", excess)
 	}
 }
