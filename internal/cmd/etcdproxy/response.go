@@ -67,8 +67,22 @@ func (j *joiner) join(ctx context.Context, page *op.Op, r *op.Response) error {
 		pages, r.Count, r.Rest = append(pages, more.Pairs), r.Count+more.Count, more.Rest
 		page = more.NextPage(&page.Request)
 	}
-	r.Pairs = slices.Concat(pages...)
+	r.Pairs = concatPages(pages)
 	return nil
+}
+
+// concatPages is like slices.Concat. That function clears its whole result in one step that cannot be preempted, so a
+// garbage collection that began meanwhile would stall all callers.
+func concatPages(pages [][]op.Pair) []op.Pair {
+	size := 0
+	for _, page := range pages {
+		size += len(page)
+	}
+	all := make([]op.Pair, 0, size)
+	for _, page := range pages {
+		all = append(all, page...)
+	}
+	return all
 }
 
 func (j *joiner) reserve(pairs []op.Pair) error {
