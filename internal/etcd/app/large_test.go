@@ -208,7 +208,7 @@ func TestAPageWithInventedCandidatesIsRefused(t *testing.T) {
 
 // A replica collects its whole heap after a few dozen MiB of garbage, and that delays all clients.
 func TestTheEventsOfALargeDeletionLeaveLittleGarbage(t *testing.T) {
-	const keys = 8000
+	keys := int(runKeys) + 3000
 	l := newLab(t).upgrade().as("north")
 	l.fill("n/", keys, 0)
 	l.do(request(del(prefix("n/"))))
@@ -220,8 +220,8 @@ func TestTheEventsOfALargeDeletionLeaveLittleGarbage(t *testing.T) {
 			t.Fatalf("the first page has %d events, want an ordinary read of one run", len(first.Events))
 		}
 		o.At, o.Extended = first.Next, true
-		if got := len(l.read(o).Events); !op.IsBulkRead(o.Encode()) || got < 3000 {
-			t.Fatalf("the second page has %d events, want a bulk read of at least 3000", got)
+		if got := len(l.read(o).Events); !op.IsBulkRead(o.Encode()) || got != 3000 {
+			t.Fatalf("the second page has %d events, want a bulk read of 3000", got)
 		}
 		data := o.Encode()
 		if n := testing.AllocsPerRun(10, func() { l.app.Read(data, l.store, nil) }); n > 10 {

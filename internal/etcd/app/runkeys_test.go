@@ -43,14 +43,18 @@ func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
 				untouched += p.size
 			}
 		}
+		if untouched < keys*9/10 {
+			t.Errorf("%s: %d of %d items were updated, want at most a tenth", name, keys-untouched, keys)
+		}
+		marked := 0
 		l.app.index.walk(everything, 0, func(it *item) bool {
 			if it.deletedIn != 0 {
-				untouched--
+				marked++
 			}
 			return true
 		})
-		if untouched < keys*8/10 {
-			t.Errorf("%s: planning and deleting updated %d of %d items, want at most a fifth", name, keys-untouched, keys)
+		if marked > keys/10 {
+			t.Errorf("%s: planning marked %d of %d items, want at most a tenth", name, marked, keys)
 		}
 	}
 }
