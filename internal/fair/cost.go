@@ -28,26 +28,37 @@ func (c *Cost) tolerance() int64 { return 2 * Nominal(c.Requests, c.Bytes, 0) }
 // Excess returns the part of the time for which a costly owner has to rest.
 func (c *Cost) Excess() int64 { return max(c.Took-2*c.tolerance(), 0) }
 
+// concentrated reports whether the work is out of all proportion to the size of the requests. That is true of a large
+// deletion, but not of a bulk load.
+func (c *Cost) concentrated() bool { return c.Excess() >= max(minWaiver, 32*c.tolerance()) }
+
 // A Gauge learns what an owner's requests cost, since applications do not declare that.
 type Gauge struct {
 	paid   int64 // paid is like Account.paid.
 	each   int64 // each is the time that a recent request took. It rises at once, and falls gradually.
 	until  int64 // until is the end of the last period in which the owner was costly.
 	waived int64 // waived is like paid, for the work that has been waived.
+	repeat int64 // repeat is the time until which concentrated work counts as a repetition of some that was not waived.
 }
+
+// StandsOut reports whether c is concentrated, unlike the work for which the owner has recently been charged.
+func (g *Gauge) StandsOut(now int64, c *Cost) bool { return c.concentrated() && now >= g.repeat }
 
 // Add records a measurement, and returns the excess for which the owner has to rest if it is costly.
 //
-// If the owner is moderate, an occasional large excess is waived, and is not expected of its next requests. Otherwise
-// all programs behind a proxy would wait eight times as long as one large deletion took. The owner still becomes
-// costly, because a backup cannot know whether the primary has waived the excess too.
-func (g *Gauge) Add(now int64, c *Cost, moderate bool) (excess int64) {
+// If such work is only occasional, a large excess is waived, and is not expected of the owner's next requests.
+// Otherwise all programs behind a proxy would wait eight times as long as one large deletion took. The owner still
+// becomes costly, because a backup cannot know whether the primary has waived the excess too.
+func (g *Gauge) Add(now int64, c *Cost, occasional bool) (excess int64) {
 	excess = c.Excess()
 	// A waiver may overdraw the allowance, so that a few small ones do not rule out a large one for seconds.
-	if moderate && excess >= minWaiver && excess <= maxWaiver && g.waived < now+maxRest {
+	if occasional && excess >= minWaiver && excess <= maxWaiver && g.waived < now+maxRest {
 		g.waived, excess = max(g.waived, now)+excess*gaugeShare, 0
 	} else {
 		g.each = max(c.Took/int64(max(c.Requests, 1)), g.each*3/4)
+		if c.concentrated() {
+			g.repeat = min(max(g.repeat, now+memory)+excess*share, now+memory+maxRest)
+		}
 	}
 	g.paid = min(max(g.paid, now)+(c.Took-c.tolerance())*gaugeShare, now+2*maxRest)
 	if end := g.paid - burst*gaugeShare; end > now || g.until > now {

@@ -108,7 +108,8 @@ func (r *Replica) chargeCosts(costs []fair.Cost) {
 	p, now := &r.pend, r.nowUS()
 	for _, c := range costs {
 		o := p.owner(c.Owner)
-		excess := o.gauge.Add(now, &c, !o.account.Heavy(now) && o.requests <= flood)
+		occasional := o.requests <= flood && (!o.account.Heavy(now) || o.gauge.StandsOut(now, &c))
+		excess := o.gauge.Add(now, &c, occasional)
 		if r.isCostly(o) {
 			if c.Rival != "" {
 				p.pacer.Notice(c.Rival, now)

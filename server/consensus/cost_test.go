@@ -290,3 +290,29 @@ func TestOnlyRepeatedExpensiveRequestsHoldBackTheirOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestALargeDeletionDirectlyAfterABulkLoadCausesNoPause(t *testing.T) {
+	load := fair.Cost{Owner: "proxy", Requests: 16, Bytes: 200_000, Took: 50_000}
+	deletion := fair.Cost{Owner: "proxy", Requests: 17, Bytes: 2000, Took: 50_000}
+	for name, c := range map[string]struct {
+		earlier, last fair.Cost
+		wantPaused    bool
+	}{
+		"a deletion after a load":    {load, deletion, false},
+		"a load that goes on":        {load, load, true},
+		"a deletion after deletions": {deletion, deletion, true},
+	} {
+		l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed = true })
+		l.Replica.c.RulesVersion = costRules
+		for range 200 {
+			l.chargeCosts([]fair.Cost{c.earlier})
+			l.tick += uint64(c.earlier.Took / TickUS)
+		}
+		c.last.Rival = "alice"
+		l.chargeCosts([]fair.Cost{c.last})
+		l.pend.addGroup(l.pend.client([]byte("proxy")), signedBy(9, "proxy", 0, "x"), []uint64{0}, -1)
+		if paused := gathered(l)["proxy"] == 0; paused != c.wantPaused {
+			t.Errorf("%s: paused=%t, want %t", name, paused, c.wantPaused)
+		}
+	}
+}

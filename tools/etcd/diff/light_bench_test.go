@@ -29,7 +29,6 @@ type lightCallers struct {
 func (b rangeBench) besideLightCallers(name string, work func()) {
 	// The callers stand for other programs, which do not stall while this one collects the garbage of a million events.
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	time.Sleep(2 * time.Second) // A bulk load is followed by a pause of its own.
 	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
 	b.client = cluster.Client(b, b.client.Endpoints()[0])
