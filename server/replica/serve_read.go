@@ -50,10 +50,17 @@ func (x *executor) queueReads(asker int, owner string, refuse func(i int), reads
 // programs behind a proxy share an owner, and their small reads must not wait for the pauses that follow bulk reads.
 func (x *executor) laneFor(owner string, reads ...*driver.Read) string {
 	isBulk := func(r *driver.Read) bool { return x.r.stepper.IsBulkRead(r.Op) }
-	if x.r.stepper != nil && owner != "" && slices.ContainsFunc(reads, isBulk) {
-		return fair.Background + owner
+	if x.r.stepper != nil && slices.ContainsFunc(reads, isBulk) {
+		return bulkLane(owner)
 	}
 	return owner
+}
+
+func bulkLane(owner string) string {
+	if owner == "" { // Reads that belong to no name share one lane.
+		return ""
+	}
+	return fair.Background + owner
 }
 
 // resumeRead continues a read whose batch has just been executed. Unless its lane is heavy, the read runs before the
@@ -174,7 +181,7 @@ func (b backend) continueRead(r *longRead, step, joined []byte) {
 			r.answer(b.withResult(r.out, all, ok))
 		}
 	}
-	if !b.exec.askFor(b.o.Index, fair.Background+r.caller, readCost+len(step)+len(joined), take) {
+	if !b.exec.askFor(b.o.Index, bulkLane(r.caller), readCost+len(step)+len(joined), take) {
 		r.answer(r.out)
 	}
 }
