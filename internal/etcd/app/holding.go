@@ -116,7 +116,7 @@ func (l *lease) prune() {
 func (a *App) recountLeases() {
 	a.leases.continueDetaching(len(a.leases.detaching))
 	for _, l := range a.leases.byID.Ascend(btreemap.Min[uint64](), btreemap.Max[uint64]()) {
-		l.spaces = l.firstSpace[:0]
+		l.spaces = l.spaces[:0]
 	}
 	w := walker{since: never}
 	w.visit = func(it *item) bool {

@@ -1,10 +1,6 @@
 package app
 
-import (
-	"slices"
-
-	"github.com/pbft-go/pbft/internal/etcd/op"
-)
+import "slices"
 
 // fanout is the maximum number of items or children in a node.
 const fanout = 64
@@ -221,94 +217,4 @@ func (n *node) remove(key []byte) {
 		*c.node = node{} // A lease may still point to the node, and must not keep its arrays alive.
 		n.children = slices.Delete(n.children, i, i+1)
 	}
-}
-
-// A walker calls visit for the items in a span, in the order of their keys, until visit returns false.
-type walker struct {
-	visit func(*item) bool
-	leaf  *node // leaf holds the item that is being visited.
-	space int   // space is its space, or -1. See App.walkSpaces.
-	// whole, if set, is offered the leaves that have existing keys, except at the bounds of the span. They may not be
-	// settled. If it returns true, their keys count as skipped.
-	whole func(*child) bool
-	// The walker skips the keys whose last version is a deletion before since, or a put before known. It counts the
-	// latter in skipped.
-	since, known stamp
-	skipped      int
-	backward     bool
-	deletes      bool // deletes allows visit and whole to delete their keys. No other change to the index is allowed.
-}
-
-func (x *index) walk(span op.Span, since stamp, visit func(*item) bool) {
-	(&walker{since: since, visit: visit}).walk(x, span)
-}
-
-func (w *walker) walk(x *index, span op.Span) {
-	switch {
-	case span.Single():
-		if leaf, it := x.locate(span.Key); it != nil {
-			w.leaf = leaf
-			w.item(it)
-		}
-	case span.Unbounded():
-		w.subtree(&x.root, span.Key, nil)
-	default:
-		w.subtree(&x.root, span.Key, span.End)
-	}
-}
-
-func (w *walker) item(it *item) bool {
-	if it.last.exists() && it.last < w.known {
-		w.skipped++
-		return true
-	}
-	return !it.last.exists() && it.last < w.since || w.visit(it)
-}
-
-func (w *walker) takes(c *child) bool { return w.whole != nil && len(c.children) == 0 && w.whole(c) }
-
-// subtree visits the keys from start up to end. A nil bound means that there is none within this subtree.
-func (w *walker) subtree(n *node, start, end []byte) bool {
-	n.settle()
-	w.leaf = n
-	from, to, more := 0, n.size()-1, true
-	if start != nil {
-		from, _ = n.search(start)
-		from += n.route(start) // A node has either items or children, so one of the two terms is 0.
-	}
-	if end != nil && len(n.children) > 0 {
-		to = n.route(end)
-	} else if end != nil {
-		to, _ = n.search(end)
-		to--
-	}
-	for k := from; k <= to && more; k++ {
-		i := k
-		if w.backward {
-			i = from + to - k
-		}
-		if len(n.children) == 0 {
-			more = w.item(&n.items[i])
-			continue
-		}
-		c, start, end := &n.children[i], start, end
-		if i > from {
-			start = nil
-		}
-		if i < to {
-			end = nil
-		}
-		inside := start == nil && end == nil
-		if c.deleted < w.since && (c.live == 0 || inside && (c.put < w.known || w.takes(c))) {
-			w.skipped += c.live
-			continue
-		}
-		before := w.skipped
-		more = w.subtree(c.node, start, end)
-		// If all keys were known, a revocation may have left c.put too high. Nobody pays for such a visit, so correct it.
-		if w.deletes || inside && w.known != 0 && w.skipped-before == c.live {
-			c.summary = c.summarize()
-		}
-	}
-	return more
 }

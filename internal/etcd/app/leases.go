@@ -25,10 +25,8 @@ type lease struct {
 	leaves []*node
 	// keys is the number of keys that are attached to the lease, and keyBytes is their total length.
 	keys, keyBytes int
-	// spaces lists the spaces in which the lease has keys, in ascending order. It starts out in firstSpace, which saves
-	// a large deletion one cache miss for each lease.
-	spaces     []spaceCount
-	firstSpace [1]spaceCount
+	// spaces lists the spaces in which the lease has keys, in ascending order.
+	spaces []spaceCount
 }
 
 // An expiry orders leases by their deadlines, and then by their ids.
@@ -74,7 +72,6 @@ func (ls *leases) next() *lease {
 }
 
 func (ls *leases) add(l *lease) {
-	l.spaces = l.firstSpace[:0]
 	ls.owned[l.owner]++
 	ls.byID.ReplaceOrInsert(uint64(l.id), l)
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)

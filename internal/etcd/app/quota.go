@@ -82,38 +82,6 @@ func (a *App) loadSpaces(st statemachine.View) {
 	}
 }
 
-// walkSpaces is like w.walk over the existing keys, but takes the spaces, and the gaps between them, one at a time. It
-// keeps w.space up to date, so that the walker need not read a key, and suffer a cache miss, to learn its space.
-func (a *App) walkSpaces(w *walker, span op.Span) {
-	for {
-		var end []byte
-		if w.space = a.spaces.Find(span.Key); w.space >= 0 {
-			end = statemachine.PrefixEnd([]byte(a.spaces[w.space].Prefix))
-		} else if next, _ := slices.BinarySearchFunc(a.spaces, string(span.Key), comparePrefix); next < len(a.spaces) {
-			end = []byte(a.spaces[next].Prefix)
-		}
-		if end == nil || !span.Contains(end) {
-			w.walk(&a.index, span)
-			return
-		}
-		if !w.subtree(&a.index.root, span.Key, end) {
-			return
-		}
-		// Skip the empty spaces, because the work that is charged does not cover them.
-		rest := op.Span{Key: end, End: span.End}
-		span.Key = nil
-		a.index.walk(rest, never, func(it *item) bool {
-			span.Key = []byte(it.key)
-			return false
-		})
-		if span.Key == nil {
-			return
-		}
-	}
-}
-
-func comparePrefix(s statemachine.Space, key string) int { return strings.Compare(s.Prefix, key) }
-
 func (a *App) measure(st statemachine.View, prefix string) (u usage) {
 	a.index.walk(op.Span{Key: []byte(prefix), End: []byte{0}}, 0, func(it *item) bool {
 		if !strings.HasPrefix(it.key, prefix) {
