@@ -51,7 +51,7 @@ func (j *joiner) join(ctx context.Context, page *op.Op, r *op.Response) error {
 		return nil
 	}
 	// The pages are joined at the end, because the copying of a large, growing slice can stall the whole proxy.
-	pages := [][]op.Pair{r.Pairs}
+	var pages [][]op.Pair
 	for page != nil {
 		result, err := j.readPage(ctx, page)
 		if err != nil && j.wrote { // Any other error would tell the caller that nothing has changed.
@@ -67,18 +67,20 @@ func (j *joiner) join(ctx context.Context, page *op.Op, r *op.Response) error {
 		pages, r.Count, r.Rest = append(pages, more.Pairs), r.Count+more.Count, more.Rest
 		page = more.NextPage(&page.Request)
 	}
-	r.Pairs = concatPages(pages)
+	r.Pairs = appendPages(r.Pairs, pages)
 	return nil
 }
 
-// concatPages is like slices.Concat. That function clears its whole result in one step that cannot be preempted, so a
-// garbage collection that began meanwhile would stall all callers.
-func concatPages(pages [][]op.Pair) []op.Pair {
-	size := 0
+// appendPages appends the pages to all, which it grows at most once. It avoids slices.Grow, which clears the new space
+// in one step that cannot be preempted, so that a garbage collection that began meanwhile would stall all callers.
+func appendPages(all []op.Pair, pages [][]op.Pair) []op.Pair {
+	size := len(all)
 	for _, page := range pages {
 		size += len(page)
 	}
-	all := make([]op.Pair, 0, size)
+	if size > cap(all) {
+		all = append(make([]op.Pair, 0, max(size, len(all)+len(all)/4)), all...)
+	}
 	for _, page := range pages {
 		all = append(all, page...)
 	}
