@@ -2,6 +2,7 @@ package etcdproxy
 
 import (
 	"context"
+	"runtime"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -71,18 +72,24 @@ func (j *joiner) join(ctx context.Context, page *op.Op, r *op.Response) error {
 	return nil
 }
 
-// appendPages appends the pages to all, which it grows at most once. It avoids slices.Grow, which clears the new space
-// in one step that cannot be preempted, so that a garbage collection that began meanwhile would stall all callers.
+// appendPages appends the pages to all, which it grows at most once.
+//
+// The runtime cannot preempt the clearing in slices.Grow, or a loop that does nothing but copy memory. A garbage
+// collection that began meanwhile would stall all callers, so appendPages copies in chunks and yields between them.
 func appendPages(all []op.Pair, pages [][]op.Pair) []op.Pair {
 	size := len(all)
 	for _, page := range pages {
 		size += len(page)
 	}
 	if size > cap(all) {
-		all = append(make([]op.Pair, 0, max(size, len(all)+len(all)/4)), all...)
+		pages = slices.Insert(pages, 0, all)
+		all = make([]op.Pair, 0, max(size, len(all)+len(all)/4))
 	}
 	for _, page := range pages {
-		all = append(all, page...)
+		for chunk := range slices.Chunk(page, 4096) {
+			all = append(all, chunk...)
+			runtime.Gosched()
+		}
 	}
 	return all
 }
