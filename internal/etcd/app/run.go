@@ -78,7 +78,7 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 		default:
 			c.detach(run.Lease, selected, run.space)
 		}
-		keys.deleteLeaf(c, run.Lease, selected, deletion)
+		keys.deleteLeaf(c, run.Lease, selected, deletion, left)
 		left -= selected.live
 		return true
 	}

@@ -39,11 +39,14 @@ func (l *runKeyList) deleteItem(it *item, deletion stamp, left int) {
 }
 
 // deleteLeaf is like deleteItem for the keys in c.selected(lease), but only marks the leaf.
-func (l *runKeyList) deleteLeaf(c *child, lease int64, keys tally, deletion stamp) {
+func (l *runKeyList) deleteLeaf(c *child, lease int64, keys tally, deletion stamp, left int) {
 	p := &runPart{deletion: deletion, leaf: c.node, lease: lease, size: keys.live}
 	c.subtract(keys)
 	c.pending, c.deleted = append(c.pending, p), deletion
-	l.parts, l.last = append(l.parts, p), c.items[len(c.items)-1].key
+	l.parts = append(l.parts, p)
+	if keys.live == left { // Reading an item costs a cache miss, so do that only in the run's last leaf.
+		l.last = c.items[len(c.items)-1].key
+	}
 }
 
 func (p *runPart) delete(it *item) {
