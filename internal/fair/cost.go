@@ -38,15 +38,15 @@ type Gauge struct {
 	each   int64 // each is the time that a recent request took. It rises at once, and falls gradually.
 	until  int64 // until is the end of the last period in which the owner was costly.
 	waived int64 // waived is like paid, for the work that has been waived.
-	repeat int64 // repeat is the time until which concentrated work counts as a repetition of some that was not waived.
+	repeat int64 // repeat is the time until which further concentrated work does not stand out.
 }
 
-// StandsOut reports whether c is concentrated, unlike the work for which the owner has recently been charged.
+// StandsOut reports whether c is concentrated, and does not closely follow concentrated work that was not waived.
 func (g *Gauge) StandsOut(now int64, c *Cost) bool { return c.concentrated() && now >= g.repeat }
 
 // Add records a measurement, and returns the excess for which the owner has to rest if it is costly.
 //
-// If such work is only occasional, a large excess is waived, and is not expected of the owner's next requests.
+// If occasional is set, a large excess is waived, and is not expected of the owner's next requests.
 // Otherwise all programs behind a proxy would wait eight times as long as one large deletion took. The owner still
 // becomes costly, because a backup cannot know whether the primary has waived the excess too.
 func (g *Gauge) Add(now int64, c *Cost, occasional bool) (excess int64) {
@@ -56,7 +56,7 @@ func (g *Gauge) Add(now int64, c *Cost, occasional bool) (excess int64) {
 		g.waived, excess = max(g.waived, now)+excess*gaugeShare, 0
 	} else {
 		g.each = max(c.Took/int64(max(c.Requests, 1)), g.each*3/4)
-		if c.concentrated() {
+		if c.concentrated() { // Cover the rest that this work may cause, so that the next turn counts as a repetition.
 			g.repeat = min(max(g.repeat, now+memory)+excess*share, now+memory+maxRest)
 		}
 	}

@@ -57,7 +57,7 @@ func (x *executor) laneFor(owner string, reads ...*driver.Read) string {
 }
 
 func bulkLane(owner string) string {
-	if owner == "" { // Reads that belong to no name share one lane.
+	if owner == "" { // Reads that belong to no name share one lane, which never rests.
 		return ""
 	}
 	return fair.Background + owner

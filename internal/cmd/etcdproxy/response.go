@@ -72,10 +72,10 @@ func (j *joiner) join(ctx context.Context, page *op.Op, r *op.Response) error {
 	return nil
 }
 
-// appendPages appends the pages to all, which it grows at most once.
+// appendPages appends the pages to all. If it has to grow all, it leaves room for further passes over a range.
 //
 // The runtime cannot preempt the clearing in slices.Grow, or a loop that does nothing but copy memory. A garbage
-// collection that began meanwhile would stall all callers, so appendPages copies in chunks and yields between them.
+// collection that began meanwhile would stall all callers, so appendPages uses make, and yields between chunks.
 func appendPages(all []op.Pair, pages [][]op.Pair) []op.Pair {
 	size := len(all)
 	for _, page := range pages {
