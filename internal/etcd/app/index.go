@@ -28,7 +28,7 @@ type node struct {
 	detachedFrom int
 	// pending holds the deletions, oldest first, that are reflected in the holdings and the summary, but not yet in the
 	// items. Call settle before reading the versions of the items, or moving them.
-	pending []*runPart
+	pending []*runKeyList
 	// deletedIn is the serial number of the last operation that planned to delete all the keys at once, and touchedIn is
 	// that of the last one that set the deletedIn of an item.
 	deletedIn, touchedIn uint64

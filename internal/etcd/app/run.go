@@ -56,12 +56,12 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 	if !ok || run.Version < 1 || run.Version > runKeys {
 		return false
 	}
-	keys, left := &runKeyList{first: string(first.Key)}, int(run.Version)
-	deletion, w := newStamp(at, true), walker{since: never, deletes: true}
+	left, w := int(run.Version), walker{since: never, deletes: true}
+	keys := newRunKeyList(string(first.Key), left, run.Lease, newStamp(at, true))
 	w.visit = func(it *item) bool {
 		if left > 0 && (run.Lease == 0 || it.lease == run.Lease) {
 			w.leaf.detach(it.lease, it.tally(), run.space)
-			keys.deleteItem(it, deletion, left)
+			keys.deleteItem(it, left)
 			left--
 		}
 		return left > 0
@@ -78,7 +78,7 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 		default:
 			c.detach(run.Lease, selected, run.space)
 		}
-		keys.deleteLeaf(c, run.Lease, selected, deletion, left)
+		keys.deleteLeaf(c, selected, left)
 		left -= selected.live
 		return true
 	}

@@ -13,44 +13,53 @@ type runs map[op.Position]*runKeyList
 // because visiting a million items within one batch would delay all clients.
 type runKeyList struct {
 	first, last string // first is the lowest key, and no key is above last.
-	parts       []*runPart
+	size        int
+	deletion    stamp
+	lease       int64 // The run deletes the keys that have this lease, or all that exist if lease is 0.
+	parts       []runPart
 	keys        []string // keys replaces parts once the list has been put together.
+	// alone holds the list itself. The leaves in which no other run is pending share it, which saves an allocation each.
+	alone [1]*runKeyList
 }
 
-// A runPart holds consecutive keys of a run.
+// A runPart holds consecutive keys of a run or, while the run is pending in a leaf, stands for its keys there.
 type runPart struct {
-	keys     []string
-	deletion stamp
-	// If leaf is not nil, the part is pending there. It then stands for size keys: those that have the given lease, or
-	// all that exist if lease is 0.
-	leaf  *node
-	lease int64
-	size  int
+	keys []string
+	leaf *node
+}
+
+func newRunKeyList(first string, size int, lease int64, deletion stamp) *runKeyList {
+	l := &runKeyList{first: first, size: size, lease: lease, deletion: deletion}
+	l.parts, l.alone[0] = make([]runPart, 0, size/(fanout/2)+2), l // Most leaves are at least half full.
+	return l
 }
 
 // deleteItem deletes an existing key, and appends it to the list. left is the number of keys still to come, including
 // this one.
-func (l *runKeyList) deleteItem(it *item, deletion stamp, left int) {
+func (l *runKeyList) deleteItem(it *item, left int) {
 	if n := len(l.parts); n == 0 || len(l.parts[n-1].keys) == cap(l.parts[n-1].keys) {
-		l.parts = append(l.parts, &runPart{keys: make([]string, 0, min(left, fanout)), deletion: deletion})
+		l.parts = append(l.parts, runPart{keys: make([]string, 0, min(left, fanout/2))})
 	}
-	l.parts[len(l.parts)-1].delete(it)
+	l.parts[len(l.parts)-1].delete(it, l.deletion)
 	l.last = it.key
 }
 
-// deleteLeaf is like deleteItem for the keys in c.selected(lease), but only marks the leaf.
-func (l *runKeyList) deleteLeaf(c *child, lease int64, keys tally, deletion stamp, left int) {
-	p := &runPart{deletion: deletion, leaf: c.node, lease: lease, size: keys.live}
+// deleteLeaf is like deleteItem for the keys in c.selected(l.lease), but only marks the leaf.
+func (l *runKeyList) deleteLeaf(c *child, keys tally, left int) {
 	c.subtract(keys)
-	c.pending, c.deleted = append(c.pending, p), deletion
-	l.parts = append(l.parts, p)
+	c.deleted, l.parts = l.deletion, append(l.parts, runPart{leaf: c.node})
+	if c.pending == nil {
+		c.pending = l.alone[:]
+	} else {
+		c.pending = append(c.pending, l)
+	}
 	if keys.live == left { // Reading an item costs a cache miss, so do that only in the run's last leaf.
 		l.last = c.items[len(c.items)-1].key
 	}
 }
 
-func (p *runPart) delete(it *item) {
-	it.ended, it.last, it.size, it.lease = it.last, p.deletion, 0, 0
+func (p *runPart) delete(it *item, deletion stamp) {
+	it.ended, it.last, it.size, it.lease = it.last, deletion, 0, 0
 	p.keys = append(p.keys, it.key)
 }
 
@@ -62,14 +71,17 @@ func (n *node) settle() {
 }
 
 func (n *node) settleOldest() {
-	p := n.pending[0]
-	p.keys = slices.Grow(p.keys, p.size)
+	l := n.pending[0]
+	p := &l.parts[slices.IndexFunc(l.parts, func(p runPart) bool { return p.leaf == n })]
+	if p.keys == nil {
+		p.keys = make([]string, 0, l.size/len(l.parts)+1)
+	}
 	for i := range n.items {
-		if it := &n.items[i]; it.last.exists() && (p.lease == 0 || it.lease == p.lease) {
-			p.delete(it)
+		if it := &n.items[i]; it.last.exists() && (l.lease == 0 || it.lease == l.lease) {
+			p.delete(it, l.deletion)
 		}
 	}
-	p.leaf, p.size = nil, 0
+	p.leaf = nil
 	if n.pending = n.pending[1:]; len(n.pending) == 0 {
 		n.pending = nil
 	}
@@ -77,17 +89,14 @@ func (n *node) settleOldest() {
 
 // all returns the keys in ascending order.
 func (l *runKeyList) all() []string {
-	size := 0
-	for _, p := range l.parts {
-		size += len(p.keys) + p.size
-	}
-	l.keys = slices.Grow(l.keys, size)
-	for _, p := range l.parts {
+	l.keys = slices.Grow(l.keys, l.size-len(l.keys))
+	for ; len(l.parts) > 0; l.parts = l.parts[1:] {
+		p := &l.parts[0]
 		p.keys = append(l.keys, p.keys...) // The part then appends its unsettled keys in place.
 		for p.leaf != nil {
 			p.leaf.settleOldest()
 		}
-		l.keys, p.keys = p.keys, nil
+		l.keys = p.keys
 	}
 	l.parts = nil
 	return l.keys

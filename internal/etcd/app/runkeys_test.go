@@ -39,8 +39,9 @@ func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
 		}
 		untouched := 0
 		for _, run := range l.app.runs {
+			untouched += run.size - len(run.keys)
 			for _, p := range run.parts {
-				untouched += p.size
+				untouched -= len(p.keys)
 			}
 		}
 		if untouched < keys*9/10 {
