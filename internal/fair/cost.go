@@ -19,8 +19,8 @@ func Nominal(requests, bytes, signatures int) int64 {
 // counts the remainder four times as heavily as a Pacer.
 const gaugeShare = 4 * share
 
-// Only an excess between these bounds is waived, and waivers cover at most 1/gaugeShare of the time. The lower bound
-// keeps everyday work from using them up.
+// A waiver covers at most maxWaiver, and all waivers together at most 1/gaugeShare of the time. An excess below
+// minWaiver is not waived, so that everyday work does not use them up.
 const minWaiver, maxWaiver = 10_000, 250_000
 
 func (c *Cost) tolerance() int64 { return 2 * Nominal(c.Requests, c.Bytes, 0) }
@@ -51,10 +51,13 @@ func (g *Gauge) StandsOut(now int64, c *Cost) bool { return c.concentrated() && 
 // becomes costly, because a backup cannot know whether the primary has waived the excess too.
 func (g *Gauge) Add(now int64, c *Cost, occasional bool) (excess int64) {
 	excess = c.Excess()
+	var waiver int64
 	// A waiver may overdraw the allowance, so that a few small ones do not rule out a large one for seconds.
-	if occasional && excess >= minWaiver && excess <= maxWaiver && g.waived < now+maxRest {
-		g.waived, excess = max(g.waived, now)+excess*gaugeShare, 0
-	} else {
+	if occasional && excess >= minWaiver && g.waived < now+maxRest {
+		waiver = min(excess, maxWaiver)
+		g.waived, excess = max(g.waived, now)+waiver*gaugeShare, excess-waiver
+	}
+	if waiver == 0 || excess > 0 {
 		g.each = max(c.Took/int64(max(c.Requests, 1)), g.each*3/4)
 		if c.concentrated() { // Cover the rest that this work may cause, so that the next turn counts as a repetition.
 			g.repeat = min(max(g.repeat, now+memory)+excess*share, now+memory+maxRest)

@@ -45,3 +45,13 @@ func TestALargeExcessIsWaivedSoonAfterManySmallOnes(t *testing.T) {
 		t.Errorf("a second later, the owner has to rest for an excess of %d µs", excess)
 	}
 }
+
+func TestWorkThatExceedsAWaiverIsChargedOnlyForTheRemainder(t *testing.T) {
+	var g Gauge
+	if excess := g.Add(0, &Cost{Took: 260_000}, true); excess != 10_000 {
+		t.Errorf("after 260 ms of work, the owner has to rest for an excess of %d µs, want 10000", excess)
+	}
+	if expected := g.Expect(0, 1); expected != 260_000 {
+		t.Errorf("its next request is expected to take %d µs, want 260000", expected)
+	}
+}
