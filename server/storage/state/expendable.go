@@ -58,11 +58,12 @@ func (d *DB) despiteDamage(f func() error) error {
 	}
 }
 
-// rangeOf returns the range of keys that a damaged file covers. Its end is exclusive.
+// rangeOf returns the range of keys that a damaged file covers. Its end is exclusive. The bounds are copies,
+// because those in info are shared with Pebble and with the goroutine that deletes the file.
 func rangeOf(info *pebble.DataCorruptionInfo) pebble.KeyRange {
-	r := pebble.KeyRange{Start: info.Bounds.Start, End: info.Bounds.End.Key}
+	r := pebble.KeyRange{Start: bytes.Clone(info.Bounds.Start), End: bytes.Clone(info.Bounds.End.Key)}
 	if info.Bounds.End.IsUpperBoundFor(bytes.Compare, r.End) {
-		r.End = append(bytes.Clone(r.End), 0)
+		r.End = append(r.End, 0)
 	}
 	return r
 }

@@ -84,3 +84,33 @@ func TestAnExpendableFileMayBeCutShortWhileItIsOpen(t *testing.T) {
 	}
 	must(t, d.Close())
 }
+
+// A scan and a background goroutine both delete the damaged file, and the goroutine may run last.
+func TestScanningPastADamagedFileLosesNoOtherKeys(t *testing.T) {
+	mem := vfs.NewMem()
+	o := Options{FS: mem, Dir: "db", Expendable: []byte("b"), Failed: func(err error) { t.Error(err) }}
+	d, err := Open(o)
+	must(t, err)
+	put(t, d, "c1", "x", "c2", "x")
+	s := begin(t, d)
+	// A file that ends with a deleted range has an exclusive bound.
+	must(t, s.Put([]byte("b1"), []byte("x")), s.DeleteRange([]byte("b2"), []byte("b99")), s.Commit())
+	name, _ := fileOf(t, d, 'b')
+	must(t, d.Close())
+	damaged := contentOf(t, mem, "db/"+name)
+	damaged[0] ^= 1
+	must(t, replace(mem, "db/"+name, damaged))
+
+	d, err = Open(o)
+	must(t, err)
+	d.mu.Lock()
+	d.opened = make(chan struct{}) // The goroutine waits for this.
+	d.mu.Unlock()
+	during := content(t, d)
+	close(d.opened)
+	d.lost.wg.Wait()
+	if after, want := content(t, d), "c1=x c2=x "; during != want || after != want {
+		t.Errorf("the first scan found %q and the second %q, want %q", during, after, want)
+	}
+	must(t, d.Close())
+}
