@@ -20,6 +20,9 @@ const (
 	fragmentedBytes = 16 << 20
 	// partly takes the place of a size for fetch, and makes it return a partial page if a revision is very large.
 	partly = -1
+	// manyEvents is the number of events at which a revision is very large, whatever their size. One read returns at
+	// least that many from a large deletion, even if it is not a bulk read.
+	manyEvents = 1024
 	// responseBytes is the size above which the events of several revisions are split across several responses. It is far
 	// below the 4 MiB that many gRPC clients accept by default.
 	responseBytes = 1 << 20
@@ -45,12 +48,13 @@ type page struct {
 // fetch reads the page of events that starts at the given revision. See store.readAt for the meaning of batch. If
 // there are enough events, they add up to at least minBytes.
 //
-// bulk says whether the first read is a bulk read. Further reads always are.
+// bulk says whether the first read is a bulk read. Further reads are, unless minBytes is partly: all attached watches
+// wait for that page, so it must not queue behind the bulk reads of other callers.
 func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, minBytes int, bulk bool) (*page, error) {
 	p, size := &page{from: from}, 0
 	read := op.Op{Kind: op.KindEvents, At: op.Position{Revision: from}, Spans: f.spans, PrevKV: f.prevKV}
 	large := context.WithValue(ctx, request.LargeResult{}, true)
-	for ; ; bulk = true {
+	for ; ; bulk = minBytes != partly {
 		read.Extended = bulk && s.extended.Load()
 		if size >= responseBytes { // Otherwise a slow link would make the client ask several replicas for each page.
 			ctx = large
@@ -66,7 +70,8 @@ func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, m
 		}
 		size, read.At = size+p.add(r.Events...), r.Next
 		p.partial = r.More && r.Next.Revision == from
-		if r.More && size < minBytes || p.partial && (minBytes != partly || size < responseBytes) {
+		veryLarge := size >= responseBytes || len(p.events) >= manyEvents
+		if r.More && size < minBytes || p.partial && (minBytes != partly || !veryLarge) {
 			continue
 		}
 		if !p.partial { // If the last revision is incomplete, the next page reads it again.

@@ -12,6 +12,8 @@ import (
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
 func create(q *pb.WatchCreateRequest) *pb.WatchRequest {
@@ -189,5 +191,40 @@ func TestALargeRevisionDelaysOnlyItsOwnWatches(t *testing.T) {
 		last := p.put("dir/new", "")
 		wantRevisions(t, both, last, last)
 		wantRevisions(t, second, last, last)
+	})
+}
+
+// A further read would be a bulk read, which waits behind those of the other callers, and for their pauses.
+func TestALargeDeletionCostsOtherWatchesOneRoundTrip(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		const txns, puts, delay = 128, 128, 50 * time.Millisecond
+		l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nrules_version: 3"), t: t}
+		p := l.start()
+		for i := range txns {
+			var load pb.TxnRequest
+			for j := range puts {
+				load.Success = append(load.Success, putOp(fmt.Sprintf("dir/%0200d", i*puts+j)))
+			}
+			must(p.Txn(t.Context(), &load))(t)
+		}
+		all := &pb.DeleteRangeRequest{Key: []byte("dir/"), RangeEnd: []byte("dir0")}
+		dir := p.watch(t.Context(), &pb.WatchCreateRequest{Key: all.Key, RangeEnd: all.RangeEnd})
+		other := p.watch(t.Context(), &pb.WatchCreateRequest{Key: []byte("other")})
+		l.Spread(delay)
+		timeToEvent := func(steps ...*pb.RequestOp) time.Duration {
+			time.Sleep(time.Second)
+			revision := must(p.Txn(t.Context(), &pb.TxnRequest{Success: steps}))(t).Header.Revision
+			began := time.Now()
+			wantRevisions(t, other, revision, revision)
+			return time.Since(began)
+		}
+		usual := timeToEvent(putOp("other"))
+		deletion := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: all}}
+		if got := timeToEvent(deletion, putOp("other")); got >= usual+3*delay {
+			t.Errorf("the event took %v, want the usual %v and one round trip of %v", got, usual, 2*delay)
+		}
+		if got := len(must(dir.Recv())(t).Events); got != txns*puts {
+			t.Errorf("the deletion arrived with %d events, want %d", got, txns*puts)
+		}
 	})
 }
