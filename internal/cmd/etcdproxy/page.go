@@ -34,7 +34,7 @@ const (
 type page struct {
 	from, next int64 // The page covers the revisions in the half-open range [from, next).
 	revision   int64 // revision is the store's revision.
-	more       bool  // more is set if the store has later revisions.
+	more       bool  // more is set if the store may have later revisions.
 	partial    bool  // partial is set if the page holds only the first events of one revision. It must not be delivered.
 	// compacted is non-zero if the events of the first requested revision no longer exist. It is then the first revision
 	// that can be watched, and the page is empty.
@@ -72,12 +72,15 @@ func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, m
 		p.partial = r.More && r.Next.Revision == from
 		veryLarge := size >= responseBytes || len(p.events) >= manyEvents
 		if r.More && size < minBytes || p.partial && (minBytes != partly || !veryLarge) {
+			// The batch may be seconds old by the last read. If the watches were attached then, all others would wait while the
+			// feed read that history again.
+			p.more = batch != 0
 			continue
 		}
 		if !p.partial { // If the last revision is incomplete, the next page reads it again.
 			p.events = slices.DeleteFunc(p.events, func(e *mvccpb.Event) bool { return e.Kv.ModRevision >= r.Next.Revision })
 		}
-		p.next, p.more, p.revision = r.Next.Revision, r.More, r.Revision
+		p.next, p.more, p.revision = r.Next.Revision, p.more || r.More, r.Revision
 		p.index()
 		return p, nil
 	}

@@ -228,3 +228,32 @@ func TestALargeDeletionCostsOtherWatchesOneRoundTrip(t *testing.T) {
 		}
 	})
 }
+
+func TestAWatchCatchesUpAfterALargeRevisionWithoutDelayingOthers(t *testing.T) {
+	longtest.Slow(t)
+	withKeys(t, 2, func(t *testing.T, l *lab) {
+		const keys, delay = 32, 10 * time.Millisecond
+		p, value := l.start(), strings.Repeat("x", 600<<10)
+		for i := range keys {
+			p.put(fmt.Sprint("dir/", i), value)
+		}
+		all := &pb.DeleteRangeRequest{Key: []byte("dir/"), RangeEnd: []byte("dir0")}
+		dir := p.watch(t.Context(), &pb.WatchCreateRequest{Key: all.Key, RangeEnd: all.RangeEnd, PrevKv: true})
+		other := p.watch(t.Context(), &pb.WatchCreateRequest{Key: []byte("other")})
+		l.Spread(delay)
+		must(p.DeleteRange(t.Context(), all))(t)
+		for i := range keys / 2 { // The deletion arrives during these puts, each of which fills a page.
+			revision := p.put("other", value)
+			began := time.Now()
+			wantRevisions(t, other, revision, revision)
+			if took := time.Since(began); took > 5*delay {
+				t.Errorf("event %d took %v, want at most two round trips of %v", i, took, 2*delay)
+			}
+		}
+		if got := len(must(dir.Recv())(t).Events); got != keys {
+			t.Errorf("the deletion arrived with %d events, want %d", got, keys)
+		}
+		last := p.put("dir/new", "")
+		wantRevisions(t, dir, last, last)
+	})
+}
