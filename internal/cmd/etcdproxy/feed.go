@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/wait"
 )
 
@@ -123,13 +124,11 @@ func (f *feed) run(ctx context.Context) {
 			f.publish(joining, &page{from: from, next: from, revision: revision})
 			continue
 		}
-		p, err := f.store.fetch(ctx, head, from, f.filter, partly, false) // Only this goroutine changes the filter.
+		p, err := f.fetch(ctx, head, from, joining)
 		switch {
 		case err != nil:
 			f.handleFailure(ctx, f.attached, err)
-		case p.partial:
-			go f.serveAside(ctx, f.setAside(p))
-		default:
+		case !p.partial:
 			batch, revision = head, p.revision
 			f.publish(joining, p)
 		}
@@ -139,8 +138,28 @@ func (f *feed) run(ctx context.Context) {
 	}
 }
 
+// fetch reads a page for the watches in the index and the given joining ones. If the first revision is very large, it
+// sets aside the watches that make it so, and removes them from joining. The page is partial if none of the remaining
+// watches needs that revision.
+//
+// The cursor only advances, and no watch joins meanwhile, so callers cannot keep the feed at one revision.
+func (f *feed) fetch(ctx context.Context, batch uint64, from int64, joining watchSet) (*page, error) {
+	aside := watchSet{}
+	for at := (op.Position{Revision: from}); ; {
+		p, err := f.store.fetch(ctx, batch, at, f.filter, partly, false) // Only this goroutine changes the filter.
+		if err == nil && p.partial && f.setAside(p, joining, aside) == from {
+			at = p.rest // The remaining watches have no events before this position.
+			continue
+		}
+		if len(aside) > 0 {
+			go f.serveAside(ctx, aside)
+		}
+		return p, err
+	}
+}
+
 // prepare extends the filter to the joining watches. It returns them, and the first revision that any watch needs.
-func (f *feed) prepare() (joining []*watch, from int64) {
+func (f *feed) prepare() (joining watchSet, from int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.removed > len(f.attached)/16 { // This keeps the cost of a removal constant on average.
@@ -148,15 +167,19 @@ func (f *feed) prepare() (joining []*watch, from int64) {
 		f.filter.add(f.attached)
 	}
 	f.filter.add(f.joining)
-	joining = slices.Collect(maps.Keys(f.joining))
-	if len(joining) == len(f.attached) {
-		return joining, firstNeeded(joining)
+	return maps.Collect(maps.All(f.joining)), f.firstNeeded(f.joining) // Clone would also copy the unused capacity.
+}
+
+// firstNeeded returns the first revision that the index or any of the given joining watches needs. f.mu must be held.
+func (f *feed) firstNeeded(joining watchSet) int64 {
+	if len(f.joining) == len(f.attached) {
+		return firstNeeded(joining)
 	}
-	return joining, min(f.next, firstNeeded(joining))
+	return min(f.next, firstNeeded(joining))
 }
 
 // publish passes a page on to the watches in the index, and to those that were joining when it was requested.
-func (f *feed) publish(joining []*watch, p *page) {
+func (f *feed) publish(joining watchSet, p *page) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if p.compacted != 0 {
@@ -164,9 +187,9 @@ func (f *feed) publish(joining []*watch, p *page) {
 		f.next = max(f.next, p.compacted) // Every watch that needed an earlier revision has ended.
 		return
 	}
-	f.deliver(append(f.index.match(p.events), joining...), p)
+	f.deliver(slices.AppendSeq(f.index.match(p.events), maps.Keys(joining)), p)
 	f.next = max(f.next, min(p.next, p.revision+1)) // The page may start in the future.
-	for _, w := range joining {
+	for w := range joining {
 		if w.attached && w.next >= f.next {
 			delete(f.joining, w)
 			f.index.add(w)
@@ -268,20 +291,27 @@ func (f *feed) forget(w *watch) {
 	}
 }
 
-// setAside removes from the feed the watches on whose behalf a partial page was fetched, and returns them.
-func (f *feed) setAside(p *page) watchSet {
+// setAside moves the watches that a partial page concerns from the feed, and from joining, to aside. It narrows the
+// filter to the other watches for which the page was fetched, and returns the first revision that they need.
+func (f *feed) setAside(p *page, joining, aside watchSet) int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	aside := watchSet{}
+	remaining := watchSet{}
 	for w := range f.attached {
-		if len(p.within(f.filter.widen(w.Span))) > 0 {
+		switch _, joins := joining[w]; {
+		case !joins && !w.indexed: // The watch was attached after the page had been requested.
+		case len(p.within(f.filter.widen(w.Span))) == 0:
+			remaining[w] = struct{}{}
+		default:
 			w.sync()
 			f.forget(w)
 			aside[w] = struct{}{}
 		}
 	}
-	f.removed = math.MaxInt / 2 // This makes prepare build a filter without them.
-	return aside
+	maps.DeleteFunc(joining, func(w *watch, _ struct{}) bool { return !w.attached })
+	f.filter, f.removed = filter{}, 0
+	f.filter.add(remaining)
+	return f.firstNeeded(joining)
 }
 
 func (f *feed) serveAside(ctx context.Context, aside watchSet) {
@@ -316,7 +346,7 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bu
 	if wait.Send(ctx, f.catchingUp, struct{}{}) != nil {
 		return
 	}
-	p, err := f.store.fetch(ctx, batch, firstNeeded(list), wanted, minBytes, bulk)
+	p, err := f.store.fetch(ctx, batch, op.Position{Revision: firstNeeded(watches)}, wanted, minBytes, bulk)
 	<-f.catchingUp
 	if err != nil {
 		if f.handleFailure(ctx, watches, err); !isTemporary(err) {

@@ -20,8 +20,8 @@ const (
 	fragmentedBytes = 16 << 20
 	// partly takes the place of a size for fetch, and makes it return a partial page if a revision is very large.
 	partly = -1
-	// manyEvents is the number of events at which a revision is very large, whatever their size. One read returns at
-	// least that many from a large deletion, even if it is not a bulk read.
+	// manyEvents is the number of events at which a revision is very large, whatever their size. It equals the
+	// application's runKeys, at which an ordinary read stops within a large deletion, so that one read is enough to tell.
 	manyEvents = 1024
 	// responseBytes is the size above which the events of several revisions are split across several responses. It is far
 	// below the 4 MiB that many gRPC clients accept by default.
@@ -39,20 +39,23 @@ type page struct {
 	// compacted is non-zero if the events of the first requested revision no longer exist. It is then the first revision
 	// that can be watched, and the page is empty.
 	compacted int64
+	rest      op.Position // rest is the position at which a partial page ends.
 
 	events []*mvccpb.Event // All watches share the events.
 	bare   []*mvccpb.Event // bare caches the events without their previous pairs.
 	byKey  []int           // byKey lists the indexes of the events in the order of their keys, oldest first.
 }
 
-// fetch reads the page of events that starts at the given revision. See store.readAt for the meaning of batch. If
+// fetch reads the page of events that starts at the given position. See store.readAt for the meaning of batch. If
 // there are enough events, they add up to at least minBytes.
 //
-// bulk says whether the first read is a bulk read. Further reads are, unless minBytes is partly: all attached watches
-// wait for that page, so it must not queue behind the bulk reads of other callers.
-func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, minBytes int, bulk bool) (*page, error) {
-	p, size := &page{from: from}, 0
-	read := op.Op{Kind: op.KindEvents, At: op.Position{Revision: from}, Spans: f.spans, PrevKV: f.prevKV}
+// bulk says whether the first read is a bulk read. Further reads are bulk reads too, except if minBytes == partly: all
+// attached watches wait for such a page, so it must not queue behind the bulk reads of other callers.
+func (s *store) fetch(
+	ctx context.Context, batch uint64, at op.Position, f filter, minBytes int, bulk bool,
+) (*page, error) {
+	p, size := &page{from: at.Revision}, 0
+	read := op.Op{Kind: op.KindEvents, At: at, Spans: f.spans, PrevKV: f.prevKV}
 	large := context.WithValue(ctx, request.LargeResult{}, true)
 	for ; ; bulk = minBytes != partly {
 		read.Extended = bulk && s.extended.Load()
@@ -64,32 +67,32 @@ func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter, m
 		case err != nil:
 			return nil, err
 		case r.Error == op.ErrCompacted:
-			return &page{from: from, compacted: r.Compacted, revision: r.Revision}, nil
+			return &page{from: p.from, compacted: r.Compacted, revision: r.Revision}, nil
 		case r.Error != op.OK:
 			return nil, statusOf(r.Error)
 		}
 		size, read.At = size+p.add(r.Events...), r.Next
-		p.partial = r.More && r.Next.Revision == from
+		p.partial = r.More && r.Next.Revision == p.from
 		veryLarge := size >= responseBytes || len(p.events) >= manyEvents
 		if r.More && size < minBytes || p.partial && (minBytes != partly || !veryLarge) {
-			// The batch may be seconds old by the last read. If the watches were attached then, all others would wait while the
-			// feed read that history again.
+			// The batch may be seconds old by the last read. Setting more keeps watches from being attached that far behind,
+			// which would make all others wait while the feed read that history again.
 			p.more = batch != 0
 			continue
 		}
 		if !p.partial { // If the last revision is incomplete, the next page reads it again.
 			p.events = slices.DeleteFunc(p.events, func(e *mvccpb.Event) bool { return e.Kv.ModRevision >= r.Next.Revision })
 		}
-		p.next, p.more, p.revision = r.Next.Revision, p.more || r.More, r.Revision
+		p.next, p.rest, p.more, p.revision = r.Next.Revision, r.Next, p.more || r.More, r.Revision
 		p.index()
 		return p, nil
 	}
 }
 
 // firstNeeded returns the earliest revision that any of the watches still needs.
-func firstNeeded(watches []*watch) int64 {
+func firstNeeded(watches watchSet) int64 {
 	first := int64(math.MaxInt64)
-	for _, w := range watches {
+	for w := range watches {
 		first = min(first, w.next)
 	}
 	return first

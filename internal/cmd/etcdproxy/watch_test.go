@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -194,39 +195,59 @@ func TestALargeRevisionDelaysOnlyItsOwnWatches(t *testing.T) {
 	})
 }
 
-// A further read would be a bulk read, which waits behind those of the other callers, and for their pauses.
-func TestALargeDeletionCostsOtherWatchesOneRoundTrip(t *testing.T) {
-	testport.Simulate(t, func(t *testing.T) {
-		const txns, puts, delay = 128, 128, 50 * time.Millisecond
-		l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nrules_version: 3"), t: t}
-		p := l.start()
-		for i := range txns {
-			var load pb.TxnRequest
-			for j := range puts {
-				load.Success = append(load.Success, putOp(fmt.Sprintf("dir/%0200d", i*puts+j)))
+func TestALargeDeletionCostsOtherWatchesOneRoundTripPerWatchedRange(t *testing.T) {
+	longtest.Slow(t)
+	for _, ranges := range []int{1, 8} {
+		t.Run(fmt.Sprint(ranges), func(t *testing.T) {
+			testport.Simulate(t, func(t *testing.T) { deleteWatchedRanges(t, ranges) })
+		})
+	}
+}
+
+func deleteWatchedRanges(t *testing.T, ranges int) {
+	const txns, puts, delay = 128, 128, 50 * time.Millisecond
+	l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nrules_version: 3"), t: t}
+	p := l.start()
+	for i := range txns {
+		var load pb.TxnRequest
+		for j := range puts {
+			load.Success = append(load.Success, putOp(fmt.Sprintf("dir/%d/%0200d", i%ranges, i*puts+j)))
+		}
+		must(p.Txn(t.Context(), &load))(t)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	dirs := make([]pb.Watch_WatchClient, ranges)
+	for i := range dirs {
+		dirs[i] = p.watch(ctx, &pb.WatchCreateRequest{Key: fmt.Append(nil, "dir/", i), RangeEnd: fmt.Append(nil, "dir/", i+1)})
+	}
+	other := p.watch(ctx, &pb.WatchCreateRequest{Key: []byte("other")})
+	l.Spread(delay)
+	go func() { // New watches of the deleted range must not keep the feed at the deletion either.
+		for wait.Sleep(ctx, delay); ctx.Err() == nil; wait.Sleep(ctx, delay) {
+			if stream, err := pb.NewWatchClient(p.conn).Watch(ctx); err == nil {
+				stream.Send(create(&pb.WatchCreateRequest{Key: []byte("dir/0"), RangeEnd: []byte("dir/1"), StartRevision: 999}))
 			}
-			must(p.Txn(t.Context(), &load))(t)
 		}
-		all := &pb.DeleteRangeRequest{Key: []byte("dir/"), RangeEnd: []byte("dir0")}
-		dir := p.watch(t.Context(), &pb.WatchCreateRequest{Key: all.Key, RangeEnd: all.RangeEnd})
-		other := p.watch(t.Context(), &pb.WatchCreateRequest{Key: []byte("other")})
-		l.Spread(delay)
-		timeToEvent := func(steps ...*pb.RequestOp) time.Duration {
-			time.Sleep(time.Second)
-			revision := must(p.Txn(t.Context(), &pb.TxnRequest{Success: steps}))(t).Header.Revision
-			began := time.Now()
-			wantRevisions(t, other, revision, revision)
-			return time.Since(began)
+	}()
+	timeToEvent := func(steps ...*pb.RequestOp) time.Duration {
+		time.Sleep(time.Second)
+		revision := must(p.Txn(ctx, &pb.TxnRequest{Success: steps}))(t).Header.Revision
+		began := time.Now()
+		wantRevisions(t, other, revision, revision)
+		return time.Since(began)
+	}
+	usual := timeToEvent(putOp("other"))
+	all := &pb.DeleteRangeRequest{Key: []byte("dir/"), RangeEnd: []byte("dir0")}
+	deletion := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: all}}
+	if got := timeToEvent(deletion, putOp("other")); got >= usual+time.Duration(2*ranges+1)*delay {
+		t.Errorf("the event took %v, want the usual %v and %d round trips of %v", got, usual, ranges, 2*delay)
+	}
+	for i, dir := range dirs {
+		if got, want := len(must(dir.Recv())(t).Events), txns*puts/ranges; got != want {
+			t.Errorf("the deletion of range %d arrived with %d events, want %d", i, got, want)
 		}
-		usual := timeToEvent(putOp("other"))
-		deletion := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: all}}
-		if got := timeToEvent(deletion, putOp("other")); got >= usual+3*delay {
-			t.Errorf("the event took %v, want the usual %v and one round trip of %v", got, usual, 2*delay)
-		}
-		if got := len(must(dir.Recv())(t).Events); got != txns*puts {
-			t.Errorf("the deletion arrived with %d events, want %d", got, txns*puts)
-		}
-	})
+	}
 }
 
 func TestAWatchCatchesUpAfterALargeRevisionWithoutDelayingOthers(t *testing.T) {
