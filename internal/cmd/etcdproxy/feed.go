@@ -33,8 +33,8 @@ const retryPause = 100 * time.Millisecond
 // Watches that are up to date are attached to the feed, which reads one page for all of them whenever the cluster has
 // executed a batch. A watch that starts in the past, or whose caller reads too slowly, is detached. Its own stream then
 // fetches pages at the caller's pace, and attaches the watch again once it has caught up. As a result, no queue grows
-// without bound, and no caller delays another. For the same reason, the watches of a very large revision are set aside,
-// and one goroutine fetches it for all of them.
+// without bound, and a slow caller delays no other. Likewise, the watches of a large revision are set aside, and one
+// goroutine fetches it for all of them.
 type feed struct {
 	store  *store
 	header func(revision int64) *pb.ResponseHeader
@@ -138,11 +138,12 @@ func (f *feed) run(ctx context.Context) {
 	}
 }
 
-// fetch reads a page for the watches in the index and the given joining ones. If the first revision is very large, it
-// sets aside the watches that make it so, and removes them from joining. The page is partial if none of the remaining
-// watches needs that revision.
+// fetch reads a page for the watches in the index and the given joining ones. If the first revision is large, it sets
+// aside the watches that make it so, and removes them from joining. If none of the remaining watches needs that
+// revision, fetch returns a partial page, which the caller must discard.
 //
-// The cursor only advances, and no watch joins meanwhile, so callers cannot keep the feed at one revision.
+// The cursor only advances, and watches that are attached meanwhile wait for the next page, so they cannot keep the
+// feed at one revision.
 func (f *feed) fetch(ctx context.Context, batch uint64, from int64, joining watchSet) (*page, error) {
 	aside := watchSet{}
 	for at := (op.Position{Revision: from}); ; {

@@ -18,9 +18,9 @@ import (
 const (
 	// fragmentedBytes is how much of the past a watch that accepts fragments gets as one response.
 	fragmentedBytes = 16 << 20
-	// partly takes the place of a size for fetch, and makes it return a partial page if a revision is very large.
+	// partly takes the place of a size for fetch, and makes it return a partial page if a revision is large.
 	partly = -1
-	// manyEvents is the number of events at which a revision is very large, whatever their size. It equals the
+	// manyEvents is the number of events at which a revision is large, whatever their size. It equals the
 	// application's runKeys, at which an ordinary read stops within a large deletion, so that one read is enough to tell.
 	manyEvents = 1024
 	// responseBytes is the size above which the events of several revisions are split across several responses. It is far
@@ -47,7 +47,8 @@ type page struct {
 }
 
 // fetch reads the page of events that starts at the given position. See store.readAt for the meaning of batch. If
-// there are enough events, they add up to at least minBytes.
+// there are enough events, they add up to at least minBytes. The position may lie inside a revision only if the
+// caller's watches have no earlier events in that revision.
 //
 // bulk says whether the first read is a bulk read. Further reads are bulk reads too, except if minBytes == partly: all
 // attached watches wait for such a page, so it must not queue behind the bulk reads of other callers.
@@ -73,10 +74,10 @@ func (s *store) fetch(
 		}
 		size, read.At = size+p.add(r.Events...), r.Next
 		p.partial = r.More && r.Next.Revision == p.from
-		veryLarge := size >= responseBytes || len(p.events) >= manyEvents
-		if r.More && size < minBytes || p.partial && (minBytes != partly || !veryLarge) {
-			// The batch may be seconds old by the last read. Setting more keeps watches from being attached that far behind,
-			// which would make all others wait while the feed read that history again.
+		isLarge := size >= responseBytes || len(p.events) >= manyEvents
+		if r.More && size < minBytes || p.partial && (minBytes != partly || !isLarge) {
+			// Reads at a fixed batch miss the revisions that are added meanwhile. Setting more keeps the watches from being
+			// attached before they have caught up, which would make all others wait while the feed read those again.
 			p.more = batch != 0
 			continue
 		}

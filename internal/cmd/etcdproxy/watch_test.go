@@ -217,16 +217,21 @@ func deleteWatchedRanges(t *testing.T, ranges int) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+	rangeOf := func(i int) *pb.WatchCreateRequest {
+		return &pb.WatchCreateRequest{Key: fmt.Append(nil, "dir/", i), RangeEnd: fmt.Append(nil, "dir/", i+1)}
+	}
 	dirs := make([]pb.Watch_WatchClient, ranges)
 	for i := range dirs {
-		dirs[i] = p.watch(ctx, &pb.WatchCreateRequest{Key: fmt.Append(nil, "dir/", i), RangeEnd: fmt.Append(nil, "dir/", i+1)})
+		dirs[i] = p.watch(ctx, rangeOf(i))
 	}
 	other := p.watch(ctx, &pb.WatchCreateRequest{Key: []byte("other")})
 	l.Spread(delay)
 	go func() { // New watches of the deleted range must not keep the feed at the deletion either.
-		for wait.Sleep(ctx, delay); ctx.Err() == nil; wait.Sleep(ctx, delay) {
-			if stream, err := pb.NewWatchClient(p.conn).Watch(ctx); err == nil {
-				stream.Send(create(&pb.WatchCreateRequest{Key: []byte("dir/0"), RangeEnd: []byte("dir/1"), StartRevision: 999}))
+		future := rangeOf(0)
+		future.StartRevision = 999
+		for ; ctx.Err() == nil; wait.Sleep(ctx, delay) {
+			if stream, err := pb.NewWatchClient(p.conn).Watch(ctx); err != nil || stream.Send(create(future)) != nil {
+				return
 			}
 		}
 	}()

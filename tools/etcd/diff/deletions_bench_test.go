@@ -40,6 +40,15 @@ func benchmarkDeletions(b *testing.B, neighbour bool) {
 			r.deleteWatched("delete", r.do(c.op))
 		})
 	}
+	b.Run("watched-ranges", func(b *testing.B) {
+		_, r := startUsedCluster(b, neighbour)
+		r.fill()
+		watcher, size := cluster.Client(b, r.client.Endpoints()[0]), r.keys/20
+		for i := 0; i < r.keys; i += size {
+			<-watcher.Watch(b.Context(), r.key(i), clientv3.WithRange(r.key(i+size)), clientv3.WithCreatedNotify())
+		}
+		r.deleteWatched("delete", r.do(all))
+	})
 	b.Run("spaces", func(b *testing.B) {
 		c, r := startUsedCluster(b, neighbour)
 		c.Administer("space", "set", "l", "--write", "proxy,neighbour", "--quota", "8MiB")
