@@ -32,6 +32,9 @@ func (a *Account) RestsUntil() int64 { return a.rest }
 // Heavy reports whether the name has recently exceeded its share.
 func (a *Account) Heavy(now int64) bool { return now < a.heavy }
 
+// Room returns how much more work a light name may do at once without becoming heavy.
+func (a *Account) Room(now int64) int64 { return max(now+burst*share-max(a.paid, now), 0) / share }
+
 // Settled reports whether the account can be forgotten.
 func (a *Account) Settled(now int64) bool { return now >= max(a.paid, a.heavy) }
 

@@ -16,6 +16,10 @@ const (
 	lingerUS = 50_000
 	// sweepUS is the interval at which idle lanes are removed.
 	sweepUS = 1_000_000
+	// A light name saves savingUS at each sweep, up to maxSavedUS, and loses its savings after keepUS without a query.
+	// Without them, one burst of reads, or one read that the operating system interrupts, would pause all programs behind
+	// a proxy.
+	savingUS, maxSavedUS, keepUS = sweepUS / 32, 125_000, 10 * sweepUS
 	// adminQueries is the number of queries that each administrator may have waiting even if the queue is full.
 	adminQueries = 16
 	// maxOrderedUS bounds lane.ordered, so that it is paid off within seconds after the requests have stopped.
@@ -45,6 +49,17 @@ type lane struct {
 	queries []query
 	bytes   int
 	ordered int64 // ordered is the time that a heavy name's requests took, and that its queries have yet to make up for.
+	saved   int64 // saved is the time that the name may use beyond its burst without becoming heavy.
+	keep    int64 // keep is the time until which the lane is kept for its savings.
+}
+
+// sweep adds to the savings of a lane that has paid for its work, and reports whether the lane can be removed.
+func (l *lane) sweep(now int64) bool {
+	if l.Settled(now) && now < l.keep {
+		l.saved = min(l.saved+savingUS, maxSavedUS)
+		return false
+	}
+	return len(l.queries) == 0 && l.Settled(now)
 }
 
 // lane returns the lane of a name. A peer can invent names, so the excess shares the lane of the empty name.
@@ -132,7 +147,7 @@ func (q *Queue) nextLane(a *asker) int {
 func (q *Queue) SetTime(now int64) {
 	if now/sweepUS != q.now/sweepUS {
 		for _, a := range q.askers {
-			maps.DeleteFunc(a.lanes, func(_ string, l *lane) bool { return len(l.queries) == 0 && l.Settled(now) })
+			maps.DeleteFunc(a.lanes, func(_ string, l *lane) bool { return l.sweep(now) })
 		}
 	}
 	q.now = now
@@ -162,6 +177,10 @@ func (q *Queue) Charge(from int, name string, took int64) {
 		l.ordered = 0
 	}
 	cost := (took - ordinaryQueryUS) * ways
+	if from == q.self && !strings.HasPrefix(name, fair.Background) { // A peer could save up under invented names.
+		spent := min(l.saved, max(cost-l.Room(q.now), 0))
+		l.saved, l.keep, cost = l.saved-spent, q.now+keepUS, cost-spent
+	}
 	surcharge := min(l.ordered, maxSurcharge*max(cost, 0))
 	l.ordered -= surcharge
 	q.pacer.Charge(strings.TrimPrefix(name, fair.Background), &l.Account, q.now, cost+surcharge)

@@ -136,3 +136,33 @@ func TestLightQueriesPassAHeavyOneButDoNotStarveIt(t *testing.T) {
 		t.Errorf("the heavy query ran after %d light ones, want 32", passed)
 	}
 }
+
+func TestALightReaderSavesTimeForOneBurst(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		from, seconds, idle int
+		want                int // want is the length of the burst, in milliseconds.
+	}{
+		{"proxy", 0, 0, 0, 20},
+		{"proxy", 0, 1, 0, 51},
+		{"proxy", 0, 60, 0, 145},
+		{"proxy", 0, 60, 20, 20},
+		{"proxy", 1, 60, 0, 20},
+		{fair.Background + "proxy", 0, 60, 0, 20},
+	} {
+		q := NewQueue(4, 0)
+		for i := range c.seconds + c.idle {
+			if i < c.seconds {
+				q.Charge(c.from, c.name, 100)
+			}
+			q.SetTime(q.now + 1_000_000)
+		}
+		got := -1
+		for ; got < 1000 && !q.Heavy(c.from, c.name); got++ {
+			q.Charge(c.from, c.name, 1000+ordinaryQueryUS)
+		}
+		if got != c.want {
+			t.Errorf("%+v: the name became heavy after %d ms of reads", c, got)
+		}
+	}
+}
