@@ -35,6 +35,9 @@ func (a *Account) Heavy(now int64) bool { return now < a.heavy }
 // Room returns how much more work a light name may do at once without becoming heavy.
 func (a *Account) Room(now int64) int64 { return max(now+burst*share-max(a.paid, now), 0) / share }
 
+// Idle returns how long the name has left its share unused.
+func (a *Account) Idle(now int64) int64 { return max(now-max(a.paid, a.heavy), 0) }
+
 // Settled reports whether the account can be forgotten.
 func (a *Account) Settled(now int64) bool { return now >= max(a.paid, a.heavy) }
 

@@ -16,10 +16,10 @@ const (
 	lingerUS = 50_000
 	// sweepUS is the interval at which idle lanes are removed.
 	sweepUS = 1_000_000
-	// A light name saves savingUS at each sweep, up to maxSavedUS, and loses its savings after keepUS without a query.
-	// Without them, one burst of reads, or one read that the operating system interrupts, would pause all programs behind
-	// a proxy.
-	savingUS, maxSavedUS, keepUS = sweepUS / 32, 125_000, 10 * sweepUS
+	// A name saves 1/savingShare of the time in which it leaves its share unused, up to maxSavedUS. The savings expire
+	// after keepUS without a query. Without savings, one burst of reads, or one read that the operating system interrupts,
+	// would pause all programs behind a proxy.
+	savingShare, maxSavedUS, keepUS = 32, 125_000, 10_000_000
 	// adminQueries is the number of queries that each administrator may have waiting even if the queue is full.
 	adminQueries = 16
 	// maxOrderedUS bounds lane.ordered, so that it is paid off within seconds after the requests have stopped.
@@ -51,15 +51,19 @@ type lane struct {
 	ordered int64 // ordered is the time that a heavy name's requests took, and that its queries have yet to make up for.
 	saved   int64 // saved is the time that the name may use beyond its burst without becoming heavy.
 	keep    int64 // keep is the time until which the lane is kept for its savings.
+	spends  int64 // spends is the time until which the name counts as spending its savings.
 }
 
-// sweep adds to the savings of a lane that has paid for its work, and reports whether the lane can be removed.
-func (l *lane) sweep(now int64) bool {
-	if l.Settled(now) && now < l.keep {
-		l.saved = min(l.saved+savingUS, maxSavedUS)
-		return false
+// spend updates the savings, uses them for the part of cost that would make the name heavy, and returns the remainder.
+func (l *lane) spend(now, cost int64) int64 {
+	if l.saved = min(l.saved+l.Idle(now)/savingShare, maxSavedUS); now >= l.keep {
+		l.saved = 0
 	}
-	return len(l.queries) == 0 && l.Settled(now)
+	l.keep = now + keepUS
+	if spent := min(l.saved, cost-l.Room(now)); spent > 0 {
+		l.saved, l.spends, cost = l.saved-spent, now+lingerUS, cost-spent
+	}
+	return cost
 }
 
 // lane returns the lane of a name. A peer can invent names, so the excess shares the lane of the empty name.
@@ -147,16 +151,19 @@ func (q *Queue) nextLane(a *asker) int {
 func (q *Queue) SetTime(now int64) {
 	if now/sweepUS != q.now/sweepUS {
 		for _, a := range q.askers {
-			maps.DeleteFunc(a.lanes, func(_ string, l *lane) bool { return l.sweep(now) })
+			maps.DeleteFunc(a.lanes, func(_ string, l *lane) bool {
+				return len(l.queries) == 0 && l.Settled(now) && now >= l.keep
+			})
 		}
 	}
 	q.now = now
 }
 
-// Heavy reports whether the queries that a replica asks for a name have recently exceeded their share of the time.
+// Heavy reports whether the queries that a replica asks for a name have recently exceeded their share of the time,
+// even if its savings have spared it a rest.
 func (q *Queue) Heavy(from int, name string) bool {
 	l := q.askers[from].lanes[name]
-	return l != nil && l.Heavy(q.now)
+	return l != nil && (l.Heavy(q.now) || q.now < l.spends)
 }
 
 // Charge records that a query took so many microseconds.
@@ -177,9 +184,9 @@ func (q *Queue) Charge(from int, name string, took int64) {
 		l.ordered = 0
 	}
 	cost := (took - ordinaryQueryUS) * ways
-	if from == q.self && !strings.HasPrefix(name, fair.Background) { // A peer could save up under invented names.
-		spent := min(l.saved, max(cost-l.Room(q.now), 0))
-		l.saved, l.keep, cost = l.saved-spent, q.now+keepUS, cost-spent
+	// Only direct reads save: a peer could save under invented names, and no small call waits for background work.
+	if from == q.self && !strings.HasPrefix(name, fair.Background) {
+		cost = l.spend(q.now, cost)
 	}
 	surcharge := min(l.ordered, maxSurcharge*max(cost, 0))
 	l.ordered -= surcharge

@@ -158,11 +158,31 @@ func TestALightReaderSavesTimeForOneBurst(t *testing.T) {
 			q.SetTime(q.now + 1_000_000)
 		}
 		got := -1
-		for ; got < 1000 && !q.Heavy(c.from, c.name); got++ {
+		for ; got < 1000 && q.askers[c.from].lane(c.name).RestsUntil() <= q.now; got++ {
+			q.Executed([]fair.Cost{{Owner: "light"}})
 			q.Charge(c.from, c.name, 1000+ordinaryQueryUS)
+			if got >= 20 && !q.Heavy(c.from, c.name) {
+				t.Fatalf("%+v: after %d ms, the name's reads may still run ahead of a batch", c, got)
+			}
 		}
 		if got != c.want {
-			t.Errorf("%+v: the name became heavy after %d ms of reads", c, got)
+			t.Errorf("%+v: the name was paused after %d ms of reads", c, got)
+		}
+	}
+}
+
+func TestSavingsDoNotRaiseAReadersShare(t *testing.T) {
+	for perSecond, wantPause := range map[int64]bool{100: false, 130: true} { // Each read takes a millisecond.
+		q, paused := NewQueue(4, 0), false
+		q.Charge(0, "reader", 0) // The name begins by saving for five seconds.
+		for i := range 60 * perSecond {
+			q.SetTime(i/perSecond*1_000_000 + i%perSecond*800_000/perSecond + 5_000_000)
+			q.Executed([]fair.Cost{{Owner: "light"}})
+			q.Charge(0, "reader", 1000+ordinaryQueryUS)
+			paused = paused || q.askers[0].lane("reader").RestsUntil() > q.now
+		}
+		if paused != wantPause {
+			t.Errorf("at %d reads per second, paused is %t, want %t", perSecond, paused, wantPause)
 		}
 	}
 }

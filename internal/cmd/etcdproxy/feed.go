@@ -142,7 +142,7 @@ func (f *feed) run(ctx context.Context) {
 // aside the watches that make it so, and removes them from joining. If none of the remaining watches needs that
 // revision, fetch returns a partial page, which the caller must discard.
 //
-// The cursor only advances, and watches that are attached meanwhile wait for the next page, so they cannot keep the
+// The cursor only advances, and watches attached during this call wait for the next page, so they cannot keep the
 // feed at one revision.
 func (f *feed) fetch(ctx context.Context, batch uint64, from int64, joining watchSet) (*page, error) {
 	aside := watchSet{}
