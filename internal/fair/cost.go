@@ -44,6 +44,16 @@ type Gauge struct {
 // StandsOut reports whether c is concentrated, and does not closely follow concentrated work that was not waived.
 func (g *Gauge) StandsOut(now int64, c *Cost) bool { return c.concentrated() && now >= g.repeat }
 
+// hasAllowance reports whether earlier waivers have left enough of the allowance for c. A waiver may overdraw it, so
+// that a few small ones do not rule out a large one for seconds. Work that is not concentrated needs three quarters of
+// the allowance to be left, because a bulk load would otherwise keep it empty.
+func (g *Gauge) hasAllowance(now int64, c *Cost) bool {
+	if c.concentrated() {
+		return g.waived < now+maxRest
+	}
+	return g.waived < now+maxRest/4
+}
+
 // Add records a measurement, and returns the excess for which the owner has to rest if it is costly.
 //
 // If occasional is set, a large excess is waived, and is not expected of the owner's next requests.
@@ -52,8 +62,7 @@ func (g *Gauge) StandsOut(now int64, c *Cost) bool { return c.concentrated() && 
 func (g *Gauge) Add(now int64, c *Cost, occasional bool) (excess int64) {
 	excess = c.Excess()
 	var waiver int64
-	// A waiver may overdraw the allowance, so that a few small ones do not rule out a large one for seconds.
-	if occasional && excess >= minWaiver && g.waived < now+maxRest {
+	if occasional && excess >= minWaiver && g.hasAllowance(now, c) {
 		waiver = min(excess, maxWaiver)
 		g.waived, excess = max(g.waived, now)+waiver*gaugeShare, excess-waiver
 	}

@@ -55,3 +55,18 @@ func TestWorkThatExceedsAWaiverIsChargedOnlyForTheRemainder(t *testing.T) {
 		t.Errorf("its next request is expected to take %d µs, want 260000", expected)
 	}
 }
+
+// A moderate load does not make its owner heavy, so its slower batches count as occasional.
+func TestABulkLoadLeavesAWaiverForALargeDeletion(t *testing.T) {
+	var g Gauge
+	load := &Cost{Requests: 8, Bytes: 100_000, Took: 30_000}
+	for now := int64(0); now < 10_000_000; now += 200_000 {
+		if excess := g.Add(now, load, true); now == 0 && excess != 0 {
+			t.Errorf("the first batch was not waived: its excess is %d µs", excess)
+		}
+		after := g
+		if excess := after.Add(now, &Cost{Requests: 1, Took: 80_000}, true); excess != 0 {
+			t.Fatalf("after %d µs of load, a deletion makes its owner rest for an excess of %d µs", now, excess)
+		}
+	}
+}
