@@ -359,28 +359,38 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 			continue
 		}
 		c.oldest = min(c.oldest, r.begun)
-		var extra time.Duration
-		if _, full := r.agreed(); full == nil && r.ctx.Value(request.LargeResult{}) != nil && c.unanswered(r) > 0 {
-			extra = largeWait
+		// No replica is late with a long read until a correct one has answered. Any that are asked then need as long again.
+		if r.isLong() && len(r.answers) < c.voters.Witnesses() && len(r.answers)+c.unanswered(r) >= c.quorum() {
+			r.begun, r.goal.slack = now, r.goal.slack+2*age
+			continue
 		}
-		if r.ctx.Value(request.LongRead{}) != nil {
-			// No replica is late until a correct one has answered. Any that are asked after that need as long again.
-			if extra = largeWait; len(r.answers) < c.voters.Witnesses() && len(r.answers)+c.unanswered(r) >= c.quorum() {
-				r.begun, r.goal.slack = now, r.goal.slack+2*age
-				continue
-			}
-		}
+		beforeHedging, beforeOrdering := r.extraWaits()
 		if age >= c.hedgeAfter() && !r.hedged {
-			c.markSlow(r, now+int64(slowFor*min(age, extra))) // A replica that abuses the wait rarely gets another turn.
-			if age >= c.hedgeAfter()+extra {
+			c.markSlow(r, now+int64(slowFor*min(age, beforeHedging))) // A replica that abuses the wait is rarely asked again.
+			if age >= c.hedgeAfter()+beforeHedging {
 				c.askOthers(r)
 			}
 		}
-		if age > c.lateAfter()+r.goal.slack+2*extra || r.through != nil && !r.through.up {
+		if age > c.lateAfter()+r.goal.slack+beforeOrdering || r.through != nil && !r.through.up {
 			ended = c.order(r, ended)
 		}
 	}
 	return ended
+}
+
+func (r *reading) isLong() bool { return r.ctx.Value(request.LongRead{}) != nil }
+
+// extraWaits returns how much longer than usual a read waits before it asks more replicas, and before it is ordered.
+func (r *reading) extraWaits() (beforeHedging, beforeOrdering time.Duration) {
+	if !r.isLong() && r.ctx.Value(request.LargeResult{}) == nil {
+		return 0, 0
+	}
+	if _, full := r.agreed(); full == nil || r.isLong() {
+		beforeHedging = largeWait
+	}
+	// Even a digest may be late, because each replica pauses a name's expensive reads at different moments. Ordering the
+	// read would make the primary pause the name's writes too.
+	return beforeHedging, 2 * largeWait
 }
 
 // markSlow makes the replicas that have not answered a read the last choice for future reads.

@@ -51,13 +51,7 @@ func TestALongReadIsAwaitedEvenIfOneReplicaStaysSilent(t *testing.T) {
 						liar = i
 						return false
 					}
-					time.AfterFunc(8*time.Second, func() {
-						c.do(func() {
-							for s := range f.streams {
-								s.send(&wire.SessionResponse{Reads: []wire.ReadAnswer{*a}})
-							}
-						})
-					})
+					answerAfter(8*time.Second, c, f, a)
 					return false
 				}
 			})
@@ -66,5 +60,40 @@ func TestALongReadIsAwaitedEvenIfOneReplicaStaysSilent(t *testing.T) {
 		if !ok || string(r.Value) != "read x" {
 			t.Errorf("got %q, %t and %v", r.Value, ok, err)
 		}
+	})
+}
+
+// Replicas pause a name's bulk reads at different moments. Ordering such a read would pause the name's writes too.
+func TestALargeResultIsNotOrderedWhileItsDigestsArePaused(t *testing.T) {
+	t.Parallel()
+	for pause, wantAnswer := range map[time.Duration]bool{2 * time.Second: true, 6 * time.Second: false} {
+		testport.Simulate(t, func(t *testing.T) {
+			c := startFakes(t, 4)
+			k := c.client(nil)
+			for _, f := range c.replicas {
+				c.do(func() {
+					f.read = func(a *wire.ReadAnswer) bool {
+						if !a.Digest.IsZero() {
+							answerAfter(pause, c, f, a)
+						}
+						return a.Digest.IsZero()
+					}
+				})
+			}
+			_, ok, err := k.TryRead(context.WithValue(deadline(t), request.LargeResult{}, true), []byte("x"))
+			if ok != wantAnswer || err != nil {
+				t.Errorf("with a pause of %v, TryRead returned %t and %v, want %t", pause, ok, err, wantAnswer)
+			}
+		})
+	}
+}
+
+func answerAfter(delay time.Duration, c *fakes, f *fake, a *wire.ReadAnswer) {
+	time.AfterFunc(delay, func() {
+		c.do(func() {
+			for s := range f.streams {
+				s.send(&wire.SessionResponse{Reads: []wire.ReadAnswer{*a}})
+			}
+		})
 	})
 }

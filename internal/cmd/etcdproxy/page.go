@@ -60,7 +60,7 @@ func (s *store) fetch(
 	large := context.WithValue(ctx, request.LargeResult{}, true)
 	for ; ; bulk = minBytes != partly {
 		read.Extended = bulk && s.extended.Load()
-		if size >= responseBytes { // Otherwise a slow link would make the client ask several replicas for each page.
+		if bulk { // Otherwise a slow link or a pause would make the client ask more replicas, or order the read.
 			ctx = large
 		}
 		r, err := s.readAt(ctx, batch, &read)
