@@ -20,9 +20,6 @@ const (
 	fragmentedBytes = 16 << 20
 	// partly takes the place of a size for fetch, and makes it return a partial page if a revision is large.
 	partly = -1
-	// manyEvents is the number of events at which a revision is large, whatever their size. It equals the
-	// application's runKeys, at which an ordinary read stops within a large deletion, so that one read is enough to tell.
-	manyEvents = 1024
 	// responseBytes is the size above which the events of several revisions are split across several responses. It is far
 	// below the 4 MiB that many gRPC clients accept by default.
 	responseBytes = 1 << 20
@@ -74,7 +71,7 @@ func (s *store) fetch(
 		}
 		size, read.At = size+p.add(r.Events...), r.Next
 		p.partial = r.More && r.Next.Revision == p.from
-		isLarge := size >= responseBytes || len(p.events) >= manyEvents
+		isLarge := size >= responseBytes || len(p.events) >= op.RunKeys
 		if r.More && size < minBytes || p.partial && (minBytes != partly || !isLarge) {
 			// Reads at a fixed batch miss the revisions that are added meanwhile. Setting more keeps the watches from being
 			// attached before they have caught up, which would make all others wait while the feed read those again.

@@ -10,9 +10,8 @@ import (
 // space. In the index, most leaves are merely marked, and their items are updated when they are next used.
 //
 // Watches and the sweep handle a run in one step, so it ends once it has runKeys keys, or runBytes of keys and values.
-// The proxy's manyEvents should equal runKeys.
 // A lease is large if separate records for its keys would take more than largeLease bytes.
-var runKeys, runBytes, largeLease = int64(1024), 512 << 10, 256 << 10
+var runKeys, runBytes, largeLease = int64(op.RunKeys), 512 << 10, 256 << 10
 
 // appendToRun plans the deletion of it. It extends the last change if it can, unless that is before the index first.
 func appendToRun(changes []change, first int, it *item, lease int64, space int) []change {
