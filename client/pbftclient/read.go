@@ -28,6 +28,7 @@ const (
 	slowFor = 20
 
 	// largeWait is how much longer a read waits for a large result, because a second copy would share its link.
+	// It also covers the time for which replicas keep a paused read.
 	largeWait = 2 * time.Second
 )
 
@@ -359,12 +360,12 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 			continue
 		}
 		c.oldest = min(c.oldest, r.begun)
-		// No replica is late with a long read until a correct one has answered. Any that are asked then need as long again.
 		if r.isLong() && len(r.answers) < c.voters.Witnesses() && len(r.answers)+c.unanswered(r) >= c.quorum() {
+			// No replica is late until a correct one has answered. Any that are asked after that need as long again.
 			r.begun, r.goal.slack = now, r.goal.slack+2*age
 			continue
 		}
-		beforeHedging, beforeOrdering := r.extraWaits()
+		beforeHedging, beforeOrdering := c.extraWaits(r)
 		if age >= c.hedgeAfter() && !r.hedged {
 			c.markSlow(r, now+int64(slowFor*min(age, beforeHedging))) // A replica that abuses the wait is rarely asked again.
 			if age >= c.hedgeAfter()+beforeHedging {
@@ -381,15 +382,22 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 func (r *reading) isLong() bool { return r.ctx.Value(request.LongRead{}) != nil }
 
 // extraWaits returns how much longer than usual a read waits before it asks more replicas, and before it is ordered.
-func (r *reading) extraWaits() (beforeHedging, beforeOrdering time.Duration) {
-	if !r.isLong() && r.ctx.Value(request.LargeResult{}) == nil {
+func (c *Client) extraWaits(r *reading) (beforeHedging, beforeOrdering time.Duration) {
+	if r.isLong() {
+		return largeWait, 2 * largeWait
+	}
+	if r.ctx.Value(request.LargeResult{}) == nil || r.goal.kind == givenBatch { // Session.ReadAt has its own slack.
 		return 0, 0
 	}
-	if _, full := r.agreed(); full == nil || r.isLong() {
+	owed := c.unanswered(r) > 0 || r.pinning != nil && c.awaited(r.pinning, false) != 0
+	if !owed { // The replicas that have not answered are disconnected.
+		return 0, 0
+	}
+	if _, full := r.agreed(); full == nil {
 		beforeHedging = largeWait
 	}
 	// Even a digest may be late, because each replica pauses a name's expensive reads at different moments. Ordering the
-	// read would make the primary pause the name's writes too.
+	// read could make the primary pause the name's writes too.
 	return beforeHedging, 2 * largeWait
 }
 

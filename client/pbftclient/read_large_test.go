@@ -2,9 +2,11 @@ package pbftclient_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/wire"
@@ -86,6 +88,52 @@ func TestALargeResultIsNotOrderedWhileItsDigestsArePaused(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestALargeResultIsNotAwaitedFromAReplicaThatHasCrashed(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c, crashed := startFakes(t, 4), false
+		k := c.client(func(o *pbftclient.Options) { o.Retry = time.Second }) // Leave time to ask the fourth replica.
+		for _, f := range c.replicas {
+			c.do(func() {
+				f.read = func(a *wire.ReadAnswer) bool {
+					if crashed || !a.Digest.IsZero() {
+						return true
+					}
+					crashed = true
+					go f.server.Stop()
+					return false
+				}
+			})
+		}
+		began := time.Now()
+		r, err := k.Read(context.WithValue(deadline(t), request.LargeResult{}, true), []byte("x"))
+		if took := time.Since(began); err != nil || string(r.Value) != "read x" || took > time.Second {
+			t.Errorf("Read returned %q and %v after %v, want the result within a second", r.Value, err, took)
+		}
+	})
+}
+
+func TestASilentReplicaDoesNotDelayTheNewsThatALargeResultIsForgotten(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		for i, f := range c.replicas {
+			c.do(func() {
+				c.info.ReadsAt = true
+				f.read = func(a *wire.ReadAnswer) bool {
+					a.Pinned, a.N, a.Order, a.Unknown = true, 1, i < 2, i < 2
+					return i != 3
+				}
+			})
+		}
+		began := time.Now()
+		_, err := c.client(nil).ReadAt(context.WithValue(deadline(t), request.LargeResult{}, true), 1, []byte("x"))
+		if took := time.Since(began); !errors.Is(err, pbftclient.ErrNoAnswer) || took > time.Second {
+			t.Errorf("ReadAt returned %v after %v, want ErrNoAnswer within a second", err, took)
+		}
+	})
 }
 
 func answerAfter(delay time.Duration, c *fakes, f *fake, a *wire.ReadAnswer) {

@@ -2,7 +2,8 @@ package request
 
 import "time"
 
-// LargeResult is a context key. It tells the Go client that the result of a read may take a while to arrive.
+// LargeResult is a context key. It tells the Go client that the result of a read may take a while to arrive,
+// because of its size or because replicas pause expensive reads.
 type LargeResult struct{}
 
 // LongRead is a context key. It tells the Go client that the replicas may work on a read until the context ends.

@@ -20,7 +20,7 @@ func (e *env) ReadFrom(p consensus.ReadFloor) { e.readFrom.Store(&p) }
 // readCost is the memory that a waiting read takes in addition to its operation, in bytes.
 const readCost = 256
 
-// maxReadTicks is how long a read may wait for its turn. By then its client has had it ordered, or has given up.
+// maxReadTicks is how long a read may wait for its turn. By then most clients have had it ordered, or given up.
 const maxReadTicks = 200
 
 // queueReads queues reads of one owner as a single query. It calls refuse for those that find no room or no time.

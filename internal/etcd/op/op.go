@@ -48,8 +48,8 @@ const (
 	MaxRecordBytes = 15 << 20
 	// MaxRanked is the number of candidates that a sorted Range may have. See [Request.Sampled] for higher limits.
 	MaxRanked = 10_001
-	// RunKeys is the number of deleted keys that one record can stand for. An ordinary read of events stops within a
-	// large deletion once it has this many, so one read shows whether a revision is large.
+	// RunKeys is the maximum number of deleted keys that one record can stand for. An ordinary read of events stops
+	// within a large deletion once it has this many, so one read shows whether a revision is large.
 	RunKeys = 1024
 	// MinTTL is the minimum time to live of a lease, in seconds. A shorter TTL is raised to this value.
 	MinTTL = 2
