@@ -21,6 +21,8 @@ type change struct {
 	oldSize, space int
 	// keyBytes is the total length of the keys in a run, whose oldSize is a total too.
 	keyBytes int
+	// continues is set for a run that takes up where the previous change, a run in the same space, has left off.
+	continues bool
 }
 
 // size returns what a put or a single deletion counts towards the quota.

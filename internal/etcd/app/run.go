@@ -15,10 +15,11 @@ var runKeys, runBytes, largeLease = int64(op.RunKeys), 512 << 10, 256 << 10
 
 // appendToRun plans the deletion of it. It extends the last change if it can, unless that is before the index first.
 func appendToRun(changes []change, first int, it *item, lease int64, space int) []change {
-	if last := len(changes) - 1; last < first || changes[last].Version >= runKeys || changes[last].oldSize >= runBytes ||
-		changes[last].space != space {
+	last := len(changes) - 1
+	continues := last >= first && changes[last].space == space
+	if !continues || changes[last].Version >= runKeys || changes[last].oldSize >= runBytes {
 		run := record{kind: runRecord, Pair: op.Pair{Create: int64(it.last), Lease: lease}}
-		changes = append(changes, change{record: run, space: space})
+		changes = append(changes, change{record: run, space: space, continues: continues})
 	}
 	c := &changes[len(changes)-1]
 	c.Version, c.oldSize, c.keyBytes = c.Version+1, c.oldSize+it.size, c.keyBytes+len(it.key)
@@ -50,39 +51,45 @@ func extendRun(runs []change, keys tally, space int) bool {
 	return true
 }
 
-// indexRun adds the deletions of a run to the caches, and reports whether the run is valid.
-func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
-	first, ok := a.record(st, stamp(run.Create).position()) // This record stays until the run itself is swept.
-	if !ok || run.Version < 1 || run.Version > runKeys {
-		return false
-	}
-	left, w := int(run.Version), walker{since: never, deletes: true}
-	keys := newRunKeyList(string(first.Key), left, run.Lease, newStamp(at, true))
-	w.visit = func(it *item) bool {
-		if left > 0 && (run.Lease == 0 || it.lease == run.Lease) {
-			w.leaf.detach(it.lease, it.tally(), run.space)
-			keys.deleteItem(it, left)
-			left--
+// indexRuns adds the deletions of runs to the caches, and reports whether the runs are valid. The first run is at the
+// given position, and each of the others must continue its predecessor. They share one walk, so that a leaf in which
+// one run ends and the next begins is merely marked too.
+func (a *App) indexRuns(runs []change, at op.Position, st statemachine.View) bool {
+	var chain runChain
+	lease, space := runs[0].Lease, runs[0].space
+	for i := range runs {
+		run := &runs[i]
+		first, ok := a.record(st, stamp(run.Create).position()) // This record stays until the run itself is swept.
+		if !ok || run.Version < 1 || run.Version > runKeys {
+			return false
 		}
-		return left > 0
+		keys := newRunKeyList(string(first.Key), int(run.Version), lease, newStamp(at, true))
+		a.runs[at], chain.lists, chain.left = keys, append(chain.lists, keys), chain.left+keys.size
+		at.Index++
+	}
+	w := walker{since: never, deletes: true}
+	w.visit = func(it *item) bool {
+		if chain.left > 0 && (lease == 0 || it.lease == lease) {
+			w.leaf.detach(it.lease, it.tally(), space)
+			chain.deleteItem(it)
+		}
+		return chain.left > 0
 	}
 	w.whole = func(c *child) bool {
-		selected := c.selected(run.Lease)
+		selected := c.selected(lease)
 		switch {
-		case left == 0 || selected.live > left:
+		case chain.left == 0 || selected.live > chain.left:
 			return false
 		case selected.live == 0:
 			return true
-		case run.Lease == 0:
-			a.leases.detachAll(c.node, run.space)
+		case lease == 0:
+			a.leases.detachAll(c.node, space)
 		default:
-			c.detach(run.Lease, selected, run.space)
+			c.detach(lease, selected, space)
 		}
-		keys.deleteLeaf(c, selected, left)
-		left -= selected.live
+		chain.deleteLeaf(c, selected)
 		return true
 	}
-	w.walk(&a.index, op.Span{Key: first.Key, End: []byte{0}})
-	a.runs[at] = keys
-	return left == 0
+	w.walk(&a.index, op.Span{Key: []byte(chain.lists[0].first), End: []byte{0}})
+	return chain.left == 0
 }

@@ -17,6 +17,7 @@ type runKeyList struct {
 	deletion    stamp
 	lease       int64 // The run deletes the keys that have this lease, or all that exist if lease is 0.
 	parts       []runPart
+	tail        int      // tail is the number of keys in the last leaf of parts. The next run may delete the rest.
 	keys        []string // keys replaces parts once the list has been put together.
 	// alone holds the list itself. The leaves in which no other run is pending share it, which saves an allocation each.
 	alone [1]*runKeyList
@@ -34,27 +35,48 @@ func newRunKeyList(first string, size int, lease int64, deletion stamp) *runKeyL
 	return l
 }
 
-// deleteItem deletes an existing key, and appends it to the list. left is the number of keys still to come, including
-// this one.
-func (l *runKeyList) deleteItem(it *item, left int) {
+// A runChain distributes the keys that are being deleted, in ascending order, among consecutive runs.
+type runChain struct {
+	lists  []*runKeyList // lists holds the runs that still lack keys.
+	filled int           // filled is the number of keys that the first of them already has.
+	left   int           // left is the number of keys that they lack in total.
+}
+
+// take assigns up to n keys to the first run that lacks any. It returns that run, and the number of keys assigned.
+func (r *runChain) take(n int) (l *runKeyList, taken int) {
+	l = r.lists[0]
+	taken = min(n, l.size-r.filled)
+	if r.filled, r.left = r.filled+taken, r.left-taken; r.filled == l.size {
+		r.lists, r.filled = r.lists[1:], 0
+	}
+	return l, taken
+}
+
+// deleteItem deletes an existing key, and appends it to the list of its run.
+func (r *runChain) deleteItem(it *item) {
+	l, _ := r.take(1)
 	if n := len(l.parts); n == 0 || len(l.parts[n-1].keys) == cap(l.parts[n-1].keys) {
-		l.parts = append(l.parts, runPart{keys: make([]string, 0, min(left, fanout/2))})
+		l.parts = append(l.parts, runPart{keys: make([]string, 0, min(l.size, fanout/2))})
 	}
 	l.parts[len(l.parts)-1].delete(it, l.deletion)
 	l.last = it.key
 }
 
-// deleteLeaf is like deleteItem for the keys in c.selected(l.lease), but only marks the leaf.
-func (l *runKeyList) deleteLeaf(c *child, keys tally, left int) {
+// deleteLeaf is like deleteItem for all keys of a leaf that the runs select, but only marks the leaf.
+func (r *runChain) deleteLeaf(c *child, keys tally) {
 	c.subtract(keys)
-	c.deleted, l.parts = l.deletion, append(l.parts, runPart{leaf: c.node})
-	if c.pending == nil {
-		c.pending = l.alone[:]
-	} else {
-		c.pending = append(c.pending, l)
-	}
-	if keys.live == left { // Reading an item costs a cache miss, so do that only in the run's last leaf.
-		l.last = c.items[len(c.items)-1].key
+	for n := keys.live; n > 0; {
+		l, taken := r.take(n)
+		n -= taken
+		c.deleted, l.parts, l.tail = l.deletion, append(l.parts, runPart{leaf: c.node}), taken
+		if c.pending == nil {
+			c.pending = l.alone[:]
+		} else {
+			c.pending = append(c.pending, l)
+		}
+		if r.filled == 0 { // Reading an item costs a cache miss, so do that only in the run's last leaf.
+			l.last = c.items[len(c.items)-1].key
+		}
 	}
 }
 
@@ -76,9 +98,14 @@ func (n *node) settleOldest() {
 	if p.keys == nil {
 		p.keys = make([]string, 0, l.size/len(l.parts)+1)
 	}
-	for i := range n.items {
+	limit := len(n.items)
+	if p == &l.parts[len(l.parts)-1] {
+		limit = l.tail
+	}
+	for i := 0; i < len(n.items) && limit > 0; i++ {
 		if it := &n.items[i]; it.last.exists() && (l.lease == 0 || it.lease == l.lease) {
 			p.delete(it, l.deletion)
+			limit--
 		}
 	}
 	p.leaf = nil

@@ -12,6 +12,7 @@ import (
 
 func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
 	const keys = 20_000
+	override(t, &runKeys, 1001) // Most runs then end inside a leaf.
 	all, revoke := del(prefix("n/")), func(id int64) *op.Op { return &op.Op{Kind: op.KindRevoke, Lease: id} }
 	for name, c := range map[string]struct {
 		leases []int64 // The keys take turns among these.
@@ -37,15 +38,12 @@ func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
 		if got := l.read(o).Events; len(got) > 0 || l.count("") > 0 {
 			t.Fatalf("other keys have the events %v, and %d keys are left", got, l.count(""))
 		}
-		untouched := 0
-		for _, run := range l.app.runs {
-			untouched += run.size - len(run.keys)
-			for _, p := range run.parts {
-				untouched -= len(p.keys)
-			}
+		if n := l.updatedByRuns(0); n > keys/10 {
+			t.Errorf("%s: %d of %d items were updated, want at most a tenth", name, n, keys)
 		}
-		if untouched < keys*9/10 {
-			t.Errorf("%s: %d of %d items were updated, want at most a tenth", name, keys-untouched, keys)
+		// Planning a deletion settles some of the leaves that an earlier one has marked.
+		if n := l.updatedByRuns(l.app.meta.revision); n > 2*fanout {
+			t.Errorf("%s: the last deletion updated %d items, want only its first and last leaves", name, n)
 		}
 		marked := 0
 		l.app.index.walk(everything, 0, func(it *item) bool {
@@ -58,6 +56,19 @@ func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
 			t.Errorf("%s: planning marked %d of %d items, want at most a tenth", name, marked, keys)
 		}
 	}
+}
+
+// updatedByRuns returns the number of items that the runs from the given revision on have updated so far.
+func (l *lab) updatedByRuns(revision int64) (items int) {
+	for at, run := range l.app.runs {
+		if at.Revision >= revision {
+			items += len(run.keys)
+			for _, p := range run.parts {
+				items += len(p.keys)
+			}
+		}
+	}
+	return items
 }
 
 // A deletionModel applies random operations both to a lab and to a map.
@@ -137,7 +148,15 @@ func (m *deletionModel) checkEvents(since int64, span op.Span) {
 
 // The leaves of a run are updated by whatever comes first: a put, a read, a watch or the sweep.
 func TestLargeDeletionsAgreeWithAMap(t *testing.T) {
-	override(t, &runKeys, 150)
+	for _, keys := range []int64{7, 150} { // A leaf may hold several runs, and a run may cover several leaves.
+		t.Run(fmt.Sprintf("runs of %d keys", keys), func(t *testing.T) {
+			override(t, &runKeys, keys)
+			compareDeletionsWithAMap(t)
+		})
+	}
+}
+
+func compareDeletionsWithAMap(t *testing.T) {
 	override(t, &largeLease, 1000)
 	override(t, &fewHoldings, 1)
 	override(t, &detachedPerBatch, 0)

@@ -64,7 +64,9 @@ func (a *App) commit(changes []change, st statemachine.State) op.Error {
 	for i := range changes {
 		c := &changes[i]
 		at.Index = uint16(i)
-		a.indexChange(c, at, st)
+		if !c.continues {
+			a.indexFirst(changes[i:], at, st)
+		}
 		if c.space >= 0 {
 			a.usage[c.space].add(c)
 		}
@@ -74,10 +76,16 @@ func (a *App) commit(changes []change, st statemachine.State) op.Error {
 	return op.OK
 }
 
-// indexChange adds a change to the index and the leases, sets its oldSize, and reports whether it is valid.
-func (a *App) indexChange(c *change, at op.Position, st statemachine.View) bool {
+// indexFirst adds the first change, along with any runs that continue it, to the index and the leases. It sets the
+// oldSize of a put or a single deletion, and reports whether the change is valid.
+func (a *App) indexFirst(changes []change, at op.Position, st statemachine.View) bool {
+	c := &changes[0]
 	if c.kind == runRecord {
-		return a.indexRun(c, at, st)
+		n := 1
+		for n < len(changes) && changes[n].continues {
+			n++
+		}
+		return a.indexRuns(changes[:n], at, st)
 	}
 	a.index.add(c.Key, newStamp(at, c.kind == deleteRecord), func(leaf *node, it *item) {
 		oldLease, old := it.lease, it.tally()

@@ -50,6 +50,7 @@ const (
 	MaxRanked = 10_001
 	// RunKeys is the maximum number of deleted keys that one record can stand for. An ordinary read of events stops
 	// within a large deletion once it has this many, so one read shows whether a revision is large.
+	// The value determines the replicated records, so changing it would make old logs replay to a different state.
 	RunKeys = 1024
 	// MinTTL is the minimum time to live of a lease, in seconds. A shorter TTL is raised to this value.
 	MinTTL = 2
