@@ -122,6 +122,14 @@ func (r *Replica) chargeCosts(costs []fair.Cost) {
 	}
 }
 
+// clearRests starts the owners' accounts afresh for a new view. A backup cannot enforce its rests, so they add up
+// during a long load, and would pause the owner for seconds if the backup became the primary. The gauges are kept.
+func (r *Replica) clearRests() {
+	for _, o := range r.pend.owners { //maporder: each owner is reset independently
+		o.account = fair.Account{}
+	}
+}
+
 // reviewHeld releases the owners whose groups near their deadline. That would let a large backlog stall everybody, so
 // it first drops the excess that was admitted before its cost was known, unless a backup may be waiting for it.
 func (r *Replica) reviewHeld() {

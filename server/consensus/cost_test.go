@@ -316,3 +316,23 @@ func TestALargeDeletionDirectlyAfterABulkLoadCausesNoPause(t *testing.T) {
 		}
 	}
 }
+
+// A backup measures the same work as the primary but pauses nobody, so the rests that it computes add up.
+func TestANewPrimaryDoesNotEnforceTheRestsThatItComputedAsABackup(t *testing.T) {
+	l := newLab(t, 4, 1, func(c *Config) { c.Limits.Signed = true })
+	l.Replica.c.RulesVersion = costRules
+	load := fair.Cost{Owner: "proxy", Requests: 16, Bytes: 200_000, Took: 50_000, Rival: "alice"}
+	for range 200 {
+		l.chargeCosts([]fair.Cost{load})
+		l.tick += uint64(load.Took / TickUS)
+	}
+	l.hear(2, l.viewChange(2, 1, nil))
+	l.hear(3, l.viewChange(3, 1, nil))
+	if l.view != 1 {
+		t.Fatalf("the replica is in view %d, want 1", l.view)
+	}
+	l.pend.addGroup(l.pend.client([]byte("proxy")), signedBy(9, "proxy", 0, "x"), []uint64{0}, -1)
+	if gathered(l)["proxy"] != 1 {
+		t.Error("the new primary paused the name for work that its predecessor had ordered")
+	}
+}
