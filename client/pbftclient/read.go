@@ -338,6 +338,11 @@ func (c *Client) unanswered(r *reading) (count int) {
 	return count
 }
 
+// isOwedAnswer reports whether a connected replica has yet to answer a read, or its latest pinned query.
+func (c *Client) isOwedAnswer(r *reading) bool {
+	return c.unanswered(r) > 0 || r.pinning != nil && c.awaited(r.pinning, false) != 0
+}
+
 // order falls back on ordering a read, or ends it if its goal forbids that. Ordering happens on a new goroutine,
 // because it may have to wait for room in the window.
 func (c *Client) order(r *reading, ended []*Call) []*Call {
@@ -389,8 +394,7 @@ func (c *Client) extraWaits(r *reading) (beforeHedging, beforeOrdering time.Dura
 	if r.ctx.Value(request.LargeResult{}) == nil || r.goal.kind == givenBatch { // Session.ReadAt has its own slack.
 		return 0, 0
 	}
-	owed := c.unanswered(r) > 0 || r.pinning != nil && c.awaited(r.pinning, false) != 0
-	if !owed { // The replicas that have not answered are disconnected.
+	if !c.isOwedAnswer(r) { // The replicas that have not answered are disconnected.
 		return 0, 0
 	}
 	if _, full := r.agreed(); full == nil {

@@ -136,6 +136,53 @@ func TestASilentReplicaDoesNotDelayTheNewsThatALargeResultIsForgotten(t *testing
 	})
 }
 
+func TestALargeResultIsNotOrderedWhileItsPinnedQueriesArePaused(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		for i, f := range c.replicas {
+			c.do(func() {
+				c.info.ReadsAt, c.info.PastReads = true, true
+				answered := false
+				f.read = func(a *wire.ReadAnswer) bool {
+					if answered {
+						a.Pinned, a.N = true, 1
+						answerAfter(2*time.Second, c, f, a)
+						return false
+					}
+					answered = true
+					*a = wire.ReadAnswer{Handle: a.Handle, ID: a.ID, N: uint64(i % 2), Result: []byte{byte(i)}}
+					return true
+				}
+			})
+		}
+		r, ok, err := c.client(nil).TryRead(context.WithValue(deadline(t), request.LargeResult{}, true), []byte("x"))
+		if !ok || string(r.Value) != "read x" {
+			t.Errorf("TryRead returned %q, %t and %v, want the result of the pinned queries", r.Value, ok, err)
+		}
+	})
+}
+
+func TestALargeResultIsGivenUpIfOneReplicaRefusesAndAnotherIsSilent(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		for i, f := range c.replicas {
+			c.do(func() {
+				f.read = func(a *wire.ReadAnswer) bool {
+					a.Order = i == 0
+					return i != 1
+				}
+			})
+		}
+		began := time.Now()
+		_, ok, err := c.client(nil).TryRead(context.WithValue(deadline(t), request.LargeResult{}, true), []byte("x"))
+		if took := time.Since(began); ok || err != nil || took < 4*time.Second || took > 5*time.Second {
+			t.Errorf("TryRead returned %t and %v after %v, want it to give up after 4 to 5 s", ok, err, took)
+		}
+	})
+}
+
 func answerAfter(delay time.Duration, c *fakes, f *fake, a *wire.ReadAnswer) {
 	time.AfterFunc(delay, func() {
 		c.do(func() {

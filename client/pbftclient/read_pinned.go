@@ -207,7 +207,7 @@ func (c *Client) mayStillSettle(r *reading, agreed bool) bool {
 	case !agreed && r.goal.kind != givenBatch && c.voters.Vouch(p.unknown):
 		return false // The read has other ways to succeed, so it need not wait for a replica that may be faulty.
 	}
-	return unanswered > 0 || c.awaited(p, false) != 0
+	return c.isOwedAnswer(r)
 }
 
 // failure returns the error for a read that must not be ordered, and has found no result.
