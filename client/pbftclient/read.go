@@ -338,7 +338,7 @@ func (c *Client) unanswered(r *reading) (count int) {
 	return count
 }
 
-// isOwedAnswer reports whether a connected replica has yet to answer a read, or its latest pinned query.
+// isOwedAnswer reports whether a connected replica has yet to answer a read, or the read's latest pinned query.
 func (c *Client) isOwedAnswer(r *reading) bool {
 	return c.unanswered(r) > 0 || r.pinning != nil && c.awaited(r.pinning, false) != 0
 }

@@ -122,9 +122,10 @@ func (r *Replica) chargeCosts(costs []fair.Cost) {
 	}
 }
 
-// clearRests starts the owners' accounts afresh for a new view. A backup cannot enforce its rests, so they add up
-// during a long load, and would pause the owner for seconds if the backup became the primary. The gauges are kept.
-func (r *Replica) clearRests() {
+// resetAccounts starts the owners' accounts afresh for a new view or epoch. A backup cannot enforce its rests, so they
+// add up during a long load, and would pause the owner for seconds if the backup became the primary. The gauges are
+// kept, so a costly owner soon rests again.
+func (r *Replica) resetAccounts() {
 	for _, o := range r.pend.owners { //maporder: each owner is reset independently
 		o.account = fair.Account{}
 	}

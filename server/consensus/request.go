@@ -227,7 +227,7 @@ func (r *Replica) requeuePending() {
 	for e := r.pend.all.Front(); e != nil; e = e.Next() {
 		r.pend.enqueue(e.Value.(*group))
 	}
-	r.clearRests()
+	r.resetAccounts()
 	r.fetching.proposal, r.fetching.fetched = 0, 0
 	r.forwardAgain()
 }

@@ -113,7 +113,7 @@ func (a *App) sortedKeys(l *lease) []string {
 	keys := make([]string, 0, l.keys)
 	l.prune()
 	for _, leaf := range l.leaves {
-		for i := range leaf.items { // The leaf need not be settled, because pending deletions take whole holdings.
+		for i := range leaf.items { // The leaf need not be settled, because its pending runs add up to whole holdings.
 			if it := &leaf.items[i]; it.lease == l.id {
 				keys = append(keys, it.key)
 			}

@@ -21,7 +21,8 @@ type change struct {
 	oldSize, space int
 	// keyBytes is the total length of the keys in a run, whose oldSize is a total too.
 	keyBytes int
-	// continues is set for a run that takes up where the previous change, a run in the same space, has left off.
+	// continues is set for a run that follows one with the same space and lease, with no selected key in between. Indexing
+	// such runs together must give the same result as indexing them one by one, as Restored does.
 	continues bool
 }
 

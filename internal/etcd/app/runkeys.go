@@ -17,7 +17,7 @@ type runKeyList struct {
 	deletion    stamp
 	lease       int64 // The run deletes the keys that have this lease, or all that exist if lease is 0.
 	parts       []runPart
-	tail        int      // tail is the number of keys in the last leaf of parts. The next run may delete the rest.
+	tail        int      // tail is the number of keys that the run deletes in its last part, if that is a leaf.
 	keys        []string // keys replaces parts once the list has been put together.
 	// alone holds the list itself. The leaves in which no other run is pending share it, which saves an allocation each.
 	alone [1]*runKeyList

@@ -77,7 +77,7 @@ func (a *App) commit(changes []change, st statemachine.State) op.Error {
 }
 
 // indexFirst adds the first change, along with any runs that continue it, to the index and the leases. It sets the
-// oldSize of a put or a single deletion, and reports whether the change is valid.
+// oldSize of a put or a single deletion, and reports whether these changes are valid.
 func (a *App) indexFirst(changes []change, at op.Position, st statemachine.View) bool {
 	c := &changes[0]
 	if c.kind == runRecord {
