@@ -337,6 +337,11 @@ func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 // servePage fetches the next page for watches that no other goroutine serves. It leaves only those in the set for which
 // neither the feed nor their stream is responsible afterwards. See store.fetch for the meaning of bulk.
 func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bulk bool) {
+	ctx, cancel := f.whileNeeded(ctx, watches)
+	defer cancel()
+	if len(watches) == 0 {
+		return
+	}
 	list, wanted, minBytes := slices.Collect(maps.Keys(watches)), filter{}, 0
 	wanted.add(watches)
 	f.mu.Lock()
@@ -358,6 +363,7 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bu
 	for _, w := range list {
 		events := p.eventsFor(w) // This may take too long to hold the mutex.
 		f.mu.Lock()
+		w.onEnd = nil
 		f.advance(w, p, events)
 		w.stream.reportProgress()
 		if _, behind := w.stream.behind[w]; behind || w.attached || w.ended {
@@ -365,4 +371,23 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bu
 		}
 		f.mu.Unlock()
 	}
+}
+
+// whileNeeded removes the watches that have ended from the set, and returns a context that ends with the last of the
+// others. A large revision can take minutes to fetch, during which it occupies the link and a place in f.catchingUp.
+func (f *feed) whileNeeded(ctx context.Context, watches watchSet) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(watches, func(w *watch, _ struct{}) bool { return w.ended })
+	remaining := len(watches)
+	onEnd := func() {
+		if remaining--; remaining == 0 {
+			cancel()
+		}
+	}
+	for w := range watches {
+		w.onEnd = onEnd
+	}
+	return ctx, cancel
 }

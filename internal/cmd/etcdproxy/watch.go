@@ -55,6 +55,7 @@ type watch struct {
 	attached bool  // attached is set while the feed serves the watch.
 	quiet    bool  // quiet is set if the watch has had no events since the last round of notifications.
 	ended    bool
+	onEnd    func() // onEnd, if not nil, is called with the mutex held when the watch ends.
 }
 
 func (w *watch) size() int { return watchOverhead + len(w.Key) + len(w.End) }
@@ -261,6 +262,9 @@ func (s *watchStream) admit(w *watch) (reason string) {
 
 func (s *watchStream) remove(w *watch) {
 	w.ended = true
+	if w.onEnd != nil {
+		w.onEnd()
+	}
 	s.feed.forget(w)
 	delete(s.behind, w)
 	delete(s.watches, w.id)

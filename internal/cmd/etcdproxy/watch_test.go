@@ -283,3 +283,67 @@ func TestAWatchCatchesUpAfterALargeRevisionWithoutDelayingOthers(t *testing.T) {
 		wantRevisions(t, dir, last, last)
 	})
 }
+
+const largeKeys, largeValue = 32, 600 << 10
+
+// withLargeValues stores large values, and passes test a request to watch their deletion.
+func withLargeValues(t *testing.T, test func(*testing.T, *lab, *running, *pb.WatchCreateRequest)) {
+	testport.Simulate(t, func(t *testing.T) {
+		l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nrules_version: 3"), t: t}
+		p := l.start()
+		q := &pb.WatchCreateRequest{Key: []byte("dir/"), RangeEnd: []byte("dir0"), PrevKv: true}
+		for i := range largeKeys {
+			q.StartRevision = p.put(fmt.Sprint("dir/", i), strings.Repeat("x", largeValue)) + 1
+		}
+		test(t, l, p, q)
+	})
+}
+
+func TestALargeRevisionIsFetchedOnlyWhileAWatchNeedsIt(t *testing.T) {
+	longtest.Slow(t)
+	for _, c := range []struct {
+		name          string
+		late, another bool
+	}{
+		{name: "up to date"},
+		{name: "from the past", late: true},
+		{name: "beside another watch", another: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withLargeValues(t, func(t *testing.T, l *lab, p *running, q *pb.WatchCreateRequest) {
+				const delay = 10 * time.Millisecond
+				var stream, another pb.Watch_WatchClient
+				if !c.late {
+					stream = p.watch(t.Context(), q)
+				}
+				if c.another {
+					another = p.watch(t.Context(), q)
+				}
+				l.Spread(delay)
+				must(p.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: q.Key, RangeEnd: q.RangeEnd}))(t)
+				if c.late {
+					stream = p.watch(t.Context(), q)
+				}
+				time.Sleep(10 * delay)
+				cancel := &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{}}
+				must(0, stream.Send(&pb.WatchRequest{RequestUnion: cancel}))(t)
+				if r := must(stream.Recv())(t); !r.Canceled {
+					t.Fatalf("got %d events, want the cancellation to come first", len(r.Events))
+				}
+				time.Sleep(3 * delay) // The answers that are under way still arrive.
+				before := l.clientBytes()
+				time.Sleep(5 * time.Second)
+				if c.another {
+					if got := len(must(another.Recv())(t).Events); got != largeKeys {
+						t.Errorf("the other watch got %d events, want %d", got, largeKeys)
+					}
+				} else if got := (l.clientBytes() - before) / largeValue; got > 0 {
+					t.Errorf("the proxy fetched %d more values after the cancellation", got)
+				}
+				last := p.put("other", "") // The stream must remain usable.
+				must(0, stream.Send(create(&pb.WatchCreateRequest{Key: []byte("other"), StartRevision: last})))(t)
+				wantRevisions(t, stream, last, last)
+			})
+		})
+	}
+}
