@@ -51,7 +51,7 @@ func (s *store) awaitRules(ctx context.Context) {
 // prepare selects the encoding of o, and returns the context in which to send it.
 func (s *store) prepare(ctx context.Context, o *op.Op) context.Context {
 	o.Extended = (o.Kind == op.KindRequest || o.Kind == op.KindPage || o.Kind == op.KindEvents) && s.extended.Load()
-	if o.Kind == op.KindPage || o.Request.Limit > fewPairs {
+	if o.Kind == op.KindPage || o.Kind == op.KindEvents || o.Request.Limit > fewPairs {
 		return context.WithValue(ctx, request.LargeResult{}, true)
 	}
 	return ctx

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/wait"
 )
 
@@ -323,24 +324,30 @@ func (f *feed) serveAside(ctx context.Context, aside watchSet) {
 
 // catchUp serves the detached watches of a stream until ctx ends.
 func (f *feed) catchUp(ctx context.Context, s *watchStream) {
+	next, large := ctx, context.WithValue(ctx, request.LargeResult{}, true)
 	for s.lagging.await(ctx) {
 		f.mu.Lock()
 		behind, full := maps.Clone(s.behind), s.isFull()
 		f.mu.Unlock()
 		if len(behind) > 0 && !full { // The writer raises the signal again when it has emptied the queue.
-			f.servePage(ctx, 0, behind, false)
+			if f.servePage(next, 0, behind, false) {
+				next = large // The next page is probably full too, and a slow link must not make the client ask for more copies.
+			} else {
+				next = ctx
+			}
 			s.lagging.raise()
 		}
 	}
 }
 
 // servePage fetches the next page for watches that no other goroutine serves. It leaves only those in the set for which
-// neither the feed nor their stream is responsible afterwards. See store.fetch for the meaning of bulk.
-func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bulk bool) {
+// neither the feed nor their stream is responsible afterwards, and reports whether further pages follow. See
+// store.fetch for the meaning of bulk.
+func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bulk bool) (more bool) {
 	ctx, cancel := f.whileNeeded(ctx, watches)
 	defer cancel()
 	if len(watches) == 0 {
-		return
+		return false
 	}
 	list, wanted, minBytes := slices.Collect(maps.Keys(watches)), filter{}, 0
 	wanted.add(watches)
@@ -350,7 +357,7 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bu
 	}
 	f.mu.Unlock()
 	if wait.Send(ctx, f.catchingUp, struct{}{}) != nil {
-		return
+		return false
 	}
 	p, err := f.store.fetch(ctx, batch, op.Position{Revision: firstNeeded(watches)}, wanted, minBytes, bulk)
 	<-f.catchingUp
@@ -358,7 +365,7 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bu
 		if f.handleFailure(ctx, watches, err); !isTemporary(err) {
 			clear(watches)
 		}
-		return
+		return false
 	}
 	for _, w := range list {
 		events := p.eventsFor(w) // This may take too long to hold the mutex.
@@ -371,6 +378,7 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bu
 		}
 		f.mu.Unlock()
 	}
+	return p.more
 }
 
 // whileNeeded removes the watches that have ended from the set, and returns a context that ends with the last of the

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -38,5 +39,26 @@ func TestAStoreThatDiscardsAllItsHistoryStillGivesASnapshot(t *testing.T) {
 			t.Errorf("the snapshot of revision %d has %d keys, and is compacted at %x", revision, keys, compacted)
 		}
 		must(0, errors.Join(tx.Rollback(), db.Close(), file.Close()))(t)
+	})
+}
+
+func TestASlowLinkAddsNoTrafficToASnapshot(t *testing.T) {
+	longtest.Slow(t)
+	withLargeValues(t, func(t *testing.T, l *lab, p *running, _ *pb.WatchCreateRequest) {
+		valuesFetched := func() int {
+			before := l.clientBytes()
+			stream := must(pb.NewMaintenanceClient(p.conn).Snapshot(t.Context(), &pb.SnapshotRequest{}))(t)
+			for remaining := uint64(1); remaining > 0; {
+				remaining = must(stream.Recv())(t).RemainingBytes
+			}
+			return (l.clientBytes() - before) / largeValue
+		}
+		usual := valuesFetched()
+		for i := range l.Config.Nodes {
+			testport.Shape(t, l.Addr(i), testport.Link{Delay: 10 * time.Millisecond, BytesPerSecond: 2 << 20})
+		}
+		if got := valuesFetched(); got < largeKeys || got > usual {
+			t.Errorf("the proxy fetched %d values for %d keys, want %d as on a fast link", got, largeKeys, usual)
+		}
 	})
 }

@@ -347,3 +347,31 @@ func TestALargeRevisionIsFetchedOnlyWhileAWatchNeedsIt(t *testing.T) {
 		})
 	}
 }
+
+func TestAWatchFromThePastFetchesFurtherPagesOnceOverASlowLink(t *testing.T) {
+	longtest.Slow(t)
+	for name, deletion := range map[string]bool{"one revision": true, "many revisions": false} {
+		t.Run(name, func(t *testing.T) {
+			withLargeValues(t, func(t *testing.T, l *lab, p *running, q *pb.WatchCreateRequest) {
+				if deletion {
+					must(p.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: q.Key, RangeEnd: q.RangeEnd}))(t)
+				} else {
+					q.StartRevision -= largeKeys
+				}
+				for i := range l.Config.Nodes {
+					testport.Shape(t, l.Addr(i), testport.Link{Delay: 10 * time.Millisecond, BytesPerSecond: 2 << 20})
+				}
+				before := l.clientBytes()
+				for stream, events := p.watch(t.Context(), q), 0; events < largeKeys; {
+					events += len(must(stream.Recv())(t).Events)
+				}
+				// The first page has up to two values, and is not known to be large. Every replica may therefore send it twice:
+				// once as the answer to a read, and once more after the read has been ordered.
+				limit := largeKeys - 2 + 2*2*len(l.Config.Nodes)
+				if got := (l.clientBytes() - before) / largeValue; got > limit {
+					t.Errorf("the proxy fetched %d values for %d events, want at most %d", got, largeKeys, limit)
+				}
+			})
+		})
+	}
+}
