@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -47,6 +48,8 @@ type conn struct {
 	wake  chan struct{}    // wakes the sender
 	ctx   context.Context  //nolint:containedctx // it ends the goroutines when the conn is replaced
 	end   context.CancelFunc
+
+	messageEnd atomic.Int64 // the value of grpc.Received when the last message was complete
 
 	// These fields are guarded by the client's mutex.
 	up     bool                // set while the stream is open and in use
@@ -231,6 +234,7 @@ func (k *conn) read(g grpc.ClientStream) (*wire.SessionResponse, error) {
 	if err := g.RecvMsg(&k.raw); err != nil {
 		return nil, err
 	}
+	k.messageEnd.Store(k.grpc.Received())
 	return &k.in, k.in.Parse(k.raw.Data)
 }
 

@@ -50,6 +50,8 @@ type reading struct {
 	hedged  bool // set once all available replicas have been asked
 	goal    readGoal
 	pinning *pinning // nil unless the answers are being counted by batch
+
+	transferWait time.Duration // see Client.allowForTransfers
 }
 
 // readings is a pool of empty *reading values.
@@ -377,7 +379,8 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 				c.askOthers(r)
 			}
 		}
-		if age > c.lateAfter()+r.goal.slack+beforeOrdering || r.through != nil && !r.through.up {
+		c.allowForTransfers(r)
+		if age > c.lateAfter()+r.goal.slack+r.transferWait+beforeOrdering || r.through != nil && !r.through.up {
 			ended = c.order(r, ended)
 		}
 	}

@@ -74,6 +74,9 @@ func (l *Link) RoundTrip() time.Duration { return time.Duration(l.channel.handsh
 // known. A busy host does not inflate the estimate, but the other end may be a tunnel rather than the replica.
 func (l *Link) Hop() time.Duration { return time.Duration(l.channel.hop.Load()) }
 
+// Received returns the number of bytes that have arrived so far, including those for links that share the connection.
+func (l *Link) Received() int64 { return l.channel.received.Load() }
+
 // TLS returns the TLS configuration for a connection that only accepts the holder of the given public key.
 func (d Dialer) TLS(key string) (*tls.Config, error) {
 	public, err := crypto.ParsePublicKey(key)

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/credentials"
@@ -12,7 +13,7 @@ import (
 )
 
 // measuring wraps a channel's credentials in order to measure the round trip during the handshake, so that it
-// is known before the first call is answered.
+// is known before the first call is answered. It also counts the bytes that arrive.
 type measuring struct {
 	credentials.TransportCredentials
 	channel *channel
@@ -22,9 +23,9 @@ func (m measuring) ClientHandshake(
 	ctx context.Context, _ string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	m.channel.hop.Store(int64(hopOf(raw)))
-	began := time.Now()
+	began, counted := time.Now(), countingConn{socket.Quiet(raw), &m.channel.received}
 	// For any other server name, a replica may present the certificate that it keeps for browsers.
-	conn, info, err := m.TransportCredentials.ClientHandshake(ctx, identity.ServerName, socket.Quiet(raw))
+	conn, info, err := m.TransportCredentials.ClientHandshake(ctx, identity.ServerName, counted)
 	if _, secure := info.(credentials.TLSInfo); err != nil || !secure {
 		return conn, info, err
 	}
@@ -34,6 +35,18 @@ func (m measuring) ClientHandshake(
 
 func (m measuring) Clone() credentials.TransportCredentials {
 	return measuring{m.TransportCredentials.Clone(), m.channel}
+}
+
+// A countingConn adds the bytes that it reads to a total.
+type countingConn struct {
+	net.Conn
+	total *atomic.Int64
+}
+
+func (c countingConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.total.Add(int64(n))
+	return n, err
 }
 
 // emptySettings is an HTTP/2 SETTINGS frame that changes nothing.

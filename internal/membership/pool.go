@@ -29,6 +29,7 @@ type channel struct {
 	resolver  *manual.Resolver
 	handshake atomic.Int64 // handshake is the duration of the last TLS handshake, in nanoseconds.
 	hop       atomic.Int64 // hop is the kernel's round-trip estimate for the last connection, in nanoseconds.
+	received  atomic.Int64 // received is the number of bytes that were read from all connections.
 
 	// The other fields are guarded by the pool's mutex.
 	to    Endpoint

@@ -16,6 +16,28 @@ type Link struct {
 	// BytesPerSecond limits each direction, for all connections to the port together. Zero means
 	// no limit.
 	BytesPerSecond int
+
+	// Downlink, if not nil, carries what the port sends. Ports with the same Downlink share that direction's bandwidth.
+	Downlink *Bottleneck
+}
+
+// A Bottleneck transmits data in the order in which it arrives. The zero value is ready to use.
+type Bottleneck struct {
+	mu        sync.Mutex
+	busyUntil time.Time
+}
+
+// transmit queues a number of bytes, and returns when the last of them leaves. A rate of 0 means no limit.
+func (b *Bottleneck) transmit(bytes, rate int) time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if now := time.Now(); b.busyUntil.Before(now) {
+		b.busyUntil = now
+	}
+	if rate > 0 {
+		b.busyUntil = b.busyUntil.Add(time.Duration(bytes) * time.Second / time.Duration(rate))
+	}
+	return b.busyUntil
 }
 
 // Traffic counts what an in-memory port has carried since it was reserved.
@@ -63,8 +85,8 @@ type path struct {
 
 // A lane is one direction of a path.
 type lane struct {
-	bytes     int
-	busyUntil time.Time
+	bytes int
+	own   Bottleneck
 }
 
 func (p *path) delay() time.Duration {
@@ -102,11 +124,9 @@ func (p *path) carry(l *lane, bytes int) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l.bytes += bytes
-	if now := time.Now(); l.busyUntil.Before(now) {
-		l.busyUntil = now
+	b := &l.own
+	if l == &p.out {
+		b = cmp.Or(p.link.Downlink, b)
 	}
-	if rate := p.link.BytesPerSecond; rate > 0 {
-		l.busyUntil = l.busyUntil.Add(time.Duration(bytes) * time.Second / time.Duration(rate))
-	}
-	return l.busyUntil.Add(cmp.Or(p.link.Delay, latency))
+	return b.transmit(bytes, p.link.BytesPerSecond).Add(cmp.Or(p.link.Delay, latency))
 }

@@ -324,16 +324,16 @@ func (f *feed) serveAside(ctx context.Context, aside watchSet) {
 
 // catchUp serves the detached watches of a stream until ctx ends.
 func (f *feed) catchUp(ctx context.Context, s *watchStream) {
-	next, large := ctx, context.WithValue(ctx, request.LargeResult{}, true)
+	pageCtx, large := ctx, context.WithValue(ctx, request.LargeResult{}, true)
 	for s.lagging.await(ctx) {
 		f.mu.Lock()
 		behind, full := maps.Clone(s.behind), s.isFull()
 		f.mu.Unlock()
 		if len(behind) > 0 && !full { // The writer raises the signal again when it has emptied the queue.
-			if f.servePage(next, 0, behind, false) {
-				next = large // The next page is probably full too, and a slow link must not make the client ask for more copies.
+			if f.servePage(pageCtx, 0, behind, false) {
+				pageCtx = large // The next page is probably full too.
 			} else {
-				next = ctx
+				pageCtx = ctx
 			}
 			s.lagging.raise()
 		}
@@ -341,8 +341,8 @@ func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 }
 
 // servePage fetches the next page for watches that no other goroutine serves. It leaves only those in the set for which
-// neither the feed nor their stream is responsible afterwards, and reports whether further pages follow. See
-// store.fetch for the meaning of bulk.
+// neither the feed nor their stream is responsible afterwards. It returns true if it has fetched a page and further
+// ones follow. See store.fetch for the meaning of bulk.
 func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bulk bool) (more bool) {
 	ctx, cancel := f.whileNeeded(ctx, watches)
 	defer cancel()

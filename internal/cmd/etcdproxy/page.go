@@ -57,10 +57,10 @@ func (s *store) fetch(
 	large := context.WithValue(ctx, request.LargeResult{}, true)
 	for ; ; bulk = minBytes != partly {
 		read.Extended = bulk && s.extended.Load()
-		if bulk { // Otherwise a slow link or a pause would make the client ask more replicas, or order the read.
+		if bulk { // Otherwise a slow link or a pause would make the client repeat a read of the latest state.
 			ctx = large
 		}
-		r, err := s.readAt(ctx, batch, &read)
+		r, err := s.readAt(ctx, &batch, &read)
 		switch {
 		case err != nil:
 			return nil, err

@@ -289,7 +289,7 @@ const largeKeys, largeValue = 32, 600 << 10
 // withLargeValues stores large values, and passes test a request to watch their deletion.
 func withLargeValues(t *testing.T, test func(*testing.T, *lab, *running, *pb.WatchCreateRequest)) {
 	testport.Simulate(t, func(t *testing.T) {
-		l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nrules_version: 3"), t: t}
+		l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nrules_version: 3\nview_change_timeout: 2"), t: t}
 		p := l.start()
 		q := &pb.WatchCreateRequest{Key: []byte("dir/"), RangeEnd: []byte("dir0"), PrevKv: true}
 		for i := range largeKeys {
@@ -365,9 +365,8 @@ func TestAWatchFromThePastFetchesFurtherPagesOnceOverASlowLink(t *testing.T) {
 				for stream, events := p.watch(t.Context(), q), 0; events < largeKeys; {
 					events += len(must(stream.Recv())(t).Events)
 				}
-				// The first page has up to two values, and is not known to be large. Every replica may therefore send it twice:
-				// once as the answer to a read, and once more after the read has been ordered.
-				limit := largeKeys - 2 + 2*2*len(l.Config.Nodes)
+				// The first page has up to two values, and is not known to be large. It may therefore arrive twice.
+				const limit = largeKeys + 2
 				if got := (l.clientBytes() - before) / largeValue; got > limit {
 					t.Errorf("the proxy fetched %d values for %d events, want at most %d", got, largeKeys, limit)
 				}

@@ -1,0 +1,73 @@
+package etcdproxy
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/wait"
+)
+
+// largeReads holds the ways of reading all values that withLargeValues has stored.
+var largeReads = map[string]func(context.Context, *running, *pb.WatchCreateRequest){
+	"one by one": func(ctx context.Context, p *running, _ *pb.WatchCreateRequest) {
+		for i := range largeKeys {
+			must(p.Range(ctx, &pb.RangeRequest{Key: fmt.Append(nil, "dir/", i)}))(p.t)
+		}
+	},
+	"a range": func(ctx context.Context, p *running, q *pb.WatchCreateRequest) {
+		must(p.Range(ctx, &pb.RangeRequest{Key: q.Key, RangeEnd: q.RangeEnd}))(p.t)
+	},
+	"a watch from the past": func(ctx context.Context, p *running, q *pb.WatchCreateRequest) {
+		q.StartRevision -= largeKeys
+		wantRevisions(p.t, p.watch(ctx, q), q.StartRevision, q.StartRevision+largeKeys-1)
+	},
+	"a watched deletion": func(ctx context.Context, p *running, q *pb.WatchCreateRequest) {
+		stream := p.watch(ctx, q)
+		must(p.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: q.Key, RangeEnd: q.RangeEnd}))(p.t)
+		if got := len(must(stream.Recv())(p.t).Events); got != largeKeys {
+			p.t.Errorf("the deletion arrived with %d events, want %d", got, largeKeys)
+		}
+	},
+}
+
+func TestLargeReadsNeitherFloodASlowDownlinkNorEndALease(t *testing.T) {
+	longtest.Slow(t)
+	for name, read := range largeReads {
+		t.Run(name, func(t *testing.T) {
+			withLargeValues(t, func(t *testing.T, l *lab, p *running, q *pb.WatchCreateRequest) {
+				link := testport.Link{Delay: 10 * time.Millisecond, BytesPerSecond: 500 << 10, Downlink: new(testport.Bottleneck)}
+				for i := range l.Config.Nodes {
+					testport.Shape(t, l.Addr(i), link)
+				}
+				leases := pb.NewLeaseClient(p.conn)
+				lease := must(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 15}))(t)
+				renewals := must(leases.LeaseKeepAlive(t.Context()))(t)
+				var renewing sync.WaitGroup
+				defer renewing.Wait()
+				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+				defer cancel()
+				renewing.Go(func() {
+					for wait.Sleep(ctx, 5*time.Second) {
+						_ = renewals.Send(&pb.LeaseKeepAliveRequest{ID: lease.ID}) // Recv reports any failure.
+						if r, err := renewals.Recv(); r.GetTTL() <= 0 {
+							t.Errorf("a keep-alive returned %v and the error %v", r, err)
+							return
+						}
+					}
+				})
+				before := l.clientBytes()
+				read(ctx, p, q)
+				if got := (l.clientBytes() - before) / largeValue; got < largeKeys || got >= 3*largeKeys {
+					t.Errorf("the proxy fetched %d values for %d keys, want fewer than three copies of each", got, largeKeys)
+				}
+			})
+		})
+	}
+}
