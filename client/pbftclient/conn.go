@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -49,7 +48,7 @@ type conn struct {
 	ctx   context.Context  //nolint:containedctx // it ends the goroutines when the conn is replaced
 	end   context.CancelFunc
 
-	messageEnd atomic.Int64 // the value of grpc.Received when the last message was complete
+	transfer transfer
 
 	// These fields are guarded by the client's mutex.
 	up     bool                // set while the stream is open and in use
@@ -234,7 +233,7 @@ func (k *conn) read(g grpc.ClientStream) (*wire.SessionResponse, error) {
 	if err := g.RecvMsg(&k.raw); err != nil {
 		return nil, err
 	}
-	k.messageEnd.Store(k.grpc.Received())
+	k.transfer.start.Store(k.grpc.Received())
 	return &k.in, k.in.Parse(k.raw.Data)
 }
 

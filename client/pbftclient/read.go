@@ -360,6 +360,7 @@ func (c *Client) order(r *reading, ended []*Call) []*Call {
 // checkReads ends the reads whose context has ended. If a read is taking too long, it first asks more
 // replicas, and later has the operation ordered.
 func (c *Client) checkReads(now int64, ended []*Call) []*Call {
+	busy := c.checkTransfers(now)
 	for _, r := range c.reads {
 		age := time.Duration(now - r.begun)
 		if err := r.ctx.Err(); err != nil {
@@ -379,7 +380,9 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 				c.askOthers(r)
 			}
 		}
-		c.allowForTransfers(r)
+		if busy && r.through == nil {
+			c.allowForTransfers(r)
+		}
 		if age > c.lateAfter()+r.goal.slack+r.transferWait+beforeOrdering || r.through != nil && !r.through.up {
 			ended = c.order(r, ended)
 		}

@@ -42,10 +42,7 @@ func TestLargeReadsNeitherFloodASlowDownlinkNorEndALease(t *testing.T) {
 	for name, read := range largeReads {
 		t.Run(name, func(t *testing.T) {
 			withLargeValues(t, func(t *testing.T, l *lab, p *running, q *pb.WatchCreateRequest) {
-				link := testport.Link{Delay: 10 * time.Millisecond, BytesPerSecond: 500 << 10, Downlink: new(testport.Bottleneck)}
-				for i := range l.Config.Nodes {
-					testport.Shape(t, l.Addr(i), link)
-				}
+				l.slowDownlink()
 				leases := pb.NewLeaseClient(p.conn)
 				lease := must(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 15}))(t)
 				renewals := must(leases.LeaseKeepAlive(t.Context()))(t)
@@ -69,5 +66,38 @@ func TestLargeReadsNeitherFloodASlowDownlinkNorEndALease(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestConcurrentLargeReadsDoNotFloodASlowDownlink(t *testing.T) {
+	longtest.Slow(t)
+	for _, readers := range []int{3, 8} {
+		withLargeValues(t, func(t *testing.T, l *lab, p *running, _ *pb.WatchCreateRequest) {
+			l.slowDownlink()
+			before := l.clientBytes()
+			var all sync.WaitGroup
+			for first := range readers {
+				all.Go(func() {
+					for i := first; i < largeKeys; i += readers {
+						if _, err := p.Range(t.Context(), &pb.RangeRequest{Key: fmt.Append(nil, "dir/", i)}); err != nil {
+							t.Errorf("one of %d readers failed: %v", readers, err)
+							return
+						}
+					}
+				})
+			}
+			all.Wait()
+			if got := (l.clientBytes() - before) / largeValue; got >= 3*largeKeys {
+				t.Errorf("%d readers fetched %d values for %d keys, want fewer than three copies of each", readers, got, largeKeys)
+			}
+		})
+	}
+}
+
+// slowDownlink makes the answers of all replicas share 500 KiB per second.
+func (l *lab) slowDownlink() {
+	link := testport.Link{Delay: 10 * time.Millisecond, BytesPerSecond: 500 << 10, Downlink: new(testport.Bottleneck)}
+	for i := range l.Config.Nodes {
+		testport.Shape(l.t, l.Addr(i), link)
 	}
 }

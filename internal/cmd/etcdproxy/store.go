@@ -221,7 +221,8 @@ func (s *store) status(ctx context.Context) (*op.Result, error) {
 
 // readAt executes a read as of the end of a batch, which needs only f+1 replicas. If *batch is 0, or if the replicas
 // do not answer for that batch in time, for example because they have restarted since, it reads the latest state
-// instead. It then sets *batch to 0, because on a slow link each abandoned attempt would delay the next one.
+// instead. It then sets *batch to 0 for the caller's further reads, because on a slow link each abandoned attempt
+// would delay the next one.
 func (s *store) readAt(ctx context.Context, batch *uint64, o *op.Op) (*op.Result, error) {
 	if *batch > 0 {
 		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
