@@ -109,7 +109,7 @@ func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position) bool {
 
 // previous returns the version that an event reports as the previous one, or 0. As in etcd, it is from before the
 // event's revision, even if that revision changes the key twice. In that case, the sweep may have removed it.
-func (r *reader) previous(it *item, at op.Position) stamp {
+func (r *reader) previous(it item, at op.Position) stamp {
 	start := op.Position{Revision: at.Revision}
 	version, _ := it.around(stampAt(at))
 	if version < stampAt(start) {

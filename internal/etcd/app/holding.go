@@ -119,7 +119,7 @@ func (a *App) recountLeases() {
 		l.spaces = l.spaces[:0]
 	}
 	w := walker{since: never}
-	w.visit = func(it *item) bool {
+	w.visit = func(it item) bool {
 		if l := a.leases.get(it.lease); l != nil {
 			l.countInSpace(1, w.space)
 		}

@@ -1,6 +1,9 @@
 package app
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // fanout is the maximum number of items or children in a node.
 const fanout = 64
@@ -17,10 +20,13 @@ type index struct{ root node }
 // they are empty. They are never merged, so the tree may keep memory that it needed when it was larger.
 // Leases point to leaves, so the root, which moves, never has items.
 type node struct {
-	items    []item
+	slots    []slot
 	children []child
 
 	// The remaining fields are used only in leaves.
+
+	packed    strings.Builder // packed holds the keys, in no particular order; see leaf.go.
+	overflows []overflow      // overflows is either nil or parallel to slots.
 
 	holdings []holding
 	// detached holds former holdings, all in the space detachedFrom, that their leases still count; see detach.go.
@@ -66,15 +72,15 @@ func (s *summary) include(keys tally, put stamp) {
 // search returns the index of the first item whose key is not below key, and reports whether they are equal.
 func (n *node) search(key []byte) (int, bool) {
 	n.settle()
-	low, high := 0, len(n.items)
+	low, high := 0, len(n.slots)
 	for low < high {
-		if middle := (low + high) / 2; n.items[middle].key < string(key) {
+		if middle := (low + high) / 2; n.key(middle) < string(key) {
 			low = middle + 1
 		} else {
 			high = middle
 		}
 	}
-	return low, low < len(n.items) && n.items[low].key == string(key)
+	return low, low < len(n.slots) && n.key(low) == string(key)
 }
 
 // route returns the index of the child that is responsible for key.
@@ -90,12 +96,12 @@ func (n *node) route(key []byte) int {
 	return low - 1
 }
 
-func (n *node) size() int { return len(n.items) + len(n.children) }
+func (n *node) size() int { return len(n.slots) + len(n.children) }
 
 // summarize computes the summary of n, which must be settled.
 func (n *node) summarize() (s summary) {
-	for i := range n.items {
-		if it := &n.items[i]; it.last.exists() {
+	for i := range n.slots {
+		if it := n.item(i); it.last.exists() {
 			s.include(it.tally(), it.last)
 		} else {
 			s.deleted = max(s.deleted, it.last)
@@ -110,26 +116,20 @@ func (n *node) summarize() (s summary) {
 	return s
 }
 
-// find returns the item of key, or nil. It is valid until the next call of add or remove.
-func (x *index) find(key []byte) *item {
-	_, it := x.locate(key)
-	return it
-}
-
-// locate is like find, but also returns the leaf.
-func (x *index) locate(key []byte) (*node, *item) {
+// find returns the item of key. If there is none, the result has a nil slot.
+func (x *index) find(key []byte) item {
 	n := &x.root
 	for len(n.children) > 0 {
 		n = n.children[n.route(key)].node
 	}
 	if i, found := n.search(key); found {
-		return n, &n.items[i]
+		return n.item(i)
 	}
-	return n, nil
+	return item{}
 }
 
-// add records a new version of key, and calls update with its leaf and its item.
-func (x *index) add(key []byte, s stamp, update func(*node, *item)) {
+// add records a new version of key, and calls update with its item.
+func (x *index) add(key []byte, s stamp, update func(item)) {
 	if len(x.root.children) == 0 {
 		x.root.children = []child{{node: &node{}}}
 	}
@@ -142,19 +142,19 @@ func (x *index) add(key []byte, s stamp, update func(*node, *item)) {
 }
 
 // add returns the previous version of key, and the growth of its charge.
-func (n *node) add(key []byte, s stamp, update func(*node, *item)) (previous stamp, growth int) {
+func (n *node) add(key []byte, s stamp, update func(item)) (previous stamp, growth int) {
 	if len(n.children) == 0 {
 		i, found := n.search(key)
 		if !found {
-			n.items = slices.Insert(n.items, i, item{key: string(key)})
+			n.insertItem(i, key)
 		}
-		it := &n.items[i]
+		it := n.item(i)
 		if found {
-			it.older = it.versions()
+			n.overflow(i).older = it.versions()
 		}
 		previous, it.last, it.ended = it.last, s, 0
 		before := it.size
-		update(n, it)
+		update(it)
 		return previous, it.size - before
 	}
 	i := n.route(key)
@@ -177,11 +177,11 @@ func (n *node) add(key []byte, s stamp, update func(*node, *item)) (previous sta
 func (n *node) split(i int) {
 	const half = fanout / 2
 	left, right := n.children[i], child{node: &node{}}
-	if len(left.items) > 0 {
-		left.items, right.items = slices.Clone(left.items[:half]), slices.Clone(left.items[half:])
-		right.first = right.items[0].key
-		for i := range right.items {
-			if it := &right.items[i]; it.lease != 0 {
+	if len(left.slots) > 0 {
+		left.moveItems(half, right.node)
+		right.first = strings.Clone(right.key(0)) // The separator outlives the buffer.
+		for i := range right.slots {
+			if it := right.item(i); it.lease != 0 {
 				right.addHolding(holding{it.lease, left.reduceHolding(it.lease, it.tally()), it.tally()})
 			}
 		}
@@ -206,7 +206,7 @@ func (x *index) remove(key []byte) {
 func (n *node) remove(key []byte) {
 	if len(n.children) == 0 {
 		i, _ := n.search(key)
-		n.items = slices.Delete(n.items, i, i+1)
+		n.removeItem(i)
 		return
 	}
 	i := n.route(key)

@@ -12,7 +12,13 @@ import (
 
 func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	draw := func() []byte { return fmt.Appendf(nil, "%04d", r.IntN(8000)) }
+	draw := func() []byte { // Some leaves have only short keys, and others have keys on both sides of maxPackedKey.
+		i := r.IntN(8000)
+		if i < 3000 {
+			return fmt.Appendf(nil, "%04d%*s", i, maxPackedKey-5+i%(1+i/1000), "")
+		}
+		return fmt.Appendf(nil, "%04d", i)
+	}
 	var x index
 	last := map[string]stamp{}
 	check := func(now int64) {
@@ -21,8 +27,8 @@ func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 			span.End = []byte{0}
 		}
 		var got, want []string
-		x.walk(span, since, func(it *item) bool {
-			got = append(got, it.key)
+		x.walk(span, since, func(it item) bool {
+			got = append(got, it.key())
 			return true
 		})
 		for name, s := range last {
@@ -35,8 +41,8 @@ func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 			t.Fatalf("the walk of %q found %d keys, want %d", span, len(got), len(want))
 		}
 		got = nil
-		w := walker{since: since, known: since, backward: true, visit: func(it *item) bool {
-			got = append(got, it.key)
+		w := walker{since: since, known: since, backward: true, visit: func(it item) bool {
+			got = append(got, it.key())
 			return true
 		}}
 		w.walk(&x, span)
@@ -50,7 +56,7 @@ func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 	for now := int64(1); now <= steps; now++ {
 		// Towards the end, nearly all changes are deletions, so that whole subtrees can be skipped.
 		name, s := draw(), newStamp(op.Position{Revision: now}, r.Int64N(steps/2) < now)
-		x.add(name, s, func(*node, *item) {})
+		x.add(name, s, func(item) {})
 		if previous, _ := x.find(name).around(s); previous != last[string(name)] {
 			t.Fatalf("the previous version of %s is %d, want %d", name, previous, last[string(name)])
 		}
@@ -62,7 +68,7 @@ func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 	names := slices.Sorted(maps.Keys(last))
 	r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	for i, name := range names {
-		x.add([]byte(name), newStamp(op.After(steps), true), func(*node, *item) {})
+		x.add([]byte(name), newStamp(op.After(steps), true), func(item) {})
 		x.remove([]byte(name))
 		delete(last, name)
 		if i%200 == 0 {

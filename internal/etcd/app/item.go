@@ -34,15 +34,23 @@ func (s stamp) position() op.Position {
 // exists reports whether s is a version in which the key has a value.
 func (s stamp) exists() bool { return s != 0 && s&1 == 0 }
 
-// An item lists the versions of one key that have not been swept.
+// An item lists the versions of one key that have not been swept. It refers to a place in a leaf, so it is valid only
+// until a key is added to the index or removed from it.
 type item struct {
-	key  string
+	*slot
+	leaf *node
+	i    int // i is the index of the slot in the leaf.
+}
+
+// A slot is the fixed-size part of an item. It must not contain pointers; see leaf.go.
+type slot struct {
+	// keyStart and keyEnd delimit the key in the leaf's buffer. They are equal if the key is in the overflow.
+	keyStart, keyEnd uint16
+
 	last stamp
 	// If last is a deletion by a run, ended is the version that it deleted. Otherwise ended is 0. It is kept apart from
-	// older so that a large deletion need not grow a slice for each key.
+	// the older versions so that a large deletion need not grow a slice for each key.
 	ended stamp
-	// older holds the remaining versions, oldest first. Most keys have none.
-	older []stamp
 	// size is the charge of the last version, and lease is the id of its lease. Both are 0 for a deletion. They let a
 	// range be deleted without reading its records.
 	size  int
@@ -54,44 +62,56 @@ type item struct {
 	deletedIn uint64
 }
 
+func (it item) key() string { return it.leaf.key(it.i) }
+
+// older returns the versions before ended and last, oldest first.
+func (it item) older() []stamp {
+	if it.leaf.overflows == nil {
+		return nil
+	}
+	return it.leaf.overflows[it.i].older
+}
+
 // tally describes the last version of it, which must exist.
-func (it *item) tally() tally { return tally{live: 1, charge: it.size, keyBytes: len(it.key)} }
+func (it item) tally() tally { return tally{live: 1, charge: it.size, keyBytes: len(it.key())} }
 
 // around returns the versions on either side of s. before is the last version below s, or 0 if there is none. next is
 // the first version at or above s, or the constant never.
-func (it *item) around(s stamp) (before, next stamp) {
+func (it item) around(s stamp) (before, next stamp) {
 	if it.last < s {
 		return it.last, never
 	}
 	if it.ended != 0 && it.ended < s {
 		return it.ended, it.last
 	}
-	i, _ := slices.BinarySearch(it.older, s)
+	older := it.older()
+	i, _ := slices.BinarySearch(older, s)
 	next = cmp.Or(it.ended, it.last)
-	if i < len(it.older) {
-		next = it.older[i]
+	if i < len(older) {
+		next = older[i]
 	}
 	if i > 0 {
-		before = it.older[i-1]
+		before = older[i-1]
 	}
 	return before, next
 }
 
-// versions returns all versions, oldest first. The result may share memory with older.
-func (it *item) versions() []stamp {
+// versions returns all versions, oldest first. The result may share memory with the index.
+func (it item) versions() []stamp {
 	if it.ended != 0 {
-		return append(it.older, it.ended, it.last)
+		return append(it.older(), it.ended, it.last)
 	}
-	return append(it.older, it.last)
+	return append(it.older(), it.last)
 }
 
 // dropOldest forgets the oldest version. It reports false, and does nothing, if only the last one is left.
-func (it *item) dropOldest() bool {
-	switch {
-	case len(it.older) > 1:
-		it.older = it.older[1:]
-	case len(it.older) == 1:
-		it.older = nil
+func (it item) dropOldest() bool {
+	switch older := it.older(); {
+	case len(older) > 1:
+		it.leaf.overflow(it.i).older = older[1:]
+	case len(older) == 1:
+		it.leaf.overflow(it.i).older = nil
+		it.leaf.dropEmptyOverflows()
 	case it.ended != 0:
 		it.ended = 0
 	default:

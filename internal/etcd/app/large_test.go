@@ -244,7 +244,7 @@ func TestRunsArePlannedAsIfKeyByKey(t *testing.T) {
 		l.do(request(del(key(name()))))
 		a, live := l.app, 0
 		var all, leased []change
-		a.index.walk(everything, never, func(it *item) bool {
+		a.index.walk(everything, never, func(it item) bool {
 			if all, live = appendToRun(all, 0, it, 0, -1), live+1; it.lease == 1 {
 				leased = appendToRun(leased, 0, it, 1, -1)
 			}

@@ -97,7 +97,7 @@ func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
 		keys := c.selected(l.id)
 		return keys.live == 0 || extendRun(changes, keys, w.space)
 	}
-	w.visit = func(it *item) bool {
+	w.visit = func(it item) bool {
 		if a.work += visitCost; it.lease == l.id {
 			changes = appendToRun(changes, 0, it, l.id, w.space)
 		}
@@ -113,9 +113,9 @@ func (a *App) sortedKeys(l *lease) []string {
 	keys := make([]string, 0, l.keys)
 	l.prune()
 	for _, leaf := range l.leaves {
-		for i := range leaf.items { // The leaf need not be settled, because its pending runs add up to whole holdings.
-			if it := &leaf.items[i]; it.lease == l.id {
-				keys = append(keys, it.key)
+		for i := range leaf.slots { // The leaf need not be settled, because its pending runs add up to whole holdings.
+			if it := leaf.item(i); it.lease == l.id {
+				keys = append(keys, it.key())
 			}
 		}
 	}

@@ -121,7 +121,7 @@ func (p *plan) holds(c *op.Compare) bool {
 		done = op.Checked{Revision: c.Number - 1} // It holds for all older versions.
 	}
 	c.Checked = op.Checked{Revision: p.at.revision}
-	examine := func(it *item, version stamp) bool {
+	examine := func(it item, version stamp) bool {
 		pair, cost := p.inspect(it, version, p.app.op.Extended && c.Target != op.TargetValue && c.Target != op.TargetLease)
 		size := min(len(pair.Value), len(c.Value))
 		holds, examined, p.compared, p.work = satisfies(&pair, c), examined+1, p.compared+1, p.work+cost
@@ -130,7 +130,7 @@ func (p *plan) holds(c *op.Compare) bool {
 			p.rangeWork += cost + size/bytesPerUnit
 		}
 		if p.unfinished = holds && examined > 1 && p.rangeWork > compareWork; !holds || p.unfinished {
-			c.Checked.Below = []byte(it.key)
+			c.Checked.Below = []byte(it.key())
 		}
 		return c.Checked.Below == nil && p.checkLimits() == op.OK
 	}
@@ -190,7 +190,7 @@ func (p *plan) put(q *op.Request) op.Error {
 	c.Pair = op.Pair{Key: q.Key, Value: q.Value, Create: p.at.revision + 1, Version: 1, Lease: q.Lease}
 	p.work += getCost
 	p.touch(len(q.Key) + len(q.Value))
-	if leaf, it := p.app.index.locate(q.Key); it != nil && it.last.exists() && !p.deletes(leaf, it) {
+	if it := p.app.index.find(q.Key); it.slot != nil && it.last.exists() && !p.deletes(it) {
 		old := p.app.pair(p.st, it.last)
 		c.Create, c.Version, c.oldLease, c.oldSize = old.Create, old.Version+1, old.Lease, charge(&old)
 		if q.IgnoreLease {
@@ -208,9 +208,9 @@ func (p *plan) put(q *op.Request) op.Error {
 	return p.checkLimits()
 }
 
-// deletes reports whether the plan deletes an item of the given leaf.
-func (p *plan) deletes(leaf *node, it *item) bool {
-	return it.deletedIn == p.app.serial || leaf.deletedIn == p.app.serial
+// deletes reports whether the plan deletes an item.
+func (p *plan) deletes(it item) bool {
+	return it.deletedIn == p.app.serial || it.leaf.deletedIn == p.app.serial
 }
 
 // delete plans a deletion, and returns the number of its keys. The result is meaningless if it exceeds a limit.
@@ -219,10 +219,10 @@ func (p *plan) delete(span op.Span) (keys int64) {
 	inRuns := a.generation > 0 && !span.Single()
 	p.work += getCost
 	w := walker{since: never}
-	w.visit = func(it *item) bool {
-		again := p.deletes(w.leaf, it)
+	w.visit = func(it item) bool {
+		again := p.deletes(it)
 		if !again {
-			it.deletedIn, w.leaf.touchedIn, keys = a.serial, a.serial, keys+1
+			it.deletedIn, it.leaf.touchedIn, keys = a.serial, a.serial, keys+1
 		}
 		if inRuns {
 			if p.work += visitCost; again {
@@ -233,10 +233,10 @@ func (p *plan) delete(span op.Span) (keys int64) {
 			return true
 		}
 		p.work += getCost
-		if p.touch(len(it.key)); again {
+		if p.touch(len(it.key())); again {
 			p.compared++ // This limits the work of deletions that overlap.
 		} else {
-			p.changes = append(p.changes, a.deletion(it.key, it.size))
+			p.changes = append(p.changes, a.deletion(it.key(), it.size))
 		}
 		return p.checkLimits() == op.OK
 	}
@@ -261,21 +261,21 @@ func (p *plan) walkWithPuts(w *walker, span op.Span) {
 	for ; a.op.Extended && p.indexed < len(p.changes); p.indexed++ {
 		if c := &p.changes[p.indexed]; c.kind == putRecord {
 			at := op.Position{Revision: p.at.revision + 1, Index: uint16(p.indexed)}
-			p.puts.add(c.Key, stampAt(at), func(_ *node, it *item) { it.size = c.size() })
+			p.puts.add(c.Key, stampAt(at), func(it item) { it.size = c.size() })
 			p.work += getCost
 		}
 	}
 	rest := span
 	puts := walker{since: never, deletes: true}
-	puts.visit = func(put *item) bool {
-		key := []byte(put.key)
+	puts.visit = func(put item) bool {
+		key := []byte(put.key())
 		if !bytes.Equal(rest.Key, key) {
 			a.walkSpaces(w, op.Span{Key: rest.Key, End: key})
 		}
-		if leaf, replaced := a.index.locate(key); replaced != nil {
-			replaced.deletedIn, leaf.touchedIn = a.serial, a.serial
+		if replaced := a.index.find(key); replaced.slot != nil {
+			replaced.deletedIn, replaced.leaf.touchedIn = a.serial, a.serial
 		}
-		w.leaf, w.space = puts.leaf, a.spaces.Find(key)
+		w.space = a.spaces.Find(key)
 		more := w.visit(put)
 		rest.Key, put.last = key, newStamp(put.last.position(), true)
 		p.work += 2 * getCost

@@ -83,19 +83,19 @@ func (a *App) loadSpaces(st statemachine.View) {
 }
 
 func (a *App) measure(st statemachine.View, prefix string) (u usage) {
-	a.index.walk(op.Span{Key: []byte(prefix), End: []byte{0}}, 0, func(it *item) bool {
-		if !strings.HasPrefix(it.key, prefix) {
+	a.index.walk(op.Span{Key: []byte(prefix), End: []byte{0}}, 0, func(it item) bool {
+		if !strings.HasPrefix(it.key(), prefix) {
 			return false
 		}
 		for _, s := range it.versions() {
 			if revision := s.position().Revision; revision > a.meta.aging {
-				u.young += quotaOverhead + len(it.key) + len(a.pair(st, s).Value)
+				u.young += quotaOverhead + len(it.key()) + len(a.pair(st, s).Value)
 			} else if revision > a.meta.aged {
-				u.aging += quotaOverhead + len(it.key) + len(a.pair(st, s).Value)
+				u.aging += quotaOverhead + len(it.key()) + len(a.pair(st, s).Value)
 			}
 		}
 		if it.last.exists() {
-			u.live, u.deletions = u.live+it.size, u.deletions+deletionSize(1, len(it.key))
+			u.live, u.deletions = u.live+it.size, u.deletions+deletionSize(1, len(it.key()))
 		}
 		return true
 	})
@@ -138,8 +138,8 @@ func (a *App) SpaceUsage(st statemachine.View, i int) int {
 
 // KeysOutside implements statemachine.SpaceMeter.
 func (a *App) KeysOutside(_ statemachine.View, prefix string) (n int) {
-	a.index.walk(op.Span{End: []byte{0}}, 0, func(it *item) bool {
-		if it.last.exists() && !strings.HasPrefix(it.key, prefix) {
+	a.index.walk(op.Span{End: []byte{0}}, 0, func(it item) bool {
+		if it.last.exists() && !strings.HasPrefix(it.key(), prefix) {
 			n++
 		}
 		return true

@@ -177,7 +177,7 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 		q = new(*q)
 		q.Limit = op.MaxRanked
 	}
-	r.each(q.Span, at, walker{backward: q.Order.Descending && q.Order.By == op.ByKey}, func(it *item, version stamp) bool {
+	r.each(q.Span, at, walker{backward: q.Order.Descending && q.Order.By == op.ByKey}, func(it item, version stamp) bool {
 		if r.app.op.Extended && r.left.work > 0 && enough(q, response) {
 			count = r.count(q.Span, at)
 			return false
@@ -193,7 +193,7 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 		r.left.work = 0
 		response.Rest = &op.Rest{At: at}
 		if began {
-			response.Rest.From = []byte(it.key)
+			response.Rest.From = []byte(it.key())
 		}
 		return false
 	})
@@ -207,7 +207,7 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 // count returns the number of keys in span at the given position. It visits only those that have changed since.
 func (r *reader) count(span op.Span, at op.Position) (count int64) {
 	r.spend(getCost)
-	unchanged := r.each(span, at, walker{known: stampAt(at)}, func(_ *item, version stamp) bool {
+	unchanged := r.each(span, at, walker{known: stampAt(at)}, func(_ item, version stamp) bool {
 		if r.spend(visitCost); version.exists() {
 			count++
 		}
@@ -221,7 +221,7 @@ func enough(q *op.Request, response *op.Response) bool {
 }
 
 // take adds a version of a key to the pairs of response if q asks for it. It reports false if there is no room.
-func (r *reader) take(q *op.Request, it *item, version stamp, response *op.Response) bool {
+func (r *reader) take(q *op.Request, it item, version stamp, response *op.Response) bool {
 	if enough(q, response) || !within(version.position().Revision, q.MinMod, q.MaxMod) || !inSample(q, version) {
 		return true
 	}
@@ -232,12 +232,12 @@ func (r *reader) take(q *op.Request, it *item, version stamp, response *op.Respo
 	}
 	switch {
 	case q.Order.By == op.ByKey:
-	case r.cursor != nil && r.cursor.version != 0 && !r.follows(q, it.key, pair, r.cursor):
+	case r.cursor != nil && r.cursor.version != 0 && !r.follows(q, it.key(), pair, r.cursor):
 		return true
 	case q.Limit > 0:
 		r.rank(q, candidate{pair, version})
 		return true
-	case len(r.candidates) > 0 && r.follows(q, it.key, pair, r.candidates[0]): // The candidate bounds the range.
+	case len(r.candidates) > 0 && r.follows(q, it.key(), pair, r.candidates[0]): // The candidate bounds the range.
 		return true
 	case cost == numbersCost:
 		r.spend(getCost)
@@ -248,7 +248,7 @@ func (r *reader) take(q *op.Request, it *item, version stamp, response *op.Respo
 
 // inspect returns a version of a key, and the work to charge for it. With numbersOnly, the pair may have only its
 // revisions and its version. The charge must not depend on whether the key has changed since the snapshot.
-func (r *reader) inspect(it *item, version stamp, numbersOnly bool) (op.Pair, int) {
+func (r *reader) inspect(it item, version stamp, numbersOnly bool) (op.Pair, int) {
 	switch {
 	case !numbersOnly:
 		return r.app.pair(r.st, version), getCost
@@ -299,7 +299,7 @@ func within(v, lowest, highest int64) bool {
 // caller can limit the work of skipping them. For those keys, version may be 0 or a deletion.
 //
 // Of the other keys, each skips those whose version is before w.known, and returns their number.
-func (r *reader) each(span op.Span, at op.Position, w walker, visit func(it *item, version stamp) bool) (skipped int) {
+func (r *reader) each(span op.Span, at op.Position, w walker, visit func(it item, version stamp) bool) (skipped int) {
 	r.work += getCost
 	if r.unknown || at.Compare(r.app.meta.swept) < 0 {
 		r.unknown = true
@@ -307,7 +307,7 @@ func (r *reader) each(span op.Span, at op.Position, w walker, visit func(it *ite
 	}
 	since, horizon := stampAt(at), stampAt(op.After(r.at.revision))
 	known := w.known
-	w.since, w.visit = since, func(it *item) bool {
+	w.since, w.visit = since, func(it item) bool {
 		version, next := it.around(since)
 		if version.exists() && version >= known || next < horizon {
 			return visit(it, version)

@@ -14,7 +14,7 @@ import (
 var runKeys, runBytes, largeLease = int64(op.RunKeys), 512 << 10, 256 << 10
 
 // appendToRun plans the deletion of it. It extends the last change if it can, unless that is before the index first.
-func appendToRun(changes []change, first int, it *item, lease int64, space int) []change {
+func appendToRun(changes []change, first int, it item, lease int64, space int) []change {
 	last := len(changes) - 1
 	continues := last >= first && changes[last].space == space
 	if !continues || changes[last].Version >= runKeys || changes[last].oldSize >= runBytes {
@@ -22,7 +22,7 @@ func appendToRun(changes []change, first int, it *item, lease int64, space int) 
 		changes = append(changes, change{record: run, space: space, continues: continues})
 	}
 	c := &changes[len(changes)-1]
-	c.Version, c.oldSize, c.keyBytes = c.Version+1, c.oldSize+it.size, c.keyBytes+len(it.key)
+	c.Version, c.oldSize, c.keyBytes = c.Version+1, c.oldSize+it.size, c.keyBytes+len(it.key())
 	return changes
 }
 
@@ -68,9 +68,9 @@ func (a *App) indexRuns(runs []change, at op.Position, st statemachine.View) boo
 		at.Index++
 	}
 	w := walker{since: never, deletes: true}
-	w.visit = func(it *item) bool {
+	w.visit = func(it item) bool {
 		if chain.left > 0 && (lease == 0 || it.lease == lease) {
-			w.leaf.detach(it.lease, it.tally(), space)
+			it.leaf.detach(it.lease, it.tally(), space)
 			chain.deleteItem(it)
 		}
 		return chain.left > 0

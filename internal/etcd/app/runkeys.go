@@ -53,13 +53,13 @@ func (r *runChain) take(n int) (l *runKeyList, taken int) {
 }
 
 // deleteItem deletes an existing key, and appends it to the list of its run.
-func (r *runChain) deleteItem(it *item) {
+func (r *runChain) deleteItem(it item) {
 	l, _ := r.take(1)
 	if n := len(l.parts); n == 0 || len(l.parts[n-1].keys) == cap(l.parts[n-1].keys) {
 		l.parts = append(l.parts, runPart{keys: make([]string, 0, min(l.size, fanout/2))})
 	}
 	l.parts[len(l.parts)-1].delete(it, l.deletion)
-	l.last = it.key
+	l.last = it.key()
 }
 
 // deleteLeaf is like deleteItem for all keys of a leaf that the runs select, but only marks the leaf.
@@ -75,14 +75,14 @@ func (r *runChain) deleteLeaf(c *child, keys tally) {
 			c.pending = append(c.pending, l)
 		}
 		if r.filled == 0 { // Reading an item costs a cache miss, so do that only in the run's last leaf.
-			l.last = c.items[len(c.items)-1].key
+			l.last = c.key(len(c.slots) - 1)
 		}
 	}
 }
 
-func (p *runPart) delete(it *item, deletion stamp) {
+func (p *runPart) delete(it item, deletion stamp) {
 	it.ended, it.last, it.size, it.lease = it.last, deletion, 0, 0
-	p.keys = append(p.keys, it.key)
+	p.keys = append(p.keys, it.key())
 }
 
 // settle brings the items of n up to date.
@@ -98,12 +98,12 @@ func (n *node) settleOldest() {
 	if p.keys == nil {
 		p.keys = make([]string, 0, l.size/len(l.parts)+1)
 	}
-	limit := len(n.items)
+	limit := len(n.slots)
 	if p == &l.parts[len(l.parts)-1] {
 		limit = l.tail
 	}
-	for i := 0; i < len(n.items) && limit > 0; i++ {
-		if it := &n.items[i]; it.last.exists() && (l.lease == 0 || it.lease == l.lease) {
+	for i := 0; i < len(n.slots) && limit > 0; i++ {
+		if it := n.item(i); it.last.exists() && (l.lease == 0 || it.lease == l.lease) {
 			p.delete(it, l.deletion)
 			limit--
 		}

@@ -46,7 +46,7 @@ func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
 			t.Errorf("%s: the last deletion updated %d items, want only its first and last leaves", name, n)
 		}
 		marked := 0
-		l.app.index.walk(everything, 0, func(it *item) bool {
+		l.app.index.walk(everything, 0, func(it item) bool {
 			if it.deletedIn != 0 {
 				marked++
 			}

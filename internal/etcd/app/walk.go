@@ -10,9 +10,8 @@ import (
 
 // A walker calls visit for the items in a span, in the order of their keys, until visit returns false.
 type walker struct {
-	visit func(*item) bool
-	leaf  *node // leaf holds the item that is being visited.
-	space int   // space is its space, or -1. See App.walkSpaces.
+	visit func(item) bool
+	space int // space is the space of the item that is being visited, or -1. See App.walkSpaces.
 	// whole, if set, is offered the leaves that have existing keys, except at the bounds of the span. They may not be
 	// settled. If it returns true, their keys count as skipped.
 	whole func(*child) bool
@@ -24,15 +23,14 @@ type walker struct {
 	deletes      bool // deletes allows visit and whole to delete their keys. No other change to the index is allowed.
 }
 
-func (x *index) walk(span op.Span, since stamp, visit func(*item) bool) {
+func (x *index) walk(span op.Span, since stamp, visit func(item) bool) {
 	(&walker{since: since, visit: visit}).walk(x, span)
 }
 
 func (w *walker) walk(x *index, span op.Span) {
 	switch {
 	case span.Single():
-		if leaf, it := x.locate(span.Key); it != nil {
-			w.leaf = leaf
+		if it := x.find(span.Key); it.slot != nil {
 			w.item(it)
 		}
 	case span.Unbounded():
@@ -42,7 +40,7 @@ func (w *walker) walk(x *index, span op.Span) {
 	}
 }
 
-func (w *walker) item(it *item) bool {
+func (w *walker) item(it item) bool {
 	if it.last.exists() && it.last < w.known {
 		w.skipped++
 		return true
@@ -55,7 +53,6 @@ func (w *walker) takes(c *child) bool { return w.whole != nil && len(c.children)
 // subtree visits the keys from start up to end. A nil bound means that there is none within this subtree.
 func (w *walker) subtree(n *node, start, end []byte) bool {
 	n.settle()
-	w.leaf = n
 	from, to, more := 0, n.size()-1, true
 	if start != nil {
 		from, _ = n.search(start)
@@ -73,7 +70,7 @@ func (w *walker) subtree(n *node, start, end []byte) bool {
 			i = from + to - k
 		}
 		if len(n.children) == 0 {
-			more = w.item(&n.items[i])
+			more = w.item(n.item(i))
 			continue
 		}
 		c, start, end := &n.children[i], start, end
@@ -118,8 +115,8 @@ func (a *App) walkSpaces(w *walker, span op.Span) {
 		// Skip the empty spaces, because the work that is charged does not cover them.
 		rest := op.Span{Key: end, End: span.End}
 		span.Key = nil
-		a.index.walk(rest, never, func(it *item) bool {
-			span.Key = []byte(it.key)
+		a.index.walk(rest, never, func(it item) bool {
+			span.Key = []byte(it.key())
 			return false
 		})
 		if span.Key == nil {

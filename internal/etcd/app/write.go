@@ -87,14 +87,14 @@ func (a *App) indexFirst(changes []change, at op.Position, st statemachine.View)
 		}
 		return a.indexRuns(changes[:n], at, st)
 	}
-	a.index.add(c.Key, newStamp(at, c.kind == deleteRecord), func(leaf *node, it *item) {
+	a.index.add(c.Key, newStamp(at, c.kind == deleteRecord), func(it item) {
 		oldLease, old := it.lease, it.tally()
 		if c.oldSize, it.size, it.lease = it.size, 0, c.Lease; c.kind == putRecord {
 			it.size, it.create, it.version = charge(&c.Pair), c.Create, c.Version
 		}
 		// Attaching first keeps the holding in place if the lease stays the same.
-		leaf.attach(holding{c.Lease, a.leases.get(c.Lease), it.tally()}, c.space)
-		leaf.detach(oldLease, old, c.space)
+		it.leaf.attach(holding{c.Lease, a.leases.get(c.Lease), it.tally()}, c.space)
+		it.leaf.detach(oldLease, old, c.space)
 	})
 	return true
 }
