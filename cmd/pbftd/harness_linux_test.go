@@ -180,11 +180,13 @@ type trial struct {
 	want *regexp.Regexp
 	seen atomic.Bool
 	last atomic.Value
+
+	logged bool // logged is set if want may also match the log of the process.
 }
 
 // as returns a trial that calls another port, or with another key. What it sees does not count for x.
 func (x *trial) as(who, port string) *trial {
-	return &trial{T: x.T, lab: x.lab, port: x.ports[port], who: who, want: x.want}
+	return &trial{T: x.T, lab: x.lab, port: x.ports[port], who: who, want: x.want, logged: x.logged}
 }
 
 func (x *trial) saw(v any) {
@@ -202,7 +204,9 @@ func (x *trial) concludes(v ...any) {
 	}
 }
 
-func (x *trial) done() bool { return x.seen.Load() || x.want.Match(must(os.ReadFile(x.log))) }
+func (x *trial) done() bool {
+	return x.seen.Load() || x.logged && x.want.Match(must(os.ReadFile(x.log)))
+}
 
 // repeat calls f until the expected text appears, or n times. A limit that is much too high thus fails the trial.
 func (x *trial) repeat(n int, f func()) {

@@ -30,11 +30,15 @@ const (
 	txn     = pb.KV_Txn_FullMethodName
 )
 
+// inLog marks the text with which a process logs that a limit was exceeded. No other text is looked for in the log,
+// where it could match by chance, for example in a port number or in the error of an unrelated connection.
+const inLog = "log: "
+
 // An excess is one way to go beyond a limit.
 type excess struct {
 	row    string // row is the first cell of the limit's row in the manual.
 	who    string // who names the caller's key. The key "eve" has no rights.
-	want   string // want matches a response, or the log of the process.
+	want   string // want matches a response or, if it begins with inLog, the log of the process too.
 	exceed func(*trial)
 }
 
@@ -68,14 +72,14 @@ func excesses() map[string][]excess {
 			{"gRPC message", "eve", "is 16384 bytes", calls(1, "/grpc.health.v1.Health/Check", raw("x", 17*kib))},
 			{"gzip decompression", "eve", "send it uncompressed", calls(50, submit, raw("x", 3*mib), zip)},
 			{"requests being handled", "eve", "without a known key", sends(10, post("/v1/submit", "", stalled, 1))},
-			{"lists", "eve", "4096", calls(1, session, raw("\x0a\x00", mib))},
-			{"lists", "eve", "65536", calls(100, session, &pbftv1.SessionRequest{
+			{"lists", "eve", `\b4096\b`, calls(1, session, raw("\x0a\x00", mib))},
+			{"lists", "eve", "limit of 65536", calls(100, session, &pbftv1.SessionRequest{
 				Groups: slices.Repeat([]*pbftv1.Group{{Requests: slices.Repeat([]*pbftv1.Request{{}}, 64)}}, 1025)})},
 			{"gRPC calls", "eve", "REFUSED_STREAM", begins(1, 257, submit, nil)},
-			{"gRPC calls", "eve", "open calls of strangers", begins(9, 250, submit, nil)},
+			{"gRPC calls", "eve", inLog + "open calls of strangers", begins(9, 250, submit, nil)},
 			{"lines in the log", "eve", "logged rarely", losesConnections},
-			{"unfinished gRPC messages", "eve", "messages of strangers", begins(7, 10, submit, unfinished)},
-			{"gRPC responses that are not read", "eve", "strangers have not read",
+			{"unfinished gRPC messages", "eve", inLog + "messages of strangers", begins(7, 10, submit, unfinished)},
+			{"gRPC responses that are not read", "eve", inLog + "strangers have not read",
 				ignores(700, reflection.ServerReflection_ServerReflectionInfo_FullMethodName, echoed)},
 			{"sessions", "eve", "at most 64 sessions", opensSessions(1, 65)},
 			{"queued replies", "eve", "ResourceExhausted", readsSlowly(2000)},
@@ -91,13 +95,13 @@ func excesses() map[string][]excess {
 			{"requests being handled", "bob", "all clients share", sends(66, post("/v1/submit", "", stalled, 1))},
 			{"gRPC calls", "alice", "limit of 1024 open calls", begins(5, 210, submit, nil)},
 			{"gRPC calls", "bob", "limit of 8192 open calls", begins(33, 250, submit, nil)},
-			{"gRPC calls", "bob", "open calls of clients", func(x *trial) {
+			{"gRPC calls", "bob", inLog + "open calls of clients", func(x *trial) {
 				for _, x.who = range []string{"bob", "carol", "proxy"} {
 					begins(22, 250, submit, nil)(x)
 				}
 			}},
-			{"unfinished gRPC messages", "bob", "messages of clients", begins(6, 90, submit, unfinished)},
-			{"gRPC responses that are not read", "bob", "clients have not read",
+			{"unfinished gRPC messages", "bob", inLog + "messages of clients", begins(6, 90, submit, unfinished)},
+			{"gRPC responses that are not read", "bob", inLog + "clients have not read",
 				ignores(400, pbftv1.ReadService_Read_FullMethodName, framed(&pbftv1.ReadRequest{Op: readLarge}))},
 			{"sessions", "bob", "limit of 65536 open", opensSessions(1, 65537)},
 			{"sessions", "carol", "limit of 131072 open", opensSessions(3, 44000)},
@@ -180,7 +184,7 @@ func excesses() map[string][]excess {
 			}},
 			{"calls and streams in progress", "", "too many requests",
 				begins(3, 5462, "/grpc.health.v1.Health/Watch", nil)},
-			{"gRPC messages that have not arrived in full", "", "unfinished messages", begins(11, 100, put, unfinished)},
+			{"gRPC messages that have not arrived in full", "", inLog + "unfinished messages", begins(11, 100, put, unfinished)},
 			{"a JSON message", "", "too large",
 				sends(1, post("/v3/kv/put", "", "", 4*mib+1))},
 			{"JSON requests in progress", "", "too many requests", sends(34, post("/v3/kv/range", "", stalled, 1))},
@@ -189,7 +193,7 @@ func excesses() map[string][]excess {
 			{"watches", "", "more than 64 MiB", createsWatches},
 			{"events that a caller has not read", "", "all events", ignoresEvents},
 			{responses, "", "would exceed 2 GiB", joinsPages},
-			{responses, "", "have not read", ignores(2500, pb.KV_Range_FullMethodName,
+			{responses, "", inLog + "have not read", ignores(2500, pb.KV_Range_FullMethodName,
 				framed(&pb.RangeRequest{Key: []byte("big0")}))},
 		}...),
 		"etcd1": {
@@ -215,7 +219,8 @@ func (e excess) try(t *testing.T, l *lab, p port) {
 			t.Errorf("%v\n%s", err, debug.Stack())
 		}
 	}()
-	x := &trial{T: t, lab: l, port: p, who: e.who, want: regexp.MustCompile(e.want)}
+	want, logged := strings.CutPrefix(e.want, inLog)
+	x := &trial{T: t, lab: l, port: p, who: e.who, want: regexp.MustCompile(want), logged: logged}
 	if x.done() {
 		t.Fatalf("the log matches %q before the limit is exceeded", e.want)
 	}

@@ -37,8 +37,8 @@ func TestRealProcessesKeepTheirLimitsOnMembers(t *testing.T) {
 	p := (&trial{T: t, lab: l}).as("bob", "public0").playPrimary()
 	run("public0", excess{"proposal with the wrong key", "bob", `^executed \[0 0 0\]$`, p.proposesUnderAnotherName})
 	run("public0", excess{"proposal with an invalid signature", "bob", "^replaced$", p.proposesAForgery})
-	run("public0", excess{"signatures of a proposal", "bob", "the limit of 1024", p.proposesTooManySignatures})
-	run("public0", excess{"invalid messages", "bob", "temporarily banned", p.keepsProposingForgeries})
+	run("public0", excess{"signatures of a proposal", "bob", inLog + "the limit of 1024", p.proposesTooManySignatures})
+	run("public0", excess{"invalid messages", "bob", inLog + "temporarily banned", p.keepsProposingForgeries})
 
 	// Recording every allocation makes a replica slow, so it runs alone.
 	p.Stop()
