@@ -35,3 +35,26 @@ func TestAnEndlessTransferProlongsAReadOnlyIfACorrectReplicaIsLateToo(t *testing
 		})
 	}
 }
+
+func TestABusyDownlinkProlongsAReadByAtMostAMinute(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		k := c.client(func(o *pbftclient.Options) { o.Retry, o.Streams = time.Second, pbftclient.AllStreams })
+		time.Sleep(time.Second)
+		for _, r := range c.replicas[:2] {
+			testport.Shape(t, r.addr, testport.Link{BytesPerSecond: 50 << 10})
+			c.do(func() {
+				r.read = func(a *wire.ReadAnswer) bool {
+					*a = wire.ReadAnswer{Handle: a.Handle, ID: a.ID, Result: make([]byte, 3900<<10)}
+					return true
+				}
+			})
+		}
+		began := time.Now()
+		_, ok, err := k.TryRead(t.Context(), []byte("x"))
+		if took := time.Since(began); ok || err != nil || took < time.Minute || took > time.Minute+time.Second {
+			t.Errorf("TryRead returned %t and %v after %v, want it to give up after a minute", ok, err, took)
+		}
+	})
+}
