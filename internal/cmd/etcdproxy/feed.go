@@ -10,7 +10,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/pkg/v3/adt"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -44,6 +43,7 @@ type feed struct {
 	due        signal        // due wakes run when there is a new head or a new watch.
 	needed     signal        // needed wakes trackHead when there is a new watch.
 	catchingUp chan struct{} // catchingUp is a semaphore for the streams that are fetching a page.
+	bulk       bulkWork      // bulk limits the threads that prepare and encode large responses.
 	memory     limit         // memory counts the bytes that all watches occupy.
 
 	watches, streams atomic.Int64 // These are counted for the metrics.
@@ -88,7 +88,7 @@ func newFeed(s *store, header func(int64) *pb.ResponseHeader) *feed {
 	return &feed{
 		store: s, header: header, due: newSignal(), needed: newSignal(), catchingUp: make(chan struct{}, maxCatchingUp),
 		memory: limit{max: maxWatchBytes}, attached: watchSet{}, joining: watchSet{}, index: index{adt.NewIntervalTree()},
-		asking: make(map[*watchStream]struct{}),
+		asking: make(map[*watchStream]struct{}), bulk: newBulkWork(),
 	}
 }
 
@@ -225,13 +225,13 @@ func isTemporary(err error) bool {
 func (f *feed) deliver(watches []*watch, p *page) {
 	for _, w := range watches {
 		w.sync()
-		f.advance(w, p, p.eventsFor(w))
+		f.advance(w, p, p.responsesFor(w))
 	}
 }
 
 // advance queues a watch's events from a page. If the stream's queue is full, it detaches the watch instead. f.mu must
 // be held.
-func (f *feed) advance(w *watch, p *page, events []*mvccpb.Event) {
+func (f *feed) advance(w *watch, p *page, responses []sizedResponse) {
 	s := w.stream
 	switch {
 	case w.ended:
@@ -241,21 +241,19 @@ func (f *feed) advance(w *watch, p *page, events []*mvccpb.Event) {
 			s.cancelCompacted(w, p.compacted)
 		}
 		return
-	case len(events) > 0 && s.isFull():
+	case len(responses) > 0 && s.isFull():
 		f.detach(w)
 		return
 	}
 	w.next = max(w.next, p.next)
-	for len(events) > 0 {
-		r, size := firstResponse(w, events)
+	for i, r := range responses {
 		// Some clients resume a watch after the revision in the last header, so a header must not cover events that are still
 		// to be sent. Fragments count as one response.
 		r.Header = f.header(r.Events[len(r.Events)-1].Kv.ModRevision)
-		events = events[len(r.Events):]
-		if len(events) == 0 || r.Fragment {
+		if i == len(responses)-1 || r.Fragment {
 			r.Header = f.header(p.next - 1)
 		}
-		s.enqueue(r, size)
+		s.enqueue(r.WatchResponse, r.size)
 		w.quiet = false
 	}
 	if !p.more {
@@ -302,7 +300,7 @@ func (f *feed) setAside(p *page, joining, aside watchSet) int64 {
 	for w := range f.attached {
 		switch _, joins := joining[w]; {
 		case !joins && !w.indexed: // The watch was attached after the page had been requested.
-		case len(p.within(f.filter.widen(w.Span))) == 0:
+		case !p.concerns(f.filter.widen(w.Span)):
 			remaining[w] = struct{}{}
 		default:
 			w.sync()
@@ -368,10 +366,11 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bu
 		return false
 	}
 	for _, w := range list {
-		events := p.eventsFor(w) // This may take too long to hold the mutex.
+		var responses []sizedResponse // Preparing them may take too long to hold the mutex.
+		f.bulk.do(len(p.within(w.Span)), func() { responses = p.responsesFor(w) })
 		f.mu.Lock()
 		w.onEnd = nil
-		f.advance(w, p, events)
+		f.advance(w, p, responses)
 		w.stream.reportProgress()
 		if _, behind := w.stream.behind[w]; behind || w.attached || w.ended {
 			delete(watches, w)

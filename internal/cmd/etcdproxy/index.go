@@ -99,9 +99,13 @@ func (f *filter) widen(s op.Span) op.Span {
 }
 
 func (f *filter) cover(s op.Span) {
-	s = f.widen(s)
-	same := func(t op.Span) bool { return bytes.Equal(s.Key, t.Key) && bytes.Equal(s.End, t.End) }
-	if !slices.ContainsFunc(f.spans, same) {
+	if s = f.widen(s); !hasSpan(f.spans, s) {
 		f.spans, f.size = append(f.spans, s), f.size+spanOverhead+len(s.Key)+len(s.End)
 	}
+}
+
+func hasSpan(spans []op.Span, s op.Span) bool {
+	return slices.ContainsFunc(spans, func(t op.Span) bool {
+		return bytes.Equal(s.Key, t.Key) && bytes.Equal(s.End, t.End)
+	})
 }

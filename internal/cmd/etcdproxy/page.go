@@ -37,6 +37,7 @@ type page struct {
 	// that can be watched, and the page is empty.
 	compacted int64
 	rest      op.Position // rest is the position at which a partial page ends.
+	dense     []op.Span   // dense holds the spans of the filter that have many events in the rest of a partial page's revision.
 
 	events []*mvccpb.Event // All watches share the events.
 	bare   []*mvccpb.Event // bare caches the events without their previous pairs.
@@ -54,6 +55,7 @@ func (s *store) fetch(
 ) (*page, error) {
 	p, size := &page{from: at.Revision}, 0
 	read := op.Op{Kind: op.KindEvents, At: at, Spans: f.spans, PrevKV: f.prevKV}
+	read.LookAhead = minBytes == partly && s.extended.Load()
 	large := context.WithValue(ctx, request.LargeResult{}, true)
 	for ; ; bulk = minBytes != partly {
 		read.Extended = bulk && s.extended.Load()
@@ -82,10 +84,24 @@ func (s *store) fetch(
 			p.events = slices.DeleteFunc(p.events, func(e *mvccpb.Event) bool { return e.Kv.ModRevision >= r.Next.Revision })
 		}
 		p.next, p.rest, p.more, p.revision = r.Next.Revision, r.Next, p.more || r.More, r.Revision
+		p.dense = denseSpans(f.spans, r.Ahead)
 		p.index()
 		return p, nil
 	}
 }
+
+// denseSpans selects spans by their counts of events, so that the others together have fewer than a large revision.
+func denseSpans(spans []op.Span, counts []int64) (dense []op.Span) {
+	for i := range min(len(spans), len(counts)) {
+		if counts[i]*int64(len(spans)) >= op.RunKeys {
+			dense = append(dense, spans[i])
+		}
+	}
+	return dense
+}
+
+// concerns reports whether a span of the filter is among those that make the revision of a partial page large.
+func (p *page) concerns(s op.Span) bool { return len(p.within(s)) > 0 || hasSpan(p.dense, s) }
 
 // firstNeeded returns the earliest revision that any of the watches still needs.
 func firstNeeded(watches watchSet) int64 {
@@ -148,9 +164,9 @@ func (p *page) superseded(i int) bool {
 	return e.Type == mvccpb.Event_PUT && next < len(same) && p.events[same[next]].Kv.ModRevision == e.Kv.ModRevision
 }
 
-// add appends events in etcd's form, and returns their size. The page keeps only pointers, because the copying of a
-// growing slice cannot be preempted, and so stalls the whole proxy if the garbage collector is waiting for it.
+// add appends events in etcd's form, and returns their size.
 func (p *page) add(events ...op.Event) (size int) {
+	converted := make([]*mvccpb.Event, len(events))
 	for i := range events {
 		e := &events[i]
 		m := &mvccpb.Event{Kv: copyOf(&e.Pair)}
@@ -160,8 +176,9 @@ func (p *page) add(events ...op.Event) (size int) {
 		if e.Prev != nil {
 			m.PrevKv = copyOf(e.Prev)
 		}
-		p.events, size = append(p.events, m), size+eventSize(m)
+		converted[i], size = m, size+eventSize(m)
 	}
+	p.events = appendPages(p.events, converted)
 	return size
 }
 
@@ -176,6 +193,21 @@ func copyOf(p *op.Pair) *mvccpb.KeyValue {
 func eventSize(e *mvccpb.Event) int {
 	return eventOverhead + len(e.GetKv().GetKey()) + len(e.GetKv().GetValue()) +
 		len(e.GetPrevKv().GetKey()) + len(e.GetPrevKv().GetValue())
+}
+
+// A sizedResponse is a response with events, and the size at which a stream's queue counts it.
+type sizedResponse struct {
+	*pb.WatchResponse
+	size int
+}
+
+// responsesFor divides the events that have not yet been sent to w among responses, which still lack their headers.
+func (p *page) responsesFor(w *watch) (responses []sizedResponse) {
+	for events := p.eventsFor(w); len(events) > 0; {
+		r, size := firstResponse(w, events)
+		responses, events = append(responses, sizedResponse{r, size}), events[len(r.Events):]
+	}
+	return responses
 }
 
 // firstResponse returns a response with as many of the leading events as fit into it, and the response's size. It

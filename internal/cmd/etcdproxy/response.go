@@ -2,7 +2,6 @@ package etcdproxy
 
 import (
 	"context"
-	"runtime"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -68,30 +67,8 @@ func (j *joiner) join(ctx context.Context, page *op.Op, r *op.Response) error {
 		pages, r.Count, r.Rest = append(pages, more.Pairs), r.Count+more.Count, more.Rest
 		page = more.NextPage(&page.Request)
 	}
-	r.Pairs = appendPages(r.Pairs, pages)
+	r.Pairs = appendPages(r.Pairs, pages...)
 	return nil
-}
-
-// appendPages appends the pages to all. If it has to grow all, it leaves room for further passes over a range.
-//
-// The runtime cannot preempt the clearing in slices.Grow, or a loop that does nothing but copy memory. A garbage
-// collection that began meanwhile would stall all callers, so appendPages uses make, and yields between chunks.
-func appendPages(all []op.Pair, pages [][]op.Pair) []op.Pair {
-	size := len(all)
-	for _, page := range pages {
-		size += len(page)
-	}
-	if size > cap(all) {
-		pages = slices.Insert(pages, 0, all)
-		all = make([]op.Pair, 0, max(size, len(all)+len(all)/4))
-	}
-	for _, page := range pages {
-		for chunk := range slices.Chunk(page, 4096) {
-			all = append(all, chunk...)
-			runtime.Gosched()
-		}
-	}
-	return all
 }
 
 func (j *joiner) reserve(pairs []op.Pair) error {

@@ -195,9 +195,9 @@ func TestALargeRevisionDelaysOnlyItsOwnWatches(t *testing.T) {
 	})
 }
 
-func TestALargeDeletionCostsOtherWatchesOneRoundTripPerWatchedRange(t *testing.T) {
+func TestALargeDeletionCostsOtherWatchesOneRoundTrip(t *testing.T) {
 	longtest.Slow(t)
-	for _, ranges := range []int{1, 8} {
+	for _, ranges := range []int{1, 8, 32} {
 		t.Run(fmt.Sprint(ranges), func(t *testing.T) {
 			testport.Simulate(t, func(t *testing.T) { deleteWatchedRanges(t, ranges) })
 		})
@@ -211,20 +211,22 @@ func deleteWatchedRanges(t *testing.T, ranges int) {
 	for i := range txns {
 		var load pb.TxnRequest
 		for j := range puts {
-			load.Success = append(load.Success, putOp(fmt.Sprintf("dir/%d/%0200d", i%ranges, i*puts+j)))
+			load.Success = append(load.Success, putOp(fmt.Sprintf("dir/%02d/%0200d", i%ranges, i*puts+j)))
 		}
 		must(p.Txn(t.Context(), &load))(t)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	rangeOf := func(i int) *pb.WatchCreateRequest {
-		return &pb.WatchCreateRequest{Key: fmt.Append(nil, "dir/", i), RangeEnd: fmt.Append(nil, "dir/", i+1)}
+		return &pb.WatchCreateRequest{Key: fmt.Appendf(nil, "dir/%02d", i), RangeEnd: fmt.Appendf(nil, "dir/%02d", i+1)}
 	}
 	dirs := make([]pb.Watch_WatchClient, ranges)
 	for i := range dirs {
 		dirs[i] = p.watch(ctx, rangeOf(i))
 	}
 	other := p.watch(ctx, &pb.WatchCreateRequest{Key: []byte("other")})
+	// A watch of only a few of the deleted keys need not wait for the rest.
+	single := p.watch(ctx, &pb.WatchCreateRequest{Key: fmt.Appendf(nil, "dir/%02d/%0200d", ranges-1, txns*puts-1)})
 	l.Spread(delay)
 	go func() { // New watches of the deleted range must not keep the feed at the deletion either.
 		future := rangeOf(0)
@@ -245,8 +247,12 @@ func deleteWatchedRanges(t *testing.T, ranges int) {
 	usual := timeToEvent(putOp("other"))
 	all := &pb.DeleteRangeRequest{Key: []byte("dir/"), RangeEnd: []byte("dir0")}
 	deletion := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: all}}
-	if got := timeToEvent(deletion, putOp("other")); got >= usual+time.Duration(2*ranges+1)*delay {
-		t.Errorf("the event took %v, want the usual %v and %d round trips of %v", got, usual, ranges, 2*delay)
+	if got := timeToEvent(deletion, putOp("other")); got >= usual+3*delay {
+		t.Errorf("the event took %v, want the usual %v and one round trip of %v", got, usual, 2*delay)
+	}
+	began := time.Now()
+	if must(single.Recv())(t); time.Since(began) >= delay {
+		t.Errorf("the watch of one deleted key waited another %v", time.Since(began))
 	}
 	for i, dir := range dirs {
 		if got, want := len(must(dir.Recv())(t).Events), txns*puts/ranges; got != want {

@@ -58,6 +58,31 @@ func (r *reader) events(o *op.Op, result *op.Result) {
 		at.Index++
 	}
 	result.Events, result.Next = r.app.page.events, at
+	if o.LookAhead && result.More && at.Revision == o.At.Revision {
+		result.Ahead = r.countAhead(o.Spans, at, getCost+2*matchCost(runBytes))
+	}
+}
+
+// countAhead counts the events of each span from the given position to the end of its revision. It charges cost for
+// each record, and stops early if the allowance runs out.
+func (r *reader) countAhead(spans []op.Span, at op.Position, cost int) []int64 {
+	counts := make([]int64, len(spans))
+	for ; r.left.work > 0; at.Index++ {
+		rec, ok := r.app.record(r.st, at)
+		if !ok {
+			break
+		}
+		r.spend(cost)
+		run := r.app.runs[at]
+		for i, s := range spans {
+			if run != nil {
+				counts[i] += int64(run.count(s))
+			} else if s.Contains(rec.Key) {
+				counts[i]++
+			}
+		}
+	}
+	return counts
 }
 
 // takeEvents is like takeEvent, but also accepts a run. No cursor points into a run, so it may exceed the allowance.
@@ -67,7 +92,7 @@ func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, matchCost fun
 	}
 	r.spend(8 * matchCost(runBytes))
 	keys := r.app.runs[at]
-	if r.left.bytes <= 0 || !slices.ContainsFunc(o.Spans, keys.intersects) {
+	if r.left.bytes <= 0 || !slices.ContainsFunc(o.Spans, func(s op.Span) bool { return keys.count(s) > 0 }) {
 		return r.left.bytes > 0
 	}
 	page := &r.app.page

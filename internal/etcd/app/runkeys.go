@@ -2,6 +2,7 @@ package app
 
 import (
 	"slices"
+	"sort"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
@@ -129,15 +130,21 @@ func (l *runKeyList) all() []string {
 	return l.keys
 }
 
-// intersects reports whether any of the keys is in s. Only a span that starts within the run needs the list.
-func (l *runKeyList) intersects(s op.Span) bool {
-	if string(s.Key) <= l.first {
-		return s.Contains([]byte(l.first))
+// count returns the number of the keys that are in s. Only a span that starts or ends within the run needs the list.
+func (l *runKeyList) count(s op.Span) int {
+	beyond := func(key string) bool {
+		if s.Single() {
+			return key > string(s.Key)
+		}
+		return !s.Unbounded() && key >= string(s.End)
 	}
-	if string(s.Key) > l.last {
-		return false
+	switch {
+	case string(s.Key) > l.last || beyond(l.first):
+		return 0
+	case string(s.Key) <= l.first && !beyond(l.last):
+		return l.size
 	}
 	keys := l.all()
-	i, _ := slices.BinarySearch(keys, string(s.Key))
-	return i < len(keys) && s.Contains([]byte(keys[i]))
+	start, _ := slices.BinarySearch(keys, string(s.Key))
+	return sort.Search(len(keys)-start, func(i int) bool { return beyond(keys[start+i]) })
 }

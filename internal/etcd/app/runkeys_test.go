@@ -58,6 +58,25 @@ func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
 	}
 }
 
+func TestLookingAheadCountsTheRestOfARevisionWithinTheLimitOnWork(t *testing.T) {
+	override(t, &runKeys, 10)
+	l, o := newLab(t), events(1)
+	o.LookAhead = true
+	l.expect(op.ErrMalformed, o) // The rules are too old.
+	l.upgrade().fill("k", 5000, 0)
+	o.At.Revision = l.do(request(txn(del(prefix("k")), put("log", nil, 0)))).Revision
+	l.do(request(put("log", nil, 0)))
+	inverted := op.Span{Key: []byte("k0000027"), End: []byte("k0000023")}
+	o.Spans = []op.Span{prefix("k"), prefix("k00001"), key("k0000015"), key("log"), key("none"), inverted}
+	if got, want := l.read(o).Ahead, []int64{4990, 100, 1, 1, 0, 0}; !slices.Equal(got, want) {
+		t.Errorf("the counts are %v, want %v", got, want)
+	}
+	o.Spans = slices.Repeat(o.Spans[:1], op.MaxSpans)
+	if got := l.read(o).Ahead[0]; got == 0 || got >= 4990 {
+		t.Errorf("with %d spans, the read counted %d of 4990 events, want it to stop early", op.MaxSpans, got)
+	}
+}
+
 // updatedByRuns returns the number of items that the runs from the given revision on have updated so far.
 func (l *lab) updatedByRuns(revision int64) (items int) {
 	for at, run := range l.app.runs {
@@ -130,15 +149,27 @@ func (m *deletionModel) step() {
 
 func (m *deletionModel) checkEvents(since int64, span op.Span) {
 	var got []string
+	ahead := map[int64]int64{} // ahead counts the events of each revision that have been announced but not yet read.
 	for o, more := events(since+1), true; more; {
-		o.Spans = []op.Span{span}
+		o.Spans, o.LookAhead = []op.Span{span}, true
 		r := m.read(o)
 		for _, e := range r.Events {
+			if _, ok := ahead[e.Pair.Mod]; ok {
+				ahead[e.Pair.Mod]--
+			}
 			if e.Deleted() {
 				got = append(got, string(e.Prev.Key))
 			}
 		}
+		if _, ok := ahead[r.Next.Revision]; !ok && r.More && r.Next.Revision == o.At.Revision {
+			ahead[r.Next.Revision] = r.Ahead[0]
+		}
 		o.At, more = r.Next, r.More
+	}
+	for revision, excess := range ahead {
+		if excess != 0 {
+			m.Fatalf("in revision %d, the count of the events of %s was off by %d", revision, span, excess)
+		}
 	}
 	want := slices.DeleteFunc(m.deleted, func(name string) bool { return !span.Contains([]byte(name)) })
 	if m.deleted = nil; !slices.Equal(got, want) {

@@ -19,7 +19,7 @@ func (o *Op) Encode() []byte {
 			b = appendBytes(b, o.Best)
 		}
 	case KindEvents:
-		b = appendCount(appendFlags(appendPosition(b, o.At), o.PrevKV), len(o.Spans))
+		b = appendCount(appendFlags(appendPosition(b, o.At), o.PrevKV, o.LookAhead), len(o.Spans))
 		for _, s := range o.Spans {
 			b = appendSpan(b, s)
 		}
@@ -72,7 +72,7 @@ func (o *Op) Decode(b []byte) Error {
 		}
 	case KindEvents:
 		o.At = d.position()
-		d.flags(&o.PrevKV)
+		d.flags(&o.PrevKV, &o.LookAhead)
 		n := d.count(2)
 		if n > MaxSpans {
 			return ErrMalformed

@@ -31,6 +31,9 @@ func (r *Result) Append(b []byte) []byte {
 				b = e.Prev.append(b)
 			}
 		}
+		for _, count := range r.Ahead {
+			b = appendInt(b, count)
+		}
 	case KindStatus:
 		b = appendFlags(appendInt(appendInt(appendInt(b, r.Compacted), r.Used), r.Limit), r.Full)
 	case KindGrant, KindKeepAlive:
@@ -80,6 +83,9 @@ func (d *decoder) result(r *Result) {
 		r.Events = list[Event](d.count(minPairSize))
 		for i := range r.Events {
 			d.event(&r.Events[i])
+		}
+		for r.More && len(d.b) > 0 && len(r.Ahead) < MaxSpans {
+			r.Ahead = append(r.Ahead, d.int())
 		}
 	case KindStatus:
 		r.Compacted, r.Used, r.Limit = d.int(), d.int(), d.int()

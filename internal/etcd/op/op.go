@@ -114,6 +114,8 @@ type Op struct {
 	Lease    int64
 	TTL      int64
 	WithKeys bool
+	// LookAhead makes a read of events set [Result.Ahead]. Below rules_version 3, it fails with ErrMalformed.
+	LookAhead bool
 	// SentUS is the sender's time for a grant or a keep-alive, in microseconds since the Unix epoch, or 0. Below
 	// rules_version 3, an operation that has one fails with ErrMalformed.
 	SentUS int64

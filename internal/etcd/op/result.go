@@ -22,6 +22,9 @@ type Result struct {
 	Next Position
 	// More reports that the page ended at a limit, so the next one can be read without waiting for a new batch.
 	More bool
+	// Ahead is set if the operation has LookAhead and the page ends inside its first revision. For each span, it holds
+	// the number of events in the rest of that revision, or in as much of it as the limit on work has allowed.
+	Ahead []int64
 
 	// TTL and GrantedTTL are in seconds.
 	TTL, GrantedTTL int64

@@ -7,14 +7,17 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
 )
 
 // BenchmarkDeletions deletes a million watched keys in different ways, beside light callers. The cluster has keys,
-// has changed its members and has been restarted. Run it with -benchtime 1x.
+// has changed its members and has been restarted. It fails if a light caller waits more than 200 ms. Run it with
+// -benchtime 1x, on an idle machine.
 func BenchmarkDeletions(b *testing.B) {
 	b.Run("one-name", func(b *testing.B) { benchmarkDeletions(b, false) })
 	b.Run("two-names", func(b *testing.B) { benchmarkDeletions(b, true) })
@@ -46,6 +49,24 @@ func benchmarkDeletions(b *testing.B, neighbour bool) {
 		watcher, size := cluster.Client(b, r.client.Endpoints()[0]), r.keys/20
 		for i := 0; i < r.keys; i += size {
 			<-watcher.Watch(b.Context(), r.key(i), clientv3.WithRange(r.key(i+size)), clientv3.WithCreatedNotify())
+		}
+		r.deleteWatched("delete", r.do(all))
+	})
+	b.Run("many-watchers", func(b *testing.B) {
+		_, r := startUsedCluster(b, neighbour)
+		r.fill()
+		for range 8 { // These streams are not read, so that decoding their events does not slow down the light callers.
+			conn := cluster.Client(b, r.client.Endpoints()[0]).ActiveConnection()
+			stream, err := pb.NewWatchClient(conn).Watch(b.Context())
+			if err != nil {
+				b.Fatal(err)
+			}
+			q := &pb.WatchCreateRequest{Key: all.KeyBytes(), RangeEnd: all.RangeBytes()}
+			// If sending fails, Recv returns the error.
+			_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: q}})
+			if _, err := stream.Recv(); err != nil {
+				b.Fatal(err)
+			}
 		}
 		r.deleteWatched("delete", r.do(all))
 	})
@@ -86,7 +107,8 @@ func startUsedCluster(b *testing.B, neighbour bool) (*cluster.Cluster, rangeBenc
 	c := cluster.Start(b, cluster.Options{DefaultThreads: true})
 	c.ChangeAndRestart()
 	p := c.StartProxy()
-	r, other := rangeBench{b, cluster.Client(b, p.Addr), 1_000_000, p.Cmd.Process.Pid, nil}, c.StartProxyAs("neighbour")
+	r := rangeBench{b, cluster.Client(b, p.Addr), 1_000_000, p.Cmd.Process.Pid, nil, 200 * time.Millisecond}
+	other := c.StartProxyAs("neighbour")
 	if neighbour {
 		r.neighbour = cluster.Client(b, other.Addr)
 	} else {

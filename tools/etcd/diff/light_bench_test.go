@@ -57,6 +57,9 @@ func (b rangeBench) besideLightCallers(name string, work func()) {
 	c.group.Wait()
 	for kind, d := range c.longest {
 		b.ReportMetric(d.Seconds()*1000, name+"-"+kind+"-ms")
+		if b.maxWait > 0 && d > b.maxWait {
+			b.Errorf("%s: the longest wait of kind %q was %v, want at most %v", name, kind, d, b.maxWait)
+		}
 	}
 }
 

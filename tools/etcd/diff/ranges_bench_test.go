@@ -26,11 +26,11 @@ func BenchmarkRanges(b *testing.B) {
 			cluster.Background(b, exec.Command(cluster.Program(b, "etcd"), "--data-dir", b.TempDir(), "--unsafe-no-fsync",
 				"--election-timeout", "20000", // This also extends etcd's request timeout, which the large deletion can exceed.
 				"--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", peer))
-			reference = rangeBench{b, cluster.Client(b, url), keys, os.Getpid(), nil}.run()
+			reference = rangeBench{b, cluster.Client(b, url), keys, os.Getpid(), nil, 0}.run()
 		})
 		b.Run(fmt.Sprint(keys, "/pbft"), func(b *testing.B) {
 			p := cluster.Start(b, cluster.Options{}).StartProxy()
-			took := rangeBench{b, cluster.Client(b, p.Addr), keys, p.Cmd.Process.Pid, nil}.run()
+			took := rangeBench{b, cluster.Client(b, p.Addr), keys, p.Cmd.Process.Pid, nil, 0}.run()
 			if reference > 0 && took > 2*reference {
 				b.Errorf("listing took %v, which is more than twice etcd's %v", took, reference)
 			}
@@ -43,6 +43,7 @@ type rangeBench struct {
 	client    *clientv3.Client
 	keys, pid int
 	neighbour *clientv3.Client // neighbour, if not nil, uses another proxy, which has a name of its own.
+	maxWait   time.Duration    // maxWait, if not 0, is how long a light caller may wait before the benchmark fails.
 }
 
 func (b rangeBench) key(i int) string { return fmt.Sprintf("dir/%028d", i) }
