@@ -43,14 +43,18 @@ func TestABusyDownlinkProlongsAReadByAtMostAMinute(t *testing.T) {
 		k := c.client(func(o *pbftclient.Options) { o.Retry, o.Streams = time.Second, pbftclient.AllStreams })
 		time.Sleep(time.Second)
 		for _, r := range c.replicas[:2] {
-			testport.Shape(t, r.addr, testport.Link{BytesPerSecond: 50 << 10})
+			testport.Shape(t, r.addr, testport.Link{BytesPerSecond: 200 << 10})
 			c.do(func() {
 				r.read = func(a *wire.ReadAnswer) bool {
-					*a = wire.ReadAnswer{Handle: a.Handle, ID: a.ID, Result: make([]byte, 3900<<10)}
+					*a = wire.ReadAnswer{Handle: a.Handle, ID: a.ID, Result: make([]byte, 3<<20)}
 					return true
 				}
 			})
 		}
+		for range 5 { // The answers to these reads occupy the links for 75 s.
+			go func() { _, _, _ = k.TryRead(t.Context(), []byte("earlier")) }()
+		}
+		time.Sleep(time.Second)
 		began := time.Now()
 		_, ok, err := k.TryRead(t.Context(), []byte("x"))
 		if took := time.Since(began); ok || err != nil || took < time.Minute || took > time.Minute+time.Second {
