@@ -83,6 +83,11 @@ func (p *proxy) countMessages(data []byte, of protoreflect.MessageDescriptor, de
 	return nil
 }
 
+var errBodyTimeout = status.Errorf(codes.DeadlineExceeded, "pbft: a request must arrive within %v", bodyTimeout)
+
+// bodyKey is the context key for a request's *body.
+type bodyKey struct{}
+
 // A body is the body of a JSON request. It reserves memory for each message before the decoder sees its bytes.
 type body struct {
 	io.ReadCloser
@@ -91,6 +96,7 @@ type body struct {
 	stream  *http.ResponseController // stream is nil unless the body may have any number of messages.
 	cancel  func()                   // cancel ends the call. The generated handlers of streams ignore errors.
 	refusal atomic.Pointer[error]
+	due     atomic.Pointer[time.Time] // due is the deadline of a stream's current message, or nil.
 
 	size, messages int // These describe the current message.
 	largest        int // The decoder keeps the buffer of the largest message, so that remains reserved.
@@ -99,7 +105,9 @@ type body struct {
 func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if b.stream != nil && err == nil && b.size <= smallBytes && b.size+n > smallBytes {
-		_ = b.stream.SetReadDeadline(time.Now().Add(bodyTimeout)) // This fails only if the connection is closed.
+		due := time.Now().Add(bodyTimeout)
+		b.due.Store(&due)
+		_ = b.stream.SetReadDeadline(due) // This fails only if the connection is closed.
 	}
 	b.size, b.messages = b.size+n, b.messages+bytes.Count(p[:n], []byte("{")) // Keys and values are in base64.
 	b.largest = max(b.largest, b.size+b.messages*messageCost)
@@ -110,7 +118,7 @@ func (b *body) Read(p []byte) (int, error) {
 	case errors.As(err, new(*http.MaxBytesError)), int64(b.size) > b.limits.bodyBytes():
 		refusal = rpctypes.ErrGRPCRequestTooLarge
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		refusal = status.Errorf(codes.DeadlineExceeded, "pbft: a request must arrive within %v", bodyTimeout)
+		refusal = errBodyTimeout
 	case refusal == nil:
 		return n, err
 	}
@@ -123,6 +131,7 @@ func (b *body) Read(p []byte) (int, error) {
 func (b *body) next() {
 	if b.stream != nil {
 		b.size, b.messages = 0, 0
+		b.due.Store(nil)
 		_ = b.stream.SetReadDeadline(time.Time{}) // This fails only if the connection is closed.
 	}
 }
@@ -136,6 +145,17 @@ func (m bodyMarshaler) NewDecoder(r io.Reader) runtime.Decoder {
 		r.(*body).next()
 		return d.Decode(v)
 	})
+}
+
+// streamError returns the status with which a stream ends. A refused message would otherwise look like a cancellation.
+func streamError(ctx context.Context, err error) *status.Status {
+	b := ctx.Value(bodyKey{}).(*body)
+	if refusal := b.refusal.Load(); refusal != nil {
+		err = *refusal
+	} else if due := b.due.Load(); due != nil && !time.Now().Before(*due) {
+		err = errBodyTimeout // The HTTP server cancels the call before Read learns of the timeout.
+	}
+	return status.Convert(err)
 }
 
 // writeCallError responds with a call's error. The generated handlers would report a refused body as invalid JSON.

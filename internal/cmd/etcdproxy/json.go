@@ -39,7 +39,8 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 	api := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, bodyMarshaler{&runtime.JSONPb{
 		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
-	}}), runtime.WithErrorHandler(writeCallError), runtime.WithIncomingHeaderMatcher(runtime.LegacyHeaderMatcher))
+	}}), runtime.WithErrorHandler(writeCallError), runtime.WithStreamErrorHandler(streamError),
+		runtime.WithIncomingHeaderMatcher(runtime.LegacyHeaderMatcher))
 	err := errors.Join(
 		gw.RegisterKVHandler(ctx, api, conn), gw.RegisterWatchHandler(ctx, api, conn),
 		gw.RegisterLeaseHandler(ctx, api, conn), gw.RegisterClusterHandler(ctx, api, conn),
@@ -93,7 +94,7 @@ func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Reques
 		cancel: cancel, limits: &p.o,
 	}
 	defer b.held.end()
-	r = r.WithContext(ctx)
+	r = r.WithContext(context.WithValue(ctx, bodyKey{}, b))
 	duplex := r.URL.Path == "/v3/watch" || r.URL.Path == "/v3/lease/keepalive"
 	switch {
 	case websocket.IsWebSocketUpgrade(r):
