@@ -8,11 +8,16 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/pbft-go/pbft/wire"
 )
 
-// bulkEvents is the number of events from which on their processing counts as bulk work. Encoding that many takes
-// about a millisecond.
-const bulkEvents = 4096
+const (
+	// Processing at least bulkEvents events counts as bulk work. Encoding that many takes about a millisecond.
+	bulkEvents = 4096
+	// A response with at least hugeEvents events is huge.
+	hugeEvents = 16 * bulkEvents
+)
 
 // bulkWork is a semaphore that confines the work on large watch responses to half of the proxy's threads. While all
 // threads are busy, the Go runtime polls the network and preempts goroutines only every 10 ms, and a small call would
@@ -38,6 +43,13 @@ func (b bulkWork) do(events int, work func()) {
 type bulkCodec struct {
 	encoding.CodecV2
 	bulk bulkWork
+	// huge is a semaphore for the huge responses that are being encoded. A response counts towards the limit on unread
+	// bytes only once it is complete, so hundreds of them must not advance side by side.
+	huge chan struct{}
+}
+
+func newBulkCodec(bulk bulkWork) bulkCodec {
+	return bulkCodec{wire.Codec(), bulk, make(chan struct{}, cap(bulk))}
 }
 
 func (c bulkCodec) Marshal(v any) (mem.BufferSlice, error) {
@@ -45,8 +57,13 @@ func (c bulkCodec) Marshal(v any) (mem.BufferSlice, error) {
 	if !ok || len(r.Events) < bulkEvents {
 		return c.CodecV2.Marshal(v)
 	}
+	if len(r.Events) >= hugeEvents {
+		c.huge <- struct{}{}
+		defer func() { <-c.huge }()
+	}
 	var out mem.BufferSlice
-	part := &pb.WatchResponse{Header: r.Header, WatchId: r.WatchId, Fragment: r.Fragment} // No other fields go with events.
+	// A response with events sets no other fields than these.
+	part := &pb.WatchResponse{Header: r.Header, WatchId: r.WatchId, Fragment: r.Fragment}
 	for part.Events = range slices.Chunk(r.Events, bulkEvents) {
 		var data []byte
 		var err error

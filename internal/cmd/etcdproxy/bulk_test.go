@@ -11,14 +11,14 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/testport"
-	"github.com/pbft-go/pbft/wire"
 )
 
 func TestOnlyLargeWatchResponsesWaitForBulkWork(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
-		codec := bulkCodec{wire.Codec(), make(bulkWork, 1)}
-		for events, waits := range map[int]bool{0: false, bulkEvents - 1: false, bulkEvents: true, 2*bulkEvents + 1: true} {
+		codec := newBulkCodec(make(bulkWork, 1))
+		for events, waits := range map[int]bool{0: false, bulkEvents - 1: false, bulkEvents: true, hugeEvents + 1: true} {
 			r := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: 7}, WatchId: 3, Fragment: true}
 			for i := range events {
 				r.Events = append(r.Events, &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: fmt.Append(nil, i)}})
@@ -36,8 +36,22 @@ func TestOnlyLargeWatchResponsesWaitForBulkWork(t *testing.T) {
 			if synctest.Wait(); done.Load() == waits {
 				t.Errorf("a response with %d events waited: %t, want %t", events, !waits, waits)
 			}
+			if full := len(codec.huge) == cap(codec.huge); full != (events >= hugeEvents) {
+				t.Errorf("a response with %d events keeps huge ones waiting: %t, want %t", events, full, !full)
+			}
 			close(release)
 			synctest.Wait()
 		}
 	})
+}
+
+func TestSpansWithFewEventsDoNotWaitForALargeRevision(t *testing.T) {
+	spans, counts := make([]op.Span, 64), make([]int64, 64)
+	for i := range spans {
+		spans[i].Key = fmt.Append(nil, i)
+	}
+	copy(counts, []int64{1e6, 16, 600, 500})
+	if got := denseSpans(spans, counts); len(got) != 2 || !hasSpan(got, spans[0]) || !hasSpan(got, spans[2]) {
+		t.Errorf("the dense spans are %q, want only 0 and 2", got)
+	}
 }

@@ -366,7 +366,7 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bu
 		return false
 	}
 	for _, w := range list {
-		var responses []sizedResponse // Preparing them may take too long to hold the mutex.
+		var responses []sizedResponse // Preparing them can be slow, so do it outside the mutex.
 		f.bulk.do(len(p.within(w.Span)), func() { responses = p.responsesFor(w) })
 		f.mu.Lock()
 		w.onEnd = nil

@@ -14,8 +14,6 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
-
-	"github.com/pbft-go/pbft/wire"
 )
 
 const (
@@ -35,7 +33,7 @@ const (
 // suggests an alternative.
 func (p *proxy) newGRPCServer() *grpc.Server {
 	s := grpc.NewServer(append(p.guard.Options(),
-		grpc.ForceServerCodecV2(bulkCodec{wire.Codec(), p.feed.bulk}),
+		grpc.ForceServerCodecV2(newBulkCodec(p.feed.bulk)),
 		grpc.MaxRecvMsgSize(p.o.messageBytes()), grpc.MaxSendMsgSize(maxResponseBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes), grpc.MaxConcurrentStreams(maxConnectionCalls),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),

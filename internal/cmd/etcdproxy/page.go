@@ -37,7 +37,7 @@ type page struct {
 	// that can be watched, and the page is empty.
 	compacted int64
 	rest      op.Position // rest is the position at which a partial page ends.
-	dense     []op.Span   // dense holds the spans of the filter that have many events in the rest of a partial page's revision.
+	dense     []op.Span   // dense holds the spans that have many events in the rest of a partial page's revision.
 
 	events []*mvccpb.Event // All watches share the events.
 	bare   []*mvccpb.Event // bare caches the events without their previous pairs.
@@ -90,17 +90,23 @@ func (s *store) fetch(
 	}
 }
 
-// denseSpans selects spans by their counts of events, so that the others together have fewer than a large revision.
+// denseSpans returns the spans with the highest counts of events, so that the others have fewer than op.RunKeys in
+// total.
 func denseSpans(spans []op.Span, counts []int64) (dense []op.Span) {
-	for i := range min(len(spans), len(counts)) {
-		if counts[i]*int64(len(spans)) >= op.RunKeys {
+	order, total := make([]int, min(len(spans), len(counts))), int64(0)
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(counts[a], counts[b]) })
+	for _, i := range order {
+		if total += counts[i]; total >= op.RunKeys {
 			dense = append(dense, spans[i])
 		}
 	}
 	return dense
 }
 
-// concerns reports whether a span of the filter is among those that make the revision of a partial page large.
+// concerns reports whether a span of the filter has events in a partial page, or many in the rest of its revision.
 func (p *page) concerns(s op.Span) bool { return len(p.within(s)) > 0 || hasSpan(p.dense, s) }
 
 // firstNeeded returns the earliest revision that any of the watches still needs.

@@ -16,7 +16,7 @@ type overflow struct {
 	older []stamp // older holds the versions before those in the slot, oldest first.
 }
 
-// key returns the key of item i. It remains valid when the leaf changes.
+// key returns the key of item i. The string stays valid after the leaf changes, and keeps the whole buffer alive.
 func (n *node) key(i int) string {
 	s := &n.slots[i]
 	if s.keyStart == s.keyEnd && n.overflows != nil {
@@ -53,7 +53,7 @@ func (n *node) insertItem(i int, key []byte) {
 	n.slots[i].keyEnd = uint16(n.packed.Len())
 }
 
-// removeItem removes item i. Its key stays in the buffer until that is full, or far too large for the other items.
+// removeItem removes item i. Its key stays until the buffer fills up, or exceeds 1 KiB per remaining item.
 func (n *node) removeItem(i int) {
 	n.slots = slices.Delete(n.slots, i, i+1)
 	if n.overflows != nil {
@@ -64,7 +64,7 @@ func (n *node) removeItem(i int) {
 	}
 }
 
-// moveItems moves the items from index i on to the empty leaf right.
+// moveItems moves item i and all later items to right, which must be empty.
 func (n *node) moveItems(i int, right *node) {
 	n.slots, right.slots = slices.Clone(n.slots[:i]), slices.Clone(n.slots[i:])
 	if n.overflows != nil {

@@ -130,7 +130,7 @@ func (l *runKeyList) all() []string {
 	return l.keys
 }
 
-// count returns the number of the keys that are in s. Only a span that starts or ends within the run needs the list.
+// count returns how many of the keys are in s. Only a span that starts or ends within the run needs the list.
 func (l *runKeyList) count(s op.Span) int {
 	beyond := func(key string) bool {
 		if s.Single() {

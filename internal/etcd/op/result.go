@@ -23,7 +23,7 @@ type Result struct {
 	// More reports that the page ended at a limit, so the next one can be read without waiting for a new batch.
 	More bool
 	// Ahead is set if the operation has LookAhead and the page ends inside its first revision. For each span, it holds
-	// the number of events in the rest of that revision, or in as much of it as the limit on work has allowed.
+	// the number of events in the rest of that revision. The counts are too low if the read reaches its limit on work.
 	Ahead []int64
 
 	// TTL and GrantedTTL are in seconds.
