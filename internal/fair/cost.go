@@ -28,9 +28,15 @@ func (c *Cost) tolerance() int64 { return 2 * Nominal(c.Requests, c.Bytes, 0) }
 // Excess returns the part of the time for which a costly owner has to rest.
 func (c *Cost) Excess() int64 { return max(c.Took-2*c.tolerance(), 0) }
 
+// maxConcentratedBytes is the largest mean size of requests whose work can be concentrated. Time alone is not enough to
+// tell, because a slow or stalled machine can make the transactions of a bulk load take as long as a large deletion.
+const maxConcentratedBytes = 2 << 10
+
 // concentrated reports whether the work is out of all proportion to the size of the requests. That is true of a large
 // deletion, but not of a bulk load.
-func (c *Cost) concentrated() bool { return c.Excess() >= max(minWaiver, 32*c.tolerance()) }
+func (c *Cost) concentrated() bool {
+	return c.Bytes <= maxConcentratedBytes*c.Requests && c.Excess() >= max(minWaiver, 32*c.tolerance())
+}
 
 // A Gauge learns what an owner's requests cost, since applications do not declare that.
 type Gauge struct {

@@ -70,3 +70,17 @@ func TestABulkLoadLeavesAWaiverForALargeDeletion(t *testing.T) {
 		}
 	}
 }
+
+func TestAStalledBulkLoadLeavesAWaiverForADeletion(t *testing.T) {
+	var g Gauge
+	var now int64
+	for range 100 { // A busy machine makes each transaction of 125 puts seem ten times as expensive as it is.
+		load := Cost{Requests: 1, Bytes: 13_700, Took: 30_000}
+		now += load.Took
+		g.Add(now, &load, g.StandsOut(now, &load))
+	}
+	deletion := Cost{Requests: 11, Bytes: 314, Took: 120_000}
+	if excess := g.Add(now, &deletion, g.StandsOut(now, &deletion)); excess != 0 {
+		t.Errorf("the owner has to rest for %d µs of the deletion, want all of it to be waived", excess)
+	}
+}
