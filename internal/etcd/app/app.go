@@ -247,7 +247,7 @@ func (a *App) read(data []byte, st statemachine.View, at snapshot, b []byte) ([]
 	if rd.unknown {
 		return b, false
 	}
-	if len(result.Events) > 0 || o.Kind == op.KindPage { // Growing step by step would allocate five times as much.
+	if o.Kind == op.KindPage { // Growing step by step would allocate five times as much.
 		b = slices.Grow(b, max(pageAllowance.bytes-rd.left.bytes, 0))
 	}
 	return result.Append(b), true

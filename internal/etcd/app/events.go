@@ -9,16 +9,16 @@ import (
 // A pageMemory holds one page of events or pairs. It is reused, because reading a large deletion would otherwise
 // keep the garbage collector running on every replica, which delays all clients.
 type pageMemory struct {
-	events []op.Event
-	pairs  []op.Pair // the pairs of a range, or the previous pairs of the events
-	keys   []byte    // the keys of the events that come from runs
+	events op.EventList
+	pairs  []op.Pair
+	key    []byte // key holds the key of a run while its event is being added.
 }
 
 // reset empties p, and drops its references to the state.
 func (p *pageMemory) reset() {
-	clear(p.events)
+	p.events.Reset()
 	clear(p.pairs)
-	*p = pageMemory{p.events[:0], p.pairs[:0], p.keys[:0]}
+	p.pairs = p.pairs[:0]
 }
 
 // events reads a page of events, which is valid until the next call.
@@ -49,7 +49,7 @@ func (r *reader) events(o *op.Op, result *op.Result) {
 			continue
 		}
 		// Other reads of the same name wait for this one, so leave the rest of a large deletion to bulk reads.
-		large := !o.Extended && at.Index > 0 && rec.kind == runRecord && len(r.app.page.events) >= int(runKeys)
+		large := !o.Extended && at.Index > 0 && rec.kind == runRecord && r.app.page.events.Len() >= int(runKeys)
 		if large || r.left.work <= 0 || !r.takeEvents(o, &rec, at, matchCost) {
 			result.More = true
 			break
@@ -57,7 +57,7 @@ func (r *reader) events(o *op.Op, result *op.Result) {
 		r.spend(getCost + matchCost(len(rec.Key)))
 		at.Index++
 	}
-	result.Events, result.Next = r.app.page.events, at
+	result.Encoded, result.Next = r.app.page.events, at
 	if o.LookAhead && result.More && at.Revision == o.At.Revision {
 		result.Ahead = r.countAhead(o.Spans, at, getCost+2*matchCost(runBytes))
 	}
@@ -96,13 +96,9 @@ func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, matchCost fun
 		return r.left.bytes > 0
 	}
 	page := &r.app.page
-	if n := len(page.events); n >= int(runKeys) && n+int(rec.Version) > cap(page.events) {
-		page.events = slices.Grow(page.events, 4*n) // Append would take many small steps, which all touch new memory.
-	}
 	for _, key := range keys.all() {
-		start := len(page.keys)
-		page.keys, r.returned = append(page.keys, key...), false
-		r.takeEvent(o, &record{Pair: op.Pair{Key: page.keys[start:], Mod: at.Revision}}, at)
+		page.key, r.returned = append(page.key[:0], key...), false
+		r.takeEvent(o, &record{Pair: op.Pair{Key: page.key, Mod: at.Revision}}, at)
 		r.spend(visitCost + len(key)/bytesPerUnit + matchCost(len(key)))
 	}
 	r.returned = true
@@ -115,20 +111,19 @@ func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position) bool {
 	if !slices.ContainsFunc(o.Spans, func(s op.Span) bool { return s.Contains(rec.Key) }) {
 		return true
 	}
-	page, event, size := &r.app.page, op.Event{Pair: rec.Pair}, pairSize(&rec.Pair)
+	event, size := op.Event{Pair: rec.Pair}, pairSize(&rec.Pair)
 	if o.PrevKV && rec.Version != 1 {
 		r.spend(2 * getCost)
 		// An imported history may lack the previous version.
 		if previous := r.previous(r.app.index.find(rec.Key), at); previous.exists() {
-			page.pairs = append(page.pairs, r.app.pair(r.st, previous))
-			event.Prev = &page.pairs[len(page.pairs)-1]
+			event.Prev = new(r.app.pair(r.st, previous))
 			size += pairSize(event.Prev)
 		}
 	}
 	if !r.fits(size) {
 		return false
 	}
-	page.events = append(page.events, event)
+	r.app.page.events.Add(&event)
 	return true
 }
 

@@ -280,3 +280,34 @@ func TestDeletingARangeDetachesItsKeysFromEachOfTheirLeases(t *testing.T) {
 		}
 	}
 }
+
+// The first page follows the deletion at once, when other clients are already waiting, and new memory is slow to touch.
+func TestTheFirstPageOfALargeDeletionNeedsLittleNewMemory(t *testing.T) {
+	const keys = 8 * op.RunKeys
+	l := newLab(t).upgrade().as("north")
+	l.fill("n/", keys, 0)
+	l.do(request(del(prefix("n/"))))
+	o := events(l.app.meta.revision)
+	o.Extended, o.PrevKV = true, false
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	l.app.Read(o.Encode(), l.store, nil)
+	runtime.ReadMemStats(&after)
+	if got := len(l.read(o).Events); got != keys {
+		t.Fatalf("the page has %d events, want %d", got, keys)
+	}
+	if got := (after.TotalAlloc - before.TotalAlloc) / keys; got > 200 {
+		t.Errorf("the page allocated %d bytes per event, want at most 200", got)
+	}
+}
+
+func TestALargeEventDoesNotKeepItsMemory(t *testing.T) {
+	l := newLab(t).upgrade().as("north")
+	l.do(request(put("n/large", make([]byte, 5<<20), 0)))
+	if got := l.read(events(l.app.meta.revision)).Events; len(got) != 1 || len(got[0].Pair.Value) != 5<<20 {
+		t.Fatalf("got %d events, want one with the whole value", len(got))
+	}
+	if !reflect.DeepEqual(l.app.page.events, op.EventList{}) {
+		t.Error("the application still holds the buffer of the event")
+	}
+}

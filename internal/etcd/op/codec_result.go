@@ -23,14 +23,11 @@ func (r *Result) Append(b []byte) []byte {
 		b = r.Response.append(b)
 	case KindEvents:
 		b = appendFlags(appendPosition(appendInt(b, r.Compacted), r.Next), r.More)
-		b = appendCount(b, len(r.Events))
+		b = appendCount(b, len(r.Events)+r.Encoded.n)
 		for i := range r.Events {
-			e := &r.Events[i]
-			b = appendFlags(e.Pair.append(b), e.Prev != nil)
-			if e.Prev != nil {
-				b = e.Prev.append(b)
-			}
+			b = r.Events[i].append(b)
 		}
+		b = append(b, r.Encoded.data...)
 		for _, count := range r.Ahead {
 			b = appendInt(b, count)
 		}
@@ -117,6 +114,14 @@ func (p *Pair) append(b []byte) []byte {
 
 func (d *decoder) pair() Pair {
 	return Pair{Key: d.bytes(), Value: d.bytes(), Create: d.int(), Mod: d.int(), Version: d.int(), Lease: d.int()}
+}
+
+func (e *Event) append(b []byte) []byte {
+	b = appendFlags(e.Pair.append(b), e.Prev != nil)
+	if e.Prev != nil {
+		b = e.Prev.append(b)
+	}
+	return b
 }
 
 func (d *decoder) event(e *Event) {

@@ -18,6 +18,8 @@ type Result struct {
 	// Events are in the order in which they happened. A page may end inside a revision, in which case Next.Index is
 	// not 0, and the caller must fetch the rest before it passes the revision on.
 	Events []Event
+	// Encoded holds further events, which Append writes after Events. DecodeResult leaves it empty.
+	Encoded EventList
 	// Next is the cursor that follows this page. All events of the revisions below Next.Revision have been returned.
 	Next Position
 	// More reports that the page ended at a limit, so the next one can be read without waiting for a new batch.
