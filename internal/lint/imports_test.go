@@ -66,7 +66,7 @@ var mayImport = map[string][]string{
 		"internal/cmd/ui", "internal/etcd/op", "internal/identity", "internal/lie", "internal/rules",
 	},
 	"internal/cmd/etcdproxy": {
-		"client/pbftclient", "config", "internal/etcd/op", "wire", "wire/oneport",
+		"client/pbftclient", "config", "internal/etcd/op", "wire/oneport",
 		"internal/site", "server/gateway",
 	},
 	"internal/cmd/pbft": {

@@ -7,6 +7,7 @@ import (
 	"net"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
 
 	"github.com/pbft-go/pbft/wire"
 )
@@ -25,9 +26,14 @@ func NewGuard(log *slog.Logger, unfinished, unread int64) *Guard {
 	return g
 }
 
-// Options returns the options on which the limits depend.
-func (*Guard) Options() []grpc.ServerOption {
-	return append(countingOptions(), grpc.ForceServerCodecV2(wire.Codec()))
+// Options returns the options on which the limits depend. They include a codec. If wrap is not nil, the server uses
+// the codec that wrap returns, which may encode responses differently but must leave decoding to the one it is given.
+func (*Guard) Options(wrap func(encoding.CodecV2) encoding.CodecV2) []grpc.ServerOption {
+	codec := wire.Codec()
+	if wrap != nil {
+		codec = wrap(codec)
+	}
+	return append(countingOptions(), grpc.ForceServerCodecV2(codec))
 }
 
 func countingOptions() []grpc.ServerOption {

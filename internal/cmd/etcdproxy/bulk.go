@@ -8,8 +8,6 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/pbft-go/pbft/wire"
 )
 
 const (
@@ -48,8 +46,9 @@ type bulkCodec struct {
 	huge chan struct{}
 }
 
-func newBulkCodec(bulk bulkWork) bulkCodec {
-	return bulkCodec{wire.Codec(), bulk, make(chan struct{}, cap(bulk))}
+// codec returns a bulkCodec that leaves all other messages to base.
+func (b bulkWork) codec(base encoding.CodecV2) encoding.CodecV2 {
+	return bulkCodec{base, b, make(chan struct{}, cap(b))}
 }
 
 func (c bulkCodec) Marshal(v any) (mem.BufferSlice, error) {

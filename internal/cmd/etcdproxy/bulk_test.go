@@ -13,11 +13,12 @@ import (
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/wire"
 )
 
 func TestOnlyLargeWatchResponsesWaitForBulkWork(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
-		codec := newBulkCodec(make(bulkWork, 1))
+		codec := make(bulkWork, 1).codec(wire.Codec()).(bulkCodec)
 		for events, waits := range map[int]bool{0: false, bulkEvents - 1: false, bulkEvents: true, hugeEvents + 1: true} {
 			r := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: 7}, WatchId: 3, Fragment: true}
 			for i := range events {

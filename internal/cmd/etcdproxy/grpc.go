@@ -32,8 +32,7 @@ const (
 // newGRPCServer returns a server for the calls that the proxy supports. Any other call fails with an error that
 // suggests an alternative.
 func (p *proxy) newGRPCServer() *grpc.Server {
-	s := grpc.NewServer(append(p.guard.Options(),
-		grpc.ForceServerCodecV2(newBulkCodec(p.feed.bulk)),
+	s := grpc.NewServer(append(p.guard.Options(p.feed.bulk.codec),
 		grpc.MaxRecvMsgSize(p.o.messageBytes()), grpc.MaxSendMsgSize(maxResponseBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes), grpc.MaxConcurrentStreams(maxConnectionCalls),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
