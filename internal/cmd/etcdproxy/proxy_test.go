@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -54,6 +55,20 @@ func (l *lab) grant(rights request.Rights, ids uint32) {
 	r, err := l.AdminClient().Grant(l.t.Context(), g)
 	if err != nil || strings.HasPrefix(string(r.Value), "ERROR") {
 		l.t.Fatalf("grant: %s, %v", r.Value, err)
+	}
+}
+
+// upgradeAndRestart raises rules_version to 3, and then restarts the replicas one by one. The cluster must have keys.
+func (l *lab) upgradeAndRestart() {
+	ctx, admin := l.t.Context(), l.AdminClient()
+	edit := pbftclient.SetValues(config.Value{Name: "rules_version", Value: "3"})
+	must(admin.Apply(ctx, must(admin.PlanEdit(ctx, edit, false))(l.t)))(l.t)
+	if err := admin.AwaitEpoch(ctx, 1); err != nil {
+		l.t.Fatal(err)
+	}
+	for i := range l.Config.Nodes {
+		l.Restart(i)
+		l.WaitReady(i)
 	}
 }
 

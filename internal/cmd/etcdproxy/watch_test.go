@@ -199,14 +199,14 @@ func TestALargeDeletionCostsOtherWatchesOneRoundTrip(t *testing.T) {
 	longtest.Slow(t)
 	for _, ranges := range []int{1, 8, 32} {
 		t.Run(fmt.Sprint(ranges), func(t *testing.T) {
-			testport.Simulate(t, func(t *testing.T) { deleteWatchedRanges(t, ranges) })
+			withKeys(t, 1, func(t *testing.T, l *lab) { deleteWatchedRanges(t, l, ranges) })
 		})
 	}
 }
 
-func deleteWatchedRanges(t *testing.T, ranges int) {
+func deleteWatchedRanges(t *testing.T, l *lab, ranges int) {
 	const txns, puts, delay = 128, 128, 50 * time.Millisecond
-	l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nrules_version: 3"), t: t}
+	l.upgradeAndRestart()
 	p := l.start()
 	for i := range txns {
 		var load pb.TxnRequest
