@@ -170,8 +170,7 @@ func (c *cluster) load(o *options) error {
 	}
 	if len(c.own) != len(cfg.Nodes) {
 		return cli.Misused(fmt.Errorf("--replicas lists %d addresses, but %s has %d nodes: list one address for each, "+
-			"including removed ones",
-			len(c.own), file, len(cfg.Nodes)))
+			"including removed ones", len(c.own), file, len(cfg.Nodes)))
 	}
 	c.own = slices.Clone(c.own)
 	for i, n := range cfg.Nodes {
