@@ -1,6 +1,7 @@
 package merkle
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -44,5 +45,44 @@ func TestADigestCoversTheCheckpointedState(t *testing.T) {
 		if held.version != nil {
 			held.Release()
 		}
+	}
+}
+
+// withSplitBuckets returns a store whose keys are so long that any two in the same bucket split it, and the indexes of
+// those buckets.
+func withSplitBuckets(tb testing.TB) (s *Store, split []int) {
+	s = New(testCluster)
+	for i := range 4000 {
+		s.Put([]byte(fmt.Sprint(text(chunkSize/2), i)), []byte(text(MaxInline+i%2)))
+	}
+	for i := range s.buckets {
+		if len(s.buckets[i].parts()) > 0 {
+			split = append(split, i)
+		}
+	}
+	if len(split) < 2*batchSize {
+		tb.Fatalf("%d buckets are split, but the test needs at least %d", len(split), 2*batchSize)
+	}
+	return s, split
+}
+
+func TestSplitBucketsThatAreHashedTogetherKeepTheirDigests(t *testing.T) {
+	s, split := withSplitBuckets(t)
+	for range 2 { // The first digest covers all buckets, and the second only the split ones.
+		(&moment{s.Checkpoint(), s.CheckpointRoot()}).check(t)
+		for _, i := range split {
+			s.Put(bytes.Clone(entryKey(s.buckets[i].parts()[0].data)), []byte(text(2*MaxInline)))
+		}
+	}
+}
+
+func BenchmarkDigestOfSplitBuckets(b *testing.B) {
+	s, split := withSplitBuckets(b)
+	rootOf(s)
+	for b.Loop() {
+		for _, i := range split {
+			s.dirty.add(i)
+		}
+		rootOf(s)
 	}
 }

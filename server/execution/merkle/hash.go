@@ -87,8 +87,11 @@ type hashing struct {
 	change *change // nil if the bucket has not changed since the checkpoint
 }
 
-// leaves hashes up to batchSize buckets, whose long values must already have their digests. Buckets that are
-// contiguous in memory are hashed in parallel.
+// maxJoinedParts is the number of parts up to which a split bucket is copied, so that it can be hashed in parallel with
+// others. Nearly all buckets of a large state are split, but a much larger one would find no others of its size.
+const maxJoinedParts = 16
+
+// leaves hashes up to batchSize buckets, whose long values must already have their digests.
 func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 	var (
 		whole         [batchSize]*hashing
@@ -98,10 +101,16 @@ func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 	)
 	n := 0
 	for k := range work {
-		switch w := &work[k]; {
+		w := &work[k]
+		if b := &buckets[w.index]; w.change == nil && len(b.parts()) > 0 && len(b.parts()) <= maxJoinedParts {
+			joined := &t.restored[k] // Only a bucket that has changed is using this scratch space.
+			joined.Entries, joined.large = b.appendTo(joined.Entries[:0], joined.large[:0])
+			w.data = joined.Entries
+		}
+		switch {
 		case len(w.data) == 0 && w.change != nil: // The bucket was empty at the checkpoint.
 			t.setHashed(w, crypto.Digest{})
-		case len(w.data) == 0: // The bucket is empty or split.
+		case len(w.data) == 0: // The bucket is empty, or has too many parts.
 			t.leaf(w.index, &buckets[w.index])
 		default:
 			whole[n], heads[n], bodies[n] = w, crypto.AppendU16(indices[n][:0], uint16(w.index)), w.data
