@@ -8,7 +8,7 @@ var (
 	// A leaf with up to fewHoldings holdings is detached at once.
 	fewHoldings = 2
 	// detachedPerBatch is the number of leaves whose detached holdings each batch subtracts.
-	detachedPerBatch = 64
+	detachedPerBatch = 32
 )
 
 // detachAll detaches all keys of the leaf n, which must be in the given space, from their leases.

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// fanout is the maximum number of items or children in a node.
-const fanout = 64
+// fanout is the maximum number of items or children in a node. The time for a large deletion, and for a garbage
+// collection, grows with the number of leaves, while the time for an insertion grows with their size.
+var fanout = 128
 
 // An index is a B+tree of the keys that have records. The zero value is empty.
 //
@@ -175,7 +176,7 @@ func (n *node) add(key []byte, s stamp, update func(item)) (previous stamp, grow
 
 // split replaces child i with two of half the size.
 func (n *node) split(i int) {
-	const half = fanout / 2
+	half := fanout / 2
 	left, right := n.children[i], child{node: &node{}}
 	if len(left.slots) > 0 {
 		left.moveItems(half, right.node)

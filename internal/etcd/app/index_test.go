@@ -11,6 +11,7 @@ import (
 )
 
 func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
+	override(t, &fanout, 32) // The tree must gain and lose a level.
 	r := rand.New(rand.NewPCG(1, 2))
 	draw := func() []byte { // Some leaves have only short keys, and others have keys on both sides of maxPackedKey.
 		i := r.IntN(8000)

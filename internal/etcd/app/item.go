@@ -45,7 +45,7 @@ type item struct {
 // A slot is the fixed-size part of an item. It must not contain pointers; see leaf.go.
 type slot struct {
 	// keyStart and keyEnd delimit the key in the leaf's buffer. They are equal if the key is in the overflow.
-	keyStart, keyEnd uint16
+	keyStart, keyEnd uint32
 
 	last stamp
 	// If last is a deletion by a run, ended is the version that it deleted. Otherwise ended is 0. It is kept apart from

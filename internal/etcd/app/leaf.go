@@ -6,8 +6,7 @@ import "slices"
 // All replicas allocate alike, so they would tend to slow down at the same time. A leaf therefore keeps its items in
 // slots, which have no pointers, and packs their keys into one buffer.
 
-// maxPackedKey is the length of the longest key that is packed. It bounds the cost of copying a leaf's buffer, and
-// keeps the offsets within 16 bits.
+// maxPackedKey is the length of the longest key that is packed. It bounds the cost of copying a leaf's buffer.
 const maxPackedKey = 256
 
 // An overflow holds the parts of an item that do not fit into its slot. Most items have none.
@@ -48,9 +47,9 @@ func (n *node) insertItem(i int, key []byte) {
 	if n.packed.Len()+len(key) > n.packed.Cap() {
 		n.repack(n.packed.String(), n.packedBytes()+len(key))
 	}
-	n.slots[i].keyStart = uint16(n.packed.Len())
+	n.slots[i].keyStart = uint32(n.packed.Len())
 	n.packed.Write(key)
-	n.slots[i].keyEnd = uint16(n.packed.Len())
+	n.slots[i].keyEnd = uint32(n.packed.Len())
 }
 
 // removeItem removes item i. Its key stays until the buffer fills up, or exceeds 1 KiB per remaining item.
@@ -97,6 +96,6 @@ func (n *node) repack(old string, spare int) {
 	for i := range n.slots {
 		s, start := &n.slots[i], n.packed.Len()
 		n.packed.WriteString(old[s.keyStart:s.keyEnd])
-		s.keyStart, s.keyEnd = uint16(start), uint16(n.packed.Len())
+		s.keyStart, s.keyEnd = uint32(start), uint32(n.packed.Len())
 	}
 }

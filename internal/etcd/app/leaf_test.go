@@ -36,7 +36,7 @@ func TestTheGarbageCollectorDoesNotVisitEachKeyOfTheIndex(t *testing.T) {
 func TestALeafDoesNotAccumulateRemovedKeys(t *testing.T) {
 	var n node
 	name := func(i int) []byte { return fmt.Appendf(nil, "%0*d", maxPackedKey, i) }
-	const keys = 2000 // Together, they would overflow the offsets several times.
+	const keys = 2000
 	for i := range keys {
 		if n.insertItem(n.size(), name(i)); n.size() == fanout {
 			n.removeItem(0)

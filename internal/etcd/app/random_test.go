@@ -143,6 +143,7 @@ func TestRandomOperationsAgreeWithAModelAndSurviveRestarts(t *testing.T) {
 	override(t, &largeLease, 30)
 	var pages, answered, forgotten int
 	for seed := range uint64(longtest.Pick(3, 60)) {
+		override(t, &fanout, []int{4, 128}[seed%2]) // With small nodes, a few keys make a deep tree.
 		g := generator{rand.New(rand.NewPCG(seed, 41)), newModel()}
 		steady, restarted := newLab(t), newLab(t)
 		var answers []answer
