@@ -112,32 +112,52 @@ func (q *Queue) count(a *asker, l *lane, x query, sign int) {
 func (q *Queue) query() (t Task, ok bool) {
 	for range q.askers {
 		q.turn = (q.turn + 1) % len(q.askers)
-		a := &q.askers[q.turn]
-		i := q.nextLane(a)
-		if i < 0 {
-			continue
+		if i := q.nextLane(&q.askers[q.turn]); i >= 0 {
+			return q.take(q.turn, i), true
 		}
-		l := a.active[i]
-		x := l.queries[0]
-		l.queries[0], a.active = query{}, slices.Delete(a.active, i, i+1)
-		if len(l.queries) == 1 {
-			l.queries = l.queries[:0]
-		} else {
-			l.queries, a.active = l.queries[1:], append(a.active, l)
-		}
-		q.count(a, l, x, -1)
-		return Task{Do: x.answer, Query: true, from: q.turn, name: l.name}, true
 	}
 	return t, false
 }
 
+// smallRead removes and returns the next direct read of a light name. It leaves q.turn alone, or the same peer would
+// always be next.
+func (q *Queue) smallRead() (t Task, ok bool) {
+	for i, l := range q.askers[q.self].active {
+		if l.name != "" && !strings.HasPrefix(l.name, fair.Background) && q.readyAndLight(l) {
+			t = q.take(q.self, i)
+			t.borrows = true
+			return t, true
+		}
+	}
+	return t, false
+}
+
+// take removes and returns the first query of an asker's active lane i.
+func (q *Queue) take(from, i int) Task {
+	a := &q.askers[from]
+	l := a.active[i]
+	x := l.queries[0]
+	l.queries[0], a.active = query{}, slices.Delete(a.active, i, i+1)
+	if len(l.queries) == 1 {
+		l.queries = l.queries[:0]
+	} else {
+		l.queries, a.active = l.queries[1:], append(a.active, l)
+	}
+	q.count(a, l, x, -1)
+	return Task{Do: x.answer, Query: true, from: from, name: l.name}
+}
+
+// ready reports whether an active lane is neither resting nor waiting for a task.
+func (q *Queue) ready(l *lane) bool { return l.queries[0].after <= q.done && l.RestsUntil() <= q.now }
+
+func (q *Queue) readyAndLight(l *lane) bool { return q.ready(l) && !l.Heavy(q.now) }
+
 // nextLane returns the index in a.active of the lane whose turn it is, or -1 if all are resting or waiting for a task.
 // Light lanes may pass a heavy one, because with only one query per turn they would fall further and further behind.
 func (q *Queue) nextLane(a *asker) int {
-	ready := func(l *lane) bool { return l.queries[0].after <= q.done && l.RestsUntil() <= q.now }
-	first := slices.IndexFunc(a.active, ready)
+	first := slices.IndexFunc(a.active, q.ready)
 	if first >= 0 && a.active[first].Heavy(q.now) && a.passed < maxPassed {
-		if i := slices.IndexFunc(a.active, func(l *lane) bool { return ready(l) && !l.Heavy(q.now) }); i >= 0 {
+		if i := slices.IndexFunc(a.active, q.readyAndLight); i >= 0 {
 			a.passed++
 			return i
 		}

@@ -186,3 +186,82 @@ func TestSavingsDoNotRaiseAReadersShare(t *testing.T) {
 		}
 	}
 }
+
+// A backlog keeps a queue busy with batches of 12 ms, and with readers that ask again as soon as they are answered.
+type backlog struct {
+	*Queue
+	now, took int64 // Both are in microseconds.
+	batches   int
+}
+
+// A steadyReader records the time that its queries have used, and the most batches for which one of them has waited.
+type steadyReader struct {
+	used   int64
+	waited int
+}
+
+// read adds a reader whose queries take cost microseconds each.
+func (b *backlog) read(from int, name string, cost int64) *steadyReader {
+	r := new(steadyReader)
+	var ask func()
+	ask = func() {
+		since := b.batches
+		b.AskFor(from, name, 0, func() {
+			b.took, r.used, r.waited = cost, r.used+cost, max(r.waited, b.batches-since)
+			ask()
+		})
+	}
+	ask()
+	return r
+}
+
+// run executes 3,000 batches, and returns the longest time between two of them.
+func (b *backlog) run() (longest int64) {
+	var ended int64
+	var batch func()
+	batch = func() {
+		b.took, b.batches = 12_000, b.batches+1
+		longest, ended = max(longest, b.now-ended), b.now+b.took
+		b.Put(Task{Do: batch})
+	}
+	for b.Put(Task{Do: batch}); b.batches < 3000; {
+		x, _ := b.Next()
+		x.Do()
+		b.now += b.took
+		b.SetTime(b.now)
+		b.Took(&x, b.took*1000)
+	}
+	return longest
+}
+
+func TestSmallReadsDoNotWaitWhileBatchesMakeUpForABulkRead(t *testing.T) {
+	b := &backlog{Queue: NewQueue(4, 0)}
+	bulk, small := b.read(0, fair.Background+"proxy", 40_000), b.read(0, "proxy", 10)
+	if b.run(); small.used == 0 || small.waited > 2 {
+		t.Errorf("small reads ran for %d µs, and one waited for %d batches, want at most 2", small.used, small.waited)
+	}
+	if percent := 100 * bulk.used / b.now; percent < 24 || percent > 25 {
+		t.Errorf("bulk reads got %d%% of the time, want a quarter", percent)
+	}
+}
+
+func TestManyLightNamesStarveNeitherBatchesNorPeers(t *testing.T) {
+	for _, cost := range []int64{100, 15_000} {
+		b := &backlog{Queue: NewQueue(4, 0)}
+		for i := range 200 {
+			b.read(0, fmt.Sprint("name", i), cost)
+		}
+		peers := []*steadyReader{b.read(1, "", 40_000), b.read(2, "", 40_000), b.read(3, "", 40_000)}
+		if gap := b.run(); gap > 44_000 {
+			t.Errorf("reads of %d µs: a batch waited %d µs, want at most its share and one query", cost, gap)
+		}
+		if percent := 100 - 100*12_000*int64(b.batches)/b.now; percent > 26 {
+			t.Errorf("reads of %d µs: queries got %d%% of the time, want a quarter", cost, percent)
+		}
+		for i, r := range peers {
+			if percent := 100 * r.used / b.now; percent < 5 {
+				t.Errorf("reads of %d µs: peer %d got %d%% of the time, want at least 5%%", cost, i+1, percent)
+			}
+		}
+	}
+}

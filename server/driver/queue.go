@@ -16,6 +16,9 @@ const (
 	stateQueries = 8
 	// While batches are waiting, queries get 1/queryTime of the executor's time.
 	queryTime = 4
+	// After a long query, the batches make up for it. So that small reads need not wait meanwhile, they may borrow
+	// 1/loanShare of the time that queries earn.
+	loanShare = 4
 )
 
 // Queue is the executor's queue. It holds tasks, which run in order, and queries, which are served round-robin among
@@ -30,6 +33,7 @@ type Queue struct {
 	turn      int   // turn is the index of the most recently considered asker.
 	waiting   int   // waiting is the number of waiting queries.
 	allowed   int64 // allowed is the time that queries may still use while tasks wait, in the unit of Took.
+	credit    int64 // credit is the time that small reads may still borrow once allowed is used up.
 
 	self    int
 	now     int64
@@ -45,6 +49,8 @@ type Task struct {
 	Query bool // Query is set by Queue.Next if Do answers a query.
 	from  int
 	name  string
+	// borrows is set if the query runs on Queue.credit.
+	borrows bool
 }
 
 // A query runs only after the tasks that were queued before it, so that it sees the results of all batches that had
@@ -107,13 +113,15 @@ func (q *Queue) Waiting() (all, queries int) { return len(q.tasks) - q.first + q
 // Next removes and returns the next task, if there is one. The caller must call Took after running it.
 func (q *Queue) Next() (t Task, ok bool) {
 	idle := q.first == len(q.tasks)
-	if q.waiting > 0 && (idle || q.allowed > 0) {
-		if t, ok = q.query(); ok {
-			return t, true
-		}
+	switch {
+	case q.waiting == 0:
+	case idle || q.allowed > 0:
+		t, ok = q.query()
+	case q.credit > 0:
+		t, ok = q.smallRead()
 	}
-	if idle {
-		return t, false
+	if ok || idle {
+		return t, ok
 	}
 	t, q.tasks[q.first] = q.tasks[q.first], Task{}
 	q.done++
@@ -131,10 +139,13 @@ func (q *Queue) Took(t *Task, d int64) {
 	}
 	switch {
 	case !t.Query:
-		q.allowed = min(q.allowed, 0) + d/(queryTime-1)
+		earned := d / (queryTime - 1)
+		q.allowed, q.credit = min(q.allowed, 0)+earned, min(q.credit, 0)+earned/loanShare
 	case q.first == len(q.tasks):
-		q.allowed = 0 // No task was waiting.
-	default:
-		q.allowed -= d
+		q.allowed, q.credit = 0, 0 // No task was waiting.
+	case t.borrows:
+		q.allowed, q.credit = q.allowed-d, q.credit-d
+	default: // The credit lapses, or a task could have to wait for two long queries in a row.
+		q.allowed, q.credit = q.allowed-d, min(q.credit, 0)
 	}
 }
