@@ -245,6 +245,24 @@ func TestSmallReadsDoNotWaitWhileBatchesMakeUpForABulkRead(t *testing.T) {
 	}
 }
 
+func TestOnlyDirectReadsOfLightNamesBorrowTime(t *testing.T) {
+	for _, c := range []struct {
+		from    int
+		name    string
+		borrows bool
+	}{{0, "light", true}, {1, "light", false}, {0, fair.Background + "light", false}, {0, "", false}, {0, "heavy", false}} {
+		q := NewQueue(4, 0)
+		q.Charge(0, "heavy", 500_000)
+		q.AskFor(c.from, c.name, 0, func() {})
+		q.Put(Task{})
+		q.Took(&Task{Query: true}, 40e6) // One short batch does not make up for this query.
+		q.Took(&Task{}, 12e6)
+		if next, _ := q.Next(); next.Query != c.borrows {
+			t.Errorf("a read of %q from replica %d ran before the batch: %t, want %t", c.name, c.from, next.Query, c.borrows)
+		}
+	}
+}
+
 func TestManyLightNamesStarveNeitherBatchesNorPeers(t *testing.T) {
 	for _, cost := range []int64{100, 15_000} {
 		b := &backlog{Queue: NewQueue(4, 0)}

@@ -179,6 +179,7 @@ func (m *deletionModel) checkEvents(since int64, span op.Span) {
 
 // The leaves of a run are updated by whatever comes first: a put, a read, a watch or the sweep.
 func TestLargeDeletionsAgreeWithAMap(t *testing.T) {
+	override(t, &fanout, 64)
 	for _, keys := range []int64{7, 150} { // A leaf may hold several runs, and a run may cover several leaves.
 		t.Run(fmt.Sprintf("runs of %d keys", keys), func(t *testing.T) {
 			override(t, &runKeys, keys)
@@ -222,6 +223,35 @@ func compareDeletionsWithAMap(t *testing.T) {
 		if round%5 == 4 {
 			m.do(compact(m.app.meta.revision))
 			m.idle(25 * secondUS)
+		}
+	}
+}
+
+// Replicas of different releases may differ in their fanout, so it must not affect where a page ends.
+func TestTheFanoutDoesNotChangeResults(t *testing.T) {
+	override(t, &runKeys, 150)
+	override(t, &largeLease, 1000)
+	usePagesOf(t, allowance{bytes: 1 << 20, work: 400})
+	results := func(size int) (all []string) {
+		override(t, &fanout, size)
+		m := deletionModel{newLab(t).upgrade().as("north"), rand.New(rand.NewPCG(5, 6)), map[string]int64{}, nil}
+		m.do(grant(1, 3600))
+		m.do(grant(2, 3600))
+		for range 200 {
+			before := m.app.meta.revision
+			m.step()
+			past := op.Request{Kind: op.Range, Span: everything, Revision: before}
+			for _, o := range []*op.Op{extended(get(everything)), extended(past), request(past), events(before)} {
+				m.applyEncoded(1, o.Encode())
+				all = append(all, string(m.results.Get(0)))
+			}
+		}
+		return all
+	}
+	want := results(64)
+	for _, size := range []int{4, 128} {
+		if !slices.Equal(results(size), want) {
+			t.Errorf("the results with a fanout of %d differ from those with 64", size)
 		}
 	}
 }
