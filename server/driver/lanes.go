@@ -119,8 +119,8 @@ func (q *Queue) query() (t Task, ok bool) {
 	return t, false
 }
 
-// smallRead removes and returns the next direct read of a light name. It leaves q.turn alone, or the same peer would
-// always be next.
+// smallRead removes and returns the next direct read of a light name. It does not set q.turn, because the
+// round-robin would then always restart at the same peer.
 func (q *Queue) smallRead() (t Task, ok bool) {
 	for i, l := range q.askers[q.self].active {
 		if l.name != "" && !strings.HasPrefix(l.name, fair.Background) && q.readyAndLight(l) {

@@ -16,8 +16,9 @@ const (
 	stateQueries = 8
 	// While batches are waiting, queries get 1/queryTime of the executor's time.
 	queryTime = 4
-	// After a long query, the batches make up for it. So that small reads need not wait meanwhile, they may borrow
-	// 1/loanShare of the time that queries earn.
+	// After a slow query, other queries wait until batches have regained their share. Small reads may instead borrow
+	// 1/loanShare of the time that queries earn. All names share this credit, so one can use it up, but the others then
+	// still get their ordinary turn.
 	loanShare = 4
 )
 
@@ -145,7 +146,7 @@ func (q *Queue) Took(t *Task, d int64) {
 		q.allowed, q.credit = 0, 0 // No task was waiting.
 	case t.borrows:
 		q.allowed, q.credit = q.allowed-d, q.credit-d
-	default: // The credit lapses, or a task could have to wait for two long queries in a row.
+	default: // Drop unused credit. Otherwise a task could have to wait for two long queries in a row.
 		q.allowed, q.credit = q.allowed-d, min(q.credit, 0)
 	}
 }

@@ -27,7 +27,7 @@ func NewGuard(log *slog.Logger, unfinished, unread int64) *Guard {
 }
 
 // Options returns the options on which the limits depend. They include a codec. If wrap is not nil, the server uses
-// the codec that wrap returns, which may encode responses differently but must leave decoding to the one it is given.
+// the codec that wrap returns, which may encode responses differently but must delegate decoding to wrap's argument.
 func (*Guard) Options(wrap func(encoding.CodecV2) encoding.CodecV2) []grpc.ServerOption {
 	codec := wire.Codec()
 	if wrap != nil {

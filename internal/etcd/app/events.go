@@ -11,7 +11,7 @@ import (
 type pageMemory struct {
 	events op.EventList
 	pairs  []op.Pair
-	key    []byte // key holds the key of a run while its event is being added.
+	key    []byte // key holds one of a run's keys while its event is being added.
 }
 
 // reset empties p, and drops its references to the state.

@@ -15,7 +15,7 @@ func (l *EventList) Len() int { return l.n }
 
 // Add appends e to l. It does not retain e or its keys and values.
 func (l *EventList) Add(e *Event) {
-	// Append would grow the buffer in many small steps, which all touch new memory.
+	// The built-in append would grow the buffer in many small steps, which all touch new memory.
 	if size := len(l.data); size > cap(l.data)-cap(l.data)/8 {
 		l.data = append(make([]byte, 0, 2*size), l.data...)
 	}

@@ -88,7 +88,7 @@ type hashing struct {
 }
 
 // maxJoinedParts is the number of parts up to which a split bucket is copied, so that it can be hashed in parallel with
-// others. Nearly all buckets of a large state are split, but a much larger one would find no others of its size.
+// others. A bucket with more parts is hashed alone, because parallel hashing needs inputs of similar length.
 const maxJoinedParts = 16
 
 // leaves hashes up to batchSize buckets, whose long values must already have their digests.
@@ -103,7 +103,7 @@ func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 	for k := range work {
 		w := &work[k]
 		if b := &buckets[w.index]; w.change == nil && len(b.parts()) > 0 && len(b.parts()) <= maxJoinedParts {
-			joined := &t.restored[k] // Only a bucket that has changed is using this scratch space.
+			joined := &t.restored[k] // This scratch space is free, because the bucket has not changed.
 			joined.Entries, joined.large = b.appendTo(joined.Entries[:0], joined.large[:0])
 			w.data = joined.Entries
 		}
