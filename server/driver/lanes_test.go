@@ -250,7 +250,13 @@ func TestOnlyDirectReadsOfLightNamesBorrowTime(t *testing.T) {
 		from    int
 		name    string
 		borrows bool
-	}{{0, "light", true}, {1, "light", false}, {0, fair.Background + "light", false}, {0, "", false}, {0, "heavy", false}} {
+	}{
+		{0, "light", true},
+		{1, "light", false},
+		{0, fair.Background + "light", false},
+		{0, "", false},
+		{0, "heavy", false},
+	} {
 		q := NewQueue(4, 0)
 		q.Charge(0, "heavy", 500_000)
 		q.AskFor(c.from, c.name, 0, func() {})
