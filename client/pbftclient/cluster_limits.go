@@ -27,9 +27,9 @@ const maxWindow = 1 << 20
 func (k *conn) limitsOf(info *wire.ServerInfo) (clusterLimits, error) {
 	t := clusterLimits{info.Cluster, info.ClientWindow, info.MaxGroup, info.MaxGroupBytes, info.MaxOperationBytes}
 	switch n := len(k.c.members); {
-	case info.Replicas != n && info.Epoch <= k.c.epoch:
+	case info.Replicas != n && info.Epoch == k.c.epoch: // The cluster may have had another size in an earlier epoch.
 		return t, fmt.Errorf("it says that its cluster has %d replicas, not %d", info.Replicas, n)
-	case info.Replicas != n:
+	case info.Replicas != n && info.Epoch > k.c.epoch:
 		return clusterLimits{}, nil // adopt checks again once the client has caught up with the epoch
 	case info.Index != k.index:
 		return t, fmt.Errorf("it says that it is replica %d: the addresses are mixed up", info.Index)
