@@ -140,8 +140,8 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d is catching up from epoch %d",
 			from, theirs.Number(), t.self, own)
 	case number(theirs) < own:
-		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and this one is in epoch %d: it must follow, "+
-			"which needs a release that supports epochs", from, number(theirs), own)
+		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and this one is in epoch %d; if the former "+
+			"does not catch up, check that its release supports epochs", from, number(theirs), own)
 	}
 	if want := e.verifier.Members[from].Incarnation; h.GetIncarnation() != want {
 		return status.Errorf(codes.PermissionDenied, "replica %d has incarnation %d, but the epoch expects %d",
