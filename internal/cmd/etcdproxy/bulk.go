@@ -15,6 +15,8 @@ const (
 	bulkEvents = 4096
 	// A response with at least hugeEvents events is huge.
 	hugeEvents = 16 * bulkEvents
+	// chunkSize is the number of elements that a goroutine copies before it yields.
+	chunkSize = 4096
 )
 
 // bulkWork is a semaphore that confines the work on large watch responses to half of the proxy's threads. While all
@@ -80,7 +82,6 @@ func (c bulkCodec) Marshal(v any) (mem.BufferSlice, error) {
 // The runtime cannot preempt append, the clearing in slices.Grow, or a loop that does nothing but copy memory. A
 // garbage collection at the same time would stall all callers, so appendPages uses make, and yields between chunks.
 func appendPages[T any](all []T, pages ...[]T) []T {
-	const chunkSize = 4096
 	size := len(all)
 	for _, page := range pages {
 		size += len(page)

@@ -56,3 +56,19 @@ func TestSpansWithFewEventsDoNotWaitForALargeRevision(t *testing.T) {
 		t.Errorf("the dense spans are %q, want only 0 and 2", got)
 	}
 }
+
+func TestLargeResponsesKeepEveryPairInOrder(t *testing.T) {
+	pairs := make([]op.Pair, 2*chunkSize+1)
+	for i := range pairs {
+		pairs[i].Mod = int64(i)
+	}
+	got := keyValues(appendPages(nil, pairs[:1], pairs[1:]))
+	if len(got) != len(pairs) {
+		t.Fatalf("got %d pairs, want %d", len(got), len(pairs))
+	}
+	for i, kv := range got {
+		if kv.ModRevision != int64(i) {
+			t.Fatalf("pair %d has revision %d, want %[1]d", i, kv.ModRevision)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package etcdproxy
 
 import (
 	"context"
+	"runtime"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -144,13 +145,22 @@ func txnResponse(q *pb.TxnRequest, r *op.Response, h *pb.ResponseHeader) *pb.Txn
 }
 
 // keyValues converts pairs. The result shares their keys and values.
+//
+// It allocates the messages in chunks. One huge allocation could overshoot the garbage collector's goal, and every
+// caller that allocated anything would then have to help until the collection had finished.
 func keyValues(pairs []op.Pair) []*mvccpb.KeyValue {
-	all, out := make([]mvccpb.KeyValue, len(pairs)), make([]*mvccpb.KeyValue, len(pairs))
-	for i := range pairs {
-		from, to := &pairs[i], &all[i]
-		to.Key, to.Value, to.Lease = from.Key, from.Value, from.Lease
-		to.CreateRevision, to.ModRevision, to.Version = from.Create, from.Mod, from.Version
-		out[i] = to
+	out := make([]*mvccpb.KeyValue, 0, len(pairs))
+	for chunk := range slices.Chunk(pairs, chunkSize) {
+		if len(out) > 0 {
+			runtime.Gosched()
+		}
+		messages := make([]mvccpb.KeyValue, len(chunk))
+		for i := range chunk {
+			from, to := &chunk[i], &messages[i]
+			to.Key, to.Value, to.Lease = from.Key, from.Value, from.Lease
+			to.CreateRevision, to.ModRevision, to.Version = from.Create, from.Mod, from.Version
+			out = append(out, to)
+		}
 	}
 	return out
 }
