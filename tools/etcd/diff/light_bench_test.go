@@ -5,9 +5,12 @@ package diff
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -35,6 +38,7 @@ func (b rangeBench) besideLightCallers(name string, work func()) {
 	events := b.client.Watch(ctx, "light", clientv3.WithCreatedNotify())
 	<-events
 	c := lightCallers{rangeBench: b, longest: map[string]time.Duration{}}
+	disk := c.probeDisk()
 	c.repeat(5*time.Millisecond, func() {
 		if c.call("put", b.client, clientv3.OpPut("light", "")) {
 			defer c.record("event", time.Now())
@@ -55,12 +59,33 @@ func (b rangeBench) besideLightCallers(name string, work func()) {
 	time.Sleep(time.Second) // The work may have left some for later.
 	c.done.Store(true)
 	c.group.Wait()
+	b.ReportMetric(disk.Seconds()*1000, name+"-disk-ms")
 	for kind, d := range c.longest {
 		b.ReportMetric(d.Seconds()*1000, name+"-"+kind+"-ms")
 		if b.maxWait > 0 && d > b.maxWait {
-			b.Errorf("%s: the longest wait of kind %q was %v, want at most %v", name, kind, d, b.maxWait)
+			b.Errorf("%s: the longest wait of kind %q was %v, want at most %v; a plain write to the disk took up to %v",
+				name, kind, d, b.maxWait, *disk)
 		}
 	}
+}
+
+// probeDisk times small synchronous writes to the replicas' disk, to tell a slow disk from a slow replica. It returns
+// the longest time, which may be read once the callers have stopped.
+func (c *lightCallers) probeDisk() *time.Duration {
+	f, err := os.OpenFile(filepath.Join(c.TempDir(), "probe"), os.O_CREATE|os.O_WRONLY|syscall.O_DSYNC, 0o600)
+	if err != nil {
+		c.Fatal(err)
+	}
+	c.Cleanup(func() { _ = f.Close() })
+	longest, block := new(time.Duration), make([]byte, 4096)
+	c.repeat(20*time.Millisecond, func() {
+		began := time.Now()
+		if _, err := f.WriteAt(block, 0); err != nil {
+			c.Error(err)
+		}
+		*longest = max(*longest, time.Since(began))
+	})
+	return longest
 }
 
 func (c *lightCallers) repeat(pause time.Duration, f func()) {
