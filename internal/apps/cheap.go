@@ -28,12 +28,11 @@ func Cheap(app statemachine.StateMachine) func(operation []byte) bool {
 	return nil
 }
 
-// Overtakes returns a function that recognises etcd's keep-alives and cheap puts, or nil for all other applications.
+// Overtakes returns a function that recognises etcd's keep-alives and simple writes, or nil for all other applications.
 // The calls that a proxy has in progress are independent, so they may be ordered in any way.
 func Overtakes(app statemachine.StateMachine) func(operation []byte) bool {
 	if _, ok := app.(*etcd.App); !ok {
 		return nil
 	}
-	cheap := Cheap(app)
-	return func(b []byte) bool { return op.KindOf(b) == op.KindKeepAlive || cheap(b) }
+	return func(b []byte) bool { return op.KindOf(b) == op.KindKeepAlive || op.IsSimpleWrite(b) }
 }

@@ -1,24 +1,60 @@
 package apps
 
 import (
+	"slices"
 	"testing"
 
 	etcd "github.com/pbft-go/pbft/internal/etcd/app"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// From version 3 of the rules on, the proxy sends every put in the extended encoding.
-func TestPlainPutsOvertakeInBothEncodings(t *testing.T) {
+// From version 3 of the rules on, the proxy sends every write in the extended encoding.
+func TestOnlySimpleWritesOvertakeInBothEncodings(t *testing.T) {
+	key, all := op.Span{Key: []byte("key")}, op.Span{Key: []byte{0}, End: []byte{0}}
+	put, remove := op.Request{Kind: op.Put, Span: key}, op.Request{Kind: op.Delete, Span: key}
+	txn := func(compared op.Span, success, failure op.Request) op.Request {
+		return op.Request{
+			Kind: op.Txn, Compares: []op.Compare{{Span: compared}},
+			Success: []op.Request{success}, Failure: []op.Request{failure},
+		}
+	}
+	waiting := []op.Request{
+		{Kind: op.Put, Span: key, PrevKV: true},
+		{Kind: op.Put, Span: key, IgnoreValue: true},
+		{Kind: op.Delete, Span: key, PrevKV: true},
+		{Kind: op.Delete, Span: all},
+		{Kind: op.Range, Span: key},
+		{Kind: op.Txn, Success: []op.Request{put, put}},
+		txn(all, put, put),
+	}
+	for _, q := range slices.Clone(waiting) {
+		waiting = append(waiting, txn(key, q, put), txn(key, put, q))
+	}
 	overtakes := Overtakes(etcd.New())
-	for _, extended := range []bool{false, true} {
-		for i, q := range []op.Request{
-			{Kind: op.Put}, {Kind: op.Put, PrevKV: true}, {Kind: op.Put, IgnoreValue: true}, {Kind: op.Delete},
-		} {
-			q.Key = []byte("key")
-			o := op.Op{Kind: op.KindRequest, Extended: extended, Request: q}
-			if got, want := overtakes(o.Encode()), i == 0; got != want {
-				t.Errorf("%+v overtakes: %t, want %t", o, got, want)
+	for want, requests := range map[bool][]op.Request{true: {put, remove, txn(key, put, remove)}, false: waiting} {
+		for _, q := range requests {
+			for _, extended := range []bool{false, true} {
+				o := op.Op{Kind: op.KindRequest, Extended: extended, Request: q}
+				b := o.Encode()
+				if got := overtakes(b); got != want {
+					t.Errorf("%+v overtakes: %t, want %t", o, got, want)
+				}
+				for n := range b {
+					if overtakes(b[:n]) {
+						t.Errorf("the first %d bytes of %+v overtake", n, o)
+					}
+				}
 			}
 		}
+	}
+}
+
+// The primary examines every waiting request of a paused name on each tick.
+func TestLargeTransactionsAreRuledOutWithoutBeingDecoded(t *testing.T) {
+	inner := op.Request{Kind: op.Txn, Success: []op.Request{{Kind: op.Put}}}
+	q := op.Request{Kind: op.Txn, Success: slices.Repeat([]op.Request{inner}, 100)}
+	overtakes, b := Overtakes(etcd.New()), (&op.Op{Kind: op.KindRequest, Request: q}).Encode()
+	if n := testing.AllocsPerRun(10, func() { overtakes(b) }); n > 0 {
+		t.Errorf("got %v allocations, want none", n)
 	}
 }
