@@ -27,6 +27,9 @@ const (
 	// responseBytes is the size at which a response is considered full. It keeps responses below the default limit of gRPC
 	// clients, 4 MiB, unless a single block is larger.
 	responseBytes = 1 << 20
+	// maxSpareBytes bounds the capacity that a new response reserves for later items. Where large and small answers
+	// alternate, each small one would otherwise leave as much garbage as a large one.
+	maxSpareBytes = 64 << 10
 	// maxRefusalText bounds the length of a refusal's message, in bytes.
 	maxRefusalText = 512
 )
@@ -46,7 +49,7 @@ type outbox struct {
 	quota   outboxQuota
 	info    *wire.ServerInfo // info is the latest ServerInfo that is waiting to be sent, or nil.
 	waiting []response
-	usual   int   // usual is the size of the previous response, and the initial capacity of the next.
+	usual   int   // usual is the size of the previous response, and the expected size of the next.
 	bytes   int   // bytes counts what is queued, or taken but not yet sent.
 	err     error // err is the reason why the stream must end, or nil.
 }
@@ -175,7 +178,7 @@ func (o *outbox) room(size, items, results int) *response {
 		}
 		o.usual = len(r.data)
 	}
-	o.waiting = append(o.waiting, response{data: make([]byte, 0, max(size, o.usual))})
+	o.waiting = append(o.waiting, response{data: make([]byte, 0, max(size, min(o.usual, maxSpareBytes)))})
 	return &o.waiting[len(o.waiting)-1]
 }
 

@@ -135,3 +135,17 @@ func TestStreamsThatAreNotReadLeaveRoomForOthers(t *testing.T) {
 		t.Errorf("ended streams still hold %d bytes", n)
 	}
 }
+
+func TestSmallAnswerAfterALargeOneAllocatesLittle(t *testing.T) {
+	o := newOutbox(new(atomic.Int64))
+	for _, size := range []int{1 << 20, 10} {
+		o.addSingle(wire.Single{Result: request.Result{Value: make([]byte, size)}})
+		messages, err := o.take()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := cap(messages[0][0]); got < size || got > size+64<<10 {
+			t.Errorf("an answer of %d bytes got a buffer of %d", size, got)
+		}
+	}
+}
