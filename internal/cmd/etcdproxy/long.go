@@ -46,7 +46,12 @@ func (s *store) readLong(ctx context.Context, o op.Op) *op.Result {
 // readPage reads a further page. It uses a long read if the page may examine many more keys than it returns.
 func (j *joiner) readPage(ctx context.Context, page *op.Op) (*op.Result, error) {
 	q := &page.Request
-	if !j.stepwise && (q.Order.By != op.ByKey || q.MinMod|q.MaxMod|q.MinCreate|q.MaxCreate|q.Lease != 0) {
+	sparse := q.Order.By != op.ByKey || q.MinMod|q.MaxMod|q.MinCreate|q.MaxCreate|q.Lease != 0
+	if !q.Single() { // The value of one key belongs to a small call itself.
+		short := j.pages.yield(ctx, &j.p.store.urgent)
+		page.Short = short && !sparse && j.p.store.extended.Load()
+	}
+	if sparse && !j.stepwise {
 		if r := j.p.store.readLong(ctx, *page); r != nil {
 			return r, statusOf(r.Error)
 		}

@@ -57,10 +57,12 @@ func (s *store) fetch(
 	read := op.Op{Kind: op.KindEvents, At: at, Spans: f.spans, PrevKV: f.prevKV}
 	read.LookAhead = minBytes == partly && s.extended.Load()
 	large := context.WithValue(ctx, request.LargeResult{}, true)
+	var pages yielder
 	for ; ; bulk = minBytes != partly {
 		read.Extended = bulk && s.extended.Load()
-		if bulk { // Otherwise a slow link or a pause would make the client repeat a read of the latest state.
-			ctx = large
+		if bulk {
+			ctx = large // Otherwise a slow link or a pause would make the client repeat a read of the latest state.
+			read.Short = pages.yield(ctx, &s.urgent) && read.Extended
 		}
 		r, err := s.readAt(ctx, &batch, &read)
 		switch {

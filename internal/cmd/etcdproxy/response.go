@@ -22,6 +22,7 @@ type joiner struct {
 	taken int  // taken is the number of bytes that the call has reserved from proxy.joined.
 
 	stepwise bool // stepwise is set once a long read has failed.
+	pages    yielder
 }
 
 func (j *joiner) release() { j.p.joined.release(j.taken) }

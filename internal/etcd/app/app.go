@@ -37,6 +37,13 @@ const (
 	// has reached maxBatchWork. If there are spaces, only their writers may.
 	nameWork     = batchWork / 64
 	maxBatchWork = 8 * batchWork
+
+	// Beyond those limits, the same names may each add nameSimpleWrites extended simple writes of up to simpleWriteBytes,
+	// and batchSimpleWrites in total. The programs behind a proxy share a name, so a put that follows another program's
+	// large deletion would otherwise wait for that batch, and then have to be ordered again.
+	nameSimpleWrites  = 128
+	batchSimpleWrites = 1024
+	simpleWriteBytes  = 1 << 10
 )
 
 // An App is the etcd application of one replica. It is not safe for concurrent use.
@@ -54,6 +61,8 @@ type App struct {
 	keepAlives int
 	workOf     map[string]int // the work of each name, except for the current run of one client's operations
 	turnBegan  int            // the value of work when that run began
+	simple     int            // the number of simple writes that were admitted beyond the limits on work
+	simpleOf   map[string]int // the number of those writes for each name
 
 	// These fields describe the operation that is being executed.
 	serial uint64  // distinguishes it from the other operations of this instance
@@ -72,16 +81,23 @@ type App struct {
 
 // New returns an application with an empty store.
 func New() statemachine.StateMachine {
-	a := &App{meta: initialMeta, leases: newLeases(), workOf: make(map[string]int), runs: make(runs)}
+	a := new(emptyApp())
 	a.past.add(0, snapshot{marks: a.meta.marks})
 	return a
+}
+
+func emptyApp() App {
+	return App{
+		meta: initialMeta, leases: newLeases(), runs: make(runs),
+		workOf: make(map[string]int), simpleOf: make(map[string]int),
+	}
 }
 
 // Apply implements statemachine.StateMachine. It revokes the leases that have expired, executes the operations, and
 // then continues the sweep.
 func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	defer a.release()
-	a.work, a.written, a.keepAlives = 0, 0, 0
+	a.work, a.written, a.keepAlives, a.simple = 0, 0, 0, 0
 	if a.meta.timeUS == 0 {
 		a.saveMeta(st) // Reserve the space for this entry before the operations can use it up.
 	}
@@ -89,6 +105,7 @@ func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	a.meta.advanceClock(b.TimeUS)
 	a.expire(st)
 	clear(a.workOf)
+	clear(a.simpleOf)
 	a.turnBegan = a.work
 	for i := range b.Ops {
 		if a.generation > 0 && (i == 0 || b.Ops[i].Client != b.Ops[i-1].Client) {
@@ -120,7 +137,7 @@ func (a *App) execute(data []byte, st statemachine.State) op.Result {
 	if len(data) == 0 {
 		return op.Result{Revision: a.meta.revision}
 	}
-	if kind := op.KindOf(data); !a.admit(kind) {
+	if kind := op.KindOf(data); !a.admit(kind) && !a.admitSimpleWrite(data) {
 		return op.Result{Kind: kind, Error: op.ErrAgain, Revision: a.meta.revision}
 	}
 	a.work += visitCost + len(data)/bytesPerUnit
@@ -179,8 +196,24 @@ func (a *App) admit(kind op.Kind) bool {
 		a.keepAlives++
 		return true
 	}
-	hasShare := a.generation > 0 && (len(a.spaces) == 0 || a.writer != nil) && a.work < maxBatchWork
+	hasShare := a.mayExceedBudget() && a.work < maxBatchWork
 	return a.work < batchWork || hasShare && a.workOf[a.caller]+a.work-a.turnBegan < nameWork
+}
+
+// admitSimpleWrite reports whether an operation that admit has refused may run anyway, and if so counts it.
+func (a *App) admitSimpleWrite(data []byte) bool {
+	hasRoom := a.mayExceedBudget() && a.simple < batchSimpleWrites && a.simpleOf[a.caller] < nameSimpleWrites
+	if !hasRoom || len(data) > simpleWriteBytes || op.KindOf(data)&op.ExtendedBit == 0 || !op.IsSimpleWrite(data) {
+		return false
+	}
+	a.simple++
+	a.simpleOf[a.caller]++
+	return true
+}
+
+// mayExceedBudget reports whether the caller is entitled to any work beyond batchWork.
+func (a *App) mayExceedBudget() bool {
+	return a.generation > 0 && (len(a.spaces) == 0 || a.writer != nil)
 }
 
 // update executes a valid operation that must be ordered.
@@ -243,12 +276,13 @@ func (a *App) read(data []byte, st statemachine.View, at snapshot, b []byte) ([]
 		return b, false
 	}
 	rd := a.newReader(st, at)
+	allowed := rd.left.bytes
 	result := rd.answer(o)
 	if rd.unknown {
 		return b, false
 	}
 	if o.Kind == op.KindPage { // Growing step by step would allocate five times as much.
-		b = slices.Grow(b, max(pageAllowance.bytes-rd.left.bytes, 0))
+		b = slices.Grow(b, max(allowed-rd.left.bytes, 0))
 	}
 	return result.Append(b), true
 }

@@ -15,6 +15,8 @@ type allowance struct{ bytes, work int }
 var (
 	// pageAllowance applies to operations that only read.
 	pageAllowance = allowance{bytes: 1 << 20, work: 100_000}
+	// shortAllowance applies to reads with op.Op.Short.
+	shortAllowance = allowance{bytes: 256 << 10, work: 25_000}
 	// writeAllowance applies to operations that may write. It keeps their results within the 4 KiB that replicas keep for
 	// clients that missed the reply. Such an operation cannot be repeated, whereas the read of a further page can be.
 	writeAllowance = allowance{bytes: 3 << 10, work: 2000}
@@ -67,10 +69,13 @@ type reader struct {
 // newReader returns a reader that is valid until the next call.
 func (a *App) newReader(st statemachine.View, at snapshot) *reader {
 	a.reader = reader{app: a, st: st, at: at, left: pageAllowance, writes: !a.op.ReadOnly()}
-	if entries, _ := a.op.Request.Size(); a.op.Extended && entries > largeTxn {
+	switch entries, _ := a.op.Request.Size(); {
+	case a.op.Extended && entries > largeTxn:
 		a.reader.left = allowance{bytes: 1<<20 + 128*entries, work: 100_000 + 2*getCost*entries}
-	} else if a.reader.writes {
+	case a.reader.writes:
 		a.reader.left = writeAllowance
+	case a.op.Short:
+		a.reader.left = shortAllowance
 	}
 	return &a.reader
 }

@@ -13,7 +13,7 @@ var errForeignState = errors.New("the state was not written by the etcd applicat
 // Restored implements statemachine.Restorer. It rebuilds the caches, which takes time in proportion to the number of
 // records.
 func (a *App) Restored(n uint64, st statemachine.State) error {
-	*a = App{meta: initialMeta, leases: newLeases(), workOf: make(map[string]int), runs: make(runs)}
+	*a = emptyApp()
 	saved, hasMeta := st.Get(metaKey)
 	if hasMeta {
 		m, err := parseMeta(saved)

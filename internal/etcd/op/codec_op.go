@@ -10,6 +10,9 @@ func (o *Op) Encode() []byte {
 	if o.Long {
 		b[1] |= longBits
 	}
+	if o.Short {
+		b[1] |= shortBits
+	}
 	switch o.Kind {
 	case KindRequest:
 		b = q.append(b, o.Extended)
@@ -58,8 +61,11 @@ func (o *Op) Decode(b []byte) Error {
 	kind := Kind(d.byte())
 	d.extended = kind&ExtendedBit != 0
 	*o = Op{Kind: kind &^ ExtendedBit, Extended: d.extended}
-	if kind == KindRequest|longBits || kind == KindPage|longBits {
+	switch kind {
+	case KindRequest | longBits, KindPage | longBits:
 		o.Kind, o.Long = kind&^longBits, true
+	case KindPage | shortBits, KindEvents | shortBits:
+		o.Kind, o.Short = kind&^shortBits, true
 	}
 	switch o.Kind {
 	case KindRequest:

@@ -39,7 +39,8 @@ func ContinueRead(step, joined, result []byte) (next, all []byte) {
 // extended read of events. It takes constant time.
 func IsBulkRead(b []byte) bool {
 	kind := KindOf(b)
-	return kind&^ExtendedBit == KindPage || kind == KindEvents|ExtendedBit || kind&longBits == longBits
+	return kind&^ExtendedBit == KindPage || kind == KindEvents|ExtendedBit || kind&longBits == longBits ||
+		kind&shortBits == shortBits
 }
 
 // Comparisons returns the transaction q with nothing but its comparisons, including the nested ones.

@@ -3,6 +3,8 @@ package op
 // IsSimpleWrite reports whether b encodes an operation that costs about as much as a put, whatever the store holds.
 // That is a put or deletion of one key that does not use the old value, or a transaction that compares at most one key
 // and has at most one such write in each branch. It takes constant time, so it is safe to call in the consensus loop.
+//
+// It also decides which operations a full batch executes, so a change to it needs a new version of the rules.
 func IsSimpleWrite(b []byte) bool {
 	if KindOf(b)&^ExtendedBit != KindRequest || len(b) < 3 {
 		return false

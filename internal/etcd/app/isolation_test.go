@@ -1,0 +1,97 @@
+package app
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// afterFullBatch uses up the budget of a batch and the share of each name, and then has each name submit o 200 times.
+// It returns how many of those operations were admitted.
+func (l *lab) afterFullBatch(o *op.Op, names ...string) (admitted int) {
+	l.restart()
+	b := statemachine.Batch{N: 1, TimeUS: 1}
+	add := func(n int, o *op.Op) {
+		for _, name := range names {
+			b.Ops = append(b.Ops, slices.Repeat([]statemachine.Op{{Client: name + "/1", Data: o.Encode()}}, n)...)
+		}
+	}
+	add(100, request(put("n/large", make([]byte, 100<<10), 0)))
+	first := len(b.Ops)
+	add(200, o)
+	l.app.Apply(&b, l.store, &l.results)
+	for i := first; i < len(b.Ops); i++ {
+		if l.decode(l.results.Get(i)).Error != op.ErrAgain {
+			admitted++
+		}
+	}
+	return admitted
+}
+
+func TestAFullBatchStillExecutesALimitedNumberOfSimpleWrites(t *testing.T) {
+	small, north := put("n/a", nil, 0), []string{"north"}
+	var many []string
+	for i := range 10 {
+		many = append(many, fmt.Sprint("name", i))
+	}
+	for _, c := range []struct {
+		name  string
+		lab   *lab
+		op    *op.Op
+		names []string
+		want  int
+	}{
+		{"a put", newLab(t).upgrade(), extended(small), north, 128},
+		{"a transaction", newLab(t).upgrade(), extended(txn(small)), north, 128},
+		{"two names", newLab(t).upgrade(), extended(small), many[:2], 256},
+		{"many names", newLab(t).upgrade(), extended(small), many, 1024},
+		{"one writer among many names", newLab(t).divide(1 << 30), extended(small), slices.Concat(many, north), 128},
+		{"a range", newLab(t).upgrade(), extended(del(prefix("n/"))), north, 0},
+		{"a large value", newLab(t).upgrade(), extended(put("n/a", make([]byte, 1024), 0)), north, 0},
+		{"the old encoding", newLab(t).upgrade(), request(small), north, 0},
+		{"the old rules", newLab(t), extended(small), north, 0},
+	} {
+		if got := c.lab.afterFullBatch(c.op, c.names...); got != c.want {
+			t.Errorf("%s: the batch admitted %d operations, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestShortPagesReturnTheSameDataInSmallerParts(t *testing.T) {
+	const keys = 20_000
+	l := newLab(t)
+	l.expect(op.ErrMalformed, &op.Op{Kind: op.KindEvents, Short: true, At: op.After(1), Spans: []op.Span{everything}})
+	l.upgrade().fill("k", keys, 0)
+	revision := l.do(request(del(prefix("k")))).Revision
+	readAll := func(short bool) (pairs []op.Pair, deletions []op.Event, largest int) {
+		read := func(o *op.Op) *op.Result {
+			if o.Extended, o.Short = true, short; !op.IsBulkRead(o.Encode()) {
+				t.Fatalf("%+v is not a bulk read", o)
+			}
+			r := l.read(o)
+			largest = max(largest, len(r.Events), len(r.Response.Pairs))
+			return r
+		}
+		for o := (&op.Op{Kind: op.KindPage, At: op.After(revision - 1), Request: get(prefix("k"))}); o != nil; {
+			r := read(o).Response
+			pairs, o = append(pairs, r.Pairs...), r.NextPage(&o.Request)
+		}
+		for o, more := events(revision), true; more; {
+			r := read(o)
+			deletions, o.At, more = append(deletions, r.Events...), r.Next, r.More
+		}
+		return pairs, deletions, largest
+	}
+	wantPairs, wantEvents, full := readAll(false)
+	gotPairs, gotEvents, short := readAll(true)
+	if len(gotPairs) != keys || !reflect.DeepEqual(gotPairs, wantPairs) || !reflect.DeepEqual(gotEvents, wantEvents) {
+		t.Errorf("the %d pairs and %d events of short pages differ from those of full pages", len(gotPairs), len(gotEvents))
+	}
+	if short > full/3 {
+		t.Errorf("a short page had %d entries, and a full one %d", short, full)
+	}
+}
