@@ -12,7 +12,9 @@ const (
 	overdueTrips  = 3
 	overdueMargin = 5 * time.Millisecond
 	// roundTripMemory is how long a measured round trip counts, so that the proxy notices when its link gets slower.
-	roundTripMemory = 30 * time.Second
+	roundTripMemory = 10 * time.Second
+	// lateMemory is how long the cluster counts as busy after an operation has ended late.
+	lateMemory = time.Second
 	// nearby is the longest round trip at which short pages are worth the additional round trips.
 	nearby = 20 * time.Millisecond
 	// maxYield is the longest that one page waits for overdue operations.
@@ -25,6 +27,7 @@ type smallOps struct {
 	inFlight  list.List     // inFlight holds a *smallOp for each operation, oldest first.
 	roundTrip time.Duration // roundTrip is the shortest recent latency.
 	measured  time.Time     // measured is when roundTrip was set.
+	late      time.Time     // late is when an overdue operation last ended.
 }
 
 type smallOp struct {
@@ -43,12 +46,20 @@ func (s *smallOps) end(e *list.Element, answered bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o := s.inFlight.Remove(e).(*smallOp)
-	if took := time.Since(o.began); answered && (took <= s.roundTrip || o.began.Sub(s.measured) > roundTripMemory) {
-		s.roundTrip, s.measured = took, o.began.Add(took)
+	now := time.Now()
+	if s.isOverdue(o, now) {
+		s.late = now
+	}
+	if took := now.Sub(o.began); answered && (took <= s.roundTrip || o.began.Sub(s.measured) > roundTripMemory) {
+		s.roundTrip, s.measured = took, now
 	}
 	if o.done != nil {
 		close(o.done)
 	}
+}
+
+func (s *smallOps) isOverdue(o *smallOp, at time.Time) bool {
+	return at.Sub(o.began) > overdueTrips*s.roundTrip+overdueMargin
 }
 
 // overdue returns a channel that is closed when the oldest operation ends, or nil if none was overdue at the given
@@ -60,7 +71,7 @@ func (s *smallOps) overdue(at time.Time) <-chan struct{} {
 		return nil
 	}
 	o := s.inFlight.Front().Value.(*smallOp)
-	if at.Sub(o.began) <= overdueTrips*s.roundTrip+overdueMargin {
+	if !s.isOverdue(o, at) {
 		return nil
 	}
 	if o.done == nil {
@@ -69,10 +80,11 @@ func (s *smallOps) overdue(at time.Time) <-chan struct{} {
 	return o.done
 }
 
-func (s *smallOps) isNearby() bool {
+// conditions reports whether the cluster is nearby, and whether it has just been late.
+func (s *smallOps) conditions() (near, busy bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.measured.IsZero() && s.roundTrip <= nearby
+	return !s.measured.IsZero() && s.roundTrip <= nearby, time.Since(s.late) < lateMemory
 }
 
 // A yielder holds back the pages of one large result while small operations are overdue. Replicas already put those
@@ -102,5 +114,7 @@ func (y *yielder) yield(ctx context.Context, s *smallOps) (short bool) {
 		}
 	}
 	y.repaid = time.Now().Add(debt + time.Since(began))
-	return y.contended && s.isNearby()
+	near, busy := s.conditions()
+	y.contended = y.contended || busy
+	return y.contended && near
 }

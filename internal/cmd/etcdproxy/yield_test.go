@@ -68,15 +68,29 @@ func TestOverdueOperationsCannotStarveALargeResult(t *testing.T) {
 	})
 }
 
+func TestPagesBeginShortJustAfterALateOperation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ops smallOps
+		ops.take(time.Millisecond)
+		ops.take(100 * time.Millisecond)
+		for second, want := range []bool{true, false} {
+			if got := new(yielder).yield(t.Context(), &ops); got != want {
+				t.Errorf("after %d s, short is %t, want %t", second, got, want)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
 func TestPagesReturnToFullSizeWhenTheLinkGetsSlower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ops smallOps
 		ops.take(time.Millisecond)
-		for range 310 {
+		for range 110 {
 			ops.take(100 * time.Millisecond)
 		}
 		if pages := (yielder{contended: true}); pages.yield(t.Context(), &ops) {
-			t.Error("pages are still short after 31 s of slow round trips")
+			t.Error("pages are still short after 11 s of slow round trips")
 		}
 	})
 }
