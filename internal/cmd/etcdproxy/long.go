@@ -47,7 +47,7 @@ func (s *store) readLong(ctx context.Context, o op.Op) *op.Result {
 func (j *joiner) readPage(ctx context.Context, page *op.Op) (*op.Result, error) {
 	q := &page.Request
 	sparse := q.Order.By != op.ByKey || q.MinMod|q.MaxMod|q.MinCreate|q.MaxCreate|q.Lease != 0
-	if !q.Single() { // The value of one key belongs to a small call itself.
+	if !q.Single() { // A page for a single key is part of a small call, so it does not yield.
 		short := j.pages.yield(ctx, &j.p.store.urgent)
 		page.Short = short && !sparse && j.p.store.extended.Load()
 	}

@@ -171,7 +171,8 @@ func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (result *op.
 	if r := s.readSerializable(ctx, encoded); r != nil {
 		return r, nil
 	}
-	if len(encoded) <= smallWrite && ctx.Value(request.LargeResult{}) == nil {
+	listing := o.Request.Kind == op.Range && !o.Request.Single() && o.Request.Limit == 0
+	if len(encoded) <= smallWrite && !listing && ctx.Value(request.LargeResult{}) == nil {
 		entry := s.urgent.begin()
 		defer func() { s.urgent.end(entry, result != nil) }()
 	}

@@ -8,11 +8,12 @@ import (
 )
 
 const (
-	// A small operation is overdue after overdueTrips round trips, which are enough for a write, plus overdueMargin.
+	// A small operation is overdue after overdueTrips round trips, which cover a write's messages, plus overdueMargin.
 	overdueTrips  = 3
 	overdueMargin = 5 * time.Millisecond
-	// roundTripMemory is how long a measured round trip counts, so that the proxy notices when its link gets slower.
-	roundTripMemory = 10 * time.Second
+	// The round trip is the shortest latency in the last two windows of roundTripWindow. The proxy thus notices when its
+	// link gets slower, but one slow operation at the start of a window does not mislead it.
+	roundTripWindow = 5 * time.Second
 	// lateMemory is how long the cluster counts as busy after an operation has ended late.
 	lateMemory = time.Second
 	// nearby is the longest round trip at which short pages are worth the additional round trips.
@@ -25,8 +26,9 @@ const (
 type smallOps struct {
 	mu        sync.Mutex
 	inFlight  list.List     // inFlight holds a *smallOp for each operation, oldest first.
-	roundTrip time.Duration // roundTrip is the shortest recent latency.
-	measured  time.Time     // measured is when roundTrip was set.
+	roundTrip time.Duration // roundTrip is the shortest latency in the current window and the previous one.
+	fastest   time.Duration // fastest is the shortest latency in the current window.
+	window    time.Time     // window is when the current window began.
 	late      time.Time     // late is when an overdue operation last ended.
 }
 
@@ -50,12 +52,22 @@ func (s *smallOps) end(e *list.Element, answered bool) {
 	if s.isOverdue(o, now) {
 		s.late = now
 	}
-	if took := now.Sub(o.began); answered && (took <= s.roundTrip || o.began.Sub(s.measured) > roundTripMemory) {
-		s.roundTrip, s.measured = took, now
+	if answered {
+		s.measure(now, now.Sub(o.began))
 	}
 	if o.done != nil {
 		close(o.done)
 	}
+}
+
+func (s *smallOps) measure(now time.Time, took time.Duration) {
+	if s.window.IsZero() {
+		s.fastest = took
+	}
+	if now.Sub(s.window) > roundTripWindow {
+		s.roundTrip, s.fastest, s.window = s.fastest, took, now
+	}
+	s.roundTrip, s.fastest = min(s.roundTrip, took), min(s.fastest, took)
 }
 
 func (s *smallOps) isOverdue(o *smallOp, at time.Time) bool {
@@ -80,11 +92,11 @@ func (s *smallOps) overdue(at time.Time) <-chan struct{} {
 	return o.done
 }
 
-// conditions reports whether the cluster is nearby, and whether it has just been late.
+// conditions reports whether the cluster is nearby, and whether an overdue operation ended within lateMemory.
 func (s *smallOps) conditions() (near, busy bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.measured.IsZero() && s.roundTrip <= nearby, time.Since(s.late) < lateMemory
+	return !s.window.IsZero() && s.roundTrip <= nearby, time.Since(s.late) < lateMemory
 }
 
 // A yielder holds back the pages of one large result while small operations are overdue. Replicas already put those

@@ -72,6 +72,7 @@ func TestPagesBeginShortJustAfterALateOperation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ops smallOps
 		ops.take(time.Millisecond)
+		time.Sleep(time.Minute) // The late operation is the first of a new window.
 		ops.take(100 * time.Millisecond)
 		for second, want := range []bool{true, false} {
 			if got := new(yielder).yield(t.Context(), &ops); got != want {

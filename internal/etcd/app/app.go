@@ -38,9 +38,9 @@ const (
 	nameWork     = batchWork / 64
 	maxBatchWork = 8 * batchWork
 
-	// Beyond those limits, the same names may each add nameSimpleWrites extended simple writes of up to simpleWriteBytes,
-	// and batchSimpleWrites in total. The programs behind a proxy share a name, so a put that follows another program's
-	// large deletion would otherwise wait for that batch, and then have to be ordered again.
+	// Beyond those limits, a batch admits up to batchSimpleWrites extended simple writes from the same names, at most
+	// nameSimpleWrites per name. Each is limited to simpleWriteBytes. The programs behind a proxy share a name, so a put
+	// that follows another program's large deletion would otherwise wait for that batch, and then be ordered again.
 	nameSimpleWrites  = 128
 	batchSimpleWrites = 1024
 	simpleWriteBytes  = 1 << 10

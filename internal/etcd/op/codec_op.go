@@ -43,7 +43,7 @@ func (o *Op) Encode() []byte {
 
 func (o *Op) datable() bool { return o.Kind == KindGrant || o.Kind == KindKeepAlive }
 
-// KindOf returns the kind of an encoded operation, including its ExtendedBit, or 0 if b does not start like one.
+// KindOf returns the kind of an encoded operation, including its flag bits, or 0 if b does not start like one.
 func KindOf(b []byte) Kind {
 	if len(b) < 2 || b[0] != Version {
 		return 0

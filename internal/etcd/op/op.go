@@ -126,7 +126,8 @@ type Op struct {
 	// Long lets a replica continue an extended read by itself; see [ContinueRead]. A long read of KindRequest only
 	// advances its comparisons, as of the latest revision at which one was checked, and ends with ErrUnfinished.
 	Long bool
-	// Short reduces an extended page, or an extended read of events, to a quarter of the usual size. It excludes Long.
+	// Short reduces a page, or a read of events, to a quarter of the usual size. It needs Extended, and cannot be
+	// combined with Long.
 	Short bool
 	// Best is the value of [Rest.Best] in the response that a page continues.
 	Best []byte

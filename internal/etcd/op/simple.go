@@ -4,7 +4,7 @@ package op
 // That is a put or deletion of one key that does not use the old value, or a transaction that compares at most one key
 // and has at most one such write in each branch. It takes constant time, so it is safe to call in the consensus loop.
 //
-// It also decides which operations a full batch executes, so a change to it needs a new version of the rules.
+// It also decides what a batch executes beyond its limit on work, so changing it needs a new version of the rules.
 func IsSimpleWrite(b []byte) bool {
 	if KindOf(b)&^ExtendedBit != KindRequest || len(b) < 3 {
 		return false
