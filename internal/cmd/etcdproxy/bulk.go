@@ -3,19 +3,14 @@ package etcdproxy
 import (
 	"runtime"
 	"slices"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/encoding"
-	"google.golang.org/grpc/mem"
-	"google.golang.org/protobuf/proto"
 )
 
 const (
 	// Processing at least bulkEvents events counts as bulk work. Encoding that many takes about a millisecond.
 	bulkEvents = 4096
-	// A response with at least hugeEvents events is huge.
+	// A response with at least hugeEvents events or pairs is huge.
 	hugeEvents = 16 * bulkEvents
-	// chunkSize is the number of elements that a goroutine copies before it yields.
+	// chunkSize is the number of elements that a goroutine processes before it yields.
 	chunkSize = 4096
 )
 
@@ -38,43 +33,23 @@ func (b bulkWork) do(events int, work func()) {
 	runtime.Gosched() // The garbage collector may be occupying the other threads.
 }
 
-// A bulkCodec encodes a large watch response in chunks, which take turns with those of other streams. The bytes are
-// the same as usual, because the events are the last field, and protobuf encodes a list one element after another.
-type bulkCodec struct {
-	encoding.CodecV2
-	bulk bulkWork
-	// huge is a semaphore for the huge responses that are being encoded. A response counts towards the limit on unread
-	// bytes only once it is complete, so hundreds of them must not advance side by side.
-	huge chan struct{}
+// A stepCounter makes a long loop yield its thread every chunkSize steps. Otherwise, if no other thread is free, a
+// small call waits 10 to 20 ms for preemption each time it needs to run.
+type stepCounter int
+
+func (c *stepCounter) step() {
+	if *c++; *c%chunkSize == 0 {
+		runtime.Gosched()
+	}
 }
 
-// codec returns a bulkCodec that leaves all other messages to base.
-func (b bulkWork) codec(base encoding.CodecV2) encoding.CodecV2 {
-	return bulkCodec{base, b, make(chan struct{}, cap(b))}
-}
-
-func (c bulkCodec) Marshal(v any) (mem.BufferSlice, error) {
-	r, ok := v.(*pb.WatchResponse)
-	if !ok || len(r.Events) < bulkEvents {
-		return c.CodecV2.Marshal(v)
+// yielding wraps a comparison function, so that sorting a long slice with it yields the thread regularly.
+func yielding[T any](compare func(a, b T) int) func(a, b T) int {
+	var steps stepCounter
+	return func(a, b T) int {
+		steps.step()
+		return compare(a, b)
 	}
-	if len(r.Events) >= hugeEvents {
-		c.huge <- struct{}{}
-		defer func() { <-c.huge }()
-	}
-	var out mem.BufferSlice
-	// A response with events sets no other fields than these.
-	part := &pb.WatchResponse{Header: r.Header, WatchId: r.WatchId, Fragment: r.Fragment}
-	for part.Events = range slices.Chunk(r.Events, bulkEvents) {
-		var data []byte
-		var err error
-		if c.bulk.do(len(part.Events), func() { data, err = proto.Marshal(part) }); err != nil {
-			return nil, err
-		}
-		out = append(out, mem.SliceBuffer(data))
-		part.Reset()
-	}
-	return out, nil
 }
 
 // appendPages appends the pages to all. If it has to grow all, it leaves room for further pages.

@@ -83,7 +83,8 @@ func (s *store) fetch(
 			continue
 		}
 		if !p.partial { // If the last revision is incomplete, the next page reads it again.
-			p.events = slices.DeleteFunc(p.events, func(e *mvccpb.Event) bool { return e.Kv.ModRevision >= r.Next.Revision })
+			whole := sort.Search(len(p.events), func(i int) bool { return p.events[i].Kv.ModRevision >= r.Next.Revision })
+			p.events = slices.Delete(p.events, whole, len(p.events))
 		}
 		p.next, p.rest, p.more, p.revision = r.Next.Revision, r.Next, p.more || r.More, r.Revision
 		p.dense = denseSpans(f.spans, r.Ahead)
@@ -125,9 +126,9 @@ func (p *page) index() {
 	for i := range p.byKey {
 		p.byKey[i] = i
 	}
-	slices.SortFunc(p.byKey, func(a, b int) int {
+	slices.SortFunc(p.byKey, yielding(func(a, b int) int {
 		return cmp.Or(bytes.Compare(p.events[a].Kv.Key, p.events[b].Kv.Key), a-b)
-	})
+	}))
 }
 
 // within returns the part of p.byKey whose keys lie in s.
@@ -142,9 +143,15 @@ func (p *page) within(s op.Span) []int {
 // eventsFor returns the events that have not yet been sent to w, in the order in which they happened.
 func (p *page) eventsFor(w *watch) []*mvccpb.Event {
 	chosen := slices.Clone(p.within(w.Span))
-	slices.Sort(chosen)
+	if len(chosen) < bulkEvents { // For an ordinary page, the caller holds the feed's mutex, and should not yield.
+		slices.Sort(chosen)
+	} else {
+		slices.SortFunc(chosen, yielding(cmp.Compare[int]))
+	}
 	events := make([]*mvccpb.Event, 0, len(chosen))
+	var steps stepCounter
 	for _, i := range chosen {
+		steps.step()
 		e := p.events[i]
 		if deleted := e.Type == mvccpb.Event_DELETE; e.Kv.ModRevision < w.next || deleted && w.noDelete ||
 			!deleted && w.noPut {
@@ -221,10 +228,12 @@ func (p *page) responsesFor(w *watch) (responses []sizedResponse) {
 // firstResponse returns a response with as many of the leading events as fit into it, and the response's size. It
 // splits the events of a single revision only if the watch accepts fragments.
 func firstResponse(w *watch, events []*mvccpb.Event) (r *pb.WatchResponse, size int) {
-	count := 0
+	count, steps := 0, stepCounter(0)
 	for count < len(events) {
+		steps.step()
 		end, more := count+1, eventSize(events[count])
 		for !w.fragment && end < len(events) && events[end].Kv.ModRevision == events[count].Kv.ModRevision {
+			steps.step()
 			end, more = end+1, more+eventSize(events[end])
 		}
 		if count > 0 && size+more > responseBytes {

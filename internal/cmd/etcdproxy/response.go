@@ -106,7 +106,7 @@ func rangeResponse(q *pb.RangeRequest, r *op.Response, h *pb.ResponseHeader) *pb
 	out := &pb.RangeResponse{Header: h, Count: r.Count}
 	pairs := r.Pairs
 	if !inKeyOrder(q) {
-		slices.SortStableFunc(pairs, orderOf(q).Compare)
+		slices.SortStableFunc(pairs, yielding(orderOf(q).Compare))
 	}
 	if limit := q.GetLimit(); limit > 0 && int64(len(pairs)) > limit {
 		pairs, out.More = pairs[:limit], true
