@@ -19,19 +19,25 @@ func TestOnlySimpleWritesOvertakeInBothEncodings(t *testing.T) {
 		}
 	}
 	waiting := []op.Request{
-		{Kind: op.Put, Span: key, PrevKV: true},
 		{Kind: op.Put, Span: key, IgnoreValue: true},
-		{Kind: op.Delete, Span: key, PrevKV: true},
 		{Kind: op.Delete, Span: all},
-		{Kind: op.Range, Span: key},
+		{Kind: op.Range, Span: all},
+		{Kind: op.Range, Span: key, Revision: 1},
 		{Kind: op.Txn, Success: []op.Request{put, put}},
 		txn(all, put, put),
 	}
 	for _, q := range slices.Clone(waiting) {
 		waiting = append(waiting, txn(key, q, put), txn(key, put, q))
 	}
+	get := op.Request{Kind: op.Range, Span: key}
+	waiting = append(waiting, get, txn(key, get, get), op.Request{Kind: op.Txn, Failure: []op.Request{get}})
+	simple := []op.Request{
+		put, remove, txn(key, put, remove), txn(key, put, get), txn(key, get, remove),
+		{Kind: op.Put, Span: key, PrevKV: true},
+		{Kind: op.Delete, Span: key, PrevKV: true},
+	}
 	overtakes := Overtakes(etcd.New())
-	for want, requests := range map[bool][]op.Request{true: {put, remove, txn(key, put, remove)}, false: waiting} {
+	for want, requests := range map[bool][]op.Request{true: simple, false: waiting} {
 		for _, q := range requests {
 			for _, extended := range []bool{false, true} {
 				o := op.Op{Kind: op.KindRequest, Extended: extended, Request: q}

@@ -1,8 +1,9 @@
 package op
 
 // IsSimpleWrite reports whether b encodes an operation that costs about as much as a put, whatever the store holds.
-// That is a put or deletion of one key that does not use the old value, or a transaction that compares at most one key
-// and has at most one such write in each branch. It takes constant time, so it is safe to call in the consensus loop.
+// That is a put or deletion of one key without IgnoreValue, or a transaction that compares at most one key and has at
+// most one such write in each branch. If one branch writes, the other may read a key, as Kubernetes' updates do.
+// IsSimpleWrite takes constant time, so it is safe to call in the consensus loop.
 //
 // It also decides what a batch executes beyond its limit on work, so changing it needs a new version of the rules.
 func IsSimpleWrite(b []byte) bool {
@@ -11,15 +12,26 @@ func IsSimpleWrite(b []byte) bool {
 	}
 	d := decoder{b: b[2:], extended: KindOf(b)&ExtendedBit != 0}
 	if RequestKind(b[2]) != Txn {
-		return d.simpleWrite() && d.finish() == OK
+		return RequestKind(b[2]) != Range && d.simpleRequest() && d.finish() == OK
 	}
 	d.byte()
-	for _, element := range [...]func() bool{d.simpleCompare, d.simpleWrite, d.simpleWrite} {
-		if n := d.uint(); n > 1 || n == 1 && !element() {
+	if n := d.uint(); n > 1 || n == 1 && !d.simpleCompare() {
+		return false
+	}
+	var reads, writes bool
+	for range 2 {
+		n := d.uint()
+		if n == 0 {
+			continue
+		}
+		isRead := len(d.b) > 0 && RequestKind(d.b[0]) == Range
+		if n > 1 || !d.simpleRequest() {
 			return false
 		}
+		reads, writes = reads || isRead, writes || !isRead
 	}
-	return d.finish() == OK
+	// The result of an operation that may write leaves out large values, but that of a pure read does not.
+	return (writes || !reads) && d.finish() == OK
 }
 
 func (d *decoder) simpleCompare() bool {
@@ -28,11 +40,13 @@ func (d *decoder) simpleCompare() bool {
 	return c.Single()
 }
 
-func (d *decoder) simpleWrite() bool {
-	if len(d.b) == 0 || RequestKind(d.b[0]) != Put && RequestKind(d.b[0]) != Delete {
+// simpleRequest decodes a request, and reports whether it is a write of one key without IgnoreValue, or an unsorted
+// read of one key at the current revision.
+func (d *decoder) simpleRequest() bool {
+	if len(d.b) == 0 || RequestKind(d.b[0]) == Txn {
 		return false
 	}
 	var q Request
 	d.request(&q, 1)
-	return q.Single() && !q.PrevKV && !q.IgnoreValue
+	return q.Single() && !q.IgnoreValue && q.Revision == 0 && q.Order.By == ByKey
 }
