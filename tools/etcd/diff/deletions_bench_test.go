@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -107,7 +106,7 @@ func startUsedCluster(b *testing.B, neighbour bool) (*cluster.Cluster, rangeBenc
 	c := cluster.Start(b, cluster.Options{DefaultThreads: true})
 	c.ChangeAndRestart()
 	p := c.StartProxy()
-	r := rangeBench{b, cluster.Client(b, p.Addr), 1_000_000, p.Cmd.Process.Pid, nil, 200 * time.Millisecond}
+	r := rangeBench{b, cluster.Client(b, p.Addr), 1_000_000, p.Cmd.Process.Pid, nil, maxLightWait}
 	other := c.StartProxyAs("neighbour")
 	if neighbour {
 		r.neighbour = cluster.Client(b, other.Addr)

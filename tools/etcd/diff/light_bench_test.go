@@ -18,6 +18,9 @@ import (
 	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
 )
 
+// maxLightWait is the longest that work on a large range may hold up a small call.
+const maxLightWait = 200 * time.Millisecond
+
 // lightCallers make small calls until done is set, and record the longest of each kind.
 type lightCallers struct {
 	rangeBench
@@ -51,6 +54,12 @@ func (b rangeBench) besideLightCallers(name string, work func()) {
 		update := clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.Version(key), ">", -1)},
 			[]clientv3.Op{clientv3.OpPut(key, "")}, nil)
 		c.repeat(50*time.Millisecond, func() { c.call("txn", b.client, update) })
+	}
+	for _, relation := range []string{">", "<"} { // These are Kubernetes' updates, without and with a conflict.
+		const key = "light/object"
+		update := clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), relation, -1)},
+			[]clientv3.Op{clientv3.OpPut(key, string(make([]byte, 512)))}, []clientv3.Op{clientv3.OpGet(key)})
+		c.repeat(50*time.Millisecond, func() { c.call("update", b.client, update) })
 	}
 	if b.neighbour != nil {
 		c.repeat(20*time.Millisecond, func() { c.call("neighbour", b.neighbour, clientv3.OpPut("light/neighbour", "")) })

@@ -17,7 +17,8 @@ import (
 )
 
 // BenchmarkRanges works on a large range, in a cluster with keys and in one node of etcd that does not sync. Traffic is
-// what the caller's site receives: the proxy, or etcd's client. Run it with -benchtime 1x.
+// what the caller's site receives: the proxy, or etcd's client. Each process has one thread. It fails if a light
+// caller of the proxy waits more than 200 ms. Run it with -benchtime 1x.
 func BenchmarkRanges(b *testing.B) {
 	for _, keys := range []int{100_000, 1_000_000} {
 		var reference time.Duration
@@ -30,7 +31,7 @@ func BenchmarkRanges(b *testing.B) {
 		})
 		b.Run(fmt.Sprint(keys, "/pbft"), func(b *testing.B) {
 			p := cluster.Start(b, cluster.Options{}).StartProxy()
-			took := rangeBench{b, cluster.Client(b, p.Addr), keys, p.Cmd.Process.Pid, nil, 0}.run()
+			took := rangeBench{b, cluster.Client(b, p.Addr), keys, p.Cmd.Process.Pid, nil, maxLightWait}.run()
 			if reference > 0 && took > 2*reference {
 				b.Errorf("listing took %v, which is more than twice etcd's %v", took, reference)
 			}
