@@ -121,7 +121,7 @@ func (a Address) URL(ln net.Listener, secure bool) string {
 // LoadTLS returns the configuration of a proxy that presents the certificate in certFile, and that accepts only
 // callers whose certificate was issued by one of the authorities in caFile. It reads the files again for each
 // connection. While they are invalid, as they are halfway through a renewal, the last valid ones remain in use.
-func LoadTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
+func LoadTLS(certFile, keyFile, caFile string, log *slog.Logger) (*tls.Config, error) {
 	valid, err := readTLS(certFile, keyFile, caFile)
 	if err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func LoadTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		if renewed, err := readTLS(certFile, keyFile, caFile); err != nil {
-			warning.Do(func() { slog.Warn("the previous certificates remain in use", "err", err) })
+			warning.Do(func() { log.Warn("the previous certificates remain in use", "err", err) })
 		} else {
 			valid = renewed
 		}

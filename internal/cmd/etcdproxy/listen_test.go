@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"log/slog"
 	"math/big"
 	"net"
 	"net/http"
@@ -71,7 +72,7 @@ func selfSigned(t *testing.T) (file string) {
 func TestCallersNeedACertificateFromTheAuthority(t *testing.T) {
 	withoutKeys(t, func(t *testing.T, l *lab) {
 		server, friend, stranger := selfSigned(t), selfSigned(t), selfSigned(t)
-		p := must(l.tryStart(Options{TLS: must(LoadTLS(server, server, friend))(t)}))(t)
+		p := must(l.tryStart(Options{TLS: must(LoadTLS(server, server, friend, slog.Default()))(t)}))(t)
 		if _, err := p.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}); err == nil {
 			t.Error("a put in plaintext was accepted")
 		}
@@ -101,7 +102,7 @@ func TestCallersNeedACertificateFromTheAuthority(t *testing.T) {
 
 func TestRenewedCertificatesApplyOnceTheyAreValid(t *testing.T) {
 	file, renewed := selfSigned(t), selfSigned(t)
-	c := must(LoadTLS(file, file, file))(t)
+	c := must(LoadTLS(file, file, file, slog.Default()))(t)
 	want := must(readTLS(renewed, renewed, renewed))(t)
 	for _, text := range [][]byte{must(os.ReadFile(renewed))(t), []byte("half written")} {
 		must(0, os.WriteFile(file, text, 0o600))(t)

@@ -95,7 +95,7 @@ func (o *etcdOptions) check(cmd *cobra.Command, _ []string) (err error) {
 		return cli.Misused(fmt.Errorf("--etcd: %w", err))
 	}
 	if secure {
-		o.tls, err = etcdproxy.LoadTLS(o.certFile, o.keyFile, o.caFile)
+		o.tls, err = etcdproxy.LoadTLS(o.certFile, o.keyFile, o.caFile, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
 		if err != nil {
 			return cli.BadConfig(err)
 		}

@@ -68,7 +68,7 @@ func read(tx *bbolt.Tx, st statemachine.State, warn func([]string), done *app.Im
 		}
 		if last >= compacted && (changes > math.MaxUint16 || gap > 1000) {
 			compacted = last + 1
-			warn([]string{fmt.Sprintf("revision %d is too large a change to keep, so the history begins after it", last)})
+			warn([]string{fmt.Sprintf("revision %d is too large a change to keep, so the history up to it is dropped", last)})
 		}
 	}
 	badLease := leases.ForEach(func(_, v []byte) error {
