@@ -1,4 +1,5 @@
-// Package wait provides pauses and periodic work that end with a context.
+// Package wait provides the ways in which goroutines wait: pauses, retries and periodic work that end with a context,
+// and wake-up calls.
 package wait
 
 import (

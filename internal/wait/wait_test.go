@@ -25,3 +25,28 @@ func TestEveryKeepsItsIntervalUntilTheContextEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestUnheardRingsCountAsOne(t *testing.T) {
+	bell := NewBell()
+	for range 2 {
+		if len(bell) != 0 {
+			t.Fatal("the bell sounds although nobody has rung it")
+		}
+		bell.Ring()
+		bell.Ring()
+		if len(bell) != 1 {
+			t.Fatalf("two rings woke the listener %d times, want once", len(bell))
+		}
+		<-bell
+	}
+}
+
+func TestBackoffDoublesUpToItsMaximumUntilItIsReset(t *testing.T) {
+	b := Backoff{First: 2, Max: 11}
+	got := []time.Duration{b.Next(), b.Next(), b.Next(), b.Next(), b.Next()}
+	b.Reset()
+	got = append(got, b.Next())
+	if want := []time.Duration{2, 4, 8, 11, 11, 2}; !slices.Equal(got, want) {
+		t.Errorf("the pauses are %v, want %v", got, want)
+	}
+}
