@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/config"
@@ -57,10 +56,8 @@ func callerOf(ctx context.Context) crypto.PublicKey {
 	if key, ok := ctx.Value(callerKey{}).(crypto.PublicKey); ok {
 		return key
 	}
-	if p, ok := peer.FromContext(ctx); ok {
-		if a, ok := p.Addr.(recvAddr); ok {
-			return a.conn.key
-		}
+	if c := connOf(ctx); c != nil {
+		return c.key
 	}
 	return nil
 }

@@ -1,10 +1,8 @@
 package gateway
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"strings"
 	"time"
 
@@ -18,6 +16,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/backends"
+	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -109,7 +108,6 @@ func (s *Server) permit(ctx context.Context, p policy) error {
 
 // A call is a gRPC call that was admitted.
 type call struct {
-	stream  *recvStream
 	account *account
 	load    *load // load accounts for the message that is being handled.
 	limit   int   // limit is the size limit of a message, in bytes.
@@ -133,7 +131,7 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 		// occurs only once headers have been sent.
 		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	}
-	c := &call{stream: streamOf(ctx), account: s.accounts.of(who), limit: maxSmallMessage}
+	c := &call{account: s.accounts.of(who), limit: maxSmallMessage}
 	if p.large {
 		c.limit = s.maxMessage
 	}
@@ -153,31 +151,24 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 func (c *call) end() { c.account.calls.Add(-1) }
 
 // receive reads the next message into raw, unpacks it, and adds it to the call's load.
-func (c *call) receive(recv func(any) error, raw *wire.Raw) error {
+func (c *call) receive(ctx context.Context, recv func(any) error, raw *wire.Raw) error {
 	if err := recv(raw); err != nil {
 		return err
 	}
-	// A unary call gets its message only once the client has finished sending, so the connection
-	// must count the message until now.
-	c.stream.messageTaken(len(raw.Data))
-	err := errTooLarge
-	if len(raw.Data) <= c.limit {
+	packed, err := grpclimit.Take(ctx, raw.Data, c.limit)
+	if err == nil {
 		err = c.load.add(len(raw.Data))
 	}
-	if err == nil && bytes.HasPrefix(raw.Data, gzipMagic) {
+	if err == nil && packed {
 		raw.Data, err = c.load.unpack(raw.Data, c.limit)
-	}
-	if errors.Is(err, errTooLarge) {
-		return status.Errorf(codes.ResourceExhausted,
-			"the message is too large; the limit for this method is %d bytes", c.limit)
 	}
 	return err
 }
 
 // decode reads the next message into m.
-func (c *call) decode(recv func(any) error, m any) error {
+func (c *call) decode(ctx context.Context, recv func(any) error, m any) error {
 	var raw wire.Raw
-	if err := c.receive(recv, &raw); err != nil {
+	if err := c.receive(ctx, recv, &raw); err != nil {
 		return err
 	}
 	if _, ok := m.(*pbftv1.OrderRequest); ok {
@@ -242,7 +233,7 @@ func (s *Server) guardUnary(method string, handler grpc.MethodHandler) grpc.Meth
 		}
 		defer c.end()
 		defer c.load.release()
-		return handler(impl, ctx, func(m any) error { return c.decode(recv, m) }, next)
+		return handler(impl, ctx, func(m any) error { return c.decode(ctx, recv, m) }, next)
 	}
 }
 
@@ -270,8 +261,8 @@ func (g *guardedStream) Context() context.Context { return g.ctx }
 // the receiver releases it.
 func (g *guardedStream) RecvMsg(m any) error {
 	if raw, ok := m.(*wire.Raw); ok {
-		return g.call.receive(g.ServerStream.RecvMsg, raw)
+		return g.call.receive(g.ctx, g.ServerStream.RecvMsg, raw)
 	}
 	defer g.call.load.release()
-	return g.call.decode(g.ServerStream.RecvMsg, m)
+	return g.call.decode(g.ctx, g.ServerStream.RecvMsg, m)
 }

@@ -27,7 +27,7 @@
 //	limit_*.go                 limits on memory, rates and file descriptors
 //	errors.go                  the errors of all protocols
 //
-// The limits on gRPC's own buffers are in recvlimit.go, recvconn.go, recvstream.go and recvframes.go.
+// The limits on gRPC's own buffers are enforced by package grpclimit.
 //
 // This package is an implementation detail, not a supported API.
 package gateway

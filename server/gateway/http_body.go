@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/base/grpclimit"
 )
 
 // readBody reads a body of at most limit bytes, decompresses it if necessary, and counts it in l. On failure it
@@ -22,20 +24,21 @@ func readBody(w http.ResponseWriter, r *http.Request, l *load, limit int) ([]byt
 				clip(encoding, maxErrorText)))
 		return nil, false
 	}
-	data, err := []byte(nil), errTooLarge
+	data, err := []byte(nil), error(grpclimit.TooLargeError{})
 	if r.ContentLength <= int64(limit) {
-		data, err = l.readAll(r.Body, limit)
+		data, err = grpclimit.ReadAll(r.Body, limit, l.add)
 	}
 	if err != nil {
 		w.Header().Set("Connection", "close") // This avoids reading the rest of the body.
 	} else if packed {
 		data, err = l.unpack(data, limit)
 	}
+	_, tooLarge := errors.AsType[grpclimit.TooLargeError](err)
 	_, isStatus := status.FromError(err)
 	switch {
 	case err == nil:
 		return data, true
-	case errors.Is(err, errTooLarge):
+	case tooLarge:
 		refuse(w, http.StatusRequestEntityTooLarge,
 			status.Newf(codes.InvalidArgument, "the body is too large; the limit is %d bytes", limit))
 	case isStatus:

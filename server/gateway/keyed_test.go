@@ -14,6 +14,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
@@ -26,7 +27,7 @@ type guardedPort struct {
 	batch uint64 // batch is the last batch that changed a grant.
 }
 
-func startGuarded(t *testing.T) *guardedPort {
+func startGuarded(t *testing.T, limits ...func(*grpclimit.Options)) *guardedPort {
 	t.Helper()
 	c, err := config.Parse("sample", []byte(sample))
 	if err != nil {
@@ -36,6 +37,11 @@ func startGuarded(t *testing.T) *guardedPort {
 	f.server, err = New(Options{Config: c, Index: 2, Key: keyOf("replica"), Auth: auth.New(c.ClusterID, nil, 1)}, f)
 	if err != nil {
 		t.Fatal(err)
+	}
+	for _, change := range limits {
+		o := f.server.limiterOptions()
+		change(&o)
+		f.server.limiter = grpclimit.New(o)
 	}
 	ln := testport.Listen(t)
 	served := make(chan error, 1)

@@ -21,6 +21,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/backends"
+	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/internal/voucher"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/wire"
@@ -49,12 +50,11 @@ const messageBytes = 4 << 20
 //   - outbox.mu guards one stream's queue of replies.
 //   - collector.mu guards the waiting callers and the replies counted for them.
 //   - subscriptions.mu, quorumReads.mu and vouching.mu guard the vouchers that are being collected or issued.
-//   - recvLimit.mu guards the set of gRPC connections, and recvConn.mu the counters of one connection.
+//   - grpcConn.mu guards the owner of one gRPC connection.
 //   - lobby.mu guards strangers' large requests, passes.mu the streams' passes, and poster.mu the webhook queues.
 //
-// Locks nest in three orders: sessions.mu before subscriptions.mu before outbox.mu; quorumReads.mu before outbox.mu;
-// and recvLimit.mu before recvConn.mu. Backend.Info and Options.Send are called with locks held, so they must not call
-// back into the Server.
+// Locks nest in two orders: sessions.mu before subscriptions.mu before outbox.mu, and quorumReads.mu before outbox.mu.
+// Backend.Info and Options.Send are called with locks held, so they must not call back into the Server.
 //
 // The following invariants hold:
 //   - A call is admitted before its request is read, and the request counts against a limit while it is handled.
@@ -82,6 +82,7 @@ type Server struct {
 	maxMessage int // maxMessage is the size limit for received gRPC messages, in bytes.
 	maxOpen    int // maxOpen is the limit on open connections. Serve sets it.
 	grpc       guardedServer
+	limiter    *grpclimit.Limiter // limiter bounds the buffers and calls that gRPC holds for connections.
 	http       *http.Server
 	health     *health.Server
 
@@ -105,7 +106,6 @@ type Server struct {
 
 	metrics   http.Handler
 	scrapes   atomic.Int32   // scrapes is the number of scrapes in progress.
-	recvLimit recvLimit      // recvLimit bounds the buffers and calls that gRPC holds for connections.
 	crossSite atomic.Uint64  // crossSite counts the cross-site requests that were refused.
 	changed   chan struct{}  // changed signals that the replica's view or readiness may have changed.
 	streams   sync.WaitGroup // streams tracks the goroutines that streaming calls start.
@@ -130,8 +130,6 @@ func New(o Options, b Backend) (*Server, error) {
 		memory:    memory{lobby: lobby{loads: map[*load]struct{}{}}},
 		catchUps:  catchUpLimit{peerRounds: rate.NewLimiter(maxPeerRounds, maxPeerRounds)},
 		receipts:  newTurns(maxReceipts),
-
-		recvLimit: recvLimit{log: log, conns: make(map[*recvConn]struct{})},
 	}
 	s.setBackend(b)
 	s.setConfig(o.Config)
@@ -193,12 +191,12 @@ func (s *Server) MaxOperationBytes() int { return min(s.config().MaxOperationByt
 func (s *Server) newGRPC() error {
 	s.maxMessage = max(messageBytes, 2*s.config().MaxBatchBytes)
 	s.unpacking = rate.NewLimiter(strangerUnpackRate, s.maxMessage)
-	s.recvLimit.setLimits(s.lobbyBytes())
+	s.limiter = grpclimit.New(s.limiterOptions())
 	options := wire.ServerOptions(s.maxMessage)
 	// A response holds at least one block, which may have many large results. A page of the log holds at least one
 	// operation with its result.
 	options = append(options, grpc.MaxSendMsgSize(max(outboxBytes+responseBytes, s.maxMessage)))
-	options = append(options, countingOptions()...)
+	options = append(options, grpclimit.ServerOptions()...)
 	s.grpc = guardedServer{grpc.NewServer(options...), s}
 	pbftv1.RegisterCompatServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterClientServiceServer(s.grpc, api{Server: s})
@@ -235,7 +233,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	wg.Go(s.watch)
 	wg.Go(s.reads.watch)
 	failed := make(chan error, 3)
-	wg.Go(func() { failed <- s.grpc.Serve(&recvListener{mux.GRPC, s}) })
+	wg.Go(func() { failed <- s.grpc.Serve(grpcListener{mux.GRPC, s}) })
 	wg.Go(func() { failed <- s.http.Serve(mux.HTTP) })
 	wg.Go(func() { failed <- mux.Serve() })
 	var err error

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/net/http2"
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/wire"
@@ -93,8 +93,10 @@ func TestSessionsOfStrangersAreBounded(t *testing.T) {
 	}
 }
 
+func oneCallForStrangers(o *grpclimit.Options) { o.Strangers.Calls = 1 }
+
 func TestAStreamGainsTheLimitsOfItsGrant(t *testing.T) {
-	p := startGuarded(t)
+	p := startGuarded(t, oneCallForStrangers)
 	s := p.sessionAs(t, "alice")
 	s.send(opens("alice", 0, maxStrangerHandles))
 	if err := s.sync(); err != nil {
@@ -105,8 +107,11 @@ func TestAStreamGainsTheLimitsOfItsGrant(t *testing.T) {
 	if err := s.sync(); err != nil || len(s.in.Refusals) > 0 {
 		t.Fatal(err, s.in.Refusals)
 	}
-	if u := &p.server.recvLimit; u.calls.Load() != 1 || u.strangers.calls.Load() != 0 {
-		t.Errorf("got %d calls of clients and %d of strangers, want 1 and 0", u.calls.Load(), u.strangers.calls.Load())
+	if _, err := healthv1.NewHealthClient(p.dialAs(t, "")).Check(t.Context(), &healthv1.HealthCheckRequest{}); err != nil {
+		t.Errorf("the only call of a stranger failed: %v", err)
+	}
+	if err := s.sync(); err != nil {
+		t.Errorf("a stranger's call has ended the client's stream: %v", err)
 	}
 }
 
@@ -207,28 +212,22 @@ func TestStalledUploadsGiveWayToASignedRequest(t *testing.T) {
 }
 
 func TestStrangersCloseNoConnectionOfAClient(t *testing.T) {
-	p := startGuarded(t)
+	p := startGuarded(t, oneCallForStrangers)
 	p.grant("alice", "alice", request.RightSubmit)
-	watch := func(conn *grpc.ClientConn) healthv1.Health_WatchClient {
-		w, err := healthv1.NewHealthClient(conn).Watch(t.Context(), &healthv1.HealthCheckRequest{Service: "unknown"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, _ = w.Recv() // The last watch may be refused.
-		return w
+	own, stranger := p.sessionAs(t, "alice"), p.dialAs(t, "")
+	first, err := healthv1.NewHealthClient(stranger).Watch(t.Context(), &healthv1.HealthCheckRequest{Service: "unknown"})
+	if err == nil {
+		_, err = first.Recv()
 	}
-	own, stranger := p.dialAs(t, "alice"), p.dialAs(t, "")
-	for range 5 {
-		watch(own)
+	if err != nil {
+		t.Fatal(err)
 	}
-	p.server.recvLimit.strangers.calls.Add(maxStrangerCalls - 1)
-	first := watch(stranger)
 	_, _ = healthv1.NewHealthClient(stranger).Check(t.Context(), &healthv1.HealthCheckRequest{}) // This is one too many.
 	if _, err := first.Recv(); status.Code(err) != codes.Unavailable {
 		t.Errorf("the stranger's watch: got %v, want Unavailable", err)
 	}
-	if n := p.server.recvLimit.calls.Load(); n != 5 {
-		t.Errorf("the client has %d open calls, want 5", n)
+	if err := own.sync(); err != nil {
+		t.Errorf("the client's stream has ended: %v", err)
 	}
 }
 
@@ -240,20 +239,16 @@ func TestCallsOfOneKeyAreBounded(t *testing.T) {
 	wantCode(t, err, codes.ResourceExhausted, "limit of 1024 open calls")
 }
 
-func TestResponsesThatNobodyReadsAreBounded(t *testing.T) {
-	p := start(t)
-	honest, deaf := p.session(t), p.dribbler(t)
-	if err := deaf.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0}); err != nil {
-		t.Fatal(err)
-	}
-	p.server.recvLimit.unsent.Add(maxUnsentBytes - 1<<10)
-	deaf.begin(pbftv1.BackupService_ReadBackup_FullMethodName, -1)
-	if err := deaf.WriteData(1, true, []byte{0, 0, 0, 0, 2, 1 << 3, 1}); err != nil { // The message sets n to 1.
-		t.Fatal(err)
-	}
-	deaf.closed()
-	if err := honest.sync(); err != nil {
-		t.Error(err)
+func TestMessagesThatWereHandledStopCounting(t *testing.T) {
+	const size = 100 << 10
+	p := startGuarded(t, func(o *grpclimit.Options) { o.Clients.Unfinished = 3 * size })
+	p.grant("alice", "alice", request.RightSubmit)
+	s := p.sessionAs(t, "alice")
+	for range 10 {
+		s.send(wire.SessionRequest{Reads: []wire.ReadQuery{{Handle: 1 << 30, ID: 2, Op: make([]byte, size)}}})
+		if err := s.sync(); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

@@ -34,7 +34,7 @@ const (
 
 // decode reads a call's next message into m, and reserves its memory in held.
 func (p *proxy) decode(ctx context.Context, recv func(any) error, m any, held *reservation) error {
-	data, err := p.guard.Receive(ctx, recv, p.o.messageBytes(), rpctypes.ErrGRPCRequestTooManyRequests)
+	data, err := p.receive(ctx, recv)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,9 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/pbft-go/pbft/internal/base/grpclimit"
+	"github.com/pbft-go/pbft/wire"
 )
 
 const (
@@ -32,7 +35,8 @@ const (
 // newGRPCServer returns a server for the calls that the proxy supports. Any other call fails with an error that
 // suggests an alternative.
 func (p *proxy) newGRPCServer() *grpc.Server {
-	s := grpc.NewServer(append(p.guard.Options(p.feed.bulk.codec),
+	s := grpc.NewServer(append(grpclimit.ServerOptions(),
+		grpc.ForceServerCodecV2(p.feed.bulk.codec(wire.Codec())),
 		grpc.MaxRecvMsgSize(p.o.messageBytes()), grpc.MaxSendMsgSize(maxResponseBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes), grpc.MaxConcurrentStreams(maxConnectionCalls),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
@@ -110,6 +114,15 @@ func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 			return cmp.Or(handle(srv, s), ctx.Err()) // Observe may return nil when it is interrupted.
 		})
 	}
+}
+
+// receive reads a call's next message, and returns it unpacked but not yet decoded.
+func (p *proxy) receive(ctx context.Context, recv func(any) error) ([]byte, error) {
+	var raw wire.Raw
+	if err := recv(&raw); err != nil {
+		return nil, err
+	}
+	return p.guard.Open(ctx, raw.Data, p.o.messageBytes(), rpctypes.ErrGRPCRequestTooManyRequests)
 }
 
 // whileServing runs a call, and cancels its context when the proxy stops or, if the caller requires a leader, when the

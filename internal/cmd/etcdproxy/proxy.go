@@ -35,7 +35,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/server/gateway"
+	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/wire/oneport"
 )
 
@@ -96,7 +96,7 @@ type proxy struct {
 	clusterID, memberID uint64
 	stopping            context.Context //nolint:containedctx // it ends the streams, which have contexts of their own
 
-	guard         *gateway.Guard
+	guard         *grpclimit.Guard
 	decoded, json limit // These count the bytes of the requests in progress.
 	joined        limit // joined counts the bytes of the responses that are being assembled from pages or sent as JSON.
 }
@@ -132,7 +132,7 @@ func newProxy(stopping context.Context, s *store, o Options) *proxy {
 		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]), memberID: member.Sum64(),
 		calls: grpcprom.NewServerMetrics(grpcprom.WithServerHandlingTimeHistogram()), joined: limit{max: maxJoinedBytes},
 		decoded: limit{max: maxDecodedBytes}, json: limit{max: maxJSONBytes},
-		guard: gateway.NewGuard(o.Logger, maxUnfinishedBytes, maxUnreadBytes),
+		guard: grpclimit.NewGuard(o.Logger, maxUnfinishedBytes, maxUnreadBytes),
 	}
 	p.feed = newFeed(s, p.header)
 	return p
@@ -159,7 +159,7 @@ func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
 		func() error { return rpc.Serve(p.guard.Listener(port.GRPC)) },
 		// The pipe has a guard of its own, so that gRPC callers cannot get it closed.
 		func() error {
-			return rpc.Serve(gateway.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes).Listener(pipe))
+			return rpc.Serve(grpclimit.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes).Listener(pipe))
 		},
 		func() error { return web.Serve(port.HTTP) },
 	}

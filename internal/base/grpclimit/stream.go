@@ -1,4 +1,4 @@
-package gateway
+package grpclimit
 
 import (
 	"context"
@@ -8,10 +8,18 @@ import (
 	"google.golang.org/grpc/tap"
 )
 
-// A recvStream counts the bytes that gRPC buffers for one call. It is open until either side resets its HTTP/2 stream
+const (
+	// frameCost is the memory overhead of a DATA frame, which may hold a single byte.
+	frameCost = 128
+	// frameBytes is the smallest average size that a message's frames are assumed to have. They are smaller only if a
+	// client splits the message in order to use up memory.
+	frameBytes = 1 << 10
+)
+
+// A stream counts the bytes that gRPC buffers for one call. It is open until either side resets its HTTP/2 stream
 // or the trailers are written, which may be long after the handler has returned. conn.mu guards the counters.
-type recvStream struct {
-	conn *recvConn
+type stream struct {
+	conn *Conn
 	id   uint32
 	held int // held is the number of unread bytes, plus frameCost for each frame.
 	data int // data is the number of unread DATA frames.
@@ -31,31 +39,31 @@ type discard struct {
 type streamKey struct{}
 
 // streamOf returns the stream of a gRPC call.
-func streamOf(ctx context.Context) *recvStream { return ctx.Value(streamKey{}).(*recvStream) }
+func streamOf(ctx context.Context) *stream { return ctx.Value(streamKey{}).(*stream) }
 
 // countCall is a tap.ServerInHandle that starts counting a call.
 func countCall(ctx context.Context, _ *tap.Info) (context.Context, error) {
-	return connOf(ctx).open(ctx), nil
+	return ConnOf(ctx).open(ctx), nil
 }
 
 // open counts the call whose headers were read last, and adds its stream to ctx. gRPC does not reveal a call's stream
 // id, but it calls countCall before it reads the next frame.
-func (c *recvConn) open(ctx context.Context) context.Context {
+func (c *Conn) open(ctx context.Context) context.Context {
 	c.mu.Lock()
-	p, t := c.pool, &recvStream{conn: c, id: c.latest}
+	p, t := c.pool, &stream{conn: c, id: c.latest}
 	if !c.gone {
 		c.streams[t.id] = t
 		p.calls.Add(1)
 	}
 	c.mu.Unlock()
-	c.all.enforce(p, &p.calls, func(c *recvConn) (weight, rank int64) {
+	c.all.enforce(p, &p.calls, func(c *Conn) (weight, rank int64) {
 		return int64(len(c.streams)), int64(len(c.streams))
 	})
 	return context.WithValue(ctx, streamKey{}, t)
 }
 
 // received accounts for a frame from the client. gRPC drops the data of streams that are not open.
-func (c *recvConn) received(f frame) {
+func (c *Conn) received(f frame) {
 	c.mu.Lock()
 	p, t := c.pool, c.streams[f.stream]
 	switch {
@@ -77,7 +85,7 @@ func (c *recvConn) received(f frame) {
 	if f.kind == frameReset {
 		c.all.enforceUnsent(p)
 	}
-	c.all.enforce(p, &p.bytes, func(c *recvConn) (weight, rank int64) {
+	c.all.enforce(p, &p.bytes, func(c *Conn) (weight, rank int64) {
 		if age := c.age(); age > 0 {
 			return int64(c.held), age
 		}
@@ -86,7 +94,7 @@ func (c *recvConn) received(f frame) {
 }
 
 // written accounts for a frame to the client.
-func (c *recvConn) written(f frame) {
+func (c *Conn) written(f frame) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.settle(f.stream)
@@ -100,16 +108,16 @@ func (c *recvConn) written(f frame) {
 	}
 }
 
-// settle stops counting the calls that were cancelled before the given stream began. The caller holds c.mu.
-func (c *recvConn) settle(stream uint32) {
-	for len(c.discards) > 0 && c.discards[0].latest < stream {
+// settle stops counting the calls that were cancelled before the stream with that id began. The caller holds c.mu.
+func (c *Conn) settle(id uint32) {
+	for len(c.discards) > 0 && c.discards[0].latest < id {
 		c.addUnsent(-c.discards[0].bytes)
 		c.discards = c.discards[1:]
 	}
 }
 
 // settleIfIdle stops counting all cancelled calls, unless gRPC may be waiting for the client to read.
-func (c *recvConn) settleIfIdle() {
+func (c *Conn) settleIfIdle() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.writing.Load() {
@@ -118,10 +126,10 @@ func (c *recvConn) settleIfIdle() {
 }
 
 // isOpen reports whether the stream is still counted. The caller holds conn.mu.
-func (t *recvStream) isOpen() bool { return t.conn.streams[t.id] == t }
+func (t *stream) isOpen() bool { return t.conn.streams[t.id] == t }
 
 // close stops counting an open stream. The caller holds conn.mu.
-func (t *recvStream) close() {
+func (t *stream) close() {
 	c := t.conn
 	delete(c.streams, t.id)
 	c.pool.calls.Add(-1)
@@ -130,7 +138,7 @@ func (t *recvStream) close() {
 }
 
 // messageTaken records that the call has read a message of size bytes.
-func (t *recvStream) messageTaken(size int) {
+func (t *stream) messageTaken(size int) {
 	t.conn.mu.Lock()
 	defer t.conn.mu.Unlock()
 	if !t.isOpen() {
@@ -144,7 +152,7 @@ func (t *recvStream) messageTaken(size int) {
 }
 
 // queued records that the call has queued size bytes for the client.
-func (t *recvStream) queued(size int) {
+func (t *stream) queued(size int) {
 	c := t.conn
 	c.mu.Lock()
 	p := c.pool

@@ -1,4 +1,4 @@
-package gateway
+package grpclimit
 
 import (
 	"bytes"
@@ -11,12 +11,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testport"
-	"github.com/pbft-go/pbft/wire"
 )
 
 // dribbler is a raw HTTP/2 client that begins messages and never finishes them.
@@ -105,11 +101,11 @@ func (d *dribbler) closed() {
 }
 
 // openConns returns the open connections with their unread bytes.
-func (p *port) openConns() map[*recvConn]int {
-	u := &p.server.recvLimit
+func (p *port) openConns() map[*Conn]int {
+	u := p.limiter
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	held := map[*recvConn]int{}
+	held := map[*Conn]int{}
 	for c := range u.conns {
 		c.mu.Lock()
 		held[c] = c.held
@@ -122,49 +118,44 @@ func TestTheConnectionWithTheOldestUnfinishedMessageIsClosed(t *testing.T) {
 	p := start(t)
 	honest := p.session(t)
 	first, second := p.dribbler(t), p.dribbler(t)
-	first.begin(pbftv1.ClientService_Submit_FullMethodName, 100<<10)
-	first.begin(pbftv1.ClientService_Session_FullMethodName, 100<<10)
-	const others = maxRecvBytes - 250<<10
-	p.server.recvLimit.bytes.Add(others)
-	defer p.server.recvLimit.bytes.Add(-others)
-	second.begin(pbftv1.ClientService_Session_FullMethodName, 100<<10)
+	first.begin(unaryMethod, 100<<10)
+	first.begin(streamMethod, 100<<10)
+	const others = maxBytes - 250<<10
+	p.limiter.clients.bytes.Add(others)
+	defer p.limiter.clients.bytes.Add(-others)
+	second.begin(streamMethod, 100<<10)
 	first.closed()
-	second.begin(pbftv1.ClientService_Session_FullMethodName, 100<<10) // The second connection stays open.
-	honest.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
-		Groups: []wire.Group{group(1, 5)}})
-	honest.block()
+	second.begin(streamMethod, 100<<10) // The second connection stays open.
+	honest.echo(1)
 }
 
 func TestTheConnectionWithTheMostCallsIsClosed(t *testing.T) {
 	p := start(t)
 	honest, idle := p.session(t), p.dribbler(t)
 	for range 3 {
-		idle.begin(pbftv1.ClientService_Submit_FullMethodName, 0)
+		idle.begin(unaryMethod, 0)
 	}
-	const others = maxCalls - 4
-	p.server.recvLimit.calls.Add(others)
-	defer p.server.recvLimit.calls.Add(-others)
+	const others = guardCalls - 4
+	p.limiter.clients.calls.Add(others)
+	defer p.limiter.clients.calls.Add(-others)
 	another := p.session(t)
 	idle.closed()
-	for i, c := range []*caller{honest, another} {
-		c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
-			Groups: []wire.Group{group(1, uint64(i))}})
-		c.block()
+	for _, c := range []*caller{honest, another} {
+		c.echo(1)
 	}
 }
 
 func TestCallsThatEndedAreNotCounted(t *testing.T) {
 	p := start(t)
-	conn := p.dial(t, wire.DialOptions(64<<20)...)
-	for i := range uint64(10) {
-		if _, err := pbftv1.NewClientServiceClient(conn).Submit(t.Context(),
-			&pbftv1.SubmitRequest{Client: "b", Number: i}); err != nil {
+	conn := p.dial(t)
+	for range 10 {
+		if err := invoke(t, conn, 1); err != nil {
 			t.Fatal(err)
 		}
 	}
 	// The connection is still open, because closing it would release every call. A call stops being counted before its
 	// status is written, so there is nothing to wait for.
-	if n := p.server.recvLimit.calls.Load(); n != 0 {
+	if n := p.limiter.clients.calls.Load(); n != 0 {
 		t.Errorf("%d calls are still counted after they have ended", n)
 	}
 }
@@ -172,42 +163,34 @@ func TestCallsThatEndedAreNotCounted(t *testing.T) {
 func TestMessageMustArriveInTime(t *testing.T) {
 	p := start(t)
 	honest, slow := p.session(t), p.dribbler(t)
-	slow.begin(pbftv1.ClientService_Session_FullMethodName, 100<<10)
+	slow.begin(streamMethod, 100<<10)
 	for c := range p.openConns() {
 		c.expire() // It is too early for this to close the connection.
 		c.mu.Lock()
-		c.since = c.since.Add(-recvTimeout)
+		c.since = c.since.Add(-arrivalTimeout)
 		c.mu.Unlock()
 		c.expire()
 	}
 	slow.closed()
-	honest.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
-		Groups: []wire.Group{group(1, 5)}})
-	honest.block()
+	honest.echo(1)
 }
 
 func TestMessagesThatWereTakenAreNotHeld(t *testing.T) {
 	p := start(t)
 	c := p.session(t)
-	unary := pbftv1.NewClientServiceClient(p.dial(t, wire.DialOptions(64<<20)...))
-	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}})
-	for i, size := range []int{0, 1, 100, 5000, 16<<10 - 5, 16 << 10, 100_000, 1_000_000} {
-		op := make([]byte, size)
-		_, err := unary.Submit(t.Context(), &pbftv1.SubmitRequest{Client: "b", Number: uint64(i), Op: op})
-		if code := status.Code(err); code != codes.OK {
-			t.Fatalf("operation of %d bytes: %v", size, err)
+	conn := p.dial(t)
+	for _, size := range []int{0, 1, 100, 5000, 16<<10 - 5, 16 << 10, 100_000, 1_000_000} {
+		if err := invoke(t, conn, size); err != nil {
+			t.Fatalf("a message of %d bytes: %v", size, err)
 		}
-		g := group(1, uint64(i))
-		g.Requests[0].Op = op
-		c.send(wire.SessionRequest{Groups: []wire.Group{g}})
-		c.block()
+		c.echo(size)
 		for _, held := range p.openConns() {
 			if held != 0 {
 				t.Errorf("after a message of %d bytes, %d bytes are held, want 0", size, held)
 			}
 		}
 	}
-	if n := p.server.recvLimit.bytes.Load(); n != 0 {
+	if n := p.limiter.clients.bytes.Load(); n != 0 {
 		t.Errorf("%d bytes are held in total, want 0", n)
 	}
 }

@@ -1,4 +1,4 @@
-package gateway
+package grpclimit
 
 import "encoding/binary"
 

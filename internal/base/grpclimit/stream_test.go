@@ -1,4 +1,4 @@
-package gateway
+package grpclimit
 
 import (
 	"context"
@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"golang.org/x/net/http2"
-
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 )
 
 // until reads frames until one of them satisfies wanted.
@@ -32,32 +30,47 @@ func (d *dribbler) cancel() {
 	}
 }
 
+func TestResponsesThatNobodyReadsAreBounded(t *testing.T) {
+	p := start(t)
+	honest, deaf := p.session(t), p.dribbler(t)
+	if err := deaf.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0}); err != nil {
+		t.Fatal(err)
+	}
+	p.limiter.clients.unsent.Add(maxBytes - 1<<10)
+	deaf.begin(largeMethod, -1)
+	if err := deaf.WriteData(1, true, make([]byte, messagePrefix)); err != nil {
+		t.Fatal(err)
+	}
+	deaf.closed()
+	honest.echo(1)
+}
+
 func TestResponsesOfCancelledCallsAreNotCounted(t *testing.T) {
 	p := start(t)
 	d := p.dribbler(t)
 	if err := d.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1}); err != nil {
 		t.Fatal(err)
 	}
-	p.server.recvLimit.unsent.Add(maxUnsentBytes - 3<<20)
+	p.limiter.clients.unsent.Add(maxBytes - 3<<20)
 	for range 20 {
-		d.begin(pbftv1.BackupService_ReadBackup_FullMethodName, -1)
-		if err := d.WriteData(2*d.calls-1, true, []byte{0, 0, 0, 0, 2, 1 << 3, 1}); err != nil { // This asks for 1 MiB.
+		d.begin(largeMethod, -1)
+		if err := d.WriteData(2*d.calls-1, true, make([]byte, messagePrefix)); err != nil {
 			t.Fatal(err)
 		}
 		d.until(func(f http2.Frame) bool { return f.Header().Type == http2.FrameData })
 		d.cancel()
 	}
-	d.begin(pbftv1.ClientService_Submit_FullMethodName, -1)
+	d.begin(unaryMethod, -1)
 }
 
 func TestRequestsOfCancelledCallsAreNotCounted(t *testing.T) {
 	p := start(t)
 	d := p.dribbler(t)
-	d.begin(pbftv1.ClientService_Session_FullMethodName, -1) // This call stays open throughout.
-	d.begin(pbftv1.ClientService_Submit_FullMethodName, 100<<10)
+	d.begin(streamMethod, -1) // This call stays open throughout.
+	d.begin(unaryMethod, 100<<10)
 	d.cancel()
-	d.begin(pbftv1.ClientService_Submit_FullMethodName, -1)
-	if n := p.server.recvLimit.bytes.Load(); n != 0 {
+	d.begin(unaryMethod, -1)
+	if n := p.limiter.clients.bytes.Load(); n != 0 {
 		t.Errorf("%d bytes are still counted", n)
 	}
 }
@@ -83,16 +96,16 @@ func (c stuckConn) Write([]byte) (int, error) {
 
 func TestCancelledResponsesCountOnlyWhileTheConnectionIsStuck(t *testing.T) {
 	for _, stuck := range []bool{false, true} {
-		s := start(t).server
+		l := start(t).limiter
 		raw := stuckConn{writing: make(chan struct{}), closed: make(chan struct{})}
-		c := s.track(raw)
+		c := l.Track(raw, Owner{})
 		if stuck {
 			go func() { _, _ = c.Write(nil) }()
 			<-raw.writing
 		}
 		for id := uint32(1); id < 10; id += 2 {
 			c.received(frame{kind: frameHeaders, stream: id})
-			streamOf(c.open(context.Background())).queued(maxUnsentBytes / 4)
+			streamOf(c.open(context.Background())).queued(maxBytes / 4)
 			c.received(frame{kind: frameReset, stream: id})
 		}
 		c.mu.Lock()
@@ -104,7 +117,7 @@ func TestCancelledResponsesCountOnlyWhileTheConnectionIsStuck(t *testing.T) {
 		if !gone {
 			_ = c.Close()
 		}
-		if n := s.recvLimit.unsent.Load(); n != 0 {
+		if n := l.clients.unsent.Load(); n != 0 {
 			t.Errorf("%d bytes are still counted", n)
 		}
 	}
@@ -116,12 +129,12 @@ func TestAnEndedCallCountsUntilItsResponseIsRead(t *testing.T) {
 	if err := d.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1}); err != nil {
 		t.Fatal(err)
 	}
-	d.begin("/grpc.health.v1.Health/Check", -1)
+	d.begin(unaryMethod, -1)
 	if err := d.WriteData(1, true, make([]byte, messagePrefix)); err != nil {
 		t.Fatal(err)
 	}
 	d.until(func(f http2.Frame) bool { return f.Header().Type == http2.FrameData })
-	u := &p.server.recvLimit
+	u := &p.limiter.clients
 	if n := u.calls.Load(); n != 1 {
 		t.Errorf("%d calls are counted, want 1", n)
 	}
