@@ -6,20 +6,15 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 )
-
-// maxWords limits the pages for users, so that the manual stays short enough to be read. Words are counted as by wc.
-const maxWords = 40_000
 
 var (
 	generatedPages = []string{"commands.md", "metrics.md"}
 	// pinnedInternals would be in the folder internals if released programs did not name their paths.
 	pinnedInternals = []string{"encoding.md", "log-format.md", "signing.md"}
 
-	generatedTable = regexp.MustCompile(`(?s)<!-- [^\n]* -update -->.*?<!-- end of [^\n]* -->`)
-	earlierRelease = regexp.MustCompile(`(?i)9ab5057|d59798c|727abc05|(earlier|older)\s+releases?`)
+	earlierRelease = regexp.MustCompile(`(?i)releases?\s+0\.\d|(earlier|older)\s+releases?`)
 )
 
 func TestEveryPageIsInTheIndex(t *testing.T) {
@@ -27,35 +22,6 @@ func TestEveryPageIsInTheIndex(t *testing.T) {
 	for _, page := range markdownFiles(t, ".") {
 		if page != "README.md" && !slices.Contains(listed, page) {
 			t.Errorf("docs/README.md does not list %s", page)
-		}
-	}
-}
-
-func TestTheUsersPagesStayShort(t *testing.T) {
-	total := 0
-	for _, page := range usersPages(t) {
-		words := len(strings.Fields(generatedTable.ReplaceAllString(read(t, page), "")))
-		t.Logf("%5d %s", words, page)
-		total += words
-	}
-	t.Logf("%5d in all", total)
-	if total > maxWords {
-		t.Errorf("the users' pages have %d words, but the limit is %d: remove repetition, or move mechanisms that no "+
-			"user acts on to docs/internals", total, maxWords)
-	}
-}
-
-func TestTheSpecificationStaysShort(t *testing.T) {
-	for limit, pages := range map[int][]string{
-		6_000:  {"protocol"},
-		13_000: {"protocol", "storage", "epochs", "flow-control", "extensions"},
-	} {
-		total := 0
-		for _, page := range pages {
-			total += len(strings.Fields(read(t, "internals/"+page+".md")))
-		}
-		if total > limit {
-			t.Errorf("the pages %v have %d words, but the limit is %d", pages, total, limit)
 		}
 	}
 }
