@@ -41,7 +41,7 @@ func TestEveryExportedNameIsListed(t *testing.T) {
 	for _, name := range without(files, []string{"next.txt", "except.txt"}) {
 		l.released = append(l.released, readLines(t, name)...)
 	}
-	exported := load(t, os.DirFS("..")).list()
+	exported := load(t, os.DirFS("..")).list(l.released)
 	if *update {
 		l.next = without(exported, l.released)
 		if err := os.WriteFile("next.txt", []byte(strings.Join(append(l.next, ""), "\n")), 0o644); err != nil {

@@ -1,33 +1,44 @@
 package api_test
 
 import (
-	"fmt"
 	"go/types"
-	"maps"
 	"slices"
 	"strings"
 )
 
 // A lister describes everything that a program outside the module can name, one line for each name, method and field.
 type lister struct {
-	lines   map[string]bool
+	lines   map[line]bool
 	visited map[*types.TypeName]bool
 }
 
-// list returns the sorted lines for the importable packages of a module.
-func (m *module) list() []string {
-	l := lister{lines: map[string]bool{}}
+// A line describes a declaration, or one of its methods or fields.
+type line struct {
+	of   declaration
+	text string // text refers to an internal type as in internal/request.Grant.
+}
+
+// list returns the sorted lines for the importable packages of a module. An internal type that has moved is listed in
+// the package in which the released lines have it.
+func (m *module) list(released []string) []string {
+	l := lister{lines: map[line]bool{}}
 	for _, reversed := range []bool{false, true} {
 		l.visited = map[*types.TypeName]bool{}
 		c := &checker{module: m, reversed: reversed, done: map[string]*types.Package{}}
 		for path := range m.files {
-			if !strings.Contains(path+"/", "/internal/") {
+			if !isInternal(path) {
 				pkg, _ := c.Import(path) // This cannot fail for a package of the module.
 				l.addPackage(pkg)
 			}
 		}
 	}
-	return slices.Sorted(maps.Keys(l.lines))
+	moved := findMoves(released, l.lines)
+	var lines []string
+	for line := range l.lines {
+		lines = append(lines, moved.format(line))
+	}
+	slices.Sort(lines)
+	return slices.Compact(lines)
 }
 
 func (l *lister) addPackage(pkg *types.Package) {
@@ -38,11 +49,11 @@ func (l *lister) addPackage(pkg *types.Package) {
 		}
 		switch obj := obj.(type) {
 		case *types.Const:
-			l.add(pkg, "const "+name+" ", obj.Type())
+			l.add(obj, "const "+name+" ", obj.Type())
 		case *types.Var:
-			l.add(pkg, "var "+name+" ", obj.Type())
+			l.add(obj, "var "+name+" ", obj.Type())
 		case *types.Func:
-			l.add(pkg, "func "+name, obj.Type())
+			l.add(obj, "func "+name, obj.Type())
 		case *types.TypeName:
 			l.addType(obj)
 		}
@@ -50,25 +61,29 @@ func (l *lister) addPackage(pkg *types.Package) {
 }
 
 // add adds a line that ends with the type t, and the lines for the types that t mentions.
-func (l *lister) add(pkg *types.Package, prefix string, t types.Type) {
-	text := typeString(pkg, t)
+func (l *lister) add(obj types.Object, prefix string, t types.Type) {
+	text := typeString(obj.Pkg(), t)
 	if !strings.HasSuffix(prefix, " ") { // The signature follows the name of a function or method.
 		text = strings.TrimPrefix(text, "func")
 	}
-	l.addLine(pkg, prefix+text)
+	l.addLine(obj, prefix+text)
 	l.reach(t)
 }
 
-func (l *lister) addLine(pkg *types.Package, text string) {
-	l.lines[fmt.Sprintf("pkg %s, %s", strings.TrimPrefix(pkg.Path(), modulePath+"/"), text)] = true
+func (l *lister) addLine(obj types.Object, text string) {
+	l.lines[line{declaration{listedPath(obj.Pkg()), obj.Name()}, text}] = true
 }
 
 func typeString(from *types.Package, t types.Type) string {
 	return types.TypeString(t, func(pkg *types.Package) string {
-		if pkg == from {
+		switch {
+		case isInternal(pkg.Path()):
+			return listedPath(pkg)
+		case pkg == from:
 			return ""
+		default:
+			return pkg.Name()
 		}
-		return pkg.Name()
 	})
 }
 
@@ -82,17 +97,17 @@ func (l *lister) addType(obj *types.TypeName) {
 	l.visited[obj] = true
 	declared := "type " + typeString(pkg, t) + " "
 	if alias, ok := t.(*types.Alias); ok {
-		l.add(pkg, declared+"= ", alias.Rhs())
+		l.add(obj, declared+"= ", alias.Rhs())
 		return
 	}
 	switch t.Underlying().(type) {
 	case *types.Struct:
-		l.addLine(pkg, declared+"struct")
+		l.addLine(obj, declared+"struct")
 		l.addFields(obj, t, map[types.Type]bool{})
 	case *types.Interface:
-		l.addLine(pkg, declared+"interface")
+		l.addLine(obj, declared+"interface")
 	default:
-		l.add(pkg, declared, t.Underlying())
+		l.add(obj, declared, t.Underlying())
 	}
 	onValue := types.NewMethodSet(t)
 	for _, set := range []*types.MethodSet{onValue, types.NewMethodSet(types.NewPointer(t))} {
@@ -102,7 +117,7 @@ func (l *lister) addType(obj *types.TypeName) {
 				receiver = "*" + receiver
 			}
 			if method.Obj().Exported() {
-				l.add(pkg, "method ("+receiver+") "+name, method.Type())
+				l.add(obj, "method ("+receiver+") "+name, method.Type())
 			}
 		}
 	}
@@ -121,7 +136,7 @@ func (l *lister) addFields(outer *types.TypeName, t types.Type, seen map[types.T
 	for field := range s.Fields() {
 		selected, _, _ := types.LookupFieldOrMethod(outer.Type(), true, outer.Pkg(), field.Name())
 		if field.Exported() && selected == field {
-			l.add(outer.Pkg(), "field "+outer.Name()+"."+field.Name()+" ", field.Type())
+			l.add(outer, "field "+outer.Name()+"."+field.Name()+" ", field.Type())
 		}
 		if field.Embedded() {
 			l.addFields(outer, field.Type(), seen)

@@ -1,6 +1,8 @@
 package api_test
 
 import (
+	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -66,8 +68,40 @@ func TestTheListHasEverythingThatAProgramCanUse(t *testing.T) {
 		"pkg p, type result struct",
 		"pkg p, var Windows string",
 	}
-	if got := load(t, root).list(); !slices.Equal(got, want) {
+	if got := load(t, root).list(nil); !slices.Equal(got, want) {
 		t.Errorf("missing lines: %q\nunexpected lines: %q", without(want, got), without(got, want))
+	}
+}
+
+func TestAnInternalTypeMayMoveButNotChange(t *testing.T) {
+	// list lists a module whose function F takes the type T of one internal package, and returns that of another.
+	list := func(released []string, param, result, fields string) []string {
+		root := fstest.MapFS{}
+		for name, text := range map[string]string{
+			"p/p.go": fmt.Sprintf("package p; import (a %q; b %q); func F(a.T) b.T",
+				modulePath+"/internal/"+param, modulePath+"/internal/"+result),
+			"internal/" + param + "/x.go":  "package " + path.Base(param) + "; type T struct{" + fields + "}",
+			"internal/" + result + "/x.go": "package " + path.Base(result) + "; type T struct{}",
+		} {
+			root[name] = &fstest.MapFile{Data: []byte(text)}
+		}
+		return load(t, root).list(released)
+	}
+	released := list(nil, "in", "out", "Next *T")
+	for _, c := range []struct {
+		name, param, result, fields string
+		lost                        []string
+	}{
+		{"both packages move", "layer/in", "layer/out", "Next *T", nil},
+		{"a package is renamed", "layer/input", "out", "Next *T", nil},
+		{"a moved type changes", "layer/input", "out", "Next []T", []string{"pkg internal/in, field T.Next *T"}},
+		{"the types change places", "out", "in", "", []string{
+			"pkg internal/in, field T.Next *T", "pkg p, func F(in.T) out.T",
+		}},
+	} {
+		if lost := without(released, list(released, c.param, c.result, c.fields)); !slices.Equal(lost, c.lost) {
+			t.Errorf("%s: the lines %q are gone, want %q", c.name, lost, c.lost)
+		}
 	}
 }
 
