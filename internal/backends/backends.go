@@ -42,6 +42,8 @@ type Replica interface {
 	// AnswerQuery is like AnswerReads for a single read, but tells the application who is reading, and can answer as of a
 	// given batch. The answer has the result, never just its digest.
 	AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.ReadAnswer))
+	// ReceiptFor is like Receipt, but a search of the history takes its turns under the caller's name.
+	ReceiptFor(ctx context.Context, caller, client string, number uint64) (*pbftv1.Receipt, request.Result, error)
 	// IDsFrom returns up to limit of the ids that belong to the same name as first, starting at first. It also returns
 	// the version of the rules in force.
 	IDsFrom(ctx context.Context, first string, limit int) (ids []string, rulesVersion uint64, err error)

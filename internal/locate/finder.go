@@ -7,11 +7,10 @@ package locate
 import (
 	"context"
 	"iter"
-	"sync"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/archive"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/fair"
 )
 
 const (
@@ -19,115 +18,60 @@ const (
 	stepBytes  = 512 << 10
 	batchBytes = 2 << 10
 
-	// While batches are being executed, a step is followed by a pause that is restFactor times as long.
-	restFactor = 9
+	// searchShare is the reciprocal of the share of the time that all searches get while the replica is busy.
+	searchShare = 10
 )
 
 // A History holds executed batches. It is implemented by execution.Engine.
 type History interface {
-	LastExecuted() uint64
 	Holdings() archive.Holdings
 	Records(first, last uint64, bodies bool) iter.Seq[*archive.Record]
 }
 
 // A Finder searches a history. It is safe for concurrent use.
 //
-// Each caller has one search running at a time, and the running searches take one step each in turn. However much a
-// caller asks for, it therefore delays each step of another caller by only one step. The gateway's limits on the rate
-// and the duration of calls bound the number of searches that wait.
+// Callers take turns, one step at a time, so a caller gets no more time by searching for many requests at once. The
+// gateway's limits on the rate and the duration of calls bound the number of searches that wait.
 type Finder struct {
-	use func(func(History)) error
-
-	mu      sync.Mutex
-	callers map[string]*caller
-
-	turn     lock // turn guards the fields below.
-	summary  summary
-	executed uint64 // executed is the last batch that had been executed at the previous step.
+	use     func(func(History)) error
+	steps   *fair.Scheduler
+	summary summary // Only the current step may use summary.
 }
-
-type caller struct {
-	turn     lock
-	searches int
-}
-
-// A lock is a mutex that serves waiters in order, and lets them give up.
-type lock chan struct{}
-
-func (l lock) release() { <-l }
-
-func (l lock) acquire(ctx context.Context) error { return wait.Send(ctx, l, struct{}{}) }
 
 // NewFinder returns a finder. The function use runs its argument on the goroutine that owns the history, and waits.
-func NewFinder(use func(func(History)) error) *Finder {
-	return &Finder{use: use, callers: map[string]*caller{}, turn: make(lock, 1)}
-}
-
-type callerKey struct{}
-
-// WithCaller returns a context whose searches take turns under the given name. The name travels in the context because
-// the methods of gateway.Backend cannot gain parameters.
-func WithCaller(ctx context.Context, name string) context.Context {
-	return context.WithValue(ctx, callerKey{}, name)
-}
-
-// count adds delta to the number of a caller's searches, and returns the lock that they share.
-func (f *Finder) count(name string, delta int) lock {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	c := f.callers[name]
-	if c == nil {
-		c = &caller{turn: make(lock, 1)}
-		f.callers[name] = c
-	}
-	c.searches += delta
-	if c.searches == 0 {
-		delete(f.callers, name)
-	}
-	return c.turn
+// busyUntil returns until when the replica expects further batches, for which searches must leave time.
+func NewFinder(use func(func(History)) error, busyUntil func() time.Time) *Finder {
+	return &Finder{use: use, steps: fair.NewScheduler(fair.Limits{Share: searchShare, WantedUntil: busyUntil})}
 }
 
 // Find returns the last batch in the history that executed a request, or 0 if there is none.
-func (f *Finder) Find(ctx context.Context, client string, number uint64) (uint64, error) {
-	name, _ := ctx.Value(callerKey{}).(string)
-	own := f.count(name, 1)
-	defer f.count(name, -1)
-	if err := own.acquire(ctx); err != nil {
-		return 0, err
-	}
-	defer own.release()
-
+func (f *Finder) Find(ctx context.Context, caller, client string, number uint64) (uint64, error) {
 	s := &search{client: client, number: number}
 	if err := f.use(func(h History) { s.left = h.Holdings()[archive.Batch] }); err != nil || len(s.left) == 0 {
 		return 0, err
 	}
 	s.oldest, s.low, s.high = s.left[0].First, s.left[0].First, s.left[len(s.left)-1].Last
 	for len(s.left) > 0 {
-		if err := f.turn.acquire(ctx); err != nil {
-			return 0, err
-		}
-		rest, err := f.step(s)
-		time.AfterFunc(rest, f.turn.release)
-		if err != nil {
+		if err := f.steps.Do(ctx, caller, func() (time.Duration, error) { return f.step(s) }); err != nil {
 			return 0, err
 		}
 	}
 	return s.found, nil
 }
 
-// step reads a few batches, and returns how long to pause afterwards. It cannot be cancelled, or else a caller could
-// avoid the pause.
-func (f *Finder) step(s *search) (rest time.Duration, err error) {
+// step reads a few batches, and returns how long that kept the replica busy. It cannot be cancelled, or else a caller
+// could avoid paying for it.
+func (f *Finder) step(s *search) (took time.Duration, err error) {
+	began := time.Now()
 	f.summary.trim(s.oldest)
 	next, ok := s.next(&f.summary)
+	took = time.Since(began)
 	if !ok {
-		return 0, nil
+		return took, nil
 	}
 	var records []*archive.Record
-	var executed uint64
-	var took time.Duration
 	err = f.use(func(h History) {
-		began, size := time.Now(), 0
+		began, size := time.Now(), 0 // Waiting for the history costs nothing.
 		for r := range h.Records(next.First, next.Last, true) {
 			records, size = append(records, r), size+sizeOf(r)
 			if size >= stepBytes {
@@ -135,20 +79,17 @@ func (f *Finder) step(s *search) (rest time.Duration, err error) {
 				break
 			}
 		}
-		executed, took = h.LastExecuted(), time.Since(began)
+		took += time.Since(began)
 	})
 	if err != nil {
 		return 0, err
 	}
-	began := time.Now()
+	began = time.Now()
 	s.left = s.left.Minus(archive.Ranges{next})
 	for _, r := range records {
 		s.examine(r, &f.summary)
 	}
-	if executed != f.executed {
-		f.executed, rest = executed, restFactor*(took+time.Since(began))
-	}
-	return rest, nil
+	return took + time.Since(began), nil
 }
 
 func sizeOf(r *archive.Record) int { return batchBytes + len(r.Body) + len(r.Results) + len(r.Events) }

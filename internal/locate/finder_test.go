@@ -22,18 +22,18 @@ type lab struct {
 	t     *testing.T
 	held  archive.Ranges
 	group func(n uint64) request.Group
-	delay time.Duration // If delay is set, each step takes that long, and batches are being executed.
+	delay time.Duration // delay is the time that each step takes.
 
+	busyUntil    time.Time
 	reads, steps uint64
 }
 
 func newLab(t *testing.T, batches uint64, group func(n uint64) request.Group) *lab {
 	l := &lab{t: t, held: archive.Span(1, batches), group: group}
-	l.Finder = NewFinder(func(f func(History)) error { f(l); return nil })
+	l.Finder = NewFinder(func(f func(History)) error { f(l); return nil }, func() time.Time { return l.busyUntil })
 	return l
 }
 
-func (l *lab) LastExecuted() uint64       { return l.steps * uint64(l.delay) }
 func (l *lab) Holdings() archive.Holdings { return archive.Holdings{archive.Batch: l.held} }
 
 func (l *lab) Records(first, last uint64, _ bool) iter.Seq[*archive.Record] {
@@ -70,7 +70,7 @@ func evenNumbers(n uint64) request.Group { return signed("alice", 2*n, 1) }
 func (l *lab) want(client string, number, batch, mostReads uint64) {
 	l.t.Helper()
 	l.reads = 0
-	if n, err := l.Find(l.t.Context(), client, number); n != batch || err != nil || l.reads > mostReads {
+	if n, err := l.Find(l.t.Context(), "", client, number); n != batch || err != nil || l.reads > mostReads {
 		l.t.Errorf("request %d of %s: got batch %d after %d reads (%v), want batch %d after at most %d",
 			number, client, n, l.reads, err, batch, mostReads)
 	}
@@ -140,21 +140,32 @@ func TestAFullSummaryStopsGrowingAndForgetsNothing(t *testing.T) {
 func TestEndlessSearchesLeaveTimeForOrderingAndForOtherCallers(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
 		l := newLab(t, 1<<30, evenNumbers)
-		l.delay = time.Millisecond
-		ctx, cancel := context.WithTimeout(WithCaller(t.Context(), "greedy"), 195*l.delay)
+		l.delay, l.busyUntil = time.Millisecond, time.Now().Add(time.Hour)
+		ctx, cancel := context.WithTimeout(t.Context(), 195*l.delay)
 		defer cancel()
 		var greedy sync.WaitGroup
 		for i := range uint64(50) {
-			greedy.Go(func() { _, _ = l.Find(ctx, "nobody", i) })
+			greedy.Go(func() { _, _ = l.Find(ctx, "greedy", "nobody", i) })
 		}
 		synctest.Wait()
 		began := time.Now()
-		if n, err := l.Find(t.Context(), "alice", 1<<30); n != 1<<29 || time.Since(began) > 20*l.delay {
+		if n, err := l.Find(t.Context(), "modest", "alice", 1<<30); n != 1<<29 || time.Since(began) > 20*l.delay {
 			t.Errorf("got batch %d after %v (%v), want an answer within two turns", n, time.Since(began), err)
 		}
 		greedy.Wait()
-		if l.steps > 20 || len(l.callers) > 0 {
-			t.Errorf("there were %d steps and %d callers are left, want at most 20 and none", l.steps, len(l.callers))
+		if l.steps > 20 {
+			t.Errorf("there were %d steps, want at most 20", l.steps)
+		}
+	})
+}
+
+func TestASearchDoesNotRestAtAnIdleReplica(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		l, began := newLab(t, 2000, evenNumbers), time.Now()
+		l.delay = time.Millisecond
+		l.want("nobody", 1, 0, 2000)
+		if took := time.Since(began); l.steps < 2 || took != time.Duration(l.steps)*l.delay {
+			t.Errorf("%d steps of %v took %v", l.steps, l.delay, took)
 		}
 	})
 }

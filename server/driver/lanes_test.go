@@ -2,78 +2,251 @@ package driver
 
 import (
 	"fmt"
+	"math"
+	"slices"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/fair"
 )
 
-// heavyShare returns the part of ten seconds that goes to a name with reads of 9 ms, which it sends through the given
-// number of replicas. beside is called before each step.
-func heavyShare(replicas int, beside func(q *Queue)) float64 {
-	const end, each = 10_000_000, 9000
-	q := NewQueue(4, 0)
-	var now, used int64
-	for i := range 2000 {
-		q.AskFor(i%replicas, "heavy", 0, func() { now, used = now+each, used+each })
-	}
-	for ; now < end; now += 100 {
-		q.SetTime(now)
-		beside(q)
-		if t, ok := q.Next(); ok {
-			began := now
-			t.Do()
-			q.SetTime(now)
-			q.Took(&t, 1000*(now-began))
-		}
-	}
-	return float64(used) / end
+const ms, second = 1000, 1_000_000
+
+// A bench runs a queue on a fake clock, which counts microseconds.
+type bench struct {
+	*Queue
+	clock  int64
+	alarms []alarm
 }
 
-func TestAHeavyReaderRestsOnlyForOtherNames(t *testing.T) {
-	writes := func(name string) func(*Queue) {
-		return func(q *Queue) { q.Executed([]fair.Cost{{Owner: name}}) }
-	}
-	for name, c := range map[string]struct {
-		replicas int
-		beside   func(*Queue)
-		want     float64
-	}{
-		"alone":                 {1, func(*Queue) {}, 1},
-		"beside its own writes": {1, writes("heavy"), 1},
-		"beside a writer":       {1, writes("light"), 0.0625},
-		"through all replicas":  {4, writes("light"), 0.0625},
-		"beside a reader":       {1, func(q *Queue) { q.AskFor(2, "light", 0, func() {}) }, 0.0625},
-	} {
-		if got := heavyShare(c.replicas, c.beside); got < c.want-0.03 || got > c.want+0.03 {
-			t.Errorf("%s: the reader got %.3f of the time, want %.3f", name, got, c.want)
+type alarm struct {
+	at int64
+	do func()
+}
+
+func newBench() *bench { return &bench{Queue: NewQueue(4, 0)} }
+
+func (b *bench) after(d int64, do func()) { b.alarms = append(b.alarms, alarm{b.clock + d, do}) }
+
+// run works through the queue for so long.
+func (b *bench) run(d int64) {
+	for end := b.clock + d; b.clock < end; {
+		if i := slices.IndexFunc(b.alarms, func(a alarm) bool { return a.at <= b.clock }); i >= 0 {
+			do := b.alarms[i].do
+			b.alarms = slices.Delete(b.alarms, i, i+1)
+			do()
+			continue
 		}
+		began := b.clock
+		t, ok := b.Next()
+		if !ok {
+			b.clock += 100
+			b.SetTime(b.clock)
+			continue
+		}
+		t.Do()
+		b.SetTime(b.clock)
+		b.Took(&t, 1000*(b.clock-began))
 	}
 }
 
-func TestAHeavyReadersRequestsCountAgainstItsReads(t *testing.T) {
-	const interval = 400_000
+// A load is a client that keeps some calls going.
+type load struct {
+	name   string
+	from   int   // from is the replica that asks.
+	writes bool  // writes makes each call a batch instead of a query.
+	calls  int   // calls is the number of concurrent calls, if it is more than one.
+	cost   int64 // cost is the time that each call takes.
+	pause  int64 // pause is the time between an answer and the next call.
+}
+
+// A tally records what a load has received.
+type tally struct{ answers, used, longestWait int64 }
+
+func (b *bench) start(l load) *tally {
+	got := new(tally)
+	var call func()
+	call = func() {
+		asked := b.clock
+		answer := func() {
+			got.answers, got.used, got.longestWait = got.answers+1, got.used+l.cost, max(got.longestWait, b.clock-asked)
+			b.clock += l.cost
+			if l.writes {
+				b.Executed([]fair.Cost{{Owner: l.name, Requests: 1, Took: l.cost}})
+			}
+			b.after(l.pause, call)
+		}
+		if l.writes {
+			b.Put(Task{Do: answer})
+		} else {
+			b.AskFor(l.from, l.name, 0, answer)
+		}
+	}
+	for range max(l.calls, 1) {
+		call()
+	}
+	return got
+}
+
+func (b *bench) share(got *tally) float64 { return float64(got.used) / float64(b.clock) }
+
+var (
+	lightWriter = load{name: "light", writes: true, cost: 10, pause: ms}
+	lightReader = load{name: "light", cost: 10, pause: ms}
+	heavyReader = load{name: "heavy", calls: 500, cost: 9 * ms}
+	listing     = load{name: fair.Background + "heavy", cost: 10 * ms}
+)
+
+func TestAnOverdrawnLaneRestsOnlyWhileAnotherLightNameIsActive(t *testing.T) {
 	for name, c := range map[string]struct {
-		owner       string
-		took        int64 // took is the time that the owner's requests take in each interval.
-		least, most float64
+		load, beside load
+		want         float64
 	}{
-		"half of its share":       {"heavy", interval / 16, 0.03, 0.035},
-		"all of its share":        {"heavy", interval / 8, 0.007, 0.015},
-		"more than its share":     {"heavy", interval, 0.007, 0.015},
-		"another name's requests": {"other", interval / 8, 0.06, 0.065},
+		"beside its own writes":      {heavyReader, load{name: "heavy", writes: true, cost: 10, pause: ms}, 1},
+		"beside its own small reads": {listing, load{name: "heavy", cost: 10, pause: ms}, 1},
+		"beside a writer":            {heavyReader, lightWriter, 1. / 16},
+		"beside a reader":            {heavyReader, lightReader, 1. / 16},
+		"beside a forwarded read":    {heavyReader, load{name: "light", from: 2, cost: 10, pause: ms}, 1. / 16},
+		"a listing beside a reader":  {listing, lightReader, 1. / 8},
+		"a listing beside probes":    {listing, load{name: "idle", cost: 10, pause: second}, 0.9},
+		"beside another heavy name":  {load{name: "a", cost: 9 * ms}, load{name: "b", calls: 500, cost: 200}, 0.5},
+		"cheap reads":                {load{name: "busy", calls: 10, cost: ordinaryQueryUS}, lightWriter, 1},
+		"reads without a name":       {load{cost: 200}, lightWriter, 1},
 	} {
-		for _, replicas := range []int{1, 4} {
-			var next int64
-			got := heavyShare(replicas, func(q *Queue) {
-				if q.now >= next {
-					next += interval
-					q.Executed([]fair.Cost{{Owner: c.owner, Took: c.took}})
+		b := newBench()
+		got := b.start(c.load)
+		b.start(c.beside)
+		b.run(10 * second)
+		if share := b.share(got); math.Abs(share-c.want) > 0.025 {
+			t.Errorf("%s: the lane got %.3f of the time, want %.3f", name, share, c.want)
+		}
+	}
+}
+
+// These are the floods of BenchmarkBesideAFlood and BenchmarkBesideAnEtcdFlood, as the executor sees them. The primary
+// gives a costly name's requests an eighth of the time, in slices of 50 ms; package pbftd tests that too.
+func TestALightClientKeepsHalfOfItsRateAtTheExecutor(t *testing.T) {
+	ordered := load{name: "heavy", writes: true, cost: 50 * ms, pause: 350 * ms}
+	through := func(from int) load { return load{name: "heavy", from: from, calls: 500, cost: 9 * ms} }
+	for name, flood := range map[string][]load{
+		"reads":                      {heavyReader},
+		"reads, some ordered":        {heavyReader, ordered},
+		"reads through all replicas": {through(0), through(1), through(2), through(3), ordered},
+		"ordered":                    {ordered},
+		"counts":                     {{name: fair.Background + "heavy", calls: 8, cost: 200 * ms}, ordered},
+		"everything":                 {heavyReader, listing, ordered},
+	} {
+		for _, light := range []load{lightWriter, lightReader} {
+			answers := func(flood []load) float64 {
+				b := newBench()
+				got := b.start(light)
+				for _, l := range flood {
+					b.start(l)
 				}
-				q.Executed([]fair.Cost{{Owner: "light"}})
-			})
-			if most := c.most + 0.006*float64(replicas); got < c.least || got > most { // Each lane begins with a burst.
-				t.Errorf("%s: reads through %d replicas got %.3f of the time, want %.3f to %.3f",
-					name, replicas, got, c.least, most)
+				b.run(6 * second)
+				return float64(got.answers)
+			}
+			kept := answers(flood) / answers(nil)
+			t.Logf("%s: writes %t kept %.2f", name, light.writes, kept)
+			if kept < 0.6 { // This leaves a margin for the other replicas, which are busy at other moments.
+				t.Errorf("%s: %+v kept %.2f of its rate, want at least 0.6", name, light, kept)
+			}
+		}
+	}
+}
+
+func TestANameGainsNothingByAskingThroughSeveralReplicas(t *testing.T) {
+	b := newBench()
+	b.start(lightWriter)
+	var routes []*tally
+	for from := range 4 {
+		routes = append(routes, b.start(load{name: "heavy", from: from, cost: 9 * ms}))
+	}
+	b.run(30 * second)
+	for from, got := range routes {
+		if share := b.share(got); math.Abs(share-1./64) > 0.005 {
+			t.Errorf("the name got %.3f of the time through replica %d, want a quarter of a sixteenth", share, from)
+		}
+	}
+}
+
+func TestABurstWithinTheBudgetCausesNoRest(t *testing.T) {
+	b := newBench()
+	b.start(lightWriter)
+	got := b.start(load{name: "proxy", calls: 100, cost: ms, pause: 2 * second})
+	b.run(9 * second)
+	if got.answers != 500 || got.longestWait > 101*ms {
+		t.Errorf("%d reads waited for up to %d µs, want 500, and only for each other", got.answers, got.longestWait)
+	}
+}
+
+func TestTimeThatNobodyElseWantedLeavesNoDebt(t *testing.T) {
+	b := newBench()
+	got := b.start(listing)
+	b.run(10 * second)
+	b.start(lightReader)
+	b.run(10 * second)
+	if got.longestWait > backgroundShare*listing.cost {
+		t.Errorf("a page waited for %d µs, want no more than the rest for one page", got.longestWait)
+	}
+}
+
+func TestSmallReadsDoNotStarveBehindTheirNamesBulkReads(t *testing.T) {
+	const page, batch = 40 * ms, 12 * ms
+	for name, c := range map[string]struct {
+		beside []load
+		most   int64
+	}{
+		"alone":               {nil, page},
+		"beside a reader":     {[]load{lightReader}, page},
+		"behind many batches": {[]load{{name: "proxy", writes: true, calls: 2, cost: batch}}, queryTime*page + 2*batch},
+	} {
+		b := newBench()
+		bulk := b.start(load{name: fair.Background + "proxy", calls: 8, cost: page})
+		small := b.start(load{name: "proxy", calls: 100, cost: 10, pause: 5 * ms})
+		for _, l := range c.beside {
+			b.start(l)
+		}
+		b.run(10 * second)
+		if small.longestWait > c.most+2*ms || small.answers < 5000 || b.share(bulk) < 0.12 {
+			t.Errorf("%s: %d small reads waited for up to %d µs, want at most %d; the pages got %.2f of the time",
+				name, small.answers, small.longestWait, c.most, b.share(bulk))
+		}
+	}
+}
+
+func TestAFaultyReplicaSpendsOnlyItsOwnTurns(t *testing.T) {
+	b := newBench()
+	for i := range 50 {
+		b.start(load{name: fmt.Sprint("invented", i), from: 1, cost: 20 * ms})
+	}
+	b.start(load{from: 1, cost: 20 * ms})
+	b.start(load{name: "victim", from: 1, cost: 20 * ms})
+	got := b.start(load{name: "victim", calls: 100, cost: ordinaryQueryUS})
+	b.run(4 * second)
+	if share := b.share(got); share < 0.49 || b.Heavy(0, "victim") {
+		t.Errorf("the name's own reads got %.2f of the time, want half, and a full budget", share)
+	}
+}
+
+func TestManyNamesStarveNeitherBatchesNorPeers(t *testing.T) {
+	for _, cost := range []int64{100, 15 * ms} {
+		b := newBench()
+		for i := range 200 {
+			b.start(load{name: fmt.Sprint("name", i), cost: cost})
+		}
+		var peers []*tally
+		for from := 1; from < 4; from++ {
+			peers = append(peers, b.start(load{from: from, cost: 40 * ms}))
+		}
+		batches := b.start(load{name: "writer", writes: true, calls: 2, cost: 12 * ms})
+		b.run(20 * second)
+		if share := b.share(batches); share < 0.74 || batches.longestWait > 65*ms {
+			t.Errorf("reads of %d µs: batches got %.2f of the time, and waited for up to %d µs; "+
+				"want three quarters, and one slow query at most", cost, share, batches.longestWait)
+		}
+		for i, got := range peers {
+			if share := b.share(got); share < 0.055 {
+				t.Errorf("reads of %d µs: peer %d got %.3f of the time, want a sixteenth", cost, i+1, share)
 			}
 		}
 	}
@@ -101,14 +274,23 @@ func TestAdministratorsShareNoQueueWithClients(t *testing.T) {
 
 func TestAPeerCannotInventLanesWithoutLimit(t *testing.T) {
 	q := NewQueue(4, 0)
-	a := &q.askers[1]
+	a := &q.askers[1].State
+	lanes := func() (n int) {
+		for i := range 2 * a.most {
+			if a.lanes.Lookup(fmt.Sprint(i)) != nil {
+				n++
+			}
+		}
+		return n
+	}
 	for i := range 2 * a.most {
 		q.AskFor(1, fmt.Sprint(i), 0, func() {})
 		work(q)
 	}
-	most := len(a.lanes)
-	if q.SetTime(sweepUS); most > a.most+2 || len(a.lanes) > 0 {
-		t.Errorf("there were %d lanes and %d remain, want about %d and none", most, len(a.lanes), a.most)
+	most := lanes()
+	q.SetTime(second)
+	if most != a.most || lanes() > 0 {
+		t.Errorf("there were %d lanes and %d remain, want %d and none", most, lanes(), a.most)
 	}
 }
 
@@ -118,174 +300,6 @@ func TestOnlyReadsMakeAWriterRest(t *testing.T) {
 		q.AskFor(0, name, 0, func() {})
 		if q.Executed(costs); costs[0].Rival != want {
 			t.Errorf("after a query of %q, the rival is %q, want %q", name, costs[0].Rival, want)
-		}
-	}
-}
-
-func TestLightQueriesPassAHeavyOneButDoNotStarveIt(t *testing.T) {
-	q, light, passed := NewQueue(4, 0), 0, -1
-	q.Charge(0, "heavy", 100_000)
-	q.AskFor(0, "heavy", 0, func() { passed = light })
-	for range 100 {
-		q.AskFor(0, "light", 0, func() { light++ })
-	}
-	for task, ok := q.Next(); ok; task, ok = q.Next() {
-		task.Do()
-	}
-	if passed != 32 {
-		t.Errorf("the heavy query ran after %d light ones, want 32", passed)
-	}
-}
-
-func TestALightReaderSavesTimeForOneBurst(t *testing.T) {
-	for _, c := range []struct {
-		name                string
-		from, seconds, idle int
-		want                int // want is the length of the burst, in milliseconds.
-	}{
-		{"proxy", 0, 0, 0, 20},
-		{"proxy", 0, 1, 0, 51},
-		{"proxy", 0, 60, 0, 145},
-		{"proxy", 0, 60, 20, 20},
-		{"proxy", 1, 60, 0, 20},
-		{fair.Background + "proxy", 0, 60, 0, 20},
-	} {
-		q := NewQueue(4, 0)
-		for i := range c.seconds + c.idle {
-			if i < c.seconds {
-				q.Charge(c.from, c.name, 100)
-			}
-			q.SetTime(q.now + 1_000_000)
-		}
-		got := -1
-		for ; got < 1000 && q.askers[c.from].lane(c.name).RestsUntil() <= q.now; got++ {
-			q.Executed([]fair.Cost{{Owner: "light"}})
-			q.Charge(c.from, c.name, 1000+ordinaryQueryUS)
-			if got >= 20 && !q.Heavy(c.from, c.name) {
-				t.Fatalf("%+v: after %d ms, the name's reads may still run ahead of a batch", c, got)
-			}
-		}
-		if got != c.want {
-			t.Errorf("%+v: the name was paused after %d ms of reads", c, got)
-		}
-	}
-}
-
-func TestSavingsDoNotRaiseAReadersShare(t *testing.T) {
-	for perSecond, wantPause := range map[int64]bool{100: false, 130: true} { // Each read takes a millisecond.
-		q, paused := NewQueue(4, 0), false
-		q.Charge(0, "reader", 0) // The name begins by saving for five seconds.
-		for i := range 60 * perSecond {
-			q.SetTime(i/perSecond*1_000_000 + i%perSecond*800_000/perSecond + 5_000_000)
-			q.Executed([]fair.Cost{{Owner: "light"}})
-			q.Charge(0, "reader", 1000+ordinaryQueryUS)
-			paused = paused || q.askers[0].lane("reader").RestsUntil() > q.now
-		}
-		if paused != wantPause {
-			t.Errorf("at %d reads per second, paused is %t, want %t", perSecond, paused, wantPause)
-		}
-	}
-}
-
-// A backlog keeps a queue busy with batches of 12 ms, and with readers that ask again as soon as they are answered.
-type backlog struct {
-	*Queue
-	now, took int64 // Both are in microseconds.
-	batches   int
-}
-
-// A steadyReader records the time that its queries have used, and the most batches for which one of them has waited.
-type steadyReader struct {
-	used   int64
-	waited int
-}
-
-// read adds a reader whose queries take cost microseconds each.
-func (b *backlog) read(from int, name string, cost int64) *steadyReader {
-	r := new(steadyReader)
-	var ask func()
-	ask = func() {
-		since := b.batches
-		b.AskFor(from, name, 0, func() {
-			b.took, r.used, r.waited = cost, r.used+cost, max(r.waited, b.batches-since)
-			ask()
-		})
-	}
-	ask()
-	return r
-}
-
-// run executes 3,000 batches, and returns the longest time between two of them.
-func (b *backlog) run() (longest int64) {
-	var ended int64
-	var batch func()
-	batch = func() {
-		b.took, b.batches = 12_000, b.batches+1
-		longest, ended = max(longest, b.now-ended), b.now+b.took
-		b.Put(Task{Do: batch})
-	}
-	for b.Put(Task{Do: batch}); b.batches < 3000; {
-		x, _ := b.Next()
-		x.Do()
-		b.now += b.took
-		b.SetTime(b.now)
-		b.Took(&x, b.took*1000)
-	}
-	return longest
-}
-
-func TestSmallReadsDoNotWaitWhileBatchesMakeUpForABulkRead(t *testing.T) {
-	b := &backlog{Queue: NewQueue(4, 0)}
-	bulk, small := b.read(0, fair.Background+"proxy", 40_000), b.read(0, "proxy", 10)
-	if b.run(); small.used == 0 || small.waited > 2 {
-		t.Errorf("small reads ran for %d µs, and one waited for %d batches, want at most 2", small.used, small.waited)
-	}
-	if percent := 100 * bulk.used / b.now; percent < 24 || percent > 25 {
-		t.Errorf("bulk reads got %d%% of the time, want a quarter", percent)
-	}
-}
-
-func TestOnlyDirectReadsOfLightNamesBorrowTime(t *testing.T) {
-	for _, c := range []struct {
-		from    int
-		name    string
-		borrows bool
-	}{
-		{0, "light", true},
-		{1, "light", false},
-		{0, fair.Background + "light", false},
-		{0, "", false},
-		{0, "heavy", false},
-	} {
-		q := NewQueue(4, 0)
-		q.Charge(0, "heavy", 500_000)
-		q.AskFor(c.from, c.name, 0, func() {})
-		q.Put(Task{})
-		q.Took(&Task{Query: true}, 40e6) // One short batch does not make up for this query.
-		q.Took(&Task{}, 12e6)
-		if next, _ := q.Next(); next.Query != c.borrows {
-			t.Errorf("a read of %q from replica %d ran before the batch: %t, want %t", c.name, c.from, next.Query, c.borrows)
-		}
-	}
-}
-
-func TestManyLightNamesStarveNeitherBatchesNorPeers(t *testing.T) {
-	for _, cost := range []int64{100, 15_000} {
-		b := &backlog{Queue: NewQueue(4, 0)}
-		for i := range 200 {
-			b.read(0, fmt.Sprint("name", i), cost)
-		}
-		peers := []*steadyReader{b.read(1, "", 40_000), b.read(2, "", 40_000), b.read(3, "", 40_000)}
-		if gap := b.run(); gap > 44_000 {
-			t.Errorf("reads of %d µs: a batch waited %d µs, want at most its share and one query", cost, gap)
-		}
-		if percent := 100 - 100*12_000*int64(b.batches)/b.now; percent > 26 {
-			t.Errorf("reads of %d µs: queries got %d%% of the time, want a quarter", cost, percent)
-		}
-		for i, r := range peers {
-			if percent := 100 * r.used / b.now; percent < 5 {
-				t.Errorf("reads of %d µs: peer %d got %d%% of the time, want at least 5%%", cost, i+1, percent)
-			}
 		}
 	}
 }

@@ -1,6 +1,8 @@
 package driver
 
 import (
+	"strconv"
+
 	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/server/consensus"
 )
@@ -16,30 +18,26 @@ const (
 	stateQueries = 8
 	// While batches are waiting, queries get 1/queryTime of the executor's time.
 	queryTime = 4
-	// After a slow query, other queries wait until batches have regained their share. Small reads may instead borrow
-	// 1/loanShare of the time that queries earn. All names share this credit, so one can use it up, but the others then
-	// still get their ordinary turn.
-	loanShare = 4
 )
 
-// Queue is the executor's queue. It holds tasks, which run in order, and queries, which are served round-robin among
-// the replicas that sent them, and then among names (lanes.go). Tasks have priority, but queries are guaranteed a share
-// of the time. A flood of queries therefore hardly delays batches, and a constant load of batches does not starve
-// queries. A Queue is not safe for concurrent use.
+// Queue is the executor's queue. It holds tasks, which run in order, and queries. The replicas that sent the queries
+// take turns, and within each replica's turns, so do the names that it asks for (lanes.go). Tasks have priority, but
+// queries are guaranteed a share of the time. A flood of queries therefore hardly delays batches, and a constant load
+// of batches does not starve queries. A Queue is not safe for concurrent use.
 type Queue struct {
 	tasks     []Task // tasks[first:] are waiting. The core's window bounds them, so none is refused.
 	first     int
 	done, put uint64 // done counts the tasks ever taken, and put the tasks ever queued.
-	askers    []asker
-	turn      int   // turn is the index of the most recently considered asker.
-	waiting   int   // waiting is the number of waiting queries.
-	allowed   int64 // allowed is the time that queries may still use while tasks wait, in the unit of Took.
-	credit    int64 // credit is the time that small reads may still borrow once allowed is used up.
+	waiting   int    // waiting is the number of waiting queries.
+	allowed   int64  // allowed is the time that queries may still use while tasks wait, in the unit of Took.
 
-	self    int
-	now     int64
-	pacer   fair.Pacer
-	readers fair.Pacer // readers only notices the light names that have queries.
+	turns  fair.Rota[asker]
+	askers []*fair.Caller[asker] // askers holds the callers of turns, by replica.
+	self   int
+	now    int64
+	// Lanes rest for the names in active: the light readers, and the owners of executed requests. The primary holds
+	// requests back for those in readers.
+	active, readers fair.Activity
 }
 
 // Task is a batch to execute, or another function that uses the engine.
@@ -50,8 +48,6 @@ type Task struct {
 	Query bool // Query is set by Queue.Next if Do answers a query.
 	from  int
 	name  string
-	// borrows is set if the query runs on Queue.credit.
-	borrows bool
 }
 
 // A query runs only after the tasks that were queued before it, so that it sees the results of all batches that had
@@ -65,7 +61,7 @@ type query struct {
 
 // NewQueue returns the queue for replica self. Queries from that replica's own callers use self as their sender.
 func NewQueue(replicas, self int) *Queue {
-	q := &Queue{self: self, pacer: fair.Pacer{Linger: lingerUS}, readers: fair.Pacer{Linger: lingerUS}}
+	q := &Queue{self: self, active: fair.Activity{Linger: activeUS}, readers: fair.Activity{Linger: readingUS}}
 	q.Grow(replicas, self)
 	return q
 }
@@ -77,7 +73,11 @@ func (q *Queue) Grow(replicas, self int) {
 		if i != self {
 			parts *= replicas - 1
 		}
-		q.askers = append(q.askers, asker{lanes: map[string]*lane{}, most: maxQueries / parts, mostBytes: queryBytes / parts})
+		a := q.turns.Caller(strconv.Itoa(i))
+		a.State = asker{index: i, most: maxQueries / parts, mostBytes: queryBytes / parts}
+		a.State.lanes.MaxCallers = a.State.most // A peer can invent names.
+		q.turns.Join(a)
+		q.askers = append(q.askers, a)
 	}
 }
 
@@ -105,7 +105,7 @@ func (q *Queue) AskFor(from int, name string, bytes int, answer func()) bool {
 
 // AskState queues a query from a replica that is fetching the state. It returns false if there is no room.
 func (q *Queue) AskState(from int, answer func()) bool {
-	return q.askers[from].state < stateQueries && q.ask(from, "", query{answer: answer, state: true})
+	return q.askers[from].State.state < stateQueries && q.ask(from, "", query{answer: answer, state: true})
 }
 
 // Waiting returns the length of the queue, and the number of queries in it.
@@ -114,12 +114,8 @@ func (q *Queue) Waiting() (all, queries int) { return len(q.tasks) - q.first + q
 // Next removes and returns the next task, if there is one. The caller must call Took after running it.
 func (q *Queue) Next() (t Task, ok bool) {
 	idle := q.first == len(q.tasks)
-	switch {
-	case q.waiting == 0:
-	case idle || q.allowed > 0:
+	if q.waiting > 0 && (idle || q.allowed > 0) {
 		t, ok = q.query()
-	case q.credit > 0:
-		t, ok = q.smallRead()
 	}
 	if ok || idle {
 		return t, ok
@@ -135,18 +131,13 @@ func (q *Queue) Next() (t Task, ok bool) {
 
 // Took records the duration of a task, in nanoseconds.
 func (q *Queue) Took(t *Task, d int64) {
-	if t.name != "" {
-		q.Charge(t.from, t.name, d/1000)
+	if !t.Query {
+		q.allowed = min(q.allowed, 0) + d/(queryTime-1)
+		return
 	}
-	switch {
-	case !t.Query:
-		earned := d / (queryTime - 1)
-		q.allowed, q.credit = min(q.allowed, 0)+earned, min(q.credit, 0)+earned/loanShare
-	case q.first == len(q.tasks):
-		q.allowed, q.credit = 0, 0 // No task was waiting.
-	case t.borrows:
-		q.allowed, q.credit = q.allowed-d, q.credit-d
-	default: // Drop unused credit. Otherwise a task could have to wait for two long queries in a row.
-		q.allowed, q.credit = q.allowed-d, min(q.credit, 0)
+	q.Charge(t.from, t.name, (d+500)/1000)
+	q.allowed -= d
+	if q.first == len(q.tasks) {
+		q.allowed = 0 // No task was waiting.
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/locate"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -40,7 +39,7 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 		return nil, later(codes.ResourceExhausted, time.Second/maxReceipts,
 			"this replica signs at most %d receipts per second", maxReceipts)
 	}
-	r, result, err := a.backend.Receipt(locate.WithCaller(ctx, owner), in.GetClient(), in.GetNumber())
+	r, result, err := a.backend.ReceiptFor(ctx, owner, in.GetClient(), in.GetNumber())
 	switch {
 	case err != nil:
 		return nil, errUnavailable(ctx, err)
@@ -51,4 +50,10 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 		return nil, a.outcomeError(ctx, &result, in.GetClient())
 	}
 	return &pbftv1.GetReceiptResponse{Receipt: r}, nil
+}
+
+func (a adapter) ReceiptFor(
+	ctx context.Context, _, client string, number uint64,
+) (*pbftv1.Receipt, request.Result, error) {
+	return a.Receipt(ctx, client, number)
 }

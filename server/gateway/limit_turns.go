@@ -3,43 +3,29 @@ package gateway
 import (
 	"context"
 	"net"
-	"sync"
+	"time"
 
-	"golang.org/x/time/rate"
 	"google.golang.org/grpc/peer"
+
+	"github.com/pbft-go/pbft/internal/fair"
 )
 
-// turns shares a rate limit fairly among callers. While the limit is exhausted, each caller may have one call waiting,
-// and the waiting calls are served in order. A caller that sends calls continuously therefore delays another caller by
-// only one turn. At most one second's worth of calls may wait; further calls are refused.
-type turns struct {
-	limiter *rate.Limiter
-
-	mu      sync.Mutex
-	waiting map[string]bool // waiting holds the callers that wait for a turn.
+// A callRate shares a number of calls per second among callers, by charging each call the same part of a second.
+type callRate struct {
+	turns *fair.Scheduler
+	price time.Duration
 }
 
-func newTurns(perSecond int) *turns {
-	return &turns{limiter: rate.NewLimiter(rate.Limit(perSecond), perSecond), waiting: map[string]bool{}}
+// newCallRate returns a rate that admits a second's worth of calls at once, and lets as many callers wait.
+func newCallRate(perSecond int) callRate {
+	price := time.Second / time.Duration(perSecond)
+	burst := time.Second - price // The last call overdraws the budget.
+	return callRate{fair.NewScheduler(fair.Limits{Share: 1, Burst: burst, MaxWaiting: perSecond}), price}
 }
 
 // take waits for the caller's turn, and reports whether it got one.
-func (t *turns) take(ctx context.Context, caller string) bool {
-	if t.limiter.Allow() {
-		return true
-	}
-	t.mu.Lock()
-	if t.waiting[caller] || len(t.waiting) >= t.limiter.Burst() {
-		t.mu.Unlock()
-		return false
-	}
-	t.waiting[caller] = true
-	t.mu.Unlock()
-	err := t.limiter.Wait(ctx)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	delete(t.waiting, caller)
-	return err == nil
+func (r callRate) take(ctx context.Context, caller string) bool {
+	return r.turns.Do(ctx, caller, func() (time.Duration, error) { return r.price, nil }) == nil
 }
 
 // turnOwner returns the name under which a caller takes turns: its key, or else its host. If neither is known, it

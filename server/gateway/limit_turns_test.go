@@ -11,7 +11,7 @@ import (
 
 func TestOneCallerCannotUseUpAllReceipts(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
-		shared := newTurns(maxReceipts)
+		shared := newCallRate(maxReceipts)
 		ctx, cancel := context.WithCancel(t.Context())
 		var greedy sync.WaitGroup
 		for range 20 {

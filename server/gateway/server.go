@@ -77,7 +77,7 @@ type Server struct {
 	tls      tlsPort
 	catchUps catchUpLimit
 	late     chan struct{} // late holds one token for each delayed error response.
-	receipts *turns        // receipts limits the rate at which receipts are signed.
+	receipts callRate      // receipts limits the rate at which receipts are signed.
 
 	maxMessage int // maxMessage is the size limit for received gRPC messages, in bytes.
 	maxOpen    int // maxOpen is the limit on open connections. Serve sets it.
@@ -129,7 +129,7 @@ func New(o Options, b Backend) (*Server, error) {
 		passes:    passes{all: map[*pass]struct{}{}},
 		memory:    memory{lobby: lobby{loads: map[*load]struct{}{}}},
 		catchUps:  catchUpLimit{peerRounds: rate.NewLimiter(maxPeerRounds, maxPeerRounds)},
-		receipts:  newTurns(maxReceipts),
+		receipts:  newCallRate(maxReceipts),
 	}
 	s.setBackend(b)
 	s.setConfig(o.Config)

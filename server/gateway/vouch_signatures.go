@@ -30,7 +30,7 @@ type signing struct {
 	s       *Server
 	drafter backends.Drafter // drafter is nil unless the backend is a replica.
 	key     atomic.Pointer[crypto.Signer]
-	callers *turns
+	callers callRate
 	peers   [protocol.MaxReplicas]*rate.Limiter
 	awaited sync.Map // awaited maps the peerQuestion of each open question to a chan peerSignature.
 
@@ -48,7 +48,7 @@ type peerSignature struct {
 }
 
 func newSigning(s *Server) *signing {
-	g := &signing{s: s, callers: newTurns(maxProofs)}
+	g := &signing{s: s, callers: newCallRate(maxProofs)}
 	g.drafter, _ = s.backend.(backends.Drafter)
 	for i := range g.peers {
 		g.peers[i], g.inquiries[i] = rate.NewLimiter(2*maxProofs, 2*maxProofs), rate.NewLimiter(1, proofAttempts)

@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/internal/locate"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -31,7 +32,7 @@ type executor struct {
 	mu     sync.Mutex
 	queue  *driver.Queue
 	closed bool
-	bell   bell
+	bell   wait.Bell
 	idle   *time.Timer          // idle times the pauses in run.
 	sizes  prometheus.Histogram // sizes records the number of requests in each executed batch.
 
@@ -42,7 +43,11 @@ type executor struct {
 	acts        actLog
 	timeIsAhead bool // timeIsAhead is what watchTime has last logged.
 
-	finder *locate.Finder // finder searches the history for old requests.
+	finder  *locate.Finder // finder searches the history for old requests.
+	history historyTurns
+
+	lastBatch atomic.Int64 // lastBatch is the clock's reading when the latest batch began.
+	upkeep    fair.Budget  // upkeep pays for the engine's own work, such as computing a checkpoint's digest.
 
 	logged chan []consensus.Exec // logged receives the batches that the log held at start-up.
 
@@ -64,15 +69,16 @@ const maxStateFrames = 2
 func newExecutor(r *Replica, e *execution.Engine) *executor {
 	n := len(r.config().Nodes)
 	x := &executor{
-		r: r, queue: driver.NewQueue(n, r.o.Index), bell: make(bell, 1), idle: time.NewTimer(digestPause),
+		r: r, queue: driver.NewQueue(n, r.o.Index), bell: wait.NewBell(), idle: time.NewTimer(digestPause),
 		sizes: newBatchSizes(), stopped: make(chan struct{}), logged: make(chan []consensus.Exec, 1),
+		began: time.Now(), keyed: r.config().Signed(), history: newHistoryTurns(), upkeep: fair.Budget{Share: upkeepShare},
 	}
 	x.Executor = driver.Executor{Engine: e, Out: (*outlet)(x), Self: r.o.Index, Replicas: n, Members: r.members(),
 		MaxReply: r.config().MaxBatchBytes, Cluster: r.cluster}
-	if x.began, x.keyed = time.Now(), r.config().Signed(); x.keyed {
+	if x.keyed {
 		e.MeasureCosts(x.clock)
 	}
-	x.finder = locate.NewFinder(x.useHistory)
+	x.finder = locate.NewFinder(x.useHistory, x.busyUntil)
 	for range protocol.MaxReplicas {
 		x.frames = append(x.frames, make(chan struct{}, maxStateFrames))
 	}
@@ -81,6 +87,11 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 
 // clock returns a monotonic time in microseconds.
 func (x *executor) clock() int64 { return time.Since(x.began).Microseconds() }
+
+// busyUntil returns the time until which further batches are expected. Any goroutine may call it.
+func (x *executor) busyUntil() time.Time {
+	return x.began.Add(time.Duration(x.lastBatch.Load())*time.Microsecond + busyPeriod)
+}
 
 // grow adapts the executor to a new epoch with n replicas, of which those in members vote.
 func (x *executor) grow(n int, members []int) {
@@ -129,7 +140,7 @@ func (x *executor) add(put func() bool) bool {
 	ok := !x.closed && put()
 	x.mu.Unlock()
 	if ok {
-		x.bell.ring()
+		x.bell.Ring()
 	}
 	return ok
 }
@@ -141,7 +152,7 @@ func (x *executor) close() {
 	}
 	x.closed = true
 	x.mu.Unlock()
-	x.bell.ring()
+	x.bell.Ring()
 }
 
 // errStopping is returned for a query that cannot be served because the replica is stopping or overloaded.
@@ -163,6 +174,8 @@ const (
 	digestDelay = 5 * time.Millisecond
 	// busyPeriod is how long after a batch more of them are expected.
 	busyPeriod = 250 * time.Millisecond
+	// upkeepShare is the reciprocal of the share of the time that the engine's own work gets during a busy period.
+	upkeepShare = 8
 	// restPause is how often the executor checks whether a resting name may go on.
 	restPause = 5 * time.Millisecond
 	// maxQueriesAtOnce is the number of queries that are answered before the digest gets a turn, so that an endless stream
@@ -181,10 +194,10 @@ func (x *executor) start() {
 func (x *executor) run() {
 	defer x.close() // also after a panic, so that no caller waits forever
 	defer x.r.reportPanic()
-	wait, answered := digestPause, 0
+	pause, answered := digestPause, 0
 	worked := time.Now() // when the last task other than a query ended
 	x.feeds.advance(x.Engine.LastExecuted())
-	for now, executed := worked, worked; ; {
+	for now := worked; ; {
 		x.mu.Lock()
 		x.queue.SetTime(now.Sub(x.began).Microseconds())
 		t, ok := x.queue.Next()
@@ -197,7 +210,7 @@ func (x *executor) run() {
 				t.Do()
 			} else {
 				x.Execute(new(t.Exec)) // copied so that t stays on the stack and only batches allocate
-				executed = now
+				x.lastBatch.Store(now.Sub(x.began).Microseconds())
 			}
 			x.feeds.advance(x.Engine.LastExecuted())
 			began := now
@@ -207,7 +220,7 @@ func (x *executor) run() {
 			x.queue.Took(&t, int64(now.Sub(began)))
 			x.mu.Unlock()
 			if !t.Query {
-				worked, wait, answered = now, digestDelay, 0
+				worked, pause, answered = now, digestDelay, 0
 				continue
 			}
 			answered++
@@ -218,7 +231,7 @@ func (x *executor) run() {
 		case closed:
 			return
 		case x.Engine.HasWork():
-			wait = x.advanceAfter(wait, executed)
+			pause = x.advanceAfter(pause)
 		case resting > 0:
 			x.idle.Reset(restPause)
 			select {
@@ -232,25 +245,27 @@ func (x *executor) run() {
 	}
 }
 
-// advanceAfter does a step of background work unless a task arrives within wait, and returns the next pause.
-func (x *executor) advanceAfter(wait time.Duration, lastBatch time.Time) time.Duration {
-	due := time.Now().Add(wait)
-	x.idle.Reset(wait)
+// advanceAfter does a step of background work unless a task arrives during the pause, and returns the next pause.
+func (x *executor) advanceAfter(pause time.Duration) time.Duration {
+	due := time.Now().Add(pause)
+	x.idle.Reset(pause)
 	select {
 	case <-x.bell:
 		x.idle.Stop()
 		return max(digestPause, time.Until(due))
 	case <-x.idle.C:
 	}
-	began := time.Now()
+	began := x.clock()
 	x.Advance()
-	return pauseAfter(time.Since(began), time.Since(lastBatch))
+	return x.payForUpkeep(began)
 }
 
-// pauseAfter returns the pause that follows a step of background work. Steps take milliseconds if the state is large,
-// so while batches are being ordered, each is followed by a pause seven times as long.
-func pauseAfter(step, sinceBatch time.Duration) time.Duration {
-	return max(digestPause, min(7*step, busyPeriod-sinceBatch))
+// payForUpkeep charges a step of background work that has just ended, and returns the pause that must follow it.
+func (x *executor) payForUpkeep(began int64) time.Duration {
+	now := x.clock()
+	x.upkeep.Charge(began, now-began)
+	debt := time.Duration(x.upkeep.OverdrawnUntil()-now) * time.Microsecond
+	return max(digestPause, min(debt, time.Until(x.busyUntil())))
 }
 
 // tick advances the clock for state transfer and triggers periodic disk work. Only the event loop calls it.

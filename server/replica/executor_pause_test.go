@@ -3,20 +3,26 @@ package replica
 import (
 	"testing"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 func TestBackgroundWorkYieldsOnlyWhileBatchesArrive(t *testing.T) {
-	const step = 4 * time.Millisecond
-	var busy, idle time.Duration
-	for now := time.Duration(0); now < 2*busyPeriod; now += step + pauseAfter(step, now+step) {
-		if now < busyPeriod {
-			busy += step
-		} else {
-			idle += step
+	testport.Bubble(t, func(t *testing.T) {
+		const step = 4 * time.Millisecond
+		x := testExecutor(4)
+		workUntil := func(end time.Time) (worked time.Duration) {
+			for ; time.Now().Before(end); worked += step {
+				began := x.clock()
+				time.Sleep(step)
+				time.Sleep(x.payForUpkeep(began))
+			}
+			return worked
 		}
-	}
-	if busy > busyPeriod/7 || idle < busyPeriod*9/10 {
-		t.Errorf("background work got %s of the first %s after a batch and %s of the next, want an eighth and nearly all",
-			busy, busyPeriod, idle)
-	}
+		busy, idle := workUntil(x.busyUntil()), workUntil(x.busyUntil().Add(busyPeriod))
+		if busy > busyPeriod/7 || idle < busyPeriod*9/10 {
+			t.Errorf("background work got %s of the first %s after a batch and %s of the next, want an eighth and nearly all",
+				busy, busyPeriod, idle)
+		}
+	})
 }

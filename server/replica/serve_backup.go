@@ -30,7 +30,6 @@ const (
 // A backupService holds what the replica knows about the backups that callers have asked for.
 type backupService struct {
 	readers atomic.Int32 // readers counts the backups that are being read.
-	history historyReaders
 
 	// wanted is the checkpoint that a backup last waited for, and since is when the wait began. Only the event loop uses
 	// these fields.
@@ -209,7 +208,7 @@ func (b backend) readPieces(ctx context.Context, r *execution.Reading) (list []e
 		done bool
 		err  error
 	}
-	a, err := askExecutor(ctx, b.exec, func(*execution.Engine) (a answer) {
+	a, err := askExecutor(inBulk(ctx), b.exec, func(*execution.Engine) (a answer) {
 		a.list, a.done, a.err = r.Next()
 		return a
 	})

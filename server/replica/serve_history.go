@@ -4,81 +4,70 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/archive"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
 const (
-	// maxHistoryReaders is the number of callers whose calls for the history are served at once. The others wait in line.
+	// maxHistoryReaders is the number of callers whose calls for the history are served at once. It bounds the records
+	// that are held for callers who do not read them.
 	maxHistoryReaders = 4
-	// historyRest is how many times as long as a step took that all readers of the history must pause after it.
-	historyRest = 4
+	// historyShare is the reciprocal of the share of the time that all readers of the history get together.
+	historyShare = 5
 	// A call ends with the step in which it has sent readBytes, or has hashed attestBytes.
 	readBytes   = 4 << 20
 	attestBytes = 32 << 20
 )
 
-// historyReaders shares the replica among the callers that read its history. The zero value is ready for use.
-type historyReaders struct {
-	once    sync.Once
-	callers sync.Map      // callers maps a caller to a channel that is closed when its current call ends.
-	slots   chan struct{} // slots counts the calls that are being served.
-	turn    chan struct{} // turn is full during a step and the pause after it.
+// historyTurns holds the schedulers for the callers that read the history.
+type historyTurns struct {
+	calls *fair.Scheduler // A turn is a whole call, including the time that the caller takes to read the answer.
+	steps *fair.Scheduler // A turn is one scanHistory.
 }
 
-// enter waits until a call may be served. A caller gets one slot at most, so it cannot keep the others out.
-func (h *historyReaders) enter(ctx context.Context, caller string) (leave func(), err error) {
-	h.once.Do(func() { h.slots, h.turn = make(chan struct{}, maxHistoryReaders), make(chan struct{}, 1) })
-	ended := make(chan struct{})
-	for {
-		earlier, busy := h.callers.LoadOrStore(caller, ended)
-		if !busy {
-			break
-		}
-		select {
-		case <-earlier.(chan struct{}):
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+func newHistoryTurns() historyTurns {
+	return historyTurns{
+		calls: fair.NewScheduler(fair.Limits{Slots: maxHistoryReaders}),
+		steps: fair.NewScheduler(fair.Limits{Share: historyShare}),
 	}
-	end := func() { h.callers.Delete(caller); close(ended) }
-	if err := wait.Send(ctx, h.slots, struct{}{}); err != nil {
-		end()
-		return nil, err
-	}
-	return func() { <-h.slots; end() }, nil
 }
 
-// step waits for the caller's turn, and calls work, which returns how long it kept the replica busy.
-func (h *historyReaders) step(ctx context.Context, work func() (time.Duration, error)) error {
-	if err := wait.Send(ctx, h.turn, struct{}{}); err != nil {
-		return err
+// serveHistory cuts span down to the batches that have been executed, and calls serve when it is the caller's turn.
+func (b backend) serveHistory(ctx context.Context, caller string, span *archive.Range, serve func() error) error {
+	head, _ := b.exec.feeds.reached(0)
+	if span.First > head {
+		return fmt.Errorf("replica %d has not executed batch %d yet", b.o.Index, span.First)
 	}
-	took, err := work()
-	time.AfterFunc(historyRest*took, func() { <-h.turn })
-	return err
+	span.Last = min(span.Last, head)
+	return b.exec.history.calls.Do(ctx, caller, func() (time.Duration, error) {
+		began := time.Now()
+		err := serve()
+		return time.Since(began), err
+	})
 }
 
 // scanHistory passes about partBytes of the records at the start of rest to use, and advances rest beyond them.
-func (b backend) scanHistory(ctx context.Context, rest *archive.Range, bodies bool, use func(*archive.Record)) error {
+func (b backend) scanHistory(
+	ctx context.Context, caller string, rest *archive.Range, bodies bool, use func(*archive.Record),
+) error {
 	type answer struct {
 		records []*archive.Record
 		last    uint64
 		took    time.Duration
 	}
 	span := *rest
-	return b.backups.history.step(ctx, func() (time.Duration, error) {
-		// A caller must not escape the pause by cancelling its call.
-		a, err := askExecutor(context.WithoutCancel(ctx), b.exec, func(e *execution.Engine) answer {
+	return b.exec.history.steps.Do(ctx, caller, func() (time.Duration, error) {
+		// A caller must not escape the charge by cancelling its call.
+		a, err := askExecutor(inBulk(context.WithoutCancel(ctx)), b.exec, func(e *execution.Engine) answer {
 			a, began, size := answer{last: span.Last}, time.Now(), 0
 			for r := range e.Records(span.First, span.Last, bodies) {
 				a.records = append(a.records, r)
-				if size += weight(r); size >= partBytes {
+				size += weight(r)
+				if size >= partBytes {
 					a.last = r.Header.N
 					break
 				}
@@ -98,36 +87,25 @@ func (b backend) scanHistory(ctx context.Context, rest *archive.Range, bodies bo
 // weight estimates the number of bytes that a record takes in memory.
 func weight(r *archive.Record) int { return 256 + r.Size() }
 
-// enterHistory waits until a call may be served, and cuts its range down to the batches that have been executed.
-func (b backend) enterHistory(ctx context.Context, caller string, span *archive.Range) (leave func(), err error) {
-	head, _ := b.exec.feeds.reached(0)
-	if span.Last = min(span.Last, head); span.First > head {
-		return nil, fmt.Errorf("replica %d has not executed batch %d yet", b.o.Index, span.First)
-	}
-	return b.backups.history.enter(ctx, caller)
-}
-
 // ReadHistory implements backends.Archive.
 func (b backend) ReadHistory(ctx context.Context, caller string, first, last uint64, send func([]byte) error) error {
 	rest := archive.Range{First: first, Last: last}
-	leave, err := b.enterHistory(ctx, caller, &rest)
-	if err != nil {
-		return err
-	}
-	defer leave()
-	for sent := 0; sent < readBytes && rest.First <= rest.Last; {
-		var buf []byte
-		if err := b.scanHistory(ctx, &rest, true, func(r *archive.Record) { buf = r.Append(buf, b.cluster) }); err != nil {
-			return err
-		}
-		for part := range slices.Chunk(buf, partBytes) {
-			if err := send(part); err != nil {
+	return b.serveHistory(ctx, caller, &rest, func() error {
+		for sent := 0; sent < readBytes && rest.First <= rest.Last; {
+			var buf []byte
+			add := func(r *archive.Record) { buf = r.Append(buf, b.cluster) }
+			if err := b.scanHistory(ctx, caller, &rest, true, add); err != nil {
 				return err
 			}
+			for part := range slices.Chunk(buf, partBytes) {
+				if err := send(part); err != nil {
+					return err
+				}
+			}
+			sent += len(buf)
 		}
-		sent += len(buf)
-	}
-	return nil
+		return nil
+	})
 }
 
 // AttestHistory implements backends.Archive.
@@ -135,20 +113,21 @@ func (b backend) AttestHistory(
 	ctx context.Context, caller string, first, last uint64, state crypto.Digest,
 ) ([]byte, error) {
 	rest := archive.Range{First: first, Last: last}
-	leave, err := b.enterHistory(ctx, caller, &rest)
+	a, hashed := archive.Attestation{Replica: b.o.Index, Range: rest}, 0
+	add := func(r *archive.Record) {
+		a.Held, hashed = append(a.Held, archive.Attested{N: r.Header.N, Marks: r.Marks()}), hashed+weight(r)
+	}
+	err := b.serveHistory(ctx, caller, &rest, func() (err error) {
+		for err == nil && hashed < attestBytes && len(a.Held) < archive.MaxAttested && rest.First <= rest.Last {
+			err = b.scanHistory(ctx, caller, &rest, false, add)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
-	a, hashed := archive.Attestation{Replica: b.o.Index, Range: rest}, 0
-	for hashed < attestBytes && len(a.Held) < archive.MaxAttested && rest.First <= rest.Last {
-		if err := b.scanHistory(ctx, &rest, false, func(r *archive.Record) {
-			a.Held, hashed = append(a.Held, archive.Attested{N: r.Header.N, Marks: r.Marks()}), hashed+weight(r)
-		}); err != nil {
-			return nil, err
-		}
-	}
-	if a.Last = rest.First - 1; len(a.Held) > archive.MaxAttested {
+	a.Last = rest.First - 1
+	if len(a.Held) > archive.MaxAttested {
 		a.Held, a.Last = a.Held[:archive.MaxAttested], a.Held[archive.MaxAttested].N-1
 	}
 	// The key can change with the epoch, so only the event loop may read it.

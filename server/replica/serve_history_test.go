@@ -5,49 +5,64 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/archive"
 	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/consensus"
 )
 
-func TestEachReaderOfTheHistoryGetsOneSlot(t *testing.T) {
+// withHistory calls f on a fake clock, with a replica that has executed one batch.
+func withHistory(t *testing.T, f func(*testing.T, backend)) {
+	t.Helper()
 	testport.Bubble(t, func(t *testing.T) {
-		var h historyReaders
-		enter := func(caller int) func() {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			leave, _ := h.enter(ctx, strconv.Itoa(caller))
-			return leave
-		}
-		var leave func()
-		for i := range maxHistoryReaders {
-			if leave = enter(i); leave == nil || enter(i) != nil {
-				t.Fatalf("caller %d did not get exactly one slot", i)
+		x := testExecutor(4)
+		x.r.exec = x
+		x.execute(&consensus.Exec{N: 1})
+		go x.run()
+		defer x.close()
+		synctest.Wait()
+		f(t, backend{x.r})
+	})
+}
+
+func TestEachReaderOfTheHistoryGetsOneSlot(t *testing.T) {
+	withHistory(t, func(t *testing.T, b backend) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		served := make(chan int, 2*maxHistoryReaders+2)
+		for call := range cap(served) {
+			go func() {
+				_ = b.ReadHistory(ctx, strconv.Itoa(call/2), 1, 1, func([]byte) error {
+					served <- call
+					<-ctx.Done()
+					return ctx.Err()
+				})
+			}()
+			synctest.Wait()
+			if want := min(call/2+1, maxHistoryReaders); len(served) != want {
+				t.Fatalf("%d calls of %d callers are being served, want %d", len(served), call/2+1, want)
 			}
-		}
-		if enter(maxHistoryReaders) != nil {
-			t.Fatal("a caller got in although all slots were taken")
-		}
-		time.AfterFunc(time.Second, leave)
-		if enter(maxHistoryReaders) == nil {
-			t.Fatal("a waiting caller did not get the slot that became free")
 		}
 	})
 }
 
 func TestAllReadersOfTheHistoryShareAFifthOfTheTime(t *testing.T) {
-	testport.Bubble(t, func(t *testing.T) {
-		h, began := historyReaders{turn: make(chan struct{}, 1)}, time.Now()
+	withHistory(t, func(t *testing.T, b backend) {
+		began := time.Now()
 		var all sync.WaitGroup
-		for range 10 {
+		for caller := range 11 {
 			all.Go(func() {
-				_ = h.step(t.Context(), func() (time.Duration, error) { time.Sleep(time.Second); return time.Second, nil })
+				rest, use := archive.Range{First: 1, Last: 1}, func(*archive.Record) { time.Sleep(time.Second) }
+				if err := b.scanHistory(t.Context(), strconv.Itoa(caller), &rest, true, use); err != nil {
+					t.Error(err)
+				}
 			})
 		}
 		all.Wait()
-		h.turn <- struct{}{}
-		if took := time.Since(began); took != 50*time.Second {
-			t.Errorf("10 seconds of work took %v, want 50s", took)
+		if took := time.Since(began); took != 51*time.Second {
+			t.Errorf("the last of 11 steps of a second ended after %v, want 51s", took)
 		}
 	})
 }

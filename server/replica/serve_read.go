@@ -1,8 +1,10 @@
 package replica
 
 import (
+	"context"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -61,6 +63,11 @@ func bulkLane(owner string) string {
 		return ""
 	}
 	return fair.Background + owner
+}
+
+// inBulk returns a context whose queries use the lane for its caller's bulk reads.
+func inBulk(ctx context.Context) context.Context {
+	return backends.WithCaller(ctx, bulkLane(backends.Caller(ctx)))
 }
 
 // resumeRead continues a read whose batch has just been executed. Unless its lane is heavy, the read runs before the
@@ -175,7 +182,8 @@ func (b backend) continueRead(r *longRead, step, joined []byte) {
 		}
 		result, ok := b.exec.Engine.AnswerAt(r.out.N, r.caller, step)
 		next, all := b.stepper.ContinueRead(step, joined, result)
-		if r.steps++; ok && next != nil && r.steps < maxReadSteps {
+		r.steps++
+		if ok && next != nil && r.steps < maxReadSteps {
 			b.continueRead(r, next, all)
 		} else {
 			r.answer(b.withResult(r.out, all, ok))

@@ -77,7 +77,7 @@ func TestALongReadThatExpiresInTheQueueTakesNoFurtherStep(t *testing.T) {
 
 func TestASmallReadDoesNotWaitForThePauseAfterItsOwnersBulkRead(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
-		const pageTime = 100 * time.Millisecond
+		const pageTime = 200 * time.Millisecond
 		x, answered := steppingExecutor(t), map[string]time.Duration{}
 		x.r.stepper, x.began = endless(nil), time.Now()
 		read := func(op string, then func()) {
@@ -93,7 +93,7 @@ func TestASmallReadDoesNotWaitForThePauseAfterItsOwnersBulkRead(t *testing.T) {
 			read("get", func() {})
 		})
 		x.run()
-		if answered["get"] != pageTime || answered["page"] < 5*pageTime {
+		if answered["get"] != pageTime || answered["page"] <= pageTime {
 			t.Errorf("the reads were answered after %v, want a pause only before the second page", answered)
 		}
 	})

@@ -27,7 +27,7 @@ func (x *executor) useHistory(f func(locate.History)) error {
 }
 
 // findReceipt looks for a request in the client table, and then in the history.
-func (x *executor) findReceipt(ctx context.Context, client string, number uint64) (unsignedReceipt, error) {
+func (x *executor) findReceipt(ctx context.Context, caller, client string, number uint64) (unsignedReceipt, error) {
 	a, err := askExecutor(ctx, x, func(e *execution.Engine) (a unsignedReceipt) {
 		a.receipt, a.result, a.err = e.Receipt(client, number)
 		return a
@@ -35,7 +35,7 @@ func (x *executor) findReceipt(ctx context.Context, client string, number uint64
 	if err != nil || a.result.Status != request.StatusExpired {
 		return a, err
 	}
-	n, err := x.finder.Find(ctx, client, number)
+	n, err := x.finder.Find(ctx, caller, client, number)
 	if err != nil {
 		return a, err
 	}
@@ -49,10 +49,17 @@ func (x *executor) findReceipt(ctx context.Context, client string, number uint64
 	})
 }
 
-// Receipt returns a signed receipt for a request, together with its result. The receipt is nil unless the request was
-// executed.
+// Receipt is like ReceiptFor, for a client that asks about its own request.
 func (b backend) Receipt(ctx context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error) {
-	a, err := b.exec.findReceipt(ctx, client, number)
+	return b.ReceiptFor(ctx, request.OwnerOf(client), client, number)
+}
+
+// ReceiptFor returns a signed receipt for a request, together with its result. The receipt is nil unless the request
+// was executed.
+func (b backend) ReceiptFor(
+	ctx context.Context, caller, client string, number uint64,
+) (*pbftv1.Receipt, request.Result, error) {
+	a, err := b.exec.findReceipt(ctx, caller, client, number)
 	if err == nil && a.err != nil {
 		err = status.Error(codes.OutOfRange, a.err.Error()) // The batch is gone, so asking again would not help.
 	}
