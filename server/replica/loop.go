@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/message"
@@ -196,11 +197,11 @@ type inbox struct {
 	queue  *driver.Inbox
 	room   []*sync.Cond // room wakes each peer's reader when there may be room again.
 	closed bool
-	bell   bell
+	bell   wait.Bell
 }
 
 func newInbox(n int) *inbox {
-	b := &inbox{queue: driver.NewInbox(n), asked: make(chan struct{}, maxAsked), bell: make(bell, 1)}
+	b := &inbox{queue: driver.NewInbox(n), asked: make(chan struct{}, maxAsked), bell: wait.NewBell()}
 	b.grow(n)
 	return b
 }
@@ -215,7 +216,7 @@ func (b *inbox) put(it driver.Item) bool {
 	ok := !b.closed && b.queue.Put(it)
 	b.mu.Unlock()
 	if ok {
-		b.bell.ring()
+		b.bell.Ring()
 	}
 	return ok
 }
@@ -258,7 +259,7 @@ func (b *inbox) close() {
 		r.Broadcast()
 	}
 	b.mu.Unlock()
-	b.bell.ring()
+	b.bell.Ring()
 }
 
 func (b *inbox) waiting() driver.Waiting {
