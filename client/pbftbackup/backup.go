@@ -23,7 +23,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/archive"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -127,7 +127,7 @@ func take(
 	if o.Since != nil && o.History == WithoutHistory {
 		return nil, fmt.Errorf("%w: an increment cannot leave out the history", pbftclient.ErrInvalid)
 	}
-	ctx, v, done, err := clusterview.Open(ctx, c)
+	ctx, v, done, err := private.Of(c).OpenView(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
@@ -67,8 +67,7 @@ type Options struct {
 	// load and distance.
 	Streams Streams
 
-	// shared holds the connections that the client shares with this module's commands.
-	shared clusterview.Shared
+	optionsPart // optionsPart holds the connections that the client shares with this module's commands.
 }
 
 // FromConfig returns the options for the cluster that a configuration describes. If the cluster requires
@@ -139,6 +138,8 @@ type Client struct {
 	// limits, and asks all replicas at once on behalf of admin_*.go and status*.go. client*.go sets the client up,
 	// and errors.go declares its errors.
 
+	clientPart // the API for the rest of this module; see client_private.go
+
 	o       Options
 	log     *slog.Logger
 	began   time.Time // the origin of the client's clock
@@ -202,6 +203,7 @@ func New(o Options) (*Client, error) {
 	if o.Streams == AutoStreams {
 		c.streams.hold = firstHold
 	}
+	private.Set[private.Client](c, privateClient{c})
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.feeds = feed.NewHub(c.ctx, feedSource{c}, ErrClosed)
 	c.know(known)
@@ -264,8 +266,9 @@ func (o *Options) check() error {
 	case o.Signer != nil && o.ClientID == "":
 		return errors.New("pbftclient: a key needs the name that was granted to it: set Options.ClientID")
 	}
-	if o.shared.Pool == nil {
-		o.shared.Pool = new(membership.Pool)
+	if shared := o.shared(); shared.Pool == nil {
+		shared.Pool = new(membership.Pool)
+		private.Set(o, shared)
 	}
 	if o.Retry <= 0 {
 		o.Retry = time.Second
@@ -309,7 +312,7 @@ func (c *Client) now() int64 { return int64(time.Since(c.began)) }
 // The error of each pending call matches [ErrClosed]. If the request was already sent, the error is an
 // [*UnknownError] with the request's number. Otherwise it also matches [ErrNotSent].
 func (c *Client) Close() error {
-	if c.o.shared.Linger && c.first != nil {
+	if c.o.shared().Linger && c.first != nil {
 		c.linger()
 	}
 	c.mu.Lock()

@@ -11,13 +11,6 @@ import (
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
-func init() { //nolint:gochecknoinits // The hooks keep internal types out of this package's API.
-	clusterview.Share = func(options any, shared clusterview.Shared) { options.(*Options).shared = shared }
-	clusterview.Open = func(ctx context.Context, client any) (context.Context, *clusterview.View, func(), error) {
-		return client.(*Client).openView(ctx)
-	}
-}
-
 // openView returns a view of the cluster for one call, and a context that also ends when the client is closed. Unlike
 // the client's streams, a view reaches the members that have no vote, and works without a quorum. The caller must call
 // done when it has finished.
@@ -28,7 +21,7 @@ func (c *Client) openView(ctx context.Context) (_ context.Context, v *clustervie
 	if closed {
 		return nil, nil, nil, ErrClosed
 	}
-	v = c.o.shared.View
+	v = c.o.shared().View
 	if v == nil {
 		v = &clusterview.View{Dialer: c.dialer(), Dissent: &c.dissent.book}
 		if err := v.Adopt(known); err != nil {
@@ -40,7 +33,7 @@ func (c *Client) openView(ctx context.Context) (_ context.Context, v *clustervie
 	return ctx, v, func() {
 		stop()
 		cancel(nil)
-		if v != c.o.shared.View {
+		if v != c.o.shared().View {
 			v.Close()
 		}
 	}, nil

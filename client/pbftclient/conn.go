@@ -128,7 +128,8 @@ func newConn(c *Client, e membership.Endpoint) (*conn, error) {
 
 func (c *Client) dialer() membership.Dialer {
 	options := append(wire.DialOptions(maxMessage), grpc.WithIdleTimeout(idleTimeout))
-	return membership.Dialer{Key: c.o.Signer, Name: request.NameOf(c.o.ClientID), Options: options, Pool: c.o.shared.Pool}
+	name := request.NameOf(c.o.ClientID)
+	return membership.Dialer{Key: c.o.Signer, Name: name, Options: options, Pool: c.o.shared().Pool}
 }
 
 // connected reports whether the replica has an open stream, or answers through the primary's stream.

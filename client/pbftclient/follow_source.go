@@ -22,10 +22,6 @@ const streamBytes = 2 << 20
 
 var errNotConfirmed = errors.New("the replica is not connected, or has not been confirmed as a member")
 
-func init() { //nolint:gochecknoinits // The hook keeps internal types out of this package's API.
-	feed.HubOf = func(client any) *feed.Hub { return client.(*Client).feeds }
-}
-
 // feedSource connects a feed.Hub to the client's replicas.
 type feedSource struct{ c *Client }
 

@@ -17,20 +17,11 @@ import (
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/answer"
 	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/trust"
 )
 
 // proofHedge is how long a replica may take for a proof before the next one is asked too.
 const proofHedge = 250 * time.Millisecond
-
-func init() { //nolint:gochecknoinits // The hook keeps what only the proxy needs out of this package's API.
-	answer.Relay = func(
-		ctx context.Context, client any, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
-	) (*pbftv1.ProveResponse, error) {
-		return client.(*Client).relay(ctx, request.NameOf(client.(*Client).ID()), q, submit)
-	}
-}
 
 // relay returns a verified proof for q, which name asks unless q has a token. If submit is not nil, it is sent instead
 // of q, which must ask for its receipt. relay modifies both, and its error is a gRPC status.

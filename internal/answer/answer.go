@@ -3,7 +3,6 @@ package answer
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -28,11 +27,6 @@ const (
 var Feeds = map[pbftv1.Subject]feed.Kind{
 	pbftv1.Subject_SUBJECT_LOG: feed.Log, pbftv1.Subject_SUBJECT_EVENTS: feed.Events,
 }
-
-// Relay implements the method of that name in backends.StandIn with a *pbftclient.Client. Package pbftclient sets it.
-var Relay func(
-	ctx context.Context, client any, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
-) (*pbftv1.ProveResponse, error)
 
 // QuestionDigest returns what the token for a question has in place of a replica's key.
 func QuestionDigest(c crypto.ClusterID, q *pbftv1.ProveRequest) []byte {

@@ -48,9 +48,6 @@ type run struct {
 	busy   chan struct{} // busy is nil unless a follower is pulling, and is closed when that pull ends.
 }
 
-// HubOf returns the hub of a *pbftclient.Client, for the commands that pass on whole pages. Package pbftclient sets it.
-var HubOf func(client any) *Hub
-
 // NewHub returns a hub that works until ctx ends. From then on, its followers end with the error closed.
 func NewHub(ctx context.Context, src Source, closed error) *Hub {
 	return &Hub{ctx: ctx, src: src, closed: closed}

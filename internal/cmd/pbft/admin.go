@@ -8,6 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/identity"
@@ -26,7 +27,7 @@ func (c *cluster) admin() (*pbftclient.Client, error) {
 		return c.adminClient, nil
 	}
 	o := c.separateOptions()
-	clusterview.Share(&o, clusterview.Shared{Pool: &c.pool, View: &c.View, Linger: true})
+	private.Set(&o, private.Shared{Pool: &c.pool, View: &c.View, Linger: true})
 	if c.key != nil {
 		o.ClientID = request.AdminClient
 	}

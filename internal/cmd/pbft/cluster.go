@@ -13,6 +13,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/identity"
@@ -69,7 +70,7 @@ func (c *cluster) knowsID() bool {
 // clientOptions returns the options for a pbftclient, which finds the current members by itself.
 func (c *cluster) clientOptions() pbftclient.Options {
 	o := c.separateOptions()
-	clusterview.Share(&o, clusterview.Shared{Pool: &c.pool, Linger: true})
+	private.Set(&o, private.Shared{Pool: &c.pool, Linger: true})
 	return o
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/feed"
@@ -45,7 +46,7 @@ func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, fro
 		return nil
 	}
 	var lines []byte
-	for page, err := range feed.HubOf(client).Pages(ctx, kind, from) {
+	for page, err := range private.Of(client).Feeds().Pages(ctx, kind, from) {
 		if f.follow && ctx.Err() != nil {
 			return nil // An interrupt is the usual way to stop following.
 		}

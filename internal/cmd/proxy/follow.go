@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/feed"
 )
 
@@ -14,7 +15,7 @@ func (d *proxy) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 	if kind == feed.Heads {
 		return d.followHeads(ctx, from, send)
 	}
-	for page, err := range feed.HubOf(d.o.Client).Pages(ctx, kind, from) {
+	for page, err := range private.Of(d.o.Client).Feeds().Pages(ctx, kind, from) {
 		if err != nil {
 			return explain(err)
 		}

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/answer"
+	"github.com/pbft-go/pbft/internal/client/private"
 )
 
 // ClientID implements backends.StandIn.
@@ -20,7 +20,7 @@ func (d *proxy) Relay(
 	if q.GetOwn() {
 		return nil, d.Unserved("a replica's own signature")
 	}
-	out, err := answer.Relay(ctx, d.o.Client, q, submit)
+	out, err := private.Of(d.o.Client).Relay(ctx, q, submit)
 	if submit != nil && status.Code(err) == codes.Unavailable { // That code would mean that it was not executed.
 		return nil, status.Errorf(codes.DeadlineExceeded, "the outcome is unknown, so send the same request again: %s",
 			status.Convert(err).Message())

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/feed"
 )
 
@@ -60,7 +61,7 @@ func (s *Server) streamLog(w http.ResponseWriter, r *http.Request) {
 // linesFrom yields the lines from a position on. At the end of the log, it waits for more.
 func (s *Server) linesFrom(ctx context.Context, from feed.Position) iter.Seq[logLine] {
 	return func(yield func(logLine) bool) {
-		for page, err := range feed.HubOf(s.client).Pages(ctx, feed.Log, from) {
+		for page, err := range private.Of(s.client).Feeds().Pages(ctx, feed.Log, from) {
 			if err != nil {
 				yield(unreadable(err))
 				return
@@ -111,7 +112,7 @@ func (s *Server) linesBetween(
 	ctx context.Context, from, end feed.Position,
 ) (lines []logLine, complete bool, err error) {
 	var entries []*feed.Entry
-	for page, err := range feed.HubOf(s.client).Pages(ctx, feed.Log, from) {
+	for page, err := range private.Of(s.client).Feeds().Pages(ctx, feed.Log, from) {
 		if err != nil {
 			return nil, false, err
 		}

@@ -32,7 +32,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/site"
 )
@@ -72,7 +72,7 @@ func New(o Options) (*Server, error) {
 	s.pool.Intercept = s.stopwatch.intercept
 	// With a stream to every replica, the diagrams can show when each reply arrived.
 	s.o.Client.Streams = pbftclient.AllStreams
-	clusterview.Share(&s.o.Client, clusterview.Shared{Pool: &s.pool})
+	private.Set(&s.o.Client, private.Shared{Pool: &s.pool})
 	client, err := pbftclient.New(s.o.Client)
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func (s *Server) URL(listening net.Addr) string {
 // Serve watches the cluster and serves the page on ln until ctx ends. It must be called exactly once.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	defer s.client.Close()
-	ctx, view, done, err := clusterview.Open(ctx, s.client)
+	ctx, view, done, err := private.Of(s.client).OpenView(ctx)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,61 @@
+// Package private declares the part of the Go client's API that only this module can use. Whatever package pbftclient
+// exports has to stay for ever and must not mention internal types, so the backups, the commands and the proxies get
+// what else they need here:
+//
+//	private.Set(&options, private.Shared{Pool: pool})
+//	pages := private.Of(client).Feeds().Pages(ctx, feed.Log, from)
+//
+// This package is an implementation detail, not a supported API.
+package private
+
+import (
+	"context"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/membership"
+)
+
+// A Part holds the private part of a public type, which embeds it under an unexported alias. The public type thereby
+// gains a method that only this package can call, and no exported name.
+type Part[T any] struct{ value T }
+
+func (p *Part[T]) part() *T { return &p.value }
+
+// A Holder is a pointer to a struct that embeds a Part.
+type Holder[T any] interface{ part() *T }
+
+// Of returns the private part of h. That of a *pbftclient.Client is a [Client].
+func Of[T any](h Holder[T]) T { return *h.part() }
+
+// Set sets the private part of h. That of a *pbftclient.Options is a [Shared].
+func Set[T any](h Holder[T], value T) { *h.part() = value }
+
+// Shared holds what a command shares with a client, so that it connects to each replica only once.
+type Shared struct {
+	// Pool holds the connections. If it is nil, the client has its own.
+	Pool *membership.Pool
+
+	// View, if it is not nil, is used by all administrative calls, which then must not run concurrently. The calls update
+	// it, so the command sees whatever they have learned.
+	View *clusterview.View
+
+	// Linger makes Close wait a moment for late replies, which may be false.
+	Linger bool
+}
+
+// Client is the private part of a pbftclient.Client.
+type Client interface {
+	// OpenView returns a view of the cluster, and a context that also ends when the client is closed. The caller must
+	// call done when it has finished with both.
+	OpenView(ctx context.Context) (_ context.Context, v *clusterview.View, done func(), err error)
+
+	// Feeds returns the hub that serves the client's followers, for callers that pass on whole pages.
+	Feeds() *feed.Hub
+
+	// Relay returns a verified proof for q, which is asked under the client's name unless it has a token. If submit is
+	// not nil, it is sent instead of q, which must ask for its receipt. Relay modifies both, and its error is a gRPC
+	// status.
+	Relay(ctx context.Context, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest) (*pbftv1.ProveResponse, error)
+}
