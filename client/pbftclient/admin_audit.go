@@ -59,18 +59,13 @@ const (
 	maxActsPerPage  = 1 << 13
 )
 
-// Audit yields the acts that have changed who may do what, oldest first, starting after the given serial number. If
-// clients have keys, this client's key needs [RightRead].
-//
-// Each act is confirmed by f+1 replicas. The sequence ends without an error only once a quorum has confirmed that it
-// had no further acts, so a faulty replica cannot hide the latest ones by siding with a replica that lags.
-func (c *Client) Audit(ctx context.Context, after uint64) iter.Seq2[Act, error] {
+func (adm *admin) audit(ctx context.Context, after uint64) iter.Seq2[Act, error] {
 	return func(yield func(Act, error) bool) {
 		t := &trailReader{after: after, totals: make(map[int]uint64)}
-		err := c.awaitLimits(ctx)
+		err := adm.cluster.awaitLimits(ctx)
 		for round := 1; err == nil && !t.done; round++ {
 			var page []*pbftv1.Act
-			page, err = c.askActs(ctx, t, round == listingRounds)
+			page, err = adm.askActs(ctx, t, round == listingRounds)
 			for _, x := range page {
 				if !yield(actOf(x), nil) {
 					return
@@ -79,7 +74,7 @@ func (c *Client) Audit(ctx context.Context, after uint64) iter.Seq2[Act, error] 
 			if len(page) > 0 {
 				round = 0
 			} else if err == nil && !t.done {
-				err = c.pause(ctx, redialFirst<<round)
+				err = adm.cluster.pause(ctx, redialFirst<<round)
 			}
 		}
 		if err != nil {
@@ -90,8 +85,8 @@ func (c *Client) Audit(ctx context.Context, after uint64) iter.Seq2[Act, error] 
 
 // askActs asks all voters for the next page, and returns the acts that they confirm. If last is set, making no progress
 // is an error.
-func (c *Client) askActs(ctx context.Context, t *trailReader, last bool) ([]*pbftv1.Act, error) {
-	v, err := c.votersView()
+func (adm *admin) askActs(ctx context.Context, t *trailReader, last bool) ([]*pbftv1.Act, error) {
+	v, err := adm.cluster.votersView()
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +190,7 @@ func actOf(x *pbftv1.Act) Act {
 
 // describeFromTrail describes those enacted changes whose previous settings are known only to the audit trail. If the
 // trail cannot be read, they keep their descriptions, which list all the new settings.
-func (c *Client) describeFromTrail(ctx context.Context, a *agenda, all []Review) {
+func (adm *admin) describeFromTrail(ctx context.Context, a *agenda, all []Review) {
 	history, missing := a.history(), make(map[string]*Review)
 	for i := range all {
 		if r := &all[i]; r.State == ProposalEnacted && r.Change != nil && a.base(r.Change, history) == nil {
@@ -207,7 +202,7 @@ func (c *Client) describeFromTrail(ctx context.Context, a *agenda, all []Review)
 	}
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	for act, err := range c.Audit(ctx, 0) {
+	for act, err := range adm.audit(ctx, 0) {
 		if r := missing[act.Proposal]; r != nil && act.Batch != 0 { // An act without a batch predates the trail.
 			r.Changes = founding.Revocation(r.Organisation)
 			for _, d := range act.Changes {

@@ -27,15 +27,11 @@ type forecast struct {
 	outdated          bool   // outdated is set if the replica's release does not support rehearsals.
 }
 
-// DryRun returns what [Client.Apply] would return now, and changes nothing. The replicas check the request against
-// their state with the rules that would execute it, and f+1 of them must agree on the outcome.
-//
-// The cluster may change before the plan is applied, so a successful dry run is not a guarantee.
-func (c *Client) DryRun(ctx context.Context, p *Plan) (Effect, error) {
-	if done, err := c.checkPlan(p); done {
+func (adm *admin) dryRun(ctx context.Context, p *Plan) (Effect, error) {
+	if done, err := adm.checkPlan(p); done {
 		return Effect{}, err
 	}
-	f, err := withView(ctx, c, func(ctx context.Context, v *clusterview.View) (forecast, error) {
+	f, err := withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (forecast, error) {
 		return rehearse(ctx, v, p.note.Wrap(p.op))
 	})
 	switch {
@@ -104,10 +100,8 @@ type Handover struct {
 	Unchecked bool
 }
 
-// DryRunHandOver asks the primary whether it would hand over now, and changes nothing. If it would not, the error is
-// the one that [Client.HandOver] would return.
-func (c *Client) DryRunHandOver(ctx context.Context) (Handover, error) {
-	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (Handover, error) {
+func (adm *admin) dryRunHandOver(ctx context.Context) (Handover, error) {
+	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (Handover, error) {
 		old, _, err := findPrimary(ctx, v)
 		if err != nil {
 			return Handover{}, err

@@ -78,10 +78,8 @@ func NewKey(file, name string) (public string, err error) {
 	return publicKey(key), nil
 }
 
-// Grants returns the grants on which f+1 replicas agree, sorted by name. It includes the names whose grants have been
-// revoked. If the client has a key, it needs [RightRead].
-func (c *Client) Grants(ctx context.Context) ([]GrantInfo, error) {
-	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) ([]GrantInfo, error) {
+func (adm *admin) grants(ctx context.Context) ([]GrantInfo, error) {
+	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) ([]GrantInfo, error) {
 		if err := v.Confirm(ctx); err != nil {
 			return nil, cmp.Or(needQuorum(v), err)
 		}
@@ -121,18 +119,9 @@ func grantInfo(x *pbftv1.Grant) GrantInfo {
 	return GrantInfo{x.GetName(), x.GetKey(), rights, x.GetClientIds(), x.GetManager(), x.GetOrganisation()}
 }
 
-// PlanGrant prepares a grant or, if g.Rights is 0, the revocation of g.Name. If g.IDs is 0, the name gets 16 client
-// ids, or 256 if it is granted [RightAdmin] while admin_quorum is above 1.
-//
-// While admin_quorum is above 1, the plan is unneeded if the administrators have already made exactly this grant.
-func (c *Client) PlanGrant(ctx context.Context, g Grant) (*Plan, error) {
-	return c.PlanGrantFor(ctx, g, "")
-}
-
-// PlanGrantFor is like [Client.PlanGrant], but gives the name to an organisation, or to "none". By default, the name
-// keeps its organisation, or else gets that of the caller. Only an administrator can choose another.
-func (c *Client) PlanGrantFor(ctx context.Context, g Grant, organisation string) (*Plan, error) {
-	if c.o.Signer == nil {
+// planGrant implements Client.PlanGrantFor.
+func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (*Plan, error) {
+	if adm.o.Signer == nil {
 		return nil, errNoKey
 	}
 	useDefault := g.IDs == 0 && g.Rights != 0
@@ -145,14 +134,14 @@ func (c *Client) PlanGrantFor(ctx context.Context, g Grant, organisation string)
 	if err := rules.CheckNames(organisation); err != nil && organisation != "" && organisation != rules.Nobody {
 		return nil, markedError{err, ErrInvalid}
 	}
-	if err := c.awaitLimits(ctx); err != nil {
+	if err := adm.cluster.awaitLimits(ctx); err != nil {
 		return nil, err
 	}
-	several := c.standing().several
+	several := adm.ids.standing().several
 	if several && useDefault && g.Rights&RightAdmin != 0 {
 		g.IDs = holderIDs
 	}
-	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
+	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
 		ctx, cancel := clusterview.WithTrips(ctx, lookupTimeout, clusterview.AskTrips, v.Dialer.Pool.RoundTrip)
 		defer cancel()
 		p := &Plan{Grant: &g, Replica: -1, note: request.Note{Organisation: organisation}}

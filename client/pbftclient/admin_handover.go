@@ -36,14 +36,8 @@ type markedError struct {
 
 func (e markedError) Unwrap() []error { return []error{e.error, e.mark} }
 
-// HandOver asks the primary to give up its view, waits until a later view has begun, and returns that view. The next
-// primary is the next voter in index order, even if that replica is down. No request is lost.
-//
-// The client's key must be listed under admins in the configuration, or be the primary's own. The error matches
-// [ErrRefused] if the primary refuses the key or was asked too recently, and [ErrOutcomeUnknown] if the primary was
-// asked but ctx ended before a later view began.
-func (c *Client) HandOver(ctx context.Context) (Lead, error) {
-	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (Lead, error) {
+func (adm *admin) handOver(ctx context.Context) (Lead, error) {
+	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (Lead, error) {
 		old, agreed, err := findPrimary(ctx, v)
 		if err != nil {
 			return Lead{}, err

@@ -47,13 +47,8 @@ type members struct {
 	own        string          // own is this client's public key, or empty if it has none.
 }
 
-// Membership returns the cluster's current members and settings, which may differ from the client's options. Any key
-// with a grant may call it, but the replicas report their states only to a key with [RightRead].
-//
-// Membership waits five seconds for a quorum or, if ctx has a deadline, half of the remaining time. If no quorum has
-// answered by then, it returns what f+1 voters report, and sets Unconfirmed.
-func (c *Client) Membership(ctx context.Context) (*Membership, error) {
-	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Membership, error) {
+func (adm *admin) membership(ctx context.Context) (*Membership, error) {
+	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (*Membership, error) {
 		timeout := clusterview.AskTimeout
 		if deadline, ok := ctx.Deadline(); ok {
 			timeout = time.Until(deadline) / 2
@@ -160,11 +155,8 @@ func (m *members) joining() int {
 	return -1
 }
 
-// AwaitEpoch waits until a quorum of the replicas has entered the given epoch or a later one. After [Client.Apply] has
-// ordered a change, this is when the change takes effect. If replicas are leaving one by one, AwaitEpoch also waits for
-// the last of them. It fails if ctx ends first.
-func (c *Client) AwaitEpoch(ctx context.Context, epoch uint64) error {
-	ctx, v, done, err := c.openView(ctx)
+func (adm *admin) awaitEpoch(ctx context.Context, epoch uint64) error {
+	ctx, v, done, err := adm.cluster.openView(ctx)
 	if err != nil {
 		return err
 	}
@@ -172,7 +164,7 @@ func (c *Client) AwaitEpoch(ctx context.Context, epoch uint64) error {
 	for {
 		err := v.Resolve(ctx, clusterview.AskTimeout)
 		// If the epoch removes this key, a refusal by f+1 voters is the only sign of it that the client will get.
-		if err == nil && (hasEntered(v, epoch) || v.Found.Refused && epoch <= c.standing().removedIn) {
+		if err == nil && (hasEntered(v, epoch) || v.Found.Refused && epoch <= adm.removedIn.Load()) {
 			return nil
 		}
 		if err != nil && ctx.Err() == nil {

@@ -102,15 +102,11 @@ type Effect struct {
 	Unchecked bool
 }
 
-// PlanEdit prepares a change of the cluster's members or settings. It refuses a change that would leave the cluster
-// without a quorum, or that some voter could not execute. With force, the support of a quorum of the voters is enough.
-//
-// If replicas are still starting or an earlier change has not taken effect yet, PlanEdit waits for a while.
-func (c *Client) PlanEdit(ctx context.Context, edit Edit, force bool) (*Plan, error) {
+func (adm *admin) planEdit(ctx context.Context, edit Edit, force bool) (*Plan, error) {
 	if edit.apply == nil {
 		return nil, invalidf("the Edit is empty: create it with a function such as AddReplica")
 	}
-	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
+	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
 		return patiently(ctx, func() (*Plan, error) { return planEdit(ctx, v, edit, force) })
 	})
 }
@@ -206,15 +202,11 @@ func PlanRejection(id ProposalID) *Plan {
 
 var errNoPlan = invalidf("the Plan is empty: create it with a method such as PlanEdit")
 
-// Apply sends the request of a plan, and waits until it has been executed. If the cluster's rules do not allow it, the
-// error is a [*RejectedError]. Apply can also return the errors of [Session.Submit].
-//
-// A nil error does not mean that anything has changed yet: see [Effect.Waiting] and [Effect.Epoch].
-func (c *Client) Apply(ctx context.Context, p *Plan) (Effect, error) {
-	if done, err := c.checkPlan(p); done {
+func (adm *admin) apply(ctx context.Context, p *Plan) (Effect, error) {
+	if done, err := adm.checkPlan(p); done {
 		return Effect{}, err
 	}
-	r, err := c.submitAsAdmin(ctx, p.note.Wrap(p.op), request.KindConfig)
+	r, err := adm.submit(ctx, p.note.Wrap(p.op), request.KindConfig)
 	if err != nil {
 		return Effect{}, err
 	}
@@ -233,18 +225,16 @@ func (c *Client) Apply(ctx context.Context, p *Plan) (Effect, error) {
 		e.Epoch = p.epoch + 1
 	}
 	if p.removesCaller {
-		c.mu.Lock()
-		c.confirm.standing.removedIn = e.Epoch
-		c.mu.Unlock()
+		adm.removedIn.Store(e.Epoch)
 	}
 	return e, nil
 }
 
 // checkPlan reports whether the caller should return without sending the plan's request. In that case, the error says
 // why, or is nil if the plan is unneeded.
-func (c *Client) checkPlan(p *Plan) (done bool, err error) {
+func (adm *admin) checkPlan(p *Plan) (done bool, err error) {
 	switch {
-	case c.o.Signer == nil:
+	case adm.o.Signer == nil:
 		return true, errNoKey
 	case p == nil, p.op == nil && !p.Unneeded:
 		return true, errNoPlan

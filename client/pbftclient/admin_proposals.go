@@ -81,20 +81,6 @@ func (r Result) Waiting() (w Waiting, ok bool) {
 	return Waiting{parsed, approvals, needed}, true
 }
 
-// Approve approves a proposal. The client's key must be listed under admins in the configuration. If this is
-// the last approval that is needed, the result is that of the grant or the change. Otherwise the result's Value
-// begins with "ERROR", and [Result.Waiting] distinguishes an approval that was counted from one that was
-// refused.
-func (c *Client) Approve(ctx context.Context, id ProposalID) (Result, error) {
-	return c.submitAsAdmin(ctx, (&request.Vote{Proposal: id}).AppendOp(nil), request.KindConfig)
-}
-
-// Withdraw withdraws a proposal that was made with this client's key. If the cluster refuses, the result's
-// Value begins with "ERROR", followed by the reason.
-func (c *Client) Withdraw(ctx context.Context, id ProposalID) (Result, error) {
-	return c.submitAsAdmin(ctx, (&request.Vote{Proposal: id, Withdraw: true}).AppendOp(nil), request.KindConfig)
-}
-
 const (
 	// maxListing is the size limit for a replica's list of proposals, in bytes. It is enough for 64 administrators
 	// who all use up their quotas.
@@ -104,21 +90,16 @@ const (
 	listingRounds = 4
 )
 
-// Proposals returns the proposals on which f+1 replicas agree, oldest first. If enacted is true, the list
-// includes the record of the proposals that have taken effect. The client's key needs [RightRead].
-//
-// Each proposal is confirmed separately, so an administrator who keeps making and withdrawing proposals cannot
-// prevent the replicas from agreeing on the others.
-func (c *Client) Proposals(ctx context.Context, enacted bool) ([]Proposal, error) {
-	if err := c.awaitLimits(ctx); err != nil {
+func (adm *admin) proposals(ctx context.Context, enacted bool) ([]Proposal, error) {
+	if err := adm.cluster.awaitLimits(ctx); err != nil {
 		return nil, err
 	}
 	for round := 1; ; round++ {
-		v, err := c.votersView()
+		v, err := adm.cluster.votersView()
 		if err != nil {
 			return nil, err
 		}
-		l, err := c.askProposals(ctx, v, enacted)
+		l, err := adm.askProposals(ctx, v, enacted)
 		if err != nil {
 			return nil, err
 		}
@@ -129,7 +110,7 @@ func (c *Client) Proposals(ctx context.Context, enacted bool) ([]Proposal, error
 		case round == listingRounds:
 			return nil, fmt.Errorf("pbftclient: %w", &agree.Disagreement{Needed: v.Voters().Witnesses(), Failures: l.failures})
 		}
-		if err := c.pause(ctx, redialFirst<<round); err != nil {
+		if err := adm.cluster.pause(ctx, redialFirst<<round); err != nil {
 			return nil, err
 		}
 	}
@@ -137,7 +118,7 @@ func (c *Client) Proposals(ctx context.Context, enacted bool) ([]Proposal, error
 
 // askProposals asks all voters once. It returns as soon as a quorum has given identical answers. If a quorum
 // has answered but disagrees, it waits up to Options.Retry for the remaining voters.
-func (c *Client) askProposals(ctx context.Context, v *clusterview.View, enacted bool) (*listing, error) {
+func (adm *admin) askProposals(ctx context.Context, v *clusterview.View, enacted bool) (*listing, error) {
 	ask := func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListProposalsResponse, error) {
 		in := &pbftv1.ListProposalsRequest{Enacted: enacted, Spaces: true}
 		return pbftv1.NewProposalServiceClient(conn).ListProposals(ctx, in, grpc.MaxCallRecvMsgSize(maxListing))
@@ -161,7 +142,7 @@ func (c *Client) askProposals(ctx context.Context, v *clusterview.View, enacted 
 			break
 		}
 		if grace == nil {
-			grace = time.AfterFunc(c.o.Retry, cancel)
+			grace = time.AfterFunc(adm.o.Retry, cancel)
 		}
 	}
 	if grace != nil {

@@ -1,6 +1,7 @@
 package pbftclient
 
 import (
+	"context"
 	"crypto/ed25519"
 	"fmt"
 	"strings"
@@ -52,28 +53,41 @@ func TestOneReplicaNeitherInventsNorHidesNorAltersAProposal(t *testing.T) {
 	}
 }
 
+// usedUpIDs is an idAccess in which the id "admin" and the key's own id have no numbers left.
+type usedUpIDs struct {
+	idAccess
+	own   string
+	asked bool
+}
+
+// standing reports what the client learns about the cluster while it first asks for a number.
+func (u *usedUpIDs) standing() standing { return standing{several: u.asked} }
+
+func (u *usedUpIDs) freeNumber(_ context.Context, id string, _ uint64) (uint64, error) {
+	u.asked = true
+	if id == request.AdminClient || id == u.own {
+		return 0, invalid("client %q has used up its numbers", id)
+	}
+	return 7, nil
+}
+
 func TestAnAdministratorWhoseNumbersAreUsedUpHasASpareID(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
-	own, c := request.AdminID(request.Key(key.Public().(ed25519.PublicKey))), &Client{o: Options{Key: key, Signer: key}}
-	freeNumber := func(id string) (uint64, error) {
-		c.confirm.standing.several = true // The client learns this while it asks.
-		if id == request.AdminClient || id == own {
-			return 0, invalid("client %q has used up its numbers", id)
-		}
-		return 7, nil
-	}
-	first, number, err := c.adminNumber(t.Context(), request.KindConfig, freeNumber)
+	own := request.AdminID(request.Key(key.Public().(ed25519.PublicKey)))
+	adm := &admin{o: &Options{Key: key, Signer: key}, ids: &usedUpIDs{own: own}}
+	first, number, err := adm.chooseNumber(t.Context(), request.KindConfig)
 	if err != nil || number != 7 || !strings.HasPrefix(first, own+"/") || request.CheckClient(first) != nil {
 		t.Fatalf("got number %d of %q, %v; want number 7 of a valid spare id", number, first, err)
 	}
-	if again, _, _ := c.adminNumber(t.Context(), request.KindConfig, freeNumber); again != first {
+	if again, _, _ := adm.chooseNumber(t.Context(), request.KindConfig); again != first {
 		t.Errorf("the spare id is first %q and then %q, which would use up the key's quota", first, again)
 	}
 	ids := map[string]bool{}
 	for range 2 {
-		c = &Client{o: Options{Signer: &key}, spread: random()}
-		id, _, _ := c.adminNumber(t.Context(), request.KindConfig, freeNumber)
-		if ids[id] = true; len(ids) > 1 || !strings.HasPrefix(id, own+"/") {
+		adm = &admin{o: &Options{Signer: &key}, ids: &usedUpIDs{own: own}}
+		id, _, _ := adm.chooseNumber(t.Context(), request.KindConfig)
+		ids[id] = true
+		if len(ids) > 1 || !strings.HasPrefix(id, own+"/") {
 			t.Errorf("clients with the same external key have the spare ids %v, want one", ids)
 		}
 	}

@@ -44,34 +44,8 @@ type Grant = request.Grant
 //	Settings []byte        // the new settings, which config.ParseShared decodes
 type Change = request.Change
 
-// Grant gives the holder of a key rights under a name, or revokes them, starting with the next batch. The
-// client's own key must be listed under admins in the configuration, or have [RightAdmin]. From rules_version 3 on, any
-// key may also revoke its own name.
-//
-// A nil error only means that the request was executed. If the grant has not taken effect, the result's Value
-// begins with "ERROR", followed by the reason. If it is waiting for the approval of other administrators,
-// [Result.Waiting] returns the id of its proposal.
-func (c *Client) Grant(ctx context.Context, g Grant) (Result, error) {
-	return c.submitAsAdmin(ctx, g.AppendOp(nil), request.KindConfig)
-}
-
-// Reconfigure changes the cluster's members, their addresses and keys, or the values that they agree on,
-// starting with the next epoch. The client's key must be listed under admins in the configuration. The result
-// has the same form as that of [Client.Grant].
-func (c *Client) Reconfigure(ctx context.Context, change Change) (Result, error) {
-	return c.submitAsAdmin(ctx, change.AppendOp(nil), request.KindConfig)
-}
-
-// PlanChange fetches the cluster's latest configuration, lets edit modify it, and returns the corresponding change for
-// [Client.Reconfigure]. Only the values that all replicas share are meaningful in that configuration. The cluster
-// refuses the change if somebody else changes the configuration first.
-//
-// Unlike [Client.PlanEdit], PlanChange does not check that enough replicas are running and support the change.
-func (c *Client) PlanChange(ctx context.Context, edit func(next *config.Config) error) (Change, error) {
-	c.mu.Lock()
-	known := c.known
-	c.mu.Unlock()
-	found, err := membership.Resolver{Dialer: c.dialer(), Grace: c.o.Retry}.Resolve(ctx, known)
+func (adm *admin) planChange(ctx context.Context, edit func(next *config.Config) error) (Change, error) {
+	found, err := adm.cluster.resolveAnew(ctx)
 	if err != nil {
 		return Change{}, fmt.Errorf("pbftclient: %w", err)
 	}

@@ -37,16 +37,15 @@ type Review struct {
 	Organisations map[string]string // Organisations maps the keys of the administrators to their organisations.
 }
 
-// ReviewProposals is like [Client.Proposals], but also describes each proposal. The client needs a key.
-func (c *Client) ReviewProposals(ctx context.Context, enacted bool) ([]Review, error) {
-	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) ([]Review, error) {
-		a, err := c.agenda(ctx, v, enacted)
+func (adm *admin) reviewProposals(ctx context.Context, enacted bool) ([]Review, error) {
+	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) ([]Review, error) {
+		a, err := adm.agenda(ctx, v, enacted)
 		if err != nil {
 			return nil, err
 		}
 		all := a.review(ctx, a.proposals)
 		if a.Config.RulesVersion >= rules.AuditSince {
-			c.describeFromTrail(ctx, a, all)
+			adm.describeFromTrail(ctx, a, all)
 		}
 		return all, nil
 	})
@@ -61,18 +60,18 @@ type agenda struct {
 }
 
 // agenda asks the replicas for their proposals. If enacted is set, it includes those that have already taken effect.
-func (c *Client) agenda(ctx context.Context, v *clusterview.View, enacted bool) (*agenda, error) {
+func (adm *admin) agenda(ctx context.Context, v *clusterview.View, enacted bool) (*agenda, error) {
 	m, err := confirmedMembers(ctx, v)
 	if err != nil {
 		return nil, err
 	}
-	a := &agenda{members: m, view: v, formerIDs: c.o.FormerIDs}
+	a := &agenda{members: m, view: v, formerIDs: adm.o.FormerIDs}
 	if m.Config.RulesVersion == 0 { // Version 0 has no proposals.
 		return a, nil
 	}
 	ctx, cancel := clusterview.WithTrips(ctx, listTimeout, 2*clusterview.AskTrips, v.Dialer.Pool.RoundTrip)
 	defer cancel()
-	a.proposals, err = c.Proposals(ctx, enacted)
+	a.proposals, err = adm.proposals(ctx, enacted)
 	for i, x := range a.proposals {
 		// The agreed time stands still in an idle cluster, so the replicas may not have noticed the expiry.
 		if x.State == ProposalOpen && time.Now().After(x.Expires) {
@@ -148,16 +147,10 @@ func grantsOf(ctx context.Context, v *clusterview.View) grantSource {
 	return sync.OnceValues(func() ([]GrantInfo, error) { return askGrants(ctx, v) })
 }
 
-// PlanApproval prepares the approval of a proposal, which [Plan.Proposal] describes. Read that description first,
-// because an approval cannot be taken back. The plan is unneeded if the proposal has already taken effect. If there is
-// no such proposal, the error is a [*RejectedError].
-//
-// PlanApproval repeats the checks of [Client.PlanEdit], because they depend on the state of the replicas, and because
-// the author may have skipped them.
-func (c *Client) PlanApproval(ctx context.Context, id ProposalID, force bool) (*Plan, error) {
-	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
+func (adm *admin) planApproval(ctx context.Context, id ProposalID, force bool) (*Plan, error) {
+	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
 		return patiently(ctx, func() (*Plan, error) {
-			a, err := c.agenda(ctx, v, true)
+			a, err := adm.agenda(ctx, v, true)
 			if err != nil {
 				return nil, err
 			}

@@ -30,10 +30,8 @@ type SpaceInfo struct {
 	Used int `json:"used_bytes"`
 }
 
-// Spaces returns the spaces on which a quorum of the replicas agrees, sorted by prefix. If the client has a key, it
-// needs [RightRead].
-func (c *Client) Spaces(ctx context.Context) ([]SpaceInfo, error) {
-	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) ([]SpaceInfo, error) {
+func (adm *admin) spaces(ctx context.Context) ([]SpaceInfo, error) {
+	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) ([]SpaceInfo, error) {
 		if err := v.Confirm(ctx); err != nil {
 			return nil, cmp.Or(needQuorum(v), err)
 		}
@@ -93,15 +91,13 @@ func askSpaces(ctx context.Context, v *clusterview.View, firstPrefix string) ([]
 	}
 }
 
-// PlanSpace prepares to create or replace the space with the prefix of s or, if s has no writers, to remove it. Only a
-// key that is listed under admins can apply the plan.
-func (c *Client) PlanSpace(ctx context.Context, s Space) (*Plan, error) {
+func (adm *admin) planSpace(ctx context.Context, s Space) (*Plan, error) {
 	op := (*request.Space)(&s).AppendOp(nil)
 	canonical, err := request.ParseSpace(op)
 	if err != nil {
 		return nil, markedError{err, ErrInvalid}
 	}
-	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
+	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
 		return patiently(ctx, func() (*Plan, error) {
 			m, err := confirmedMembers(ctx, v)
 			if err != nil {

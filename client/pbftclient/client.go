@@ -135,8 +135,8 @@ type Client struct {
 	// Files. The name of a file begins with its subject. A request passes through submit_*.go, session*.go, conn*.go
 	// and reply_*.go, and retry*.go decides when and where to send it again. Reads are in read*.go, outcome queries in
 	// outcome*.go, receipts in receipt*.go, and the feeds in follow*.go. cluster_*.go tracks the members and the
-	// limits, and asks all replicas at once on behalf of admin_*.go and status*.go. client*.go sets the client up,
-	// and errors.go declares its errors.
+	// limits, and asks all replicas at once. Administration and status are the job of the type admin, in admin*.go.
+	// client*.go sets the client up and passes calls on to its parts, and errors.go declares its errors.
 
 	clientPart // the API for the rest of this module; see client_private.go
 
@@ -152,6 +152,7 @@ type Client struct {
 	asking  chan struct{} // a semaphore that limits the concurrent calls of nextNumber
 	waiters sync.Pool     // idle *waiter values
 	feeds   *feed.Hub     // serves the followers; it has a lock of its own
+	admin   admin         // inspects and administers the cluster
 
 	retryLoop  retryLoop
 	lastSigned atomic.Pointer[signedGroup] // see signExternally
@@ -206,6 +207,7 @@ func New(o Options) (*Client, error) {
 	private.Set[private.Client](c, privateClient{c})
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.feeds = feed.NewHub(c.ctx, feedSource{c}, ErrClosed)
+	c.admin = admin{o: &c.o, cluster: c, ids: c}
 	c.know(known)
 	c.confirm = confirmation{wake: make(chan struct{}, 1), wanted: c.membersCanChange()}
 	for i := range o.Replicas {

@@ -53,13 +53,16 @@ func (o *Options) checkSigner() error {
 // external reports whether the client's key is outside this process, so that signing may block or fail.
 func (o *Options) external() bool { return o.Key == nil && o.Signer != nil }
 
+// ownKey returns the client's public key. The client must have a key.
+func (o *Options) ownKey() request.Key { return request.Key(o.Signer.Public().(ed25519.PublicKey)) }
+
 // secret returns bytes that depend only on the client's key, and that no other party can predict. For an external key,
 // they are a signature that is never sent, since Ed25519 is deterministic.
-func (c *Client) secret(ctx context.Context) ([]byte, error) {
-	if c.o.external() {
-		return identity.Sign(ctx, c.o.Signer, []byte("pbft1/secret\x00"))
+func (o *Options) secret(ctx context.Context) ([]byte, error) {
+	if o.external() {
+		return identity.Sign(ctx, o.Signer, []byte("pbft1/secret\x00"))
 	}
-	return c.o.Key.Seed(), nil
+	return o.Key.Seed(), nil
 }
 
 // detach copies the frame's operations, because their callers may modify them once the client's mutex is released.

@@ -39,16 +39,12 @@ func (c *Client) openView(ctx context.Context) (_ context.Context, v *clustervie
 	}, nil
 }
 
-// withView calls f with a view of the cluster. See openView.
-func withView[T any](
-	ctx context.Context, c *Client, f func(context.Context, *clusterview.View) (T, error),
-) (none T, err error) {
-	ctx, v, done, err := c.openView(ctx)
-	if err != nil {
-		return none, err
-	}
-	defer done()
-	return f(ctx, v)
+// resolveAnew asks the cluster for its members and settings, and leaves what the client knows as it is.
+func (c *Client) resolveAnew(ctx context.Context) (membership.Resolution, error) {
+	c.mu.Lock()
+	known := c.known
+	c.mu.Unlock()
+	return membership.Resolver{Dialer: c.dialer(), Grace: c.o.Retry}.Resolve(ctx, known)
 }
 
 // votersView returns a view of the current voters, or errUnsent if the client is closed. It borrows the connections of

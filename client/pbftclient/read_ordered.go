@@ -91,7 +91,7 @@ func (s *Session) underReadersID(ctx context.Context, order func(*Session) (Resu
 	// All programs with this name share the id, so that it counts only once against their quota.
 	owner := request.NameOf(s.id)
 	if owner == request.AdminClient {
-		owner = request.AdminID(c.ownKey())
+		owner = request.AdminID(c.o.ownKey())
 	}
 	shared, err := c.Session(owner + readsSuffix)
 	if err == nil {

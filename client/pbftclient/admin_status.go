@@ -86,11 +86,9 @@ type ReplicaStatus struct {
 // catchUpPause is how long a replica that trails the others gets to catch up before that counts as a problem.
 const catchUpPause = 100 * time.Millisecond
 
-// Status asks every member for its status, and compares the answers. If the client has a key, it needs [RightRead].
-//
-// Status works without a quorum. Replicas that do not answer are reported in the result, and do not cause an error.
-// Status waits about five seconds for each replica, or until the deadline of ctx if that comes first.
-func (c *Client) Status(ctx context.Context) (*Status, error) { return withView(ctx, c, askStatus) }
+func (adm *admin) status(ctx context.Context) (*Status, error) {
+	return withView(ctx, adm.cluster, askStatus)
+}
 
 func askStatus(ctx context.Context, v *clusterview.View) (*Status, error) {
 	resolving := ctx
@@ -187,17 +185,11 @@ const healthPause = 250 * time.Millisecond
 // ErrUnhealthy means that [Client.WaitHealthy] gave up while the cluster still had problems.
 var ErrUnhealthy = errors.New("the cluster is not healthy")
 
-// WaitHealthy polls the status until [Status.Healthy] reports true, and returns that status. If the deadline of ctx
-// passes first, it returns the last status together with an error that matches [ErrUnhealthy] and lists the problems.
-// Warnings do not delay it, and appear only in the status.
-//
-// If a quorum refuses to show its status to the client's key, waiting would not help. WaitHealthy then returns at once,
-// with an error that matches [ErrRefused].
-func (c *Client) WaitHealthy(ctx context.Context) (*Status, error) {
+func (adm *admin) waitHealthy(ctx context.Context) (*Status, error) {
 	deadline, limited := ctx.Deadline()
 	var last *Status
 	for {
-		s, err := c.Status(ctx)
+		s, err := adm.status(ctx)
 		if err != nil || s.Healthy() {
 			return s, err
 		}

@@ -1,0 +1,38 @@
+package pbftclient
+
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/membership"
+)
+
+// A standing is what the client has learned about the position of its key in the cluster.
+type standing struct {
+	version  uint64 // version is the latest rules_version.
+	unowned  bool   // unowned is set if that version is known to be 0, under which no id belongs to a single key.
+	listed   bool   // listed is set if the key is listed under admins.
+	several  bool   // several is set if admin_quorum is above 1.
+	readOnly bool   // readOnly is set if the key was last found to lack RightSubmit.
+}
+
+func (c *Client) standing() standing {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.confirm.standing
+}
+
+// noteAdmins updates the client's standing. found must have been confirmed by a quorum.
+func (c *Client) noteAdmins(found membership.Resolution) {
+	if c.o.Signer == nil {
+		return
+	}
+	latest, err := found.Latest()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	x := &c.confirm.standing
+	x.several = found.SeveralAdmins()
+	if err == nil {
+		x.version, x.listed = latest.Config.RulesVersion, slices.Contains(latest.Config.Admins, publicKey(c.o.Signer))
+		x.unowned = x.version == 0
+	}
+}
