@@ -3,19 +3,19 @@
 // original client.
 //
 // Each subcommand is a method of program that returns a cobra command. Most of them run with a cluster, which knows the
-// members and holds the connections to them. The files are organised as follows:
+// members and holds the connections to them. The name of a command's file begins with its group in the help:
+//   - requests_*.go: submitting, reading and signing requests, their outcomes and proofs, and client ids.
+//   - keys_*.go: this client's key, tokens, certificates, grants and spaces.
+//   - members_*.go: organisations, members and proposals, and updating the configuration file after a change.
+//   - operate_*.go: the status, the web page, handovers, backups and benchmarks.
+//   - audit_*.go: the audit trail, the history, receipts and evidence.
+//   - proxy_*.go: serve, with or without --etcd, and bump-revision.
+//   - original_*.go: the original client, which has no subcommand.
+//
+// All groups share the files without a prefix:
 //   - main.go, flags.go, timeout.go, output.go: the root command, shared flags, exit codes, timeouts and output.
-//   - cluster.go, resolve.go, ask.go, identity.go, operator.go: finding the current members, querying them, and this
-//     client's key.
-//   - submit.go, get.go, sign.go, outcome.go, receipt.go, verify.go: requests and their receipts.
-//   - status*.go, watch.go, dump*.go: inspecting the cluster.
-//   - admin.go, grant.go, proposals.go, approve.go, audit.go: grants, proposals and the audit trail.
-//   - member*.go, change.go, editfile.go, owner_*.go: changing the members, and updating the configuration file.
-//   - backup*.go: taking and verifying backups.
-//   - handover.go, certs.go, token.go, ids.go, serve.go, ui.go: the commands of the same names.
-//   - etcd.go: serve --etcd and bump-revision.
-//   - bench.go: the bench command, a thin wrapper around package bench.
-//   - messages.go, post.go, replies.go: the original client.
+//   - cluster.go, resolve.go, ask.go: finding the current members, and querying them.
+//   - admin.go, change.go: the administrator's client, and carrying out or rehearsing a change.
 //
 // This package is an implementation detail of the pbft command, not a supported API.
 package pbft
