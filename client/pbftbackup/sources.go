@@ -129,8 +129,9 @@ func (j *job) stableStates(ctx context.Context) (at sources, err error) {
 	// If no quorum has answered, the highest claim is the only evidence available.
 	var covered bool
 	at.reached, covered = j.Voters().Covering(progress)
-	for i := range j.Voters().All() {
-		if n, _ := progress(i); !covered {
+	if !covered {
+		for i := range j.Voters().All() {
+			n, _ := progress(i)
 			at.reached = max(at.reached, n)
 		}
 	}

@@ -32,7 +32,8 @@ type supplier struct {
 // seek returns the record of batch n if the page has it, and discards the earlier ones.
 func (s *supplier) seek(c crypto.ClusterID, n uint64) *archive.Record {
 	for s.head == nil || s.head.Header.N < n {
-		if s.head = nil; s.rest.Len() > 0 {
+		s.head = nil
+		if s.rest.Len() > 0 {
 			s.head, _ = archive.ReadRecord(&s.rest, c) // A page ends at a record that is malformed or cut short.
 		}
 		if s.head == nil {
@@ -115,7 +116,8 @@ func (w *witnesses) readPage(ctx context.Context, i int, span archive.Range) boo
 		for err == nil {
 			var part *pbftv1.ReadHistoryResponse
 			part, err = stream.Recv()
-			if page = append(page, part.GetData()...); len(page) > maxPage {
+			page = append(page, part.GetData()...)
+			if len(page) > maxPage {
 				return nil, errors.New("it sends more than a page of the history can hold")
 			}
 		}

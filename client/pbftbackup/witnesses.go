@@ -112,7 +112,8 @@ func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error)
 		began := time.Now()
 		select {
 		case a := <-w.answers:
-			if w.busy = w.busy.Without(a.Replica); a.Err != nil {
+			w.busy = w.busy.Without(a.Replica)
+			if a.Err != nil {
 				w.fail(a.Replica, a.Err)
 			} else {
 				w.Latest[a.Replica] = a.Value
@@ -131,7 +132,8 @@ func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error)
 func (w *witnesses) charge(late agree.Set, d time.Duration) {
 	w.began = w.began.Add(d)
 	for i := range late.All() {
-		if w.delays[i] += d; w.delays[i] > attestPatience+slowdown*time.Since(w.began) {
+		w.delays[i] += d
+		if w.delays[i] > attestPatience+slowdown*time.Since(w.began) {
 			w.fail(i, fmt.Errorf("it has kept the backup waiting for %v", w.delays[i].Round(time.Second)))
 		}
 	}

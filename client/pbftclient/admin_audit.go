@@ -209,7 +209,8 @@ func (adm *admin) describeFromTrail(ctx context.Context, a *agenda, all []Review
 				r.Changes = append(r.Changes, "set "+d.String())
 			}
 		}
-		if delete(missing, act.Proposal); err != nil || len(missing) == 0 {
+		delete(missing, act.Proposal)
+		if err != nil || len(missing) == 0 {
 			return
 		}
 	}

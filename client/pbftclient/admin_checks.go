@@ -61,7 +61,8 @@ func (m *members) checkSupport(next *config.Config, force bool) error {
 		}
 		return why == ""
 	})
-	switch list := strings.Join(lacking, "; "); {
+	list := strings.Join(lacking, "; ")
+	switch {
 	case len(lacking) == 0, force && voters.Decide(supporting):
 		return nil
 	case voters.Decide(supporting):

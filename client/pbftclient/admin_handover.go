@@ -58,7 +58,8 @@ func handoverError(old Lead, err error) error {
 	because := func(why string) error {
 		return fmt.Errorf("replica %d, the primary, does not hand over: %s", old.Primary, why)
 	}
-	switch why := clusterview.Describe(err); status.Code(err) {
+	why := clusterview.Describe(err)
+	switch status.Code(err) {
 	case codes.DeadlineExceeded, codes.Canceled:
 		return errNoNewView(old)
 	case codes.Unimplemented:

@@ -55,14 +55,16 @@ func AddReplicaTo(organisation, addr, key string, peerPort int) Edit {
 // readNewcomer returns the description of an organisation that has nothing in common with the members of c.
 func readNewcomer(text []byte, name string, c *config.Config) (*founding.Description, error) {
 	all, err := founding.Read("the file", text)
-	if all = founding.Merge(all); err != nil {
+	if err != nil {
 		return nil, markedError{err, ErrInvalid}
 	}
+	all = founding.Merge(all)
 	d, owners, keys := all[0], founding.Owners(c), slices.Clone(c.Admins)
 	for _, n := range c.Nodes {
 		keys = append(keys, n.Key)
 	}
-	switch d.Name = cmp.Or(d.Name, name); {
+	d.Name = cmp.Or(d.Name, name)
+	switch {
 	case len(all) > 1:
 		return nil, invalidf("the file has %d descriptions: save the newcomer's alone", len(all))
 	case d.Name == "":

@@ -146,7 +146,8 @@ func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (
 		p.Unneeded = true
 		return p, nil
 	}
-	if p.After = founding.Final(&next); !slices.Equal(p.After.Nodes, next.Nodes) {
+	p.After = founding.Final(&next)
+	if !slices.Equal(p.After.Nodes, next.Nodes) {
 		err = m.checkRemaining(&next)
 	}
 	if err := cmp.Or(err, m.checkSupport(p.After, force)); err != nil {

@@ -262,7 +262,8 @@ func decodeProposal(x *pbftv1.AdminProposal) (Proposal, error) {
 		Rejections: x.GetRejections(), Rationale: op.Reason, Organisation: op.Organisation,
 	}
 	p.Expires = p.Created.Add(rules.ProposalLifetime)
-	if p.Space = (*Space)(op.Space); op.Change == nil && op.Space == nil {
+	p.Space = (*Space)(op.Space)
+	if op.Change == nil && op.Space == nil {
 		p.Grant = &op.Grant
 	}
 	if p.State == ProposalEnacted {

@@ -38,7 +38,8 @@ func (o *Options) checkSigner() error {
 		return nil
 	}
 	var inMemory bool
-	if o.Key, inMemory = o.Signer.(ed25519.PrivateKey); inMemory && len(o.Key) != ed25519.PrivateKeySize {
+	o.Key, inMemory = o.Signer.(ed25519.PrivateKey)
+	if inMemory && len(o.Key) != ed25519.PrivateKeySize {
 		return fmt.Errorf("pbftclient: a private key must have %d bytes, got %d", ed25519.PrivateKeySize, len(o.Key))
 	}
 	if public, _ := o.Signer.Public().(ed25519.PublicKey); len(public) != ed25519.PublicKeySize {

@@ -147,8 +147,8 @@ func (c *Client) subscribe(now int64) {
 			tickets = append(tickets, wire.Ticket{Replica: i, Ticket: k.info.Ticket})
 		}
 	}
-	if s := &c.streams; len(tickets) > 0 && 1+len(tickets) >= c.quorum() {
-		*s = streams{phase: entering, since: now, through: through, tickets: tickets, hold: s.hold}
+	if len(tickets) > 0 && 1+len(tickets) >= c.quorum() {
+		c.streams = streams{phase: entering, since: now, through: through, tickets: tickets, hold: c.streams.hold}
 		c.reopen(through)
 	}
 }

@@ -36,7 +36,8 @@ func (c *Client) relay(
 	v.Patience += clusterview.AskTimeout // A call may wait for the next batch, or for a new view.
 	// One replica's chain would be of no use, because the part that precedes this client's file cannot be verified.
 	after := q.GetProofsAfter()
-	if q.ProofsAfter = math.MaxUint64; submit != nil {
+	q.ProofsAfter = math.MaxUint64
+	if submit != nil {
 		submit.ProofsAfter = &q.ProofsAfter
 	}
 	x, err := firstProof(ctx, v, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {

@@ -81,7 +81,8 @@ func scarceHistory(c *Cluster) Problem {
 		for i := range c.Voters.All() {
 			x := c.Claim(i)
 			lacks := wanted.of(x).Minus(list.of(x)).Intersect(some.Minus(enough))
-			if few = few.Union(lacks); archive.Part(part) != archive.Events { // Scarce events are not fetched by themselves.
+			few = few.Union(lacks)
+			if archive.Part(part) != archive.Events { // Scarce events are not fetched by themselves.
 				pending = pending.Union(lacks.Minus(unverified.of(x)))
 			}
 		}
@@ -90,7 +91,8 @@ func scarceHistory(c *Cluster) Problem {
 	}
 	const text = "a part of the history (batches %s) has fewer than the %d copies that clients need, " +
 		"and is reported only by %s; "
-	switch need := c.Voters.Witnesses(); {
+	need := c.Voters.Witnesses()
+	switch {
 	case len(pending) > 0:
 		return problem("scarce_history", text+"replace no disk until the others have copied it", scarce, need,
 			Names(holders))

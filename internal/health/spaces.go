@@ -14,7 +14,8 @@ func quotaNearlyFull(c *Cluster) Problem {
 	for i := range c.Voters.All() {
 		prefixes := c.Claim(i).GetNearlyFullSpaces()
 		for _, prefix := range prefixes[:min(len(prefixes), rules.MaxSpaces)] { // Only a liar lists more.
-			if witnesses[prefix] = witnesses[prefix].With(i); c.Voters.Vouch(witnesses[prefix]) {
+			witnesses[prefix] = witnesses[prefix].With(i)
+			if c.Voters.Vouch(witnesses[prefix]) {
 				full = append(full, prefix)
 			}
 		}

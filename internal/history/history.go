@@ -207,7 +207,8 @@ func (x *reading) advance() error {
 		}
 		var requests []*pbftv1.DumpEntry
 		for i := range holders.All() {
-			if s := x.sources[i]; tally.Saying(agreed).Has(i) {
+			s := x.sources[i]
+			if tally.Saying(agreed).Has(i) {
 				requests = s.batch(x.Next)
 			} else {
 				s.out, x.Liars = true, x.Liars.With(i)

@@ -185,7 +185,8 @@ func (g *GroupView) hasOp(matches func(kind Kind, code byte) bool) bool {
 }
 
 func codeOf(op []byte) byte {
-	if _, op = cutNote(op); len(op) == 0 {
+	_, op = cutNote(op)
+	if len(op) == 0 {
 		return 0
 	}
 	return op[0]

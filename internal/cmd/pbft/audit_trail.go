@@ -107,7 +107,8 @@ func actText(a *pbftclient.Act) string {
 	if a.Reason != "" {
 		lines = append(lines, fmt.Sprintf("the author's reason: %q", a.Reason))
 	}
-	switch by := owners.Label(a.By); {
+	by := owners.Label(a.By)
+	switch {
 	case a.Holder != "":
 		lines = append(lines, fmt.Sprintf("done by %+q, a holder of the admin right, with the key %s", a.Holder, by))
 	case a.Proposal != "":

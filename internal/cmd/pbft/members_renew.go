@@ -92,7 +92,8 @@ func (p *program) awaitNewcomer(ctx context.Context, c *cluster, before *config.
 		if err != nil || latest == nil || len(latest.Config.Joining) > 0 {
 			continue
 		}
-		if lacking = p.renewCertificates(ctx, c, latest.Config); lacking == nil {
+		lacking = p.renewCertificates(ctx, c, latest.Config)
+		if lacking == nil {
 			c.own = nil // Read the file again, since it has changed.
 			if err := c.load(&p.options); err != nil {
 				return err
