@@ -19,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // Options describe the cluster and the client's own identity. [FromConfig] fills in the description of the cluster.
@@ -209,7 +210,7 @@ func New(o Options) (*Client, error) {
 	c.feeds = feed.NewHub(c.ctx, feedSource{c}, ErrClosed)
 	c.admin = admin{o: &c.o, cluster: c, ids: c}
 	c.know(known)
-	c.confirm = confirmation{wake: make(chan struct{}, 1), wanted: c.membersCanChange()}
+	c.confirm = confirmation{wake: wait.NewBell(), wanted: c.membersCanChange()}
 	for i := range o.Replicas {
 		k, err := newConn(c, c.endpoint(i))
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // Matching replies from f+1 replicas prove a result only if those replicas are still members. If the members
@@ -32,7 +33,7 @@ const (
 // confirmation is the state of trackMembers, the goroutine that follows changes of the cluster's members. It is guarded
 // by the client's mutex.
 type confirmation struct {
-	wake      chan struct{}
+	wake      wait.Bell
 	rounds    uint64 // rounds is the number of rounds that have begun.
 	confirmed uint64 // confirmed is the number of rounds that have ended with a confirmation.
 	wanted    bool   // wanted is set if a call needs a new round.
@@ -57,12 +58,7 @@ func (c *Client) confirmations() uint64 {
 }
 
 // confirmSoon wakes trackMembers, which checks whether another round is needed.
-func (c *Client) confirmSoon() {
-	select {
-	case c.confirm.wake <- struct{}{}:
-	default:
-	}
-}
+func (c *Client) confirmSoon() { c.confirm.wake.Ring() }
 
 // ahead returns the voters that claim to be in a later epoch than the client.
 func (c *Client) ahead() agree.Set {

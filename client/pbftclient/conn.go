@@ -18,6 +18,7 @@ import (
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/voucher"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -44,7 +45,7 @@ type conn struct {
 	index int
 	key   string           // the replica's public key, or "" if it has none
 	grpc  *membership.Link // nil if the replica was removed or has no vote
-	wake  chan struct{}    // wakes the sender
+	wake  wait.Bell        // wakes the sender
 	ctx   context.Context  //nolint:containedctx // it ends the goroutines when the conn is replaced
 	end   context.CancelFunc
 
@@ -113,7 +114,7 @@ type blockDigest struct {
 }
 
 func newConn(c *Client, e membership.Endpoint) (*conn, error) {
-	k := &conn{c: c, index: e.Index, key: e.Key, wake: make(chan struct{}, 1)}
+	k := &conn{c: c, index: e.Index, key: e.Key, wake: wait.NewBell()}
 	if e.Addrs != nil {
 		var err error
 		k.addr = e.Addrs[0]
@@ -146,17 +147,12 @@ func (k *conn) start() {
 }
 
 // wakeUp wakes the sender. It never blocks.
-func (k *conn) wakeUp() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
-}
+func (k *conn) wakeUp() { k.wake.Ring() }
 
 // run opens one stream after another, until the client is closed or the conn is replaced.
 func (k *conn) run() {
 	defer func() { _ = k.grpc.Close() }() // the error does not matter
-	pause := redialFirst
+	backoff := wait.Backoff{First: redialFirst, Max: redialMost}
 	for {
 		began := time.Now()
 		if resume := k.down(k.stream()); resume != nil {
@@ -170,10 +166,10 @@ func (k *conn) run() {
 			return
 		}
 		if time.Since(began) > redialMost {
-			pause = redialFirst
+			backoff.Reset()
 		}
+		pause := backoff.Next()
 		k.backOff(pause/2 + rand.N(pause/2+1))
-		pause = min(2*pause, redialMost)
 	}
 }
 

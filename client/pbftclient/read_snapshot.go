@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"iter"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // A Snapshot is the result of a read as of the end of one batch.
@@ -59,7 +61,8 @@ func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
 // answer, the error matches [ErrNoAnswer].
 func (s *Session) ReadAt(ctx context.Context, n uint64, op []byte) (Snapshot, error) {
 	goal := readGoal{kind: givenBatch, at: n}
-	for pause := firstReadPause; ; pause = min(2*pause, maxReadPause) {
+	backoff := wait.Backoff{First: firstReadPause, Max: maxReadPause}
+	for {
 		began := time.Now()
 		got, err := s.readOnce(ctx, op, goal)
 		if errors.Is(err, errForgotten) {
@@ -69,7 +72,7 @@ func (s *Session) ReadAt(ctx context.Context, n uint64, op []byte) (Snapshot, er
 			return got, err
 		}
 		goal.slack = min(goal.slack+time.Since(began), maxReadSlack)
-		if err := s.c.pause(ctx, pause); err != nil {
+		if err := s.c.pause(ctx, backoff.Next()); err != nil {
 			return Snapshot{}, fmt.Errorf("%w: too few replicas have answered as of batch %d: %w", ErrNotSent, n, err)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -29,7 +30,7 @@ func settled(t testing.TB, n int) (*Client, *Session) {
 	c.ctx, c.cancel = context.WithCancel(t.Context())
 	t.Cleanup(c.cancel)
 	for i, addr := range o.Replicas {
-		k := &conn{c: c, index: i, addr: addr, wake: make(chan struct{}, 1), up: true, cancel: func() {}}
+		k := &conn{c: c, index: i, addr: addr, wake: wait.NewBell(), up: true, cancel: func() {}}
 		c.conns = append(c.conns, k)
 	}
 	s := c.session("me")

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -23,23 +24,18 @@ const (
 
 // A retryLoop holds the signals that pace the goroutine which checks the pending calls (see Client.runRetryLoop).
 type retryLoop struct {
-	woken    chan struct{} // woken starts the loop if it is idle.
-	hurried  chan struct{} // hurried cuts a long wait short.
-	contexts atomic.Bool   // contexts is set once Start has been called with a context that can end.
-	longWait bool          // longWait is set while the loop waits for longCheckInterval. The client's mutex guards it.
+	woken    wait.Bell   // woken starts the loop if it is idle.
+	hurried  wait.Bell   // hurried cuts a long wait short.
+	contexts atomic.Bool // contexts is set once Start has been called with a context that can end.
+	longWait bool        // longWait is set while the loop waits for longCheckInterval. The client's mutex guards it.
 }
 
 func newRetryLoop() retryLoop {
-	return retryLoop{woken: make(chan struct{}, 1), hurried: make(chan struct{}, 1)}
+	return retryLoop{woken: wait.NewBell(), hurried: wait.NewBell()}
 }
 
 // wake starts the loop if it is idle. It never blocks.
-func (l *retryLoop) wake() {
-	select {
-	case l.woken <- struct{}{}:
-	default:
-	}
-}
+func (l *retryLoop) wake() { l.woken.Ring() }
 
 // hurry ends the loop's wait if it is waiting for longCheckInterval. The client's mutex must be held.
 func (l *retryLoop) hurry() {
@@ -47,10 +43,7 @@ func (l *retryLoop) hurry() {
 		return
 	}
 	l.longWait = false
-	select {
-	case l.hurried <- struct{}{}:
-	default:
-	}
+	l.hurried.Ring()
 }
 
 // watchContexts keeps the retry loop at its short interval from now on. Start calls it for a context that can

@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // A program holds a client id by keeping a session for that id open on its streams. To claim an id, the program opens a
@@ -57,7 +58,8 @@ func (c *Client) Claim(ctx context.Context, prefix string) (s *Session, release 
 
 // claim returns a temporary session for a client id, or nil if another program uses the id.
 func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
-	for backoff := redialFirst; ; backoff = min(2*backoff, redialMost) {
+	backoff := wait.Backoff{First: redialFirst, Max: redialMost}
+	for {
 		session := random()
 		free, err := c.isFree(ctx, id, session, nil)
 		if err != nil || !free {
@@ -73,7 +75,8 @@ func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 		}
 		trip := c.unclaim(s)
 		if err == nil { // Another program is trying too. Retry the same id later, since both may give it up now.
-			err = c.pause(ctx, backoff+2*trip+rand.N(4*(backoff+trip)))
+			pause := backoff.Next()
+			err = c.pause(ctx, pause+2*trip+rand.N(4*(pause+trip)))
 		}
 		if err != nil {
 			return nil, err

@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 const (
@@ -105,7 +106,8 @@ func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
 	case <-ctx.Done():
 		return 0, c.notAsked(ctx)
 	}
-	for pause, doubts := redialFirst, 0; ; pause = min(2*pause, redialMost) {
+	backoff := wait.Backoff{First: redialFirst, Max: redialMost}
+	for doubts := 0; ; {
 		numbers, voters, err := c.askNext(ctx, id)
 		if err == nil {
 			err = c.awaitLimits(ctx)
@@ -121,7 +123,7 @@ func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
 			doubts++
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff.Next()):
 		case <-ctx.Done():
 			return 0, c.notAsked(ctx)
 		case <-c.ctx.Done():

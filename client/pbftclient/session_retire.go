@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // ErrStillCounted means that [Client.RetireID] has retired a client id, but that the id still counts towards the limit
@@ -107,7 +108,8 @@ func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.
 		}
 		return s
 	}
-	for backoff := redialFirst; ; backoff = min(2*backoff, time.Second) {
+	backoff := wait.Backoff{First: redialFirst, Max: time.Second}
+	for {
 		v, err := c.votersView()
 		if err != nil {
 			return nil, err
@@ -122,7 +124,7 @@ func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.
 		case v.Voters().Decide(d.Failed(clusterview.Denied)):
 			return nil, &RefusedError{Reason: "UNAUTHENTICATED", Message: d.Error()}
 		}
-		if cause := c.pause(ctx, backoff); cause != nil {
+		if cause := c.pause(ctx, backoff.Next()); cause != nil {
 			return nil, fmt.Errorf("%w: %w: %w", ErrNotSent, cause, d)
 		}
 	}

@@ -53,7 +53,8 @@ func keepStreaming(
 	ctx context.Context, src Source, m Members, replica int, kind Kind, start func() Position, deliver func(report) bool,
 ) {
 	var next Position
-	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, maxPause) {
+	backoff := wait.Backoff{First: firstPause, Max: maxPause}
+	for ctx.Err() == nil {
 		if wanted := start(); next.Before(wanted) {
 			next = wanted
 		}
@@ -63,7 +64,7 @@ func keepStreaming(
 			return deliver(report{replica: replica, page: &p})
 		})
 		if next != from {
-			pause = firstPause / 2
+			backoff.Reset()
 		}
 		if err == nil || errors.Is(err, io.EOF) && next != from {
 			continue
@@ -71,7 +72,7 @@ func keepStreaming(
 		if !deliver(report{replica: replica, err: err}) {
 			return
 		}
-		wait.Sleep(ctx, pause)
+		backoff.Sleep(ctx)
 	}
 }
 

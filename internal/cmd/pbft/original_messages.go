@@ -109,7 +109,8 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 	data := strconv.FormatUint(number, 10)
 	agreed := m.tally.start(number, data)
 	var refusals agree.Tally[int]
-	target, failures, pause := 0, 0, firstPause
+	target, failures := 0, 0
+	backoff := wait.Backoff{First: firstPause, Max: maxPause}
 	for {
 		word, err := m.try(ctx, target, number, data, agreed)
 		if err == nil {
@@ -138,13 +139,12 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 			failures, target = 0, (target+1)%m.c.n()
 		}
 		if errors.Is(err, errNoQuorum) {
-			pause = firstPause // The attempt itself has already waited long enough.
+			backoff.Reset() // The attempt itself has already waited long enough.
 			continue
 		}
-		if !wait.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx) {
 			return context.Cause(ctx)
 		}
-		pause = min(2*pause, maxPause)
 	}
 }
 
