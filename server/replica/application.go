@@ -2,73 +2,13 @@ package replica
 
 import (
 	"fmt"
-	"runtime"
-	"strings"
+	"log/slog"
+	"runtime/debug"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
-
-// application wraps the state machine for the executor. It times the batch that is being applied, and adds the source
-// position to any panic in the application.
-type application struct {
-	statemachine.StateMachine
-	applying *stopwatch
-}
-
-func (a application) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
-	a.applying.run(true)
-	defer func() {
-		a.applying.run(false)
-		if v := recover(); v != nil {
-			panic(fmt.Sprintf("the application panicked%s in batch %d, of %d operations, after %d results: %v",
-				origin(), b.N, len(b.Ops), r.Len(), v))
-		}
-	}()
-	a.StateMachine.Apply(b, st, r)
-}
-
-// MaxVersion implements statemachine.Versioned.
-func (a application) MaxVersion() uint64 { return statemachine.MaxVersion(a.StateMachine) }
-
-// OrderedPrefixes implements statemachine.Ordered.
-func (a application) OrderedPrefixes() []string {
-	if o, ok := a.StateMachine.(statemachine.Ordered); ok {
-		return o.OrderedPrefixes()
-	}
-	return nil
-}
-
-// Restored implements statemachine.Restorer. It does nothing if the application is not a Restorer.
-func (a application) Restored(n uint64, st statemachine.State) error {
-	if r, ok := a.StateMachine.(statemachine.Restorer); ok {
-		return r.Restored(n, st)
-	}
-	return nil
-}
-
-// Read implements statemachine.Reader. It refuses the read if the application is not a Reader.
-func (a application) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
-	if r, reads := a.StateMachine.(statemachine.Reader); reads {
-		return r.Read(op, st, b)
-	}
-	return b, false
-}
-
-// origin returns " at file:line" for the statement that panicked, or "" if there is none. It must be called from a
-// deferred function, while the panicking frames are still on the stack.
-func origin() string {
-	pcs := make([]uintptr, 32)
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(1, pcs)])
-	panicked := false
-	for f, more := frames.Next(); more; f, more = frames.Next() {
-		if panicked && !strings.HasPrefix(f.Function, "runtime.") {
-			return fmt.Sprintf(" at %s:%d", f.File, f.Line)
-		}
-		panicked = panicked || f.Function == "runtime.gopanic"
-	}
-	return ""
-}
 
 // CheckStateMachine returns an error unless name is one of the built-in applications. A program that sets
 // Options.StateMachine does not need to call it.
@@ -77,15 +17,63 @@ func CheckStateMachine(name string) error {
 	return err
 }
 
-// stateMachine returns the program's own application after checking its methods. If own is nil, it returns a new
-// instance of the built-in application with the given name.
-func stateMachine(own statemachine.StateMachine, name string) (statemachine.StateMachine, error) {
-	if own != nil {
-		return own, apps.CheckMethods(own)
+// host wraps the application for the executor, and times each batch that it applies.
+func (r *Replica) host(sm statemachine.StateMachine) apps.Host {
+	return apps.NewHost(sm, r.applying.run)
+}
+
+// failedRead is the result of a read in which the application panicked. It is the same at all
+// replicas, so that a client accepts it. If the read were refused instead, the client would have it
+// ordered, and the same fault in Apply would stop every replica.
+const failedRead = "ERROR the application failed to answer this read"
+
+// guardedReader wraps an application so that a panic in a read does not stop the replica.
+type guardedReader struct {
+	hosted
+	log    *slog.Logger
+	logged time.Time
+}
+
+// hosted is an application with all its optional methods.
+type hosted interface {
+	statemachine.StateMachine
+	statemachine.Restorer
+	statemachine.PastReader
+	statemachine.Versioned
+	statemachine.Ordered
+
+	// CurrentApp lets the engine find the application's statemachine.SpaceMeter.
+	CurrentApp() statemachine.StateMachine
+}
+
+// Read implements statemachine.Reader.
+func (g *guardedReader) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
+	defer func() {
+		if g.report(recover()) {
+			result, ok = append(b, failedRead...), true
+		}
+	}()
+	return g.hosted.Read(op, st, b)
+}
+
+// ReadAt implements statemachine.PastReader.
+func (g *guardedReader) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
+	defer func() {
+		if g.report(recover()) {
+			result, ok = append(b, failedRead...), true
+		}
+	}()
+	return g.hosted.ReadAt(n, op, st, b)
+}
+
+// report logs the value with which a read has panicked. It returns false if there was no panic.
+func (g *guardedReader) report(panicked any) bool {
+	if panicked == nil {
+		return false
 	}
-	app, err := apps.Builtin.Find(name)
-	if err != nil {
-		return nil, err
+	if now := time.Now(); now.Sub(g.logged) >= logInterval {
+		g.logged = now
+		g.log.Error("the application panicked in a read", "panic", fmt.Sprint(panicked), "stack", string(debug.Stack()))
 	}
-	return app.New(), nil
+	return true
 }

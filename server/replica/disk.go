@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,12 +12,11 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/apps"
-	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/replica/replay"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/server/storage/file"
@@ -58,7 +56,7 @@ func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.E
 	if err != nil {
 		return nil, err
 	}
-	return execution.New(engineConfig(r.cfg, r.o.Index), &guardedReader{hosted: application{sm, &r.applying}, log: r.log})
+	return execution.New(setup.Engine(r.cfg, r.o.Index), &guardedReader{hosted: r.host(sm), log: r.log})
 }
 
 // buildDurable creates the core and the engine from the data directory. Damaged data is treated as lost: the replica
@@ -92,22 +90,21 @@ func (r *Replica) buildDurable(sm statemachine.StateMachine) (*execution.Engine,
 // openData opens a data directory and restores the core and the engine from it.
 func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *execution.Engine, err error) {
 	began := time.Now()
-	app := &recorder{application: application{sm, &r.applying},
-		limit: maxEffectSaves * protocol.SaveBytes(r.cfg.HistoryBytes)}
+	app := replay.NewRecorder(r.host(sm), maxEffectSaves*r.saveBytes())
 	d := &disk{r: r, dir: dir, past: past{app: app}}
 	r.disk = d
 	if d.store, err = storage.Open(storage.Options{
-		Dir: dir, Limits: limits(r.cfg), Logger: r.log, Failed: d.stateFailed, Nodes: r.file.Nodes,
+		Dir: dir, Limits: setup.Limits(r.cfg), Logger: r.log, Failed: d.stateFailed, Nodes: r.file.Nodes,
 		Identity: *r.identity(r.cfg), Expendable: execution.Expendable, Lost: r.fileLost,
 	}); err != nil {
 		return nil, err
 	}
-	of := engineConfig(r.cfg, r.o.Index)
+	of := setup.Engine(r.cfg, r.o.Index)
 	of.Lost, of.Refilled, of.Bodies = r.batchLost, r.historyRefilled, d.store.Bodies
 	of.Remembers = storage.Remembers(dir, r.cfg.Digest())
 	engine, loaded, err := execution.Open(of, &guardedReader{hosted: d.past.app, log: r.log}, d.store.State)
 	if err != nil {
-		return nil, stateError(dir, err)
+		return nil, setup.StateError(dir, err)
 	}
 	if err := engine.TrimHistory(); err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", dir, err)
@@ -124,7 +121,7 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 			return nil, err
 		}
 	}
-	y, err := recovery(c, c.Sign, loaded)
+	y, err := consensus.NewRecovery(c, c.Sign, loaded.Restored())
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +141,7 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 		return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), log.Close())
 	}
 	if at.Saved > loaded.N {
-		r.log.Warn(lostSave(at.Saved, loaded.N), "dir", dir)
+		r.log.Warn(setup.LostSave(at.Saved, loaded.N), "dir", dir)
 	}
 	r.core.GuardPast(engine.Committed(r.o.Index, loaded.N, loaded.N, 1))
 	if err := d.startWriting(log, loaded.N, at); err != nil {
@@ -195,19 +192,6 @@ func (d *disk) stateFailed(err error) {
 	if d.opened.Load() {
 		d.r.diskFailed(err)
 	}
-}
-
-// stateError adds the data directory to an error about the state in it. If the state differs from what was saved
-// although all checksums on disk are valid, either this program or the memory is at fault. A faulty release would
-// affect every replica at once, so such data is not set aside.
-func stateError(dir string, err error) error {
-	if !errors.Is(err, execution.ErrDamaged) {
-		return fmt.Errorf("data directory %s: %w", dir, err)
-	}
-	return fmt.Errorf("data directory %s: %w, although the disk's checksums are valid. Nothing was changed. "+
-		"If other replicas report the same, go back to the previous release and report a bug. "+
-		"Otherwise test this machine's memory, move the directory away, and start the replica, which will rejoin",
-		dir, err)
 }
 
 // diskFailed halts the replica. After a failed write or sync nothing is known about the
@@ -298,66 +282,12 @@ func (d *disk) close() {
 	}
 }
 
-// params returns the values that all replicas share. For the configuration of a later epoch, the result must equal that
-// of settledParams.
-func params(c *config.Config) message.Params {
-	all, _ := admins(c) // This call and the next cannot fail, because the configuration has been validated.
-	members, _ := memberKeys(c)
-	keys := make([][ed25519.PublicKeySize]byte, len(all))
-	for i := range all {
-		copy(keys[i][:], all[i])
-	}
-	return message.Params{
-		Cluster: c.ClusterID, Epoch: c.Epoch, N: len(c.Nodes),
-		Interval: uint64(c.CheckpointInterval), Window: uint64(c.Window()),
-		Limits: limits(c), WindowBytes: c.WindowBytes, ClientWindow: c.ClientWindow,
-		RejoinPauseUS: rules.RejoinPause.Microseconds(), MaxCachedResult: c.MaxCachedResult, ReplyBytes: c.ReplyBytes,
-		MaxClients: c.MaxClients, MaxStateBytes: c.MaxStateBytes,
-		Admins: keys, ConfigDigest: c.Digest(), Keys: members,
-		RulesVersion: c.RulesVersion, AppVersion: c.AppVersion, AdminQuorum: max(c.AdminQuorum, 1),
-		Settle: readSettings(rules.Fixed{Cluster: c.ClusterID, StateMachine: c.StateMachine,
-			ClientAuth: c.ClientAuth, Epoch: c.Epoch}),
-	}
-}
-
-// engineConfig returns the configuration of the engine.
-func engineConfig(c *config.Config, index int) execution.Config {
-	return execution.Config{
-		Params: params(c), Self: message.ReplicaID(index), Agreed: config.EncodeValues(c.Agreed()),
-		HistoryBytes: c.HistoryBytes, ResultCache: c.ResultCache, SaveBytes: protocol.SaveBytes(c.HistoryBytes),
-		HistoryKeep: int64(c.HistoryKeep), // config.All is negative, which to the engine also means "keep everything"
-	}
-}
-
 // coreConfig returns the configuration of this replica's core, including what it needs in order to rejoin.
 func (r *Replica) coreConfig(sm statemachine.StateMachine) consensus.Config {
-	c := coreConfig(r.cfg, r.o.Index)
+	c := setup.Core(r.cfg, r.o.Index)
 	r.useKey(&c, r.key)
 	c.Cheap, c.Overtakes = apps.Cheap(sm), apps.Overtakes(sm)
 	c.Nonce, c.Reconfigure = rand.Uint64()|1, r.reconfigure
 	c.File, c.Invited = config.EncodeValues(r.cfg.Shared()), r.file.ClusterState == config.Existing
 	return c
-}
-
-// coreConfig returns the part of the core's configuration that follows from c alone.
-func coreConfig(c *config.Config, index int) consensus.Config {
-	return consensus.Config{
-		Params: params(c), Self: message.ReplicaID(index), Incarnation: incarnation,
-		Pipeline: c.Pipeline, Depth: c.Depth, AutoDepth: !c.FixedDepth,
-		MaxPending: c.MaxPending, MaxPendingBytes: c.MaxPendingBytes, ClientPendingBytes: c.ClientPendingBytes,
-		MaxDriftUS: c.MaxDrift.Microseconds(), Timeout: ticks(c.ViewChangeTimeout), MaxTimeout: ticks(config.MaxTimeout),
-		SyncInterval: ticks(c.SyncInterval), RetryFirst: ticks(100 * time.Millisecond),
-		StatusBudget: c.StatusBudget, Term: uint64(c.PrimaryTerm.Microseconds() / consensus.TickUS),
-		Reconfigure: func(settings []byte) (consensus.Config, error) { // A running replica overrides this function.
-			next, err := c.WithShared(settings)
-			if err != nil {
-				return consensus.Config{}, err
-			}
-			return coreConfig(next, index), nil
-		},
-	}
-}
-
-func limits(c *config.Config) message.Limits {
-	return message.Limits{MaxBatch: c.MaxBatch, MaxBatchBytes: c.MaxBatchBytes, Signed: c.Signed()}
 }

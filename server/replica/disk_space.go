@@ -69,7 +69,7 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 // bytesToWrite returns the number of bytes that the replica may have to write even if it accepts no more requests: the
 // application's state at the next save, and the effects at shutdown. It runs on the executor.
 func (d *disk) bytesToWrite(e *execution.Engine) int {
-	return e.StateBytes() + storage.EffectsFileSize(len(d.past.app.effects), d.past.app.size)
+	return e.StateBytes() + d.past.app.FileSize()
 }
 
 // updateSpace decides whether requests are accepted. Once they are being refused, the threshold for accepting them

@@ -3,13 +3,19 @@ package replica
 import (
 	"context"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/apps"
+	"github.com/pbft-go/pbft/internal/replica/replay"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/statemachine/kv"
 	"github.com/pbft-go/pbft/server/storage"
 )
 
@@ -98,5 +104,37 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 		if yields > 1 || (yields == 1) != tt.want {
 			t.Errorf("%s: the replica stepped down %d times, which is not the expected number", name, yields)
 		}
+	}
+}
+
+func TestTheDiskReserveHasRoomForTheEffects(t *testing.T) {
+	dir := t.TempDir()
+	store, err := storage.Open(storage.Options{Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = store.Close() }()
+	if err := os.MkdirAll(filepath.Join(dir, "log"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	d := &disk{past: past{app: replay.NewRecorder(apps.NewHost(kv.New(), nil), 0)}}
+	data := make([]byte, 700<<10) // The file takes more than one write.
+	d.past.app.Load([]storage.Effects{{N: 1, Data: data}, {N: 2, Data: data}, {N: 3, Data: data}}, 0)
+	if err := store.WriteEffects(d.past.app.Effects()); err != nil {
+		t.Fatal(err)
+	}
+	if list, err := store.ReadEffects(); err != nil || len(list) != 3 {
+		t.Fatalf("ReadEffects returned %d records and error %v, want 3 records", len(list), err)
+	}
+	info, err := os.Stat(filepath.Join(dir, "log", "effects"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	e, err := execution.New(execution.Config{Params: message.Params{ClientWindow: 64, MaxClients: 1}}, kv.New())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := d.bytesToWrite(e); int64(got) != info.Size() {
+		t.Errorf("%d bytes are reserved for a file of %d", got, info.Size())
 	}
 }

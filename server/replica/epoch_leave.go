@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/storage"
 )
@@ -77,7 +78,7 @@ func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
 	depart := func(final bool, why error) *departure {
 		d := &departure{error: why, epoch: epoch, final: final, idle: r.disk != nil && r.disk.founding.joined.Load() == 0}
 		if r.key != nil {
-			d.key = publicLine(r.key)
+			d.key = setup.PublicLine(r.key)
 		}
 		return d
 	}

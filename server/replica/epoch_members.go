@@ -10,6 +10,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/dissent"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/transport"
@@ -41,17 +42,7 @@ func (r *Replica) epochConfig() *epochConfig {
 
 // first returns the configuration of the epoch that the data began with.
 func (r *Replica) first() *epochConfig {
-	return &epochConfig{cfg: r.cfg, members: membersOf(r.cfg, nil)}
-}
-
-// membersOf returns the replicas that vote in an epoch.
-func membersOf(c *config.Config, e *message.Epoch) (members []int) {
-	for i, n := range c.Nodes {
-		if !n.Removed && e.Incarnation(i).Number > 0 {
-			members = append(members, i)
-		}
-	}
-	return members
+	return &epochConfig{cfg: r.cfg, members: setup.Members(r.cfg, nil)}
 }
 
 // leads reports whether this replica is the active primary of a cluster with more than one member.
@@ -76,7 +67,7 @@ func (r *Replica) reconfigure(settings []byte) (consensus.Config, error) {
 			key = own
 		}
 	}
-	c := coreConfig(cfg, r.o.Index)
+	c := setup.Core(cfg, r.o.Index)
 	r.useKey(&c, key)
 	c.Reconfigure = r.reconfigure
 	return c, nil
@@ -99,7 +90,7 @@ func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
 				return nil, err
 			}
 		}
-		next.members, epoch = membersOf(next.cfg, &m.Epoch), m.Number()
+		next.members, epoch = setup.Members(next.cfg, &m.Epoch), m.Number()
 		if d := r.departureFrom(next.cfg, epoch); d != nil {
 			return d, nil
 		}
@@ -124,9 +115,9 @@ func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
 // newTransport creates a transport for the current epoch.
 func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport, error) {
 	cfg := r.config()
-	p := params(cfg)
+	p := setup.Params(cfg)
 	return transport.New(transport.Options{
-		Config: cfg, Index: r.o.Index, Verifier: message.NewVerifier(&p), Epoch: start, Limits: limits(cfg),
+		Config: cfg, Index: r.o.Index, Verifier: message.NewVerifier(&p), Epoch: start, Limits: setup.Limits(cfg),
 		Logger: r.log, Addrs: r.o.PeerAddrs, ConfigMismatch: r.configMismatch, Key: r.key, Auth: r.auth,
 		Cluster: r.known, Forged: func(peer int) { r.noteDissent(memberOf(cfg, peer), dissent.Messages) },
 		Banned: (*handler)(r).banned,

@@ -1,11 +1,8 @@
 package replica
 
 import (
-	"fmt"
-
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/rules"
-	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -37,20 +34,3 @@ func (r *Replica) limitFileVersions() {
 		"app_version", r.file.AppVersion, "max_app_version", r.maxAppVersion())
 	r.cfg, r.file = &c, &c
 }
-
-// checkSealedVersions returns an error if the next configuration has lower versions than the engine's state, which may
-// already depend on the higher ones. The likely cause is a configuration file that is older than the data.
-func checkSealedVersions(e *execution.Engine, next *config.Config) error {
-	const format = "the data has %[1]s %[2]d, but the new configuration has %[3]d, and a version cannot be lowered: " +
-		"write \"%[1]s: %[2]d\" there"
-	switch rulesVersion, appVersion := e.Versions(); {
-	case next.AppVersion < appVersion:
-		return fmt.Errorf(format, rules.AppVersionName, appVersion, next.AppVersion)
-	case next.RulesVersion < rulesVersion:
-		return fmt.Errorf(format, rules.RulesVersionName, rulesVersion, next.RulesVersion)
-	}
-	return nil
-}
-
-// MaxVersion claims support for every version, so that tools that need no results can read any application's data.
-func (noApplication) MaxVersion() uint64 { return rules.MaxVersion }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 )
 
 // TestAFoundersNextKeyMayHaveEitherName covers a replica whose key file has no index in its name,
@@ -18,7 +19,7 @@ func TestAFoundersNextKeyMayHaveEitherName(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := &keyring{index: 2, keyFile: filepath.Join(dir, identity.FounderKey)}
-		if line, problem := r.nextKey(); (line == publicLine(key)) != found || problem != "" {
+		if line, problem := r.nextKey(); (line == setup.PublicLine(key)) != found || problem != "" {
 			t.Errorf("with the file %s, nextKey unexpectedly returned %q, %q", name, line, problem)
 		}
 	}

@@ -89,7 +89,7 @@ func (r *Replica) incarnation() uint32 {
 	if m := r.epoch.Load(); m != nil {
 		return m.Epoch.Incarnation(r.o.Index).Number
 	}
-	return incarnation
+	return message.FirstIncarnation
 }
 
 // stalled returns an error if some part of the replica has made no progress for too long.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -97,7 +98,7 @@ func TestAPanicOfTheApplicationIsTracedToItsLine(t *testing.T) {
 			t.Error("the application is still considered busy")
 		}
 	}()
-	application{careless{}, &w}.Apply(&statemachine.Batch{N: 812, Ops: make([]statemachine.Op, 2)},
+	apps.NewHost(careless{}, w.run).Apply(&statemachine.Batch{N: 812, Ops: make([]statemachine.Op, 2)},
 		nil, &statemachine.Results{})
 }
 

@@ -1,11 +1,12 @@
 package replica
 
 import (
-	"encoding/binary"
 	"fmt"
 	"maps"
 	"math"
 
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/replica/replay"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -17,9 +18,15 @@ import (
 // effects. After a crash, it has to execute the log again, and compares the results with the fingerprints that it wrote
 // to the answer log before sending each answer.
 
+// maxEffectSaves bounds the effects held in memory, as a multiple of saveBytes.
+const maxEffectSaves = 4
+
+// saveBytes returns the size at which the effects trigger an early save of the state.
+func (r *Replica) saveBytes() int { return protocol.SaveBytes(r.cfg.HistoryBytes) }
+
 // past holds a replica's records of the batches above its saved state. Only the executor uses it.
 type past struct {
-	app     *recorder
+	app     *replay.Recorder
 	answers *storage.AnswerLog
 	earlier map[uint64]storage.Answers // earlier holds the answers of earlier runs that are yet to be compared.
 	blocks  []uint64
@@ -42,7 +49,7 @@ func (p *past) open(d *disk, n uint64) (err error) {
 	if len(list) > 0 {
 		p.written = list[len(list)-1].N
 	}
-	p.app.load(list, n)
+	p.app.Load(list, n)
 	p.answers, p.earlier, err = d.store.OpenAnswers()
 	p.skip(n)
 	for batch, a := range p.earlier {
@@ -56,29 +63,6 @@ func (p *past) open(d *disk, n uint64) (err error) {
 // skip forgets the earlier answers up to batch n, which this run will not execute.
 func (p *past) skip(n uint64) {
 	maps.DeleteFunc(p.earlier, func(batch uint64, _ storage.Answers) bool { return batch <= n })
-}
-
-func fingerprint(b *execution.Block) uint64 { return binary.BigEndian.Uint64(b.Digest[:]) }
-
-// changedAnswer describes the first answer of a batch that differs from an earlier run. It returns
-// the empty string if there is none.
-func changedAnswer(earlier *storage.Answers, blocks []execution.Block) string {
-	for i := range blocks {
-		b := &blocks[i]
-		if i < len(earlier.Blocks) && earlier.Blocks[i] == fingerprint(b) {
-			continue
-		}
-		which := fmt.Sprintf("request %d", b.Results[0].Number)
-		if n := len(b.Results); n > 1 {
-			which = fmt.Sprintf("one of the %d requests from %d to %d", n, b.Results[0].Number, b.Results[n-1].Number)
-		}
-		return fmt.Sprintf("batch %d gives a different answer than it did before, to %s of client %q",
-			earlier.N, which, b.Client)
-	}
-	if len(blocks) < len(earlier.Blocks) {
-		return fmt.Sprintf("batch %d answers fewer clients than it did before", earlier.N)
-	}
-	return ""
 }
 
 // replay executes the batches of the log before the executor answers any query, and waits until the
@@ -129,19 +113,19 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 			"the log is an old copy, or has lost its end", "n", e.N)
 	}
 	if known {
-		if what := changedAnswer(&earlier, blocks); what != "" && r.changed.CompareAndSwap(nil, &what) {
+		if what := replay.ChangedAnswer(&earlier, blocks); what != "" && r.changed.CompareAndSwap(nil, &what) {
 			n := max(e.N, p.replied) // This program must not execute any of the answered batches again.
 			r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { r.core.Distrust(n) }})
 		}
 	} else {
 		p.blocks = p.blocks[:0]
 		for i := range blocks {
-			p.blocks = append(p.blocks, fingerprint(&blocks[i]))
+			p.blocks = append(p.blocks, replay.Fingerprint(&blocks[i]))
 		}
 		p.answers.Add(&storage.Answers{N: e.N, View: e.View, Batch: e.Digest, Blocks: p.blocks})
 	}
-	if p.app.fresh >= p.app.limit/maxEffectSaves {
-		p.app.fresh = 0
+	if p.app.Fresh() >= r.saveBytes() {
+		p.app.ResetFresh()
 		r.exec.Engine.SaveSoon()
 	}
 	d.proceed()
@@ -177,14 +161,15 @@ func (d *disk) save(s *execution.PendingSave) {
 		d.commit(s)
 		return
 	}
-	d.past.held, d.past.app.fresh = s, 0
+	d.past.held = s
+	d.past.app.ResetFresh()
 	d.proceed()
 }
 
 // saved forgets the effects and answers of the batches up to n, which the state on disk now contains.
 func (d *disk) saved(n uint64) {
 	p := &d.past
-	p.app.release(n)
+	p.app.Release(n)
 	err := p.answers.Release(n)
 	if err == nil && p.written != 0 && p.written <= n {
 		p.written, err = 0, d.store.WriteEffects(nil)
@@ -217,7 +202,7 @@ func (d *disk) installed(n uint64) {
 // forget discards what a wrong state has left behind: all effects, and the answers above batch n.
 func (d *disk) forget(n uint64) {
 	p := &d.past
-	p.app.release(math.MaxUint64)
+	p.app.Release(math.MaxUint64)
 	maps.DeleteFunc(p.earlier, func(batch uint64, _ storage.Answers) bool { return batch > n })
 	p.written = 0
 	err := p.answers.DropAbove(n)
@@ -245,7 +230,7 @@ func (d *disk) saveEffects() error {
 	case disputed:
 		last = v.Confirmed
 	}
-	if err := d.store.WriteEffects(d.past.app.upTo(last)); err != nil {
+	if err := d.store.WriteEffects(d.past.app.UpTo(last)); err != nil {
 		return fmt.Errorf("replica %d could not save its state, so start it with the same program again: %w",
 			d.r.o.Index, err)
 	}
@@ -258,7 +243,7 @@ func (d *disk) saveEffects() error {
 func (d *disk) saveEvidence(inDoubt bool) {
 	var err error
 	if inDoubt {
-		err = d.store.KeepDisputed(d.past.app.effects)
+		err = d.store.KeepDisputed(d.past.app.Effects())
 	} else {
 		err = d.store.DropDisputed()
 	}

@@ -2,13 +2,10 @@ package replica
 
 import (
 	"fmt"
-	"log/slog"
-	"runtime/debug"
 	"time"
 
 	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // A replica whose state may be wrong serves nothing that is derived from that state. Only the executor has the state,
@@ -93,59 +90,6 @@ func isFromState(m message.Message) bool {
 	case *message.Committed, *message.Body, *message.FetchCommitted, *message.FetchBody,
 		*message.FetchManifest, *message.FetchNodes, *message.FetchPieces:
 		return false
-	}
-	return true
-}
-
-// failedRead is the result of a read in which the application panicked. It is the same at all
-// replicas, so that a client accepts it. If the read were refused instead, the client would have it
-// ordered, and the same fault in Apply would stop every replica.
-const failedRead = "ERROR the application failed to answer this read"
-
-// guardedReader wraps an application so that a panic in a read does not stop the replica.
-type guardedReader struct {
-	hosted
-	log    *slog.Logger
-	logged time.Time
-}
-
-// hosted is an application with all its optional methods.
-type hosted interface {
-	statemachine.StateMachine
-	statemachine.Restorer
-	statemachine.PastReader
-	statemachine.Versioned
-	statemachine.Ordered
-}
-
-// Read implements statemachine.Reader.
-func (g *guardedReader) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
-	defer func() {
-		if g.report(recover()) {
-			result, ok = append(b, failedRead...), true
-		}
-	}()
-	return g.hosted.Read(op, st, b)
-}
-
-// ReadAt implements statemachine.PastReader.
-func (g *guardedReader) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
-	defer func() {
-		if g.report(recover()) {
-			result, ok = append(b, failedRead...), true
-		}
-	}()
-	return g.hosted.ReadAt(n, op, st, b)
-}
-
-// report logs the value with which a read has panicked. It returns false if there was no panic.
-func (g *guardedReader) report(panicked any) bool {
-	if panicked == nil {
-		return false
-	}
-	if now := time.Now(); now.Sub(g.logged) >= logInterval {
-		g.logged = now
-		g.log.Error("the application panicked in a read", "panic", fmt.Sprint(panicked), "stack", string(debug.Stack()))
 	}
 	return true
 }

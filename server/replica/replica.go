@@ -24,14 +24,14 @@
 //
 //	replica.go, stop.go      creating, running and stopping a replica
 //	start_*.go               the configuration file, the keys and the listeners
-//	application.go           checking and hosting the application
+//	application.go           hosting the application
 //	loop.go, executor.go     the two main goroutines
 //	serve_*.go               calls from the gateway
 //	disk.go, disk_*.go       the data directory
 //	replay.go, replay_*.go   giving the same answers after a restart, and withholding them if the state is in doubt
 //	epoch_*.go               the members, settings and versions of an epoch, and leaving the cluster
 //	monitor_*.go             health, status, metrics, log messages and traces
-//	offline_*.go             tools for stopped replicas
+//	offline.go               the operations on the data of stopped replicas
 //	lie_*.go                 deliberately faulty replicas, for the demo and for the test build with the tag liar
 package replica
 
@@ -47,7 +47,9 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/trace"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -58,10 +60,6 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/transport"
 )
-
-// incarnation is the number that is written to the marker file of every data directory. Later incarnations are recorded
-// in the log.
-const incarnation = message.FirstIncarnation
 
 // Options configure a replica. Config and Index, the replica's position in Config.Nodes, are required.
 //
@@ -224,7 +222,7 @@ func New(o Options) (*Replica, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if err := checkPlace(o.Config, o.Index); err != nil {
+	if err := setup.CheckPlace(o.Config, o.Index); err != nil {
 		return nil, err
 	}
 	r := &Replica{
@@ -264,7 +262,7 @@ func (r *Replica) build() error {
 	if err := r.listen(); err != nil {
 		return err
 	}
-	sm, err := stateMachine(r.o.StateMachine, r.cfg.StateMachine)
+	sm, err := apps.Choose(r.o.StateMachine, r.cfg.StateMachine)
 	if err != nil {
 		return err
 	}
@@ -326,9 +324,7 @@ func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochSt
 }
 
 // tick is the duration of one tick of the core's clock.
-const tick = 10 * time.Millisecond
-
-func ticks(d time.Duration) uint64 { return uint64(max((d+tick-1)/tick, 1)) }
+const tick = setup.Tick
 
 // Addr returns the address of the public port.
 func (r *Replica) Addr() net.Addr { return r.o.PublicListener.Addr() }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/apps"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -205,16 +207,16 @@ func (r *vectorRun) start(application string, options []string) string {
 	if slices.Contains(options, "zero-cluster-id") {
 		r.file.ClusterID = crypto.ClusterID{}
 	}
-	c := engineConfig(r.file, 0)
+	c := setup.Engine(r.file, 0)
 	if slices.Contains(options, "no-settle") {
 		c.Settle = nil
 	}
 	if slices.Contains(options, "settle-without-client-keys") {
 		unsigned := *r.file
 		unsigned.ClientAuth = config.NoAuth
-		c.Settle = params(&unsigned).Settle
+		c.Settle = setup.Params(&unsigned).Settle
 	}
-	sm, err := stateMachine(nil, application)
+	sm, err := apps.Choose(nil, application)
 	if err == nil {
 		r.engine, err = execution.New(c, sm)
 	}
@@ -259,7 +261,7 @@ func (r *vectorRun) checkTheReplicaCanFollow(settings []byte) {
 	if err != nil {
 		r.t.Fatalf("execution accepts settings that the replica cannot use: %v", err)
 	}
-	ofCore := params(next)
+	ofCore := setup.Params(next)
 	ofEngine, err := r.params.Settle(settings)
 	ofCore.Settle, ofEngine.Settle = nil, nil // Functions cannot be compared.
 	if err != nil || !reflect.DeepEqual(ofCore, ofEngine) {

@@ -6,6 +6,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -39,7 +40,7 @@ func (r *Replica) configuration(e *message.Epoch) *pbftv1.Configuration {
 	if e != nil {
 		out.Epoch, out.BeginsAfter = e.Number, e.Boundary
 	}
-	for _, i := range membersOf(cfg, e) {
+	for _, i := range setup.Members(cfg, e) {
 		out.Members = append(out.Members, uint32(i))
 	}
 	return out

@@ -9,7 +9,6 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -192,12 +191,4 @@ func (b backend) continueRead(r *longRead, step, joined []byte) {
 	if !b.exec.askFor(b.o.Index, bulkLane(r.caller), readCost+len(step)+len(joined), take) {
 		r.answer(r.out)
 	}
-}
-
-// ReadAt implements statemachine.PastReader. It refuses the read if the application is not a PastReader.
-func (a application) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
-	if r, readsPast := a.StateMachine.(statemachine.PastReader); readsPast {
-		return r.ReadAt(n, op, st, b)
-	}
-	return b, false
 }

@@ -58,17 +58,3 @@ func (r *Replica) collectSpaces(ctx context.Context, to scrape) {
 		gauge(to, "pbft_space_quota_bytes", "Quota of a space, in bytes.", s.GetQuotaBytes(), "prefix", s.GetPrefix())
 	}
 }
-
-// CurrentApp lets the engine find the application's statemachine.SpaceMeter. It returns nil while the application's
-// caches are out of date.
-func (g *guardedReader) CurrentApp() statemachine.StateMachine {
-	switch app := g.hosted.(type) {
-	case application:
-		return app.StateMachine
-	case *recorder:
-		if !app.stale {
-			return app.StateMachine
-		}
-	}
-	return nil
-}

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -157,20 +156,6 @@ func (r *Replica) checkFile() error {
 	if names := file.Differs(config.EncodeValues(now.Shared())); len(names) > 0 {
 		r.log.Info("the configuration file is older or newer than this replica's data, and the cluster's values apply; "+
 			"change them with \"pbft member set\"", "differs", names)
-	}
-	return nil
-}
-
-// checkPlace returns an error unless index is that of a current replica in the configuration file.
-func checkPlace(file *config.Config, index int) error {
-	const newerFile = "if the replica was added since the file was written, " +
-		"use the file that \"pbft member list --file\" prints"
-	switch {
-	case index < 0 || index >= len(file.Nodes):
-		return fmt.Errorf("replica index %d is out of range: the configuration has nodes 0 to %d; %s",
-			index, len(file.Nodes)-1, newerFile)
-	case file.Nodes[index].Removed:
-		return fmt.Errorf("replica %d was removed, according to nodes[%d] in the configuration; %s", index, index, newerFile)
 	}
 	return nil
 }

@@ -2,10 +2,9 @@ package replica
 
 import (
 	"crypto/ed25519"
-	"fmt"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/execution"
 )
@@ -15,7 +14,7 @@ func (r *Replica) isRetired(key ed25519.PrivateKey) bool {
 	if key == nil {
 		return false
 	}
-	_, retired := r.known.Cluster().FormerIndex(publicLine(key))
+	_, retired := r.known.Cluster().FormerIndex(setup.PublicLine(key))
 	return retired
 }
 
@@ -33,43 +32,13 @@ func (r *Replica) chooseFirstKey(hasData bool) (err error) {
 	return err
 }
 
-// memberKeys returns the public keys of all replicas by index, with nil for removed ones.
-func memberKeys(c *config.Config) (keys []crypto.PublicKey, err error) {
-	for i, node := range c.Nodes {
-		if node.Removed {
-			keys = append(keys, nil)
-			continue
-		}
-		key := crypto.DevelopmentSigner(c.ClusterID, i).Public()
-		if node.Key != "" {
-			key, err = crypto.ParsePublicKey(node.Key)
-			if err != nil {
-				return nil, fmt.Errorf("nodes[%d].key is %w", i, err)
-			}
-		}
-		keys = append(keys, key)
-	}
-	return keys, nil
-}
-
 // newAuth returns the table of clients' access rights, or nil if clients have no keys.
 func newAuth(c *config.Config) (*auth.Auth, error) {
 	if !c.Signed() {
 		return nil, nil
 	}
-	admins, err := admins(c)
+	admins, err := setup.Admins(c)
 	return auth.New(c.ClusterID, admins, execution.AdminIDs), err
-}
-
-func admins(c *config.Config) (all []crypto.PublicKey, err error) {
-	for i, line := range c.Admins {
-		key, err := crypto.ParsePublicKey(line)
-		if err != nil {
-			return nil, fmt.Errorf("admins[%d] is %w", i, err)
-		}
-		all = append(all, key)
-	}
-	return all, nil
 }
 
 // replaceGrants loads the access rights from the engine's state.

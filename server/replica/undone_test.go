@@ -13,9 +13,13 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/setup"
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/server/storage/state"
 )
@@ -36,6 +40,43 @@ type kept struct {
 	behind  uint64 // behind, if not 0, is a later stable checkpoint whose state is being fetched.
 }
 
+// batchOf returns batch n, with one request.
+func batchOf(t *testing.T, cluster crypto.ClusterID, n uint64, checkpoint bool) *consensus.Exec {
+	t.Helper()
+	g := request.Group{Client: "me", Session: 1, Requests: []request.Request{
+		{Number: n, Kind: request.KindOperation, Op: fmt.Append(nil, "op ", n), ClientTime: request.NoClientTime},
+	}}
+	v, err := request.ParseGroup(g.Append(nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := message.NewBatch(cluster, message.Header{N: n, WallUS: int64(n)}, []request.GroupView{v})
+	return &consensus.Exec{N: n, TimeUS: int64(n), Digest: b.Digest, Batch: b, Checkpoint: checkpoint}
+}
+
+// settle lets an engine finish its pending checkpoints and saves.
+func settle(t *testing.T, e *execution.Engine) {
+	t.Helper()
+	for e.HasWork() {
+		e.Advance()
+		if p := e.TakeSave(); p != nil {
+			if err := p.Commit(); err != nil {
+				t.Fatal(err)
+			}
+			e.Saved(p)
+		}
+	}
+}
+
+// noApplication is an application whose operations have no effect and empty results.
+type noApplication struct{}
+
+func (noApplication) Apply(b *statemachine.Batch, _ statemachine.State, r *statemachine.Results) {
+	for range b.Ops {
+		r.Add(nil)
+	}
+}
+
 func makeSaves(t *testing.T, k kept) saves {
 	t.Helper()
 	s := saves{end: map[uint64]int{}}
@@ -47,8 +88,8 @@ func makeSaves(t *testing.T, k kept) saves {
 	}
 	s.dir = s.cfg.ReplicaDir(0)
 	store, err := storage.Open(storage.Options{
-		Dir: s.dir, Limits: limits(s.cfg), Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { t.Error(err) },
-		Identity: storage.Identity{Cluster: s.cfg.ClusterID, Incarnation: incarnation, Agreed: s.cfg.Agreed()},
+		Dir: s.dir, Identity: *setup.Identity(s.cfg.ClusterID, 0, s.cfg), Limits: setup.Limits(s.cfg),
+		Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { t.Error(err) },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -60,7 +101,7 @@ func makeSaves(t *testing.T, k kept) saves {
 	w := storage.NewWriter(log, 0, consensus.Position{}, storage.WriterOptions{
 		Durable: func(consensus.PersistID) {}, Failed: func(err error) { t.Error(err) }, Synced: func(time.Duration) {},
 	})
-	c := engineConfig(s.cfg, 0)
+	c := setup.Engine(s.cfg, 0)
 	c.SaveBytes = 1
 	e, _, err := execution.Open(c, noApplication{}, store.State)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/determinism"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/storage"
 )
 
@@ -55,7 +55,7 @@ func (p *program) compare(dirs []string, runs int) error {
 		return err
 	}
 	app, missing := p.apps.Find(name)
-	c, err := replica.Compare(replica.CompareOptions{Dirs: dirs, New: app.New, Runs: runs})
+	c, err := offline.Compare(offline.CompareOptions{Dirs: dirs, New: app.New, Runs: runs})
 	if err == nil {
 		err = p.emitComparison(c)
 	}

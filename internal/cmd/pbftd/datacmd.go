@@ -15,9 +15,9 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/backup"
-	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -50,7 +50,7 @@ order and in the format that "` + p.names.Other + ` dump" uses for a running clu
 error. It changes nothing.`,
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			missing, err := replica.Dump(args[0], p.stdout)
+			missing, err := offline.Dump(args[0], p.stdout)
 			for _, r := range missing {
 				fmt.Fprintf(p.stderr, "%s: batches %d to %d are missing\n", p.names.Short, r.First, r.Last)
 			}
@@ -95,12 +95,12 @@ a hand-written FILE (docs/recovery.md).`,
 			if err != nil {
 				return err
 			}
-			seal := replica.Seal
+			seal := offline.Seal
 			if *dryRun {
-				seal = replica.RehearseSeal
+				seal = offline.RehearseSeal
 			}
 			current := currentConfig(cfg)
-			s, err := seal(replica.SealOptions{
+			s, err := seal(offline.SealOptions{
 				Dir: dir, Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile,
 				StateMachine: p.appOrStandIn(cfg.StateMachine), Replay: replay, Borrowed: borrowed, Current: current,
 			})
@@ -219,7 +219,7 @@ func (s standIn) Apply(*statemachine.Batch, statemachine.State, *statemachine.Re
 func (standIn) MaxVersion() uint64 { return rules.MaxVersion }
 
 // reportSeal tells the operator what starting the sealed state would change or lose.
-func (p *program) reportSeal(s *replica.Sealed) {
+func (p *program) reportSeal(s *offline.Sealed) {
 	fmt.Fprintf(p.stderr, "the state contains the batches up to %d\n%s%s", s.Executed, s.Settings, s.Warnings)
 	if s.ChangedAt > 0 {
 		fmt.Fprintf(p.stderr, "warning: %s; later answers may have changed too\n", s.Changed)

@@ -4,12 +4,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 )
 
 func TestSealDoesNotSendASurvivorToTheOtherHistory(t *testing.T) {
 	var out strings.Builder
-	(&program{stderr: &out}).reportSeal(&replica.Sealed{Executed: 7, Lacks: 633})
+	(&program{stderr: &out}).reportSeal(&offline.Sealed{Executed: 7, Lacks: 633})
 	if got := out.String(); !strings.Contains(got, "lacks 633 later") || !strings.Contains(got, "two histories") {
 		t.Errorf("got %q, want a warning that names the exception", got)
 	}

@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 
 	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 )
 
 // printState prints the state with which a replica begins and, unless this is a dry run, the replica's vote for it.
 // verb is "sealed" or "restored".
-func (p *program) printState(verb string, s *replica.Sealed, dryRun bool) {
+func (p *program) printState(verb string, s *offline.Sealed, dryRun bool) {
 	if dryRun {
 		fmt.Fprintf(p.stdout, "dry run: the replica would be %s at %d %s in %s\n", verb, s.N, s.State.Hex(), s.Dir)
 		return

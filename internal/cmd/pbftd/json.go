@@ -13,8 +13,8 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/backup"
-	"github.com/pbft-go/pbft/server/replica"
 )
 
 // This file holds the output of the subcommands with --json, which docs/scripting.md describes.
@@ -129,7 +129,7 @@ func (p *program) emitConfig(c *config.Config, text []byte) error {
 // check examines a data directory, and reports the result whether or not it is damaged.
 func (p *program) check(dir string) error {
 	var text strings.Builder
-	x, err := replica.Examine(dir, io.MultiWriter(p.stdout, &text))
+	x, err := offline.Examine(dir, io.MultiWriter(p.stdout, &text))
 	type contents struct {
 		Replica   int    `json:"replica"`
 		ClusterID string `json:"cluster_id"`
@@ -167,7 +167,7 @@ func linesOf(text string) []string {
 }
 
 // emitComparison emits the result of compare.
-func (p *program) emitComparison(c *replica.Comparison) error {
+func (p *program) emitComparison(c *offline.Comparison) error {
 	out := struct {
 		Same       bool    `json:"same"`
 		First      uint64  `json:"first"`
@@ -194,12 +194,12 @@ type stateJSON struct {
 	Vote   string `json:"vote,omitempty"`
 }
 
-func stateAsJSON(s *replica.Sealed, dryRun bool) stateJSON {
+func stateAsJSON(s *offline.Sealed, dryRun bool) stateJSON {
 	return stateJSON{dryRun, s.N, s.State.Hex(), s.Dir, s.Vote}
 }
 
 // emitSealed emits the result of seal.
-func (p *program) emitSealed(s *replica.Sealed, dryRun bool) error {
+func (p *program) emitSealed(s *offline.Sealed, dryRun bool) error {
 	return p.emit(struct {
 		stateJSON
 		Executed    uint64   `json:"executed"`
@@ -212,7 +212,7 @@ func (p *program) emitSealed(s *replica.Sealed, dryRun bool) error {
 }
 
 // emitRestored emits the result of restore, with its warnings. cluster is nil if only one replica was restored.
-func (p *program) emitRestored(r *restoration, b *openBackup, done *replica.Restored, cluster *clusterJSON) error {
+func (p *program) emitRestored(r *restoration, b *openBackup, done *offline.Restored, cluster *clusterJSON) error {
 	state := stateAsJSON(done.Replicas[0], *r.dryRun)
 	if cluster != nil {
 		state.Dir, state.Vote = filepath.Dir(cluster.Config), "" // The votes are in the configuration file.

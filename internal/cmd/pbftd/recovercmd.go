@@ -18,9 +18,9 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
@@ -35,7 +35,7 @@ type recovery struct {
 	live, staged string         // These are the replica's data directory, and the one that is to replace it.
 	here         string         // here repeats, for a shell, the flags that have located the replica.
 
-	held    replica.Examination // held describes the live directory, as far as it is readable.
+	held    offline.Examination // held describes the live directory, as far as it is readable.
 	damaged error               // damaged is nil if that directory exists and is intact.
 }
 
@@ -79,7 +79,7 @@ func (r *recovery) bind(cmd *cobra.Command, run func(args []string) error) *cobr
 		}
 		r.live, _ = r.own.LocateData(r.Index) // loadConfig has checked the path.
 		r.staged = filepath.Join(filepath.Dir(r.live), "recovering", filepath.Base(r.live))
-		if r.held, r.damaged = replica.Examine(r.live, io.Discard); errors.Is(r.damaged, file.ErrLocked) {
+		if r.held, r.damaged = offline.Examine(r.live, io.Discard); errors.Is(r.damaged, file.ErrLocked) {
 			return fmt.Errorf("the replica must be stopped first: %w", r.damaged)
 		}
 		return run(args)
@@ -116,7 +116,7 @@ func (r *recovery) discard() error {
 }
 
 func (p *program) recoverSealCommand() *cobra.Command {
-	r, o := &recovery{program: p}, replica.SealOptions{}
+	r, o := &recovery{program: p}, offline.SealOptions{}
 	cmd := &cobra.Command{
 		Use:   "seal [DIR]",
 		Short: "Prepare the next epoch from a stopped replica's data, and print this host's vote",
@@ -151,7 +151,7 @@ The replica's data and configuration stay as they are until "recover finish".`,
 			}
 			return next, r.of(next, r.Index).KeyFile, nil
 		})
-		s, err := replica.Seal(o)
+		s, err := offline.Seal(o)
 		if err != nil {
 			return err
 		}

@@ -20,7 +20,7 @@ import (
 	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -63,7 +63,7 @@ func (r *recovery) finish(files []string, fetch bool) error {
 	if mine != nil && mine.plan == won.plan {
 		next.Nodes = voted.Nodes
 	} else {
-		r.compareWithFile(next, &replica.Sealed{})
+		r.compareWithFile(next, &offline.Sealed{})
 	}
 	// A replica that has run in the new epoch must not forget its votes. Data that was that far already when this host
 	// voted is from a second history, which the operator has chosen to drop.

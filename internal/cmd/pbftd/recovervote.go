@@ -17,8 +17,8 @@ import (
 	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/internal/trust"
-	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -37,7 +37,7 @@ type ballot struct {
 	next    *config.Config
 	replica int
 	source  string // source names the file that the ballot came in.
-	state   replica.Sealed
+	state   offline.Sealed
 }
 
 // pending is what a host remembers between its vote and the end of the recovery.
@@ -76,7 +76,7 @@ func readBallot(data []byte, own *config.Config) (_ *ballot, err error) {
 	if b.next, err = b.plan.apply(own); err != nil {
 		return nil, err
 	}
-	if b.replica, b.state, err = replica.CheckVote(b.next, b.vote); err != nil {
+	if b.replica, b.state, err = offline.CheckVote(b.next, b.vote); err != nil {
 		return nil, err
 	}
 	if strings.ContainsAny(b.vote, "\r\n") { // Base64 ignores them, but they would end up in the configuration.
@@ -101,7 +101,7 @@ func (p plan) sign(signer crypto.Signer, vote string) []byte {
 
 // vote signs a plan and the state s, prints the ballot, and puts it into s.Vote. chain holds the old cluster's proofs,
 // and command is what the other organisations have to run.
-func (r *recovery) vote(p plan, next *config.Config, s *replica.Sealed, chain trust.Chain, command string) error {
+func (r *recovery) vote(p plan, next *config.Config, s *offline.Sealed, chain trust.Chain, command string) error {
 	signer := crypto.DevelopmentSigner(p.Cluster, r.Index)
 	if next.Keyed() {
 		files, unreadable := keyOwners(next, r.keyFiles())
@@ -139,7 +139,7 @@ Once you have their votes, run:     %[5]s recover finish%[7]s *.vote
 
 // compareWithFile adds to the report s how next differs from this host's file. Borrowed data could hide a change
 // otherwise, by claiming that the cluster had already made it.
-func (r *recovery) compareWithFile(next *config.Config, s *replica.Sealed) {
+func (r *recovery) compareWithFile(next *config.Config, s *offline.Sealed) {
 	for _, line := range difference(r.own, next) {
 		switch {
 		case slices.Contains(linesOf(s.Settings+s.Warnings), strings.TrimSpace(line)):

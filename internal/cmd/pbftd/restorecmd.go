@@ -19,9 +19,9 @@ import (
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/backup"
-	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -158,12 +158,12 @@ func (p *program) warnAll(warnings []string) {
 }
 
 // restore creates the data directories of the replicas in keys, which maps their indices to their key files.
-func (b *openBackup) restore(next *config.Config, keys map[int]string, dryRun bool) (*replica.Restored, error) {
-	restore := replica.Restore
+func (b *openBackup) restore(next *config.Config, keys map[int]string, dryRun bool) (*offline.Restored, error) {
+	restore := offline.Restore
 	if dryRun {
-		restore = replica.RehearseRestore
+		restore = offline.RehearseRestore
 	}
-	done, err := restore(replica.RestoreOptions{
+	done, err := restore(offline.RestoreOptions{
 		Backup: b.whole, Bases: b.args.bases, SkipHistory: !b.args.history, From: b.from, Config: next, KeyFiles: keys,
 		Fill: b.args.fill, Newer: b.args.newer,
 	})
@@ -288,7 +288,7 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 }
 
 // createCluster creates either all the files of a cluster, or none.
-func (r *restoration) createCluster(b *openBackup, dir string, next *config.Config) (_ *replica.Restored, err error) {
+func (r *restoration) createCluster(b *openBackup, dir string, next *config.Config) (_ *offline.Restored, err error) {
 	target, err := openClusterDir(dir)
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package replica
+package offline
 
 import (
 	"errors"
@@ -14,6 +14,9 @@ import (
 
 // importBytes is the size of the records that a restore stores with one sync.
 const importBytes = 8 << 20
+
+// recordOverhead is the memory that a record takes besides its content, in bytes.
+const recordOverhead = 256
 
 // restoreHistory stores the history of a backup, whose state has been read, and that of its bases.
 func restoreHistory(e *execution.Engine, in *backup.Reader, o RestoreOptions) (warnings []string, err error) {
@@ -75,7 +78,8 @@ func importHistory(e *execution.Engine, in *backup.Reader) error {
 		if held[archive.Events].Contains(r.Header.N) { // Results without events would replace the outputs from another file.
 			r.Keep(archive.Whole &^ (1<<archive.Results | 1<<archive.Events))
 		}
-		if records, size = append(records, r), size+weight(r); size >= importBytes {
+		records, size = append(records, r), size+recordOverhead+r.Size()
+		if size >= importBytes {
 			err = e.ImportHistory(records)
 			records, size = nil, 0
 		}

@@ -1,15 +1,13 @@
-package replica
+package replay
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
 	"github.com/pbft-go/pbft/server/statemachine/log"
@@ -31,8 +29,17 @@ func putsOf(count, size int) (ops []string) {
 	return ops
 }
 
-func newRecorder(sm statemachine.StateMachine, limit int) *recorder {
-	return &recorder{application: application{sm, &stopwatch{}}, limit: limit}
+func newRecorder(sm statemachine.StateMachine, limit int) *Recorder {
+	return NewRecorder(apps.NewHost(sm, nil), limit)
+}
+
+// noApplication is an application whose operations have no effect and empty results.
+type noApplication struct{}
+
+func (noApplication) Apply(b *statemachine.Batch, _ statemachine.State, r *statemachine.Results) {
+	for range b.Ops {
+		r.Add(nil)
+	}
 }
 
 // outcomeOf applies a batch to an empty state that is limited to 4 KiB, and returns the state's root and the results.
@@ -53,7 +60,7 @@ func TestEffectsRepeatABatchWithoutItsApplication(t *testing.T) {
 	for _, sm := range []statemachine.StateMachine{kv.New(), log.Log{}} {
 		first, second := newRecorder(sm, 1<<30), newRecorder(noApplication{}, 0)
 		want := outcomeOf(first, b)
-		second.load(first.effects, 0)
+		second.Load(first.effects, 0)
 		if got := outcomeOf(second, b); got != want {
 			t.Errorf("the effects of %T gave\n%s\nwant\n%s", sm, got, want)
 		}
@@ -62,7 +69,7 @@ func TestEffectsRepeatABatchWithoutItsApplication(t *testing.T) {
 
 func TestEffectsWithWideEntriesAreRepeated(t *testing.T) {
 	c := newRecorder(noApplication{}, 0)
-	c.load([]storage.Effects{{N: 1,
+	c.Load([]storage.Effects{{N: 1,
 		Data: []byte("\x01\x00\x00\x00\x01a\x00\x00\x00\x011" + "\x01\x00\x00\x00\x01b\x00\x00\x00\x012" +
 			"\x02\x00\x00\x00\x01a\x00\x00\x00\x00" + strings.Repeat("\x03\x00\x00\x00\x00\x00\x00\x00\x02OK", 3))}}, 0)
 	b := textBatch(1, "put a 1", "put b 2", "delete a")
@@ -85,38 +92,6 @@ func TestEffectsBeyondTheLimitAreDroppedWhole(t *testing.T) {
 	outcomeOf(c, textBatch(2, putsOf(20, 1)...))
 	if len(c.effects) != 1 || c.fresh < 200 {
 		t.Errorf("%d batches are kept and %d bytes count towards a save, want 1 and at least 200", len(c.effects), c.fresh)
-	}
-}
-
-func TestTheDiskReserveHasRoomForTheEffects(t *testing.T) {
-	dir := t.TempDir()
-	store, err := storage.Open(storage.Options{Dir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = store.Close() }()
-	if err := os.MkdirAll(filepath.Join(dir, "log"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	d := &disk{past: past{app: newRecorder(noApplication{}, 0)}}
-	data := make([]byte, 700<<10) // The file takes more than one write.
-	d.past.app.load([]storage.Effects{{N: 1, Data: data}, {N: 2, Data: data}, {N: 3, Data: data}}, 0)
-	if err := store.WriteEffects(d.past.app.effects); err != nil {
-		t.Fatal(err)
-	}
-	if list, err := store.ReadEffects(); err != nil || len(list) != 3 {
-		t.Fatalf("ReadEffects returned %d records and error %v, want 3 records", len(list), err)
-	}
-	info, err := os.Stat(filepath.Join(dir, "log", "effects"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	e, err := execution.New(execution.Config{Params: message.Params{ClientWindow: 64, MaxClients: 1}}, noApplication{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := d.bytesToWrite(e); int64(got) != info.Size() {
-		t.Errorf("%d bytes are reserved for a file of %d", got, info.Size())
 	}
 }
 
@@ -145,7 +120,7 @@ func BenchmarkRecording(b *testing.B) {
 		for _, record := range []bool{false, true} {
 			b.Run(fmt.Sprintf("size=%d/record=%t", size, record), func(b *testing.B) {
 				c, batch := newRecorder(kv.New(), 1<<30), textBatch(0, putsOf(500, size)...)
-				var sm statemachine.StateMachine = c.application
+				var sm statemachine.StateMachine = c.Host
 				if record {
 					sm = c
 				}
@@ -154,7 +129,7 @@ func BenchmarkRecording(b *testing.B) {
 				for b.Loop() {
 					batch.N++
 					if batch.N%32 == 0 {
-						c.release(batch.N)
+						c.Release(batch.N)
 					}
 					r.Reset()
 					sm.Apply(batch, st, r)

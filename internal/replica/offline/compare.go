@@ -1,4 +1,4 @@
-package replica
+package offline
 
 import (
 	"errors"
@@ -10,6 +10,8 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/determinism"
+	"github.com/pbft-go/pbft/internal/replica/replay"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
@@ -161,7 +163,7 @@ func (w *testimony) repeat(b *statemachine.Batch, st statemachine.State, r *stat
 	if e == nil || e.Batch != b.Seed {
 		return false
 	}
-	repeat(e, b.Ops, st, r)
+	replay.Repeat(e, b.Ops, st, r)
 	return true
 }
 
@@ -210,14 +212,14 @@ func (c *comparer) replay(w *testimony) (err error) {
 // load returns an engine with the saved state, and the committed batches that follow that state in the log.
 func (w *testimony) load(app statemachine.StateMachine) (*execution.Engine, []consensus.Exec, error) {
 	data := w.data
-	cfg := engineConfig(data.Config, data.Replica)
+	cfg := setup.Engine(data.Config, data.Replica)
 	cfg.SaveBytes, cfg.Bodies = math.MaxInt, data.Bodies
 	cfg.Remembers = storage.Remembers(w.dir, data.Config.Digest())
 	engine, loaded, err := execution.Open(cfg, app, data.State)
 	if err != nil {
 		return nil, nil, err
 	}
-	y, err := recovery(coreConfig(data.Config, data.Replica), noSignature, loaded)
+	y, err := consensus.NewRecovery(setup.Core(data.Config, data.Replica), noSignature, loaded.Restored())
 	if err != nil {
 		return nil, nil, err
 	}
@@ -255,7 +257,7 @@ func (c *comparer) answersDiffer(x *consensus.Exec, blocks []execution.Block) bo
 		if !ok || earlier.Batch != x.Digest {
 			continue
 		}
-		if what := changedAnswer(&earlier, blocks); what != "" {
+		if what := replay.ChangedAnswer(&earlier, blocks); what != "" {
 			c.result.Batch, c.result.Key = x.N, nil
 			c.result.Difference = fmt.Sprintf("batch %d is the first that is known to differ\n"+
 				"compared with the answers that %s has recorded, %s\n%s", x.N, w.dir, what, noEffectsHint)

@@ -1,4 +1,4 @@
-package replica
+package offline
 
 import (
 	"cmp"
@@ -11,8 +11,11 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/apps"
 	review "github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/replica/replay"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -38,16 +41,14 @@ type finisher struct {
 // the result as a state of the next epoch.
 func (f *finisher) run(dir string) (err error) {
 	first := f.old.Config
-	sm, err := stateMachine(f.o.StateMachine, first.StateMachine)
+	sm, err := apps.Choose(f.o.StateMachine, first.StateMachine)
 	if err != nil {
 		return err
 	}
 	var failed error
 	store, err := storage.Open(storage.Options{
-		Dir: dir, Limits: limits(first), Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { failed = err },
-		Expendable: execution.Expendable,
-		Identity: storage.Identity{Cluster: f.old.Cluster, Replica: f.old.Replica,
-			Incarnation: incarnation, Agreed: first.Agreed()},
+		Dir: dir, Identity: *setup.Identity(f.old.Cluster, f.old.Replica, first), Limits: setup.Limits(first),
+		Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { failed = err }, Expendable: execution.Expendable,
 	})
 	if err != nil {
 		return err
@@ -58,10 +59,10 @@ func (f *finisher) run(dir string) (err error) {
 		}
 		err = errors.Join(err, store.Close(), failed)
 	}()
-	c := engineConfig(first, f.old.Replica)
+	c := setup.Engine(first, f.old.Replica)
 	c.Bodies, c.SaveBytes = store.Bodies, math.MaxInt
 	c.Remembers = storage.Remembers(dir, first.Digest())
-	app := &recorder{application: application{sm, &stopwatch{}}}
+	app := replay.NewRecorder(apps.NewHost(sm, nil), 0)
 	var loaded *execution.Loaded
 	f.engine, loaded, err = execution.Open(c, app, store.State)
 	if err != nil {
@@ -74,9 +75,9 @@ func (f *finisher) run(dir string) (err error) {
 	core := y.Replica()
 	at := y.Position()
 	effects, _ := store.ReadEffects() // If the file is damaged, the missing batches are executed again and compared.
-	app.load(effects, loaded.N)
+	app.Load(effects, loaded.N)
 	if f.o.Replay {
-		app.effects = app.upTo(at.LowWatermark)
+		app.Load(app.UpTo(at.LowWatermark), loaded.N)
 	}
 	last, timeUS := f.replay(core, loaded)
 	known := max(at.LastCommitted, last)
@@ -98,7 +99,7 @@ func (f *finisher) run(dir string) (err error) {
 // readLog restores the core from the log. After a crash, the log may not record the last batches as committed. But any
 // batch in the answer log was executed, and must therefore have been committed.
 func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution.Loaded) (*consensus.Recovery, error) {
-	y, err := recovery(coreConfig(f.old.Config, f.old.Replica), noSignature, loaded)
+	y, err := consensus.NewRecovery(setup.Core(f.old.Config, f.old.Replica), noSignature, loaded.Restored())
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +142,7 @@ func (f *finisher) replay(core *consensus.Replica, from *execution.Loaded) (last
 		x.Checkpoint = x.N == proof.N()
 		blocks := e.Execute(x).Blocks
 		if earlier, ok := f.earlier[x.N]; ok && earlier.Batch == x.Digest {
-			f.noteChange(x.N, changedAnswer(&earlier, blocks))
+			f.noteChange(x.N, replay.ChangedAnswer(&earlier, blocks))
 		}
 		for e.Digesting() {
 			e.Advance()
@@ -200,8 +201,8 @@ func (f *finisher) describe(settings []byte) error {
 			f.report.Settings += line + "\n"
 		}
 	}
-	voters := membersOf(now, f.engine.LatestEpoch())
-	for _, i := range membersOf(next, nil) {
+	voters := setup.Members(now, f.engine.LatestEpoch())
+	for _, i := range setup.Members(next, nil) {
 		if !slices.Contains(voters, i) {
 			f.report.Warnings += fmt.Sprintf("warning: replica %d has had no vote so far, but gets one; a quorum is then "+
 				"%d of %d replicas\n", i, protocol.Quorum(next.NumReplicas()), next.NumReplicas())

@@ -1,29 +1,19 @@
-package replica
+package offline
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
-	"github.com/pbft-go/pbft/wire"
 )
-
-// Check verifies the data directory of a stopped replica and prints a summary of its contents. It does not modify the
-// directory. If anything is damaged, the error says what.
-func Check(dir string, out io.Writer) error {
-	_, err := Examine(dir, out)
-	return err
-}
 
 // An Examination holds the main figures of a data directory.
 type Examination struct {
@@ -37,7 +27,9 @@ type Examination struct {
 	Committed     uint64 // Committed is the last batch that is known to be committed.
 }
 
-// Examine is like Check, but also returns the main figures. They may be incomplete if there is an error.
+// Examine verifies the data directory of a stopped replica, prints a summary of its contents, and returns the main
+// figures. It does not modify the directory. If anything is damaged, the error says what, and the figures may be
+// incomplete.
 func Examine(dir string, out io.Writer) (found Examination, err error) {
 	i, err := storage.Inspect(dir, execution.Expendable)
 	if err != nil {
@@ -47,7 +39,7 @@ func Examine(dir string, out io.Writer) (found Examination, err error) {
 	var details bytes.Buffer // printed after the line about the members, which needs the log to be read first
 	start, err := checkContent(dir, i, &details, &found)
 	var now *message.Epoch
-	epoch, members := i.Config.Epoch, membersOf(i.Config, nil)
+	epoch, members := i.Config.Epoch, setup.Members(i.Config, nil)
 	if start != nil {
 		now, epoch, members = &start.Epoch, start.Number(), nil
 		for index, x := range now.Replicas {
@@ -104,11 +96,11 @@ func checkEffects(i *storage.Inspection, out io.Writer) error {
 func checkContent(
 	dir string, i *storage.Inspection, out io.Writer, found *Examination,
 ) (start *message.EpochStart, err error) {
-	c := engineConfig(i.Config, i.Replica)
+	c := setup.Engine(i.Config, i.Replica)
 	c.Bodies = i.Bodies
 	sum, historyErr := execution.Inspect(c, i.State)
 	if historyErr != nil && !errors.Is(historyErr, execution.ErrHistory) {
-		return nil, stateError(dir, historyErr)
+		return nil, setup.StateError(dir, historyErr)
 	}
 	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are correct\n",
 		sum.N, sum.Keys, sum.KeyBytes, sum.Clients)
@@ -124,7 +116,7 @@ func checkContent(
 		fmt.Fprintf(out, "log: none yet, epoch %d begins with this state\n", i.Config.Epoch)
 		return nil, errors.Join(err, historyErr)
 	}
-	y, err := consensus.NewRecovery(coreConfig(i.Config, i.Replica), noSignature, consensus.Restored{N: sum.N})
+	y, err := consensus.NewRecovery(setup.Core(i.Config, i.Replica), noSignature, consensus.Restored{N: sum.N})
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +143,7 @@ func checkContent(
 	fmt.Fprintf(out, "position: view %d, asked for view %d, low watermark %d, committed up to %d, accepted up to %d\n",
 		p.View, p.Asked, p.LowWatermark, p.LastCommitted, p.Highest)
 	if p.Saved > sum.N {
-		fmt.Fprintln(out, lostSave(p.Saved, sum.N))
+		fmt.Fprintln(out, setup.LostSave(p.Saved, sum.N))
 	}
 	switch {
 	case p.Lost:
@@ -171,104 +163,3 @@ func countSegments(n int) string {
 	}
 	return fmt.Sprintf("%d segments", n)
 }
-
-// lostSave returns the warning that the disk has lost a saved state, although the log still holds all the batches.
-func lostSave(saved, now uint64) string {
-	return fmt.Sprintf("the disk has lost the state that was saved after batch %d, and has only the one after batch %d; "+
-		"the log still has the batches in between, but the disk should be checked", saved, now)
-}
-
-// dumpPage is the number of bytes of operations that Dump reads at a time.
-const dumpPage = 1 << 20
-
-// Dump prints the history in the data directory of a stopped replica as one line of JSON, and returns the ranges of
-// batches that are missing from it. It does not modify the directory.
-func Dump(dir string, out io.Writer) (missing []execution.Range, err error) {
-	i, err := storage.Inspect(dir, execution.Expendable)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, i.Close()) }()
-	e, lost, err := openHistory(i)
-	if err != nil {
-		return nil, err
-	}
-	w := bufio.NewWriterSize(out, 64<<10)
-	_, _ = w.WriteString("[") // Flush returns the error
-	line, started := []byte(nil), false
-	for next := uint64(1); next > 0; {
-		page := e.Dump(next, dumpPage)
-		if page.Begin > next {
-			missing = append(missing, execution.Range{First: next, Last: page.Begin - 1})
-		}
-		for k := range page.Entries {
-			x := &page.Entries[k]
-			line = line[:0]
-			if started {
-				line = append(line, ", "...)
-			}
-			started = true
-			_, _ = w.Write(wire.AppendDumpEntry(line, x.Client, x.Number, x.Op))
-		}
-		next = page.Next
-	}
-	if lost.First > 0 {
-		missing = append(missing, lost)
-	}
-	if p := e.TakeSave(); p != nil { // the engine found damage, and Commit returns it
-		return missing, p.Commit()
-	}
-	_, _ = w.WriteString("]\n")
-	return missing, w.Flush()
-}
-
-// openHistory returns an engine with a directory's whole history, and the range of batches at its end that the disk has
-// lost. Batches that are only in the log are executed again, as when a replica starts. The application is left out,
-// because it has no influence on which requests are executed.
-func openHistory(i *storage.Inspection) (e *execution.Engine, lost execution.Range, err error) {
-	c := engineConfig(i.Config, i.Replica)
-	c.SaveBytes, c.Bodies = math.MaxInt, i.Bodies
-	e, loaded, err := execution.Open(c, noApplication{}, i.State)
-	if err != nil {
-		return nil, lost, err
-	}
-	y, err := recovery(coreConfig(i.Config, i.Replica), noSignature, loaded)
-	if err != nil {
-		return nil, lost, err
-	}
-	if _, err := i.Replay(y.Take); err != nil {
-		return nil, lost, err
-	}
-	if saved, now := y.Reach(); now < saved {
-		lost = execution.Range{First: now + 1, Last: saved}
-	}
-	for _, x := range loggedBatches(y.Replica()) {
-		x.Checkpoint = false
-		e.Execute(&x)
-	}
-	return e, lost, nil
-}
-
-// recovery returns a Recovery that starts from a state loaded from disk.
-func recovery(c consensus.Config, sign consensus.SignFunc, from *execution.Loaded) (*consensus.Recovery, error) {
-	return consensus.NewRecovery(c, sign, from.Restored())
-}
-
-// loggedBatches starts a restored core, and returns the committed batches in its log that follow the loaded state.
-func loggedBatches(core *consensus.Replica) []consensus.Exec {
-	var out consensus.Effects
-	core.Step(&consensus.Input{Kind: consensus.InStart}, &out)
-	return out.Execs
-}
-
-// noApplication is an application whose operations have no effect and empty results.
-type noApplication struct{}
-
-func (noApplication) Apply(b *statemachine.Batch, _ statemachine.State, r *statemachine.Results) {
-	for range b.Ops {
-		r.Add(nil)
-	}
-}
-
-// noSignature stands in for the signing function of a core that only reads data and sends nothing.
-func noSignature(crypto.Tag, []byte) (none [crypto.SignatureSize]byte) { return none }

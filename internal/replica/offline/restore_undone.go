@@ -1,4 +1,4 @@
-package replica
+package offline
 
 import (
 	"cmp"
@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/escape"
 	review "github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/execution"
@@ -187,7 +188,7 @@ func loadBackup(r io.ReaderAt, from *config.Config) (*execution.Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := engineConfig(cfg, 0)
+	c := setup.Engine(cfg, 0)
 	c.MaxStateBytes = math.MaxInt
 	e, err := execution.New(c, noApplication{})
 	if err != nil {

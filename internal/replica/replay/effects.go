@@ -1,4 +1,4 @@
-package replica
+package replay
 
 import (
 	"bytes"
@@ -102,8 +102,8 @@ func (s *recordingState) addResults() {
 	}
 }
 
-// repeat applies the recorded writes of a batch to st, and adds its recorded results to r.
-func repeat(e *storage.Effects, ops []statemachine.Op, st statemachine.State, r *statemachine.Results) {
+// Repeat applies the recorded writes of a batch to st, and adds its recorded results to r.
+func Repeat(e *storage.Effects, ops []statemachine.Op, st statemachine.State, r *statemachine.Results) {
 	for in := (effectsReader{rest: e.Data}); len(in.rest) > 0; {
 		if !in.repeatEntry(ops, st, r) {
 			panic(fmt.Sprintf("the effects that were saved for batch %d do not fit the state", e.N))

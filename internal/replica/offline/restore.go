@@ -1,4 +1,4 @@
-package replica
+package offline
 
 import (
 	"errors"
@@ -13,9 +13,9 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	review "github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/backup"
-	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
@@ -229,14 +229,14 @@ func (f *founder) writeState(
 ) (err error) {
 	var failed error
 	store, err := storage.Open(storage.Options{
-		Dir: dir, Identity: *f.identity(f.cfg), Limits: limits(f.cfg), Logger: slog.New(slog.DiscardHandler),
-		Failed: func(err error) { failed = err }, Expendable: execution.Expendable,
+		Dir: dir, Identity: *setup.Identity(f.cfg.ClusterID, f.index, f.cfg), Limits: setup.Limits(f.cfg),
+		Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { failed = err }, Expendable: execution.Expendable,
 	})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close(), failed) }()
-	c := engineConfig(f.cfg, f.index)
+	c := setup.Engine(f.cfg, f.index)
 	c.SaveBytes = math.MaxInt
 	if in != nil && c.MaxStateBytes >= old.MaxStateBytes {
 		c.MaxStateBytes = math.MaxInt // the old cluster may have lowered its limit below the size of its state
@@ -288,17 +288,4 @@ func adopt(e *execution.Engine, in *backup.Reader) error {
 			return err
 		}
 	}
-}
-
-// executeNull executes null batches of the given epoch, from the one after last up to the next checkpoint of the new
-// configuration, and saves the resulting state.
-func (f *founder) executeNull(e *execution.Engine, epoch, last uint64, timeUS int64) error {
-	interval := uint64(f.cfg.CheckpointInterval)
-	end := (last/interval + 1) * interval
-	e.RequireSave(end)
-	for n := last + 1; n <= end; n++ {
-		e.Execute(&consensus.Exec{Epoch: epoch, N: n, TimeUS: timeUS,
-			Digest: f.cluster.NullDigest(epoch, n), Checkpoint: n == end})
-	}
-	return save(e, end)
 }

@@ -1,4 +1,4 @@
-package replica
+package setup
 
 import (
 	"crypto/ed25519"

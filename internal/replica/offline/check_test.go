@@ -1,4 +1,4 @@
-package replica
+package offline
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -55,8 +56,8 @@ func TestADirectoryReportsTheGapsInItsHistory(t *testing.T) {
 	}
 	dir := t.TempDir()
 	s, err := storage.Open(storage.Options{
-		Dir: dir, Limits: limits(cfg), Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { t.Error(err) },
-		Identity: storage.Identity{Cluster: cfg.ClusterID, Incarnation: incarnation, Agreed: cfg.Agreed()},
+		Dir: dir, Limits: setup.Limits(cfg), Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { t.Error(err) },
+		Identity: *setup.Identity(cfg.ClusterID, 0, cfg),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -65,11 +66,11 @@ func TestADirectoryReportsTheGapsInItsHistory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	other, err := execution.New(engineConfig(cfg, 1), noApplication{})
+	other, err := execution.New(setup.Engine(cfg, 1), noApplication{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := engineConfig(cfg, 0)
+	c := setup.Engine(cfg, 0)
 	c.SaveBytes = 1
 	own, _, err := execution.Open(c, noApplication{}, s.State)
 	if err != nil {
@@ -97,8 +98,9 @@ func TestADirectoryReportsTheGapsInItsHistory(t *testing.T) {
 	}
 
 	var out bytes.Buffer
-	if err := Check(dir, &out); err != nil || !strings.Contains(out.String(), "\nhistory: batches 1 to 2, 9 to 10, ") {
-		t.Errorf("Check returned %v, want a history of batches 1 to 2 and 9 to 10; it printed:\n%s", err, &out)
+	_, err = Examine(dir, &out)
+	if err != nil || !strings.Contains(out.String(), "\nhistory: batches 1 to 2, 9 to 10, ") {
+		t.Errorf("Examine returned %v, want a history of batches 1 to 2 and 9 to 10; it printed:\n%s", err, &out)
 	}
 	out.Reset()
 	missing, err := Dump(dir, &out)

@@ -1,4 +1,4 @@
-package replica
+package replay
 
 import (
 	"encoding/binary"
@@ -77,3 +77,11 @@ func (s *recordingState) Spaces() (statemachine.Spaces, uint64) {
 }
 
 func (s *recordingState) SpaceBytes(i int) int { return statemachine.SpaceBytes(s.State, i) }
+
+// Emit implements statemachine.Emitter. Events are among the effects, so that followers still get them after a restart.
+func (s *recordingState) Emit(topic string, data []byte) {
+	if s.begin(effectEmit, []byte(topic), len(data)) {
+		s.buf = appendSized(s.buf, data)
+	}
+	statemachine.Emit(s.State, topic, data)
+}

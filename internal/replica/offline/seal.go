@@ -1,0 +1,139 @@
+package offline
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/storage"
+)
+
+// Sealing is the offline way to begin a new epoch, for changes that a running cluster cannot make and for recovery when
+// it can no longer agree. Votes cast under one configuration must not count under another, so the stopped cluster ends
+// its epoch: each replica seals its state and votes for it under the next configuration. A quorum of these votes is the
+// first certificate of the next epoch, which begins with an empty log. Votes from the old epoch are invalid in the new
+// one.
+
+// SealOptions are the arguments of Seal.
+type SealOptions struct {
+	Dir     string         // Dir is the data directory of the replica, which must be stopped.
+	Config  *config.Config // Config is the configuration of the next epoch.
+	Index   int            // Index is the replica's position in Config.Nodes.
+	KeyFile string         // KeyFile names the replica's private key file, if Config lists keys.
+	// StateMachine is the application. If it is nil, Seal uses the built-in one that the old configuration names.
+	StateMachine statemachine.StateMachine
+
+	// Replay executes the batches after the last stable checkpoint again, even if a graceful stop has saved their effects.
+	Replay bool
+	// Borrowed allows Dir to hold the data of another replica, which the caller then trusts.
+	Borrowed bool
+
+	// Current is the configuration that this host has used so far, if it is known. It supplies the previous addresses of
+	// a cluster that has never recorded any.
+	Current *config.Config
+	// Next, if it is not nil, derives the next configuration and its key file from the number of the next epoch and the
+	// cluster's latest encoded settings. Config then only identifies the cluster and locates the new data directory.
+	// It is a pointer so that SealOptions stays comparable.
+	Next *func(epoch uint64, settings []byte) (next *config.Config, keyFile string, err error)
+}
+
+// Sealed describes a sealed state and this replica's vote for it.
+type Sealed struct {
+	N     uint64        // N is the last batch in the state.
+	State crypto.Digest // State is the state's digest, which should be the same on all replicas.
+	Dir   string        // Dir is the data directory for the next epoch.
+	Vote  string        // Vote is the text to list under "sealed" in the next configuration.
+
+	// The remaining fields are set by Seal only. The caller should show them to the operator.
+
+	Executed  uint64 // Executed is the last batch of the old epoch that the state contains.
+	Lacks     uint64 // Lacks counts the later batches that are known to be committed but are dropped.
+	Undecided uint64 // Undecided counts further batches that were only accepted, but that others may have answered.
+	ChangedAt uint64 // ChangedAt is the first batch at which the replay differed from the earlier run, or 0.
+	Changed   string // Changed describes that difference.
+	Settings  string // Settings has a line for each shared value that differs from the cluster's latest one.
+	Warnings  string // Warnings has a line for each weakness of the new configuration.
+}
+
+// Seal creates the data directory with which a replica begins the next epoch. It leaves the old directory unchanged, so
+// the old epoch can continue until a quorum has sealed the same state.
+//
+// Seal succeeds even if this program gives different answers from the previous one, or if batches are missing. The
+// result reports both cases.
+func Seal(o SealOptions) (s *Sealed, err error) {
+	old, err := storage.Inspect(o.Dir, execution.Expendable)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, old.Close()) }()
+	if err := checkNextEpoch(old, &o); err != nil {
+		return nil, err
+	}
+	dir, err := o.Config.LocateData(o.Index)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkAbsent(dir); err != nil {
+		return nil, err
+	}
+	work := dir + ".new"
+	// A failed attempt may have left the working directory behind.
+	if err := errors.Join(os.RemoveAll(work), storage.Copy(o.Dir, work)); err != nil {
+		return nil, err
+	}
+	s = &Sealed{Dir: dir}
+	f := &finisher{o: &o, old: old, report: s}
+	if err := f.run(work); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(work))
+	}
+	if err := f.founder.voteFor(work, s); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(work))
+	}
+	return s, os.Rename(work, dir)
+}
+
+// checkAbsent returns an error if the data directory for the next epoch exists already.
+func checkAbsent(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s already exists: give the next epoch a data_dir of its own (%w)", dir, fs.ErrExist)
+	}
+	return nil
+}
+
+// checkNextEpoch returns an error if the new configuration cannot continue from the old data directory.
+func checkNextEpoch(old *storage.Inspection, o *SealOptions) error {
+	next := o.Config
+	switch {
+	case old.Replica != o.Index && !o.Borrowed:
+		return fmt.Errorf("%s holds the data of replica %d, not %d; "+
+			"to continue from another replica's data, add --borrowed",
+			o.Dir, old.Replica, o.Index)
+	case next.ClusterID != old.Cluster:
+		return fmt.Errorf("the new configuration describes a different cluster: "+
+			"to keep this one, add the line \"cluster_id: %s\" to it", crypto.Digest(old.Cluster).Hex())
+	case next.ClientWindow != old.Config.ClientWindow:
+		return fmt.Errorf("client_window is %d in the new configuration, but %d in %s: "+
+			"it cannot change, because the state depends on it", next.ClientWindow, old.Config.ClientWindow, o.Dir)
+	}
+	return nil
+}
+
+// checkSealedVersions returns an error if the next configuration has lower versions than the engine's state, which may
+// already depend on the higher ones. The likely cause is a configuration file that is older than the data.
+func checkSealedVersions(e *execution.Engine, next *config.Config) error {
+	const format = "the data has %[1]s %[2]d, but the new configuration has %[3]d, and a version cannot be lowered: " +
+		"write \"%[1]s: %[2]d\" there"
+	switch rulesVersion, appVersion := e.Versions(); {
+	case next.AppVersion < appVersion:
+		return fmt.Errorf(format, rules.AppVersionName, appVersion, next.AppVersion)
+	case next.RulesVersion < rulesVersion:
+		return fmt.Errorf(format, rules.RulesVersionName, rulesVersion, next.RulesVersion)
+	}
+	return nil
+}
