@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/consensus"
 )
@@ -63,6 +64,22 @@ func TestAllReadersOfTheHistoryShareAFifthOfTheTime(t *testing.T) {
 		all.Wait()
 		if took := time.Since(began); took != 51*time.Second {
 			t.Errorf("the last of 11 steps of a second ended after %v, want 51s", took)
+		}
+	})
+}
+
+func TestReadingTheHistoryDoesNotUseTheBudgetForSmallReads(t *testing.T) {
+	withHistory(t, func(t *testing.T, b backend) {
+		b.exec.do(func() {
+			b.exec.keyed = true
+			b.exec.queue.Charge(0, "proxy", time.Second.Microseconds())
+			b.exec.askFor(0, "neighbour", 0, func() {})
+		})
+		synctest.Wait()
+		ctx, began := backends.WithCaller(t.Context(), "proxy"), time.Now()
+		err := b.ReadHistory(ctx, "key", 1, 1, func([]byte) error { return nil })
+		if waited := time.Since(began); err != nil || waited > 0 {
+			t.Errorf("the call returned %v after %v, want it not to rest with the name's reads", err, waited)
 		}
 	})
 }
