@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// reminderApp is the application of the sample 727abc05-timers.tgz. The release ran this same code, so its behaviour
+// reminderApp is the application of the sample 0.3-timers.tgz. The release ran this same code, so its behaviour
 // must not change. Its operations are "set NAME UNIX-TIME", "cancel NAME" and "get NAME".
 type reminderApp struct{}
 

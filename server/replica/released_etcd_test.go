@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-var etcdSample = foundedSample{archive: "727abc05-etcd.tgz", resume: time.Unix(1798328348, 0).Add(time.Hour)}
+var etcdSample = foundedSample{archive: "0.3-etcd.tgz", resume: time.Unix(1798328348, 0).Add(time.Hour)}
 
 func TestAReleasedEtcdClusterGoesOn(t *testing.T) {
 	etcdSample.run(t, func(c *foundedCluster) {
@@ -29,15 +29,18 @@ func TestAReleasedEtcdBackupIsRestored(t *testing.T) {
 	})
 }
 
+// order orders an operation of the etcd application.
+func (c *foundedCluster) order(client *pbftclient.Client, o op.Op) *op.Result {
+	answer, err := client.Submit(c.ctx, o.Encode())
+	c.must(err)
+	result, err := op.DecodeResult(answer.Value)
+	c.must(err)
+	return result
+}
+
 // checkEtcd checks the keys, the compaction and the leases, which must have outlasted the hour without a cluster.
 func (c *foundedCluster) checkEtcd(client *pbftclient.Client) {
-	do := func(o op.Op) *op.Result {
-		answer, err := client.Submit(c.ctx, o.Encode())
-		c.must(err)
-		result, err := op.DecodeResult(answer.Value)
-		c.must(err)
-		return result
-	}
+	do := func(o op.Op) *op.Result { return c.order(client, o) }
 	keysAt := func(revision int64) *op.Result {
 		all := op.Span{Key: []byte{0}, End: []byte{0}}
 		return do(op.Op{Kind: op.KindRequest, Request: op.Request{Kind: op.Range, Span: all, Revision: revision}})

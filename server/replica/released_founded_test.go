@@ -28,12 +28,13 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// A foundedSample is an archive with a cluster that four organisations founded with the programs of 727abc05.
+// A foundedSample is an archive with a cluster that four organisations founded with the programs of a release.
 // testdata/released/README.md describes each one.
 type foundedSample struct {
 	archive string
 	app     statemachine.StateMachine // app is nil for a built-in application.
 	resume  time.Time                 // resume is the time at which the tests start the cluster again.
+	bases   []string                  // bases names the earlier backups of the series, if backup.pbft is an increment.
 }
 
 // A foundedCluster is an unpacked foundedSample.
@@ -86,7 +87,7 @@ func (c *foundedCluster) load(name string) *config.Config {
 
 // start starts the replicas on the release's data, with the file that they were founded with. It checks that each of
 // them arrives at the state that the release certified last, which is the one in the backup.
-func (c *foundedCluster) start() {
+func (c *foundedCluster) start() *pbftclient.Status {
 	var keyFiles []string
 	for i := range 4 {
 		keyFiles = append(keyFiles, filepath.Join(c.dir, fmt.Sprintf("replica-%d.pem", i)))
@@ -104,6 +105,7 @@ func (c *foundedCluster) start() {
 			}
 		}
 	}
+	return status
 }
 
 // restore starts a new cluster from the release's backup.
@@ -116,8 +118,17 @@ func (c *foundedCluster) restore() {
 	for i := range next.Nodes {
 		next.Nodes[i].Key, keyFiles[i] = strings.TrimPrefix(lines[i], ", key: "), files[i]
 	}
+	var bases []string
+	for _, name := range c.bases {
+		bases = append(bases, filepath.Join(c.dir, name))
+	}
+	from := old
+	if len(bases) > 0 {
+		from = c.load("pbft.yaml") // Only a file from the time of the first backup proves a whole series.
+	}
 	done, err := replica.Restore(replica.RestoreOptions{
-		Backup: bytes.NewReader(c.read("backup.pbft")), From: old, Config: &next, KeyFiles: keyFiles,
+		Backup: bytes.NewReader(c.read("backup.pbft")), Bases: bases, From: from,
+		Config: &next, KeyFiles: keyFiles,
 	})
 	c.must(err)
 	if len(done.Differences) > 0 {
@@ -173,7 +184,7 @@ func (c *foundedCluster) key(name string) ed25519.PrivateKey {
 	return key
 }
 
-// client returns a client with the key alice, bob or admin-N.
+// client returns a client with the named key, such as alice or admin-0.
 func (c *foundedCluster) client(name string) *pbftclient.Client {
 	o := pbftclient.FromConfig(c.cfg)
 	o.Key = c.key(name)
@@ -213,6 +224,11 @@ type feedLine struct {
 	Data                    []byte `json:"data_base64"`
 }
 
+func (l feedLine) equal(m feedLine) bool {
+	return l.Position == m.Position && l.Client == m.Client && l.Topic == m.Topic && l.Time.Equal(m.Time) &&
+		l.Number == m.Number && bytes.Equal(l.Op, m.Op) && bytes.Equal(l.Result, m.Result) && bytes.Equal(l.Data, m.Data)
+}
+
 // expectFeed checks that a feed begins with the lines that the release printed to the named file.
 func (c *foundedCluster) expectFeed(name string, next func() feedLine) {
 	c.t.Helper()
@@ -223,23 +239,25 @@ func (c *foundedCluster) expectFeed(name string, next func() feedLine) {
 	for _, line := range lines {
 		var want feedLine
 		c.must(json.Unmarshal(line, &want))
-		if got := next(); fmt.Sprint(got) != fmt.Sprint(want) {
-			c.t.Fatalf("the feed has %+v where the release had %s", got, line)
+		if got := next(); !got.equal(want) {
+			c.t.Fatalf("the feed has %.1000s where the release had %.1000s", fmt.Sprintf("%+v", got), line)
 		}
 	}
 }
 
-// checkLog checks that followers get the operations and results that the release reported.
-func (c *foundedCluster) checkLog(client *pbftclient.Client) {
+// checkLog checks that followers get the operations and results that the release reported, and returns them.
+func (c *foundedCluster) checkLog(client *pbftclient.Client) (entries []pbftclient.Entry) {
 	next, stop := iter.Pull2(client.FollowLog(c.ctx, pbftclient.Position{}))
 	defer stop()
 	c.expectFeed("log.json", func() feedLine {
 		e, err, _ := next()
 		c.must(err)
+		entries = append(entries, e)
 		return feedLine{
 			Position: e.Position.String(), Time: e.Time.UTC(), Client: e.Client, Number: e.Number, Op: e.Op, Result: e.Result,
 		}
 	})
+	return entries
 }
 
 // checkReceipt verifies the release's receipt, and checks that the replicas can still sign the same statement.

@@ -241,9 +241,12 @@ func unpack(t *testing.T, archive string) string {
 			t.Fatal(err)
 		}
 		name := filepath.Join(root, filepath.FromSlash(h.Name))
-		if h.FileInfo().IsDir() {
+		switch h.Typeflag {
+		case tar.TypeDir:
 			err = os.MkdirAll(name, 0o700)
-		} else {
+		case tar.TypeLink: // Replicas have identical database tables, which they never modify.
+			err = os.Link(filepath.Join(root, filepath.FromSlash(h.Linkname)), name)
+		default:
 			err = writeSparse(name, r, h.Size)
 		}
 		if err != nil {

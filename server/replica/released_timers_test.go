@@ -24,7 +24,7 @@ import (
 var rentDue = time.Unix(1798330200, 0)
 
 var timersSample = foundedSample{
-	archive: "727abc05-timers.tgz", app: reminderApp{}, resume: rentDue.Add(-10 * time.Second),
+	archive: "0.3-timers.tgz", app: reminderApp{}, resume: rentDue.Add(-10 * time.Second),
 }
 
 func TestAReleasedClusterWithTimersGoesOn(t *testing.T) {
