@@ -62,7 +62,7 @@ func (r *Replica) admitsBacklog(c *client, size int) bool {
 		return true
 	case r.isPrimary() && p.own.bytes <= batchesPerFlight*size:
 		return true // Fewer groups would leave the links idle, and a refused one has to cross them again.
-	case c.pending.Len() == 0 && p.own.bytes <= 2*limit:
+	case c.pending.count == 0 && p.own.bytes <= 2*limit:
 		return true // The group may be larger than any share, or another client of the same name may be busy.
 	case c.owner.bytes == 0 && p.ownOwners < fewOwners:
 		return true // One name with many client ids can keep the backlog above twice the limit.
@@ -105,7 +105,7 @@ func (r *Replica) countService(e *Executed) {
 		g := &groups[i]
 		c := r.pend.client(request.PendingID(g))
 		_, skipped := slices.BinarySearch(e.Skipped, i)
-		if !skipped && c.owner.requests > 0 && c.Advances(g, e.N) {
+		if !skipped && c.owner.requests > 0 && c.advances(g, e.N) {
 			c.owner.servedAt = r.tick
 			c.owner.served += uint64(len(g.Raw))
 		}

@@ -264,7 +264,7 @@ func (r *Replica) replaceWindows(windows []Window) {
 		e = e.Next() // g may be removed from the list below.
 		r.dropIf(g.client, func(x uint64, of *group) bool {
 			// Where clients have keys, their rights may have changed in the new state, so they have to retry.
-			return of == g && (r.c.Limits.Signed || g.client.Closed(x))
+			return of == g && (r.c.Limits.Signed || g.client.closed(x))
 		})
 	}
 }

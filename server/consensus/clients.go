@@ -4,15 +4,14 @@ import (
 	"container/list"
 
 	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/numbers"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
 // client is the core's view of one client: its window of executed request numbers, and its pending requests.
 type client struct {
 	id string
-	numbers.Window
-	pending      numbers.Table[group]
+	clientWindow
+	pending      numberTable
 	minPending   uint64 // minPending is a lower bound on the pending numbers.
 	minUnordered uint64 // minUnordered is a lower bound on the pending numbers not known to be committed.
 
@@ -81,7 +80,7 @@ func (p *pending) owner(name string) *owner {
 
 // removeIdle removes c if it has no window and no pending requests.
 func (p *pending) removeIdle(c *client) {
-	if c.Known || c.pending.Len() > 0 {
+	if c.known || c.pending.count > 0 {
 		return
 	}
 	if p.clients[c.id] == c {
@@ -98,13 +97,13 @@ func (p *pending) setWindow(w *Window) {
 	if c := p.client([]byte(w.Client)); w.Gone {
 		p.forget(c)
 	} else {
-		c.Set(w.Low, w.Bits)
+		c.set(w.Low, w.Bits)
 	}
 }
 
 // forget notes that c is not in the client table.
 func (p *pending) forget(c *client) {
-	c.Window = numbers.Window{}
+	c.clientWindow = clientWindow{}
 	p.removeIdle(c)
 }
 
@@ -116,9 +115,9 @@ func (c *client) exceedsWindow(number, window, committed uint64) bool {
 		return false
 	}
 	c.minPending, c.minUnordered = number, number
-	c.pending.Each(func(x uint64) {
+	c.pending.each(func(x uint64) {
 		c.minPending = min(c.minPending, x)
-		if n := c.pending.Get(x).proposed; n == 0 || n > committed {
+		if n := c.pending.get(x).proposed; n == 0 || n > committed {
 			c.minUnordered = min(c.minUnordered, x)
 		}
 	})

@@ -225,7 +225,7 @@ func TestKeepAlivesOvertakeTheirOwnersRestAtALimitedRate(t *testing.T) {
 		l.tick++
 		renewed += gathered(l)["proxy"] + gathered(l)["proxy"]
 	}
-	if waits := proxy.pending.Get(0) != nil; renewed < 35 || renewed > 40 || !waits {
+	if waits := proxy.pending.get(0) != nil; renewed < 35 || renewed > 40 || !waits {
 		t.Errorf("%d requests were ordered in 100 ms, want about 40; the transaction waits: %t", renewed, waits)
 	}
 }
@@ -247,8 +247,8 @@ func TestAnExpensiveBurstIsDroppedUnlessABackupAwaitsIt(t *testing.T) {
 	l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 1, Took: 100_000, Rival: "alice"}})
 	l.selectGroups()
 	l.reviewHeld()
-	if left := &l.pend.clients["mallory"].pending; left.Len() != unproven+1 || left.Get(1999) == nil {
-		t.Errorf("%d requests are left, want only the proposed ones and the relayed one", left.Len())
+	if left := &l.pend.clients["mallory"].pending; left.count != unproven+1 || left.get(1999) == nil {
+		t.Errorf("%d requests are left, want only the proposed ones and the relayed one", left.count)
 	}
 }
 

@@ -62,7 +62,7 @@
 // Start with replica.go, input.go and effect.go, which define the interface to the host, and with the message
 // traces in testdata. The following files implement the papers; the numbers are sections of OSDI '99.
 //
-//	Requests and clients (4.1)           request.go, pending.go, clients.go
+//	Requests and clients (4.1)           request.go, pending.go, clients.go, clientwindow.go, numbers.go
 //	Pre-prepare, prepare, commit (4.2)   batch.go, preprepare.go, prepare.go, commit.go, log.go
 //	Execution and agreed time (4.6)      execute.go, proposaltime.go, wake.go; replies are built in server/execution
 //	Clocks that were set back (4.6)      correction.go

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/numbers"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -24,9 +23,9 @@ type pending struct {
 
 	ownOwners int // ownOwners is the number of owners with groups in own.
 
-	spareSlots numbers.Spares[group] // spareSlots holds unused tables for client.pending.
-	selected   []request.GroupView   // selected is scratch space for selectGroups.
-	open       []uint64              // open is scratch space for sortRequests.
+	spareSlots spareTables         // spareSlots holds unused tables for client.pending.
+	selected   []request.GroupView // selected is scratch space for selectGroups.
+	open       []uint64            // open is scratch space for sortRequests.
 
 	all         list.List     // all holds every *group, in order of arrival.
 	watched     list.List     // watched holds each *group whose execution this replica awaits, oldest first.
@@ -86,11 +85,11 @@ func (p *pending) oldest() *group {
 // addGroup adds and queues a group. open holds the numbers of its requests that become pending.
 func (p *pending) addGroup(c *client, view request.GroupView, open []uint64, from int) *group {
 	g := &group{view: view, client: c, open: len(open), from: from, watchedFor: -1}
-	if c.pending.Len() == 0 {
+	if c.pending.count == 0 {
 		c.minPending, c.minUnordered = open[0], open[0]
 	}
 	for _, x := range open {
-		c.pending.Put(x, g, &p.spareSlots)
+		c.pending.put(x, g, &p.spareSlots)
 		c.minPending, c.minUnordered = min(c.minPending, x), min(c.minUnordered, x)
 	}
 	p.requests += len(open)
@@ -161,7 +160,7 @@ func (p *pending) removeTurn(o *owner) {
 
 // removePending removes one request of a client, and its group if that was the last one.
 func (r *Replica) removePending(c *client, number uint64) {
-	g := c.pending.Get(number)
+	g := c.pending.get(number)
 	if g == nil {
 		return
 	}
@@ -170,7 +169,7 @@ func (r *Replica) removePending(c *client, number uint64) {
 	if g.from >= 0 {
 		from = &r.peers[g.from].load
 	}
-	c.pending.Remove(number, &p.spareSlots)
+	c.pending.remove(number, &p.spareSlots)
 	g.open--
 	p.requests--
 	c.owner.requests--
@@ -228,11 +227,11 @@ func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 		g := &b.Groups[i]
 		c := p.clients[string(request.PendingID(g))]
 		_, skip := slices.BinarySearch(skipped, i)
-		if c == nil || c.pending.Len() == 0 {
+		if c == nil || c.pending.count == 0 {
 			continue
 		}
 		for cur := g.Cursor(); cur.Next(&req); {
-			if waits := c.pending.Get(req.Number); skip && waits != nil && !bytes.Equal(waits.view.Signer(), g.Signer()) {
+			if waits := c.pending.get(req.Number); skip && waits != nil && !bytes.Equal(waits.view.Signer(), g.Signer()) {
 				continue // This is the client's genuine request, which stays pending.
 			}
 			r.removePending(c, req.Number)
@@ -244,11 +243,11 @@ func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 
 // dropExpired removes pending requests that have fallen below the window.
 func (r *Replica) dropExpired(c *client) {
-	if !c.Known || c.pending.Len() == 0 || c.minPending >= c.Low {
+	if !c.known || c.pending.count == 0 || c.minPending >= c.low {
 		return
 	}
-	r.dropIf(c, func(x uint64, _ *group) bool { return x < c.Low })
-	c.minPending = c.Low
+	r.dropIf(c, func(x uint64, _ *group) bool { return x < c.low })
+	c.minPending = c.low
 }
 
 // dropRevoked removes the requests of names that lost rights in batch n. No correct primary would order them, so
@@ -266,8 +265,8 @@ func (r *Replica) dropRevoked(n uint64, names []string) {
 
 // dropIf removes the pending requests of a client for which drop returns true.
 func (r *Replica) dropIf(c *client, drop func(number uint64, of *group) bool) {
-	c.pending.Each(func(x uint64) {
-		if drop(x, c.pending.Get(x)) {
+	c.pending.each(func(x uint64) {
+		if drop(x, c.pending.get(x)) {
 			r.removePending(c, x)
 		}
 	})

@@ -79,11 +79,11 @@ func (r *Replica) sortRequests(c *client, resend Resend) (open []uint64, known [
 	p := &r.pend
 	p.open = p.open[:0]
 	for cur := resend.Group.Cursor(); cur.Next(&req); {
-		if c.Closed(req.Number) {
+		if c.closed(req.Number) {
 			again := resend
 			again.Request, again.URL = req, resend.URL && len(req.ReplyURL) > 0
 			r.out.Resends = append(r.out.Resends, again)
-		} else if g := c.pending.Get(req.Number); g == nil {
+		} else if g := c.pending.get(req.Number); g == nil {
 			p.open = append(p.open, req.Number)
 		} else if len(known) == 0 || known[len(known)-1] != g {
 			known = append(known, g)

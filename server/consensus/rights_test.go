@@ -60,7 +60,7 @@ func TestSection3_2_RequestsOfARevokedClientAreNotAwaited(t *testing.T) {
 			Kind: InMessage, From: 2, Msg: &message.Relay{Group: signedBy(1, "alice", 20+known, "late"), Known: known},
 		})
 	}
-	if c := l.pend.clients["alice"]; c == nil || c.pending.Len() != 2 {
+	if c := l.pend.clients["alice"]; c == nil || c.pending.count != 2 {
 		t.Errorf("alice has %+v waiting, want only what was admitted after the revocation", c)
 	}
 }

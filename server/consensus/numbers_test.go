@@ -1,4 +1,4 @@
-package numbers
+package consensus
 
 import (
 	"maps"
@@ -12,9 +12,9 @@ import (
 func TestNumbersAreAMap(t *testing.T) {
 	for seed := range longtest.Pick[uint64](2, 20) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		var table Table[int]
-		var spare Spares[int]
-		model, base := map[uint64]*int{}, rnd.Uint64N(1<<40)
+		var table numberTable
+		var spare spareTables
+		model, base := map[uint64]*group{}, rnd.Uint64N(1<<40)
 		for step := range 5000 {
 			x := base + rnd.Uint64N(40)
 			switch rnd.IntN(20) {
@@ -25,23 +25,23 @@ func TestNumbersAreAMap(t *testing.T) {
 			}
 			switch old := model[x]; {
 			case old == nil && rnd.IntN(3) > 0:
-				model[x] = new(int)
-				table.Put(x, model[x], &spare)
+				model[x] = new(group)
+				table.put(x, model[x], &spare)
 			case table.count > 0 && rnd.IntN(2) == 0:
-				table.Remove(x, &spare)
+				table.remove(x, &spare)
 				delete(model, x)
 			}
 			if rnd.IntN(300) == 0 { // Remove everything.
-				table.Each(func(x uint64) { table.Remove(x, &spare) })
+				table.each(func(x uint64) { table.remove(x, &spare) })
 				clear(model)
 			}
 			var all []uint64
-			table.Each(func(x uint64) { all = append(all, x) })
+			table.each(func(x uint64) { all = append(all, x) })
 			slices.Sort(all)
 			if want := slices.Sorted(maps.Keys(model)); !slices.Equal(all, want) || table.count != len(want) {
 				t.Fatalf("seed %d, step %d: the table has the %d numbers %v, want %v", seed, step, table.count, all, want)
 			}
-			if got := table.Get(x); got != model[x] {
+			if got := table.get(x); got != model[x] {
 				t.Fatalf("seed %d, step %d: get(%d) = %p, want %p", seed, step, x, got, model[x])
 			}
 		}
@@ -52,25 +52,25 @@ func TestNumbersAreAMap(t *testing.T) {
 }
 
 func TestTablesOfIdleClientsAreBounded(t *testing.T) {
-	var spare Spares[int]
-	for range 2 * maxSpareSlots {
-		var table Table[int]
-		table.Put(1, new(int), &spare)
-		table.Put(1+minSlots, new(int), &spare)
-		table.Remove(1, &spare)
-		table.Remove(1+minSlots, &spare)
+	var spare spareTables
+	for range 2 * maxSpareTables {
+		var table numberTable
+		table.put(1, new(group), &spare)
+		table.put(1+minSlots, new(group), &spare)
+		table.remove(1, &spare)
+		table.remove(1+minSlots, &spare)
 		if table.slots != nil || len(spare) != 1 {
 			t.Fatalf("the client has the table %v and there are %d spare tables, want none and 1", table.slots, len(spare))
 		}
 	}
-	many := make([]Table[int], 2*maxSpareSlots)
+	many := make([]numberTable, 2*maxSpareTables)
 	for i := range many {
-		many[i].Put(1, new(int), &spare)
+		many[i].put(1, new(group), &spare)
 	}
 	for i := range many {
-		many[i].Remove(1, &spare)
+		many[i].remove(1, &spare)
 	}
-	if len(spare) != maxSpareSlots {
-		t.Fatalf("there are %d spare tables, want %d", len(spare), maxSpareSlots)
+	if len(spare) != maxSpareTables {
+		t.Fatalf("there are %d spare tables, want %d", len(spare), maxSpareTables)
 	}
 }

@@ -1,0 +1,46 @@
+package consensus
+
+import "github.com/pbft-go/pbft/internal/request"
+
+// A clientWindow is a copy of a client's entry in the client table. A request number is closed once it has been
+// executed or has fallen below the window. The zero value stands for a client that is not in the table.
+type clientWindow struct {
+	known bool     // known reports whether the client is in the table.
+	low   uint64   // low is the start of the window. All lower numbers are closed.
+	bits  []uint64 // bits has bit x mod W set for each executed number x in [low, low+W).
+
+	counted, countedIn uint64 // These are the request and the batch for which advances last returned true.
+}
+
+// set copies the client's entry. There must be W bits.
+func (w *clientWindow) set(low uint64, bits []uint64) {
+	w.known, w.low, w.bits = true, low, append(w.bits[:0], bits...)
+}
+
+// closed reports whether a request number has been executed or lies below the window.
+func (w *clientWindow) closed(number uint64) bool {
+	if !w.known || number < w.low {
+		return w.known
+	}
+	size := 64 * uint64(len(w.bits))
+	if number >= w.low+size {
+		return false
+	}
+	x := number % size
+	return w.bits[x/64]&(1<<(x%64)) != 0
+}
+
+// advances reports whether g, which is part of batch n, has an open request above those of the batch's earlier groups.
+func (w *clientWindow) advances(g *request.GroupView, n uint64) bool {
+	var req request.Request
+	for cur := g.Cursor(); cur.Next(&req); {
+		if !w.closed(req.Number) {
+			if w.countedIn == n && req.Number <= w.counted {
+				return false
+			}
+			w.countedIn, w.counted = n, req.Number
+			return true
+		}
+	}
+	return false
+}
