@@ -60,7 +60,8 @@ func Departures(before, after []byte) (leaving []string, renamed map[string]stri
 	was, is, old, holders := OwnersOf(before), OwnersOf(after), ValuesOf(before), map[string]string{}
 	next := ValuesOf(after)
 	for _, setting := range slices.Sorted(maps.Keys(next)) {
-		if key := next[setting]; strings.HasPrefix(setting, "admins[") {
+		key := next[setting]
+		if strings.HasPrefix(setting, "admins[") {
 			holders[key] = is[key]
 		} else if node, ok := strings.CutSuffix(setting, "].key"); ok {
 			holders[key] = is[strings.TrimPrefix(node, "nodes[")]

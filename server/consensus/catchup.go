@@ -244,9 +244,9 @@ func (r *Replica) onStateInstalled(s *message.State, e *Executed) {
 	r.timers.progressed(r.tick)
 	r.tryExecute()
 	r.startCatchUp()
-	if c := &r.catchUp; r.h > r.execSent { // The batches above the state come from the peers' logs.
+	if r.h > r.execSent { // The batches above the state come from the peers' logs.
 		r.restartCatchUpClock()
-		c.askEvery, c.askAt = r.retryAfter(), r.tick
+		r.catchUp.askEvery, r.catchUp.askAt = r.retryAfter(), r.tick
 	}
 	r.enterNextEpoch()
 }

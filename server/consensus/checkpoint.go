@@ -273,7 +273,8 @@ func (r *Replica) resendCheckpoints(to message.ReplicaID, h uint64) {
 // A Starting replica skips the turns, because a certificate may reveal forgotten votes before it votes again.
 func (r *Replica) exchangeCertificates(with message.ReplicaID, h uint64) {
 	p := &r.peers[with]
-	switch p.turn++; {
+	p.turn++
+	switch {
 	case (p.turn+int(with+r.c.Self))%((len(r.members)+12)/13) != 0 && r.status != message.Starting:
 	case h < r.h && r.takesPart():
 		r.sendCertificate(with)

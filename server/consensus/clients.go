@@ -94,7 +94,8 @@ func (p *pending) removeIdle(c *client) {
 
 // setWindow adopts a client's window from execution.
 func (p *pending) setWindow(w *Window) {
-	if c := p.client([]byte(w.Client)); w.Gone {
+	c := p.client([]byte(w.Client))
+	if w.Gone {
 		p.forget(c)
 	} else {
 		c.set(w.Low, w.Bits)

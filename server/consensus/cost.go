@@ -168,7 +168,8 @@ func (r *Replica) excuseCostly() {
 		if age >= most || int64(g.since+r.timers.paused)*TickUS >= min(r.nowUS(), g.client.owner.gauge.CostlyUntil()) {
 			return
 		}
-		if g.worked = r.worked; r.pace.request.group == g {
+		g.worked = r.worked
+		if r.pace.request.group == g {
 			r.pace.request = requestLap{}
 		}
 		g.excuses = max(g.excuses, 1+int(maxExcuses*age/most))

@@ -79,7 +79,8 @@ func (r *Replica) onExecuted(e *Executed) {
 			r.removeExecuted(b, e.Skipped)
 			r.weighReplay(s, len(b.Body), e.StateBytes)
 		}
-		if t := &r.timers; s.acceptedAt > 0 {
+		if s.acceptedAt > 0 {
+			t := &r.timers
 			t.accepted = max(t.accepted, s.acceptedAt) // Waiting for an earlier proposal is the primary's doing.
 			t.latency += r.tick + 1 - t.accepted - t.latency/8
 		}

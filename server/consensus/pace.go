@@ -279,7 +279,8 @@ func (r *Replica) isLate(took uint64, w work, length uint64) bool {
 
 // charge adds a lap of the given length to a debt. A single lap is never enough for an accusation.
 func (r *Replica) charge(debt *uint64, ticks uint64, late bool) {
-	if limit := r.debtLimit(); late {
+	limit := r.debtLimit()
+	if late {
 		*debt = min(*debt+min(lateWeight*ticks, limit*2/3), limit*3/2)
 	} else {
 		*debt -= min(*debt, ticks)

@@ -180,7 +180,8 @@ func (r *Replica) removePending(c *client, number uint64) {
 	p.dequeue(g)
 	p.cancelAnnouncement(g)
 	p.all.Remove(g.age)
-	if o := c.owner; g.proposed != 0 {
+	if g.proposed != 0 {
+		o := c.owner
 		o.flying.add(g, -1)
 		o.proven = min(o.proven+g.view.Count, p.c.MaxPending)
 	}

@@ -6,7 +6,8 @@ import "github.com/pbft-go/pbft/server/message"
 func (r *Replica) onPrepare(from message.ReplicaID, m *message.Prepare) {
 	v := vote{m.View + 1, m.Digest}
 	if s := r.addVote(from, m.N, v, func(s *slot) []vote { return s.prepares }); s != nil {
-		if p := &r.peers[from]; m.View == r.view {
+		if m.View == r.view {
+			p := &r.peers[from]
 			p.ackedAt, p.acked = r.tick, m.N
 		}
 		if int(from) == r.primary() {

@@ -37,7 +37,8 @@ func (r *Replica) mayRelay() bool { return r.pend.relays.spent < relayBurst }
 // up to a limit. Relays that are sent without credit have their own bounds and add no debt. Otherwise one client
 // could renew the debt for ever, and no other client's group would be announced.
 func (r *Replica) chargeRelay(bytes, copies int) {
-	if x := &r.pend.relays; r.mayRelay() {
+	if r.mayRelay() {
+		x := &r.pend.relays
 		x.spent = min(x.spent+bytes*copies, relayBurst+r.relayRate()*int(fairFactor*r.timeout()))
 	}
 }

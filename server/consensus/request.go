@@ -178,7 +178,8 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 	}
 	for _, g := range known {
 		// Watch known groups too. A faulty primary may have relayed them first, without the Watch flag.
-		if g.shared = true; m.Watch {
+		g.shared = true
+		if m.Watch {
 			r.watchForPeer(from, g)
 		}
 	}

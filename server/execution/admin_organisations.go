@@ -44,7 +44,8 @@ func (e *Engine) mayOwn(name string) bool { return name == rules.Nobody || e.own
 // withOwner completes a grant that names no organisation. The name keeps its own, or else gets that of the author.
 func (e *Engine) withOwner(op request.ConfigOp, author publicKey) *request.ConfigOp {
 	if op.Grant.Rights != 0 && op.Organisation == "" {
-		if op.Organisation = OrganisationOf(e, op.Grant.Name); !e.mayOwn(op.Organisation) {
+		op.Organisation = OrganisationOf(e, op.Grant.Name)
+		if !e.mayOwn(op.Organisation) {
 			op.Organisation = e.owners()[crypto.FormatPublicKey(author[:])]
 		}
 	}

@@ -60,7 +60,8 @@ func (e *Engine) reportAct(a request.Act) *request.Act {
 
 // recordAct reports an act of the current batch, and adds it to the trail if the rules keep one.
 func (e *Engine) recordAct(a request.Act) {
-	if dated := e.reportAct(a); e.keepsTrail() {
+	dated := e.reportAct(a)
+	if e.keepsTrail() {
 		e.appendAct(dated)
 	}
 }

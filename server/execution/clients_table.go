@@ -201,7 +201,8 @@ func (t *clientTable) windowsOf(clients []*client, evicted []string) (out []cons
 	}
 	bits := make([]uint64, 0, len(clients)*t.cfg.ClientWindow/64)
 	for _, c := range clients {
-		if at := len(bits); !c.evicted {
+		if !c.evicted {
+			at := len(bits)
 			bits = append(bits, c.bits...)
 			out = append(out, consensus.Window{Client: c.name, Low: c.low, Bits: bits[at:len(bits):len(bits)]})
 		}

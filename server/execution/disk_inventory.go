@@ -80,7 +80,8 @@ func (s *saver) list(first uint64) (found archive.Holdings, err error) {
 	var nulls, outputs archive.Ranges
 	err = s.scan(first, s.disk.state.N+1, false, func(x *LogEntry) bool {
 		n := x.Header.N
-		if found[archive.Batch].Add(archive.Range{First: n, Last: n}); x.null {
+		found[archive.Batch].Add(archive.Range{First: n, Last: n})
+		if x.null {
 			nulls.Add(archive.Range{First: n, Last: n})
 		}
 		return true

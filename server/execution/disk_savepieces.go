@@ -25,16 +25,19 @@ func (s *saver) saveBucket(w *save, i int) (units int, err error) {
 	for values := s.values; err == nil && len(values)+len(old) > 0; units++ {
 		s.key = bucketKey(s.key, tableValues, i)
 		if len(values) == 0 || len(old) > 0 && bytes.Compare(values[0].Digest[:], old[0][:]) > 0 {
-			err, old = w.save.Delete(append(s.key, old[0][:]...)), old[1:]
+			err = w.save.Delete(append(s.key, old[0][:]...))
+			old = old[1:]
 			continue
 		}
 		v := takeFirst(&values)
-		if s.large[i] = append(s.large[i], v.Digest); len(old) > 0 && v.Digest == old[0] {
+		s.large[i] = append(s.large[i], v.Digest)
+		if len(old) > 0 && v.Digest == old[0] {
 			old = old[1:]
 			continue
 		}
 		value := s.e.store.LongValue(v)
-		units, err = units+len(value)/unitBytes, w.save.Put(append(s.key, v.Digest[:]...), value)
+		units += len(value) / unitBytes
+		err = w.save.Put(append(s.key, v.Digest[:]...), value)
 	}
 	s.key = bucketKey(s.key, tableBuckets, i)
 	if len(m.Entries) == 0 {

@@ -91,7 +91,8 @@ func (s *saver) reread(first, last uint64, budget int) uint64 {
 		if s.scrub.guesser != nil {
 			entries, records = append(entries, x), append(records, r)
 		}
-		if budget -= scrubOverhead + r.Size(); budget <= 0 {
+		budget -= scrubOverhead + r.Size()
+		if budget <= 0 {
 			last = x.Header.N
 		}
 		return budget > 0

@@ -58,7 +58,8 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 	out := &e.out
 	advances := e.settleTime(x)
 	entry := &LogEntry{Digest: x.Digest, View: x.View, TimeUS: x.TimeUS, Header: message.Header{Epoch: x.Epoch, N: x.N}}
-	if entry.null = x.Batch == nil; !entry.null {
+	entry.null = x.Batch == nil
+	if !entry.null {
 		entry.Header, entry.batch = x.Batch.Header, x.Batch
 		e.executeBatch(x, out, entry)
 	}

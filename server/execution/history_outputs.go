@@ -187,7 +187,8 @@ func splitOutputs(outputs []byte) (events, results archive.Values) {
 	if outputs == nil {
 		return events, results
 	}
-	switch rest := outputs[checksumBytes+1:]; outputs[checksumBytes] {
+	rest := outputs[checksumBytes+1:]
+	switch outputs[checksumBytes] {
 	case resultsFormat:
 		results = archive.Values{Rest: rest}
 	case outputsFormat:

@@ -259,7 +259,8 @@ func (c *chunk) unhashed(v *values, list []unhashed) []unhashed {
 func eachLong(entries []byte, large []ref, f func(at int, r ref)) {
 	for end := 0; len(large) > 0; {
 		size, isLarge := entrySize(entries[end:])
-		if end += size; isLarge {
+		end += size
+		if isLarge {
 			f(end-len(noDigest), large[0])
 			large = large[1:]
 		}

@@ -36,7 +36,8 @@ const (
 // bounds the lists, and spares a small and busy state the work.
 func (s *Store) noteWrite(i int, key []byte, size int) {
 	d := &s.delta
-	if d.written += size; d.written/sweepRatio > s.size+size {
+	d.written += size
+	if d.written/sweepRatio > s.size+size {
 		d.keys = nil
 	} else if d.keys != nil {
 		d.keys[i/bucketsPerList] = crypto.AppendBytes(append(d.keys[i/bucketsPerList], byte(i)), key)
@@ -48,7 +49,8 @@ func (s *Store) noteWrite(i int, key []byte, size int) {
 func TakeDelta(s *Store, first uint16, all bool) *Delta {
 	d := s.delta
 	s.delta = Delta{keys: new(writes), size: s.size}
-	if d.first = first; all || d.keys == nil {
+	d.first = first
+	if all || d.keys == nil {
 		d.Swept = NumBuckets
 	}
 	// A deletion is a small write, but may make much of the disk obsolete.

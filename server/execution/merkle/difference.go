@@ -53,7 +53,8 @@ func AppendPrints(b []byte, seed uint64, piece []byte) []byte {
 	for rest := piece; len(rest) > 0; {
 		var entry []byte
 		entry, rest = nextEntry(rest)
-		if f := fingerprint(seed, entry); count <= shortPrints {
+		f := fingerprint(seed, entry)
+		if count <= shortPrints {
 			b = binary.BigEndian.AppendUint16(b, uint16(f))
 		} else {
 			b = binary.BigEndian.AppendUint32(b, f)

@@ -129,7 +129,8 @@ func (x *keyIndex) replaceBucket(i int, b *chunk, entries []byte) {
 	b.eachKey(func(key []byte) {
 		at := rest.find(key)
 		(&chunk{data: rest.data[:at.offset]}).eachKey(add)
-		if rest.data = rest.data[at.offset+at.size:]; at.size == 0 {
+		rest.data = rest.data[at.offset+at.size:]
+		if at.size == 0 {
 			x.change(i, key, -1)
 		}
 	})

@@ -118,7 +118,8 @@ func (b *chunk) eachFrom(start []byte, f func(key []byte, size int) bool) {
 				at.large++
 			}
 		}
-		if part++; part >= len(b.parts()) {
+		part++
+		if part >= len(b.parts()) {
 			return
 		}
 	}
