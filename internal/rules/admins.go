@@ -68,7 +68,7 @@ func Canonical(settings []byte) []byte {
 	if err != nil || !hasVersions(values) {
 		return settings
 	}
-	s, err := readVersion1(values, false)
+	s, err := readVersioned(values, false)
 	if err != nil {
 		return settings
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 func TestCanonicalUndoesAShuffle(t *testing.T) {
-	s := defaults()
+	s := validSettings()
 	s.Versions.Rules, s.Nodes = 1, []Node{{Host: "h", Port: 1, PeerPort: 2}}
 	values := append(s.Agreed(), s.Addresses()...)
 	want := encode(values)

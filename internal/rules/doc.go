@@ -8,9 +8,11 @@
 //
 // For that reason the behaviour of a released version must never change, however awkward a text or a rule may be.
 // Improvements belong in a new version, to which all replicas switch at the same point in the log. For the same
-// reason, this package shares no validation code with packages config and crypto, which are free to change. It also
-// has its own copies of any library behaviour that could differ between releases of Go: error texts, Unicode tables
-// and the syntax of IP addresses.
+// reason, this package shares no validation code with packages config and crypto, which are free to change. Nor
+// does it rely on library behaviour that could differ between releases of Go.
+//
+// Versions 2 and 3 only add to version 1, so the code here is what a cluster under the newest rules runs. Two frozen
+// packages hold what a reader can skip: v0 validates settings under version 0, and unicode15 pins the Unicode tables.
 //
 // Execution depends on this package in two main ways: [ReadChange] validates the settings of a change, and every
 // result is a [Text] declared in this package. Package config uses [Read] and [ReadValues] to read settings that
@@ -20,39 +22,25 @@
 //
 // # Files
 //
-// Shared by all versions:
+// Settings:
 //
-//	read.go          decoding settings, and choosing the version that validates them
-//	settings.go      Settings, their canonical form and their digest
-//	versions.go      the versions of the rules and of the application
-//	rejoin.go        how often a replica may rejoin
-//	text.go          formatting results
-//	kinds.go         parsing numbers, sizes and names
-//	host.go          parsing host names and IP addresses
-//	key.go           parsing public keys
-//	characters.go    string functions that do not depend on Go's version of Unicode
-//	tables.go        the Unicode tables behind them
+//	read.go      decoding settings, and choosing the version that validates them
+//	settings.go  Settings, their limits, their canonical form and their digest
+//	validate.go  validation
+//	kinds.go     the kinds of values: numbers, sizes and names
+//	versions.go  the versions of the rules and of the application
+//	version0.go  the link to package v0
 //
-// Version 0:
+// Results and limits:
 //
-//	input.go         the values to validate
-//	validate.go      checking individual values
-//	combinations.go  checking combinations of values
-//	multiline.go     values that YAML does not read back as written
-//	texts.go         the texts
-//
-// Version 1:
-//
-//	version1.go      validation
-//	admins.go        the limits on administrators and their proposals
-//	texts1.go        the texts
-//
-// Version 2, which validates settings as version 1 does, and adds timers and the retiring of client ids:
-//
-//	texts2.go        the texts and limits
-//
-// Version 3, which adds the audit trail and corrections of the agreed time:
-//
-//	version3.go      the texts and limits
-//	owners.go        the names of organisations
+//	text.go      formatting results
+//	texts.go     the results of grants, changes and proposals
+//	admins.go    the limits on administrators and their proposals
+//	rejoin.go    how often a replica may rejoin
+//	retiring.go  retiring client ids (since version 2)
+//	version3.go  the audit trail, and corrections of the agreed time (since version 3, like the following)
+//	owners.go    the names of organisations
+//	leaving.go   replicas that wait for their removal
+//	rights.go    the narrow rights
+//	spaces.go    spaces
 package rules

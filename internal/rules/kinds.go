@@ -4,15 +4,18 @@ import (
 	"math"
 	"regexp"
 	"strconv"
-	"strings"
+
+	"github.com/pbft-go/pbft/internal/rules/v0"
 )
 
 // A kind reads and prints one field of Settings.
 type kind interface {
-	// read sets the field, or returns an error that says what is allowed.
-	read(text string) error
+	// read sets the field, and reports whether text is a valid value in canonical form.
+	read(text string) bool
 	// text returns the field in canonical form.
 	text() string
+	// requirement describes the valid values.
+	requirement() string
 }
 
 // integer is a multiple of step from low to high.
@@ -21,133 +24,62 @@ type integer struct {
 	field           *int
 }
 
-func (k integer) read(text string) error {
-	allowed := badNumber.Err(k.low, k.high)
-	if k.step > 1 {
-		allowed = badMultiple.Err(k.step, k.low, k.high)
-	}
-	return k.readOr(text, allowed)
-}
-
-// readOr sets the field. If text is invalid, it returns allowed, which should describe the valid values.
-func (k integer) readOr(text string, allowed error) error {
+func (k integer) read(text string) bool {
 	n, err := strconv.ParseInt(text, 10, 64)
-	plain := err == nil && isDecimal(strings.TrimPrefix(text, "-"))
-	switch {
-	case !plain && text != "" && text[0] >= '0' && text[0] <= '9':
-		return notPlainDigits.Err(allowed.Error())
-	case !plain || n < k.low || n > k.high || n%k.step != 0:
-		return allowed
+	if err != nil || n < k.low || n > k.high || n%k.step != 0 {
+		return false
 	}
 	*k.field = int(n)
-	return nil
+	return k.text() == text
 }
 
 func (k integer) text() string { return strconv.Itoa(*k.field) }
 
-// inRange returns a parser for an integer between low and high, such as a port or an epoch.
-func inRange(low, high int64, to *int) func(text string) error {
-	return func(text string) error { return integer{low, high, 1, to}.readOr(text, badRange.Err(low, high)) }
+func (k integer) requirement() string {
+	if k.step > 1 {
+		return aMultiple.With(k.step, k.low, k.high)
+	}
+	return aNumber.With(k.low, k.high)
 }
 
-// isDecimal reports whether s consists of digits, without a leading zero.
-func isDecimal(s string) bool {
-	return s != "" && strings.Trim(s, "0123456789") == "" && (s == "0" || s[0] != '0')
-}
-
-// size is a number of bytes from low to high, with or without a unit.
+// size is a number of bytes from low to high, written in the largest of the units GiB, MiB and KiB that divides it.
 type size struct {
 	low, high int64
 	field     *int
 }
 
-func (k size) read(text string) error {
-	n, err := parseSize(text)
-	if err != nil {
-		return err
-	}
-	if n < k.low || n > min(k.high, math.MaxInt) {
-		return badSize.Err(sizeText(k.low), sizeText(k.high))
+func (k size) read(text string) bool {
+	n, err := v0.ParseSize(text)
+	if err != nil || n < k.low || n > min(k.high, math.MaxInt) {
+		return false
 	}
 	*k.field = int(n)
-	return nil
+	return k.text() == text
 }
 
-func (k size) text() string { return sizeText(int64(*k.field)) }
-
-var units = map[string]float64{
-	"b": 1, "byte": 1, "bytes": 1,
-	"kib": kib, "mib": mib, "gib": gib, "tib": tib, "ki": kib, "mi": mib, "gi": gib, "ti": tib,
-	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
-}
-
-// parseSize parses a number of bytes. It returns an error only for the mistakes that have their own text. For any
-// other malformed size it returns 0, which no field allows.
-func parseSize(text string) (int64, error) {
-	unit := strings.TrimLeft(text, "0123456789.")
-	number := strings.TrimSuffix(text, unit)
-	if unit == "" {
-		if !isDecimal(number) {
-			return 0, nil
-		}
-		n, err := strconv.ParseInt(number, 10, 64)
-		if err != nil {
-			return 0, sizeOverflows.Err(number)
-		}
-		return n, nil
-	}
-	whole, _, _ := strings.Cut(number, ".")
-	x, err := strconv.ParseFloat(number, 64)
-	if err != nil || !isDecimal(whole) {
-		return 0, nil
-	}
-	unit = toLower(trimSpace(unit))
-	if len(unit) == 1 && strings.Contains("kmgt", unit) {
-		unit = strings.ToUpper(unit)
-		return 0, ambiguousUnit.Err(number, unit, number, unit)
-	}
-	if bytes := x * units[unit]; bytes < math.MaxInt64 {
-		return int64(bytes), nil
-	}
-	return 0, nil
-}
-
-// sizeText formats n in the largest unit that represents it exactly.
-func sizeText(n int64) string {
-	for _, unit := range []string{"GiB", "MiB", "KiB"} {
-		if u := int64(units[toLower(unit)]); n >= u && n%u == 0 {
-			return strconv.FormatInt(n/u, 10) + " " + unit
-		}
-	}
-	return strconv.FormatInt(n, 10)
-}
+func (k size) text() string        { return v0.SizeText(int64(*k.field)) }
+func (k size) requirement() string { return aSize.With(v0.SizeText(k.low), v0.SizeText(k.high)) }
 
 // identifier is the name of an application.
 type identifier struct{ field *string }
 
 var identifierPattern = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,63}$`)
 
-func (k identifier) read(text string) error {
-	if !identifierPattern.MatchString(text) {
-		return badName.Err()
-	}
+func (k identifier) read(text string) bool {
 	*k.field = text
-	return nil
+	return identifierPattern.MatchString(text)
 }
 
-func (k identifier) text() string { return *k.field }
+func (k identifier) text() string        { return *k.field }
+func (k identifier) requirement() string { return aName.With() }
 
-// authentication is a value of ClientAuth. It is case-insensitive.
+// authentication is a value of ClientAuth.
 type authentication struct{ field *string }
 
-func (k authentication) read(text string) error {
-	for _, word := range []string{noAuth, signature} {
-		if equalFold(text, word) {
-			*k.field = word
-			return nil
-		}
-	}
-	return badClientAuth.Err()
+func (k authentication) read(text string) bool {
+	*k.field = text
+	return text == noAuth || text == signature
 }
 
-func (k authentication) text() string { return *k.field }
+func (k authentication) text() string        { return *k.field }
+func (k authentication) requirement() string { return anAuthentication.With() }

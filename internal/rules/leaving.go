@@ -30,7 +30,7 @@ func (o Owners) Check() error {
 
 // Retire removes a replica from settings that a cluster has accepted in a change.
 func Retire(settings []byte, replica int) ([]byte, error) {
-	s, err := readVersion1(ValuesOf(settings), false)
+	s, err := readVersioned(ValuesOf(settings), false)
 	if err != nil {
 		return nil, err
 	}

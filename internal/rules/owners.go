@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/pbft-go/pbft/internal/rules/unicode15"
 )
 
 const (
@@ -41,7 +43,7 @@ type Owners map[string]string
 // ParseOwners parses entries of the form NAME=MEMBER,MEMBER that are separated by spaces. It does not validate them.
 func ParseOwners(text string) Owners {
 	o := Owners{}
-	for entry := range strings.FieldsFuncSeq(text, isSpace) {
+	for entry := range strings.FieldsFuncSeq(text, unicode15.IsSpace) {
 		name, members, _ := strings.Cut(entry, "=")
 		for member := range strings.SplitSeq(members, ",") {
 			o[member] = name

@@ -3,9 +3,6 @@ package rules
 import (
 	"encoding/binary"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
 
 	"github.com/pbft-go/pbft/crypto"
 )
@@ -28,7 +25,7 @@ func ReadChange(fixed Fixed, settings []byte) (*Settings, error) {
 	}
 	var s *Settings
 	if hasVersions(values) {
-		s, err = readVersion1(values, false)
+		s, err = readVersioned(values, false)
 	} else {
 		s, err = readVersion0(fixed.Cluster, values)
 	}
@@ -63,56 +60,11 @@ func ReadValues(cluster crypto.ClusterID, values map[string]string) (*Settings, 
 	if !hasVersions(values) {
 		return readVersion0(cluster, values)
 	}
-	s, err := readVersion1(values, true)
+	s, err := readVersioned(values, true)
 	if v := versionsIn(values); err != nil && v.Rules > Latest {
 		return nil, fmt.Errorf("%w (%w)", v.Check(v.App), err)
 	}
 	return s, err
-}
-
-func readVersion0(cluster crypto.ClusterID, values map[string]string) (*Settings, error) {
-	n, err := strconv.Atoi(values["replicas"])
-	if err != nil || n < 1 || n > maxReplicas {
-		return nil, badReplicas.Err(values["replicas"], maxReplicas)
-	}
-	in := newInput(cluster, values, n)
-	if err := in.rereadMultiline(); err != nil {
-		return nil, err
-	}
-	v := validator{in: in, settings: defaults()}
-	v.readValues()
-	if len(v.problems) == 0 {
-		v.checkCombinations()
-	}
-	if err := v.err(); err != nil {
-		return nil, err
-	}
-	if err := checkCanonical(v.settings, values); err != nil {
-		return nil, err
-	}
-	return v.settings, nil
-}
-
-// checkCanonical refuses values that are missing, unknown, or not in canonical form. Equal settings thus have equal
-// digests.
-func checkCanonical(s *Settings, values map[string]string) error {
-	unknown := maps.Clone(values)
-	for _, v := range s.Agreed() {
-		if values[v.Name] != v.Value {
-			return valueNotCanonical.Err(v.Name, values[v.Name], v.Value)
-		}
-		delete(unknown, v.Name)
-	}
-	for _, v := range s.Addresses() {
-		if have, ok := values[v.Name]; ok && have != v.Value {
-			return addressNotCanonical.Err(v.Name, have, v.Value)
-		}
-		delete(unknown, v.Name)
-	}
-	if len(unknown) > 0 {
-		return unknownName.Err(slices.Min(slices.Collect(maps.Keys(unknown))))
-	}
-	return nil
 }
 
 // decode returns the values of encoded settings by name.

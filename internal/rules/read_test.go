@@ -18,7 +18,7 @@ func encode(values []Value) []byte {
 // FuzzRead checks that no settings cause a panic, and that accepted ones can be written
 // and read again.
 func FuzzRead(f *testing.F) {
-	s := defaults()
+	s := validSettings()
 	for _, host := range []string{"localhost", "fe80::1%eth0", " two\nlines", "\xff"} {
 		s.Nodes = []Node{{Host: host, Port: 1, PeerPort: 2}}
 		for _, s.Versions = range []Versions{{}, {Rules: 1, App: 2}} {
@@ -36,4 +36,23 @@ func FuzzRead(f *testing.F) {
 			t.Errorf("%+v was read back as %+v, %v", s, again, err)
 		}
 	})
+}
+
+// validSettings returns valid settings, except that they have no replicas.
+func validSettings() *Settings {
+	return &Settings{
+		StateMachine: "log", ClientAuth: noAuth, CheckpointInterval: 128, WindowCheckpoints: 4,
+		MaxBatch: 8192, MaxBatchBytes: mib, WindowBytes: 256 * mib, ClientWindow: 1024,
+		ReplyBytes: 64 * kib, MaxCachedResult: 4 * kib, MaxClients: 10000, MaxStateBytes: gib,
+	}
+}
+
+func TestEveryVersionReadsBackWhatWasWritten(t *testing.T) {
+	for version := range uint64(Latest + 1) {
+		want := validSettings()
+		want.Versions.Rules, want.Epoch, want.Nodes = version, 7, []Node{{Host: "h", Port: 1, PeerPort: 2}}
+		if got, err := Read(crypto.ClusterID{1}, want.encode()); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("version %d read %+v (error %v), want %+v", version, got, err, want)
+		}
+	}
 }

@@ -1,10 +1,13 @@
 package rules
 
 import (
+	"bytes"
+	"encoding/base64"
 	"fmt"
 	"strconv"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/rules/v0"
 )
 
 const (
@@ -14,7 +17,7 @@ const (
 	tib = 1 << 40
 )
 
-// The limits of versions 0 and 1. Other packages have constants with the same values, which are
+// The limits of the settings. Other packages have constants with the same values, which are
 // not used here because a change to them must not change these rules.
 const (
 	maxReplicas   = 64
@@ -72,16 +75,6 @@ type Node struct {
 // A Value is one named setting.
 type Value struct{ Name, Value string }
 
-// defaults returns the values that stand in for missing ones. Settings with a missing value are always refused, but
-// the defaults determine which reason is given.
-func defaults() *Settings {
-	return &Settings{
-		StateMachine: "log", ClientAuth: noAuth, CheckpointInterval: 128, WindowCheckpoints: 4,
-		MaxBatch: 8192, MaxBatchBytes: mib, WindowBytes: 256 * mib, ClientWindow: 1024,
-		ReplyBytes: 64 * kib, MaxCachedResult: 4 * kib, MaxClients: 10000, MaxStateBytes: gib,
-	}
-}
-
 // A field is a setting that must appear exactly once in any valid settings.
 type field struct {
 	name string
@@ -136,7 +129,7 @@ func protocolLimits() []Value {
 	return []Value{
 		{"fresh_digests", strconv.Itoa(freshDigests)},
 		{"max_group", strconv.Itoa(maxGroup)},
-		{"max_group_bytes", sizeText(maxGroupBytes)},
+		{"max_group_bytes", v0.SizeText(maxGroupBytes)},
 	}
 }
 
@@ -171,3 +164,12 @@ func (s *Settings) Window() int { return s.CheckpointInterval * s.WindowCheckpoi
 
 func nodeName(i int, key string) string { return fmt.Sprintf("nodes[%d].%s", i, key) }
 func adminName(i int) string            { return fmt.Sprintf("admins[%d]", i) }
+
+// spkiPrefix precedes the 32 bytes of an Ed25519 key in a SubjectPublicKeyInfo (RFC 8410).
+const spkiPrefix = "\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00"
+
+// KeyBytes returns the bytes of a key in validated Settings.
+func KeyBytes(text string) crypto.PublicKey {
+	der, _ := base64.StdEncoding.DecodeString(text) // Validation has left it in canonical form.
+	return bytes.TrimPrefix(der, []byte(spkiPrefix))
+}

@@ -1,6 +1,10 @@
 package rules
 
-import "math"
+import (
+	"math"
+
+	"github.com/pbft-go/pbft/internal/rules/v0"
+)
 
 // This file holds the rules for spaces. Its numbers and texts must never change.
 
@@ -41,6 +45,6 @@ func CheckQuotas(sum, limit int, settings []byte) error {
 
 // ParseQuota parses a positive size, written as in the configuration.
 func ParseQuota(text string) (int, bool) {
-	n, err := parseSize(text)
+	n, err := v0.ParseSize(text)
 	return int(n), err == nil && n > 0 && n <= math.MaxInt
 }

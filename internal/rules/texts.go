@@ -1,7 +1,6 @@
 package rules
 
-// This file holds every text that version 0 puts into the replicated state. None of them may be reworded; the package
-// documentation explains why.
+// This file holds the texts that have been in use since version 1 or earlier. They must never be reworded.
 
 // The results of administrative requests.
 const (
@@ -13,112 +12,92 @@ const (
 
 // The reasons for refusing a grant or a revocation.
 const (
-	NothingGranted Text = "nothing is granted to %q"
-	KeyTaken       Text = "the key belongs to %q: revoke that name, or make another key"
-	TooManyIDs     Text = "%d client ids for %q are too many: all names together may have %d (max_clients), %d are left"
+	NothingGranted Text = "the name %q has no rights to revoke"
+	KeyTaken       Text = "this key already belongs to %q: revoke that name first, or use a different key"
+	TooManyIDs     Text = "cannot grant %d client ids to %q: max_clients allows %d for all names together, and only %d are left"
 )
 
 // The reasons for refusing a change that conflicts with the state of the cluster.
 const (
-	ChangedMeanwhile  Text = "the configuration has changed meanwhile: look at it, and ask again"
+	ChangedMeanwhile  Text = "the configuration has changed since this request was made: review it and try again"
 	CannotChange      Text = "this cluster cannot change its configuration"
-	TooFewVotes       Text = "%d replicas with a vote would be left: at least 4 tolerate a fault, and a cluster of one cannot grow"
-	FewerReplicas     Text = "%d replicas, there are %d: one that is removed keeps its number"
-	ClientWindowFixed Text = "client_window is %d and cannot change, since the state depends on it"
+	TooFewVotes       Text = "the change would leave %d voting replicas, but at least 4 must remain, and a single replica cannot change its configuration"
+	FewerReplicas     Text = "the change lists %d replicas, but must list at least %d, because a removed replica keeps its index"
+	ClientWindowFixed Text = "client_window must remain %d, because the stored state depends on it"
 	SigningFixed      Text = "client_auth cannot change while the cluster runs"
-	BatchBytesLowered Text = "max_batch_bytes is %d and can only rise while the cluster runs, since requests of that size may wait"
-	MaxClientsInUse   Text = "max_clients would be %d, and %d are in use or reserved"
-	BoundaryFixed     Text = "another epoch begins after batch %d, which is no multiple of the new ckpt_interval %d: ask again when it has begun"
-	stateMachineFixed Text = "state_machine is %q and cannot change"
-	clientAuthFixed   Text = "client_auth is %q: to change it, stop the cluster and seal its state"
-	epochFixed        Text = "epoch is %d and changes by itself while the cluster runs"
+	BatchBytesLowered Text = "max_batch_bytes cannot be lowered from %d while the cluster runs, because requests of that size may be waiting"
+	MaxClientsInUse   Text = "max_clients cannot be %d, because %d client ids are in use or reserved"
+	BoundaryFixed     Text = "the next epoch begins after batch %d, which is not a multiple of the new ckpt_interval %d: try again once it has begun"
+	stateMachineFixed Text = "state_machine must remain %q"
+	clientAuthFixed   Text = "client_auth must remain %q while the cluster runs: to change it, stop the cluster and seal its state"
+	epochFixed        Text = "the setting epoch must remain %d, because only sealing changes it"
 )
 
-// The reasons for refusing settings that are malformed or not in canonical form.
+// The reasons for refusing settings that cannot be decoded.
 const (
-	settingsShort       Text = "settings: canonical bytes end early: %d bytes left where %d are needed"
-	settingsLong        Text = "settings: canonical bytes: %d bytes too many"
-	nameTwice           Text = "settings: a name stands there twice"
-	badReplicas         Text = "replicas is %q, allowed are 1 to %d"
-	valueNotCanonical   Text = "%s is %q, this program would have %q: run the version that wrote the directory"
-	addressNotCanonical Text = "%s is %q, this program would have %q"
-	unknownName         Text = "%s is unknown: run the version that wrote the directory"
+	settingsShort Text = "settings: canonical bytes end early: %d bytes left where %d are needed"
+	settingsLong  Text = "settings: canonical bytes: %d bytes too many"
+	nameTwice     Text = "settings: a name stands there twice"
 )
 
-// The lines of a list of problems, and their parts.
+// The reasons for refusing a change that version 0 does not have.
 const (
-	problemLine  Text = "agreed values: %s: %s"
-	moreProblems Text = "agreed values: and %d problems more"
-	valueIs      Text = "is %s, %s"
-	defaultValue Text = "%s (default)"
-	shortened    Text = "%s..."
+	VersionLowered   Text = "%s cannot be lowered from %d to %d"
+	TooManyReplaced  Text = "only one voting replica may be removed or get a new key in each epoch, but this change would make it %d: change them one at a time"
+	SettingsTooLarge Text = "the settings must be at most %d bytes long, got %d"
+	Malformed        Text = "the settings are not a well-formed list of distinct names and their values"
 )
 
 // Problems with a single value.
 const (
-	badNumber      Text = "allowed is a whole number from %d to %d"
-	badMultiple    Text = "allowed is a multiple of %d from %d to %d"
-	badRange       Text = "allowed are %d to %d"
-	notPlainDigits Text = "%s, in plain digits"
-	badSize        Text = "allowed are %s to %s: a number of bytes, or one with KiB, MiB, GiB, KB, MB or GB behind it"
-	ambiguousUnit  Text = "its unit may mean 1000 or 1024: write %s %siB or %s %sB"
-	sizeOverflows  Text = "strconv.ParseInt: parsing %q: value out of range"
-	badClientAuth  Text = "allowed is none or signature"
-	badName        Text = "allowed is a name of 1 to 64 letters, digits, '_', '-' and '.', a letter first"
-	badHost        Text = "allowed is a host name or an IP address, without port and brackets"
-	anyHost        Text = "which others cannot dial: name an address of this host here, and %s under listen"
-	zeroClusterID  Text = "allowed are 64 hexadecimal digits, not all zero"
-)
+	missingSetting Text = "the setting %s is missing"
+	unknownSetting Text = "the setting %q is unknown to version 1 of the rules"
+	invalidKey     Text = "%s must be a valid Ed25519 public key, written as 60 characters that begin with MCowBQYDK2VwAyEA"
+	mustBe         Text = "%s must be %s, got %q"
 
-// Problems with a public key.
-const (
-	privateKey      Text = "is a private key, which must not leave its file: put the public key here, and make a new key, since this one has been seen"
-	sshKey          Text = "a key of SSH, need the line between BEGIN and END of a PEM file"
-	keyNotBase64    Text = "not base64, need the line between BEGIN and END of an Ed25519 public key in PEM: 60 characters that begin with MCowBQYDK2VwAyEA"
-	keyNotEd25519   Text = "%s, need an Ed25519 public key: 60 characters that begin with MCowBQYDK2VwAyEA"
-	noKey           Text = "%d bytes that are no such key"
-	rsaKey          Text = "an RSA key"
-	ecdsaKey        Text = "an ECDSA key"
-	x25519Key       Text = "an X25519 key"
-	otherKey        Text = "another key"
-	keyNotOnCurve   Text = "no public key: it is not on the curve"
-	keyNotCanonical Text = "a key that is not in its canonical form: make a new one"
-	keyOfSmallOrder Text = "a key of small order, for which anybody can sign: make a new one"
-)
-
-// Descriptions of odd characters. If an invalid value contains one, it is reported instead of the value's own
-// problem.
-const (
-	holdsOddity     Text = "which holds %s"
-	oddControl      Text = "a control character (U+%04X): delete it"
-	oddReplacement  Text = "a character that is not in UTF-8: save the file as UTF-8"
-	oddNoBreakSpace Text = "a no-break space (U+00A0): write a plain one"
-	oddSpace        Text = "a space that is no plain one (U+%04X): write a plain one"
-	oddInvisible    Text = "an invisible character (U+%04X): delete it"
-	oddQuote        Text = `the typographic quote %c (U+%04X): write " or '`
-	oddDash         Text = "the dash %c (U+%04X): write -"
-	oddFullWidth    Text = "the full-width character %c (U+%04X): write %c"
+	shortened        Text = "%s..."
+	aNumber          Text = "a whole number between %d and %d"
+	aMultiple        Text = "a multiple of %d between %d and %d"
+	aSize            Text = "a size between %s and %s, written in the largest of the units GiB, MiB and KiB that divides it"
+	aName            Text = "a name of 1 to 64 letters, digits, '_', '-' and '.' that begins with a letter"
+	anAuthentication Text = "none or signature"
+	aHost            Text = "a lower-case host name or a canonical IP address that others can dial, with at most an interface name as its zone"
 )
 
 // Problems with combinations of values.
 const (
-	noFaultTolerated Text = "%d replicas tolerate no faulty one, and any that stops would stop them all: n replicas tolerate (n-1)/3, so use 1 to try things out, or 4 to %d"
-	portTwice        Text = "is %d, but %s is port %d on %s too: every port of a host may be used once"
-	keyTwice         Text = "is that of %s too: every replica needs a key of its own"
-	adminsUnused     Text = "has no meaning while client_auth is none: write client_auth: signature"
-	needsReplicaKeys Text = "which needs replicas with keys: give every one under nodes its key"
-	needsAdmins      Text = "which needs somebody who lets clients in: put a public key under admins"
-	tooFewClients    Text = "must be at least %d with client_auth: signature, since %d are kept for admins"
-	windowTooLong    Text = "makes a window of %d batches with window_checkpoints, %d: a view change among %d replicas describes at most %d, so the most allowed is %d"
-	resultTooLarge   Text = "must be at most reply_bytes, %s"
-	windowTooSmall   Text = "leaves %d bytes for each batch of two checkpoint intervals of %d batches, needs %s: allowed are %s and more"
+	tooFewReplicas       Text = "a cluster needs at least 4 replicas to tolerate a fault, got %d"
+	sharedPort           Text = "%s and %s both use port %d on %s"
+	sharedKey            Text = "%s and %s are the same, but every replica needs its own key"
+	adminsNeedSignatures Text = "admins can only be set if client_auth is signature"
+	signaturesNeedKeys   Text = "client_auth signature requires replicas with keys and at least one key in admins"
+	quorumExceeds        Text = "admin_quorum must be at most the number of distinct keys in admins, which is %d, got %d"
+	noRoomForClients     Text = "max_clients must be greater than the %d client ids that are reserved for administrators, got %d"
+	windowExceeds        Text = "ckpt_interval times window_checkpoints must be at most %d with %d replicas, got %d"
+	resultExceeds        Text = "max_cached_result must be at most reply_bytes (%s), got %s"
+	batchesExceed        Text = "window_bytes must be at least %s to hold two checkpoint intervals of full batches, got %s: raise it, or lower ckpt_interval or max_batch_bytes"
 )
 
-// Problems with a multi-line value that YAML cannot read back; see multiline.go.
+// The results of proposals. Waiting is returned as a refusal, so that programs that do not know about proposals do
+// not mistake it for success.
 const (
-	notYAML        Text = "agreed values: no valid YAML: %s"
-	markdownFence  Text = "``` begins and ends code in Markdown and is no YAML: delete these lines"
-	tabInIndent    Text = "column %d is a tab: YAML is indented by spaces only"
-	bracketedIPv6  Text = "an address of IPv6 stands without brackets here"
-	oddityInColumn Text = "column %d is %s"
+	Waiting   Text = "proposal %s has not taken effect yet: it has %d of the %d approvals that it needs"
+	Withdrawn Text = "withdrawn"
+
+	NotAnAdmin       Text = "this request needs a key that is listed under admins"
+	NoProposal       Text = "there is no proposal %s"
+	AlreadyEnacted   Text = "proposal %s has already taken effect"
+	AlreadyWithdrawn Text = "proposal %s was withdrawn by its author"
+	AlreadyExpired   Text = "proposal %s has expired: make a new one"
+	AlreadyVoid      Text = "proposal %s is void, because what it was based on has changed: make a new one"
+	NotTheAuthor     Text = "only its author can withdraw proposal %s"
+	TooManyProposals Text = "an administrator may have %d open proposals with %d bytes in all, and this one would make it %d with %d bytes: withdraw one first"
+)
+
+// The reasons for refusing a request from a holder of the admin right while admin_quorum is above 1.
+const (
+	NotManaged    Text = "the name %q was not granted by %q, so only the administrators can change it"
+	NameProposed  Text = "an open proposal concerns the name %q or its key: choose another one, or wait until the proposal is decided"
+	AdminRight    Text = "only the administrators can grant the right admin"
+	QuotaExceeded Text = "cannot grant %d client ids to %q: the names that %q manages may have %d in all, and only %d are left"
 )

@@ -44,7 +44,7 @@ func literals(t *testing.T, name string) (all []string) {
 
 func ruleTexts(t *testing.T) []string {
 	t.Helper()
-	return append(literals(t, "texts.go"), literals(t, "texts1.go")...)
+	return append(literals(t, "texts.go"), literals(t, "v0/texts.go")...)
 }
 
 func frozenTexts(t *testing.T) []string {
@@ -95,7 +95,7 @@ func TestEveryTextHasAVector(t *testing.T) {
 
 func TestEveryTextIsDocumented(t *testing.T) {
 	doc := readFile(t, encodingDoc)
-	for _, text := range append(ruleTexts(t), append(literals(t, "texts2.go"), string(TooManyRegrants))...) {
+	for _, text := range append(ruleTexts(t), append(literals(t, "retiring.go"), string(TooManyRegrants))...) {
 		if !strings.Contains(doc, "\n"+text+"\n") {
 			t.Errorf("docs/encoding.md has no line with the text %q", text)
 		}

@@ -102,17 +102,6 @@ func WellFormed(settings []byte) bool {
 	return err == nil
 }
 
-// RefuseVersions returns the error with which version 0 refuses settings that name a version
-// of the rules, and nil for all other settings. Old logs may hold such a change.
-func RefuseVersions(cluster crypto.ClusterID, settings []byte) error {
-	values, _ := decode(settings) // ReadChange refuses malformed settings in the same words.
-	if !hasVersions(values) {
-		return nil
-	}
-	_, err := readVersion0(cluster, values)
-	return err
-}
-
 // hasVersions reports whether values are subject to rules other than those of version 0.
 func hasVersions(values map[string]string) bool {
 	_, ok := values[RulesVersionName]

@@ -1,4 +1,4 @@
-package rules
+package v0
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/rules/unicode15"
 )
 
 // The release that defined version 0 validated settings by writing them to a YAML file with sorted keys and then
@@ -92,9 +93,9 @@ func (s *scalar) describe() string {
 	const maxShown = 80
 	text := s.value
 	if len(text) > maxShown {
-		text = shortened.With(strings.ToValidUTF8(text[:maxShown], ""))
+		text = shortened.with(strings.ToValidUTF8(text[:maxShown], ""))
 	}
-	if quoted := quote(text); !s.bare || quoted != `"`+text+`"` {
+	if quoted := unicode15.Quote(text); !s.bare || quoted != `"`+text+`"` {
 		return quoted
 	}
 	return text

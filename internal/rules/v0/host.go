@@ -1,10 +1,12 @@
-package rules
+package v0
 
 import (
 	"net/netip"
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/pbft-go/pbft/internal/rules/unicode15"
 )
 
 // hostName matches labels of letters, digits, '-' and '_'.
@@ -16,19 +18,25 @@ func host(to *string) func(text string) error {
 		if ip, ok := parseIP(strings.Trim(text, "[]")); ok {
 			ip = ip.Unmap()
 			if ip.IsUnspecified() {
-				return anyHost.Err(ip.String())
+				return anyHost.err(ip.String())
 			}
 			*to = ip.String()
 			return nil
 		}
-		name := strings.TrimSuffix(toLower(text), ".")
+		name := strings.TrimSuffix(unicode15.ToLower(text), ".")
 		numeric := strings.Trim(name, "0123456789.") == "" // Such a name is a malformed IP address.
 		if len(name) > 253 || !hostName.MatchString(name) || strings.HasSuffix(name, ".") || numeric {
-			return badHost.Err()
+			return badHost.err()
 		}
 		*to = name
 		return nil
 	}
+}
+
+// IsHost reports whether text is a host name or an IP address that others can dial, in canonical form.
+func IsHost(text string) bool {
+	var canonical string
+	return host(&canonical)(text) == nil && canonical == text
 }
 
 // parseIP accepts what netip.ParseAddr accepts in Go 1.26. That function is not used

@@ -1,4 +1,4 @@
-package rules
+package v0
 
 import (
 	"encoding/hex"
@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
+
+	"github.com/pbft-go/pbft/internal/rules/unicode15"
 )
 
 // This is the only file that needs a YAML library, and it needs it only for settings that will be refused anyway.
@@ -22,7 +24,7 @@ import (
 // misread reports whether yaml.v3 might read s back differently from how it wrote it.
 func (s *scalar) misread() bool {
 	first, _ := utf8.DecodeRuneInString(s.value)
-	return isSpace(first) && strings.Contains(s.value, "\n")
+	return unicode15.IsSpace(first) && strings.Contains(s.value, "\n")
 }
 
 // rereadMultiline replaces the values with what yaml.v3 reads back, if any of them might differ.
@@ -122,7 +124,7 @@ func syntaxError(text string, err error) error {
 			break
 		}
 	}
-	return errors.New(lineNumbers.ReplaceAllString(notYAML.With(problem), "$1"))
+	return errors.New(lineNumbers.ReplaceAllString(notYAML.with(problem), "$1"))
 }
 
 // suspects returns the lines in which to look for a mistake: the failing line, the one after it, and then the earlier
@@ -143,15 +145,15 @@ var bracketed = regexp.MustCompile(`\s\[[0-9A-Fa-f]*:[0-9A-Fa-f:.]*\]`)
 
 // mistakeIn describes a common mistake in a line of YAML, or returns "".
 func mistakeIn(line string) string {
-	content := strings.TrimLeftFunc(line, isSpace)
+	content := strings.TrimLeftFunc(line, unicode15.IsSpace)
 	if strings.HasPrefix(content, "```") {
-		return markdownFence.With()
+		return markdownFence.with()
 	}
 	if i := strings.IndexByte(line[:len(line)-len(content)], '\t'); i >= 0 && content != "" {
-		return tabInIndent.With(1 + i)
+		return tabInIndent.with(1 + i)
 	}
 	if bracketed.MatchString(line) {
-		return bracketedIPv6.With()
+		return bracketedIPv6.with()
 	}
 	var openQuote rune
 	column, before := 0, ' '
@@ -167,7 +169,7 @@ func mistakeIn(line string) string {
 		case r == '#' && (before == ' ' || before == '\t'):
 			return ""
 		case oddity(r) != "":
-			return oddityInColumn.With(column, oddity(r))
+			return oddityInColumn.with(column, oddity(r))
 		}
 		before = r
 	}

@@ -1,4 +1,4 @@
-package rules
+package v0
 
 import (
 	"bytes"
@@ -11,40 +11,34 @@ import (
 
 	"filippo.io/edwards25519"
 
-	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/rules/unicode15"
 )
 
 // spkiPrefix precedes the 32 bytes of an Ed25519 key in a SubjectPublicKeyInfo (RFC 8410).
 const spkiPrefix = "\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00"
 
-var errPrivateKey = privateKey.Err()
+var errPrivateKey = privateKey.err()
 
 var pemFrame = strings.NewReplacer("-----BEGIN PUBLIC KEY-----", "", "-----END PUBLIC KEY-----", "")
-
-// KeyBytes returns the bytes of a key in validated Settings.
-func KeyBytes(text string) crypto.PublicKey {
-	der, _ := base64.StdEncoding.DecodeString(text) // Validation has left it in canonical form.
-	return bytes.TrimPrefix(der, []byte(spkiPrefix))
-}
 
 // publicKey returns a parser for an Ed25519 public key. The parser stores the canonical form in to.
 func publicKey(to *string) func(text string) error {
 	return func(text string) error {
-		line := strings.Join(strings.FieldsFunc(pemFrame.Replace(text), isSpace), "")
+		line := strings.Join(strings.FieldsFunc(pemFrame.Replace(text), unicode15.IsSpace), "")
 		switch {
 		case strings.Contains(text, "PRIVATE KEY"),
 			strings.HasPrefix(line, "MC4CAQAwBQYDK2Vw"), strings.HasPrefix(line, "MFECAQEwBQYDK2Vw"):
 			return errPrivateKey
 		case strings.HasPrefix(text, "ssh-"):
-			return sshKey.Err()
+			return sshKey.err()
 		}
 		der, err := base64.RawStdEncoding.Strict().DecodeString(strings.TrimRight(line, "="))
 		if err != nil {
-			return keyNotBase64.Err()
+			return keyNotBase64.err()
 		}
 		key, ok := bytes.CutPrefix(der, []byte(spkiPrefix))
 		if !ok || len(key) != ed25519.PublicKeySize {
-			return keyNotEd25519.Err(describeKey(der))
+			return keyNotEd25519.err(describeKey(der))
 		}
 		*to = base64.StdEncoding.EncodeToString(der)
 		return checkPoint(key)
@@ -56,11 +50,11 @@ func checkPoint(key []byte) error {
 	p, err := new(edwards25519.Point).SetBytes(key)
 	switch {
 	case err != nil:
-		return keyNotOnCurve.Err()
+		return keyNotOnCurve.err()
 	case !bytes.Equal(p.Bytes(), key):
-		return keyNotCanonical.Err()
+		return keyNotCanonical.err()
 	case new(edwards25519.Point).MultByCofactor(p).Equal(edwards25519.NewIdentityPoint()) == 1:
-		return keyOfSmallOrder.Err()
+		return keyOfSmallOrder.err()
 	}
 	return nil
 }
@@ -82,11 +76,17 @@ func describeKey(der []byte) string {
 		Key       asn1.BitString
 	}
 	if _, err := asn1.Unmarshal(der, &info); err != nil {
-		return noKey.With(len(der))
+		return noKey.with(len(der))
 	}
 	text, known := algorithms[info.Algorithm.Algorithm.String()]
 	if _, err := x509.ParsePKIXPublicKey(der); err != nil || !known {
-		return noKey.With(len(der))
+		return noKey.with(len(der))
 	}
-	return text.With()
+	return text.with()
+}
+
+// IsKey reports whether text is a valid Ed25519 public key in canonical form.
+func IsKey(text string) bool {
+	var key string
+	return publicKey(&key)(text) == nil && key == text
 }

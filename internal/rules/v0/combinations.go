@@ -1,4 +1,4 @@
-package rules
+package v0
 
 import "slices"
 
@@ -23,9 +23,9 @@ func (v *validator) failField(name, problem string) {
 		}
 		value := f.text()
 		if v.in.fields[name] == nil {
-			value = defaultValue.With(value)
+			value = defaultValue.with(value)
 		}
-		v.fail(name, valueIs.With(value, problem))
+		v.fail(name, valueIs.with(value, problem))
 	}
 }
 
@@ -37,7 +37,7 @@ func (v *validator) checkCount() {
 		}
 	}
 	if n == 2 || n == 3 {
-		v.fail("nodes", noFaultTolerated.With(n, maxReplicas))
+		v.fail("nodes", noFaultTolerated.with(n, maxReplicas))
 	}
 }
 
@@ -53,7 +53,7 @@ func (v *validator) checkPorts() {
 			a.host = "127.0.0.1"
 		}
 		if owner, taken := owners[a]; taken {
-			v.fail(name, portTwice.With(a.port, owner, a.port, a.host))
+			v.fail(name, portTwice.with(a.port, owner, a.port, a.host))
 			return
 		}
 		owners[a] = name
@@ -72,7 +72,7 @@ func (v *validator) checkKeys() {
 	for i, n := range nodes {
 		first := slices.IndexFunc(nodes, func(other Node) bool { return other.Key == n.Key })
 		if n.Key != "" && first < i {
-			v.fail(nodeName(i, "key"), keyTwice.With(nodeName(first, "key")))
+			v.fail(nodeName(i, "key"), keyTwice.with(nodeName(first, "key")))
 		}
 	}
 }
@@ -82,14 +82,14 @@ func (v *validator) checkClients() {
 	s := v.settings
 	switch {
 	case !s.Signed() && len(s.Admins) > 0:
-		v.fail("admins", adminsUnused.With())
+		v.fail("admins", adminsUnused.with())
 	case !s.Signed():
 	case !slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Key != "" }):
-		v.failField("client_auth", needsReplicaKeys.With())
+		v.failField("client_auth", needsReplicaKeys.with())
 	case len(s.Admins) == 0:
-		v.failField("client_auth", needsAdmins.With())
+		v.failField("client_auth", needsAdmins.with())
 	case s.MaxClients <= adminIDs:
-		v.failField("max_clients", tooFewClients.With(adminIDs+1, adminIDs))
+		v.failField("max_clients", tooFewClients.with(adminIDs+1, adminIDs))
 	}
 }
 
@@ -106,13 +106,7 @@ func (v *validator) checkViewChange() {
 		s.CheckpointInterval = interval
 		return
 	}
-	v.failField("ckpt_interval", windowTooLong.With(s.Window(), s.WindowCheckpoints, n, most, interval))
-}
-
-// longestWindow returns how many batches a view change among n replicas can describe in 1 MiB.
-func longestWindow(n int) int {
-	const entry, vote, fixed = 64, 192, 256 // sizes in bytes
-	return (mib - fixed - n*vote) / (entry * (n*freshDigests + 2))
+	v.failField("ckpt_interval", windowTooLong.with(s.Window(), s.WindowCheckpoints, n, most, interval))
 }
 
 // checkBytes makes sure that two checkpoint intervals of full batches fit into the window.
@@ -120,13 +114,19 @@ func longestWindow(n int) int {
 func (v *validator) checkBytes() {
 	s := v.settings
 	if s.MaxCachedResult > s.ReplyBytes {
-		v.failField("max_cached_result", resultTooLarge.With(sizeText(int64(s.ReplyBytes))))
+		v.failField("max_cached_result", resultTooLarge.with(SizeText(int64(s.ReplyBytes))))
 	}
 	most := s.WindowBytes / (2 * s.CheckpointInterval)
 	if most < minBatchBytes {
 		least := 2 * int64(s.CheckpointInterval) * minBatchBytes
-		v.failField("window_bytes", windowTooSmall.With(most, s.CheckpointInterval, sizeText(minBatchBytes), sizeText(least)))
+		v.failField("window_bytes", windowTooSmall.with(most, s.CheckpointInterval, SizeText(minBatchBytes), SizeText(least)))
 		return
 	}
 	s.MaxBatchBytes = min(s.MaxBatchBytes, most)
+}
+
+// longestWindow returns how many batches a view change among n replicas can describe in 1 MiB.
+func longestWindow(n int) int {
+	const entry, vote, fixed = 64, 192, 256 // sizes in bytes
+	return (mib - fixed - n*vote) / (entry * (n*freshDigests + 2))
 }
