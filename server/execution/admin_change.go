@@ -7,6 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -152,7 +153,7 @@ func (e *Engine) checkChange(version uint64, old, p *message.Params, next *messa
 			votes++
 		}
 	}
-	clients := max(len(e.clients.byName), e.clients.grants.reserved+e.clients.reservedForAdmins(p, 0))
+	clients := max(e.clients.Len(), e.clients.Reserved(p))
 	indexes := e.cfg.N
 	if version > 0 {
 		indexes = old.N // A replica that is still waiting to be added already has its index.
@@ -205,12 +206,7 @@ func (c *Config) mostClients() int {
 	return c.MaxClients
 }
 
-// grantableIDs returns the limits that the client table imposes on grant g. The granted ids must fit in both the
-// current epoch and the next one.
-func (e *Engine) grantableIDs(g *request.Grant) idLimit {
-	latest, newHolders := e.latestParams(), 0
-	if g.Rights&request.RightAdmin != 0 && !e.clients.grants.holders[g.Key] {
-		newHolders = 1
-	}
-	return idLimit{min(e.cfg.MaxClients, latest.MaxClients), e.clients.reservedForAdmins(latest, newHolders)}
+// grantableIDs returns the limits that the client table imposes on grant g.
+func (e *Engine) grantableIDs(g *request.Grant) clienttable.Limit {
+	return e.clients.LimitFor(g, e.latestParams())
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -193,11 +194,11 @@ func (e *Engine) takeRejoins(x *consensus.Exec) (taken []int) {
 // certified, so that a restart rarely has to replay batches under earlier settings and versions.
 func (e *Engine) endEpoch(n uint64) {
 	if e.epochs.endAt(n) {
-		admins, before := e.cfg.Admins, adminRulesOf(&e.cfg.Params)
+		admins, before := e.cfg.Admins, clienttable.AdminRulesOf(&e.cfg.Params)
 		// No primary would order a former administrator's pending requests, so the replicas must stop waiting for them.
 		// New rules or a new quorum also change what may be submitted under that name.
 		e.adoptParams()
-		if !slices.Equal(admins, e.cfg.Admins) || before != adminRulesOf(&e.cfg.Params) && e.cfg.Limits.Signed {
+		if !slices.Equal(admins, e.cfg.Admins) || before != clienttable.AdminRulesOf(&e.cfg.Params) && e.cfg.Limits.Signed {
 			e.out.Executed.Revoked = append(e.out.Executed.Revoked, request.AdminClient)
 		}
 		e.SaveSoon()

@@ -1,14 +1,11 @@
 package execution
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 // keyOfClient returns the key of client i. Client 0 is the administrator listed in the configuration.
@@ -194,21 +191,6 @@ func TestGrantsTravelAndSurvive(t *testing.T) {
 	if len(want) != 2 || want[0] != grant || want[1] != second {
 		t.Fatalf("the grants are %+v, want those of alice and bob", want)
 	}
-	for _, c := range h.clients.sortedClients() {
-		m := c.clientState
-		leaf, piece := h.clients.hashClient(&m), clientPiece(&m)
-		got, err := h.clients.parseClientPiece(leaf, piece)
-		if err != nil || (got.grant == nil) != (c.grant == nil) || got.grant != nil && *got.grant != *c.grant {
-			t.Errorf("client %q was decoded from its piece as %+v, error %v; want the same grant", c.name, got, err)
-		}
-		if c.grant != nil {
-			m.grant = &request.Grant{Name: c.name, Key: keyOfClient(3), Rights: request.RightSubmit, IDs: 9}
-			if _, err := h.clients.parseClientPiece(leaf, clientPiece(&m)); err == nil ||
-				!strings.Contains(err.Error(), "certified") {
-				t.Errorf("a piece with a forged key for %q: got %v, want a digest mismatch", c.name, err)
-			}
-		}
-	}
 	for range 3 { // Keep going until a later state has been saved.
 		h.settle()
 		run()
@@ -219,45 +201,4 @@ func TestGrantsTravelAndSurvive(t *testing.T) {
 		t.Errorf("after a crash, the grants are %+v, want %+v", got, want)
 	}
 
-}
-
-// A cluster switches to keys while its client table is full. Clients without a grant are evicted, starting with the
-// one that has been idle the longest. A client with a grant keeps all of its entries, however long it has been idle.
-func TestClientsFromBeforeTheKeysAreEvictedToMakeRoom(t *testing.T) {
-	const room = 4
-	cfg := Config{Params: message.Params{ClientWindow: 64, MaxClients: AdminIDs + room}}
-	old := newClientTable(&cfg)
-	for i := range cfg.MaxClients {
-		old.open(fmt.Appendf(nil, "old-%04d/x", i), nil, uint64(i+1))
-	}
-	cfg.Limits.Signed = true
-	x := newClientTable(&cfg)
-	x.replace(old.sortedClients())
-	grant := func(i int, name string) {
-		t.Helper()
-		if result := resultOf(x.changeGrant(grantFor(name, i, request.RightSubmit, 1), "", 5000,
-			idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); result != "granted" {
-			t.Fatalf("granting %s: got %s, want granted", name, result)
-		}
-	}
-	grant(1, "old-0000")
-	for i := range room - 2 { // old-0000 already takes up two entries.
-		grant(2+i, fmt.Sprintf("new-%d", i))
-	}
-	if result := resultOf(x.changeGrant(grantFor("more", 9, request.RightSubmit, 1), "", 5000,
-		idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); !strings.Contains(result, "max_clients") {
-		t.Errorf("granting one name too many: got %s, want an error about max_clients", result)
-	}
-	for i := range AdminIDs {
-		x.open(fmt.Appendf(nil, "admin/%d", i), nil, 6000)
-	}
-	for _, c := range x.sortedClients() {
-		if name := request.NameOf(c.name); name != "old-0000" && strings.HasPrefix(name, "old-") {
-			t.Errorf("%s has no grant, but was not evicted", c.name)
-		}
-	}
-	if x.byName["old-0000/x"] == nil || x.byName["old-0000"] == nil || len(x.byName) != cfg.MaxClients {
-		t.Errorf("the table has %d clients (old-0000/x present: %v), want it full, with both entries of old-0000",
-			len(x.byName), x.byName["old-0000/x"] != nil)
-	}
 }

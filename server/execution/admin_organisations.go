@@ -27,7 +27,7 @@ const maxDelegations = 8
 func OrganisationOf(e *Engine, name string) (owner string) {
 	for i := 0; i < maxDelegations && name != ""; i++ {
 		mark, _ := e.store.Mark(ownerKey(name))
-		owner, name = cmp.Or(string(mark), owner), e.clients.grants.register.managers[name]
+		owner, name = cmp.Or(string(mark), owner), e.clients.Register().Managers[name]
 	}
 	return owner
 }
@@ -92,7 +92,7 @@ func (e *Engine) reassignClients(
 			continue
 		}
 		a.Kind, a.Client, a.Changes = request.ActRevoke, g.Name, e.standingOf(g.Name).compare(standing{})
-		if _, err := e.clients.changeGrant(request.Grant{Name: g.Name}, "", n, limit, out); err == nil {
+		if _, err := e.changeGrant(request.Grant{Name: g.Name}, "", n, limit, out); err == nil {
 			acts = append(acts, a) // The only possible refusal is that the name has been revoked already.
 		}
 	}

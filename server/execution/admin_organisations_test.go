@@ -51,11 +51,11 @@ func (c *consortium) propose(key, name, leaves string) string {
 func TestTheClientsOfARevokedHolderLeaveWithTheirRenamedOrganisation(t *testing.T) {
 	c := newConsortium(t)
 	c.grant(5, request.Grant{Name: "desk"})
-	if c.engine.clients.grantOf("desk").Rights != 0 {
+	if c.engine.clients.GrantOf("desk").Rights != 0 {
 		t.Fatal("the holder could not revoke itself")
 	}
 	c.approve(1, c.propose("old", "far-west", ""))
-	if got := c.approve(1, c.propose("new", "coast", "far-west")); c.engine.clients.grantOf("shop").Rights != 0 {
+	if got := c.approve(1, c.propose("new", "coast", "far-west")); c.engine.clients.GrantOf("shop").Rights != 0 {
 		t.Errorf("after %q, shop still has rights, and belongs to %q", got, OrganisationOf(c.engine, "shop"))
 	}
 }

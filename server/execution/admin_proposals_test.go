@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 )
@@ -60,7 +61,7 @@ func TestTheRegisterSurvivesACrashAndTravelsInPieces(t *testing.T) {
 		return h.execute(timing.next(groups...))
 	}}
 	c.approve(1, c.grant(0, grantFor("desk", 5, request.RightAdmin, 10)))
-	for i := range 2 * pageSize { // The register's entry wraps around its ring of pages.
+	for i := range 2 * clienttable.PageSize { // The register's entry wraps around its ring of pages.
 		c.grant(5, request.Grant{Name: "shop"})
 		c.ask(2, (&request.Vote{Proposal: lastOpen(h.Engine), Withdraw: true}).AppendOp(nil))
 		c.grant(2, grantFor(fmt.Sprint("n", i), 9, request.RightRead, 1))
@@ -72,14 +73,8 @@ func TestTheRegisterSurvivesACrashAndTravelsInPieces(t *testing.T) {
 		t.Fatalf("the register has %d proposals, want MaxProposals+2", len(want))
 	}
 
-	stored := h.clients.byName[registerID]
-	got, err := h.clients.parseClientPiece(h.clients.hashClient(&stored.clientState), clientPiece(&stored.clientState))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if r := loadRegister(got); !reflect.DeepEqual(r, h.clients.grants.register) || got.bytes != stored.bytes {
-		t.Errorf("the register was decoded from its piece as %+v with %d bytes, want the original with %d",
-			r, got.bytes, stored.bytes)
+	if got := storedRegister(t, h.Engine); !reflect.DeepEqual(got, h.clients.Register()) {
+		t.Errorf("the register was decoded from its piece as %+v, want the original", got)
 	}
 
 	for range 3 { // Keep going until a later state has been saved.
@@ -152,17 +147,6 @@ func TestARejoinVoidsNoProposal(t *testing.T) {
 	l.runTo(next.Boundary)
 	if got := c.approve(1, proposed); !strings.HasPrefix(got, fmt.Sprint("epoch ", next.Number+1)) {
 		t.Errorf("after the rejoin, the approval gets %q, want a new epoch", got)
-	}
-}
-
-func TestTheRecordDropsItsOldestEntries(t *testing.T) {
-	var r register
-	change := request.Change{Settings: make([]byte, request.MaxSettings)}
-	for i := range uint64(40) {
-		r.moveToRecord(newProposal(request.Proposal{Serial: i + 1, Op: change.AppendOp(nil)}))
-	}
-	if size := len(r.encode()); len(r.record) != 31 || r.record[30].Serial != 40 || size > rules.MaxRecordBytes {
-		t.Errorf("the record has %d entries in %d bytes, want the newest 31 within MaxRecordBytes", len(r.record), size)
 	}
 }
 

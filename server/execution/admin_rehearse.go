@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/replica/register"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -22,36 +23,33 @@ type Rehearsal struct {
 // Rehearse returns what would happen if the next batch had the time nowUS and contained op, signed by signer. It
 // makes the same checks as administer, but does not modify the state.
 func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64) Rehearsal {
-	if e.revokesItself(&op.Grant, signer) {
+	t, latest := e.clients, e.latestParams()
+	if t.RevokesItself(&op.Grant, signer, latest) {
 		return Rehearsal{}
 	}
-	t, latest := e.clients, e.latestParams()
+	holder := t.Holder(signer)
 	isGrant := op.Change == nil && op.Vote == nil && op.Space == nil
-	if !slices.Contains(e.cfg.Admins, signer) && (!t.grants.holders[signer] || latest.RulesVersion > 0 && !isGrant) {
+	if !slices.Contains(e.cfg.Admins, signer) && (holder == nil || latest.RulesVersion > 0 && !isGrant) {
 		return Rehearsal{Unauthorized: true, Rejection: rules.NotAnAdmin.Err()}
 	}
 	x := &consensus.Exec{N: e.lastN + 1, TimeUS: max(nowUS+e.leadUS(), e.lastTimeUS)}
-	reviewed := t.grants.register.reviewed(e.basis(x.TimeUS))
+	reviewed := t.Register().Reviewed(e.basis(x.TimeUS))
 	err := e.checkNote(op)
 	switch {
 	case err != nil:
 	case latest.RulesVersion == 0 && !op.Versioned && op.Vote == nil:
 	case slices.Contains(latest.Admins, signer):
 		return e.rehearseAsAdmin(op, signer, reviewed, x)
-	case !isGrant || op.Organisation != "" || !t.grants.holders[signer]:
+	case !isGrant || op.Organisation != "" || holder == nil:
 		err = rules.NotAnAdmin.Err()
 	case e.adminRules().Separate():
-		// checkHolder consults the register, which execution would have reviewed first.
-		actual := t.grants.register
-		t.grants.register = *reviewed
-		err = t.checkHolder(t.grants.owners[signer].grant, &op.Grant)
-		t.grants.register = actual
+		err = t.CheckHolder(holder, &op.Grant, reviewed)
 	}
-	if err == nil && t.grants.holders[signer] {
-		err = e.checkWriterName(t.grants.owners[signer].name, &op.Grant, x.TimeUS)
+	if err == nil && holder != nil {
+		err = e.checkWriterName(holder.Name, &op.Grant, x.TimeUS)
 	}
-	if err == nil && t.grants.holders[signer] {
-		_, _, err = e.planAllowance(t.grants.owners[signer].name, &op.Grant, x.TimeUS)
+	if err == nil && holder != nil {
+		_, _, err = e.planAllowance(holder.Name, &op.Grant, x.TimeUS)
 	}
 	if err == nil {
 		_, err = e.rehearse(op, x)
@@ -59,23 +57,14 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 	return Rehearsal{Rejection: err}
 }
 
-// reviewed returns a copy of the register in which the proposals are up to date. The copy's proposals may be modified.
-func (r *register) reviewed(b *basis) *register {
-	c := *r
-	c.proposals = make([]*proposal, len(r.proposals))
-	for i, p := range r.proposals {
-		c.proposals[i] = new(*p)
-	}
-	c.review(b)
-	return &c
-}
-
 // rehearseAsAdmin mirrors the logic of propose, vote and approve, using r in place of the register.
-func (e *Engine) rehearseAsAdmin(op *request.ConfigOp, admin publicKey, r *register, x *consensus.Exec) Rehearsal {
-	var p *proposal
+func (e *Engine) rehearseAsAdmin(
+	op *request.ConfigOp, admin publicKey, r *register.Register, x *consensus.Exec,
+) Rehearsal {
+	var p *register.Proposal
 	var err error
 	if op.Vote != nil {
-		p, err = r.checkVote(op.Vote, admin)
+		p, err = r.CheckVote(op.Vote, admin)
 	} else {
 		p, err = e.rehearseProposal(e.withOwner(*op, admin), admin, r, x)
 	}
@@ -89,26 +78,26 @@ func (e *Engine) rehearseAsAdmin(op *request.ConfigOp, admin publicKey, r *regis
 	if needed := e.latestParams().AdminQuorum; approvals < needed {
 		return Rehearsal{Approvals: approvals, Needed: needed}
 	}
-	_, err = e.rehearse(&p.op, x)
+	_, err = e.rehearse(&p.Decoded, x)
 	return Rehearsal{Rejection: err}
 }
 
 // rehearseProposal returns the proposal that propose would create or reuse.
 func (e *Engine) rehearseProposal(
-	op *request.ConfigOp, author publicKey, r *register, x *consensus.Exec,
-) (*proposal, error) {
+	op *request.ConfigOp, author publicKey, r *register.Register, x *consensus.Exec,
+) (*register.Proposal, error) {
 	encoded, err := e.rehearse(op, x)
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range r.proposals {
+	for _, p := range r.Proposals {
 		if p.State == request.ProposalOpen && p.Author == author && bytes.Equal(p.Op, encoded) {
 			return p, nil
 		}
 	}
-	p := newProposal(request.Proposal{Author: author, Op: encoded, State: request.ProposalOpen})
+	p := register.NewProposal(request.Proposal{Author: author, Op: encoded, State: request.ProposalOpen})
 	if e.adminRules().Separate() {
-		return p, r.makeRoom(p)
+		return p, r.MakeRoom(p)
 	}
 	return p, nil
 }

@@ -17,8 +17,7 @@ func TestOneRejectionIsNoVeto(t *testing.T) {
 		if got := c.ask(by, (&request.Vote{Proposal: id, Reject: reject}).AppendOp(nil)); !strings.Contains(got, want) {
 			t.Fatalf("administrator %d got %q, want %q", by, got, want)
 		}
-		r := loadRegister(l.clients.byName[registerID])
-		if !reflect.DeepEqual(r.encode(), l.clients.grants.register.encode()) {
+		if !reflect.DeepEqual(storedRegister(t, l.Engine).Encode(), l.clients.Register().Encode()) {
 			t.Fatalf("after %q, the stored register is out of date", want)
 		}
 	}

@@ -87,7 +87,7 @@ func TestAThiefCannotKeepAKeyFromRevokingItself(t *testing.T) {
 	a.wantUnder(2, id, request.MaxNumber, alice.AppendOp(nil), "skipped")
 	a.wantUnder(2, request.RevocationID(alice.Key, "desk"), 1, revocationOf("desk"), "skipped")
 	a.wantUnder(2, id, 7, revocationOf("alice"), "revoked")
-	if a.order(2, "alice") || a.Clients() != entries || a.clients.grants.register.managers["alice"] != "desk" {
+	if a.order(2, "alice") || a.Clients() != entries || a.clients.Register().Managers["alice"] != "desk" {
 		t.Error("the revocation has left the key its rights, taken a client id, or changed the name's manager")
 	}
 	a.ask(1, alice)
@@ -132,17 +132,13 @@ func TestNarrowRightsAreStoredOutsideTheClientTable(t *testing.T) {
 			h.settle()
 		}
 		h.crash()
-		g := h.clients.grantOf("alice")
-		if indexed := h.clients.grants.owners[keyOfClient(5)] != nil; g.Rights != rights || indexed != (rights != 0) {
+		g := h.clients.GrantOf("alice")
+		indexed := h.clients.RevokesItself(&request.Grant{Name: "alice"}, keyOfClient(5), h.latestParams())
+		if g.Rights != rights || indexed != (rights != 0) {
 			t.Errorf("after a crash, the rights are %q (indexed: %t), want %q", g.Rights, indexed, rights)
 		}
 		if stored := g.Append(nil)[len(g.Key)]; stored > 7 {
 			t.Errorf("the stored rights are %d, which release 727abc05 refuses", stored)
 		}
-		h.clients.byName["alice"].grant.Rights |= request.RightEvents // This is an entry that a transfer keeps.
-		if h.replaceClients(h.clients.sortedClients()); h.clients.grantOf("alice") != g {
-			t.Error("an outdated right has survived a transfer")
-		}
-		h.crash()
 	}
 }

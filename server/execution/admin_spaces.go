@@ -135,16 +135,16 @@ func (e *Engine) spaceEffect(s *request.Space) (all []request.Difference) {
 // carries the power to revoke the writer.
 func (e *Engine) checkWriterName(holder string, g *request.Grant, timeUS int64) error {
 	list, t := slices.Clip(e.spaces()), e.clients
-	for _, p := range t.grants.register.proposals {
-		if p.op.Space == nil || t.grantOf(g.Name).IDs > 0 {
+	for _, p := range t.Register().Proposals {
+		if p.Decoded.Space == nil || t.GrantOf(g.Name).IDs > 0 {
 			continue
 		}
-		if state, _ := e.basis(timeUS).judge(p); state == request.ProposalOpen {
-			list = append(list, statemachine.Space(*p.op.Space))
+		if state, _ := e.basis(timeUS).Judge(p); state == request.ProposalOpen {
+			list = append(list, statemachine.Space(*p.Decoded.Space))
 		}
 	}
-	manages := t.grants.register.managers[g.Name] == holder
-	managedByName := func(writer string) bool { return t.grants.register.managers[writer] == g.Name }
+	manages := t.Register().Managers[g.Name] == holder
+	managedByName := func(writer string) bool { return t.Register().Managers[writer] == g.Name }
 	for _, s := range list {
 		if g.Rights != 0 && g.Name != holder && slices.ContainsFunc(s.Writers, managedByName) {
 			return rules.ManagerReserved.Err(g.Name, s.Prefix)
@@ -155,14 +155,6 @@ func (e *Engine) checkWriterName(holder string, g *request.Grant, timeUS int64) 
 		}
 	}
 	return nil
-}
-
-// sameSubject reports whether two operations concern the same name or the same space.
-func sameSubject(a, b *request.ConfigOp) bool {
-	if a.Space != nil && b.Space != nil {
-		return a.Space.Prefix == b.Space.Prefix
-	}
-	return a.Grant.Name != "" && a.Grant.Name == b.Grant.Name
 }
 
 // Meter returns a view of the state, and the means to measure its spaces. Both are valid until the engine is next used.

@@ -21,7 +21,7 @@ func (e *Engine) allowanceKey(holder string) []byte {
 // planAllowance returns the values that the holder's mark would have after grant g, or the reason for refusing the
 // grant. used is 0 if the grant does not count.
 func (e *Engine) planAllowance(holder string, g *request.Grant, timeUS int64) (sinceUS, used uint64, err error) {
-	if old := e.clients.grantOf(g.Name); !e.keepsTrail() || g.Rights == 0 || old.IDs == 0 || old == *g {
+	if old := e.clients.GrantOf(g.Name); !e.keepsTrail() || g.Rights == 0 || old.IDs == 0 || old == *g {
 		return 0, 0, nil
 	}
 	sinceUS, used = e.pair(e.allowanceKey(holder))

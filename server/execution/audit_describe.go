@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/register"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 )
@@ -19,10 +20,10 @@ func actBy(kind string, signer publicKey) request.Act {
 	return request.Act{Kind: kind, By: crypto.FormatPublicKey(signer[:])}
 }
 
-// act returns an act that concerns the proposal.
-func (p *proposal) act(kind string, signer publicKey, approvals []publicKey) request.Act {
+// actOn returns an act that concerns proposal p.
+func actOn(p *register.Proposal, kind string, signer publicKey, approvals []publicKey) request.Act {
 	a := actBy(kind, signer)
-	a.Proposal, a.Client, a.Reason = p.id.String(), p.op.Grant.Name, p.op.Reason
+	a.Proposal, a.Client, a.Reason = p.ID.String(), p.Decoded.Grant.Name, p.Decoded.Reason
 	for _, key := range approvals {
 		a.Approvals = append(a.Approvals, crypto.FormatPublicKey(key[:]))
 	}
@@ -53,24 +54,24 @@ func (e *Engine) effectOf(op *request.ConfigOp) []request.Difference {
 }
 
 // recalledAct describes a proposal that took effect before the trail began. earlier holds those that preceded it.
-func (e *Engine) recalledAct(p *proposal, earlier []*proposal) request.Act {
-	a := p.act(kindOf(&p.op), p.Author, p.Approvals)
+func (e *Engine) recalledAct(p *register.Proposal, earlier []*register.Proposal) request.Act {
+	a := actOn(p, kindOf(&p.Decoded), p.Author, p.Approvals)
 	a.TimeUS = p.EnactedUS
-	if p.op.Change == nil { // A holder may have changed the name since any earlier proposal.
-		a.Changes = standing{request.Unknown, request.Unknown, request.Unknown}.compare(newStanding(p.op.Grant, "", ""))
+	if p.Decoded.Change == nil { // A holder may have changed the name since any earlier proposal.
+		a.Changes = standing{request.Unknown, request.Unknown, request.Unknown}.compare(newStanding(p.Decoded.Grant, "", ""))
 		return a
 	}
 	for _, q := range slices.Backward(earlier) {
-		if q.op.Change == nil {
+		if q.Decoded.Change == nil {
 			continue
 		}
-		if e.cfg.Cluster.ValueDigest(q.op.Change.Settings) != p.op.Change.From { // A seal or a restore lies in between.
-			break
+		if e.cfg.Cluster.ValueDigest(q.Decoded.Change.Settings) != p.Decoded.Change.From {
+			break // A seal or a restore lies in between.
 		}
-		a.Changes = compareSettings(q.op.Change.Settings, p.op.Change.Settings)
+		a.Changes = compareSettings(q.Decoded.Change.Settings, p.Decoded.Change.Settings)
 		return a
 	}
-	a.Changes = compareSettings(nil, p.op.Change.Settings)
+	a.Changes = compareSettings(nil, p.Decoded.Change.Settings)
 	for i := range a.Changes {
 		a.Changes[i].Before = request.Unknown
 	}
@@ -88,7 +89,7 @@ func newStanding(g request.Grant, manager, owner string) standing {
 }
 
 func (e *Engine) standingOf(name string) standing {
-	return newStanding(e.clients.grantOf(name), e.clients.grants.register.managers[name], OrganisationOf(e, name))
+	return newStanding(e.clients.GrantOf(name), e.clients.Register().Managers[name], OrganisationOf(e, name))
 }
 
 // compare includes the values that stay the same, so that each act shows which key got which rights.

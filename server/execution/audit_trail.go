@@ -115,7 +115,7 @@ func (e *Engine) beginTrail(kind string, settings []byte) {
 // opening describes what a state without a trail still knows: the recorded proposals, then the settings in an act of
 // the given kind, and then the grants in force. It returns the number of these acts, and a function that builds one.
 func (e *Engine) opening(kind string, settings []byte) (uint64, func(serial uint64) request.Act) {
-	record := e.clients.grants.register.record
+	record := e.clients.Register().Record
 	grants := slices.DeleteFunc(e.Grants(), func(g request.Grant) bool { return g.Rights == 0 })
 	return uint64(len(record) + 1 + len(grants)), func(serial uint64) (a request.Act) {
 		switch i := int(serial) - 1; {
@@ -167,8 +167,7 @@ func (e *Engine) recordBreak(kind string, before, after []byte, changes ...reque
 		for _, revocation := range e.reassignClients(leaving, renamed, request.Act{}, e.lastN+1, &out) {
 			e.appendAct(&revocation)
 		}
-		e.clients.saveRegister(e.lastN + 1)
-		e.saveNarrowRights(out.Grants)
+		e.clients.Flush(e.lastN + 1)
 	}
 }
 

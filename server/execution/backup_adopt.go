@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -12,7 +13,7 @@ import (
 // everything is hashed again.
 type Adoption struct {
 	e        *Engine
-	clients  []*client
+	clients  []*clienttable.Client
 	frontier crypto.Frontier
 }
 
@@ -30,7 +31,7 @@ func (a *Adoption) Add(p *Piece) error {
 		if len(a.clients) == e.cfg.MaxClients {
 			return fmt.Errorf("there are more clients than max_clients allows, which is %d", e.cfg.MaxClients)
 		}
-		c, err := e.clients.decodeClient(p.Data)
+		c, err := e.clients.DecodePiece(p.Data)
 		a.clients = append(a.clients, c)
 		return err
 	default:
@@ -65,7 +66,7 @@ func (a *Adoption) addBucket(i int, piece []byte) error {
 // Done completes the adoption of the state after batch s.N. The next batch to execute is s.N+1.
 func (a *Adoption) Done(s *message.State) {
 	e := a.e
-	e.replaceClients(a.clients)
+	e.clients.Replace(a.clients)
 	e.frontier = a.frontier
 	e.lastN, e.lastTimeUS, e.checkpointN = s.N, s.LastTimeUS, s.N
 	e.history.unsavedFrom = s.N + 1

@@ -2,7 +2,6 @@ package execution
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
@@ -50,9 +49,9 @@ func (e *Engine) OpenSnapshot(n uint64) *Reading {
 	if c == nil {
 		return nil
 	}
-	c.clients.users++
 	shared := checkpoint{
-		state: c.state, snapshot: c.snapshot.Share(), clients: c.clients, frontier: c.frontier, epochs: c.epochs,
+		state: c.state, snapshot: c.snapshot.Share(), clients: c.clients.Share(),
+		frontier: c.frontier, epochs: c.epochs,
 	}
 	return &Reading{e: e, c: shared, next: Piece{Component: message.Application}}
 }
@@ -70,7 +69,7 @@ func (r *Reading) NextEpoch() *message.Epoch { return r.c.epochs.next }
 // Release ends the reading. It is safe to call more than once.
 func (r *Reading) Release() {
 	if r.c.snapshot != nil {
-		r.c.release(r.e.clients)
+		r.c.release()
 		r.c.snapshot = nil
 	}
 }
@@ -80,7 +79,7 @@ var errReadingOver = errors.New(
 
 // Next returns the next non-empty pieces of the state. done is true if there are no more after these.
 func (r *Reading) Next() (list []Piece, done bool, err error) {
-	if r.c.snapshot == nil || !slices.Contains(r.e.clients.versions, r.c.clients) {
+	if r.c.snapshot == nil || !r.c.clients.Valid() {
 		return nil, false, errReadingOver
 	}
 	for looked, bytes := 0, 0; looked < readPieces && bytes < readBytes; looked++ {
@@ -107,7 +106,7 @@ func (r *Reading) size(c message.Component) int {
 	case message.Application:
 		return merkle.NumBuckets
 	case message.Clients:
-		return len(r.c.clients.clients)
+		return r.c.clients.Len()
 	default:
 		return 1
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -12,9 +13,10 @@ import (
 // PieceChecker verifies the pieces of a certified state, which must arrive in the order in which Reading returns
 // them. It retains only their digests.
 type PieceChecker struct {
+	cluster crypto.ClusterID
 	state   *message.State
-	clients *clientTable // an empty table, used only to decode and hash clients
-	next    Piece        // the earliest piece that may come next
+	clients *clienttable.Table // an empty table, used only to decode and hash clients
+	next    Piece              // the earliest piece that may come next
 	buckets []crypto.Digest
 	leaves  []crypto.Digest // the leaves of the clients so far
 }
@@ -26,8 +28,8 @@ func NewPieceChecker(c crypto.ClusterID, clientWindow int, s *message.State) (*P
 		return nil, err
 	}
 	return &PieceChecker{
-		state: s, clients: newClientTable(cfg), buckets: make([]crypto.Digest, merkle.NumBuckets),
-		next: Piece{Component: message.Application},
+		cluster: c, state: s, clients: clienttable.New(clienttable.Config{Params: &cfg.Params}),
+		buckets: make([]crypto.Digest, merkle.NumBuckets), next: Piece{Component: message.Application},
 	}, nil
 }
 
@@ -47,27 +49,27 @@ func (k *PieceChecker) Add(p *Piece) error {
 		if p.Index >= merkle.NumBuckets {
 			return fmt.Errorf("a piece names bucket %d, but there are only %d buckets", p.Index, merkle.NumBuckets)
 		}
-		d, err := merkle.PieceDigest(k.clients.cfg.Cluster, int(p.Index), p.Data)
+		d, err := merkle.PieceDigest(k.cluster, int(p.Index), p.Data)
 		k.buckets[p.Index] = d
 		return err
 	case message.Clients:
 		if int(p.Index) != len(k.leaves) {
 			return fmt.Errorf("client %d comes after %d others", p.Index, len(k.leaves))
 		}
-		c, err := k.clients.decodeClient(p.Data)
+		c, err := k.clients.DecodePiece(p.Data)
 		if err == nil {
-			k.leaves = append(k.leaves, c.leaf)
+			k.leaves = append(k.leaves, c.Leaf())
 		}
 		return err
 	default:
-		_, err := parseFrontier(k.clients.cfg.Cluster, k.state.HistoryRoot, k.state.HistorySize, p.Data)
+		_, err := parseFrontier(k.cluster, k.state.HistoryRoot, k.state.HistorySize, p.Data)
 		return err
 	}
 }
 
 // complete verifies the pieces of the current component against the certified root, and moves on to the next component.
 func (k *PieceChecker) complete() error {
-	c, what := k.clients.cfg.Cluster, "keys and values"
+	c, what := k.cluster, "keys and values"
 	got, want := crypto.Digest{}, crypto.Digest{}
 	switch k.next.Component {
 	case message.Application:

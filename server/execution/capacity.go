@@ -22,21 +22,20 @@ func (e *Engine) Capacity() Capacity {
 	if !e.cfg.Limits.Signed {
 		return c
 	}
-	a := &e.clients.grants
-	c.Clients.Used = a.reserved + e.clients.reservedForAdmins(e.latestParams(), 0)
+	c.Clients.Used = e.clients.Reserved(e.latestParams())
 	add := func(name string, used, most int) {
 		if most > 1 && protocol.NearlyFull(used, most) { // A quota of one is full from the start, by design.
 			c.IDs[name] = request.Quota{Used: used, Most: most}
 		}
 	}
-	for _, owner := range a.owners { //maporder: the result is a map
-		add(owner.name, a.ids[owner.name], int(owner.grant.IDs))
+	for name, q := range e.clients.Quotas() {
+		add(name, q.Used, q.Most)
 	}
 	for name, q := range e.Administration().Quotas { //maporder: the result is a map
 		add(name, q.Used, q.Most)
 	}
 	if !e.adminRules().Separate() {
-		add(request.AdminClient, a.ids[request.AdminClient], AdminIDs)
+		add(request.AdminClient, e.clients.IDsOf(request.AdminClient), AdminIDs)
 	}
 	return c
 }

@@ -2,6 +2,7 @@ package execution
 
 import (
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
@@ -9,13 +10,13 @@ import (
 
 // When much of the state has changed, digesting it takes as long as executing hundreds of batches. So the digest is
 // computed in small steps while later batches execute, and anything that those batches are about to change is
-// preserved first: see merkle.Store.firstChange and clientTable.firstChange.
+// preserved first: see firstChange in the packages merkle and clienttable.
 
 // checkpoint is a snapshot of the whole replicated state, which peers may fetch.
 type checkpoint struct {
 	state    *message.State
 	snapshot *merkle.Snapshot
-	clients  *clientVersion
+	clients  *clienttable.Version
 	frontier crypto.Frontier
 	epochs   epochs
 
@@ -54,31 +55,15 @@ func (l *checkpointList) takeSuperseded(stable uint64) *checkpoint {
 	return takeFirst(&l.checkpoints)
 }
 
-// cachedDigests returns the digests [first, end) out of a total of size. It computes each digest on demand and
-// caches it, because computing all of them costs as much as many batches.
-func cachedDigests(cache *[]crypto.Digest, size, first, end int, digest func(i int) crypto.Digest) []crypto.Digest {
-	if *cache == nil {
-		*cache = make([]crypto.Digest, size)
-	}
-	for i := first; i < end; i++ {
-		if (*cache)[i].IsZero() {
-			(*cache)[i] = digest(i)
-		}
-	}
-	return (*cache)[first:end]
-}
-
 // release releases the checkpoint's snapshots of the store and of the client table.
-func (c *checkpoint) release(t *clientTable) {
+func (c *checkpoint) release() {
 	c.snapshot.Release()
-	t.release(c.clients)
+	c.clients.Release()
 }
 
 const (
 	minPiece         = 64 // the smallest digest step, in buckets; it takes about 30 µs
 	bucketsPerClient = 16 // hashing a client's leaf costs as much as hashing this many buckets
-	pagesPerLeaf     = 4  // hashing this many changed pages costs as much as a client's leaf
-	nodesPerLeaf     = 8  // hashing this many nodes of the client tree costs as much as a client's leaf
 )
 
 // beginCheckpoint takes a snapshot of the state after batch x and starts to digest it. The work is spread over three
@@ -100,7 +85,7 @@ func (e *Engine) beginCheckpoint(x *consensus.Exec) {
 
 // beginDigest starts to digest the current state into h, spreading the work over the next pieces batches.
 func (e *Engine) beginDigest(h *checkpoint, pieces int) {
-	clients, leaves := e.clients.beginDigest()
+	clients, leaves := e.clients.BeginDigest()
 	work := e.store.Changed() + leaves*bucketsPerClient
 	e.hashing, e.hashPiece = h, max(minPiece, work/max(1, pieces))
 	h.snapshot, h.clients = e.store.Checkpoint(), clients
@@ -139,14 +124,14 @@ func (e *Engine) HasWork() bool {
 // same time. If that completes the digest, it returns the checkpoint's state, unless the checkpoint is private.
 func (e *Engine) advanceDigest(buckets int) *message.State {
 	h := e.hashing
-	if h == nil || !e.store.Digest(buckets) || !e.clients.digest(buckets/bucketsPerClient+1) {
+	if h == nil || !e.store.Digest(buckets) || !e.clients.Digest(buckets/bucketsPerClient+1) {
 		return nil
 	}
-	h.state.AppRoot, h.state.ClientsRoot = e.store.CheckpointRoot(), e.clients.tree.Root()
+	h.state.AppRoot, h.state.ClientsRoot = e.store.CheckpointRoot(), e.clients.Root()
 	e.hashing = nil
 	if h.private {
 		if t := e.transfer; t == nil || t.own != h { // The transfer has ended in the meantime.
-			h.release(e.clients)
+			h.release()
 		}
 		return nil
 	}
@@ -167,6 +152,6 @@ func (e *Engine) finishCheckpoint() (s *message.State) {
 func (e *Engine) releaseBelow(stable uint64) {
 	for old := e.takeSuperseded(stable); old != nil; old = e.takeSuperseded(stable) {
 		e.supersede(old, e.checkpoints[0], e.tick)
-		e.expireLeases(e.clients, e.tick)
+		e.expireLeases(e.tick)
 	}
 }

@@ -3,25 +3,36 @@ package execution
 import (
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
+	"github.com/pbft-go/pbft/internal/replica/register"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// reload replaces the client table by a copy of it, as a restart or a state transfer does.
-func reload(l *lab) {
-	var clients []*client
-	for _, c := range l.clients.sortedClients() {
-		loaded, err := l.clients.decodeClient(clientPiece(&c.clientState))
+// copyClients decodes all clients of e from their pieces.
+func copyClients(t testing.TB, e *Engine) (clients []*clienttable.Client) {
+	t.Helper()
+	for _, w := range e.clients.Windows() {
+		c, err := e.clients.DecodePiece(e.clients.Find([]byte(w.Client)).AppendPiece(nil))
 		if err != nil {
-			l.t.Fatal(err)
+			t.Fatal(err)
 		}
-		clients = append(clients, loaded)
+		clients = append(clients, c)
 	}
-	l.clients.replace(clients)
+	return clients
+}
+
+// reload replaces the client table by a copy of it, as a restart or a state transfer does.
+func reload(l *lab) { l.clients.Replace(copyClients(l.t, l.Engine)) }
+
+// storedRegister returns the register as a replica would find it in the pieces of e.
+func storedRegister(t testing.TB, e *Engine) *register.Register {
+	table := clienttable.New(clienttable.Config{Params: &e.cfg.Params, Marks: e.store})
+	table.Replace(copyClients(t, e))
+	return table.Register()
 }
 
 // runBatch executes a batch without a checkpoint, which reload would invalidate.
@@ -31,17 +42,17 @@ func runBatch(l *lab, groups ...request.GroupView) *Output {
 	return l.Execute(x)
 }
 
-// keyedWhenFull returns an engine whose client table was already full when the cluster switched to keys. The oldest
-// entries are alice/0 to alice/2.
-func keyedWhenFull(t *testing.T, keys func(*Config)) *lab {
+// keyedWhenFull returns an engine whose client table was already full when the cluster switched to keys. The entries
+// alice/0 to alice/2 were last used in batch aliceN, and all others in batch 0. Among equals, hers are evicted first.
+func keyedWhenFull(t *testing.T, keys func(*Config), aliceN uint64) *lab {
 	l := newLab(t, &echo{}, keys)
 	l.cfg.Limits.Signed = false
 	for i := range l.cfg.MaxClients {
-		id := fmt.Sprint("old-", i)
+		id, n := fmt.Sprint("old-", i), uint64(0)
 		if i < 3 {
-			id = fmt.Sprint("alice/", i)
+			id, n = fmt.Sprint("alice/", i), aliceN
 		}
-		l.clients.open([]byte(id), nil, 0)
+		l.clients.Open(new(group(t, id, 1, ops(0)...)), nil, n)
 	}
 	l.cfg.Limits.Signed = true
 	reload(l)
@@ -63,7 +74,7 @@ func TestARestartChangesNothingAfterAnEviction(t *testing.T) {
 		steps []step
 	}{
 		"of clients from before the keys": {
-			func() *lab { return keyedWhenFull(t, signedConfig) },
+			func() *lab { return keyedWhenFull(t, signedConfig, 0) },
 			[]step{
 				{0, "admin", grant("bob", 2, request.RightRead, 1)}, // This evicts alice/0 and alice/1.
 				{0, "admin", grant("alice", 1, request.RightSubmit, 3)},
@@ -113,25 +124,20 @@ func TestVersion1EvictsNeitherGrantsNorTheRegister(t *testing.T) {
 	l := newLab(t, &echo{}, withQuorum)
 	c := &council{t: t, run: l.exec}
 	c.approve(1, c.grant(0, grantFor("alice", 5, request.RightSubmit, 10)))
-	before := slices.Clone(l.clients.sortedClients())
+	before := l.clients.Windows()
 	l.cfg.MaxClients = len(before)
 	for i := range 9 {
 		l.exec(signedBy(t, 5, fmt.Sprint("alice/", i), request.KindOperation, 1, nil))
 	}
-	for _, c := range before {
-		if c.evicted {
-			t.Errorf("%q was evicted", c.name)
+	for _, w := range before {
+		if l.clients.Find([]byte(w.Client)) == nil {
+			t.Errorf("%q was evicted", w.Client)
 		}
 	}
 }
 
 func TestAHolderCannotTakeANameFromBeforeTheKeys(t *testing.T) {
-	l := keyedWhenFull(t, withQuorum)
-	for _, c := range l.clients.byAge {
-		if request.NameOf(c.name) == "alice" {
-			c.lastN = 1 // The other entries are evicted first.
-		}
-	}
+	l := keyedWhenFull(t, withQuorum, 1) // The other entries are evicted first.
 	c := &council{t: t, run: func(groups ...request.GroupView) *Output { return runBatch(l, groups...) }}
 	c.approve(1, c.grant(0, grantFor("desk", 5, request.RightAdmin, 10)))
 	if got := c.grant(5, grantFor("alice", 6, request.RightSubmit, 4)); !strings.Contains(got, "only the administrators") {

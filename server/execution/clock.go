@@ -47,7 +47,7 @@ func (e *Engine) readClock(stamp int64) (wallUS int64) {
 	}
 	e.setLead(max(e.leadUS(), -stamp))
 	wallUS = e.dateUS(e.lastTimeUS)
-	e.clients.grants.register.redate(wallUS)
+	e.clients.Register().Redate(wallUS)
 	return wallUS
 }
 

@@ -5,11 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/refill"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
@@ -50,7 +49,7 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 	if e.lastN > 0 {
 		loaded = &Loaded{
 			N: e.lastN, LastTimeUS: e.lastTimeUS, State: e.checkpoints[0].state,
-			Windows: e.clients.windows(), Next: e.checkpoints[0].epochs.next, WakeUS: e.wakeUS(), Clock: e.clock(),
+			Windows: e.clients.Windows(), Next: e.checkpoints[0].epochs.next, WakeUS: e.wakeUS(), Clock: e.clock(),
 		}
 	}
 	if db != nil {
@@ -81,7 +80,9 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	}
 	c.SaveBytes, c.HistoryKeep = cmp.Or(c.SaveBytes, defaultSaveBytes), cmp.Or(c.HistoryKeep, defaultHistoryKeep)
 	e := &Engine{cfg: c, sm: sm, store: newStore(&c), run: batchRun{blocks: make(map[blockKey]int)}}
-	e.clients = newClientTable(&e.cfg)
+	e.clients = clienttable.New(clienttable.Config{
+		Params: &e.cfg.Params, Marks: e.store, ResultCache: c.ResultCache, Remembers: c.Remembers,
+	})
 	e.history = history{limit: c.HistoryBytes, unsavedFrom: math.MaxUint64}
 	e.history.clear()
 	e.refiller = &refill.Refiller{Cluster: c.Cluster, Self: int(c.Self), Store: historyStore{e}}
@@ -113,14 +114,14 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	}
 	leaves := make([]crypto.Digest, len(clients))
 	for i, c := range clients {
-		leaves[i] = c.leaf
+		leaves[i] = c.Leaf()
 	}
 	if got := e.cfg.Cluster.MerkleRoot(leaves); got != p.state.ClientsRoot {
 		return nil, damaged("the client table after batch %d had root %s, but the data on disk has root %s",
 			p.state.N, p.state.ClientsRoot.Hex(), got.Hex())
 	}
 	e.replaceState(at, clients)
-	e.executed, e.clients.nextID = p.executed, p.nextID
+	e.executed = p.executed
 	s.disk, s.startedAt, s.executed, s.swept = *p, p.state.N, p.executed, p.swept
 	return e, nil
 }
@@ -158,61 +159,38 @@ func (s *saver) loadStore(swept uint64) error {
 }
 
 // loadClients reads the clients. lastID is the highest id that a client on disk may have.
-func (s *saver) loadClients(lastID uint64) (clients []*client, err error) {
-	t := s.e.clients
-	err = scanTable(s.db, tableClients, func(key, value []byte) error {
-		k, r := crypto.NewReader(key[1:]), crypto.NewReader(value)
-		c := newClient("", uint64(t.cfg.ClientWindow))
-		c.id, c.name, c.low, c.lastN = k.U64(), string(r.Bytes()), r.U64(), r.U64()
-		if rest := value[len(value)-r.Len():]; r.Err() == nil && len(rest) > 0 {
-			g, err := request.ReadGrant(c.name, rest)
-			if err != nil {
-				return damaged("entry %d of the client table: %w", c.id, err)
+func (s *saver) loadClients(lastID uint64) (clients []*clienttable.Client, err error) {
+	loader := s.e.clients.NewLoader(lastID)
+	// load scans a table whose keys consist of the given number of integers.
+	load := func(table byte, integers int, add func(key *crypto.Reader, value []byte) error) error {
+		return scanTable(s.db, table, func(key, value []byte) error {
+			if len(key) != 1+8*integers {
+				return damaged("the client table has the malformed database key %x", key)
 			}
-			c.grant = &g
-		}
-		if k.Done() != nil || r.Err() != nil || c.low > request.MaxNumber || c.id > lastID {
-			return damaged("entry %d of the client table is malformed", c.id)
-		}
-		c.age, c.onDisk, c.saved = c.lastN, c.low+1, true
-		clients = append(clients, c)
-		return nil
+			if err := add(new(crypto.NewReader(key[1:])), value); err != nil {
+				return damaged("%w", err)
+			}
+			return nil
+		})
+	}
+	err = load(tableClients, 1, func(key *crypto.Reader, entry []byte) error { return loader.AddEntry(key.U64(), entry) })
+	if err != nil {
+		return nil, err
+	}
+	err = load(tablePages, 2, func(key *crypto.Reader, page []byte) error {
+		return loader.AddPage(key.U64(), key.U64(), page)
 	})
 	if err != nil {
 		return nil, err
 	}
-	// Pages and clients are both sorted by id, so rest starts at the client that owns the current page.
-	rest := clients
-	err = scanTable(s.db, tablePages, func(key, value []byte) error {
-		r := crypto.NewReader(key[1:])
-		id, index := r.U64(), r.U64()
-		for len(rest) > 0 && rest[0].id < id {
-			rest = rest[1:]
-		}
-		if r.Done() != nil || len(rest) == 0 || rest[0].id != id {
-			return damaged("the client table has page %d of entry %d, but lacks that entry", index, id)
-		}
-		if err := rest[0].addPage(value); err != nil || rest[0].pages.find(index) == nil {
-			return damaged("page %d of client %q is malformed", index, rest[0].name)
-		}
-		rest[0].pages.find(index).saved = true
-		return nil
-	})
-	if err != nil {
-		return nil, err
+	if clients, err = loader.Done(); err != nil {
+		return nil, damaged("%w", err)
 	}
-	slices.SortFunc(clients, byID)
-	for i, c := range clients {
-		if i > 0 && c.name == clients[i-1].name {
-			return nil, damaged("client %q appears twice in the client table", c.name)
-		}
-		c.leaf, c.clean = t.hashClient(&c.clientState), true
-	}
-	if len(clients) > t.cfg.mostClients() {
+	if len(clients) > s.e.cfg.mostClients() {
 		return nil, fmt.Errorf(
 			"execution: the saved state has %d clients, but the configuration allows only %d: "+
 				"restore the previous max_clients on all replicas",
-			len(clients), t.cfg.mostClients())
+			len(clients), s.e.cfg.mostClients())
 	}
 	return clients, nil
 }

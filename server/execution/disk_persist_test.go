@@ -149,7 +149,7 @@ func digests(out *Output) (list []crypto.Digest) {
 func (r *reference) execute(x *consensus.Exec) {
 	r.execs = append(r.execs, x)
 	r.blocks = append(r.blocks, digests(r.Execute(x)))
-	r.windows = append(r.windows, r.clients.windows())
+	r.windows = append(r.windows, r.clients.Windows())
 	if s := r.finishCheckpoint(); s != nil {
 		r.states[s.N] = *s
 	}
@@ -182,7 +182,7 @@ func (r *reference) same(h *host) {
 			h.t.Fatalf("state %d after a restart at %d:\n%+v, want\n%+v", at, h.loaded.N, got, want)
 		}
 	}
-	if got, want := h.clients.windows(), r.windows[n]; !reflect.DeepEqual(got, want) {
+	if got, want := h.clients.Windows(), r.windows[n]; !reflect.DeepEqual(got, want) {
 		h.t.Fatalf("windows after batch %d: %v, want %v", n, got, want)
 	}
 	if n == r.LastExecuted() && h.ExecutedRequests() != r.ExecutedRequests() {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
@@ -19,7 +20,7 @@ type save struct {
 
 	delta   *merkle.Delta // nil before layout 4
 	buckets []int         // the buckets still to be written
-	clients []clientSave
+	clients []clienttable.Unsaved
 	entries []*LogEntry // the batches still to be added to the history on disk
 	added   int64       // the size of all batches that the save adds, in bytes
 }
@@ -44,11 +45,10 @@ func (s *saver) begin(c *checkpoint, full bool) {
 	delta := merkle.TakeDelta(e.store, uint16(s.swept), full)
 	w := &save{
 		checkpoint: checkpoint{state: c.state, snapshot: c.snapshot.Share(),
-			frontier: c.frontier, clients: c.clients, epochs: c.epochs},
-		buckets: e.store.TakeUnsaved(full), clients: e.clients.takeUnsaved(full),
+			frontier: c.frontier, clients: c.clients.Share(), epochs: c.epochs},
+		buckets: e.store.TakeUnsaved(full), clients: e.clients.TakeUnsaved(full),
 	}
-	w.checkpoint.clients.users++
-	w.bytes, w.full, w.disk = s.bytes, full, position{executed: e.executed, nextID: e.clients.nextID}
+	w.bytes, w.full, w.disk = s.bytes, full, position{executed: e.executed, nextID: e.clients.LastID()}
 	if s.swept > 0 || e.cfg.RulesVersion >= rowsSince {
 		s.swept += uint64(delta.Swept) // If this save is dropped, a full one follows, so no bucket is passed over.
 		w.delta, w.buckets, w.disk.swept = delta, delta.Buckets, s.swept
@@ -101,7 +101,7 @@ func (s *saver) gather(units int) {
 	}
 	w.required = s.requiredN > s.disk.state.N
 	s.pending = new(w.PendingSave)
-	w.checkpoint.release(s.e.clients)
+	w.checkpoint.release()
 	s.gathering = nil
 }
 

@@ -100,7 +100,8 @@ func TestASaveWritesWhatChanged(t *testing.T) {
 	h.run("b", 0, "put other 1")
 	for name, restart := range map[string]func(){"going on": func() {}, "after a restart": h.reload} {
 		restart()
-		h.run("b", h.clients.byName["b"].high, "put key7 x", "delete key8", "delete key9", "put key9 x")
+		_, next := h.ClientInfo("b")
+		h.run("b", next, "put key7 x", "delete key8", "delete key9", "put key9 x")
 		if w.puts[tableBuckets]+w.deletes[tableBuckets] > 3 || w.puts[tableClients] != 1 || w.puts[tablePages] != 1 {
 			t.Fatalf("%s: got puts %v and deletes %v, want writes for just three keys and one client", name, w.puts, w.deletes)
 		}
@@ -179,7 +180,7 @@ func TestOnlyPagesThatChangedAreWritten(t *testing.T) {
 	h.reload()
 	h.run("a", 1_000_000, "get k")
 	h.reload()
-	if got := h.clients.byName["a"].pages.find(1_000_000 / pageSize); got == nil {
+	if r, _ := h.Lookup("a", 0, 1_000_000); r.Status != request.StatusOK {
 		t.Fatal("the page is missing")
 	}
 	pages := 0
@@ -206,9 +207,9 @@ func TestAnEvictedClientIsGoneFromDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if count[tableClients] != 2 || count[tablePages] > 4 || h.clients.nextID < 5 {
+	if count[tableClients] != 2 || count[tablePages] > 4 || h.clients.LastID() < 5 {
 		t.Fatalf("the entries on disk are %v and nextID is %d, want 2 clients, at most 4 pages and nextID >= 5",
-			count, h.clients.nextID)
+			count, h.clients.LastID())
 	}
 }
 
@@ -358,7 +359,7 @@ func TestASaveReleasesItsMemory(t *testing.T) {
 	if n := h.store.Held().Versions; n > len(h.checkpoints) || n > 2 {
 		t.Fatalf("%d versions of the store are held, want at most one per retained checkpoint", n)
 	}
-	if n := len(h.clients.versions); n > len(h.checkpoints) {
+	if n := h.clients.Held().Versions; n > len(h.checkpoints) {
 		t.Fatalf("%d versions of the client table are held, want at most one per retained checkpoint", n)
 	}
 	if h.saver.gathering != nil || h.saver.pending != nil || len(h.saver.unsaved) > 0 || h.saves < 5 {
@@ -406,7 +407,7 @@ func TestWithoutADiskNothingIsSaved(t *testing.T) {
 			t.Fatal("an engine without a disk has started a save")
 		}
 	}
-	if l.clients.nextID > 0 || l.store.TakeUnsaved(false) != nil {
+	if l.clients.LastID() > 0 || l.store.TakeUnsaved(false) != nil {
 		t.Fatal("changes are still being tracked for saves")
 	}
 }

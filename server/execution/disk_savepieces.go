@@ -5,6 +5,7 @@ import (
 	"cmp"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 )
 
 // clientUnits is the estimated cost of one client, used to pace a save.
@@ -47,43 +48,23 @@ func (s *saver) saveBucket(w *save, i int) (units int, err error) {
 }
 
 // saveClient writes a client as it was at the checkpoint, skipping unchanged pages, or deletes an evicted client.
-func (s *saver) saveClient(w *save, c clientSave) (units int, err error) {
-	s.key = keyOf(s.key, tableClients, c.id)
-	if c.client == nil {
-		from, to := keyOf(nil, tablePages, c.id), keyOf(nil, tablePages, c.id+1)
+func (s *saver) saveClient(w *save, c clienttable.Unsaved) (units int, err error) {
+	s.key = keyOf(s.key, tableClients, c.ID)
+	if c.Client == nil {
+		from, to := keyOf(nil, tablePages, c.ID), keyOf(nil, tablePages, c.ID+1)
 		return 2, cmp.Or(w.save.Delete(s.key), w.save.DeleteRange(from, to))
 	}
-	m := s.e.clients.clientAt(w.checkpoint.clients, c.client)
-	s.value = m.appendHead(s.value[:0])
-	if m.grant != nil {
-		s.value = m.grant.Append(s.value)
-	}
+	s.value = w.checkpoint.clients.AppendEntry(s.value[:0], c.Client)
 	units, err = 1, w.save.Put(s.key, s.value)
-	pages := uint64(len(m.pages))
-	first := m.low / pageSize
-	if c.client.onDisk > 0 { // Delete the pages that have fallen below the window or become empty.
-		old := (c.client.onDisk - 1) / pageSize
-		for i := old; i < old+pages && i <= first; i++ {
-			if i == first && m.pages.find(i) != nil {
-				break
-			}
-			s.key = pageKey(s.key, c.id, i)
+	w.checkpoint.clients.SavePages(c.Client, w.full, func(index uint64, page []byte) {
+		s.key = pageKey(s.key, c.ID, index)
+		if page == nil {
 			err = cmp.Or(err, w.save.Delete(s.key))
-			units++
+		} else {
+			err = cmp.Or(err, w.save.Put(s.key, page))
 		}
-	}
-	for i := first; i < first+pages; i++ {
-		p := m.pages.find(i)
-		if p == nil || p.saved && !w.full {
-			continue
-		}
-		s.key = pageKey(s.key, c.id, i)
-		s.value = p.append(s.value[:0])
-		err = cmp.Or(err, w.save.Put(s.key, s.value))
-		p.saved = true
-		units += 1 + len(s.value)/unitBytes
-	}
-	c.client.onDisk = m.low + 1
+		units += 1 + len(page)/unitBytes
+	})
 	return units, err
 }
 

@@ -3,7 +3,8 @@
 // and transfers it between replicas. The package is an implementation detail of the server, not a supported API.
 //
 // Start with [Engine], which describes the goroutine rules and the invariants. The application's keys and values
-// are stored by package merkle.
+// are stored by package merkle. Package clienttable makes execution exactly-once and holds the clients' grants, and
+// package register holds the administrators' proposals.
 //
 // # Files
 //
@@ -19,34 +20,21 @@
 //	history_outputs.go      the results and events that the history keeps
 //	history_records.go      the links to the history tree, and the history as others read it
 //	history_feed.go         pages of the log and of events, for clients that follow them
-//	query.go                queries about the state, and the cache of recent results
+//	query.go                queries about the state
 //	read.go                 read-only operations that bypass ordering
 //	receipt.go              the content of receipts
-//
-// The client table, which makes execution exactly-once:
-//
-//	clients_table.go        the table, and eviction from it
-//	clients_window.go       one client's window of request numbers
-//	clients_page.go         the outcomes of 64 consecutive request numbers
-//	clients_digest.go       the table's digest and its copy-on-write versions
-//	clients_pagehasher.go   hashing several pages at once
-//	clients_retire.go       client ids that have been given back
-//	clients_forgotten.go    which clients may have been evicted
-//	clients_cost.go         the time that each name's requests take
+//	clients.go              queries about the client table
+//	cost.go                 the time that each name's requests take
 //
 // Administration:
 //
-//	admin_grants.go         what each client is allowed to do
-//	admin_rights.go         what administrators and holders of the admin right are allowed to do
-//	admin_narrow.go         how the narrow rights are stored
-//	admin_selfrevoke.go     keys that revoke their own name
+//	admin_rights.go         grants and revocations, and those by holders of the admin right
 //	admin_spaces.go         the writers and quotas of key prefixes
 //	admin_change.go         changes to the members and settings
 //	admin_organisations.go  the organisations that clients belong to
 //	admin_proposals.go      changes that need several approvals
 //	admin_rehearse.go       dry runs of administrative operations
 //	capacity.go             how close the state is to its limits
-//	admin_register.go       how proposals and quotas are stored in the client table
 //	admin_epochs.go         the current and the next epoch, and requests to rejoin
 //	admin_versions.go       the agreed versions of the rules and of the application
 //	audit_trail.go          how the audit trail is stored and read
@@ -77,7 +65,7 @@
 //	transfer_local.go       what the replica already has and need not fetch
 //	transfer_receive.go     handling answers
 //	transfer_digests.go     fetching and verifying the digests
-//	transfer_piece.go       encoding and verifying clients and the history's frontier
+//	transfer_piece.go       encoding and verifying the history's frontier
 //	transfer_difference.go  sending only what the peer lacks
 //	transfer_install.go     replacing the replica's state
 //	transfer_discard.go     replacing a state that is up to date but wrong

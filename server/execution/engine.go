@@ -7,6 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/refill"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
@@ -56,9 +57,9 @@ const maxReplyBytes = 1 << 30
 
 func (c *Config) check() error {
 	switch {
-	case c.ClientWindow < pageSize || c.ClientWindow%pageSize != 0:
+	case c.ClientWindow < clienttable.PageSize || c.ClientWindow%clienttable.PageSize != 0:
 		return fmt.Errorf("execution: the client window is %d, but must be a positive multiple of %d",
-			c.ClientWindow, pageSize)
+			c.ClientWindow, clienttable.PageSize)
 	case c.MaxClients < 1:
 		return fmt.Errorf("execution: max clients must be at least 1, got %d", c.MaxClients)
 	case c.ReplyBytes < 0 || c.ReplyBytes > maxReplyBytes:
@@ -111,13 +112,14 @@ type Engine struct {
 
 	// The state after batch lastN.
 	store      *merkle.Store
-	clients    *clientTable
+	clients    *clienttable.Table
 	frontier   crypto.Frontier // the frontier of the history tree
 	lastN      uint64
 	lastTimeUS int64
 	executed   uint64 // the number of operations executed, not counting duplicates
 	epochs     epochs
-	leavers    []int // the replicas that epochs.now lists as rules.Leaving, unless it is nil
+	latest     cachedParams // see latestParams
+	leavers    []int        // the replicas that epochs.now lists as rules.Leaving, unless it is nil
 
 	run       batchRun // the working memory for the batch being executed
 	out       Output   // the output of that batch
@@ -154,15 +156,15 @@ func limitOf(c *Config) int { return cmp.Or(c.MaxStateBytes, math.MaxInt) }
 
 // replaceState switches the engine to the verified state of checkpoint c. The caller has already replaced the
 // application's keys and values.
-func (e *Engine) replaceState(c *checkpoint, clients []*client) {
+func (e *Engine) replaceState(c *checkpoint, clients []*clienttable.Client) {
 	e.leased, e.offer, e.discardedTo = nil, nil, 0
 	e.frontier = c.frontier.Clone()
 	e.lastN, e.lastTimeUS = c.state.N, c.state.LastTimeUS
 	e.epochs = c.epochs
 	e.epochs.endAt(e.lastN)
 	e.adoptParams()
-	e.replaceClients(clients)
-	c.clients = e.clients.beginVersion()
+	e.clients.Replace(clients)
+	c.clients = e.clients.BeginVersion()
 	e.checkpointList = checkpointList{checkpoints: []*checkpoint{c}, checkpointN: c.state.N}
 }
 

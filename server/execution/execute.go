@@ -6,6 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -67,7 +68,7 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 		e.lastTimeUS = x.TimeUS
 	}
 	out.Executed.Next = e.epochs.next
-	out.NewIDs, e.clients.grants.newIDs = e.clients.grants.newIDs, nil
+	out.NewIDs = e.clients.TakeNewIDs()
 	e.recordOutputs(entry, out)
 	e.appendHistory(x, entry, out.Blocks)
 	e.history.add(entry)
@@ -89,8 +90,6 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 
 // batchRun holds the working memory for the batch being executed. It is reused from one batch to the next.
 type batchRun struct {
-	clients  []*client // the distinct clients that have requests in the batch
-	retired  []*client // the clients that leave the table at the end of the batch
 	requests []batchRequest
 	batch    statemachine.Batch
 	state    appState
@@ -106,19 +105,19 @@ type batchRun struct {
 
 // batchRequest is one request of the batch.
 type batchRequest struct {
-	client    *client           // nil if the request's group is skipped
-	result    *request.Result   // the request's outcome, which is part of a block
-	operation bool              // whether the application executes the request
-	retires   bool              // whether the request retires its client id
-	config    *request.ConfigOp // the administrative operation to execute, or nil
-	signer    *publicKey        // the key that signed config
-	original  int               // the index of an earlier copy of the request in this batch, or -1
+	client    *clienttable.Client // nil if the request's group is skipped
+	result    *request.Result     // the request's outcome, which is part of a block
+	operation bool                // whether the application executes the request
+	retires   bool                // whether the request retires its client id
+	config    *request.ConfigOp   // the administrative operation to execute, or nil
+	signer    *publicKey          // the key that signed config
+	original  int                 // the index of an earlier copy of the request in this batch, or -1
 }
 
 // batchGroup is one group of the batch.
 type batchGroup struct {
-	block  int     // the index in Output.Blocks, or -1 if the group is skipped
-	client *client // nil if the client is not in the table yet
+	block  int                 // the index in Output.Blocks, or -1 if the group is skipped
+	client *clienttable.Client // nil if the client is not in the table yet
 }
 
 type blockKey struct {
@@ -127,9 +126,8 @@ type blockKey struct {
 }
 
 func (r *batchRun) reset() {
-	r.clients, r.requests, r.groups = emptied(r.clients), emptied(r.requests), emptied(r.groups)
+	r.requests, r.groups = emptied(r.requests), emptied(r.groups)
 	r.batch.Ops, r.outcomes, r.counts = emptied(r.batch.Ops), emptied(r.outcomes), r.counts[:0]
-	r.retired = emptied(r.retired)
 	clear(r.blocks)
 	r.results.Reset()
 }
@@ -165,17 +163,13 @@ func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
 	out.Executed.Skipped = e.takeRejoins(x)
 	if e.cfg.Limits.Signed {
 		// This also skips the requests to rejoin, because no grant covers them.
-		out.Executed.Skipped = e.authorizeBatch(x.Batch)
+		out.Executed.Skipped = e.clients.Authorize(x.Batch, e.latestParams())
 	}
 	e.makeBlocks(x.Batch, out)
 	e.admitRequests(x.Batch, x.N, out)
 	e.applyOperations(x, out)
 	e.storeResults(x, entry, out)
-	e.clients.saveRegister(x.N)
-	e.saveNarrowRights(out.Grants)
-	if e.cfg.Limits.Signed {
-		out.GoneIDs = e.clients.uncountEvicted()
-	}
+	out.Executed.Windows, out.GoneIDs = e.clients.EndBatch(x.N)
 	for i := range out.Blocks {
 		b := &out.Blocks[i]
 		e.run.hasher.Reset(e.cfg.Cluster)
@@ -184,9 +178,6 @@ func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
 		}
 		b.Digest = e.run.hasher.Sum()
 	}
-	out.Executed.Windows = e.clients.windowsOf(e.run.clients, e.clients.evicted)
-	e.clients.evicted = emptied(e.clients.evicted)
-	e.clients.dropRetired(e.run.retired, out)
 }
 
 // makeBlocks creates an empty block with enough capacity for each client and session in the batch.
@@ -198,13 +189,13 @@ func (e *Engine) makeBlocks(b *message.Batch, out *Output) {
 			r.groups = append(r.groups, batchGroup{block: -1})
 			continue
 		}
-		c := e.clients.find(g.Client)
+		c := e.clients.Find(g.Client)
 		at, ok := r.blocks[blockKey{string(g.Client), g.Session}]
 		if !ok {
 			at = len(out.Blocks)
 			var name string
 			if c != nil {
-				name = c.name // Reuse the string to avoid an allocation.
+				name = c.Name() // Reuse the string to avoid an allocation.
 			} else {
 				name = string(g.Client)
 			}
@@ -240,18 +231,18 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 			r.requests = append(r.requests, make([]batchRequest, g.Count)...)
 			continue
 		}
-		c := e.clientOf(g, at.client, n)
+		c := e.clients.Open(g, at.client, n)
 		block := &out.Blocks[at.block]
 		for cur := g.Cursor(); cur.Next(&req); {
 			k, result := extend(&r.requests), extend(&block.Results)
 			k.client, k.result, k.original = c, result, -1
-			fresh := c.admit(req.Number, g.Session, n, result)
+			fresh := c.Admit(req.Number, g.Session, n, result)
 			switch {
-			case fresh && req.Retires() && e.mayRetire(c):
+			case fresh && req.Retires() && e.clients.MayRetire(c):
 				k.retires = true
 			case fresh && req.Kind == request.KindOperation:
 				k.operation = true
-				r.batch.Ops = append(r.batch.Ops, statemachine.Op{Client: c.name, Number: req.Number, Data: req.Op})
+				r.batch.Ops = append(r.batch.Ops, statemachine.Op{Client: c.Name(), Number: req.Number, Data: req.Op})
 			case fresh && req.Kind == request.KindConfig && e.cfg.Limits.Signed:
 				op, err := request.ParseConfigOp(req.Op)
 				if err != nil {
@@ -261,10 +252,10 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 			case fresh: // Requests of this kind are not served, but the number is used up.
 				result.Status = request.StatusRejected
 			case result.Status == request.StatusOK && result.N == n:
-				k.original = int(c.reply(req.Number).at)
+				k.original = c.IndexInBatch(req.Number)
 			}
 			if fresh {
-				c.markExecuted(req.Number, n, g.Session, result.Status, len(r.requests)-1)
+				c.MarkExecuted(req.Number, n, g.Session, result.Status, len(r.requests)-1)
 			}
 			if g.Origin != 0 || len(req.ReplyURL) > 0 {
 				block.Singles = append(block.Singles, Single{
@@ -274,20 +265,6 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 			}
 		}
 	}
-}
-
-// openClient returns the entry of a client that has requests in batch n, or a stand-in if its id has been retired.
-// known is the result of an earlier call to find.
-func (e *Engine) openClient(id []byte, known *client, n uint64) *client {
-	if known == nil && e.isRetired(string(id)) {
-		return retiredClient(string(id))
-	}
-	c := e.clients.open(id, known, n)
-	if c.reported != n {
-		c.reported = n
-		e.run.clients = append(e.run.clients, c)
-	}
-	return c
 }
 
 // applyOperations passes the due timers and all operations of the batch to the application in one call.
@@ -325,9 +302,9 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 		case k.config != nil:
 			e.watch.start()
 			k.result.Value = []byte(e.administer(k.config, *k.signer, x, out))
-			e.charge(k.client.name, 1, 0)
+			e.charge(k.client.Name(), 1, 0)
 		case k.retires:
-			k.result.Value = []byte(e.retire(k.client))
+			k.result.Value = []byte(e.clients.Retire(k.client))
 		case k.original >= 0:
 			*k.result = *r.requests[k.original].result
 		}
@@ -335,7 +312,7 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 		// the application has seen.
 		executed := k.operation || k.config != nil
 		if executed || k.retires {
-			e.clients.storeResult(k.client, k.result.Number, k.result.Value)
+			e.clients.StoreResult(k.client, k.result.Number, k.result.Value)
 		}
 		entry.outcomes[i] = archive.Outcome(k.result.Status, executed)
 	}

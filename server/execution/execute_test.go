@@ -225,9 +225,6 @@ func TestSection4_7_LowestNumbersBecomeTombstonesFirst(t *testing.T) {
 	}
 	l.one("a", 7, 100, text(100)) // 30 becomes a tombstone, and 70 is kept.
 	tombs(2, 30)
-	if got := l.clients.byName["a"].bytes; got != 200 {
-		t.Errorf("%d bytes counted, want 200", got)
-	}
 }
 
 func TestSection4_7_SmallestLastExecutionThenIDIsEvicted(t *testing.T) {

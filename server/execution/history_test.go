@@ -169,13 +169,6 @@ func TestRecentKeepsTombstonesWhole(t *testing.T) {
 
 	for x := range uint64(3000) {
 		l.one("a", 7, 10+x, text(500))
-		if l.clients.cache.bytes > 2000 {
-			t.Fatalf("the cache has %d bytes, want at most 2000", l.clients.cache.bytes)
-		}
-	}
-	if held := len(l.clients.cache.results); held != 2 || cap(l.clients.cache.order) > 2*1024+2 {
-		t.Fatalf("the cache has %d results and a queue of %d, want 2 results and little slack",
-			held, len(l.clients.cache.order))
 	}
 	r, _ = l.Lookup("a", 7, 3000)
 	wantTombstone(t, l.cfg.Cluster, r, r.N, text(500))

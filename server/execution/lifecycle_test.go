@@ -198,7 +198,7 @@ func (l *lives) finish() {
 		}
 		l.step()
 	}
-	if got, want := l.clients.windows(), l.r.windows[n]; !reflect.DeepEqual(got, want) {
+	if got, want := l.clients.Windows(), l.r.windows[n]; !reflect.DeepEqual(got, want) {
 		l.t.Fatalf("windows after batch %d: %v, want %v", n, got, want)
 	}
 	want, long := NewStore(testCluster), 0
@@ -214,7 +214,7 @@ func (l *lives) finish() {
 	}
 	l.releaseBelow(n)
 	if live := l.store.Held().Values; live != long || len(l.saver.unsaved)+len(l.saver.deferred) > 0 ||
-		l.store.Held().Versions > 1 || len(l.clients.versions) > 1 {
+		l.store.Held().Versions > 1 || l.clients.Held().Versions > 1 {
 		l.t.Fatalf("%d long values are held and %d exist, or other data was not released; the saver is %+v",
 			live, long, l.saver)
 	}

@@ -2,8 +2,6 @@ package execution
 
 import (
 	"encoding/binary"
-	"math"
-	"math/bits"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -81,59 +79,11 @@ func (e *Engine) difference(
 		if d, ok := has.Difference(printSeed(c.state), piece, fragment); ok {
 			return d, len(piece)
 		}
-	case m.Component == message.Clients && m.Since > 0 && int(i) < len(c.clients.clients):
-		d = clientDifference(e.clients.clientAt(c.clients, c.clients.clients[i]), m.Since)
+	case m.Component == message.Clients && m.Since > 0 && int(i) < c.clients.Len():
+		d = c.clients.Difference(int(i), m.Since)
 		if len(d) <= fragment {
 			return d, len(d)
 		}
 	}
 	return nil, 0
-}
-
-// clientDifference encodes a client for a peer that already has the outcomes up to batch since. The encoding starts
-// with the lowest number among those outcomes whose result is still kept, which tells the peer that the results
-// below it have become tombstones.
-func clientDifference(m *clientState, since uint64) []byte {
-	kept := uint64(math.MaxUint64)
-	for i := range uint64(len(m.pages)) {
-		p := m.pages.find(m.low/pageSize + i)
-		if p == nil {
-			continue
-		}
-		for left := p.kept; left != 0 && kept == math.MaxUint64; left &= left - 1 {
-			if k := uint64(bits.TrailingZeros64(left)); p.reply(k).n <= since {
-				kept = p.index*pageSize + k
-			}
-		}
-	}
-	return appendClient(crypto.AppendU64(nil, kept), m, since)
-}
-
-// addOutcomes completes c with the outcomes that clientDifference omitted. It takes them from own, which is this
-// replica's copy of the client. The results of numbers below kept become tombstones.
-func (t *clientTable) addOutcomes(c *client, own *clientState, kept uint64) {
-	for i := range uint64(len(own.pages)) {
-		p := own.pages.find(own.low/pageSize + i)
-		if p == nil {
-			continue
-		}
-		for left := p.set; left != 0; left &= left - 1 {
-			k := uint64(bits.TrailingZeros64(left))
-			x, r, value := p.index*pageSize+k, p.reply(k), p.value(k)
-			if x < c.low || x >= c.low+c.w || c.executed(x) {
-				continue
-			}
-			c.addReply(x, reply{n: r.n, session: r.session, status: r.status})
-			to := c.pages.find(p.index)
-			switch {
-			case r.tombstone:
-				to.putValue(k, true, value)
-			case len(value) > 0 && x < kept:
-				to.putTombstone(t.cfg.Cluster, k, value)
-			default:
-				to.putValue(k, false, value)
-				c.bytes += len(value)
-			}
-		}
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"testing"
 
@@ -150,56 +149,5 @@ func TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece(t *testing.T) {
 	}
 	if s.sendsDifferences() {
 		t.Error("a source whose differences never apply was asked for more of them")
-	}
-}
-
-// TestSection9_AClientIsRebuiltFromItsOldEntryAndTheLatestOutcomes checks that a client can be rebuilt from an earlier
-// state and a difference, whichever results have since become tombstones or left the window.
-func TestSection9_AClientIsRebuiltFromItsOldEntryAndTheLatestOutcomes(t *testing.T) {
-	rnd := rand.New(rand.NewPCG(9, 9))
-	l := newLab(t, putter{}, nil)
-	number, pasts, shorter := [4]uint64{}, []*clientVersion{}, 0
-	at := []uint64{}
-	for n := 1; n <= 400; n++ {
-		var list []labOp
-		for range rnd.IntN(12) {
-			c := rnd.IntN(len(number))
-			number[c] += 1 + rnd.Uint64N(2)*rnd.Uint64N(2)*rnd.Uint64N(60)
-			x := number[c] - min(number[c], rnd.Uint64N(40)) // Some requests arrive out of order.
-			list = append(list, labOp{client: fmt.Sprint("c", c), number: x, key: "k", value: make([]byte, rnd.IntN(150))})
-		}
-		b := labBatch(n, list)
-		l.Execute(&consensus.Exec{N: uint64(n), TimeUS: int64(1000 * n), Digest: b.Digest, Batch: b, Checkpoint: true})
-		c := l.checkpoints[len(l.checkpoints)-1]
-		c.clients.users++
-		for i, past := range pasts {
-			for _, x := range c.clients.clients {
-				m := l.clients.clientAt(c.clients, x)
-				d := clientDifference(m, at[i])
-				_, err := l.clients.parseClientDifference(m.leaf, d, func(name string) *clientState {
-					for _, old := range past.clients {
-						if old.name == name {
-							return l.clients.clientAt(past, old)
-						}
-					}
-					return nil
-				})
-				if err != nil {
-					t.Fatalf("from batch %d to %d: %v", at[i], n, err)
-				}
-				if len(d) < len(clientPiece(m)) {
-					shorter++
-				}
-			}
-		}
-		pasts, at = append(pasts, c.clients), append(at, uint64(n))
-		if len(pasts) > 6 {
-			gone := rnd.IntN(len(pasts))
-			l.clients.release(pasts[gone])
-			pasts, at = append(pasts[:gone:gone], pasts[gone+1:]...), append(at[:gone:gone], at[gone+1:]...)
-		}
-	}
-	if shorter == 0 {
-		t.Error("no difference was smaller than the client's whole entry")
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -12,7 +12,7 @@ import (
 // staged holds the pieces that have been fetched and verified. They take effect only once the state is complete.
 type staged struct {
 	buckets *merkle.Staged
-	clients []*client // sorted by id; an element is nil while its client is missing
+	clients []*clienttable.Client // sorted by id; an element is nil while its client is missing
 }
 
 func newStaged(e *Engine) *staged { return &staged{buckets: merkle.NewStaged(e.store)} }
@@ -39,16 +39,8 @@ func (t *transfer) stage() {
 			t.todo = append(t.todo, want{message.Application, 0, uint32(i)})
 		}
 	}
-	old := make(map[crypto.Digest]*client, len(s.clients))
-	for _, c := range slices.Concat(t.own.clients.clients, s.clients) {
-		// One of this replica's own clients may have changed since t.own; takeClients then restores its old state.
-		if c != nil {
-			old[t.e.clients.clientAt(t.own.clients, c).leaf] = c
-		}
-	}
-	s.clients = make([]*client, len(t.clientLeaves))
+	s.clients = t.own.clients.Match(t.clientLeaves, s.clients)
 	for i := len(s.clients) - 1; i >= 0; i-- {
-		s.clients[i] = old[t.clientLeaves[i]]
 		if s.clients[i] == nil {
 			t.todo = append(t.todo, want{message.Clients, 0, uint32(i)})
 		}
@@ -77,9 +69,9 @@ func (t *transfer) stagePiece(w want, data []byte, difference bool) (size int, e
 	case message.Clients:
 		c, leaf := &t.staged.clients[w.index], t.clientLeaves[w.index]
 		if difference {
-			*c, err = t.e.clients.parseClientDifference(leaf, data, t.client)
+			*c, err = t.own.clients.ParseDifference(leaf, data)
 		} else {
-			*c, err = t.e.clients.parseClientPiece(leaf, data)
+			*c, err = t.e.clients.ParsePiece(leaf, data)
 		}
 		x.client = *c
 	case message.History:
@@ -103,7 +95,7 @@ func (t *transfer) install() *Installed {
 		t.end() // The replica has caught up by executing batches.
 		return &Installed{State: t.state, Overtaken: true}
 	}
-	clients := t.takeClients()
+	t.own.clients.Rewind(t.staged.clients, t.clientLeaves)
 	if e.saver != nil {
 		e.saver.abortSave(t.state.N)
 		e.saver.endProgress()
@@ -115,7 +107,7 @@ func (t *transfer) install() *Installed {
 	}
 	e.history.clear()
 	c := &checkpoint{state: t.state, snapshot: snapshot, frontier: t.frontier, epochs: t.epochs}
-	e.replaceState(c, clients)
+	e.replaceState(c, t.staged.clients)
 	if e.saver != nil {
 		e.saver.deferred = nil
 		if c.state.N > t.cert.N() { // The state is not certified yet, and may need this replica's vote.
@@ -128,27 +120,6 @@ func (t *transfer) install() *Installed {
 	}
 	e.transfer = nil
 	return &Installed{
-		State: t.state, Windows: e.clients.windows(), Next: c.epochs.next, WakeUS: e.wakeUS(), Clock: e.clock(),
+		State: t.state, Windows: e.clients.Windows(), Next: c.epochs.next, WakeUS: e.wakeUS(), Clock: e.clock(),
 	}
-}
-
-// takeClients returns the staged clients for the new table. Some of them are this replica's own. Any of those that
-// have changed since t.own are replaced by their state at that point.
-func (t *transfer) takeClients() []*client {
-	table, list := t.e.clients, t.staged.clients
-	for i, c := range list {
-		if m := table.clientAt(t.own.clients, c); m != &c.clientState {
-			old, err := table.parseClientPiece(m.leaf, clientPiece(m))
-			if err != nil {
-				panic(fmt.Sprintf("execution: the checkpoint's copy of a client has changed (a bug: please report it): %v", err))
-			}
-			list[i] = old
-		}
-		c = list[i]
-		if c.leaf != t.clientLeaves[i] {
-			panic("execution: the leaf of a staged client differs from the verified one (a bug: please report it)")
-		}
-		c.changed, c.unhashed, c.saved, c.onDisk = false, nil, false, 0
-	}
-	return list
 }

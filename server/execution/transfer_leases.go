@@ -57,7 +57,7 @@ func (l *lender) isLeased(c *checkpoint, now uint64) bool {
 }
 
 // expireLeases releases the old checkpoints that no peer is fetching any more.
-func (l *lender) expireLeases(clients *clientTable, now uint64) {
+func (l *lender) expireLeases(now uint64) {
 	l.leased = slices.DeleteFunc(l.leased, func(c *checkpoint) bool {
 		if l.isLeased(c, now) {
 			return false
@@ -65,7 +65,7 @@ func (l *lender) expireLeases(clients *clientTable, now uint64) {
 		if c == l.offer {
 			l.offer = nil
 		}
-		c.release(clients)
+		c.release()
 		return true
 	})
 }

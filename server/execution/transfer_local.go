@@ -1,9 +1,6 @@
 package execution
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -30,8 +27,7 @@ func (t *transfer) digestOwn() {
 	switch {
 	case last >= 0 && (e.checkpoints[last].state.N == e.lastN || t.busy == busyCalls):
 		c := e.checkpoints[last]
-		t.own = &checkpoint{state: c.state, snapshot: c.snapshot.Share(), clients: c.clients}
-		t.own.clients.users++
+		t.own = &checkpoint{state: c.state, snapshot: c.snapshot.Share(), clients: c.clients.Share()}
 	case e.lastN != t.lastN && t.busy < busyCalls:
 		t.lastN, t.busy = e.lastN, t.busy+1
 	default:
@@ -47,7 +43,7 @@ func (t *transfer) hasOwn() bool { return t.own != nil && t.e.hashing != t.own }
 func (t *transfer) end() {
 	e := t.e
 	if t.hasOwn() { // Otherwise advanceDigest releases t.own once its digest is complete.
-		t.own.release(e.clients)
+		t.own.release()
 	}
 	t.staged.drop()
 	if e.saver != nil {
@@ -63,16 +59,6 @@ func (t *transfer) bucket(i int) []byte {
 		return t.staged.buckets.Piece(i)
 	}
 	return t.own.snapshot.View(i, &t.scratch)
-}
-
-// client returns the named client as it is in t.own, or nil.
-func (t *transfer) client(name string) *clientState {
-	list := t.own.clients.clients
-	i, ok := slices.BinarySearchFunc(list, name, func(c *client, name string) int { return strings.Compare(c.name, name) })
-	if !ok {
-		return nil
-	}
-	return t.e.clients.clientAt(t.own.clients, list[i])
 }
 
 // query is a fetch request under construction.

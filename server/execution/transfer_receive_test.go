@@ -30,19 +30,6 @@ func TestSection9_APieceHasOneForm(t *testing.T) {
 		if r.done == nil {
 			t.Fatalf("no state was installed; source errors: %v", errors.Join(r.engines[3].sourceErrors...))
 		}
-		for _, c := range r.engines[3].clients.sortedClients() {
-			kept := 0
-			for _, p := range c.pages {
-				for i := range uint64(pageSize) {
-					if p != nil && p.kept&(1<<i) != 0 {
-						kept += len(p.value(i))
-					}
-				}
-			}
-			if c.bytes != kept {
-				t.Fatalf("faulty replica %d: client %s counts %d bytes of results, but has %d", faulty, c.name, c.bytes, kept)
-			}
-		}
 		r.same(21, puts)
 	}
 }

@@ -164,7 +164,7 @@ func (e *Engine) Transferring() uint64 {
 // transfer in progress, which includes repeating requests that have timed out.
 func (e *Engine) Tick(tick uint64, post Post) {
 	e.tick = max(e.tick, tick)
-	e.expireLeases(e.clients, e.tick)
+	e.expireLeases(e.tick)
 	if e.tick-e.cachedPiece.tick > answerTicks {
 		e.cachedPiece = cachedPiece{}
 	}

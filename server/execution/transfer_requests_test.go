@@ -104,7 +104,7 @@ func TestSection9_ACheckpointThatIsBeingFetchedIsKept(t *testing.T) {
 		}
 	}
 	for _, e := range r.engines[:3] {
-		if len(e.leased) > 0 || e.store.Held().Versions > 2 || len(e.clients.versions) > 2 {
+		if len(e.leased) > 0 || e.store.Held().Versions > 2 || e.clients.Held().Versions > 2 {
 			t.Fatal("the checkpoint is kept although no peer is still fetching it")
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -48,7 +49,7 @@ type progress struct {
 
 // fetchedPiece identifies a staged piece: a client or, if client is nil, a bucket.
 type fetchedPiece struct {
-	client *client
+	client *clienttable.Client
 	bucket int
 }
 
@@ -70,7 +71,7 @@ func (s *saver) keepFetched(staged *staged) {
 		}
 	}
 	for _, c := range staged.clients {
-		if c != nil && s.e.clients.byName[c.name] != c { // Skip this replica's own clients.
+		if c != nil && !s.e.clients.Holds(c) { // Skip this replica's own clients.
 			list = append(list, fetchedPiece{client: c})
 		}
 	}
@@ -181,8 +182,9 @@ func (s *saver) writeFetched(out Save) error {
 		x := p.waiting[0]
 		b := crypto.AppendU64(s.value[:0], p.n)
 		if x.client != nil {
-			b = append(crypto.AppendU32(append(b, byte(message.Clients)), 0), x.client.leaf[:]...)
-			b = appendClient(b, &x.client.clientState, 0)
+			leaf := x.client.Leaf()
+			b = append(crypto.AppendU32(append(b, byte(message.Clients)), 0), leaf[:]...)
+			b = x.client.AppendPiece(b)
 		} else if leaf, ok := staged.Leaf(x.bucket); ok {
 			b = append(crypto.AppendU32(append(b, byte(message.Application)), uint32(x.bucket)), leaf[:]...)
 			b = append(b, staged.Piece(x.bucket)...)
@@ -241,7 +243,7 @@ func (s *saver) loadFetched() (count int, err error) {
 		}
 		piece := value[len(value)-r.Len():]
 		if component == message.Clients {
-			if c, err := e.clients.parseClientPiece(leaf, piece); err == nil {
+			if c, err := e.clients.ParsePiece(leaf, piece); err == nil {
 				found.clients = append(found.clients, c)
 				count++
 			}

@@ -105,9 +105,9 @@ func (e *Engine) serveNodes(from message.ReplicaID, c *checkpoint, m *message.Fe
 		}
 		omitSame(out, m.Prints)
 	case message.Clients:
-		first := min(int(m.Indexes[0])*clientChunk, len(c.clients.clients))
-		end := min(first+clientChunk, len(c.clients.clients))
-		out.Digests = append(out.Digests, e.clients.leavesOf(c.clients, first, end)...)
+		first := min(int(m.Indexes[0])*clientChunk, c.clients.Len())
+		end := min(first+clientChunk, c.clients.Len())
+		out.Digests = append(out.Digests, c.clients.Leaves(first, end)...)
 	default:
 		return
 	}
@@ -185,8 +185,8 @@ func (e *Engine) piece(c *checkpoint, component message.Component, i uint32) []b
 		return p.data
 	case component == message.Application && i < merkle.NumBuckets:
 		return c.snapshot.Piece(int(i))
-	case component == message.Clients && int(i) < len(c.clients.clients):
-		return clientPiece(e.clients.clientAt(c.clients, c.clients.clients[i]))
+	case component == message.Clients && int(i) < c.clients.Len():
+		return c.clients.Piece(int(i))
 	case component == message.History && i == 0:
 		return appendFrontier(nil, &c.frontier)
 	case component == message.Configuration && i == 0:

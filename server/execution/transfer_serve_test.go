@@ -22,14 +22,11 @@ func TestACheckpointThatIsBeingFetchedCostsACopyOfTheState(t *testing.T) {
 		e.Execute(x)
 		e.finishCheckpoint()
 	}
-	held, pages := e.store.Held(), 0
-	for _, p := range e.clients.versions {
-		pages += len(p.copies)
-	}
-	if buckets := 900; held.Buckets > 3*buckets || pages > (merkle.MaxIdle+3)*len(e.clients.sortedClients()) ||
+	held, copies := e.store.Held(), e.clients.Held().Copies
+	if buckets := 900; held.Buckets > 3*buckets || copies > (merkle.MaxIdle+3)*e.Clients() ||
 		held.Values > 3*buckets {
 		t.Errorf("the store holds %+v for %d buckets, and the table holds %d copies of %d clients; want a bounded number",
-			held, buckets, pages, len(e.clients.sortedClients()))
+			held, buckets, copies, e.Clients())
 	}
 	if got := snapshotRoot(e, 20); got != want.AppRoot {
 		t.Fatalf("the checkpoint at 20 has changed: its root is %s", got)

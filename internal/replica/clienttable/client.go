@@ -1,4 +1,4 @@
-package execution
+package clienttable
 
 import (
 	"bytes"
@@ -20,8 +20,8 @@ type clientState struct {
 	leaf  crypto.Digest  // the digest of the fields above, as last computed
 }
 
-// client is an entry of the client table: a client's replicated state, plus local bookkeeping.
-type client struct {
+// A Client is an entry of the client table: a client's replicated state, plus local bookkeeping.
+type Client struct {
 	clientState
 	w        uint64   // the size of the window, W
 	high     uint64   // one more than the highest executed number
@@ -29,10 +29,10 @@ type client struct {
 	keptFrom uint64   // no results are kept in the pages below this index
 	bits     []uint64 // has bit x mod W set for each executed number x in the window, mirroring the pages
 
-	leafIndex int          // the index of the client's leaf in clientTable.tree
+	leafIndex int          // the index of the client's leaf in Table.tree
 	unhashed  *clientState // the state, current or copied, that the digest in progress has yet to hash, or nil
 	clean     bool         // whether leaf is up to date
-	changed   bool         // whether the client is in clientTable.changed
+	changed   bool         // whether the client is in Table.changed
 	saved     bool         // whether the current state is on disk or in the save in progress
 
 	id     uint64 // the client's id on disk, or 0 if it has none yet
@@ -51,15 +51,21 @@ func (c *clientState) appendHead(b []byte) []byte {
 	return crypto.AppendU64(crypto.AppendU64(b, c.low), c.lastN)
 }
 
-func newClient(name string, w uint64) *client {
-	state := clientState{name: name, pages: make(pageRing, w/pageSize+1)}
-	return &client{clientState: state, w: w, bits: make([]uint64, w/pageSize)}
+func newClient(name string, w uint64) *Client {
+	state := clientState{name: name, pages: make(pageRing, w/PageSize+1)}
+	return &Client{clientState: state, w: w, bits: make([]uint64, w/PageSize)}
 }
+
+// Name returns the client's id.
+func (c *Client) Name() string { return c.name }
+
+// Leaf returns the digest of a client that has just been decoded or loaded.
+func (c *Client) Leaf() crypto.Digest { return c.leaf }
 
 // writablePage returns the page for number x, ready to be modified. x must be in the window. If the page's slot in
 // the ring holds an older page, that page is below the window and is reused.
-func (c *client) writablePage(x uint64) *page {
-	index := x / pageSize
+func (c *Client) writablePage(x uint64) *page {
+	index := x / PageSize
 	p := &c.pages[index%uint64(len(c.pages))]
 	switch {
 	case *p == nil:
@@ -74,18 +80,18 @@ func (c *client) writablePage(x uint64) *page {
 }
 
 // bitsOf returns the word of c.bits for the page with the given index.
-func (c *client) bitsOf(index uint64) *uint64 { return &c.bits[index%uint64(len(c.bits))] }
+func (c *Client) bitsOf(index uint64) *uint64 { return &c.bits[index%uint64(len(c.bits))] }
 
-func (c *client) executed(x uint64) bool {
-	return x >= c.low && x < c.low+c.w && *c.bitsOf(x / pageSize)&(1<<(x%pageSize)) != 0
+func (c *Client) executed(x uint64) bool {
+	return x >= c.low && x < c.low+c.w && *c.bitsOf(x / PageSize)&(1<<(x%PageSize)) != 0
 }
 
 // reply returns the outcome of an executed number.
-func (c *client) reply(x uint64) *reply { return c.pages.find(x / pageSize).reply(x % pageSize) }
+func (c *Client) reply(x uint64) *reply { return c.pages.find(x / PageSize).reply(x % PageSize) }
 
-// admit applies rules 1 to 3 of protocol.md section 4.7 to request number x in the given session. It reports
+// Admit applies rules 1 to 3 of protocol.md section 4.7 to request number x in the given session. It reports
 // whether x should be executed in batch n, and writes the outcome to r, which must be zero.
-func (c *client) admit(x, session, n uint64, r *request.Result) (run bool) {
+func (c *Client) Admit(x, session, n uint64, r *request.Result) (run bool) {
 	switch {
 	case x < c.low:
 		r.Number, r.Status = x, request.StatusExpired
@@ -101,13 +107,13 @@ func (c *client) admit(x, session, n uint64, r *request.Result) (run bool) {
 }
 
 // outcome returns the outcome of executed number x, as seen by a request in the given session. It copies the value.
-func (c *client) outcome(x, session uint64) request.Result {
+func (c *Client) outcome(x, session uint64) request.Result {
 	s := c.reply(x)
 	if s.session != session {
 		return request.Result{N: s.n, Number: x, Status: request.StatusRejected}
 	}
 	r := request.Result{N: s.n, Number: x, Status: s.status, Tombstone: s.tombstone}
-	value := c.pages.find(x / pageSize).value(x % pageSize)
+	value := c.pages.find(x / PageSize).value(x % PageSize)
 	if s.tombstone {
 		copy(r.Digest[:], value)
 		r.Size = binary.BigEndian.Uint64(value[len(r.Digest):])
@@ -118,15 +124,15 @@ func (c *client) outcome(x, session uint64) request.Result {
 }
 
 // slide closes all numbers below low.
-func (c *client) slide(low uint64) {
-	for i := c.low / pageSize; i < c.low/pageSize+uint64(len(c.pages)) && i*pageSize < low; i++ {
-		below := min(low-i*pageSize, pageSize)
+func (c *Client) slide(low uint64) {
+	for i := c.low / PageSize; i < c.low/PageSize+uint64(len(c.pages)) && i*PageSize < low; i++ {
+		below := min(low-i*PageSize, PageSize)
 		if c.pages.find(i) != nil {
-			c.bytes -= c.writablePage(i * pageSize).removeBelow(below)
+			c.bytes -= c.writablePage(i * PageSize).removeBelow(below)
 		}
 		gone := uint64(1)<<below - 1
-		if i == c.low/pageSize { // The lower bits of this word belong to the window's last page.
-			gone &^= 1<<(c.low%pageSize) - 1
+		if i == c.low/PageSize { // The lower bits of this word belong to the window's last page.
+			gone &^= 1<<(c.low%PageSize) - 1
 		}
 		*c.bitsOf(i) &^= gone
 	}
@@ -134,24 +140,27 @@ func (c *client) slide(low uint64) {
 }
 
 // addReply records the outcome of x in its page and in c.bits. x must be in the window.
-func (c *client) addReply(x uint64, r reply) {
-	c.writablePage(x).mark(x%pageSize, r)
-	*c.bitsOf(x / pageSize) |= 1 << (x % pageSize)
+func (c *Client) addReply(x uint64, r reply) {
+	c.writablePage(x).mark(x%PageSize, r)
+	*c.bitsOf(x / PageSize) |= 1 << (x % PageSize)
 	c.high = max(c.high, x+1)
 }
 
-// markExecuted records that batch n executes x, before the result is known, so that a duplicate in the same batch is
+// MarkExecuted records that batch n executes x, before the result is known, so that a duplicate in the same batch is
 // not executed again. index is the request's position in the batch.
-func (c *client) markExecuted(x, n, session uint64, status request.Status, index int) {
+func (c *Client) MarkExecuted(x, n, session uint64, status request.Status, index int) {
 	c.addReply(x, reply{n: n, session: session, status: status, at: uint32(index)})
 	c.lastN, c.clean, c.saved = n, false, false
 }
 
+// IndexInBatch returns the index that was passed to MarkExecuted for x. It is valid until the result of x is stored.
+func (c *Client) IndexInBatch(x uint64) int { return int(c.reply(x).at) }
+
 // lowestKept returns the page and the position in it of the lowest number whose result is kept. There must be one.
-func (c *client) lowestKept() (p *page, i uint64) {
-	for c.keptFrom = max(c.keptFrom, c.low/pageSize); ; c.keptFrom++ {
+func (c *Client) lowestKept() (p *page, i uint64) {
+	for c.keptFrom = max(c.keptFrom, c.low/PageSize); ; c.keptFrom++ {
 		if p := c.pages.find(c.keptFrom); p != nil && p.kept != 0 {
-			return c.writablePage(c.keptFrom * pageSize), uint64(bits.TrailingZeros64(p.kept))
+			return c.writablePage(c.keptFrom * PageSize), uint64(bits.TrailingZeros64(p.kept))
 		}
 	}
 }

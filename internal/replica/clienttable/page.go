@@ -1,4 +1,4 @@
-package execution
+package clienttable
 
 import (
 	"encoding/binary"
@@ -9,11 +9,11 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// pageSize is the number of consecutive request numbers that share a digest in the client table, so that a request
+// PageSize is the number of consecutive request numbers that share a digest in the client table, so that a request
 // rehashes one page rather than the client's whole window. It is part of the state format.
-const pageSize = 64
+const PageSize = 64
 
-// pageRing holds the pages of a client's window. Its length is W/pageSize+1, and page i is stored at i modulo that
+// pageRing holds the pages of a client's window. Its length is W/PageSize+1, and page i is stored at i modulo that
 // length. Pages are allocated on first use.
 type pageRing []*page
 
@@ -26,14 +26,14 @@ func (r pageRing) find(index uint64) *page {
 	return p
 }
 
-// page holds the outcomes of pageSize consecutive request numbers of one client. All results share one buffer, so
+// page holds the outcomes of PageSize consecutive request numbers of one client. All results share one buffer, so
 // even a table of a million replies is little work for the garbage collector.
 //
-// A checkpoint's copy of a client (see clientVersion) shares the client's pages. The shared part of a page is never
+// A checkpoint's copy of a client (see Version) shares the client's pages. The shared part of a page is never
 // modified, but new outcomes may be appended to the same memory, because the copy's slices keep their old lengths.
 // So a client that only appends after a checkpoint copies no outcomes.
 type page struct {
-	index   uint64        // the page covers the numbers from index*pageSize up
+	index   uint64        // the page covers the numbers from index*PageSize up
 	set     uint64        // bit i is set if number i of the page has been executed
 	kept    uint64        // bit i is set if number i has a non-empty result that is not a tombstone
 	digest  crypto.Digest // valid only if clean is set
@@ -187,7 +187,7 @@ func (p *page) appendSince(b []byte, since uint64) []byte {
 		if r.n <= since {
 			continue
 		}
-		b = crypto.AppendU64(b, p.index*pageSize+uint64(bits.TrailingZeros64(left)))
+		b = crypto.AppendU64(b, p.index*PageSize+uint64(bits.TrailingZeros64(left)))
 		b = crypto.AppendU64(b, r.n)
 		b = crypto.AppendU64(b, r.session)
 		b = append(b, byte(r.status))

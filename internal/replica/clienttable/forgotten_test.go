@@ -1,4 +1,4 @@
-package execution
+package clienttable
 
 import (
 	"testing"
@@ -7,7 +7,7 @@ import (
 )
 
 func TestAQueryNeverDeniesWhatAnEvictedClientMayHaveExecuted(t *testing.T) {
-	l := newLab(t, &echo{}, func(c *Config) { c.MaxClients = 2 })
+	l := newLab(t, func(c *Config) { c.MaxClients = 2 })
 	want := func(client string, number uint64, status request.Status) {
 		t.Helper()
 		if r, _ := l.Lookup(client, 0, number); r.Status != status {
@@ -15,17 +15,16 @@ func TestAQueryNeverDeniesWhatAnEvictedClientMayHaveExecuted(t *testing.T) {
 		}
 	}
 	for _, client := range []string{"till", "a", "b"} {
-		l.exec(group(t, client, 1, ops(1)...))
+		l.one(client, 1, "r")
 	}
 	want("till", 1, request.StatusExpired)
 	want("new", 1, request.StatusNotExecuted)
-	l.exec(group(t, "till", 1, ops(2)...))
+	l.one("till", 2, "r")
 	want("till", 1, request.StatusExpired)
 	want("till", 2, request.StatusOK)
 	want("b", 2, request.StatusNotExecuted)
 
-	l.clients.forgotten = forgotten{} // Simulate a restart.
-	l.clients.replace(l.clients.sortedClients())
+	l = l.restarted()
 	want("a", 1, request.StatusExpired)
 	want("till", 1, request.StatusExpired)
 	want("till", 2, request.StatusOK)

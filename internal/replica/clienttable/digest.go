@@ -1,4 +1,4 @@
-package execution
+package clienttable
 
 import (
 	"slices"
@@ -10,9 +10,14 @@ import (
 // Like the store, the client table is digested in small steps while later batches execute. If a client changes in
 // the meantime, the checkpoint's copy of it is hashed instead.
 
+const (
+	pagesPerLeaf = 4 // hashing this many changed pages costs as much as a client's leaf
+	nodesPerLeaf = 8 // hashing this many nodes of the tree costs as much as a client's leaf
+)
+
 // firstChange must be called before a client changes. It copies the client if this is its first change since the
 // last checkpoint.
-func (t *clientTable) firstChange(c *client) {
+func (t *Table) firstChange(c *Client) {
 	if len(t.versions) > 0 && c.version != t.version {
 		c.version = t.version
 		m := c.clientState
@@ -28,9 +33,9 @@ func (t *clientTable) firstChange(c *client) {
 	}
 }
 
-// beginDigest starts a digest of the current table. It returns the table's version, which has one user, and an
+// BeginDigest starts a digest of the current table. It returns the table's version, which has one user, and an
 // estimate of the work, measured in client leaves.
-func (t *clientTable) beginDigest() (v *clientVersion, work int) {
+func (t *Table) BeginDigest() (v *Version, work int) {
 	work = t.updateTree() / nodesPerLeaf
 	for _, c := range t.changed {
 		c.changed = false
@@ -41,23 +46,24 @@ func (t *clientTable) beginDigest() (v *clientVersion, work int) {
 		}
 	}
 	t.changed = emptied(t.changed)
-	return t.beginVersion(), work
+	return t.BeginVersion(), work
 }
 
 // hashWork estimates the cost of hashing c, where 1 is the cost of a client with one changed page.
-func (c *clientState) hashWork() int {
-	changed := 0
+func (c *clientState) hashWork() int { return 1 + c.changedPages()/pagesPerLeaf }
+
+func (c *clientState) changedPages() (changed int) {
 	for _, p := range c.pages {
 		if p.needsDigest() {
 			changed++
 		}
 	}
-	return 1 + changed/pagesPerLeaf
+	return changed
 }
 
 // updateTree gives each client its leaf in the tree, and returns the number of leaves that moved. Adding or
 // evicting a client moves the leaves that follow it.
-func (t *clientTable) updateTree() (moved int) {
+func (t *Table) updateTree() (moved int) {
 	old := t.hashed
 	t.hashed = t.sortedClients()
 	if len(old) == len(t.hashed) && (len(old) == 0 || &old[0] == &t.hashed[0]) {
@@ -75,16 +81,16 @@ func (t *clientTable) updateTree() (moved int) {
 }
 
 // updateLeaf hashes c as it was when the digest began, and stores the leaf in c, in its copy and in the tree.
-func (t *clientTable) updateLeaf(c *client) {
+func (t *Table) updateLeaf(c *Client) {
 	m := c.unhashed
 	m.leaf = t.hashClient(m)
 	c.leaf, c.clean, c.unhashed = m.leaf, m == &c.clientState, nil
 	t.tree.Set(c.leafIndex, c.leaf)
 }
 
-// digest hashes about limit leaves, or an equivalent number of pages or tree nodes. It reports whether the digest
+// Digest hashes about limit leaves, or an equivalent number of pages or tree nodes. It reports whether the digest
 // is complete.
-func (t *clientTable) digest(limit int) (done bool) {
+func (t *Table) Digest(limit int) (done bool) {
 	rest := len(t.unhashed)
 	for ; rest > 0 && limit > 0; rest-- {
 		m := t.unhashed[rest-1].unhashed
@@ -100,14 +106,17 @@ func (t *clientTable) digest(limit int) (done bool) {
 	return rest == 0 && t.tree.Step(max(limit, 1)*nodesPerLeaf)
 }
 
+// Root returns the root of the digest that was completed last.
+func (t *Table) Root() crypto.Digest { return t.tree.Root() }
+
 // hashClient returns a client's leaf. The leaf is a digest of the client's id, the lower bound of its window, the
 // last batch that executed one of its requests, the root of its non-empty pages, and its grant, if any.
-func (t *clientTable) hashClient(c *clientState) crypto.Digest {
+func (t *Table) hashClient(c *clientState) crypto.Digest {
 	t.pages.add(t.cfg.Cluster, c.pages)
 	t.pages.flush(t.cfg.Cluster)
 	pages := t.pageDigests[:0]
 	for i := range uint64(len(c.pages)) {
-		if p := c.pages.find(c.low/pageSize + i); p != nil {
+		if p := c.pages.find(c.low/PageSize + i); p != nil {
 			pages = append(pages, p.digest)
 		}
 	}
@@ -122,7 +131,7 @@ func (t *clientTable) hashClient(c *clientState) crypto.Digest {
 }
 
 // hashNodes is the merkle.NodeHasher of the tree over the clients. It builds the same tree as ClusterID.MerkleRoot.
-func (t *clientTable) hashNodes(level, below []crypto.Digest, at []int) {
+func (t *Table) hashNodes(level, below []crypto.Digest, at []int) {
 	for _, i := range at {
 		if children := merkle.Children(below, i, 2); len(children) == 1 {
 			level[i] = children[0]
@@ -130,54 +139,4 @@ func (t *clientTable) hashNodes(level, below []crypto.Digest, at []int) {
 			level[i] = t.cfg.Cluster.Node(children[0], children[1])
 		}
 	}
-}
-
-// clientVersion records how the client table at a checkpoint differs from the next version. A client is copied
-// before its first change after the checkpoint. The store does the same with buckets (merkle/versions.go).
-type clientVersion struct {
-	users   int       // the number of checkpoints, saves and other readers that hold the version
-	clients []*client // all clients at the checkpoint, sorted by id
-	copies  map[*client]*clientState
-	leaves  []crypto.Digest // the leaves of clients, filled in as peers ask for them
-}
-
-// beginVersion starts the version for a new checkpoint. The version has one user.
-func (t *clientTable) beginVersion() *clientVersion {
-	v := &clientVersion{users: 1, clients: t.sortedClients(), copies: make(map[*client]*clientState)}
-	t.versions = append(t.versions, v)
-	t.version++
-	return v
-}
-
-// release drops one user of v, and frees the copies that nobody needs any more.
-func (t *clientTable) release(v *clientVersion) {
-	v.users--
-	for len(t.versions) > 0 && t.versions[0].users == 0 {
-		takeFirst(&t.versions)
-	}
-	if i := merkle.Surplus(len(t.versions), func(i int) bool { return t.versions[i].users > 0 }); i > 0 {
-		into := t.versions[i-1].copies
-		for c, m := range t.versions[i].copies { //maporder: each entry is handled independently
-			if into[c] == nil {
-				into[c] = m
-			}
-		}
-		t.versions = slices.Delete(t.versions, i, i+1)
-	}
-}
-
-// clientAt returns c as it was at the checkpoint of v. The result is valid until c changes.
-func (t *clientTable) clientAt(v *clientVersion, c *client) *clientState {
-	for _, later := range t.versions[slices.Index(t.versions, v):] {
-		if m := later.copies[c]; m != nil {
-			return m
-		}
-	}
-	return &c.clientState
-}
-
-// leavesOf returns the leaves of the clients [first, end) in v, whose digest must be complete.
-func (t *clientTable) leavesOf(v *clientVersion, first, end int) []crypto.Digest {
-	leaf := func(i int) crypto.Digest { return t.clientAt(v, v.clients[i]).leaf }
-	return cachedDigests(&v.leaves, len(v.clients), first, end, leaf)
 }

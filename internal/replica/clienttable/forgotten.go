@@ -1,4 +1,4 @@
-package execution
+package clienttable
 
 import (
 	"crypto/sha256"
@@ -53,7 +53,7 @@ func (f *forgotten) has(id string) bool {
 
 // mayHaveForgotten reports whether the table may have forgotten some of the requests that were executed for a client.
 // This remains true if an evicted client has since returned.
-func (t *clientTable) mayHaveForgotten(id string) bool {
+func (t *Table) mayHaveForgotten(id string) bool {
 	if t.forgotten.has(id) {
 		return true
 	}
@@ -65,19 +65,19 @@ func (t *clientTable) mayHaveForgotten(id string) bool {
 
 // mayHaveEvicted reports whether a table that has just been loaded may have evicted clients in the past. Only a full
 // table evicts, so such a table is normally still full, unless its limit has been raised.
-func (t *clientTable) mayHaveEvicted() bool {
+func (t *Table) mayHaveEvicted() bool {
 	switch {
 	case len(t.byName) == 0:
 		return false
 	case len(t.byName) >= t.cfg.MaxClients:
 		return true
 	case t.cfg.Limits.Signed: // Only the clients from before the cluster had keys can be evicted.
-		return slices.ContainsFunc(t.sorted, func(c *client) bool { return !c.granted })
+		return slices.ContainsFunc(t.sorted, func(c *Client) bool { return !c.granted })
 	}
 	return t.cfg.Epoch > 0 && !t.cfg.Remembers // Without keys, only a seal or a restore raises the limit.
 }
 
 // Remembers reports whether it is certain that the cluster has never evicted a client.
-func (e *Engine) Remembers() bool {
-	return !e.clients.forgotten.unknown && e.clients.forgotten.bits == nil
+func (t *Table) Remembers() bool {
+	return !t.forgotten.unknown && t.forgotten.bits == nil
 }

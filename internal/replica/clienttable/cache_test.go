@@ -1,4 +1,4 @@
-package execution
+package clienttable
 
 import "testing"
 
@@ -31,5 +31,18 @@ func TestTheResultCacheAnswersForOnlyOneExecution(t *testing.T) {
 		if _, ok := r.find(c.client, c.number, c.session, c.n); ok != c.want {
 			t.Errorf("%s %d, session %d, n %d: found %v, want %v", c.client, c.number, c.session, c.n, ok, c.want)
 		}
+	}
+}
+
+func TestTheResultCacheIsBounded(t *testing.T) {
+	l := newLab(t, func(c *Config) { c.ResultCache = 2000 })
+	for x := range uint64(3000) {
+		l.one("a", x, text(500))
+		if l.cache.bytes > 2000 {
+			t.Fatalf("the cache has %d bytes, want at most 2000", l.cache.bytes)
+		}
+	}
+	if held := len(l.cache.results); held != 2 || cap(l.cache.order) > 2*1024+2 {
+		t.Fatalf("the cache has %d results and a queue of %d, want 2 results and little slack", held, cap(l.cache.order))
 	}
 }

@@ -1,4 +1,4 @@
-package execution
+package clienttable
 
 import "github.com/pbft-go/pbft/crypto"
 

@@ -1,0 +1,129 @@
+package clienttable
+
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// This file decides which groups of a batch are executed if clients have keys.
+
+// Authorize returns the indexes of the groups to skip. A group is skipped if its signer had no right to submit
+// it before the batch, or if it would give a name too many ids. A skipped group is neither executed nor answered, and
+// does not use up its request numbers. Clients must have keys.
+func (t *Table) Authorize(b *message.Batch, latest *message.Params) (skipped []int) {
+	added := map[string]int{}  // the number of new ids in the batch, by name
+	known := map[string]bool{} // the set of those ids
+	for i := range b.Groups {
+		g := &b.Groups[i]
+		if t.takeSelfRevocation(g, latest) {
+			continue
+		}
+		ok := t.authorize(g, latest)
+		if ok && t.Find(g.Client) == nil && !known[string(g.Client)] && !t.isRetired(string(g.Client)) {
+			name := string(request.NameOf(g.Client))
+			ok = t.takeID(g, name, added[name], latest)
+			if ok {
+				added[name]++
+				known[string(g.Client)] = true
+			}
+		}
+		if !ok {
+			skipped = append(skipped, i)
+		}
+	}
+	return skipped
+}
+
+// authorize reports whether a group's signer may submit it under its client id.
+func (t *Table) authorize(g *request.GroupView, latest *message.Params) bool {
+	name := request.NameOf(g.Client)
+	if string(name) == request.AdminClient {
+		return t.authorizeAdmin(g, latest)
+	}
+	c, key := t.byName[string(name)], request.Key(g.Signer())
+	unknown := c == nil || c.grant == nil || c.grant.Key != key
+	return !unknown && c.grant.Rights&request.RightSubmit != 0
+}
+
+// takeID reports whether an authorised group may start using a new client id. added is the number of new ids that the
+// batch has already started using under the same name.
+func (t *Table) takeID(g *request.GroupView, name string, added int, latest *message.Params) bool {
+	if name == request.AdminClient {
+		return t.takeAdminID(g, added, latest)
+	}
+	return t.grants.ids[name]+added < int(t.GrantOf(name).IDs)
+}
+
+// authorizeAdmin reports whether the signer of g, a group under the name "admin", may submit it.
+func (t *Table) authorizeAdmin(g *request.GroupView, latest *message.Params) bool {
+	key, r := request.Key(g.Signer()), AdminRulesOf(latest)
+	if slices.Contains(t.cfg.Admins, key) {
+		return r.Allow(key, string(g.Client))
+	}
+	return t.grants.holders[key] && t.sparesAdmins(g, 0, latest) &&
+		r.Allow(key, string(g.Client)) && (r.Version == 0 || g.OnlyGrants())
+}
+
+// sparesAdmins reports whether a holder's group leaves the administrators their client ids and numbers. added is the
+// number of ids under the name "admin" that the batch has introduced so far.
+func (t *Table) sparesAdmins(g *request.GroupView, added int, latest *message.Params) bool {
+	_, next := t.ClientInfo(string(g.Client))
+	used := t.grants.ids[request.AdminClient] + added
+	return t.cfg.RulesVersion < rules.RightsSince ||
+		AdminRulesOf(latest).CheckHolder(g, next, t.cfg.ClientWindow, used) == nil
+}
+
+// takeAdminID reports whether the signer of g may start using g's client id, which belongs to the name "admin". If
+// so, it charges the id to the signer's quota, if quotas are in force. added is the number of such ids that the batch
+// has introduced so far.
+func (t *Table) takeAdminID(g *request.GroupView, added int, latest *message.Params) bool {
+	a, key := &t.grants, request.Key(g.Signer())
+	switch {
+	case !AdminRulesOf(latest).Separate():
+		room := a.ids[request.AdminClient]+added < AdminIDs ||
+			string(g.Client) == request.AdminClient && t.cfg.RulesVersion >= rules.RightsSince
+		if !slices.Contains(t.cfg.Admins, key) {
+			return room && t.sparesAdmins(g, added, latest)
+		}
+		return room ||
+			string(g.Client) == request.AdminID(key) && (t.cfg.RulesVersion >= rules.RightsSince || g.HasRescue())
+	case string(g.Client) == request.AdminClient:
+		return true
+	}
+	switch q := a.quotaOf(key, latest); {
+	case string(g.Client) == request.AdminID(key):
+		return q.Most > 0
+	case q.Used >= q.Most:
+		return false
+	}
+	a.register.UsedIDs[request.AdminID(key)]++
+	a.register.Changed = true
+	return true
+}
+
+// A key may revoke its own name without anybody's approval. The request's client id gets no entry in the client table,
+// so that it needs no quota. A mark keeps the request from being replayed if the key is ever granted again.
+
+// RevokesItself reports whether g is a revocation of the signer's own name, and the rules allow that.
+func (t *Table) RevokesItself(g *request.Grant, signer request.Key, latest *message.Params) bool {
+	owner := t.grants.owners[signer]
+	return t.cfg.RulesVersion >= rules.RightsSince && g.Rights == 0 && owner != nil && owner.name == g.Name &&
+		!slices.Contains(latest.Admins, signer)
+}
+
+// takeSelfRevocation reports whether a group is a new self-revocation, and if so closes its number and all lower ones.
+func (t *Table) takeSelfRevocation(g *request.GroupView, latest *message.Params) bool {
+	name, number, ok := g.SelfRevocation()
+	if !ok || !t.RevokesItself(&request.Grant{Name: name}, request.Key(g.Signer()), latest) {
+		return false
+	}
+	mark := append([]byte{'v'}, g.Signer()...)
+	if number < t.number(mark) {
+		return false
+	}
+	t.setNumber(mark, number+1)
+	return true
+}

@@ -1,0 +1,48 @@
+package clienttable
+
+import (
+	"encoding/binary"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// Earlier releases refuse a backup whose client table has rights that they do not know, but they accept any mark. A
+// stored grant therefore lacks its narrow rights, which are kept in a mark. In memory, a grant has all its rights.
+
+func narrowKey(name string) []byte { return append([]byte{'r'}, name...) }
+
+// saveNarrowRights stores the narrow rights of the grants and revocations that have been made since the last call.
+func (t *Table) saveNarrowRights() {
+	for _, g := range t.regranted {
+		key, narrow := narrowKey(g.Name), uint64(g.Rights&request.NarrowRights)
+		if t.number(key) != narrow {
+			t.setNumber(key, narrow)
+		}
+	}
+	t.regranted = nil
+}
+
+// loadNarrowRights gives the grants of clients the narrow rights that the marks hold.
+func (t *Table) loadNarrowRights(clients []*Client) {
+	for _, c := range clients {
+		if c.grant != nil {
+			g := *c.grant // A transfer keeps the entries whose leaves match, and their narrow rights may be outdated.
+			g.Rights = g.Rights&^request.NarrowRights | request.Rights(t.number(narrowKey(c.name)))
+			c.grant = &g
+		}
+	}
+}
+
+// number returns the number in a mark, or 0 if there is no such mark.
+func (t *Table) number(key []byte) uint64 {
+	if v, ok := t.cfg.Marks.Mark(key); ok {
+		return binary.BigEndian.Uint64(v)
+	}
+	return 0
+}
+
+// setNumber stores a number in a mark. The format has room for a second number, which is always 0.
+func (t *Table) setNumber(key []byte, x uint64) {
+	t.cfg.Marks.ForceMark(key, crypto.AppendU64(crypto.AppendU64(nil, x), 0))
+}

@@ -1,0 +1,75 @@
+package clienttable
+
+import (
+	"container/heap"
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// If clients have keys, only an id's entry in the client table keeps its old signed requests from being executed
+// again. An id that a client gives back is therefore retired permanently: its entry is replaced by a mark in the
+// store, and every later request under that id is answered as expired (extensions.md section 4.13).
+
+// retiredKey returns the key of the mark for a retired id. The digest does not involve the cluster's id, because the
+// mark has to remain valid in a cluster that is restored from a backup.
+func retiredKey(id string) []byte {
+	sum := sha256.Sum256([]byte(id))
+	return append([]byte{'i'}, sum[:16]...)
+}
+
+// retiredCountKey returns the key of the mark that counts the retired ids of a name.
+func retiredCountKey(name string) []byte { return append([]byte{'n'}, name...) }
+
+// isRetired reports whether an id that is not in the client table has been retired.
+func (t *Table) isRetired(id string) bool {
+	if !t.cfg.Marks.HasMarks() || !t.cfg.Limits.Signed {
+		return false
+	}
+	_, ok := t.cfg.Marks.Mark(retiredKey(id))
+	return ok
+}
+
+// retiredClient returns a stand-in for the entry of a retired id. All of its numbers are closed.
+func retiredClient(id string) *Client {
+	return &Client{clientState: clientState{name: id, low: request.MaxNumber + 1}, high: request.MaxNumber + 1}
+}
+
+// MayRetire reports whether the rules in force let c retire. If not, a request to retire is an ordinary operation.
+func (t *Table) MayRetire(c *Client) bool {
+	return t.cfg.RulesVersion >= rules.RetiringSince && t.cfg.Limits.Signed && request.CheckRetirable(c.name) == nil
+}
+
+// Retire executes a client's request to retire, and returns its result. The entry stays in the table until the end of
+// the batch, when EndBatch removes it.
+func (t *Table) Retire(c *Client) string {
+	key, count := retiredCountKey(request.NameOf(c.name)), uint64(1)
+	if before, ok := t.cfg.Marks.Mark(key); ok {
+		count += binary.BigEndian.Uint64(before)
+	}
+	counted := t.cfg.Marks.SetMark(key, binary.BigEndian.AppendUint64(nil, count))
+	if !counted || count%rules.RetiredPerID == 0 || !t.cfg.Marks.SetMark(retiredKey(c.name), nil) {
+		c.slide(request.MaxNumber)
+		return rules.RetiredButKept.With()
+	}
+	t.retired = append(t.retired, c)
+	return rules.Retired.With()
+}
+
+// dropRetired removes the clients that the batch has retired from the table.
+func (t *Table) dropRetired() {
+	a, overQuota := &t.grants, false
+	for _, c := range t.retired {
+		name := request.NameOf(c.name)
+		overQuota = overQuota || a.ids[name] > int(t.GrantOf(name).IDs)
+		a.ids[name]--
+		heap.Remove(&t.byAge, slices.Index(t.byAge, c))
+		t.remove(c)
+	}
+	if overQuota { // An over-quota name reserves as many entries as it has, so its reservation has shrunk.
+		t.reindex()
+	}
+}
