@@ -23,7 +23,8 @@ type completeBackend interface {
 
 // setBackend is the only place that asks what kind of backend b is.
 func (s *Server) setBackend(b Backend) {
-	if s.backend, s.hasReplica = b.(completeBackend); s.hasReplica {
+	s.backend, s.hasReplica = b.(completeBackend)
+	if s.hasReplica {
 		return
 	}
 	s.standIn, _ = b.(backends.StandIn)

@@ -107,7 +107,8 @@ func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r requ
 	if n := len(in.GetSignature()); s.auth == nil && n != 0 && n != crypto.SignatureSize {
 		return r, invalid("signature", "has %d bytes, but must be absent or have %d", n, crypto.SignatureSize)
 	}
-	if t := in.GetClientTime(); in.ClientTime != nil {
+	if in.ClientTime != nil {
+		t := in.GetClientTime()
 		if math.IsNaN(t) || math.IsInf(t, 0) { // A JSON reply could not echo such a value.
 			return r, invalid(names.clientTime, "%v cannot be represented in JSON", t)
 		}

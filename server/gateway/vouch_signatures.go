@@ -192,7 +192,8 @@ var errFewSigners = errors.New("too few replicas sign its answer: they are down,
 // addSignature adds a voter's signature to a draft, and reports whether it is valid.
 func addSignature(d *backends.Draft, m peerSignature) bool {
 	tag, signed := signedBytes(d.Receipt != nil, d.Statement, m.Signature)
-	switch replica := uint32(m.peer); {
+	replica := uint32(m.peer)
+	switch {
 	case crypto.Verify(d.Anchor.Keys[m.peer], d.Anchor.Cluster, tag, signed, m.Bytes[:]) != nil,
 		!answers.FitsJSON(m.N, m.TimeUS):
 		return false

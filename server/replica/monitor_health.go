@@ -206,7 +206,8 @@ func lag(info *consensus.Info, self, f int) uint64 {
 	reached := info.LowWatermark
 	var reported []uint64
 	for i := range info.Peers {
-		if p := &info.Peers[i]; i != self {
+		if i != self {
+			p := &info.Peers[i]
 			reported = append(reported, max(p.LastExecuted, p.H))
 		}
 	}

@@ -142,7 +142,8 @@ func defineSealFlags(cmd *cobra.Command, replay, borrowed *bool) {
 // files, or its sender could make the seal copy this host's private key, or read from a device forever.
 func sealSource(dir string, borrowed bool) (string, error) {
 	target, _ := filepath.EvalSymlinks(dir) // If this fails, so does reading the directory.
-	if target = cmp.Or(target, dir); !borrowed {
+	target = cmp.Or(target, dir)
+	if !borrowed {
 		return target, nil
 	}
 	return target, filepath.WalkDir(target, func(name string, e os.DirEntry, err error) error {

@@ -79,7 +79,8 @@ func (r *recovery) bind(cmd *cobra.Command, run func(args []string) error) *cobr
 		}
 		r.live, _ = r.own.LocateData(r.Index) // loadConfig has checked the path.
 		r.staged = filepath.Join(filepath.Dir(r.live), "recovering", filepath.Base(r.live))
-		if r.held, r.damaged = offline.Examine(r.live, io.Discard); errors.Is(r.damaged, file.ErrLocked) {
+		r.held, r.damaged = offline.Examine(r.live, io.Discard)
+		if errors.Is(r.damaged, file.ErrLocked) {
 			return fmt.Errorf("the replica must be stopped first: %w", r.damaged)
 		}
 		return run(args)

@@ -129,7 +129,8 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 		}
 		votes, known := map[int]string{}, map[int]bool{}
 		for _, o := range all {
-			if i := o.replica; o.matches(b) {
+			if o.matches(b) {
+				i := o.replica
 				votes[i] = o.vote
 				if i < len(r.own.Nodes) && !r.own.Nodes[i].Removed && r.own.Nodes[i].Key == b.next.Nodes[i].Key {
 					known[i] = true
@@ -203,7 +204,8 @@ func (r *recovery) install(next *config.Config, useStaged bool) error {
 		r.names.Notef(r.stderr, "warning: %s was a link to %s; to keep using that disk, move the new data there, "+
 			"and link to it again", r.live, disk)
 	}
-	if _, kept := configfile.Former(r.live); exists(r.live) {
+	if exists(r.live) {
+		_, kept := configfile.Former(r.live)
 		if err := os.Rename(r.live, kept); err != nil {
 			return fmt.Errorf("%w; if it is a mount point, move its contents away, put those of %s in their place, "+
 				"and start the replica", err, r.staged)
