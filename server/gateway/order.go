@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -170,15 +171,15 @@ func (s *Server) admit(ctx context.Context, o *order) error {
 
 // submit orders a request and waits until f+1 replicas agree on its outcome.
 func (s *Server) submit(ctx context.Context, o *order) (agreement, error) {
-	wait, cancel := withWait(ctx)
+	waiting, cancel := withWait(ctx)
 	defer cancel()
-	begin := func() error { return s.admit(wait, o) }
-	a, err := s.collect(wait, waitKey{o.client, o.number}, o.group.Session, begin, func() {
+	begin := func() error { return s.admit(waiting, o) }
+	a, err := s.collect(waiting, waitKey{o.client, o.number}, o.group.Session, begin, func() {
 		s.backend.RelayAll(o.group)
 		s.backend.FetchReplies(o.client, o.group.Session, o.number)
 	})
 	if err == nil {
-		err = s.outcomeError(wait, &a.result, o.client)
+		err = s.outcomeError(waiting, &a.result, o.client)
 	}
 	if status.Code(err) == codes.AlreadyExists {
 		return s.asOnStream(ctx, o, err)
@@ -202,7 +203,7 @@ func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 		return agreement{}, err
 	}
 	delay := s.firstRetry()
-	retry := time.NewTimer(delay)
+	retry, pauses := time.NewTimer(delay), wait.Backoff{First: 2 * delay, Max: maxRetry}
 	defer retry.Stop()
 	for {
 		select {
@@ -210,8 +211,7 @@ func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 			return a, nil
 		case <-retry.C:
 			ask()
-			delay = min(2*delay, maxRetry)
-			retry.Reset(delay)
+			retry.Reset(pauses.Next())
 		case <-ctx.Done():
 			return agreement{}, errUnknown(ctx.Err(), key.client, key.number)
 		case <-s.stopping:

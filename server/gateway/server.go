@@ -23,6 +23,7 @@ import (
 	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/internal/voucher"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/wire"
 	"github.com/pbft-go/pbft/wire/oneport"
@@ -107,7 +108,7 @@ type Server struct {
 	metrics   http.Handler
 	scrapes   atomic.Int32   // scrapes is the number of scrapes in progress.
 	crossSite atomic.Uint64  // crossSite counts the cross-site requests that were refused.
-	changed   chan struct{}  // changed signals that the replica's view or readiness may have changed.
+	changed   wait.Bell      // changed signals that the replica's view or readiness may have changed.
 	streams   sync.WaitGroup // streams tracks the goroutines that streaming calls start.
 	stopping  chan struct{}
 	stopOnce  sync.Once
@@ -123,7 +124,7 @@ func New(o Options, b Backend) (*Server, error) {
 		collector: newCollector(o.Config.ClusterID, len(o.Config.Nodes), o.Config.NumReplicas()),
 		sessions:  &sessions{byKey: map[sessionKey][]subscriber{}, streams: map[*outbox]struct{}{}},
 		health:    health.NewServer(),
-		changed:   make(chan struct{}, 1),
+		changed:   wait.NewBell(),
 		stopping:  make(chan struct{}),
 		late:      make(chan struct{}, maxLate),
 		passes:    passes{all: map[*pass]struct{}{}},

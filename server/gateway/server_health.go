@@ -51,12 +51,7 @@ func (s *Server) setReady(ready bool) {
 
 // Changed reports that the replica's view or readiness may have changed. It never
 // blocks.
-func (s *Server) Changed() {
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
-}
+func (s *Server) Changed() { s.changed.Ring() }
 
 // watch reports changes to the streams and to the health service until the server
 // stops.

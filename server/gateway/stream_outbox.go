@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/voucher"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -37,7 +38,7 @@ const (
 // outbox is the send queue of one session stream. Any goroutine may add items, but only the stream's sender takes them.
 // Items are encoded as they are added, so the queue keeps no other memory alive and knows its size on the wire.
 type outbox struct {
-	wake chan struct{} // wake signals that there is something to send, or that the stream has ended.
+	wake wait.Bell     // wake signals that there is something to send, or that the stream has ended.
 	over chan struct{} // over is closed when the stream must end.
 
 	ticket voucher.Ticket // ticket and key were issued for this stream, and are sent with each ServerInfo.
@@ -68,7 +69,7 @@ type outboxQuota struct {
 
 func newOutbox(all *atomic.Int64) *outbox {
 	return &outbox{
-		wake: make(chan struct{}, 1), over: make(chan struct{}),
+		wake: wait.NewBell(), over: make(chan struct{}),
 		quota: outboxQuota{all: all, client: new(atomic.Int64), most: maxOutboxes, mostEach: outboxBytes},
 	}
 }
@@ -89,12 +90,12 @@ func (o *outbox) addInfo(info *wire.ServerInfo) {
 	own := *info
 	own.Ticket, own.VoucherKey = o.ticket, o.key
 	o.info = &own // This replaces any older one that is still queued.
-	o.signal()
+	o.wake.Ring()
 }
 
 func (o *outbox) addBlock(b wire.Block) {
 	o.queueBlock(b)
-	o.signal()
+	o.wake.Ring()
 }
 
 func (o *outbox) queueVoucher(v wire.Voucher) {
@@ -134,7 +135,7 @@ func (o *outbox) addRefusal(r wire.Refusal) {
 // add queues an item without results, and wakes the sender.
 func (o *outbox) add(size int, item *wire.SessionResponse) {
 	o.queue(size, 0, item)
-	o.signal()
+	o.wake.Ring()
 }
 
 // queue encodes one item, which takes at most size bytes and contains the given number of results. It does not wake the
@@ -210,14 +211,7 @@ func (o *outbox) end(err error) {
 	o.err = err
 	close(o.over)
 	o.info, o.waiting = nil, nil
-	o.signal()
-}
-
-func (o *outbox) signal() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	o.wake.Ring()
 }
 
 // take returns all queued messages, each as a list of parts, or the reason why the stream must end. A message counts

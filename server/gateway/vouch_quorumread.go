@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/fair"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -46,8 +47,8 @@ const (
 // replica.
 type quorumReads struct {
 	s     *Server
-	probe func() bool   // probe reports whether the next read should ask all peers; see readsPerProbe.
-	began chan struct{} // began wakes watch when a read begins.
+	probe func() bool // probe reports whether the next read should ask all peers; see readsPerProbe.
+	began wait.Bell   // began wakes watch when a read begins.
 
 	mu      sync.Mutex
 	byID    map[uint64]*quorumRead
@@ -84,7 +85,7 @@ const allPeers = math.MaxUint64
 
 func newQuorumReads(s *Server) *quorumReads {
 	return &quorumReads{
-		s: s, byOwner: map[string]int{}, byID: map[uint64]*quorumRead{}, began: make(chan struct{}, 1),
+		s: s, byOwner: map[string]int{}, byID: map[uint64]*quorumRead{}, began: wait.NewBell(),
 		probe: func() bool { return rand.N(readsPerProbe) == 0 },
 		last:  rand.Uint64(), // An answer meant for an earlier process must not be mistaken for a fresh one.
 	}
@@ -137,10 +138,7 @@ func (q *quorumReads) admit(r *quorumRead) bool {
 		q.ask(r, allPeers)
 		r.probes = true
 	}
-	select {
-	case q.began <- struct{}{}:
-	default:
-	}
+	q.began.Ring()
 	return true
 }
 

@@ -86,7 +86,7 @@ func (u *subscriptions) close(x *subscription) {
 	for _, p := range x.peers {
 		u.send(x, wire.Ticket{Replica: p.ticket.Replica})
 	}
-	x.out.signal()
+	x.out.wake.Ring()
 }
 
 // renew sends all subscriptions to a peer again.
@@ -113,7 +113,7 @@ func (u *subscriptions) block(x *subscription, b wire.Block) {
 	defer u.mu.Unlock()
 	x.out.queueBlock(b)
 	if !isSmall(b.Results) {
-		x.out.signal()
+		x.out.wake.Ring()
 	}
 	x.own = b.N
 	for i := range x.peers {
@@ -150,6 +150,6 @@ func (u *subscriptions) tryAnswer(x *subscription, n uint64) {
 	}
 	if n > x.answered && reached >= protocol.MaxFaulty(len(*u.s.members.Load())) {
 		x.answered = n
-		x.out.signal()
+		x.out.wake.Ring()
 	}
 }

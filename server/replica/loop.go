@@ -221,16 +221,6 @@ func (b *inbox) put(it driver.Item) bool {
 	return ok
 }
 
-// A bell wakes the goroutine that receives from it. It must have a buffer of one, so that a ring is never lost.
-type bell chan struct{}
-
-func (b bell) ring() {
-	select {
-	case b <- struct{}{}:
-	default:
-	}
-}
-
 // grow extends the inbox to n peers.
 func (b *inbox) grow(n int) {
 	b.mu.Lock()

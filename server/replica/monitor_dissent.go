@@ -17,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/dissent"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/internal/witness"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/storage/file"
@@ -26,7 +27,7 @@ import (
 type dissenters struct {
 	book    dissent.Book
 	witness atomic.Pointer[witness.Witness]
-	unsaved bell // unsaved rings when the book gains an exhibit.
+	unsaved wait.Bell // unsaved rings when the book gains an exhibit.
 }
 
 func memberOf(cfg *config.Config, i int) dissent.Member {
@@ -77,7 +78,7 @@ func (r *Replica) falseState(peer int) { r.noteDissent(memberOf(r.config(), peer
 func (r *Replica) keepExhibit(x *pbftv1.Exhibit) bool {
 	kept := r.dissent.book.Keep(x)
 	if kept {
-		r.dissent.unsaved.ring()
+		r.dissent.unsaved.Ring()
 	}
 	return kept
 }

@@ -51,6 +51,7 @@ import (
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/trace"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -235,7 +236,7 @@ func New(o Options) (*Replica, error) {
 	}
 	r.log, r.logs = logqueue.New(o.Logger)
 	r.events.r, r.events.seen, r.events.refused = r, make(map[eventKey]*eventCount), make(map[consensus.Reason]uint64)
-	r.dissent.unsaved = make(bell, 1)
+	r.dissent.unsaved = wait.NewBell()
 	r.trace = trace.New()
 	r.lies.init(r)
 	if err := r.build(); err != nil {
