@@ -43,7 +43,7 @@ type feed struct {
 	due        signal        // due wakes run when there is a new head or a new watch.
 	needed     signal        // needed wakes trackHead when there is a new watch.
 	catchingUp chan struct{} // catchingUp is a semaphore for the streams that are fetching a page.
-	bulk       bulkWork      // bulk limits the threads that prepare and encode large responses.
+	bulk       bulkEncodings // bulk limits the huge responses that are encoded at once.
 	memory     limit         // memory counts the bytes that all watches occupy.
 
 	watches, streams atomic.Int64 // These are counted for the metrics.
@@ -88,7 +88,7 @@ func newFeed(s *store, header func(int64) *pb.ResponseHeader) *feed {
 	return &feed{
 		store: s, header: header, due: newSignal(), needed: newSignal(), catchingUp: make(chan struct{}, maxCatchingUp),
 		memory: limit{max: maxWatchBytes}, attached: watchSet{}, joining: watchSet{}, index: index{adt.NewIntervalTree()},
-		asking: make(map[*watchStream]struct{}), bulk: newBulkWork(),
+		asking: make(map[*watchStream]struct{}), bulk: newBulkEncodings(),
 	}
 }
 
@@ -360,14 +360,14 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bu
 	p, err := f.store.fetch(ctx, batch, op.Position{Revision: firstNeeded(watches)}, wanted, minBytes, bulk)
 	<-f.catchingUp
 	if err != nil {
-		if f.handleFailure(ctx, watches, err); !isTemporary(err) {
+		f.handleFailure(ctx, watches, err)
+		if !isTemporary(err) {
 			clear(watches)
 		}
 		return false
 	}
 	for _, w := range list {
-		var responses []sizedResponse // Preparing them can be slow, so do it outside the mutex.
-		f.bulk.do(len(p.within(w.Span)), func() { responses = p.responsesFor(w) })
+		responses := p.responsesFor(w) // This can be slow, so do it outside the mutex.
 		f.mu.Lock()
 		w.onEnd = nil
 		f.advance(w, p, responses)
@@ -389,7 +389,8 @@ func (f *feed) whileNeeded(ctx context.Context, watches watchSet) (context.Conte
 	maps.DeleteFunc(watches, func(w *watch, _ struct{}) bool { return w.ended })
 	remaining := len(watches)
 	onEnd := func() {
-		if remaining--; remaining == 0 {
+		remaining--
+		if remaining == 0 {
 			cancel()
 		}
 	}

@@ -92,7 +92,8 @@ func (r *gatherer) seal(g *gathering) {
 func (r *gatherer) send(ctx context.Context, g *gathering) {
 	defer close(g.done)
 	defer g.cancel()
-	runtime.Gosched() // Let the calls that are ready to run join in.
+	// The scheduler runs a new goroutine next, so without this, most gatherings would be sealed with a single read.
+	runtime.Gosched()
 	r.mu.Lock()
 	r.seal(g)
 	r.mu.Unlock()

@@ -35,15 +35,15 @@ func (p *proxy) firstPage(ctx context.Context, o *op.Op) (*op.Response, int64, e
 	if canGather(&o.Request) && ctx.Value(oldestAllowed{}) == nil { // A gathering needs a quorum.
 		return p.reads.read(ctx, &o.Request)
 	}
-	if q := o.Request; q.Kind == op.Range && q.Revision > 0 && !q.Single() && !q.Sampled() {
+	if q := o.Request; q.Kind == op.Range && q.Revision > 0 && !q.Single() {
 		if r, revision, err := p.readPast(ctx, q); r != nil || err != nil {
 			return r, revision, err
 		}
 	}
 	r, err := p.store.do(ctx, o)
 	for first := true; r != nil && r.Error == op.ErrUnfinished; first = false {
-		// If too many keys change during one long read, the same would happen during the next.
-		if o.Resume(r); first {
+		o.Resume(r)
+		if first { // If too many keys change during one long read, the same would happen during the next.
 			o.Resume(cmp.Or(p.store.readLong(ctx, op.Op{Kind: o.Kind, Request: o.Request.Comparisons()}), r))
 		}
 		r, err = p.store.do(notBefore(ctx, r.Revision), o) // What has been checked may not hold in an earlier state.

@@ -13,9 +13,6 @@ const (
 	maxLongReads = 4
 	// maxLongBytes limits the size of a long read, which uses no lane. It has room for the largest cursor.
 	maxLongBytes = 128 << 10
-	// maxRankedKeys is the highest limit at which keys are sorted by value on the replicas alone. That takes a pass
-	// over the range for every op.MaxRanked keys, so beyond it the proxy sorts abridged values.
-	maxRankedKeys = 50_000
 )
 
 // readLong has the replicas take many steps of o in one round trip. It returns nil if they do not, and the caller must
@@ -47,10 +44,6 @@ func (s *store) readLong(ctx context.Context, o op.Op) *op.Result {
 func (j *joiner) readPage(ctx context.Context, page *op.Op) (*op.Result, error) {
 	q := &page.Request
 	sparse := q.Order.By != op.ByKey || q.MinMod|q.MaxMod|q.MinCreate|q.MaxCreate|q.Lease != 0
-	if !q.Single() { // A page for a single key is part of a small call, so it does not yield.
-		short := j.pages.yield(ctx, &j.p.store.urgent)
-		page.Short = short && !sparse && j.p.store.extended.Load()
-	}
 	if sparse && !j.stepwise {
 		if r := j.p.store.readLong(ctx, *page); r != nil {
 			return r, statusOf(r.Error)
@@ -58,36 +51,4 @@ func (j *joiner) readPage(ctx context.Context, page *op.Op) (*op.Result, error) 
 		j.stepwise = true
 	}
 	return j.p.store.do(ctx, page)
-}
-
-// completeSampled reads the pairs of a range for which op.Request.Sampled is true. A pass over the range can rank only
-// op.MaxRanked pairs, so it first fetches most of them unsorted, up to a bound that a sample suggests.
-func (j *joiner) completeSampled(ctx context.Context, q *op.Request, r *op.Response) error {
-	first := *r.NextPage(q)
-	pass := func(limit int64, best []byte) error {
-		page := first
-		page.Request.Limit, page.Best, r.Count = limit, best, 0
-		return j.join(ctx, &page, r)
-	}
-	last := []byte{0} // This cursor comes before all pairs.
-	// Without the values, the proxy could not sort by them.
-	if !q.KeysOnly || q.Order.By != op.ByValue {
-		if err := pass(q.Limit, nil); err != nil {
-			return err
-		}
-		if r.Rest == nil {
-			return pass(0, nil)
-		}
-		last = r.Rest.Best
-		if err := pass(0, last); err != nil {
-			return err
-		}
-	}
-	for ; int64(len(r.Pairs)) < q.Limit; last = r.Rest.Best {
-		err := pass(min(q.Limit-int64(len(r.Pairs)), op.MaxRanked), append([]byte{op.CursorMark}, last...))
-		if err != nil || r.Rest == nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -1,6 +1,8 @@
 package etcdproxy
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -22,7 +24,7 @@ import (
 
 const manyKeys = 60_000
 
-// withManyKeys fills a store. The keys that a sample of every second key would select get the lowest values.
+// withManyKeys fills a store. Many keys tie under every sort target but the key.
 func withManyKeys(t *testing.T, test func(*testing.T, *lab, *running)) {
 	testport.Simulate(t, func(t *testing.T) {
 		const perTxn = 3000
@@ -31,10 +33,7 @@ func withManyKeys(t *testing.T, test func(*testing.T, *lab, *running)) {
 		for n := range uint64(manyKeys / perTxn) {
 			fill := new(pb.TxnRequest)
 			for i := range uint64(perTxn) {
-				x := ((n+2)<<17 | i<<1) * 0xbf58476d1ce4e5b9
-				x = (x ^ x>>27) * 0x94d049bb133111eb
-				put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%04d/%02d", i, n)}
-				put.Value = fmt.Appendf(nil, "%d%030d", (x^x>>31)%2, i%7)
+				put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%04d/%02d", i, n), Value: fmt.Appendf(nil, "%d%030d", n%2, i%7)}
 				fill.Success = append(fill.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 			}
 			must(p.Txn(t.Context(), fill))(t)
@@ -91,53 +90,59 @@ func TestSortingAndComparingTakeAFixedNumberOfRoundTrips(t *testing.T) {
 	})
 }
 
-func TestASortedRangeWithAHighLimitTransfersOnlyItsResult(t *testing.T) {
+// sortedCopy returns the answer to q, given the pairs of its range in key order. Pairs that tie stay in that order.
+func sortedCopy(all *pb.RangeResponse, q *pb.RangeRequest) *pb.RangeResponse {
+	want := proto.CloneOf(all)
+	slices.SortStableFunc(want.Kvs, func(a, b *mvccpb.KeyValue) int {
+		if q.SortOrder == pb.RangeRequest_DESCEND {
+			a, b = b, a
+		}
+		switch q.SortTarget {
+		case pb.RangeRequest_KEY:
+			return bytes.Compare(a.Key, b.Key)
+		case pb.RangeRequest_MOD:
+			return cmp.Compare(a.ModRevision, b.ModRevision)
+		}
+		return bytes.Compare(a.Value, b.Value)
+	})
+	if q.Limit > 0 && q.Limit < want.Count {
+		want.Kvs, want.More = want.Kvs[:q.Limit], true
+	}
+	for _, kv := range want.Kvs {
+		if q.KeysOnly {
+			kv.Value = nil
+		}
+	}
+	return want
+}
+
+func TestTheOrderOfARangeDoesNotDependOnWhetherTheReplicasOrTheProxySortIt(t *testing.T) {
 	longtest.Slow(t)
 	withManyKeys(t, func(t *testing.T, l *lab, p *running) {
-		check := func(q *pb.RangeRequest) (bytes, result int) {
-			before := l.clientBytes()
-			got, limit := must(p.Range(t.Context(), q))(t), q.Limit
-			bytes, q.Limit = l.clientBytes()-before, 0
-			all := must(p.Range(t.Context(), q))(t)
-			want := all.Kvs[:min(int(limit), len(all.Kvs))]
-			same := slices.EqualFunc(got.Kvs, want, func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) })
-			if !same || got.Count != all.Count || got.More != (len(want) < len(all.Kvs)) {
-				t.Errorf("with the limit %d, %v has a wrong result, of %d pairs and count %d", limit, q, len(got.Kvs), got.Count)
-			}
-			encoded := op.Result{Kind: op.KindPage, Response: op.Response{Kind: op.Range}}
-			for _, kv := range want { // The numbers are so small that they take as much room as zeros.
-				encoded.Response.Pairs = append(encoded.Response.Pairs, op.Pair{Key: kv.Key, Value: kv.Value})
-			}
-			return bytes, len(encoded.Append(nil))
-		}
-		past := sorted(pb.RangeRequest_CREATE, pb.RangeRequest_ASCEND, 11_000)
-		past.Revision, past.MinModRevision = 18, 4
-		small := sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 11_000)
-		small.RangeEnd = []byte("k0100")
-		keys := func(q *pb.RangeRequest) *pb.RangeRequest {
-			q = proto.CloneOf(q)
-			q.KeysOnly, q.SortTarget = true, pb.RangeRequest_VALUE
-			return q
-		}
-		short := sorted(pb.RangeRequest_MOD, pb.RangeRequest_DESCEND, 10_001) // One step can examine its keys.
-		short.RangeEnd = []byte("k0600")
-		exact := sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 2*op.MaxRanked) // It ends with a full pass.
-		exact.RangeEnd = []byte("k1000/02")
-		for _, q := range []*pb.RangeRequest{
-			sorted(pb.RangeRequest_MOD, pb.RangeRequest_DESCEND, 10_001), past, small, short, exact,
-			keys(past), keys(small), keys(short), keys(exact),
-			sorted(pb.RangeRequest_VERSION, pb.RangeRequest_DESCEND, 12_000),
-			sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 25_000),
-			sorted(pb.RangeRequest_VALUE, pb.RangeRequest_ASCEND, 10_001), // The sample yields only half of the pairs.
-			sorted(pb.RangeRequest_MOD, pb.RangeRequest_ASCEND, math.MaxInt64-1),
+		const ranked = op.MaxRanked - 1 // This is the highest limit that the replicas apply to any order.
+		end, before := []byte("k1200"), l.clientBytes()
+		all := must(p.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: end}))(t)
+		whole := l.clientBytes() - before
+		for _, c := range []struct {
+			q                    *pb.RangeRequest
+			keysOnly, onReplicas bool
+		}{
+			{q: sorted(pb.RangeRequest_MOD, pb.RangeRequest_DESCEND, ranked), onReplicas: true},
+			{q: sorted(pb.RangeRequest_MOD, pb.RangeRequest_DESCEND, ranked+1)},
+			{q: sorted(pb.RangeRequest_KEY, pb.RangeRequest_DESCEND, ranked+1), onReplicas: true},
+			{q: sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, ranked), keysOnly: true, onReplicas: true},
+			{q: sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, ranked+1), keysOnly: true},
+			{q: sorted(pb.RangeRequest_VALUE, pb.RangeRequest_ASCEND, 0), keysOnly: true},
+			{q: sorted(pb.RangeRequest_VALUE, pb.RangeRequest_ASCEND, math.MaxInt64-1)},
 		} {
-			const envelopes = 8 << 10
-			if bytes, result := check(q); bytes > result+envelopes {
-				t.Errorf("%v transferred %d bytes for a result of %d", q, bytes, result)
+			c.q.RangeEnd, c.q.KeysOnly = end, c.keysOnly
+			before := l.clientBytes()
+			if got := must(p.Range(t.Context(), c.q))(t); !proto.Equal(got, sortedCopy(all, c.q)) {
+				t.Errorf("%v has a wrong result, of %d pairs and count %d", c.q, len(got.Kvs), got.Count)
 			}
-		}
-		if bytes, result := check(sorted(pb.RangeRequest_VALUE, pb.RangeRequest_DESCEND, 10_001)); bytes < 2*result {
-			t.Errorf("the sample was meant to mislead, but %d bytes sufficed for a result of %d", bytes, result)
+			if got := l.clientBytes() - before; c.onReplicas && got > whole*3/4 {
+				t.Errorf("%v transferred %d bytes, although the whole range takes only %d", c.q, got, whole)
+			}
 		}
 	})
 }
@@ -168,21 +173,6 @@ func TestAnAbandonedLongReadKeepsItsPlaceButNotItsCaller(t *testing.T) {
 		}
 		if time.Sleep(time.Second); !s.long.take(maxLongReads) {
 			t.Error("the read kept its place after it had ended")
-		}
-	})
-}
-
-func TestThePairsOfAMisledAttemptDoNotCountTowardsTheMemoryLimit(t *testing.T) {
-	longtest.Slow(t)
-	withManyKeys(t, func(t *testing.T, l *lab, _ *running) {
-		p := &proxy{store: l.store(), joined: limit{max: maxJoinedBytes}}
-		q := must(p.rangeRequest(sorted(pb.RangeRequest_VALUE, pb.RangeRequest_ASCEND, 10_001)))(t)
-		r := &must(p.store.do(t.Context(), &op.Op{Kind: op.KindRequest, Request: q}))(t).Response
-		got, want := joiner{p: p}, joiner{p: p}
-		defer got.release()
-		defer want.release()
-		if err := got.complete(t.Context(), &q, r); err != nil || want.reserve(r.Pairs) != nil || got.taken != want.taken {
-			t.Errorf("got %d reserved bytes and the error %v, want %d bytes", got.taken, err, want.taken)
 		}
 	})
 }

@@ -57,12 +57,10 @@ func (s *store) fetch(
 	read := op.Op{Kind: op.KindEvents, At: at, Spans: f.spans, PrevKV: f.prevKV}
 	read.LookAhead = minBytes == partly && s.extended.Load()
 	large := context.WithValue(ctx, request.LargeResult{}, true)
-	var pages yielder
 	for ; ; bulk = minBytes != partly {
 		read.Extended = bulk && s.extended.Load()
 		if bulk {
 			ctx = large // Otherwise a slow link or a pause would make the client repeat a read of the latest state.
-			read.Short = pages.yield(ctx, &s.urgent) && read.Extended
 		}
 		r, err := s.readAt(ctx, &batch, &read)
 		switch {
@@ -102,7 +100,8 @@ func denseSpans(spans []op.Span, counts []int64) (dense []op.Span) {
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(counts[a], counts[b]) })
 	for _, i := range order {
-		if total += counts[i]; total >= op.RunKeys {
+		total += counts[i]
+		if total >= op.RunKeys {
 			dense = append(dense, spans[i])
 		}
 	}
@@ -126,9 +125,9 @@ func (p *page) index() {
 	for i := range p.byKey {
 		p.byKey[i] = i
 	}
-	slices.SortFunc(p.byKey, yielding(func(a, b int) int {
+	slices.SortFunc(p.byKey, func(a, b int) int {
 		return cmp.Or(bytes.Compare(p.events[a].Kv.Key, p.events[b].Kv.Key), a-b)
-	}))
+	})
 }
 
 // within returns the part of p.byKey whose keys lie in s.
@@ -143,15 +142,9 @@ func (p *page) within(s op.Span) []int {
 // eventsFor returns the events that have not yet been sent to w, in the order in which they happened.
 func (p *page) eventsFor(w *watch) []*mvccpb.Event {
 	chosen := slices.Clone(p.within(w.Span))
-	if len(chosen) < bulkEvents { // For an ordinary page, the caller holds the feed's mutex, and should not yield.
-		slices.Sort(chosen)
-	} else {
-		slices.SortFunc(chosen, yielding(cmp.Compare[int]))
-	}
+	slices.Sort(chosen)
 	events := make([]*mvccpb.Event, 0, len(chosen))
-	var steps stepCounter
 	for _, i := range chosen {
-		steps.step()
 		e := p.events[i]
 		if deleted := e.Type == mvccpb.Event_DELETE; e.Kv.ModRevision < w.next || deleted && w.noDelete ||
 			!deleted && w.noPut {
@@ -181,7 +174,6 @@ func (p *page) superseded(i int) bool {
 
 // add appends events in etcd's form, and returns their size.
 func (p *page) add(events ...op.Event) (size int) {
-	converted := make([]*mvccpb.Event, len(events))
 	for i := range events {
 		e := &events[i]
 		m := &mvccpb.Event{Kv: copyOf(&e.Pair)}
@@ -191,9 +183,9 @@ func (p *page) add(events ...op.Event) (size int) {
 		if e.Prev != nil {
 			m.PrevKv = copyOf(e.Prev)
 		}
-		converted[i], size = m, size+eventSize(m)
+		p.events = append(p.events, m)
+		size += eventSize(m)
 	}
-	p.events = appendPages(p.events, converted)
 	return size
 }
 
@@ -228,12 +220,10 @@ func (p *page) responsesFor(w *watch) (responses []sizedResponse) {
 // firstResponse returns a response with as many of the leading events as fit into it, and the response's size. It
 // splits the events of a single revision only if the watch accepts fragments.
 func firstResponse(w *watch, events []*mvccpb.Event) (r *pb.WatchResponse, size int) {
-	count, steps := 0, stepCounter(0)
+	count := 0
 	for count < len(events) {
-		steps.step()
 		end, more := count+1, eventSize(events[count])
 		for !w.fragment && end < len(events) && events[end].Kv.ModRevision == events[count].Kv.ModRevision {
-			steps.step()
 			end, more = end+1, more+eventSize(events[end])
 		}
 		if count > 0 && size+more > responseBytes {

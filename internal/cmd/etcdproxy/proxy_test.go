@@ -80,6 +80,14 @@ func (l *lab) client() *pbftclient.Client {
 	return client
 }
 
+// clientBytes returns the traffic between the replicas and their clients so far.
+func (l *lab) clientBytes() (total int) {
+	for _, port := range l.ClientTraffic() {
+		total += port.In + port.Out
+	}
+	return total
+}
+
 // running is a proxy that has been started, together with a connection to it.
 type running struct {
 	pb.KVClient

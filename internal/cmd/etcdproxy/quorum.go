@@ -47,9 +47,7 @@ func (q *quorum) regain() {
 func (q *quorum) monitor(ctx context.Context, s *store) {
 	for wait.Sleep(ctx, probeInterval) {
 		probe, cancel := context.WithTimeout(ctx, probeTimeouts*s.config.ViewChangeTimeout)
-		entry := s.urgent.begin()
 		r, err := s.exchange(probe, statusOp, true)
-		s.urgent.end(entry, err == nil)
 		cancel()
 		if ctx.Err() != nil {
 			return

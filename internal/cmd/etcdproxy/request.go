@@ -42,11 +42,10 @@ func (p *proxy) rangeRequest(q *pb.RangeRequest) (op.Request, error) {
 	// If a request has a sort target but no order and no filter, etcd applies the limit before it sorts.
 	case inKeyOrder(q), q.GetSortOrder() == pb.RangeRequest_NONE && !hasFilters(q):
 		r.Limit = limit + 1 // The extra pair shows whether there are more.
-	case p.store.extended.Load():
-		r.Limit, r.Order = limit+1, orderOf(q)
-		r.KeysOnly = r.KeysOnly || q.GetKeysOnly() && limit <= maxRankedKeys
+	// The replicas can walk the keys backwards for any limit, but they rank only so many by another field.
+	case p.store.extended.Load() && (q.GetSortTarget() == pb.RangeRequest_KEY || limit < op.MaxRanked):
+		r.Limit, r.Order, r.KeysOnly = limit+1, orderOf(q), q.GetKeysOnly()
 	}
-	r.Abridged = q.GetKeysOnly() && !r.KeysOnly && p.store.extended.Load()
 	return r, nil
 }
 

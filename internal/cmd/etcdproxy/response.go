@@ -2,7 +2,6 @@ package etcdproxy
 
 import (
 	"context"
-	"runtime"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -22,39 +21,18 @@ type joiner struct {
 	taken int  // taken is the number of bytes that the call has reserved from proxy.joined.
 
 	stepwise bool // stepwise is set once a long read has failed.
-	pages    yielder
 }
 
 func (j *joiner) release() { j.p.joined.release(j.taken) }
 
 // complete adds the missing pairs to r, which answers q, and to the responses inside it.
 func (j *joiner) complete(ctx context.Context, q *op.Request, r *op.Response) error {
-	if err := j.joinAll(ctx, q, r); err != nil {
-		return err
-	}
-	return j.breakTies(ctx, tiesIn(q, r), op.After(max(q.Revision, r.Revision)))
-}
-
-func (j *joiner) joinAll(ctx context.Context, q *op.Request, r *op.Response) error {
 	for i := range r.Responses {
-		if err := j.joinAll(ctx, &q.Branch(r.Succeeded)[i], &r.Responses[i]); err != nil {
+		if err := j.complete(ctx, &q.Branch(r.Succeeded)[i], &r.Responses[i]); err != nil {
 			return err
 		}
 	}
-	if r.Rest != nil && q.Sampled() {
-		return j.completeSampled(ctx, q, r)
-	}
-	return j.join(ctx, r.NextPage(q), r)
-}
-
-// join adds a page, and those that follow it, to r.
-func (j *joiner) join(ctx context.Context, page *op.Op, r *op.Response) error {
-	if page == nil {
-		return nil
-	}
-	// The pages are joined at the end, because the copying of a large, growing slice can stall the whole proxy.
-	var pages [][]op.Pair
-	for page != nil {
+	for page := r.NextPage(q); page != nil; {
 		result, err := j.readPage(ctx, page)
 		if err != nil && j.wrote { // Any other error would tell the caller that nothing has changed.
 			return rpctypes.ErrGRPCTimeout
@@ -66,10 +44,9 @@ func (j *joiner) join(ctx context.Context, page *op.Op, r *op.Response) error {
 		if err := j.reserve(more.Pairs); err != nil {
 			return err
 		}
-		pages, r.Count, r.Rest = append(pages, more.Pairs), r.Count+more.Count, more.Rest
+		r.Pairs, r.Count, r.Rest = append(r.Pairs, more.Pairs...), r.Count+more.Count, more.Rest
 		page = more.NextPage(&page.Request)
 	}
-	r.Pairs = appendPages(r.Pairs, pages...)
 	return nil
 }
 
@@ -106,7 +83,7 @@ func rangeResponse(q *pb.RangeRequest, r *op.Response, h *pb.ResponseHeader) *pb
 	out := &pb.RangeResponse{Header: h, Count: r.Count}
 	pairs := r.Pairs
 	if !inKeyOrder(q) {
-		slices.SortStableFunc(pairs, yielding(orderOf(q).Compare))
+		slices.SortStableFunc(pairs, orderOf(q).Compare)
 	}
 	if limit := q.GetLimit(); limit > 0 && int64(len(pairs)) > limit {
 		pairs, out.More = pairs[:limit], true
@@ -146,22 +123,13 @@ func txnResponse(q *pb.TxnRequest, r *op.Response, h *pb.ResponseHeader) *pb.Txn
 }
 
 // keyValues converts pairs. The result shares their keys and values.
-//
-// It allocates the messages in chunks. One huge allocation could overshoot the garbage collector's goal, and every
-// caller that allocated anything would then have to help until the collection had finished.
 func keyValues(pairs []op.Pair) []*mvccpb.KeyValue {
-	out := make([]*mvccpb.KeyValue, 0, len(pairs))
-	for chunk := range slices.Chunk(pairs, chunkSize) {
-		if len(out) > 0 {
-			runtime.Gosched()
-		}
-		messages := make([]mvccpb.KeyValue, len(chunk))
-		for i := range chunk {
-			from, to := &chunk[i], &messages[i]
-			to.Key, to.Value, to.Lease = from.Key, from.Value, from.Lease
-			to.CreateRevision, to.ModRevision, to.Version = from.Create, from.Mod, from.Version
-			out = append(out, to)
-		}
+	messages, out := make([]mvccpb.KeyValue, len(pairs)), make([]*mvccpb.KeyValue, len(pairs))
+	for i := range pairs {
+		from, to := &pairs[i], &messages[i]
+		to.Key, to.Value, to.Lease = from.Key, from.Value, from.Lease
+		to.CreateRevision, to.ModRevision, to.Version = from.Create, from.Mod, from.Version
+		out[i] = to
 	}
 	return out
 }

@@ -50,8 +50,6 @@ type store struct {
 	reported             atomic.Int64              // reported is the highest revision that the proxy has reported.
 	compactions          atomic.Int64              // compactions counts this proxy's attempts to compact the store.
 
-	urgent smallOps // urgent holds the operations to which the pages of large results yield.
-
 	life  context.Context //nolint:containedctx // it ends the operations that outlast their callers
 	close context.CancelFunc
 
@@ -162,7 +160,7 @@ func isRepeatable(o *op.Op) bool {
 }
 
 // send sends an operation until it has a result, or until another attempt would be unsafe or too late.
-func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (result *op.Result, _ error) {
+func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (*op.Result, error) {
 	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > s.timeout {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, rpctypes.ErrGRPCTimeout)
@@ -170,11 +168,6 @@ func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (result *op.
 	}
 	if r := s.readSerializable(ctx, encoded); r != nil {
 		return r, nil
-	}
-	listing := o.Request.Kind == op.Range && !o.Request.Single() && o.Request.Limit == 0
-	if len(encoded) <= smallWrite && !listing && ctx.Value(request.LargeResult{}) == nil {
-		entry := s.urgent.begin()
-		defer func() { s.urgent.end(entry, result != nil) }()
 	}
 	for {
 		r, err := s.exchange(ctx, encoded, o.ReadOnly())

@@ -380,3 +380,14 @@ func TestAWatchFromThePastFetchesFurtherPagesOnceOverASlowLink(t *testing.T) {
 		})
 	}
 }
+
+func TestSpansWithFewEventsDoNotWaitForALargeRevision(t *testing.T) {
+	spans, counts := make([]op.Span, 64), make([]int64, 64)
+	for i := range spans {
+		spans[i].Key = fmt.Append(nil, i)
+	}
+	copy(counts, []int64{1e6, 16, 600, 500})
+	if got := denseSpans(spans, counts); len(got) != 2 || !hasSpan(got, spans[0]) || !hasSpan(got, spans[2]) {
+		t.Errorf("the dense spans are %q, want only 0 and 2", got)
+	}
+}
