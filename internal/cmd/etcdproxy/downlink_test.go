@@ -11,7 +11,6 @@ import (
 
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/testport"
-	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // largeReads holds the ways of reading all values that withLargeValues has stored.
@@ -43,22 +42,9 @@ func TestLargeReadsNeitherFloodASlowDownlinkNorEndALease(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withLargeValues(t, func(t *testing.T, l *lab, p *running, q *pb.WatchCreateRequest) {
 				l.slowDownlink()
-				leases := pb.NewLeaseClient(p.conn)
-				lease := must(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 15}))(t)
-				renewals := must(leases.LeaseKeepAlive(t.Context()))(t)
-				var renewing sync.WaitGroup
-				defer renewing.Wait()
+				defer p.holdLease(15)()
 				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 				defer cancel()
-				renewing.Go(func() {
-					for wait.Sleep(ctx, 5*time.Second) {
-						_ = renewals.Send(&pb.LeaseKeepAliveRequest{ID: lease.ID}) // Recv reports any failure.
-						if r, err := renewals.Recv(); r.GetTTL() <= 0 {
-							t.Errorf("a keep-alive returned %v and the error %v", r, err)
-							return
-						}
-					}
-				})
 				before := l.clientBytes()
 				read(ctx, p, q)
 				if got := (l.clientBytes() - before) / largeValue; got < largeKeys || got >= 3*largeKeys {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -117,4 +118,53 @@ func TestAPrimaryGainsBoundedTimeByIgnoringALargeWrite(t *testing.T) {
 			t.Errorf("the put took %v, want 4s for the uplink, and then a view change", took)
 		}
 	})
+}
+
+// The deleted pairs cross the downlink twice, as the response and as events, which takes several times the TTL.
+func TestAHugeDeletionCostsNobodyALease(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		const keys = 48
+		l := &lab{Cluster: replicatest.Start(t, 4, "state_machine: etcd\nrules_version: 3\nview_change_timeout: 2"), t: t}
+		p, other := l.start(), l.start()
+		for i := range keys {
+			p.put(fmt.Sprint("dir/", i), string(make([]byte, 256<<10)))
+		}
+		all := &pb.DeleteRangeRequest{Key: []byte("dir/"), RangeEnd: []byte("dir0"), PrevKv: true}
+		watch := p.watch(t.Context(), &pb.WatchCreateRequest{Key: all.Key, RangeEnd: all.RangeEnd, PrevKv: true})
+		link := testport.Link{Delay: time.Millisecond, BytesPerSecond: 5 << 20, Downlink: new(testport.Bottleneck)}
+		for i := range l.Config.Nodes {
+			testport.Shape(t, l.Addr(i), link)
+		}
+		defer p.holdLease(op.MinTTL)()
+		defer other.holdLease(op.MinTTL)()
+		began := time.Now()
+		pairs, events := must(p.DeleteRange(t.Context(), all))(t).PrevKvs, must(watch.Recv())(t).Events
+		if took := time.Since(began); len(pairs) != keys || len(events) != keys || took < 2*op.MinTTL*time.Second {
+			t.Errorf("got %d pairs and %d events in %v, want %d of each in at least twice the TTL",
+				len(pairs), len(events), took, keys)
+		}
+	})
+}
+
+// holdLease grants a lease, and renews it after each third of its TTL, as etcd's client does, until release is called.
+// The test fails if the lease ends before that.
+func (r *running) holdLease(ttl int64) (release func()) {
+	id := must(r.LeaseGrant(r.t.Context(), &pb.LeaseGrantRequest{TTL: ttl}))(r.t).ID
+	renewals := must(r.LeaseKeepAlive(r.t.Context()))(r.t)
+	ctx, cancel := context.WithCancel(r.t.Context())
+	var renewing sync.WaitGroup
+	renewing.Go(func() {
+		for held := true; held; {
+			held = wait.Sleep(ctx, time.Duration(ttl)*time.Second/3)
+			_ = renewals.Send(&pb.LeaseKeepAliveRequest{ID: id}) // Recv reports any failure.
+			if renewed, err := renewals.Recv(); renewed.GetTTL() <= 0 {
+				r.t.Errorf("a keep-alive returned %v and the error %v", renewed, err)
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		renewing.Wait()
+	}
 }
