@@ -40,8 +40,8 @@ type feed struct {
 	header func(revision int64) *pb.ResponseHeader
 
 	head       atomic.Uint64 // head is the latest batch that f+1 replicas are known to have executed.
-	due        signal        // due wakes run when there is a new head or a new watch.
-	needed     signal        // needed wakes trackHead when there is a new watch.
+	due        wait.Bell     // due wakes run when there is a new head or a new watch.
+	needed     wait.Bell     // needed wakes trackHead when there is a new watch.
 	catchingUp chan struct{} // catchingUp is a semaphore for the streams that are fetching a page.
 	bulk       bulkEncodings // bulk limits the huge responses that are encoded at once.
 	memory     limit         // memory counts the bytes that all watches occupy.
@@ -62,22 +62,10 @@ type feed struct {
 	removed           int    // removed counts the watches that have left since the filter was built.
 }
 
-// A signal wakes one goroutine. If no goroutine is waiting, it remembers one call to raise.
-type signal chan struct{}
-
-func newSignal() signal { return make(signal, 1) }
-
-func (s signal) raise() {
+// await waits until the bell rings. It returns false if ctx ends first.
+func await(ctx context.Context, bell wait.Bell) bool {
 	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
-
-// await waits for the signal. It returns false if ctx ends first.
-func (s signal) await(ctx context.Context) bool {
-	select {
-	case <-s:
+	case <-bell:
 		return true
 	case <-ctx.Done():
 		return false
@@ -86,15 +74,16 @@ func (s signal) await(ctx context.Context) bool {
 
 func newFeed(s *store, header func(int64) *pb.ResponseHeader) *feed {
 	return &feed{
-		store: s, header: header, due: newSignal(), needed: newSignal(), catchingUp: make(chan struct{}, maxCatchingUp),
+		store: s, header: header, due: wait.NewBell(), needed: wait.NewBell(),
 		memory: limit{max: maxWatchBytes}, attached: watchSet{}, joining: watchSet{}, index: index{adt.NewIntervalTree()},
 		asking: make(map[*watchStream]struct{}), bulk: newBulkEncodings(),
+		catchingUp: make(chan struct{}, maxCatchingUp),
 	}
 }
 
 // trackHead keeps f.head current while there are attached watches, until ctx ends.
 func (f *feed) trackHead(ctx context.Context) {
-	for f.needed.await(ctx) {
+	for await(ctx, f.needed) {
 		for f.hasWatches() && ctx.Err() == nil {
 			head, err := f.store.client.AwaitBatch(ctx, f.head.Load()+1)
 			if err != nil { // With head at 0, run reads the latest state, which shows whether the error is permanent.
@@ -103,7 +92,7 @@ func (f *feed) trackHead(ctx context.Context) {
 			} else {
 				f.head.Store(head)
 			}
-			f.due.raise()
+			f.due.Ring()
 		}
 		f.head.Store(0) // The head would be out of date by the time the next watch is attached.
 	}
@@ -118,7 +107,7 @@ func (f *feed) hasWatches() bool {
 // run serves the attached watches until ctx ends.
 func (f *feed) run(ctx context.Context) {
 	batch, revision := uint64(0), int64(0) // The store had no later revision at that batch.
-	for f.due.await(ctx) {
+	for await(ctx, f.due) {
 		joining, from := f.prepare()
 		head := f.head.Load()
 		if from == math.MaxInt64 || head != 0 && head == batch && from > revision { // There is nothing to fetch.
@@ -134,7 +123,7 @@ func (f *feed) run(ctx context.Context) {
 			f.publish(joining, p)
 		}
 		if err != nil || p.more || p.compacted != 0 {
-			f.due.raise()
+			f.due.Ring()
 		}
 	}
 }
@@ -268,15 +257,15 @@ func (f *feed) attach(w *watch) {
 	}
 	delete(w.stream.behind, w)
 	w.attached, f.attached[w], f.joining[w] = true, struct{}{}, struct{}{}
-	f.needed.raise()
-	f.due.raise()
+	f.needed.Ring()
+	f.due.Ring()
 }
 
 // detach makes the watch's own stream responsible for fetching its events. f.mu must be held.
 func (f *feed) detach(w *watch) {
 	f.forget(w)
 	w.stream.behind[w] = struct{}{}
-	w.stream.lagging.raise()
+	w.stream.lagging.Ring()
 }
 
 // forget removes a watch from the feed, if it is attached. f.mu must be held.
@@ -323,17 +312,17 @@ func (f *feed) serveAside(ctx context.Context, aside watchSet) {
 // catchUp serves the detached watches of a stream until ctx ends.
 func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 	pageCtx, large := ctx, context.WithValue(ctx, request.LargeResult{}, true)
-	for s.lagging.await(ctx) {
+	for await(ctx, s.lagging) {
 		f.mu.Lock()
 		behind, full := maps.Clone(s.behind), s.isFull()
 		f.mu.Unlock()
-		if len(behind) > 0 && !full { // The writer raises the signal again when it has emptied the queue.
+		if len(behind) > 0 && !full { // The writer rings again when it has emptied the queue.
 			if f.servePage(pageCtx, 0, behind, false) {
 				pageCtx = large // The next page is probably full too.
 			} else {
 				pageCtx = ctx
 			}
-			s.lagging.raise()
+			s.lagging.Ring()
 		}
 	}
 }

@@ -44,7 +44,8 @@ func (x index) add(w *watch) {
 
 func (x index) remove(w *watch) {
 	same := x.tree.Find(intervalOf(w.Span)).Val.(watchSet)
-	if delete(same, w); len(same) == 0 {
+	delete(same, w)
+	if len(same) == 0 {
 		x.tree.Delete(intervalOf(w.Span))
 	}
 }
@@ -92,7 +93,8 @@ func (f *filter) widen(s op.Span) op.Span {
 	if len(s.End) > n {
 		s.End = []byte(clientv3.GetPrefixRangeEnd(string(s.End[:n])))
 	}
-	if s.Key = s.Key[:min(n, len(s.Key))]; n == 0 {
+	s.Key = s.Key[:min(n, len(s.Key))]
+	if n == 0 {
 		s.Key = []byte{0}
 	}
 	return s

@@ -9,6 +9,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/peer"
+
+	"github.com/pbft-go/pbft/internal/wait"
 )
 
 const (
@@ -30,7 +32,7 @@ type lane struct {
 	// A waiter first takes the turnstile of its connection, and then the one at the front. Channels serve
 	// their senders in order, so a busy connection has only one waiter ahead of a quiet one.
 	front chan struct{}
-	room  signal // room wakes the waiter at the front.
+	room  wait.Bell // room wakes the waiter at the front.
 
 	mu               sync.Mutex
 	inFlight, window int
@@ -44,7 +46,7 @@ type lane struct {
 // answers come in bursts and the window overshoots. The client would take a long silence for a loss, and send copies.
 func newLane(maxDelay time.Duration) *lane {
 	return &lane{
-		delay: maxDelay / 2, front: make(chan struct{}, 1), room: newSignal(), stalled: make(chan struct{}),
+		delay: maxDelay / 2, front: make(chan struct{}, 1), room: wait.NewBell(), stalled: make(chan struct{}),
 		turnstiles: make(map[net.Addr]chan struct{}), waiters: make(map[net.Addr]int),
 	}
 }
@@ -56,7 +58,7 @@ func (l *lane) enter(ctx context.Context, size int) (load int, err error) {
 	if load > 0 {
 		return load, nil
 	}
-	wait := func(turnstile chan<- struct{}, room signal) error {
+	block := func(turnstile chan<- struct{}, room wait.Bell) error {
 		select {
 		case turnstile <- struct{}{}:
 		case <-room:
@@ -71,12 +73,12 @@ func (l *lane) enter(ctx context.Context, size int) (load int, err error) {
 	connection := cmp.Or(from, new(peer.Peer)).Addr
 	defer l.addWaiters(connection, -1)
 	for _, turnstile := range []chan struct{}{l.addWaiters(connection, 1), l.front} {
-		if err := wait(turnstile, nil); err != nil {
+		if err := block(turnstile, nil); err != nil {
 			return 0, err
 		}
 		defer func() { <-turnstile }()
 	}
-	for ; err == nil; err = wait(nil, l.room) {
+	for ; err == nil; err = block(nil, l.room) {
 		if load, _ := l.take(size, true); load > 0 {
 			return load, nil
 		}
@@ -113,7 +115,7 @@ func (l *lane) leave(size, load int, took time.Duration, answered, timedOut bool
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.inFlight -= size
-	defer l.room.raise()
+	defer l.room.Ring()
 	if timedOut {
 		close(l.stalled)
 		l.stalled = make(chan struct{})

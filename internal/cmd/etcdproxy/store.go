@@ -64,8 +64,10 @@ func newStore(o Options) *store {
 	life, end := context.WithCancel(context.Background())
 	return &store{
 		life: life, close: end, small: newLane(delay), medium: newLane(delay), large: newLane(delay),
-		session: &sessions{client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout, claiming: newSignal()},
-		client:  o.Client, config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
+		session: &sessions{
+			client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout, claiming: make(chan struct{}, 1),
+		},
+		client: o.Client, config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
 		maxBytes: o.requestBytes(), quorum: newQuorum(), long: limit{max: maxLongReads},
 	}
 }

@@ -75,9 +75,9 @@ type watchStream struct {
 	feed *feed
 	end  context.CancelCauseFunc // end ends the call with a gRPC status.
 
-	ready   signal // ready wakes the writer when a response has been queued.
-	drained signal // drained wakes the reader of requests when responses have been sent.
-	lagging signal // lagging wakes feed.catchUp.
+	ready   wait.Bell // ready wakes the writer when a response has been queued.
+	drained wait.Bell // drained wakes the reader of requests when responses have been sent.
+	lagging wait.Bell // lagging wakes feed.catchUp.
 
 	// Only the reader of requests uses these fields, which describe the current group of new watches.
 	groupStatus      *op.Result
@@ -101,7 +101,7 @@ func (p *proxy) Watch(stream pb.Watch_WatchServer) error {
 	ctx, end := context.WithCancelCause(stream.Context())
 	defer end(nil)
 	s := &watchStream{
-		p: p, feed: p.feed, end: end, ready: newSignal(), drained: newSignal(), lagging: newSignal(),
+		p: p, feed: p.feed, end: end, ready: wait.NewBell(), drained: wait.NewBell(), lagging: wait.NewBell(),
 		watches: make(map[int64]*watch), behind: watchSet{},
 	}
 	p.feed.streams.Add(1)
@@ -159,7 +159,7 @@ func (s *watchStream) awaitRoom(ctx context.Context) bool {
 		if !full {
 			return true
 		}
-		if !s.drained.await(ctx) {
+		if !await(ctx, s.drained) {
 			return false
 		}
 	}
@@ -365,7 +365,7 @@ func (s *watchStream) enqueue(r *pb.WatchResponse, size int) {
 	s.queue = append(s.queue, r)
 	s.queued += size
 	s.feed.queued += size
-	s.ready.raise()
+	s.ready.Ring()
 }
 
 // flush sends the queued responses.
@@ -383,9 +383,9 @@ func (s *watchStream) flush(stream pb.Watch_WatchServer) error {
 	defer s.feed.mu.Unlock()
 	s.queued -= size
 	s.feed.queued -= size
-	s.drained.raise()
+	s.drained.Ring()
 	if len(s.behind) > 0 {
-		s.lagging.raise()
+		s.lagging.Ring()
 	}
 	return nil
 }
