@@ -138,7 +138,7 @@ func TestNarrowRightsAreStoredOutsideTheClientTable(t *testing.T) {
 			t.Errorf("after a crash, the rights are %q (indexed: %t), want %q", g.Rights, indexed, rights)
 		}
 		if stored := g.Append(nil)[len(g.Key)]; stored > 7 {
-			t.Errorf("the stored rights are %d, which release 727abc05 refuses", stored)
+			t.Errorf("the stored rights are %d, which release 0.3 refuses", stored)
 		}
 	}
 }

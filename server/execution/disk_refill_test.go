@@ -85,7 +85,7 @@ func (l *refillLab) erase(i int, first, last uint64, tables string) {
 	h.crash()
 }
 
-// asReleased leaves the history as release 727abc05 would have written it, without links or an inventory.
+// asReleased leaves the history as release 0.3 would have written it, without links or an inventory.
 func (l *refillLab) asReleased() {
 	for i := range l.hosts {
 		l.erase(i, 1, labBatches, "ls")
