@@ -28,6 +28,8 @@ type Options struct {
 	Liar int
 	// DefaultThreads gives the replicas and proxies as many threads as they have in production, instead of one each.
 	DefaultThreads bool
+	// Programs holds the paths of other builds of pbft and pbftd, which replace those of the working tree.
+	Programs map[string]string
 }
 
 // A Cluster is a running cluster. It stops when the test ends. Only the test's own goroutine may call its methods.
@@ -41,8 +43,15 @@ type Cluster struct {
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	options := harness.Options{
-		Dir: t.TempDir(), Programs: harness.Programs{"pbft": Program(t, "pbft"), "pbftd": Program(t, "pbftd")},
+		Dir: t.TempDir(), Programs: harness.Programs{},
 		App: "etcd", Settings: []string{o.Settings}, StartLimit: Patience, Env: []string{"PBFT_LIE=" + o.Lie},
+	}
+	for _, name := range []string{"pbft", "pbftd"} {
+		path, ok := o.Programs[name]
+		if !ok {
+			path = Program(t, name)
+		}
+		options.Programs[name] = path
 	}
 	if o.Lie != "" {
 		options.Liars, options.Programs["liar"] = []int{o.Liar}, Program(t, "etcd-liar")
