@@ -14,7 +14,7 @@ var (
 	// pinnedInternals would be in the folder internals if released programs did not name their paths.
 	pinnedInternals = []string{"encoding.md", "log-format.md", "signing.md"}
 
-	earlierRelease = regexp.MustCompile(`(?i)releases?\s+0\.\d|(earlier|older)\s+releases?`)
+	earlierRelease = regexp.MustCompile(`(?i)releases?\s+0\.\d+|(earlier|older)\s+releases?`)
 )
 
 func TestEveryPageIsInTheIndex(t *testing.T) {

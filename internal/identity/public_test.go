@@ -32,7 +32,7 @@ func edited(t *testing.T, host string, edit func(*x509.Certificate)) *x509.Certi
 	return c.Leaf
 }
 
-// asReleased changes a template to the one that release d59798c used.
+// asReleased changes a template to the one that release 0.2 used.
 func asReleased(c *x509.Certificate) { c.ExcludedDNSDomains, c.SubjectKeyId = nil, nil }
 
 var (

@@ -33,8 +33,8 @@ import (
 // maxSteps limits a plan to the hosts that fit into one subnet. A single step may move every replica to a new host.
 const maxSteps = (maxHost - minReplicas) / maxReplicas
 
-// defaultRelease is the commit from which upgrades start, unless -release names another.
-const defaultRelease = "d59798c"
+// defaultRelease is the release from which upgrades start, unless -release names another.
+const defaultRelease = "0.2"
 
 type options struct {
 	seeds, first    uint64
@@ -60,7 +60,7 @@ func parseFlags() (*options, error) {
 	flag.StringVar(&o.bin, "bin", "", "`directory` with pbftd and pbft (default: build them)")
 	flag.StringVar(&o.old, "old", "", "`directory` with pbftd and pbft of the old release (default: build them)")
 	flag.StringVar(&o.release, "release", defaultRelease,
-		"`commit` of the old release, from which its Go client is built, and its programs unless -old names them")
+		"`number` or commit of the old release, whose Go client is built, and its programs unless -old names them")
 	flag.BoolVar(&o.released, "released", false,
 		"test the programs of -old throughout, without the commands that they lack")
 	flag.BoolVar(&o.keep, "keep", false, "also keep the directories of seeds that pass")

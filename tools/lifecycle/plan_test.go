@@ -90,7 +90,7 @@ func TestTheSeedsOfCICoverEverything(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	match := regexp.MustCompile(`lifecycle_from d59798c -first (\d+) -seeds (\d+) -steps (\d+)`).FindSubmatch(script)
+	match := regexp.MustCompile(`lifecycle_from 0\.2 -first (\d+) -seeds (\d+) -steps (\d+)`).FindSubmatch(script)
 	if match == nil {
 		t.Fatal(".ci/run does not run the lifecycle test with -first, -seeds and -steps")
 	}

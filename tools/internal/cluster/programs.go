@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 )
 
@@ -35,7 +36,8 @@ var formerNames = map[string]string{"pbft": "client", "pbftd": "server", "liar":
 type Source struct {
 	// Prebuilt, if it is not empty, is a directory with programs. Only the loader may be missing from it.
 	Prebuilt string
-	// Commit, if it is not empty, is built from the history in place of the working tree.
+	// Commit, if it is not empty, is built from the history in place of the working tree. It may be the number of a
+	// release, such as 0.4.
 	Commit string
 }
 
@@ -75,15 +77,38 @@ func (s Source) build(ctx context.Context, scratch, name, path string) error {
 		args = []string{filepath.Join(root, "tools/internal/cluster/loader/main.go")}
 	}
 	if s.Commit != "" {
-		tree := filepath.Join(scratch, s.Commit)
+		commit, err := resolveRelease(root, s.Commit)
+		if err != nil {
+			return err
+		}
+		tree := filepath.Join(scratch, commit)
 		const extract = `[ -d "$3" ] || { git -C "$1" archive -o "$3.tar" "$2"; mkdir "$3"; tar -xf "$3.tar" -C "$3"; }`
-		if err := System(ctx, "sh", "-ec", extract, "sh", root, s.Commit, tree); err != nil {
+		if err := System(ctx, "sh", "-ec", extract, "sh", root, commit, tree); err != nil {
 			return fmt.Errorf("%w\nfetch the whole history, or supply the programs of %s", err, s.Commit)
 		}
 		root = tree
 	}
 	build := []string{"-C", filepath.Join(root, dir), "build", "-buildvcs=false", "-ldflags=-s -w", "-o", path}
 	return System(ctx, "go", slices.Concat(build, args)...)
+}
+
+var releaseNumber = regexp.MustCompile(`^\d+(\.\d+)+$`)
+
+// resolveRelease returns the commit that the manual's table gives for the number of a release. It returns any other
+// name unchanged.
+func resolveRelease(root, name string) (string, error) {
+	if !releaseNumber.MatchString(name) {
+		return name, nil
+	}
+	page, err := os.ReadFile(filepath.Join(root, "docs/upgrade.md"))
+	if err != nil {
+		return "", err
+	}
+	row := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(name) + " \\| `([0-9a-f]+)` ").FindSubmatch(page)
+	if row == nil {
+		return "", fmt.Errorf("there is no release %s; docs/upgrade.md lists the releases", name)
+	}
+	return string(row[1]), nil
 }
 
 // repository returns the root of the repository that contains the working directory.
