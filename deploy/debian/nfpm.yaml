@@ -1,10 +1,12 @@
 # The Debian package. tools/release reads this file, sets the variables in it, and adds the manual.
 name: pbft
 version: ${VERSION}
+version_schema: none # The version is already in Debian's form.
 arch: ${ARCH}
 section: net
 priority: optional
-maintainer: The pbft maintainers
+# Debian requires a mail address. The project has none, and takes reports at its home page.
+maintainer: The pbft maintainers <maintainers@pbft.invalid>
 homepage: https://github.com/pbft-go/pbft
 license: Apache-2.0
 description: |-
@@ -27,20 +29,22 @@ contents:
   - {src: deploy/systemd/pbftd.service, dst: /usr/lib/systemd/system/pbftd.service, file_info: &text {mode: 0644}}
   - {src: deploy/systemd/pbftd.env, dst: /etc/default/pbftd, type: config|noreplace, file_info: *text}
 
-  - src: ${COMPLETIONS}/pbftd.bash
+  - src: ${GENERATED}/pbftd.bash
     dst: /usr/share/bash-completion/completions/pbftd
     expand: true
     file_info: *text
-  - src: ${COMPLETIONS}/pbft.bash
+  - src: ${GENERATED}/pbft.bash
     dst: /usr/share/bash-completion/completions/pbft
     expand: true
     file_info: *text
-  - {src: "${COMPLETIONS}/pbftd.zsh", dst: /usr/share/zsh/vendor-completions/_pbftd, expand: true, file_info: *text}
-  - {src: "${COMPLETIONS}/pbft.zsh", dst: /usr/share/zsh/vendor-completions/_pbft, expand: true, file_info: *text}
-  - {src: "${COMPLETIONS}/pbftd.fish", dst: /usr/share/fish/vendor_completions.d/, expand: true, file_info: *text}
-  - {src: "${COMPLETIONS}/pbft.fish", dst: /usr/share/fish/vendor_completions.d/, expand: true, file_info: *text}
+  - {src: "${GENERATED}/pbftd.zsh", dst: /usr/share/zsh/vendor-completions/_pbftd, expand: true, file_info: *text}
+  - {src: "${GENERATED}/pbft.zsh", dst: /usr/share/zsh/vendor-completions/_pbft, expand: true, file_info: *text}
+  - {src: "${GENERATED}/pbftd.fish", dst: /usr/share/fish/vendor_completions.d/, expand: true, file_info: *text}
+  - {src: "${GENERATED}/pbft.fish", dst: /usr/share/fish/vendor_completions.d/, expand: true, file_info: *text}
 
-  - {src: "${PROGRAMS}/LICENSE", dst: /usr/share/doc/pbft/copyright, expand: true, file_info: *text}
+  - {src: deploy/debian/copyright, dst: /usr/share/doc/pbft/, file_info: *text}
+  - {src: deploy/debian/lintian-overrides, dst: /usr/share/lintian/overrides/pbft, file_info: *text}
+  - {src: "${GENERATED}/changelog.gz", dst: /usr/share/doc/pbft/, expand: true, file_info: *text}
   - {src: "${PROGRAMS}/THIRD-PARTY-LICENSES", dst: /usr/share/doc/pbft/, expand: true, file_info: *text}
   - {src: deploy/prometheus/prometheus.yml, dst: /usr/share/pbft/, file_info: *text}
   - {src: deploy/prometheus/alerts.yml, dst: /usr/share/pbft/, file_info: *text}

@@ -2,12 +2,17 @@ package main
 
 import (
 	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/goreleaser/nfpm/v2"
 	"github.com/goreleaser/nfpm/v2/deb"
@@ -19,19 +24,22 @@ const packageConfig = "deploy/debian/nfpm.yaml"
 
 // writePackage builds the Debian package from the programs in a directory.
 func (r *release) writePackage(t target, programs string) error {
-	completions, err := os.MkdirTemp("", "pbft-completions")
+	generated, err := os.MkdirTemp("", "pbft-package")
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.RemoveAll(completions) }()
-	if err := r.writeCompletions(completions); err != nil {
+	defer func() { _ = os.RemoveAll(generated) }()
+	if err := r.writeCompletions(generated); err != nil {
 		return err
 	}
 	variables := map[string]string{
-		"VERSION": r.source.version, "ARCH": t.arch, "PROGRAMS": programs, "COMPLETIONS": completions,
+		"VERSION": debianVersion(r.source.version), "ARCH": t.arch, "PROGRAMS": programs, "GENERATED": generated,
 	}
 	config, err := nfpm.ParseFileWithEnvMapping(packageConfig, func(name string) string { return variables[name] })
 	if err != nil {
+		return err
+	}
+	if err := writeChangelog(filepath.Join(generated, "changelog.gz"), &config.Info, r.source.time); err != nil {
 		return err
 	}
 	for _, file := range manual() {
@@ -50,6 +58,21 @@ func (r *release) writePackage(t target, programs string) error {
 		return err
 	}
 	return writeFile(filepath.Join(r.dir, deb.Default.ConventionalFileName(info)), b.Bytes())
+}
+
+// debianVersion converts a semantic version. In Debian, it is a tilde that makes a candidate sort before its release.
+func debianVersion(version string) string { return strings.Replace(version, "-", "~", 1) }
+
+// writeChangelog writes the changelog that Debian requires. Its only entry points to the manual.
+func writeChangelog(file string, info *nfpm.Info, date time.Time) error {
+	const entry = "%s (%s) unstable; urgency=medium\n\n  * See /usr/share/doc/pbft/%s for the changes.\n\n -- %s  %s\n"
+	var b bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // The level is valid.
+	_, err := fmt.Fprintf(w, entry, info.Name, info.Version, releasesPage, info.Maintainer, date.Format(time.RFC1123Z))
+	if err := errors.Join(err, w.Close()); err != nil {
+		return err
+	}
+	return writeFile(file, b.Bytes())
 }
 
 // manual returns the paths of the manual's pages, and of all that they link to.

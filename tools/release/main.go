@@ -27,7 +27,7 @@ func main() {
 	root := flag.String("root", ".", "the root of the repository")
 	out := flag.String("out", "dist", "the directory for the release, relative to the root; it is replaced")
 	targets := flag.String("targets", "", "the platforms to build for (default: "+allTargets+")")
-	version := flag.String("version", "", "the version, such as 1.2.0 (default: derived from git's tags and the commit)")
+	version := flag.String("version", "", "the version, such as 0.5 (default: the latest release and the commit)")
 	flag.Parse()
 	err := os.Chdir(*root)
 	if err == nil {

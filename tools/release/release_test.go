@@ -82,7 +82,7 @@ func TestTwoClonesOfACommitGiveTheSameFiles(t *testing.T) {
 		clone := t.TempDir()
 		mustGit(t, "clone", origin, clone)
 		t.Chdir(clone)
-		check(t, run("dist", "linux/"+host.arch, "1.2.0"))
+		check(t, run("dist", "linux/"+host.arch, "1.2"))
 		var err error
 		sums[i], err = os.ReadFile("dist/" + checksumFile)
 		check(t, err)
@@ -102,32 +102,47 @@ func TestTwoClonesOfACommitGiveTheSameFiles(t *testing.T) {
 	}
 }
 
-func TestTheVersionFollowsTagsAndLocalChanges(t *testing.T) {
+func TestTheVersionFollowsTheLatestReleaseAndLocalChanges(t *testing.T) {
 	enterRepository(t)
-	expect := func(want string) {
+	expect := func(given, want string) {
 		t.Helper()
 		want = strings.Replace(want, "COMMIT", "20260102030405.g"+mustGit(t, "rev-parse", "HEAD")[:12], 1)
-		s, err := describeSource("")
+		s, err := describeSource(given)
 		if err != nil || s.version != want {
-			t.Errorf("got the version %q (%v), want %q", s.version, err, want)
+			t.Errorf("given %q, got the version %q (%v), want %q", given, s.version, err, want)
 		}
 	}
-	expect("0.0.0+COMMIT")
-	mustGit(t, "tag", "v1.2.0")
-	expect("1.2.0")
+	check(t, os.WriteFile(releasesPage, []byte("| 1.9 | `0123abc` | old |\n| 1.10 | `4567def` | new |\n"), 0o644))
 	commit(t)
-	expect("1.2.0+COMMIT")
+	expect("", "1.10.0+COMMIT")
+	expect("1.11", "1.11.0")
+	expect("v1.11-rc.1", "1.11.0-rc.1")
+	expect("1.10.1", "1.10.1")
 	check(t, os.WriteFile("build.log", nil, 0o644))
-	expect("1.2.0+COMMIT")
+	expect("", "1.10.0+COMMIT")
 	check(t, os.WriteFile("cmd/pbft/new.go", nil, 0o644))
-	expect("1.2.0+COMMIT.dirty")
+	expect("", "1.10.0+COMMIT.dirty")
+	expect("1.11", "1.11.0+dirty")
+}
+
+func TestDebianSortsACommitBetweenTheReleases(t *testing.T) {
+	if _, err := exec.LookPath("dpkg"); err != nil {
+		t.Skip("the test needs dpkg")
+	}
+	versions := []string{"0.4", "0.4+20260102030405.gffff", "0.4+20260102030406.g0000", "0.4.1", "0.5-rc.1", "0.5"}
+	for i := range versions[1:] {
+		older, newer := debianVersion(completeVersion(versions[i])), debianVersion(completeVersion(versions[i+1]))
+		if err := exec.Command("dpkg", "--compare-versions", older, "lt", newer).Run(); err != nil {
+			t.Errorf("dpkg does not sort %s before %s: %v", older, newer, err)
+		}
+	}
 }
 
 func TestMistakesAreRefusedBeforeAnythingIsDeleted(t *testing.T) {
 	enterRepository(t)
 	for _, tt := range []struct{ out, targets, version, want string }{
 		{"dist", "linux/mips", "", `got "linux/mips"`},
-		{"dist", "", "latest", `the version must have the form 1.2.0`},
+		{"dist", "", "latest", `the version must have the form 0.5`},
 		{"cmd", "", "", "cmd is not empty and does not contain an earlier release"},
 	} {
 		err := run(tt.out, tt.targets, tt.version)

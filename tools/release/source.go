@@ -20,13 +20,20 @@ type source struct {
 	time     time.Time // time is the modification time of all files in the release.
 }
 
-// validVersion matches the versions that both semantic versioning and Debian accept.
-var validVersion = regexp.MustCompile(`^\d+\.\d+\.\d+(-[0-9A-Za-z.]+)?(\+[0-9A-Za-z.]+)?$`)
+// releasesPage holds the table of the releases, with the latest one last.
+const releasesPage = "docs/upgrade.md"
+
+var (
+	// validVersion matches the versions that both semantic versioning and Debian accept.
+	validVersion = regexp.MustCompile(`^\d+\.\d+\.\d+(-[0-9A-Za-z.]+)?(\+[0-9A-Za-z.]+)?$`)
+	shortVersion = regexp.MustCompile(`^(\d+\.\d+)([-+].*)?$`)
+	releaseRow   = regexp.MustCompile("(?m)^\\| ([0-9.]+) \\| `[0-9a-f]+` ")
+)
 
 // describeSource identifies the commit in the working directory. If version is not empty, it overrides the version that
-// is derived from git's tags.
+// is derived from the commit.
 func describeSource(version string) (s source, err error) {
-	s.version = strings.TrimPrefix(version, "v")
+	s.version = completeVersion(version)
 	seconds := os.Getenv("SOURCE_DATE_EPOCH")
 	if _, err := os.Stat(".git"); err == nil {
 		commit, err := git("log", "-1", "--no-show-signature", "--format=%H %ct")
@@ -37,7 +44,9 @@ func describeSource(version string) (s source, err error) {
 		s.revision, committed, _ = strings.Cut(commit, " ")
 		seconds = cmp.Or(seconds, committed)
 		if s.version == "" {
-			s.version = versionOfCommit(s.revision, committed)
+			if s.version, err = versionOfCommit(s.revision, committed); err != nil {
+				return s, err
+			}
 		}
 		if hasLocalChanges() {
 			fmt.Fprintln(os.Stderr, "release: warning: there are uncommitted changes, so nobody can reproduce this build")
@@ -48,27 +57,31 @@ func describeSource(version string) (s source, err error) {
 		return s, errors.New("this is not a git repository, so both VERSION and SOURCE_DATE_EPOCH must be set")
 	}
 	if !validVersion.MatchString(s.version) {
-		return s, fmt.Errorf("the version must have the form 1.2.0 or 1.2.0-rc.1, got %q", s.version)
+		return s, fmt.Errorf("the version must have the form 0.5, 0.5.1 or 0.5-rc.1, got %q", version)
 	}
 	s.time, err = parseTime(seconds)
 	return s, err
 }
 
-// versionOfCommit returns the version in the commit's tag. For an untagged commit, it returns the latest tagged
-// version, followed by the commit's time and hash. Debian sorts such a version after the tagged one and before the
-// next.
-func versionOfCommit(revision, committed string) string {
-	describe := []string{"describe", "--tags", "--match=v[0-9]*.[0-9]*.[0-9]*", "--abbrev=0"}
-	tag, err := git(append(describe, "--exact-match")...)
-	if err == nil {
-		return tag[1:]
-	}
-	tag, err = git(describe...)
+// completeVersion turns a version as people type it, such as 0.5 or v0.5-rc.1, into a semantic version.
+func completeVersion(version string) string {
+	return shortVersion.ReplaceAllString(strings.TrimPrefix(version, "v"), "$1.0$2")
+}
+
+// versionOfCommit returns the number of the latest release, followed by the commit's time and hash. Debian sorts such a
+// version after that release and before the next.
+func versionOfCommit(revision, committed string) (string, error) {
+	page, err := os.ReadFile(releasesPage)
 	if err != nil {
-		tag = "v0.0.0"
+		return "", err
 	}
+	rows := releaseRow.FindAllStringSubmatch(string(page), -1)
+	if len(rows) == 0 {
+		return "", fmt.Errorf("%s lists no release, so VERSION must be set", releasesPage)
+	}
+	latest := completeVersion(rows[len(rows)-1][1])
 	t, _ := parseTime(committed) // git always prints a number.
-	return withMetadata(tag[1:], t.Format("20060102150405")+".g"+revision[:12])
+	return withMetadata(latest, t.Format("20060102150405")+".g"+revision[:12]), nil
 }
 
 // withMetadata appends an identifier to the build metadata of a version.

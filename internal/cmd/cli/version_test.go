@@ -24,3 +24,20 @@ func TestVersionNamesModuleRevisionAndGo(t *testing.T) {
 		}
 	}
 }
+
+func TestAPlainBuildIsNumberedAfterTheLatestRelease(t *testing.T) {
+	const (
+		commit = "v0.0.0-20260102030405-0123456789ab"
+		want   = "v" + latestRelease + "+20260102030405.g0123456789ab"
+	)
+	for _, tt := range []struct{ module, version, want string }{
+		{modulePath, commit, want},
+		{modulePath, commit + "+dirty", want + ".dirty"},
+		{modulePath, "v1.2.3", "v1.2.3"},
+		{"example.com/ledger", commit, commit},
+	} {
+		if got := versionOfBuild(debug.Module{Path: tt.module, Version: tt.version}); got != tt.want {
+			t.Errorf("%s %s is reported as %s, want %s", tt.module, tt.version, got, tt.want)
+		}
+	}
+}
