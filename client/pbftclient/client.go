@@ -205,7 +205,6 @@ func New(o Options) (*Client, error) {
 	if o.Streams == AutoStreams {
 		c.streams.hold = firstHold
 	}
-	private.Set[private.Client](c, privateClient{c})
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.feeds = feed.NewHub(c.ctx, feedSource{c}, ErrClosed)
 	c.admin = admin{o: &c.o, cluster: c, ids: c}
@@ -221,6 +220,7 @@ func New(o Options) (*Client, error) {
 	}
 	c.first = c.session(o.ClientID)
 	c.first.drawn = drawn
+	private.Set[private.Client](c, privateClient{privateSession{c.first}, c})
 	for _, k := range c.conns {
 		k.start()
 	}

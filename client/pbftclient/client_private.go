@@ -16,13 +16,17 @@ import (
 type (
 	optionsPart = private.Part[private.Shared]
 	clientPart  = private.Part[private.Client]
+	sessionPart = private.Part[private.Reader]
 )
 
 // shared returns what the client shares with the command that has created it.
 func (o *Options) shared() private.Shared { return private.Of(o) }
 
 // privateClient implements private.Client.
-type privateClient struct{ c *Client }
+type privateClient struct {
+	privateSession
+	c *Client
+}
 
 func (p privateClient) OpenView(ctx context.Context) (context.Context, *clusterview.View, func(), error) {
 	return p.c.openView(ctx)
@@ -34,4 +38,17 @@ func (p privateClient) Relay(
 	ctx context.Context, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
 ) (*pbftv1.ProveResponse, error) {
 	return p.c.relay(ctx, request.NameOf(p.c.ID()), q, submit)
+}
+
+// privateSession implements private.Reader.
+type privateSession struct{ s *Session }
+
+func (p privateSession) Read(ctx context.Context, op []byte, hint private.Hint) (private.Result, error) {
+	r, err := p.s.read(ctx, op, hint)
+	return private.Result{Value: r.Value, Gone: r.Gone}, err
+}
+
+func (p privateSession) TryRead(ctx context.Context, op []byte, hint private.Hint) (private.Result, bool, error) {
+	r, ok, err := p.s.readUnordered(ctx, op, hint)
+	return private.Result{Value: r.Value, Gone: r.Gone}, ok, err
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -82,9 +82,13 @@ type readAnswer struct {
 // and the application cannot answer as of a given batch either. Result.N is then the batch that executed the operation.
 // A key with only [RightQuery] waits for a later batch instead. Read returns the same errors as Submit.
 func (s *Session) Read(ctx context.Context, op []byte) (Result, error) {
+	return s.read(ctx, op, private.Ordinary)
+}
+
+func (s *Session) read(ctx context.Context, op []byte, hint private.Hint) (Result, error) {
 	w := s.c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
-	finished(s.start(ctx, nil, []*Call{&w.Call}))
+	finished(s.start(ctx, []*Call{&w.Call}, hint))
 	return s.await(ctx, w)
 }
 
@@ -95,16 +99,20 @@ var errOrder = errors.New("pbftclient: the replicas do not agree without orderin
 // TryRead returns false and a nil error. It uses no request number, so several programs may call it with the
 // same client id.
 func (s *Session) TryRead(ctx context.Context, op []byte) (r Result, ok bool, err error) {
+	return s.readUnordered(ctx, op, private.Ordinary)
+}
+
+func (s *Session) readUnordered(ctx context.Context, op []byte, hint private.Hint) (r Result, ok bool, err error) {
 	c := s.c
 	if c.standing().readOnly { // The caller could not fall back on ordering.
-		return s.readAhead(ctx, op)
+		return s.readAhead(ctx, op, hint)
 	}
 	c.awaitReplicas(ctx)
 	w := c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
 	c.mu.Lock()
 	c.clock = c.now()
-	if !s.tryRead(ctx, &w.Call, readGoal{kind: orFail}) {
+	if !s.tryRead(ctx, &w.Call, readGoal{kind: orFail, hint: hint}) {
 		w.Err = errOrder
 		w.done <- struct{}{}
 	}
@@ -353,7 +361,7 @@ func (c *Client) order(r *reading, ended []*Call) []*Call {
 		r.call.Err = c.failure(r)
 		return append(ended, r.call)
 	}
-	c.wg.Go(func() { finished(r.s.order(r.ctx, nil, []*Call{r.call})) })
+	c.wg.Go(func() { finished(r.s.orderReads(r.ctx, []*Call{r.call}, r.goal.hint)) })
 	return ended
 }
 
@@ -390,14 +398,14 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 	return ended
 }
 
-func (r *reading) isLong() bool { return r.ctx.Value(request.LongRead{}) != nil }
+func (r *reading) isLong() bool { return r.goal.hint == private.LongRead }
 
 // extraWaits returns how much longer than usual a read waits before it asks more replicas, and before it is ordered.
 func (c *Client) extraWaits(r *reading) (beforeHedging, beforeOrdering time.Duration) {
 	if r.isLong() {
 		return largeWait, 2 * largeWait
 	}
-	if r.ctx.Value(request.LargeResult{}) == nil || r.goal.kind == givenBatch { // Session.ReadAt has its own slack.
+	if r.goal.hint != private.LargeResult || r.goal.kind == givenBatch { // Session.ReadAt has its own slack.
 		return 0, 0
 	}
 	if !c.isOwedAnswer(r) { // The replicas that have not answered are disconnected.

@@ -1,13 +1,12 @@
 package pbftclient_test
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -29,7 +28,7 @@ func TestALargeResultIsAwaitedButAReplicaThatWithholdsItIsAvoided(t *testing.T) 
 		}
 		for i := range 3 {
 			began := time.Now()
-			r, err := k.Read(context.WithValue(deadline(t), request.LargeResult{}, true), []byte("x"))
+			r, err := private.Of(k).Read(deadline(t), []byte("x"), private.LargeResult)
 			if took := time.Since(began); err != nil || string(r.Value) != "read x" || took > time.Second != (i == 0) {
 				t.Errorf("read %d returned %q and %v after %v; only the first should wait", i, r.Value, err, took)
 			}
@@ -58,7 +57,7 @@ func TestALongReadIsAwaitedEvenIfOneReplicaStaysSilent(t *testing.T) {
 				}
 			})
 		}
-		r, ok, err := k.TryRead(context.WithValue(deadline(t), request.LongRead{}, true), []byte("x"))
+		r, ok, err := private.Of(k).TryRead(deadline(t), []byte("x"), private.LongRead)
 		if !ok || string(r.Value) != "read x" {
 			t.Errorf("got %q, %t and %v", r.Value, ok, err)
 		}
@@ -82,7 +81,7 @@ func TestALargeResultIsNotOrderedWhileItsDigestsArePaused(t *testing.T) {
 					}
 				})
 			}
-			_, ok, err := k.TryRead(context.WithValue(deadline(t), request.LargeResult{}, true), []byte("x"))
+			_, ok, err := private.Of(k).TryRead(deadline(t), []byte("x"), private.LargeResult)
 			if ok != wantAnswer || err != nil {
 				t.Errorf("with a pause of %v, TryRead returned %t and %v, want %t", pause, ok, err, wantAnswer)
 			}
@@ -108,7 +107,7 @@ func TestALargeResultIsNotAwaitedFromAReplicaThatHasCrashed(t *testing.T) {
 			})
 		}
 		began := time.Now()
-		r, err := k.Read(context.WithValue(deadline(t), request.LargeResult{}, true), []byte("x"))
+		r, err := private.Of(k).Read(deadline(t), []byte("x"), private.LargeResult)
 		if took := time.Since(began); err != nil || string(r.Value) != "read x" || took > time.Second {
 			t.Errorf("Read returned %q and %v after %v, want the result within a second", r.Value, err, took)
 		}
@@ -129,7 +128,7 @@ func TestASilentReplicaDoesNotDelayTheNewsThatALargeResultIsForgotten(t *testing
 			})
 		}
 		began := time.Now()
-		_, err := c.client(nil).ReadAt(context.WithValue(deadline(t), request.LargeResult{}, true), 1, []byte("x"))
+		_, err := c.client(nil).ReadAtWithHint(deadline(t), 1, []byte("x"), private.LargeResult)
 		if took := time.Since(began); !errors.Is(err, pbftclient.ErrNoAnswer) || took > time.Second {
 			t.Errorf("ReadAt returned %v after %v, want ErrNoAnswer within a second", err, took)
 		}
@@ -156,7 +155,7 @@ func TestALargeResultIsNotOrderedWhileItsPinnedQueriesArePaused(t *testing.T) {
 				}
 			})
 		}
-		r, ok, err := c.client(nil).TryRead(context.WithValue(deadline(t), request.LargeResult{}, true), []byte("x"))
+		r, ok, err := private.Of(c.client(nil)).TryRead(deadline(t), []byte("x"), private.LargeResult)
 		if !ok || string(r.Value) != "read x" {
 			t.Errorf("TryRead returned %q, %t and %v, want the result of the pinned queries", r.Value, ok, err)
 		}
@@ -176,7 +175,7 @@ func TestALargeResultIsGivenUpIfOneReplicaRefusesAndAnotherIsSilent(t *testing.T
 			})
 		}
 		began := time.Now()
-		_, ok, err := c.client(nil).TryRead(context.WithValue(deadline(t), request.LargeResult{}, true), []byte("x"))
+		_, ok, err := private.Of(c.client(nil)).TryRead(deadline(t), []byte("x"), private.LargeResult)
 		if took := time.Since(began); ok || err != nil || took < 4*time.Second || took > 5*time.Second {
 			t.Errorf("TryRead returned %t and %v after %v, want it to give up after 4 to 5 s", ok, err, took)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -22,9 +23,14 @@ const (
 	leastFromClock = 1 << 49
 )
 
+// orderReads is like order, for calls that may include reads.
+func (s *Session) orderReads(ctx context.Context, calls []*Call, hint private.Hint) (ended []*Call) {
+	return s.order(ctx, nil, s.setReadsAside(ctx, calls, hint))
+}
+
 // setReadsAside starts ordering the reads among calls under another client id, if the caller may be choosing
 // the session's numbers. It returns the calls that are left for the session itself.
-func (s *Session) setReadsAside(ctx context.Context, calls []*Call) []*Call {
+func (s *Session) setReadsAside(ctx context.Context, calls []*Call, hint private.Hint) []*Call {
 	isRead := func(call *Call) bool { return call.Read }
 	if !slices.ContainsFunc(calls, isRead) {
 		return calls
@@ -39,7 +45,7 @@ func (s *Session) setReadsAside(ctx context.Context, calls []*Call) []*Call {
 	for _, call := range calls {
 		if call.Read {
 			c.wg.Go(func() {
-				r, err := s.readAside(ctx, call.Op)
+				r, err := s.readAside(ctx, call.Op, hint)
 				r.Number = 0 // the number belongs to another client id
 				call.Result, call.Err = r, err
 				call.Done(call)
@@ -50,10 +56,10 @@ func (s *Session) setReadsAside(ctx context.Context, calls []*Call) []*Call {
 }
 
 // readAside orders a read or, if the key may not submit, reads ahead instead.
-func (s *Session) readAside(ctx context.Context, op []byte) (Result, error) {
+func (s *Session) readAside(ctx context.Context, op []byte, hint private.Hint) (Result, error) {
 	readOnly := s.c.standing().readOnly
 	if readOnly {
-		if r, ok, err := s.readAhead(ctx, op); ok || err != nil {
+		if r, ok, err := s.readAhead(ctx, op, hint); ok || err != nil {
 			return r, err
 		}
 	}
@@ -64,7 +70,7 @@ func (s *Session) readAside(ctx context.Context, op []byte) (Result, error) {
 		s.c.confirm.standing.readOnly = false
 		s.c.mu.Unlock()
 	case !readOnly && request.Lacks(err, request.RightSubmit):
-		if r, ok, err := s.readAhead(ctx, op); ok || err != nil {
+		if r, ok, err := s.readAhead(ctx, op, hint); ok || err != nil {
 			return r, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -18,6 +19,7 @@ import (
 // A readGoal specifies which result a read must return, and what happens if the replicas do not agree on it.
 type readGoal struct {
 	kind  readKind
+	hint  private.Hint
 	at    uint64        // the batch, if kind is givenBatch
 	lead  uint64        // how many batches ahead to pin the read; see Session.readAhead
 	slack time.Duration // how much longer than usual the read may take

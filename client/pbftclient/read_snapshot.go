@@ -7,6 +7,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/wait"
 )
 
@@ -48,7 +49,7 @@ func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
 	}
 	w := s.c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
-	finished(s.order(ctx, nil, []*Call{&w.Call}))
+	finished(s.orderReads(ctx, []*Call{&w.Call}, private.Ordinary))
 	ordered, err := s.await(ctx, w)
 	if err != nil {
 		return Snapshot{}, err
@@ -60,7 +61,11 @@ func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
 // waits until that batch has been executed, and never orders the operation. If the application no longer knows the
 // answer, the error matches [ErrNoAnswer].
 func (s *Session) ReadAt(ctx context.Context, n uint64, op []byte) (Snapshot, error) {
-	goal := readGoal{kind: givenBatch, at: n}
+	return s.readAt(ctx, n, op, private.Ordinary)
+}
+
+func (s *Session) readAt(ctx context.Context, n uint64, op []byte, hint private.Hint) (Snapshot, error) {
+	goal := readGoal{kind: givenBatch, hint: hint, at: n}
 	backoff := wait.Backoff{First: firstReadPause, Max: maxReadPause}
 	for {
 		began := time.Now()

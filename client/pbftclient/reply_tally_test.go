@@ -42,7 +42,7 @@ func settled(t testing.TB, n int) (*Client, *Session) {
 func (s *Session) testCall(t testing.TB, number uint64) *Call {
 	t.Helper()
 	call := &Call{Done: func(*Call) {}}
-	if ended := s.start(t.Context(), &number, []*Call{call}); len(ended) > 0 {
+	if ended := s.order(t.Context(), &number, []*Call{call}); len(ended) > 0 {
 		t.Fatal(ended[0].Err)
 	}
 	return call

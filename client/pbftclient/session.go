@@ -8,12 +8,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
 // A Session orders operations under one client id, and keeps track of that id's request numbers. It is safe for
 // concurrent use by multiple goroutines. A session returned by [Client.Session] lives as long as its Client.
 type Session struct {
+	sessionPart // the API for the rest of this module; see client_private.go
+
 	c       *Client
 	id      string
 	session uint64 // the session number in every request and reply; random for a permanent session
@@ -44,12 +47,14 @@ type Session struct {
 }
 
 func newSession(c *Client, id string, handle uint32) *Session {
-	return &Session{
+	s := &Session{
 		c: c, id: id, session: random(), handle: handle, kind: request.KindOperation,
 		next:    uint64(time.Now().UnixMicro()),
 		source:  int((c.spread + uint64(handle)) % uint64(len(c.conns))),
 		opening: make([]bool, len(c.conns)), first: make(chan struct{}),
 	}
+	private.Set[private.Reader](s, privateSession{s})
+	return s
 }
 
 // ID returns the session's client id.
@@ -57,9 +62,9 @@ func (s *Session) ID() string { return s.id }
 
 // start sends the reads among calls to the replicas, and orders the other calls, along with any reads that
 // cannot be sent. It returns the calls that ended immediately.
-func (s *Session) start(ctx context.Context, number *uint64, calls []*Call) (ended []*Call) {
+func (s *Session) start(ctx context.Context, calls []*Call, hint private.Hint) (ended []*Call) {
 	if !slices.ContainsFunc(calls, func(call *Call) bool { return call.Read }) {
-		return s.order(ctx, number, calls)
+		return s.order(ctx, nil, calls)
 	}
 	c := s.c
 	c.awaitReplicas(ctx)
@@ -67,25 +72,19 @@ func (s *Session) start(ctx context.Context, number *uint64, calls []*Call) (end
 	c.clock = c.now()
 	var rest []*Call
 	for _, call := range calls {
-		if !call.Read || !s.tryRead(ctx, call, readGoal{kind: orOrder}) {
+		if !call.Read || !s.tryRead(ctx, call, readGoal{kind: orOrder, hint: hint}) {
 			rest = append(rest, call)
 		}
 	}
 	c.sendAndUnlock()
-	if len(rest) == 0 {
-		return nil
-	}
-	return s.order(ctx, number, rest)
+	return s.orderReads(ctx, rest, hint)
 }
 
 // order adds calls to the window, one after the other, and has them sent. If number is nil, they get the
 // session's next numbers. It returns the calls that ended immediately.
 func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (ended []*Call) {
-	if number == nil {
-		calls = s.setReadsAside(ctx, calls)
-		if len(calls) == 0 {
-			return nil
-		}
+	if len(calls) == 0 {
+		return nil
 	}
 	if number == nil && !s.drawn {
 		s.begin(ctx)

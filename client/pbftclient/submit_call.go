@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -79,7 +80,7 @@ func (s *Session) Start(ctx context.Context, calls ...*Call) {
 	if ctx.Done() != nil {
 		s.c.watchContexts()
 	}
-	finished(s.start(ctx, nil, calls))
+	finished(s.start(ctx, calls, private.Ordinary))
 }
 
 // A waiter is a Call whose Done function signals a channel, so that a caller can block on it.
@@ -103,7 +104,7 @@ func (c *Client) newWaiter() *waiter {
 func (s *Session) wait(ctx context.Context, op []byte, number *uint64) (Result, error) {
 	w := s.c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, false, Result{}, nil
-	finished(s.start(ctx, number, []*Call{&w.Call}))
+	finished(s.order(ctx, number, []*Call{&w.Call}))
 	return s.await(ctx, w)
 }
 

@@ -26,7 +26,8 @@ func (p *Part[T]) part() *T { return &p.value }
 // A Holder is a pointer to a struct that embeds a Part.
 type Holder[T any] interface{ part() *T }
 
-// Of returns the private part of h. That of a *pbftclient.Client is a [Client].
+// Of returns the private part of h. That of a *pbftclient.Client is a [Client], and that of a
+// *pbftclient.Session is a [Reader].
 func Of[T any](h Holder[T]) T { return *h.part() }
 
 // Set sets the private part of h. That of a *pbftclient.Options is a [Shared].
@@ -47,6 +48,8 @@ type Shared struct {
 
 // Client is the private part of a pbftclient.Client.
 type Client interface {
+	Reader // Reader reads in the default session.
+
 	// OpenView returns a view of the cluster, and a context that also ends when the client is closed. The caller must
 	// call done when it has finished with both.
 	OpenView(ctx context.Context) (_ context.Context, v *clusterview.View, done func(), err error)

@@ -6,16 +6,11 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
-	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/wait"
 )
 
-const (
-	// rulesInterval is how often the proxy asks whether a cluster with older rules has raised them.
-	rulesInterval = 5 * time.Second
-	// fewPairs is the highest limit of a range for which a small result is expected.
-	fewPairs = 16
-)
+// rulesInterval is how often the proxy asks whether a cluster with older rules has raised them.
+const rulesInterval = 5 * time.Second
 
 func (o *Options) txnOps() int { return min(cmp.Or(o.MaxTxnOps, op.MaxTxnOps), op.MaxExtendedEntries) }
 
@@ -46,15 +41,6 @@ func (s *store) awaitRules(ctx context.Context) {
 		wait.Sleep(ctx, rulesInterval)
 		s.learnRules(ctx)
 	}
-}
-
-// prepare selects the encoding of o, and returns the context in which to send it.
-func (s *store) prepare(ctx context.Context, o *op.Op) context.Context {
-	o.Extended = (o.Kind == op.KindRequest || o.Kind == op.KindPage || o.Kind == op.KindEvents) && s.extended.Load()
-	if o.Kind == op.KindPage || o.Kind == op.KindEvents || o.Request.Limit > fewPairs {
-		return context.WithValue(ctx, request.LargeResult{}, true)
-	}
-	return ctx
 }
 
 // describeLease executes an operation of op.KindTimeToLive. It reads the keys of a large lease in pages.

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
-	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/wait"
 )
 
@@ -137,7 +136,7 @@ func (f *feed) run(ctx context.Context) {
 func (f *feed) fetch(ctx context.Context, batch uint64, from int64, joining watchSet) (*page, error) {
 	aside := watchSet{}
 	for at := (op.Position{Revision: from}); ; {
-		p, err := f.store.fetch(ctx, batch, at, f.filter, partly, false) // Only this goroutine changes the filter.
+		p, err := f.store.fetch(ctx, batch, at, f.filter, partly, smallRead) // Only this goroutine changes the filter.
 		if err == nil && p.partial && f.setAside(p, joining, aside) == from {
 			at = p.rest // The remaining watches have no events before this position.
 			continue
@@ -305,22 +304,22 @@ func (f *feed) setAside(p *page, joining, aside watchSet) int64 {
 
 func (f *feed) serveAside(ctx context.Context, aside watchSet) {
 	for len(aside) > 0 && ctx.Err() == nil {
-		f.servePage(ctx, f.head.Load(), aside, true)
+		f.servePage(ctx, f.head.Load(), aside, bulkRead)
 	}
 }
 
 // catchUp serves the detached watches of a stream until ctx ends.
 func (f *feed) catchUp(ctx context.Context, s *watchStream) {
-	pageCtx, large := ctx, context.WithValue(ctx, request.LargeResult{}, true)
+	next := smallRead
 	for await(ctx, s.lagging) {
 		f.mu.Lock()
 		behind, full := maps.Clone(s.behind), s.isFull()
 		f.mu.Unlock()
 		if len(behind) > 0 && !full { // The writer rings again when it has emptied the queue.
-			if f.servePage(pageCtx, 0, behind, false) {
-				pageCtx = large // The next page is probably full too.
+			if f.servePage(ctx, 0, behind, next) {
+				next = fullRead // The next page is probably full too.
 			} else {
-				pageCtx = ctx
+				next = smallRead
 			}
 			s.lagging.Ring()
 		}
@@ -329,8 +328,8 @@ func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 
 // servePage fetches the next page for watches that no other goroutine serves. It leaves only those in the set for which
 // neither the feed nor their stream is responsible afterwards. It returns true if it has fetched a page and further
-// ones follow. See store.fetch for the meaning of bulk.
-func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bulk bool) (more bool) {
+// ones follow. See store.fetch for the meaning of first.
+func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, first readKind) (more bool) {
 	ctx, cancel := f.whileNeeded(ctx, watches)
 	defer cancel()
 	if len(watches) == 0 {
@@ -346,7 +345,7 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, bu
 	if wait.Send(ctx, f.catchingUp, struct{}{}) != nil {
 		return false
 	}
-	p, err := f.store.fetch(ctx, batch, op.Position{Revision: firstNeeded(watches)}, wanted, minBytes, bulk)
+	p, err := f.store.fetch(ctx, batch, op.Position{Revision: firstNeeded(watches)}, wanted, minBytes, first)
 	<-f.catchingUp
 	if err != nil {
 		f.handleFailure(ctx, watches, err)

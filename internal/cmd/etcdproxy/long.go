@@ -3,6 +3,7 @@ package etcdproxy
 import (
 	"context"
 
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -25,9 +26,10 @@ func (s *store) readLong(ctx context.Context, o op.Op) *op.Result {
 	}
 	answer := make(chan *op.Result, 1)
 	go func() { // The replicas go on working even if the caller gives up, so the read must keep its place.
-		attempt, cancel := context.WithTimeout(context.WithValue(s.life, request.LongRead{}, true), request.LongReadTime)
+		attempt, cancel := context.WithTimeout(s.life, request.LongReadTime)
 		defer cancel()
-		got, _, _ := s.client.TryRead(attempt, encoded) // After a failure, there is nothing to decode.
+		// After a failure, there is nothing to decode.
+		got, _, _ := private.Of(s.client).TryRead(attempt, encoded, private.LongRead)
 		s.long.release(1)
 		r, _ := decode(got.Value)
 		answer <- r

@@ -11,8 +11,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
-	"github.com/pbft-go/pbft/internal/request"
 )
 
 const (
@@ -44,25 +44,35 @@ type page struct {
 	byKey  []int           // byKey lists the indexes of the events in the order of their keys, oldest first.
 }
 
+// A readKind says what is expected of a read of events.
+type readKind uint8
+
+const (
+	smallRead readKind = iota // It will probably find few events.
+	fullRead                  // It will probably fill a page.
+	bulkRead                  // It may fill a page, and the replicas treat it as a bulk read.
+)
+
 // fetch reads the page of events that starts at the given position. See store.readAt for the meaning of batch. If
 // there are enough events, they add up to at least minBytes. The position may lie inside a revision only if the
 // caller's watches have no earlier events in that revision.
 //
-// bulk says whether the first read is a bulk read. Further reads are bulk reads too, except if minBytes == partly: all
-// attached watches wait for such a page, so it must not queue behind the bulk reads of other callers.
+// first is the kind of the first read. Further reads are bulk reads, except if minBytes == partly: all attached
+// watches wait for such a page, so it must not queue behind the bulk reads of other callers.
 func (s *store) fetch(
-	ctx context.Context, batch uint64, at op.Position, f filter, minBytes int, bulk bool,
+	ctx context.Context, batch uint64, at op.Position, f filter, minBytes int, first readKind,
 ) (*page, error) {
 	p, size := &page{from: at.Revision}, 0
 	read := op.Op{Kind: op.KindEvents, At: at, Spans: f.spans, PrevKV: f.prevKV}
 	read.LookAhead = minBytes == partly && s.extended.Load()
-	large := context.WithValue(ctx, request.LargeResult{}, true)
-	for ; ; bulk = minBytes != partly {
+	hint := private.Ordinary
+	for bulk := first == bulkRead; ; bulk = minBytes != partly {
 		read.Extended = bulk && s.extended.Load()
-		if bulk {
-			ctx = large // Otherwise a slow link or a pause would make the client repeat a read of the latest state.
+		if bulk || first == fullRead {
+			// Otherwise a slow link or a pause would make the client repeat a read of the latest state.
+			hint = private.LargeResult
 		}
-		r, err := s.readAt(ctx, &batch, &read)
+		r, err := s.readAt(ctx, &batch, &read, hint)
 		switch {
 		case err != nil:
 			return nil, err

@@ -10,6 +10,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/wait"
 )
 
@@ -47,7 +48,7 @@ func (q *quorum) regain() {
 func (q *quorum) monitor(ctx context.Context, s *store) {
 	for wait.Sleep(ctx, probeInterval) {
 		probe, cancel := context.WithTimeout(ctx, probeTimeouts*s.config.ViewChangeTimeout)
-		r, err := s.exchange(probe, statusOp, true)
+		r, err := s.exchange(probe, statusOp, true, private.Ordinary)
 		cancel()
 		if ctx.Err() != nil {
 			return

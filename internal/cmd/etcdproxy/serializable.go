@@ -6,11 +6,12 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// oldestAllowed is the context key for the lowest revision that a serializable read may reflect.
+// oldestAllowed is the context key for the lowest revision that a serializable read may reflect. It is in the context
+// because, like a deadline, it belongs to the call, and holds for every read that is made on the call's behalf.
 type oldestAllowed struct{}
 
 // staleIf returns a context in which reads are serializable if allowed is true, and otherwise returns ctx. As in etcd,
@@ -23,16 +24,16 @@ func (s *store) staleIf(ctx context.Context, allowed bool) context.Context {
 }
 
 // readLatest is like try, but settles for a serializable read as soon as the quorum is known to be lost.
-func (s *store) readLatest(ctx context.Context, o *op.Op) (*op.Result, error) {
+func (s *store) readLatest(ctx context.Context, o *op.Op, hint private.Hint) (*op.Result, error) {
 	if present := *s.quorum.present.Load(); present.Err() == nil {
 		attempt, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(present, cancel)()
-		if r, err := s.try(attempt, o); err == nil || present.Err() == nil {
+		if r, err := s.try(attempt, o, hint); err == nil || present.Err() == nil {
 			return r, err
 		}
 	}
-	return s.try(s.staleIf(ctx, true), o)
+	return s.try(s.staleIf(ctx, true), o, hint)
 }
 
 // notBefore returns a context in which reads, if they are serializable, reflect at least the given revision.
@@ -52,16 +53,17 @@ func (p *proxy) isSerializable(q *pb.TxnRequest) bool {
 
 // readSerializable asks a quorum or, failing that, reads the latest state that f+1 replicas confirm. It returns nil if
 // that fails too, or if the call is not a serializable read.
-func (s *store) readSerializable(ctx context.Context, encoded []byte) *op.Result {
+func (s *store) readSerializable(ctx context.Context, encoded []byte, hint private.Hint) *op.Result {
 	oldest, ok := ctx.Value(oldestAllowed{}).(int64)
 	if !ok {
 		return nil
 	}
-	got, confirmed := pbftclient.Result{}, false
+	got, confirmed := private.Result{}, false
 	if !s.quorum.lost() {
 		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
 		defer cancel()
-		got, confirmed, _ = s.client.TryRead(attempt, encoded) // The caller's linearizable read reports any lasting error.
+		// The caller's linearizable read reports any lasting error.
+		got, confirmed, _ = private.Of(s.client).TryRead(attempt, encoded, hint)
 	}
 	if !confirmed {
 		head, err := s.client.AwaitBatch(ctx, 0)

@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
@@ -37,11 +38,12 @@ func TestALaterStepOfASerializableReadRefusesAnEarlierState(t *testing.T) {
 	withoutKeys(t, func(t *testing.T, l *lab) {
 		revision, s := l.start().put("k", "v"), l.store()
 		for oldest, want := range map[int64]bool{revision: true, revision + 1: false} {
-			if r := s.readSerializable(notBefore(s.staleIf(t.Context(), true), oldest), statusOp); (r != nil) != want {
+			ctx := notBefore(s.staleIf(t.Context(), true), oldest)
+			if r := s.readSerializable(ctx, statusOp, private.Ordinary); (r != nil) != want {
 				t.Errorf("a read from revision %d on returned %v", oldest, r)
 			}
 		}
-		if s.readSerializable(notBefore(t.Context(), revision), statusOp) != nil {
+		if s.readSerializable(notBefore(t.Context(), revision), statusOp, private.Ordinary) != nil {
 			t.Error("a linearizable read became serializable")
 		}
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/wait"
@@ -87,9 +88,9 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 		attempt, cancel := context.WithTimeout(ctx, connectInterval)
 		// Only an ordered request shows whether the grant has a client id to spare. It also lets any later read that has to
 		// be ordered use this id, instead of taking up another one.
-		r, err := s.exchange(attempt, statusOp, false)
+		r, err := s.exchange(attempt, statusOp, false, private.Ordinary)
 		if readOnly && request.Lacks(err, request.RightSubmit) {
-			r, err = s.exchange(attempt, statusOp, true)
+			r, err = s.exchange(attempt, statusOp, true, private.Ordinary)
 		}
 		cancel()
 		s.probed.Store(r)
@@ -107,19 +108,29 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 // do executes o, without ordering it if it changes nothing. The error is a gRPC status. If the application rejects the
 // operation, that is returned as an error too.
 func (s *store) do(ctx context.Context, o *op.Op) (*op.Result, error) {
-	ctx = s.prepare(ctx, o)
+	o.Extended = (o.Kind == op.KindRequest || o.Kind == op.KindPage || o.Kind == op.KindEvents) && s.extended.Load()
 	if e := o.Validate(); e != op.OK {
 		return nil, statusOf(e)
 	}
-	r, err := s.try(ctx, o)
+	r, err := s.try(ctx, o, hintFor(o))
 	if err != nil {
 		return nil, err
 	}
 	return r, statusOf(r.Error)
 }
 
-// try is like do, but leaves an error from the application in the result instead of returning it.
-func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
+// hintFor tells the client whether the result of o may be large.
+func hintFor(o *op.Op) private.Hint {
+	const fewPairs = 16 // This is the highest limit of a range for which a small result is expected.
+	if o.Kind == op.KindPage || o.Kind == op.KindEvents || o.Request.Limit > fewPairs {
+		return private.LargeResult
+	}
+	return private.Ordinary
+}
+
+// try is like do, but leaves an error from the application in the result instead of returning it. The hint matters only
+// if o is a read.
+func (s *store) try(ctx context.Context, o *op.Op, hint private.Hint) (*op.Result, error) {
 	encoded := o.Encode()
 	if len(encoded) > s.maxBytes {
 		return nil, rpctypes.ErrGRPCRequestTooLarge
@@ -133,7 +144,7 @@ func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
 		defer s.pending.release(pendingOverhead + len(encoded))
-		return s.send(ctx, o, encoded)
+		return s.send(ctx, o, encoded, hint)
 	case len(encoded) > smallWrite:
 		l = s.medium
 	default:
@@ -148,7 +159,7 @@ func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 		ctx = s.life // The bytes occupy the uplink even if the caller gives up.
 	}
 	began := time.Now()
-	r, err := s.send(ctx, o, encoded)
+	r, err := s.send(ctx, o, encoded, hint)
 	took := time.Since(began)
 	l.leave(size, load, took, err == nil, err != nil && took >= s.timeout)
 	if o.Kind == op.KindCompact {
@@ -162,17 +173,17 @@ func isRepeatable(o *op.Op) bool {
 }
 
 // send sends an operation until it has a result, or until another attempt would be unsafe or too late.
-func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (*op.Result, error) {
+func (s *store) send(ctx context.Context, o *op.Op, encoded []byte, hint private.Hint) (*op.Result, error) {
 	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > s.timeout {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, rpctypes.ErrGRPCTimeout)
 		defer cancel()
 	}
-	if r := s.readSerializable(ctx, encoded); r != nil {
+	if r := s.readSerializable(ctx, encoded, hint); r != nil {
 		return r, nil
 	}
 	for {
-		r, err := s.exchange(ctx, encoded, o.ReadOnly())
+		r, err := s.exchange(ctx, encoded, o.ReadOnly(), hint)
 		switch {
 		case err == nil && r.Error != op.ErrAgain:
 			return r, nil
@@ -185,16 +196,18 @@ func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (*op.Result,
 }
 
 // exchange sends an encoded operation to the cluster once, and decodes its result.
-func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*op.Result, error) {
+func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool, hint private.Hint) (*op.Result, error) {
 	session, err := s.session.get(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var r pbftclient.Result
+	var r private.Result
 	if readOnly {
-		r, err = session.Read(ctx, encoded)
+		r, err = private.Of(session).Read(ctx, encoded, hint)
 	} else {
-		r, err = session.Submit(ctx, encoded)
+		var ordered pbftclient.Result
+		ordered, err = session.Submit(ctx, encoded)
+		r = private.Result{Value: ordered.Value, Gone: ordered.Gone}
 	}
 	if err != nil {
 		if errors.Is(err, pbftclient.ErrExpired) || errors.Is(err, pbftclient.ErrNumberReused) {
@@ -225,7 +238,7 @@ func (s *store) status(ctx context.Context) (*op.Result, error) {
 // do not answer for that batch in time, for example because they have restarted since, it reads the latest state
 // instead. It then sets *batch to 0 for the caller's further reads, because on a slow link each abandoned attempt
 // would delay the next one.
-func (s *store) readAt(ctx context.Context, batch *uint64, o *op.Op) (*op.Result, error) {
+func (s *store) readAt(ctx context.Context, batch *uint64, o *op.Op, hint private.Hint) (*op.Result, error) {
 	if *batch > 0 {
 		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
 		defer cancel()
@@ -234,5 +247,5 @@ func (s *store) readAt(ctx context.Context, batch *uint64, o *op.Op) (*op.Result
 		}
 		*batch = 0
 	}
-	return s.readLatest(ctx, o)
+	return s.readLatest(ctx, o, hint)
 }

@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/wait"
 )
@@ -45,7 +46,7 @@ func (p *proxy) awaitSweep(ctx context.Context, revision int64) error {
 	q := op.Request{Kind: op.Range, Span: op.Span{Key: []byte{0}}, CountOnly: true}
 	page := &op.Op{Kind: op.KindPage, Request: q, At: op.Position{Revision: revision - 1, Index: math.MaxUint16}}
 	for wait.Sleep(ctx, retryPause) {
-		if r, err := p.store.try(ctx, page); err != nil || r.Error == op.ErrCompacted {
+		if r, err := p.store.try(ctx, page, private.Ordinary); err != nil || r.Error == op.ErrCompacted {
 			return err
 		}
 	}

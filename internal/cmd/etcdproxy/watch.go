@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/wait"
 )
@@ -168,7 +169,7 @@ func (s *watchStream) awaitRoom(ctx context.Context) bool {
 // status reads the state of the store. A watch outlasts an outage of the cluster, so status retries until ctx ends.
 func (s *watchStream) status(ctx context.Context) (*op.Result, error) {
 	for {
-		r, err := s.p.store.readLatest(ctx, &op.Op{Kind: op.KindStatus})
+		r, err := s.p.store.readLatest(ctx, &op.Op{Kind: op.KindStatus}, private.Ordinary)
 		if !isTemporary(err) || !wait.Sleep(ctx, retryPause) {
 			return r, err
 		}
