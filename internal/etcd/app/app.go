@@ -120,7 +120,6 @@ func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 		a.work += (r.Size() - before) / bytesPerUnit
 	}
 	a.sweep(st)
-	a.leases.continueDetaching(detachedPerBatch)
 	a.saveMeta(st)
 	a.schedule(st)
 	a.past.add(b.N, a.snapshot(st))

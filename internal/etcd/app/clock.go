@@ -43,13 +43,10 @@ func (a *App) schedule(st statemachine.State) {
 		return
 	}
 	wait := int64(tickUS)
-	fits := func(l *lease) bool {
-		size, _ := a.revocationSize(l, st)
-		return !a.snapshot(st).exhausted(size)
-	}
-	// Refreshing can only make a lease smaller, and may take a while just after a large deletion.
-	if next != nil && (fits(next) || fits(a.leases.refresh(next))) {
-		wait = min(wait, max(next.deadlineUS-a.meta.clockUS, 0))
+	if next != nil {
+		if size, _ := a.revocationSize(next, st); !a.snapshot(st).exhausted(size) {
+			wait = min(wait, max(next.deadlineUS-a.meta.clockUS, 0))
+		}
 	}
 	if a.canSweep(st) {
 		wait = 0

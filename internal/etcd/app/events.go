@@ -76,7 +76,7 @@ func (r *reader) countAhead(spans []op.Span, at op.Position, cost int) []int64 {
 		run := r.app.runs[at]
 		for i, s := range spans {
 			if run != nil {
-				counts[i] += int64(run.count(s))
+				counts[i] += int64(countWithin(run, s))
 			} else if s.Contains(rec.Key) {
 				counts[i]++
 			}
@@ -92,11 +92,11 @@ func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, matchCost fun
 	}
 	r.spend(8 * matchCost(runBytes))
 	keys := r.app.runs[at]
-	if r.left.bytes <= 0 || !slices.ContainsFunc(o.Spans, func(s op.Span) bool { return keys.count(s) > 0 }) {
+	if r.left.bytes <= 0 || !slices.ContainsFunc(o.Spans, func(s op.Span) bool { return countWithin(keys, s) > 0 }) {
 		return r.left.bytes > 0
 	}
 	page := &r.app.page
-	for _, key := range keys.all() {
+	for _, key := range keys {
 		page.key, r.returned = append(page.key[:0], key...), false
 		r.takeEvent(o, &record{Pair: op.Pair{Key: page.key, Mod: at.Revision}}, at)
 		r.spend(visitCost + len(key)/bytesPerUnit + matchCost(len(key)))

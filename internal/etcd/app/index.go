@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// fanout is the maximum number of items or children in a node. The time for a large deletion, and for a garbage
-// collection, grows with the number of leaves, while the time for an insertion grows with their size.
+// fanout is the maximum number of items or children in a node. The time for a garbage collection grows with the
+// number of leaves, while the time for an insertion grows with their size.
 var fanout = 128
 
 // An index is a B+tree of the keys that have records. The zero value is empty.
@@ -19,7 +19,7 @@ type index struct{ root node }
 
 // A node is a leaf with items, or an inner node with children. Nodes are split when they are full, and are removed when
 // they are empty. They are never merged, so the tree may keep memory that it needed when it was larger.
-// Leases point to leaves, so the root, which moves, never has items.
+// A leaf cannot be copied, because of its strings.Builder, so the root, which moves, never has items.
 type node struct {
 	slots    []slot
 	children []child
@@ -28,17 +28,6 @@ type node struct {
 
 	packed    strings.Builder // packed holds the keys, in no particular order; see leaf.go.
 	overflows []overflow      // overflows is either nil or parallel to slots.
-
-	holdings []holding
-	// detached holds former holdings, all in the space detachedFrom, that their leases still count; see detach.go.
-	detached     []holding
-	detachedFrom int
-	// pending holds the deletions, oldest first, that are reflected in the holdings and the summary, but not yet in the
-	// items. Call settle before reading the versions of the items, or moving them.
-	pending []*runKeyList
-	// deletedIn is the serial number of the last operation that planned to delete all the keys at once, and touchedIn is
-	// that of the last one that set the deletedIn of an item.
-	deletedIn, touchedIn uint64
 }
 
 type child struct {
@@ -48,31 +37,21 @@ type child struct {
 	summary
 }
 
-// A tally holds the number of some existing keys, their total charge and their total length.
-type tally struct{ live, charge, keyBytes int }
-
-func (t *tally) add(u tally) {
-	*t = tally{t.live + u.live, t.charge + u.charge, t.keyBytes + u.keyBytes}
-}
-
-func (t *tally) subtract(u tally) { t.add(tally{-u.live, -u.charge, -u.keyBytes}) }
-
 // A summary describes the last versions of the keys in a subtree.
 type summary struct {
-	tally
+	live int // live is the number of keys that exist.
 	// No existing key has a later version than put. No key that is still deleted has a later version than deleted.
 	put, deleted stamp
 }
 
 // include adds existing keys to s.
-func (s *summary) include(keys tally, put stamp) {
-	s.add(keys)
+func (s *summary) include(keys int, put stamp) {
+	s.live += keys
 	s.put = max(s.put, put)
 }
 
 // search returns the index of the first item whose key is not below key, and reports whether they are equal.
 func (n *node) search(key []byte) (int, bool) {
-	n.settle()
 	low, high := 0, len(n.slots)
 	for low < high {
 		if middle := (low + high) / 2; n.key(middle) < string(key) {
@@ -99,19 +78,19 @@ func (n *node) route(key []byte) int {
 
 func (n *node) size() int { return len(n.slots) + len(n.children) }
 
-// summarize computes the summary of n, which must be settled.
 func (n *node) summarize() (s summary) {
 	for i := range n.slots {
 		if it := n.item(i); it.last.exists() {
-			s.include(it.tally(), it.last)
+			s.include(1, it.last)
 		} else {
 			s.deleted = max(s.deleted, it.last)
 		}
 	}
 	for i := range n.children {
 		c := &n.children[i]
-		if s.deleted = max(s.deleted, c.deleted); c.live > 0 {
-			s.include(c.tally, c.put)
+		s.deleted = max(s.deleted, c.deleted)
+		if c.live > 0 {
+			s.include(c.live, c.put)
 		}
 	}
 	return s
@@ -142,8 +121,8 @@ func (x *index) add(key []byte, s stamp, update func(item)) {
 	}
 }
 
-// add returns the previous version of key, and the growth of its charge.
-func (n *node) add(key []byte, s stamp, update func(item)) (previous stamp, growth int) {
+// add returns the previous version of key.
+func (n *node) add(key []byte, s stamp, update func(item)) (previous stamp) {
 	if len(n.children) == 0 {
 		i, found := n.search(key)
 		if !found {
@@ -154,24 +133,23 @@ func (n *node) add(key []byte, s stamp, update func(item)) (previous stamp, grow
 			n.overflow(i).older = it.versions()
 		}
 		previous, it.last, it.ended = it.last, s, 0
-		before := it.size
 		update(it)
-		return previous, it.size - before
+		return previous
 	}
 	i := n.route(key)
 	c := &n.children[i]
-	previous, growth = c.add(key, s, update)
+	previous = c.add(key, s, update)
 	switch {
 	case c.size() == fanout:
 		n.split(i)
 	case s.exists() && previous.exists():
-		c.include(tally{charge: growth}, s)
+		c.include(0, s)
 	case s.exists():
-		c.include(tally{live: 1, charge: growth, keyBytes: len(key)}, s)
+		c.include(1, s)
 	default:
 		c.summary = c.summarize()
 	}
-	return previous, growth
+	return previous
 }
 
 // split replaces child i with two of half the size.
@@ -181,12 +159,6 @@ func (n *node) split(i int) {
 	if len(left.slots) > 0 {
 		left.moveItems(half, right.node)
 		right.first = strings.Clone(right.key(0)) // The separator outlives the buffer.
-		for i := range right.slots {
-			if it := right.item(i); it.lease != 0 {
-				right.addHolding(holding{it.lease, left.reduceHolding(it.lease, it.tally()), it.tally()})
-			}
-		}
-		left.holdings = slices.Clone(left.holdings)
 	} else {
 		left.children, right.children = slices.Clone(left.children[:half]), slices.Clone(left.children[half:])
 		right.first = right.children[0].first
@@ -214,8 +186,6 @@ func (n *node) remove(key []byte) {
 	c := &n.children[i]
 	c.remove(key)
 	if c.size() == 0 {
-		c.finishDetaching()
-		*c.node = node{} // A lease may still point to the node, and must not keep its arrays alive.
 		n.children = slices.Delete(n.children, i, i+1)
 	}
 }

@@ -51,14 +51,13 @@ type slot struct {
 	// If last is a deletion by a run, ended is the version that it deleted. Otherwise ended is 0. It is kept apart from
 	// the older versions so that a large deletion need not grow a slice for each key.
 	ended stamp
-	// size is the charge of the last version, and lease is the id of its lease. Both are 0 for a deletion. They let a
-	// range be deleted without reading its records.
-	size  int
-	lease int64
+	// size is the charge of the last version, and lease is the id of its lease. Both are 0 for a deletion. place is the
+	// key's place in that lease's list. They let a range be deleted without reading its records.
+	size, place int32
+	lease       int64
 	// create and version belong to the last version. They let a range be compared or sorted without reading its records.
 	create, version int64
-	// deletedIn is the serial number of the last operation that planned to delete the key by itself, rather than with
-	// its whole leaf.
+	// deletedIn is the serial number of the last operation that planned to delete the key.
 	deletedIn uint64
 }
 
@@ -71,9 +70,6 @@ func (it item) older() []stamp {
 	}
 	return it.leaf.overflows[it.i].older
 }
-
-// tally describes the last version of it, which must exist.
-func (it item) tally() tally { return tally{live: 1, charge: it.size, keyBytes: len(it.key())} }
 
 // around returns the versions on either side of s. before is the last version below s, or 0 if there is none. next is
 // the first version at or above s, or the constant never.

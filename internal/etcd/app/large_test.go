@@ -230,37 +230,6 @@ func TestTheEventsOfALargeDeletionLeaveLittleGarbage(t *testing.T) {
 	}
 }
 
-// Replicas that have restarted have indexes of different shapes, and must still write the same records.
-func TestRunsArePlannedAsIfKeyByKey(t *testing.T) {
-	const keys = 5000
-	l, random := newLab(t).upgrade().as("north"), rand.New(rand.NewPCG(1, 2))
-	l.do(grant(1, 3600))
-	l.do(grant(2, 3600))
-	l.fill("n/", keys, 1)
-	for range 100 {
-		name := func() string { return fmt.Sprintf("n/%07d", random.IntN(keys)) }
-		l.do(request(put(name()+"x"[random.IntN(2):], make([]byte, random.IntN(80<<10)), random.Int64N(3))))
-		l.do(request(del(op.Span{Key: []byte(name()), End: []byte("n/0000200")})))
-		l.do(request(del(key(name()))))
-		a, live := l.app, 0
-		var all, leased []change
-		a.index.walk(everything, never, func(it item) bool {
-			if all, live = appendToRun(all, 0, it, 0, -1), live+1; it.lease == 1 {
-				leased = appendToRun(leased, 0, it, 1, -1)
-			}
-			return true
-		})
-		a.work, a.op, a.serial = 0, *request(del(everything)), a.serial+1
-		if got := a.planRevocation(a.leases.get(1), true); !reflect.DeepEqual(got, leased) || a.work != live {
-			t.Fatalf("the revocation has the runs %v and the work %d, want %v and %d", got, a.work, leased, live)
-		}
-		p := plan{reader: &reader{app: a}}
-		if n := p.delete(everything); !reflect.DeepEqual(p.changes, all) || int(n) != live || p.work != getCost+live {
-			t.Fatalf("deleting %d of %d keys has the work %d and the runs %v, want %v", n, live, p.work, p.changes, all)
-		}
-	}
-}
-
 func TestDeletingARangeDetachesItsKeysFromEachOfTheirLeases(t *testing.T) {
 	l := newLab(t).upgrade().divide(1 << 20).as("north")
 	l.do(grant(1, 3600))
@@ -278,26 +247,6 @@ func TestDeletingARangeDetachesItsKeysFromEachOfTheirLeases(t *testing.T) {
 		if !slices.Equal(got, []string{want}) || held.keys != 1 || held.keyBytes != len(want) {
 			t.Errorf("lease %d counts %d keys of %d bytes and lists %q, want only %q", id, held.keys, held.keyBytes, got, want)
 		}
-	}
-}
-
-// The first page follows the deletion at once, when other clients are already waiting, and new memory is slow to touch.
-func TestTheFirstPageOfALargeDeletionNeedsLittleNewMemory(t *testing.T) {
-	const keys = 8 * op.RunKeys
-	l := newLab(t).upgrade().as("north")
-	l.fill("n/", keys, 0)
-	l.do(request(del(prefix("n/"))))
-	o := events(l.app.meta.revision)
-	o.Extended, o.PrevKV = true, false
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	l.app.Read(o.Encode(), l.store, nil)
-	runtime.ReadMemStats(&after)
-	if got := len(l.read(o).Events); got != keys {
-		t.Fatalf("the page has %d events, want %d", got, keys)
-	}
-	if got := (after.TotalAlloc - before.TotalAlloc) / keys; got > 200 {
-		t.Errorf("the page allocated %d bytes per event, want at most 200", got)
 	}
 }
 

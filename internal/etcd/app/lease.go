@@ -2,8 +2,6 @@ package app
 
 import (
 	"errors"
-	"math/bits"
-	"slices"
 
 	"github.com/RaduBerinde/btreemap"
 
@@ -92,35 +90,14 @@ func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
 		}
 		return changes
 	}
-	w := walker{since: never}
-	w.whole = func(c *child) bool {
-		keys := c.selected(l.id)
-		return keys.live == 0 || extendRun(changes, keys, w.space)
-	}
-	w.visit = func(it item) bool {
-		if a.work += visitCost; it.lease == l.id {
-			changes = appendToRun(changes, 0, it, l.id, w.space)
+	a.index.walk(op.Span{End: []byte{0}}, never, func(it item) bool {
+		a.work += visitCost
+		if it.lease == l.id {
+			changes = a.appendToRun(changes, 0, it, l.id)
 		}
 		return len(changes) < op.MaxExtendedEntries
-	}
-	a.walkSpaces(&w, op.Span{End: []byte{0}})
-	a.work += w.skipped * visitCost
+	})
 	return changes
-}
-
-func (a *App) sortedKeys(l *lease) []string {
-	a.work += l.keys*bits.Len(uint(l.keys))/2 + l.keyBytes/bytesPerUnit
-	keys := make([]string, 0, l.keys)
-	l.prune()
-	for _, leaf := range l.leaves {
-		for i := range leaf.slots { // The leaf need not be settled, because its pending runs add up to whole holdings.
-			if it := leaf.item(i); it.lease == l.id {
-				keys = append(keys, it.key())
-			}
-		}
-	}
-	slices.Sort(keys)
-	return keys
 }
 
 // expire revokes the leases that have expired, in the order of their deadlines. It stops once it has used half of the
@@ -128,7 +105,7 @@ func (a *App) sortedKeys(l *lease) []string {
 func (a *App) expire(st statemachine.State) {
 	for a.work < batchWork/2 {
 		l := a.leases.next()
-		if l == nil || l.deadlineUS > a.meta.clockUS || a.revoke(a.leases.refresh(l), st) != op.OK {
+		if l == nil || l.deadlineUS > a.meta.clockUS || a.revoke(l, st) != op.OK {
 			return
 		}
 	}

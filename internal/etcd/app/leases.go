@@ -19,14 +19,7 @@ type lease struct {
 	// checkedIn is the serial number of the last operation whose caller was found to be a writer of all the keys.
 	checkedIn uint64
 
-	// refreshed is the value of leases.detachments at the last call of refresh.
-	refreshed uint64
-	// leaves includes every leaf of the index that has a holding of the lease. Call prune to remove the other elements.
-	leaves []*node
-	// keys is the number of keys that are attached to the lease, and keyBytes is their total length.
-	keys, keyBytes int
-	// spaces lists the spaces in which the lease has keys, in ascending order.
-	spaces []spaceCount
+	leaseKeys
 }
 
 // An expiry orders leases by their deadlines, and then by their ids.
@@ -39,10 +32,6 @@ type leases struct {
 	byID     *btreemap.BTreeMap[uint64, *lease]
 	byExpiry *btreemap.BTreeMap[expiry, *lease]
 	owned    map[string]int // the number of leases of each owner
-
-	// detaching includes every leaf that has detached holdings, and detachments counts the leaves ever added to it.
-	detaching   []*node
-	detachments uint64
 }
 
 func newLeases() leases {
@@ -62,10 +51,10 @@ func (ls *leases) get(id int64) *lease {
 		return nil
 	}
 	_, l, _ := ls.byID.Get(uint64(id))
-	return ls.refresh(l)
+	return l
 }
 
-// next returns the lease that expires first, or nil. Its totals may be too high until it is refreshed.
+// next returns the lease that expires first, or nil.
 func (ls *leases) next() *lease {
 	_, l, _ := ls.byExpiry.Min()
 	return l
@@ -78,7 +67,8 @@ func (ls *leases) add(l *lease) {
 }
 
 func (ls *leases) remove(l *lease) {
-	if ls.owned[l.owner]--; ls.owned[l.owner] == 0 {
+	ls.owned[l.owner]--
+	if ls.owned[l.owner] == 0 {
 		delete(ls.owned, l.owner)
 	}
 	ls.byID.Delete(uint64(l.id))

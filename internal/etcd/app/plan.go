@@ -21,9 +21,6 @@ type change struct {
 	oldSize, space int
 	// keyBytes is the total length of the keys in a run, whose oldSize is a total too.
 	keyBytes int
-	// continues is set for a run that follows one with the same space and lease, with no selected key in between. Indexing
-	// such runs together must give the same result as indexing them one by one, as Restored does.
-	continues bool
 }
 
 // size returns what a put or a single deletion counts towards the quota.
@@ -125,11 +122,13 @@ func (p *plan) holds(c *op.Compare) bool {
 		pair, cost := p.inspect(it, version, p.app.op.Extended && c.Target != op.TargetValue && c.Target != op.TargetLease)
 		size := min(len(pair.Value), len(c.Value))
 		holds, examined, p.compared, p.work = satisfies(&pair, c), examined+1, p.compared+1, p.work+cost
+		p.touch(size)
 		// The first key is free, so that comparisons that have failed cannot keep later ones from making progress.
-		if p.touch(size); p.app.op.Extended && examined > 1 {
+		if p.app.op.Extended && examined > 1 {
 			p.rangeWork += cost + size/bytesPerUnit
 		}
-		if p.unfinished = holds && examined > 1 && p.rangeWork > compareWork; !holds || p.unfinished {
+		p.unfinished = holds && examined > 1 && p.rangeWork > compareWork
+		if !holds || p.unfinished {
 			c.Checked.Below = []byte(it.key())
 		}
 		return c.Checked.Below == nil && p.checkLimits() == op.OK
@@ -190,7 +189,7 @@ func (p *plan) put(q *op.Request) op.Error {
 	c.Pair = op.Pair{Key: q.Key, Value: q.Value, Create: p.at.revision + 1, Version: 1, Lease: q.Lease}
 	p.work += getCost
 	p.touch(len(q.Key) + len(q.Value))
-	if it := p.app.index.find(q.Key); it.slot != nil && it.last.exists() && !p.deletes(it) {
+	if it := p.app.index.find(q.Key); it.slot != nil && it.last.exists() && it.deletedIn != p.app.serial {
 		old := p.app.pair(p.st, it.last)
 		c.Create, c.Version, c.oldLease, c.oldSize = old.Create, old.Version+1, old.Lease, charge(&old)
 		if q.IgnoreLease {
@@ -208,60 +207,46 @@ func (p *plan) put(q *op.Request) op.Error {
 	return p.checkLimits()
 }
 
-// deletes reports whether the plan deletes an item.
-func (p *plan) deletes(it item) bool {
-	return it.deletedIn == p.app.serial || it.leaf.deletedIn == p.app.serial
-}
-
 // delete plans a deletion, and returns the number of its keys. The result is meaningless if it exceeds a limit.
 func (p *plan) delete(span op.Span) (keys int64) {
 	a, first := p.app, len(p.changes)
 	inRuns := a.generation > 0 && !span.Single()
 	p.work += getCost
-	w := walker{since: never}
-	w.visit = func(it item) bool {
-		again := p.deletes(it)
+	visit := func(it item) bool {
+		again := it.deletedIn == a.serial
 		if !again {
-			it.deletedIn, it.leaf.touchedIn, keys = a.serial, a.serial, keys+1
+			it.deletedIn = a.serial
+			keys++
 		}
 		if inRuns {
-			if p.work += visitCost; again {
+			p.work += visitCost
+			if again {
 				p.overlap++
 			} else {
-				p.changes = appendToRun(p.changes, first, it, 0, w.space)
+				p.changes = a.appendToRun(p.changes, first, it, 0)
 			}
 			return true
 		}
 		p.work += getCost
-		if p.touch(len(it.key())); again {
+		p.touch(len(it.key()))
+		if again {
 			p.compared++ // This limits the work of deletions that overlap.
 		} else {
-			p.changes = append(p.changes, a.deletion(it.key(), it.size))
+			p.changes = append(p.changes, a.deletion(it.key(), int(it.size)))
 		}
 		return p.checkLimits() == op.OK
 	}
-	// Keys that are deleted again are still visited. Otherwise a request could use up a whole batch's work in too little
-	// time for the primary to pause its owner.
-	w.whole = func(c *child) bool {
-		fresh := c.deletedIn != a.serial && c.touchedIn != a.serial
-		if !inRuns || !fresh || !extendRun(p.changes[first:], c.tally, w.space) {
-			return false
-		}
-		c.deletedIn, keys = a.serial, keys+int64(c.live)
-		return true
-	}
-	p.walkWithPuts(&w, span)
-	p.work += w.skipped * visitCost
+	p.walkWithPuts(span, visit)
 	return keys
 }
 
 // walkWithPuts walks over the span of a deletion as if the planned puts had been made.
-func (p *plan) walkWithPuts(w *walker, span op.Span) {
+func (p *plan) walkWithPuts(span op.Span, visit func(item) bool) {
 	a := p.app
 	for ; a.op.Extended && p.indexed < len(p.changes); p.indexed++ {
 		if c := &p.changes[p.indexed]; c.kind == putRecord {
 			at := op.Position{Revision: p.at.revision + 1, Index: uint16(p.indexed)}
-			p.puts.add(c.Key, stampAt(at), func(it item) { it.size = c.size() })
+			p.puts.add(c.Key, stampAt(at), func(it item) { it.size = int32(c.size()) })
 			p.work += getCost
 		}
 	}
@@ -270,19 +255,18 @@ func (p *plan) walkWithPuts(w *walker, span op.Span) {
 	puts.visit = func(put item) bool {
 		key := []byte(put.key())
 		if !bytes.Equal(rest.Key, key) {
-			a.walkSpaces(w, op.Span{Key: rest.Key, End: key})
+			a.index.walk(op.Span{Key: rest.Key, End: key}, never, visit)
 		}
 		if replaced := a.index.find(key); replaced.slot != nil {
-			replaced.deletedIn, replaced.leaf.touchedIn = a.serial, a.serial
+			replaced.deletedIn = a.serial
 		}
-		w.space = a.spaces.Find(key)
-		more := w.visit(put)
+		more := visit(put)
 		rest.Key, put.last = key, newStamp(put.last.position(), true)
 		p.work += 2 * getCost
 		return more
 	}
 	puts.walk(&p.puts, span)
-	a.walkSpaces(w, rest)
+	a.index.walk(rest, never, visit)
 }
 
 func (a *App) deletion(key string, oldSize int) change {

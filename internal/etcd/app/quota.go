@@ -95,7 +95,7 @@ func (a *App) measure(st statemachine.View, prefix string) (u usage) {
 			}
 		}
 		if it.last.exists() {
-			u.live, u.deletions = u.live+it.size, u.deletions+deletionSize(1, len(it.key()))
+			u.live, u.deletions = u.live+int(it.size), u.deletions+deletionSize(1, len(it.key()))
 		}
 		return true
 	})

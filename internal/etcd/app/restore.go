@@ -42,7 +42,7 @@ func (a *App) restoreEntry(st statemachine.View, key, value []byte) bool {
 	case len(key) == len(recordKey{}) && key[0] == recordPrefix:
 		at := (*recordKey)(key).position()
 		r, ok := parseRecord(value, at.Revision)
-		return ok && (r.kind == gapRecord || a.indexFirst([]change{{record: r, space: -1}}, at, st))
+		return ok && (r.kind == gapRecord || a.indexChange(&change{record: r, space: -1}, at, st))
 	case len(key) > 0 && key[0] == leasePrefix:
 		l, ok := parseLease(key, value)
 		if ok {

@@ -100,7 +100,7 @@ func (a *App) sweepRecord(st statemachine.State) (work int) {
 		a.buf = append(a.buf[:0], r.Key...) // Deleting a record invalidates r.
 		return a.sweepKey(st, at, r.kind)
 	}
-	for _, key := range a.runs[at].all() {
+	for _, key := range a.runs[at] {
 		a.buf = append(a.buf[:0], key...)
 		work += a.sweepKey(st, at, r.kind)
 	}

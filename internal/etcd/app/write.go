@@ -64,9 +64,7 @@ func (a *App) commit(changes []change, st statemachine.State) op.Error {
 	for i := range changes {
 		c := &changes[i]
 		at.Index = uint16(i)
-		if !c.continues {
-			a.indexFirst(changes[i:], at, st)
-		}
+		a.indexChange(c, at, st)
 		if c.space >= 0 {
 			a.usage[c.space].add(c)
 		}
@@ -76,25 +74,18 @@ func (a *App) commit(changes []change, st statemachine.State) op.Error {
 	return op.OK
 }
 
-// indexFirst adds the first change, along with any runs that continue it, to the index and the leases. It sets the
-// oldSize of a put or a single deletion, and reports whether these changes are valid.
-func (a *App) indexFirst(changes []change, at op.Position, st statemachine.View) bool {
-	c := &changes[0]
+// indexChange adds a change to the index and the leases, and reports whether it is valid. It sets the oldSize of a put
+// or a single deletion.
+func (a *App) indexChange(c *change, at op.Position, st statemachine.View) bool {
 	if c.kind == runRecord {
-		n := 1
-		for n < len(changes) && changes[n].continues {
-			n++
-		}
-		return a.indexRuns(changes[:n], at, st)
+		return a.indexRun(c, at, st)
 	}
 	a.index.add(c.Key, newStamp(at, c.kind == deleteRecord), func(it item) {
-		oldLease, old := it.lease, it.tally()
-		if c.oldSize, it.size, it.lease = it.size, 0, c.Lease; c.kind == putRecord {
-			it.size, it.create, it.version = charge(&c.Pair), c.Create, c.Version
+		c.oldSize, it.size = int(it.size), 0
+		if c.kind == putRecord {
+			it.size, it.create, it.version = int32(charge(&c.Pair)), c.Create, c.Version
 		}
-		// Attaching first keeps the holding in place if the lease stays the same.
-		it.leaf.attach(holding{c.Lease, a.leases.get(c.Lease), it.tally()}, c.space)
-		it.leaf.detach(oldLease, old, c.space)
+		a.setLease(it, c.Lease, c.space)
 	})
 	return true
 }

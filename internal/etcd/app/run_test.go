@@ -10,54 +10,6 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-func TestALargeDeletionAndOtherWatchesLeaveMostItemsUntouched(t *testing.T) {
-	const keys = 20_000
-	override(t, &runKeys, 1001) // Most runs then end inside a leaf.
-	all, revoke := del(prefix("n/")), func(id int64) *op.Op { return &op.Op{Kind: op.KindRevoke, Lease: id} }
-	for name, c := range map[string]struct {
-		leases []int64 // The keys take turns among these.
-		remove []*op.Op
-	}{
-		"range":              {[]int64{0}, []*op.Op{request(all)}},
-		"leased range":       {[]int64{0, 1, 2}, []*op.Op{request(all)}},
-		"transaction":        {[]int64{1}, []*op.Op{request(txn(del(key("n/0000500")), all, all))}},
-		"revocation":         {[]int64{1}, []*op.Op{revoke(1)}},
-		"alternating leases": {[]int64{1, 2}, []*op.Op{revoke(1), revoke(2)}},
-	} {
-		l := newLab(t).upgrade().divide(8 << 20).as("north")
-		l.do(grant(1, 3600))
-		l.do(grant(2, 3600))
-		for i := range keys {
-			l.do(request(put(fmt.Sprintf("n/%07d", i), nil, c.leases[i%len(c.leases)])))
-		}
-		for _, o := range c.remove {
-			l.do(o)
-		}
-		o := events(l.app.meta.revision)
-		o.Spans = []op.Span{key("a"), prefix("z")}
-		if got := l.read(o).Events; len(got) > 0 || l.count("") > 0 {
-			t.Fatalf("other keys have the events %v, and %d keys are left", got, l.count(""))
-		}
-		if n := l.updatedByRuns(0); n > keys/10 {
-			t.Errorf("%s: %d of %d items were updated, want at most a tenth", name, n, keys)
-		}
-		// Planning a deletion settles some of the leaves that an earlier one has marked.
-		if n := l.updatedByRuns(l.app.meta.revision); n > 2*fanout {
-			t.Errorf("%s: the last deletion updated %d items, want only its first and last leaves", name, n)
-		}
-		marked := 0
-		l.app.index.walk(everything, 0, func(it item) bool {
-			if it.deletedIn != 0 {
-				marked++
-			}
-			return true
-		})
-		if marked > keys/10 {
-			t.Errorf("%s: planning marked %d of %d items, want at most a tenth", name, marked, keys)
-		}
-	}
-}
-
 func TestLookingAheadCountsTheRestOfARevisionWithinTheLimitOnWork(t *testing.T) {
 	override(t, &runKeys, 10)
 	l, o := newLab(t), events(1)
@@ -75,19 +27,6 @@ func TestLookingAheadCountsTheRestOfARevisionWithinTheLimitOnWork(t *testing.T) 
 	if got := l.read(o).Ahead[0]; got == 0 || got >= 4990 {
 		t.Errorf("with %d spans, the read counted %d of 4990 events, want it to stop early", op.MaxSpans, got)
 	}
-}
-
-// updatedByRuns returns the number of items that the runs from the given revision on have updated so far.
-func (l *lab) updatedByRuns(revision int64) (items int) {
-	for at, run := range l.app.runs {
-		if at.Revision >= revision {
-			items += len(run.keys)
-			for _, p := range run.parts {
-				items += len(p.keys)
-			}
-		}
-	}
-	return items
 }
 
 // A deletionModel applies random operations both to a lab and to a map.
@@ -177,7 +116,6 @@ func (m *deletionModel) checkEvents(since int64, span op.Span) {
 	}
 }
 
-// The leaves of a run are updated by whatever comes first: a put, a read, a watch or the sweep.
 func TestLargeDeletionsAgreeWithAMap(t *testing.T) {
 	override(t, &fanout, 64)
 	for _, keys := range []int64{7, 150} { // A leaf may hold several runs, and a run may cover several leaves.
@@ -190,8 +128,6 @@ func TestLargeDeletionsAgreeWithAMap(t *testing.T) {
 
 func compareDeletionsWithAMap(t *testing.T) {
 	override(t, &largeLease, 1000)
-	override(t, &fewHoldings, 1)
-	override(t, &detachedPerBatch, 0)
 	m := deletionModel{newLab(t).upgrade().as("north"), rand.New(rand.NewPCG(3, 4)), map[string]int64{}, nil}
 	m.do(grant(1, 3600))
 	m.do(grant(2, 3600))
@@ -256,20 +192,37 @@ func TestTheFanoutDoesNotChangeResults(t *testing.T) {
 	}
 }
 
-// Skipping unchanged keys is not charged, so it must not keep visiting the leaves whose newest keys have been revoked.
-func TestAComparisonForgetsTheRevisionsOfRevokedKeys(t *testing.T) {
-	override(t, &largeLease, 30)
-	l := newLab(t).upgrade()
-	l.do(grant(1, 3600))
-	l.fill("k", 1000, 0)
-	next := l.app.meta.revision + 1
-	for i := 0; i < 1000; i += 20 {
-		l.do(request(put(fmt.Sprintf("k%07d", i), nil, 1)))
+// The deletion uses up the batch's budget, and then holds the executor for longer than the leases' TTL.
+func TestAHugeDeletionCostsNobodyALease(t *testing.T) {
+	const keys = 2500
+	l := newLab(t).upgrade().as("north")
+	l.fill("k", keys, 0)
+	l.apply(1, grant(1, op.MinTTL), grant(2, op.MinTTL))
+	renew := func(id int64) *op.Op { return &op.Op{Kind: op.KindKeepAlive, Lease: id} }
+	deletion := extended(txn(slices.Repeat([]op.Request{del(prefix("k"))}, batchWork/keys+1)...))
+	r := l.apply(secondUS/2, deletion, extended(del(prefix("other"))), renew(1))
+	if r[0].Error != op.OK || r[1].Error != op.ErrAgain {
+		t.Fatalf("the deletion ended with %q and the next with %q, want a full batch", r[0].Error, r[1].Error)
 	}
-	l.do(&op.Op{Kind: op.KindRevoke, Lease: 1})
-	older := op.Compare{Span: everything, Target: op.TargetMod, Relation: op.Less, Number: next}
-	holds := l.do(extended(op.Request{Kind: op.Txn, Compares: []op.Compare{older}})).Response.Succeeded
-	if newest := l.app.index.root.summarize().put.position().Revision; !holds || newest >= next {
-		t.Errorf("the comparison returned %t, and the index still reports a put at revision %d", holds, newest)
+	if r[2].TTL != op.MinTTL {
+		t.Errorf("a keep-alive in the deletion's batch returned %+v", r[2])
+	}
+	if r := l.as("south").apply(10*secondUS, renew(2))[0]; r.TTL != op.MinTTL {
+		t.Errorf("a keep-alive that had to wait for the deletion returned %+v", r)
+	}
+}
+
+// Listing the keys of a lease is charged by their number, so it must not keep passing over those that have gone.
+func TestALeaseThatHasLostMostOfItsKeysShrinks(t *testing.T) {
+	l, list := newLab(t).upgrade(), &op.Op{Kind: op.KindTimeToLive, Lease: 1, WithKeys: true}
+	l.do(grant(1, 3600))
+	l.fill("k", 1002, 1)
+	l.do(request(del(prefix("k0000"))))
+	if keys, places := l.do(list).Keys, len(l.app.leases.get(1).list); len(keys) != 2 || places != 2 {
+		t.Errorf("the lease has the keys %q in %d places, want two of each", keys, places)
+	}
+	l.do(request(txn(del(key("k0001000")), put("new", nil, 1))))
+	if got := fmt.Sprintf("%s", l.do(list).Keys); got != "[k0001001 new]" {
+		t.Errorf("the lease has the keys %s", got)
 	}
 }
