@@ -30,6 +30,9 @@ func Cheap(app statemachine.StateMachine) func(operation []byte) bool {
 
 // Overtakes returns a function that recognises etcd's keep-alives and simple writes, or nil for all other applications.
 // The calls that a proxy has in progress are independent, so they may be ordered in any way.
+//
+// Simple writes are included for the sake of leases: a proxy signs concurrent calls as one group, which passes only as
+// a whole, so a keep-alive would otherwise wait whenever it was sent together with a put.
 func Overtakes(app statemachine.StateMachine) func(operation []byte) bool {
 	if _, ok := app.(*etcd.App); !ok {
 		return nil

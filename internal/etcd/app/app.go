@@ -37,13 +37,6 @@ const (
 	// has reached maxBatchWork. If there are spaces, only their writers may.
 	nameWork     = batchWork / 64
 	maxBatchWork = 8 * batchWork
-
-	// Beyond those limits, a batch admits up to batchSimpleWrites extended simple writes from the same names, at most
-	// nameSimpleWrites per name. Each is limited to simpleWriteBytes. The programs behind a proxy share a name, so a put
-	// that follows another program's large deletion would otherwise wait for that batch, and then be ordered again.
-	nameSimpleWrites  = 128
-	batchSimpleWrites = 1024
-	simpleWriteBytes  = 1 << 10
 )
 
 // An App is the etcd application of one replica. It is not safe for concurrent use.
@@ -61,8 +54,7 @@ type App struct {
 	keepAlives int
 	workOf     map[string]int // the work of each name, except for the current run of one client's operations
 	turnBegan  int            // the value of work when that run began
-	simple     int            // the number of simple writes that were admitted beyond the limits on work
-	simpleOf   map[string]int // the number of those writes for each name
+	simple     simpleWrites
 
 	// These fields describe the operation that is being executed.
 	serial uint64  // distinguishes it from the other operations of this instance
@@ -87,17 +79,14 @@ func New() statemachine.StateMachine {
 }
 
 func emptyApp() App {
-	return App{
-		meta: initialMeta, leases: newLeases(), runs: make(runs),
-		workOf: make(map[string]int), simpleOf: make(map[string]int),
-	}
+	return App{meta: initialMeta, leases: newLeases(), runs: make(runs), workOf: make(map[string]int)}
 }
 
 // Apply implements statemachine.StateMachine. It revokes the leases that have expired, executes the operations, and
 // then continues the sweep.
 func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	defer a.release()
-	a.work, a.written, a.keepAlives, a.simple = 0, 0, 0, 0
+	a.work, a.written, a.keepAlives, a.simple = 0, 0, 0, simpleWrites{}
 	if a.meta.timeUS == 0 {
 		a.saveMeta(st) // Reserve the space for this entry before the operations can use it up.
 	}
@@ -105,7 +94,6 @@ func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	a.meta.advanceClock(b.TimeUS)
 	a.expire(st)
 	clear(a.workOf)
-	clear(a.simpleOf)
 	a.turnBegan = a.work
 	for i := range b.Ops {
 		if a.generation > 0 && (i == 0 || b.Ops[i].Client != b.Ops[i-1].Client) {
@@ -197,17 +185,6 @@ func (a *App) admit(kind op.Kind) bool {
 	}
 	hasShare := a.mayExceedBudget() && a.work < maxBatchWork
 	return a.work < batchWork || hasShare && a.workOf[a.caller]+a.work-a.turnBegan < nameWork
-}
-
-// admitSimpleWrite reports whether an operation that admit has refused may run anyway, and if so counts it.
-func (a *App) admitSimpleWrite(data []byte) bool {
-	hasRoom := a.mayExceedBudget() && a.simple < batchSimpleWrites && a.simpleOf[a.caller] < nameSimpleWrites
-	if !hasRoom || len(data) > simpleWriteBytes || op.KindOf(data)&op.ExtendedBit == 0 || !op.IsSimpleWrite(data) {
-		return false
-	}
-	a.simple++
-	a.simpleOf[a.caller]++
-	return true
 }
 
 // mayExceedBudget reports whether the caller is entitled to any work beyond batchWork.

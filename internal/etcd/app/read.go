@@ -2,7 +2,6 @@ package app
 
 import (
 	"cmp"
-	"encoding/binary"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -15,8 +14,6 @@ type allowance struct{ bytes, work int }
 var (
 	// pageAllowance applies to operations that only read.
 	pageAllowance = allowance{bytes: 1 << 20, work: 100_000}
-	// shortAllowance applies to reads with op.Op.Short.
-	shortAllowance = allowance{bytes: 256 << 10, work: 25_000}
 	// writeAllowance applies to operations that may write. It keeps their results within the 4 KiB that replicas keep for
 	// clients that missed the reply. Such an operation cannot be repeated, whereas the read of a further page can be.
 	writeAllowance = allowance{bytes: 3 << 10, work: 2000}
@@ -56,7 +53,7 @@ type reader struct {
 	// of pointers would be many times slower while the garbage collector runs.
 	best       []int32
 	candidates []*candidate
-	cursor     *candidate // See op.CursorMark.
+	cursor     *candidate // See frozen_v3_reads.go.
 
 	work      int
 	compared  int // the number of keys that comparisons have examined
@@ -120,7 +117,8 @@ func (r *reader) advanceComparisons(q *op.Request) op.Error {
 	}
 	r.at.revision = min(r.at.revision, checked)
 	err := (&plan{reader: r}).prepare(q, new(op.Response))
-	if r.work += r.laterKeys * visitCost; r.unknown {
+	r.work += r.laterKeys * visitCost
+	if r.unknown {
 		return op.ErrCompacted
 	}
 	return cmp.Or(err, op.ErrUnfinished)
@@ -132,7 +130,7 @@ func (r *reader) page(o *op.Op, response *op.Response) op.Error {
 		return op.ErrFutureRevision
 	case o.At.Compare(r.at.swept) < 0:
 		return op.ErrCompacted
-	case o.Request.Abridged && o.Request.Order.By == op.ByKey && len(o.Best) > 0:
+	case asksForContrasts(o):
 		return r.contrast(o, response)
 	case !r.resumeRanking(o):
 		return op.ErrMalformed
@@ -177,11 +175,10 @@ func (r *reader) respond(q *op.Request, response *op.Response, at op.Position) o
 // collect adds the pairs of the range q at the given position to response, until the allowance is used up. It returns
 // the number of keys in the part of the range that it covered.
 func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (count int64) {
-	began, capped := false, q.Sampled() && r.app.op.Kind != op.KindPage
-	if capped { // A small range needs no sample.
-		q = new(*q)
-		q.Limit = op.MaxRanked
+	if q.Sampled() && r.app.op.Kind != op.KindPage {
+		return r.collectAllOrNone(*q, at, response)
 	}
+	began := false
 	r.each(q.Span, at, walker{backward: q.Order.Descending && q.Order.By == op.ByKey}, func(it item, version stamp) bool {
 		if r.app.op.Extended && r.left.work > 0 && enough(q, response) {
 			count = r.count(q.Span, at)
@@ -203,7 +200,7 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 		return false
 	})
 	r.endRanking(q, at, response)
-	if (r.writes || capped) && response.Rest != nil || capped && enough(q, response) {
+	if r.writes && response.Rest != nil {
 		response.Pairs, response.Rest, count = nil, &op.Rest{At: at}, 0
 	}
 	return count
@@ -213,7 +210,8 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 func (r *reader) count(span op.Span, at op.Position) (count int64) {
 	r.spend(getCost)
 	unchanged := r.each(span, at, walker{known: stampAt(at)}, func(_ item, version stamp) bool {
-		if r.spend(visitCost); version.exists() {
+		r.spend(visitCost)
+		if version.exists() {
 			count++
 		}
 		return true
@@ -237,12 +235,10 @@ func (r *reader) take(q *op.Request, it item, version stamp, response *op.Respon
 	}
 	switch {
 	case q.Order.By == op.ByKey:
-	case r.cursor != nil && r.cursor.version != 0 && !r.follows(q, it.key(), pair, r.cursor):
+	case r.isOutOfBounds(q, it.key(), pair):
 		return true
 	case q.Limit > 0:
 		r.rank(q, candidate{pair, version})
-		return true
-	case len(r.candidates) > 0 && r.follows(q, it.key(), pair, r.candidates[0]): // The candidate bounds the range.
 		return true
 	case cost == numbersCost:
 		r.spend(getCost)
@@ -267,8 +263,8 @@ func (r *reader) inspect(it item, version stamp, numbersOnly bool) (op.Pair, int
 func (r *reader) add(q *op.Request, pair op.Pair, version stamp, response *op.Response) bool {
 	if q.KeysOnly {
 		pair.Value = nil
-	} else if q.Abridged && len(pair.Value) >= op.ExcerptBytes {
-		pair.Value = binary.AppendUvarint(pair.Value[:op.ExcerptBytes:op.ExcerptBytes], uint64(version))
+	} else if q.Abridged {
+		pair.Value = abridge(pair.Value, version)
 	}
 	if !r.fits(pairSize(&pair)) {
 		return false
@@ -317,7 +313,8 @@ func (r *reader) each(span op.Span, at op.Position, w walker, visit func(it item
 		if version.exists() && version >= known || next < horizon {
 			return visit(it, version)
 		}
-		if r.laterKeys++; version.exists() {
+		r.laterKeys++
+		if version.exists() {
 			skipped++
 		}
 		r.unknown = r.laterKeys > maxLaterKeys

@@ -11,9 +11,6 @@ const ExtendedBit = 0x80
 // longBits are set in the encoded kind of a long read.
 const longBits = ExtendedBit | 0x40
 
-// shortBits are set in the encoded kind of a read with Op.Short.
-const shortBits = ExtendedBit | 0x20
-
 func appendInt(b []byte, v int64) []byte { return binary.AppendVarint(b, v) }
 
 func appendCount(b []byte, n int) []byte { return binary.AppendUvarint(b, uint64(n)) }

@@ -17,7 +17,8 @@ func ContinueRead(step, joined, result []byte) (next, all []byte) {
 	switch {
 	case err != nil, o.Decode(step) != OK:
 	case r.Error == ErrUnfinished:
-		if o.Resume(r); !bytes.Equal(o.Encode(), step) {
+		o.Resume(r)
+		if !bytes.Equal(o.Encode(), step) {
 			return o.Encode(), bytes.Clone(result)
 		}
 	case r.Error == OK && o.Kind == KindPage:

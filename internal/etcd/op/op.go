@@ -46,7 +46,7 @@ const (
 	MaxOverlap = 2_000_000
 	// MaxRecordBytes lets an event with its previous value fit into a replica's queue of replies.
 	MaxRecordBytes = 15 << 20
-	// MaxRanked is the number of candidates that a sorted Range may have. See [Request.Sampled] for higher limits.
+	// MaxRanked is the number of candidates that a sorted Range may have. The proxy sorts longer results itself.
 	MaxRanked = 10_001
 	// RunKeys is the maximum number of deleted keys that one record can stand for. An ordinary read of events stops
 	// within a large deletion once it has this many, so one read shows whether a revision is large.
@@ -127,7 +127,7 @@ type Op struct {
 	// advances its comparisons, as of the latest revision at which one was checked, and ends with ErrUnfinished.
 	Long bool
 	// Short reduces a page, or a read of events, to a quarter of the usual size. It needs Extended, and cannot be
-	// combined with Long.
+	// combined with Long. Only proxies of release 0.4 set it.
 	Short bool
 	// Best is the value of [Rest.Best] in the response that a page continues.
 	Best []byte

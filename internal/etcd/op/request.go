@@ -54,7 +54,8 @@ type Request struct {
 	// KeysOnly makes a Range omit the values, and CountOnly makes it omit the pairs.
 	KeysOnly, CountOnly bool
 	// Abridged makes an extended Range replace all but the first ExcerptBytes of a value with a reference to the value.
-	// An abridged page in key order that has references in Op.Best returns their contrasts instead of a range.
+	// An abridged page in key order that has references in Op.Best returns their contrasts instead of a range. Only
+	// proxies of release 0.4 set it; see frozen_v3_reads.go.
 	Abridged bool
 
 	// Value and Lease are what a Put stores, unless IgnoreValue or IgnoreLease makes it keep the current one.
@@ -69,23 +70,6 @@ type Request struct {
 	Compares         []Compare
 	Success, Failure []Request
 }
-
-// Sampled reports whether q is a sorted Range whose limit is too high for a list of candidates. Its response has either
-// all pairs or none. Its pages rank a sample of the keys, and return no pairs. The last page has one candidate, which
-// is probably among the last of the first Limit pairs, or none if the range probably has fewer than that.
-func (q *Request) Sampled() bool { return q.Order.By != ByKey && q.Limit > MaxRanked && !q.CountOnly }
-
-// CursorMark at the start of [Op.Best] makes the first candidate a cursor: the page ranks only the pairs that come
-// after it, or all if it is 0. If they reach the limit, the last page ends with the next cursor as its candidate.
-const CursorMark = 0
-
-// A contrast says where a value first differs from a pivot, and has an excerpt from there on. Contrasts with one pivot
-// sort as their values do, except that those of ContrastBytes may tie. In Op.Best, CursorMark precedes each pivot.
-const (
-	ExcerptBytes  = 16
-	ContrastBytes = 4 + ExcerptBytes
-	SameValue     = 0x80 // SameValue is the whole contrast of a value that equals the pivot.
-)
 
 // Branch returns the requests that a Txn executes, depending on whether its comparisons held.
 func (q *Request) Branch(succeeded bool) []Request {

@@ -117,8 +117,6 @@ func (r *Response) NextPage(q *Request) *Op {
 		next.End = append(from[:len(from):len(from)], 0)
 	case len(from) > 0:
 		next.Key = from
-	case len(r.Rest.Best) > 0 && (q.Sampled() || q.Limit > 0 && r.Rest.Returned == q.Limit):
-		return nil
 	case len(r.Rest.Best) > 0:
 		next.Span = Span{Key: []byte{1}, End: []byte{1}} // This span is empty.
 	}

@@ -63,7 +63,8 @@ func read(tx *bbolt.Tx, st statemachine.State, warn func([]string), done *app.Im
 	cursor, last, changes := keys.Cursor(), int64(0), 0
 	for k, _ := cursor.First(); k != nil; k, _ = cursor.Next() {
 		gap := revisionOf(k) - max(last, compacted) // A watch would have to step through the unused revisions.
-		if changes++; revisionOf(k) != last {
+		changes++
+		if revisionOf(k) != last {
 			last, changes = revisionOf(k), 1
 		}
 		if last >= compacted && (changes > math.MaxUint16 || gap > 1000) {

@@ -1,11 +1,12 @@
 package op
 
+// This file is frozen. It decides which writes a full batch still executes under version 3 of the rules, so any change
+// would make old logs replay to a different state. No other part of the package requires you to read it.
+
 // IsSimpleWrite reports whether b encodes an operation that costs about as much as a put, whatever the store holds.
 // That is a put or deletion of one key without IgnoreValue, or a transaction that compares at most one key and has at
 // most one such write in each branch. If one branch writes, the other may read a key, as Kubernetes' updates do.
 // IsSimpleWrite takes constant time, so it is safe to call in the consensus loop.
-//
-// It also decides what a batch executes beyond its limit on work, so changing it needs a new version of the rules.
 func IsSimpleWrite(b []byte) bool {
 	if KindOf(b)&^ExtendedBit != KindRequest || len(b) < 3 {
 		return false

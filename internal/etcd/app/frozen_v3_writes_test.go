@@ -2,7 +2,6 @@ package app
 
 import (
 	"fmt"
-	"reflect"
 	"slices"
 	"testing"
 
@@ -79,40 +78,5 @@ func TestSimpleWritesLeaveLargeValuesToALaterPage(t *testing.T) {
 		if got := l.afterFullBatch(o, "north"); got != 128 {
 			t.Errorf("a full batch admitted %+v %d times, want 128", q, got)
 		}
-	}
-}
-
-func TestShortPagesReturnTheSameDataInSmallerParts(t *testing.T) {
-	const keys = 20_000
-	l := newLab(t)
-	l.expect(op.ErrMalformed, &op.Op{Kind: op.KindEvents, Short: true, At: op.After(1), Spans: []op.Span{everything}})
-	l.upgrade().fill("k", keys, 0)
-	revision := l.do(request(del(prefix("k")))).Revision
-	readAll := func(short bool) (pairs []op.Pair, deletions []op.Event, largest int) {
-		read := func(o *op.Op) *op.Result {
-			if o.Extended, o.Short = true, short; !op.IsBulkRead(o.Encode()) {
-				t.Fatalf("%+v is not a bulk read", o)
-			}
-			r := l.read(o)
-			largest = max(largest, len(r.Events), len(r.Response.Pairs))
-			return r
-		}
-		for o := (&op.Op{Kind: op.KindPage, At: op.After(revision - 1), Request: get(prefix("k"))}); o != nil; {
-			r := read(o).Response
-			pairs, o = append(pairs, r.Pairs...), r.NextPage(&o.Request)
-		}
-		for o, more := events(revision), true; more; {
-			r := read(o)
-			deletions, o.At, more = append(deletions, r.Events...), r.Next, r.More
-		}
-		return pairs, deletions, largest
-	}
-	wantPairs, wantEvents, full := readAll(false)
-	gotPairs, gotEvents, short := readAll(true)
-	if len(gotPairs) != keys || !reflect.DeepEqual(gotPairs, wantPairs) || !reflect.DeepEqual(gotEvents, wantEvents) {
-		t.Errorf("the %d pairs and %d events of short pages differ from those of full pages", len(gotPairs), len(gotEvents))
-	}
-	if short > full/3 {
-		t.Errorf("a short page had %d entries, and a full one %d", short, full)
 	}
 }
