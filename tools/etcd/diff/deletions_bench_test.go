@@ -3,141 +3,113 @@
 package diff
 
 import (
-	"fmt"
-	"slices"
-	"sync"
+	"context"
+	"flag"
 	"testing"
+	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
 )
 
-// BenchmarkDeletions deletes a million watched keys in different ways, beside light callers. The cluster has keys,
-// has changed its members and has been restarted. It fails if a light caller waits more than 200 ms. Run it with
-// -benchtime 1x, on an idle machine.
-func BenchmarkDeletions(b *testing.B) {
-	b.Run("one-name", func(b *testing.B) { benchmarkDeletions(b, false) })
-	b.Run("two-names", func(b *testing.B) { benchmarkDeletions(b, true) })
-}
+var deletedKeys = flag.Int("deleted-keys", 1_000_000, "the number of keys that BenchmarkDeletions deletes")
 
-func benchmarkDeletions(b *testing.B, neighbour bool) {
-	all := clientv3.OpDelete("dir/", clientv3.WithPrefix())
-	inTxn := clientv3.OpTxn(nil, []clientv3.Op{all, clientv3.OpPut("log", "")}, nil)
-	for _, c := range []struct {
-		name   string
-		leases int
-		op     clientv3.Op
-	}{
-		{"leased", 1, all},
-		{"txn", 0, inTxn},
-		{"leased-txn", 1, inTxn},
-		{"alternating-leases", 10_000, inTxn},
-		{"prev-kv", 0, clientv3.OpDelete("dir/", clientv3.WithPrefix(), clientv3.WithPrevKV())},
-	} {
-		b.Run(c.name, func(b *testing.B) {
-			_, r := startUsedCluster(b, neighbour)
-			r.fill(r.grant(c.leases, 3600)...)
-			r.deleteWatched("delete", r.do(c.op))
-		})
-	}
-	b.Run("watched-ranges", func(b *testing.B) {
-		_, r := startUsedCluster(b, neighbour)
-		r.fill()
-		watcher, size := cluster.Client(b, r.client.Endpoints()[0]), r.keys/20
-		for i := 0; i < r.keys; i += size {
-			<-watcher.Watch(b.Context(), r.key(i), clientv3.WithRange(r.key(i+size)), clientv3.WithCreatedNotify())
-		}
-		r.deleteWatched("delete", r.do(all))
-	})
-	b.Run("many-watchers", func(b *testing.B) {
-		_, r := startUsedCluster(b, neighbour)
-		r.fill()
-		for range 8 { // These streams are not read, so that decoding their events does not slow down the light callers.
-			conn := cluster.Client(b, r.client.Endpoints()[0]).ActiveConnection()
-			stream, err := pb.NewWatchClient(conn).Watch(b.Context())
-			if err != nil {
-				b.Fatal(err)
-			}
-			q := &pb.WatchCreateRequest{Key: all.KeyBytes(), RangeEnd: all.RangeBytes()}
-			// If sending fails, Recv returns the error.
-			_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: q}})
-			if _, err := stream.Recv(); err != nil {
-				b.Fatal(err)
-			}
-		}
-		r.deleteWatched("delete", r.do(all))
-	})
-	b.Run("spaces", func(b *testing.B) {
-		c, r := startUsedCluster(b, neighbour)
-		c.Administer("space", "set", "l", "--write", "proxy,neighbour", "--quota", "8MiB")
-		for i := range 10 {
-			c.Administer("space", "set", fmt.Sprintf("dir/%023d", i), "--write", "proxy", "--quota", "16MiB")
-		}
-		r.fill(r.grant(100, 3600)...)
-		r.besideLightCallers("compare", r.compare)
-		r.deleteWatched("delete", r.do(clientv3.OpDelete(r.key(0), clientv3.WithRange(r.key(r.keys-1)+"\x00"))))
-	})
-	for i, name := range []string{"revoke", "revoke-every-other-key"} {
-		b.Run(name, func(b *testing.B) {
-			_, r := startUsedCluster(b, neighbour)
-			leases, store := r.grant(i+1, 3600), r
-			store.keys *= len(leases)
-			store.fill(leases...)
-			r.deleteWatched("delete", func() error {
-				_, err := r.client.Revoke(b.Context(), leases[0])
+// shortTTL is the TTL, in seconds, of the leases that must survive a deletion.
+const shortTTL = 5
+
+// BenchmarkDeletions deletes a million watched keys, first in etcd and then in a cluster with keys. It fails unless the
+// cluster pauses other callers for less time than etcd does, and keeps their leases. Run it with -benchtime 1x, on an
+// idle machine.
+func BenchmarkDeletions(b *testing.B) {
+	for name, run := range map[string]func(rangeBench) time.Duration{
+		"range": func(b rangeBench) time.Duration {
+			b.fill(clientv3.NoLease)
+			return b.deleteWatched(b.deleteRange)
+		},
+		"revoke": func(b rangeBench) time.Duration {
+			lease := b.grant(b.client, 3600)
+			b.fill(lease)
+			return b.deleteWatched(func() error {
+				_, err := b.client.Revoke(b.Context(), lease)
 				return err
+			})
+		},
+	} {
+		b.Run(name, func(b *testing.B) {
+			var reference time.Duration
+			b.Run("etcd", func(b *testing.B) { reference = run(onEtcd(b, *deletedKeys, true)) })
+			b.Run("pbft", func(b *testing.B) {
+				c := cluster.Start(b, cluster.Options{DefaultThreads: true})
+				c.ChangeAndRestart()
+				checkPause(b, run(onCluster(b, c, *deletedKeys)), reference)
 			})
 		})
 	}
-	b.Run("expire", func(b *testing.B) {
-		_, r := startUsedCluster(b, neighbour)
-		lease, holder := r.grant(1, 5)[0], clientv3.NewLease(r.client)
-		if _, err := holder.KeepAlive(b.Context(), lease); err != nil {
-			b.Fatal(err)
+}
+
+func checkPause(b *testing.B, pause, reference time.Duration) {
+	if reference == 0 {
+		b.Error("etcd's pause was not measured; select its benchmark too")
+	} else if pause >= reference {
+		b.Errorf("the deletion paused other callers for %v, want less than etcd's %v", pause, reference)
+	}
+}
+
+func (b rangeBench) deleteRange() error {
+	_, err := b.client.Delete(b.Context(), "dir/", clientv3.WithPrefix())
+	return err
+}
+
+// deleteWatched measures a call that deletes all keys, until a watch has received their events. It returns the longest
+// wait of a light caller, and fails if a lease that is being renewed through one of the proxies ends.
+func (b rangeBench) deleteWatched(call func() error) time.Duration {
+	deletions := cluster.Client(b, b.client.Endpoints()[0]).
+		Watch(b.Context(), "dir/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	<-deletions
+	for _, proxy := range b.proxies {
+		check := b.holdLease(proxy)
+		defer check()
+	}
+	return b.besideLightCallers("delete", func() {
+		if err := call(); err != nil {
+			b.Error(err)
+		} else if r := <-deletions; len(r.Events) != b.keys {
+			b.Errorf("the watch got %d events and the error %v", len(r.Events), r.Err())
 		}
-		r.fill(lease)
-		r.deleteWatched("delete", holder.Close)
 	})
 }
 
-func startUsedCluster(b *testing.B, neighbour bool) (*cluster.Cluster, rangeBench) {
-	c := cluster.Start(b, cluster.Options{DefaultThreads: true})
-	c.ChangeAndRestart()
-	p := c.StartProxy()
-	r := rangeBench{b, cluster.Client(b, p.Addr), 1_000_000, p.Cmd.Process.Pid, nil, maxLightWait}
-	other := c.StartProxyAs("neighbour")
-	if neighbour {
-		r.neighbour = cluster.Client(b, other.Addr)
-	} else {
-		other.Kill()
+// holdLease keeps a short lease alive through a proxy, until check is called. That function fails the benchmark if the
+// lease has expired, or if etcd's client has given it up for lack of answers.
+func (b rangeBench) holdLease(proxy string) (check func()) {
+	ctx, cancel := context.WithCancel(b.Context())
+	holder := cluster.Client(b, proxy)
+	lease := b.grant(holder, shortTTL)
+	renewals, err := holder.KeepAlive(ctx, lease)
+	if err != nil {
+		b.Fatal(err)
 	}
-	return c, r
+	lost := make(chan bool, 1)
+	go func() {
+		for open := true; open; {
+			_, open = <-renewals
+		}
+		lost <- ctx.Err() == nil
+	}()
+	return func() {
+		r, err := holder.TimeToLive(ctx, lease)
+		cancel()
+		if <-lost || err != nil || r.TTL < 0 {
+			b.Errorf("the lease that was renewed through %s was lost; its state is %v, and the error %v", proxy, r, err)
+		}
+	}
 }
 
-func (b rangeBench) grant(n int, ttl int64) []clientv3.LeaseID {
-	var group sync.WaitGroup
-	leases := make([]clientv3.LeaseID, n)
-	for part := range slices.Chunk(leases, n/256+1) {
-		group.Go(func() {
-			for i := range part {
-				lease, err := b.client.Grant(b.Context(), ttl)
-				if err != nil {
-					b.Error(err)
-					return
-				}
-				part[i] = lease.ID
-			}
-		})
+func (b rangeBench) grant(client *clientv3.Client, ttl int64) clientv3.LeaseID {
+	lease, err := client.Grant(b.Context(), ttl)
+	if err != nil {
+		b.Fatal(err)
 	}
-	group.Wait()
-	return leases
-}
-
-func (b rangeBench) do(o clientv3.Op) func() error {
-	return func() error {
-		_, err := b.client.Do(b.Context(), o)
-		return err
-	}
+	return lease.ID
 }

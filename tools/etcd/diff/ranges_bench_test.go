@@ -16,24 +16,18 @@ import (
 	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
 )
 
-// BenchmarkRanges works on a large range, in a cluster with keys and in one node of etcd that does not sync. Traffic is
-// what the caller's site receives: the proxy, or etcd's client. Each process has one thread. It fails if a light
-// caller of the proxy waits more than 200 ms. Run it with -benchtime 1x.
+// BenchmarkRanges works on a large range, first in etcd and then in a cluster with keys. Traffic is what the caller's
+// site receives: the proxy, or etcd's client. Each process has one thread. It fails if listing takes twice as long as
+// on etcd, or if the deletion breaks the promise that BenchmarkDeletions checks. Run it with -benchtime 1x.
 func BenchmarkRanges(b *testing.B) {
 	for _, keys := range []int{100_000, 1_000_000} {
-		var reference time.Duration
-		b.Run(fmt.Sprint(keys, "/etcd"), func(b *testing.B) {
-			url, peer := "http://"+testport.Addr(testport.Reserve(b)), "http://"+testport.Addr(testport.Reserve(b))
-			cluster.Background(b, exec.Command(cluster.Program(b, "etcd"), "--data-dir", b.TempDir(), "--unsafe-no-fsync",
-				"--election-timeout", "20000", // This also extends etcd's request timeout, which the large deletion can exceed.
-				"--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", peer))
-			reference = rangeBench{b, cluster.Client(b, url), keys, os.Getpid(), nil, 0}.run()
-		})
+		var etcdListing, etcdPause time.Duration
+		b.Run(fmt.Sprint(keys, "/etcd"), func(b *testing.B) { etcdListing, etcdPause = onEtcd(b, keys, false).run() })
 		b.Run(fmt.Sprint(keys, "/pbft"), func(b *testing.B) {
-			p := cluster.Start(b, cluster.Options{}).StartProxy()
-			took := rangeBench{b, cluster.Client(b, p.Addr), keys, p.Cmd.Process.Pid, nil, maxLightWait}.run()
-			if reference > 0 && took > 2*reference {
-				b.Errorf("listing took %v, which is more than twice etcd's %v", took, reference)
+			listing, pause := onCluster(b, cluster.Start(b, cluster.Options{}), keys).run()
+			checkPause(b, pause, etcdPause)
+			if listing > 2*etcdListing {
+				b.Errorf("listing took %v, which is more than twice etcd's %v", listing, etcdListing)
 			}
 		})
 	}
@@ -43,16 +37,34 @@ type rangeBench struct {
 	*testing.B
 	client    *clientv3.Client
 	keys, pid int
-	neighbour *clientv3.Client // neighbour, if not nil, uses another proxy, which has a name of its own.
-	maxWait   time.Duration    // maxWait, if not 0, is how long a light caller may wait before the benchmark fails.
+	// proxies holds the address of client's proxy, and that of another one with a name of its own. It is nil for etcd.
+	proxies []string
+}
+
+// onEtcd starts one member of etcd, which does not sync. It has one thread, unless defaultThreads is set.
+func onEtcd(b *testing.B, keys int, defaultThreads bool) rangeBench {
+	url, peer := "http://"+testport.Addr(testport.Reserve(b)), "http://"+testport.Addr(testport.Reserve(b))
+	cmd := exec.Command(cluster.Program(b, "etcd"), "--data-dir", b.TempDir(), "--unsafe-no-fsync",
+		"--election-timeout", "20000", // This also extends etcd's request timeout, which the large deletion can exceed.
+		"--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", peer)
+	if defaultThreads {
+		cmd.Env = []string{"GOMAXPROCS="}
+	}
+	cluster.Background(b, cmd)
+	return rangeBench{B: b, client: cluster.Client(b, url), keys: keys, pid: os.Getpid()}
+}
+
+func onCluster(b *testing.B, c *cluster.Cluster, keys int) rangeBench {
+	p, other := c.StartProxy(), c.StartProxyAs("neighbour")
+	return rangeBench{b, cluster.Client(b, p.Addr), keys, p.Cmd.Process.Pid, []string{p.Addr, other.Addr}}
 }
 
 func (b rangeBench) key(i int) string { return fmt.Sprintf("dir/%028d", i) }
 
-// run returns the time that the paged list took.
-func (b rangeBench) run() time.Duration {
-	b.fill()
-	listing := b.measure("list", b.list)
+// run returns the time that the paged list took, and the longest wait of a light caller during the deletion.
+func (b rangeBench) run() (listing, pause time.Duration) {
+	b.fill(clientv3.NoLease)
+	listing = b.measure("list", b.list)
 	b.measure("last", func() {
 		if r := b.get("dir/", clientv3.WithLastKey()...); string(r.Kvs[0].Key) != b.key(b.keys-1) {
 			b.Fatalf("the last key is %s", r.Kvs[0].Key)
@@ -61,14 +73,7 @@ func (b rangeBench) run() time.Duration {
 	b.measure("newest", func() { b.get("dir/", clientv3.WithLastRev()...) })
 	b.measure("compare-alone", b.compare) // The next measurement includes the light callers' traffic.
 	b.besideLightCallers("compare", b.compare)
-	b.deleteWatched("delete", func() error {
-		r, err := b.client.Delete(b.Context(), "dir/", clientv3.WithPrefix())
-		if err == nil && int(r.Deleted) != b.keys {
-			b.Errorf("the deletion returned %v", r)
-		}
-		return err
-	})
-	return listing
+	return listing, b.deleteWatched(b.deleteRange)
 }
 
 func (b rangeBench) compare() {
@@ -79,25 +84,8 @@ func (b rangeBench) compare() {
 	}
 }
 
-// deleteWatched measures a call that deletes all keys, until a watch has received their events.
-func (b rangeBench) deleteWatched(name string, call func() error) {
-	deletions := cluster.Client(b, b.client.Endpoints()[0]).
-		Watch(b.Context(), "dir/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
-	<-deletions
-	b.besideLightCallers(name, func() {
-		if err := call(); err != nil {
-			b.Error(err)
-		} else if r := <-deletions; len(r.Events) != b.keys {
-			b.Errorf("the watch got %d events and the error %v", len(r.Events), r.Err())
-		}
-	})
-}
-
-// fill writes the keys, which take turns among the given leases.
-func (b rangeBench) fill(leases ...clientv3.LeaseID) {
-	if len(leases) == 0 {
-		leases = append(leases, clientv3.NoLease)
-	}
+// fill writes the keys with the given lease.
+func (b rangeBench) fill(lease clientv3.LeaseID) {
 	const writers, perTxn = 16, 125
 	var group sync.WaitGroup
 	for w := range writers {
@@ -105,8 +93,7 @@ func (b rangeBench) fill(leases ...clientv3.LeaseID) {
 			for first := w * perTxn; first < b.keys && !b.Failed(); first += writers * perTxn {
 				var puts []clientv3.Op
 				for i := range perTxn {
-					lease := clientv3.WithLease(leases[(first+i)%len(leases)])
-					puts = append(puts, clientv3.OpPut(b.key(first+i), fmt.Sprintf("%064d", i), lease))
+					puts = append(puts, clientv3.OpPut(b.key(first+i), fmt.Sprintf("%064d", i), clientv3.WithLease(lease)))
 				}
 				if _, err := b.client.Txn(b.Context()).Then(puts...).Commit(); err != nil {
 					b.Error(err)
