@@ -35,7 +35,9 @@ func (m *module) list(released []string) []string {
 	moved := findMoves(released, l.lines)
 	var lines []string
 	for line := range l.lines {
-		lines = append(lines, moved.format(line))
+		if text, ok := moved.format(line); ok {
+			lines = append(lines, text)
+		}
 	}
 	slices.Sort(lines)
 	return slices.Compact(lines)

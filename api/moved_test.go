@@ -26,8 +26,16 @@ func listedPath(pkg *types.Package) string {
 // A declaration is a name in the package with the given listed path.
 type declaration struct{ pkg, name string }
 
+func (d declaration) isInternal() bool { return strings.HasPrefix(d.pkg, "internal/") }
+
+// isAliasOfNamesake reports whether a line declares an alias for an internal type of the same name.
+func (l line) isAliasOfNamesake() bool {
+	target, ok := strings.CutPrefix(l.text, "type "+l.of.name+" = ")
+	return ok && internalReference.FindString(target) == target && strings.HasSuffix(target, "."+l.of.name)
+}
+
 var (
-	internalType      = regexp.MustCompile(`^pkg (internal/\w+), type (\w+)`)
+	declaredType      = regexp.MustCompile(`^pkg (\S+), type (\w+)( =)?`)
 	internalReference = regexp.MustCompile(`internal/\w+\.\w+`)
 )
 
@@ -35,17 +43,23 @@ var (
 type moves map[declaration]declaration
 
 // findMoves pairs each new internal type with a released one of the same name that is gone, unless that is ambiguous.
-// A wrong guess hides nothing, because the type must still match all the released lines.
+// An importable type counts as gone if it has become an alias for an internal one. A wrong guess hides nothing, because
+// the type must still match all the released lines.
 func findMoves(released []string, current map[line]bool) moves {
-	gone, added := map[declaration]bool{}, map[declaration]bool{}
+	gone, added, aliases := map[declaration]bool{}, map[declaration]bool{}, map[declaration]bool{}
 	for line := range current {
-		if strings.HasPrefix(line.of.pkg, "internal/") {
+		if line.of.isInternal() {
 			added[line.of] = true
+		} else if line.isAliasOfNamesake() {
+			aliases[line.of] = true
 		}
 	}
 	for _, text := range released {
-		if match := internalType.FindStringSubmatch(text); match != nil {
-			gone[declaration{match[1], match[2]}] = true
+		if match := declaredType.FindStringSubmatch(text); match != nil {
+			d, wasAlias := declaration{match[1], match[2]}, match[3] != ""
+			if d.isInternal() || aliases[d] && !wasAlias {
+				gone[d] = true
+			}
 		}
 	}
 	for d := range added {
@@ -67,8 +81,9 @@ func named(set map[declaration]bool, name string) []declaration {
 	return slices.DeleteFunc(slices.Collect(maps.Keys(set)), func(d declaration) bool { return d.name != name })
 }
 
-// format returns a line as it appears in the lists.
-func (m moves) format(l line) string {
+// format returns a line as it appears in the lists. It returns false for the alias that a moved type has left behind,
+// because the type's own lines take its place.
+func (m moves) format(l line) (string, bool) {
 	home := m.releasedPackage(l.of)
 	text := internalReference.ReplaceAllStringFunc(l.text, func(reference string) string {
 		pkg, name, _ := strings.Cut(reference, ".")
@@ -77,7 +92,7 @@ func (m moves) format(l line) string {
 		}
 		return name
 	})
-	return fmt.Sprintf("pkg %s, %s", home, text)
+	return fmt.Sprintf("pkg %s, %s", home, text), text != "type "+l.of.name+" = "+l.of.name
 }
 
 func (m moves) releasedPackage(d declaration) string {

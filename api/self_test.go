@@ -105,6 +105,24 @@ func TestAnInternalTypeMayMoveButNotChange(t *testing.T) {
 	}
 }
 
+func TestAnImportableTypeMayBecomeAnAliasForAnInternalOne(t *testing.T) {
+	list := func(released []string, public, internal string) []string {
+		return load(t, fstest.MapFS{
+			"p/p.go":            {Data: fmt.Appendf(nil, "package p; import %q; %s", modulePath+"/internal/in", public)},
+			"internal/in/in.go": {Data: []byte("package in; " + internal)},
+		}).list(released)
+	}
+	released := list(nil, "type T struct{ Next *T }; func F(T)", "")
+	const moved = "type T = in.T; func F(T)"
+	if got := list(released, moved, "type T struct{ Next *T }"); !slices.Equal(got, released) {
+		t.Errorf("got the lines %q, want %q", got, released)
+	}
+	lost := without(released, list(released, moved, "type T struct{}"))
+	if want := []string{"pkg p, field T.Next *T"}; !slices.Equal(lost, want) {
+		t.Errorf("the lines %q are gone, want %q", lost, want)
+	}
+}
+
 func TestEveryDifferenceFromTheListsIsReported(t *testing.T) {
 	const (
 		old, added = "pkg p, func Old()", "pkg p, func Added()"
