@@ -78,7 +78,7 @@ func (r *vectorRun) do(line string) string {
 		return r.change(r.engine.SettingsDigest(), r.edit(args))
 	case "unversioned-change":
 		op := (&request.Change{From: r.engine.SettingsDigest(), Settings: r.edit(args)}).AppendOp(nil)
-		op[0] = 3 // the only code that the release at d59798c knows for a change
+		op[0] = 3 // the only code that release 0.2 knows for a change
 		return r.order(request.KindConfig, op)
 	case "padded-change":
 		padding := r.atoi(args[0]) - len(r.edit([]string{"-rules_version", "padding="}))
