@@ -19,7 +19,8 @@ func orgName(key int) string { return fmt.Sprint("org-", key) }
 func planOrganisations(s *step) {
 	m := s.after
 	whole := m.partners != nil && len(m.admins) == 1 // Any further administrators would count, but never approve.
-	if key := 2000 + s.number; whole && s.kind.growth > 0 && s.number%3 != 2 {
+	if whole && s.kind.growth > 0 && s.number%3 != 2 {
+		key := 2000 + s.number
 		m.partners, m.orgs[key] = append(m.partners, key), s.target
 		m.approvals = max(m.approvals, quorumOf(1+len(m.partners)))
 	}
