@@ -1,0 +1,18 @@
+package replica
+
+import (
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/consensus"
+)
+
+func TestEmptyRequestsAreChargedForTheirMemory(t *testing.T) {
+	b := backend{&Replica{inbox: newInbox(4)}}
+	if why := b.submit(request.GroupView{Count: 256}, consensus.Source{}, nil); why != consensus.OK {
+		t.Fatalf("the group was refused: %v", why)
+	}
+	if got := b.inbox.waiting().Clients.Bytes; got != 256*128 {
+		t.Errorf("%d bytes are counted for 256 empty requests, want 128 for each", got)
+	}
+}
