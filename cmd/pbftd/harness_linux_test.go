@@ -1,41 +1,25 @@
 package main
 
 import (
-	"bytes"
-	"context"
 	"crypto/ed25519"
 	"crypto/tls"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"golang.org/x/net/http2"
-	"golang.org/x/net/http2/hpack"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/protobuf/proto"
-
-	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/testport"
-	"github.com/pbft-go/pbft/wire"
 )
 
-const kib, mib = 1 << 10, 1 << 20
+// The tests in this directory cover what only a real process can show: how many files and how much memory its callers
+// can make it use. All other limits are tested in the packages that enforce them.
 
 func must[T any](value T, err error) T {
 	if err != nil {
@@ -44,342 +28,135 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// A port is an address of one of the test's processes.
-type port struct {
-	*os.Process
-	addr, log  string
-	serverName string // serverName is empty if the port has no TLS.
+// build compiles pbft and pbftd, and returns their directory.
+func build(t *testing.T) string {
+	dir := t.TempDir()
+	out, err := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", dir, "../...").CombinedOutput()
+	if err != nil {
+		t.Fatalf("go build: %v\n%s", err, out)
+	}
+	return dir
 }
 
-// A lab is a cluster with keys, and the programs around it.
+// A lab is a cluster of one replica that runs the etcd application. The key "bob" has rights, and "eve" has none.
 type lab struct {
-	dir     string
-	began   time.Time // began precedes the start of every process.
-	env     []string  // env is added to the environment of new processes.
-	config  *config.Config
-	cluster crypto.ClusterID
-	ports   map[string]port
-	keys    map[string]tls.Certificate
-	sources atomic.Uint32
+	*testing.T
+	programs, dir string
+	files         int // files is the number of files that each process may open, or 0 for the system's limit.
+	keys          map[string]tls.Certificate
+	dialled       int
+
+	public, peer, pprof port
+}
+
+// A port is an address of one of the lab's processes.
+type port struct {
+	pid  int
+	addr string
+	key  string // key names the key that callers show. It is empty if they do not use TLS.
+}
+
+func (p port) as(key string) port { return port{p.pid, p.addr, key} }
+
+func newLab(t *testing.T, programs string, files int) *lab {
+	l := &lab{T: t, programs: programs, dir: t.TempDir(), files: files, keys: map[string]tls.Certificate{}}
+	public, pprof := testport.ReservePair(t, 100), testport.Addr(testport.Reserve(t))
+	if out, err := l.command("pbftd init . --app etcd --hosts " + testport.Addr(public)).CombinedOutput(); err != nil {
+		t.Fatalf("pbftd init: %v\n%s", err, out)
+	}
+	l.public = l.start("pbftd -i 0 --pprof "+pprof, testport.Addr(public))
+	l.peer, l.pprof = port{pid: l.public.pid, addr: testport.Addr(public + 100)}, port{pid: l.public.pid, addr: pprof}
+	for _, name := range []string{"bob", "eve"} {
+		key := must(identity.MakeClient(filepath.Join(l.dir, name+".pem"), name))
+		l.keys[name] = must(identity.ClientCertificate(key, name))
+	}
+	l.grant(600)
+	return l
 }
 
 func (l *lab) command(line string) *exec.Cmd {
-	args := strings.Fields(line)
-	cmd := exec.Command(filepath.Join(l.dir, args[0]), args[1:]...)
-	cmd.Dir, cmd.Env = l.dir, append([]string{"GOMEMLIMIT=256MiB", "GOMAXPROCS=2", "HOME=" + l.dir}, l.env...)
+	line = "exec " + line
+	if l.files > 0 {
+		line = fmt.Sprintf("ulimit -n %d && %s", l.files, line)
+	}
+	cmd := exec.Command("/bin/sh", "-c", line)
+	cmd.Dir, cmd.Env = l.dir, []string{"PATH=" + l.programs, "HOME=" + l.dir, "GOMEMLIMIT=256MiB", "GOMAXPROCS=2"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return cmd
 }
 
-func output(t *testing.T, cmd *exec.Cmd) string {
-	t.Helper()
-	cmd.Stderr = new(bytes.Buffer)
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%v: %v: %s%s", cmd, err, out, cmd.Stderr)
-	}
-	return string(out)
+// grant gives bob a number of client ids, which needs a working replica. The command has a timeout of its own, so it
+// may take several attempts on a slow machine.
+func (l *lab) grant(ids int) {
+	l.Helper()
+	key := crypto.FormatPublicKey(identity.Public(l.keys["bob"].PrivateKey.(ed25519.PrivateKey)))
+	testport.Until(l, "the replica executes a grant", func() bool {
+		out, err := l.command(fmt.Sprint("pbft grant bob ", key, " --ids ", ids)).CombinedOutput()
+		if err != nil {
+			l.Logf("pbft grant: %v: %s", err, out)
+		}
+		return err == nil
+	})
 }
 
-func (l *lab) start(t *testing.T, line, addr, serverName string) port {
-	cmd, log := l.command(line), must(os.CreateTemp(l.dir, "log"))
+// start starts a server that runs until the test ends.
+func (l *lab) start(line, addr string) port {
+	cmd, log := l.command(line), new(strings.Builder)
 	cmd.Stdout, cmd.Stderr = log, log
 	must(0, cmd.Start())
-	t.Cleanup(func() { _, _, _ = cmd.Process.Kill(), cmd.Wait(), log.Close() })
-	return port{cmd.Process, addr, log.Name(), serverName}
-}
-
-// newLab starts a lab. Each setting is a line for pbft.yaml.
-func newLab(t *testing.T, settings ...string) *lab {
-	var files syscall.Rlimit
-	if must(0, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)); files.Cur < 12000 {
-		t.Skipf("this test needs 12000 open files, but the limit is %d", files.Cur)
-	}
-	l := &lab{dir: t.TempDir(), began: time.Now()}
-	output(t, exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", l.dir, "../..."))
-	more := "allow_reply_hosts: [127.0.0.2]\nckpt_interval: 16\n" +
-		"misc: {network_timeout: 3600}\n" + // Webhooks that time out would drain their queues on a slow machine.
-		strings.Join(settings, "\n")
-	if !strings.Contains(more, "view_change_timeout:") {
-		more += "\nview_change_timeout: 30"
-	}
-	l.startCluster(t, "etcd", more)
-	for name, ids := range map[string]int{"eve": 0, "alice": 4, "bob": 100, "carol": 100, "dave": 4, "proxy": 100} {
-		l.addKey(t, name, ids)
-	}
-	for name, command := range map[string]string{
-		"etcd0": "serve --etcd ", "etcd1": "serve --etcd ", "serve": "serve --listen ", "ui": "ui --listen ",
-	} {
-		l.serve(t, name, "pbft", command)
-	}
-	return l
-}
-
-// startCluster starts four replicas of an application, with settings that are added to pbft.yaml.
-func (l *lab) startCluster(t *testing.T, app, settings string) {
-	l.ports, l.keys = map[string]port{}, map[string]tls.Certificate{}
-	var hosts []string
-	for range 4 {
-		hosts = append(hosts, testport.Addr(testport.ReservePair(t, 100)))
-	}
-	output(t, l.command("pbftd init . --app "+app+" --hosts "+strings.Join(hosts, ",")))
-	file := filepath.Join(l.dir, "pbft.yaml")
-	text := must(os.ReadFile(file))
-	if version := regexp.MustCompile(`rules_version: \d+`); version.MatchString(settings) {
-		text = version.ReplaceAll(text, nil) // A key may appear only once.
-	}
-	must(0, os.WriteFile(file, append(text, settings...), 0o600))
-	l.config = must(config.Load(file))
-	l.cluster = l.config.ClusterID
-	for i := range l.config.Nodes {
-		name := fmt.Sprint("replica-", i)
-		key, _, err := pbftclient.ReadKey(filepath.Join(l.dir, name+".pem"))
-		l.keys[name] = must(identity.ClientCertificate(must(key, err), "replica"))
-		l.startReplica(t, i)
-	}
-	output(t, l.command("pbft status --wait"))
-}
-
-func (l *lab) startReplica(t *testing.T, i int) {
-	n, pprof := l.config.Nodes[i], testport.Addr(testport.Reserve(t))
-	p := l.start(t, fmt.Sprint("pbftd -i ", i, " --pprof ", pprof), n.Addr(), "localhost")
-	l.ports[fmt.Sprint("public", i)] = p
-	l.ports[fmt.Sprint("peer", i)] = port{p.Process, n.PeerAddr(), p.log, "proofs.pbft"}
-	l.ports[fmt.Sprint("pprof", i)] = port{p.Process, pprof, p.log, ""}
-}
-
-// kill kills the process, and waits until its ports are free.
-func (p port) kill() {
-	must(0, p.Kill())
-	must(p.Wait())
-}
-
-// serve starts a command of pbft whose last flag takes an address, and adds that port under the given name.
-func (l *lab) serve(t *testing.T, name, program, command string) {
-	addr := testport.Addr(testport.Reserve(t))
-	p := l.start(t, program+" --key proxy.pem "+command+addr, addr, "")
-	testport.Until(t, name+" has started", func() bool { return bytes.Contains(must(os.ReadFile(p.log)), []byte(addr)) })
-	l.ports[name] = p
-}
-
-// addKey creates a key, and grants it its name unless ids is 0.
-func (l *lab) addKey(t *testing.T, name string, ids int) {
-	key := must(identity.MakeClient(filepath.Join(l.dir, name+".pem"), name))
-	l.keys[name] = must(identity.ClientCertificate(key, name))
-	if line := crypto.FormatPublicKey(identity.Public(key)); ids > 0 {
-		output(t, l.command(fmt.Sprintf("pbft grant %s %s --ids %d --rights submit,read", name, line, ids)))
-	}
-}
-
-// A trial calls one port with one key, and watches for an expected text in all responses.
-type trial struct {
-	*testing.T
-	*lab
-	port
-	who  string
-	want *regexp.Regexp
-	seen atomic.Bool
-	last atomic.Value
-
-	logged bool // logged is set if want may also match the log of the process.
-}
-
-// as returns a trial that calls another port, or with another key. What it sees does not count for x.
-func (x *trial) as(who, port string) *trial {
-	return &trial{T: x.T, lab: x.lab, port: x.ports[port], who: who, want: x.want, logged: x.logged}
-}
-
-func (x *trial) saw(v any) {
-	text := fmt.Sprint(v)
-	x.last.Store(text)
-	if x.want.MatchString(text) {
-		x.seen.Store(true)
-	}
-}
-
-// concludes is like saw for a trial's last observation, so it fails at once if that is not the expected text.
-func (x *trial) concludes(v ...any) {
-	if x.saw(fmt.Sprint(v...)); !x.seen.Load() {
-		x.Fatalf("got %q, want %q", x.last.Load(), x.want)
-	}
-}
-
-func (x *trial) done() bool {
-	return x.seen.Load() || x.logged && x.want.Match(must(os.ReadFile(x.log)))
-}
-
-// repeat calls f until the expected text appears, or n times. A limit that is much too high thus fails the trial.
-func (x *trial) repeat(n int, f func()) {
-	for i := 0; i < n && !x.done(); i++ {
-		f()
-	}
-}
-
-// suspendQuorum keeps the cluster from ordering anything until the trial ends or calls resume.
-func (x *trial) suspendQuorum() (resume func()) {
-	names := []string{"public2", "public3"}
-	resume = func() {
-		for _, name := range names {
-			must(0, x.ports[name].Signal(syscall.SIGCONT))
+	l.Cleanup(func() {
+		_, _ = cmd.Process.Kill(), cmd.Wait()
+		if strings.Contains(log.String(), syscall.EMFILE.Error()) {
+			l.Errorf("%s has run out of files", line)
 		}
-	}
-	x.Cleanup(resume)
-	for _, name := range names {
-		must(0, x.ports[name].Signal(syscall.SIGSTOP))
-		must(syscall.Wait4(x.ports[name].Pid, nil, syscall.WUNTRACED, nil)) // Its threads do not stop at once.
-	}
-	return resume
-}
-
-func (p port) proc(file string) string { return fmt.Sprintf("/proc/%d/%s", p.Pid, file) }
-
-func (p port) peakMiB() int {
-	m := regexp.MustCompile(`VmHWM:\s+(\d+)`).FindSubmatch(must(os.ReadFile(p.proc("status"))))
-	return must(strconv.Atoi(string(m[1]))) / kib
-}
-
-func (x *trial) signer() crypto.Signer {
-	return crypto.NewSigner(x.keys[x.who].PrivateKey.(ed25519.PrivateKey))
-}
-
-func (x *trial) tcpFrom(source byte) net.Conn {
-	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IP{127, 0, 1, source}}}
-	c := must(d.Dial("tcp", x.addr))
-	context.AfterFunc(x.Context(), func() { _, _ = c.(*net.TCPConn).SetLinger(0), c.Close() })
-	return c
-}
-
-// tcp connects from changing addresses, so that the limit on handshakes does not hide the others.
-func (x *trial) tcp() net.Conn { return x.tcpFrom(byte(1 + x.sources.Add(1)%250)) }
-
-func (x *trial) secure(c net.Conn, key tls.Certificate) *tls.Conn {
-	o := identity.Config(func(crypto.PublicKey) error { return nil })
-	o.ServerName, o.NextProtos, o.CurvePreferences = x.serverName, []string{"h2"}, []tls.CurveID{tls.X25519}
-	o.Certificates = []tls.Certificate{key}
-	return tls.Client(c, o)
-}
-
-func (x *trial) dial() net.Conn {
-	if x.serverName == "" {
-		return x.tcp()
-	}
-	return x.secure(x.tcp(), x.keys[x.who])
-}
-
-// send writes text to c, and watches what comes back.
-func (x *trial) send(c net.Conn, text string) {
-	_, _ = io.WriteString(c, text) // A refusal may close the connection.
-	go func() {
-		for b := make([]byte, kib); ; {
-			n, err := c.Read(b)
-			if n > 0 {
-				x.saw(string(b[:n]))
-			}
-			if err != nil {
-				x.saw("hung up")
-				return
-			}
+		if l.Failed() {
+			l.Logf("%s:\n%s", line, log)
 		}
-	}()
-}
-
-// fetch returns the whole response to a GET.
-func (x *trial) fetch(c net.Conn, path string) string {
-	fmt.Fprintf(c, "GET %s HTTP/1.0\r\n\r\n", path)
-	response, _ := io.ReadAll(c)
-	return string(response)
-}
-
-// metric returns the value of a metric. A busy replica leaves some metrics out, so it may take several scrapes.
-func (x *trial) metric(name string) uint64 {
-	line := regexp.MustCompile(`\n` + regexp.QuoteMeta(name) + ` (\d+)\n`)
-	var match []string
-	testport.Until(x, "the replica reports "+name, func() bool {
-		c := x.dial()
-		defer c.Close()
-		match = line.FindStringSubmatch(x.fetch(c, "/metrics"))
-		return match != nil
 	})
-	return must(strconv.ParseUint(match[1], 10, 64))
+	return port{pid: cmd.Process.Pid, addr: addr}
 }
 
-func (x *trial) client() *grpc.ClientConn {
-	conn := x.dial()
-	c := must(grpc.NewClient("passthrough:///localhost", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return conn, nil }),
-		grpc.WithStaticStreamWindowSize(64*kib), grpc.WithStaticConnWindowSize(16*mib),
-		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(wire.Codec()), grpc.MaxCallRecvMsgSize(64*mib))))
-	x.Cleanup(func() { c.Close() })
+// serve starts a command of pbft whose last flag takes an address. The command has bob's key.
+func (l *lab) serve(command string) port {
+	addr := testport.Addr(testport.Reserve(l))
+	return l.start("pbft --key bob.pem "+command+" "+addr, addr)
+}
+
+// dial waits until the port accepts a connection, and keeps that open until the test ends. It calls from changing
+// addresses, so that the limit on the handshakes of one address does not slow the test down.
+func (l *lab) dial(p port) (c net.Conn) {
+	l.Helper()
+	testport.Until(l, p.addr+" accepts a connection", func() bool {
+		l.dialled++
+		d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 1, byte(1+l.dialled%250))}}
+		raw, err := d.Dial("tcp", p.addr)
+		if err != nil {
+			return false
+		}
+		l.Cleanup(func() { raw.Close() })
+		must(0, raw.SetDeadline(time.Now().Add(testport.Patience)))
+		c = raw
+		if p.key == "" {
+			return true
+		}
+		config := identity.Config(func(crypto.PublicKey) error { return nil })
+		config.Certificates = []tls.Certificate{l.keys[p.key]}
+		secure := tls.Client(raw, config)
+		c = secure
+		return secure.Handshake() == nil
+	})
 	return c
 }
 
-// deaf is an HTTP/2 connection that ignores the server's limits, and lets the server send nothing but headers.
-type deaf struct {
-	mu       sync.Mutex
-	frames   *http2.Framer
-	calls    uint32
-	answered chan struct{} // answered receives a value for each block of headers, and is closed with the connection.
+// send sends text on a new connection.
+func (l *lab) send(p port, text string) net.Conn {
+	c := l.dial(p)
+	_, _ = io.WriteString(c, text) // The server may refuse the request before it has read all of it.
+	return c
 }
 
-func (x *trial) deaf() *deaf {
-	c := x.dial()
-	d := &deaf{frames: http2.NewFramer(c, c), answered: make(chan struct{}, mib)}
-	d.frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
-	_, _ = io.WriteString(c, http2.ClientPreface) // The reader reports all failures.
-	_ = d.frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
-	go func() {
-		defer close(d.answered)
-		defer x.saw("hung up")
-		for f, err := d.frames.ReadFrame(); err == nil; f, err = d.frames.ReadFrame() {
-			switch f := f.(type) {
-			case *http2.MetaHeadersFrame:
-				x.saw(f.Fields)
-				d.answered <- struct{}{}
-			case *http2.RSTStreamFrame:
-				x.saw(f.ErrCode)
-			case *http2.PingFrame:
-				d.mu.Lock()
-				_ = d.frames.WritePing(true, f.Data)
-				d.mu.Unlock()
-			}
-		}
-	}()
-	return d
-}
-
-// call begins a call, and sends data. If the data is a whole message, it ends the request.
-func (d *deaf) call(method string, data []byte) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	var block bytes.Buffer
-	for _, f := range [][2]string{
-		{":method", "POST"}, {":scheme", "http"}, {":path", method}, {":authority", "localhost"},
-		{"content-type", "application/grpc"},
-	} {
-		must(0, hpack.NewEncoder(&block).WriteField(hpack.HeaderField{Name: f[0], Value: f[1]}))
-	}
-	d.calls++
-	id, whole := 2*d.calls-1, len(data) >= 5 && int(binary.BigEndian.Uint32(data[1:])) == len(data)-5
-	err := d.frames.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block.Bytes(), EndHeaders: true})
-	for err == nil && len(data) > 0 {
-		n := min(len(data), 16*kib)
-		err, data = d.frames.WriteData(id, whole && n == len(data), data[:n]), data[n:]
-	}
-}
-
-func framed(m proto.Message) []byte {
-	b := must(proto.Marshal(m))
-	return append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(b))), b...)
-}
-
-// takes reports "slowed down" if n calls of f take at least the given time. A slow machine cannot fail this check.
-func (x *trial) takes(least time.Duration, n int, f func()) {
-	began := time.Now()
-	for range n {
-		f()
-	}
-	if took := time.Since(began); took < least {
-		x.Fatalf("%d calls took %v, want at least %v", n, took, least)
-	}
-	x.saw("slowed down")
+// statusOf returns the status code of the HTTP response on c, or 0 if c is closed without one.
+func statusOf(c net.Conn) (code int) {
+	_, _ = fmt.Fscanf(c, "HTTP/1.1 %d", &code)
+	return code
 }
