@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
@@ -26,7 +27,7 @@ type WriterOptions struct {
 // in a goroutine of its own.
 type Writer struct {
 	*Queue
-	bell   chan struct{}
+	bell   wait.Bell
 	done   chan struct{}
 	closed atomic.Bool
 	helper sync.WaitGroup
@@ -34,8 +35,8 @@ type Writer struct {
 
 // NewWriter starts a Writer for a log. The arguments are those of NewQueue.
 func NewWriter(l log, saved uint64, at consensus.Position, o WriterOptions) *Writer {
-	w := &Writer{Queue: NewQueue(l, saved, at, o), bell: make(chan struct{}, 1), done: make(chan struct{})}
-	w.wake = w.notify
+	w := &Writer{Queue: NewQueue(l, saved, at, o), bell: wait.NewBell(), done: make(chan struct{})}
+	w.wake = w.bell.Ring
 	go w.run()
 	return w
 }
@@ -44,15 +45,8 @@ func NewWriter(l log, saved uint64, at consensus.Position, o WriterOptions) *Wri
 // never called.
 func (w *Writer) Close() {
 	w.closed.Store(true)
-	w.notify()
+	w.bell.Ring()
 	<-w.done
-}
-
-func (w *Writer) notify() {
-	select {
-	case w.bell <- struct{}{}:
-	default:
-	}
 }
 
 // yieldToSenders lets queued messages go out before a sync blocks the only thread that runs Go code. Otherwise

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -29,7 +30,7 @@ const (
 // backoff is reset by a link that lasts longer than redialMost, and by a new epoch.
 func (p *peer) redial() {
 	defer p.hangUp()
-	pause := redialFirst
+	retry := wait.Backoff{First: redialFirst, Max: redialMost}
 	for p.t.ctx.Err() == nil {
 		e := p.t.epoch.Load()
 		l, err := p.dial(e)
@@ -38,7 +39,7 @@ func (p *peer) redial() {
 			<-l.ended
 			err = l.cause()
 			if time.Since(began) > redialMost {
-				pause = redialFirst
+				retry.Reset()
 			}
 		} else if p.t.ctx.Err() == nil {
 			p.failed(err)
@@ -49,20 +50,19 @@ func (p *peer) redial() {
 		}
 		// Keep the connection across a change of epoch. Otherwise clients would have to wait until every pair of replicas had
 		// repeated its handshake.
-		wait := pause/2 + rand.N(pause/2)
+		pause := retry.Next()
+		pause = pause/2 + rand.N(pause/2)
 		switch {
 		case p.t.epoch.Load() != e:
-			wait, pause = 0, redialFirst/2
+			pause = 0
+			retry.Reset()
 		case errors.Is(err, errNewEpoch):
-			wait, pause = redialFirst/5, redialFirst/2
+			pause = redialFirst / 5
+			retry.Reset()
 		case p.epoch.Load() == number(e.start):
 			p.hangUp()
 		}
-		select {
-		case <-p.t.ctx.Done():
-		case <-time.After(max(p.banned(), wait)):
-		}
-		pause = min(2*pause, redialMost)
+		wait.Sleep(p.t.ctx, max(p.banned(), pause))
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 const (
@@ -15,22 +17,21 @@ const (
 // limiter is a token bucket for one kind of log line. The zero value is ready to use.
 type limiter struct {
 	mu     sync.Mutex
-	full   time.Time // time at which the bucket will be full again
-	hidden int       // number of lines suppressed since the last one that was logged
+	bucket *rate.Limiter
+	hidden int // hidden is the number of lines suppressed since the last one that was logged.
 }
 
 // allow reports whether a line may be logged, and how many were suppressed before it.
 func (l *limiter) allow(now time.Time) (hidden int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.full.Before(now) {
-		l.full = now
+	if l.bucket == nil {
+		l.bucket = rate.NewLimiter(rate.Every(logEvery), logBurst)
 	}
-	if l.full.Sub(now) > (logBurst-1)*logEvery {
+	if !l.bucket.AllowN(now, 1) {
 		l.hidden++
 		return 0, false
 	}
-	l.full = l.full.Add(logEvery)
 	hidden, l.hidden = l.hidden, 0
 	return hidden, true
 }

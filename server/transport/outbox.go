@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -66,7 +67,7 @@ type entry struct {
 // outbox is the send queue of one stream. Any goroutine may call put, which never blocks. Only the stream's sender
 // calls take.
 type outbox struct {
-	bell    chan struct{}  // signals a new message
+	bell    wait.Bell      // signals a new message
 	dropped *atomic.Uint64 // counts the messages dropped on all of the peer's links
 	shared  bool           // if set, the classes take turns instead of being sent in order of arrival
 
@@ -78,7 +79,7 @@ type outbox struct {
 }
 
 func newOutbox(dropped *atomic.Uint64) *outbox {
-	return &outbox{bell: make(chan struct{}, 1), dropped: dropped}
+	return &outbox{bell: wait.NewBell(), dropped: dropped}
 }
 
 // newBulkOutbox returns an outbox for a Bulk stream. Its classes take turns, so that a state transfer cannot hold up
@@ -123,7 +124,7 @@ func (o *outbox) putAs(c class, m message.Message, size int) {
 		o.dropped.Add(1)
 	}
 	o.mu.Unlock()
-	o.ring()
+	o.bell.Ring()
 }
 
 // putUrgent queues the output of appendNonce ahead of all messages.
@@ -133,14 +134,7 @@ func (o *outbox) putUrgent(field []byte) {
 		o.urgent = append(o.urgent, field...)
 	}
 	o.mu.Unlock()
-	o.ring()
-}
-
-func (o *outbox) ring() {
-	select {
-	case o.bell <- struct{}{}:
-	default:
-	}
+	o.bell.Ring()
 }
 
 // take removes up to one frame's worth of messages and returns them in buf. They come in the order in which they were

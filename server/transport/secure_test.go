@@ -113,7 +113,7 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 		}
 		n.log.await(t, test.name, test.want)
 		n.strangers.mu.Lock()
-		n.strangers.full = time.Time{} // Refill the bucket, so that no log lines are suppressed.
+		n.strangers.bucket = nil // Refill the bucket, so that no log lines are suppressed.
 		n.strangers.mu.Unlock()
 	}
 	plain := dialStranger(t, n.addr)

@@ -110,12 +110,13 @@ func (m *Mux) Serve() error {
 	var sorters sync.WaitGroup
 	defer sorters.Wait()
 	defer func() { _ = m.close() }()
-	pause := pauseFirst
+	retry := wait.Backoff{First: pauseFirst, Max: pauseMost}
 	for {
 		c, err := m.listener.Accept()
 		switch {
 		case err == nil:
-			pause, c = pauseFirst, socket.Quiet(c)
+			retry.Reset()
+			c = socket.Quiet(c)
 			e := m.waiting.add(c)
 			if e == nil {
 				c.Close()
@@ -130,10 +131,9 @@ func (m *Mux) Serve() error {
 			if m.options.AcceptFailed != nil {
 				m.options.AcceptFailed(err)
 			}
-			if !wait.Sleep(m.closed, pause) {
+			if !retry.Sleep(m.closed) {
 				return nil
 			}
-			pause = min(2*pause, pauseMost)
 		}
 	}
 }
