@@ -5,11 +5,26 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // A simulator runs the simulator's test binary with the mutation that has the given id, or
 // with none if id is empty. It returns the output, and whether the tests passed.
 type simulator func(id string, args ...string) (output string, passed bool)
+
+// shareControlRuns returns a simulator that performs each run without a mutation only once. Many mutations are caught
+// by the same scenario or seed, and such a run always has the same outcome.
+func shareControlRuns(sim simulator) simulator {
+	var runs sync.Map
+	return func(id string, args ...string) (string, bool) {
+		if id != "" {
+			return sim(id, args...)
+		}
+		once := sync.OnceValues(func() (string, bool) { return sim("", args...) })
+		run, _ := runs.LoadOrStore(strings.Join(args, " "), once)
+		return run.(func() (string, bool))()
+	}
+}
 
 // A capture describes how a mutation was caught.
 type capture struct {

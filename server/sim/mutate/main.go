@@ -22,7 +22,9 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -60,20 +62,16 @@ func run(ids []string) error {
 	}
 
 	missed, searched := 0, 0
-	for _, m := range chosen {
-		start := time.Now()
+	for i, a := range catchAll(shareControlRuns(sim), chosen, seeds) {
+		m := chosen[i]
 		recorded, known := seeds[m.id]
-		c, err := catch(sim, m, recorded, *searchLimit)
-		outcome := c.String()
 		switch {
-		case err != nil:
+		case a.err != nil:
 			missed++
-			outcome = "NOT CAUGHT: " + err.Error()
-		case m.scenario == "" && (!known || c.seed != recorded):
+		case m.scenario == "" && (!known || a.seed != recorded):
 			searched++
-			seeds[m.id] = c.seed
+			seeds[m.id] = a.seed
 		}
-		fmt.Printf("%-4s %-72s %s (%.1f s)\n", m.id, m.what, outcome, time.Since(start).Seconds())
 	}
 	if *update {
 		err = writeSeeds(seedsFile, seeds)
@@ -85,6 +83,35 @@ func run(ids []string) error {
 		err = errors.Join(err, fmt.Errorf("%d of %d mutations were not caught", missed, len(chosen)))
 	}
 	return err
+}
+
+// An attempt is the outcome of trying to catch one mutation.
+type attempt struct {
+	capture
+	err error
+}
+
+// catchAll tries the mutations on all cores, and prints each outcome as soon as it is known.
+func catchAll(sim simulator, chosen []mutation, seeds map[string]uint64) []attempt {
+	attempts := make([]attempt, len(chosen))
+	cores := make(chan struct{}, runtime.GOMAXPROCS(0))
+	var workers sync.WaitGroup
+	for i, m := range chosen {
+		cores <- struct{}{}
+		workers.Go(func() {
+			defer func() { <-cores }()
+			start := time.Now()
+			c, err := catch(sim, m, seeds[m.id], *searchLimit)
+			attempts[i] = attempt{c, err}
+			outcome := c.String()
+			if err != nil {
+				outcome = "NOT CAUGHT: " + err.Error()
+			}
+			fmt.Printf("%-4s %-72s %s (%.1f s)\n", m.id, m.what, outcome, time.Since(start).Seconds())
+		})
+	}
+	workers.Wait()
+	return attempts
 }
 
 // choose returns the mutations with the given ids, or all of them if there are no ids.

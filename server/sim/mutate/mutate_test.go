@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -165,5 +166,21 @@ func TestSeedsAreSearchedOnlyIfTheRecordedOneMisses(t *testing.T) {
 	}
 	if got, err := catch(fake, mutation{id: "m"}, 5, 7); err == nil {
 		t.Errorf("with a limit below the seed that catches it, the mutation was %v", got)
+	}
+}
+
+func TestMutationsShareTheirRunsWithoutAMutation(t *testing.T) {
+	var controls atomic.Int32
+	fake := func(id string, args ...string) (string, bool) {
+		if id == "" {
+			controls.Add(1)
+		}
+		return report(0, "I8", "two digests", 0), id == "" && args[1] == "^TestSound$"
+	}
+	attempts := catchAll(shareControlRuns(fake), []mutation{
+		{id: "a", scenario: "TestSound"}, {id: "b", scenario: "TestBroken"}, {id: "c", scenario: "TestSound"},
+	}, nil)
+	if attempts[0].err != nil || attempts[1].err == nil || attempts[2].err != nil || controls.Load() != 2 {
+		t.Errorf("got %+v after %d runs without a mutation, want a and c caught after 2", attempts, controls.Load())
 	}
 }
