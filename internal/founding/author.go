@@ -26,7 +26,8 @@ func AuthorWarnings(from, to *config.Config, author, leaves string) (lines []str
 		lines = append(lines, OnBehalf(was, author, action, slices.DeleteFunc(names, expelled)...)...)
 	}
 	for i, n := range to.Nodes {
-		switch index := strconv.Itoa(i); {
+		index := strconv.Itoa(i)
+		switch {
 		case n.Removed:
 		case i >= len(from.Nodes) || from.Nodes[i].Removed:
 			warn("add replica "+index, index)

@@ -260,7 +260,8 @@ func (s *search) ask(ctx context.Context, src *source, after uint64) report {
 // take records a report, and learns from it.
 func (s *search) take(d delivery) error {
 	before, src := s.cluster, d.from
-	if took := time.Since(src.since); !src.heard && d.err == nil {
+	took := time.Since(src.since)
+	if !src.heard && d.err == nil {
 		s.quickest = min(cmp.Or(s.quickest, took), took)
 	}
 	src.last, src.heard, src.busy = d.report, true, false

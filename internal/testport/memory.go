@@ -124,7 +124,8 @@ func (p *pipe) send(data []byte) (err error) {
 			return
 		}
 		p.writeClosed = data == nil
-		if now := time.Now(); !p.readClosed {
+		now := time.Now()
+		if !p.readClosed {
 			p.queue = append(p.queue, segment{data, p.path.carry(p.lane, len(data))})
 		} else if !now.Before(p.resetAt) {
 			err = syscall.EPIPE

@@ -166,7 +166,8 @@ func (w *Witness) prepare(from int, r round, d crypto.Digest) {
 		w.blame(agree.SetOf(from), kind)
 	}
 	if told := w.prepares.find(primary, r.n, r); told != nil && (from == primary || d != told.answer) {
-		if _, others, _ := w.prepares.compare(r.n, r, told.answer); primary == w.self {
+		_, others, _ := w.prepares.compare(r.n, r, told.answer)
+		if primary == w.self {
 			w.blame(w.prepares.blame(others, r.n, r), dissent.Votes)
 		} else if w.certain(others) && told.blame() {
 			w.blame(agree.SetOf(primary), dissent.Proposals)

@@ -64,7 +64,8 @@ type HistoryWriter struct {
 // backup is an increment of it. Once the writer is closed, r describes the whole backup.
 func (r *Reader) AppendHistory(out io.Writer, base *History) *HistoryWriter {
 	w := &HistoryWriter{section: newSection(r.Header), state: r, out: out}
-	if h := w.history; base == nil {
+	h := w.history
+	if base == nil {
 		h.Origin = config.EncodeValues(r.Header.Agreed)
 	} else {
 		h.Origin, h.base, h.Since, h.inherited = base.Origin, base.id, base.Header.State.N, base.Holdings()

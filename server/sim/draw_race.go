@@ -55,7 +55,8 @@ func drawRace(p *Plan) {
 		return
 	}
 	for i := range p.Liars {
-		if l := &p.Liars[i]; r.IntN(4) == 0 {
+		l := &p.Liars[i]
+		if r.IntN(4) == 0 {
 			l.Behaviours = slices.Insert(l.Behaviours, 0, pick(r, slanders, shields, wildPace))
 		}
 	}

@@ -168,7 +168,8 @@ func (h *host) endFault(f *Fault) {
 
 // cuts reports whether a fault cuts a link.
 func (f *Fault) cuts(from, to int) bool {
-	switch out, in := slices.Contains(f.Nodes, from), slices.Contains(f.Nodes, to); f.Kind {
+	out, in := slices.Contains(f.Nodes, from), slices.Contains(f.Nodes, to)
+	switch f.Kind {
 	case Cut:
 		return out || in
 	case Mute:

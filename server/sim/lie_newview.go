@@ -58,7 +58,8 @@ func (b *badNewViews) Tick(l *Liar) {
 		return
 	}
 	l.pause(1, 4*l.timeout())
-	if others := l.Correct(); l.Plan.Seed%2 == 0 {
+	others := l.Correct()
+	if l.Plan.Seed%2 == 0 {
 		b.victim = 1 + others[l.Plan.Seed/2%uint64(len(others))]
 	}
 	m := *l.NewViews[last]

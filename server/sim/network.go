@@ -77,7 +77,8 @@ func (t *network) arrival(from, to int) int64 {
 	if w.chance(p.Reorder) {
 		return at + w.randomDelay(8*(p.Delay+p.Jitter))
 	}
-	if last := &t.lastArrival[t.link(from, to)]; p.FIFO {
+	last := &t.lastArrival[t.link(from, to)]
+	if p.FIFO {
 		at = max(at, *last)
 		*last = at
 	}

@@ -49,7 +49,8 @@ func (p *peer) abridge(whole message.Message, size int) (message.Message, int) {
 // message and returns nil. That is no fault of the peer's: a voter may have withheld its vote, or signed it twice.
 func (l *link) rebuild(a *abridged) message.Message {
 	// The peer pays for the votes, or a few bytes could take up a lot of time and memory.
-	if t := l.p.t; l.p.work.AllowN(time.Now(), bits.OnesCount64(a.voters)) {
+	t := l.p.t
+	if l.p.work.AllowN(time.Now(), bits.OnesCount64(a.voters)) {
 		a.Certificate.Votes = t.votes.find(a.H, a.voters)
 		if a.Digest(t.o.Config.ClusterID) == a.whole {
 			return &a.ViewChange

@@ -112,7 +112,8 @@ func (k *crash) killReplicas(ctx context.Context, rec *recording, think time.Dur
 		all := k.victims()
 		k.c.kill(all...)
 		time.Sleep(k.upTo(500 * time.Millisecond))
-		if i := all[0]; k.random.IntN(4) == 0 {
+		i := all[0]
+		if k.random.IntN(4) == 0 {
 			if err := checkData(ctx, k.c, i); err != nil {
 				return nil, fmt.Errorf("check the data of replica %d after it was killed: %w", i, err)
 			}

@@ -125,7 +125,8 @@ func shutDownDisk(_ context.Context, c *trial, i int) error {
 func endsWith(reason string) action {
 	return func(ctx context.Context, c *trial, i int) error {
 		c.stopped[i] = true
-		if err := c.Procs[i].Wait(ctx, diskFailureTimeout); c.Procs[i].Cmd.ProcessState.ExitCode() <= 0 {
+		err := c.Procs[i].Wait(ctx, diskFailureTimeout)
+		if c.Procs[i].Cmd.ProcessState.ExitCode() <= 0 {
 			return errors.Join(fmt.Errorf("replica %d should exit with an error within %v", i, diskFailureTimeout), err)
 		}
 		log := c.Procs[i].Log()

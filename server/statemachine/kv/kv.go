@@ -78,7 +78,8 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 // changes nothing.
 func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	var c command
-	if c.parse(op); c.lists(st) {
+	c.parse(op)
+	if c.lists(st) {
 		return c.list(st, b), true
 	}
 	if len(c.key) == 0 || len(c.key) > MaxKey {

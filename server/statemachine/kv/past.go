@@ -66,7 +66,8 @@ func (v *version) Get([]byte) ([]byte, bool) { return v.value, v.exists }
 // ReadAt implements statemachine.PastReader.
 func (kv *WithPast) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	var c command
-	if c.parse(op); c.lists(st) { // Earlier sets of keys are not kept.
+	c.parse(op)
+	if c.lists(st) { // Earlier sets of keys are not kept.
 		return b, false
 	}
 	w := kv.past.watch(c.key)
