@@ -6,7 +6,7 @@ FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
 .PHONY: help build release test long race lint generate api breaking vuln fuzz sim mutations faults
-.PHONY: browser pictures platforms lifecycle wan libraries etcd-diff etcd-faults etcd-compat compare ci run
+.PHONY: browser pictures platforms lifecycle wan libraries etcd-diff etcd-faults etcd-compat compare ci ci-all run
 
 help: ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -14,7 +14,7 @@ help: ## list these targets
 build: ## compile everything
 	go build ./...
 
-release: ## build reproducible programs and packages into dist; TARGETS=linux/amd64 selects platforms, VERSION=1.2.0 sets the version
+release: ## build reproducible programs and packages into dist; TARGETS=linux/amd64 selects platforms, VERSION=0.5 sets the version
 	go -C tools/release run . -root ../.. -targets "$(TARGETS)" -version "$(VERSION)"
 
 test: ## run all tests, including the slow ones, with a sample of each exhaustive sweep
@@ -22,13 +22,13 @@ test: ## run all tests, including the slow ones, with a sample of each exhaustiv
 
 long: ## run all tests with the exhaustive sweeps in full, and then all cluster tests under the race detector
 	PBFT_LONG=1 go test -timeout 60m ./...
-	RACESHORT=false bash .ci/run race
+	go test -race -run . -timeout 120m ./client/... ./internal/cmd/... ./internal/frontend/... ./server/pbftd ./server/replica/...
 
-race: ## run the tests of concurrent code under the race detector
-	bash .ci/run race
+race: ## run the quick tests of concurrent code under the race detector
+	bash .ci/run all race
 
-lint: ## run gofmt, go vet, buf lint and golangci-lint
-	bash .ci/run format vet proto lint
+lint: ## run gofmt, buf lint and golangci-lint, which includes go vet
+	bash .ci/run format proto lint
 
 generate: ## regenerate gen, docs/api and wire/descriptor from proto
 	$(BUF) generate
@@ -67,13 +67,13 @@ wan: ## measure a cluster across emulated links; SCENARIOS="overload catchup" se
 	go -C tools run ./wan $(SCENARIOS)
 
 browser: ## type-check and lint the web page, and test it in headless Chromium
-	bash .ci/run browser
+	bash .ci/run all browser
 
 pictures: ## redraw the screenshot and the diagrams in docs from a running demo (needs npm and Chromium)
 	bash tools/browser/run pictures
 
 libraries: ## lint, type-check and test the client libraries for TypeScript and Python
-	bash .ci/run libraries
+	bash .ci/run all libraries
 
 etcd-diff: ## compare this service's answers through etcd's API with those of etcd itself, for SEEDS=10 new seeds (needs Linux)
 	go -C tools/etcd test -count=1 -v -timeout 0 ./diff -run Proxy -seed 0 -seeds $(or $(SEEDS),10) -ops 4000
@@ -87,8 +87,11 @@ etcd-compat: ## run etcd's programs, and the test suites of etcd and Kubernetes;
 compare: ## run the same loads against this service, etcd and CometBFT (needs Linux)
 	go -C tools/compare run .
 
-ci: ## run every check that a change must pass
+ci: ## run the gate, which every change must pass
 	bash .ci/run
+
+ci-all: ## run the gate and the slower checks, as CI does every night
+	bash .ci/run all
 
 run: ## run all replicas of pbft.yaml on this machine
 	go run ./cmd/pbftd --all

@@ -1,4 +1,5 @@
-# All checks are defined in .ci/run, so that they run the same way here and on a developer's machine.
+# Runs the gate for every change. All checks are defined in .ci/run, so that they run the same way here
+# and on a developer's machine.
 name: CI
 
 on:

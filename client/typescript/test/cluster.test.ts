@@ -26,9 +26,11 @@ try {
   await cluster.start();
   await test("the programs in the manual print what it says", limit, () => manual(cluster));
   await inBothLanguages(lies);
-  await test("programs in both languages survive", limit, (t) => survival(t, cluster));
-  await inBothLanguages({ ...afterChanges, ...calls });
-  await test("a page in Chromium never shows a wrong or stale value", limit, (t) => browser(t, cluster));
+  if (!process.env.QUICK) {
+    await test("programs in both languages survive", limit, (t) => survival(t, cluster));
+    await inBothLanguages({ ...afterChanges, ...calls });
+    await test("a page in Chromium never shows a wrong or stale value", limit, (t) => browser(t, cluster));
+  }
 } finally {
   await cluster.stop();
 }
