@@ -94,9 +94,9 @@ func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error)
 	for ctx.Err() == nil {
 		heard := w.Voters.Where(func(i int) bool { return w.Latest[i].Covers(n) })
 		pending := w.Voters.Where(func(i int) bool { return !(heard | w.failed).Has(i) })
-		found, quorum := w.Find(n, pending), w.Voters.Decide(heard)
+		found, decided := w.Find(n, pending), w.Voters.Decide(heard)
 		switch {
-		case found.Open || !quorum && pending != 0:
+		case found.Open || !decided && pending != 0:
 			for i := range (pending &^ w.busy).All() {
 				asked, w.busy = asked.With(i), w.busy.With(i)
 				w.calls.Go(func() {
@@ -121,7 +121,7 @@ func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error)
 		case <-grace:
 			asked = 0
 		}
-		if quorum && found.Open {
+		if decided && found.Open {
 			w.charge(pending, time.Since(began))
 		}
 	}

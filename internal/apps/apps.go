@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	etcd "github.com/pbft-go/pbft/internal/etcd/app"
+	"github.com/pbft-go/pbft/internal/etcd/app"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
@@ -26,7 +26,7 @@ const defaultName = "log"
 var Builtin = Table{
 	{Name: defaultName, New: func() statemachine.StateMachine { return log.New() }},
 	{Name: "kv", New: func() statemachine.StateMachine { return new(kv.WithPast) }},
-	{Name: "etcd", New: etcd.New}, // This application's defaults are in package config.
+	{Name: "etcd", New: app.New}, // This application's defaults are in package config.
 }
 
 // An App is an application that a program can run.

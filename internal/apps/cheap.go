@@ -3,7 +3,7 @@ package apps
 import (
 	"bytes"
 
-	etcd "github.com/pbft-go/pbft/internal/etcd/app"
+	"github.com/pbft-go/pbft/internal/etcd/app"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
@@ -12,13 +12,13 @@ import (
 
 // Cheap returns a function that recognises the operations of a built-in application whose cost, on average, follows
 // their own size. It returns nil for all other applications.
-func Cheap(app statemachine.StateMachine) func(operation []byte) bool {
-	switch app.(type) {
+func Cheap(sm statemachine.StateMachine) func(operation []byte) bool {
+	switch sm.(type) {
 	case log.Log:
 		return func([]byte) bool { return true }
 	case *kv.KV, *kv.WithPast:
 		return func(b []byte) bool { return bytes.HasPrefix(b, []byte("put ")) }
-	case *etcd.App:
+	case *app.App:
 		return func(b []byte) bool {
 			var o op.Op
 			isPut := op.KindOf(b)&^op.ExtendedBit == op.KindRequest && len(b) > 2 && op.RequestKind(b[2]) == op.Put
@@ -33,8 +33,8 @@ func Cheap(app statemachine.StateMachine) func(operation []byte) bool {
 //
 // Simple writes are included for the sake of leases: a proxy signs concurrent calls as one group, which passes only as
 // a whole, so a keep-alive would otherwise wait whenever it was sent together with a put.
-func Overtakes(app statemachine.StateMachine) func(operation []byte) bool {
-	if _, ok := app.(*etcd.App); !ok {
+func Overtakes(sm statemachine.StateMachine) func(operation []byte) bool {
+	if _, ok := sm.(*app.App); !ok {
 		return nil
 	}
 	return func(b []byte) bool { return op.KindOf(b) == op.KindKeepAlive || op.IsSimpleWrite(b) }

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	etcd "github.com/pbft-go/pbft/internal/etcd/app"
+	"github.com/pbft-go/pbft/internal/etcd/app"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
@@ -36,7 +36,7 @@ func TestOnlySimpleWritesOvertakeInBothEncodings(t *testing.T) {
 		{Kind: op.Put, Span: key, PrevKV: true},
 		{Kind: op.Delete, Span: key, PrevKV: true},
 	}
-	overtakes := Overtakes(etcd.New())
+	overtakes := Overtakes(app.New())
 	for want, requests := range map[bool][]op.Request{true: simple, false: waiting} {
 		for _, q := range requests {
 			for _, extended := range []bool{false, true} {
@@ -59,7 +59,7 @@ func TestOnlySimpleWritesOvertakeInBothEncodings(t *testing.T) {
 func TestLargeTransactionsAreRuledOutWithoutBeingDecoded(t *testing.T) {
 	inner := op.Request{Kind: op.Txn, Success: []op.Request{{Kind: op.Put}}}
 	q := op.Request{Kind: op.Txn, Success: slices.Repeat([]op.Request{inner}, 100)}
-	overtakes, b := Overtakes(etcd.New()), (&op.Op{Kind: op.KindRequest, Request: q}).Encode()
+	overtakes, b := Overtakes(app.New()), (&op.Op{Kind: op.KindRequest, Request: q}).Encode()
 	if n := testing.AllocsPerRun(10, func() { overtakes(b) }); n > 0 {
 		t.Errorf("got %v allocations, want none", n)
 	}

@@ -71,14 +71,14 @@ func (c *Cluster) confirms(r *report) bool {
 // verdict returns nil if a quorum of the voters confirms the epoch, and otherwise explains why not.
 func (s *search) verdict() error {
 	c := s.cluster
-	quorum, voters := c.anchor.Quorum, len(c.anchor.Voters)
+	needed, voters := c.anchor.Quorum, len(c.anchor.Voters)
 	confirming := s.count(c.confirms)
 	// Before the first change, some replicas may run a release that cannot report its configuration while others
 	// can, so count both kinds.
 	if !c.established() && s.count((*report).unchanging) > 0 {
 		confirming += s.count(func(r *report) bool { return r.present != nil && r.present.sameMembers(c.named(r.id).anchor) })
 	}
-	if confirming >= quorum {
+	if confirming >= needed {
 		return nil
 	}
 	// A refusal counts only if it comes from a quorum, because some replicas may not have executed the key's grant yet.
@@ -104,10 +104,10 @@ func (s *search) verdict() error {
 			fmt.Fprintf(&b, "; replica %d at %s: %s", i, strings.Join(s.current[i].Addrs, " or "), why)
 		}
 	}
-	if answering := s.count(c.answered); answering < quorum {
-		return fmt.Errorf("%w: %d of %d voters answer, and a quorum is %d%s", ErrUnconfirmed, answering, voters, quorum, &b)
+	if answering := s.count(c.answered); answering < needed {
+		return fmt.Errorf("%w: %d of %d voters answer, and a quorum is %d%s", ErrUnconfirmed, answering, voters, needed, &b)
 	}
-	return fmt.Errorf("%w: fewer than %d of the %d voters agree on the members%s", ErrUnconfirmed, quorum, voters, &b)
+	return fmt.Errorf("%w: fewer than %d of the %d voters agree on the members%s", ErrUnconfirmed, needed, voters, &b)
 }
 
 // objection returns why a source does not confirm the epoch, or "" if it has no objection.

@@ -163,13 +163,15 @@ func BenchmarkBesideAnEtcdFlood(b *testing.B) {
 func (f flood) measure(b *testing.B) {
 	startSpinners(b)
 	if f.op == "" {
-		admins := []string{pbft(b, "key", "admin.pem"), pbft(b, "key", "second.pem"), pbft(b, "key", "third.pem")}
-		pbft(b, "member", "set", "admins="+strings.Join(admins, ","), "admin_quorum=2", "--write")
-		pbft(b, "status", "--wait")
+		admins := []string{
+			runClient(b, "key", "admin.pem"), runClient(b, "key", "second.pem"), runClient(b, "key", "third.pem"),
+		}
+		runClient(b, "member", "set", "admins="+strings.Join(admins, ","), "admin_quorum=2", "--write")
+		runClient(b, "status", "--wait")
 	}
 	f.judge(b, connect(b, "light.pem"), connect(b, "heavy.pem"), func() {
-		if proposal := pbft(b, "revoke", "heavy"); f.op == "" {
-			pbft(b, "--key", "second.pem", "approve", proposal)
+		if proposal := runClient(b, "revoke", "heavy"); f.op == "" {
+			runClient(b, "--key", "second.pem", "approve", proposal)
 		}
 	})
 }
@@ -286,9 +288,9 @@ func startSpinners(b *testing.B) {
 		}
 		b.Cleanup(func() { _ = cmd.Wait() }) // The end of the benchmark's context kills it.
 	}
-	pbft(b, "status", "--wait")
+	runClient(b, "status", "--wait")
 	for _, name := range []string{"light", "heavy"} {
-		pbft(b, "grant", name, pbft(b, "key", name+".pem"), "--ids", "100")
+		runClient(b, "grant", name, runClient(b, "key", name+".pem"), "--ids", "100")
 	}
 }
 
@@ -298,7 +300,7 @@ func program(b *testing.B, role string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-func pbft(b *testing.B, args ...string) string {
+func runClient(b *testing.B, args ...string) string {
 	const awaitsApproval = 10
 	cmd, problems := program(b, "pbft", args...), new(strings.Builder)
 	cmd.Stderr = problems

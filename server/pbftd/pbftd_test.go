@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	client "github.com/pbft-go/pbft/internal/cmd/pbft"
+	"github.com/pbft-go/pbft/internal/cmd/pbft"
 	"github.com/pbft-go/pbft/server/pbftd"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	case "spinner":
 		pbftd.Main(pbftd.Application{Name: "spinner", New: func() statemachine.StateMachine { return spinner{} }})
 	case "pbft":
-		os.Exit(client.Main(cli.As("pbft", "cmd/pbft", "cmd/pbftd")))
+		os.Exit(pbft.Main(cli.As("pbft", "cmd/pbft", "cmd/pbftd")))
 	case "mistaken":
 		pbftd.Main(pbftd.Application{Name: "mistaken", New: func() statemachine.StateMachine { return mistaken{} }})
 	}

@@ -42,7 +42,7 @@ func low(t *testing.T) (*Replica, lines) {
 // once there is room, and that those admitted earlier are still relayed.
 func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 	r, told := low(t)
-	submit := func() consensus.Reason { return backend{r}.Submit(request.GroupView{}, consensus.Source{}, nil) }
+	submit := func() consensus.Reason { return served{r}.Submit(request.GroupView{}, consensus.Source{}, nil) }
 	const mib = 1 << 20
 	for i, step := range []struct {
 		free    uint64
@@ -66,7 +66,7 @@ func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 		t.Errorf("the log line counts are %v, want two refusals and one recovery", told)
 	}
 	before := r.inbox.waiting()
-	backend{r}.RelayAll(request.GroupView{})
+	served{r}.RelayAll(request.GroupView{})
 	if r.inbox.waiting() == before {
 		t.Error("the replica did not pass on what it had admitted earlier")
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestEmptyRequestsAreChargedForTheirMemory(t *testing.T) {
-	b := backend{&Replica{inbox: newInbox(4)}}
+	b := served{&Replica{inbox: newInbox(4)}}
 	if why := b.submit(request.GroupView{Count: 256}, consensus.Source{}, nil); why != consensus.OK {
 		t.Fatalf("the group was refused: %v", why)
 	}

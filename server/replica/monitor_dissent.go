@@ -84,10 +84,10 @@ func (r *Replica) keepExhibit(x *pbftv1.Exhibit) bool {
 }
 
 // Exhibits implements backends.Replica.
-func (b backend) Exhibits() ([]*pbftv1.Exhibit, error) { return b.dissent.book.Exhibits(), nil }
+func (b served) Exhibits() ([]*pbftv1.Exhibit, error) { return b.dissent.book.Exhibits(), nil }
 
 // KeepExhibit implements backends.Replica.
-func (b backend) KeepExhibit(x *pbftv1.Exhibit) error {
+func (b served) KeepExhibit(x *pbftv1.Exhibit) error {
 	if !dissent.Conclusive(x, b.disk != nil) {
 		return status.Error(codes.InvalidArgument, "clients cannot submit exhibits about checkpoints, "+
 			"or to a cluster without disks (see docs/dissent.md)")

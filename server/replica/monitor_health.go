@@ -183,7 +183,7 @@ func (r *Replica) logReadiness(ctx context.Context) {
 	var lost, logged time.Time // when readiness was lost, and when that was last logged
 	was := false
 	for wait.Sleep(ctx, checkInterval) {
-		err := backend{r}.Ready()
+		err := served{r}.Ready()
 		now := time.Now()
 		switch {
 		case err == nil && !lost.IsZero():

@@ -67,10 +67,10 @@ func TestAReplicaWhoseStateDiffersIsNotReportedAsNormal(t *testing.T) {
 		if s != message.Halted || !strings.Contains(why, want) {
 			t.Errorf("the status is %s with the reason %s, want halted because of the state", s, why)
 		}
-		if err := (backend{r}).Ready(); err == nil || !strings.Contains(err.Error(), want) {
+		if err := (served{r}).Ready(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Ready returned %v, want an error about the state", err)
 		}
-		if (backend{r}).Info().Normal {
+		if (served{r}).Info().Normal {
 			t.Error("clients are told that the replica's status is normal")
 		}
 	}

@@ -110,7 +110,7 @@ func (r *Replica) collectStatus(to scrape) {
 	gauge(to, "pbft_replicas", "Number of replicas that vote in the current epoch.", len(r.members()))
 	gauge(to, "pbft_quorum", "Number of replicas that must take part for requests to be ordered.", r.quorum())
 	gauge(to, "pbft_ready", "Whether the replica is ready to order requests, as reported by /readyz.",
-		truth(backend{r}.Ready() == nil))
+		truth(served{r}.Ready() == nil))
 	gauge(to, "pbft_epoch", "Current epoch of the replica.", r.epochNumber())
 	gauge(to, "pbft_view", "Current view of the replica.", r.view.Load())
 	status, _ := r.effectiveStatus()

@@ -22,7 +22,7 @@ import (
 )
 
 // Status returns everything that GetStatus reports.
-func (b backend) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) {
+func (b served) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) {
 	r := b.Replica
 	info, cert, err := r.position(ctx)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // Trace returns the requested parts of the replica's record of recent messages.
-func (b backend) Trace(ctx context.Context, in *pbftv1.GetTraceRequest) (*pbftv1.GetTraceResponse, error) {
+func (b served) Trace(ctx context.Context, in *pbftv1.GetTraceRequest) (*pbftv1.GetTraceResponse, error) {
 	return askLoop(ctx, b.Replica, func() *pbftv1.GetTraceResponse { return b.trace.Report(in) })
 }
 

@@ -317,7 +317,7 @@ func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochSt
 		ReplicasInProcess: cmp.Or(r.o.ReplicasInProcess, r.o.Together),
 		Metrics:           &metrics{r: r, timeout: askTimeout},
 		Key:               r.key, Certificate: r.o.TLSCert, CertificateKey: r.o.TLSKey, Auth: r.auth, Send: r.sendToGateway,
-	}, backend{r})
+	}, served{r})
 	if err != nil {
 		return err
 	}

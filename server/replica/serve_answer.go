@@ -16,12 +16,12 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-var _ backends.Drafter = backend{}
+var _ backends.Drafter = served{}
 
 var errNotCurrent = errors.New("it is busy, behind, between two epochs or without a vote")
 
 // Draft answers a question once the replica has reached its read floor, and the batches that the question names.
-func (b backend) Draft(asker int, q *message.FetchSignature, done func(*backends.Draft)) {
+func (b served) Draft(asker int, q *message.FetchSignature, done func(*backends.Draft)) {
 	read := &driver.Read{Op: q.Op, WaitOnly: true}
 	if floor := b.readFrom.Load(); floor != nil {
 		read.From = *floor
@@ -46,7 +46,7 @@ func (b backend) Draft(asker int, q *message.FetchSignature, done func(*backends
 }
 
 // fillDraft adds the answer or the receipt to a draft. It runs on the executor.
-func (b backend) fillDraft(d *backends.Draft, q *message.FetchSignature) error {
+func (b served) fillDraft(d *backends.Draft, q *message.FetchSignature) error {
 	e, a := b.exec.Engine, &pbftv1.Answer{
 		ClusterId: b.cluster[:], Epoch: d.Anchor.Epoch, Voters: uint32(len(d.Anchor.Voters)),
 		VotersDigest: answer.VotersDigest(d.Anchor), Subject: pbftv1.Subject(q.Subject), Nonce: q.Nonce[:], Op: q.Op,
@@ -88,7 +88,7 @@ func (b backend) fillDraft(d *backends.Draft, q *message.FetchSignature) error {
 }
 
 // told returns the result unchanged, unless this replica has been set up to lie.
-func (b backend) told(result []byte) []byte {
+func (b served) told(result []byte) []byte {
 	var m message.Reply
 	m.Result.Value = result
 	b.lies.reply(&m)

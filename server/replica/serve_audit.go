@@ -12,7 +12,7 @@ import (
 )
 
 // Acts implements backends.Auditor.
-func (b backend) Acts(ctx context.Context, after uint64) ([]request.Act, uint64, error) {
+func (b served) Acts(ctx context.Context, after uint64) ([]request.Act, uint64, error) {
 	type answer struct {
 		page  []request.Act
 		total uint64

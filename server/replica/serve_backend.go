@@ -20,13 +20,13 @@ import (
 var _ interface {
 	gateway.Backend
 	backends.Replica
-} = backend{}
+} = served{}
 
-// backend is the replica as the gateway sees it.
-type backend struct{ *Replica }
+// served is the replica as the gateway sees it.
+type served struct{ *Replica }
 
 // Info describes the replica to a client.
-func (b backend) Info() wire.ServerInfo {
+func (b served) Info() wire.ServerInfo {
 	status, _ := b.effectiveStatus()
 	return wire.ServerInfo{
 		Index: b.o.Index, Replicas: len(b.members()), Epoch: b.epochNumber(), View: b.view.Load(), Cluster: b.cluster,
@@ -41,7 +41,7 @@ func (b backend) Info() wire.ServerInfo {
 
 // Accepts returns nil if the replica accepts requests, and otherwise the reason why it does not. Requests that arrive
 // during a view change are accepted, and wait for the new view.
-func (b backend) Accepts() error {
+func (b served) Accepts() error {
 	if err := b.ordering(); err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (r *Replica) ordering() error {
 }
 
 // Ready returns nil if the replica has caught up and can order requests, and otherwise the reason why it is not ready.
-func (b backend) Ready() error {
+func (b served) Ready() error {
 	if b.stopping.Load() {
 		return fmt.Errorf("replica %d is stopping", b.o.Index)
 	}
@@ -111,7 +111,7 @@ func (r *Replica) connected() int {
 }
 
 // Submit queues a client's group for the core, unless the replica's state is in doubt or it is low on disk space.
-func (b backend) Submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
+func (b served) Submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
 	if b.checkSpace() != nil || b.withheld() != nil {
 		b.events.refuse(consensus.NotReady)
 		return consensus.NotReady
@@ -122,7 +122,7 @@ func (b backend) Submit(g request.GroupView, src consensus.Source, admitted func
 // minRequestBytes is the least that a request counts for in the inbox. Even an empty one needs memory to be answered.
 const minRequestBytes = 128
 
-func (b backend) submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
+func (b served) submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
 	if !b.inbox.put(driver.Item{
 		From: driver.FromClient, Bytes: max(len(g.Raw), minRequestBytes*g.Count), Decided: admitted,
 		Input: consensus.Input{Kind: consensus.InRequest, Group: g, Source: src},
@@ -134,7 +134,7 @@ func (b backend) submit(g request.GroupView, src consensus.Source, admitted func
 }
 
 // RetryAfter returns how long a client that was refused because of overload should wait before it retries.
-func (b backend) RetryAfter() time.Duration {
+func (b served) RetryAfter() time.Duration {
 	if p := b.loopState.Load(); p != nil {
 		return time.Duration(p.info.RetryHint) * tick
 	}
@@ -142,7 +142,7 @@ func (b backend) RetryAfter() time.Duration {
 }
 
 // RoundTrip returns how long a quorum takes to answer, or 0 if that is unknown.
-func (b backend) RoundTrip() time.Duration {
+func (b served) RoundTrip() time.Duration {
 	if p := b.loopState.Load(); p != nil {
 		return time.Duration(p.info.RoundTrip) * tick
 	}
@@ -152,20 +152,20 @@ func (b backend) RoundTrip() time.Duration {
 // RelayAll relays a group to every replica, so that all of them start a timer for it. Although the group was admitted
 // earlier, its client's rights are checked again, because the core refuses a group that was last checked before the
 // latest revocation.
-func (b backend) RelayAll(g request.GroupView) {
+func (b served) RelayAll(g request.GroupView) {
 	if known, err := b.auth.Admits(&g); err == nil {
 		b.submit(g, consensus.Source{Alone: true, Retry: true, Known: known}, nil)
 	}
 }
 
 // FetchReplies asks every replica for the outcome of a request.
-func (b backend) FetchReplies(client string, session, number uint64) {
+func (b served) FetchReplies(client string, session, number uint64) {
 	b.transport.Load().Broadcast(&message.FetchReply{Client: client, Session: session, Number: number})
 	b.exec.askInBackground(b.o.Index, client, 0, func() { b.answerFetch(b.o.Index, client, session, number) })
 }
 
 // Lookup returns this replica's own answer to FetchReplies.
-func (b backend) Lookup(
+func (b served) Lookup(
 	ctx context.Context, client string, session, number uint64,
 ) (view, realSession uint64, res request.Result, err error) {
 	type answer struct {
@@ -187,7 +187,7 @@ func (b backend) Lookup(
 }
 
 // ClientInfo returns a client's window of request numbers, as this replica knows it.
-func (b backend) ClientInfo(ctx context.Context, client string) (low, next, lastExecuted uint64, err error) {
+func (b served) ClientInfo(ctx context.Context, client string) (low, next, lastExecuted uint64, err error) {
 	type answer struct{ low, next, last uint64 }
 	a, err := askExecutor(ctx, b.exec, func(e *execution.Engine) (a answer) {
 		a.low, a.next = e.ClientInfo(client)
@@ -198,12 +198,12 @@ func (b backend) ClientInfo(ctx context.Context, client string) (low, next, last
 }
 
 // Proofs returns one page of the proofs for the epochs after the given one.
-func (b backend) Proofs(after uint64) (proofs [][]byte, more bool) {
+func (b served) Proofs(after uint64) (proofs [][]byte, more bool) {
 	return b.known.Cluster().Chain().After(after).Page()
 }
 
 // Log lists executed batches.
-func (b backend) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
+func (b served) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.ListLogResponse {
 		resp := &pbftv1.ListLogResponse{First: e.HistoryFirst()}
 		for _, entry := range e.Log(from, limit) {
@@ -214,7 +214,7 @@ func (b backend) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListL
 }
 
 // Dump lists executed requests.
-func (b backend) Dump(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error) {
+func (b served) Dump(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error) {
 	page, err := b.dumpPage(ctx, from, limitBytes)
 	// The last page should include every answered request, so catch up first. A replica that cannot catch up returns what
 	// it has.
@@ -224,7 +224,7 @@ func (b backend) Dump(ctx context.Context, from uint64, limitBytes int) (*pbftv1
 	return page, err
 }
 
-func (b backend) dumpPage(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error) {
+func (b served) dumpPage(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.DumpResponse {
 		page := e.Dump(from, limitBytes)
 		resp := &pbftv1.DumpResponse{First: e.HistoryFirst(), Next: page.Next, Begin: page.Begin, End: page.End}
@@ -237,7 +237,7 @@ func (b backend) dumpPage(ctx context.Context, from uint64, limitBytes int) (*pb
 }
 
 // Complain passes a client's complaint about the primary to the core.
-func (b backend) Complain() {
+func (b served) Complain() {
 	b.complaints.Add(1)
 	select {
 	case b.inbox.asked <- struct{}{}:

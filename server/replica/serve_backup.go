@@ -47,7 +47,7 @@ func (s *backupService) isOverdue(n uint64, now time.Time) bool {
 }
 
 // PrepareBackup asks the core for a checkpoint to back up. Only the primary acts on the request.
-func (b backend) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBackupResponse, error) {
+func (b served) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBackupResponse, error) {
 	got, err := askLoop(ctx, b.Replica, func() *pbftv1.PrepareBackupResponse {
 		covering := b.core.CoveringCheckpoint()
 		if start := b.core.EpochStart(); start != nil {
@@ -72,13 +72,13 @@ func (b backend) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBa
 }
 
 // ReadBackup calls ReadBackupAs with version 1 of the file format.
-func (b backend) ReadBackup(ctx context.Context, n uint64, send func(part []byte) error) error {
+func (b served) ReadBackup(ctx context.Context, n uint64, send func(part []byte) error) error {
 	return b.ReadBackupAs(ctx, n, 1, send)
 }
 
 // ReadBackupAs calls send with successive parts of a backup, which holds the state of a stable checkpoint at n or above
 // and its proof. format is the newest version of the file format that the caller can read.
-func (b backend) ReadBackupAs(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error {
+func (b served) ReadBackupAs(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// A stalled reader may block send indefinitely, so its slot is freed when ctx ends rather than on return.
@@ -133,7 +133,7 @@ func (b backend) ReadBackupAs(ctx context.Context, n uint64, format uint32, send
 
 // backupHeader returns the header for a backup of checkpoint c. The checkpoint may belong to an earlier epoch, so its
 // settings are not necessarily the current ones.
-func (b backend) backupHeader(c certified, format uint32) (*backup.Header, error) {
+func (b served) backupHeader(c certified, format uint32) (*backup.Header, error) {
 	state, chain := c.read.State(), b.known.Cluster().Chain()
 	h := &backup.Header{
 		Format: min(format, backup.LatestFormat()), Cluster: b.cluster, State: *state, Certificate: *c.proof,
@@ -171,7 +171,7 @@ type certified struct {
 
 // openCheckpoint waits for a stable checkpoint at n or above whose state this replica holds, and opens it. The
 // checkpoint is released when ctx ends.
-func (b backend) openCheckpoint(ctx context.Context, n uint64) (c certified, err error) {
+func (b served) openCheckpoint(ctx context.Context, n uint64) (c certified, err error) {
 	for c.read == nil {
 		opened := make(chan certified, 1)
 		b.inbox.put(driver.Item{From: driver.FromSelf, Run: func() {
@@ -202,7 +202,7 @@ func (b backend) openCheckpoint(ctx context.Context, n uint64) (c certified, err
 }
 
 // readPieces reads the next pieces of a checkpoint.
-func (b backend) readPieces(ctx context.Context, r *execution.Reading) (list []execution.Piece, done bool, err error) {
+func (b served) readPieces(ctx context.Context, r *execution.Reading) (list []execution.Piece, done bool, err error) {
 	type answer struct {
 		list []execution.Piece
 		done bool

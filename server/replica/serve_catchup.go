@@ -22,7 +22,7 @@ import (
 const catchUpTimeout = 3 * time.Second
 
 // CatchUp waits until the replica has executed and answered every batch that it has prepared so far.
-func (b backend) CatchUp(ctx context.Context) error {
+func (b served) CatchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	floor, err := askLoop(ctx, b.Replica, func() consensus.ReadFloor { return b.core.ReadFloor() })

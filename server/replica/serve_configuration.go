@@ -12,7 +12,7 @@ import (
 )
 
 // Configuration returns the configuration of the current epoch, and that of the next one if it has been ordered.
-func (b backend) Configuration(ctx context.Context) (*pbftv1.GetConfigurationResponse, error) {
+func (b served) Configuration(ctx context.Context) (*pbftv1.GetConfigurationResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.GetConfigurationResponse {
 		var now *message.Epoch
 		if start := b.epoch.Load(); start != nil {

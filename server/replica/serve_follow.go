@@ -93,7 +93,7 @@ func (x *executor) sharePage(name string, kind feed.Kind, from feed.Position) *s
 }
 
 // Follow passes the pages of a feed to send, until send fails or ctx ends.
-func (b backend) Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error {
+func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error {
 	for {
 		head, moved := b.exec.feeds.reached(from.Batch)
 		if moved != nil {
@@ -117,7 +117,7 @@ func (b backend) Follow(ctx context.Context, kind feed.Kind, from feed.Position,
 }
 
 // page returns the page that starts at from. That position must not be beyond head, the last executed batch.
-func (b backend) page(ctx context.Context, kind feed.Kind, from feed.Position, head uint64) (*feed.Page, error) {
+func (b served) page(ctx context.Context, kind feed.Kind, from feed.Position, head uint64) (*feed.Page, error) {
 	if kind == feed.Heads {
 		return &feed.Page{From: from, Next: feed.Position{Batch: head + 1}}, nil
 	}

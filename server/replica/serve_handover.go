@@ -12,14 +12,14 @@ import (
 )
 
 // Primary returns the replica's view and the index of its primary.
-func (b backend) Primary(ctx context.Context) (view uint64, primary int, err error) {
+func (b served) Primary(ctx context.Context) (view uint64, primary int, err error) {
 	info, err := askLoop(ctx, b.Replica, func() consensus.Info { return b.core.Info() })
 	return info.View, info.Primary, err
 }
 
 // CanHandOver returns an error if the replica cannot give up the view now. A primary that has asked for the next view
 // cannot vote until that view begins, so it hands over only if a quorum is able to follow.
-func (b backend) CanHandOver(view uint64) error {
+func (b served) CanHandOver(view uint64) error {
 	state := b.loopState.Load()
 	switch {
 	case state == nil:
@@ -41,7 +41,7 @@ func (b backend) CanHandOver(view uint64) error {
 }
 
 // HandOver gives up the view if the replica is still its primary, and waits for a later view.
-func (b backend) HandOver(ctx context.Context, view uint64) (next uint64, primary int, err error) {
+func (b served) HandOver(ctx context.Context, view uint64) (next uint64, primary int, err error) {
 	// Only a primary acts on InDrain, and this replica will not be primary again until all others have had their turn.
 	if !b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDrain}}) {
 		return 0, 0, errStopping

@@ -37,7 +37,7 @@ func newHistoryTurns() historyTurns {
 }
 
 // serveHistory cuts span down to the batches that have been executed, and calls serve when it is the caller's turn.
-func (b backend) serveHistory(ctx context.Context, caller string, span *archive.Range, serve func() error) error {
+func (b served) serveHistory(ctx context.Context, caller string, span *archive.Range, serve func() error) error {
 	head, _ := b.exec.feeds.reached(0)
 	if span.First > head {
 		return fmt.Errorf("replica %d has not executed batch %d yet", b.o.Index, span.First)
@@ -51,7 +51,7 @@ func (b backend) serveHistory(ctx context.Context, caller string, span *archive.
 }
 
 // scanHistory passes about partBytes of the records at the start of rest to use, and advances rest beyond them.
-func (b backend) scanHistory(
+func (b served) scanHistory(
 	ctx context.Context, caller string, rest *archive.Range, bodies bool, use func(*archive.Record),
 ) error {
 	type answer struct {
@@ -88,7 +88,7 @@ func (b backend) scanHistory(
 func weight(r *archive.Record) int { return 256 + r.Size() }
 
 // ReadHistory implements backends.Archive.
-func (b backend) ReadHistory(ctx context.Context, caller string, first, last uint64, send func([]byte) error) error {
+func (b served) ReadHistory(ctx context.Context, caller string, first, last uint64, send func([]byte) error) error {
 	rest := archive.Range{First: first, Last: last}
 	return b.serveHistory(ctx, caller, &rest, func() error {
 		for sent := 0; sent < readBytes && rest.First <= rest.Last; {
@@ -109,7 +109,7 @@ func (b backend) ReadHistory(ctx context.Context, caller string, first, last uin
 }
 
 // AttestHistory implements backends.Archive.
-func (b backend) AttestHistory(
+func (b served) AttestHistory(
 	ctx context.Context, caller string, first, last uint64, state crypto.Digest,
 ) ([]byte, error) {
 	rest := archive.Range{First: first, Last: last}

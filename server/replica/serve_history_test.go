@@ -15,7 +15,7 @@ import (
 )
 
 // withHistory calls f on a fake clock, with a replica that has executed one batch.
-func withHistory(t *testing.T, f func(*testing.T, backend)) {
+func withHistory(t *testing.T, f func(*testing.T, served)) {
 	t.Helper()
 	testport.Bubble(t, func(t *testing.T) {
 		x := testExecutor(4)
@@ -24,12 +24,12 @@ func withHistory(t *testing.T, f func(*testing.T, backend)) {
 		go x.run()
 		defer x.close()
 		synctest.Wait()
-		f(t, backend{x.r})
+		f(t, served{x.r})
 	})
 }
 
 func TestEachReaderOfTheHistoryGetsOneSlot(t *testing.T) {
-	withHistory(t, func(t *testing.T, b backend) {
+	withHistory(t, func(t *testing.T, b served) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		served := make(chan int, 2*maxHistoryReaders+2)
@@ -50,7 +50,7 @@ func TestEachReaderOfTheHistoryGetsOneSlot(t *testing.T) {
 }
 
 func TestAllReadersOfTheHistoryShareAFifthOfTheTime(t *testing.T) {
-	withHistory(t, func(t *testing.T, b backend) {
+	withHistory(t, func(t *testing.T, b served) {
 		began := time.Now()
 		var all sync.WaitGroup
 		for caller := range 11 {
@@ -69,7 +69,7 @@ func TestAllReadersOfTheHistoryShareAFifthOfTheTime(t *testing.T) {
 }
 
 func TestReadingTheHistoryDoesNotUseTheBudgetForSmallReads(t *testing.T) {
-	withHistory(t, func(t *testing.T, b backend) {
+	withHistory(t, func(t *testing.T, b served) {
 		b.exec.do(func() {
 			b.exec.keyed = true
 			b.exec.queue.Charge(0, "proxy", time.Second.Microseconds())

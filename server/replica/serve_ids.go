@@ -8,7 +8,7 @@ import (
 
 // IDsFrom returns up to limit client ids that belong to the same name as first, starting at first. It also returns the
 // version of the rules in force.
-func (b backend) IDsFrom(ctx context.Context, first string, limit int) ([]string, uint64, error) {
+func (b served) IDsFrom(ctx context.Context, first string, limit int) ([]string, uint64, error) {
 	type answer struct {
 		ids     []string
 		version uint64

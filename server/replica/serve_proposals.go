@@ -12,7 +12,7 @@ import (
 
 // Proposals returns the administrators' proposals. Those that have taken effect are included only if enacted is true.
 // It judges expiry by this replica's clock, because the agreed time stands still in an idle cluster.
-func (b backend) Proposals(ctx context.Context, enacted bool) ([]request.Proposal, error) {
+func (b served) Proposals(ctx context.Context, enacted bool) ([]request.Proposal, error) {
 	all, err := inspectExecutor(ctx, b.exec, func(e *execution.Engine) []request.Proposal { return e.Proposals(enacted) })
 	for i, p := range all {
 		if p.State == request.ProposalOpen && time.Since(time.UnixMicro(p.CreatedUS)) >= rules.ProposalLifetime {
@@ -23,7 +23,7 @@ func (b backend) Proposals(ctx context.Context, enacted bool) ([]request.Proposa
 }
 
 func (r *Replica) collectProposals(ctx context.Context, to scrape) {
-	if all, err := (backend{r}).Proposals(ctx, false); err == nil {
+	if all, err := (served{r}).Proposals(ctx, false); err == nil {
 		open := slices.DeleteFunc(all, func(p request.Proposal) bool { return p.State != request.ProposalOpen })
 		gauge(to, "pbft_open_proposals", "Number of proposals that are waiting for approvals.", len(open))
 	}
@@ -31,7 +31,7 @@ func (r *Replica) collectProposals(ctx context.Context, to scrape) {
 
 // Managers returns, for each name, the client with the admin right that manages it, and its organisation. Either
 // may be empty.
-func (b backend) Managers(ctx context.Context, names []string) ([][2]string, error) {
+func (b served) Managers(ctx context.Context, names []string) ([][2]string, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) [][2]string {
 		managers := make([][2]string, len(names))
 		for i, name := range names {

@@ -89,12 +89,12 @@ func (x *executor) resumeRead(asker int, r *driver.Read, refuse func(int)) {
 }
 
 // AnswerReads is like AnswerReadsOf, for reads that belong to no name.
-func (b backend) AnswerReads(asker int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
+func (b served) AnswerReads(asker int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
 	b.AnswerReadsOf(asker, "", ops, answer)
 }
 
 // AnswerReadsOf queues reads for the executor, where they count against the owner's part of the asker's share.
-func (b backend) AnswerReadsOf(asker int, owner string, ops [][]byte, answer func(int, uint64, []byte, bool)) {
+func (b served) AnswerReadsOf(asker int, owner string, ops [][]byte, answer func(int, uint64, []byte, bool)) {
 	from, reads := b.readFrom.Load(), make([]*driver.Read, len(ops))
 	if from == nil {
 		from = new(consensus.ReadFloor) // This floor refuses every read.
@@ -114,7 +114,7 @@ func (b backend) AnswerReadsOf(asker int, owner string, ops [][]byte, answer fun
 
 // AnswerQuery queues a read for a client whose name this replica has established. Unlike AnswerReads, it says which
 // batch the result reflects, and it can answer as of a given batch.
-func (b backend) AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.ReadAnswer)) {
+func (b served) AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.ReadAnswer)) {
 	from := b.readFrom.Load()
 	refusal := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, N: q.At, Pinned: q.Pinned, Order: true}
 	if from == nil {
@@ -140,7 +140,7 @@ func (b backend) AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.R
 }
 
 // withResult turns a refusal into an answer, if there is a result that may be told.
-func (b backend) withResult(out wire.ReadAnswer, result []byte, ok bool) wire.ReadAnswer {
+func (b served) withResult(out wire.ReadAnswer, result []byte, ok bool) wire.ReadAnswer {
 	switch {
 	case b.withheld() != nil:
 	case ok:
@@ -173,7 +173,7 @@ type longRead struct {
 // continueRead queues the next step as a bulk read of the caller, whose share thus pays for its time and memory.
 // Correct replicas must give the same answer for a batch, so all steps read as of one batch, and a read that runs out
 // of room or time is refused rather than cut short.
-func (b backend) continueRead(r *longRead, step, joined []byte) {
+func (b served) continueRead(r *longRead, step, joined []byte) {
 	take := func() {
 		if b.exec.clock()-r.began > request.LongReadTime.Microseconds() {
 			r.answer(r.out)

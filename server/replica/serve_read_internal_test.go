@@ -52,7 +52,7 @@ func TestALongReadYieldsIsChargedToItsOwnerAndEnds(t *testing.T) {
 				got = &a
 				x.close()
 			}}
-			backend{x.r}.continueRead(r, []byte("get k"), nil)
+			served{x.r}.continueRead(r, []byte("get k"), nil)
 			x.run()
 			if got == nil || len(got.Result) != want || got.Order != (want == 0) {
 				t.Errorf("with steps of %v, got %+v, want the result of %d steps", each, got, want)
@@ -69,7 +69,7 @@ func TestALongReadThatExpiresInTheQueueTakesNoFurtherStep(t *testing.T) {
 		x := steppingExecutor(t)
 		x.r.stepper = endless(func() { t.Error("a step was taken") })
 		r := &longRead{caller: "north", answer: func(wire.ReadAnswer) { x.close() }}
-		backend{x.r}.continueRead(r, []byte("get k"), nil)
+		served{x.r}.continueRead(r, []byte("get k"), nil)
 		time.Sleep(request.LongReadTime + time.Second)
 		x.run()
 	})

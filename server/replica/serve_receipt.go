@@ -50,13 +50,13 @@ func (x *executor) findReceipt(ctx context.Context, caller, client string, numbe
 }
 
 // Receipt is like ReceiptFor, for a client that asks about its own request.
-func (b backend) Receipt(ctx context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error) {
+func (b served) Receipt(ctx context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error) {
 	return b.ReceiptFor(ctx, request.OwnerOf(client), client, number)
 }
 
 // ReceiptFor returns a signed receipt for a request, together with its result. The receipt is nil unless the request
 // was executed.
-func (b backend) ReceiptFor(
+func (b served) ReceiptFor(
 	ctx context.Context, caller, client string, number uint64,
 ) (*pbftv1.Receipt, request.Result, error) {
 	a, err := b.exec.findReceipt(ctx, caller, client, number)
@@ -78,7 +78,7 @@ func (b backend) ReceiptFor(
 }
 
 // draftReceipt returns a receipt without signatures, and the bytes to sign.
-func (b backend) draftReceipt(a *unsignedReceipt) (out *pbftv1.Receipt, statement []byte) {
+func (b served) draftReceipt(a *unsignedReceipt) (out *pbftv1.Receipt, statement []byte) {
 	r, result := &a.receipt, &a.result
 	out = &pbftv1.Receipt{
 		ClusterId: b.cluster[:], Epoch: r.Epoch, Client: r.Client, Number: r.Number,

@@ -9,7 +9,7 @@ import (
 )
 
 // Rehearse returns what the administrative operation op, signed by signer, would do if it were executed now.
-func (b backend) Rehearse(ctx context.Context, op *request.ConfigOp, signer request.Key) (execution.Rehearsal, error) {
+func (b served) Rehearse(ctx context.Context, op *request.ConfigOp, signer request.Key) (execution.Rehearsal, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) execution.Rehearsal {
 		return e.Rehearse(op, signer, time.Now().UnixMicro())
 	})

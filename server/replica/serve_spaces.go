@@ -17,7 +17,7 @@ const (
 )
 
 // Spaces implements backends.SpaceLister.
-func (b backend) Spaces(ctx context.Context, firstPrefix string) (*pbftv1.ListSpacesResponse, error) {
+func (b served) Spaces(ctx context.Context, firstPrefix string) (*pbftv1.ListSpacesResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.ListSpacesResponse {
 		out, began := &pbftv1.ListSpacesResponse{Spaces: spacesOf(e)}, time.Now()
 		if debt := max(b.exec.countedUntil.Sub(began), 0); firstPrefix != "" && out.Spaces == nil && debt < countBurst {

@@ -151,7 +151,7 @@ func (w *worker) run(ctx context.Context, measured *atomic.Bool) {
 }
 
 func (w *worker) request(ctx context.Context) error {
-	k := key(w.random.IntN(keys))
+	k := key(w.random.IntN(keyCount))
 	if w.validator != nil {
 		return w.validator.put(ctx, w.conn, k, w.value)
 	}

@@ -28,8 +28,8 @@ func TestBothSystemsGetOperationsOfTheSameSize(t *testing.T) {
 	if op := "put " + key(7) + " " + strings.Repeat("v", valueBytes); len(op) != operationBytes {
 		t.Errorf("%q has %d bytes, want %d", op, len(op), operationBytes)
 	}
-	if len(key(keys-1)) != len(key(0)) {
-		t.Errorf("keys %s and %s differ in length", key(0), key(keys-1))
+	if len(key(keyCount-1)) != len(key(0)) {
+		t.Errorf("keys %s and %s differ in length", key(0), key(keyCount-1))
 	}
 }
 

@@ -48,7 +48,7 @@ func startProxied(ctx context.Context, c *cluster.Cluster) (system, error) {
 // fill stores values under nearly all keys, so that reads find a value. "pbft bench" draws its keys at random, so it
 // takes seven puts per key to leave only about one key in a thousand empty.
 func (c pbft) fill(ctx context.Context) error {
-	const puts, limit = 7 * keys, time.Minute
+	const puts, limit = 7 * keyCount, time.Minute
 	since := time.Now()
 	for done, seed := 0, 1_000_000; done < puts; seed++ { // No round uses these seeds.
 		f, err := c.measure(ctx, &load{shape: shape{InFlight: 2000, Connections: 1}, Seed: seed, Duration: time.Second})
@@ -70,7 +70,7 @@ func (c pbft) measure(ctx context.Context, l *load) (*figures, error) {
 		workload = "kv-get"
 	}
 	p, err := c.StartBench("--workload %s --keys %d --outstanding %d --connections %d --seed %d --warmup %v --duration %v",
-		workload, keys, l.InFlight, l.Connections, l.Seed, l.Warmup, l.Duration)
+		workload, keyCount, l.InFlight, l.Connections, l.Seed, l.Warmup, l.Duration)
 	if err != nil {
 		return nil, err
 	}

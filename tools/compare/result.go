@@ -146,7 +146,7 @@ func report(o *options, results []*result) ([]byte, error) {
 		TLS      bool    `json:"tls"`
 		Tuned    bool    `json:"one_thread_each"`
 		Shapes   []row   `json:"loads"`
-	}{version.Version, o.rounds, o.duration.Seconds(), o.warmup.Seconds(), keys, o.tls, o.tune, nil}
+	}{version.Version, o.rounds, o.duration.Seconds(), o.warmup.Seconds(), keyCount, o.tls, o.tune, nil}
 	for _, r := range results {
 		t, p := r.ratio(throughput), r.ratio(p50)
 		x := row{shape: r.shape, Throughput: &t, P50: &p, Systems: map[string]*system{}}

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	keys = 100_000
+	keyCount = 100_000
 	// operationBytes is the size of a put as the replicas receive it: "put k01234 " followed by the value. etcd gets a key
 	// and a value of the same sizes.
 	operationBytes = 64

@@ -35,7 +35,8 @@ type target struct {
 // fill stores a value under every key.
 func (t *target) fill(ctx context.Context) error {
 	const limit = time.Minute
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%d puts took more than %v; %s", keys, limit, slowDisk))
+	tooSlow := fmt.Errorf("%d puts took more than %v; %s", keyCount, limit, slowDisk)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, tooSlow)
 	defer cancel()
 	client, err := connect(t.Certificate, t.Endpoint)
 	if err != nil {
@@ -43,9 +44,9 @@ func (t *target) fill(ctx context.Context) error {
 	}
 	defer func() { _ = client.Close() }()
 	value := strings.Repeat("v", valueBytes)
-	for next := 0; next < keys; {
+	for next := 0; next < keyCount; {
 		var ops []clientv3.Op
-		for ; next < keys && len(ops) < maxTxnOps; next++ {
+		for ; next < keyCount && len(ops) < maxTxnOps; next++ {
 			ops = append(ops, clientv3.OpPut(key(next), value))
 		}
 		if _, err := client.Txn(ctx).Then(ops...).Commit(); err != nil {

@@ -168,7 +168,8 @@ func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
 	for i, run := range servers {
 		running.Go(func() {
 			defer stop()
-			if err := run(); ctx.Err() == nil {
+			err := run()
+			if ctx.Err() == nil {
 				errs[i] = err
 			}
 		})

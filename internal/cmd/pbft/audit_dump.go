@@ -80,8 +80,8 @@ func (p *program) printDump(ctx context.Context, c *cluster, f *dumpFlags) error
 	return p.printHistory(ctx, c, agree.NewVoters(f.replica))
 }
 
-// A dump is a history that is being printed.
-type dump struct {
+// A dumper prints a history.
+type dumper struct {
 	p     *program
 	c     *cluster
 	out   *bufio.Writer
@@ -93,7 +93,7 @@ type dump struct {
 
 // printHistory prints the history that the given replicas vouch for.
 func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Voters) error {
-	d := &dump{p: p, c: c, out: bufio.NewWriterSize(p.stdout, 64<<10)}
+	d := &dumper{p: p, c: c, out: bufio.NewWriterSize(p.stdout, 64<<10)}
 	report, err := d.read(ctx, voters, 1)
 	if errors.Is(err, history.ErrCutShort) && report.Ahead|report.Behind != 0 {
 		if voters.Vouch(report.Behind) {
@@ -125,7 +125,7 @@ func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Vot
 
 // readClaims continues a dump from the point where too few replicas confirm it, taking the unconfirmed word of one
 // replica at a time. It is meant for an operator who has only a single replica left.
-func (d *dump) readClaims(ctx context.Context, voters agree.Voters, before *history.Report) (history.Report, error) {
+func (d *dumper) readClaims(ctx context.Context, voters agree.Voters, before *history.Report) (history.Report, error) {
 	d.p.names.Notef(d.p.stderr, "warning: too few replicas give the same answer to confirm the history, which takes %d",
 		voters.Witnesses())
 	next, reached := before.Next, before.Next
@@ -147,7 +147,7 @@ func (d *dump) readClaims(ctx context.Context, voters agree.Voters, before *hist
 }
 
 // read prints the batches that the given replicas vouch for.
-func (d *dump) read(ctx context.Context, voters agree.Voters, from uint64) (history.Report, error) {
+func (d *dumper) read(ctx context.Context, voters agree.Voters, from uint64) (history.Report, error) {
 	r := history.Reader{Voters: voters, Fetch: d.fetch, Batch: d.printBatch, Gap: d.noteGap}
 	report, err := r.Read(ctx, from)
 	for i := range report.Liars.All() {
@@ -158,14 +158,14 @@ func (d *dump) read(ctx context.Context, voters agree.Voters, from uint64) (hist
 	return report, err
 }
 
-func (d *dump) fetch(ctx context.Context, i int, from uint64) (*pbftv1.DumpResponse, error) {
+func (d *dumper) fetch(ctx context.Context, i int, from uint64) (*pbftv1.DumpResponse, error) {
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
 		return pbftv1.NewAdminServiceClient(g).Dump(ctx, &pbftv1.DumpRequest{From: from})
 	}
 	return clusterview.AskOne(ctx, &d.c.View, i, ask)
 }
 
-func (d *dump) printBatch(requests []*pbftv1.DumpEntry) error {
+func (d *dumper) printBatch(requests []*pbftv1.DumpEntry) error {
 	d.line = d.line[:0]
 	for _, e := range requests {
 		separator := ", "
@@ -180,14 +180,14 @@ func (d *dump) printBatch(requests []*pbftv1.DumpEntry) error {
 	return nil
 }
 
-func (d *dump) noteGap(gap history.Gap) error {
+func (d *dumper) noteGap(gap history.Gap) error {
 	d.pointTo(gap.Holders)
 	d.p.names.Notef(d.p.stderr, "batches %d to %d are missing", gap.First, gap.Last)
 	return nil
 }
 
 // pointTo tells the user how to get the batches that were omitted because too few replicas claim to have them.
-func (d *dump) pointTo(claimants agree.Set) {
+func (d *dumper) pointTo(claimants agree.Set) {
 	for i := range claimants.All() {
 		d.p.names.Notef(d.p.stderr, "replica %d claims to have batches that too few others confirm; \"%s\" prints them",
 			i, d.p.line("dump", "--replica", i))
@@ -195,7 +195,7 @@ func (d *dump) pointTo(claimants agree.Set) {
 }
 
 // cutShort returns the error for a dump that lacks the batches from next on.
-func (d *dump) cutShort(next uint64) error {
+func (d *dumper) cutShort(next uint64) error {
 	var errs []error
 	var denials agree.Tally[string]
 	for _, f := range d.failures {

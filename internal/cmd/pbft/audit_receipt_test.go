@@ -65,8 +65,8 @@ func TestAReceiptProvesAnOperationOffline(t *testing.T) {
 	})
 }
 
-// signedBy returns a receipt of an operation that was never ordered. keys holds the signers' key files.
-func signedBy(t *testing.T, id crypto.ClusterID, keys map[uint32]string) string {
+// signedBy returns a receipt of an operation that was never ordered. files holds the signers' key files.
+func signedBy(t *testing.T, id crypto.ClusterID, files map[uint32]string) string {
 	t.Helper()
 	op := []byte("never ordered")
 	r := request.Receipt{
@@ -76,7 +76,7 @@ func signedBy(t *testing.T, id crypto.ClusterID, keys map[uint32]string) string 
 		ClusterId: id[:], Epoch: 1, Client: "eve", Number: 1, Op: op, N: 1,
 		Kind: pbftv1.RequestKind_REQUEST_KIND_OPERATION,
 	}
-	for i, name := range keys { //maporder: signatures may come in any order
+	for i, name := range files { //maporder: signatures may come in any order
 		key, err := identity.ReadKey(name)
 		if err != nil {
 			t.Fatal(err)

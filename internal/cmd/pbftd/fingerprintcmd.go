@@ -116,7 +116,7 @@ func findOwnKeys(dir string, c *config.Config) (own ownKeys, err error) {
 	return own, err
 }
 
-func findKey(file, whose string, keys []string) (int, error) {
+func findKey(file, whose string, members []string) (int, error) {
 	if !exists(file) {
 		return -1, nil
 	}
@@ -125,7 +125,7 @@ func findKey(file, whose string, keys []string) (int, error) {
 		return -1, err
 	}
 	line := crypto.FormatPublicKey(key)
-	i := slices.Index(keys, line)
+	i := slices.Index(members, line)
 	if i < 0 {
 		return -1, fmt.Errorf("the key in %s (%s) does not belong to any %s of this cluster: "+
 			"your own description is missing or outdated, or somebody has replaced it; do not use this configuration",

@@ -19,9 +19,9 @@ func init() {
 }
 
 // enterHost changes to a new directory with the configuration of a cluster with keys, and with the given key files.
-// keys maps the name of each key file to the cluster's file from which it is copied, or to "" for a key that the
+// files maps the name of each key file to the cluster's file from which it is copied, or to "" for a key that the
 // cluster does not know.
-func enterHost(t *testing.T, keys map[string]string) {
+func enterHost(t *testing.T, files map[string]string) {
 	t.Helper()
 	cluster := t.TempDir()
 	b := newTestbed(0, untilEnd)
@@ -30,7 +30,7 @@ func enterHost(t *testing.T, keys map[string]string) {
 	}
 	t.Chdir(t.TempDir())
 	err := os.Link(filepath.Join(cluster, defaultConfig), defaultConfig)
-	for name, source := range keys {
+	for name, source := range files {
 		switch {
 		case err != nil:
 		case source == "":

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/escape"
-	etcdop "github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/health"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -31,25 +31,25 @@ type submission struct {
 
 // postSubmit orders the body of the request as an operation.
 func (s *Server) postSubmit(r *http.Request) (any, error) {
-	op, err := io.ReadAll(io.LimitReader(r.Body, maxOperation+1))
+	operation, err := io.ReadAll(io.LimitReader(r.Body, maxOperation+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(op) > maxOperation {
+	if len(operation) > maxOperation {
 		return nil, failure{http.StatusRequestEntityTooLarge, fmt.Sprintf(
 			"The form accepts operations of up to %d bytes, but this one has %d. Use “pbft submit” for larger ones.",
-			maxOperation, max(r.ContentLength, int64(len(op))))}
+			maxOperation, max(r.ContentLength, int64(len(operation))))}
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), submitTimeout)
 	defer cancel()
-	result, err := s.timed(ctx, op, s.submitShared)
+	result, err := s.timed(ctx, operation, s.submitShared)
 	if err != nil {
 		return nil, explainFailure(err)
 	}
 	// Fetch the traces now, because a busy cluster would discard them before the browser could ask.
 	s.traces.merge(result.N, askForTraces(ctx, s.watcher.snapshot(), result.N, 0))
 	out := submission{Batch: result.N}
-	_, out.Result = s.describe(op, result.Value)
+	_, out.Result = s.describe(operation, result.Value)
 	if result.Gone {
 		out.Result = fmt.Sprintf("(a result of %d bytes, which the replicas did not keep)", result.Size)
 	}
@@ -57,34 +57,34 @@ func (s *Server) postSubmit(r *http.Request) (any, error) {
 }
 
 // submitShared orders an operation under the key's client id, which other programs may be using at the same time.
-func (s *Server) submitShared(ctx context.Context, op []byte) (pbftclient.Result, error) {
+func (s *Server) submitShared(ctx context.Context, operation []byte) (pbftclient.Result, error) {
 	if s.hasKey() && s.client.ID() == request.AdminClient {
-		return s.client.SubmitAsAdmin(ctx, op)
+		return s.client.SubmitAsAdmin(ctx, operation)
 	}
 	session, err := s.client.Session(s.client.ID())
 	if err != nil {
 		return pbftclient.Result{}, err
 	}
-	return session.SubmitShared(ctx, op)
+	return session.SubmitShared(ctx, operation)
 }
 
 // Submit orders an operation under a client id that no other program uses. Unlike the requests of other clients, the
 // request appears in the diagrams with the times at which it was sent and at which its replies arrived.
-func (s *Server) Submit(ctx context.Context, id string, op []byte) error {
+func (s *Server) Submit(ctx context.Context, id string, operation []byte) error {
 	session, err := s.client.Session(id)
 	if err == nil {
-		_, err = s.timed(ctx, op, session.Submit)
+		_, err = s.timed(ctx, operation, session.Submit)
 	}
 	return err
 }
 
 func (s *Server) timed(
-	ctx context.Context, op []byte, submit func(context.Context, []byte) (pbftclient.Result, error),
+	ctx context.Context, operation []byte, submit func(context.Context, []byte) (pbftclient.Result, error),
 ) (pbftclient.Result, error) {
 	began := now()
-	result, err := submit(ctx, op)
+	result, err := submit(ctx, operation)
 	if err == nil {
-		text, _ := s.describe(op, result.Value)
+		text, _ := s.describe(operation, result.Value)
 		s.stopwatch.submitted(ownRequest{batch: result.N, number: result.Number, began: began,
 			op: escape.Clip(text, maxTitle), answer: answerOf(result.Number, result.Value)})
 	}
@@ -109,15 +109,15 @@ func explainFailure(err error) error {
 }
 
 // describe turns an operation and its result into text.
-func (s *Server) describe(op, result []byte) (opText, resultText string) {
+func (s *Server) describe(operation, result []byte) (opText, resultText string) {
 	application, _ := health.Agreed(s.watcher.snapshot().Cluster, (*health.Claim).GetStateMachine)
 	if application == "etcd" { // Its operations and results are binary.
-		a, b, ok := etcdop.Describe(op, result)
+		a, b, ok := op.Describe(operation, result)
 		if ok {
-			op, result = []byte(a), []byte(b)
+			operation, result = []byte(a), []byte(b)
 		}
 	}
-	return show(op), show(result)
+	return show(operation), show(result)
 }
 
 // show returns the beginning of some bytes, as text with visible escapes or, if they are not UTF-8, in hexadecimal.

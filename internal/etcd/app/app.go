@@ -159,7 +159,8 @@ func (a *App) decode(data []byte, generation uint64) op.Error {
 	if generation == 0 && op.KindOf(data)&op.ExtendedBit != 0 {
 		return op.ErrMalformed
 	}
-	if err := a.op.Decode(data); generation > 0 || a.op.SentUS == 0 && !a.op.LookAhead {
+	err := a.op.Decode(data)
+	if generation > 0 || a.op.SentUS == 0 && !a.op.LookAhead {
 		return err
 	}
 	return op.ErrMalformed

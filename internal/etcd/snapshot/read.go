@@ -100,7 +100,8 @@ func decode(b []byte) (numbers [7]int64, data [7][]byte, err error) {
 		if size < 0 || int(b[0]>>3) >= len(numbers) {
 			return numbers, data, errForeign
 		}
-		if v, _ := protowire.ConsumeVarint(b[1:size]); kind == protowire.VarintType {
+		v, _ := protowire.ConsumeVarint(b[1:size])
+		if kind == protowire.VarintType {
 			numbers[field] = int64(v)
 		} else {
 			data[field], _ = protowire.ConsumeBytes(b[1:size])

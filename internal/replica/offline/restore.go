@@ -12,7 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	review "github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/backup"
@@ -193,7 +193,7 @@ func compareSettings(next, old *config.Config, of *backup.Header) (differences [
 			note("%s is %s in the new configuration, but %s in the backup", v.Name, v.Value, was)
 		}
 	}
-	for _, line := range review.Revocations(old, next) {
+	for _, line := range founding.Revocations(old, next) {
 		note("the restore will %s", line)
 	}
 	if next.Organisations == "" && old.Organisations != "" {

@@ -14,7 +14,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/escape"
-	review "github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/backup"
@@ -25,7 +25,7 @@ import (
 // undone returns a warning for each power that comes back with e, the state of a backup, although a newer record
 // shows that it was taken away. The records cause nothing but warnings, so they need not be trusted.
 func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings []string, err error) {
-	owners := review.Owners(o.Config)
+	owners := founding.Owners(o.Config)
 	for _, name := range o.Newer {
 		acts, last, err := o.readRecord(name)
 		if err != nil {

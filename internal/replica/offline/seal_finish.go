@@ -12,7 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/apps"
-	review "github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/replay"
 	"github.com/pbft-go/pbft/internal/replica/setup"
@@ -189,12 +189,12 @@ func (f *finisher) prepare(epoch, maxVersion uint64) (err error) {
 // describe reports how the next configuration differs from the cluster's latest settings, and what is weak about it.
 func (f *finisher) describe(settings []byte) error {
 	next := f.o.Config
-	now, err := review.Combine(cmp.Or(f.o.Current, next), settings)
+	now, err := founding.Combine(cmp.Or(f.o.Current, next), settings)
 	if err != nil {
 		return err
 	}
 	now.Epoch = next.Epoch
-	for _, line := range append(review.Difference(now, next), review.Revocations(now, next)...) {
+	for _, line := range append(founding.Difference(now, next), founding.Revocations(now, next)...) {
 		if strings.HasPrefix(line, "warning: ") {
 			f.report.Warnings += line + "\n"
 		} else {
