@@ -71,7 +71,7 @@ linters:
       - path: _test\.go # These are deprecated only because other modules cannot use them.
         text: 'SA1019: .*\.(Spread|ClientTraffic) is deprecated'
         linters: [staticcheck]
-      - path: internal/rules/texts.*\.go|server/sim/mutate/mutations\.go # frozen texts, and quotations of source lines
+      - path: internal/protocol/rules/texts.*\.go|server/sim/mutate/mutations\.go # frozen texts, and quotations of source lines
         linters: [lll]
       - path-except: server/consensus/
         linters: [forbidigo]

@@ -15,7 +15,7 @@ type lister struct {
 // A line describes a declaration, or one of its methods or fields.
 type line struct {
 	of   declaration
-	text string // text refers to an internal type as in internal/request.Grant.
+	text string // text refers to an internal type as in internal/protocol/request.Grant.
 }
 
 // list returns the sorted lines for the importable packages of a module. An internal type that has moved is listed in

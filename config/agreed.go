@@ -4,7 +4,7 @@ import (
 	"crypto/sha256"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // Value is a named setting that all replicas must agree on.

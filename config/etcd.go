@@ -1,6 +1,6 @@
 package config
 
-import "github.com/pbft-go/pbft/internal/rules"
+import "github.com/pbft-go/pbft/internal/protocol/rules"
 
 // etcdDefaults replace the usual defaults if state_machine is etcd. That application needs timers for its leases, and
 // batches that can hold etcd's largest request, which is 1.5 MiB. These values must never change, because files that

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // key describes a single-valued key of the file. One table of keys is used to read, validate, compare and print

@@ -3,7 +3,7 @@ package config
 import (
 	"strings"
 
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // owners lists the members of each organisation.

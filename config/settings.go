@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // The values that replicas share are replicated state, so package rules defines their canonical form and decides

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // The shared values are a cluster's members, their addresses, and the values that the replicas agree on. They can be

@@ -3,7 +3,7 @@ package config
 import (
 	"strconv"
 
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // version is an agreed version, which is left out of the digest while it is 0.

@@ -19,10 +19,10 @@ import (
 	"github.com/prometheus/common/model"
 	"gopkg.in/yaml.v3"
 
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -90,7 +90,7 @@ type series map[string][]*dto.Metric
 // scrape returns the metrics of a backup, which reports every metric that the primary does.
 func scrape(t *testing.T, c *replicatest.Cluster) series {
 	t.Helper()
-	certificate, err := identity.ClientCertificate(c.Admin, request.AdminClient)
+	certificate, err := keys.ClientCertificate(c.Admin, request.AdminClient)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,9 +17,9 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
@@ -68,11 +68,11 @@ func scrape(t *testing.T) (metrics families) {
 	c.SetSpace(statemachine.Space{Prefix: "north/", Writers: []string{"north"}, Quota: 100})
 	key, err := crypto.ParsePublicKey(c.Config.Nodes[0].Key)
 	check(t, err)
-	admin, err := identity.ClientCertificate(c.Admin, request.AdminClient)
+	admin, err := keys.ClientCertificate(c.Admin, request.AdminClient)
 	check(t, err)
 	transport := testport.Transport()
 	defer transport.CloseIdleConnections()
-	transport.TLSClientConfig = identity.Pinned(key)
+	transport.TLSClientConfig = keys.Pinned(key)
 	transport.TLSClientConfig.Certificates = []tls.Certificate{admin}
 
 	testport.Until(t, "replica 0 reports the space", func() bool {

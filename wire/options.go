@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/pbft-go/pbft/internal/testhook"
+	"github.com/pbft-go/pbft/internal/base/testhook"
 )
 
 // These settings apply to every connection.

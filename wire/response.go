@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/server/backup"
 )
 
@@ -26,7 +26,7 @@ type job struct {
 	state   *backup.Reader // state has read the state that was written, or is nil.
 
 	at        sources
-	oversized agree.Set // oversized holds the sources that have sent more than the limits allow.
+	oversized quorum.Set // oversized holds the sources that have sent more than the limits allow.
 
 	problems []error // problems holds the errors of the replicas that were tried and failed.
 	info     *Info   // info describes the backup, once it is complete.

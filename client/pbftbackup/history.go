@@ -15,9 +15,9 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/archive"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/server/backup"
 )
 
@@ -83,7 +83,7 @@ func (j *job) wantsHistory() bool {
 // canAttest reports false if the backup has to do without the history. Unless the caller expects replicas to be down,
 // that takes f+1 voters that do not know the call, so faulty ones cannot bring it about.
 func (j *job) canAttest(ctx context.Context) bool {
-	var able, old agree.Set
+	var able, old quorum.Set
 	for a := range clusterview.Poll(ctx, j.View, func(ctx context.Context, g grpc.ClientConnInterface) ([]byte, error) {
 		return attest(ctx, g, archive.Range{First: 1, Last: 1}, crypto.Digest{})
 	}) {

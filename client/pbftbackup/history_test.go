@@ -11,10 +11,10 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/archive"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -59,7 +59,7 @@ func TestKeysMayChangeDuringABackup(t *testing.T) {
 		succeed(admin.SubmitAsAdmin(ctx, []byte("another")))
 		file := backUpDuring(t, c, Options{Since: full}, func() {
 			for i := range 3 {
-				key := succeed(identity.MakeKey(c.Keys[i] + replica.NextKey))
+				key := succeed(keys.MakeKey(c.Keys[i] + replica.NextKey))
 				edit := pbftclient.ChangeKey(i, crypto.FormatPublicKey(key.Public().(ed25519.PublicKey)))
 				succeed(0, admin.AwaitEpoch(ctx, succeed(admin.Apply(ctx, succeed(admin.PlanEdit(ctx, edit, false)))).Epoch))
 				succeed(admin.WaitHealthy(ctx))

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/server/backup"
 )
 

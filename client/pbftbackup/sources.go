@@ -13,9 +13,9 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 const (
@@ -50,7 +50,7 @@ type sources struct {
 	// reached is the last batch that may have been ordered. It is set only with --stable, when the sources' states may be
 	// older than that. claimants holds the voters that report having reached it.
 	reached   uint64
-	claimants agree.Set
+	claimants quorum.Set
 }
 
 // prepared is a replica's answer to PrepareBackup.
@@ -67,7 +67,7 @@ func prepare(n uint64) clusterview.Query[*pbftv1.PrepareBackupResponse] {
 // waiting for a quorum or recovering the cluster would not help then.
 func (j *job) prepareAll(ctx context.Context) ([]prepared, error) {
 	answers := clusterview.AskAll(ctx, j.View, prepare(0))
-	var refusals agree.Tally[string]
+	var refusals quorum.Tally[string]
 	for i, a := range answers {
 		if errors.Is(a.Err, clusterview.ErrDenied) {
 			refusals.Add(i, a.Err.Error())
@@ -75,7 +75,7 @@ func (j *job) prepareAll(ctx context.Context) ([]prepared, error) {
 	}
 	served := slices.ContainsFunc(answers, func(a prepared) bool { return a.Err == nil })
 	if voters := j.Voters(); voters.Decide(refusals.Heard()) || voters.Vouch(refusals.Heard()) && !served {
-		return nil, refusal(agree.Explain(&refusals, voters))
+		return nil, refusal(quorum.Explain(&refusals, voters))
 	}
 	return answers, nil
 }
@@ -145,7 +145,7 @@ func (j *job) currentStates(ctx context.Context) (at sources, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, checkpointTimeout,
 		fmt.Errorf("no checkpoint became stable for %v; \"pbft status\" shows why. %s", checkpointTimeout, withoutQuorum))
 	defer cancel()
-	var named agree.Tally[uint64] // named holds the first checkpoint that each replica named.
+	var named quorum.Tally[uint64] // named holds the first checkpoint that each replica named.
 	answers, err := j.prepareAll(ctx)
 	if err != nil {
 		return at, err
@@ -193,7 +193,7 @@ func (j *job) othersReach(answers []prepared, n uint64) bool {
 // covering returns a checkpoint that includes every answered request, or 0 if fewer than a quorum of the voters have
 // named a checkpoint. It takes the highest one named within a quorum, because a quorum may contain only one replica
 // that is both correct and up to date.
-func (j *job) covering(named *agree.Tally[uint64]) uint64 {
+func (j *job) covering(named *quorum.Tally[uint64]) uint64 {
 	n, ok := j.Voters().Covering(named.Of)
 	if !ok {
 		return 0

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 func TestALiarAndALaggingReplicaCannotLowerTheCheckpointOfABackup(t *testing.T) {
@@ -16,7 +16,7 @@ func TestALiarAndALaggingReplicaCannotLowerTheCheckpointOfABackup(t *testing.T) 
 		t.Fatal(err)
 	}
 	j := &job{View: &clusterview.View{Known: known}}
-	var named agree.Tally[uint64]
+	var named quorum.Tally[uint64]
 	for i, n := range []uint64{16, 8, 8} { // Only replica 0 reports a checkpoint that includes the answered request.
 		named.Add(i, n)
 	}

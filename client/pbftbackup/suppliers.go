@@ -12,8 +12,8 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // maxPage limits a response to ReadHistory, which a correct replica ends with the record that exceeds about 4 MiB.
@@ -48,7 +48,7 @@ func (s *supplier) seek(c crypto.ClusterID, n uint64) *archive.Record {
 }
 
 // holdersOf returns the voters that attest any of the given parts.
-func holdersOf(found *archive.Finding, parts archive.Parts) (s agree.Set) {
+func holdersOf(found *archive.Finding, parts archive.Parts) (s quorum.Set) {
 	for part := range archive.NumParts {
 		if parts.Has(part) {
 			s |= found.Holders[part]
@@ -66,7 +66,7 @@ func (w *witnesses) collect(ctx context.Context, found *archive.Finding, last ui
 		}
 		return w.suppliers[i].spent
 	}
-	for lacks, tried := found.Parts, agree.Set(0); ; {
+	for lacks, tried := found.Parts, quorum.Set(0); ; {
 		left := slices.Collect((holdersOf(found, lacks) &^ (tried | w.failed)).All())
 		if len(left) == 0 {
 			return all

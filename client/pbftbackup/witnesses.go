@@ -13,10 +13,10 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/archive"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/server/backup"
 )
 
@@ -41,16 +41,16 @@ type witnesses struct {
 	last uint64 // last is the last batch in the backup's state.
 
 	calls   sync.WaitGroup
-	answers chan agree.Answer[*archive.Attestation] // answers has room for one answer from each voter.
-	busy    agree.Set
+	answers chan quorum.Answer[*archive.Attestation] // answers has room for one answer from each voter.
+	busy    quorum.Set
 
 	began  time.Time       // began is when the work began, moved forward by the time that a quorum was kept waiting.
 	delays []time.Duration // delays is how long each voter has kept a quorum waiting.
 
 	suppliers []supplier
 
-	failed   agree.Set // failed holds the voters that are no longer asked.
-	old      agree.Set // old holds those among them that do not know the calls.
+	failed   quorum.Set // failed holds the voters that are no longer asked.
+	old      quorum.Set // old holds those among them that do not know the calls.
 	problems []error
 }
 
@@ -58,7 +58,7 @@ func newWitnesses(v *clusterview.View, h *backup.Header) *witnesses {
 	p := h.Panel()
 	n := len(p.Keys)
 	return &witnesses{
-		Panel: p, view: v, last: h.State.N, answers: make(chan agree.Answer[*archive.Attestation], n),
+		Panel: p, view: v, last: h.State.N, answers: make(chan quorum.Answer[*archive.Attestation], n),
 		began: time.Now(), delays: make([]time.Duration, n), suppliers: make([]supplier, n),
 		failed: p.Voters.Where(func(i int) bool { return i >= len(v.Conns) || v.Conns[i] == nil }),
 	}
@@ -89,7 +89,7 @@ func (w *witnesses) next(n uint64) uint64 {
 
 // find returns what the voters attest of batch n. It waits for a quorum, and for any others that could confirm more.
 func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error) {
-	var asked agree.Set
+	var asked quorum.Set
 	var grace <-chan time.Time
 	for ctx.Err() == nil {
 		heard := w.Voters.Where(func(i int) bool { return w.Latest[i].Covers(n) })
@@ -101,7 +101,7 @@ func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error)
 				asked, w.busy = asked.With(i), w.busy.With(i)
 				w.calls.Go(func() {
 					a, err := w.ask(ctx, i, n)
-					w.answers <- agree.Answer[*archive.Attestation]{Replica: i, Value: a, Err: err}
+					w.answers <- quorum.Answer[*archive.Attestation]{Replica: i, Value: a, Err: err}
 				})
 			}
 		case asked&w.busy == 0:
@@ -129,7 +129,7 @@ func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error)
 }
 
 // charge records that some voters have kept a quorum waiting.
-func (w *witnesses) charge(late agree.Set, d time.Duration) {
+func (w *witnesses) charge(late quorum.Set, d time.Duration) {
 	w.began = w.began.Add(d)
 	for i := range late.All() {
 		w.delays[i] += d

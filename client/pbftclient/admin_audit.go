@@ -15,10 +15,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // An Act is an entry of the audit trail (docs/audit.md). Its names were chosen by other parties, and are not escaped.
@@ -117,8 +117,8 @@ func (adm *admin) askActs(ctx context.Context, t *trailReader, last bool) ([]*pb
 var errNoTrail = errors.New("its release has no audit trail: upgrade it")
 
 // whyUnconfirmed explains why no quorum has confirmed the trail. Retrying is futile if too few voters know the call.
-func whyUnconfirmed(voters agree.Voters, failures []agree.Failure) error {
-	d := &agree.Disagreement{Needed: voters.Quorum(), Failures: failures}
+func whyUnconfirmed(voters quorum.Voters, failures []quorum.Failure) error {
+	d := &quorum.Disagreement{Needed: voters.Quorum(), Failures: failures}
 	old := d.Failed(func(err error) bool { return errors.Is(err, errNoTrail) })
 	if voters.Len()-voters.Count(old) >= d.Needed {
 		return d
@@ -137,21 +137,21 @@ type trailReader struct {
 
 // An actPage collects the answers to one question.
 type actPage struct {
-	tallies   []agree.Tally[[sha256.Size]byte] // tallies has an element for each position in the page.
-	lengths   agree.Tally[int]
+	tallies   []quorum.Tally[[sha256.Size]byte] // tallies has an element for each position in the page.
+	lengths   quorum.Tally[int]
 	confirmed []*pbftv1.Act
 }
 
 // add counts a replica's answer, and reports whether there is no need to wait for further answers. Acts are compared
 // one by one, because the last page differs between correct replicas while the trail grows.
-func (t *trailReader) add(voters agree.Voters, p *actPage, replica int, x *pbftv1.ListActsResponse) bool {
+func (t *trailReader) add(voters quorum.Voters, p *actPage, replica int, x *pbftv1.ListActsResponse) bool {
 	if total, ok := t.totals[replica]; !ok || x.GetTotal() < total {
 		t.totals[replica] = x.GetTotal()
 	}
 	acts := x.GetActs()[:min(len(x.GetActs()), maxActsPerPage)]
 	for i, a := range acts {
 		if i == len(p.tallies) {
-			p.tallies = append(p.tallies, agree.Tally[[sha256.Size]byte]{})
+			p.tallies = append(p.tallies, quorum.Tally[[sha256.Size]byte]{})
 		}
 		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(a) // This cannot fail: a was just unmarshalled.
 		if voters.Vouch(p.tallies[i].Add(replica, sha256.Sum256(b))) && i == len(p.confirmed) {

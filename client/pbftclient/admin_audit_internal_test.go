@@ -7,8 +7,8 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 func TestALiarCanNeitherForgeNorHideAnAct(t *testing.T) {
@@ -42,10 +42,10 @@ func TestALiarCanNeitherForgeNorHideAnAct(t *testing.T) {
 }
 
 func TestAuditAsksForAnUpgradeIfRetryingCannotHelp(t *testing.T) {
-	var failures []agree.Failure
+	var failures []quorum.Failure
 	for i, want := range []string{"try again", "upgrade the replicas [0 1]"} {
-		failures = append(failures, agree.Failure{Replica: i, Err: errNoTrail})
-		if err := whyUnconfirmed(agree.Everybody(4), failures); !strings.Contains(err.Error(), want) {
+		failures = append(failures, quorum.Failure{Replica: i, Err: errNoTrail})
+		if err := whyUnconfirmed(quorum.Everybody(4), failures); !strings.Contains(err.Error(), want) {
 			t.Errorf("with %d old replicas, got %q, want %q", i+1, err, want)
 		}
 	}

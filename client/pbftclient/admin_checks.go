@@ -6,11 +6,11 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/health"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/client/health"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // This file holds the checks that keep a change from stopping the cluster. The checks depend on which replicas are
@@ -19,7 +19,7 @@ import (
 // checkWithout refuses a change unless the active voters would still form a quorum without replica i. If removed is
 // set, replica i ceases to be a voter, so the quorum is that of the smaller cluster.
 func (m *members) checkWithout(i int, removed bool) error {
-	voters := agree.NewVoters(slices.DeleteFunc(slices.Clone(m.Voters), func(k int) bool { return removed && k == i })...)
+	voters := quorum.NewVoters(slices.DeleteFunc(slices.Clone(m.Voters), func(k int) bool { return removed && k == i })...)
 	up := voters.Where(func(k int) bool { return k != i && m.status[k].takesPart() })
 	if n := voters.Len(); n < 4 {
 		return fmt.Errorf("%d replicas would be left, and it takes 4 to tolerate a faulty one: add a replica first", n)
@@ -53,7 +53,7 @@ func (m *members) checkAdmins(next *config.Config) error {
 // identically.
 func (m *members) checkSupport(next *config.Config, force bool) error {
 	var lacking []string
-	voters := agree.NewVoters(m.Voters...)
+	voters := quorum.NewVoters(m.Voters...)
 	supporting := voters.Where(func(i int) bool {
 		why := m.lacksSupport(i, next)
 		if why != "" {

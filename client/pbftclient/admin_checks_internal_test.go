@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
 func TestAnOldReleaseSupportsOnlyChangesThatRaiseNoVersion(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
 )
 
 // This file describes proposals in words. Administrators base their decisions on these descriptions, and the author of

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // rehearsalRounds is the maximum number of times that the replicas are asked while their answers differ.
@@ -73,11 +73,11 @@ func rehearse(ctx context.Context, v *clusterview.View, op []byte) (forecast, er
 		return forecast{rejection: r.GetRejection(), approvals: int(r.GetApprovals()), needed: int(r.GetNeeded())}, err
 	}
 	for round := 1; ; round++ {
-		var tally agree.Tally[forecast]
-		d := &agree.Disagreement{Needed: v.Voters().Witnesses()}
+		var tally quorum.Tally[forecast]
+		d := &quorum.Disagreement{Needed: v.Voters().Witnesses()}
 		for a := range clusterview.Poll(ctx, v, query) {
 			if a.Err != nil {
-				d.Failures = append(d.Failures, agree.Failure{Replica: a.Replica, Err: a.Err})
+				d.Failures = append(d.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})
 			} else if v.Voters().Vouch(tally.Add(a.Replica, a.Value)) && !a.Value.outdated {
 				return a.Value, nil
 			}

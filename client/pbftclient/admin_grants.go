@@ -15,11 +15,11 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 const (
@@ -71,7 +71,7 @@ func NewKey(file, name string) (public string, err error) {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return "", err
 	}
-	key, err := identity.MakeClient(file, name)
+	key, err := keys.MakeClient(file, name)
 	if err != nil {
 		return "", err
 	}
@@ -90,7 +90,7 @@ func (adm *admin) grants(ctx context.Context) ([]GrantInfo, error) {
 func askGrants(ctx context.Context, v *clusterview.View) (all []GrantInfo, err error) {
 	for after := ""; ; after = all[len(all)-1].Name {
 		page, err := clusterview.AskAgreed(ctx, v, listGrants(after))
-		d, disagreed := errors.AsType[*agree.Disagreement](err)
+		d, disagreed := errors.AsType[*quorum.Disagreement](err)
 		if disagreed && v.Voters().Decide(d.Failed(func(err error) bool { return errors.Is(err, clusterview.ErrDenied) })) {
 			err = markedError{err, ErrRefused}
 		}
@@ -174,7 +174,7 @@ func isAdmin(v *clusterview.View) bool {
 // lookUpGrant returns the current grant for wanted.Name, or zero if there is none, and the f+1 or more voters that
 // report it. If that grant equals wanted, it waits until a quorum reports it. witnesses is empty if the grant could not
 // be determined, for example because the key lacks RightRead.
-func lookUpGrant(ctx context.Context, v *clusterview.View, wanted GrantInfo) (now GrantInfo, witnesses agree.Set) {
+func lookUpGrant(ctx context.Context, v *clusterview.View, wanted GrantInfo) (now GrantInfo, witnesses quorum.Set) {
 	if v.Resolve(ctx, clusterview.AskTimeout) != nil {
 		return now, 0
 	}
@@ -191,8 +191,8 @@ func lookUpGrant(ctx context.Context, v *clusterview.View, wanted GrantInfo) (no
 		}
 		return GrantInfo{}, err
 	}
-	var tally agree.Tally[GrantInfo]
-	for a := range agree.Poll(ctx, v.Voters(), ask) {
+	var tally quorum.Tally[GrantInfo]
+	for a := range quorum.Poll(ctx, v.Voters(), ask) {
 		if a.Err != nil {
 			continue
 		}

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // handoverPoll is the interval at which the replicas are asked whether the new view has begun.
@@ -109,7 +109,7 @@ func findPrimary(ctx context.Context, v *clusterview.View) (found Lead, agreed b
 // disagreement is the reason why f+1 replicas have not named the primary.
 func findOwnPrimary(ctx context.Context, v *clusterview.View, disagreement error) (Lead, error) {
 	var denied error
-	var outdated agree.Set
+	var outdated quorum.Set
 	answers := clusterview.AskAll(ctx, v, getPrimary)
 	for i, a := range answers {
 		if errors.Is(a.Err, clusterview.ErrDenied) {

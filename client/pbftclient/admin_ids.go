@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // This file chooses the client ids of requests under the name "admin". Administrative requests use the key's own id

@@ -10,11 +10,11 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // A Membership is the latest configuration that a cluster has ordered, as confirmed by f+1 voters.
@@ -135,11 +135,11 @@ func needQuorum(v *clusterview.View) error {
 }
 
 // publicKey returns the public half of a key in the format of the configuration file, or "" if key is nil.
-func publicKey(key identity.Signer) string {
+func publicKey(key keys.Signer) string {
 	if key == nil {
 		return ""
 	}
-	return crypto.FormatPublicKey(identity.Public(key))
+	return crypto.FormatPublicKey(keys.Public(key))
 }
 
 // votes reports whether a replica has a vote.

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // AddOrganisation adds the replica and the administrator in a description from "pbftd describe", and raises

@@ -1,9 +1,9 @@
 package pbftclient
 
 import (
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/health"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/client/health"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // A Problem is something that is wrong with a cluster or with one of its replicas.
@@ -25,7 +25,7 @@ type Problem struct {
 }
 
 // findProblems returns the problems in a status. adrift holds the replicas that are out of step with the others.
-func findProblems(v *clusterview.View, s *Status, adrift agree.Set) (problems []Problem) {
+func findProblems(v *clusterview.View, s *Status, adrift quorum.Set) (problems []Problem) {
 	for _, p := range examine(v, s.Replicas, adrift).Problems() {
 		problems = append(problems, Problem{Replica: p.Replica, Kind: p.Kind, Text: p.String(), Warning: p.Warning})
 	}
@@ -33,7 +33,7 @@ func findProblems(v *clusterview.View, s *Status, adrift agree.Set) (problems []
 }
 
 // examine hands the replicas' answers to package health.
-func examine(v *clusterview.View, replicas []ReplicaStatus, adrift agree.Set) *health.Cluster {
+func examine(v *clusterview.View, replicas []ReplicaStatus, adrift quorum.Set) *health.Cluster {
 	all := make([]health.Replica, len(replicas))
 	for i, r := range replicas {
 		all[i] = health.Replica{Index: r.Index, Addr: r.Addr, Claim: r.Claim, Err: r.Err, Adrift: adrift.Has(r.Index)}

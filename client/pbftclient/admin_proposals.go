@@ -13,10 +13,10 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // A ProposalID identifies a proposal by a digest of its content. Its String method returns 64
@@ -108,7 +108,7 @@ func (adm *admin) proposals(ctx context.Context, enacted bool) ([]Proposal, erro
 		case complete, round == listingRounds && v.Voters().Decide(l.heard):
 			return decodeProposals(confirmed)
 		case round == listingRounds:
-			return nil, fmt.Errorf("pbftclient: %w", &agree.Disagreement{Needed: v.Voters().Witnesses(), Failures: l.failures})
+			return nil, fmt.Errorf("pbftclient: %w", &quorum.Disagreement{Needed: v.Voters().Witnesses(), Failures: l.failures})
 		}
 		if err := adm.cluster.pause(ctx, redialFirst<<round); err != nil {
 			return nil, err
@@ -153,32 +153,32 @@ func (adm *admin) askProposals(ctx context.Context, v *clusterview.View, enacted
 
 // A listing holds what the replicas say about each proposal.
 type listing struct {
-	heard    agree.Set
-	failures []agree.Failure
-	denials  agree.Tally[string]  // denials holds the reasons of the replicas that refuse the key.
-	named    map[uint64]agree.Set // named holds, by serial, the replicas that list a proposal in any form.
-	versions map[string]*version  // versions is indexed by the encoded proposal.
+	heard    quorum.Set
+	failures []quorum.Failure
+	denials  quorum.Tally[string]  // denials holds the reasons of the replicas that refuse the key.
+	named    map[uint64]quorum.Set // named holds, by serial, the replicas that list a proposal in any form.
+	versions map[string]*version   // versions is indexed by the encoded proposal.
 }
 
 // A version is one form of a proposal, with the replicas that report it.
 type version struct {
 	proposal *pbftv1.AdminProposal
-	from     agree.Set
+	from     quorum.Set
 }
 
 func newListing() *listing {
-	return &listing{named: make(map[uint64]agree.Set), versions: make(map[string]*version)}
+	return &listing{named: make(map[uint64]quorum.Set), versions: make(map[string]*version)}
 }
 
 // fail records a replica's error. It returns a *RefusedError once a quorum has refused the client's key. Fewer refusals
 // prove nothing, because a replica may not have executed the key's grant yet.
-func (l *listing) fail(voters agree.Voters, replica int, err error) error {
-	l.failures = append(l.failures, agree.Failure{Replica: replica, Err: err})
+func (l *listing) fail(voters quorum.Voters, replica int, err error) error {
+	l.failures = append(l.failures, quorum.Failure{Replica: replica, Err: err})
 	if clusterview.Denied(err) {
 		l.denials.Add(replica, err.Error())
 	}
 	if voters.Decide(l.denials.Heard()) {
-		return &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&l.denials, voters)}
+		return &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&l.denials, voters)}
 	}
 	return nil
 }
@@ -207,7 +207,7 @@ func (l *listing) unanimous() bool {
 
 // confirmed returns the proposals on which f+1 voters agree. complete reports whether every other proposal is
 // absent from the lists of f+1 voters. A single replica can therefore neither invent a proposal nor hide one.
-func (l *listing) confirmed(voters agree.Voters) (all []*pbftv1.AdminProposal, complete bool) {
+func (l *listing) confirmed(voters quorum.Voters) (all []*pbftv1.AdminProposal, complete bool) {
 	bySerial := make(map[uint64]*pbftv1.AdminProposal)
 	for _, v := range l.versions {
 		x := v.proposal

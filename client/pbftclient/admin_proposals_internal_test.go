@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 func TestOneReplicaNeitherInventsNorHidesNorAltersAProposal(t *testing.T) {
@@ -41,7 +41,7 @@ func TestOneReplicaNeitherInventsNorHidesNorAltersAProposal(t *testing.T) {
 		for i, answer := range test.answers {
 			l.add(i, answer)
 		}
-		all, complete := l.confirmed(agree.Everybody(4))
+		all, complete := l.confirmed(quorum.Everybody(4))
 		got := ""
 		for _, x := range all {
 			got += fmt.Sprintf("%s/%d ", x.GetOperation(), len(x.GetApprovals()))
@@ -94,7 +94,7 @@ func TestAnAdministratorWhoseNumbersAreUsedUpHasASpareID(t *testing.T) {
 }
 
 func TestOnlyAQuorumRefusesTheListOfProposals(t *testing.T) {
-	l, voters := newListing(), agree.Everybody(4)
+	l, voters := newListing(), quorum.Everybody(4)
 	deny := func(replica int, why string) error {
 		return l.fail(voters, replica, status.Error(codes.PermissionDenied, why))
 	}

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/membership"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // Rights is the set of things that a client may do: any combination of [RightSubmit] and the other rights.

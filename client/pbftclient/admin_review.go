@@ -11,11 +11,11 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/membership"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // listTimeout bounds the wait for the list of proposals.

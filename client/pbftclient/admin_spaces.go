@@ -10,10 +10,10 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // A Space is a key prefix with a list of writers and a quota (docs/spaces.md).
@@ -50,7 +50,7 @@ func askSpaces(ctx context.Context, v *clusterview.View, firstPrefix string) ([]
 		return pbftv1.NewClusterServiceClient(g).ListSpaces(ctx, in, grpc.MaxCallRecvMsgSize(limit))
 	}
 	for round := 1; ; round++ {
-		var tally agree.Tally[string]
+		var tally quorum.Tally[string]
 		l, answers := newListing(), make(map[int]*pbftv1.ListSpacesResponse)
 		for a := range clusterview.Poll(ctx, v, ask) {
 			if a.Err != nil {
@@ -86,7 +86,7 @@ func askSpaces(ctx context.Context, v *clusterview.View, firstPrefix string) ([]
 			return all, reached((*pbftv1.ListSpacesResponse).GetKeysOutside), nil
 		}
 		if round == rehearsalRounds || sleep(ctx, changePause) != nil {
-			return nil, 0, cmp.Or[error](ctx.Err(), &agree.Disagreement{Needed: v.Voters().Quorum(), Failures: l.failures})
+			return nil, 0, cmp.Or[error](ctx.Err(), &quorum.Disagreement{Needed: v.Voters().Quorum(), Failures: l.failures})
 		}
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/health"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/client/health"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // A Status describes a cluster at one moment. It separates proven or agreed facts from the claims of individual
@@ -157,7 +157,7 @@ func agreedStatus(c *health.Cluster) *AgreedStatus {
 }
 
 // stillAdrift returns the replicas that are out of step in the first answers, and still are after a pause.
-func stillAdrift(ctx context.Context, v clusterview.View, first *health.Cluster) (adrift agree.Set) {
+func stillAdrift(ctx context.Context, v clusterview.View, first *health.Cluster) (adrift quorum.Set) {
 	for i := range first.InState(health.Normal).All() {
 		if health.Adrift(first.Progress(i), first.Progress(i)) {
 			adrift = adrift.With(i)
@@ -219,13 +219,13 @@ func (adm *admin) waitHealthy(ctx context.Context) (*Status, error) {
 
 // refused reports whether a quorum of the voters has refused the client's key.
 func (s *Status) refused() bool {
-	var refusing agree.Set
+	var refusing quorum.Set
 	for _, r := range s.Replicas {
 		if r.State == health.Refuses {
 			refusing = refusing.With(r.Index)
 		}
 	}
-	return agree.NewVoters(s.Voters...).Decide(refusing)
+	return quorum.NewVoters(s.Voters...).Decide(refusing)
 }
 
 // sleep waits for d, and fails if ctx ends first.

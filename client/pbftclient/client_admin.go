@@ -5,7 +5,7 @@ import (
 	"iter"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // This file holds the methods that inspect and administer a cluster. The type admin does their work.

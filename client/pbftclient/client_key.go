@@ -10,21 +10,21 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // ReadKey reads a client's private key from a file, for use as [Options.Key]. It also returns the client's name
 // if the file contains one, as the files written by "pbft key" do. It refuses a file that other users can read.
 func ReadKey(file string) (key ed25519.PrivateKey, name string, err error) {
-	return identity.ReadClient(file)
+	return keys.ReadClient(file)
 }
 
 // ReadSigner is like [ReadKey], but returns a value for [Options.Signer], and also accepts a file with a public key or
 // with an encrypted key in OpenSSH's format. It then signs through the ssh-agent at SSH_AUTH_SOCK. If the agent does
 // not hold an encrypted key, ReadSigner calls passphrase, which may be nil.
 func ReadSigner(file string, passphrase func(file string) ([]byte, error)) (s gocrypto.Signer, name string, err error) {
-	return identity.ReadSigner(file, passphrase)
+	return keys.ReadSigner(file, passphrase)
 }
 
 // checkSigner validates the client's key. Afterwards, Signer is set for any key, and Key only for one in memory.
@@ -61,7 +61,7 @@ func (o *Options) ownKey() request.Key { return request.Key(o.Signer.Public().(e
 // they are a signature that is never sent, since Ed25519 is deterministic.
 func (o *Options) secret(ctx context.Context) ([]byte, error) {
 	if o.external() {
-		return identity.Sign(ctx, o.Signer, []byte("pbft1/secret\x00"))
+		return keys.Sign(ctx, o.Signer, []byte("pbft1/secret\x00"))
 	}
 	return o.Key.Seed(), nil
 }
@@ -101,12 +101,12 @@ func (c *Client) signExternally(f *frame) {
 		message, x := crypto.SignedBytes(f.cluster, crypto.TagGroup, g.AppendSigned(nil)), c.lastSigned.Load()
 		if x == nil || !bytes.Equal(x.message, message) {
 			x = &signedGroup{message: message}
-			if x.signature, errs[i] = identity.Sign(c.ctx, c.o.Signer, message); errs[i] != nil {
+			if x.signature, errs[i] = keys.Sign(c.ctx, c.o.Signer, message); errs[i] != nil {
 				continue
 			}
 			c.lastSigned.Store(x)
 		}
-		groups[i].Signature = slices.Concat(identity.Public(c.o.Signer), x.signature)
+		groups[i].Signature = slices.Concat(keys.Public(c.o.Signer), x.signature)
 		f.out.Groups = append(f.out.Groups, groups[i])
 	}
 	var ended []*Call

@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/membership"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // Matching replies from f+1 replicas prove a result only if those replicas are still members. If the members
@@ -61,7 +61,7 @@ func (c *Client) confirmations() uint64 {
 func (c *Client) confirmSoon() { c.confirm.wake.Ring() }
 
 // ahead returns the voters that claim to be in a later epoch than the client.
-func (c *Client) ahead() agree.Set {
+func (c *Client) ahead() quorum.Set {
 	return c.voters.Where(func(i int) bool { return c.conns[i].info != nil && c.conns[i].info.Epoch > c.epoch })
 }
 

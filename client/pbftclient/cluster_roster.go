@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // A cluster's members, and their addresses and keys, can change while it runs. cluster_confirm.go detects that,
@@ -17,7 +17,7 @@ type roster struct {
 	known    *membership.Cluster // known is the source of epoch, members, voters and n.
 	epoch    uint64              // epoch is the latest epoch that the client knows.
 	members  []int               // members holds the indexes of the replicas that vote.
-	voters   agree.Voters        // voters holds the same replicas as members, for counting answers.
+	voters   quorum.Voters       // voters holds the same replicas as members, for counting answers.
 	n        int                 // n is the number of members.
 	outdated bool                // outdated is set if the members have changed and the client cannot follow.
 }

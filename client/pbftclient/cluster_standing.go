@@ -3,7 +3,7 @@ package pbftclient
 import (
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
 // A standing is what the client has learned about the position of its key in the cluster.

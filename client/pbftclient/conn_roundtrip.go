@@ -9,7 +9,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
 // The client measures the round trip to each replica when a stream opens, and with probes while it is busy.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/voucher"
+	"github.com/pbft-go/pbft/internal/protocol/voucher"
 	"github.com/pbft-go/pbft/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/pbft-go/pbft/internal/client/private"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
 // Dialer returns the dialer with which the client connects to replicas.

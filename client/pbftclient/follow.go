@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/history/feed"
 )
 
 // A Position is a place in the log or among the application's events. It means the same at every replica, so a

@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/history"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/client/dump"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // An Executed is a request in the cluster's history, as yielded by [Client.History].
@@ -59,7 +59,7 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 	if err != nil {
 		return ErrClosed
 	}
-	r := history.Reader{
+	r := dump.Reader{
 		Voters: v.Voters(),
 		Fetch: func(ctx context.Context, replica int, from uint64) (*pbftv1.DumpResponse, error) {
 			dump := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
@@ -75,13 +75,13 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 			}
 			return nil
 		},
-		Gap: func(gap history.Gap) error { return emit(Executed{}, &GapError{gap.First, gap.Last}) },
+		Gap: func(gap dump.Gap) error { return emit(Executed{}, &GapError{gap.First, gap.Last}) },
 	}
 	report, err := r.Read(ctx, from)
-	if report.Complete || err != nil && !errors.Is(err, history.ErrCutShort) {
+	if report.Complete || err != nil && !errors.Is(err, dump.ErrCutShort) {
 		return err
 	}
-	var denials agree.Tally[string]
+	var denials quorum.Tally[string]
 	errs := []error{fmt.Errorf("pbftclient: no quorum confirms that the history ends before batch %d", report.Next)}
 	for _, f := range report.Failures {
 		why := f.Err.Error()
@@ -91,7 +91,7 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 		errs = append(errs, fmt.Errorf("replica %d: %s", f.Replica, why))
 	}
 	if v.Voters().Decide(denials.Heard()) {
-		return &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, v.Voters())}
+		return &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&denials, v.Voters())}
 	}
 	return errors.Join(errs...)
 }

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/feed"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -84,9 +84,9 @@ func (s feedSource) link(epoch uint64, replica int) (grpc.ClientConnInterface, e
 }
 
 // Verdict implements feed.Source.
-func (feedSource) Verdict(voters agree.Voters, failures map[int]error) error {
-	var denials agree.Tally[string]
-	var unable agree.Set
+func (feedSource) Verdict(voters quorum.Voters, failures map[int]error) error {
+	var denials quorum.Tally[string]
+	var unable quorum.Set
 	for replica, err := range failures {
 		if clusterview.Denied(err) {
 			denials.Add(replica, membership.Describe(err))
@@ -96,7 +96,7 @@ func (feedSource) Verdict(voters agree.Voters, failures map[int]error) error {
 	}
 	switch {
 	case voters.Decide(denials.Heard()):
-		return &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, voters)}
+		return &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&denials, voters)}
 	case voters.Decide(unable):
 		return invalid("the replicas run a release that does not support following; upgrade them first")
 	}

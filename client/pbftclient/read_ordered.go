@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/client/private"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // A read that has to be ordered needs a request number. If it took one under its caller's client id, it could

@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/client/private"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
 
 // While writes are being executed, the replicas' first answers to a read differ, because each reflects a different
 // batch. The client then pins the read to one batch, and asks all replicas again (extensions.md section 10).
-// agree.Read decides which batch to use, and when a result can be trusted.
+// quorum.Read decides which batch to use, and when a result can be trusted.
 
 // A readGoal specifies which result a read must return, and what happens if the replicas do not agree on it.
 type readGoal struct {
@@ -42,16 +42,16 @@ var errForgotten = errors.New("pbftclient: the application cannot answer as of t
 
 // pinning is the state of a read that counts its answers by batch.
 type pinning struct {
-	count   agree.Read[crypto.Digest]
+	count   quorum.Read[crypto.Digest]
 	counted int          // how many entries of reading.answers have been added to count
 	values  []readAnswer // the answers to pinned queries that included the result
 	pending []pinnedQuery
 
-	pinned  bool      // set once the replicas have been asked about batch at
-	at      uint64    // the batch in the most recent pinned queries
-	inFull  agree.Set // the replicas that were asked for the result as of at, and not just its digest
-	unknown agree.Set // the replicas whose application cannot answer as of at
-	denied  agree.Set // the replicas that deny the client the right to read
+	pinned  bool       // set once the replicas have been asked about batch at
+	at      uint64     // the batch in the most recent pinned queries
+	inFull  quorum.Set // the replicas that were asked for the result as of at, and not just its digest
+	unknown quorum.Set // the replicas whose application cannot answer as of at
+	denied  quorum.Set // the replicas that deny the client the right to read
 }
 
 // A pinnedQuery is a query that a replica has yet to answer.
@@ -185,7 +185,7 @@ func (c *Client) fetchResult(r *reading, n uint64) {
 
 // awaited returns the connected replicas that have yet to answer a query as of p.at. If inFull is set, it considers
 // only queries for the full result.
-func (c *Client) awaited(p *pinning, inFull bool) (s agree.Set) {
+func (c *Client) awaited(p *pinning, inFull bool) (s quorum.Set) {
 	for _, q := range p.pending {
 		if q.at == p.at && c.conns[q.replica].up && (q.inFull || !inFull) {
 			s = s.With(q.replica)

@@ -7,8 +7,8 @@ import (
 	"iter"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/private"
-	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // A Snapshot is the result of a read as of the end of one batch.

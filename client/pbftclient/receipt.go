@@ -13,9 +13,9 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 const (
@@ -108,12 +108,12 @@ func (s *Session) collectReceipt(ctx context.Context, v *clusterview.View, numbe
 		signed crypto.Digest
 		size   uint64 // size is the size of the result, which the signature does not cover.
 	}
-	var tally agree.Tally[statement]
-	var signers, withoutResult agree.Set
-	receipts, d := map[int]*pbftv1.Receipt{}, &agree.Disagreement{Needed: v.Voters().Witnesses()}
-	for a := range agree.Poll(ctx, v.Voters(), ask) {
+	var tally quorum.Tally[statement]
+	var signers, withoutResult quorum.Set
+	receipts, d := map[int]*pbftv1.Receipt{}, &quorum.Disagreement{Needed: v.Voters().Witnesses()}
+	for a := range quorum.Poll(ctx, v.Voters(), ask) {
 		if a.Err != nil {
-			d.Failures = append(d.Failures, agree.Failure{Replica: a.Replica, Err: a.Err})
+			d.Failures = append(d.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})
 			if v.Voters().Decide(d.Failed(func(err error) bool { return errors.Is(err, ErrExpired) })) {
 				return nil, tooOld(fmt.Sprintf("pbftclient: request %d of client %q is too old for a receipt, "+
 					"or was never executed: it is not in the replicas' history (see docs/receipts.md)", number, s.id))
@@ -146,7 +146,7 @@ func (s *Session) collectReceipt(ctx context.Context, v *clusterview.View, numbe
 
 // mergeReceipts returns one receipt with the signatures of all signers. It copies only the fields that
 // they have agreed on.
-func mergeReceipts(receipts map[int]*pbftv1.Receipt, signers agree.Set) (merged *pbftv1.Receipt) {
+func mergeReceipts(receipts map[int]*pbftv1.Receipt, signers quorum.Set) (merged *pbftv1.Receipt) {
 	for i := range signers.All() {
 		x := receipts[i]
 		if merged == nil {

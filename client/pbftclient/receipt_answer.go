@@ -9,8 +9,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/answer"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // SubmitProved is like [Session.Submit], but also returns the request's receipt. If the request was executed and only
@@ -39,7 +39,7 @@ func (s *Session) withReceipt(
 // ReadProved is like [Session.Read], but also returns proof of the result for a third party. The proof holds an answer
 // for [VerifyAnswer] or, if the read had to be ordered, a receipt for [VerifyReceipt].
 func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *pbftv1.ProveResponse, err error) {
-	q := &pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_READ, Op: op, Nonce: make([]byte, answer.NonceSize)}
+	q := &pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_READ, Op: op, Nonce: make([]byte, signedanswer.NonceSize)}
 	rand.Read(q.GetNonce())
 	if proof, err = s.c.relay(ctx, request.NameOf(s.id), q, nil); err == nil {
 		return Result{Value: proof.GetAnswer().GetResult()}, proof, nil
@@ -74,8 +74,8 @@ func VerifyAnswer(cfg *config.Config, x *pbftv1.Answer) ([]*pbftv1.AnswerSignatu
 	if err != nil {
 		return nil, err
 	}
-	valid, err := answer.Verify(anchor, x)
-	if err == nil && !bytes.Equal(x.GetVotersDigest(), answer.VotersDigest(anchor)) {
+	valid, err := signedanswer.Verify(anchor, x)
+	if err == nil && !bytes.Equal(x.GetVotersDigest(), signedanswer.VotersDigest(anchor)) {
 		return nil, fmt.Errorf("its chain of proofs does not lead from this file to the voters of epoch %d", x.GetEpoch())
 	}
 	slices.SortFunc(valid, func(a, b *pbftv1.AnswerSignature) int { return int(a.GetReplica()) - int(b.GetReplica()) })

@@ -7,9 +7,9 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // attachChain adds the proofs that lead from the cluster's first keys to the signers of a receipt.
@@ -34,17 +34,17 @@ func attachChain(ctx context.Context, v *clusterview.View, x *pbftv1.Receipt) er
 // collectChain returns the proofs from the cluster's first epoch to the given one or beyond, as far as replicas have
 // kept them. The client cannot verify the proofs that are older than its configuration, and a faulty replica could
 // invent some in order to spoil the receipt. Each of them must therefore come from f+1 voters.
-func collectChain(ctx context.Context, v *clusterview.View, epoch uint64) (trust.Chain, error) {
+func collectChain(ctx context.Context, v *clusterview.View, epoch uint64) (epochproof.Chain, error) {
 	anchor, chain := v.Known.Anchor(), v.Known.Chain()
 	complete := func() bool { return epoch == 0 || len(chain.After(epoch-1)) > 0 && chain.Complete() }
 	if complete() {
 		return chain, nil
 	}
-	var answered, without agree.Set
-	senders, d := trust.Senders{}, &agree.Disagreement{Needed: v.Voters().Quorum()}
+	var answered, without quorum.Set
+	senders, d := epochproof.Senders{}, &quorum.Disagreement{Needed: v.Voters().Quorum()}
 	for a := range clusterview.Poll(ctx, v, fetchChain) {
 		if a.Err != nil {
-			d.Failures = append(d.Failures, agree.Failure{Replica: a.Replica, Err: a.Err})
+			d.Failures = append(d.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})
 			continue
 		}
 		answered = answered.With(a.Replica)
@@ -63,8 +63,8 @@ func collectChain(ctx context.Context, v *clusterview.View, epoch uint64) (trust
 }
 
 // fetchChain asks one replica for all its proofs.
-func fetchChain(ctx context.Context, g grpc.ClientConnInterface) (trust.Chain, error) {
-	return trust.Collect(0, func(after uint64) ([][]byte, bool, error) {
+func fetchChain(ctx context.Context, g grpc.ClientConnInterface) (epochproof.Chain, error) {
+	return epochproof.Collect(0, func(after uint64) ([][]byte, bool, error) {
 		x, err := pbftv1.NewConfigurationServiceClient(g).GetConfiguration(ctx,
 			&pbftv1.GetConfigurationRequest{ProofsAfter: &after})
 		return x.GetProofs(), x.GetMoreProofs(), err

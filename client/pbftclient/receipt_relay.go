@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/answer"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // proofHedge is how long a replica may take for a proof before the next one is asked too.
@@ -56,34 +56,34 @@ func (c *Client) relay(
 	if err != nil {
 		return nil, err
 	}
-	var chain trust.Chain
+	var chain epochproof.Chain
 	epoch := max(x.GetAnswer().GetEpoch(), x.GetReceipt().GetEpoch())
 	if after < epoch && c.o.Signer != nil { // Members can change only if clients have keys.
 		if chain, err = collectChain(ctx, v, epoch); err != nil {
 			return nil, status.Errorf(codes.Unavailable, "collecting the proofs of the changes of members: %v", err)
 		}
 	}
-	answer.SetChain(x, chain.Until(epoch).After(after))
+	signedanswer.SetChain(x, chain.Until(epoch).After(after))
 	return x, nil
 }
 
 var errWrongProof = errors.New("its response is not a current proof of what was asked")
 
 // checkProof checks that x proves the answer to q, and holds nothing else.
-func checkProof(trusted trust.Anchor, name string, q *pbftv1.ProveRequest, x *pbftv1.ProveResponse) error {
+func checkProof(trusted epochproof.Anchor, name string, q *pbftv1.ProveRequest, x *pbftv1.ProveResponse) error {
 	a, r := x.GetAnswer(), x.GetReceipt()
 	if q.GetToken() != "" { // Only the signer of the token knows its name, and can check it.
 		name = a.GetCaller()
 	}
 	switch {
-	case !answer.Matches(x, q, name), max(a.GetEpoch(), r.GetEpoch()) < trusted.Epoch,
+	case !signedanswer.Matches(x, q, name), max(a.GetEpoch(), r.GetEpoch()) < trusted.Epoch,
 		len(r.GetSignatures()) > len(trusted.Keys):
 		return errWrongProof
 	case r != nil:
 		_, err := verifySigners(trusted, r)
 		return err
 	}
-	valid, err := answer.Verify(trusted, a)
+	valid, err := signedanswer.Verify(trusted, a)
 	if err == nil {
 		a.Signatures = valid
 	}
@@ -110,10 +110,10 @@ func firstProof(
 		}
 		return clusterview.AskOne(ctx, v, i, ask)
 	}
-	var refusals agree.Tally[codes.Code]
-	var reasons agree.Tally[string]
+	var refusals quorum.Tally[codes.Code]
+	var reasons quorum.Tally[string]
 	code := codes.Unavailable
-	for a := range agree.Poll(ctx, v.Voters(), inTurn) {
+	for a := range quorum.Poll(ctx, v.Voters(), inTurn) {
 		if a.Err == nil && a.Value.GetReceipt().GetTombstone() == nil {
 			return a.Value, nil
 		}
@@ -129,7 +129,7 @@ func firstProof(
 				return last, nil
 			case codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied, codes.AlreadyExists,
 				codes.FailedPrecondition:
-				return nil, status.Error(c, agree.Explain(&reasons, v.Voters()))
+				return nil, status.Error(c, quorum.Explain(&reasons, v.Voters()))
 			case codes.NotFound, codes.OutOfRange: // Other replicas may be further ahead, or have more history.
 				code = c
 			default:
@@ -139,5 +139,5 @@ func firstProof(
 	if last != nil {
 		return last, nil
 	}
-	return nil, status.Error(code, "no replica has returned a proof: "+agree.Explain(&reasons, v.Voters()))
+	return nil, status.Error(code, "no replica has returned a proof: "+quorum.Explain(&reasons, v.Voters()))
 }

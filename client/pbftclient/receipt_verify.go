@@ -10,10 +10,10 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/membership"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // VerifyReceipt checks a receipt without contacting the cluster, and returns the indexes of the replicas that signed
@@ -48,7 +48,7 @@ type chained interface {
 }
 
 // anchorFor returns the voters to which the chain in x leads from a configuration, and that chain.
-func anchorFor(cfg *config.Config, x chained) (none trust.Anchor, _ trust.Chain, _ error) {
+func anchorFor(cfg *config.Config, x chained) (none epochproof.Anchor, _ epochproof.Chain, _ error) {
 	if !cfg.Keyed() {
 		return none, nil, errors.New("the configuration does not list the replicas' keys, which are needed for a proof")
 	}
@@ -69,15 +69,15 @@ func anchorFor(cfg *config.Config, x chained) (none trust.Anchor, _ trust.Chain,
 }
 
 // chainOf decodes the proofs in x.
-func chainOf(x chained) (trust.Chain, error) {
-	const most = 2 * trust.MaxChainBytes
+func chainOf(x chained) (epochproof.Chain, error) {
+	const most = 2 * epochproof.MaxChainBytes
 	if size := len(x.GetChain()); size == 0 {
 		return nil, nil
 	} else if size > most {
 		return nil, fmt.Errorf("its chain of proofs has %d bytes, but at most %d are allowed", size, most)
 	}
 	in := crypto.NewReader(x.GetChain())
-	chain, err := trust.ReadChain(&in)
+	chain, err := epochproof.ReadChain(&in)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func chainOf(x chained) (trust.Chain, error) {
 }
 
 // verifySigners checks that f+1 of an anchor's voters have signed a receipt.
-func verifySigners(a trust.Anchor, x *pbftv1.Receipt) ([]int, error) {
+func verifySigners(a epochproof.Anchor, x *pbftv1.Receipt) ([]int, error) {
 	r, err := receiptOf(a.Cluster, x)
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func verifySigners(a trust.Anchor, x *pbftv1.Receipt) ([]int, error) {
 	if err != nil {
 		return nil, err
 	}
-	if voters, valid := agree.NewVoters(a.Voters...), agree.SetOf(signers...); !voters.Vouch(valid) {
+	if voters, valid := quorum.NewVoters(a.Voters...), quorum.SetOf(signers...); !voters.Vouch(valid) {
 		return nil, fmt.Errorf("it needs the signatures of %d voters, and has %d: "+
 			"the replicas %v do not count, because they have no vote in this configuration",
 			voters.Witnesses(), voters.Count(valid), slices.DeleteFunc(signers, voters.Has))
@@ -108,7 +108,7 @@ func verifySigners(a trust.Anchor, x *pbftv1.Receipt) ([]int, error) {
 }
 
 // neededFile says which configuration file would verify a receipt that cfg does not, if the receipt's claims are true.
-func neededFile(cfg *config.Config, x *pbftv1.Receipt, chain trust.Chain) string {
+func neededFile(cfg *config.Config, x *pbftv1.Receipt, chain epochproof.Chain) string {
 	isItsCluster := func(id crypto.ClusterID) bool { return bytes.Equal(id[:], x.GetClusterId()) }
 	switch {
 	case slices.ContainsFunc(cfg.FormerIDs, isItsCluster):

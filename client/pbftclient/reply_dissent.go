@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/dissent"
-	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/history/evidence"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -24,7 +24,7 @@ func (c *Client) Dissent() (all []Dissent) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, k := range c.conns {
-		for _, kind := range dissent.Kinds {
+		for _, kind := range evidence.Kinds {
 			if n := c.dissent.book.Count(k.member(), kind); n > 0 {
 				all = append(all, Dissent{k.index, kind, n})
 			}
@@ -35,21 +35,21 @@ func (c *Client) Dissent() (all []Dissent) {
 
 // dissenters is what a client knows about the replicas that it has outvoted.
 type dissenters struct {
-	book dissent.Book
+	book evidence.Book
 
 	// last is the latest accepted block. It outlasts its session, which may be closed before a false reply arrives.
 	last    blockVote
 	session *Session
-	heard   agree.Set // heard holds the replicas that have sent that block.
+	heard   quorum.Set // heard holds the replicas that have sent that block.
 
 	proving int              // proving counts the inquiries that are under way.
 	resting map[inquiry]bool // resting holds those, and the ones that ended within proofPause.
 }
 
-func (k *conn) member() dissent.Member { return dissent.Member{Index: k.index, Key: k.key} }
+func (k *conn) member() evidence.Member { return evidence.Member{Index: k.index, Key: k.key} }
 
 // outvoted counts a false answer from each of the replicas.
-func (c *Client) outvoted(replicas agree.Set, kind string) {
+func (c *Client) outvoted(replicas quorum.Set, kind string) {
 	for i := range replicas.All() {
 		if n, log := c.dissent.book.Note(c.conns[i].member(), kind); log {
 			c.log.Warn("outvoted a faulty replica (see docs/dissent.md)", "replica", i, "kind", kind, "times", n)
@@ -81,7 +81,7 @@ func (c *Client) judgeRead(r *reading) {
 	if r.pinning == nil && len(r.answers) <= c.quorum() {
 		return // They are all equal.
 	}
-	var count agree.Read[crypto.Digest]
+	var count quorum.Read[crypto.Digest]
 	if r.pinning != nil {
 		count = r.pinning.count
 	}
@@ -96,11 +96,11 @@ func (c *Client) judgeRead(r *reading) {
 }
 
 // Outvoted implements feed.Source.
-func (s feedSource) Outvoted(m feed.Members, replicas agree.Set) {
+func (s feedSource) Outvoted(m feed.Members, replicas quorum.Set) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if m.Epoch == s.c.epoch {
-		s.c.outvoted(replicas, dissent.Pages)
+		s.c.outvoted(replicas, evidence.Pages)
 	}
 }
 

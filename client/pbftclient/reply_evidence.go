@@ -11,11 +11,11 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/answer"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/dissent"
-	"github.com/pbft-go/pbft/internal/health"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/client/health"
+	"github.com/pbft-go/pbft/internal/history/evidence"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 const (
@@ -54,12 +54,12 @@ func (s *Session) falseResult(replica int, number uint64) {
 		}
 		return &pbftv1.SignedStatement{Signed: r.Append(nil, cluster), Signature: all[0].GetSignature()}, nil
 	}
-	c.inquire(inquiry{replica, dissent.Receipt}, 1, ask)
+	c.inquire(inquiry{replica, evidence.Receipt}, 1, ask)
 }
 
 // falseRead counts a false answer to a read, and asks for signed answers to the same operation. It retains op.
 func (c *Client) falseRead(replica int, op []byte) {
-	cluster, nonce := c.cluster, make([]byte, answer.NonceSize)
+	cluster, nonce := c.cluster, make([]byte, signedanswer.NonceSize)
 	rand.Read(nonce)
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.SignedStatement, error) {
 		x, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, &pbftv1.ProveRequest{
@@ -69,17 +69,17 @@ func (c *Client) falseRead(replica int, op []byte) {
 		if len(all) != 1 {
 			return nil, cmp.Or(err, errWrongProof)
 		}
-		signed := answer.Dated(answer.Statement(cluster, x.GetAnswer()), all[0].GetN(), all[0].GetTimeUs())
+		signed := signedanswer.Dated(signedanswer.Statement(cluster, x.GetAnswer()), all[0].GetN(), all[0].GetTimeUs())
 		return &pbftv1.SignedStatement{Signed: signed, Signature: all[0].GetSignature()}, nil
 	}
-	c.inquire(inquiry{replica, dissent.Read}, proofTries, ask)
+	c.inquire(inquiry{replica, evidence.Read}, proofTries, ask)
 }
 
 // inquire counts a false result. Unless it has done so lately, it also collects evidence in the background, in at most
 // the given number of rounds.
 func (c *Client) inquire(q inquiry, rounds int, ask signedQuery) {
 	d, m := &c.dissent, c.conns[q.replica].member()
-	c.outvoted(agree.SetOf(q.replica), dissent.Results)
+	c.outvoted(quorum.SetOf(q.replica), evidence.Results)
 	if m.Key == "" || c.closed || d.resting[q] {
 		return
 	}
@@ -103,7 +103,7 @@ func (c *Client) inquire(q inquiry, rounds int, ask signedQuery) {
 
 // proveFalse collects the voters' statements. If a quorum contradicts that of m, it hands them to the voters. It
 // reports false if another round could end differently, because m has signed something that no quorum confirms.
-func (c *Client) proveFalse(m dissent.Member, subject string, ask signedQuery) (done bool) {
+func (c *Client) proveFalse(m evidence.Member, subject string, ask signedQuery) (done bool) {
 	v, err := c.votersView()
 	if err != nil {
 		return true
@@ -116,7 +116,7 @@ func (c *Client) proveFalse(m dissent.Member, subject string, ask signedQuery) (
 	for a := range clusterview.Poll(c.ctx, v, ask) {
 		signed := a.Value.GetSigned()
 		s := &pbftv1.SignedStatement{Replica: uint32(a.Replica), Signed: signed, Signature: a.Value.GetSignature()}
-		if a.Err != nil || !dissent.Valid(v.Known.Anchor(), subject, s) {
+		if a.Err != nil || !evidence.Valid(v.Known.Anchor(), subject, s) {
 			continue
 		}
 		alike[string(signed)] = append(alike[string(signed)], s)
@@ -125,7 +125,7 @@ func (c *Client) proveFalse(m dissent.Member, subject string, ask signedQuery) (
 		} else if len(alike[string(signed)]) == v.Voters().Quorum() {
 			x.Against = alike[string(signed)]
 		}
-		if _, err := dissent.Verify(v.Known, x); err == nil {
+		if _, err := evidence.Verify(v.Known, x); err == nil {
 			for a := range clusterview.Poll(c.ctx, v, submit) {
 				c.log.Debug("submitted evidence", "against", m.Index, "to", a.Replica, "err", a.Err)
 			}
@@ -159,9 +159,9 @@ func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []er
 	list := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListEvidenceResponse, error) {
 		return pbftv1.NewClusterServiceClient(g).ListEvidence(ctx, &pbftv1.ListEvidenceRequest{})
 	}
-	var book dissent.Book
+	var book evidence.Book
 	var doubtful []*pbftv1.Exhibit
-	holders := map[dissent.Member]agree.Set{}
+	holders := map[evidence.Member]quorum.Set{}
 	l := newListing()
 	for a := range clusterview.Poll(ctx, v, list) {
 		if a.Err != nil {
@@ -170,19 +170,19 @@ func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []er
 			}
 		}
 		all := a.Value.GetExhibits()
-		for _, x := range all[:min(len(all), dissent.MaxExhibits)] {
-			_, outdated := dissent.Verify(v.Known, x)
+		for _, x := range all[:min(len(all), evidence.MaxExhibits)] {
+			_, outdated := evidence.Verify(v.Known, x)
 			if outdated == nil {
 				x.Epoch = v.Known.Epoch() // A liar could otherwise name an epoch that spoils the exhibit under older files.
 			}
-			if _, err := dissent.Verify(first.Follow(chain.Until(x.GetEpoch())), x); err != nil {
+			if _, err := evidence.Verify(first.Follow(chain.Until(x.GetEpoch())), x); err != nil {
 				a.Err = fmt.Errorf("an exhibit of epoch %d is forged, or needs an earlier file: %w", x.GetEpoch(), err)
 				continue
 			}
 			// Retired keys may have been stolen. Whether the cluster has disks is left to the verifier, which knows.
-			m := dissent.Accused(x)
+			m := evidence.Accused(x)
 			holders[m] = holders[m].With(a.Replica)
-			if outdated == nil && dissent.Conclusive(x, true) {
+			if outdated == nil && evidence.Conclusive(x, true) {
 				book.Keep(x)
 			} else {
 				doubtful = append(doubtful, x)
@@ -193,14 +193,14 @@ func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []er
 		}
 	}
 	for _, x := range doubtful {
-		if m := dissent.Accused(x); v.Voters().Vouch(holders[m]) {
+		if m := evidence.Accused(x); v.Voters().Vouch(holders[m]) {
 			book.Keep(x)
 		} else {
 			skipped = append(skipped, fmt.Errorf("only %s can show an inconclusive exhibit", health.Names(holders[m])))
 		}
 	}
 	if needed := v.Voters().Witnesses(); v.Voters().Len()-len(l.failures) < needed {
-		return nil, nil, &agree.Disagreement{Needed: needed, Failures: l.failures}
+		return nil, nil, &quorum.Disagreement{Needed: needed, Failures: l.failures}
 	}
 	return &pbftv1.Evidence{Exhibits: book.Exhibits(), Chain: chain.Append(nil)}, skipped, nil
 }

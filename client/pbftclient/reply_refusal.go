@@ -7,8 +7,8 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -28,14 +28,14 @@ const (
 
 // refusals holds the replicas' final refusals of one request or query.
 type refusals struct {
-	reasons agree.Tally[pbftv1.RefusalReason]
-	texts   agree.Tally[string]
+	reasons quorum.Tally[pbftv1.RefusalReason]
+	texts   quorum.Tally[string]
 
-	unexecuted agree.Set // unexecuted holds the replicas that have answered NOT_EXECUTED.
-	proving    agree.Set // proving holds the refusing replicas that would have reported an execution.
+	unexecuted quorum.Set // unexecuted holds the replicas that have answered NOT_EXECUTED.
+	proving    quorum.Set // proving holds the refusing replicas that would have reported an execution.
 
-	repeatAt int64     // repeatAt is when refusalGrace ends, or 0 if no quorum has refused yet.
-	repeated agree.Set // repeated holds the replicas that have refused since then.
+	repeatAt int64      // repeatAt is when refusalGrace ends, or 0 if no quorum has refused yet.
+	repeated quorum.Set // repeated holds the replicas that have refused since then.
 }
 
 // final reports whether a refusal is permanent, so that sending the request again does not help.
@@ -51,20 +51,20 @@ func (v *refusals) add(replica int, x *wire.Refusal) {
 func (v *refusals) drop(replica int) {
 	v.reasons.Drop(replica)
 	v.texts.Drop(replica)
-	for _, s := range []*agree.Set{&v.unexecuted, &v.proving, &v.repeated} {
+	for _, s := range []*quorum.Set{&v.unexecuted, &v.proving, &v.repeated} {
 		*s = s.Without(replica)
 	}
 }
 
 // err returns the error for the refusals of a quorum.
-func (v *refusals) err(voters agree.Voters) *RefusedError {
+func (v *refusals) err(voters quorum.Voters) *RefusedError {
 	reason, _ := v.reasons.Agreed(voters)
 	if !final(reason) {
 		reason = pbftv1.RefusalReason_REFUSAL_REASON_INVALID
 	}
 	return &RefusedError{
 		Reason:  strings.TrimPrefix(reason.String(), "REFUSAL_REASON_"),
-		Message: escape.Printable(agree.Explain(&v.texts, voters)),
+		Message: escape.Printable(quorum.Explain(&v.texts, voters)),
 	}
 }
 

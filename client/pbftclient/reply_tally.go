@@ -2,8 +2,8 @@ package pbftclient
 
 import (
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -78,7 +78,7 @@ func (s *Session) onBlock(k *conn, b *wire.Block, d blockDigest, ended []*Call) 
 // record stores a replica's vote for a batch. It returns the replicas that have sent the same digest, and one
 // of their votes that includes the results, if there is one. It returns zero values if the batch was already
 // accepted.
-func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal agree.Set, full *blockVote) {
+func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal quorum.Set, full *blockVote) {
 	t := &s.tally
 	if n := len(s.c.conns); len(t.rings) < n {
 		t.rings = append(t.rings, make([][]blockVote, n-len(t.rings))...)

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -24,7 +24,7 @@ func settled(t testing.TB, n int) (*Client, *Session) {
 		t.Fatal(err)
 	}
 	c := &Client{
-		o: o, roster: roster{voters: agree.Everybody(n)}, log: o.Logger,
+		o: o, roster: roster{voters: quorum.Everybody(n)}, log: o.Logger,
 		sessionTable: newSessionTable(), retryLoop: newRetryLoop(),
 	}
 	c.ctx, c.cancel = context.WithCancel(t.Context())

@@ -1,14 +1,14 @@
 package pbftclient
 
 import (
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
 
 // votes holds each replica's latest reply to one request or query.
 type votes struct {
-	outcomes agree.Tally[outcome]
+	outcomes quorum.Tally[outcome]
 	results  map[int]request.Result // results holds the reply behind each replica's outcome.
 	refusals refusals
 }
@@ -22,7 +22,7 @@ type outcome struct {
 // addVote records a replica's reply in place of its previous one. It returns the replicas that have sent the
 // same outcome, and their result. The result includes the value if any of them has sent it, and is otherwise a
 // tombstone.
-func (c *Client) addVote(v *votes, replica int, session uint64, r *request.Result) (agree.Set, request.Result) {
+func (c *Client) addVote(v *votes, replica int, session uint64, r *request.Result) (quorum.Set, request.Result) {
 	if v.results == nil {
 		v.results = make(map[int]request.Result)
 	}

@@ -1,7 +1,7 @@
 package pbftclient
 
 import (
-	"github.com/pbft-go/pbft/internal/voucher"
+	"github.com/pbft-go/pbft/internal/protocol/voucher"
 	"github.com/pbft-go/pbft/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/client/private"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // A Session orders operations under one client id, and keeps track of that id's request numbers. It is safe for

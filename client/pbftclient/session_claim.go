@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // A program holds a client id by keeping a session for that id open on its streams. To claim an id, the program opens a
@@ -111,8 +111,8 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 		if err != nil {
 			return false, err
 		}
-		var free, taken, unopened, old agree.Set
-		var denials agree.Tally[string]
+		var free, taken, unopened, old quorum.Set
+		var denials quorum.Tally[string]
 		for a := range clusterview.Poll(ctx, v, ask) {
 			switch {
 			case clusterview.Denied(a.Err):
@@ -133,7 +133,7 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 			case v.Voters().Vouch(old):
 				return false, errNoClaims
 			case v.Voters().Decide(denials.Heard()):
-				return false, notClaimable(id, agree.Explain(&denials, v.Voters()))
+				return false, notClaimable(id, quorum.Explain(&denials, v.Voters()))
 			}
 		}
 		if v.Voters().Vouch(unopened) {

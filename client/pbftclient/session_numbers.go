@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 const (
@@ -173,16 +173,16 @@ func (c *Client) notAsked(ctx context.Context) error {
 }
 
 // askNext asks the voters once for a client's next number, and returns as soon as a quorum has answered.
-func (c *Client) askNext(ctx context.Context, id string) (*agree.Tally[uint64], agree.Voters, error) {
+func (c *Client) askNext(ctx context.Context, id string) (*quorum.Tally[uint64], quorum.Voters, error) {
 	v, err := c.votersView()
 	if err != nil {
-		return nil, agree.Voters{}, err
+		return nil, quorum.Voters{}, err
 	}
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
 		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id})
 	}
-	var numbers agree.Tally[uint64]
-	var denials agree.Tally[string]
+	var numbers quorum.Tally[uint64]
+	var denials quorum.Tally[string]
 	for a := range clusterview.Poll(ctx, v, ask) {
 		if a.Err == nil {
 			numbers.Add(a.Replica, a.Value.GetNext())
@@ -191,7 +191,7 @@ func (c *Client) askNext(ctx context.Context, id string) (*agree.Tally[uint64], 
 		}
 		// A refusal takes a quorum, because some replicas may not have executed the key's grant yet.
 		if v.Voters().Decide(denials.Heard()) {
-			return nil, v.Voters(), &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, v.Voters())}
+			return nil, v.Voters(), &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&denials, v.Voters())}
 		}
 		if v.Voters().Decide(numbers.Heard()) {
 			break

@@ -9,11 +9,11 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // ErrStillCounted means that [Client.RetireID] has retired a client id, but that the id still counts towards the limit
@@ -114,8 +114,8 @@ func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.
 		if err != nil {
 			return nil, err
 		}
-		x, err := agree.Ask(ctx, v.Voters(), clusterview.Asking(v, ask), statement)
-		d, unsettled := errors.AsType[*agree.Disagreement](err)
+		x, err := quorum.Ask(ctx, v.Voters(), clusterview.Asking(v, ask), statement)
+		d, unsettled := errors.AsType[*quorum.Disagreement](err)
 		switch {
 		case err == nil && x.RulesVersion == nil:
 			return nil, errors.New("pbftclient: the replicas are too old to list or retire client ids: upgrade them")

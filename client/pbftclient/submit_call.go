@@ -5,7 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/client/private"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // A Call is an operation that is passed to [Session.Start]. The caller sets Op and Done, and optionally Tag and

@@ -13,9 +13,9 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // resultOfReusedNumber handles a request whose number was already used under another session. If the number was used
@@ -65,8 +65,8 @@ func (s *Session) checkOperation(ctx context.Context, number, n uint64, op []byt
 		if err != nil {
 			return s.unknown(number, ErrClosed)
 		}
-		executed, err := agree.Ask(ctx, v.Voters(), clusterview.Asking(v, ask), isOp)
-		d, unsettled := errors.AsType[*agree.Disagreement](err)
+		executed, err := quorum.Ask(ctx, v.Voters(), clusterview.Asking(v, ask), isOp)
+		d, unsettled := errors.AsType[*quorum.Disagreement](err)
 		switch {
 		case !unsettled && isOp(executed):
 			return nil

@@ -5,8 +5,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // A replica halts if it cannot open a file. Each case opens more connections than the process may have files, and keeps

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // The tests in this directory cover what only a real process can show: how many files and how much memory its callers
@@ -67,8 +67,8 @@ func newLab(t *testing.T, programs string, files int) *lab {
 	l.public = l.start("pbftd -i 0 --pprof "+pprof, testport.Addr(public))
 	l.peer, l.pprof = port{pid: l.public.pid, addr: testport.Addr(public + 100)}, port{pid: l.public.pid, addr: pprof}
 	for _, name := range []string{"bob", "eve"} {
-		key := must(identity.MakeClient(filepath.Join(l.dir, name+".pem"), name))
-		l.keys[name] = must(identity.ClientCertificate(key, name))
+		key := must(keys.MakeClient(filepath.Join(l.dir, name+".pem"), name))
+		l.keys[name] = must(keys.ClientCertificate(key, name))
 	}
 	l.grant(600)
 	return l
@@ -89,7 +89,7 @@ func (l *lab) command(line string) *exec.Cmd {
 // may take several attempts on a slow machine.
 func (l *lab) grant(ids int) {
 	l.Helper()
-	key := crypto.FormatPublicKey(identity.Public(l.keys["bob"].PrivateKey.(ed25519.PrivateKey)))
+	key := crypto.FormatPublicKey(keys.Public(l.keys["bob"].PrivateKey.(ed25519.PrivateKey)))
 	testport.Until(l, "the replica executes a grant", func() bool {
 		out, err := l.command(fmt.Sprint("pbft grant bob ", key, " --ids ", ids)).CombinedOutput()
 		if err != nil {
@@ -139,7 +139,7 @@ func (l *lab) dial(p port) (c net.Conn) {
 		if p.key == "" {
 			return true
 		}
-		config := identity.Config(func(crypto.PublicKey) error { return nil })
+		config := keys.Config(func(crypto.PublicKey) error { return nil })
 		config.Certificates = []tls.Certificate{l.keys[p.key]}
 		secure := tls.Client(raw, config)
 		c = secure

@@ -8,7 +8,7 @@ import (
 	"math/rand"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 // eachWay runs the test with every implementation that this build has.

@@ -2,7 +2,7 @@ package auth
 
 import (
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // Holder returns the key to which a name is granted, or nil if the name is unknown or its grant was revoked.

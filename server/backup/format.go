@@ -13,7 +13,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -42,7 +42,7 @@ const (
 	recordHead = 1 + 4 + 4 // the size of a record's kind, index and length
 	recordSum  = 4         // the size of its checksum
 	// maxHeader and maxPiece limit the size of a record's data, in bytes.
-	maxHeader = 1<<20 + trust.MaxChainBytes
+	maxHeader = 1<<20 + epochproof.MaxChainBytes
 	maxPiece  = 1 << 27
 )
 
@@ -64,7 +64,7 @@ type Header struct {
 
 	// Chain holds the proofs that lead to the epoch of State. They are not trusted until Verify
 	// has followed them.
-	Chain trust.Chain
+	Chain epochproof.Chain
 
 	// Reached is 0 unless the backup had to fall back to an older state. It is then the last batch that a replica
 	// reported as ordered. No signature covers it.
@@ -100,11 +100,11 @@ func AppendHeader(b []byte, h *Header) []byte {
 }
 
 // newest returns the longest suffix of a chain that fits into a header.
-func newest(c trust.Chain) trust.Chain {
+func newest(c epochproof.Chain) epochproof.Chain {
 	size := 0
 	for i, m := range slices.Backward(c) {
 		size += 4 + len(m.Append(nil))
-		if size > trust.MaxChainBytes {
+		if size > epochproof.MaxChainBytes {
 			return c[i+1:]
 		}
 	}
@@ -141,7 +141,7 @@ func readHeader(format uint32, data []byte) (h *Header, err error) {
 			return nil, err
 		}
 		h.Reached = r.U64()
-		if h.Chain, err = trust.ReadChain(&r); err != nil {
+		if h.Chain, err = epochproof.ReadChain(&r); err != nil {
 			return nil, err
 		}
 	}

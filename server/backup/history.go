@@ -10,9 +10,9 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/archive"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -47,7 +47,7 @@ func (h *Header) Panel() *archive.Panel {
 	keys, _ := h.keys()
 	return &archive.Panel{
 		Cluster: h.Cluster, State: message.CheckpointDigest(h.Cluster, &h.State),
-		Voters: agree.NewVoters(trust.VotersOf(keys, h.Epoch)...), Keys: keys,
+		Voters: quorum.NewVoters(epochproof.VotersOf(keys, h.Epoch)...), Keys: keys,
 		Latest: make([]*archive.Attestation, len(keys)),
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/server/message"
 )
 

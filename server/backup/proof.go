@@ -10,11 +10,11 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -43,7 +43,7 @@ type Proof struct {
 
 	// If the proof is partial, trusted holds the voters whose keys are in the trusted configuration, and needed is how
 	// many of them must attest each batch of the history.
-	trusted agree.Set
+	trusted quorum.Set
 	needed  int
 }
 
@@ -93,7 +93,7 @@ func (h *Header) Verify(trusted *config.Config) (*Proof, error) {
 		return nil, h.errUntrusted(p.Known, protocol.WeakQuorum(len(first.Voters)))
 	}
 	if p.Partial {
-		p.trusted = agree.Everybody(len(keys)).Where(func(i int) bool { return first.Voter(keys[i]) >= 0 })
+		p.trusted = quorum.Everybody(len(keys)).Where(func(i int) bool { return first.Voter(keys[i]) >= 0 })
 		p.needed = protocol.WeakQuorum(len(first.Voters))
 	} else {
 		p.Retired = h.retired(trusted)
@@ -125,7 +125,7 @@ func (h *Header) checkCertificate() ([]crypto.PublicKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := trust.Anchor{Cluster: h.Cluster, Epoch: h.State.Epoch, Keys: keys, Voters: trust.VotersOf(keys, h.Epoch)}
+	own := epochproof.Anchor{Cluster: h.Cluster, Epoch: h.State.Epoch, Keys: keys, Voters: epochproof.VotersOf(keys, h.Epoch)}
 	if least := min(minVoters, len(keys)); len(own.Voters) < least {
 		return nil, fmt.Errorf("its epoch must have at least %d voters, got %d", least, len(own.Voters))
 	}
@@ -159,7 +159,7 @@ func sameKeys(a, b []crypto.PublicKey) bool {
 
 // signersAmong returns how many of an anchor's voters have signed the state. The certificate must
 // have been checked against keys.
-func (h *Header) signersAmong(a trust.Anchor, keys []crypto.PublicKey) int {
+func (h *Header) signersAmong(a epochproof.Anchor, keys []crypto.PublicKey) int {
 	signed := make(map[int]bool) // a forged header could list one key for several replicas
 	for _, v := range h.Certificate.Votes {
 		if i := a.Voter(keys[v.Replica]); i >= 0 {

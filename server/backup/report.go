@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/base/escape"
 )
 
 // Describe returns a one-line summary of what has been read.

@@ -3,7 +3,7 @@ package consensus
 import (
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // This file implements admission control based on the cluster's measured throughput (protocol.md section 4.1).

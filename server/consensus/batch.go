@@ -1,8 +1,8 @@
 package consensus
 
 import (
-	"github.com/pbft-go/pbft/internal/flow"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/flow"
 	"github.com/pbft-go/pbft/server/message"
 )
 

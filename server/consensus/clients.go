@@ -3,8 +3,8 @@ package consensus
 import (
 	"container/list"
 
-	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 )
 
 // client is the core's view of one client: its window of executed request numbers, and its pending requests.
@@ -43,8 +43,8 @@ type owner struct {
 	lateUntil uint64 // lateUntil is the tick until which it must not rest.
 	dueUntil  uint64 // dueUntil is the tick until which it must not be held back.
 	passAt    int64  // passAt is the time, in microseconds, from which another of its groups may overtake.
-	account   fair.Account
-	gauge     fair.Gauge
+	account   cputime.Account
+	gauge     cputime.Gauge
 
 	selectedAt  uint64        // selectedAt is the tick at which one of its groups was last selected for a batch.
 	served      uint64        // served is the total size of its executed groups, in bytes (see countService).
@@ -86,7 +86,7 @@ func (p *pending) removeIdle(c *client) {
 	if p.clients[c.id] == c {
 		delete(p.clients, c.id)
 		c.owner.clients--
-		if c.owner.clients == 0 && c.owner.gauge == (fair.Gauge{}) { // Retiring its ids must not clear a name's debt.
+		if c.owner.clients == 0 && c.owner.gauge == (cputime.Gauge{}) { // Retiring its ids must not clear a name's debt.
 			delete(p.owners, c.owner.name)
 		}
 	}

@@ -1,6 +1,6 @@
 package consensus
 
-import "github.com/pbft-go/pbft/internal/request"
+import "github.com/pbft-go/pbft/internal/protocol/request"
 
 // A clientWindow is a copy of a client's entry in the client table. A request number is closed once it has been
 // executed or has fallen below the window. The zero value stands for a client that is not in the table.

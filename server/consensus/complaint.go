@@ -1,6 +1,6 @@
 package consensus
 
-import "github.com/pbft-go/pbft/internal/flow"
+import "github.com/pbft-go/pbft/internal/replica/flow"
 
 // A probe tests whether the primary is working by asking it for an empty batch. A client's complaint starts a probe
 // if this replica is not waiting for anything else. These probes are unrelated to those of the pace check.

@@ -1,8 +1,8 @@
 package consensus
 
 import (
-	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 )
 
 // This file shares execution time among owners, if clients have keys (flow-control.md).
@@ -68,7 +68,7 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 	}
 	var cost int64
 	if floods {
-		cost = fair.Nominal(g.view.Count, len(g.view.Raw), 1)
+		cost = cputime.Nominal(g.view.Count, len(g.view.Raw), 1)
 	}
 	p.pacer.Linger = int64(2+r.timers.latency/4) * TickUS
 	p.pacer.Charge(o.name, &o.account, now, cost)
@@ -91,7 +91,7 @@ func (r *Replica) overtaker(o *owner) *group {
 	for c := o.active.Front(); c != nil; c = c.Next() {
 		for e := c.Value.(*client).queue.Front(); e != nil; e = e.Next() {
 			if g := e.Value.(*group); r.mayOvertake(o, &g.view) {
-				o.passAt = max(o.passAt, now) + 16*fair.Nominal(g.view.Count, len(g.view.Raw), 1)
+				o.passAt = max(o.passAt, now) + 16*cputime.Nominal(g.view.Count, len(g.view.Raw), 1)
 				return g
 			}
 		}
@@ -101,7 +101,7 @@ func (r *Replica) overtaker(o *owner) *group {
 }
 
 // chargeCosts records what this replica has measured while it executed a batch.
-func (r *Replica) chargeCosts(costs []fair.Cost) {
+func (r *Replica) chargeCosts(costs []cputime.Cost) {
 	if r.c.RulesVersion < costRules {
 		return
 	}
@@ -127,7 +127,7 @@ func (r *Replica) chargeCosts(costs []fair.Cost) {
 // kept, so a costly owner soon rests again.
 func (r *Replica) resetAccounts() {
 	for _, o := range r.pend.owners { //maporder: each owner is reset independently
-		o.account = fair.Account{}
+		o.account = cputime.Account{}
 	}
 }
 

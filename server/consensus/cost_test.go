@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -156,11 +156,11 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 		}, unproven},
 		"older rules": {"mallory", func(l *lab) { l.Replica.c.RulesVersion-- }, 1100},
 		"measured costs": {"mallory", func(l *lab) {
-			l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 30, Took: 300_000}})
+			l.chargeCosts([]cputime.Cost{{Owner: "mallory", Requests: 30, Took: 300_000}})
 		}, 5},
 		"waived costs": {"mallory", func(l *lab) {
 			l.pend.owner("mallory").proven = 1000
-			l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 10, Took: 100_000}})
+			l.chargeCosts([]cputime.Cost{{Owner: "mallory", Requests: 10, Took: 100_000}})
 		}, unproven},
 	} {
 		l := newLab(t, 4, 0, func(c *Config) {
@@ -209,7 +209,7 @@ func TestFewLargeRequestsOfOneNameAreInFlight(t *testing.T) {
 func TestKeepAlivesOvertakeTheirOwnersRestAtALimitedRate(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Limits.MaxBatch = true, 5000 })
 	l.Replica.c.RulesVersion, l.Replica.c.Overtakes = costRules, func(op []byte) bool { return string(op) == "renew" }
-	l.chargeCosts([]fair.Cost{{Owner: "proxy", Requests: 1, Took: 1_000_000, Rival: "alice"}})
+	l.chargeCosts([]cputime.Cost{{Owner: "proxy", Requests: 1, Took: 1_000_000, Rival: "alice"}})
 	proxy := l.pend.client([]byte("proxy"))
 	l.pend.addGroup(proxy, signedBy(9, "proxy", 0, "transaction"), []uint64{0}, -1)
 	for op, want := range map[string]Reason{"renew": OK, "transaction": Overloaded} {
@@ -244,7 +244,7 @@ func TestAnExpensiveBurstIsDroppedUnlessABackupAwaitsIt(t *testing.T) {
 	l := flooded(t)
 	l.Replica.c.RulesVersion = costRules
 	l.hear(1, &message.Relay{Group: signedBy(9, "mallory", 1999, "x")})
-	l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 1, Took: 100_000, Rival: "alice"}})
+	l.chargeCosts([]cputime.Cost{{Owner: "mallory", Requests: 1, Took: 100_000, Rival: "alice"}})
 	l.selectGroups()
 	l.reviewHeld()
 	if left := &l.pend.clients["mallory"].pending; left.count != unproven+1 || left.get(1999) == nil {
@@ -260,7 +260,7 @@ func TestABurstThatBackupsAwaitIsReleasedInSlicesFirst(t *testing.T) {
 	}
 	for _, c := range []struct{ timeouts, least, most int }{{4, 0, 0}, {5, 5, 5}, {8, 5, 5}, {9, 100, 2000}} {
 		l.tick = uint64(c.timeouts) * l.timeout()
-		l.chargeCosts([]fair.Cost{{Owner: "mallory", Requests: 10, Took: 100_000, Rival: "alice"}})
+		l.chargeCosts([]cputime.Cost{{Owner: "mallory", Requests: 10, Took: 100_000, Rival: "alice"}})
 		gathered(l)
 		l.reviewHeld()
 		if got := gathered(l)["mallory"]; got < c.least || got > c.most {
@@ -275,7 +275,7 @@ func TestOnlyRepeatedExpensiveRequestsHoldBackTheirOwner(t *testing.T) {
 		l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed = true })
 		l.Replica.c.RulesVersion = costRules
 		for range expensive {
-			l.chargeCosts([]fair.Cost{{Owner: "proxy", Requests: 1, Took: 200_000, Rival: "alice"}})
+			l.chargeCosts([]cputime.Cost{{Owner: "proxy", Requests: 1, Took: 200_000, Rival: "alice"}})
 		}
 		proxy := l.pend.client([]byte("proxy"))
 		for k := range uint64(16) {
@@ -292,10 +292,10 @@ func TestOnlyRepeatedExpensiveRequestsHoldBackTheirOwner(t *testing.T) {
 }
 
 func TestALargeDeletionDirectlyAfterABulkLoadCausesNoPause(t *testing.T) {
-	load := fair.Cost{Owner: "proxy", Requests: 16, Bytes: 200_000, Took: 50_000}
-	deletion := fair.Cost{Owner: "proxy", Requests: 17, Bytes: 2000, Took: 50_000}
+	load := cputime.Cost{Owner: "proxy", Requests: 16, Bytes: 200_000, Took: 50_000}
+	deletion := cputime.Cost{Owner: "proxy", Requests: 17, Bytes: 2000, Took: 50_000}
 	for name, c := range map[string]struct {
-		earlier, last fair.Cost
+		earlier, last cputime.Cost
 		wantPaused    bool
 	}{
 		"a deletion after a load":    {load, deletion, false},
@@ -305,11 +305,11 @@ func TestALargeDeletionDirectlyAfterABulkLoadCausesNoPause(t *testing.T) {
 		l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed = true })
 		l.Replica.c.RulesVersion = costRules
 		for range 200 {
-			l.chargeCosts([]fair.Cost{c.earlier})
+			l.chargeCosts([]cputime.Cost{c.earlier})
 			l.tick += uint64(c.earlier.Took / TickUS)
 		}
 		c.last.Rival = "alice"
-		l.chargeCosts([]fair.Cost{c.last})
+		l.chargeCosts([]cputime.Cost{c.last})
 		l.pend.addGroup(l.pend.client([]byte("proxy")), signedBy(9, "proxy", 0, "x"), []uint64{0}, -1)
 		if paused := gathered(l)["proxy"] == 0; paused != c.wantPaused {
 			t.Errorf("%s: paused=%t, want %t", name, paused, c.wantPaused)
@@ -321,9 +321,9 @@ func TestALargeDeletionDirectlyAfterABulkLoadCausesNoPause(t *testing.T) {
 func TestANewPrimaryDoesNotEnforceTheRestsThatItComputedAsABackup(t *testing.T) {
 	l := newLab(t, 4, 1, func(c *Config) { c.Limits.Signed = true })
 	l.Replica.c.RulesVersion = costRules
-	load := fair.Cost{Owner: "proxy", Requests: 16, Bytes: 200_000, Took: 50_000, Rival: "alice"}
+	load := cputime.Cost{Owner: "proxy", Requests: 16, Bytes: 200_000, Took: 50_000, Rival: "alice"}
 	for range 200 {
-		l.chargeCosts([]fair.Cost{load})
+		l.chargeCosts([]cputime.Cost{load})
 		l.tick += uint64(load.Took / TickUS)
 	}
 	l.hear(2, l.viewChange(2, 1, nil))

@@ -83,7 +83,7 @@
 //	Epochs and members                   epoch.go, members.go
 //	Reads                                read.go
 //	Flow control                         admission.go, cost.go, flight.go, relay.go
-//	Measurements                         measure.go, roundtrip.go; the estimators are in internal/flow
+//	Measurements                         measure.go, roundtrip.go; the estimators are in internal/replica/flow
 //	The pace check                       pace.go, allowance.go, pacerequests.go
 //	Configuration, checks and traces     config.go, assert.go, invariants.go, describe.go
 //

@@ -2,7 +2,7 @@ package consensus
 
 import (
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/flow"
+	"github.com/pbft-go/pbft/internal/replica/flow"
 	"github.com/pbft-go/pbft/server/message"
 )
 

@@ -1,6 +1,6 @@
 package consensus
 
-import "github.com/pbft-go/pbft/internal/flow"
+import "github.com/pbft-go/pbft/internal/replica/flow"
 
 // fill is the state of a request for a checkpoint. An idle cluster makes no checkpoints, but backing up the state
 // requires a certified checkpoint that covers every answer given so far. On request, the primary therefore fills the

@@ -1,6 +1,6 @@
 package consensus
 
-import "github.com/pbft-go/pbft/internal/flow"
+import "github.com/pbft-go/pbft/internal/replica/flow"
 
 // This file limits how much the primary has in flight (protocol.md section 4.2).
 //

@@ -1,8 +1,8 @@
 package consensus
 
 import (
-	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -79,10 +79,10 @@ type Source struct {
 // Executed reports that batch N was executed.
 type Executed struct {
 	N       uint64
-	Windows []Window    // Windows covers the clients in the batch and the clients that it evicted.
-	Skipped []int       // Skipped holds the indexes of the groups whose clients lacked the right, in ascending order.
-	Revoked []string    // Revoked holds the names and owners that lose rights after this batch.
-	Costs   []fair.Cost // Costs covers the requests that ran for the first time. It is empty unless clients have keys.
+	Windows []Window       // Windows covers the clients in the batch and the clients that it evicted.
+	Skipped []int          // Skipped holds the indexes of the groups whose clients lacked the right, in ascending order.
+	Revoked []string       // Revoked holds the names and owners that lose rights after this batch.
+	Costs   []cputime.Cost // Costs covers the requests that ran for the first time. It is empty unless clients have keys.
 
 	// Next is the next epoch once it has been ordered, or nil. It may be replaced but is never modified.
 	Next *message.Epoch

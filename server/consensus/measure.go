@@ -3,7 +3,7 @@ package consensus
 import (
 	"cmp"
 
-	"github.com/pbft-go/pbft/internal/flow"
+	"github.com/pbft-go/pbft/internal/replica/flow"
 	"github.com/pbft-go/pbft/server/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 func TestNumbersAreAMap(t *testing.T) {

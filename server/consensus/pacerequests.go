@@ -4,7 +4,7 @@ package consensus
 // has forwarded until that group is executed. No request that the primary makes up later can take its place.
 
 // requestExcuse is how many times more processing time is excused for a request than for a probe. It is large enough to
-// cover a flood that the primary orders within its share (fair.Nominal).
+// cover a flood that the primary orders within its share (cputime.Nominal).
 const requestExcuse = 4
 
 // requestLap is the measurement of one group.

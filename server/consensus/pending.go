@@ -5,8 +5,8 @@ import (
 	"container/list"
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -33,7 +33,7 @@ type pending struct {
 	active      list.List     // active holds each *owner with queued groups, in round-robin order.
 	ready       load          // ready covers the queued groups, which are those not yet proposed.
 	held        []*owner      // held holds the owners that had to sit out the last batch.
-	pacer       fair.Pacer
+	pacer       cputime.Pacer
 	relays      relayBudget
 }
 

@@ -3,8 +3,8 @@ package consensus
 import (
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/flow"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/replica/flow"
 	"github.com/pbft-go/pbft/server/message"
 )
 

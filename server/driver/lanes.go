@@ -3,11 +3,11 @@ package driver
 import (
 	"strings"
 
-	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 )
 
-// This file applies the rule of package fair to the executor's queries.
+// This file applies the rule of package cputime to the executor's queries.
 
 const (
 	// A lane's budget refills at 1/readShare of the time, or at 1/backgroundShare for background work. Reads get less
@@ -30,7 +30,7 @@ const (
 // asker holds the waiting queries of one replica.
 type asker struct {
 	index           int
-	lanes           fair.Rota[lane]
+	lanes           cputime.Rota[lane]
 	most, mostBytes int // most and mostBytes are the upper limits for the fields count and bytes.
 	count, bytes    int
 	state           int // state is the number of waiting state-transfer queries.
@@ -39,20 +39,20 @@ type asker struct {
 // A lane holds the queries that one replica asks on behalf of one name, oldest first. Replicas do not share lanes,
 // because a faulty one could spend any name's budget.
 type lane struct {
-	owner      string // owner is the name without fair.Background. A lane that has no owner never rests.
+	owner      string // owner is the name without cputime.Background. A lane that has no owner never rests.
 	background bool
 	queries    []query
 	bytes      int
-	budget     fair.Budget
+	budget     cputime.Budget
 	last       int64 // last is the time that the latest query took.
 }
 
 // lane returns the lane of a name, and creates it if necessary.
-func (a *asker) lane(name string) *fair.Caller[lane] {
+func (a *asker) lane(name string) *cputime.Caller[lane] {
 	c := a.lanes.Caller(name)
 	if l := &c.State; l.budget.Share == 0 {
-		l.owner, l.background = strings.CutPrefix(c.Name, fair.Background)
-		l.budget = fair.Budget{Share: readShare, Burst: burstUS}
+		l.owner, l.background = strings.CutPrefix(c.Name, cputime.Background)
+		l.budget = cputime.Budget{Share: readShare, Burst: burstUS}
 		if l.background {
 			l.budget.Share = backgroundShare
 		}
@@ -64,8 +64,8 @@ func (q *Queue) ask(from int, name string, x query) bool {
 	a := &q.askers[from].State
 	c := a.lane(name)
 	l := &c.State
-	fits := fair.Fits(len(l.queries), a.count, a.most) &&
-		(a.bytes == 0 || fair.Fits(l.bytes, a.bytes+x.bytes, a.mostBytes))
+	fits := cputime.Fits(len(l.queries), a.count, a.most) &&
+		(a.bytes == 0 || cputime.Fits(l.bytes, a.bytes+x.bytes, a.mostBytes))
 	if !fits && (from != q.self || request.NameOf(l.owner) != request.AdminClient || len(l.queries) >= adminQueries) {
 		return false
 	}
@@ -172,7 +172,7 @@ func (q *Queue) routes(from int, name string) (n int64) {
 
 // Executed makes overdrawn lanes rest for the owners in a batch. It also sets the Rival of each cost, so that the core
 // can make costly owners yield to light readers.
-func (q *Queue) Executed(costs []fair.Cost) {
+func (q *Queue) Executed(costs []cputime.Cost) {
 	for i := range costs {
 		c := &costs[i]
 		c.Rival = q.readers.Rival(c.Owner, q.now) // The clock still shows the beginning of the batch.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/fair"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 )
 
 const ms, second = 1000, 1_000_000
@@ -71,7 +71,7 @@ func (b *bench) start(l load) *tally {
 			got.answers, got.used, got.longestWait = got.answers+1, got.used+l.cost, max(got.longestWait, b.clock-asked)
 			b.clock += l.cost
 			if l.writes {
-				b.Executed([]fair.Cost{{Owner: l.name, Requests: 1, Took: l.cost}})
+				b.Executed([]cputime.Cost{{Owner: l.name, Requests: 1, Took: l.cost}})
 			}
 			b.after(l.pause, call)
 		}
@@ -93,7 +93,7 @@ var (
 	lightWriter = load{name: "light", writes: true, cost: 10, pause: ms}
 	lightReader = load{name: "light", cost: 10, pause: ms}
 	heavyReader = load{name: "heavy", calls: 500, cost: 9 * ms}
-	listing     = load{name: fair.Background + "heavy", cost: 10 * ms}
+	listing     = load{name: cputime.Background + "heavy", cost: 10 * ms}
 )
 
 func TestAnOverdrawnLaneRestsOnlyWhileAnotherLightNameIsActive(t *testing.T) {
@@ -132,7 +132,7 @@ func TestALightClientKeepsHalfOfItsRateAtTheExecutor(t *testing.T) {
 		"reads, some ordered":        {heavyReader, ordered},
 		"reads through all replicas": {through(0), through(1), through(2), through(3), ordered},
 		"ordered":                    {ordered},
-		"counts":                     {{name: fair.Background + "heavy", calls: 8, cost: 200 * ms}, ordered},
+		"counts":                     {{name: cputime.Background + "heavy", calls: 8, cost: 200 * ms}, ordered},
 		"everything":                 {heavyReader, listing, ordered},
 	} {
 		for _, light := range []load{lightWriter, lightReader} {
@@ -201,7 +201,7 @@ func TestSmallReadsDoNotStarveBehindTheirNamesBulkReads(t *testing.T) {
 		"behind many batches": {[]load{{name: "proxy", writes: true, calls: 2, cost: batch}}, queryTime*page + 2*batch},
 	} {
 		b := newBench()
-		bulk := b.start(load{name: fair.Background + "proxy", calls: 8, cost: page})
+		bulk := b.start(load{name: cputime.Background + "proxy", calls: 8, cost: page})
 		small := b.start(load{name: "proxy", calls: 100, cost: 10, pause: 5 * ms})
 		for _, l := range c.beside {
 			b.start(l)
@@ -295,8 +295,8 @@ func TestAPeerCannotInventLanesWithoutLimit(t *testing.T) {
 }
 
 func TestOnlyReadsMakeAWriterRest(t *testing.T) {
-	for name, want := range map[string]string{"alice": "alice", fair.Background + "alice": ""} {
-		q, costs := NewQueue(4, 0), []fair.Cost{{Owner: "writer"}}
+	for name, want := range map[string]string{"alice": "alice", cputime.Background + "alice": ""} {
+		q, costs := NewQueue(4, 0), []cputime.Cost{{Owner: "writer"}}
 		q.AskFor(0, name, 0, func() {})
 		if q.Executed(costs); costs[0].Rival != want {
 			t.Errorf("after a query of %q, the rival is %q, want %q", name, costs[0].Rival, want)

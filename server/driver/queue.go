@@ -3,7 +3,7 @@ package driver
 import (
 	"strconv"
 
-	"github.com/pbft-go/pbft/internal/fair"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
@@ -31,13 +31,13 @@ type Queue struct {
 	waiting   int    // waiting is the number of waiting queries.
 	allowed   int64  // allowed is the time that queries may still use while tasks wait, in the unit of Took.
 
-	turns  fair.Rota[asker]
-	askers []*fair.Caller[asker] // askers holds the callers of turns, by replica.
+	turns  cputime.Rota[asker]
+	askers []*cputime.Caller[asker] // askers holds the callers of turns, by replica.
 	self   int
 	now    int64
 	// Lanes rest for the names in active: the light readers, and the owners of executed requests. The primary holds
 	// requests back for those in readers.
-	active, readers fair.Activity
+	active, readers cputime.Activity
 }
 
 // Task is a batch to execute, or another function that uses the engine.
@@ -61,7 +61,7 @@ type query struct {
 
 // NewQueue returns the queue for replica self. Queries from that replica's own callers use self as their sender.
 func NewQueue(replicas, self int) *Queue {
-	q := &Queue{self: self, active: fair.Activity{Linger: activeUS}, readers: fair.Activity{Linger: readingUS}}
+	q := &Queue{self: self, active: cputime.Activity{Linger: activeUS}, readers: cputime.Activity{Linger: readingUS}}
 	q.Grow(replicas, self)
 	return q
 }

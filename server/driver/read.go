@@ -3,7 +3,7 @@ package driver
 import (
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/fair"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -43,7 +43,7 @@ func (x *Executor) Read(r *Read) {
 	switch {
 	case r.From.OK && r.From.N <= x.Engine.LastExecuted():
 		x.answerRead(r)
-	case r.From.OK && fair.Fits(x.parked[r.Owner], len(x.reads), maxReads) && len(r.Op) <= message.MaxReadBytes:
+	case r.From.OK && cputime.Fits(x.parked[r.Owner], len(x.reads), maxReads) && len(r.Op) <= message.MaxReadBytes:
 		if x.parked == nil {
 			x.parked = map[string]int{}
 		}

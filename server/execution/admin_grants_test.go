@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // keyOfClient returns the key of client i. Client 0 is the administrator listed in the configuration.

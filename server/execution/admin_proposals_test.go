@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // The golden vectors in server/replica/testdata/results/proposals.txt pin the decisions on proposals. The tests in

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // withHolder returns a cluster under the given rules in which client 1 holds the admin right.

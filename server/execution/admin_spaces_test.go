@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 func spaceOp(prefix string, quota int, writers ...string) []byte {

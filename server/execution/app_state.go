@@ -2,7 +2,7 @@ package execution
 
 import (
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
 )

@@ -1,8 +1,8 @@
 package execution
 
 import (
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // A holder of the admin right adds to the audit trail without anybody's approval, so it has an allowance. Only grants

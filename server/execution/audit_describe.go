@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/register"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // This file builds the acts of the audit trail. They are replicated state, so their names and formats are frozen.

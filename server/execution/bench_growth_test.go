@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 

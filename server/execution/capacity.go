@@ -2,7 +2,7 @@ package execution
 
 import (
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // Capacity says how close the replicated state is to its limits.

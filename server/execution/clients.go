@@ -1,8 +1,8 @@
 package execution
 
 import (
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
-	"github.com/pbft-go/pbft/internal/request"
 )
 
 // The client table is implemented by package clienttable. This file answers the host's queries about it.

@@ -3,7 +3,7 @@ package execution
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 func TestANumberUsedUpByAnotherKindEntersTheRoot(t *testing.T) {

@@ -3,7 +3,7 @@ package execution
 import (
 	"encoding/binary"
 
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 

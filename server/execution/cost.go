@@ -1,8 +1,8 @@
 package execution
 
 import (
-	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 )
 
 // resultBytesPerUS is the rate at which results are copied, hashed and sent, which happens after they have been timed.
@@ -53,7 +53,7 @@ func (e *Engine) charge(client string, requests, bytes int) {
 		return
 	}
 	if owner := request.OwnerOf(client); len(*costs) == 0 || (*costs)[len(*costs)-1].Owner != owner {
-		*costs = append(*costs, fair.Cost{Owner: owner})
+		*costs = append(*costs, cputime.Cost{Owner: owner})
 	}
 	c, now := &(*costs)[len(*costs)-1], w.clock()
 	c.Requests, c.Bytes, c.Took = c.Requests+requests, c.Bytes+bytes, c.Took+now-w.began

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -32,7 +32,7 @@ func TestOnlyFreshRequestsAreChargedToTheirOwners(t *testing.T) {
 	got := a.exec(op(1, "alice/1", 1, 4), op(1, "alice/2", 1, 5), op(2, "bob", 1, 1), op(2, "bob", 1, 1),
 		op(1, "bob", 2, 7),
 		signedBy(t, 0, "admin", request.KindConfig, 9, (&request.Grant{Name: "eve"}).AppendOp(nil))).Executed.Costs
-	want := []fair.Cost{
+	want := []cputime.Cost{
 		{Owner: "alice", Requests: 2, Bytes: 9, Took: 9000},
 		{Owner: "bob", Requests: 1, Bytes: 1, Took: 1000},
 		{Owner: "admin", Requests: 1},

@@ -8,7 +8,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/history/archive"
 )
 
 // An intake collects additions to the old part of the history, so that many of them can be saved at once.

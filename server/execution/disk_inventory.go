@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/history/archive"
 )
 
 // The inventory says which parts of which batches are on disk, so that a replica knows its gaps without reading its

@@ -7,8 +7,8 @@ import (
 	"math"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/refill"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
+	"github.com/pbft-go/pbft/internal/replica/refill"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"

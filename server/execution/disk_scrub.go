@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 
-	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/history/archive"
 )
 
 // A scrub reads the whole history on disk in small steps, and corrects the inventory. Without it, damage to batches

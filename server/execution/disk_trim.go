@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/history/archive"
 )
 
 // The history on disk has a maximum size. Its oldest part is deleted by a separate save before anything new is

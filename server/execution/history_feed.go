@@ -3,9 +3,9 @@ package execution
 import (
 	"bytes"
 
-	"github.com/pbft-go/pbft/internal/archive"
-	"github.com/pbft-go/pbft/internal/feed"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // maxPageRead limits the bytes of bodies and outputs that are read for one page, however few entries they yield. A

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 

@@ -3,7 +3,7 @@ package execution
 import (
 	"fmt"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // Receipt returns the result of a request according to the client table and, if the request was executed, a receipt for

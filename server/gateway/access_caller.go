@@ -12,8 +12,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // If clients have keys, a caller proves its key either for a whole connection, with a TLS certificate, or for one call,
@@ -25,7 +25,7 @@ func keyShown(c net.Conn) crypto.PublicKey {
 	if !ok {
 		return nil
 	}
-	key, err := identity.KeyOf(shown.PeerCertificates())
+	key, err := keys.KeyOf(shown.PeerCertificates())
 	if err != nil {
 		return nil // The caller is treated as anonymous.
 	}

@@ -15,9 +15,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -145,7 +145,7 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 		return nil, nil, later(codes.ResourceExhausted, time.Second,
 			"client %q has reached its limit of %d open calls at this replica; wait for some of them to finish", who.name, most)
 	}
-	return withLoad(backends.WithCaller(ctx, who.name), c.load), c, nil
+	return withLoad(backend.WithCaller(ctx, who.name), c.load), c, nil
 }
 
 func (c *call) end() { c.account.calls.Add(-1) }

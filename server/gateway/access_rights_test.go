@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
 

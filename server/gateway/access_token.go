@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
 // A stranger can forge tokens that fail only the signature check, and can make valid tokens for keys without rights.
@@ -47,7 +47,7 @@ func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens)
 		return ctx, nil
 	}
 	for _, header := range headers {
-		at := strings.Index(header, identity.TokenPrefix)
+		at := strings.Index(header, keys.TokenPrefix)
 		if at < 0 {
 			continue
 		}
@@ -69,7 +69,7 @@ func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens)
 
 // checkToken returns the key that a token proves. It checks the signature last, since only that check is expensive.
 func (s *Server) checkToken(text string, shown *tokens) (crypto.PublicKey, error) {
-	t, err := identity.ParseToken(text)
+	t, err := keys.ParseToken(text)
 	if err == nil {
 		err = t.Check(s.tls.own.Load().Key(), time.Now())
 	}

@@ -20,9 +20,9 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func keyFromSeed(b byte) ed25519.PrivateKey {
@@ -51,7 +51,7 @@ func startKeyed(t *testing.T, c *config.Config, alice ed25519.PrivateKey) *keyed
 	ln := testport.Listen(t)
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(ln) }()
-	p, pinned := &keyedPort{server: s, addr: ln.Addr().String()}, identity.Pinned(identity.Public(replicaKey))
+	p, pinned := &keyedPort{server: s, addr: ln.Addr().String()}, keys.Pinned(keys.Public(replicaKey))
 	transport := testport.Transport()
 	transport.TLSClientConfig, transport.DisableKeepAlives = pinned, false
 	p.http = &http.Client{Transport: transport}
@@ -86,7 +86,7 @@ func withKeyedPort(t *testing.T, test func(*testing.T, *keyedPort)) {
 }
 
 func (p *keyedPort) bearer(key, replica ed25519.PrivateKey) string {
-	return "Bearer " + identity.MakeToken(key, p.server.cluster, identity.Public(replica), time.Now().Add(time.Minute))
+	return "Bearer " + keys.MakeToken(key, p.server.cluster, keys.Public(replica), time.Now().Add(time.Minute))
 }
 
 func (p *keyedPort) get(t *testing.T, path, authorization string) answered {
@@ -176,7 +176,7 @@ func TestATokenOpensASession(t *testing.T) {
 
 func TestForgedTokensUseUpOnlyTheirOwnConnection(t *testing.T) {
 	withKeyedPort(t, func(t *testing.T, p *keyedPort) {
-		forged := "Bearer " + identity.MakeToken(alicesKey, crypto.ClusterID{}, identity.Public(replicaKey),
+		forged := "Bearer " + keys.MakeToken(alicesKey, crypto.ClusterID{}, keys.Public(replicaKey),
 			time.Now().Add(time.Minute))
 		checked := 0
 		for range 50 {
@@ -230,14 +230,14 @@ func TestHTTP2IsPreferredOnlyForGRPC(t *testing.T) {
 			{"localhost", "h2 http/1.1", "http/1.1"}, // curl, which wants JSON
 			{"localhost", "h2", "h2"},
 			{"localhost", "grpc-exp h2 http/1.1", "h2"},
-			{identity.ServerName, "http/1.1 h2", "h2"},
-			{identity.ServerName, "http/1.1", "http/1.1"},
+			{keys.ServerName, "http/1.1 h2", "h2"},
+			{keys.ServerName, "http/1.1", "http/1.1"},
 		} {
 			raw, err := testport.Dial(t.Context(), p.addr)
 			if err != nil {
 				t.Fatal(err)
 			}
-			settings := identity.Pinned(identity.Public(replicaKey))
+			settings := keys.Pinned(keys.Public(replicaKey))
 			settings.ServerName, settings.NextProtos = test.name, strings.Fields(test.offers)
 			c := tls.Client(raw, settings)
 			if err := c.Handshake(); err != nil || c.ConnectionState().NegotiatedProtocol != test.want {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/wire"
 )
 

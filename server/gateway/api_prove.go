@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	answers "github.com/pbft-go/pbft/internal/answer"
-	"github.com/pbft-go/pbft/internal/feed"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -28,8 +28,8 @@ func (a api) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveR
 	ctx, cancel := withWait(ctx)
 	defer cancel()
 	switch {
-	case len(in.GetNonce()) != answers.NonceSize:
-		return nil, invalid("nonce", "has %d bytes, but must have %d random ones", len(in.GetNonce()), answers.NonceSize)
+	case len(in.GetNonce()) != signedanswer.NonceSize:
+		return nil, invalid("nonce", "has %d bytes, but must have %d random ones", len(in.GetNonce()), signedanswer.NonceSize)
 	case len(in.GetOp()) > message.MaxReadBytes:
 		return nil, status.Errorf(codes.FailedPrecondition,
 			"the operation has %d bytes, but the limit without ordering is %d: submit it", len(in.GetOp()), message.MaxReadBytes)
@@ -69,8 +69,8 @@ func (s *Server) withQuestionToken(ctx context.Context, in *pbftv1.ProveRequest)
 	if s.auth == nil || in.GetToken() == "" {
 		return ctx, nil
 	}
-	t, err := identity.ParseToken(in.GetToken())
-	if err == nil && string(t.Replica) != string(answers.QuestionDigest(s.cluster, in)) {
+	t, err := keys.ParseToken(in.GetToken())
+	if err == nil && string(t.Replica) != string(signedanswer.QuestionDigest(s.cluster, in)) {
 		err = errors.New("the token was made for another question or another cluster: see docs/answers.md")
 	}
 	if err == nil {
@@ -96,7 +96,7 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 		}
 		return s.maySee(ctx, string(in.GetOp()))
 	case pbftv1.Subject_SUBJECT_LOG, pbftv1.Subject_SUBJECT_EVENTS:
-		return s.may(ctx, rightToFollow(answers.Feeds[in.GetSubject()]))
+		return s.may(ctx, rightToFollow(signedanswer.Feeds[in.GetSubject()]))
 	default:
 		return invalid("subject", "is %v, but must be one of those in docs/answers.md, such as SUBJECT_READ", in.GetSubject())
 	}
@@ -125,7 +125,7 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 		switch raced := errors.Is(err, errNoAgreement); {
 		case err == nil:
 			out := &pbftv1.ProveResponse{Answer: d.Answer, Receipt: d.Receipt}
-			answers.SetChain(out, d.Chain.After(in.GetProofsAfter()))
+			signedanswer.SetChain(out, d.Chain.After(in.GetProofsAfter()))
 			return out, nil
 		case attempt == proofAttempts && raced && in.GetSubject() == pbftv1.Subject_SUBJECT_READ:
 			return nil, status.Errorf(codes.FailedPrecondition, "no quorum signed the same answer in %d attempts, "+
@@ -141,7 +141,7 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 // findPageEnd waits for the page that q asks about, if any, and records its end in q, so that signers who are further
 // ahead sign the same page. If no page comes, the signers are left to say that there is nothing new.
 func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, wait time.Duration) error {
-	kind, isPage := answers.Feeds[pbftv1.Subject(q.Subject)]
+	kind, isPage := signedanswer.Feeds[pbftv1.Subject(q.Subject)]
 	if !isPage {
 		return nil
 	}
@@ -167,7 +167,7 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 	defer cancel()
 	q := &pbftv1.ProveRequest{
 		Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(in.GetClient()), Number: in.GetNumber(),
-		Nonce: make([]byte, answers.NonceSize), ProofsAfter: in.GetProofsAfter(),
+		Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: in.GetProofsAfter(),
 	}
 	if a.standIn != nil && len(in.GetSignature()) > 0 {
 		proof, err := a.standIn.Relay(ctx, q, in)

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // maxReceipts is the maximum number of receipts that a replica signs per second. Each one may have to read a batch from

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -18,7 +18,7 @@ import (
 
 // Backend is the least that the gateway needs from its replica. All methods are safe for concurrent use.
 //
-// This interface has been released and cannot grow. Further methods are declared in the package internal/backends.
+// This interface has been released and cannot grow. Further methods are declared in the package internal/replica/backend.
 type Backend interface {
 	// Info returns the replica's view, epoch and limits. It is cheap.
 	Info() wire.ServerInfo

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/backends"
-	"github.com/pbft-go/pbft/internal/feed"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -18,7 +18,7 @@ import (
 // A completeBackend has every method that the gateway calls.
 type completeBackend interface {
 	Backend
-	backends.Replica
+	backend.Replica
 }
 
 // setBackend is the only place that asks what kind of backend b is.
@@ -27,8 +27,8 @@ func (s *Server) setBackend(b Backend) {
 	if s.hasReplica {
 		return
 	}
-	s.standIn, _ = b.(backends.StandIn)
-	source, _ := b.(backends.Feed)
+	s.standIn, _ = b.(backend.StandIn)
+	source, _ := b.(backend.Feed)
 	s.backend = adapter{Backend: b, feed: source, index: s.index}
 }
 
@@ -38,7 +38,7 @@ var errNoReplica = status.Error(codes.Unimplemented, "this server is not a repli
 // answers errNoReplica otherwise.
 type adapter struct {
 	Backend
-	feed  backends.Feed // feed is nil if the Backend cannot be followed.
+	feed  backend.Feed // feed is nil if the Backend cannot be followed.
 	index int
 }
 

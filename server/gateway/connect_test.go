@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/testhook"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/base/testhook"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestABurstOfConnectionsFromOneAddressIsServed(t *testing.T) {

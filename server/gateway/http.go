@@ -22,10 +22,10 @@ import (
 
 	"github.com/pbft-go/pbft/docs"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/backends"
-	"github.com/pbft-go/pbft/internal/crowd"
-	"github.com/pbft-go/pbft/internal/feed"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/base/evict"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -223,12 +223,12 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	l := h.s.newLoad(who, crowd.Source(conn.RemoteAddr()), func() {
+	l := h.s.newLoad(who, evict.Source(conn.RemoteAddr()), func() {
 		cancel()
 		_ = conn.SetReadDeadline(time.Now()) // This fails only if the connection is already closed.
 	})
 	defer l.release()
-	r = r.WithContext(withLoad(backends.WithCaller(ctx, who.name), l))
+	r = r.WithContext(withLoad(backend.WithCaller(ctx, who.name), l))
 	if r.Method == http.MethodPost {
 		body, ok := h.admitBody(w, r, rt, p, l)
 		if !ok {

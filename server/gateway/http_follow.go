@@ -10,7 +10,7 @@ import (
 	rpccode "google.golang.org/genproto/googleapis/rpc/code"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/wire"
 )
 

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/site"
+	"github.com/pbft-go/pbft/internal/base/localhttp"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // hosts is a set of host names and addresses, each normalised by hostKey.
@@ -98,7 +98,7 @@ func (h hosts) parse(field, raw string) (*url.URL, error) {
 
 // refuseOtherSites responds with an error and returns true if r comes from another site's page, or is a reply.
 func (s *Server) refuseOtherSites(w http.ResponseWriter, r *http.Request) bool {
-	err := cmp.Or(site.CheckReply(r), s.checkSite(r))
+	err := cmp.Or(localhttp.CheckReply(r), s.checkSite(r))
 	if err != nil {
 		s.crossSite.Add(1)
 		writeError(w, status.Error(codes.PermissionDenied, err.Error()))
@@ -115,7 +115,7 @@ func (s *Server) checkSite(r *http.Request) error {
 	if released && r.Header["Origin"] == nil && r.Header["Sec-Fetch-Site"] == nil {
 		return nil
 	}
-	if err := site.CheckHost(r, *s.ownHosts.Load()); err != nil {
+	if err := localhttp.CheckHost(r, *s.ownHosts.Load()); err != nil {
 		return err
 	}
 	// The standard check lets every GET through. But even a GET causes work, and is served with the rights of the user's

@@ -20,8 +20,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/site"
+	"github.com/pbft-go/pbft/internal/base/localhttp"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -248,7 +248,7 @@ func (p *poster) deliver(x post) error {
 		return err
 	}
 	r.Header.Set("Content-Type", "application/json")
-	r.Header.Set("User-Agent", site.ReplyAgent)
+	r.Header.Set("User-Agent", localhttp.ReplyAgent)
 	resp, err := p.client.Do(r)
 	if err != nil {
 		return err

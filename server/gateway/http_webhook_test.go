@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // listener collects what is POSTed to it.

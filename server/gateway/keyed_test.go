@@ -15,9 +15,9 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/auth"
 )
 
@@ -74,9 +74,9 @@ func publicKeyOf(person string) crypto.PublicKey {
 
 // tlsAs returns the TLS configuration of a person. If the name is empty, the configuration has no key.
 func tlsAs(t *testing.T, person string) *tls.Config {
-	c := identity.Pinned(publicKeyOf("replica"))
+	c := keys.Pinned(publicKeyOf("replica"))
 	if person != "" {
-		own, err := identity.Certificate(keyOf(person), "localhost")
+		own, err := keys.Certificate(keyOf(person), "localhost")
 		if err != nil {
 			t.Error(err)
 		}

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/evict"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
-	"github.com/pbft-go/pbft/internal/crowd"
 )
 
 // These limits bound what gRPC holds for all connections; see grpclimit.Limits. Strangers may hold as many bytes in
@@ -65,7 +65,7 @@ func (l grpcListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	key := keyShown(raw)
-	c := &grpcConn{Conn: raw, key: key, source: crowd.Source(raw.RemoteAddr()), owner: l.s.holderOf(key)}
+	c := &grpcConn{Conn: raw, key: key, source: evict.Source(raw.RemoteAddr()), owner: l.s.holderOf(key)}
 	c.limited = l.s.limiter.Track(c, c.owner.asOwner())
 	return c.limited, nil
 }

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/pbft-go/pbft/internal/crowd"
+	"github.com/pbft-go/pbft/internal/base/evict"
 )
 
 const (
@@ -139,8 +139,8 @@ func (b *lobby) add(l *load, n, limit int64) error {
 	b.loads[l] = struct{}{}
 	b.bytes += l.bytes
 	for b.bytes > limit {
-		worst, _ := crowd.Choose(maps.Keys(b.loads), func(x *load) crowd.Claim[netip.Prefix] {
-			return crowd.Claim[netip.Prefix]{Party: x.source, Weight: x.bytes, Rank: -x.arrival}
+		worst, _ := evict.Choose(maps.Keys(b.loads), func(x *load) evict.Claim[netip.Prefix] {
+			return evict.Claim[netip.Prefix]{Party: x.source, Weight: x.bytes, Rank: -x.arrival}
 		})
 		b.remove(worst)
 		worst.evicted = true

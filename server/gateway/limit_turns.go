@@ -7,12 +7,12 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"github.com/pbft-go/pbft/internal/fair"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 )
 
 // A callRate shares a number of calls per second among callers, by charging each call the same part of a second.
 type callRate struct {
-	turns *fair.Scheduler
+	turns *cputime.Scheduler
 	price time.Duration
 }
 
@@ -20,7 +20,7 @@ type callRate struct {
 func newCallRate(perSecond int) callRate {
 	price := time.Second / time.Duration(perSecond)
 	burst := time.Second - price // The last call overdraws the budget.
-	return callRate{fair.NewScheduler(fair.Limits{Share: 1, Burst: burst, MaxWaiting: perSecond}), price}
+	return callRate{cputime.NewScheduler(cputime.Limits{Share: 1, Burst: burst, MaxWaiting: perSecond}), price}
 }
 
 // take waits for the caller's turn, and reports whether it got one.

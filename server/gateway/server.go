@@ -20,10 +20,10 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/backends"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
-	"github.com/pbft-go/pbft/internal/voucher"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/protocol/voucher"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/wire"
 	"github.com/pbft-go/pbft/wire/oneport"
@@ -71,8 +71,8 @@ type Server struct {
 	cluster crypto.ClusterID
 
 	backend    completeBackend
-	hasReplica bool             // hasReplica is false if backend is an adapter.
-	standIn    backends.StandIn // standIn is nil unless the backend passes requests on to a cluster.
+	hasReplica bool            // hasReplica is false if backend is an adapter.
+	standIn    backend.StandIn // standIn is nil unless the backend passes requests on to a cluster.
 
 	auth     *auth.Auth // auth is nil if clients have no keys.
 	tls      tlsPort

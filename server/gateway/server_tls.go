@@ -10,16 +10,16 @@ import (
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
 // A tlsPort performs the TLS handshakes of the public port, and holds the certificates with which the replica proves
 // its key. It is safe for concurrent use once setUp has returned. The zero value serves plaintext.
 type tlsPort struct {
-	handshake    func(net.Conn) (net.Conn, error)      // handshake is nil for plaintext.
-	own          atomic.Pointer[identity.Certificates] // own holds the replica's certificates, or nil for plaintext.
-	asksForKeys  bool                                  // asksForKeys is set if clients have keys.
-	done, failed atomic.Uint64                         // done and failed count the handshakes by their outcome.
+	handshake    func(net.Conn) (net.Conn, error)  // handshake is nil for plaintext.
+	own          atomic.Pointer[keys.Certificates] // own holds the replica's certificates, or nil for plaintext.
+	asksForKeys  bool                              // asksForKeys is set if clients have keys.
+	done, failed atomic.Uint64                     // done and failed count the handshakes by their outcome.
 }
 
 // setUp prepares the handshake, unless the replicas have no keys.
@@ -37,7 +37,7 @@ func (p *tlsPort) setUp(o *Options, log *slog.Logger) error {
 	}
 	choose := func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return p.own.Load().For(h), nil }
 	if o.Certificate != "" {
-		others, err := identity.NewRenewed(o.Certificate, o.CertificateKey, func(err error) {
+		others, err := keys.NewRenewed(o.Certificate, o.CertificateKey, func(err error) {
 			log.Warn("cannot reload the certificate of the public port; keeping the previous one", "err", err)
 		})
 		if err != nil {
@@ -49,12 +49,12 @@ func (p *tlsPort) setUp(o *Options, log *slog.Logger) error {
 		}
 		choose = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return p.own.Load().Or(others.Get(), h), nil }
 	}
-	throttle := identity.NewThrottle().BySource()
+	throttle := keys.NewThrottle().BySource()
 	config := throttle.Config(&tls.Config{GetConfigForClient: p.negotiate(&tls.Config{
 		MinVersion:                  tls.VersionTLS13,
 		GetCertificate:              choose,
 		SessionTicketsDisabled:      true,
-		DynamicRecordSizingDisabled: true, // See identity.Config for the reason.
+		DynamicRecordSizingDisabled: true, // See keys.Config for the reason.
 	})})
 	p.handshake = func(raw net.Conn) (net.Conn, error) {
 		waits := throttle.Conn(raw)
@@ -72,7 +72,7 @@ func (p *tlsPort) setUp(o *Options, log *slog.Logger) error {
 
 // setKey creates and installs the certificates with which the replica proves its key.
 func (p *tlsPort) setKey(key ed25519.PrivateKey, host string) error {
-	own, err := identity.NewCertificates(key, host)
+	own, err := keys.NewCertificates(key, host)
 	if err == nil {
 		p.own.Store(own)
 	}
@@ -97,7 +97,7 @@ func (p *tlsPort) negotiate(common *tls.Config) func(*tls.ClientHelloInfo) (*tls
 // HTTP/2 and JSON over HTTP/1.1, but curl and browsers offer both protocols when they want JSON. HTTP/2 is therefore
 // preferred only if the client looks like a gRPC client.
 func protocolsFor(h *tls.ClientHelloInfo) []string {
-	if slices.Contains(h.SupportedProtos, "grpc-exp") || h.ServerName == identity.ServerName {
+	if slices.Contains(h.SupportedProtos, "grpc-exp") || h.ServerName == keys.ServerName {
 		return []string{"h2", "http/1.1"}
 	}
 	return []string{"http/1.1", "h2"}

@@ -19,27 +19,27 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
 // startSecure starts the port of a replica that has a key, and a second certificate for others.example.
 func startSecure(t *testing.T) (addr string, key ed25519.PrivateKey, own, other *x509.CertPool) {
 	t.Helper()
 	dir := t.TempDir()
-	key, err := identity.MakeKey(filepath.Join(dir, "own.pem"))
+	key, err := keys.MakeKey(filepath.Join(dir, "own.pem"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	theirs, err := identity.MakeKey(filepath.Join(dir, "tls.key"))
+	theirs, err := keys.MakeKey(filepath.Join(dir, "tls.key"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, errA := identity.Certificate(key, "localhost")
-	b, errB := identity.Certificate(theirs, "others.example")
+	a, errA := keys.Certificate(key, "localhost")
+	b, errB := keys.Certificate(theirs, "others.example")
 	if errA != nil || errB != nil {
 		t.Fatal(errA, errB)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "tls.crt"), identity.PEM(b.Certificate[0]), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "tls.crt"), keys.PEM(b.Certificate[0]), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c, err := config.Parse("sample", []byte(sample))
@@ -96,11 +96,11 @@ func TestAKeyedReplicaServesHTTPSAndGRPCOnOnePort(t *testing.T) {
 		t.Errorf("trusting the other certificate: got %q, %v; want a health response", body, err)
 	}
 	public := key.Public().(ed25519.PublicKey)
-	if body, err := get(identity.Pinned(public)); err != nil || !strings.Contains(body, "alive") {
+	if body, err := get(keys.Pinned(public)); err != nil || !strings.Contains(body, "alive") {
 		t.Errorf("trusting the replica's key: got %q, %v; want a health response", body, err)
 	}
 	conn, err := grpc.NewClient("passthrough:///"+addr,
-		grpc.WithTransportCredentials(credentials.NewTLS(identity.Pinned(public))))
+		grpc.WithTransportCredentials(credentials.NewTLS(keys.Pinned(public))))
 	if err != nil {
 		t.Fatal(err)
 	}

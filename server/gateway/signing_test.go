@@ -18,8 +18,8 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -75,7 +75,7 @@ func (v vector) message(t *testing.T, name string, m proto.Message) {
 func TestTheVectorsOfTheManualAreWhatAReplicaAccepts(t *testing.T) {
 	vectors := readVectors(t)
 	key := ed25519.NewKeyFromSeed(vectors[0].bytes(t, "seed"))
-	vectors[0].want(t, "public key", identity.Public(key))
+	vectors[0].want(t, "public key", keys.Public(key))
 	c, err := config.Parse("sample", []byte(sample))
 	if err != nil {
 		t.Fatal(err)
@@ -130,11 +130,11 @@ func TestTheTokenOfTheManualIsWhatAReplicaAccepts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := identity.MakeToken(key, cluster, v.bytes(t, "replica key"), time.Unix(expires, 0)); got != v["token"] {
+	if got := keys.MakeToken(key, cluster, v.bytes(t, "replica key"), time.Unix(expires, 0)); got != v["token"] {
 		t.Errorf("the token is %s, but the page says %s", got, v["token"])
 	}
-	raw, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(v["token"], identity.TokenPrefix))
-	if err != nil || !ed25519.Verify(identity.Public(key), v.bytes(t, "signed"), raw[len(raw)-ed25519.SignatureSize:]) {
+	raw, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(v["token"], keys.TokenPrefix))
+	if err != nil || !ed25519.Verify(keys.Public(key), v.bytes(t, "signed"), raw[len(raw)-ed25519.SignatureSize:]) {
 		t.Errorf("the token does not have a signature of the bytes on the page: %v", err)
 	}
 }
@@ -143,7 +143,7 @@ func TestTheTokenOfTheManualIsWhatAReplicaAccepts(t *testing.T) {
 func grantedAuth(c *config.Config, key ed25519.PrivateKey) *auth.Auth {
 	a := auth.New(c.ClusterID, nil, 1)
 	grant := request.Grant{Name: "alice", Rights: request.RightSubmit | request.RightRead, IDs: 16}
-	copy(grant.Key[:], identity.Public(key))
+	copy(grant.Key[:], keys.Public(key))
 	a.Change(1, []request.Grant{grant}, nil)
 	return a
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/backends"
-	"github.com/pbft-go/pbft/internal/dissent"
+	"github.com/pbft-go/pbft/internal/history/evidence"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
 // stragglerWait is how long signatures are still compared once a proof no longer needs them. Together with maxProofs,
@@ -15,12 +15,12 @@ const stragglerWait = time.Second
 
 // provable maps the subjects on which correct replicas cannot differ to the subjects of their exhibits.
 var provable = map[pbftv1.Subject]string{
-	pbftv1.Subject_SUBJECT_READ: dissent.Read, pbftv1.Subject_SUBJECT_RECEIPT: dissent.Receipt,
+	pbftv1.Subject_SUBJECT_READ: evidence.Read, pbftv1.Subject_SUBJECT_RECEIPT: evidence.Receipt,
 }
 
 // keepFalse waits for the remaining signatures, and keeps an exhibit against each peer that has signed another result
 // than a quorum. The caller of a proof never sees those signatures, so nobody else could expose such a peer.
-func (g *signing) keepFalse(p *poll, subject string, d *backends.Draft) {
+func (g *signing) keepFalse(p *poll, subject string, d *backend.Draft) {
 	for late := time.After(stragglerWait); len(p.heard) < p.asked; {
 		select {
 		case m := <-p.arriving:
@@ -33,11 +33,11 @@ func (g *signing) keepFalse(p *poll, subject string, d *backends.Draft) {
 	}
 	question, result := splitStatement(d)
 	statement := func(m peerSignature) *pbftv1.SignedStatement {
-		_, signed := signedBytes(subject == dissent.Receipt, slices.Concat(question, m.Result[:]), m.Signature)
+		_, signed := signedBytes(subject == evidence.Receipt, slices.Concat(question, m.Result[:]), m.Signature)
 		return &pbftv1.SignedStatement{Replica: uint32(m.peer), Signed: signed, Signature: m.Bytes[:]}
 	}
 	alike := slices.DeleteFunc(p.heard, func(m peerSignature) bool {
-		return m.Result.IsZero() || subject == dissent.Read && m.N != d.N
+		return m.Result.IsZero() || subject == evidence.Read && m.N != d.N
 	})
 	for _, accused := range alike {
 		nodes := g.s.config().Nodes
@@ -46,7 +46,7 @@ func (g *signing) keepFalse(p *poll, subject string, d *backends.Draft) {
 		}
 		x := &pbftv1.Exhibit{Subject: subject, Key: nodes[accused.peer].Key, Accused: statement(accused)}
 		for _, m := range alike {
-			if s := statement(m); m.Result == result && dissent.Valid(d.Anchor, subject, s) {
+			if s := statement(m); m.Result == result && evidence.Valid(d.Anchor, subject, s) {
 				x.Against = append(x.Against, s)
 			}
 		}

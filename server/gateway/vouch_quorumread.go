@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/fair"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -127,7 +127,7 @@ func (r *quorumRead) possible() bool { return len(r.vouchers)+bits.OnesCount64(r
 func (q *quorumReads) admit(r *quorumRead) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if !fair.Fits(q.byOwner[r.query.Owner], len(q.byID), maxQuorumReads) || len(r.query.Op) > message.MaxReadBytes {
+	if !cputime.Fits(q.byOwner[r.query.Owner], len(q.byID), maxQuorumReads) || len(r.query.Op) > message.MaxReadBytes {
 		return false
 	}
 	q.byOwner[r.query.Owner]++

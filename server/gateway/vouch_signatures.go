@@ -13,11 +13,11 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	answers "github.com/pbft-go/pbft/internal/answer"
-	"github.com/pbft-go/pbft/internal/backends"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -28,7 +28,7 @@ const maxProofs = 2000
 // signing signs this replica's answers, and gathers the signatures of its peers (docs/answers.md).
 type signing struct {
 	s       *Server
-	drafter backends.Drafter // drafter is nil unless the backend is a replica.
+	drafter backend.Drafter // drafter is nil unless the backend is a replica.
 	key     atomic.Pointer[crypto.Signer]
 	callers callRate
 	peers   [protocol.MaxReplicas]*rate.Limiter
@@ -49,7 +49,7 @@ type peerSignature struct {
 
 func newSigning(s *Server) *signing {
 	g := &signing{s: s, callers: newCallRate(maxProofs)}
-	g.drafter, _ = s.backend.(backends.Drafter)
+	g.drafter, _ = s.backend.(backend.Drafter)
 	for i := range g.peers {
 		g.peers[i], g.inquiries[i] = rate.NewLimiter(2*maxProofs, 2*maxProofs), rate.NewLimiter(1, proofAttempts)
 	}
@@ -61,16 +61,16 @@ func signedBytes(receipt bool, statement []byte, m *message.Signature) (crypto.T
 	if receipt {
 		return crypto.TagReply, statement
 	}
-	return answers.Tag, answers.Dated(statement, m.N, m.TimeUS)
+	return signedanswer.Tag, signedanswer.Dated(statement, m.N, m.TimeUS)
 }
 
 // splitStatement cuts off the digest of the result, with which both receipts and answers end.
-func splitStatement(d *backends.Draft) (question []byte, result crypto.Digest) {
+func splitStatement(d *backend.Draft) (question []byte, result crypto.Digest) {
 	end := len(d.Statement) - len(result)
 	return d.Statement[:end], crypto.Digest(d.Statement[end:])
 }
 
-func (g *signing) sign(id uint64, d *backends.Draft) *message.Signature {
+func (g *signing) sign(id uint64, d *backend.Draft) *message.Signature {
 	m := &message.Signature{ID: id, N: d.N, TimeUS: d.TimeUS}
 	if key := g.key.Load(); key != nil && d.Err == nil {
 		tag, signed := signedBytes(d.Receipt != nil, d.Statement, m)
@@ -83,7 +83,7 @@ func (g *signing) sign(id uint64, d *backends.Draft) *message.Signature {
 // serve answers a peer's question, unless the peer has used up its budget. It signs outside the executor.
 func (g *signing) serve(peer int, q *message.FetchSignature) {
 	if g.drafter != nil && g.peers[peer].Allow() {
-		g.drafter.Draft(peer, q, func(d *backends.Draft) { go func() { g.s.send(peer, g.sign(q.ID, d)) }() })
+		g.drafter.Draft(peer, q, func(d *backend.Draft) { go func() { g.s.send(peer, g.sign(q.ID, d)) }() })
 	}
 }
 
@@ -116,10 +116,10 @@ func (g *signing) ask(q *message.FetchSignature, own bool) *poll {
 }
 
 // finish closes a question in the background, once its signatures have been compared with d, which may be nil.
-func (g *signing) finish(p *poll, q *message.FetchSignature, d *backends.Draft) {
-	var ours backends.Draft // It leaves out the result, which may be large.
+func (g *signing) finish(p *poll, q *message.FetchSignature, d *backend.Draft) {
+	var ours backend.Draft // It leaves out the result, which may be large.
 	if d != nil {
-		ours = backends.Draft{Statement: d.Statement, N: d.N, Anchor: d.Anchor}
+		ours = backend.Draft{Statement: d.Statement, N: d.N, Anchor: d.Anchor}
 	}
 	go func() {
 		if subject := provable[pbftv1.Subject(q.Subject)]; subject != "" && ours.Statement != nil {
@@ -135,11 +135,11 @@ func (g *signing) finish(p *poll, q *message.FetchSignature, d *backends.Draft) 
 // peers work out their answers at the same time as this replica, so it takes a single round trip.
 func (g *signing) gather(
 	ctx context.Context, q message.FetchSignature, own bool, patience time.Duration,
-) (*backends.Draft, error) {
-	var d *backends.Draft
-	s, p, drafted := g.s, g.ask(&q, own), make(chan *backends.Draft, 1)
+) (*backend.Draft, error) {
+	var d *backend.Draft
+	s, p, drafted := g.s, g.ask(&q, own), make(chan *backend.Draft, 1)
 	defer func() { g.finish(p, &q, d) }()
-	g.drafter.Draft(s.index, &q, func(d *backends.Draft) { drafted <- d })
+	g.drafter.Draft(s.index, &q, func(d *backend.Draft) { drafted <- d })
 	select {
 	case d = <-drafted:
 	case <-ctx.Done():
@@ -156,7 +156,7 @@ func (g *signing) gather(
 		}
 	}
 	p.arriving <- peerSignature{s.index, g.sign(q.ID, d)}
-	voters, needed := agree.NewVoters(d.Anchor.Voters...), answers.Needed(d.Anchor, d.Answer)
+	voters, needed := quorum.NewVoters(d.Anchor.Voters...), signedanswer.Needed(d.Anchor, d.Answer)
 	if own {
 		needed = 1
 	} else if d.Receipt != nil { // The verifier's file may list newcomers as if they had a vote.
@@ -190,12 +190,12 @@ func (g *signing) gather(
 var errFewSigners = errors.New("too few replicas sign its answer: they are down, behind, or run an earlier release")
 
 // addSignature adds a voter's signature to a draft, and reports whether it is valid.
-func addSignature(d *backends.Draft, m peerSignature) bool {
+func addSignature(d *backend.Draft, m peerSignature) bool {
 	tag, signed := signedBytes(d.Receipt != nil, d.Statement, m.Signature)
 	replica := uint32(m.peer)
 	switch {
 	case crypto.Verify(d.Anchor.Keys[m.peer], d.Anchor.Cluster, tag, signed, m.Bytes[:]) != nil,
-		!answers.FitsJSON(m.N, m.TimeUS):
+		!signedanswer.FitsJSON(m.N, m.TimeUS):
 		return false
 	case d.Receipt != nil:
 		d.Receipt.Signatures = append(d.Receipt.Signatures, &pbftv1.ReceiptSignature{Replica: replica, Signature: m.Bytes[:]})

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // pipe is a log destination whose reader can stall or go away.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // Header describes a batch. It does not include the view, so that a batch keeps its digest when a later view proposes

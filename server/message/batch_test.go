@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 var testLimits = Limits{MaxBatch: 100, MaxBatchBytes: 1 << 20}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // EpochStart proves that an epoch has begun: a quorum of the previous epoch has certified the state at the boundary,

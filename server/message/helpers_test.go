@@ -2,7 +2,7 @@ package message
 
 import (
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // The test cluster has four replicas in epoch 1, each with incarnation 0.

@@ -18,7 +18,7 @@ package message
 
 import (
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // Version is the version of the wire format and of all canonical encodings.

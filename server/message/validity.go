@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // Reserved reports whether a client ID belongs to the cluster itself. Only signed requests may use such an ID;

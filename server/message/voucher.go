@@ -2,7 +2,7 @@ package message
 
 import (
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/voucher"
+	"github.com/pbft-go/pbft/internal/protocol/voucher"
 )
 
 // The messages in this file serve clients that talk to a single replica (extensions.md 4.10 and 10). They travel

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // TestConfigAgreesWithTheCore checks that the constants in the configuration's digest equal those that the core and the

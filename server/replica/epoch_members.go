@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/dissent"
+	"github.com/pbft-go/pbft/internal/history/evidence"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -119,7 +119,7 @@ func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport,
 	return transport.New(transport.Options{
 		Config: cfg, Index: r.o.Index, Verifier: message.NewVerifier(&p), Epoch: start, Limits: setup.Limits(cfg),
 		Logger: r.log, Addrs: r.o.PeerAddrs, ConfigMismatch: r.configMismatch, Key: r.key, Auth: r.auth,
-		Cluster: r.known, Forged: func(peer int) { r.noteDissent(memberOf(cfg, peer), dissent.Messages) },
+		Cluster: r.known, Forged: func(peer int) { r.noteDissent(memberOf(cfg, peer), evidence.Messages) },
 		Banned: (*handler)(r).banned,
 	}, (*handler)(r))
 }

@@ -2,7 +2,7 @@ package replica
 
 import (
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 

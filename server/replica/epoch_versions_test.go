@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
 )

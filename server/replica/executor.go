@@ -8,11 +8,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/locate"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
+	"github.com/pbft-go/pbft/internal/replica/receiptsearch"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -43,11 +43,11 @@ type executor struct {
 	acts        actLog
 	timeIsAhead bool // timeIsAhead is what watchTime has last logged.
 
-	finder  *locate.Finder // finder searches the history for old requests.
+	finder  *receiptsearch.Finder // finder searches the history for old requests.
 	history historyTurns
 
-	lastBatch atomic.Int64 // lastBatch is the clock's reading when the latest batch began.
-	upkeep    fair.Budget  // upkeep pays for the engine's own work, such as computing a checkpoint's digest.
+	lastBatch atomic.Int64   // lastBatch is the clock's reading when the latest batch began.
+	upkeep    cputime.Budget // upkeep pays for the engine's own work, such as computing a checkpoint's digest.
 
 	logged chan []consensus.Exec // logged receives the batches that the log held at start-up.
 
@@ -71,14 +71,14 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 	x := &executor{
 		r: r, queue: driver.NewQueue(n, r.o.Index), bell: wait.NewBell(), idle: time.NewTimer(digestPause),
 		sizes: newBatchSizes(), stopped: make(chan struct{}), logged: make(chan []consensus.Exec, 1),
-		began: time.Now(), keyed: r.config().Signed(), history: newHistoryTurns(), upkeep: fair.Budget{Share: upkeepShare},
+		began: time.Now(), keyed: r.config().Signed(), history: newHistoryTurns(), upkeep: cputime.Budget{Share: upkeepShare},
 	}
 	x.Executor = driver.Executor{Engine: e, Out: (*outlet)(x), Self: r.o.Index, Replicas: n, Members: r.members(),
 		MaxReply: r.config().MaxBatchBytes, Cluster: r.cluster}
 	if x.keyed {
 		e.MeasureCosts(x.clock)
 	}
-	x.finder = locate.NewFinder(x.useHistory, x.busyUntil)
+	x.finder = receiptsearch.NewFinder(x.useHistory, x.busyUntil)
 	for range protocol.MaxReplicas {
 		x.frames = append(x.frames, make(chan struct{}, maxStateFrames))
 	}
@@ -126,7 +126,7 @@ func (x *executor) askFor(from int, name string, bytes int, f func()) bool {
 
 // askInBackground is like ask, for a page of a client's feed or a repeated answer to one of its requests.
 func (x *executor) askInBackground(from int, client string, bytes int, f func()) bool {
-	return x.askFor(from, fair.Background+request.OwnerOf(client), bytes, f)
+	return x.askFor(from, cputime.Background+request.OwnerOf(client), bytes, f)
 }
 
 // askState queues a state-transfer query, or drops it if too many are waiting.

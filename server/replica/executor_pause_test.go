@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestBackgroundWorkYieldsOnlyWhileBatchesArrive(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -52,11 +52,11 @@ func (p *person) tls() *tls.Config {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	own, err := identity.ClientCertificate(p.key, p.name)
+	own, err := keys.ClientCertificate(p.key, p.name)
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	config := identity.Pinned(server)
+	config := keys.Pinned(server)
 	config.Certificates = []tls.Certificate{own}
 	return config
 }

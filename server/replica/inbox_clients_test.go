@@ -3,7 +3,7 @@ package replica
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 

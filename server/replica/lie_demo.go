@@ -5,14 +5,14 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/lie"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/demofault"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A demoLiar tells the lies of "pbftd demo". Package lie explains why it cannot be switched on in any other cluster.
+// A demoLiar tells the lies of "pbftd demo". Package demofault explains why it cannot be switched on in any other cluster.
 type demoLiar struct {
 	replica *Replica
 	// twins maps the vote for each batch that was proposed in two versions to the digest of the second version. Only the
@@ -23,13 +23,13 @@ type demoLiar struct {
 const maxTwins = 1 << 10
 
 func (l *demoLiar) tells(kind string) bool {
-	return testLie() == kind || lie.Ordered(&l.replica.cluster, kind)
+	return testLie() == kind || demofault.Ordered(&l.replica.cluster, kind)
 }
 
 // result falsifies a result. In the test build, all liars tell the same lie. In the demo they differ, because the user
 // can pass the role on while a request is open, and two equal lies would be believed.
 func (l *demoLiar) result(r *request.Result) {
-	if l.tells(lie.Replies) {
+	if l.tells(demofault.Replies) {
 		r.Value = []byte("a lie")
 		if !lying {
 			r.Value = fmt.Appendf(r.Value, " by replica %d", l.replica.o.Index)
@@ -42,7 +42,7 @@ func (l *demoLiar) reply(m *message.Reply) { l.result(&m.Result) }
 
 // block falsifies the results that a client gets for a batch.
 func (l *demoLiar) block(b *execution.Block) {
-	if !l.tells(lie.Replies) {
+	if !l.tells(demofault.Replies) {
 		return
 	}
 	b.Results = slices.Clone(b.Results)
@@ -56,7 +56,7 @@ func (l *demoLiar) block(b *execution.Block) {
 // to one backup, votes for both versions, and withholds its commit. The other two backups then prepare the batch but
 // cannot commit it, so the next view has to carry it over.
 func (l *demoLiar) split(s consensus.Send) bool {
-	if !l.tells(lie.Split) {
+	if !l.tells(demofault.Split) {
 		return false
 	}
 	r := l.replica

@@ -16,35 +16,35 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/dissent"
-	"github.com/pbft-go/pbft/internal/wait"
-	"github.com/pbft-go/pbft/internal/witness"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/history/evidence"
+	"github.com/pbft-go/pbft/internal/replica/dissentwatch"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
 // dissenters is what a replica holds against its peers (docs/dissent.md).
 type dissenters struct {
-	book    dissent.Book
-	witness atomic.Pointer[witness.Witness]
+	book    evidence.Book
+	witness atomic.Pointer[dissentwatch.Witness]
 	unsaved wait.Bell // unsaved rings when the book gains an exhibit.
 }
 
-func memberOf(cfg *config.Config, i int) dissent.Member {
+func memberOf(cfg *config.Config, i int) evidence.Member {
 	if i >= len(cfg.Nodes) {
-		return dissent.Member{Index: i}
+		return evidence.Member{Index: i}
 	}
-	return dissent.Member{Index: i, Key: cfg.Nodes[i].Key}
+	return evidence.Member{Index: i, Key: cfg.Nodes[i].Key}
 }
 
 // watchEpoch starts a witness for the current epoch. Peers that had another key before start with a clean record.
 func (r *Replica) watchEpoch(before *config.Config) {
 	cfg := r.config()
-	r.dissent.witness.Store(witness.New(r.core, func(peer int, kind string, x *pbftv1.Exhibit) {
-		if x != nil && kind == dissent.Views && r.disk == nil {
+	r.dissent.witness.Store(dissentwatch.New(r.core, func(peer int, kind string, x *pbftv1.Exhibit) {
+		if x != nil && kind == evidence.Views && r.disk == nil {
 			return // A liar may have replayed a message from before the cluster started afresh.
 		}
-		if kind == dissent.Votes && r.lies.twins != nil {
+		if kind == evidence.Votes && r.lies.twins != nil {
 			return // The demo's liars take turns, and must not add up to f+1 witnesses against a backup that they deceived.
 		}
 		m := memberOf(cfg, peer)
@@ -67,13 +67,13 @@ func (r *Replica) stepped(in *consensus.Input, out *consensus.Effects) {
 	r.dissent.witness.Load().Stepped(in, out)
 }
 
-func (r *Replica) noteDissent(m dissent.Member, kind string) {
+func (r *Replica) noteDissent(m evidence.Member, kind string) {
 	if n, log := r.dissent.book.Note(m, kind); log {
 		r.log.Warn("a peer has contradicted what was agreed (see docs/dissent.md)", "peer", m.Index, "kind", kind, "times", n)
 	}
 }
 
-func (r *Replica) falseState(peer int) { r.noteDissent(memberOf(r.config(), peer), dissent.State) }
+func (r *Replica) falseState(peer int) { r.noteDissent(memberOf(r.config(), peer), evidence.State) }
 
 func (r *Replica) keepExhibit(x *pbftv1.Exhibit) bool {
 	kept := r.dissent.book.Keep(x)
@@ -83,22 +83,22 @@ func (r *Replica) keepExhibit(x *pbftv1.Exhibit) bool {
 	return kept
 }
 
-// Exhibits implements backends.Replica.
+// Exhibits implements backend.Replica.
 func (b served) Exhibits() ([]*pbftv1.Exhibit, error) { return b.dissent.book.Exhibits(), nil }
 
-// KeepExhibit implements backends.Replica.
+// KeepExhibit implements backend.Replica.
 func (b served) KeepExhibit(x *pbftv1.Exhibit) error {
-	if !dissent.Conclusive(x, b.disk != nil) {
+	if !evidence.Conclusive(x, b.disk != nil) {
 		return status.Error(codes.InvalidArgument, "clients cannot submit exhibits about checkpoints, "+
 			"or to a cluster without disks (see docs/dissent.md)")
 	}
 	known := b.known.Cluster()
-	if _, err := dissent.Verify(known, x); err != nil {
+	if _, err := evidence.Verify(known, x); err != nil {
 		return status.Errorf(codes.InvalidArgument, "the exhibit proves nothing in epoch %d: %v", known.Epoch(), err)
 	}
 	x.Epoch = known.Epoch() // No signature covers this field, and a wrong value would spoil the exhibit.
 	if b.keepExhibit(x) {
-		b.noteDissent(dissent.Accused(x), dissent.KindOf(x))
+		b.noteDissent(evidence.Accused(x), evidence.KindOf(x))
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (r *Replica) storeEvidence(ctx context.Context) {
 	}
 	for _, x := range stored.GetExhibits() {
 		r.dissent.book.Keep(x)
-		r.dissent.book.Note(dissent.Accused(x), dissent.KindOf(x))
+		r.dissent.book.Note(evidence.Accused(x), evidence.KindOf(x))
 	}
 	for ctx.Err() == nil || len(r.dissent.unsaved) > 0 {
 		select {
@@ -136,7 +136,7 @@ func (r *Replica) storeEvidence(ctx context.Context) {
 
 func (r *Replica) collectDissent(to scrape) {
 	for _, p := range r.transport.Load().Peers() {
-		for _, kind := range dissent.Kinds {
+		for _, kind := range evidence.Kinds {
 			counter(to, "pbft_peer_dissent_total", "Number of times that the peer has contradicted what was agreed, by kind.",
 				r.dissent.book.Count(memberOf(r.config(), p.Index), kind), "peer", strconv.Itoa(p.Index), "kind", kind)
 		}

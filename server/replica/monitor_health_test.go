@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/apps"
+	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"

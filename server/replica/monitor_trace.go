@@ -4,7 +4,7 @@ import (
 	"context"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/trace"
+	"github.com/pbft-go/pbft/internal/replica/trace"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 

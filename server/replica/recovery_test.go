@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/replica"

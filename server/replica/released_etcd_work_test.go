@@ -8,7 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/etcd/op"
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 var etcdWorkSample = foundedSample{archive: "0.4-etcd.tgz", resume: time.Unix(1798738132, 0)}

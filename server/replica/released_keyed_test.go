@@ -22,10 +22,10 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/wire"
@@ -165,7 +165,7 @@ func (c *keyedCluster) load(name string) *config.Config {
 }
 
 func (c *keyedCluster) privateKey(client string) ed25519.PrivateKey {
-	key, err := identity.ReadKey(filepath.Join(c.dir, client+".pem"))
+	key, err := keys.ReadKey(filepath.Join(c.dir, client+".pem"))
 	c.must(err)
 	return key
 }
@@ -210,9 +210,9 @@ func (c *keyedCluster) start() {
 // call connects to replica i as a client, and repeats f until the replica is available.
 func (c *keyedCluster) call(client string, i int, f func(*grpc.ClientConn) error) {
 	c.t.Helper()
-	own, err := identity.ClientCertificate(c.privateKey(client), client)
+	own, err := keys.ClientCertificate(c.privateKey(client), client)
 	c.must(err)
-	channel := identity.Pinned(c.replicaKey(i))
+	channel := keys.Pinned(c.replicaKey(i))
 	channel.Certificates = []tls.Certificate{own}
 	conn, err := grpc.NewClient("passthrough:///"+c.public[i],
 		grpc.WithTransportCredentials(credentials.NewTLS(channel)), grpc.WithContextDialer(testport.Dial))

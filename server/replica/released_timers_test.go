@@ -15,8 +15,8 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/testhook"
+	"github.com/pbft-go/pbft/internal/base/testhook"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
 )
 
 // rentDue is the time of the timer "rent". The timer "call" is due a second later, and the cancelled timer "dentist"

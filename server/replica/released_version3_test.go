@@ -10,9 +10,9 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/dissent"
-	"github.com/pbft-go/pbft/internal/membership"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/history/evidence"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -68,13 +68,13 @@ func (c *foundedCluster) checkEvidence() {
 		c.t.Fatalf("the release exported %d exhibits, want 1", len(old.GetExhibits()))
 	}
 	exhibit := old.GetExhibits()[0]
-	chain, err := trust.ReadChain(new(crypto.NewReader(old.GetChain())))
+	chain, err := epochproof.ReadChain(new(crypto.NewReader(old.GetChain())))
 	c.must(err)
 	founders, err := membership.FromFile(c.load("pbft.yaml"))
 	c.must(err)
-	_, err = dissent.Verify(founders.Follow(chain.Until(exhibit.GetEpoch())), exhibit)
+	_, err = evidence.Verify(founders.Follow(chain.Until(exhibit.GetEpoch())), exhibit)
 	c.must(err)
-	if accused := dissent.Accused(exhibit).Index; accused != 2 {
+	if accused := evidence.Accused(exhibit).Index; accused != 2 {
 		c.t.Errorf("the exhibit accuses replica %d, want 2", accused)
 	}
 

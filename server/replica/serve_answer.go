@@ -9,19 +9,19 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/answer"
-	"github.com/pbft-go/pbft/internal/backends"
-	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/message"
 )
 
-var _ backends.Drafter = served{}
+var _ backend.Drafter = served{}
 
 var errNotCurrent = errors.New("it is busy, behind, between two epochs or without a vote")
 
 // Draft answers a question once the replica has reached its read floor, and the batches that the question names.
-func (b served) Draft(asker int, q *message.FetchSignature, done func(*backends.Draft)) {
+func (b served) Draft(asker int, q *message.FetchSignature, done func(*backend.Draft)) {
 	read := &driver.Read{Op: q.Op, WaitOnly: true}
 	if floor := b.readFrom.Load(); floor != nil {
 		read.From = *floor
@@ -35,7 +35,7 @@ func (b served) Draft(asker int, q *message.FetchSignature, done func(*backends.
 		read.From.N = max(read.From.N, q.Batch-1)
 	}
 	read.Answer = func(_ []byte, reached bool) {
-		e, known, d := b.exec.Engine, b.known.Cluster(), &backends.Draft{Err: errNotCurrent}
+		e, known, d := b.exec.Engine, b.known.Cluster(), &backend.Draft{Err: errNotCurrent}
 		if reached && b.withheld() == nil && e.Epoch() == read.From.Epoch && e.Epoch() == known.Epoch() {
 			d.N, d.TimeUS, d.Anchor, d.Chain = e.LastExecuted(), e.TimeUS(), known.Anchor(), known.Chain()
 			d.Err = b.fillDraft(d, q)
@@ -46,10 +46,10 @@ func (b served) Draft(asker int, q *message.FetchSignature, done func(*backends.
 }
 
 // fillDraft adds the answer or the receipt to a draft. It runs on the executor.
-func (b served) fillDraft(d *backends.Draft, q *message.FetchSignature) error {
+func (b served) fillDraft(d *backend.Draft, q *message.FetchSignature) error {
 	e, a := b.exec.Engine, &pbftv1.Answer{
 		ClusterId: b.cluster[:], Epoch: d.Anchor.Epoch, Voters: uint32(len(d.Anchor.Voters)),
-		VotersDigest: answer.VotersDigest(d.Anchor), Subject: pbftv1.Subject(q.Subject), Nonce: q.Nonce[:], Op: q.Op,
+		VotersDigest: signedanswer.VotersDigest(d.Anchor), Subject: pbftv1.Subject(q.Subject), Nonce: q.Nonce[:], Op: q.Op,
 	}
 	switch a.GetSubject() {
 	case pbftv1.Subject_SUBJECT_RECEIPT:
@@ -76,14 +76,14 @@ func (b served) fillDraft(d *backends.Draft, q *message.FetchSignature) error {
 		if err != nil {
 			return err
 		}
-		page, ok := e.Page(answer.Feeds[a.GetSubject()], from.Start())
+		page, ok := e.Page(signedanswer.Feeds[a.GetSubject()], from.Start())
 		if !ok {
 			page = feed.Page{From: from.Start(), Next: from.Start()}
 		}
-		a.Result = answer.EncodePage(page, feed.Position{Batch: q.Batch, Index: q.Index})
+		a.Result = signedanswer.EncodePage(page, feed.Position{Batch: q.Batch, Index: q.Index})
 	}
 	a.Result = b.told(a.GetResult())
-	d.Answer, d.Statement = a, answer.Statement(b.cluster, a)
+	d.Answer, d.Statement = a, signedanswer.Statement(b.cluster, a)
 	return nil
 }
 

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// Acts implements backends.Auditor.
+// Acts implements backend.Auditor.
 func (b served) Acts(ctx context.Context, after uint64) ([]request.Act, uint64, error) {
 	type answer struct {
 		page  []request.Act

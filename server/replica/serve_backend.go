@@ -7,8 +7,8 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/backends"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -19,7 +19,7 @@ import (
 
 var _ interface {
 	gateway.Backend
-	backends.Replica
+	backend.Replica
 } = served{}
 
 // served is the replica as the gateway sees it.
@@ -289,7 +289,7 @@ func askExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engi
 // operator needs in order to diagnose a halted replica.
 func inspectExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engine) T) (answer T, err error) {
 	done := make(chan T, 1)
-	if !x.askFor(x.Self, backends.Caller(ctx), 0, func() { done <- f(x.Engine) }) {
+	if !x.askFor(x.Self, backend.Caller(ctx), 0, func() { done <- f(x.Engine) }) {
 		return answer, errStopping
 	}
 	return await(ctx, x.r, done)

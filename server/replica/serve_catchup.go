@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/backends"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -35,7 +35,7 @@ func (b served) CatchUp(ctx context.Context) error {
 	for {
 		reached := make(chan bool, 1)
 		read := &driver.Read{From: floor, WaitOnly: true, Answer: func(_ []byte, ok bool) { reached <- ok }}
-		read.Owner = backends.Caller(ctx)
+		read.Owner = backend.Caller(ctx)
 		if !b.exec.askFor(b.o.Index, read.Owner, readCost, func() { b.exec.Read(read) }) {
 			return errors.New("too many queries are waiting")
 		}

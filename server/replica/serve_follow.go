@@ -7,8 +7,8 @@ import (
 	"time"
 	"weak"
 
-	"github.com/pbft-go/pbft/internal/backends"
-	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
@@ -121,7 +121,7 @@ func (b served) page(ctx context.Context, kind feed.Kind, from feed.Position, he
 	if kind == feed.Heads {
 		return &feed.Page{From: from, Next: feed.Position{Batch: head + 1}}, nil
 	}
-	p := b.exec.sharePage(backends.Caller(ctx), kind, from)
+	p := b.exec.sharePage(backend.Caller(ctx), kind, from)
 	if p == nil {
 		return nil, errStopping
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/archive"
-	"github.com/pbft-go/pbft/internal/fair"
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
@@ -25,14 +25,14 @@ const (
 
 // historyTurns holds the schedulers for the callers that read the history.
 type historyTurns struct {
-	calls *fair.Scheduler // A turn is a whole call, including the time that the caller takes to read the answer.
-	steps *fair.Scheduler // A turn is one scanHistory.
+	calls *cputime.Scheduler // A turn is a whole call, including the time that the caller takes to read the answer.
+	steps *cputime.Scheduler // A turn is one scanHistory.
 }
 
 func newHistoryTurns() historyTurns {
 	return historyTurns{
-		calls: fair.NewScheduler(fair.Limits{Slots: maxHistoryReaders}),
-		steps: fair.NewScheduler(fair.Limits{Share: historyShare}),
+		calls: cputime.NewScheduler(cputime.Limits{Slots: maxHistoryReaders}),
+		steps: cputime.NewScheduler(cputime.Limits{Share: historyShare}),
 	}
 }
 
@@ -87,7 +87,7 @@ func (b served) scanHistory(
 // weight estimates the number of bytes that a record takes in memory.
 func weight(r *archive.Record) int { return 256 + r.Size() }
 
-// ReadHistory implements backends.Archive.
+// ReadHistory implements backend.Archive.
 func (b served) ReadHistory(ctx context.Context, caller string, first, last uint64, send func([]byte) error) error {
 	rest := archive.Range{First: first, Last: last}
 	return b.serveHistory(ctx, caller, &rest, func() error {
@@ -108,7 +108,7 @@ func (b served) ReadHistory(ctx context.Context, caller string, first, last uint
 	})
 }
 
-// AttestHistory implements backends.Archive.
+// AttestHistory implements backend.Archive.
 func (b served) AttestHistory(
 	ctx context.Context, caller string, first, last uint64, state crypto.Digest,
 ) ([]byte, error) {

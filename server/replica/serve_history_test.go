@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/archive"
-	"github.com/pbft-go/pbft/internal/backends"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
@@ -76,7 +76,7 @@ func TestReadingTheHistoryDoesNotUseTheBudgetForSmallReads(t *testing.T) {
 			b.exec.askFor(0, "neighbour", 0, func() {})
 		})
 		synctest.Wait()
-		ctx, began := backends.WithCaller(t.Context(), "proxy"), time.Now()
+		ctx, began := backend.WithCaller(t.Context(), "proxy"), time.Now()
 		err := b.ReadHistory(ctx, "key", 1, 1, func([]byte) error { return nil })
 		if waited := time.Since(began); err != nil || waited > 0 {
 			t.Errorf("the call returned %v after %v, want it not to rest with the name's reads", err, waited)

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/backends"
-	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/wire"
@@ -61,12 +61,12 @@ func bulkLane(owner string) string {
 	if owner == "" { // Reads that belong to no name share one lane, which never rests.
 		return ""
 	}
-	return fair.Background + owner
+	return cputime.Background + owner
 }
 
 // inBulk returns a context whose queries use the lane for its caller's bulk reads.
 func inBulk(ctx context.Context) context.Context {
-	return backends.WithCaller(ctx, bulkLane(backends.Caller(ctx)))
+	return backend.WithCaller(ctx, bulkLane(backend.Caller(ctx)))
 }
 
 // resumeRead continues a read whose batch has just been executed. Unless its lane is heavy, the read runs before the

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/fair"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
@@ -57,7 +57,7 @@ func TestALongReadYieldsIsChargedToItsOwnerAndEnds(t *testing.T) {
 			if got == nil || len(got.Result) != want || got.Order != (want == 0) {
 				t.Errorf("with steps of %v, got %+v, want the result of %d steps", each, got, want)
 			}
-			if !x.queue.Heavy(0, fair.Background+"north") {
+			if !x.queue.Heavy(0, cputime.Background+"north") {
 				t.Error("the owner was not charged")
 			}
 		})

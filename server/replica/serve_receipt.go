@@ -8,8 +8,8 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/locate"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/receiptsearch"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
@@ -21,7 +21,7 @@ type unsignedReceipt struct {
 }
 
 // useHistory gives the finder access to the engine.
-func (x *executor) useHistory(f func(locate.History)) error {
+func (x *executor) useHistory(f func(receiptsearch.History)) error {
 	_, err := askExecutor(context.Background(), x, func(e *execution.Engine) bool { f(e); return true })
 	return err
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/execution"
 )
 

@@ -16,7 +16,7 @@ const (
 	countBurst = 10 * time.Second
 )
 
-// Spaces implements backends.SpaceLister.
+// Spaces implements backend.SpaceLister.
 func (b served) Spaces(ctx context.Context, firstPrefix string) (*pbftv1.ListSpacesResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.ListSpacesResponse {
 		out, began := &pbftv1.ListSpacesResponse{Spaces: spacesOf(e)}, time.Now()

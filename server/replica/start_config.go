@@ -7,8 +7,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/membership"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/storage"
 )
@@ -20,8 +20,8 @@ import (
 // resolveCluster sets r.cfg to the values that the replica's data began with, and r.known to the
 // cluster as far as the file and the data directory describe it. It reports whether there is data.
 func (r *Replica) resolveCluster() (hasData bool, err error) {
-	var chain trust.Chain
-	var store func(trust.Chain)
+	var chain epochproof.Chain
+	var store func(epochproof.Chain)
 	r.limitFileVersions()
 	if r.file.Durability != config.Memory {
 		r.dir, err = r.file.LocateData(r.o.Index)
@@ -52,12 +52,12 @@ func (r *Replica) resolveCluster() (hasData bool, err error) {
 
 // loadChain reads the proofs in the data directory. They can be fetched again, so damage to them does not prevent the
 // replica from starting.
-func (r *Replica) loadChain() trust.Chain {
+func (r *Replica) loadChain() epochproof.Chain {
 	b, err := storage.ReadProofs(r.dir)
-	var chain trust.Chain
+	var chain epochproof.Chain
 	if err == nil && b != nil {
 		in := crypto.NewReader(b)
-		chain, err = trust.ReadChain(&in)
+		chain, err = epochproof.ReadChain(&in)
 	}
 	if err != nil {
 		r.log.Warn("cannot read the proofs of earlier epochs; this replica fetches them from the others", "err", err)
@@ -65,7 +65,7 @@ func (r *Replica) loadChain() trust.Chain {
 	return chain
 }
 
-func (r *Replica) storeChain(chain trust.Chain) {
+func (r *Replica) storeChain(chain epochproof.Chain) {
 	if err := storage.WriteProofs(r.dir, chain.Append(nil)); err != nil {
 		r.log.Error("cannot save the proofs of earlier epochs; after a restart this replica fetches them from the others",
 			"err", err)

@@ -8,9 +8,9 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/storage"
 )
@@ -44,7 +44,7 @@ func (k *keyring) nextKey() (line, problem string) {
 	if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) {
 		return "", ""
 	}
-	key, err := identity.ReadKey(name)
+	key, err := keys.ReadKey(name)
 	if err != nil {
 		return "", err.Error()
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
 // An operator who has mixed up key files is told which file is wrong, before any other part of the replica starts.
@@ -21,7 +21,7 @@ func TestAReplicaStartsOnlyWithItsOwnKey(t *testing.T) {
 	text.WriteString("nodes:\n")
 	for i := range 5 { // the last key belongs to no replica
 		name := filepath.Join(dir, fmt.Sprintf("replica-%d.pem", i))
-		key, err := identity.MakeKey(name)
+		key, err := keys.MakeKey(name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestAReplicaStartsOnlyWithItsOwnKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	open := filepath.Join(dir, "open.pem")
-	if _, err := identity.MakeKey(open); err != nil {
+	if _, err := keys.MakeKey(open); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Chmod(open, 0o644); err != nil {

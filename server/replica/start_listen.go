@@ -14,7 +14,7 @@ import (
 	"syscall"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
 // ownNode returns this replica's configuration entry with the address to listen on, and sets r.place. That is the

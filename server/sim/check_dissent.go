@@ -2,14 +2,14 @@ package sim
 
 import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/dissent"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/history/evidence"
 )
 
 // blame checks that a replica reports only faulty peers, and that a third party would accept its exhibits (I60). Losing
 // data is no excuse for blaming a peer, unless the peer failed to notice the loss and voted again.
 func (h *host) blame(peer int, kind string, x *pbftv1.Exhibit) {
-	if h.liar != nil || h.votedAfterLoss && kind == dissent.Votes { // It may have forgotten what it proposed.
+	if h.liar != nil || h.votedAfterLoss && kind == evidence.Votes { // It may have forgotten what it proposed.
 		return
 	}
 	w, accused := h.w, h.w.hosts[peer]
@@ -18,17 +18,17 @@ func (h *host) blame(peer int, kind string, x *pbftv1.Exhibit) {
 	}
 	w.cover.add("dissent: " + kind)
 	accused.blamedBy = accused.blamedBy.With(h.id)
-	if x != nil && dissent.Conclusive(x, true) || accused.blamedBy.Len() > w.plan.maxF() {
+	if x != nil && evidence.Conclusive(x, true) || accused.blamedBy.Len() > w.plan.maxF() {
 		w.cover.add("dissent that names a replica")
 	}
 	if x == nil {
 		return
 	}
-	a := trust.Anchor{Cluster: clusterID, Voters: h.core.Info().Members, Check: w.keys.check}
+	a := epochproof.Anchor{Cluster: clusterID, Voters: h.core.Info().Members, Check: w.keys.check}
 	for _, m := range w.verifierOf(x.GetEpoch()).Members {
 		a.Keys = append(a.Keys, m.Key)
 	}
-	if _, err := dissent.Prove(a, x); err != nil {
+	if _, err := evidence.Prove(a, x); err != nil {
 		w.check.fail("I60", "replica %d has an invalid exhibit against replica %d: %v", h.id, peer, err)
 	}
 	w.cover.add("exhibit: " + x.GetSubject())

@@ -1,7 +1,7 @@
 package sim
 
 import (
-	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/execution"
 )

@@ -1,7 +1,7 @@
 package sim
 
 import (
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // receiptEvery is the sampling interval for receipts. Only one answer in this many is checked, because a

@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/storage"
@@ -34,7 +34,7 @@ type disk struct {
 	state stateFiles
 	db    *state.DB
 
-	proofs trust.Chain // proofs stands in for the file of proofs, which is replaced atomically.
+	proofs epochproof.Chain // proofs stands in for the file of proofs, which is replaced atomically.
 
 	opsLeft   int  // opsLeft counts down the log's file operations until power fails. Zero means never.
 	corrupted bool // corrupted means that a record in the log is damaged.

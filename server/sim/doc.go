@@ -31,7 +31,7 @@
 //
 // In some plans an authority changes keys, settings and members (members.go), and some replicas start late.
 // Two replicas have a link only if each knows the other's key (links.go). Replicas without a link exchange
-// the proofs of epochs, and follow them by the rules of package trust (proofs.go).
+// the proofs of epochs, and follow them by the rules of package epochproof (proofs.go).
 //
 // # Other files
 //

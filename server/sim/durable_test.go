@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 var durableSeedsFlag = flag.Uint64("durable-seeds", 0,

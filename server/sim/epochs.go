@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/witness"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/dissentwatch"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -69,7 +69,7 @@ func (h loopEnv) BeginEpoch(m *message.EpochStart) {
 	}
 	h.w.check.beganEpoch(h.host, m)
 	h.exec.Members = h.core.Info().Members
-	h.witness = witness.New(h.core, h.blame)
+	h.witness = dissentwatch.New(h.core, h.blame)
 	h.addProof(m)
 	h.storeProofs()
 	h.enterMembers(m)

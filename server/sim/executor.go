@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/dissent"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/history/evidence"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -131,5 +131,5 @@ func (h *host) Installed(s *execution.Installed) {
 // StateRejected checks that only a liar can have sent a rejected piece of a state.
 func (h *host) StateRejected(from message.ReplicaID, why error) {
 	h.w.check.stateRejected(h, why)
-	h.blame(int(from), dissent.State, nil)
+	h.blame(int(from), evidence.State, nil)
 }

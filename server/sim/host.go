@@ -4,10 +4,10 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/dissent"
-	"github.com/pbft-go/pbft/internal/trust"
-	"github.com/pbft-go/pbft/internal/witness"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/history/evidence"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/replica/dissentwatch"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -61,8 +61,8 @@ type host struct {
 	// diskSlowdown multiplies the time that disk operations take.
 	diskSlowdown int64
 
-	votedAfterLoss bool      // votedAfterLoss means that the replica has at some time voted although it had lost data.
-	blamedBy       agree.Set // blamedBy holds the replicas that have reported dissent from this one.
+	votedAfterLoss bool       // votedAfterLoss means that the replica has at some time voted although it had lost data.
+	blamedBy       quorum.Set // blamedBy holds the replicas that have reported dissent from this one.
 
 	process
 }
@@ -77,7 +77,7 @@ type process struct {
 	iterating    bool
 	iterationDue bool // iterationDue means that the next iteration is scheduled.
 	loop         *driver.Loop
-	witness      *witness.Witness
+	witness      *dissentwatch.Witness
 	relaysFrom   []int64 // relaysFrom holds, for each peer, the time until which its relays are dropped.
 	epochToldAt  []int64 // epochToldAt holds when each peer was last told about a later epoch.
 	recordsSeen  int     // recordsSeen is how many of this iteration's records the coverage has counted.
@@ -87,7 +87,7 @@ type process struct {
 	stepDue       bool          // stepDue means that the executor's next step is scheduled.
 	lastStateTick uint64        // lastStateTick is the last tick that was passed to the executor.
 
-	follower trust.Follower
+	follower epochproof.Follower
 	askedAll uint64 // askedAll has a bit for each peer that has answered a request for its whole chain.
 
 	callers  []*caller // callers holds the calls that are waiting for f+1 replies.
@@ -131,7 +131,7 @@ func (h *host) start(fresh bool) {
 		Cluster: clusterID,
 	}
 	h.loop = &driver.Loop{Core: h.core, Env: loopEnv{h}, Filter: h.checkInput, Stepped: h.afterStep}
-	h.witness = witness.New(h.core, h.blame)
+	h.witness = dissentwatch.New(h.core, h.blame)
 	h.auth = w.newAuth()
 	h.loadRights()
 	h.loadProofs()
@@ -309,7 +309,7 @@ func (h *host) receive(from int, sent message.Message) {
 		h.w.check.refused(h, from, err)
 		switch sent.(type) {
 		case *message.Checkpoint, *message.StableCertificate, *message.ViewChange, *message.NewView:
-			h.blame(from, dissent.Messages, nil)
+			h.blame(from, evidence.Messages, nil)
 		}
 	}
 	if m == nil {

@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 // forgetful restarts once without data and claims to be new.

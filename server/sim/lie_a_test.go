@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 // liesA lists the behaviours that lie about proposals, requests and votes.

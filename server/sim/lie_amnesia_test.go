@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 // liesC lists the behaviours that lose data.

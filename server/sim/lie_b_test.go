@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 var liarSeedsFlag = flag.Int("liarseeds", 4,

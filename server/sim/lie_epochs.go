@@ -1,7 +1,7 @@
 package sim
 
 import (
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"bytes"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/server/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -38,7 +38,7 @@ func (w *world) forgeProofs() {
 		w.cover.add("lie: B47 proof by retired keys")
 		for _, i := range held {
 			key := w.keys.numbered(i, trusted[i])
-			h.hear(key[:], m.Number(), trust.Chain{m})
+			h.hear(key[:], m.Number(), epochproof.Chain{m})
 		}
 	}
 }

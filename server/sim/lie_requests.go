@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/message"
 )
 

@@ -2,7 +2,7 @@ package sim
 
 import (
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -61,6 +61,6 @@ func (h *host) admits(from int, theirs *message.EpochStart) bool {
 // hearHello handles a peer's hello, which carries only the proof of the peer's latest epoch.
 func (h *host) hearHello(peer *host, m *message.EpochStart) {
 	if !h.down && !peer.withholdsProofs() {
-		h.hear(peer.publicKey(), m.Number(), trust.Chain{m})
+		h.hear(peer.publicKey(), m.Number(), epochproof.Chain{m})
 	}
 }

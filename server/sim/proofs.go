@@ -5,18 +5,18 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Each replica follows the chain of proofs with the production trust.Follower. This file stands in for the
+// Each replica follows the chain of proofs with the production epochproof.Follower. This file stands in for the
 // code that drives the follower in production: membership.Keeper, the ProofService of package transport, and
 // the handover by a removed replica in package replica.
 
 // anchorOf returns the trust anchor of a replica that has nothing but a configuration file.
-func (w *world) anchorOf(file settings) trust.Anchor {
+func (w *world) anchorOf(file settings) epochproof.Anchor {
 	p := must(w.settle(file))
-	a := trust.NewAnchor(&p)
+	a := epochproof.NewAnchor(&p)
 	a.Check = w.keys.check
 	return a
 }
@@ -24,7 +24,7 @@ func (w *world) anchorOf(file settings) trust.Anchor {
 // loadProofs initialises the follower from the replica's configuration file, the proofs on its disk, and the
 // epoch in its log.
 func (h *host) loadProofs() {
-	h.follower = trust.Follower{Anchor: h.w.anchorOf(h.file)}
+	h.follower = epochproof.Follower{Anchor: h.w.anchorOf(h.file)}
 	if h.disk != nil && len(h.disk.proofs) > 0 {
 		h.addProof(h.disk.proofs.Latest())
 		h.follower.Chain = h.disk.proofs
@@ -45,14 +45,14 @@ func (h *host) addProof(m *message.EpochStart) {
 
 // storeProofs writes the chain to the disk if it has gained a proof that changes the settings or the voters.
 func (h *host) storeProofs() {
-	gained := func(m *message.EpochStart) bool { return trust.Changes(m) && !h.disk.proofs.Has(m.Number()) }
+	gained := func(m *message.EpochStart) bool { return epochproof.Changes(m) && !h.disk.proofs.Has(m.Number()) }
 	if h.disk != nil && slices.ContainsFunc(h.follower.Chain, gained) {
 		h.disk.proofs = h.follower.Chain
 	}
 }
 
 // hear handles proofs from the holder of a key, along with the latest epoch that the holder claims to know.
-func (h *host) hear(from crypto.PublicKey, epoch uint64, proofs trust.Chain) {
+func (h *host) hear(from crypto.PublicKey, epoch uint64, proofs epochproof.Chain) {
 	h.follower.Hear(from, proofs)
 	h.follower.HearEpoch(from, epoch)
 	h.storeProofs()
@@ -121,7 +121,7 @@ func (h *host) callPeers() {
 
 // callProofs delivers proofs to a peer, and asks for the peer's proofs of the epochs that follow after. If the
 // answer arrives, it calls done with the epoch that the peer claims to know.
-func (h *host) callProofs(peer *host, after uint64, deliver trust.Chain, done func(theirs uint64)) {
+func (h *host) callProofs(peer *host, after uint64, deliver epochproof.Chain, done func(theirs uint64)) {
 	w, boot := h.w, h.boot
 	number, key, epoch := h.key, h.publicKey(), h.claimedEpoch()
 	w.net.transmit(h.id, peer.id, func() {
@@ -129,7 +129,7 @@ func (h *host) callProofs(peer *host, after uint64, deliver trust.Chain, done fu
 			return
 		}
 		peer.hear(key, epoch, deliver)
-		var proofs trust.Chain
+		var proofs epochproof.Chain
 		if peer.knowsKey(h.id, number) && !peer.withholdsProofs() {
 			proofs = peer.follower.Chain.After(after)
 		}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 
-	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/server/driver"
 )
 
@@ -12,7 +12,7 @@ import (
 const pinnedStream = 413
 
 // A pinnedRead is one read that finds out which batch its result reflects, as pbftclient's ReadLatest does. It decides
-// with agree.Read, which is the rule that the real client uses.
+// with quorum.Read, which is the rule that the real client uses.
 type pinnedRead struct {
 	w     *world
 	delay func() int64 // delay draws the latency of a message.
@@ -27,7 +27,7 @@ type pinnedRead struct {
 
 // pinnedCount holds the answers that count towards the members of one epoch.
 type pinnedCount struct {
-	agree.Read[string]
+	quorum.Read[string]
 	pinned bool
 	at     uint64 // at is the batch that the replicas were last asked about, if pinned is set.
 }
@@ -136,7 +136,7 @@ func (r *pinnedRead) answerFalsely(h *host, q *driver.Read, answer func(epoch, n
 // settle accepts a result if the answers for an epoch are sufficient. Otherwise it asks all replicas about the batch
 // that those answers point to.
 func (r *pinnedRead) settle(epoch uint64) {
-	count, voters := r.epochs[epoch], agree.NewVoters(r.w.members(epoch)...)
+	count, voters := r.epochs[epoch], quorum.NewVoters(r.w.members(epoch)...)
 	if n, value, ok := count.Latest(voters); ok {
 		r.done = true
 		r.w.check.pinnedRead(r.key, value, n, r.after)

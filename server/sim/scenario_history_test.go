@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 // Every correct replica loses a part of its history, so that some batches have only one correct copy left.

@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 var standbySeedsFlag = flag.Uint64("standby-seeds", 6,

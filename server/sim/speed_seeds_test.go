@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 var speedSeeds = flag.Uint64("speed-seeds", 8, "number of seeds that TestSpeedSeeds runs")

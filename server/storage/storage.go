@@ -35,7 +35,7 @@ import (
 	"path/filepath"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/testhook"
+	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/storage/file"

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/crowd"
+	"github.com/pbft-go/pbft/internal/base/evict"
+	"github.com/pbft-go/pbft/internal/base/rawconn"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/socket"
 )
 
 const (
@@ -89,12 +89,12 @@ func (s *conns) init(t *Transport, replicas int) {
 // add starts tracking a new connection. If the limit has been reached, it closes a connection that has no link, so that
 // strangers cannot lock a replica out by occupying every slot. It returns nil if every connection has a link.
 func (s *conns) add(c net.Conn) *conn {
-	w := &conn{Conn: socket.Quiet(c), conns: s, source: crowd.Source(c.RemoteAddr())}
+	w := &conn{Conn: rawconn.Quiet(c), conns: s, source: evict.Source(c.RemoteAddr())}
 	s.mu.Lock()
 	var victim *conn
 	if len(s.open) >= s.limit {
 		var ok bool
-		victim, ok = crowd.Choose(maps.Values(s.open), (*conn).claim)
+		victim, ok = evict.Choose(maps.Values(s.open), (*conn).claim)
 		if !ok {
 			s.mu.Unlock()
 			return nil
@@ -120,14 +120,14 @@ type holder struct {
 
 // claim ranks a connection for eviction. A connection with a link is never evicted, and a member's connections count
 // for less than a stranger's. A holder loses its oldest connection first. The caller must hold conns.mu.
-func (c *conn) claim() crowd.Claim[holder] {
+func (c *conn) claim() evict.Claim[holder] {
 	switch {
 	case c.links > 0:
-		return crowd.Claim[holder]{}
+		return evict.Claim[holder]{}
 	case c.member != nil:
-		return crowd.Claim[holder]{Party: holder{key: string(c.member)}, Weight: 1, Rank: -c.arrival}
+		return evict.Claim[holder]{Party: holder{key: string(c.member)}, Weight: 1, Rank: -c.arrival}
 	}
-	return crowd.Claim[holder]{Party: holder{source: c.source}, Weight: connsPerPeer + 1, Rank: -c.arrival}
+	return evict.Claim[holder]{Party: holder{source: c.source}, Weight: connsPerPeer + 1, Rank: -c.arrival}
 }
 
 // proved records that the connection from remote has authenticated with a member's key.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -109,10 +109,10 @@ func sealedEpoch(h *pbftv1.Hello) uint64 {
 // checkEpoch compares the epoch in a peer's hello with the link's epoch, and returns an error if they differ. If the
 // peer proves a later epoch, checkEpoch also notifies the handler, so that this replica follows.
 func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID) error {
-	var proofs trust.Chain
+	var proofs epochproof.Chain
 	if b := h.GetEpochStart(); len(b) > 0 {
 		var err error
-		if proofs, err = trust.Parse([][]byte{b}); err != nil {
+		if proofs, err = epochproof.Parse([][]byte{b}); err != nil {
 			return status.Errorf(codes.InvalidArgument, "epoch_start of replica %d: %v", from, err)
 		}
 	}

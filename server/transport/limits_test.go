@@ -16,7 +16,7 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 
 	"github.com/pbft-go/pbft/internal/testing/rawgrpc"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
 )
 

@@ -17,9 +17,9 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/trust"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -106,7 +106,7 @@ func (s *proofService) ExchangeProofs(ctx context.Context, recv func(any) error)
 	if err := proto.Unmarshal(raw.Data, &in); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	proofs, err := trust.Parse(in.GetProofs())
+	proofs, err := epochproof.Parse(in.GetProofs())
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -121,7 +121,7 @@ func (s *proofService) ExchangeProofs(ctx context.Context, recv func(any) error)
 }
 
 // hear passes a peer's proofs to the keeper (Options.Cluster), and notifies the handler if they prove a later epoch.
-func (t *Transport) hear(from crypto.PublicKey, epoch uint64, proofs trust.Chain) {
+func (t *Transport) hear(from crypto.PublicKey, epoch uint64, proofs epochproof.Chain) {
 	t.o.Cluster.Hear(from, epoch, proofs)
 	t.followKeeper()
 }
@@ -176,7 +176,7 @@ func (t *Transport) linked(index int) bool {
 // exchange fetches the proofs that this replica lacks from whoever answers at an address, and
 // then delivers a page of those that the other end lacks.
 func (t *Transport) exchange(addr string, wantAll bool) error {
-	anyKey := identity.Config(func(crypto.PublicKey) error { return nil })
+	anyKey := keys.Config(func(crypto.PublicKey) error { return nil })
 	anyKey.ServerName, anyKey.Certificates = proofServerName, []tls.Certificate{t.own}
 	conn, err := grpc.NewClient(wire.Target(addr),
 		append(slices.Clip(t.dial), grpc.WithTransportCredentials(credentials.NewTLS(anyKey)))...)
@@ -192,7 +192,7 @@ func (t *Transport) exchange(addr string, wantAll bool) error {
 	if wantAll {
 		after = 0
 	}
-	proofs, err := trust.Collect(after, func(after uint64) ([][]byte, bool, error) {
+	proofs, err := epochproof.Collect(after, func(after uint64) ([][]byte, bool, error) {
 		out, err := x.call(ctx, after, nil)
 		return out.GetProofs(), out.GetMore(), err
 	})

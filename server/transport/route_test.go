@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
 )
 

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -30,13 +30,13 @@ func (t *Transport) secure() error {
 	if !t.o.Config.Keyed() {
 		return nil
 	}
-	own, err := identity.Certificate(t.o.Key, t.o.Config.Nodes[t.o.Index].Host)
+	own, err := keys.Certificate(t.o.Key, t.o.Config.Nodes[t.o.Index].Host)
 	if err != nil {
 		return err
 	}
-	accept := identity.Config(t.admitKey)
+	accept := keys.Config(t.admitKey)
 	accept.Certificates, accept.ClientAuth = []tls.Certificate{own}, tls.RequireAnyClientCert
-	anyKey := identity.Config(func(crypto.PublicKey) error { return nil })
+	anyKey := keys.Config(func(crypto.PublicKey) error { return nil })
 	anyKey.Certificates, anyKey.ClientAuth, anyKey.NextProtos = accept.Certificates, accept.ClientAuth, []string{"h2"}
 	accept.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		if h.ServerName == proofServerName && t.o.Config.Signed() {
@@ -44,12 +44,12 @@ func (t *Transport) secure() error {
 		}
 		return nil, nil
 	}
-	throttle := identity.NewThrottle()
+	throttle := keys.NewThrottle()
 	t.accepts = &channel{TransportCredentials: credentials.NewTLS(throttle.Config(accept)), t: t, throttle: throttle}
 	t.own = own
 	for i, p := range t.peers {
 		if p != nil {
-			dial := identity.Pinned(t.o.Verifier.Members[i].Key)
+			dial := keys.Pinned(t.o.Verifier.Members[i].Key)
 			dial.Certificates = []tls.Certificate{own}
 			p.channel = credentials.NewTLS(dial)
 		}
@@ -108,7 +108,7 @@ func callerKey(ctx context.Context) (crypto.PublicKey, error) {
 	if p, ok := grpcpeer.FromContext(ctx); ok {
 		shown, _ = p.AuthInfo.(credentials.TLSInfo)
 	}
-	return identity.KeyOf(shown.State.PeerCertificates)
+	return keys.KeyOf(shown.State.PeerCertificates)
 }
 
 // channel wraps the TLS credentials of the peer port. It throttles handshakes and logs the callers that it refuses,
@@ -116,7 +116,7 @@ func callerKey(ctx context.Context) (crypto.PublicKey, error) {
 type channel struct {
 	credentials.TransportCredentials
 	t        *Transport
-	throttle identity.Throttle
+	throttle keys.Throttle
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
@@ -136,7 +136,7 @@ func (c *channel) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 		return conn, info, err
 	}
 	shown, _ := info.(credentials.TLSInfo)
-	if key, err := identity.KeyOf(shown.State.PeerCertificates); err == nil && c.t.admitKey(key) == nil {
+	if key, err := keys.KeyOf(shown.State.PeerCertificates); err == nil && c.t.admitKey(key) == nil {
 		c.t.conns.proved(raw.RemoteAddr().String(), key)
 	}
 	return conn, info, nil

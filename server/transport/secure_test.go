@@ -19,8 +19,8 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -54,7 +54,7 @@ func TestReplicasWithKeysTalkOverTLS(t *testing.T) {
 // certificateOf returns the certificate of replica i.
 func certificateOf(t *testing.T, i int) tls.Certificate {
 	t.Helper()
-	c, err := identity.Certificate(keyOf(i), "localhost")
+	c, err := keys.Certificate(keyOf(i), "localhost")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 
 func TestAReplicaCannotSpeakAsAnother(t *testing.T) {
 	n := alone(t, keyed)
-	channel := identity.Pinned(publicOf(0))
+	channel := keys.Pinned(publicOf(0))
 	channel.Certificates = []tls.Certificate{certificateOf(t, 1)}
 	conn, err := grpc.NewClient("passthrough:///"+n.addr,
 		append(wire.PeerDialOptions(64<<20), grpc.WithTransportCredentials(credentials.NewTLS(channel)))...)
@@ -190,7 +190,7 @@ func TestASlowCallerLearnsWhyItIsRefused(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		lns, addrs := addrsOf(t, 1)
 		a := serve(t, 0, lns[0], append(addrs, "", "", ""), keyed)
-		stranger := identity.Pinned(publicOf(0))
+		stranger := keys.Pinned(publicOf(0))
 		stranger.Certificates, stranger.NextProtos = []tls.Certificate{certificateOf(t, 5)}, []string{"h2"}
 		raw, err := testport.Dial(t.Context(), addrs[0])
 		if err != nil {

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/pbft-go/pbft/internal/socket"
+	"github.com/pbft-go/pbft/internal/base/rawconn"
 )
 
 // The two streams of a link ultimately share one queue, made up of gRPC's write buffer and the kernel's send buffer,
@@ -32,7 +32,7 @@ func (s shortQueue) ClientHandshake(
 	ctx context.Context, authority string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	limitUnsent(raw)
-	return s.TransportCredentials.ClientHandshake(ctx, authority, socket.Quiet(raw))
+	return s.TransportCredentials.ClientHandshake(ctx, authority, rawconn.Quiet(raw))
 }
 
 // Clone implements credentials.TransportCredentials.

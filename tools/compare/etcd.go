@@ -9,7 +9,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
@@ -64,15 +64,15 @@ const keySuffix = ".key"
 // writeCertificate writes a self-signed certificate to file, and a new Ed25519 key next to it. All of etcd's nodes and
 // clients present this certificate and trust no other. The handshakes cost the same as if each had its own certificate.
 func writeCertificate(file, host string) error {
-	key, err := identity.MakeKey(file + keySuffix)
+	key, err := keys.MakeKey(file + keySuffix)
 	if err != nil {
 		return err
 	}
-	own, err := identity.Certificate(key, host)
+	own, err := keys.Certificate(key, host)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(file, identity.PEM(own.Certificate[0]), 0o600)
+	return os.WriteFile(file, keys.PEM(own.Certificate[0]), 0o600)
 }
 
 // leader returns the leader's endpoint. It fails unless every node knows of a leader.

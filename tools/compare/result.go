@@ -12,7 +12,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/version"
 
-	"github.com/pbft-go/pbft/internal/plot"
+	"github.com/pbft-go/pbft/internal/cmd/plot"
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 

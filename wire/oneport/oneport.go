@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/socket"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/rawconn"
+	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
 // These are the default values of Options.
@@ -116,7 +116,7 @@ func (m *Mux) Serve() error {
 		switch {
 		case err == nil:
 			retry.Reset()
-			c = socket.Quiet(c)
+			c = rawconn.Quiet(c)
 			e := m.waiting.add(c)
 			if e == nil {
 				c.Close()

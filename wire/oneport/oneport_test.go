@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/pbft-go/pbft/internal/crowd"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/base/evict"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // patience is the timeout for things that should happen at once. Only a failing test waits this long.
@@ -418,7 +418,7 @@ func TestTheBusiestSourceGivesWay(t *testing.T) {
 	o := open{max: 3, conns: map[*conn]struct{}{}, owners: map[string]int{}}
 	quiet.closed, busy.closed = false, false
 	for _, c := range []*fakeConn{quiet, busy, {from: "192.0.2.2:2"}, {from: "192.0.2.2:3"}} {
-		o.add(&conn{raw: c, source: crowd.Source(c.RemoteAddr()), open: &o}, 3)
+		o.add(&conn{raw: c, source: evict.Source(c.RemoteAddr()), open: &o}, 3)
 	}
 	if quiet.closed || !busy.closed {
 		t.Errorf("open connections closed: quiet source %v, busy source %v; want false, true", quiet.closed, busy.closed)

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/pbft-go/pbft/internal/crowd"
+	"github.com/pbft-go/pbft/internal/base/evict"
 )
 
 // open tracks the accepted connections and limits them, so that clients cannot use up
@@ -84,11 +84,11 @@ func (o *open) busiest() (owner string) {
 // silent picks the connection that owner must give up: the longest-idle one from the address that has the most of the
 // owner's connections.
 func (o *open) silent(owner string) *conn {
-	c, _ := crowd.Choose(maps.Keys(o.conns), func(c *conn) crowd.Claim[netip.Prefix] {
+	c, _ := evict.Choose(maps.Keys(o.conns), func(c *conn) evict.Claim[netip.Prefix] {
 		if c.owner != owner {
-			return crowd.Claim[netip.Prefix]{}
+			return evict.Claim[netip.Prefix]{}
 		}
-		return crowd.Claim[netip.Prefix]{Party: c.source, Weight: 1, Rank: -int64(c.heard.Load())}
+		return evict.Claim[netip.Prefix]{Party: c.source, Weight: 1, Rank: -int64(c.heard.Load())}
 	})
 	return c
 }

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/crowd"
+	"github.com/pbft-go/pbft/internal/base/evict"
 )
 
 // waiting tracks the pending connections, oldest first.
@@ -50,7 +50,7 @@ func newWaiting(most, mostSource int) waiting {
 // add starts tracking c. If that would exceed a limit, it closes the oldest unclassified connection of the busiest
 // source. It returns nil if no connection can be closed, or if close has been called.
 func (w *waiting) add(c net.Conn) *entry {
-	e := &entry{conn: c, source: crowd.Source(c.RemoteAddr())}
+	e := &entry{conn: c, source: evict.Source(c.RemoteAddr())}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || !w.makeRoom(e.source) {

@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"github.com/pbft-go/pbft/internal/crowd"
+	"github.com/pbft-go/pbft/internal/base/evict"
 )
 
 const (
@@ -56,7 +56,7 @@ type Conn struct {
 // plain HTTP/2, so TLS must already have been terminated.
 func (l *Limiter) Track(raw net.Conn, owner Owner) *Conn {
 	c := &Conn{
-		Conn: raw, all: l, source: crowd.Source(raw.RemoteAddr()), reader: raw, in: frames{preface: prefaceSize},
+		Conn: raw, all: l, source: evict.Source(raw.RemoteAddr()), reader: raw, in: frames{preface: prefaceSize},
 		owner: owner, pool: l.poolOf(owner), streams: map[uint32]*stream{},
 	}
 	if !l.buffered {

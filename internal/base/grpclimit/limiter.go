@@ -25,7 +25,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 
-	"github.com/pbft-go/pbft/internal/crowd"
+	"github.com/pbft-go/pbft/internal/base/evict"
 )
 
 // Limits bound what a set of connections may hold together.
@@ -128,7 +128,7 @@ func (l *Limiter) enforce(p *pool, r *resource, share func(*Conn) (weight, rank 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for r.Load() > r.most {
-		worst, ok := crowd.Choose(maps.Keys(l.conns), func(c *Conn) (claim crowd.Claim[party]) {
+		worst, ok := evict.Choose(maps.Keys(l.conns), func(c *Conn) (claim evict.Claim[party]) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			if c.pool == p {

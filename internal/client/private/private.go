@@ -12,9 +12,9 @@ import (
 	"context"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/feed"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/history/feed"
 )
 
 // A Part holds the private part of a public type, which embeds it under an unexported alias. The public type thereby

@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/base/escape"
 )
 
 // A Report holds the results of one point of a benchmark.

@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/pbft-go/pbft/internal/plot"
+	"github.com/pbft-go/pbft/internal/cmd/plot"
 )
 
 // A Benchmark measures one load, or a series of them, and writes the reports to standard output and files.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
 // worker is one client of the load. Its goroutine submits requests. The replies arrive on the client library's

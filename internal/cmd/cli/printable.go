@@ -12,7 +12,7 @@ import (
 	"golang.org/x/term"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/base/escape"
 )
 
 // IsTerminal reports whether w writes to a terminal.

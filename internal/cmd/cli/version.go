@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // versionJSON is the output of version --json.

@@ -15,12 +15,12 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/apps"
-	"github.com/pbft-go/pbft/internal/cmd/ui"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/lie"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/frontend/ui"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/demofault"
 )
 
 const (
@@ -66,23 +66,23 @@ func (c *cluster) create(app apps.App) error {
 	if err != nil {
 		return err
 	}
-	c.admin, err = identity.MakeClient(filepath.Join(c.dir, "admin.pem"), request.AdminClient)
+	c.admin, err = keys.MakeClient(filepath.Join(c.dir, "admin.pem"), request.AdminClient)
 	if err != nil {
 		return err
 	}
 	secret := rand.Text()
-	id := lie.ClusterID(secret)
+	id := demofault.ClusterID(secret)
 	text := fmt.Appendf(app.YAML(), "cluster_id: %x\n%s: %d\ndata_dir: %q\nclient_auth: %s\nadmins:\n  - %s\nnodes:\n",
 		id[:], rules.RulesVersionName, rules.Latest, filepath.Join(c.dir, "data"), config.Signature,
-		crypto.FormatPublicKey(identity.Public(c.admin)))
+		crypto.FormatPublicKey(keys.Public(c.admin)))
 	text = append([]byte("reply_policy: listed\n"), text...)
 	for i := range replicas {
-		key, err := identity.MakeReplicaKey(filepath.Join(c.dir, identity.ReplicaKey(i)))
+		key, err := keys.MakeReplicaKey(filepath.Join(c.dir, keys.ReplicaKey(i)))
 		if err != nil {
 			return err
 		}
 		text = fmt.Appendf(text, "  - {host: %s, port: %d, peer_port: %d, key: %s}\n",
-			host, ports[i], ports[replicas+i], crypto.FormatPublicKey(identity.Public(key)))
+			host, ports[i], ports[replicas+i], crypto.FormatPublicKey(keys.Public(key)))
 	}
 	c.config, err = config.Parse(c.file, text)
 	if err != nil {
@@ -94,7 +94,7 @@ func (c *cluster) create(app apps.App) error {
 			dir: c.dir, data: c.config.ReplicaDir(i), log: filepath.Join(c.dir, fmt.Sprintf("replica-%d.log", i)),
 		})
 	}
-	return identity.WriteNew(c.file, text, 0o644)
+	return keys.WriteNew(c.file, text, 0o644)
 }
 
 // clientOptions returns the options for a client with the administrator's key. Its client id is "admin" or, if suffix

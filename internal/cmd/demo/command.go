@@ -18,11 +18,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/apps"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/ui"
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/lie"
+	"github.com/pbft-go/pbft/internal/frontend/ui"
+	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/demofault"
 )
 
 // maxRate is the highest value of --rate, in requests per second.
@@ -84,7 +84,7 @@ const replicaCommand = "replica"
 
 // runReplica runs a replica as usual, except that it takes the demo's orders to lie from standard input.
 func runReplica(cmd *cobra.Command, args []string) error {
-	go lie.Obey(cmd.InOrStdin())
+	go demofault.Obey(cmd.InOrStdin())
 	cmd.Root().SetArgs(append([]string{}, args...)) // With nil, cobra would run this command again.
 	return cmd.Root().Execute()
 }

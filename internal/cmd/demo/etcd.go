@@ -12,9 +12,9 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/etcdproxy"
 	"github.com/pbft-go/pbft/internal/etcd/op"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // defaultEtcdAddress is where etcd's clients connect unless they are told otherwise.

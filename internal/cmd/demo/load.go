@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/cmd/ui"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/frontend/ui"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // sendLoad submits one request at a time, at up to the given rate, until ctx ends. It goes through the page's client,

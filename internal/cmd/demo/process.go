@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/cmd/ui"
-	"github.com/pbft-go/pbft/internal/lie"
+	"github.com/pbft-go/pbft/internal/frontend/ui"
+	"github.com/pbft-go/pbft/internal/replica/demofault"
 )
 
 // A slowed process is alternately suspended for slowPause and run for slowTurn, which mimics an overloaded host.
@@ -134,7 +134,7 @@ func (p *process) condition() string {
 }
 
 // lies holds the order that each action gives.
-var lies = map[ui.Action]string{ui.Lie: lie.Replies, ui.Equivocate: lie.Split, ui.Behave: lie.None}
+var lies = map[ui.Action]string{ui.Lie: demofault.Replies, ui.Equivocate: demofault.Split, ui.Behave: demofault.None}
 
 func (p *process) do(a ui.Action) (err error) {
 	p.mu.Lock()
@@ -152,7 +152,7 @@ func (p *process) do(a ui.Action) (err error) {
 		r := p.current.Load()
 		if order, ok := lies[a]; ok {
 			r.lying.Store(a != ui.Behave)
-			return lie.Order(r.orders, p.secret, order)
+			return demofault.Order(r.orders, p.secret, order)
 		}
 		r.slowed.Store(a == ui.Slow)
 	case ui.Restart, ui.Wipe:

@@ -8,11 +8,11 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/client/private"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // This file holds the helpers that the administrators' commands share.
@@ -45,7 +45,7 @@ func (c *cluster) keyedAdmin() (*pbftclient.Client, error) {
 }
 
 // publicKey returns this client's public key in the format of the configuration file.
-func (c *cluster) publicKey() string { return crypto.FormatPublicKey(identity.Public(c.key)) }
+func (c *cluster) publicKey() string { return crypto.FormatPublicKey(keys.Public(c.key)) }
 
 // refusedIfDenied attaches exitRefused to err if the replicas do not accept this client's key. Commands that existed in
 // the first releases do not use it, because they have always exited with 1 in that case.

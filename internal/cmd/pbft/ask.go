@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // askAll queries all replicas concurrently, and returns their answers by index.
@@ -24,9 +24,9 @@ func askAgreed[T proto.Message](ctx context.Context, c *cluster, ask clusterview
 }
 
 // voters returns the replicas whose answers count towards agreement.
-func (c *cluster) voters() agree.Voters {
+func (c *cluster) voters() quorum.Voters {
 	if c.Known == nil {
-		return agree.Everybody(c.n())
+		return quorum.Everybody(c.n())
 	}
 	return c.Voters()
 }
@@ -45,7 +45,7 @@ func withoutRemoved(answers []statusAnswer) []statusAnswer {
 // is used instead.
 func checkQuorum(answers []statusAnswer) error {
 	answers = withoutRemoved(answers)
-	voters := agree.Everybody(len(answers))
+	voters := quorum.Everybody(len(answers))
 	got := voters.Where(func(i int) bool { return answers[i].Err == nil }).Len()
 	denied := voters.Where(func(i int) bool { return errors.Is(answers[i].Err, clusterview.ErrDenied) }).Len()
 	claimed, _ := voters.Reached(func(i int) (uint64, bool) {

@@ -10,10 +10,10 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/client/dump"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/history"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -77,7 +77,7 @@ func (p *program) printDump(ctx context.Context, c *cluster, f *dumpFlags) error
 	}
 	p.names.Notef(p.stderr, "this is the claim of replica %d alone; without --replica, f+1 replicas must agree",
 		f.replica)
-	return p.printHistory(ctx, c, agree.NewVoters(f.replica))
+	return p.printHistory(ctx, c, quorum.NewVoters(f.replica))
 }
 
 // A dumper prints a history.
@@ -88,21 +88,21 @@ type dumper struct {
 	line  []byte
 	begun bool // begun is set once the opening bracket has been written.
 
-	failures []agree.Failure
+	failures []quorum.Failure
 }
 
 // printHistory prints the history that the given replicas vouch for.
-func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Voters) error {
+func (p *program) printHistory(ctx context.Context, c *cluster, voters quorum.Voters) error {
 	d := &dumper{p: p, c: c, out: bufio.NewWriterSize(p.stdout, 64<<10)}
 	report, err := d.read(ctx, voters, 1)
-	if errors.Is(err, history.ErrCutShort) && report.Ahead|report.Behind != 0 {
+	if errors.Is(err, dump.ErrCutShort) && report.Ahead|report.Behind != 0 {
 		if voters.Vouch(report.Behind) {
 			err = nil // Otherwise a single liar could make the command fail while another replica is down.
 		} else {
 			report, err = d.readClaims(ctx, voters, &report)
 		}
 	}
-	if err != nil && !errors.Is(err, history.ErrCutShort) {
+	if err != nil && !errors.Is(err, dump.ErrCutShort) {
 		return err
 	}
 	if d.begun {
@@ -125,14 +125,14 @@ func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Vot
 
 // readClaims continues a dump from the point where too few replicas confirm it, taking the unconfirmed word of one
 // replica at a time. It is meant for an operator who has only a single replica left.
-func (d *dumper) readClaims(ctx context.Context, voters agree.Voters, before *history.Report) (history.Report, error) {
+func (d *dumper) readClaims(ctx context.Context, voters quorum.Voters, before *dump.Report) (dump.Report, error) {
 	d.p.names.Notef(d.p.stderr, "warning: too few replicas give the same answer to confirm the history, which takes %d",
 		voters.Witnesses())
 	next, reached := before.Next, before.Next
 	for i := range before.Ahead.All() {
 		d.p.names.Notef(d.p.stderr, "warning: from batch %d on, this is the claim of replica %d alone", next, i)
-		report, err := d.read(ctx, agree.NewVoters(i), next)
-		if err != nil && !errors.Is(err, history.ErrCutShort) {
+		report, err := d.read(ctx, quorum.NewVoters(i), next)
+		if err != nil && !errors.Is(err, dump.ErrCutShort) {
 			return report, err
 		}
 		if err == nil && report.Next > next {
@@ -141,14 +141,14 @@ func (d *dumper) readClaims(ctx context.Context, voters agree.Voters, before *hi
 		next = report.Next
 	}
 	if reached < next {
-		return history.Report{Next: next}, history.ErrCutShort
+		return dump.Report{Next: next}, dump.ErrCutShort
 	}
-	return history.Report{Next: next}, nil
+	return dump.Report{Next: next}, nil
 }
 
 // read prints the batches that the given replicas vouch for.
-func (d *dumper) read(ctx context.Context, voters agree.Voters, from uint64) (history.Report, error) {
-	r := history.Reader{Voters: voters, Fetch: d.fetch, Batch: d.printBatch, Gap: d.noteGap}
+func (d *dumper) read(ctx context.Context, voters quorum.Voters, from uint64) (dump.Report, error) {
+	r := dump.Reader{Voters: voters, Fetch: d.fetch, Batch: d.printBatch, Gap: d.noteGap}
 	report, err := r.Read(ctx, from)
 	for i := range report.Liars.All() {
 		d.p.names.Notef(d.p.stderr, "warning: replica %d at %s is faulty: its history contradicts that of the others",
@@ -180,14 +180,14 @@ func (d *dumper) printBatch(requests []*pbftv1.DumpEntry) error {
 	return nil
 }
 
-func (d *dumper) noteGap(gap history.Gap) error {
+func (d *dumper) noteGap(gap dump.Gap) error {
 	d.pointTo(gap.Holders)
 	d.p.names.Notef(d.p.stderr, "batches %d to %d are missing", gap.First, gap.Last)
 	return nil
 }
 
 // pointTo tells the user how to get the batches that were omitted because too few replicas claim to have them.
-func (d *dumper) pointTo(claimants agree.Set) {
+func (d *dumper) pointTo(claimants quorum.Set) {
 	for i := range claimants.All() {
 		d.p.names.Notef(d.p.stderr, "replica %d claims to have batches that too few others confirm; \"%s\" prints them",
 			i, d.p.line("dump", "--replica", i))
@@ -197,7 +197,7 @@ func (d *dumper) pointTo(claimants agree.Set) {
 // cutShort returns the error for a dump that lacks the batches from next on.
 func (d *dumper) cutShort(next uint64) error {
 	var errs []error
-	var denials agree.Tally[string]
+	var denials quorum.Tally[string]
 	for _, f := range d.failures {
 		if errors.Is(f.Err, clusterview.ErrDenied) && d.c.voters().Vouch(denials.Add(f.Replica, f.Err.Error())) {
 			errs = []error{f.Err}

@@ -14,10 +14,10 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/dissent"
-	"github.com/pbft-go/pbft/internal/membership"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/history/evidence"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -72,34 +72,34 @@ type findingJSON struct {
 
 // verifyEvidence prints what the exhibits prove. It fails unless there is one, and all are valid.
 func (p *program) verifyEvidence(cfg *config.Config, text []byte, asJSON bool) error {
-	const maxValues = 4 * dissent.MaxExhibits * config.MaxNodes // Each value takes far more memory than its text.
+	const maxValues = 4 * evidence.MaxExhibits * config.MaxNodes // Each value takes far more memory than its text.
 	if n := bytes.Count(text, []byte(",")); n > maxValues {
 		return cli.BadConfig(fmt.Errorf("the evidence has about %d values, but at most %d are allowed", n, maxValues))
 	}
 	x := &pbftv1.Evidence{}
 	malformed := wire.Marshaler{}.Unmarshal(text, x)
-	chain, broken := trust.ReadChain(new(crypto.NewReader(x.GetChain())))
+	chain, broken := epochproof.ReadChain(new(crypto.NewReader(x.GetChain())))
 	file, err := membership.FromFile(cfg)
 	if err := cmp.Or(malformed, broken, err); err != nil {
 		return cli.BadConfig(fmt.Errorf("reading the evidence: %w", err))
 	}
-	if n := len(x.GetExhibits()); n == 0 || n > dissent.MaxExhibits {
-		return p.reportInvalid(asJSON, fmt.Errorf("the file has %d exhibits, but needs 1 to %d", n, dissent.MaxExhibits))
+	if n := len(x.GetExhibits()); n == 0 || n > evidence.MaxExhibits {
+		return p.reportInvalid(asJSON, fmt.Errorf("the file has %d exhibits, but needs 1 to %d", n, evidence.MaxExhibits))
 	}
 	var findings []findingJSON
 	var out []byte
 	for i, exhibit := range x.GetExhibits() {
-		proves, err := dissent.Verify(file.Follow(chain.Until(exhibit.GetEpoch())), exhibit)
+		proves, err := evidence.Verify(file.Follow(chain.Until(exhibit.GetEpoch())), exhibit)
 		if err != nil {
 			return p.reportInvalid(asJSON, fmt.Errorf("exhibit %d is not valid under %s: %w\nunless it is forged, "+
 				"it needs a file from epoch %d or earlier", i+1, p.options.config, err, exhibit.GetEpoch()))
 		}
-		conclusive := dissent.Conclusive(exhibit, cfg.Durability == config.Disk)
+		conclusive := evidence.Conclusive(exhibit, cfg.Durability == config.Disk)
 		if !conclusive {
 			proves += "; an abandoned seal or restore, or a fresh start without disks, could also explain this"
 		}
-		m := dissent.Accused(exhibit)
-		findings = append(findings, findingJSON{m.Index, m.Key, dissent.KindOf(exhibit), proves, conclusive})
+		m := evidence.Accused(exhibit)
+		findings = append(findings, findingJSON{m.Index, m.Key, evidence.KindOf(exhibit), proves, conclusive})
 		out = fmt.Appendf(out, "valid: %s\nkey: %s\n", proves, m.Key)
 	}
 	out = append(out, "This proves a fault, not intent: damaged data or a stolen key can cause it too.\n"...)

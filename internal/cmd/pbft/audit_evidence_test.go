@@ -14,13 +14,13 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/dissent"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/lie"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/history/evidence"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/demofault"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -103,7 +103,7 @@ func TestAFalseReadBecomesEvidence(t *testing.T) {
 
 		monitor := r.dialWith(t, r.grantRight(t, "metrics"))
 		s := sure(pbftv1.NewAdminServiceClient(monitor).GetStatus(t.Context(), &pbftv1.GetStatusRequest{}))
-		if x := s.GetPeers()[len(s.GetPeers())-1].GetExhibit(); !proto.Equal(x, &pbftv1.Exhibit{Subject: dissent.Read}) {
+		if x := s.GetPeers()[len(s.GetPeers())-1].GetExhibit(); !proto.Equal(x, &pbftv1.Exhibit{Subject: evidence.Read}) {
 			t.Errorf("the metrics right is shown the exhibit %v, want only its subject", x)
 		}
 	})
@@ -134,13 +134,13 @@ func TestAFalseSignatureForAProofBecomesEvidence(t *testing.T) {
 func TestTheLiarsOfTheDemoFalsifyPlainReads(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		id, op := lie.ClusterID("secret"), []byte("get a")
+		id, op := demofault.ClusterID("secret"), []byte("get a")
 		r := startSigned(t, "state_machine: kv", fmt.Sprintf("cluster_id: %x", id[:]))
-		for _, order := range []string{lie.Replies, lie.None} { // All replicas obey, and each tells another lie.
-			lie.Obey(strings.NewReader("secret " + order + "\n"))
+		for _, order := range []string{demofault.Replies, demofault.None} { // All replicas obey, and each tells another lie.
+			demofault.Obey(strings.NewReader("secret " + order + "\n"))
 			_, agreed, _ := r.AdminClient().TryRead(t.Context(), op)
 			_, err := pbftv1.NewReadServiceClient(r.Conn(0)).Read(t.Context(), &pbftv1.ReadRequest{Op: op})
-			if want := order == lie.None; agreed != want || (err == nil) != want {
+			if want := order == demofault.None; agreed != want || (err == nil) != want {
 				t.Errorf("with the lie %q, a client found agreement: %t, and a unary read got %v", order, agreed, err)
 			}
 		}
@@ -149,11 +149,11 @@ func TestTheLiarsOfTheDemoFalsifyPlainReads(t *testing.T) {
 
 // contradiction signs two receipts or checkpoint votes with a replica's key.
 func (r *running) contradiction(subject string, replica int) *pbftv1.Exhibit {
-	id, signer := r.Config.ClusterID, crypto.NewSigner(sure(identity.ReadKey(r.Keys[replica])))
+	id, signer := r.Config.ClusterID, crypto.NewSigner(sure(keys.ReadKey(r.Keys[replica])))
 	var both []*pbftv1.SignedStatement
 	for _, d := range []crypto.Digest{{1}, {2}} {
 		tag, text := crypto.TagReply, (&request.Receipt{Client: "c", N: 8, Result: d}).Append(nil, id)
-		if subject == dissent.Checkpoint {
+		if subject == evidence.Checkpoint {
 			vote := message.Checkpoint{Replica: message.ReplicaID(replica), N: 8, Digest: d}
 			tag, text = crypto.TagCheckpoint, vote.AppendSigned(nil)
 		}
@@ -175,9 +175,9 @@ func TestAClusterWithoutDisksHasNoConclusiveEvidence(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "durability: memory")
-		x := r.contradiction(dissent.Receipt, 3)
+		x := r.contradiction(evidence.Receipt, 3)
 		r.submitExhibit(t, 0, x, codes.InvalidArgument)
-		evidence := &pbftv1.Evidence{Exhibits: []*pbftv1.Exhibit{x}, Chain: trust.Chain{}.Append(nil)}
+		evidence := &pbftv1.Evidence{Exhibits: []*pbftv1.Exhibit{x}, Chain: epochproof.Chain{}.Append(nil)}
 		text := sure(wire.Marshaler{}.Marshal(evidence))
 		wantVerdict(t, string(text), r.file, exitOK, "without disks, could also explain this")
 	})
@@ -187,7 +187,7 @@ func TestAVoteThatAnAbandonedSealCouldExplainNeedsTwoHolders(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "durability: disk")
-		x := r.contradiction(dissent.Checkpoint, 3)
+		x := r.contradiction(evidence.Checkpoint, 3)
 		r.submitExhibit(t, 0, x, codes.InvalidArgument)
 		stored := sure(proto.Marshal(&pbftv1.Evidence{Exhibits: []*pbftv1.Exhibit{x}}))
 		holds := func(i int) string {
@@ -208,7 +208,7 @@ func TestARetiredKeyCannotMakeNewEvidence(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "durability: disk", "ckpt_interval: 8")
-		x := r.contradiction(dissent.Receipt, 3)
+		x := r.contradiction(evidence.Receipt, 3)
 		r.submitExhibit(t, 0, x, codes.OK)
 		r.wants(t, exitOK, "exhibits found: 1", "evidence")
 		keyFile(t, r.Keys[3]+".next")

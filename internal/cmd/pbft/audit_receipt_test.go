@@ -10,9 +10,9 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -77,7 +77,7 @@ func signedBy(t *testing.T, id crypto.ClusterID, files map[uint32]string) string
 		Kind: pbftv1.RequestKind_REQUEST_KIND_OPERATION,
 	}
 	for i, name := range files { //maporder: signatures may come in any order
-		key, err := identity.ReadKey(name)
+		key, err := keys.ReadKey(name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestAuditShowsDelegatedGrantsAndWhatAChangeReplaced(t *testing.T) {

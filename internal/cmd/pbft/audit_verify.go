@@ -13,11 +13,11 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/configfile"
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/backup"
 )
 
@@ -135,7 +135,7 @@ func (p *program) hintAtOtherKeys(cfg *config.Config, r *pbftv1.Receipt) string 
 // no vote yet without marking it as such. The receipt could then depend on that replica's signature.
 func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 	unmarked := cfg.Signed() && (cfg.Epoch > 0 || cfg.ClusterState == config.Existing) && len(cfg.Joining) == 0
-	if unmarked && signatures < agree.Everybody(cfg.NumReplicas()).WitnessesWithNewcomer() {
+	if unmarked && signatures < quorum.Everybody(cfg.NumReplicas()).WitnessesWithNewcomer() {
 		p.names.Notef(p.stderr, "warning: the receipt has no signature to spare, so it proves nothing "+
 			"if one of its signers had no vote yet; files from earlier releases do not mark such replicas")
 	}

@@ -13,11 +13,11 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/client/private"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -37,11 +37,11 @@ const maxMessage = 16 << 20
 type cluster struct {
 	clusterview.View
 
-	file *config.Config  // file is the configuration file, or nil if only --replicas is given.
-	own  []string        // own holds the addresses from the file or from --replicas, by index.
-	key  identity.Signer // key is this client's key, if the cluster requires one.
-	name string          // name is the client's name from the key file.
-	open []io.Closer     // open holds the clients that must be closed when the command ends.
+	file *config.Config // file is the configuration file, or nil if only --replicas is given.
+	own  []string       // own holds the addresses from the file or from --replicas, by index.
+	key  keys.Signer    // key is this client's key, if the cluster requires one.
+	name string         // name is the client's name from the key file.
+	open []io.Closer    // open holds the clients that must be closed when the command ends.
 
 	pool         membership.Pool // pool holds the connections, which the View shares with the clients.
 	timeoutGiven bool            // timeoutGiven is set if the command line has --timeout.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // wantWithin runs a command that must succeed within the given number of one-way delays, each of length d, and must

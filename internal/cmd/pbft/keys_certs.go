@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 func (p *program) certsCommand() *cobra.Command {
@@ -70,7 +70,7 @@ type certsJSON struct {
 
 // certificates returns the certificates of all replicas, in PEM format.
 func (p *program) certificates(ctx context.Context, c *cluster, partial bool) (all []byte, err error) {
-	shown, errs := make([]identity.Stored, c.n()), make([]error, c.n())
+	shown, errs := make([]keys.Stored, c.n()), make([]error, c.n())
 	var wg sync.WaitGroup
 	for i, addr := range c.addrs {
 		if addr != "" {
@@ -128,7 +128,7 @@ func (c *cluster) checkIndex(i int) error {
 }
 
 // fetchCertificates returns the certificates that replica i presents in a TLS handshake, with its key pinned.
-func (c *cluster) fetchCertificates(ctx context.Context, i int) (identity.Stored, error) {
+func (c *cluster) fetchCertificates(ctx context.Context, i int) (keys.Stored, error) {
 	conn, err := c.dialTLS(ctx, i)
 	if err != nil {
 		return nil, err
@@ -138,7 +138,7 @@ func (c *cluster) fetchCertificates(ctx context.Context, i int) (identity.Stored
 }
 
 // checkCertificates checks that the certificates make replica i an authority for its own host and no other.
-func (p *program) checkCertificates(c *cluster, i int, shown identity.Stored) error {
+func (p *program) checkCertificates(c *cluster, i int, shown keys.Stored) error {
 	key, err := crypto.ParsePublicKey(c.Known.Endpoint(i).Key)
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func (p *program) checkCertificates(c *cluster, i int, shown identity.Stored) er
 	var first error
 	for _, host := range c.hostsOf(i) {
 		err := shown.Check(key, host)
-		if errors.Is(err, identity.ErrSubdomains) {
+		if errors.Is(err, keys.ErrSubdomains) {
 			if other := c.hostBelow(host); other != "" {
 				return fmt.Errorf("%w, among them %s: upgrade the replica", err, other)
 			}
@@ -172,7 +172,7 @@ func (c *cluster) hostsOf(i int) (hosts []string) {
 		host, _, _ := net.SplitHostPort(addr) // This cannot fail, because addr was joined from a host and a port.
 		hosts = append(hosts, host)
 	}
-	var reported agree.Tally[string]
+	var reported quorum.Tally[string]
 	name := fmt.Sprintf("nodes[%d].host", i)
 	for from, r := range c.Found.Responses {
 		for _, v := range r.GetPresent().GetValues() {

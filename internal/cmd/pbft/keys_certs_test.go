@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
 // certsWith runs certs while a server with the given certificate takes the place of replica 3.
@@ -40,7 +40,7 @@ func (r *running) certsWith(t *testing.T, c tls.Certificate, args ...string) (co
 // it sign for other hosts.
 func TestAFaultyReplicaCannotAddAnAuthorityToClusterCrt(t *testing.T) {
 	r := startSigned(t)
-	key, err := identity.ReadKey(r.Keys[3])
+	key, err := keys.ReadKey(r.Keys[3])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestAFaultyReplicaCannotAddAnAuthorityToClusterCrt(t *testing.T) {
 		t.Fatal(err)
 	}
 	chainFor := func(host string) [][]byte {
-		c, err := identity.NewCertificates(key, host)
+		c, err := keys.NewCertificates(key, host)
 		if err != nil {
 			t.Fatal(err)
 		}

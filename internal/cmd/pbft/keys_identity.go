@@ -12,9 +12,9 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // adminKey is the name of the default key file, which is looked for next to the configuration file.
@@ -29,7 +29,7 @@ func (c *cluster) identify(o *options) error {
 		}
 		return nil
 	}
-	file := cmp.Or(o.key, identity.AdminFile(filepath.Dir(o.config)))
+	file := cmp.Or(o.key, keys.AdminFile(filepath.Dir(o.config)))
 	var err error
 	c.key, c.name, err = pbftclient.ReadSigner(file, cli.Passphrase)
 	if errors.Is(err, fs.ErrNotExist) && o.key == "" {
@@ -40,7 +40,7 @@ func (c *cluster) identify(o *options) error {
 	}
 	if c.name == "" && slices.Contains(c.cfg.Admins, c.publicKey()) {
 		c.name = request.AdminClient
-	} else if name := identity.ImpliedName(file); c.name == "" && request.CheckClient(name) == nil {
+	} else if name := keys.ImpliedName(file); c.name == "" && request.CheckClient(name) == nil {
 		c.name = name
 	}
 	return nil
@@ -73,18 +73,18 @@ ssh-add, but no longer with curl. FILE may also be an SSH key; see docs/keys.md.
 	protect := cmd.Flags().Bool("protect", false, "encrypt the file with a passphrase")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		out := cli.KeyJSON{File: args[0]}
-		_, err := identity.ReadPublic(out.File)
-		name := identity.NameOfFile(out.File)
+		_, err := keys.ReadPublic(out.File)
+		name := keys.NameOfFile(out.File)
 		out.Created = errors.Is(err, fs.ErrNotExist) && filepath.Ext(out.File) != ".pub" // People share such files.
 		if *protect && (out.Created || err == nil) {
-			err = identity.Protect(out.File, name, cli.NewPassphrase)
+			err = keys.Protect(out.File, name, cli.NewPassphrase)
 		} else if out.Created {
 			_, err = pbftclient.NewKey(out.File, name)
 		}
 		if err != nil {
 			return err
 		}
-		key, err := identity.ReadPublic(out.File)
+		key, err := keys.ReadPublic(out.File)
 		if err != nil {
 			return err
 		}

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
 
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // startAgent runs an ssh-agent for this test alone, and changes to its directory.
@@ -83,7 +83,7 @@ func TestCommandsWorkWithAPassphraseAndThroughSSHAgent(t *testing.T) {
 func TestAPlainKeyWithoutANameStillNeedsOne(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r, file := startSigned(t), filepath.Join(t.TempDir(), "key.pem")
-		sure(identity.MakeKey(file))
+		sure(keys.MakeKey(file))
 		r.wants(t, exitUsage, "--client", "--key", file, "sign", "--number", "1", "op")
 	})
 }

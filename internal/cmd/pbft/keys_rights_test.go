@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestEachNarrowRightAllowsOnlyItsOwnCommands(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestSpacesAreRehearsedApprovedListedAndAudited(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/identity"
 )
 
 func (p *program) tokenCommand() *cobra.Command {
@@ -56,7 +56,7 @@ func (p *program) token(ctx context.Context, c *cluster, replica string, valid t
 		return cli.Misused(errors.New("this cluster needs no tokens, because its clients have no keys; if they do, specify " +
 			"its configuration with -c"))
 	}
-	if valid < time.Second || valid > identity.MaxTokenLife {
+	if valid < time.Second || valid > keys.MaxTokenLife {
 		return cli.Misused(fmt.Errorf("--valid must be between 1s and 1h, got %v", valid))
 	}
 	if err := c.Resolve(ctx, clusterview.AskTimeout); err != nil {
@@ -74,7 +74,7 @@ func (p *program) token(ctx context.Context, c *cluster, replica string, valid t
 		return err
 	}
 	expires := time.Now().Add(valid)
-	token, err := identity.SignToken(ctx, c.key, c.cfg.ClusterID, key, expires)
+	token, err := keys.SignToken(ctx, c.key, c.cfg.ClusterID, key, expires)
 	if err != nil {
 		return err
 	}

@@ -3,8 +3,8 @@ package pbft
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestAdministratorsAreToldWhatACommandDidNotDo(t *testing.T) {

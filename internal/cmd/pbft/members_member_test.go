@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // peerPortOffset is the default distance between the public port and the peer port.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -50,7 +50,7 @@ func TestOneProposalRemovesAnOrganisationWithSeveralReplicas(t *testing.T) {
 		r.WaitRemoved(4)
 		shop.wants(t, exitRefused, "", "submit", "x")
 		west.wants(t, exitRefused, "", "submit", "x")
-		r.Admin = sure(identity.ReadKey(north.file))
+		r.Admin = sure(keys.ReadKey(north.file))
 		for i := range 4 {
 			r.StopReplica(i)
 			r.Restart(i)

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // review makes a proposal, and returns what the approvers are shown.

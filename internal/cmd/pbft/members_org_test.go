@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // consortium starts a cluster without names, and then names four organisations, three of which must approve.
@@ -44,8 +44,8 @@ func approveAll(t *testing.T, id string, by ...actor) {
 func (r *running) newcomer(t *testing.T, name string) (admin actor, description, replicaKey string) {
 	t.Helper()
 	admin, replicaKey = r.newActor(t, "admin"), r.newActor(t, "replica").file
-	a, _ := identity.ReadKey(admin.file)
-	b, _ := identity.ReadKey(replicaKey)
+	a, _ := keys.ReadKey(admin.file)
+	b, _ := keys.ReadKey(replicaKey)
 	node := config.Node{}
 	_, _ = fmt.Sscan(strings.Replace(freeAddr(t), ":", " ", 1), &node.Host, &node.Port)
 	d, err := founding.Describe(name, node, b, a)
@@ -108,7 +108,7 @@ func TestWaitingEndsWithTheProposal(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r, north, south, east, _ := consortium(t)
-		file := filepath.Join(filepath.Dir(r.file), identity.FounderKey)
+		file := filepath.Join(filepath.Dir(r.file), keys.FounderKey)
 		old, next := keyFile(t, file), keyFile(t, r.Keys[1]+".next")
 		if err := os.Link(r.Keys[1]+".next", file+".next"); err != nil {
 			t.Fatal(err)

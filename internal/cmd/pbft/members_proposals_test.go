@@ -18,10 +18,10 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // An actor is somebody who runs commands with a key file.
@@ -235,11 +235,11 @@ func TestOneReplicaCannotBlockAChange(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "ckpt_interval: 8")
 		r.want(t, exitOK, "member", "set", "rules_version=1")
-		key, err := identity.ReadKey(r.Keys[3])
+		key, err := keys.ReadKey(r.Keys[3])
 		if err != nil {
 			t.Fatal(err)
 		}
-		own, err := identity.Certificate(key, "127.0.0.1")
+		own, err := keys.Certificate(key, "127.0.0.1")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,10 +13,10 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/configfile"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/wait"
 )
 
 // This file lets one command see a change through: it waits for the other administrators, and then renews the files
@@ -108,13 +108,13 @@ func (p *program) awaitNewcomer(ctx context.Context, c *cluster, before *config.
 // that no replica uses the old one.
 func (p *program) retireKeys(c *cluster) error {
 	indexOf := func(file string) int {
-		key, err := identity.ReadKey(file)
+		key, err := keys.ReadKey(file)
 		return slices.IndexFunc(c.cfg.Nodes, func(n config.Node) bool {
-			return err == nil && n.Key == crypto.FormatPublicKey(identity.Public(key))
+			return err == nil && n.Key == crypto.FormatPublicKey(keys.Public(key))
 		})
 	}
 	for i := range c.cfg.Nodes {
-		for _, name := range []string{identity.FounderKey, identity.ReplicaKey(i)} {
+		for _, name := range []string{keys.FounderKey, keys.ReplicaKey(i)} {
 			file := filepath.Join(filepath.Dir(p.options.config), name)
 			if _, err := os.Stat(file); err != nil || indexOf(file+".next") != i || indexOf(file) >= 0 {
 				continue

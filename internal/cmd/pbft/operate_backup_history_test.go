@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/client/pbftbackup"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // saved takes a backup, and returns the name and the bytes of its file, and the command's output.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/client/pbftbackup"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 

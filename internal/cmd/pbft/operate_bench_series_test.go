@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/cmd/bench"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestWrongSeriesAreRefused(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestAnAdministratorMovesTheLeadButCannotKeepItMoving(t *testing.T) {

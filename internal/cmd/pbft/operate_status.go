@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // waitTimeout is the default for how long status --wait waits.
@@ -148,7 +148,7 @@ func (p *program) waitHealthy(ctx context.Context, client *pbftclient.Client, o 
 // checkVoters fails unless a quorum of the voters has answered.
 func (c *cluster) checkVoters(s *pbftclient.Status) error {
 	var answers []statusAnswer
-	var answered agree.Set
+	var answered quorum.Set
 	for _, r := range s.Replicas {
 		if r.Votes {
 			answers = append(answers, statusAnswer{Value: r.Claim, Err: r.Err})

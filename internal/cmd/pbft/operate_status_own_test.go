@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestAnOperatorWithAnOldFileUsesTheReplicasNewKey(t *testing.T) {
@@ -28,7 +28,7 @@ func TestAnOperatorWithAnOldFileUsesTheReplicasNewKey(t *testing.T) {
 			if !strings.Contains(out, "\n1 ") || strings.Contains(out, "\n0 ") {
 				t.Errorf("want the status of replica 1 alone, got:\n%s", out)
 			}
-			token, err := identity.ParseToken(strings.TrimSpace(r.want(t, exitOK, "--key", operator.file, "token", "1")))
+			token, err := keys.ParseToken(strings.TrimSpace(r.want(t, exitOK, "--key", operator.file, "token", "1")))
 			if err != nil || crypto.FormatPublicKey(token.Replica) != operator.key {
 				t.Errorf("got the token %+v, %v; want one for the new key", token, err)
 			}

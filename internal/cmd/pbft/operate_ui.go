@@ -8,7 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/ui"
+	"github.com/pbft-go/pbft/internal/frontend/ui"
 )
 
 func (p *program) uiCommand() *cobra.Command {

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/wait"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // sendMessages acts as the original client.
@@ -108,7 +108,7 @@ func (m *messenger) sendFrom(ctx context.Context, number uint64, count int) erro
 func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 	data := strconv.FormatUint(number, 10)
 	agreed := m.tally.start(number, data)
-	var refusals agree.Tally[int]
+	var refusals quorum.Tally[int]
 	target, failures := 0, 0
 	backoff := wait.Backoff{First: firstPause, Max: maxPause}
 	for {

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // replicas holds four HTTP servers that stand in for replicas, and the messenger that talks to them.
@@ -57,7 +57,7 @@ func newReplicas(
 		c.addrs = append(c.addrs, ln.Addr().String())
 	}
 	r.messenger = &messenger{
-		p: &r.testbed.program, c: c, client: "0", url: "http://localhost:1/reply", tally: newTally(agree.Everybody(4), 0),
+		p: &r.testbed.program, c: c, client: "0", url: "http://localhost:1/reply", tally: newTally(quorum.Everybody(4), 0),
 		http: http.Client{Transport: testport.Transport()},
 	}
 	return r

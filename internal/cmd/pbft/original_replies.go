@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/net/netutil"
 
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/site"
+	"github.com/pbft-go/pbft/internal/base/localhttp"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // reply is the body of POST /reply. Unknown fields are allowed.
@@ -63,18 +63,18 @@ type word struct {
 
 // tally counts the replies to one request at a time. Only the latest reply from each replica counts.
 type tally struct {
-	voters agree.Voters
+	voters quorum.Voters
 
 	mu     sync.Mutex
 	client uint64
 	number uint64
 	data   string
 	open   bool
-	words  agree.Tally[word]
+	words  quorum.Tally[word]
 	agreed chan word // agreed receives a single value: the reply that f+1 replicas agree on.
 }
 
-func newTally(voters agree.Voters, client uint64) *tally {
+func newTally(voters quorum.Voters, client uint64) *tally {
 	return &tally{voters: voters, client: client}
 }
 
@@ -83,7 +83,7 @@ func (t *tally) start(number uint64, data string) <-chan word {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.number, t.data, t.open = number, data, true
-	t.words, t.agreed = agree.Tally[word]{}, make(chan word, 1)
+	t.words, t.agreed = quorum.Tally[word]{}, make(chan word, 1)
 	return t.agreed
 }
 
@@ -133,7 +133,7 @@ func (p *program) serveReplies(addr string, t *tally) (*http.Server, error) {
 func replyHandler(t *tally) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+replyPath, func(w http.ResponseWriter, r *http.Request) {
-		if err := site.CheckPage(r); err != nil {
+		if err := localhttp.CheckPage(r); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}

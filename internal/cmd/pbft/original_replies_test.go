@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // numbered is a fake replica that only reports a client's next number.
@@ -85,7 +85,7 @@ func TestRepliesCountOnceAndMustMatchAndComeFromKnownReplicas(t *testing.T) {
 		{"other data", []string{replyBody(0, ""), strings.Replace(replyBody(1, ""), `"data": "3"`, `"data": "4"`, 1)}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			tally := newTally(agree.Everybody(4), 0)
+			tally := newTally(quorum.Everybody(4), 0)
 			agreed := tally.start(3, "3")
 			for _, body := range tt.replies {
 				r, err := parseReply([]byte(body))
@@ -102,7 +102,7 @@ func TestRepliesCountOnceAndMustMatchAndComeFromKnownReplicas(t *testing.T) {
 }
 
 func TestLateRepliesAreNotCountedForTheNextMessage(t *testing.T) {
-	tally := newTally(agree.Everybody(4), 0)
+	tally := newTally(quorum.Everybody(4), 0)
 	late, err := parseReply([]byte(replyBody(0, "")))
 	if err != nil {
 		t.Fatal(err)
@@ -130,7 +130,7 @@ func TestListenerRefusesWebPages(t *testing.T) {
 		{"Sec-Fetch-Site", "same-origin", 403}, // DNS rebinding makes a page look like this.
 		{"User-Agent", "pbft", 200},
 	} {
-		tally := newTally(agree.Everybody(4), 0)
+		tally := newTally(quorum.Everybody(4), 0)
 		agreed := tally.start(3, "3")
 		for index := range 2 {
 			r := httptest.NewRequestWithContext(t.Context(), "POST", replyPath, strings.NewReader(replyBody(index, "")))
@@ -148,7 +148,7 @@ func TestListenerRefusesWebPages(t *testing.T) {
 }
 
 func TestListenerAnswersGarbageAndStaysAlive(t *testing.T) {
-	tally := newTally(agree.Everybody(4), 0)
+	tally := newTally(quorum.Everybody(4), 0)
 	agreed := tally.start(3, "3")
 	s := httptest.NewServer(replyHandler(tally))
 	defer s.Close()

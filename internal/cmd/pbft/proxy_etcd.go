@@ -16,10 +16,10 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/etcdproxy"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 )
 
 // usualViewChangeTimeout is assumed for a cluster that is given by --replicas, without a configuration file.

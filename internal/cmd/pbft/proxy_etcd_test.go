@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestStrictChangesOnlyTheDefaultOfTheProgressInterval(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/proxy"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/frontend/proxy"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 func (p *program) serveCommand() *cobra.Command {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // Refusing a public address would break a released flag, so the proxy warns instead.

@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // These are the results of the kv state machine, or their prefixes.
@@ -152,13 +152,13 @@ func checkMachine(answers []statusAnswer, suits func(machine string) bool, what,
 		return err
 	}
 	present := withoutRemoved(answers)
-	var machines agree.Tally[string]
+	var machines quorum.Tally[string]
 	for i, a := range present {
 		if a.Err == nil {
 			machines.Add(i, a.Value.GetStateMachine())
 		}
 	}
-	machine, ok := machines.Agreed(agree.Everybody(len(present)))
+	machine, ok := machines.Agreed(quorum.Everybody(len(present)))
 	if ok && !suits(machine) {
 		return cli.Misused(fmt.Errorf("%s needs a key-value store, but the cluster runs the state machine %q: "+
 			"set state_machine: kv in the configuration%s", what, machine, instead))

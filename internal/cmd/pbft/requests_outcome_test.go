@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // keyWith creates a key, grants it the given rights if there are any, and returns the flag that selects it.

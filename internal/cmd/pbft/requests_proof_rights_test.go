@@ -15,11 +15,11 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	signed "github.com/pbft-go/pbft/internal/answer"
-	"github.com/pbft-go/pbft/internal/dissent"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/history/evidence"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -34,8 +34,8 @@ func (r *running) grantRight(t *testing.T, right string) string {
 // dialWith connects to replica 0 with the key in a file.
 func (r *running) dialWith(t *testing.T, file string) *grpc.ClientConn {
 	t.Helper()
-	own := sure(identity.ClientCertificate(sure(identity.ReadKey(file)), "client"))
-	pinned := identity.Pinned(sure(crypto.ParsePublicKey(r.Config.Nodes[0].Key)))
+	own := sure(keys.ClientCertificate(sure(keys.ReadKey(file)), "client"))
+	pinned := keys.Pinned(sure(crypto.ParsePublicKey(r.Config.Nodes[0].Key)))
 	pinned.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil }
 	conn := sure(grpc.NewClient("passthrough:///"+r.Addr(0),
 		grpc.WithTransportCredentials(credentials.NewTLS(pinned)), grpc.WithContextDialer(testport.Dial)))
@@ -84,10 +84,10 @@ func (r *running) checkProofRights(t *testing.T, holder, file string, proxy func
 	sure(write, wire.Marshaler{}.Unmarshal([]byte(text), write)).Prove = new(true)
 	// The administrator's connection must not lend its rights to a signature or a token.
 	only("submit", "a proved write")(pbftv1.NewClientServiceClient(r.Conn(0)).Submit(ctx, write))
-	read := &pbftv1.ReadRequest{Op: []byte("get a"), Prove: new(true), Nonce: make([]byte, signed.NonceSize)}
+	read := &pbftv1.ReadRequest{Op: []byte("get a"), Prove: new(true), Nonce: make([]byte, signedanswer.NonceSize)}
 	only("query read submit", "a proved read")(pbftv1.NewReadServiceClient(conn).Read(ctx, read))
 	only("read", "listing evidence")(cluster.ListEvidence(ctx, &pbftv1.ListEvidenceRequest{}))
-	exhibit := &pbftv1.SubmitEvidenceRequest{Exhibit: r.contradiction(dissent.Receipt, 3)}
+	exhibit := &pbftv1.SubmitEvidenceRequest{Exhibit: r.contradiction(evidence.Receipt, 3)}
 	only(everyRight+" operator", "submitting evidence")(cluster.SubmitEvidence(ctx, exhibit))
 	for q, holders := range map[*pbftv1.ProveRequest]string{ //maporder: the questions are independent
 		question(pbftv1.Subject_SUBJECT_READ, "get a"):    "query read submit",
@@ -102,7 +102,7 @@ func (r *running) checkProofRights(t *testing.T, holder, file string, proxy func
 		for _, q.Own = range []bool{true, false} {
 			only(holders, q)(cluster.Prove(ctx, q))
 		}
-		q.Token = identity.MakeToken(sure(identity.ReadKey(file)), id, signed.QuestionDigest(id, q),
+		q.Token = keys.MakeToken(sure(keys.ReadKey(file)), id, signedanswer.QuestionDigest(id, q),
 			time.Now().Add(30*time.Second))
 		only(holders, q)(pbftv1.NewClusterServiceClient(r.Conn(0)).Prove(ctx, q))
 		got := proxy("/v1/prove", string(sure(wire.Marshaler{}.Marshal(q))))

@@ -12,10 +12,10 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	signed "github.com/pbft-go/pbft/internal/answer"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
@@ -82,12 +82,12 @@ func TestAProxyPassesOnProofsWithTheRightsOfWhoeverSigned(t *testing.T) {
 		proves("/v1/read", `{"prove":true,"op":"Z2V0IGJvYg==","nonce":"MDEyMzQ1Njc4OWFiY2RlZg=="}`, "result: 5")
 		wantAll(t, call("/v1/read", `{"prove":true,"op":"Z2V0IGJvYg=="}`), "400 {", "nonce")
 
-		key := sure(identity.ReadKey(strings.TrimPrefix(alice, "--key=")))
+		key := sure(keys.ReadKey(strings.TrimPrefix(alice, "--key=")))
 		q := question(pbftv1.Subject_SUBJECT_RECEIPT, "alice")
 		body := func() string { return string(sure(wire.Marshaler{}.Marshal(q))) }
 		wantAll(t, call("/v1/prove", body()), "403 {")
 		id := r.Config.ClusterID
-		q.Token = identity.MakeToken(key, id, signed.QuestionDigest(id, q), time.Now().Add(3*time.Second))
+		q.Token = keys.MakeToken(key, id, signedanswer.QuestionDigest(id, q), time.Now().Add(3*time.Second))
 		proves("/v1/prove", body(), "put bob 5")
 		q.Number++
 		wantAll(t, call("/v1/prove", body()), "401 {", "another question")

@@ -18,11 +18,11 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	signed "github.com/pbft-go/pbft/internal/answer"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
-	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -65,7 +65,7 @@ func (v *vectors) check(t *testing.T) {
 		if x.GetReceipt() != nil {
 			_, err = pbftclient.VerifyReceipt(cfg, x.GetReceipt())
 		}
-		if valid := err == nil && signed.Matches(x, q, c.Caller); valid != c.Valid {
+		if valid := err == nil && signedanswer.Matches(x, q, c.Caller); valid != c.Valid {
 			t.Errorf("%s: valid is %v (%v), want %v", c.Name, valid, err, c.Valid)
 		}
 	}
@@ -108,7 +108,7 @@ func (m *vectorMaker) edit(name string, valid bool, change func(*pbftv1.Answer),
 	c, first := crypto.ClusterID(a.GetClusterId()), a.GetSignatures()[0]
 	for k, i := range signers {
 		s := proto.CloneOf(first)
-		sig := crypto.NewSigner(m.keys[i]).Sign(c, signed.Tag, signed.Dated(signed.Statement(c, a), s.GetN(), s.GetTimeUs()))
+		sig := crypto.NewSigner(m.keys[i]).Sign(c, signedanswer.Tag, signedanswer.Dated(signedanswer.Statement(c, a), s.GetN(), s.GetTimeUs()))
 		s.Replica, s.Signature = i, sig[:]
 		a.Signatures = append(a.Signatures[:k], s)
 	}
@@ -151,7 +151,7 @@ func (m *vectorMaker) laterEpochs() {
 	t, r := m.t, m.r
 	joiner, retired := filepath.Join(t.TempDir(), "replica-4.pem"), slices.Clone(m.keys)
 	r.want(t, exitOK, "member", "add", freeAddr(t), keyFile(t, joiner))
-	m.keys = append(m.keys, sure(identity.ReadKey(joiner)))
+	m.keys = append(m.keys, sure(keys.ReadKey(joiner)))
 	m.ask("a read after a replica was added", pbftv1.Subject_SUBJECT_READ, "get bob")
 	m.edit("a replica without a vote", false, nil, 0, 1, 4)
 	early := m.x
@@ -162,23 +162,23 @@ func (m *vectorMaker) laterEpochs() {
 	r.WaitRemoved(0)
 	beforeKey := r.want(t, exitOK, "member", "list", "--file")
 	keyFile(t, r.Keys[1]+".next")
-	m.keys[1] = sure(identity.ReadKey(r.Keys[1] + ".next"))
+	m.keys[1] = sure(keys.ReadKey(r.Keys[1] + ".next"))
 	r.want(t, exitOK, "member", "key", "1", "--write")
 	m.ask("a receipt after changes of members and keys", pbftv1.Subject_SUBJECT_RECEIPT, "alice")
 	m.ask("a read after changes of members and keys", pbftv1.Subject_SUBJECT_READ, "get bob")
 	m.edit("a removed replica", false, nil, 0, 2, 3)
 	m.edit("new signers without a chain", false, func(a *pbftv1.Answer) { a.Chain = nil }, 1, 3, 4)
-	damage := func(name string, change func(trust.Chain)) {
+	damage := func(name string, change func(epochproof.Chain)) {
 		m.edit(name, false, func(a *pbftv1.Answer) {
-			chain := sure(trust.ReadChain(new(crypto.NewReader(a.GetChain()))))
+			chain := sure(epochproof.ReadChain(new(crypto.NewReader(a.GetChain()))))
 			change(chain)
 			a.Chain = chain.Append(nil)
 		}, 1, 3, 4)
 	}
-	damage("a chain with too few votes", func(c trust.Chain) {
+	damage("a chain with too few votes", func(c epochproof.Chain) {
 		c.Latest().Certificate.Votes = c.Latest().Certificate.Votes[:2]
 	})
-	damage("a chain with forged votes", func(c trust.Chain) {
+	damage("a chain with forged votes", func(c epochproof.Chain) {
 		votes := c.Latest().Certificate.Votes
 		votes[0].Signature, votes[1].Signature = votes[1].Signature, votes[0].Signature
 	})
@@ -207,7 +207,7 @@ func TestProofsFollowChangesOfMembersAndForgeriesAreRefused(t *testing.T) {
 		m := vectorMaker{t: t, r: r, config: string(sure(os.ReadFile(r.file)))}
 		m.ClusterID = hex.EncodeToString(r.Config.ClusterID[:])
 		for _, file := range r.Keys {
-			m.keys = append(m.keys, sure(identity.ReadKey(file)))
+			m.keys = append(m.keys, sure(keys.ReadKey(file)))
 		}
 		m.firstEpoch()
 		m.laterEpochs()

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 func (p *program) signCommand() *cobra.Command {
@@ -79,11 +79,11 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 			{Number: o.number, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime},
 		},
 	}
-	sig, err := identity.Sign(ctx, c.key, crypto.SignedBytes(c.cfg.ClusterID, crypto.TagGroup, g.AppendSigned(nil)))
+	sig, err := keys.Sign(ctx, c.key, crypto.SignedBytes(c.cfg.ClusterID, crypto.TagGroup, g.AppendSigned(nil)))
 	if err != nil {
 		return err
 	}
-	line, err := json.Marshal(signedRequest{o.client, o.number, op, slices.Concat(identity.Public(c.key), sig)})
+	line, err := json.Marshal(signedRequest{o.client, o.number, op, slices.Concat(keys.Public(c.key), sig)})
 	if err != nil {
 		return err
 	}

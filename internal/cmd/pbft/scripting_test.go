@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/cmd/cli/clitest"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/clitest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestEveryCommandThatReportsHasJSONAndEveryChangeADryRun(t *testing.T) {

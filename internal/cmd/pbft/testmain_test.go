@@ -3,7 +3,7 @@ package pbft
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/testdisk"
+	"github.com/pbft-go/pbft/internal/testing/testdisk"
 )
 
 func TestMain(m *testing.M) {

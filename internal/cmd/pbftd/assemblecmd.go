@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/identity"
 )
 
 func (p *program) assembleCommand() *cobra.Command {
@@ -146,7 +146,7 @@ func writeOnce(files ...newFile) error {
 		if err := os.MkdirAll(filepath.Dir(f.name), 0o755); err != nil {
 			return err
 		}
-		if err := identity.WriteNew(f.name, f.text, 0o644); err != nil {
+		if err := keys.WriteNew(f.name, f.text, 0o644); err != nil {
 			return err
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/base/escape"
 )
 
 // printBanner prints what is running and suggests commands to try next. made is the path of a newly created

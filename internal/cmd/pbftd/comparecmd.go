@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/determinism"
+	"github.com/pbft-go/pbft/internal/replica/determinism"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/storage"

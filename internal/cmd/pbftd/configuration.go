@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/identity"
 )
 
 // readConfig is like config.Load, but gives advice if the default file is missing.
@@ -38,7 +38,7 @@ func (p *program) makeConfig(o *options) (made string, err error) {
 		return "", nil
 	}
 	dir, _ := os.Getwd()
-	err = identity.WriteNew(file, localConfig(p.apps[0]), 0o644)
+	err = keys.WriteNew(file, localConfig(p.apps[0]), 0o644)
 	if errors.Is(err, fs.ErrExist) {
 		return "", nil
 	}

@@ -11,15 +11,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // founderKey is the name of the replica key file that describe creates.
-const founderKey = identity.FounderKey
+const founderKey = keys.FounderKey
 
 func (p *program) describeCommand() *cobra.Command {
 	var dir, name string
@@ -64,16 +64,16 @@ func (p *program) describe(name, dir, addr string, peerPort int) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	replica, err := p.readOrMake(filepath.Join(dir, founderKey), "replica", identity.MakeReplicaKey)
+	replica, err := p.readOrMake(filepath.Join(dir, founderKey), "replica", keys.MakeReplicaKey)
 	if err != nil {
 		return err
 	}
-	makeAdmin := func(file string) (ed25519.PrivateKey, error) { return identity.MakeClient(file, request.AdminClient) }
-	admin, _, err := identity.ReadSigner(identity.AdminFile(dir), cli.Passphrase)
+	makeAdmin := func(file string) (ed25519.PrivateKey, error) { return keys.MakeClient(file, request.AdminClient) }
+	admin, _, err := keys.ReadSigner(keys.AdminFile(dir), cli.Passphrase)
 	if errors.Is(err, fs.ErrNotExist) {
-		admin, err = p.readOrMake(identity.AdminFile(dir), "administrator", makeAdmin)
+		admin, err = p.readOrMake(keys.AdminFile(dir), "administrator", makeAdmin)
 	} else if err == nil {
-		p.names.Notef(p.stderr, "using the administrator's existing key in %s", identity.AdminFile(dir))
+		p.names.Notef(p.stderr, "using the administrator's existing key in %s", keys.AdminFile(dir))
 	}
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ type keyMaker func(file string) (ed25519.PrivateKey, error)
 
 // readOrMake reads a private key from file, or creates the key if the file does not exist.
 func (p *program) readOrMake(file, whose string, makeKey keyMaker) (ed25519.PrivateKey, error) {
-	key, err := identity.ReadKey(file)
+	key, err := keys.ReadKey(file)
 	if err == nil {
 		p.names.Notef(p.stderr, "using the %s's existing key in %s", whose, file)
 	}

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/replica/apps"
 )
 
 // MainWith runs a user's program, which contains only the given application, and returns its exit code.

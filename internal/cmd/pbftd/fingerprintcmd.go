@@ -13,11 +13,11 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 func (p *program) fingerprintCommand() *cobra.Command {
@@ -53,7 +53,7 @@ func (p *program) fingerprint(dir, file string) error {
 	}
 	if dir == "" {
 		dir = filepath.Dir(file)
-		if !exists(filepath.Join(dir, founderKey)) && !exists(identity.AdminFile(dir)) {
+		if !exists(filepath.Join(dir, founderKey)) && !exists(keys.AdminFile(dir)) {
 			dir = "."
 		}
 	}
@@ -112,7 +112,7 @@ func findOwnKeys(dir string, c *config.Config) (own ownKeys, err error) {
 	if err != nil {
 		return own, err
 	}
-	own.admin, err = findKey(identity.AdminFile(dir), "administrator", c.Admins)
+	own.admin, err = findKey(keys.AdminFile(dir), "administrator", c.Admins)
 	return own, err
 }
 
@@ -120,7 +120,7 @@ func findKey(file, whose string, members []string) (int, error) {
 	if !exists(file) {
 		return -1, nil
 	}
-	key, err := identity.ReadPublic(file)
+	key, err := keys.ReadPublic(file)
 	if err != nil {
 		return -1, err
 	}

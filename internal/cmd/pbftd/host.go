@@ -17,8 +17,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/server/replica"
 )
 
@@ -164,14 +164,14 @@ func (o *options) keyFiles() (files []string) {
 func keyOwners(cfg *config.Config, files []string) (found map[int]string, unreadable error) {
 	found = map[int]string{}
 	for _, file := range files {
-		key, err := identity.ReadKey(file)
+		key, err := keys.ReadKey(file)
 		if err != nil {
 			if !strings.HasSuffix(file, replica.NextKey) {
 				unreadable = cmp.Or(unreadable, err)
 			}
 			continue
 		}
-		public := crypto.FormatPublicKey(identity.Public(key))
+		public := crypto.FormatPublicKey(keys.Public(key))
 		if i := slices.IndexFunc(cfg.Nodes, func(n config.Node) bool { return n.Key == public }); i >= 0 {
 			found[i] = file
 		}
@@ -190,7 +190,7 @@ func dataOwners(cfg *config.Config, files []string) map[int]string {
 		}
 		withData[i] = files[0]
 		for _, file := range files {
-			if filepath.Base(file) == identity.ReplicaKey(i) {
+			if filepath.Base(file) == keys.ReplicaKey(i) {
 				named[i] = file
 			}
 		}

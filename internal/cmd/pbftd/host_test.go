@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/server/replica"
 )
 
@@ -34,7 +34,7 @@ func enterHost(t *testing.T, files map[string]string) {
 		switch {
 		case err != nil:
 		case source == "":
-			_, err = identity.MakeKey(name)
+			_, err = keys.MakeKey(name)
 		default:
 			err = os.Link(filepath.Join(cluster, source), name)
 		}

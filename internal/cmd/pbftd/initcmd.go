@@ -18,12 +18,12 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/apps"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/apps"
 )
 
 // These files are written next to the configuration.
@@ -97,20 +97,20 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 		return err
 	}
 	if ignore := filepath.Join(dir, ".gitignore"); !exists(ignore) {
-		if err := identity.WriteNew(ignore, []byte("/*.pem\n/*.pem.*\n/data/\n/founded-*\n"), 0o644); err != nil {
+		if err := keys.WriteNew(ignore, []byte("/*.pem\n/*.pem.*\n/data/\n/founded-*\n"), 0o644); err != nil {
 			return err
 		}
 	}
 	if err := makeKeys(file, nodes); err != nil {
 		return err
 	}
-	admin, err := identity.MakeClient(filepath.Join(dir, adminKey), request.AdminClient)
+	admin, err := keys.MakeClient(filepath.Join(dir, adminKey), request.AdminClient)
 	if err != nil {
 		return err
 	}
 	text := configOf(nodes, crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey)), data)
 	text = append(text, app.YAML()...)
-	if err := identity.WriteNew(file, text, 0o644); err != nil {
+	if err := keys.WriteNew(file, text, 0o644); err != nil {
 		return err
 	}
 	p.printMade(dir, nodes, soleAdmin, hosts != nil, app.Name)
@@ -122,18 +122,18 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 func makeKeys(file string, nodes []config.Node) error {
 	var all []byte
 	for i := range nodes {
-		key, err := identity.MakeReplicaKey(keyFile(file, i))
+		key, err := keys.MakeReplicaKey(keyFile(file, i))
 		if err != nil {
 			return err
 		}
-		c, err := identity.NewCertificates(key, nodes[i].Host)
+		c, err := keys.NewCertificates(key, nodes[i].Host)
 		if err != nil {
 			return err
 		}
 		nodes[i].Key = crypto.FormatPublicKey(key.Public().(ed25519.PublicKey))
 		all = append(all, c.Stored().PEM()...)
 	}
-	return identity.WriteNew(filepath.Join(filepath.Dir(file), certificates), all, 0o644)
+	return keys.WriteNew(filepath.Join(filepath.Dir(file), certificates), all, 0o644)
 }
 
 // firstPort is the port of the first replica on a host.

@@ -11,8 +11,8 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/backup"
 )

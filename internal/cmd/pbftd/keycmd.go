@@ -12,8 +12,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/server/replica"
 )
 
@@ -26,10 +26,10 @@ nodes[INDEX].key in the configuration. If FILE does not exist, it first creates 
 key there. Keep the file on the replica's host; the printed line is not secret.`,
 		Args: cli.Args(1, 1, "one file"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			key, err := identity.ReadKey(args[0])
+			key, err := keys.ReadKey(args[0])
 			created := errors.Is(err, fs.ErrNotExist)
 			if created {
-				key, err = identity.MakeReplicaKey(args[0])
+				key, err = keys.MakeReplicaKey(args[0])
 				if err == nil {
 					fmt.Fprintf(p.stderr, "%s: created %s: keep it on this host, and back it up where nobody else can read it\n",
 						p.names.Short, args[0])
@@ -47,7 +47,7 @@ key there. Keep the file on the replica's host; the printed line is not secret.`
 
 // keyFile returns the default path of a replica's key file.
 func keyFile(config string, index int) string {
-	return filepath.Join(filepath.Dir(config), identity.ReplicaKey(index))
+	return filepath.Join(filepath.Dir(config), keys.ReplicaKey(index))
 }
 
 // of returns the options for the replica with the given index.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/localhttp"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/site"
 )
 
 // servePprof serves profiles at addr until stop is called.
@@ -26,9 +26,9 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 	}
 	host, _, _ := net.SplitHostPort(addr) // pprofAddr has validated the address.
 	guard := func(w http.ResponseWriter, r *http.Request) {
-		err := cmp.Or(site.CheckReply(r), site.CheckHost(r, []string{host}))
+		err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckHost(r, []string{host}))
 		// The index of the profiles is itself a page, and its links must work.
-		if err != nil || r.Header.Get("Sec-Fetch-Site") != "same-origin" && site.CheckPage(r) != nil {
+		if err != nil || r.Header.Get("Sec-Fetch-Site") != "same-origin" && localhttp.CheckPage(r) != nil {
 			http.Error(w, "profiles are not served to other sites, or under an unknown host name: "+
 				"use localhost or an IP address", http.StatusForbidden)
 			return
@@ -36,7 +36,7 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 		http.MaxBytesHandler(http.DefaultServeMux, 1<<20).ServeHTTP(w, r)
 	}
 	server := &http.Server{Handler: http.HandlerFunc(guard), ReadTimeout: 10 * time.Second, MaxHeaderBytes: 16 << 10}
-	go site.Serve(server, ln) //nolint:errcheck // Serve returns an error once closed
+	go localhttp.Serve(server, ln) //nolint:errcheck // Serve returns an error once closed
 	log.Info("serving profiles", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
 	return func() { _, _ = server.Close(), ln.Close() }, nil
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/identity"
 )
 
 func TestAFounderMayHaveAProtectedKey(t *testing.T) {
@@ -15,12 +15,12 @@ func TestAFounderMayHaveAProtectedKey(t *testing.T) {
 	t.Setenv("SSH_AUTH_SOCK", "missing.sock")
 	t.Setenv("PBFT_PASSPHRASE_FILE", "passphrase")
 	writeText(t, "passphrase", "sesame")
-	if err := identity.Protect("a/admin.pem", "", cli.NewPassphrase); err != nil {
+	if err := keys.Protect("a/admin.pem", "", cli.NewPassphrase); err != nil {
 		t.Fatal(err)
 	}
 	runs(t, exitOK, plain, "describe", "--dir", "a", "a.example")
 
-	public, err := identity.ReadPublic("a/admin.pem")
+	public, err := keys.ReadPublic("a/admin.pem")
 	if err != nil || os.Remove("a/admin.pem") != nil {
 		t.Fatal("cannot replace the key with its public half:", err)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 var newID = "--id=" + strings.Repeat("7", 64)
@@ -51,11 +51,11 @@ func (j *joint) equipSouth() {
 	}
 	key := func(name string) ed25519.PrivateKey { return ed25519.NewKeyFromSeed(fmt.Appendf(nil, "%32s", name)) }
 	grant := func(name string, rights pbftclient.Rights, ids uint32) pbftclient.Grant {
-		return pbftclient.Grant{Name: name, Key: [32]byte(identity.Public(key(name))), Rights: rights, IDs: ids}
+		return pbftclient.Grant{Name: name, Key: [32]byte(keys.Public(key(name))), Rights: rights, IDs: ids}
 	}
 	apply(admin.PlanGrantFor(ctx, grant("desk", pbftclient.RightAdmin, 64), "south"))
 	apply(admin.PlanGrantFor(ctx, grant("probe", pbftclient.RightMetrics, 1), "south"))
-	north, south := j.Config.Admins[0], crypto.FormatPublicKey(identity.Public(key("south")))
+	north, south := j.Config.Admins[0], crypto.FormatPublicKey(keys.Public(key("south")))
 	apply(admin.PlanEdit(ctx, pbftclient.SetValues(
 		config.Value{Name: "admins", Value: north + "," + south}, config.Value{Name: "admin_quorum", Value: "2"},
 		config.Value{Name: "organisations", Value: "north=0," + north + " south=3," + south}), false))

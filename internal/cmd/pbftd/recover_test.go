@@ -17,11 +17,11 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/configfile"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -131,12 +131,12 @@ func TestASealReplacesLostDisksAndKeys(t *testing.T) {
 		j.halt()
 		j.ok(os.RemoveAll(j.DataDir(2)), os.RemoveAll(j.DataDir(3)), os.Remove(j.Keys[1]))
 		key := strings.TrimSpace(runs(t, exitOK, "created", "key", j.Keys[1]))
-		admin, err := identity.MakeClient(j.path(0, adminKey), "admin")
+		admin, err := keys.MakeClient(j.path(0, adminKey), "admin")
 		j.ok(err)
 		j.Admin = admin
 		for i := range 4 {
 			args := []string{"seal", fmt.Sprint("-i=", i), "--replica-key", "1=" + key,
-				"--admin-key", j.Config.Admins[0] + "," + crypto.FormatPublicKey(identity.Public(admin))}
+				"--admin-key", j.Config.Admins[0] + "," + crypto.FormatPublicKey(keys.Public(admin))}
 			if i >= 2 {
 				args = append(args, j.DataDir(0), "--borrowed")
 			}

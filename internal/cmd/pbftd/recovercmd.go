@@ -16,10 +16,10 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/replica/offline"
-	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/server/storage/file"
@@ -162,7 +162,7 @@ The replica's data and configuration stay as they are until "recover finish".`,
 		}
 		p.reportSeal(s)
 		proofs, _ := storage.ReadProofs(o.Dir) // Without them, the report shows the addresses that this host loses.
-		chain, _ := trust.ReadChain(new(crypto.NewReader(proofs)))
+		chain, _ := epochproof.ReadChain(new(crypto.NewReader(proofs)))
 		command := "seal"
 		if o.Borrowed {
 			command += " COPY --borrowed"

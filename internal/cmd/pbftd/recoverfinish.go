@@ -14,11 +14,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/configfile"
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/storage/file"
@@ -93,7 +93,7 @@ func (r *recovery) readBallots(files []string) (all []*ballot, err error) {
 		if err != nil {
 			return nil, err
 		}
-		blocks := slices.DeleteFunc(identity.Blocks(text), func(b identity.Block) bool { return b.Type != ballotType })
+		blocks := slices.DeleteFunc(keys.Blocks(text), func(b keys.Block) bool { return b.Type != ballotType })
 		if len(blocks) == 0 || len(blocks) > 4*config.MaxNodes {
 			r.ignore("%s, which has %d votes instead of 1 to %d", name, len(blocks), 4*config.MaxNodes)
 			continue

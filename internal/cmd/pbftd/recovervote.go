@@ -14,11 +14,11 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/replica/offline"
-	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -101,11 +101,11 @@ func (p plan) sign(signer crypto.Signer, vote string) []byte {
 
 // vote signs a plan and the state s, prints the ballot, and puts it into s.Vote. chain holds the old cluster's proofs,
 // and command is what the other organisations have to run.
-func (r *recovery) vote(p plan, next *config.Config, s *offline.Sealed, chain trust.Chain, command string) error {
+func (r *recovery) vote(p plan, next *config.Config, s *offline.Sealed, chain epochproof.Chain, command string) error {
 	signer := crypto.DevelopmentSigner(p.Cluster, r.Index)
 	if next.Keyed() {
 		files, unreadable := keyOwners(next, r.keyFiles())
-		key, err := identity.ReadKey(files[r.Index])
+		key, err := keys.ReadKey(files[r.Index])
 		if err != nil {
 			return cmp.Or(unreadable, err)
 		}
@@ -152,7 +152,7 @@ func (r *recovery) compareWithFile(next *config.Config, s *offline.Sealed) {
 		}
 		fmt.Fprintln(r.stderr, line)
 	}
-	admin := identity.AdminFile(filepath.Dir(r.config))
+	admin := keys.AdminFile(filepath.Dir(r.config))
 	if _, err := findKey(admin, "administrator", next.Admins); err != nil {
 		r.warnAll([]string{"the key in " + admin + " is unreadable, or will not be that of an administrator"})
 	}

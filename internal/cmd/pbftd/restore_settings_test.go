@@ -11,9 +11,9 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -126,10 +126,10 @@ func TestRestoreWarnsIfOnePartyGetsAClusterOfSeveral(t *testing.T) {
 		file, from := backedUp(t, func(t testing.TB, n int, extra string) *replicatest.Cluster {
 			files, lines := replicatest.MakeKeys(t, n)
 			_, other := replicatest.MakeKeys(t, 1)
-			admin := must(identity.MakeClient(filepath.Join(t.TempDir(), adminKey), "admin"))
+			admin := must(keys.MakeClient(filepath.Join(t.TempDir(), adminKey), "admin"))
 			extra += fmt.Sprintf("durability: disk\nclient_auth: signature\n"+
 				"rules_version: 1\nadmin_quorum: 2\nadmins: [%s, %s]\n",
-				crypto.FormatPublicKey(identity.Public(ed25519.PrivateKey(admin))), strings.TrimPrefix(other[0], ", key: "))
+				crypto.FormatPublicKey(keys.Public(ed25519.PrivateKey(admin))), strings.TrimPrefix(other[0], ", key: "))
 			c := replicatest.StartWith(t, t.TempDir(), files, lines, extra)
 			c.Admin = admin
 			c.RestartAll() // The new connections present the administrator's key.

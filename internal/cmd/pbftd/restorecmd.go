@@ -15,12 +15,12 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/founding"
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/offline"
-	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -303,7 +303,7 @@ func (r *restoration) createCluster(b *openBackup, dir string, next *config.Conf
 		return nil, err
 	}
 	if next.Signed() {
-		admin, err := identity.MakeClient(filepath.Join(dir, adminKey), request.AdminClient)
+		admin, err := keys.MakeClient(filepath.Join(dir, adminKey), request.AdminClient)
 		if err != nil {
 			return nil, err
 		}

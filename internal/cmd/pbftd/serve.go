@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/storage"
 )

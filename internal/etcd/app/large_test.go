@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
-	"github.com/pbft-go/pbft/internal/wait"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 // A generator draws operations that suit the current state of a model.

@@ -6,7 +6,7 @@ import (
 	"math/bits"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // clientState is the replicated state of one client. It covers a window of W request numbers: all numbers below low

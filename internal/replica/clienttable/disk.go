@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // On disk, a client consists of an entry and its pages, so that a save writes only the pages that have changed. Both

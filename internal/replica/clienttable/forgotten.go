@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // forgottenBits is the size, in bits, of the filter of evicted clients. After 100,000 evictions, fewer than one in a

@@ -3,7 +3,7 @@ package clienttable
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 func TestAQueryNeverDeniesWhatAnEvictedClientMayHaveExecuted(t *testing.T) {

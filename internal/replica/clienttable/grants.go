@@ -3,8 +3,8 @@ package clienttable
 import (
 	"container/heap"
 
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/register"
-	"github.com/pbft-go/pbft/internal/request"
 )
 
 // If clients have keys, their rights are replicated state. Ordered requests change the rights, and the rights

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // A cluster switches to keys while its client table is full. Clients without a grant are evicted, starting with the

@@ -1,9 +1,9 @@
 package clienttable
 
 import (
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/register"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // A holder is a key that has been granted the admin right. It may grant rights to others, and manages their names.

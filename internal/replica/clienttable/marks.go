@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // Earlier releases refuse a backup whose client table has rights that they do not know, but they accept any mark. A

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // PageSize is the number of consecutive request numbers that share a digest in the client table, so that a request

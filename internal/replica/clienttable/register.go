@@ -3,8 +3,8 @@ package clienttable
 import (
 	"fmt"
 
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/register"
-	"github.com/pbft-go/pbft/internal/request"
 )
 
 // The register is stored as the only result of a dedicated entry. Checkpoints, saves, state transfers and backups

@@ -7,8 +7,8 @@ import (
 	"io"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
@@ -60,9 +60,9 @@ func Examine(dir string, out io.Writer) (found Examination, err error) {
 // checkProofs verifies the checksum and the encoding of the file of proofs.
 func checkProofs(dir string, out io.Writer) error {
 	b, err := storage.ReadProofs(dir)
-	var chain trust.Chain
+	var chain epochproof.Chain
 	if err == nil && b != nil {
-		chain, err = trust.ReadChain(new(crypto.NewReader(b)))
+		chain, err = epochproof.ReadChain(new(crypto.NewReader(b)))
 	}
 	switch {
 	case err != nil:

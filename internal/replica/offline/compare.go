@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/apps"
-	"github.com/pbft-go/pbft/internal/determinism"
+	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/determinism"
 	"github.com/pbft-go/pbft/internal/replica/replay"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/consensus"

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"

@@ -12,9 +12,9 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/statemachine"

@@ -7,7 +7,7 @@ import (
 	"os"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/archive"
+	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/execution"
 )

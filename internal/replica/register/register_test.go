@@ -3,8 +3,8 @@ package register
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 func TestTheRecordDropsItsOldestEntries(t *testing.T) {

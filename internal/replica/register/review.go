@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // A Basis holds everything that open proposals depend on, apart from the grants. A rejoin affects none of it.

@@ -3,8 +3,8 @@ package register
 import (
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // CheckVote returns the proposal that a vote concerns, or the reason for refusing the vote.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
 // NextKey is the suffix of the file that holds a replica's next key.
@@ -35,10 +35,10 @@ func FindKey(c *config.Config, i int, name string, current ed25519.PrivateKey) (
 	if current != nil && PublicLine(current) == own {
 		return current, nil
 	}
-	if next, err := identity.ReadKey(NextKeyFile(name, i)); err == nil && PublicLine(next) == own {
+	if next, err := keys.ReadKey(NextKeyFile(name, i)); err == nil && PublicLine(next) == own {
 		return next, nil
 	}
-	key, err := identity.ReadKey(name)
+	key, err := keys.ReadKey(name)
 	if err != nil {
 		return nil, err
 	}
@@ -58,8 +58,8 @@ func FindKey(c *config.Config, i int, name string, current ed25519.PrivateKey) (
 // NextKeyFile returns the name of the file with the next key. A founder's key file has no index in its name, but the
 // instructions for changing a key use one, so both names are accepted.
 func NextKeyFile(keyFile string, index int) string {
-	if dir, name := filepath.Split(keyFile); name == identity.FounderKey {
-		indexed := filepath.Join(dir, identity.ReplicaKey(index)) + NextKey
+	if dir, name := filepath.Split(keyFile); name == keys.FounderKey {
+		indexed := filepath.Join(dir, keys.ReplicaKey(index)) + NextKey
 		if _, err := os.Lstat(indexed); err == nil {
 			return indexed
 		}

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 // bucketWith returns the wire format of a bucket with the given content.

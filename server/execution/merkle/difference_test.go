@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 // pieceOf returns a piece with up to count numbered entries. version(i) selects the value of entry i; if it is

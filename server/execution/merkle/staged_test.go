@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 // TestStagedBucketsFormTheTargetState checks that Install produces the other store's state, regardless of what was

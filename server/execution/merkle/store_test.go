@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 var testCluster = crypto.ClusterID{1}

@@ -13,10 +13,10 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/apps"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
-	"github.com/pbft-go/pbft/internal/testhook"
+	"github.com/pbft-go/pbft/internal/base/testhook"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
 )

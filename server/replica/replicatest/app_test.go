@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
 )

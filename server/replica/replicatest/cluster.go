@@ -38,9 +38,9 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -105,7 +105,7 @@ func MakeKeys(t testing.TB, n int) (files, lines []string) {
 	dir := t.TempDir()
 	for i := range n {
 		name := filepath.Join(dir, fmt.Sprintf("replica-%d.pem", i))
-		key, err := identity.MakeKey(name)
+		key, err := keys.MakeKey(name)
 		check(t, err)
 		files = append(files, name)
 		lines = append(lines, ", key: "+crypto.FormatPublicKey(key.Public().(ed25519.PublicKey)))
@@ -249,12 +249,12 @@ func (c *Cluster) Conn(i int) *grpc.ClientConn {
 		if c.Keys != nil {
 			key, err := crypto.ParsePublicKey(c.Config.Nodes[i].Key)
 			check(c.t, err)
-			pinned := identity.Pinned(key)
+			pinned := keys.Pinned(key)
 			pinned.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 				if c.Admin == nil {
 					return new(tls.Certificate), nil
 				}
-				own, err := identity.ClientCertificate(c.Admin, request.AdminClient)
+				own, err := keys.ClientCertificate(c.Admin, request.AdminClient)
 				return &own, err
 			}
 			channel = credentials.NewTLS(pinned)

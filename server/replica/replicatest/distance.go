@@ -3,7 +3,7 @@ package replicatest
 import (
 	"time"
 
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // Spread adds a one-way delay to the links between replicas, and between replicas and clients. The cluster must be

@@ -43,9 +43,9 @@ const (
 	signedFile     = "server/message/signed.go"
 	durableFile    = "server/consensus/durable.go"
 	liveFile       = "server/storage/wal/live.go"
-	anchorFile     = "internal/trust/anchor.go"
-	chainFile      = "internal/trust/chain.go"
-	followerFile   = "internal/trust/follower.go"
+	anchorFile     = "internal/cluster/epochproof/anchor.go"
+	chainFile      = "internal/cluster/epochproof/chain.go"
+	followerFile   = "internal/cluster/epochproof/follower.go"
 	readFile       = "server/consensus/read.go"
 	relayFile      = "server/consensus/relay.go"
 	flightFile     = "server/consensus/flight.go"
@@ -231,7 +231,7 @@ var mutations = []mutation{
 		{restartFile, "	return first && !r.rejoin.lost", "	return false && first && !r.rejoin.lost"},
 	}},
 	{id: "m81", what: "requests to rejoin with the same number count as duplicates", scenario: "TestABackupCannotDeposeCorrectPrimaries", patches: []patch{
-		{"internal/request/pending.go", "rejoins := g.Rejoin(); !rejoins {", "rejoins := g.Rejoin(); !rejoins || true {"},
+		{"internal/protocol/request/pending.go", "rejoins := g.Rejoin(); !rejoins {", "rejoins := g.Rejoin(); !rejoins || true {"},
 		{pendingFile, "waits.view.Signer(), g.Signer()", "waits.view.Signature, g.Signature"},
 	}},
 	{id: "m82", what: "f+1 trusted keys can sign the proof of an epoch", scenario: "TestAReplicaThatMissedTwoKeysFollowsOnlyTheChain", patches: []patch{
@@ -304,10 +304,10 @@ var mutations = []mutation{
 		{readsFile, "count >= r.w.quorum(a.epoch)", "count > r.w.plan.F()"},
 	}},
 	{id: "m140", what: "a read is pinned to a batch that only f+1 replicas do not exceed", patches: []patch{
-		{"internal/agree/voters.go", "return numbers[v.Quorum()-1], true", "return numbers[v.Witnesses()-1], true"},
+		{"internal/protocol/quorum/voters.go", "return numbers[v.Quorum()-1], true", "return numbers[v.Witnesses()-1], true"},
 	}},
 	{id: "m141", what: "a client believes f equal answers as of a batch", patches: []patch{
-		{"internal/agree/read.go", "floor && v.Vouch(a.from)", "floor && v.Count(a.from) >= max(v.Witnesses()-1, 1)"},
+		{"internal/protocol/quorum/read.go", "floor && v.Vouch(a.from)", "floor && v.Count(a.from) >= max(v.Witnesses()-1, 1)"},
 	}},
 	{id: "m142", what: "a read as of a batch is answered from the current state", patches: []patch{
 		{"server/driver/read.go", "x.Engine.AnswerAt(r.At, r.Caller, r.Op)", "x.Engine.AnswerFor(r.Caller, r.Op)"},
@@ -319,13 +319,13 @@ var mutations = []mutation{
 		{transferFile, "	x.Engine.RequireSave(c.N())\n", ""},
 	}},
 	{id: "m300", what: "f voters confirm a part of the history", scenario: "TestHistoryIsRefilledDespiteLiars", patches: []patch{
-		{"internal/refill/page.go", "c.votes[part] >= r.enough()", "c.votes[part] >= r.enough()-1"},
+		{"internal/replica/refill/page.go", "c.votes[part] >= r.enough()", "c.votes[part] >= r.enough()-1"},
 	}},
 	{id: "m301", what: "an old batch need not be in the history tree", scenario: "TestHistoryIsRefilledDespiteLiars", patches: []patch{
-		{"internal/archive/prove.go", "return ok && node == s.node()", "return ok || node == s.node()"},
+		{"internal/history/archive/prove.go", "return ok && node == s.node()", "return ok || node == s.node()"},
 	}},
 	{id: "m302", what: "old results need not match their leaf", scenario: "TestHistoryIsRefilledDespiteLiars", patches: []patch{
-		{"internal/archive/prove.go", "ok && root == l.ResultsRoot", "ok || root == l.ResultsRoot"},
+		{"internal/history/archive/prove.go", "ok && root == l.ResultsRoot", "ok || root == l.ResultsRoot"},
 	}},
 	{id: "m200", what: "a timer fires early", scenario: "TestTimersFirePromptlyInAnIdleCluster", patches: []patch{
 		{timersFile, "TakeTimers(timeUS, ", "TakeTimers(timeUS+1_000_000, "},

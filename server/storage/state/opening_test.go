@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // TestDamageFoundWhileOpeningWaitsForTheDatabase simulates Pebble's background work reporting a damaged file before

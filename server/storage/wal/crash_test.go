@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/storage/file"
 	"github.com/pbft-go/pbft/server/storage/file/crashfs"

@@ -22,7 +22,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
 )
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
 )
 

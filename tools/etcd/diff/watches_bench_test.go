@@ -14,7 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
 )
 

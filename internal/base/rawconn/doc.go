@@ -1,0 +1,6 @@
+// Package rawconn reads and writes TCP connections without waking the Go runtime's monitor thread.
+//
+// The runtime assumes that any system call may block, so the first one after a pause wakes its monitor, which then
+// polls every 20 µs until the process is idle again. A lightly loaded replica pauses before nearly every message. Go's
+// sockets never block, so this package makes their system calls without telling the runtime.
+package rawconn

@@ -1,0 +1,134 @@
+package founding
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+)
+
+// minFounders is the size of the smallest cluster that tolerates a fault.
+const minFounders = 4
+
+// fixed lists the configuration keys that are derived from the descriptions, and therefore cannot be set.
+var fixed = []string{"nodes", "admins", "client_auth", "epoch", "sealed", rules.OrganisationsName}
+
+// A Cluster holds the public files of a new cluster.
+type Cluster struct {
+	Config       *config.Config
+	File         []byte // File is the text of pbft.yaml.
+	Certificates []byte // Certificates is the text of cluster.crt.
+}
+
+// Assemble returns the cluster that the founders' descriptions define. settings holds additional configuration
+// keys and their values. The result does not depend on the order of the descriptions.
+func Assemble(all []*Description, settings map[string]string) (*Cluster, error) {
+	if err := checkDistinct(all); err != nil {
+		return nil, err
+	}
+	if len(all) < minFounders || len(all) > config.MaxNodes {
+		return nil, fmt.Errorf("a cluster needs between %d and %d descriptions, including your own, got %d",
+			minFounders, config.MaxNodes, len(all))
+	}
+	all = slices.SortedFunc(slices.Values(all), func(a, b *Description) int {
+		return cmp.Or(cmp.Compare(a.Node.Host, b.Node.Host), cmp.Compare(a.Node.Port, b.Node.Port))
+	})
+	c := &Cluster{}
+	var fields [][]byte
+	owners := rules.Owners{}
+	for i, d := range all {
+		if d.Name != "" {
+			owners[strconv.Itoa(i)], owners[d.Admin] = d.Name, d.Name
+		}
+		fields = append(fields, d.fields())
+		c.Certificates = append(c.Certificates, d.Certificates.PEM()...)
+	}
+	values := map[string]string{
+		"cluster_id":           noCluster.Hash(tagFounders, fields...).Hex(),
+		rules.RulesVersionName: fmt.Sprint(rules.Latest),
+		rules.AdminQuorumName:  strconv.Itoa(protocol.Quorum(len(all))),
+	}
+	if len(owners) > 0 {
+		values[rules.OrganisationsName] = owners.String()
+	}
+	for _, name := range fixed {
+		if _, ok := settings[name]; ok {
+			return nil, fmt.Errorf("%s cannot be set, because it follows from the descriptions", name)
+		}
+	}
+	// Founders who ask for earlier rules may have a release that lacks this key, and all must arrive at the same file.
+	if version, err := strconv.Atoi(settings[rules.RulesVersionName]); err != nil || version >= 3 {
+		values["reply_policy"] = config.ReplyListed
+	}
+	maps.Copy(values, settings)
+	c.File = fileOf(all, values)
+	var err error
+	if c.Config, err = config.Parse("the new configuration", c.File); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// checkDistinct returns an error if two descriptions share a name, a key or an address.
+func checkDistinct(all []*Description) error {
+	owners := map[string]*Description{}
+	for _, d := range all {
+		claims := []string{
+			"key " + d.Node.Key, "key " + d.Admin, "address " + d.Node.Addr(), "address " + d.Node.PeerAddr(),
+		}
+		if d.Name != "" {
+			claims = append(claims, "name "+d.Name)
+		}
+		for _, claim := range claims {
+			switch other := owners[claim]; {
+			case other == nil:
+				owners[claim] = d
+			case bytes.Equal(other.fields(), d.fields()):
+				return fmt.Errorf("%s and %s are the same description (for %s): pass each description only once",
+					other.Source, d.Source, d.Node.Addr())
+			default:
+				return fmt.Errorf("%s and %s both have the %s: each organisation needs its own, "+
+					"so leave out the description that is outdated, or ask for a new one",
+					other.Source, d.Source, claim)
+			}
+		}
+	}
+	return nil
+}
+
+// plainScalar matches text that needs no quotes in YAML.
+var plainScalar = regexp.MustCompile(`^[\w./%]+([ -][\w./]+)*$`)
+
+func scalar(text string) string {
+	if plainScalar.MatchString(text) {
+		return text
+	}
+	return strconv.Quote(text)
+}
+
+// fileOf returns the text of pbft.yaml.
+func fileOf(all []*Description, values map[string]string) []byte {
+	var b bytes.Buffer
+	b.WriteString("# All replicas and clients use this file. It contains no secrets.\n")
+	b.WriteString("# Before the first start, compare what \"pbftd fingerprint\" prints with the other organisations.\n")
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		fmt.Fprintf(&b, "%s: %s\n", scalar(name), scalar(values[name]))
+	}
+	b.WriteString("nodes:\n")
+	for _, d := range all {
+		fmt.Fprintf(&b, "  - {host: %q, port: %d, peer_port: %d, key: %s}\n",
+			d.Node.Host, d.Node.Port, d.Node.PeerPort, d.Node.Key)
+	}
+	fmt.Fprintf(&b, "client_auth: %s\nadmins:\n", config.Signature)
+	for _, d := range all {
+		fmt.Fprintf(&b, "  - %s\n", d.Admin)
+	}
+	return b.Bytes()
+}

@@ -1,0 +1,148 @@
+package founding
+
+import (
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"gopkg.in/yaml.v3"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+)
+
+// OfOneHost lists the only settings that a fingerprint leaves out, because they differ between hosts.
+var OfOneHost = []string{"data_dir", "listen"}
+
+// Fingerprint returns a digest of a configuration's meaning, which does not depend on how its file is formatted. It
+// covers the local settings as well as the members and the agreed values. Otherwise, whoever writes a file for others
+// could make their replicas forget votes or connect to other hosts.
+func Fingerprint(c *config.Config) (string, error) {
+	settings, err := Settings(c)
+	if err != nil {
+		return "", err
+	}
+	settings = slices.DeleteFunc(settings, func(v config.Value) bool { return slices.Contains(OfOneHost, v.Name) })
+	for _, key := range c.Joining { // These comments decide whose signatures count on a receipt.
+		settings = append(settings, config.Value{Name: "no vote yet", Value: key})
+	}
+	digest := c.ClusterID.Hash(tagFingerprint, config.EncodeValues(c.Shared()), config.EncodeValues(settings))
+	var groups []string
+	for group := range slices.Chunk([]byte(digest.Hex()), 8) {
+		groups = append(groups, string(group))
+	}
+	return strings.Join(groups, "-"), nil
+}
+
+// CheckCertificates returns nil if file, the text of a cluster.crt, holds the certificates of c's replicas and
+// nothing else. Anyone who manages to add a certificate to that file can pose as any replica.
+func CheckCertificates(c *config.Config, file []byte) error {
+	blocks := keys.Blocks(file)
+	if n := c.NumReplicas(); len(blocks) != 2*n {
+		return fmt.Errorf("it has %d certificates, but %d replicas need %d", len(blocks), n, 2*n)
+	}
+	var checked []byte
+	for i, n := range c.Nodes {
+		if n.Removed {
+			continue
+		}
+		stored, err := checkPair(n, blocks[:2])
+		if err != nil {
+			return fmt.Errorf("replica %d: %w", i, err)
+		}
+		checked, blocks = append(checked, stored.PEM()...), blocks[2:]
+	}
+	// Other programs may find a certificate in text that Blocks has skipped.
+	if !slices.Equal(strings.Fields(string(checked)), strings.Fields(strings.TrimPrefix(string(file), "\ufeff"))) {
+		return errors.New("it contains text other than the certificates")
+	}
+	return nil
+}
+
+// FindCertificates returns a replica's valid certificates in the text of a cluster.crt, or nil if it has none.
+func FindCertificates(n config.Node, file []byte) []byte {
+	for pair := range slices.Chunk(keys.Blocks(file), 2) {
+		if stored, err := checkPair(n, pair); err == nil {
+			return stored.PEM()
+		}
+	}
+	return nil
+}
+
+func checkPair(n config.Node, blocks []keys.Block) (stored keys.Stored, err error) {
+	key, err := crypto.ParsePublicKey(n.Key)
+	if err != nil {
+		return nil, fmt.Errorf("its key is %w", err)
+	}
+	for _, b := range blocks {
+		der, err := b.Bytes()
+		if err != nil {
+			return nil, fmt.Errorf("its certificate is damaged: %w", err)
+		}
+		c, err := x509.ParseCertificate(der)
+		if err != nil {
+			return nil, fmt.Errorf("its certificate is damaged: %w", err)
+		}
+		stored = append(stored, c)
+	}
+	return stored, stored.Check(key, n.Host)
+}
+
+// Settings returns the settings that differ from their defaults, sorted by name. It leaves out
+// the cluster's id and its members.
+func Settings(c *config.Config) ([]config.Value, error) {
+	plain, err := config.Parse("the defaults", []byte("nodes: [{host: localhost, port: 30000}]"))
+	if err != nil {
+		return nil, err
+	}
+	defaults, err := valuesOf(plain)
+	if err != nil {
+		return nil, err
+	}
+	values, err := valuesOf(c)
+	if err != nil {
+		return nil, err
+	}
+	var settings []config.Value
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if values[name] != defaults[name] && !slices.Contains([]string{"cluster_id", "nodes", "admins"}, name) {
+			settings = append(settings, config.Value{Name: name, Value: values[name]})
+		}
+	}
+	return settings, nil
+}
+
+// valuesOf returns the effective value of every configuration key. It reads them from the configuration's YAML
+// form, so that keys which are added in future are covered automatically.
+func valuesOf(c *config.Config) (map[string]string, error) {
+	text, err := c.YAML()
+	if err != nil {
+		return nil, err
+	}
+	var keys map[string]yaml.Node
+	if err := yaml.Unmarshal(text, &keys); err != nil {
+		return nil, fmt.Errorf("reading back the configuration: %w", err)
+	}
+	values := map[string]string{}
+	for name, node := range keys {
+		values[name] = node.Value
+		if node.Kind == yaml.ScalarNode {
+			continue
+		}
+		var value any
+		if err := node.Decode(&value); err != nil {
+			return nil, fmt.Errorf("reading back %s: %w", name, err)
+		}
+		line, err := json.Marshal(value)
+		if err != nil {
+			return nil, fmt.Errorf("reading back %s: %w", name, err)
+		}
+		values[name] = string(line)
+	}
+	return values, nil
+}

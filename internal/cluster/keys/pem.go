@@ -1,0 +1,164 @@
+package keys
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"html"
+	"io"
+	"os"
+	"regexp"
+	"strings"
+	"unicode"
+)
+
+// A Block is the text between a BEGIN line and its END line, as in PEM.
+type Block struct {
+	Type string // Type holds the words after BEGIN.
+	Text string // Text is the content, without white space or the quoting that mail programs add.
+	Cut  bool   // Cut is set if the END line is missing.
+}
+
+var (
+	// marker matches a BEGIN or END line. Editors turn runs of hyphens into dashes, and mail programs
+	// break and quote lines at any space.
+	marker = regexp.MustCompile(`\p{Pd}[ \t]*(BEGIN|END)((?:[\s\p{Zs}>]+[A-Z0-9]+)+)[ \t]*\p{Pd}`)
+
+	// markup matches what mail and chat programs add: HTML tags, and the target of a link. Its group is the text of
+	// a link in the form <TARGET|TEXT>.
+	markup = regexp.MustCompile(`<https?:[^<>|]*\|([^<>]*)>|<[^<>]*>|\]\(https?:[^()]*\)`)
+
+	// These expressions find and decode the parts of a mail. Package mime would refuse a mail that was saved in part.
+	transferEncoding = regexp.MustCompile(`(?i)content-transfer-encoding:[ \t]*`)
+	quotedPrintable  = regexp.MustCompile(`(?i)^quoted-printable`)
+	quotedByte       = regexp.MustCompile(`=([0-9A-Fa-f]{2}|[ \t]*\r?\n)`)
+	base64Body       = regexp.MustCompile(`(?is)^base64.*?\n\r?\n([a-z0-9+/=\r\n]*)`)
+
+	// escapes restores the line breaks of text that was stored in a JSON string or a variable.
+	escapes = strings.NewReplacer(`\r`, "\n", `\n`, "\n")
+)
+
+// Blocks returns the blocks in a file. It is the project's only PEM reader, and is used for keys, certificates and
+// descriptions alike. Unlike encoding/pem, it accepts files the way people actually save them: in UTF-16, with a
+// byte-order mark, indented, quoted in an email, or on one line. This leniency is safe, because the content of a block
+// has a strict format of its own.
+func Blocks(file []byte) []Block {
+	text := escapes.Replace(plainText(file))
+	markers := marker.FindAllStringSubmatchIndex(text, -1)
+	var blocks []Block
+	for i, m := range markers {
+		if text[m[2]:m[3]] != "BEGIN" {
+			continue
+		}
+		b := Block{Type: typeOf(text[m[4]:m[5]]), Cut: true}
+		if i+1 < len(markers) {
+			end := markers[i+1]
+			if text[end[2]:end[3]] == "END" && typeOf(text[end[4]:end[5]]) == b.Type {
+				b.Text, b.Cut = content(text[m[1]:end[0]]), false
+			}
+		}
+		blocks = append(blocks, b)
+	}
+	return blocks
+}
+
+// plainText decodes a file that may have been saved as UTF-16 or as a mail.
+func plainText(file []byte) string {
+	if bytes.IndexByte(file, 0) >= 0 {
+		file = fromUTF16(file)
+	}
+	// Each part of a mail has its own encoding.
+	var text strings.Builder
+	for _, part := range transferEncoding.Split(string(file), -1) {
+		if quotedPrintable.MatchString(part) {
+			part = quotedByte.ReplaceAllStringFunc(part, func(escape string) string {
+				b, _ := hex.DecodeString(escape[1:]) // A soft line break decodes to nothing.
+				return string(b)
+			})
+		} else if m := base64Body.FindStringSubmatchIndex(part); m != nil {
+			b, _ := base64.StdEncoding.DecodeString(part[m[2]:m[3]]) // A damaged part yields its beginning.
+			part = string(b) + "\n" + part[m[3]:]
+		}
+		text.WriteString(part)
+	}
+	return text.String()
+}
+
+// fromUTF16 converts UTF-16 to UTF-8. The file may lack a byte-order mark, so the byte order is inferred from the
+// positions of the zero bytes.
+func fromUTF16(file []byte) []byte {
+	var zeros [2]int
+	for i, b := range file {
+		if b == 0 {
+			zeros[i%2]++
+		}
+	}
+	if max(zeros[0], zeros[1]) < len(file)/4 {
+		return file // A few stray zero bytes do not make it UTF-16.
+	}
+	high := 0
+	if zeros[1] > zeros[0] {
+		high = 1
+	}
+	var text bytes.Buffer
+	for i := 0; i+1 < len(file); i += 2 {
+		text.WriteRune(rune(file[i+high])<<8 | rune(file[i+1-high]))
+	}
+	return text.Bytes()
+}
+
+func typeOf(words string) string {
+	return strings.Join(strings.Fields(strings.ReplaceAll(words, ">", " ")), " ")
+}
+
+// content returns the characters of a block that can be part of a value.
+func content(text string) string {
+	return strings.Trim(strings.Map(func(r rune) rune {
+		if r < unicode.MaxASCII && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("+/=:._%-", r)) {
+			return r
+		}
+		return -1
+	}, html.UnescapeString(markup.ReplaceAllString(text, "$1"))), "-")
+}
+
+// Bytes decodes the block's content as base64.
+func (b Block) Bytes() ([]byte, error) {
+	if b.Cut {
+		return nil, errors.New("its END line is missing")
+	}
+	if strings.HasPrefix(b.Text, "Proc-Type:") {
+		return nil, errors.New("it is encrypted with a passphrase")
+	}
+	return base64.RawStdEncoding.DecodeString(strings.TrimRight(b.Text, "="))
+}
+
+// maxPEM is the maximum size of a certificate chain file, in bytes.
+const maxPEM = 1 << 20
+
+// readPEM returns the blocks of a file in the strict form that crypto/tls needs.
+func readPEM(name string) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	file, err := io.ReadAll(io.LimitReader(f, maxPEM+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(file) > maxPEM {
+		return nil, fmt.Errorf("%s is larger than the limit of %d bytes", name, maxPEM)
+	}
+	var strict []byte
+	for _, b := range Blocks(file) {
+		der, err := b.Bytes()
+		if err != nil {
+			return nil, fmt.Errorf("%s: cannot read its %s: %w", name, b.Type, err)
+		}
+		strict = append(strict, pem.EncodeToMemory(&pem.Block{Type: b.Type, Bytes: der})...)
+	}
+	return strict, nil
+}

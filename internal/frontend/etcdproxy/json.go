@@ -1,0 +1,148 @@
+package etcdproxy
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/gorilla/websocket"
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	electiongw "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb/gw"
+	lockgw "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb/gw"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/pbft-go/pbft/internal/base/localhttp"
+)
+
+const (
+	// headerTimeout is how long a caller may take to send the headers of a request.
+	headerTimeout = 10 * time.Second
+	// bodyTimeout is how long a caller may take to send a whole request, or a large message on a stream.
+	bodyTimeout = 30 * time.Second
+	// idleTimeout is how long an HTTP connection stays open between two requests.
+	idleTimeout = 10 * time.Minute
+)
+
+// newHTTPServer returns the server for etcd's JSON API. It translates each request into a gRPC call on conn, because
+// that is the only way in which the generated handlers support streams. It has no write timeout, since a watch never
+// ends. checkHost is false if the listener is a Unix socket, or proves its name with a certificate.
+func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkHost bool) (*http.Server, error) {
+	api := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, bodyMarshaler{&runtime.JSONPb{
+		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
+		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
+	}}), runtime.WithErrorHandler(writeCallError), runtime.WithStreamErrorHandler(streamError),
+		runtime.WithIncomingHeaderMatcher(runtime.LegacyHeaderMatcher))
+	err := errors.Join(
+		gw.RegisterKVHandler(ctx, api, conn), gw.RegisterWatchHandler(ctx, api, conn),
+		gw.RegisterLeaseHandler(ctx, api, conn), gw.RegisterClusterHandler(ctx, api, conn),
+		gw.RegisterMaintenanceHandler(ctx, api, conn), gw.RegisterAuthHandler(ctx, api, conn),
+		lockgw.RegisterLockHandler(ctx, api, conn), electiongw.RegisterElectionHandler(ctx, api, conn),
+	)
+	if err != nil {
+		return nil, err
+	}
+	mux := http.NewServeMux()
+	for _, prefix := range []string{"/v3/", "/v3beta/", "/v3alpha/"} { // Older clients still use the last two.
+		mux.HandleFunc(prefix, func(w http.ResponseWriter, r *http.Request) {
+			r.URL.Path, r.URL.RawPath = "/v3/"+strings.TrimPrefix(r.URL.Path, prefix), ""
+			p.serveAPI(api, w, r)
+		})
+	}
+	mux.HandleFunc("/v2/", func(w http.ResponseWriter, _ *http.Request) {
+		writeError(w, unsupported("etcd's v2 API", "configure the client for the v3 API"))
+	})
+	mux.HandleFunc("/metrics", p.serveMetrics)
+	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version})
+	})
+	p.handleHealth(mux)
+	guard := func(w http.ResponseWriter, r *http.Request) {
+		if _, origin, _ := strings.Cut(r.Header.Get("Origin"), "://"); origin == r.Host && strings.Contains(origin, ":") {
+			r.Header.Del("Origin") // WebSocket libraries send the proxy's own address, at which there is no page.
+		}
+		err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r))
+		if err == nil && checkHost {
+			err = localhttp.CheckHost(r, p.o.Config.PublicHosts)
+		}
+		if err != nil {
+			writeError(w, status.Errorf(codes.PermissionDenied, "pbft: %v", err))
+		} else if r.Method != http.MethodOptions {
+			mux.ServeHTTP(w, r)
+		}
+	}
+	return &http.Server{
+		Handler: http.HandlerFunc(guard), ReadHeaderTimeout: headerTimeout, ReadTimeout: bodyTimeout,
+		IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
+	}, nil
+}
+
+// serveAPI serves a request for a path that begins with /v3/.
+func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	b := &body{
+		ReadCloser: http.MaxBytesReader(nil, r.Body, p.o.bodyBytes()), held: reservation{of: &p.json},
+		cancel: cancel, limits: &p.o,
+	}
+	defer b.held.end()
+	r = r.WithContext(context.WithValue(ctx, bodyKey{}, b))
+	duplex := r.URL.Path == "/v3/watch" || r.URL.Path == "/v3/lease/keepalive"
+	switch {
+	case websocket.IsWebSocketUpgrade(r):
+		s, err := upgrade(w, r, duplex, cancel)
+		if err != nil {
+			return // The caller has been told why.
+		}
+		defer s.close()
+		w, r.Method, b.ReadCloser, b.stream = s, http.MethodPost, s.requests, http.NewResponseController(s)
+	case r.ContentLength > p.o.bodyBytes():
+		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
+		return
+	case duplex:
+		// The caller may send more requests after the first response. The call below fails only for HTTP/2, which is always
+		// full duplex.
+		b.ReadCloser, b.stream = r.Body, http.NewResponseController(w)
+		_ = b.stream.EnableFullDuplex()
+		w.Header().Set("Connection", "close") // The generated handler may still be reading the body when it returns.
+	}
+	r.Body = b
+	api.ServeHTTP(countedWriter{w, &p.joined}, r)
+}
+
+// A countedWriter counts a response until its caller has read it, and closes the connection if there is no room.
+type countedWriter struct {
+	http.ResponseWriter
+	unread *limit
+}
+
+func (w countedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w countedWriter) Write(b []byte) (int, error) {
+	held := reservation{of: w.unread}
+	defer held.end()
+	if held.resize(len(b)) != nil {
+		panic(http.ErrAbortHandler)
+	}
+	return w.ResponseWriter.Write(b)
+}
+
+// writeError writes a gRPC status in the same form as the generated handlers.
+func writeError(w http.ResponseWriter, err error) {
+	s := status.Convert(err)
+	writeJSON(w, runtime.HTTPStatusFromCode(s.Code()), map[string]any{"code": s.Code(), "message": s.Message()})
+}
+
+func writeJSON(w http.ResponseWriter, code int, value any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	_ = json.NewEncoder(w).Encode(value) // An error means that the caller has gone.
+}

@@ -1,0 +1,131 @@
+package etcdproxy
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/peer"
+
+	"github.com/pbft-go/pbft/internal/base/wait"
+)
+
+const (
+	// Writes of up to smallWrite bytes, those of up to mediumWrite bytes, and larger operations each have a lane.
+	smallWrite  = 1 << 10
+	mediumWrite = 32 << 10
+	// minWindow is the number of bytes that a lane may always have in flight.
+	minWindow = 64 << 10
+	// writeOverhead is roughly what framing and signing add to a write.
+	writeOverhead = 64
+)
+
+// A lane holds back operations of similar size. Bytes that have been sent cannot be overtaken, so it keeps only as many
+// in flight as the uplink and the cluster deliver promptly. The others wait here, where connections take turns, and
+// where maxCalls and maxDecodedBytes bound them. A lane is safe for concurrent use.
+type lane struct {
+	delay time.Duration // delay is how much the operations in flight should add to each other's latency.
+
+	// A waiter first takes the turnstile of its connection, and then the one at the front. Channels serve
+	// their senders in order, so a busy connection has only one waiter ahead of a quiet one.
+	front chan struct{}
+	room  wait.Bell // room wakes the waiter at the front.
+
+	mu               sync.Mutex
+	inFlight, window int
+	turnstiles       map[net.Addr]chan struct{}
+	waiters          map[net.Addr]int
+	fastest          time.Duration // fastest is the shortest latency so far, or 0.
+	stalled          chan struct{} // stalled is closed and replaced when an operation times out.
+}
+
+// newLane returns a lane whose operations delay each other by about maxDelay at most. It aims for half of that, because
+// answers come in bursts and the window overshoots. The client would take a long silence for a loss, and send copies.
+func newLane(maxDelay time.Duration) *lane {
+	return &lane{
+		delay: maxDelay / 2, front: make(chan struct{}, 1), room: wait.NewBell(), stalled: make(chan struct{}),
+		turnstiles: make(map[net.Addr]chan struct{}), waiters: make(map[net.Addr]int),
+	}
+}
+
+// enter waits until size bytes may be sent, and returns the number of bytes that are then in flight. As in etcd, time
+// spent waiting for a slow uplink does not count towards the timeout: a waiter times out only if one ahead of it does.
+func (l *lane) enter(ctx context.Context, size int) (load int, err error) {
+	load, stalled := l.take(size, false)
+	if load > 0 {
+		return load, nil
+	}
+	block := func(turnstile chan<- struct{}, room wait.Bell) error {
+		select {
+		case turnstile <- struct{}{}:
+		case <-room:
+		case <-stalled:
+			return rpctypes.ErrGRPCTimeout
+		case <-ctx.Done():
+			return endedBy(ctx)
+		}
+		return nil
+	}
+	from, _ := peer.FromContext(ctx)
+	connection := cmp.Or(from, new(peer.Peer)).Addr
+	defer l.addWaiters(connection, -1)
+	for _, turnstile := range []chan struct{}{l.addWaiters(connection, 1), l.front} {
+		if err := block(turnstile, nil); err != nil {
+			return 0, err
+		}
+		defer func() { <-turnstile }()
+	}
+	for ; err == nil; err = block(nil, l.room) {
+		if load, _ := l.take(size, true); load > 0 {
+			return load, nil
+		}
+	}
+	return 0, err
+}
+
+// addWaiters changes the number of a connection's waiters, and returns their turnstile.
+func (l *lane) addWaiters(connection net.Addr, n int) chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.waiters[connection] += n; l.waiters[connection] == 0 {
+		delete(l.waiters, connection)
+		delete(l.turnstiles, connection)
+	} else if l.turnstiles[connection] == nil {
+		l.turnstiles[connection] = make(chan struct{}, 1)
+	}
+	return l.turnstiles[connection]
+}
+
+// take adds size to the bytes in flight and returns the sum, or returns 0 if the caller must wait.
+func (l *lane) take(size int, atFront bool) (load int, stalled <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !atFront && len(l.front) > 0 || l.inFlight > 0 && l.inFlight+size > max(l.window, minWindow) {
+		return 0, l.stalled
+	}
+	l.inFlight += size
+	return l.inFlight, nil
+}
+
+// leave records the end of an operation, and adapts the window to the time in which load bytes were delivered.
+func (l *lane) leave(size, load int, took time.Duration, answered, timedOut bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.inFlight -= size
+	defer l.room.Ring()
+	if timedOut {
+		close(l.stalled)
+		l.stalled = make(chan struct{})
+	}
+	if answered {
+		l.fastest = min(cmp.Or(l.fastest, took), took)
+	}
+	// Growth is limited, because a link may let a short burst through at any speed.
+	factor := min(float64(l.fastest+l.delay)/float64(took+1), 1.5)
+	if fits := int(factor * float64(load)); factor < 1 || answered && fits > l.window {
+		l.window = fits
+	}
+}

@@ -1,0 +1,251 @@
+package etcdproxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+const (
+	// The proxy fails a call after waiting for the cluster for callTimeouts times view_change_timeout, or for minTimeout
+	// if that is longer. A caller's own deadline may be earlier.
+	minTimeout   = 30 * time.Second
+	callTimeouts = 8
+	// connectInterval is the time between two warnings that the proxy is still waiting for the cluster.
+	connectInterval = 10 * time.Second
+)
+
+var (
+	statusOp = (&op.Op{Kind: op.KindStatus}).Encode()
+
+	errOtherApplication = errors.New("the cluster does not run the etcd application")
+	errResultGone       = errors.New("the operation was executed, but the replicas no longer have its result")
+)
+
+// A store executes operations on the cluster. It is safe for concurrent use. All callers share one session, so their
+// requests are signed and sent together.
+type store struct {
+	client  *pbftclient.Client
+	session *sessions
+	quorum  *quorum
+	config  *config.Config
+	log     *slog.Logger
+	timeout time.Duration
+	pending limit // pending counts the bytes of the operations in progress that have no lane.
+	long    limit // long counts the long reads in progress.
+
+	small, medium, large *lane
+	probed               atomic.Pointer[op.Result] // probed is the status that the latest successful probe returned.
+	reported             atomic.Int64              // reported is the highest revision that the proxy has reported.
+	compactions          atomic.Int64              // compactions counts this proxy's attempts to compact the store.
+
+	life  context.Context //nolint:containedctx // it ends the operations that outlast their callers
+	close context.CancelFunc
+
+	maxBytes     int                       // maxBytes limits the size of an operation.
+	extended     atomic.Bool               // extended is set once the cluster is known to accept extended operations.
+	undatedUntil atomic.Pointer[time.Time] // undatedUntil is when changeLease will next try to send its time.
+}
+
+func newStore(o Options) *store {
+	timeout := max(minTimeout, callTimeouts*o.Config.ViewChangeTimeout)
+	delay := min(o.Config.ViewChangeTimeout/4, time.Second)
+	life, end := context.WithCancel(context.Background())
+	return &store{
+		life: life, close: end, small: newLane(delay), medium: newLane(delay), large: newLane(delay),
+		session: &sessions{
+			client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout, claiming: make(chan struct{}, 1),
+		},
+		client: o.Client, config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
+		maxBytes: o.requestBytes(), quorum: newQuorum(), long: limit{max: maxLongReads},
+	}
+}
+
+// CheckApplication returns an error unless name, the cluster's state_machine, is the application that the proxy needs.
+func CheckApplication(name string) error {
+	if name == Application {
+		return nil
+	}
+	return fmt.Errorf("etcd's API needs state_machine: %[1]s, but this cluster runs %[2]q, and a cluster cannot change "+
+		`its application; create another one with "pbftd init --app %[1]s DIR"`, Application, name)
+}
+
+// connect waits until the proxy has a client id that the cluster accepts. It returns nil if ctx ends first.
+func (s *store) connect(ctx context.Context, readOnly bool) error {
+	for ctx.Err() == nil {
+		attempt, cancel := context.WithTimeout(ctx, connectInterval)
+		// Only an ordered request shows whether the grant has a client id to spare. It also lets any later read that has to
+		// be ordered use this id, instead of taking up another one.
+		r, err := s.exchange(attempt, statusOp, false, private.Ordinary)
+		if readOnly && request.Lacks(err, request.RightSubmit) {
+			r, err = s.exchange(attempt, statusOp, true, private.Ordinary)
+		}
+		cancel()
+		s.probed.Store(r)
+		switch {
+		case err == nil, errors.Is(err, errOtherApplication), errors.As(err, new(*pbftclient.RefusedError)):
+			return err
+		case ctx.Err() == nil:
+			s.log.Warn("waiting for the cluster", "err", err)
+			wait.Sleep(ctx, probeInterval)
+		}
+	}
+	return nil
+}
+
+// do executes o, without ordering it if it changes nothing. The error is a gRPC status. If the application rejects the
+// operation, that is returned as an error too.
+func (s *store) do(ctx context.Context, o *op.Op) (*op.Result, error) {
+	o.Extended = (o.Kind == op.KindRequest || o.Kind == op.KindPage || o.Kind == op.KindEvents) && s.extended.Load()
+	if e := o.Validate(); e != op.OK {
+		return nil, statusOf(e)
+	}
+	r, err := s.try(ctx, o, hintFor(o))
+	if err != nil {
+		return nil, err
+	}
+	return r, statusOf(r.Error)
+}
+
+// hintFor tells the client whether the result of o may be large.
+func hintFor(o *op.Op) private.Hint {
+	const fewPairs = 16 // This is the highest limit of a range for which a small result is expected.
+	if o.Kind == op.KindPage || o.Kind == op.KindEvents || o.Request.Limit > fewPairs {
+		return private.LargeResult
+	}
+	return private.Ordinary
+}
+
+// try is like do, but leaves an error from the application in the result instead of returning it. The hint matters only
+// if o is a read.
+func (s *store) try(ctx context.Context, o *op.Op, hint private.Hint) (*op.Result, error) {
+	encoded := o.Encode()
+	if len(encoded) > s.maxBytes {
+		return nil, rpctypes.ErrGRPCRequestTooLarge
+	}
+	var l *lane
+	switch {
+	case len(encoded) > mediumWrite:
+		l = s.large
+	case isRepeatable(o): // Reads and keep-alives never wait.
+		if !s.pending.take(pendingOverhead + len(encoded)) {
+			return nil, rpctypes.ErrGRPCRequestTooManyRequests
+		}
+		defer s.pending.release(pendingOverhead + len(encoded))
+		return s.send(ctx, o, encoded, hint)
+	case len(encoded) > smallWrite:
+		l = s.medium
+	default:
+		l = s.small
+	}
+	size := writeOverhead + len(encoded)
+	load, err := l.enter(ctx, size)
+	if err != nil {
+		return nil, err
+	}
+	if l == s.large {
+		ctx = s.life // The bytes occupy the uplink even if the caller gives up.
+	}
+	began := time.Now()
+	r, err := s.send(ctx, o, encoded, hint)
+	took := time.Since(began)
+	l.leave(size, load, took, err == nil, err != nil && took >= s.timeout)
+	if o.Kind == op.KindCompact {
+		s.compactions.Add(1)
+	}
+	return r, err
+}
+
+func isRepeatable(o *op.Op) bool {
+	return o.ReadOnly() || o.Kind == op.KindKeepAlive || o.Kind == op.KindTimeToLive || o.Kind == op.KindLeases
+}
+
+// send sends an operation until it has a result, or until another attempt would be unsafe or too late.
+func (s *store) send(ctx context.Context, o *op.Op, encoded []byte, hint private.Hint) (*op.Result, error) {
+	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > s.timeout {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, rpctypes.ErrGRPCTimeout)
+		defer cancel()
+	}
+	if r := s.readSerializable(ctx, encoded, hint); r != nil {
+		return r, nil
+	}
+	for {
+		r, err := s.exchange(ctx, encoded, o.ReadOnly(), hint)
+		switch {
+		case err == nil && r.Error != op.ErrAgain:
+			return r, nil
+		case err == nil, errors.Is(err, pbftclient.ErrNumberReused): // The operation had no effect.
+		case isRepeatable(o) && (errors.Is(err, errResultGone) || errors.Is(err, pbftclient.ErrExpired)):
+		default:
+			return nil, explain(ctx, err)
+		}
+	}
+}
+
+// exchange sends an encoded operation to the cluster once, and decodes its result.
+func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool, hint private.Hint) (*op.Result, error) {
+	session, err := s.session.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var r private.Result
+	if readOnly {
+		r, err = private.Of(session).Read(ctx, encoded, hint)
+	} else {
+		var ordered pbftclient.Result
+		ordered, err = session.Submit(ctx, encoded)
+		r = private.Result{Value: ordered.Value, Gone: ordered.Gone}
+	}
+	if err != nil {
+		if errors.Is(err, pbftclient.ErrExpired) || errors.Is(err, pbftclient.ErrNumberReused) {
+			s.session.giveUp(session)
+		}
+		return nil, err
+	}
+	if r.Gone {
+		return nil, errResultGone
+	}
+	return decode(r.Value)
+}
+
+func decode(value []byte) (*op.Result, error) {
+	r, err := op.DecodeResult(value)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errOtherApplication, err)
+	}
+	return r, nil
+}
+
+// status returns the state of the store. Its revision covers every write that was answered before the call.
+func (s *store) status(ctx context.Context) (*op.Result, error) {
+	return s.do(ctx, &op.Op{Kind: op.KindStatus})
+}
+
+// readAt executes a read as of the end of a batch, which needs only f+1 replicas. If *batch is 0, or if the replicas
+// do not answer for that batch in time, for example because they have restarted since, it reads the latest state
+// instead. It then sets *batch to 0 for the caller's further reads, because on a slow link each abandoned attempt
+// would delay the next one.
+func (s *store) readAt(ctx context.Context, batch *uint64, o *op.Op, hint private.Hint) (*op.Result, error) {
+	if *batch > 0 {
+		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
+		defer cancel()
+		if snapshot, err := s.client.ReadAt(attempt, *batch, o.Encode()); err == nil {
+			return decode(snapshot.Value)
+		}
+		*batch = 0
+	}
+	return s.readLatest(ctx, o, hint)
+}

@@ -1,0 +1,41 @@
+package proxy
+
+import (
+	"context"
+
+	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/history/feed"
+)
+
+// Follow passes on the pages of a feed that f+1 replicas have confirmed, until send fails or ctx ends.
+//
+// The entries keep the cluster's client ids. If the proxy's name were stripped, its client "web/alice" would be
+// indistinguishable from the holder of the name "alice".
+func (d *proxy) Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error {
+	if kind == feed.Heads {
+		return d.followHeads(ctx, from, send)
+	}
+	for page, err := range private.Of(d.o.Client).Feeds().Pages(ctx, kind, from) {
+		if err != nil {
+			return explain(err)
+		}
+		if err := send(&page); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *proxy) followHeads(ctx context.Context, from feed.Position, send func(*feed.Page) error) error {
+	for {
+		head, err := d.o.Client.AwaitBatch(ctx, from.Batch)
+		if err != nil {
+			return explain(err)
+		}
+		page := feed.Page{From: from, Next: feed.Position{Batch: head + 1}}
+		if err := send(&page); err != nil {
+			return err
+		}
+		from = page.Next
+	}
+}

@@ -1,0 +1,138 @@
+package ui
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+	"unicode/utf8"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/client/health"
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+const (
+	maxOperation  = 64 << 10         // maxOperation bounds what the form accepts, in bytes.
+	maxShown      = 2 << 10          // maxShown is the number of bytes of an operation or a result that are shown.
+	maxTitle      = 60               // maxTitle is the number of bytes of an operation that a diagram quotes.
+	submitTimeout = 30 * time.Second // submitTimeout leaves room for a few view changes.
+)
+
+// A submission is the outcome of a request from the form.
+type submission struct {
+	Batch  uint64 `json:"batch"`
+	Result string `json:"result"`
+}
+
+// postSubmit orders the body of the request as an operation.
+func (s *Server) postSubmit(r *http.Request) (any, error) {
+	operation, err := io.ReadAll(io.LimitReader(r.Body, maxOperation+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(operation) > maxOperation {
+		return nil, failure{http.StatusRequestEntityTooLarge, fmt.Sprintf(
+			"The form accepts operations of up to %d bytes, but this one has %d. Use “pbft submit” for larger ones.",
+			maxOperation, max(r.ContentLength, int64(len(operation))))}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), submitTimeout)
+	defer cancel()
+	result, err := s.timed(ctx, operation, s.submitShared)
+	if err != nil {
+		return nil, explainFailure(err)
+	}
+	// Fetch the traces now, because a busy cluster would discard them before the browser could ask.
+	s.traces.merge(result.N, askForTraces(ctx, s.watcher.snapshot(), result.N, 0))
+	out := submission{Batch: result.N}
+	_, out.Result = s.describe(operation, result.Value)
+	if result.Gone {
+		out.Result = fmt.Sprintf("(a result of %d bytes, which the replicas did not keep)", result.Size)
+	}
+	return out, nil
+}
+
+// submitShared orders an operation under the key's client id, which other programs may be using at the same time.
+func (s *Server) submitShared(ctx context.Context, operation []byte) (pbftclient.Result, error) {
+	if s.hasKey() && s.client.ID() == request.AdminClient {
+		return s.client.SubmitAsAdmin(ctx, operation)
+	}
+	session, err := s.client.Session(s.client.ID())
+	if err != nil {
+		return pbftclient.Result{}, err
+	}
+	return session.SubmitShared(ctx, operation)
+}
+
+// Submit orders an operation under a client id that no other program uses. Unlike the requests of other clients, the
+// request appears in the diagrams with the times at which it was sent and at which its replies arrived.
+func (s *Server) Submit(ctx context.Context, id string, operation []byte) error {
+	session, err := s.client.Session(id)
+	if err == nil {
+		_, err = s.timed(ctx, operation, session.Submit)
+	}
+	return err
+}
+
+func (s *Server) timed(
+	ctx context.Context, operation []byte, submit func(context.Context, []byte) (pbftclient.Result, error),
+) (pbftclient.Result, error) {
+	began := now()
+	result, err := submit(ctx, operation)
+	if err == nil {
+		text, _ := s.describe(operation, result.Value)
+		s.stopwatch.submitted(ownRequest{batch: result.N, number: result.Number, began: began,
+			op: escape.Clip(text, maxTitle), answer: answerOf(result.Number, result.Value)})
+	}
+	return result, err
+}
+
+// explainFailure says whether a request that failed may have been executed.
+func explainFailure(err error) error {
+	var refused *pbftclient.RefusedError
+	var unknown *pbftclient.UnknownError
+	switch {
+	case errors.As(err, &refused):
+		return failure{http.StatusUnprocessableEntity, "The request was refused: " + quote(refused.Message)}
+	case errors.Is(err, pbftclient.ErrNotSent):
+		return failure{http.StatusServiceUnavailable, "The request was not sent, because too few replicas answer."}
+	case errors.As(err, &unknown):
+		return failure{http.StatusGatewayTimeout, fmt.Sprintf("There is no result yet, and the request may still be "+
+			"executed. Before you send it again, check the log or run “pbft outcome %s %d”.",
+			quote(escape.ShellWord(unknown.Client)), unknown.Number)}
+	}
+	return err
+}
+
+// describe turns an operation and its result into text.
+func (s *Server) describe(operation, result []byte) (opText, resultText string) {
+	application, _ := health.Agreed(s.watcher.snapshot().Cluster, (*health.Claim).GetStateMachine)
+	if application == "etcd" { // Its operations and results are binary.
+		a, b, ok := op.Describe(operation, result)
+		if ok {
+			operation, result = []byte(a), []byte(b)
+		}
+	}
+	return show(operation), show(result)
+}
+
+// show returns the beginning of some bytes, as text with visible escapes or, if they are not UTF-8, in hexadecimal.
+func show(b []byte) string {
+	text := escape.Printable(escape.Clip(string(b[:min(len(b), maxShown+1)]), maxShown))
+	limit := maxShown
+	if !utf8.Valid(b) {
+		limit = maxShown / 8
+		text = fmt.Sprintf("0x%x", b[:min(len(b), limit)])
+	}
+	if len(b) > limit {
+		text += fmt.Sprintf(" (%d bytes in all)", len(b))
+	}
+	return text
+}
+
+// hasKey reports whether the page's client signs its requests.
+func (s *Server) hasKey() bool { return s.o.Client.Key != nil || s.o.Client.Signer != nil }

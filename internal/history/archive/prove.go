@@ -1,0 +1,139 @@
+package archive
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// A Step is a claim about how node N of the history tree was computed.
+type Step struct {
+	Cluster crypto.ClusterID
+	N       uint64
+	Leaf    crypto.Digest
+	Merged  []crypto.Digest
+}
+
+// Step returns the step of a record, which must have a link.
+func (r *Record) Step() Step {
+	h := &r.Header
+	return Step{r.Cluster, h.N, r.Link.Leaf(r.Cluster, h.Epoch, h.N, r.Digest(), r.TimeUS), r.Link.Merged}
+}
+
+// Append appends the step's encoding.
+func (s Step) Append(b []byte) []byte {
+	b = crypto.AppendU64(append(b, s.Cluster[:]...), s.N)
+	return appendDigests(append(b, s.Leaf[:]...), s.Merged)
+}
+
+// ReadStep decodes a step.
+func ReadStep(in *crypto.Reader) Step {
+	s := Step{Cluster: crypto.ClusterID(in.Digest()), N: in.U64(), Leaf: in.Digest()}
+	s.Merged = readDigests(in, Height(s.N))
+	return s
+}
+
+func (s Step) node() crypto.Digest {
+	node := s.Leaf
+	for _, peak := range slices.Backward(s.Merged) {
+		node = s.Cluster.Node(peak, node)
+	}
+	return node
+}
+
+// A Prover checks records against the history tree. It holds the nodes that are known to be in the tree, by number.
+type Prover map[uint64]crypto.Digest
+
+// NewProver returns a prover that trusts the peaks of f, and every node that the steps connect to them. False steps
+// have no effect. To prove the batches of a range, the steps must include theirs, and those of the last one's
+// ancestors. NewProver reorders the steps.
+func NewProver(f *crypto.Frontier, steps []Step) Prover {
+	p, n := make(Prover, len(steps)), f.Size
+	for _, peak := range slices.Backward(f.Peaks) {
+		p[n] = peak
+		n &= n - 1
+	}
+	slices.SortFunc(steps, func(a, b Step) int { return cmp.Compare(b.N, a.N) })
+	for _, s := range steps {
+		if p.holds(s) {
+			for i, peak := range s.Merged {
+				p[s.N-1<<(len(s.Merged)-1-i)] = peak
+			}
+		}
+	}
+	return p
+}
+
+func (p Prover) holds(s Step) bool {
+	node, ok := p[s.N]
+	return ok && node == s.node()
+}
+
+// Prove returns the parts of r that the tree covers. b is the result of r.Parse. If the record's link was a guess and
+// turns out to be right, the parts include Proof.
+func (p Prover) Prove(r *Record, b *message.Batch) Parts {
+	switch l := r.Link; {
+	case l == nil || !p.holds(r.Step()):
+	case !l.Outputs.IsZero():
+		if l.Outputs == OutputsDigest(r.Cluster, r.Outcomes, r.Results, r.Events, l.Answers) {
+			return Whole
+		}
+	default:
+		if root, ok := r.resultsRoot(b, l.Answers); ok && root == l.ResultsRoot {
+			return Whole &^ (1 << Events)
+		}
+	}
+	return 0
+}
+
+type (
+	session struct {
+		client string
+		id     uint64
+	}
+	numbered struct {
+		client string
+		number uint64
+	}
+)
+
+// resultsRoot recomputes the root of the batch's reply blocks, which is all that an older leaf says about the batch's
+// execution. The blocks do not record which requests were executed, so ok is false unless the record's outcomes are the
+// only ones that lead to this root.
+func (r *Record) resultsRoot(b *message.Batch, answers []byte) (root crypto.Digest, ok bool) {
+	var order []session
+	blocks, skipped, used := make(map[session][]byte), make(map[session]bool), make(map[numbered]bool)
+	ok = true
+	complete := r.walk(b, answers, func(it *Item) bool {
+		s, res := session{string(it.Group.Client), it.Group.Session}, &it.Result
+		if !it.Known { // Only the requests of a skipped group have no result.
+			skipped[s] = true
+			return !it.Executed && res.Status == request.StatusRejected
+		}
+		if blocks[s] == nil {
+			order = append(order, s)
+		}
+		blocks[s] = request.AppendResult(blocks[s], s.id, res)
+		id := numbered{s.client, it.Number}
+		first := res.Status == request.StatusOK && res.N == r.Header.N && !used[id]
+		used[id] = used[id] || first
+		ok = ok && it.Executed == (first && !it.retired())
+		return true
+	})
+	leaves := make([]crypto.Digest, len(order))
+	for i, s := range order {
+		ok = ok && !skipped[s] // Otherwise the block could belong to either of the session's groups.
+		leaves[i] = request.ResultLeaf(r.Cluster, []byte(s.client), s.id, request.BlockDigest(r.Cluster, blocks[s]))
+	}
+	return r.Cluster.MerkleRoot(leaves), ok && complete
+}
+
+// retired reports whether the request gave its client id back, in which case the application did not see it.
+func (it *Item) retired() bool {
+	return it.Retires() &&
+		(string(it.Result.Value) == rules.Retired.With() || string(it.Result.Value) == rules.RetiredButKept.With())
+}

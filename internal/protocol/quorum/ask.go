@@ -1,0 +1,103 @@
+package quorum
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// An Answer is one replica's response to a question.
+type Answer[T any] struct {
+	Replica int
+	Value   T
+	Err     error
+}
+
+// Poll asks all voters concurrently, and yields their answers as they arrive. When the loop ends, Poll cancels
+// the questions that are still open and waits for them, so ask must honour its context.
+func Poll[T any](ctx context.Context, v Voters, ask func(context.Context, int) (T, error)) iter.Seq[Answer[T]] {
+	return func(yield func(Answer[T]) bool) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		answers := make(chan Answer[T], v.Len())
+		for i := range v.All() {
+			wg.Go(func() {
+				value, err := ask(ctx, i)
+				answers <- Answer[T]{i, value, err}
+			})
+		}
+		for range v.Len() {
+			if !yield(<-answers) {
+				return
+			}
+		}
+	}
+}
+
+// Ask asks all voters once, and returns an answer as soon as f+1 of them agree, so a slow replica does not
+// delay it. statement extracts the part of an answer on which they must agree. If too few agree, the error is a
+// *Disagreement.
+func Ask[T any, S comparable](
+	ctx context.Context, v Voters, ask func(context.Context, int) (T, error), statement func(T) S,
+) (T, error) {
+	var t Tally[S]
+	d := &Disagreement{Needed: v.Witnesses()}
+	for a := range Poll(ctx, v, ask) {
+		if a.Err != nil {
+			d.Failures = append(d.Failures, Failure{a.Replica, a.Err})
+		} else if v.Vouch(t.Add(a.Replica, statement(a.Value))) {
+			return a.Value, nil
+		}
+	}
+	slices.SortFunc(d.Failures, func(a, b Failure) int { return a.Replica - b.Replica })
+	var none T
+	return none, d
+}
+
+// A Failure is the error from asking one replica. Its text may come from the replica, and is therefore untrusted.
+type Failure struct {
+	Replica int
+	Err     error
+}
+
+// A Disagreement is the error for a question to which too few voters have given the same answer. It does not
+// wrap the failures, because none of them can be believed on its own.
+type Disagreement struct {
+	Needed   int // Needed is the number of matching answers that was required.
+	Failures []Failure
+}
+
+// Error implements error. If enough replicas have failed for the same reason, such as a missing right, it begins with
+// that reason, since trying again is unlikely to help.
+func (d *Disagreement) Error() string {
+	headline := fmt.Sprintf("fewer than %d replicas gave the same answer: try again", d.Needed)
+	var reasons Tally[string]
+	var named Set
+	for _, f := range d.Failures {
+		if alike := reasons.Add(f.Replica, f.Err.Error()); alike.Len() >= d.Needed {
+			headline, named = fmt.Sprintf("%v (replicas %v)", f.Err, slices.Collect(alike.All())), alike
+		}
+	}
+	lines := []string{headline}
+	for _, f := range d.Failures {
+		if !named.Has(f.Replica) {
+			lines = append(lines, fmt.Sprintf("replica %d: %v", f.Replica, f.Err))
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// Failed returns the replicas whose errors satisfy a condition.
+func (d *Disagreement) Failed(holds func(error) bool) (s Set) {
+	for _, f := range d.Failures {
+		if holds(f.Err) {
+			s = s.With(f.Replica)
+		}
+	}
+	return s
+}

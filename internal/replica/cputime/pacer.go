@@ -1,0 +1,53 @@
+package cputime
+
+const (
+	// share is the reciprocal of the part of the time above which a name is heavy.
+	share = 8
+	// burst is the work that a name may do ahead of its share. It also absorbs the pauses of the operating system.
+	burst = 20_000
+	// memory is how long a name remains heavy after it has paid. Without it, two heavy names would mistake each other
+	// for light ones whenever their loads fluctuate.
+	memory = 250_000
+)
+
+// An Account records how much time one name's requests have used.
+type Account struct {
+	paid  int64 // paid is the time by which the name's share will have covered its work.
+	heavy int64 // heavy is the time until which the name is heavy.
+	rest  int64
+}
+
+// RestsUntil returns the time before which no work of the name should begin.
+func (a *Account) RestsUntil() int64 { return a.rest }
+
+// Heavy reports whether the name has recently exceeded its share.
+func (a *Account) Heavy(now int64) bool { return now < a.heavy }
+
+// A Pacer decides when the primary holds back the requests of heavy names.
+type Pacer struct{ Activity }
+
+// Charge adds work that has just ended to a name's account. A negative cost makes up for earlier work.
+func (p *Pacer) Charge(name string, a *Account, now, cost int64) {
+	const ahead = burst * share
+	// Time that nobody else wanted leaves no lasting debt.
+	a.paid = min(max(a.paid, now), max(a.rest, now)+ahead) + cost*share
+	a.paid = min(a.paid, now+ahead+maxRest)
+	if a.paid > now+ahead {
+		a.heavy = a.paid + memory
+		// A light name may be silent only because it is waiting for slower replicas to finish this work.
+		if a.rest > now || p.Rival(name, now-cost*share) != "" {
+			a.rest = a.paid - ahead
+		}
+	} else if !a.Heavy(now) {
+		p.Notice(name, now)
+	}
+}
+
+// Fits reports whether a name may add to a shared queue, given how much of the limit it holds and how much all names
+// use. The last eighth is kept for names that hold little, so that it takes dozens of names to fill the queue.
+func Fits(held, used, limit int) bool { return used < limit-limit/8 || 16*held < limit-used }
+
+// Background is the prefix of the name under which a name's feeds and repeated answers are queued. Others can cause
+// that work, by writing or by replaying requests, so it must neither delay the name's reads nor make writers rest.
+// etcd's bulk reads are queued there too, so that they do not delay the name's small reads.
+const Background = "/"

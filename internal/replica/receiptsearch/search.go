@@ -1,0 +1,68 @@
+package receiptsearch
+
+import (
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+// A search is the state of one call of Find.
+type search struct {
+	client string
+	number uint64
+	found  uint64         // found is the last batch that is known to have executed the request, or 0.
+	oldest uint64         // oldest is the first batch of the history.
+	left   archive.Ranges // left holds the batches that have not been ruled out.
+
+	// A client's numbers mostly rise, so its other requests suggest that the batch lies between low and high. This decides
+	// only what is read first.
+	low, high uint64
+}
+
+// next rules out what it can with the summary, and returns the batches to read next. It reports false if none are left.
+func (s *search) next(known *summary) (archive.Range, bool) {
+	likely := known.matches(s.client, s.number).Intersect(s.left)
+	s.left = s.left.Minus(known.read).Union(likely)
+	upper, whole := archive.Span((s.low+s.high)/2, s.high), archive.Span(s.low, s.high)
+	for _, batches := range []archive.Ranges{likely, s.left} {
+		for _, part := range []archive.Ranges{upper, whole, batches} {
+			if both := batches.Intersect(part); len(both) > 0 {
+				r := both[0]
+				r.Last = min(r.Last, r.First+stepBytes/batchBytes-1) // Skipping a damaged batch takes time too.
+				return r, true
+			}
+		}
+	}
+	return archive.Range{}, false
+}
+
+// examine looks for the request in a batch, and adds the batch to the summary.
+func (s *search) examine(r *archive.Record, known *summary) {
+	batch, err := r.Parse()
+	if err != nil {
+		return // The batch stays out of the summary, so it is read again once it has been repaired.
+	}
+	n, keys := r.Header.N, make([]key, 0, r.Header.Count)
+	for it := range r.Items(batch) {
+		if !it.Executed {
+			continue
+		}
+		if k := keyOf(it.Group.Client, it.Number, it.Group.Count >= bulk); len(keys) == 0 || k != keys[len(keys)-1] {
+			keys = append(keys, k)
+		}
+		switch {
+		case string(it.Group.Client) != s.client:
+		case it.Number < s.number:
+			s.low = max(s.low, n)
+		case it.Number > s.number:
+			s.high = min(s.high, n)
+		case len(it.Group.Signature) == request.GroupSignatureSize:
+			s.found, s.left = n, nil
+		default:
+			// A client without a key can be forgotten and use the number again. All replicas must name the same execution.
+			s.found, s.left = n, s.left.Minus(archive.Span(1, n))
+		}
+	}
+	if !known.read.Contains(n) {
+		known.add(n, sizeOf(r), keys)
+	}
+}

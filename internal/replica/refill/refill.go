@@ -1,0 +1,299 @@
+// Package refill is the protocol by which replicas copy missing parts of the history from each other; see
+// docs/history.md. Like the consensus core, it has no goroutines, clocks or I/O. Time is measured in ticks of 10 ms.
+//
+// A replica that lacks something asks all voters what they hold, and then fetches one page at a time, newest first. It
+// keeps the parts that the history tree proves. For any others, it asks the remaining voters to confirm the page.
+//
+//	refill.go   what to fetch, from whom and when
+//	page.go     receiving and verifying a page
+//	serve.go    answering other replicas
+package refill
+
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// A Store is a replica's history.
+type Store interface {
+	// Holdings returns what the store holds.
+	Holdings() archive.Holdings
+	// Record returns batch n, or nil. Without body, it also returns a batch whose body is damaged.
+	Record(n uint64, body bool) *archive.Record
+	// Frontier returns the peaks of the replica's history tree.
+	Frontier() *crypto.Frontier
+	// Guessing reports whether the store is still reconstructing links; see archive.Guesser.
+	Guessing() bool
+
+	// Wanted returns the batches that the store should hold, except for those that it is still saving.
+	Wanted() archive.Ranges
+	// Full reports whether the store has to save what it was given before it can take more.
+	Full() bool
+	// Add stores a verified record, which has every part that the store already holds of that batch.
+	Add(*archive.Record)
+}
+
+// Post sends a message to a replica.
+type Post = func(to message.ReplicaID, m message.Message)
+
+const (
+	pollTicks   = 100  // how often the voters are asked what they hold, while anything is missing
+	forgetTicks = 1500 // how long their answers are believed
+	// pageTicks is the deadline for a page. It doubles each time that a source misses it, up to maxDoublings times.
+	pageTicks    = 500
+	maxDoublings = 5
+
+	// A source that has failed is asked again after a pause that doubles from pollTicks. The first limit applies if f+1
+	// voters hold what is missing. Otherwise there is little hope, and each attempt costs another transfer.
+	maxPause         = 3000
+	maxHopelessPause = 360_000
+	// A source also rests for one tick per wasteBytes that it has sent in vain.
+	wasteBytes = 16 << 10
+
+	// While the replica executes requests, it transfers pages for only one part in busyShare of the time. minPageTicks
+	// limits their rate where they are too quick to measure, and burstTicks is the unused time that may be made up for.
+	busyShare    = 16
+	minPageTicks = 8
+	burstTicks   = 10
+)
+
+// A Refiller fills the gaps in one replica's history, and serves that history to others.
+type Refiller struct {
+	Cluster crypto.ClusterID
+	Self    int
+	Store   Store
+
+	voters  []int
+	peers   [protocol.MaxReplicas]peer
+	now     uint64
+	busy    bool
+	pollAt  uint64 // pollAt is when the voters may next be asked what they hold.
+	readyAt uint64 // readyAt is when a busy replica may ask for the next page.
+	turn    uint64 // turn is the time that the latest source had used when it was chosen.
+	page    *page  // page is the page in progress, or nil.
+
+	received uint64
+}
+
+// peer is what a Refiller knows about another replica.
+type peer struct {
+	holds     archive.Holdings // holds is only the peer's claim.
+	guessing  bool
+	heardAt   uint64
+	polled    bool // polled is set while the peer owes an answer about its holdings.
+	roundTrip uint64
+
+	// used is the time spent on this source. The source with the least goes next, so a slow or lying one wastes no more
+	// than its share.
+	used       uint64
+	doublings  int
+	restsUntil uint64
+
+	tried    archive.Ranges // tried holds the batches that the peer has failed to supply since its last pause.
+	failedAt uint64
+	pause    uint64
+	refused  archive.Ranges // refused holds the batches that the peer has sent, but that could not be verified.
+
+	sending outgoing
+}
+
+// Tick advances the time. busy says whether the replica has executed requests since the last call.
+func (r *Refiller) Tick(now uint64, voters []int, busy bool, post Post) {
+	r.now, r.busy = max(r.now, now), busy
+	if !slices.Equal(voters, r.voters) {
+		r.voters, r.page = voters, nil // Only the voters of one epoch may confirm a page together.
+	}
+	if g := r.page; g != nil && r.now >= g.deadline {
+		r.expire(g)
+	}
+	for i := range r.peers {
+		p := &r.peers[i]
+		if !r.isHeard(i) || !slices.Contains(voters, i) {
+			p.holds = archive.Holdings{}
+		}
+		if r.now > p.sending.askedAt+pageTicks<<maxDoublings {
+			p.sending = outgoing{}
+		}
+	}
+	if r.now >= r.pollAt {
+		r.poll(post)
+	}
+	r.fetch(post)
+}
+
+// isHeard reports whether peer i has recently said what it holds.
+func (r *Refiller) isHeard(i int) bool {
+	return r.peers[i].heardAt > 0 && r.now <= r.peers[i].heardAt+forgetTicks
+}
+
+// lacking returns, for each part, the batches of which the store should hold that part but does not.
+func (r *Refiller) lacking() (lacks archive.Holdings, some bool) {
+	wanted, held := r.Store.Wanted(), r.Store.Holdings()
+	if r.Store.Guessing() {
+		held[archive.Proof] = wanted
+	}
+	for p := range lacks {
+		lacks[p] = wanted.Minus(held[p])
+		some = some || len(lacks[p]) > 0
+	}
+	return lacks, some
+}
+
+// claimed returns the parts of h that at least k other voters claim to hold.
+func (r *Refiller) claimed(h archive.Holdings, k int) archive.Holdings {
+	for p := range h {
+		var claims []archive.Ranges
+		for _, i := range r.voters {
+			claims = append(claims, r.peers[i].holds[p].Intersect(h[p]))
+		}
+		h[p] = archive.InAtLeast(k, claims)
+	}
+	return h
+}
+
+// enough returns the number of voters among which at least one is correct.
+func (r *Refiller) enough() int { return protocol.WeakQuorum(max(len(r.voters), 1)) }
+
+// poll asks the voters what they hold, if anything is missing, and ends the pauses that are over.
+func (r *Refiller) poll(post Post) {
+	if _, some := r.lacking(); !some {
+		return
+	}
+	r.pollAt = r.now + pollTicks
+	longest := uint64(maxHopelessPause)
+	if s := r.Status(); len(s.Missing.Minus(s.Unconfirmed)) > 0 {
+		longest = maxPause
+	}
+	for _, i := range r.voters {
+		if i == r.Self {
+			continue
+		}
+		p := &r.peers[i]
+		if p.tried != nil && r.now >= p.failedAt+min(p.pause, longest) {
+			p.tried, p.pause = nil, min(2*p.pause+pollTicks, longest)
+		}
+		p.polled = true
+		post(message.ReplicaID(i), &message.FetchHistory{Subject: message.HistoryHoldings})
+	}
+}
+
+// data returns the batches of which h lists a part that users can read.
+func data(h archive.Holdings) archive.Ranges {
+	return h[archive.Batch].Union(h[archive.Results]).Union(h[archive.Events])
+}
+
+// Receive handles an answer from another replica, and ignores anything that was not asked for.
+func (r *Refiller) Receive(from int, m *message.HistoryAnswer, now uint64, post Post) {
+	r.now = max(r.now, now)
+	r.received += uint64(len(m.Data))
+	switch g := r.page; {
+	case !slices.Contains(r.voters, from):
+		return
+	case m.Subject == message.HistoryHoldings && r.peers[from].polled:
+		p := &r.peers[from]
+		p.holds, p.guessing = readHoldings(m.Data)
+		p.polled, p.heardAt, p.roundTrip = false, r.now, r.now+pollTicks-r.pollAt
+		if slices.ContainsFunc(r.voters, func(i int) bool { return r.peers[i].polled }) {
+			return // The others have until the next tick, so that the first page does not go without witnesses.
+		}
+	case g == nil || m.Last != g.Last:
+		return
+	case m.Subject == message.HistoryRecords && from == g.source && g.candidates == nil:
+		r.receiveRecords(g, m, post)
+	case m.Subject == message.HistoryMarks && g.awaited[from]:
+		r.receiveMarks(g, from, m.Data)
+	default:
+		return
+	}
+	r.fetch(post)
+}
+
+// fetch asks for the next page, if there is one and its time has come.
+func (r *Refiller) fetch(post Post) {
+	if r.page != nil || r.Store.Full() || r.busy && r.now < r.readyAt {
+		return
+	}
+	lacks, some := r.lacking()
+	if !some {
+		return
+	}
+	g := &page{source: -1, askedAt: r.now, confirmable: r.claimed(lacks, r.enough())}
+	for _, i := range r.voters {
+		p := &r.peers[i]
+		p.used = max(p.used, r.turn) // A source cannot save up time while it has nothing to offer.
+		if r.now < p.restsUntil {
+			continue
+		}
+		if offer := p.offer(lacks, g.confirmable); len(offer) > 0 && (g.source < 0 || p.used < r.peers[g.source].used) {
+			g.source, g.Range = i, offer[len(offer)-1]
+		}
+	}
+	if g.source >= 0 {
+		p := &r.peers[g.source]
+		r.page, r.turn, g.deadline = g, p.used, r.now+pageTicks<<p.doublings
+		g.noBodies = len(lacks[archive.Batch].Intersect(archive.Span(g.First, g.Last))) == 0
+		g.ask(post)
+	}
+}
+
+// offer returns the batches that are worth fetching from a peer.
+func (p *peer) offer(lacks, confirmable archive.Holdings) (batches archive.Ranges) {
+	for part := range archive.NumParts {
+		sought := lacks[part]
+		// Events that the tree covers arrive together with the results, so any others need witnesses.
+		if part == archive.Events || p.guessing {
+			sought = confirmable[part]
+		}
+		batches = batches.Union(sought.Intersect(p.holds[part]))
+	}
+	return batches.Minus(p.tried)
+}
+
+// end ends the page in progress. failed holds the batches for which its source should not be asked for a while.
+func (r *Refiller) end(failed archive.Ranges) {
+	p := &r.peers[r.page.source]
+	p.used += r.now - r.page.askedAt + 1
+	p.restsUntil = r.now + uint64(max(len(r.page.data)-r.page.kept, 0)/wasteBytes)
+	if len(failed) > 0 {
+		p.tried, p.failedAt = p.tried.Union(failed).Coarse(), r.now
+	} else if p.tried == nil {
+		p.pause = 0
+	}
+	r.page = nil
+}
+
+// Status describes the gaps in a replica's history, as far as the other voters' claims can be believed.
+type Status struct {
+	Missing     archive.Ranges // Missing holds the batches of which f+1 other voters hold more than this replica.
+	Scarce      archive.Ranges // Scarce holds the missing batches that some, but no more than f, voters hold.
+	Unconfirmed archive.Ranges // Unconfirmed holds the missing batches of which no copy could be verified.
+	Lost        archive.Ranges // Lost holds the missing batches that no voter holds. It is empty unless all have answered.
+	Received    uint64         // Received is the total size of all answers, in bytes.
+}
+
+// Status returns the state of the gaps.
+func (r *Refiller) Status() Status {
+	lacks, _ := r.lacking()
+	some, enough := r.claimed(lacks, 1), r.claimed(lacks, r.enough())
+	s := Status{Missing: data(enough), Received: r.received}
+	if !slices.ContainsFunc(r.voters, func(i int) bool { return i != r.Self && !r.isHeard(i) }) {
+		s.Lost = lacks[archive.Batch].Minus(some[archive.Batch])
+	}
+	some[archive.Events] = enough[archive.Events] // Fewer copies of events are not even fetched.
+	for _, part := range []archive.Part{archive.Batch, archive.Results, archive.Events} {
+		s.Scarce = s.Scarce.Union(some[part].Minus(enough[part]))
+		hopeless := some[part]
+		for _, i := range r.voters {
+			hopeless = hopeless.Minus(r.peers[i].holds[part].Minus(r.peers[i].refused))
+		}
+		s.Unconfirmed = s.Unconfirmed.Union(hopeless)
+	}
+	return s
+}
+
+// Idle reports whether the refiller is neither fetching a page nor resting before the next one.
+func (r *Refiller) Idle() bool { return r.page == nil && (!r.busy || r.now >= r.readyAt) }

@@ -1,0 +1,163 @@
+// Package lint_test enforces the rules of this repository that no linter covers: which packages may import which, that
+// the consensus core depends on neither map order nor the scheduler, and that the docs name only things that exist. The
+// checks are in check_test.go, and self_test.go shows that each of them can fail. All other rules are in .golangci.yml.
+package lint_test
+
+import (
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// root is the root of the repository. Each test changes to it by itself, because the go command's test cache does not
+// track files that are opened before the tests run.
+const root = "../../.."
+
+// deterministic lists the packages in which the same inputs must produce the same effects, byte for byte.
+var deterministic = []string{"internal/replica/flow", "internal/numbers", "server/consensus", "server/message"}
+
+func TestTheCoreIsDeterministic(t *testing.T) {
+	t.Chdir(root)
+	for _, dir := range deterministic {
+		files := production(tree(t), dir)
+		if len(files) == 0 {
+			t.Errorf("%s has no Go files, so this test checks nothing: correct the list named deterministic", dir)
+			continue
+		}
+		report(t, checkSequential(files))
+		report(t, checkMapOrder(files, typesOf(t, files)))
+	}
+}
+
+// foreign lists the names that documents may use even though nothing in the repository declares them. Each value says
+// what the name refers to.
+var foreign = map[string]string{
+	"admin.pem":            "a file that pbftd init creates",
+	"alice.pem":            "a user's key file",
+	"cluster.crt":          "a file that pbftd init creates",
+	"replica.pem":          "a file that pbftd describe creates",
+	"run.log":              "a file that the lifecycle test writes",
+	"loader.log":           "a file that the lifecycle test writes",
+	"Mutex.IsOwner":        "a method in etcd's client",
+	"KUBE_APISERVER":       "a variable that the tests in tools/etcd read",
+	"ACCEPTED":             "a JSON string",
+	"misc.network_timeout": "a nested key of pbft.yaml",
+}
+
+func TestDocumentsNameWhatExists(t *testing.T) {
+	t.Chdir(root)
+	root := os.DirFS(".")
+	names, err := namesOf(tree(t), root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := filepath.Glob("docs/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	internals, _ := filepath.Glob("docs/internals/*.md")
+	all := ""
+	for _, file := range append(append(files, internals...), "README.md") {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Error(err)
+			continue
+		}
+		report(t, checkDocument(file, string(text), root, names))
+		all += string(text)
+	}
+	for name := range foreign {
+		if !strings.Contains(all, "`"+name+"`") {
+			t.Errorf("no document mentions %s: remove it from the list named foreign", name)
+		}
+	}
+}
+
+func report(t *testing.T, problems []string) {
+	t.Helper()
+	for _, p := range problems {
+		t.Error(p)
+	}
+}
+
+// tree returns all Go files of this module, parsed.
+func tree(t *testing.T) []source {
+	t.Helper()
+	sources, err := parseTree()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sources
+}
+
+var parseTree = sync.OnceValues(func() ([]source, error) {
+	var sources []source
+	fset := token.NewFileSet()
+	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if d.IsDir() {
+			if name != "." && notOurs(name) {
+				return filepath.SkipDir
+			}
+			return nil
+		}
+		if !strings.HasSuffix(name, ".go") {
+			return nil
+		}
+		text, err := os.ReadFile(name)
+		if err != nil {
+			return err
+		}
+		file, err := parser.ParseFile(fset, name, text, parser.ParseComments|parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		sources = append(sources, source{path: filepath.ToSlash(name), fset: fset, file: file})
+		return nil
+	})
+	return sources, err
+})
+
+// notOurs reports whether dir is one of the directories that the go command also leaves out of ./... patterns.
+func notOurs(dir string) bool {
+	base := filepath.Base(dir)
+	if base == "testdata" || base == "vendor" || strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_") {
+		return true
+	}
+	_, err := os.Stat(filepath.Join(dir, "go.mod"))
+	return err == nil
+}
+
+// production returns the files in dir that are not tests.
+func production(sources []source, dir string) []source {
+	return slices.DeleteFunc(slices.Clone(sources), func(s source) bool { return s.dir() != dir || s.test() })
+}
+
+// fileMaps lists, for each large package, the file whose comment tells a reader which file holds which subject.
+var fileMaps = []string{
+	"client/pbftclient/client.go", "server/consensus/doc.go", "server/execution/doc.go", "server/gateway/doc.go",
+	"server/replica/replica.go",
+}
+
+func TestEveryFileIsInTheMapOfItsPackage(t *testing.T) {
+	t.Chdir(root)
+	for _, file := range fileMaps {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		paths, err := filepath.Glob(filepath.Join(filepath.Dir(file), "*.go"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		report(t, checkFileMap(file, string(text), paths))
+	}
+}
