@@ -27,6 +27,9 @@ linters:
           deny: # a package is denied with all below it
             - {pkg: context, desc: &pure "the same inputs must give the same effects: take what it gives as part of an input"}
             - {pkg: crypto/rand, desc: *pure}
+            - {pkg: github.com/pbft-go/pbft/config, desc: *pure}
+            - {pkg: github.com/pbft-go/pbft/gen, desc: *pure}
+            - {pkg: github.com/pbft-go/pbft/wire, desc: *pure}
             - {pkg: log, desc: *pure}
             - {pkg: math/rand, desc: *pure}
             - {pkg: net, desc: *pure}
@@ -71,7 +74,7 @@ linters:
       - path: _test\.go # These are deprecated only because other modules cannot use them.
         text: 'SA1019: .*\.(Spread|ClientTraffic) is deprecated'
         linters: [staticcheck]
-      - path: internal/protocol/rules/texts.*\.go|server/sim/mutate/mutations\.go # frozen texts, and quotations of source lines
+      - path: internal/protocol/rules/(v0/)?texts\.go|server/sim/mutate/mutations\.go # frozen texts, and quotations of source lines
         linters: [lll]
       - path-except: server/consensus/
         linters: [forbidigo]

@@ -54,42 +54,44 @@ func covers(pattern, pkg string) bool {
 	return pkg == base || below && strings.HasPrefix(pkg, base+"/")
 }
 
-func checkImports(sources []source, may map[string][]string) (problems []string) {
+// checkImports reports packages that belong to no layer, and imports that run upwards or sideways.
+func checkImports(sources []source, layers []layer, crossings map[string]string) (problems []string) {
 	for _, s := range sources {
 		if s.test() {
 			continue
 		}
-		allowed, known := ruleOf(may, s.dir())
+		own, known := layerOf(layers, s.dir())
 		if !known {
 			problems = append(problems, s.problem(s.file.Package,
-				"package %s is not in the table mayImport: add it, with what it may import", s.dir()))
+				"package %s belongs to no layer: move it into one of the folders in internal", s.dir()))
 			continue
 		}
 		for imported, pos := range s.imports() {
 			pkg, ours := strings.CutPrefix(imported, module+"/")
-			if ours && !slices.Contains(shared, pkg) &&
-				!slices.ContainsFunc(allowed, func(p string) bool { return covers(p, pkg) }) {
+			other, known := layerOf(layers, pkg)
+			if ours && known && other.name != own.name && other.level >= own.level && crossings[s.dir()] != pkg {
 				problems = append(problems, s.problem(pos,
-					"%s must not import %s: it may import %v (mayImport in internal/testing/lint says why)", s.dir(), pkg, allowed))
+					"%s must not import %s: the layer %s is not below the layer %s", s.dir(), pkg, other.name, own.name))
 			}
 		}
 	}
 	return problems
 }
 
-// ruleOf returns the entry for pkg itself or, failing that, the longest x/... entry that matches it.
-func ruleOf(may map[string][]string, pkg string) (allowed []string, known bool) {
-	allowed, known = may[pkg]
-	if known {
-		return allowed, known
-	}
+// layerOf returns the layer that names pkg itself or, failing that, has the longest pattern that matches it.
+func layerOf(layers []layer, pkg string) (layer, bool) {
+	patterns := []string{pkg}
 	for dir := pkg; dir != "."; dir = path.Dir(dir) {
-		allowed, known = may[dir+"/..."]
-		if known {
-			return allowed, known
+		patterns = append(patterns, dir+"/...")
+	}
+	for _, pattern := range patterns {
+		for _, l := range layers {
+			if pattern == "internal/"+l.name+"/..." || slices.Contains(l.public, pattern) {
+				return l, true
+			}
 		}
 	}
-	return nil, false
+	return layer{}, false
 }
 
 // checkSequential reports go and select statements, whose behaviour depends on the scheduler.

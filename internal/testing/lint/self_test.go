@@ -34,16 +34,20 @@ func want(t *testing.T, problems []string, fragments ...string) {
 }
 
 func TestCheckImports(t *testing.T) {
-	may := map[string][]string{"a": {"b"}, "b/...": {}, "b/c": {"a"}}
-	importing := func(pkg string) string { return "package x\nimport _ \"" + module + "/" + pkg + "\"" }
-
-	want(t, checkImports(snippet(t, "a/x.go", importing("b")), may))
-	want(t, checkImports(snippet(t, "a/x.go", importing("b/d")), may), "a/x.go:2: a must not import b/d")
-	want(t, checkImports(snippet(t, "a/x_test.go", importing("b/d")), may))
-	want(t, checkImports(snippet(t, "b/c/x.go", importing("a")), may))
-	want(t, checkImports(snippet(t, "b/d/x.go", importing("a")), may), "b/d must not import a")
-	want(t, checkImports(snippet(t, "c/x.go", "package x"), may), "package c is not in the table")
-	want(t, checkImports(snippet(t, "a/x.go", "package x\nimport _ \"os\""), may))
+	layers := []layer{{"low", 0, []string{"a/b"}}, {"left", 1, []string{"a/..."}}, {"right", 1, nil}}
+	check := func(file, pkg string) []string {
+		sources := snippet(t, file, "package x\nimport _ \""+module+"/"+pkg+"\"\nimport _ \"os\"")
+		return checkImports(sources, layers, map[string]string{"a/c": "internal/right/c"})
+	}
+	want(t, check("a/x.go", "internal/low/d"))
+	want(t, check("a/x.go", "internal/left"))
+	want(t, check("internal/right/x.go", "a/b"))
+	want(t, check("a/b/x.go", "a"), "a/b/x.go:2: a/b must not import a")
+	want(t, check("a/b/x_test.go", "a"))
+	want(t, check("a/x.go", "internal/right/c"), "the layer right is not below the layer left")
+	want(t, check("a/c/x.go", "internal/right/c"))
+	want(t, check("a/c/x.go", "internal/right/d"), "a/c must not import internal/right/d")
+	want(t, check("internal/flat/x.go", "a"), "package internal/flat belongs to no layer")
 }
 
 func TestCheckFileMap(t *testing.T) {
