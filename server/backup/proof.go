@@ -125,7 +125,9 @@ func (h *Header) checkCertificate() ([]crypto.PublicKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := epochproof.Anchor{Cluster: h.Cluster, Epoch: h.State.Epoch, Keys: keys, Voters: epochproof.VotersOf(keys, h.Epoch)}
+	own := epochproof.Anchor{
+		Cluster: h.Cluster, Epoch: h.State.Epoch, Keys: keys, Voters: epochproof.VotersOf(keys, h.Epoch),
+	}
 	if least := min(minVoters, len(keys)); len(own.Voters) < least {
 		return nil, fmt.Errorf("its epoch must have at least %d voters, got %d", least, len(own.Voters))
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A demoLiar tells the lies of "pbftd demo". Package demofault explains why it cannot be switched on in any other cluster.
+// A demoLiar tells the lies of "pbftd demo". Package demofault explains why it cannot be switched on in any other
+// cluster.
 type demoLiar struct {
 	replica *Replica
 	// twins maps the vote for each batch that was proposed in two versions to the digest of the second version. Only the

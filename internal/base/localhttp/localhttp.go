@@ -1,6 +1,6 @@
-// Package localhttp protects the HTTP ports whose only access check is that a caller can reach them. Two kinds of programs
-// on the same machine make requests on behalf of others: browsers do so for any web page, and replicas for any client
-// that names a reply URL.
+// Package localhttp protects the HTTP ports whose only access check is that a caller can reach them. Two kinds of
+// programs on the same machine make requests on behalf of others: browsers do so for any web page, and replicas for any
+// client that names a reply URL.
 package localhttp
 
 import (

@@ -108,7 +108,8 @@ func (m *vectorMaker) edit(name string, valid bool, change func(*pbftv1.Answer),
 	c, first := crypto.ClusterID(a.GetClusterId()), a.GetSignatures()[0]
 	for k, i := range signers {
 		s := proto.CloneOf(first)
-		sig := crypto.NewSigner(m.keys[i]).Sign(c, signedanswer.Tag, signedanswer.Dated(signedanswer.Statement(c, a), s.GetN(), s.GetTimeUs()))
+		dated := signedanswer.Dated(signedanswer.Statement(c, a), s.GetN(), s.GetTimeUs())
+		sig := crypto.NewSigner(m.keys[i]).Sign(c, signedanswer.Tag, dated)
 		s.Replica, s.Signature = i, sig[:]
 		a.Signatures = append(a.Signatures[:k], s)
 	}

@@ -1,5 +1,6 @@
-// Package dissentwatch watches the messages that a replica receives, and reports the peers that have sent something which no
-// correct replica can have sent. It has no influence on the protocol. The replica and the simulator both use it.
+// Package dissentwatch watches the messages that a replica receives, and reports the peers that have sent something
+// which no correct replica can have sent. It has no influence on the protocol. The replica and the simulator both use
+// it.
 //
 // It compares only answers to the same question, so a peer that is slow, behind or restarted is never reported.
 package dissentwatch
