@@ -31,6 +31,7 @@ func (a *App) setLease(it item, id int64, space int) {
 	}
 	if l := a.leases.get(it.lease); l != nil {
 		l.detach(it, space)
+		a.shrink(l)
 	}
 	it.lease = id
 	if l := a.leases.get(id); l != nil {
@@ -75,23 +76,34 @@ func (l *leaseKeys) countInSpace(space, keys int) {
 	}
 }
 
-// sortedKeys returns the keys of l in ascending order. Nobody pays for skipping the free places, so it removes them
-// once they far outnumber the keys.
-func (a *App) sortedKeys(l *lease) []string {
-	a.work += l.keys*bits.Len(uint(l.keys))/2 + l.keyBytes/bytesPerUnit
+// shrink removes the free places of l once they far outnumber its keys. No quota covers their memory, and nobody pays
+// for skipping them.
+func (a *App) shrink(l *lease) {
+	if len(l.free) <= 16*l.keys {
+		return
+	}
+	l.list, l.free = l.attached(), nil
+	for i, key := range l.list {
+		a.index.find([]byte(key)).place = int32(i)
+	}
+}
+
+// attached returns the keys of l in a new slice.
+func (l *leaseKeys) attached() []string {
 	keys := make([]string, 0, l.keys)
 	for _, key := range l.list {
 		if key != "" {
 			keys = append(keys, key)
 		}
 	}
+	return keys
+}
+
+// sortedKeys returns the keys of l in ascending order.
+func (a *App) sortedKeys(l *lease) []string {
+	a.work += l.keys*bits.Len(uint(l.keys))/2 + l.keyBytes/bytesPerUnit
+	keys := l.attached()
 	slices.Sort(keys)
-	if len(l.free) > 16*l.keys {
-		l.list, l.free = slices.Clone(keys), nil
-		for i, key := range keys {
-			a.index.find([]byte(key)).place = int32(i)
-		}
-	}
 	return keys
 }
 

@@ -212,14 +212,14 @@ func TestAHugeDeletionCostsNobodyALease(t *testing.T) {
 	}
 }
 
-// Listing the keys of a lease is charged by their number, so it must not keep passing over those that have gone.
+// No quota covers the places of keys that have left a lease, and nobody pays for passing over them.
 func TestALeaseThatHasLostMostOfItsKeysShrinks(t *testing.T) {
 	l, list := newLab(t).upgrade(), &op.Op{Kind: op.KindTimeToLive, Lease: 1, WithKeys: true}
 	l.do(grant(1, 3600))
 	l.fill("k", 1002, 1)
 	l.do(request(del(prefix("k0000"))))
-	if keys, places := l.do(list).Keys, len(l.app.leases.get(1).list); len(keys) != 2 || places != 2 {
-		t.Errorf("the lease has the keys %q in %d places, want two of each", keys, places)
+	if places, keys := len(l.app.leases.get(1).list), l.do(list).Keys; len(keys) != 2 || places > 17*2 {
+		t.Errorf("the lease has the keys %q in %d places, want two keys in at most 34", keys, places)
 	}
 	l.do(request(txn(del(key("k0001000")), put("new", nil, 1))))
 	if got := fmt.Sprintf("%s", l.do(list).Keys); got != "[k0001001 new]" {
