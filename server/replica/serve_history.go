@@ -61,8 +61,9 @@ func (b served) scanHistory(
 	}
 	span := *rest
 	return b.exec.history.steps.Do(ctx, caller, func() (time.Duration, error) {
-		// A caller must not escape the charge by cancelling its call.
-		a, err := askExecutor(inBulk(context.WithoutCancel(ctx)), b.exec, func(e *execution.Engine) answer {
+		// The query is the replica's own. The caller must not escape the charge by cancelling its call, nor keep the
+		// other readers waiting while its name rests.
+		a, err := askExecutor(context.Background(), b.exec, func(e *execution.Engine) answer {
 			a, began, size := answer{last: span.Last}, time.Now(), 0
 			for r := range e.Records(span.First, span.Last, bodies) {
 				a.records = append(a.records, r)

@@ -68,11 +68,13 @@ func TestAllReadersOfTheHistoryShareAFifthOfTheTime(t *testing.T) {
 	})
 }
 
-func TestReadingTheHistoryDoesNotUseTheBudgetForSmallReads(t *testing.T) {
+// All readers share one turn, so none of them may hold it while its name rests.
+func TestReadingTheHistoryDoesNotRestWithTheCallersOtherReads(t *testing.T) {
 	withHistory(t, func(t *testing.T, b served) {
 		b.exec.do(func() {
 			b.exec.keyed = true
 			b.exec.queue.Charge(0, "proxy", time.Second.Microseconds())
+			b.exec.queue.Charge(0, bulkLane("proxy"), time.Second.Microseconds())
 			b.exec.askFor(0, "neighbour", 0, func() {})
 		})
 		synctest.Wait()
