@@ -209,7 +209,7 @@ func TestFewLargeRequestsOfOneNameAreInFlight(t *testing.T) {
 func TestKeepAlivesOvertakeTheirOwnersRestAtALimitedRate(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Limits.MaxBatch = true, 5000 })
 	l.Replica.c.RulesVersion, l.Replica.c.Overtakes = costRules, func(op []byte) bool { return string(op) == "renew" }
-	l.chargeCosts([]cputime.Cost{{Owner: "proxy", Requests: 1, Took: 1_000_000, Rival: "alice"}})
+	l.chargeCosts([]cputime.Cost{{Owner: "proxy", Requests: 1, Took: 3_000_000, Rival: "alice"}})
 	proxy := l.pend.client([]byte("proxy"))
 	l.pend.addGroup(proxy, signedBy(9, "proxy", 0, "transaction"), []uint64{0}, -1)
 	for op, want := range map[string]Reason{"renew": OK, "transaction": Overloaded} {
@@ -269,13 +269,14 @@ func TestABurstThatBackupsAwaitIsReleasedInSlicesFirst(t *testing.T) {
 	}
 }
 
-// The programs behind a proxy share a name, so one large deletion must not pause or refuse the others' requests.
+// The programs behind a proxy share a name, so one large deletion must not pause or refuse the others' requests, which
+// would hold up their keep-alives. Deleting a million keys takes about a second.
 func TestOnlyRepeatedExpensiveRequestsHoldBackTheirOwner(t *testing.T) {
 	for expensive, wantHeld := range map[int]bool{1: false, 2: true} {
 		l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed = true })
 		l.Replica.c.RulesVersion = costRules
 		for range expensive {
-			l.chargeCosts([]cputime.Cost{{Owner: "proxy", Requests: 1, Took: 200_000, Rival: "alice"}})
+			l.chargeCosts([]cputime.Cost{{Owner: "proxy", Requests: 1, Took: 1_500_000, Rival: "alice"}})
 		}
 		proxy := l.pend.client([]byte("proxy"))
 		for k := range uint64(16) {

@@ -19,9 +19,16 @@ func Nominal(requests, bytes, signatures int) int64 {
 // counts the remainder four times as heavily as a Pacer.
 const gaugeShare = 4 * share
 
-// A waiver covers at most maxWaiver, and all waivers together at most 1/gaugeShare of the time. An excess below
-// minWaiver is not waived, so that everyday work does not use them up.
-const minWaiver, maxWaiver = 10_000, 250_000
+// All waivers together cover at most 1/gaugeShare of the time.
+const (
+	// minWaiver is the smallest excess that is waived, so that everyday work does not use up the waivers.
+	minWaiver = 10_000
+	// maxWaiver is the most that one waiver covers, unless the work is concentrated.
+	maxWaiver = 250_000
+	// maxConcentratedWaiver is enough for deleting a million keys. A rest after such a deletion would hold up
+	// keep-alives that are signed together with other requests, and could cost their callers a lease.
+	maxConcentratedWaiver = 2_000_000
+)
 
 func (c *Cost) tolerance() int64 { return 2 * Nominal(c.Requests, c.Bytes, 0) }
 
@@ -70,6 +77,9 @@ func (g *Gauge) Add(now int64, c *Cost, occasional bool) (excess int64) {
 	var waiver int64
 	if occasional && excess >= minWaiver && g.hasAllowance(now, c) {
 		waiver = min(excess, maxWaiver)
+		if c.concentrated() {
+			waiver = min(excess, maxConcentratedWaiver)
+		}
 		g.waived, excess = max(g.waived, now)+waiver*gaugeShare, excess-waiver
 	}
 	if waiver == 0 || excess > 0 {

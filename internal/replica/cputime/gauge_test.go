@@ -24,7 +24,7 @@ func TestCheapRequestsDoNotExcuseEarlierDelays(t *testing.T) {
 
 func TestWaiversCoverASmallShareOfTheTime(t *testing.T) {
 	const period = 64_000_000
-	for _, excess := range []int64{10_000, 100_000, 250_000} {
+	for _, excess := range []int64{10_000, 100_000, 250_000, 2_000_000} {
 		var g Gauge
 		var total int64
 		for now := int64(0); now <= period; now += excess {
@@ -48,11 +48,15 @@ func TestALargeExcessIsWaivedSoonAfterManySmallOnes(t *testing.T) {
 
 func TestWorkThatExceedsAWaiverIsChargedOnlyForTheRemainder(t *testing.T) {
 	var g Gauge
-	if excess := g.Add(0, &Cost{Took: 260_000}, true); excess != 10_000 {
-		t.Errorf("after 260 ms of work, the owner has to rest for an excess of %d µs, want 10000", excess)
+	if excess := g.Add(0, &Cost{Took: 2_010_000}, true); excess != 10_000 {
+		t.Errorf("after 2.01 s of work, the owner has to rest for an excess of %d µs, want 10000", excess)
 	}
-	if expected := g.Expect(0, 1); expected != 260_000 {
-		t.Errorf("its next request is expected to take %d µs, want 260000", expected)
+	if expected := g.Expect(0, 1); expected != 2_010_000 {
+		t.Errorf("its next request is expected to take %d µs, want 2010000", expected)
+	}
+	load := &Cost{Requests: 1, Bytes: 1 << 20, Took: 1_000_000}
+	if waived := load.Excess() - new(Gauge).Add(0, load, true); waived != 250_000 {
+		t.Errorf("%d µs of a bulk load were waived, want 250000", waived)
 	}
 }
 

@@ -24,8 +24,8 @@ type lightCallers struct {
 	longest map[string]time.Duration
 }
 
-// besideLightCallers is like measure, but returns the longest wait of other callers. They put, get, update and watch
-// single keys through the same endpoint, and put through any other proxy.
+// besideLightCallers is like measure, but returns the longest wait of other callers. They grant leases, and put, get,
+// update and watch single keys through the same endpoint. They also put through any other proxy.
 func (b rangeBench) besideLightCallers(name string, work func()) (longest time.Duration) {
 	// The callers stand for other programs, which do not stall while this one collects the garbage of a million events.
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
@@ -46,6 +46,12 @@ func (b rangeBench) besideLightCallers(name string, work func()) (longest time.D
 	update := clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(object), ">", -1)},
 		[]clientv3.Op{clientv3.OpPut(object, string(make([]byte, 512)))}, []clientv3.Op{clientv3.OpGet(object)})
 	c.repeat(func() { c.call("update", client, update) })
+	c.repeat(func() { // Unlike the other calls, a grant does not overtake when its name has to rest.
+		defer c.record("grant", time.Now())
+		if _, err := client.Grant(ctx, shortTTL); err != nil {
+			c.Errorf("grant: %v", err)
+		}
+	})
 	if len(b.proxies) > 1 {
 		neighbour := cluster.Client(b, b.proxies[1])
 		c.repeat(func() { c.call("neighbour", neighbour, clientv3.OpPut("light/neighbour", "")) })
