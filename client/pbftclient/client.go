@@ -68,7 +68,9 @@ type Options struct {
 	// load and distance.
 	Streams Streams
 
-	optionsPart // optionsPart holds the connections that the client shares with this module's commands.
+	// optionsPart holds the connections that the client shares with this module's commands. Without the tag, package
+	// yaml would panic on it, because it does not skip unexported fields that are embedded.
+	optionsPart `yaml:"-"`
 }
 
 // FromConfig returns the options for the cluster that a configuration describes. If the cluster requires
