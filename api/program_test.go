@@ -15,9 +15,12 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 func TestAProgramForTheLatestReleaseStillCompiles(t *testing.T) {
+	longtest.Slow(t)
 	release := load(t, latestRelease(t))
 	program := release.writeProgram()
 	if problems := release.compile(t, program); problems != "" {

@@ -8,6 +8,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -130,6 +131,7 @@ func (s *siege) quiet(ticks uint64) {
 // A faulty primary's proposal far ahead in the window must not make its victim abandon every later view of an idle
 // cluster. With the faulty replica's help, the victim would drag all the others along.
 func TestSection7_2_NobodyAwaitsWhatAnotherViewProposed(t *testing.T) {
+	longtest.Slow(t)
 	for name, edit := range map[string]func(*Config){
 		"small window": nil, "two batches in flight": func(c *Config) { c.Depth = 2 },
 	} {

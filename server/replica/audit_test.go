@@ -94,6 +94,7 @@ func (l *epochLab) wantTimer(fired *atomic.Int64, fires bool, problem string) {
 }
 
 func TestTheTrailRecordsWhenANewReplicaGetsItsVote(t *testing.T) {
+	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		l := newEpochLab(t, shortEpochs+"rules_version: 3\n")
 		l.start(0, 1, 2, 3)

@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"runtime/debug"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/testing/testdisk"
@@ -8,5 +9,6 @@ import (
 
 func TestMain(m *testing.M) {
 	testdisk.Cheapen()
+	debug.SetGCPercent(400) // The clusters allocate a lot, but retain little.
 	m.Run()
 }

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -112,6 +113,7 @@ func TestOnlyAStrictProxyOmitsAPutThatTheCompactedRevisionSuperseded(t *testing.
 }
 
 func TestOnlyAStrictProxyComparesWithoutAQuorumUnlessAskedTo(t *testing.T) {
+	longtest.Slow(t)
 	inBothModes(t, func(t *testing.T, l *lab, p *running, strict bool) {
 		p.put("k", "v")
 		l.StopReplica(2)

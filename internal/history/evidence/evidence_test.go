@@ -20,7 +20,7 @@ type statements = []*pbftv1.SignedStatement
 func read(epoch uint64, value byte) *pbftv1.Answer {
 	return &pbftv1.Answer{
 		Epoch: epoch, Subject: pbftv1.Subject_SUBJECT_READ, Nonce: make([]byte, signedanswer.NonceSize),
-		Result: []byte{value},
+		Result:       []byte{value},
 		VotersDigest: make([]byte, len(crypto.Digest{})),
 	}
 }

@@ -1,5 +1,5 @@
 // Package longtest keeps go test quick. It tells tests whether to run their exhaustive sweeps in full, and leaves the
-// slowest tests to CI.
+// slowest tests to CI's full tier.
 //
 // By default a sweep runs a fixed sample of its cases. The command make long sets the environment variable PBFT_LONG,
 // and every case runs. The switch is a variable rather than a flag because go test ./... fails in every package that
@@ -13,7 +13,7 @@ import (
 )
 
 // Slow skips a test that needs more than about a second of CPU time, unless tests were selected with -run or sweeps run
-// in full. It must be the first line of the test, because that is how the step "slow" of .ci/run finds it.
+// in full. It must be the first line of the test, because that is how .ci/run finds it.
 func Slow(t *testing.T) {
 	t.Helper()
 	if flag.Lookup("test.run").Value.String() == "" && !Enabled() {

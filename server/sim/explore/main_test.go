@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/sim"
 )
 
@@ -21,6 +22,7 @@ func TestSeedsFollowEachOther(t *testing.T) {
 }
 
 func TestOnlySeedsWithLiarsAndReadsCount(t *testing.T) {
+	longtest.Slow(t)
 	seeds := all(chooseSeeds(0, 4, true))
 	if len(seeds) != 4 {
 		t.Fatalf("seeds are %v, want 4 seeds", seeds)
