@@ -27,7 +27,6 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          # The check for vulnerabilities fails on a patch release that has known ones.
           go-version: "1.26"
           check-latest: true
           cache-dependency-path: "**/go.sum"

@@ -48,7 +48,7 @@ func (x *executor) queueReads(asker int, owner string, refuse func(i int), reads
 }
 
 // laneFor returns the name under which reads are queued. Bulk reads use their owner's background share, because the
-// programs behind a proxy share an owner, and their small reads must not wait for the pauses that follow bulk reads.
+// programs behind a proxy share an owner, and their small reads must not wait for the rests that follow bulk reads.
 func (x *executor) laneFor(owner string, reads ...*driver.Read) string {
 	isBulk := func(r *driver.Read) bool { return x.r.stepper.IsBulkRead(r.Op) }
 	if x.r.stepper != nil && slices.ContainsFunc(reads, isBulk) {

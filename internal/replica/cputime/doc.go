@@ -2,7 +2,8 @@
 //
 //  1. Callers take turns, and the waiting caller that has used the least time goes next ([Rota]).
 //  2. Each turn is paid for from a budget, which refills at a fixed share of the time ([Budget]).
-//  3. Work whose budget is overdrawn rests until the debt is paid, but only while others want the time ([Activity]).
+//  3. Work whose budget is overdrawn rests until the debt is paid, or, for most work, until nobody else wants the time
+//     ([Activity]).
 //
 // Taking turns would not be enough, because a turn cannot be interrupted: a client that sends one request at a time
 // would find the replica busy with somebody else's expensive work every time.
