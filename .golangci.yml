@@ -76,6 +76,9 @@ linters:
         linters: [staticcheck]
       - path: internal/protocol/rules/(v0/)?texts\.go|server/sim/mutate/mutations\.go # frozen texts, and quotations of source lines
         linters: [lll]
+      - path: client/pbftclient/ # Package private reaches these embedded fields through an unexported method.
+        text: '(options|client|session)Part is unused'
+        linters: [unused]
       - path-except: server/consensus/
         linters: [forbidigo]
       - path: server/consensus/(assert|.*_test)\.go
