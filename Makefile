@@ -22,7 +22,7 @@ test: ## run all tests, including the slow ones, with a sample of each exhaustiv
 
 long: ## run all tests with the exhaustive sweeps in full, and then all cluster tests under the race detector
 	PBFT_LONG=1 go test -timeout 60m ./...
-	go test -race -run . -timeout 120m ./client/... ./internal/cmd/... ./internal/frontend/... ./server/pbftd ./server/replica/...
+	go test -race -run . -timeout 120m ./client/... ./internal/cmd/... ./internal/frontend/... ./server/pbftd ./server/replica/... ./server/storage/state
 
 race: ## run the quick tests of concurrent code under the race detector
 	bash .ci/run all race

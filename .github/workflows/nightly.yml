@@ -12,7 +12,11 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [bash .ci/run all, make long]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -25,4 +29,4 @@ jobs:
           go-version: "1.26"
           check-latest: true
           cache-dependency-path: "**/go.sum"
-      - run: bash .ci/run all
+      - run: ${{ matrix.command }}
