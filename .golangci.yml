@@ -39,6 +39,7 @@ linters:
     forbidigo:
       forbid:
         - {pattern: '^panic$', msg: "use the assertions of assert.go, which name the replica and the values"}
+        - {pattern: '^cputime\.NewScheduler$', msg: "a scheduler uses the clock and a lock: use its Rota and Budget"}
     dupl:
       threshold: 150 # tokens: about 25 lines
     errcheck:
