@@ -71,10 +71,12 @@ func TestTwoPatroniClustersKeepTheirLeadersBesideAHostileTenant(t *testing.T) {
 	}
 }
 
-// flood sends new keys, new versions, leases and large reads as fast as the cluster answers them.
+// flood sends new keys, new versions, leases and large reads as fast as the cluster answers them. It goes on for
+// floodTime, or until it has reached its quota if that takes longer.
 func flood(t *testing.T, hostile *clientv3.Client) {
-	ctx, cancel := context.WithTimeout(t.Context(), floodTime)
+	ctx, cancel := context.WithTimeout(t.Context(), cluster.Patience)
 	defer cancel()
+	end := time.Now().Add(floodTime)
 	var calls, full atomic.Int64
 	count := func(_ any, err error) {
 		if calls.Add(1); errors.Is(err, rpctypes.ErrNoSpace) {
@@ -92,7 +94,7 @@ func flood(t *testing.T, hostile *clientv3.Client) {
 	var running sync.WaitGroup
 	for i := range 8 * len(kinds) {
 		running.Go(func() {
-			for ctx.Err() == nil {
+			for ctx.Err() == nil && (full.Load() == 0 || time.Now().Before(end)) {
 				kinds[i%len(kinds)]()
 			}
 		})
