@@ -156,7 +156,9 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 		}, unproven},
 		"older rules": {"mallory", func(l *lab) { l.Replica.c.RulesVersion-- }, 1100},
 		"measured costs": {"mallory", func(l *lab) {
-			l.chargeCosts([]cputime.Cost{{Owner: "mallory", Requests: 30, Took: 300_000}})
+			for range 2 { // The first time is waived.
+				l.chargeCosts([]cputime.Cost{{Owner: "mallory", Requests: 30, Took: 300_000}})
+			}
 		}, 5},
 		"waived costs": {"mallory", func(l *lab) {
 			l.pend.owner("mallory").proven = 1000
