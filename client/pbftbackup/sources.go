@@ -33,8 +33,8 @@ const (
 )
 
 // withoutQuorum is the advice that errors give if a cluster cannot create a checkpoint.
-const withoutQuorum = `If the replicas cannot be brought back, "pbftd seal" recovers the cluster from the data that ` +
-	`is left, and loses nothing: see docs/recovery.md. "pbft backup --stable" needs only one replica, but may lack the ` +
+const withoutQuorum = `If the replicas cannot be brought back, "pbftd recover seal" recovers the cluster from the ` +
+	`data that is left: see docs/recovery.md. "pbft backup --stable" needs only one replica, but may lack the ` +
 	`newest requests`
 
 // A source is a replica to ask for a backup, together with the lowest sequence number that is acceptable for its state.
@@ -118,7 +118,7 @@ func (j *job) stableStates(ctx context.Context) (at sources, err error) {
 	if len(at.replicas) == 0 {
 		return at, errors.Join(append(errs,
 			errors.New(`no replica that answers has a stable checkpoint; `+
-				`"pbftd seal" recovers a cluster from its data directories: see docs/recovery.md`))...)
+				`"pbftd recover seal" recovers a cluster from its data directories: see docs/recovery.md`))...)
 	}
 	slices.SortStableFunc(at.replicas, func(a, b source) int { return cmp.Compare(b.n, a.n) })
 	statuses := askAnswering(ctx, j.View, answers, clusterview.GetStatus)

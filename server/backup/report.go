@@ -95,7 +95,7 @@ func (h *Header) Warnings() (list []string) {
 	if h.Reached > h.State.N {
 		list = append(list, fmt.Sprintf("the backup lacks at least %s that the cluster had already ordered "+
 			"(up to batch %d), and any requests that were answered there. While a replica still has its data, "+
-			"\"pbftd seal\" can recover the cluster without this loss: see docs/recovery.md",
+			"\"pbftd recover seal\" can recover the cluster without this loss: see docs/recovery.md",
 			count(h.Reached-h.State.N, "batch", "batches"), h.Reached))
 	}
 	if h.Format < 2 && !h.State.NextConfigDigest.IsZero() {

@@ -75,7 +75,7 @@ func (r *Replica) onCheckpointReady(s *message.State) {
 		r.halt(fmt.Sprintf("the state at %d, executed again, is %s, but this replica voted for %s: its program was "+
 			"replaced, its disk is damaged, or the application is not deterministic. If the other replicas go on, start this "+
 			"one with an empty data directory. If they say the same, start the previous program, or continue with the "+
-			"corrected one through \"pbftd seal\" (docs/recovery.md)",
+			"corrected one through \"pbftd recover seal\" (docs/recovery.md)",
 			v.n, digest.Hex(), v.own.Digest.Hex()))
 		return
 	}

@@ -67,8 +67,8 @@ func (r *Replica) othersCanOrder() bool {
 		r.restart.tooMany = true
 		r.setStatus(message.Learner, fmt.Sprintf("%d of %d replicas lost their data, including this one, but the cluster "+
 			"tolerates only %d. The others do not form a quorum of %d, so nothing can be ordered. Stop all replicas and "+
-			"continue with \"pbftd seal\", which keeps what the others have executed (docs/recovery.md). Alternatively, put "+
-			"back the data of one replica if it still exists, or begin a new cluster from a backup or a dump",
+			"continue with \"pbftd recover seal\", which keeps what the others have executed (docs/recovery.md). "+
+			"Alternatively, put back the data of one replica if it still exists, or restore a backup",
 			lost, len(r.members), r.f, r.q))
 	}
 	return able >= r.q

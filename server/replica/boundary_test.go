@@ -137,10 +137,10 @@ func TestASplitAtTheEndOfAnEpochCanBeSealed(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := boundaryLab(t, 1, 2, 3, 4)
 		l.endEpochWithAddition(nil)
-		l.wantSilence(everyone, "checkpoint 40", "pbftd seal")
+		l.wantSilence(everyone, "checkpoint 40", "pbftd recover seal")
 		l.stop(everyone...)
 		l.start(everyone...)
-		l.wantSilence(everyone, "checkpoint 40", "pbftd seal")
+		l.wantSilence(everyone, "checkpoint 40", "pbftd recover seal")
 		l.stop(everyone...)
 		l.wantSavedState(0, firstBoundary)
 

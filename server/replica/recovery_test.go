@@ -218,7 +218,7 @@ func TestAReplayThatChangesAnAnswerServesNothing(t *testing.T) {
 		l.crash(everyone...)
 		l.app = steps(10)
 		l.start(everyone...)
-		l.wantSilence(everyone, "batch 1 gives a different answer", `client "admin`, "pbftd seal")
+		l.wantSilence(everyone, "batch 1 gives a different answer", `client "admin`, "pbftd recover seal")
 		l.stop(everyone...)
 
 		l.app = steps(1) // the wrong program must have left no trace
@@ -285,13 +285,13 @@ func TestASplitClusterRefusesRequestsUntilItIsSealed(t *testing.T) {
 		l := adderLab(t, func(i int) statemachine.StateMachine { return &adder{step: 1, note: strconv.Itoa(i / 2)} })
 		l.count(0, 3)
 		_ = l.submit("add") // its answers race with the votes for the checkpoint
-		l.wantSilence(everyone, "checkpoint 4", "pbftd seal")
+		l.wantSilence(everyone, "checkpoint 4", "pbftd recover seal")
 		l.stop(everyone...)
 
 		l.app = steps(1)
 		l.start(0)
-		if err := l.awaitEnd(0); err == nil || !strings.Contains(err.Error(), "pbftd seal") {
-			t.Errorf("the corrected program ended with %v, want an error that mentions pbftd seal", err)
+		if err := l.awaitEnd(0); err == nil || !strings.Contains(err.Error(), "pbftd recover seal") {
+			t.Errorf("the corrected program ended with %v, want an error that mentions pbftd recover seal", err)
 		}
 		if s := l.seal(1, ownData, nil); s.ChangedAt != 0 || s.Lacks != 0 {
 			t.Errorf("seal reported %+v, want no change and no loss", s)

@@ -13,7 +13,8 @@ import (
 // and what callers fetch through askExecutor, AnswerReads, AnswerQuery and Follow.
 
 // sealRemedy tells the operator how to recover if no quorum of replicas has the same state.
-const sealRemedy = "stop all replicas, correct the program, and continue with \"pbftd seal\" (docs/recovery.md)"
+const sealRemedy = "stop all replicas, correct the program, and continue with " +
+	"\"pbftd recover seal --replay\" (docs/recovery.md)"
 
 // withheld returns why the replica must not serve anything, or nil if it may.
 func (r *Replica) withheld() error {

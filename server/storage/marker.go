@@ -189,17 +189,25 @@ func (m *marker) match(name string, want *marker) error {
 	}
 	if have, wanted := m.sealedEpoch(), want.sealedEpoch(); have < wanted {
 		return differs("epoch", have, wanted,
-			"this directory is from before the cluster was sealed. Set data_dir to the directory that "+
-				"\"pbftd seal\" made, or seal this one (docs/recovery.md). Never start it again once the new epoch has begun")
+			"this directory is from before the cluster was sealed. To catch up, ask the other organisations for their "+
+				"votes, and run \"pbftd recover finish --fetch *.vote\" (docs/recovery.md)")
 	}
 	all := maps.Clone(want.Agreed)
 	maps.Copy(all, m.Agreed)
 	for _, k := range slices.Sorted(maps.Keys(all)) {
 		if m.Agreed[k] != want.Agreed[k] {
-			return differs(k, cmp.Or(m.Agreed[k], "not there"), cmp.Or(want.Agreed[k], "not there"),
-				"editing the file does not change a value that the replicas have agreed on. "+
-					"Restore the old value; docs/recovery.md explains how to change it with \"pbftd seal\"")
+			return differs(k, cmp.Or(m.Agreed[k], "not there"), cmp.Or(want.Agreed[k], "not there"), howToChange(k))
 		}
 	}
 	return nil
+}
+
+// howToChange returns the advice for an operator who has edited the named agreed value in the configuration file.
+func howToChange(name string) string {
+	if name == "state_machine" || name == "client_window" {
+		return "a cluster cannot change this value, because its state depends on it. Restore the old value, " +
+			"or create another cluster with \"pbftd init\""
+	}
+	return "editing the file does not change a value that the replicas have agreed on. " +
+		"Restore the old value; docs/recovery.md explains how to change it with \"pbftd recover seal\""
 }

@@ -59,7 +59,7 @@ func TestABackupWorksAfterEachChange(t *testing.T) {
 		if took := time.Since(began); took > 15*time.Second {
 			t.Errorf("it took %v to notice that there is no quorum", took)
 		}
-		wantAll(t, r.verified(t, "--stable"), "warning: the backup lacks at least ", "pbftd seal")
+		wantAll(t, r.verified(t, "--stable"), "warning: the backup lacks at least ", "pbftd recover seal")
 	})
 }
 
