@@ -103,11 +103,8 @@ func (c *Client) learn(k *conn, view uint64) {
 
 // target returns the replica that new requests go to, or nil if no stream is up. This is normally the primary,
 // as far as the client knows. If the primary is unavailable, it is the next connected replica, preferably one
-// that takes part in ordering. During a detour it is a backup.
+// that takes part in ordering.
 func (c *Client) target() (k *conn, isPrimary bool) {
-	if backup := c.detourTarget(); backup != nil {
-		return backup, false
-	}
 	n := uint64(len(c.members))
 	for i := range n {
 		switch next := c.conns[c.members[(c.view+i)%n]]; {

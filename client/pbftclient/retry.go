@@ -198,9 +198,6 @@ func (c *Client) retryLost(t *timeouts) {
 // retry sends a request to all replicas, and schedules the next retry with exponential backoff.
 func (s *Session) retry(r *slot, t *timeouts) {
 	s.c.useAllStreams("a request goes to all replicas")
-	if via := s.c.pace.detour.via; via != nil && r.to == via.index {
-		s.c.endDetour(t.now, false)
-	}
 	s.ask(r)
 	r.wait = min(max(2*r.wait, time.Duration(t.client)), time.Duration(maxBackoff*t.patience))
 	r.sentAt, r.due, r.lost = t.now, t.now+max(int64(r.wait), s.c.transit(r, t.now)), false

@@ -46,7 +46,6 @@ type pacing struct {
 
 	budget   budget
 	throttle throttle
-	detour   detour
 	lost     []outstanding // lost is a scratch buffer for Client.checkDeadlines.
 }
 
@@ -84,7 +83,7 @@ func (c *Client) refreshWaits(now int64) {
 	p := &c.pace
 	if p.view != c.view || p.epoch != c.epoch {
 		p.view, p.epoch, p.primaryAt = c.view, c.epoch, now
-		p.clientWait, p.sessionWait, p.detour = peak{}, peak{}, detour{}
+		p.clientWait, p.sessionWait = peak{}, peak{}
 	}
 	period := maxAge * c.patience()
 	p.clientWait.advance(now, period)
@@ -108,7 +107,6 @@ func (s *Session) observe(r *slot, err error) {
 			p.sessionWait.current = max(p.sessionWait.current, time.Duration(now-max(r.sentAt, s.progress.answeredAt)))
 		}
 		p.answeredAt, s.progress.answeredAt = now, now
-		c.weighDetour(r, now)
 	}
 	if r.size() >= largeRequest && err == nil {
 		// Only a request that was slow through the backups too raises the estimate, so the primary cannot creep up on it.

@@ -175,7 +175,6 @@ func TestTheTimeoutAdaptsToASlowClusterUpToALimit(t *testing.T) {
 				f.ignore = true
 			}
 		})
-		k.AvoidDetours() // detours would look like retries
 		// retriesAt submits a request with the given latency, and reports whether it went to the backups.
 		retriesAt := func(latency time.Duration) bool {
 			testport.Shape(t, c.replicas[0].addr, testport.Link{Delay: latency})

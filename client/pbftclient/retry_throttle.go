@@ -128,9 +128,6 @@ func (s *Session) postpone(k *conn, r *slot, x *wire.Refusal) {
 		r.quick++
 		c.wakeTarget()
 		return
-	case k == c.pace.detour.via: // the primary may well have room, and this backup may be lying
-		c.endDetour(c.now(), false)
-		return
 	case x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED,
 		x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA:
 		t.limit = max(t.inFlight, minInFlight)
