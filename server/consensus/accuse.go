@@ -34,6 +34,7 @@ type accusation struct {
 type grounds struct {
 	timer Cause // timer is a deadline that has passed. It is determined afresh on every tick.
 	proof Cause // proof is a message that no correct primary sends. It counts until the view changes.
+	order Cause // order is Dismissed if the operator wants the primary replaced. It counts for as long as that one leads.
 }
 
 // accuses reports whether this replica wants the primary replaced.
@@ -46,6 +47,14 @@ func (r *Replica) accuses() bool {
 func (r *Replica) convict(why Cause) {
 	r.grounds.proof = why
 	r.weighAccusations()
+}
+
+// onAccuse accuses the primary on the operator's behalf, from the next tick on. The operator names the replica, so that
+// an order that comes too late does not hit its successor.
+func (r *Replica) onAccuse(primary message.ReplicaID) {
+	if r.normal() && !r.isPrimary() && int(primary) == r.primary() {
+		r.grounds.order = Dismissed
+	}
 }
 
 // countAccusers counts the replicas that have asked for a later view, or have made an accusation that satisfies ok.
@@ -71,7 +80,7 @@ func (r *Replica) weighAccusations() {
 	recent := r.countAccusers(func(a accusation) bool { return r.tick <= a.at+r.timeout() })
 	was, is := r.accuses(), r.grounds != grounds{} || recent > r.f
 	if is && !was {
-		r.event(Event{Kind: EvAccused, Replica: message.ReplicaID(r.primaryOf(view)), N: view})
+		r.event(Event{Kind: EvAccused, Replica: message.ReplicaID(r.primaryOf(view)), N: view, Cause: r.causeOfJoining()})
 	}
 	if is != was || is && r.tick >= own.at+r.retransmitAfter() {
 		*own = accusation{gen: view + 1, at: r.tick, stands: is}
@@ -90,10 +99,10 @@ func (r *Replica) weighAccusations() {
 // causeOfJoining returns the best explanation that this replica has for following the others out of its view.
 func (r *Replica) causeOfJoining() Cause {
 	why := Joined
-	if r.normal() && max(r.pace.probeDebt, r.pace.requestDebt) >= r.debtLimit()*3/4 {
+	if r.normal() && r.pace.debt >= r.debtLimit()*3/4 {
 		why = TooSlow
 	}
-	return cmp.Or(r.grounds.proof, r.grounds.timer, why)
+	return cmp.Or(r.grounds.proof, r.grounds.order, r.grounds.timer, why)
 }
 
 // noteDeposed is called as this replica abandons its view. If the primary is to blame, noteDeposed records that.
@@ -114,6 +123,7 @@ func (r *Replica) leniency() int { return max(r.pace.deposed.Count-r.f, 0) }
 // isShunned reports whether the primary should be passed over at the start of an epoch. The epoch number determines
 // the first primary, and any replica can start an epoch by asking to rejoin. To keep a replica from taking the lead
 // that way, a primary is replaced at once if it is among the last f that rejoined or were deposed. So is a dead one.
+// This does not keep a faulty replica from rejoining until another faulty one leads.
 func (r *Replica) isShunned() bool {
 	since := r.peers[r.primary()].pace.shunnedAt
 	down := !r.isPrimary() && r.views.installed > r.peers[r.primary()].heardAt+r.c.SyncInterval+r.c.Timeout

@@ -165,3 +165,75 @@ func TestAPrimaryWhoseEpochIsEndingHasNoViewToHandOver(t *testing.T) {
 	l.status, l.epoch.start = message.Changing, &message.EpochStart{}
 	l.wantNone(l.do(Input{Kind: InDrain}), "view-change")
 }
+
+func TestFPlus1OperatorsReplaceThePrimaryMinutesApart(t *testing.T) {
+	s := newSpread(t, 7, 2)
+	s.run(300, true)
+	s.run(300, false)
+	s.rewrite = func(e *envelope) {
+		switch e.msg.(type) {
+		case *message.Pace, *message.ViewChange:
+			if e.from == 0 { // The primary does not help.
+				e.msg = nil
+			}
+		}
+	}
+	for _, i := range []int{2, 3} {
+		s.nodes[i].step(Input{Kind: InAccuse, From: 0})
+		s.run(6000, false)
+		s.wantView(0)
+	}
+	s.nodes[4].step(Input{Kind: InAccuse, From: 0})
+	s.run(50, false)
+	s.wantView(1)
+
+	s.nodes[5].step(Input{Kind: InAccuse, From: 0})
+	s.run(50, false)
+	for i, n := range s.nodes {
+		if n.accuses() {
+			t.Errorf("replica %d accuses the successor", i)
+		}
+	}
+}
+
+func TestAnOperatorsAccusationOutlastsProgressUntilItIsWithdrawn(t *testing.T) {
+	s := newSpread(t, 4, 2)
+	s.nodes[2].step(Input{Kind: InAccuse, From: 0})
+	s.run(500, true)
+	if n := s.nodes[2]; !n.accuses() || n.lastExec == 0 {
+		t.Fatalf("accuses is %t after %d batches, want an accuser that keeps working", n.accuses(), n.lastExec)
+	}
+	s.nodes[2].step(Input{Kind: InWithdraw})
+	s.run(300, true)
+	s.nodes[3].step(Input{Kind: InAccuse, From: 0})
+	s.run(300, true)
+	s.wantView(0)
+}
+
+func TestATermBeginsWithThePrimarysFirstWork(t *testing.T) {
+	const term = 1000
+	s := newSpread(t, 4, 2)
+	s.cluster = newCluster(t, 4, func(c *Config) { c.Interval, c.Window, c.Term = 8, 64, term })
+	s.run(100, true)
+	s.run(term, false)
+	s.wantView(1)
+	before := s.nodes[2].recorded
+	s.run(5*term, false)
+	if after := s.nodes[2].recorded; after != before {
+		t.Errorf("an idle replica wrote to its log %d times", after-before)
+	}
+	s.run(term-100, true)
+	s.wantView(1)
+	s.run(300, false)
+	s.wantView(2)
+
+	// A primary cannot put its term off by ordering nothing.
+	s.rewrite = func(e *envelope) {
+		if _, proposes := e.msg.(*message.PrePrepare); proposes && e.from == 2 {
+			e.msg = nil
+		}
+	}
+	s.request(0, Source{Alone: true}, "bob", 1)
+	s.run(term, false)
+	s.wantView(3)
+}

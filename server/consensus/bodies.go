@@ -79,7 +79,7 @@ func (r *Replica) clearBodyMissing(s *slot) {
 func (r *Replica) isProposalOnItsWay(s *slot) bool {
 	x := &r.fetching
 	expected := s.n > max(r.h, r.maxS, x.proposal) && s.rejected != s.missingBody
-	if s.fetch.tries > 0 || !expected || !r.normal() || r.bodySize <= smallBytes || r.pace.probeDebt >= r.debtLimit()/2 {
+	if s.fetch.tries > 0 || !expected || !r.normal() || r.bodySize <= smallBytes || r.pace.debt >= r.debtLimit()/2 {
 		return false
 	}
 	since := x.proposalAt

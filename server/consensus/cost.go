@@ -168,10 +168,6 @@ func (r *Replica) excuseCostly() {
 		if age >= most || int64(g.since+r.timers.paused)*TickUS >= min(r.nowUS(), g.client.owner.gauge.CostlyUntil()) {
 			return
 		}
-		g.worked = r.worked
-		if r.pace.request.group == g {
-			r.pace.request = requestLap{}
-		}
 		g.excuses = max(g.excuses, 1+int(maxExcuses*age/most))
 		r.releaseWatchQuota(g) // Otherwise the owner could keep the groups of all others from being watched.
 		r.restartTimer(g)

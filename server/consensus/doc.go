@@ -84,7 +84,7 @@
 //	Reads                                read.go
 //	Flow control                         admission.go, cost.go, flight.go, relay.go
 //	Measurements                         measure.go, roundtrip.go; the estimators are in internal/replica/flow
-//	The pace check                       pace.go, allowance.go, pacerequests.go
+//	The pace check                       pace.go, allowance.go
 //	Configuration, checks and traces     config.go, assert.go, invariants.go, describe.go
 //
 // Section 14 lists the differences from the papers.

@@ -212,6 +212,9 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	}
 	r.inheritPace(&old)
 	r.adoptStart(m)
+	if r.primary() == old.primary() {
+		r.grounds.order = old.grounds.order
+	}
 	return nil
 }
 

@@ -47,6 +47,10 @@ const (
 	InWantCheckpoint
 	// InBanned reports that the peer From has been disconnected for sending invalid messages.
 	InBanned
+	// InAccuse reports that this replica's operator wants the primary replaced, provided that it is the peer From.
+	InAccuse
+	// InWithdraw undoes InAccuse.
+	InWithdraw
 )
 
 // Input is one thing that happens to a replica.

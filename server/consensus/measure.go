@@ -29,7 +29,6 @@ type measurements struct {
 	served   flow.Meter // served counts the groups of this replica's own clients that were executed.
 	bodySize int        // bodySize is the size of the largest recent body, or 0 before the first one.
 	linkRate int        // linkRate is the highest rate that a large message has recently reached, in bytes per tick.
-	worked   work       // worked adds up the executed batches, and the time in which they held the primary up.
 	flight   flight
 }
 
@@ -47,12 +46,6 @@ func (r *Replica) measureTick() {
 func (r *Replica) measureBatch(b *message.Batch) {
 	r.drained.Add(len(b.Body), r.c.Timeout/2)
 	r.timers.executed = r.tick
-	r.worked.bytes += uint64(len(b.Body))
-	r.worked.time += requestExcuse * processingTime(b)
-	// If a group does not fit into a batch, that batch or the next one is more than half full.
-	if lim := &r.c.Limits; 2*int(b.Header.Count) > lim.MaxBatch || 2*len(b.Body) > lim.MaxBatchBytes {
-		r.worked.time += 4 * r.timers.latency * fine / 8
-	}
 	if s := r.peek(b.Header.N); s != nil && s.acceptedAt > 0 && s.freshSize > 0 && r.isPrimary() {
 		r.adjustFlight(s)
 		r.noteDelivery(s.freshSize, r.tick+1-s.acceptedAt)

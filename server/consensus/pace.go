@@ -9,11 +9,13 @@ import (
 
 // This file implements the pace check, in which the backups time the primary (flow-control.md section 8.2). While
 // the cluster has work, each backup sends probes to the primary and to the other backups. The backups' answers
-// determine how long the primary may take (allowance.go). The oldest waiting request is timed too (pacerequests.go).
+// determine how long the primary may take (allowance.go).
 //
-// Both measurements divide time into laps. A late lap adds to the primary's debt in proportion to its length, and all
-// other time pays the debt off. The debt thus grows if the primary is late for more than a third of the time,
-// however many punctual samples it supplies.
+// The time from one probe to the next is a lap. A late lap adds to the primary's debt in proportion to its length, and
+// any other lap pays the debt off. The debt thus grows if the primary is late for more than a third of the time.
+//
+// The check finds a primary that is slow by accident. A malicious one can answer probes promptly and still let requests
+// wait, up to the deadlines in suspicion.go.
 
 const lateWeight = 2
 
@@ -27,12 +29,10 @@ type pace struct {
 	delivered work   // delivered is what has arrived since the outstanding probe was sent to the primary.
 	answered  bool   // answered reports whether the primary has answered that probe.
 	awaits    uint64 // awaits is the last number that the primary had proposed when it answered.
-	request   requestLap
-	sample    *group // sample is the last group that shareSample announced, or nil.
 
-	probeDebt, requestDebt uint64
-	doubt                  uint64        // doubt is the length of the laps, in ticks, that only bytes have excused lately.
-	turnaround             flow.Estimate // turnaround estimates how long the primary takes to answer a probe.
+	debt       uint64        // debt is the primary's debt, in ticks.
+	doubt      uint64        // doubt is the length of the laps, in ticks, that only bytes have excused lately.
+	turnaround flow.Estimate // turnaround estimates how long the primary takes to answer a probe.
 
 	// These fields are kept across views.
 	trials   flow.Throttle // trials limits how often the links are tried.
@@ -93,9 +93,8 @@ func (r *Replica) checkPace() {
 		r.dropProbes() // A replica that was itself stalled, or is cut off, cannot judge the others.
 	default:
 		r.timePrimary()
-		r.timeRequest()
 		r.sendProbes()
-		if max(p.probeDebt, p.requestDebt) >= r.debtLimit() {
+		if p.debt >= r.debtLimit() {
 			r.grounds.timer = TooSlow
 		}
 	}
@@ -117,7 +116,7 @@ func (r *Replica) dropProbes() {
 	for i := range r.peers {
 		r.peers[i].pace.probe = flow.Lap{}
 	}
-	r.pace.answered, r.pace.request = false, requestLap{}
+	r.pace.answered = false
 }
 
 // countProposals adds up the proposals that have arrived, in order.
@@ -169,8 +168,7 @@ func (r *Replica) sendProbes() {
 // isDueInDoubt reports whether backup i should be probed ahead of its usual once-a-second schedule. Backups are
 // probed more often while the primary is in doubt, since whatever slows it down may be affecting all replicas.
 func (r *Replica) isDueInDoubt(i int) bool {
-	inDoubt := r.pace.probeDebt > 0 || r.pace.requestDebt > 0
-	return inDoubt && i != r.primary() && r.tick >= r.peers[i].pace.probe.SentAt+r.timers.poll
+	return r.pace.debt > 0 && i != r.primary() && r.tick >= r.peers[i].pace.probe.SentAt+r.timers.poll
 }
 
 // sendPace adds this replica's current opinion of the primary to m, and sends it.
@@ -259,7 +257,7 @@ func (r *Replica) timePrimary() {
 	w.time = allowed/2 + min(w.time, r.c.Timeout*fine/4)
 	allowed += allowed/8 + fine // Probes are timed in whole ticks.
 	p.deposed.Answer(r.tick, leniencyFor*r.timers.second, took*fine <= max(allowed, w.time+r.deliveryTime(w.bytes)))
-	r.charge(&p.probeDebt, length, took*fine > allowed<<r.leniency() && r.isLate(took, w, length))
+	r.charge(length, took*fine > allowed<<r.leniency() && r.isLate(took, w, length))
 }
 
 // isLate reports whether took is more ticks than w explains. Until the links have had a trial, even a few bytes explain
@@ -277,13 +275,13 @@ func (r *Replica) isLate(took uint64, w work, length uint64) bool {
 	return took > w.time+r.deliveryTime(w.bytes)
 }
 
-// charge adds a lap of the given length to a debt. A single lap is never enough for an accusation.
-func (r *Replica) charge(debt *uint64, ticks uint64, late bool) {
-	limit := r.debtLimit()
+// charge adds a lap of the given length to the debt. A single lap is never enough for an accusation.
+func (r *Replica) charge(ticks uint64, late bool) {
+	p, limit := &r.pace, r.debtLimit()
 	if late {
-		*debt = min(*debt+min(lateWeight*ticks, limit*2/3), limit*3/2)
+		p.debt = min(p.debt+min(lateWeight*ticks, limit*2/3), limit*3/2)
 	} else {
-		*debt -= min(*debt, ticks)
+		p.debt -= min(p.debt, ticks)
 	}
 }
 

@@ -57,7 +57,6 @@ type group struct {
 	relayedAt   uint64 // relayedAt is the tick at which it was last sent to the primary.
 	excuses     int    // excuses is the number of times that its fairness timer was restarted.
 	ownerServed uint64 // ownerServed is the value of owner.served when that timer last started.
-	worked      work   // worked is the value of Replica.worked when it was first watched.
 	tries       uint   // tries is the number of times that it was resent to the primary.
 	watchedFor  int    // watchedFor is the peer that asked for it to be watched and whose quota it uses, or -1.
 	forwarded   bool   // forwarded reports whether it was sent to the current primary.

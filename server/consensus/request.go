@@ -52,7 +52,6 @@ func (r *Replica) admitRequest(in *Input) Reason {
 // passOn watches a client's new group, and relays it to the replicas that may not have it.
 func (r *Replica) passOn(g *group, src Source) {
 	g.since, g.arrived = r.serviceTime(), r.serviceTime()
-	r.shareSample(g)
 	if src.Alone || !src.Retry { // Otherwise the primary probably has the group, so it can wait for the budget.
 		r.watch(g)
 	}
@@ -153,7 +152,7 @@ func (r *Replica) watch(g *group) {
 			r.timers.progressed(r.tick)
 		}
 		g.watch, g.since = r.pend.watched.PushBack(g), r.serviceTime()
-		g.ownerServed, g.worked = g.client.owner.served, r.worked
+		g.ownerServed = g.client.owner.served
 		if !r.isPrimary() {
 			g.arrived = g.since // The primary may not have had it before.
 		}

@@ -29,7 +29,7 @@ func (r *Replica) increaseTimeout(why Cause) {
 	r.views.expiredOn = 0
 	if why == Abdication || why == Draining || why == PassedOver {
 		if r.normal() && r.c.Term > 0 && r.tick > r.views.installed+fairFactor*r.timeout() {
-			r.views.backoff = 0 // Otherwise a faulty replica could double an idle cluster's timeout on each of its turns.
+			r.views.backoff = 0 // Otherwise a faulty replica could double a quiet cluster's timeout on each of its turns.
 		}
 		return
 	}
@@ -79,12 +79,19 @@ func (r *Replica) checkPrimary() {
 
 // checkTerm rotates the primary if its term is limited. A correct primary steps down by itself, so only one that stays
 // on is accused. The turn of a replica that is down is skipped.
+//
+// A term begins with the primary's first work. Each view change repeats the votes above the last checkpoint, and an
+// idle cluster makes no checkpoint that would release those records.
 func (r *Replica) checkTerm() {
 	if r.c.Term == 0 {
 		return
 	}
+	if r.normal() && r.lastExec <= max(r.maxS, r.c.First) && !r.isAwaiting() {
+		r.views.idle = r.tick
+	}
 	// A term outlasts all deadlines, or it could be too short to order anything.
-	switch end, next := r.views.installed+max(r.c.Term, r.patience()+r.timeout()), r.primaryOf(r.views.asked); {
+	end := max(r.views.installed, r.views.idle) + max(r.c.Term, r.patience()+r.timeout())
+	switch next := r.primaryOf(r.views.asked); {
 	case r.tick < end || !r.hearsQuorum():
 	case r.normal() && r.isPrimary():
 		r.suspect(Abdication)

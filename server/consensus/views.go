@@ -30,6 +30,7 @@ type views struct {
 	noSuspicionSince uint64 // noSuspicionSince is the value of lastExec at the last suspicion or decrease of backoff.
 	expiredOn        uint64 // expiredOn is the batch that was next when a timer first expired in this view, or 0.
 	installed        uint64 // installed is the tick at which the current view was installed.
+	idle             uint64 // idle is the last tick at which the primary had yet to be given any work in its view.
 }
 
 // heldViewChange is a view change with its digest.
@@ -54,13 +55,14 @@ const (
 	Draining                     // This replica is the primary, and is stopping or handing over.
 	TooSlow                      // A quorum found the primary slower than the delays between the backups allow.
 	PassedOver                   // The primary had recently rejoined or been deposed, or its turn was over.
+	Dismissed                    // This replica's operator told it to accuse the primary.
 	numCauses
 )
 
 var causeNames = [numCauses]string{
 	"unknown", "no_progress", "starved", "bad_proposal", "bad_new_view", "new_view_late",
 	"abdication", "joined", "draining",
-	"too_slow", "passed_over",
+	"too_slow", "passed_over", "dismissed",
 }
 
 // String returns the name of the cause, as used in metrics and logs.

@@ -30,7 +30,7 @@ const (
 	LatePackets            // Everything that the primary sends is late.
 	Stutter                // The primary is suspended most of the time.
 	LateProposals          // Only the primary's proposals are late.
-	LateRequests           // The primary proposes promptly, but is late to handle relayed requests.
+	LateRequests           // This is the same as LateProposals.
 	Punctual               // Nothing is slow.
 	SlowDisks              // All disks are slow.
 	SlowHosts              // All replicas and their applications are slow.
@@ -40,7 +40,7 @@ const (
 
 func (k RaceKind) String() string {
 	return [...]string{
-		"no race", "late packets", "stutter", "late proposals", "late requests",
+		"no race", "late packets", "stutter", "late proposals", "late proposals",
 		"punctual", "slow disks", "slow hosts", "slow backup",
 	}[k]
 }
@@ -80,13 +80,10 @@ func planRace(r *rand.Rand, p *Plan, n int, kind RaceKind) {
 	race := RacePlan{Kind: kind, From: 2 * timeout, Lags: make([]int64, n)}
 	client := ClientPlan{Mode: ModeStream, Window: 2, Group: 1, Requests: 1 << 20, Pause: tick / 2}
 	switch kind {
-	case LatePackets, LateProposals:
+	case LatePackets, LateProposals, LateRequests:
 		race.Amount, race.Ramp = between(r, 8*delay, timeout/3), pick(r, 0, 2*timeout)
 	case Stutter:
 		race.Amount = between(r, timeout/4, timeout*3/4)
-	case LateRequests:
-		race.Amount = between(r, 14*delay, timeout*2/5)
-		client.Mode, client.OneReplica = ModeUnary, true
 	case SlowDisks, SlowHosts:
 		race.Amount = between(r, 10, 60)
 		p.LoopDelay = between(r, 1, 1000)

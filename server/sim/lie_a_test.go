@@ -35,7 +35,7 @@ var liesA = []lieTest{
 	{"B10 repeated requests", []string{
 		"lie: B10 proposal with repeated requests", "lie: B10 relay of a repeated request",
 	}},
-	{"B11 starves one client", []string{"lie: B11 proposal without the victim's requests", "view change: too_slow"}},
+	{"B11 starves one client", []string{"lie: B11 proposal without the victim's requests", "view change: starved"}},
 	{"B12 slow primary", []string{"lie: B12 proposal held back", "event: stalled"}},
 	{"B13 wrong times", []string{
 		"lie: B13 impossible time", "lie: B13 time far off", "lie: B13 time near the limit", "lie: B13 time that decreases",

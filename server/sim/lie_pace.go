@@ -3,12 +3,11 @@ package sim
 import (
 	"math"
 
-	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/message"
 )
 
 const (
-	dawdles  = "B51 delays proposals or requests, and answers probes"
+	dawdles  = "B51 delays proposals, and answers probes"
 	slanders = "B48 accuses every primary"
 	shields  = "B49 pretends to be far away"
 	wildPace = "B50 false probes"
@@ -22,37 +21,16 @@ var paceRegistry = []registered{
 	{wildPace, func() layers { return layers{&falsePace{}} }},
 }
 
-// dawdling is the primary in a race. It answers probes immediately, but delays either its proposals or the
-// requests that backups relay. (B51)
+// dawdling is the primary in a race. It answers probes immediately, but delays its proposals. (B51)
 type dawdling struct{ Honest }
 
 func (dawdling) Send(l *Liar, to int, m message.Message) []Outgoing {
-	if _, ok := m.(*message.PrePrepare); !ok || l.Plan.Race.Kind != LateProposals {
+	if _, ok := m.(*message.PrePrepare); !ok {
 		return []Outgoing{{to, m}}
 	}
 	l.countLie("B51 proposal delayed")
 	l.w.after(l.w.raceDelay(), func() { l.Send(to, m) })
 	return nil
-}
-
-func (dawdling) Receive(l *Liar, from int, m message.Message) []message.Message {
-	if _, ok := m.(*message.Relay); !ok || l.Plan.Race.Kind != LateRequests {
-		return []message.Message{m}
-	}
-	l.countLie("B51 request delayed")
-	l.h.later(l.w.raceDelay(), func() { l.h.accept(from, m) })
-	return nil
-}
-
-// Tick asks the backups to watch a decoy, which the liar orders promptly. A request to rejoin with a wrong incarnation
-// has no effect, and needs no client's key.
-func (dawdling) Tick(l *Liar) {
-	if l.Plan.Race.Kind == LateRequests && l.leads() && l.w.raceDelay() > 0 {
-		g := l.rejoinGroup(99, uint64(l.w.now))
-		l.Broadcast(&message.Relay{Group: g, Watch: true})
-		l.h.accept(1, &message.Relay{Group: g})
-		l.pause(5*tick, 50*tick)
-	}
 }
 
 // slandering accuses every primary, and claims that there is no delay between the backups. (B48)
@@ -103,9 +81,4 @@ func (falsePace) Send(l *Liar, to int, m message.Message) []Outgoing {
 		m = &lie
 	}
 	return []Outgoing{{to, m}}
-}
-
-func (l *Liar) rejoinGroup(incarnation uint32, nonce uint64) request.GroupView {
-	r := request.Rejoin{Replica: l.Index, Incarnation: incarnation, Nonce: nonce}
-	return must(r.Group(l.w.keys.groupSigner(l.w.keys.replica(l.Index))))
 }

@@ -39,7 +39,7 @@ func runRaces(t *testing.T, kinds ...RaceKind) {
 }
 
 func TestASlowPrimaryIsReplaced(t *testing.T) {
-	runRaces(t, LatePackets, Stutter, LateProposals, LateRequests)
+	runRaces(t, LatePackets, Stutter, LateProposals)
 }
 
 func TestAPunctualPrimaryIsNotDeposed(t *testing.T) {

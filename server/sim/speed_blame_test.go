@@ -2,7 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -12,9 +11,8 @@ import (
 )
 
 // holdRequests makes the faulty primary 0 keep every request from its core until the given time has passed since the
-// request first arrived. With decoys, it also asks the backups ten times a second to watch a small request of its own,
-// which it orders at once. It answers probes and votes like a correct replica.
-func holdRequests(w *world, from, hold int64, decoys bool) {
+// request first arrived. It answers probes and votes like a correct replica.
+func holdRequests(w *world, from, hold int64) {
 	h := w.hosts[0]
 	type key struct {
 		client string
@@ -32,7 +30,7 @@ func holdRequests(w *world, from, hold int64, decoys bool) {
 			}
 			k, wait := key{string(g.Client), g.FirstNumber()}, hold
 			if r, decoy := g.Rejoin(); decoy {
-				k.number, wait = r.Nonce, 2*tick // A backup can time only what lasts until its next tick.
+				k.number, wait = r.Nonce, 0 // The primary orders its own requests at once.
 			}
 			if _, ok := due[k]; !ok {
 				due[k] = w.now + wait
@@ -42,39 +40,6 @@ func holdRequests(w *world, from, hold int64, decoys bool) {
 			return w.now >= due[k] && check(in)
 		}
 	})
-	if decoys {
-		// A request to rejoin with the wrong incarnation has no effect, and needs only the replica's own key.
-		w.every(from, 100*millisecond, func() {
-			h.liar.Broadcast(&message.Relay{Group: h.liar.rejoinGroup(99, uint64(w.now)), Watch: true})
-		})
-	}
-}
-
-// Punctual decoys must not make up for the requests that the primary holds.
-func TestReview_APrimaryThatHoldsEveryRequestIsReplaced(t *testing.T) {
-	longtest.Slow(t)
-	for _, n := range []int{4, 7} {
-		for _, delay := range []int64{millisecond, 25 * millisecond} {
-			for _, mode := range []Mode{ModeStream, ModeUnary} {
-				t.Run(fmt.Sprintf("n=%d d=%s %s", n, us(delay), mode), func(t *testing.T) {
-					w := withDefaults(n, delay, func(p *Plan) {
-						p.Liars, p.Clients = []LiarPlan{{Replica: 0}}, slices.Repeat([]ClientPlan{steady(mode)}, 4)
-					})
-					const from, end = 3 * oneSecond, 183 * oneSecond
-					holdRequests(w, from, 7700*millisecond, true)
-					before, after := w.rate(oneSecond, from), w.rate(from+oneSecond, end)
-					w.every(from, oneSecond, func() { w.done = w.done || w.live.highestView() > 0 })
-					w.runUntil(t, end)
-					if w.live.highestView() == 0 && after() < 0.4*before() {
-						t.Errorf("L8: the primary kept its view for three minutes, while the answers per second fell from %.1f to %.2f "+
-							"(%.4f of the original); accusations: %d", before(), after(), after()/before(),
-							w.cover["event: primary accused"])
-					}
-					t.Logf("view %d at %s %s", w.live.highestView(), us(w.now), w.causes())
-				})
-			}
-		}
-	}
 }
 
 // blameViaBudget makes the given backups blame an idle primary. The client asks each for the stored result of a large
@@ -218,20 +183,28 @@ func TestReview_AFaultyBackupCannotSlowACorrectPrimary(t *testing.T) {
 	}
 }
 
-// With enough decoys, a primary looks too busy to be called slow.
-func TestAPrimaryThatPadsItsBatchesIsBoundByTheDeadline(t *testing.T) {
-	longtest.Slow(t)
-	w := withDefaults(4, 25*millisecond, func(p *Plan) {
-		p.Liars, p.Clients = []LiarPlan{{Replica: 0}}, []ClientPlan{steady(ModeStream)}
-	})
-	h := w.hosts[0]
-	holdRequests(w, oneSecond, 60*oneSecond, false)
-	w.every(oneSecond, 1400, func() {
-		h.enqueueMessage(1, &message.Relay{Group: h.liar.rejoinGroup(99, uint64(w.now))})
-	})
-	wait := w.longestWait(0, 0)
-	w.runUntil(t, 12*oneSecond)
-	if most := w.plan.Retry + fairFactor*int64(w.plan.Timeout)*tick + oneSecond; *wait > most {
-		t.Errorf("L12 at %s: a request waited for %s, want at most %s", us(w.now), us(*wait), us(most))
+// A primary that orders requests of its own shows progress, so only the deadline for each request binds it.
+func TestL12APrimaryCanHoldARequestOnlyUntilItsDeadline(t *testing.T) {
+	for _, mode := range []Mode{ModeStream, ModeUnary} {
+		w := withDefaults(4, 25*millisecond, func(p *Plan) {
+			p.Liars, p.Clients = []LiarPlan{{Replica: 0}}, []ClientPlan{steady(mode)}
+		})
+		h := w.hosts[0]
+		w.at(1, func() { w.clients[0].gateway = 2 })
+		holdRequests(w, oneSecond, 60*oneSecond)
+		w.every(oneSecond, 100*millisecond, func() {
+			h.enqueueMessage(1, &message.Relay{Group: h.liar.rejoinGroup(99, uint64(w.now))})
+		})
+		wait := w.longestWait(0, 0)
+		w.runUntil(t, 12*oneSecond)
+		if most := w.plan.Retry + fairFactor*int64(w.plan.Timeout)*tick + oneSecond; *wait > most {
+			t.Errorf("L12 at %s: a %s request waited for %s, want at most %s", us(w.now), mode, us(*wait), us(most))
+		}
 	}
+}
+
+// rejoinGroup returns a request to rejoin. It needs no client's key, and has no effect if the incarnation is wrong.
+func (l *Liar) rejoinGroup(incarnation uint32, nonce uint64) request.GroupView {
+	r := request.Rejoin{Replica: l.Index, Incarnation: incarnation, Nonce: nonce}
+	return must(r.Group(l.w.keys.groupSigner(l.w.keys.replica(l.Index))))
 }

@@ -61,7 +61,7 @@ func delaying(name string, delay func(l *Liar, to int, m message.Message) int64)
 
 func holding(hold int64) tactic {
 	return tactic{"holds requests for " + us(hold), func(w *world, _ *Liar) Behaviour {
-		holdRequests(w, w.now, hold, true)
+		holdRequests(w, w.now, hold)
 		return nil
 	}}
 }
@@ -90,17 +90,6 @@ func neglecting(name string, delay int64) tactic {
 	})
 }
 
-// reordering holds requests, and delays a few proposals so that their successors seem to take long to commit.
-var reordering = tactic{"inflates the latency", func(w *world, l *Liar) Behaviour {
-	holdRequests(w, w.now, 1500*millisecond, true)
-	return delaying("", func(_ *Liar, _ int, m message.Message) int64 {
-		if p, ok := m.(*message.PrePrepare); ok && p.Batch.Header.N%32 == 0 {
-			return oneSecond
-		}
-		return 0
-	}).start(w, l)
-}}
-
 func eachDuel(t *testing.T, tactics []tactic, judge func(t *testing.T, size int, x tactic)) {
 	t.Helper()
 	for i, x := range tactics {
@@ -114,10 +103,7 @@ func eachDuel(t *testing.T, tactics []tactic, judge func(t *testing.T, size int,
 func TestL12AFaultyPrimaryIsReplacedOrCostsLittle(t *testing.T) {
 	longtest.Slow(t)
 	eachDuel(t, []tactic{
-		holding(70 * millisecond), holding(90 * millisecond), holding(100 * millisecond), holding(110 * millisecond),
-		holding(130 * millisecond), holding(190 * millisecond), holding(1500 * millisecond),
 		stalling(oneSecond, 3*oneSecond), stalling(1700*millisecond, 3*oneSecond), stalling(300*millisecond, oneSecond/2),
-		reordering,
 		neglecting("leaves a backup out", -1), neglecting("trickles to a backup", oneSecond/2),
 	}, func(t *testing.T, size int, x tactic) {
 		if _, share := duel(t, 0, size, x); share < 0.6 {

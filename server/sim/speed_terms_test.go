@@ -12,7 +12,7 @@ import (
 const round = 80 * oneSecond
 
 // rotating returns the share of its rate that a client keeps, and its longest wait. The client sends its requests
-// straight to the primary, where no backup can time them.
+// straight to the primary.
 func rotating(t *testing.T, n int, delay int64, x tactic) (w *world, share float64, wait *int64) {
 	t.Helper()
 	w = withDefaults(n, delay, func(p *Plan) {
@@ -30,7 +30,7 @@ func rotating(t *testing.T, n int, delay int64, x tactic) (w *world, share float
 func TestL12WithTermsAFaultyPrimarySpoilsOnlyItsTurn(t *testing.T) {
 	longtest.Slow(t)
 	clinging := tactic{"holds requests and stays on", func(w *world, _ *Liar) Behaviour {
-		holdRequests(w, w.now, 900*millisecond, false)
+		holdRequests(w, w.now, 900*millisecond)
 		return &scripted{send: func(_ *Liar, _ int, m message.Message) message.Message {
 			if _, leaves := m.(*message.ViewChange); leaves {
 				return nil
