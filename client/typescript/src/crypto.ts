@@ -1,14 +1,16 @@
-// Digests and signatures. WebCrypto provides both, in browsers and in Node.js.
+// Digests and signatures.
 
+import { isSafeKey, verifyCofactored } from "./curve.js";
 import { concat, fromBase64, toBytes } from "./encoding.js";
+import { type Platform, platform } from "./platform.js";
 
 /** Returns the bytes that are hashed or signed for some fields. */
 export function tagged(tag: string, cluster: Uint8Array, ...fields: Uint8Array[]): Uint8Array<ArrayBuffer> {
   return concat([toBytes(`pbft1/${tag}\0`), cluster, ...fields]);
 }
 
-export async function digest(tag: string, cluster: Uint8Array, ...fields: Uint8Array[]): Promise<Uint8Array> {
-  return new Uint8Array(await crypto.subtle.digest("SHA-256", tagged(tag, cluster, ...fields)));
+export function digest(tag: string, cluster: Uint8Array, ...fields: Uint8Array[]): Promise<Uint8Array> {
+  return platform.sha256(tagged(tag, cluster, ...fields));
 }
 
 /** Reports whether a text is a public key in the one form that pbft.yaml uses, so that keys compare as strings. */
@@ -21,7 +23,22 @@ export function rawKey(key: string): Uint8Array<ArrayBuffer> {
   return fromBase64(key).slice(-32);
 }
 
+const MAX_IMPORTED = 256;
+const imported = new Map<string, ReturnType<Platform["verifier"]> | undefined>();
+
+/** Returns the platform's verifier for a key, unless the key is unsafe. */
+function importKey(key: string) {
+  if (!imported.has(key)) {
+    if (imported.size >= MAX_IMPORTED) imported.clear();
+    const raw = rawKey(key);
+    imported.set(key, isSafeKey(raw) ? platform.verifier(raw) : undefined);
+  }
+  return imported.get(key);
+}
+
+/** Reports whether the replicas would accept a signature. */
 export async function verify(key: string, signed: Uint8Array<ArrayBuffer>, signature: Uint8Array): Promise<boolean> {
-  const imported = await crypto.subtle.importKey("raw", rawKey(key), "Ed25519", false, ["verify"]);
-  return signature.length === 64 && crypto.subtle.verify("Ed25519", imported, signature.slice(), signed);
+  const verifier = await importKey(key);
+  if (!verifier || signature.length !== 64) return false;
+  return (await verifier(signed, signature)) || verifyCofactored(rawKey(key), signed, signature);
 }

@@ -1,5 +1,6 @@
 """Digests, signatures and public keys."""
 
+import functools
 import hashlib
 import re
 
@@ -7,6 +8,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from ._curve import is_safe_key, verify_cofactored
 from ._encoding import from_base64, to_base64
 
 
@@ -33,9 +35,19 @@ def raw_key(key: str) -> bytes:
     return from_base64(key)[-32:]
 
 
+@functools.lru_cache(maxsize=256)
+def _import_key(key: str) -> Ed25519PublicKey | None:
+    raw = raw_key(key)
+    return Ed25519PublicKey.from_public_bytes(raw) if is_safe_key(raw) else None
+
+
 def verify(key: str, signed: bytes, signature: bytes) -> bool:
-    try:
-        Ed25519PublicKey.from_public_bytes(raw_key(key)).verify(signature, signed)
-    except InvalidSignature:
+    """Report whether the replicas would accept a signature."""
+    imported = _import_key(key)
+    if imported is None or len(signature) != 64:
         return False
+    try:
+        imported.verify(signature, signed)
+    except InvalidSignature:
+        return verify_cofactored(raw_key(key), signed, signature)
     return True
