@@ -97,7 +97,7 @@ func askStatus(ctx context.Context, v *clusterview.View) (*Status, error) {
 		resolving, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
 		defer cancel()
 	}
-	if err := v.Resolve(resolving, clusterview.AskTimeout); err != nil {
+	if err := v.Resolve(resolving, clusterview.AskTimeout); err != nil && !errors.Is(err, ErrOutdatedConfig) {
 		return nil, err
 	}
 	replicas := slices.DeleteFunc(askReplicas(ctx, v), func(r ReplicaStatus) bool {
@@ -192,6 +192,9 @@ func (adm *admin) waitHealthy(ctx context.Context) (*Status, error) {
 		s, err := adm.status(ctx)
 		if err != nil || s.Healthy() {
 			return s, err
+		}
+		if errors.Is(s.Unconfirmed, ErrOutdatedConfig) {
+			return s, markedError{s.Unconfirmed, ErrUnhealthy}
 		}
 		if s.refused() {
 			err := errors.New("the cluster refuses this key: the status of all replicas needs the metrics or the read right")

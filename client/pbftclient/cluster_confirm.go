@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
@@ -94,7 +95,8 @@ func (c *Client) trackMembers() {
 		c.mu.Lock()
 		x := &c.confirm
 		urgent := x.wanted || c.holdsStreams()
-		needed, known, patience := urgent || c.ahead() != 0, c.known, c.patience()
+		needed := urgent || c.ahead() != 0 || c.amongStrangers() || c.leftBehind()
+		known, patience := c.known, c.patience()
 		x.resting, x.wanted, again = false, false, nil
 		if needed {
 			x.rounds++
@@ -128,6 +130,9 @@ func (c *Client) trackMembers() {
 
 // resolve runs one round: it asks the replicas until they confirm an epoch or refuse the client.
 func (c *Client) resolve(known *membership.Cluster, grace time.Duration) error {
+	if id := c.clusterID(); id != (crypto.ClusterID{}) { // The client may have learned the id from its streams.
+		known = known.Named(id)
+	}
 	found, err := membership.Resolver{
 		Dialer: c.dialer(), Grace: grace, Patient: true,
 		Conn: func(e membership.Endpoint) grpc.ClientConnInterface {
@@ -187,6 +192,12 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 		x.confirmed++
 		x.refusal = nil
 		c.admitStreams()
+	case errors.Is(err, ErrOutdatedConfig):
+		if !c.leftBehind() {
+			c.log.Error("the client cannot use the cluster", "err", err)
+		}
+		ended = c.refuseAll(markedError{err, ErrNotSent})
+		c.each(func(s *Session) { ended = s.endUnanswerable(err, ended) })
 	case !c.membersCanChange():
 		c.log.Warn("the cluster's epoch is not confirmed", "err", err)
 	case errors.Is(err, membership.ErrConflict):

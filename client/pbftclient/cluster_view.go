@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -47,19 +48,31 @@ func (c *Client) resolveAnew(ctx context.Context) (membership.Resolution, error)
 	return membership.Resolver{Dialer: c.dialer(), Grace: c.o.Retry}.Resolve(ctx, known)
 }
 
-// votersView returns a view of the current voters, or errUnsent if the client is closed. It borrows the connections of
-// the client's streams, so it costs little, and must be neither resolved nor closed.
+// votersView returns a view of the current voters. It borrows the connections of the client's streams, so it costs
+// little, and must be neither resolved nor closed. If the client is closed or its configuration is outdated, the error
+// matches ErrNotSent.
 func (c *Client) votersView() (*clusterview.View, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return nil, errUnsent
 	}
+	if c.leftBehind() {
+		return nil, c.confirm.refusal
+	}
 	v := &clusterview.View{Known: c.known, Patience: 2 * c.patience()}
 	for _, k := range c.conns {
 		v.Conns = append(v.Conns, k.grpc)
 	}
 	return v, nil
+}
+
+// reasonOf returns the reason for an error from votersView, without the promise that nothing was sent.
+func reasonOf(err error) error {
+	if outdated, ok := errors.AsType[markedError](err); ok {
+		return outdated.error
+	}
+	return ErrClosed
 }
 
 // pause waits before a query is repeated. It fails if ctx ends or the client is closed first.

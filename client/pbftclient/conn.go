@@ -28,6 +28,10 @@ const (
 
 	redialMost = 2 * time.Second
 
+	// quietOutage is how long a replica may be out of reach before the client warns. A restart or a change of members
+	// takes less.
+	quietOutage = time.Minute
+
 	// maxMessage is the size limit for a message from a replica, in bytes. It is twice the amount that a replica
 	// queues for a slow client.
 	maxMessage = 64 << 20
@@ -75,6 +79,9 @@ type conn struct {
 
 	unconfirmed bool  // set while an open stream waits for the client's epoch to be confirmed
 	rejected    error // the reason why the client ended the stream after that confirmation
+
+	unexpected bool  // set if the last stream failed because another key or another cluster answered
+	warnAt     int64 // when the current outage deserves a warning, or 0 if there is nothing to warn of
 
 	notReady   string // the reason that the replica last gave for accepting no requests
 	notReadyAt int64  // when it gave that reason
@@ -254,6 +261,9 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmat
 	return nil
 }
 
+// errUnexpected matches the error for a replica whose description of itself does not fit the client's configuration.
+var errUnexpected = errors.New("the replica is not the expected one")
+
 // admit marks the stream as up and opens all sessions on it. The client may have missed replies, so admit asks
 // the replica for the outcomes of the outstanding requests. It also sends the replica the requests that were
 // meant for all replicas.
@@ -263,12 +273,12 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 		c.pace.reachedAt = c.now()
 	}
 	if err := c.onServerInfo(k, info); err != nil {
-		return err
+		return markedError{err, errUnexpected}
 	}
 	if k.wasUp {
 		k.reopenedAt = c.now()
 	}
-	k.up, k.wasUp, k.err = true, true, nil
+	k.up, k.wasUp, k.err, k.unexpected = true, true, nil, false
 	c.announce()
 	c.each(func(s *Session) {
 		if !c.conns[s.source].up {
@@ -298,6 +308,7 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 // the client suspended the stream on purpose, down returns a channel that is closed when a stream is needed
 // again.
 func (k *conn) down(err error) (resume <-chan struct{}) {
+	unexpected := membership.HasOtherKey(err) || errors.Is(err, errUnexpected)
 	if _, ok := status.FromError(err); ok {
 		err = errors.New(membership.Describe(err))
 	}
@@ -313,8 +324,10 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 		k.dismissed = false
 		return k.resume
 	}
-	if k.err == nil || k.err.Error() != err.Error() {
-		c.log.Warn("no stream to replica", "replica", k.index, "addr", k.addr, "err", err)
+	k.logOutage(err)
+	k.unexpected = unexpected
+	if c.amongStrangers() && !c.confirm.resting {
+		c.confirmSoon()
 	}
 	wasUp := k.up
 	k.up, k.err = false, err
@@ -332,6 +345,21 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 	})
 	c.wakeTarget()
 	return nil
+}
+
+// logOutage logs why a stream has failed, and warns once if the outage lasts.
+func (k *conn) logOutage(err error) {
+	c := k.c
+	if k.err == nil {
+		k.warnAt = c.now() + int64(quietOutage)
+	}
+	switch {
+	case k.warnAt != 0 && c.now() >= k.warnAt:
+		k.warnAt = 0
+		c.log.Warn("no stream to replica", "replica", k.index, "addr", k.addr, "for", quietOutage, "err", err)
+	case k.err == nil || k.err.Error() != err.Error():
+		c.log.Info("no stream to replica", "replica", k.index, "addr", k.addr, "err", err)
+	}
 }
 
 // open queues the message that opens a session on this stream. The message asks for full results if this

@@ -83,8 +83,8 @@ func omitted(e *feed.Entry) *Omitted {
 // bounded amount of data in advance, so the caller may be arbitrarily slow.
 //
 // If the replicas no longer retain some batches, the iterator yields a [*GapError] and continues after them. Any
-// other error ends the iteration: it is the context's error, [ErrClosed], or a [*RefusedError]. To resume, call
-// FollowLog again with the last entry's Position.Next().
+// other error ends the iteration: it is the context's error, [ErrClosed], [ErrOutdatedConfig] or a [*RefusedError].
+// To resume, call FollowLog again with the last entry's Position.Next().
 func (c *Client) FollowLog(ctx context.Context, from Position) iter.Seq2[Entry, error] {
 	return followFeed(ctx, c, feed.Log, from, func(e *feed.Entry) Entry {
 		return Entry{

@@ -37,8 +37,7 @@ func (s feedSource) Members(ctx context.Context) (feed.Members, error) {
 		return feed.Members{}, err
 	}
 	if c.outdated {
-		return feed.Members{}, invalid("the cluster's members have changed, and a client without a key cannot follow " +
-			"such changes; create a new client from a current configuration")
+		return feed.Members{}, markedError{invalid("%v", errOtherMembers), ErrOutdatedConfig}
 	}
 	return feed.Members{Voters: c.voters, Epoch: c.epoch, Recheck: c.arrived}, nil
 }

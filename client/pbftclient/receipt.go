@@ -51,7 +51,7 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 	for began := time.Now(); ; {
 		v, err := s.c.votersView()
 		if err != nil {
-			return nil, ErrClosed
+			return nil, reasonOf(err)
 		}
 		v.Patience = max(v.Patience, time.Since(began)) // Searching a long history takes time.
 		r, err := s.collectReceipt(ctx, v, number)

@@ -63,7 +63,7 @@ func (s *Session) checkOperation(ctx context.Context, number, n uint64, op []byt
 	for began := time.Now(); ; {
 		v, err := s.c.votersView()
 		if err != nil {
-			return s.unknown(number, ErrClosed)
+			return s.unknown(number, reasonOf(err))
 		}
 		executed, err := quorum.Ask(ctx, v.Voters(), clusterview.Asking(v, ask), isOp)
 		d, unsettled := errors.AsType[*quorum.Disagreement](err)

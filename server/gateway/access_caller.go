@@ -156,8 +156,7 @@ func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
 			"reads only the configuration, and the status and metrics of that replica", missing)
 	case c.rights == 0:
 		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: it was revoked, removed or replaced, or "+
-			"was never granted; an administrator can admit a new key with \"pbft grant\", but a revoked one may have been "+
-			"stolen", crypto.FormatPublicKey(c.key))
+			"was never granted; an administrator can admit a new key with \"pbft grant\"", crypto.FormatPublicKey(c.key))
 	}
 	if right&request.NarrowRights != 0 {
 		right |= request.RightRead

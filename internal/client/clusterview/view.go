@@ -87,8 +87,8 @@ func (v *View) NeedQuorum() error {
 	if v.Found.Refused {
 		return fmt.Errorf("%w\nthe cluster refuses this key; if it was granted just now, try again", err)
 	}
-	return fmt.Errorf("%w\nstart more replicas; if all of them have moved since the configuration file was written, "+
-		"get a current file", err)
+	return fmt.Errorf("%w\nif the cluster was sealed, restored or moved since the configuration file was written, "+
+		"get the current file from an operator; otherwise start more replicas", err)
 }
 
 // A printableError is an error whose text may come from a replica.
@@ -98,7 +98,7 @@ func (e printableError) Error() string { return escape.Printable(e.error.Error()
 func (e printableError) Unwrap() error { return e.error }
 
 // Resolve brings v up to date with the cluster. If no quorum confirms the members, Resolve does not fail, but records
-// the reason in v.Unconfirmed.
+// the reason in v.Unconfirmed. If that is membership.ErrOutdated, which waiting does not cure, Resolve also returns it.
 func (v *View) Resolve(ctx context.Context, timeout time.Duration) error {
 	return v.ResolveWith(ctx, timeout, resolveGrace)
 }
@@ -130,6 +130,9 @@ func (v *View) ResolveWith(ctx context.Context, timeout, grace time.Duration) er
 		return err
 	}
 	v.Found, v.Unconfirmed = found, err
+	if errors.Is(err, membership.ErrOutdated) {
+		return err
+	}
 	if v.Resolved == nil {
 		return nil
 	}

@@ -19,6 +19,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
@@ -168,6 +169,10 @@ func (c *Cluster) Problems() (all []Problem) {
 			p.Quote = escape.Printable(fmt.Sprintf("%.500s", p.Quote))
 			all = append(all, p)
 		}
+	}
+	if err := c.view.Unconfirmed; errors.Is(err, membership.ErrOutdated) { // Anything else would blame healthy replicas.
+		add(problem("outdated_config", "%v", err), -1, "")
+		return all
 	}
 	for _, find := range clusterConditions {
 		add(find(c), -1, "")

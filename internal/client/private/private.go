@@ -54,6 +54,9 @@ type Client interface {
 	// call done when it has finished with both.
 	OpenView(ctx context.Context) (_ context.Context, v *clusterview.View, done func(), err error)
 
+	// Unusable returns why the client cannot work without a new configuration, or nil. It does not ask the cluster.
+	Unusable() error
+
 	// Feeds returns the hub that serves the client's followers, for callers that pass on whole pages.
 	Feeds() *feed.Hub
 

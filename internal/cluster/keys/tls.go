@@ -36,7 +36,7 @@ func Pinned(key crypto.PublicKey) *tls.Config {
 	return Config(func(shown crypto.PublicKey) error {
 		if !shown.Equal(key) {
 			return fmt.Errorf("it presented the key %s, but the configuration names %s: "+
-				"the addresses are mixed up, its key was changed, or the connection is being intercepted",
+				"the file is from before a change of key or a seal, or the address leads to another host",
 				crypto.FormatPublicKey(shown), crypto.FormatPublicKey(key))
 		}
 		return nil

@@ -12,6 +12,7 @@
 //   - cluster.go, routes.go: Cluster, and the addresses at which to reach its replicas.
 //   - keeper.go: Keeper, which keeps a running replica's Cluster up to date.
 //   - resolve.go, report.go, verdict.go: Resolver, which finds and confirms the current epoch for a client.
+//   - outdated.go: how a Resolver recognises a file from before a restore or a seal.
 //   - latest.go, admins.go: what administrators need to know from a Resolution.
 //   - settings.go, values.go: the encodings of an epoch's settings.
 //   - dial.go, pool.go, handshake.go, hop_*.go: a client's connections, and their round trips.

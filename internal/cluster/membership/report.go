@@ -118,8 +118,8 @@ func (c *Cluster) WithoutID() *Cluster {
 // ID returns the id of the cluster. It reports false if the id is only a guess.
 func (c *Cluster) ID() (id crypto.ClusterID, known bool) { return c.anchor.Cluster, !c.unnamed }
 
-// named returns the cluster with the given id, unless its id is known already.
-func (c *Cluster) named(id crypto.ClusterID) *Cluster {
+// Named returns the cluster with the given id, unless its id is known already.
+func (c *Cluster) Named(id crypto.ClusterID) *Cluster {
 	if !c.unnamed {
 		return c
 	}
@@ -135,11 +135,12 @@ type report struct {
 	present  *claim                           // present is the replica's claim about its current epoch, or nil.
 	err      error
 
-	// id and proofs may be set despite an error, if the endpoint answered with an unexpected key.
+	// id and proofs may be set despite an error, if the endpoint answered with an unexpected key. A refusal has an id.
 	id     crypto.ClusterID
 	proofs epochproof.Chain
 
-	strangerDenied bool // strangerDenied is set if the holder of that key has refused the client.
+	strangerClaim  *claim // strangerClaim is what the holder of an unexpected key claims, or nil.
+	strangerDenied bool   // strangerDenied is set if the holder of that key has refused the client.
 }
 
 // fetch asks a replica for its configuration, and for the proofs of the epochs after the given one.
@@ -151,7 +152,11 @@ func fetch(ctx context.Context, g grpc.ClientConnInterface, after uint64) (r rep
 		return last.GetProofs(), last.GetMoreProofs(), err
 	})
 	if err != nil {
-		return report{err: err}
+		r.err = err
+		if r.denied() {
+			r.id = askID(ctx, g)
+		}
+		return r
 	}
 	present, err := readClaim(last.GetClusterId(), last.GetPresent())
 	if err != nil {
@@ -175,9 +180,10 @@ func (r *report) unreachable() bool {
 	return status.Code(r.err) == codes.Unavailable && strings.Contains(r.err.Error(), "Error while dialing")
 }
 
-// hasOtherKey reports whether the TLS handshake failed, which may mean that the endpoint has an unexpected key.
-func (r *report) hasOtherKey() bool {
-	return status.Code(r.err) == codes.Unavailable && strings.Contains(r.err.Error(), "authentication handshake failed")
+// HasOtherKey reports whether a call failed in the TLS handshake, which may mean that the endpoint has an unexpected
+// key.
+func HasOtherKey(err error) bool {
+	return status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), "authentication handshake failed")
 }
 
 // Describe returns the text of an error from a call to a replica, without the wrapping that gRPC adds. The
@@ -202,7 +208,7 @@ func unwrapped(err error) string {
 		}
 	}
 	if strings.Contains(text, "this port speaks TLS") {
-		return "this port speaks TLS, and only the configuration file has the replica's key"
+		return "this port speaks TLS, and only a current configuration file has the replica's key"
 	}
 	return text
 }

@@ -84,7 +84,7 @@ type Resolution struct {
 }
 
 // Resolve finds the current epoch, starting from c. It always returns a Resolution. The error is nil if the
-// epoch is confirmed, and otherwise wraps ErrUnconfirmed, ErrDenied or ErrConflict.
+// epoch is confirmed, and otherwise wraps ErrUnconfirmed, ErrOutdated, ErrDenied or ErrConflict.
 func (r Resolver) Resolve(ctx context.Context, c *Cluster) (Resolution, error) {
 	asking, cancel := context.WithCancel(ctx)
 	s := &search{Resolver: r, start: c, cluster: c, reports: make(chan delivery)}
@@ -140,12 +140,15 @@ type delivery struct {
 // run keeps asking until the epoch is confirmed and the grace period is over, or until the search has failed.
 func (s *search) run(ctx context.Context) error {
 	var grace <-chan time.Time
+	giveUp := time.After(outdatedGrace)
 	for {
 		s.askAll(ctx)
 		silent := slices.ContainsFunc(s.all, func(src *source) bool { return !src.heard })
 		err := s.verdict()
 		switch {
 		case err == nil && !slices.ContainsFunc(s.all, s.mayAnswerInGrace), errors.Is(err, ErrDenied):
+			return err
+		case errors.Is(err, ErrOutdated) && (!silent || giveUp == nil):
 			return err
 		case err != nil && !silent && !s.Patient && s.count(s.cluster.answered) < s.cluster.anchor.Quorum:
 			return err
@@ -162,6 +165,8 @@ func (s *search) run(ctx context.Context) error {
 			if err := s.take(d); err != nil {
 				return err
 			}
+		case <-giveUp:
+			giveUp = nil
 		case <-grace:
 			return nil
 		case <-ctx.Done():
@@ -244,7 +249,7 @@ func (s *search) ask(ctx context.Context, src *source, after uint64) report {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	r := fetch(ctx, src.conn, after)
-	if !r.hasOtherKey() {
+	if !HasOtherKey(r.err) {
 		return r
 	}
 	l, err := s.Dialer.dialAnybody(src.Addrs)
@@ -253,7 +258,7 @@ func (s *search) ask(ctx context.Context, src *source, after uint64) report {
 	}
 	defer func() { _ = l.Close() }()
 	stranger := fetch(ctx, l, after)
-	r.id, r.proofs, r.strangerDenied = stranger.id, stranger.proofs, stranger.denied()
+	r.id, r.proofs, r.strangerClaim, r.strangerDenied = stranger.id, stranger.proofs, stranger.present, stranger.denied()
 	return r
 }
 
@@ -280,7 +285,7 @@ func (s *search) take(d delivery) error {
 
 // follow applies the valid proofs in a report. It fails if one of them contradicts a proof that was accepted earlier.
 func (s *search) follow(d delivery) error {
-	c := s.cluster.named(d.id)
+	c := s.cluster.Named(d.id)
 	if len(d.proofs) == 0 || c.anchor.Cluster != d.id {
 		return nil
 	}
@@ -289,7 +294,7 @@ func (s *search) follow(d delivery) error {
 		if own == nil || own.Number() != m.Number() || own.Digest(d.id) == m.Digest(d.id) {
 			continue
 		}
-		if s.start.named(d.id).Follow(d.proofs.Until(m.Number())).chain.Latest() == m {
+		if s.start.Named(d.id).Follow(d.proofs.Until(m.Number())).chain.Latest() == m {
 			return fmt.Errorf("%w: replica %d at %s has a different, valid proof of epoch %d, "+
 				"so more than f keys of an earlier epoch are in the wrong hands; "+
 				"get a current configuration file from an administrator",

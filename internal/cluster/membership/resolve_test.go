@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -51,6 +52,7 @@ type fakeReplica struct {
 	present *pbftv1.Configuration // present is nil if the replica is down.
 	chain   epochproof.Chain
 	delay   time.Duration
+	id      crypto.ClusterID // id replaces testID unless it is zero.
 }
 
 func (f fakeReplica) Invoke(ctx context.Context, _ string, in, out any, _ ...grpc.CallOption) error {
@@ -62,8 +64,9 @@ func (f fakeReplica) Invoke(ctx context.Context, _ string, in, out any, _ ...grp
 		return status.Error(codes.Unavailable, "it is down")
 	}
 	proofs, more := f.chain.After(in.(*pbftv1.GetConfigurationRequest).GetProofsAfter()).Page()
+	id := cmp.Or(f.id, testID)
 	proto.Merge(out.(proto.Message), &pbftv1.GetConfigurationResponse{
-		ClusterId: testID[:], Present: f.present, Proofs: proofs, MoreProofs: more,
+		ClusterId: id[:], Present: f.present, Proofs: proofs, MoreProofs: more,
 	})
 	return nil
 }
@@ -140,12 +143,14 @@ func TestResolveBelievesProofsAndQuorumsOnly(t *testing.T) {
 		{"slow replicas", "abcd", network{"befg": slow(current, 10*time.Second)}, 3, nil},
 		{"one replica of the file is left", "abcd", network{"bef": current}, 3, nil},
 		{"a proof without a quorum", "abcd", network{"be": current}, 3, ErrUnconfirmed},
-		{"f+1 retired keys", "abcd", network{"cd": forged}, 0, ErrUnconfirmed},
+		{"f+1 retired keys", "abcd", network{"cd": forged}, 0, ErrOutdated},
 		{"f+1 retired keys and a member", "abcd", network{"cd": forged, "bef": slow(current, time.Second)}, 3, nil},
 		{"a proof overrides a quorum", "abcd", network{"acd": first, "bef": slow(current, time.Millisecond)}, 3, nil},
 		{"a newer file", "gbef", network{"gbe": noProofs(current)}, 3, nil},
 		{"a quorum without proofs", "abef", network{"bef": noProofs(current)}, 3, nil},
-		{"f+1 replicas without proofs", "abed", network{"befg": noProofs(current)}, 0, ErrUnconfirmed},
+		{"f+1 replicas without proofs", "abed", network{"befg": noProofs(current)}, 0, ErrOutdated},
+		{"one replica claims a seal", "abcd", network{"ab": first, "c": noProofs(current)}, 0, ErrUnconfirmed},
+		{"a seal that a quorum can vouch for", "abef", network{"be": noProofs(current)}, 0, ErrUnconfirmed},
 		{"two histories", "abcd", network{"bef": current, "c": slow(replicaAfter(t, "abcd", "axcd"), time.Millisecond)},
 			3, ErrConflict},
 	} {
@@ -226,4 +231,27 @@ func TestAnAddressMayHaveAZone(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = l.Close()
+}
+
+func TestItTakesMoreThanFReplicasToReportARestore(t *testing.T) {
+	for restored, want := range []error{nil, nil, ErrOutdated, ErrOutdated} {
+		testport.Bubble(t, func(t *testing.T) {
+			first, err := FromFile(fileOf(t, "abcd"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = Resolver{Patient: true, Conn: func(e Endpoint) grpc.ClientConnInterface {
+				f := replicaAfter(t, "abcd")
+				if e.Index < restored {
+					f.id = crypto.ClusterID{9}
+				} else {
+					f.delay = 5 * outdatedGrace
+				}
+				return f
+			}}.Resolve(t.Context(), first)
+			if !errors.Is(err, want) {
+				t.Errorf("with %d replicas in another cluster: got %v, want %v", restored, err, want)
+			}
+		})
+	}
 }

@@ -35,7 +35,7 @@ func (s *search) agreed() *Cluster {
 		// The id has no influence on whom to trust, so one correct voter is enough to establish it.
 		sameID := func(r *report) bool { return r.present != nil && r.present.id == cl.id }
 		if c.unnamed && c.Voters().Vouch(s.where(sameID)) {
-			c = c.named(cl.id)
+			c = c.Named(cl.id)
 		}
 		same := s.count(func(r *report) bool { return r.present != nil && r.present.digest == cl.digest })
 		if same >= c.anchor.Quorum && !c.unnamed && cl.id == c.anchor.Cluster && c.isNews(cl) {
@@ -76,10 +76,13 @@ func (s *search) verdict() error {
 	// Before the first change, some replicas may run a release that cannot report its configuration while others
 	// can, so count both kinds.
 	if !c.established() && s.count((*report).unchanging) > 0 {
-		confirming += s.count(func(r *report) bool { return r.present != nil && r.present.sameMembers(c.named(r.id).anchor) })
+		confirming += s.count(func(r *report) bool { return r.present != nil && r.present.sameMembers(c.Named(r.id).anchor) })
 	}
 	if confirming >= needed {
 		return nil
+	}
+	if err := s.outdated(); err != nil {
+		return err
 	}
 	// A refusal counts only if it comes from a quorum, because some replicas may not have executed the key's grant yet.
 	if denying := s.where((*report).denied); c.Voters().Decide(denying) {
@@ -105,7 +108,9 @@ func (s *search) verdict() error {
 		}
 	}
 	if answering := s.count(c.answered); answering < needed {
-		return fmt.Errorf("%w: %d of %d voters answer, and a quorum is %d%s", ErrUnconfirmed, answering, voters, needed, &b)
+		// needed may be smaller than the cluster's quorum (see epochproof.NewAnchor), which is the figure that users know.
+		return fmt.Errorf("%w: %d of %d voters answer, and a quorum is %d%s",
+			ErrUnconfirmed, answering, voters, c.Voters().Quorum(), &b)
 	}
 	return fmt.Errorf("%w: fewer than %d of the %d voters agree on the members%s", ErrUnconfirmed, needed, voters, &b)
 }
@@ -124,7 +129,7 @@ func (s *search) objection(src *source) string {
 		return Describe(r.err)
 	case !c.unnamed && r.id != c.anchor.Cluster:
 		return fmt.Sprintf("it belongs to cluster %s, not %s", r.id, c.anchor.Cluster)
-	case !r.present.sameMembers(c.named(r.id).anchor):
+	case !r.present.sameMembers(c.Named(r.id).anchor):
 		return fmt.Sprintf("it is in epoch %d, with other members", r.present.epoch)
 	case c.established() && r.present.epoch > c.Epoch():
 		return fmt.Sprintf("it claims to be in epoch %d, but sends no proof", r.present.epoch)

@@ -19,7 +19,7 @@ import (
 
 var errCannotChange = cli.Misused(errors.New("only administrators can change the members, so the cluster needs " +
 	"client_auth: signature and the command needs the configuration file (-c). " +
-	"Any other cluster is changed with \"pbftd seal\" (docs/recovery.md)"))
+	"Any other cluster is changed with \"pbftd recover seal\" (docs/recovery.md)"))
 
 // listOptions are the flags of member list.
 type listOptions struct {

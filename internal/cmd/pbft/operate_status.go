@@ -91,6 +91,9 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 	if err != nil {
 		return err
 	}
+	if c.outdated() {
+		return cmp.Or(p.printStatus(s, show), c.Unconfirmed)
+	}
 	if c.restrictToOwn(s) {
 		return cmp.Or(p.printStatus(s, show), checkOwn(&s.Replicas[0]))
 	}
@@ -136,6 +139,9 @@ func (p *program) waitHealthy(ctx context.Context, client *pbftclient.Client, o 
 	limited, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 	s, err := client.WaitHealthy(limited)
+	if errors.Is(err, pbftclient.ErrOutdatedConfig) {
+		return cmp.Or(p.printStatus(s, show), err)
+	}
 	if errors.Is(err, pbftclient.ErrUnhealthy) {
 		err = fmt.Errorf("after %v, %w", o.timeout, err)
 	} else if err != nil {

@@ -29,6 +29,9 @@ func (p *program) watchStatus(ctx context.Context, c *cluster, ticks <-chan time
 		if err != nil {
 			return err
 		}
+		if c.outdated() {
+			return c.Unconfirmed
+		}
 		if !c.restrictToOwn(s) && (before == nil || before.Unconfirmed == nil) {
 			p.warnUnconfirmed(c)
 		}

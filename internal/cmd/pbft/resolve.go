@@ -2,11 +2,13 @@ package pbft
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
 type clusterCommand func(ctx context.Context, c *cluster, args []string) error
@@ -41,18 +43,26 @@ func (p *program) withQuorum(run clusterCommand) func(*cobra.Command, []string) 
 
 // withCluster returns a command that also works without a quorum. In that case the command runs with the latest members
 // that could be verified, a warning is printed to standard error, and c.Unconfirmed is not nil.
+//
+// An outdated file stops any command but a proxy, which must listen in order to tell its callers and probes why.
 func (p *program) withCluster(run clusterCommand) func(*cobra.Command, []string) error {
-	return p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-		if err := c.Resolve(ctx, clusterview.AskTimeout); err != nil {
-			return err
-		}
-		p.warnUnconfirmed(c)
-		return run(ctx, c, args)
-	})
+	return func(cmd *cobra.Command, args []string) error {
+		return p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+			err := c.Resolve(ctx, clusterview.AskTimeout)
+			if err != nil && (cmd.Name() != "serve" || !c.outdated()) {
+				return err
+			}
+			p.warnUnconfirmed(c)
+			return run(ctx, c, args)
+		})(cmd, args)
+	}
 }
 
+// outdated reports whether the configuration file has turned out to belong to another cluster or epoch.
+func (c *cluster) outdated() bool { return errors.Is(c.Unconfirmed, membership.ErrOutdated) }
+
 func (p *program) warnUnconfirmed(c *cluster) {
-	if c.Unconfirmed == nil || !c.CanChange() {
+	if c.Unconfirmed == nil || !c.CanChange() || c.outdated() {
 		return
 	}
 	source := "in " + p.options.config
