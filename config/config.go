@@ -91,6 +91,8 @@ type Config struct {
 	RetryTimesBeforeViewChange int
 	// PrimaryTerm is how long a primary leads before the next replica takes over, or 0 for no limit.
 	PrimaryTerm time.Duration
+	// ClassicCommit is set if early_commit is off, so that this replica waits for all three phases of every batch.
+	ClassicCommit bool
 	// SyncInterval is the time between two status messages from an idle replica.
 	SyncInterval time.Duration
 	// NetworkTimeout is the timeout of a single HTTP call.

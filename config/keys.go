@@ -75,6 +75,8 @@ func keysOf(c *Config) []key {
 			"seconds without progress before the primary is replaced"},
 		{"primary_term", "0", no, seconds{0, time.Hour, &c.PrimaryTerm},
 			"seconds after which even a correct primary hands over to the next replica; 0 means never"},
+		{"early_commit", "on", no, optOut{&c.ClassicCommit},
+			"whether to execute a batch as soon as all replicas have accepted it, without waiting for the commit phase"},
 		{"client_retry", "1", no, seconds{short, time.Hour, &c.ClientRetry},
 			"minimum time without an answer before a request is sent to every replica, in seconds"},
 		{"max_drift", "5", no, seconds{short, time.Hour, &c.MaxDrift},

@@ -137,6 +137,28 @@ func (k choice) read(v scalar) error {
 	return must("be %s", strings.Join(k.allowed, " or "))
 }
 
+// optOut is a switch that is normally on. Its field is set if it is off.
+type optOut struct{ off *bool }
+
+func (k optOut) read(v scalar) error {
+	switch strings.ToLower(v.text) {
+	case "on", "true", "yes", "1":
+		*k.off = false
+	case "off", "false", "no", "0":
+		*k.off = true
+	default:
+		return must("be on or off")
+	}
+	return nil
+}
+
+func (k optOut) text() string {
+	if *k.off {
+		return "off"
+	}
+	return "on"
+}
+
 // name is an identifier, such as the name of an application.
 type name struct{ word }
 

@@ -53,8 +53,8 @@ func (c *Config) YAML() ([]byte, error) {
 			if v = str(c.settings().Organisations); v.Value == "" {
 				continue
 			}
-		case version:
-			if v.Value == "0" {
+		case version, optOut:
+			if v.Value == k.defaultValue {
 				continue // Earlier releases do not know the key, and must be able to read the file.
 			}
 		}

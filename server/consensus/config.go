@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -44,6 +45,8 @@ type Config struct {
 	Depth int
 	// AutoDepth lets the primary exceed Depth where the replicas are far apart.
 	AutoDepth bool
+	// ClassicCommit makes this replica wait for Commits even where the rules allow the early commit.
+	ClassicCommit bool
 	// FirstFlight is the limit on the bytes in flight until a batch has been measured. Zero selects a default that
 	// suits slow links.
 	FirstFlight int
@@ -75,6 +78,10 @@ type Config struct {
 	// SignGroup signs a request to rejoin the way a client would, using the replica's key.
 	SignGroup func(signed []byte) []byte
 }
+
+// allowsEarlyCommit reports whether any replica may commit early in this epoch. All replicas must then protect such
+// batches, whatever their own ClassicCommit says.
+func (c *Config) allowsEarlyCommit() bool { return c.RulesVersion >= rules.EarlyCommitSince }
 
 // Validate returns an error for the first invalid value in c.
 func (c *Config) Validate() error {

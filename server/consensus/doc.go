@@ -77,6 +77,7 @@
 // The remaining files implement this protocol's additions, and support the host and the tests.
 //
 //	Syncing records before votes         durable.go
+//	The early commit                     commit.go, lazycommit.go
 //	Restarting from the records          restore.go, restart.go
 //	Lost votes and rejoining             amnesia.go, rejoin.go
 //	Detecting a wrong state              audit.go, survivor.go

@@ -121,6 +121,9 @@ func (r *Replica) acceptBatch(b *message.Batch, fresh bool) {
 	if s.missingBody == b.Digest {
 		r.clearBodyMissing(s)
 	}
+	if r.commitsEarly() {
+		r.lazy.open = append(r.lazy.open, timing{n: n})
+	}
 	r.sendPrepare(s, !fresh)
 	r.tryExecute() // A committed entry may have been waiting for this body.
 }

@@ -35,6 +35,7 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		SeenYou: r.mayHaveSeen(to), HighestVote: r.peers[to].highestVote, HighestViewChange: r.peers[to].highestViewChange,
 		Rejoins: true, VCView: r.views.asked, HasNewView: r.pendingNewView(r.views.asked) != nil, WantStatus: want,
 		Probe: (r.probe.open || r.wake.overdue) && to == r.primary() && r.normal(), WallUS: max(r.wallUS, 0),
+		Patient: r.isPatient() && r.takesPart(),
 	}
 	for i := range r.views.held {
 		if m := r.views.held[i].m; m != nil && m.NewView == r.views.asked {

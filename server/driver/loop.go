@@ -5,7 +5,7 @@
 // The package has two halves, which a real replica runs on separate goroutines:
 //
 //   - [Loop] takes inputs from an [Inbox], steps the core, and performs the effects on an [Env] (loop.go,
-//     inbox.go). It also delays messages to standbys (standby.go).
+//     inbox.go).
 //   - [Executor] takes work from a [Queue], calls the engine, and reports to an [Outlet] (executor.go, queue.go).
 //     It also answers reads (read.go), transfers states (state.go) and refills the history (history.go).
 //
@@ -42,7 +42,7 @@ type Env interface {
 	BeginEpoch(m *message.EpochStart)
 
 	// ReadFrom publishes the read floor: the earliest state that may answer the reads that arrive from now on. It is
-	// called before the Commits that raise the floor are sent.
+	// called before the votes that raise the floor are sent.
 	ReadFrom(p consensus.ReadFloor)
 	// View publishes the core's view. It is called before Note receives the events about that view.
 	View(view uint64)
@@ -79,8 +79,7 @@ type Loop struct {
 	durable consensus.PersistID       // durable is the newest durable batch of records.
 	callers []func(consensus.Reason)  // callers holds the callback for each entry in out.Admitted.
 	refused map[message.ReplicaID]int // refused counts, by peer, the relays that were refused as over quota.
-	standby standby
-	reads   consensus.ReadFloor // reads is the floor that was last passed to Env.ReadFrom.
+	reads   consensus.ReadFloor       // reads is the floor that was last passed to Env.ReadFrom.
 }
 
 // A peer may have only a limited number of requests waiting at a replica, and further relays are refused. But
@@ -130,7 +129,6 @@ func (l *Loop) Step(in consensus.Input) {
 		l.durable = max(l.durable, in.K)
 	}
 	l.in = in
-	l.observe(&l.in)
 	l.Core.Step(&l.in, &l.out)
 	if l.Stepped != nil {
 		l.Stepped(&l.in, &l.out)
@@ -149,7 +147,7 @@ func (l *Loop) Perform() {
 		}
 		if out.Epoch != nil {
 			clear(l.held)
-			l.held, l.standby = l.held[:0], standby{}
+			l.held = l.held[:0]
 			l.Env.BeginEpoch(out.Epoch)
 		}
 		if p := l.Core.ReadFloor(); p != l.reads {
@@ -161,7 +159,6 @@ func (l *Loop) Perform() {
 			l.Env.Install(out.Install)
 		}
 		for i := range out.Execs {
-			l.standby.committed(out.Execs[i].Batch)
 			l.Env.Execute(&out.Execs[i])
 		}
 		for i := range out.Resends {
@@ -216,7 +213,6 @@ func (l *Loop) report() {
 // send sends, in order, the messages whose records are durable, and holds the others back. It drops held votes that
 // belong to an abandoned view.
 func (l *Loop) send() {
-	l.release(false)
 	kept := l.held[:0]
 	for _, s := range l.held {
 		switch {
@@ -224,7 +220,7 @@ func (l *Loop) send() {
 		case s.After > l.durable:
 			kept = append(kept, s)
 		default:
-			l.transmit(s)
+			l.Env.Send(s.To, s.Msg)
 		}
 	}
 	clear(l.held[len(kept):])
@@ -233,9 +229,14 @@ func (l *Loop) send() {
 		if s.After > l.durable {
 			l.held = append(l.held, s)
 		} else {
-			l.transmit(s)
+			l.Env.Send(s.To, s.Msg)
 		}
 	}
 }
 
 func (l *Loop) abandoned(s *consensus.Send) bool { return s.Gen > 0 && s.Gen < l.out.LiveGen }
+
+// Deferred returns 0.
+//
+// Deprecated: The loop sends every message as soon as its record is durable.
+func (l *Loop) Deferred() int { return 0 }

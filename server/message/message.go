@@ -162,6 +162,8 @@ type Status struct {
 	Probe bool
 	// Rejoins is set if the sender supports requests to rejoin.
 	Rejoins bool
+	// Patient is set if the sender expects to commit early, so that the receiver may briefly hold its Commits back.
+	Patient bool
 
 	// Stamp is the sender's current tick plus one. Earlier releases, which do not understand Pace either, send 0.
 	Stamp uint64

@@ -42,6 +42,13 @@ func (p *Plan) rulesVersion() uint64 {
 	return p.Seed % 2
 }
 
+func (p *Plan) allowsEarlyCommit() bool { return p.rulesVersion() >= rules.EarlyCommitSince }
+
+// isClassic reports whether a replica has early_commit turned off. In one run out of seven, every other replica does.
+func (p *Plan) isClassic(replica int) bool {
+	return p.classic>>replica&1 == 1 || p.Seed%7 == 6 && replica%2 == 1
+}
+
 // admins returns the administrators' keys, and how many of them must approve a request.
 func (w *world) admins() (keys []request.Key, quorum int) {
 	if !w.plan.hasBoard() {

@@ -59,6 +59,7 @@ func (k *checker) rejoined(h *host, m *message.EpochStart) {
 			votes[i].prepared &^= 1 << h.id
 			votes[i].commits &^= 1 << h.id
 			votes[i].durable &^= 1 << h.id
+			votes[i].accepted &^= 1 << h.id
 		}
 	}
 }

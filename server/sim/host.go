@@ -210,7 +210,7 @@ func (h *host) config(fresh bool) consensus.Config {
 	p := h.w.plan
 	return consensus.Config{
 		Params: h.w.params(), Self: message.ReplicaID(h.id), Incarnation: message.FirstIncarnation,
-		Pipeline: p.Pipeline, Depth: p.Depth, AutoDepth: p.AutoDepth,
+		Pipeline: p.Pipeline, Depth: p.Depth, AutoDepth: p.AutoDepth, ClassicCommit: p.isClassic(h.id),
 		MaxPending: p.MaxPending, MaxPendingBytes: p.MaxPending * 256,
 		ClientPendingBytes: max(64<<10, 4*p.Limits.MaxBatchBytes),
 		MaxDriftUS:         p.MaxDrift, Timeout: p.Timeout, MaxTimeout: p.MaxTimeout, Term: p.term,

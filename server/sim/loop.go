@@ -70,9 +70,6 @@ func (h *host) iterate() {
 		return
 	}
 	h.iterating = false
-	if h.loop.Deferred() > 0 {
-		h.w.cover.add("iterations with standbys")
-	}
 	h.w.check.afterIteration(h)
 	h.scheduleIteration()
 }

@@ -70,7 +70,7 @@ func (d *disk) scheduleAppend() {
 // latency draws the duration of one operation.
 func (d *disk) latency() int64 {
 	slow := d.h.diskSlowdown
-	return d.h.w.randomDelay(d.h.w.plan.Disk*d.h.slowdown*slow + (slow-1)*slowDiskDelay)
+	return d.h.w.plan.leastSync + d.h.w.randomDelay(d.h.w.plan.Disk*d.h.slowdown*slow+(slow-1)*slowDiskDelay)
 }
 
 // slowDiskDelay is the delay, in microseconds, that a slow disk adds for each step of its slowdown factor.

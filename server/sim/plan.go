@@ -13,7 +13,9 @@ import (
 // individual messages is not planned; it is drawn from the seed as the run proceeds. Unless stated otherwise,
 // times are in microseconds of simulated time.
 type Plan struct {
-	latestRules bool // latestRules overrides the drawn version of the rules.
+	latestRules bool   // latestRules overrides the drawn version of the rules.
+	classic     uint64 // classic has a bit for each replica that must have early_commit off.
+	leastSync   int64  // leastSync is added to every sync of a disk.
 
 	Seed uint64
 	N    int // N is the initial number of replicas.

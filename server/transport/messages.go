@@ -186,6 +186,7 @@ func replicaStatus(c *protobuf.Coder, m *message.Status) {
 	protobuf.Int(c, 19, &m.Stamp)
 	protobuf.Int(c, 20, &m.Echo)
 	protobuf.Int(c, 21, &m.WallUS)
+	c.Bool(22, &m.Patient)
 }
 
 func pace(c *protobuf.Coder, m *message.Pace) {

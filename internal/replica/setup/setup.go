@@ -59,7 +59,7 @@ func Engine(c *config.Config, index int) execution.Config {
 func Core(c *config.Config, index int) consensus.Config {
 	return consensus.Config{
 		Params: Params(c), Self: message.ReplicaID(index), Incarnation: incarnation,
-		Pipeline: c.Pipeline, Depth: c.Depth, AutoDepth: !c.FixedDepth,
+		Pipeline: c.Pipeline, Depth: c.Depth, AutoDepth: !c.FixedDepth, ClassicCommit: c.ClassicCommit,
 		MaxPending: c.MaxPending, MaxPendingBytes: c.MaxPendingBytes, ClientPendingBytes: c.ClientPendingBytes,
 		MaxDriftUS: c.MaxDrift.Microseconds(), Timeout: ticks(c.ViewChangeTimeout), MaxTimeout: ticks(config.MaxTimeout),
 		SyncInterval: ticks(c.SyncInterval), RetryFirst: ticks(100 * time.Millisecond),

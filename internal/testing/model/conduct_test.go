@@ -5,22 +5,31 @@ import (
 	"slices"
 )
 
-// A design says which votes leave before their records are durable, and which rules make up for that. The zero value is
-// the design of server/consensus.
+// A design is a variant of the protocol. The zero value is classic PBFT as server/consensus implements it.
 type design struct {
-	earlyPrepare, earlyCommit bool
+	// These fields send a vote before its record is durable.
+	unsyncedPrepare, unsyncedCommit bool
 
-	abstain        bool // Rule 1: after a crash, a replica accepts no proposal up to h+L in its view.
-	uncontradicted bool // Rule 2: a new view may select a digest if a quorum has prepared no other.
-	firstWindow    bool // Rule 3: in the first window of a new view, a Prepare still waits for its record.
-	// bodyFirst keeps a digest that rule 2 selects out of a backup's Q until the backup has the body. Otherwise only the
-	// primary is required to have it.
-	bodyFirst bool
+	early      bool // early also commits a batch on the Prepares of all replicas.
+	missing    int  // missing is the number of those Prepares that an early commit may lack.
+	candidates candidates
+	// twoNewViews lets a replica record a new view that it does not enter, besides the one that it does.
+	twoNewViews bool
 }
+
+// candidates says where the decision procedure looks for the entries to which it applies conditions A1 and A2.
+type candidates int
+
+const (
+	fromP      candidates = iota // It tries the entries of P.
+	fromPThenQ                   // It tries the entries of P, and those of Q only in place of condition B.
+	fromQ                        // It tries the entries of Q, highest view first.
+)
 
 // records holds what a replica has recorded about n in one view.
 type records struct {
 	q        set // q holds the digest that RecNewView or RecAccept added to Q.
+	stray    set // stray holds the digest that a second RecNewView added to Q.
 	accepted set // accepted holds the digest of RecAccept, which includes the body.
 	prepared set // prepared holds the digest of RecPrepared.
 }
@@ -39,14 +48,13 @@ type conduct struct {
 type process struct {
 	memory, disk records
 	deeds
-	crashed bool
 }
 
 // conducts returns the outcomes of all sequences of steps that a replica can take in a view that begins with o. It
 // assumes that the Prepares of the others arrive whenever they are needed. successors checks that they were sent.
 func (m *model) conducts(o opening) (all []conduct) {
 	var start process
-	if o.kind == chosen || o.kind == uncontradicted && !m.bodyFirst {
+	if o.kind == chosen {
 		start.memory.q = only(o.digest) // See acceptSelected and takeNewView in server/consensus.
 		start.disk = start.memory
 	}
@@ -87,10 +95,9 @@ func (m *model) steps(o opening, p process, take func(process, string)) {
 			take(next, name)
 		}
 	}
-	fresh := o.kind == free || o.kind == beyond
-	abstains := m.abstain && p.crashed
+	fresh := o.kind == free
 	for d := range m.batches + 1 {
-		offered := fresh && d != null && !abstains || !fresh && d == o.digest
+		offered := fresh && d != null || !fresh && d == o.digest
 		step(offered && p.memory.accepted == 0, fmt.Sprint("accepts ", d), func(p *process) {
 			p.memory.q, p.memory.accepted = only(d), only(d)
 			if fresh {
@@ -98,10 +105,10 @@ func (m *model) steps(o opening, p process, take func(process, string)) {
 			}
 		})
 	}
-	early := m.earlyPrepare && (o.kind == beyond || o.kind == free && !m.firstWindow)
-	step(early || p.disk.accepted != 0, "sends Prepare", func(p *process) { p.prepares |= p.memory.accepted })
+	mayPrepare := m.unsyncedPrepare || p.disk.accepted != 0
+	step(mayPrepare, "sends Prepare", func(p *process) { p.prepares |= p.memory.accepted })
 	step(p.prepares&p.memory.accepted != 0, "is prepared", func(p *process) { p.memory.prepared = p.memory.accepted })
-	step(m.earlyCommit || p.disk.prepared != 0, "sends Commit", func(p *process) { p.commits |= p.memory.prepared })
+	step(m.unsyncedCommit || p.disk.prepared != 0, "sends Commit", func(p *process) { p.commits |= p.memory.prepared })
 	step(true, "syncs", func(p *process) { p.disk = p.memory })
-	step(true, "crashes", func(p *process) { p.memory, p.crashed = p.disk, true })
+	step(true, "crashes", func(p *process) { p.memory = p.disk })
 }

@@ -1,6 +1,10 @@
 package model
 
-import "fmt"
+import (
+	"fmt"
+	"math/bits"
+	"slices"
+)
 
 // An opening is what a new view says about n.
 type opening struct {
@@ -9,19 +13,15 @@ type opening struct {
 }
 
 const (
-	beyond         = iota // n is above the first window of the view, or the view is the first of its epoch.
-	free                  // n is in the first window, and above max-s.
-	chosen                // Conditions A1 and A2 selected the digest, or condition B chose the null batch.
-	uncontradicted        // Rule 2 selected the digest.
+	free   = iota // n is above max-s.
+	chosen        // Conditions A1 and A2 selected the digest, or condition B chose the null batch.
 )
 
 func (o opening) String() string {
-	return "enters a view that " + [...]string{
-		beyond:         "begins more than a window below n",
-		free:           "leaves n free",
-		chosen:         fmt.Sprint("chooses ", o.digest),
-		uncontradicted: fmt.Sprint("selects ", o.digest, " by rule 2"),
-	}[o.kind]
+	if o.kind == free {
+		return "enters a view that leaves n free"
+	}
+	return fmt.Sprint("enters a view that chooses ", o.digest)
 }
 
 func (m *model) count(s *state, ok func(replica) bool) (n int) {
@@ -47,18 +47,34 @@ func unprepared(r replica) bool { return r.get(pView) == 0 }
 
 func (m *model) conditionB(s *state, liars int) bool { return m.count(s, unprepared)+liars >= m.q }
 
-func (m *model) rule2(s *state, d digest, liars int) bool {
-	agree := m.count(s, func(r replica) bool { pd, pv := r.p(); return pv == 0 || pd == d })
-	return m.uncontradicted && agree+liars >= m.q
+// comesFirst reports whether a primary can pick q-f correct replicas that satisfy A1 for (d, v), and among which no
+// other digest satisfies A2 with a higher view. With v = 0, they satisfy B. It sees only the last entry of each Q,
+// which can only add runs.
+func (m *model) comesFirst(s *state, d digest, v int) bool {
+	for members := range uint(1) << m.correct {
+		ok := bits.OnesCount(members) == m.q-m.f
+		var higher [last]int
+		for i, r := range s.replicas[:m.correct] {
+			if members>>i&1 == 0 {
+				continue
+			}
+			pd, pv := r.p()
+			ok = ok && (pv == 0 || pv < v || pv == v && pd == d)
+			if set(r.get(outranks)).has(d) || v == 0 && r.get(anyQ) != 0 && digest(r.get(last)) != d {
+				higher[r.get(last)]++
+			}
+		}
+		if ok && slices.Max(higher[:]) <= m.f {
+			return true
+		}
+	}
+	return false
 }
 
 // openings returns all that valid new views can say about n after s. The primary picks the view changes, and the liars
-// write theirs to suit it, so every choice is taken to be possible if its conditions can be met. That ignores the
-// order in which candidates are tried, which can only add runs.
+// write theirs to suit it, so every choice is taken to be possible if its conditions can be met. Apart from
+// comesFirst, that ignores the order in which candidates are tried, which can only add runs.
 func (m *model) openings(s *state) (all []opening) {
-	if m.count(s, func(r replica) bool { return r.get(reached) == 0 })+m.f >= m.q {
-		all = append(all, opening{kind: beyond})
-	}
 	// n stays free if at most f of the view changes have an entry in Q. An entry with M digests does not prevent that,
 	// because backups also accept the first version of the decision procedure.
 	blank := m.count(s, func(r replica) bool { return r.get(anyQ) == 0 })
@@ -67,11 +83,10 @@ func (m *model) openings(s *state) (all []opening) {
 	}
 	for d := range m.batches + 1 {
 		highest := s.highest.get(d) // This is the highest view for which the liars can satisfy A2.
-		if highest > 0 && m.conditionA1(s, d, highest, m.f) || d == null && m.conditionB(s, m.f) {
+		byA := highest > 0 && m.conditionA1(s, d, highest, m.f) && (m.candidates != fromQ || m.comesFirst(s, d, highest))
+		byB := d == null && m.conditionB(s, m.f) && (m.candidates == fromP || m.comesFirst(s, null, 0))
+		if byA || byB {
 			all = append(all, opening{chosen, d})
-		}
-		if m.rule2(s, d, m.f) {
-			all = append(all, opening{uncontradicted, d})
 		}
 	}
 	return all
@@ -81,7 +96,7 @@ func (m *model) openings(s *state) (all []opening) {
 func (m *model) decides(s *state) bool {
 	return m.conditionB(s, 0) || m.count(s, func(r replica) bool {
 		d, v := r.p()
-		return v > 0 && (m.conditionA1(s, d, v, 0) && m.conditionA2(s, d, v) || m.rule2(s, d, 0) && s.stored.has(d))
+		return v > 0 && m.conditionA1(s, d, v, 0) && m.conditionA2(s, d, v)
 	}) > 0
 }
 

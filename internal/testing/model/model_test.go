@@ -12,37 +12,28 @@ import (
 )
 
 var (
-	twoSyncs = design{}
-	oneSync  = design{earlyPrepare: true, abstain: true, uncontradicted: true, firstWindow: true, bodyFirst: true}
+	classic = design{}
+	early   = design{early: true, candidates: fromQ}
 
 	small = size{replicas: 4, batches: 2}
 
 	sizeFlag = flag.String("size", "", "search only this size in TestLargerSizes: `replicas,batches,views`")
 )
 
-// expect searches a design in full, and fails unless it has exactly the given flaws.
-func expect(t *testing.T, name string, d design, z size, want ...flaw) {
+// expectNoFlaw searches a design in full.
+func expectNoFlaw(t *testing.T, name string, d design, z size) {
 	t.Helper()
 	m := newModel(d, z)
 	r := m.search("")
 	t.Logf("%s, size %d: %d states", name, z, len(r.parents))
-	for _, f := range []flaw{fork, undecided, bodiless, invented} {
-		switch _, found := r.flaws[f]; {
-		case found && !slices.Contains(want, f):
-			t.Errorf("%s: %s", name, m.explain(r, f))
-		case found:
-			t.Log(m.explain(r, f))
-		case slices.Contains(want, f):
-			t.Errorf("%s: found no run in which %s", name, f)
-		}
+	for f := range r.flaws {
+		t.Errorf("%s: %s", name, m.explain(r, f))
 	}
 }
 
-func TestTwoSyncsHaveNoFlaw(t *testing.T) { expect(t, "two syncs", twoSyncs, small) }
+func TestClassicPBFTHasNoFlaw(t *testing.T) { expectNoFlaw(t, "classic", classic, small) }
 
-func TestOneSyncAgreesButCommitsInventedBatches(t *testing.T) {
-	expect(t, "one sync", oneSync, small, invented)
-}
+func TestTheEarlyCommitHasNoFlaw(t *testing.T) { expectNoFlaw(t, "early commit", early, small) }
 
 func TestEveryRuleIsNeeded(t *testing.T) {
 	for _, c := range []struct {
@@ -50,46 +41,48 @@ func TestEveryRuleIsNeeded(t *testing.T) {
 		change func(*design)
 		want   flaw
 	}{
-		{"rule 1", func(d *design) { d.abstain = false }, undecided},
-		{"rule 2", func(d *design) { d.uncontradicted = false }, undecided},
-		{"rule 3", func(d *design) { d.firstWindow = false }, undecided},
-		{"the body before Q", func(d *design) { d.bodyFirst = false }, bodiless},
-		{"the first of two syncs", func(d *design) { *d = design{earlyPrepare: true} }, undecided},
-		{"the second of two syncs", func(d *design) { *d = design{earlyCommit: true} }, fork},
+		{"candidates from P", func(d *design) { d.candidates = fromP }, fork},
+		{"candidates from Q only in place of B", func(d *design) { d.candidates = fromPThenQ }, fork},
+		{"one Prepare missing", func(d *design) { d.missing = 1 }, fork},
+		{"two new views recorded for one view", func(d *design) { d.twoNewViews = true }, fork},
+		{"a Prepare before its sync", func(d *design) { d.unsyncedPrepare = true }, fork},
+		{"a Commit before its sync", func(d *design) { d.unsyncedCommit = true }, fork},
+		{"a classic Prepare before its sync", func(d *design) { *d = design{unsyncedPrepare: true} }, undecided},
+		{"a classic Commit before its sync", func(d *design) { *d = design{unsyncedCommit: true} }, fork},
 	} {
-		d := oneSync
+		d := early
 		c.change(&d)
 		m := newModel(d, small)
 		r := m.search(c.want)
 		if _, found := r.flaws[c.want]; found {
-			t.Logf("without %s, %s", c.name, m.explain(r, c.want))
+			t.Logf("with %s, %s", c.name, m.explain(r, c.want))
 		} else {
-			t.Errorf("without %s, found no run in which %s", c.name, c.want)
+			t.Errorf("with %s, found no run in which %s", c.name, c.want)
 		}
 	}
 }
 
 func TestLargerSizes(t *testing.T) {
 	longtest.Slow(t)
-	sizes := longtest.Pick([]size{{4, 3, 3}, {5, 2, 2}}, []size{{4, 3, 0}, {5, 2, 0}, {7, 2, 2}})
+	sizes := longtest.Pick([]size{{4, 3, 3}, {5, 2, 2}}, []size{{4, 3, 4}, {5, 2, 0}, {7, 2, 2}})
 	if *sizeFlag != "" {
 		var z size
 		_, err := fmt.Sscanf(*sizeFlag, "%d,%d,%d", &z.replicas, &z.batches, &z.views)
-		if err != nil || z.replicas < 4 || z.replicas > 7 || z.batches < 1 || z.batches > 4 || z.views < 0 {
-			t.Fatalf("-size is %q, want 4 to 7 replicas, 1 to 4 batches and a number of views, such as 4,2,3", *sizeFlag)
+		if err != nil || z.replicas < 4 || z.replicas > 7 || z.batches < 1 || z.batches > 3 || z.views < 0 {
+			t.Fatalf("-size is %q, want 4 to 7 replicas, 1 to 3 batches and a number of views, such as 4,2,3", *sizeFlag)
 		}
 		sizes = []size{z}
 	}
 	for _, z := range sizes {
-		expect(t, "two syncs", twoSyncs, z)
-		expect(t, "one sync", oneSync, z, invented)
+		expectNoFlaw(t, "classic", classic, z)
+		expectNoFlaw(t, "early commit", early, z)
 	}
 }
 
 // A state must have the same flaws and the same successors as its representative.
 func TestReducingAStateChangesNothing(t *testing.T) {
 	longtest.Slow(t)
-	for _, d := range []design{twoSyncs, oneSync} {
+	for _, d := range []design{classic, early} {
 		m := newModel(d, small)
 		m.renamings = renamings(m.batches)
 		after := func(s state) map[state]bool {

@@ -4,11 +4,10 @@ import (
 	"iter"
 	"math/bits"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -32,7 +31,7 @@ func (r replica) viewChange() *message.ViewChange {
 	if d, v := r.p(); v > 0 {
 		m.P = []message.PQ{{N: 1, Digest: d.real(), View: uint64(v)}}
 	}
-	for d := range digest(anyQ) {
+	for d := range digest(last) {
 		if v := r.get(d); v > 0 {
 			m.Q = append(m.Q, message.PQ{N: 1, Digest: d.real(), View: uint64(v)})
 		}
@@ -48,9 +47,9 @@ type oracle struct {
 	decisions map[crypto.Digest]opening // decisions holds every conceivable decision, by the digest that NewView signs.
 }
 
-func newOracle(t *testing.T, z size) oracle {
+func newOracle(t *testing.T, z size, version uint64) oracle {
 	recovery, err := consensus.NewRecovery(consensus.Config{
-		Params:   message.Params{N: z.replicas, Interval: 1, Window: window, ClientWindow: 64},
+		Params:   message.Params{N: z.replicas, Interval: 1, Window: window, ClientWindow: 64, RulesVersion: version},
 		Pipeline: 1, Depth: 1, Timeout: 4, SyncInterval: 1, RetryFirst: 1,
 	}, nil, consensus.Restored{})
 	if err != nil {
@@ -119,8 +118,13 @@ func quorums(all []*message.ViewChange, q int) iter.Seq[[]*message.ViewChange] {
 
 func TestTheModelAllowsEveryRealDecision(t *testing.T) {
 	longtest.Slow(t)
-	m := newModel(design{earlyPrepare: true}, small) // Unlike twoSyncs, this design also reaches undecided states.
-	o, lies := newOracle(t, small), lies(small)
+	compareDecisions(t, design{unsyncedPrepare: true}, 0) // Unlike classic, this design also reaches undecided states.
+	compareDecisions(t, early, rules.EarlyCommitSince)
+}
+
+func compareDecisions(t *testing.T, d design, version uint64) {
+	m := newModel(d, small)
+	o, lies := newOracle(t, small, version), lies(small)
 	for _, s := range m.sample(longtest.Pick(100, 1000)) {
 		var correct []*message.ViewChange
 		for _, r := range s.replicas[:m.correct] {
@@ -140,28 +144,6 @@ func TestTheModelAllowsEveryRealDecision(t *testing.T) {
 			if got := m.openings(&s); !slices.Contains(got, x) {
 				t.Fatalf("in the state %x, a real backup %v, but the model allows only %q", s, x, got)
 			}
-		}
-	}
-}
-
-// This run has too many digests for a search. In each view, the liar claims to have prepared another batch, the correct
-// replicas accept it by rule 2, and the view ends before their Prepares arrive.
-func TestOneSyncLetsALiarOverflowQ(t *testing.T) {
-	const replicas, limit = 4, 4*protocol.M + 1
-	m, s := newModel(oneSync, size{replicas: replicas, batches: limit + 1}), initial
-	for d := digest(1); d <= m.batches; d++ {
-		menu := m.menu(&s)
-		i := slices.IndexFunc(menu, func(c conduct) bool {
-			return c.accepted == only(d) && c.checked == 0 && c.prepared == 0 // The limit M counts only checked batches.
-		})
-		if i < 0 {
-			t.Fatalf("the replicas do not accept the invented batch %s", d)
-		}
-		s, _ = m.apply(s, int(d), slices.Repeat([]*conduct{&menu[i]}, m.correct))
-	}
-	for i, r := range s.replicas[:m.correct] {
-		if err := r.viewChange().CheckSets(window, limit); err == nil || !strings.Contains(err.Error(), "Q has more than") {
-			t.Errorf("checking the view change of replica %d returned %v, want an error about the size of Q", i, err)
 		}
 	}
 }

@@ -46,9 +46,25 @@ func (m *model) menu(s *state) []conduct {
 				all = addConduct(all, c)
 			}
 		}
+		if m.twoNewViews {
+			all = withStrays(all, openings)
+		}
 		m.menus[key] = all
 	}
 	return m.menus[key]
+}
+
+// withStrays adds the conducts of a replica that has also recorded another new view for the same view.
+func withStrays(all []conduct, openings []opening) []conduct {
+	for _, c := range all {
+		for _, o := range openings {
+			if x := c; o.kind == chosen && c.q != 0 && !c.q.has(o.digest) {
+				x.stray, x.story = only(o.digest), fmt.Sprint("records a view that chooses ", o.digest, ", ", c.story)
+				all = append(all, x)
+			}
+		}
+	}
+	return all
 }
 
 // successors visits every state in which the given view can end if it begins in s.
@@ -81,9 +97,11 @@ func (m *model) successors(s state, view int, visit func(state, []*conduct)) {
 // Prepares that does not exist, even though the liars vote for everything.
 func (m *model) apply(s state, view int, conducts []*conduct) (state, bool) {
 	var prepares, commits [maxCorrect]set // Element k holds the digests with more than k votes from correct replicas.
+	var accepted set
 	need := m.q - m.f - 1
 	for _, c := range conducts {
-		for k := need; k > 0; k-- {
+		accepted |= c.q | c.stray
+		for k := m.correct - 1; k > 0; k-- {
 			prepares[k] |= prepares[k-1] & c.prepares
 			commits[k] |= commits[k-1] & c.commits
 		}
@@ -91,16 +109,25 @@ func (m *model) apply(s state, view int, conducts []*conduct) (state, bool) {
 		commits[0] |= c.commits
 	}
 	s.committed |= commits[need]
+	if m.early {
+		s.committed |= prepares[m.correct-1-m.missing]
+	}
 	for i, c := range conducts {
 		if (c.prepared|c.commits)&^prepares[need] != 0 {
 			return s, false
 		}
 		r := s.replicas[i]
-		if c.q|c.prepares != 0 {
-			r = r.with(reached, 1) // A window moves only once its certificate is durable.
+		if c.stray != 0 {
+			r, s.highest = r.with(c.stray.first(), view), s.highest.with(c.stray.first(), view)
 		}
 		if c.q != 0 {
 			r, s.highest = r.with(c.q.first(), view).with(anyQ, 1), s.highest.with(c.q.first(), view)
+		}
+		if m.early {
+			if c.q != 0 {
+				r = r.with(last, int(c.q.first())).with(outranks, int(only(m.batches+1)-1))
+			}
+			r = r.with(outranks, r.get(outranks)&^int(accepted))
 		}
 		if c.prepared != 0 {
 			r = r.with(pView, view).with(pDigest, int(c.prepared.first()))

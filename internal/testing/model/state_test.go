@@ -1,5 +1,5 @@
 // Package model checks the votes and the view change by an exhaustive search, both as they are and as they would be if
-// a Prepare did not wait for its sync. model.md describes the model and its results.
+// one of their rules were weakened. model.md describes the model and its results.
 //
 // The model follows one sequence number, n. conduct_test.go finds everything that one replica can do in a view,
 // decide_test.go finds the ways in which a view can begin, and search_test.go combines the two, view after view.
@@ -35,10 +35,14 @@ func (s set) first() digest     { return digest(bits.TrailingZeros16(uint16(s)))
 type replica uint64
 
 const (
+	// With the early commit, last is the digest with the highest view in Q, and outranks is the set of digests that no
+	// correct replica has accepted in that view or later. That leaves room for three batches.
+	last     = 10
+	outranks = 11
+
 	anyQ    = 12 // anyQ is 1 if Q has an entry.
 	pView   = 13 // pView and pDigest are the fields of the entry in P.
 	pDigest = 14
-	reached = 15 // reached is 1 if the replica's window must have reached n, because it has accepted something there.
 )
 
 func (r replica) get(field digest) int { return int(r >> (4 * field) & 15) }
@@ -98,7 +102,9 @@ func (m *model) renumber(s state) state {
 	var used uint
 	for i, r := range s.replicas[:m.correct] {
 		used |= 1 << r.get(pView)
-		t.replicas[i] &^= 1<<(4*anyQ) - 1
+		for d := range m.batches + 1 {
+			t.replicas[i] = t.replicas[i].with(d, 0)
+		}
 	}
 	rank := func(v int) int { return 2 + 2*bits.OnesCount(used&^1&(1<<v-1)) }
 	for d := range m.batches + 1 {
@@ -127,8 +133,13 @@ func (m *model) renumber(s state) state {
 func (m *model) rename(s *state, names []digest) (t state) {
 	for i, r := range s.replicas[:m.correct] {
 		renamed := r.with(pDigest, int(names[r.get(pDigest)]))
+		lower := 0
 		for d, name := range names {
 			renamed = renamed.with(name, r.get(digest(d)))
+			lower |= r.get(outranks) >> d & 1 << name
+		}
+		if m.early {
+			renamed = renamed.with(last, int(names[r.get(last)])).with(outranks, lower)
 		}
 		t.replicas[i] = renamed
 	}
