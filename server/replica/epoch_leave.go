@@ -115,7 +115,7 @@ func (r *Replica) leave(m *message.EpochStart, d *departure) error {
 	// The transport must know the epoch before depart wakes Run, which would otherwise find the previous one handed over.
 	err := r.transport.Load().Leave(m)
 	if r.depart(d) {
-		r.log.Warn("this replica stops once the others know of the change", "epoch", m.Number(), "reason", text)
+		r.log.Info("this replica stops once the others know of the change", "epoch", m.Number(), "reason", text)
 	}
 	return err
 }

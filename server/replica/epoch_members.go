@@ -102,7 +102,7 @@ func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
 	switch {
 	case err == nil:
 	case r.mayBeLaterKey(key):
-		r.log.Warn("this replica's key does not match its current epoch, so it asks its peers for a later epoch",
+		r.log.Info("this replica's key does not match its current epoch, so it asks its peers for a later epoch",
 			"epoch", epoch, "err", err)
 	default:
 		return nil, err

@@ -97,6 +97,7 @@ func (l *eventLoop) step(in consensus.Input) { l.Take(&driver.Item{From: driver.
 func (l *eventLoop) tick(now time.Time) {
 	info := l.r.core.Info()
 	l.r.publish(now, &info)
+	l.r.events.watch(now, &info)
 	k := uint64(time.Since(l.r.started) / tick)
 	l.step(consensus.Input{Kind: consensus.InTick, Tick: k, WallUS: now.UnixMicro()})
 	l.r.exec.tick(k)

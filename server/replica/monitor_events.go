@@ -18,7 +18,9 @@ type eventLog struct {
 
 	refused map[consensus.Reason]uint64 // refused counts the clients' groups that were not admitted.
 
-	learner bool // learner reports whether the last status was Learner. Only the event loop uses it.
+	// Only New and the event loop use the remaining fields.
+	turn         turn
+	warnedOfLoss bool // warnedOfLoss is set from the warning about lost data until the replica votes again.
 }
 
 // eventKey identifies events that are counted together. The number of distinct keys is bounded.
@@ -32,6 +34,7 @@ type eventKey struct {
 type eventCount struct {
 	total, unlogged uint64
 	logged          time.Time
+	level           slog.Level // level is that of the last line, which never suppresses a more severe one.
 }
 
 const logInterval = 10 * time.Second
@@ -56,12 +59,11 @@ func (l *eventLog) take(e *consensus.Event) {
 	c.total++
 	c.unlogged++
 	l.mu.Unlock()
-	level := eventLevel(e)
+	level := l.level(e)
+	if e.Kind == consensus.EvViewChange {
+		l.turn.view, l.turn.met = e.N, time.Time{}
+	}
 	if e.Kind == consensus.EvStatus {
-		if e.Status == message.Learner && l.learner { // One warning is enough while a learner catches up across epochs.
-			level = slog.LevelInfo
-		}
-		l.learner = e.Status == message.Learner
 		if e.Status == message.Learner && l.r.disk != nil {
 			e.Text += "; its data directory is " + l.r.disk.dir
 		}
@@ -78,42 +80,22 @@ func (l *eventLog) take(e *consensus.Event) {
 		return
 	}
 	now := time.Now()
-	if e.Kind != consensus.EvStatus && now.Sub(c.logged) < logInterval {
+	if e.Kind != consensus.EvStatus && now.Sub(c.logged) < logInterval && level <= c.level {
 		return
 	}
 	l.r.log.Log(nil, level, e.Describe(), eventAttrs(e, c.unlogged)...) //nolint:staticcheck // as above
-	c.logged, c.unlogged = now, 0
+	c.logged, c.level, c.unlogged = now, level, 0
 }
 
 // eventAttrs returns the attributes of an event's log line. They name a peer only if the event concerns one.
 func eventAttrs(e *consensus.Event, times uint64) []any {
 	switch e.Kind {
-	case consensus.EvRejected, consensus.EvEquivocation, consensus.EvClockSkew, consensus.EvAccused:
+	case consensus.EvRejected, consensus.EvEquivocation, consensus.EvClockSkew:
 		return []any{"peer", int(e.Replica), "times", times}
+	case consensus.EvAccused:
+		return []any{"peer", int(e.Replica), "cause", e.Cause.String(), "times", times}
 	default:
 		return []any{"times", times}
-	}
-}
-
-func eventLevel(e *consensus.Event) slog.Level {
-	switch e.Kind {
-	case consensus.EvDiverged, consensus.EvSplit:
-		return slog.LevelError
-	case consensus.EvStatus:
-		switch e.Status {
-		case message.Halted:
-			return slog.LevelError
-		case message.Learner: // a learner regains its vote without the operator's help
-			return slog.LevelWarn
-		default:
-			return slog.LevelInfo
-		}
-	case consensus.EvEquivocation, consensus.EvClockSkew, consensus.EvStalled, consensus.EvViewChange, consensus.EvAccused:
-		return slog.LevelWarn
-	case consensus.EvComplaint, consensus.EvNewView, consensus.EvBehind, consensus.EvInstalled:
-		return slog.LevelInfo
-	default:
-		return slog.LevelDebug
 	}
 }
 

@@ -178,25 +178,34 @@ const (
 	repeatInterval = time.Minute
 )
 
-// logReadiness logs when the replica stops being ready, and when it is ready again.
+// logReadiness logs when the replica stops being ready, and when it is ready again. Restarts and changes of members
+// interrupt readiness briefly, so it warns only if the interruption lasts, or if a part of this replica has stalled.
 func (r *Replica) logReadiness(ctx context.Context) {
-	var lost, logged time.Time // when readiness was lost, and when that was last logged
+	var lost, warned time.Time // when readiness was lost, and when the last warning was logged
+	var grace wait.Grace
 	was := false
 	for wait.Sleep(ctx, checkInterval) {
-		err := served{r}.Ready()
-		now := time.Now()
-		switch {
-		case err == nil && !lost.IsZero():
-			r.log.Info("ready again", "after", round(now.Sub(lost)))
-			lost, logged = time.Time{}, time.Time{}
-		case err != nil && was && now.Sub(logged) >= repeatInterval:
-			if lost.IsZero() {
-				lost = now
+		err, now := served{r}.Ready(), time.Now()
+		if err == nil {
+			if !lost.IsZero() {
+				r.log.Info("ready again", "after", round(now.Sub(lost)))
 			}
-			logged = now
-			r.log.Warn("not ready", "reason", err)
+			was, lost, warned = true, time.Time{}, time.Time{}
+			continue
 		}
-		was = was || err == nil
+		// A start may take any time, but a learner cannot get its vote unless the others form a quorum.
+		stranded := r.status.Load() == uint32(message.Learner) && r.voters() <= r.quorum()
+		if !was && !stranded {
+			continue
+		}
+		_, over := grace.Note(now)
+		if (over || r.stalled() != nil) && now.Sub(warned) >= repeatInterval {
+			warned = now
+			r.log.Warn("not ready", "reason", err)
+		} else if lost.IsZero() {
+			r.log.Info("not ready", "reason", err)
+		}
+		since(&lost, now, true)
 	}
 }
 

@@ -2,7 +2,9 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"net"
 	"time"
 
 	"google.golang.org/grpc"
@@ -141,12 +143,22 @@ func (t *Transport) awaitHello(s stream) (*pbftv1.Hello, error) {
 // identified.
 func (t *Transport) turnedAway(remote string, p *peer, err error) {
 	t.conns.known(remote)
-	if p == nil {
+	switch {
+	case t.ctx.Err() != nil: // This transport has cut the caller off by stopping.
+	case p != nil:
+		p.noLink("refused a peer's link", slog.String("remote", remote), err)
+	case mayBeReplica(err):
+		t.strangers.warnIfLasting(t.log, "a caller on the peer port got no link", "remote", remote, "err", err)
+	default:
 		t.strangers.say(t.log, slog.LevelWarn, "stranger on the peer port refused", "remote", remote, "err", err)
-		return
 	}
-	p.failed(err)
-	p.links.say(t.log, levelOf(err), "refused a peer's link", "peer", int(p.index), "remote", remote, "err", err)
+}
+
+// mayBeReplica reports whether an unidentified caller that failed with err may be a correct replica. One that stops or
+// enters a new epoch hangs up, and one in another epoch may disagree about the keys. A net.Error is either a broken
+// connection, or the alert with which the caller has refused this replica's key.
+func mayBeReplica(err error) bool {
+	return unavailable(err) || errors.Is(err, errUnknownKey) || errors.As(err, new(net.Error))
 }
 
 // refuseClients answers calls to unknown services with an error that names the port for clients.

@@ -155,7 +155,7 @@ func (s *conns) linked(remote string, yes bool) {
 	}
 }
 
-// known marks the connection from remote as accounted for, so that Close does not log a warning about it.
+// known marks the connection from remote as accounted for, so that Close does not log it.
 func (s *conns) known(remote string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -200,7 +200,7 @@ func (c *conn) Close() error {
 	}
 	s.mu.Unlock()
 	if open && !known && s.t.ctx.Err() == nil {
-		s.t.strangers.say(s.t.log, slog.LevelWarn, "connection on the peer port closed: no replica introduced itself",
+		s.t.strangers.warnIfLasting(s.t.log, "connection on the peer port closed: no replica introduced itself",
 			"remote", remote)
 	}
 	if err := c.Conn.Close(); err != nil && !errors.Is(err, net.ErrClosed) {

@@ -42,8 +42,7 @@ func (p *peer) redial() {
 				retry.Reset()
 			}
 		} else if p.t.ctx.Err() == nil {
-			p.failed(err)
-			p.links.say(p.t.log, levelOf(err), "no link to peer", "peer", int(p.index), "addr", p.addr(), "err", err)
+			p.noLink("no link to peer", slog.String("addr", p.addr()), err)
 			if p.conn == nil || p.conn.GetState() != connectivity.Ready { // Try the peer's next address.
 				p.route.Add(1)
 			}
@@ -66,13 +65,27 @@ func (p *peer) redial() {
 	}
 }
 
-// levelOf returns the log level for the error of a link: Info if the peer is unavailable, and Warn otherwise.
-func levelOf(err error) slog.Level {
+// noLink records and logs why an attempt to establish a link has failed.
+func (p *peer) noLink(msg string, where slog.Attr, err error) {
+	p.failed(err)
+	args := []any{"peer", int(p.index), where, "err", err}
+	switch {
+	case unavailable(err):
+		p.links.say(p.t.log, slog.LevelInfo, msg, args...)
+	case status.Code(err) == codes.InvalidArgument: // No correct replica sends an invalid hello.
+		p.links.say(p.t.log, slog.LevelWarn, msg, args...)
+	default:
+		p.links.warnIfLasting(p.t.log, msg, args...)
+	}
+}
+
+// unavailable reports whether an error only means that the other end is absent, or has hung up.
+func unavailable(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
-		return slog.LevelInfo
+		return true
 	}
-	return slog.LevelWarn
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 func (p *peer) hangUp() {

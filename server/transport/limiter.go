@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
 const (
@@ -36,8 +38,21 @@ func (l *limiter) allow(now time.Time) (hidden int, ok bool) {
 	return hidden, true
 }
 
-// say logs a line unless the bucket is empty.
-func (l *limiter) say(log *slog.Logger, level slog.Level, msg string, args ...any) {
+// A topic limits the log lines about one subject. Warnings have their own limit, so that harmless lines cannot crowd
+// them out. The zero value is ready to use.
+type topic struct {
+	notes, warnings limiter
+
+	mu    sync.Mutex
+	grace wait.Grace
+}
+
+// say logs a line unless there have been too many.
+func (t *topic) say(log *slog.Logger, level slog.Level, msg string, args ...any) {
+	l := &t.notes
+	if level >= slog.LevelWarn {
+		l = &t.warnings
+	}
 	hidden, ok := l.allow(time.Now())
 	if !ok {
 		return
@@ -46,4 +61,17 @@ func (l *limiter) say(log *slog.Logger, level slog.Level, msg string, args ...an
 		args = append(args, "left_out", hidden)
 	}
 	log.Log(context.Background(), level, msg, args...)
+}
+
+// warnIfLasting logs a problem that correct replicas cause too, because they do not all learn of a change at the same
+// moment. The line becomes a warning if such problems keep occurring.
+func (t *topic) warnIfLasting(log *slog.Logger, msg string, args ...any) {
+	t.mu.Lock()
+	lasted, over := t.grace.Note(time.Now())
+	t.mu.Unlock()
+	if over {
+		t.say(log, slog.LevelWarn, msg, append(args, "lasted", lasted)...)
+	} else {
+		t.say(log, slog.LevelInfo, msg, args...)
+	}
 }

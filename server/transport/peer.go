@@ -84,7 +84,7 @@ type peer struct {
 	lastError string
 
 	// links and refusals limit the log lines about links and about refused messages.
-	links, refusals limiter
+	links, refusals topic
 }
 
 func newPeer(t *Transport, i message.ReplicaID, addrs []string) *peer {
@@ -209,8 +209,13 @@ func (p *peer) refuse(err error) error {
 		p.t.o.Forged(int(p.index))
 	}
 	ban := p.count(reason, err.Error(), time.Now())
-	p.refusals.say(p.t.log, slog.LevelWarn, "refused a message from a peer",
-		"peer", int(p.index), "reason", reason.String(), "err", err)
+	const msg = "refused a message from a peer"
+	args := []any{"peer", int(p.index), "reason", reason.String(), "err", err}
+	if reason.faulty() {
+		p.refusals.say(p.t.log, slog.LevelWarn, msg, args...)
+	} else {
+		p.refusals.warnIfLasting(p.t.log, msg, args...)
+	}
 	if ban == 0 {
 		return nil
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"log/slog"
 	"slices"
 	"time"
 
@@ -149,8 +148,8 @@ func (t *Transport) exchangeWith(index int) {
 				wantAll = false
 			}
 			switch {
-			case errors.Is(err, errGap) && pause == redialMost: // Warn late, since more witnesses may yet answer.
-				t.gaps.say(t.log, slog.LevelWarn, gapWarning, "peer", index, "addr", addr, "epoch", t.o.Cluster.Cluster().Epoch())
+			case errors.Is(err, errGap) && pause == redialMost: // More witnesses may yet answer.
+				t.gaps.warnIfLasting(t.log, gapWarning, "peer", index, "addr", addr, "epoch", t.o.Cluster.Cluster().Epoch())
 			case err != nil && t.ctx.Err() == nil:
 				t.log.Debug("could not exchange proofs", "peer", index, "addr", addr, "err", err)
 			}

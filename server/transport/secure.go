@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -57,6 +58,8 @@ func (t *Transport) secure() error {
 	return nil
 }
 
+var errUnknownKey = errors.New("does not belong to any replica in this replica's configuration")
+
 // admitKey refuses unknown keys during the handshake, before anything else is read.
 func (t *Transport) admitKey(key crypto.PublicKey) error {
 	if _, ok := t.hasDeparted(key); ok {
@@ -64,8 +67,7 @@ func (t *Transport) admitKey(key crypto.PublicKey) error {
 	}
 	switch i := t.ownerOf(key); i {
 	case len(t.peers):
-		return fmt.Errorf("its key %s does not belong to any replica in this replica's configuration",
-			crypto.FormatPublicKey(key))
+		return fmt.Errorf("its key %s %w", crypto.FormatPublicKey(key), errUnknownKey)
 	case t.o.Index:
 		return errors.New("it has this replica's own key: either two processes are running as the same replica, or the key " +
 			"file was copied to another replica")
@@ -171,12 +173,16 @@ func linger(c net.Conn) {
 	}
 }
 
+// hungUp matches gRPC's report of a connection that broke during the handshake. That is how a stopped replica looks
+// through a tunnel or a load balancer.
+var hungUp = regexp.MustCompile(`handshake failed: (EOF|unexpected EOF|read |write |context )`)
+
 // explain turns the error from a failed TLS handshake into one that an operator can act on, since the refusing end
 // reports only that it refused. Other errors are returned unchanged.
 func (p *peer) explain(err error) error {
 	text := status.Convert(err).Message()
 	switch {
-	case !p.t.o.Config.Keyed():
+	case !p.t.o.Config.Keyed(), hungUp.MatchString(text):
 		return err
 	case strings.Contains(text, "remote error: tls: "):
 		return status.Errorf(codes.PermissionDenied,

@@ -112,9 +112,9 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 			_ = c.Close()
 		}
 		n.log.await(t, test.name, test.want)
-		n.strangers.mu.Lock()
-		n.strangers.bucket = nil // Refill the bucket, so that no log lines are suppressed.
-		n.strangers.mu.Unlock()
+		n.strangers.warnings.mu.Lock()
+		n.strangers.warnings.bucket = nil // Refill the bucket, so that no log lines are suppressed.
+		n.strangers.warnings.mu.Unlock()
 	}
 	plain := dialStranger(t, n.addr)
 	if _, err := plain.client.Connect(t.Context(), grpc.WaitForReady(false)); err == nil {
