@@ -1,5 +1,5 @@
-// Package pbftbackup takes and verifies backups of a cluster, as "pbft backup" does. "pbftd restore" makes a new
-// cluster from one.
+// Package pbftbackup takes and verifies backups of a cluster, as "pbft backup" does. "pbftd recover restore" makes
+// a new cluster from one.
 //
 // A backup holds the application's state, the grants, and the record of which requests have been executed for each
 // client. It comes from a single replica, which need not be trusted, because the signatures of a quorum prove the

@@ -218,5 +218,9 @@ func (j *job) checkFile(h *backup.Header) []string {
 				"Save the file that \"pbft member list --file\" prints now, and keep it with the backup", j.o.configName()),
 		}
 	}
+	if len(proof.Retired) > 0 {
+		return []string{fmt.Sprintf("%s is older than the backup, and has keys that have since been retired. Save the "+
+			"file that \"pbft member list --file\" prints now, and keep both with the backup", j.o.configName())}
+	}
 	return proof.Warnings(j.o.configName())
 }

@@ -112,6 +112,10 @@ func (j *job) base(h *backup.Header) (*backup.History, error) {
 		// A series is restored with one configuration file, so its first keys must lead to all later ones.
 		if then, err := config.ParseShared(h.Cluster, base.Origin); err == nil {
 			if proof, err := h.Verify(then); err == nil && !proof.Partial {
+				if len(proof.Retired) > then.F() {
+					j.info.Warnings = append(j.info.Warnings, "so many keys have changed since this series began that it may "+
+						"need the configuration file from that time; keep that file, and begin a new series with a full backup")
+				}
 				return base, nil
 			}
 		}

@@ -204,7 +204,9 @@ func (h *Header) errUntrusted(known, needed int) error {
 	if len(h.Chain) > 0 && h.Chain.Complete() {
 		b.WriteString(", or any earlier one since the cluster was created or last sealed")
 	}
-	b.WriteString(". If there is no such file left, ask the operators of the replicas to confirm the following keys, " +
+	b.WriteString(". That file also proves the later backups of a series. Former files are kept under names such as " +
+		"pbft.yaml.old-1; pass one with -c to verify, or with --from to restore. " +
+		"If there is no such file left, ask the operators of the replicas to confirm the following keys, " +
 		"which are only what the backup claims, and put them into a copy of your file:")
 	for _, v := range h.Agreed {
 		if key, err := crypto.ParsePublicKey(v.Value); err == nil && isKey(v.Name) {

@@ -78,8 +78,8 @@ func (p *Proof) Warnings(file string) []string {
 	switch {
 	case len(p.Retired) > 0:
 		return []string{fmt.Sprintf("%s is older than the backup, so the proof trusts keys that have since been retired "+
-			"(%s). Whoever has obtained enough retired keys can forge a backup that this file accepts; "+
-			"prefer a current file, as \"pbft member list --file\" prints it",
+			"(%s). Whoever has obtained enough retired keys can forge a backup that this file accepts, so rely on this one "+
+			"only if you know where it has been kept. A new full backup, and its increments, will not need those keys",
 			file, replicas(p.Retired))}
 	case p.Partial:
 		return []string{fmt.Sprintf("%s has other replicas or keys than the cluster had at the time of the backup. "+

@@ -109,13 +109,13 @@ func (r *Replica) checkFounding(at consensus.Position) error {
 	if record == "" {
 		return nil
 	}
-	lost := r.lostDataError(record)
 	if alone {
-		return lost
+		return r.noDataError(record)
 	}
+	lost := r.lostDataError()
 	r.core.LostData()
 	r.startingReason = "it is waiting for peers that have kept their data: " + lost.Error()
-	r.log.Warn("this replica will rejoin its cluster, but will not found it again", "reason", lost)
+	r.log.Warn("this replica will rejoin its cluster, but will not found it again", "reason", lost, "record", record)
 	return nil
 }
 
@@ -131,13 +131,21 @@ func (r *Replica) checkAnyData() error {
 			return err
 		}
 	}
-	return r.lostDataError(record)
+	return r.noDataError(record)
 }
 
-func (r *Replica) lostDataError(record string) error {
-	return fmt.Errorf("replica %d has run before, but its data is not in %s. Check that the disk is mounted, and that "+
-		"the working directory and data_dir are right. If too many replicas have lost their data, see docs/recovery.md. "+
-		"If this is a different cluster, give it its own cluster_id. "+
-		"To start over with an empty cluster, stop all replicas, and delete their data and the files %s",
-		r.o.Index, r.dir, filepath.Join(filepath.Dir(record), fmt.Sprintf("founded-%x-*", r.cluster[:8])))
+func (r *Replica) lostDataError() error {
+	return fmt.Errorf("replica %d has run before, but its data is not in %s. Unless the disk was replaced, check that it "+
+		"is mounted, and that the working directory and data_dir are right. If too many replicas have lost their data, "+
+		"see docs/recovery.md", r.o.Index, r.dir)
+}
+
+// noDataError is the error if no replica has any data, which is how a discarded trial cluster looks.
+func (r *Replica) noDataError(record string) error {
+	how := "delete the files " + filepath.Join(filepath.Dir(record), fmt.Sprintf("founded-%x-*", r.cluster[:8]))
+	if r.file.Keyed() { // What the old keys sign for a second history would be evidence against their replicas.
+		how = "create one with new keys in another directory (docs/founding.md)"
+	}
+	return fmt.Errorf("%w. If this is a different cluster, give it its own cluster_id. "+
+		"To start over with an empty cluster, %s", r.lostDataError(), how)
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -36,6 +37,13 @@ func (r *Replica) resolveCluster() (hasData bool, err error) {
 			return false, err
 		}
 		hasData, r.cfg = agreed != nil, firstConfig(r.file, agreed)
+		// Everything below assumes that the data is this replica's.
+		if err := storage.Matches(r.dir, r.identity(r.cfg)); err != nil {
+			return false, err
+		}
+		if r.o.Index >= len(r.cfg.Nodes) {
+			return false, fmt.Errorf("%s holds the data of another replica: start this one with an empty directory", r.dir)
+		}
 		chain, store = r.loadChain(), r.storeChain
 	}
 	c, err := membership.FromData(r.file, r.cfg, chain)

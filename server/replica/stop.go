@@ -85,6 +85,7 @@ func (r *Replica) halt(why string) {
 // configMismatch halts the replica when f+1 peers agree on a different configuration, since at least one of them is
 // correct.
 func (r *Replica) configMismatch(d crypto.Digest, differing []string) {
-	r.halt(fmt.Sprintf("%d replicas use another configuration (digest %s); these values differ here: %v",
-		r.config().F()+1, d.Hex(), differing))
+	r.halt(fmt.Sprintf("%d replicas use another configuration (digest %s); these values differ here: %v. "+
+		"If the others have sealed the cluster without this host, catch up with \"pbftd recover finish --fetch *.vote\" "+
+		"(see \"If you missed a recovery\" in docs/recovery.md)", r.config().F()+1, d.Hex(), differing))
 }

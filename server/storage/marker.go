@@ -169,12 +169,19 @@ func writeMarker(dir string, id *Identity) error {
 	return file.WriteFileAtomic(filepath.Join(dir, markerName), append([]byte(markerHead), text...))
 }
 
+// catchUp is the advice for a host that has missed a seal or a restore.
+const catchUp = `ask the other organisations for their votes, and run "pbftd recover finish --fetch *.vote" ` +
+	`(see "If you missed a recovery" in docs/recovery.md)`
+
 // match returns an error if the marker differs from the one that the configuration calls for.
 func (m *marker) match(name string, want *marker) error {
 	differs := func(what string, have, wanted any, cure string) error {
 		return fmt.Errorf("%s: %s is %v, but the configuration has %v: %s", name, what, have, wanted, cure)
 	}
 	switch {
+	case m.Cluster != want.Cluster && want.sealedEpoch() > 0:
+		return differs("cluster", m.Cluster, want.Cluster, "if this is a different cluster, give it its own data_dir. "+
+			"If it was restored from a backup of this one, "+catchUp)
 	case m.Cluster != want.Cluster:
 		return differs("cluster", m.Cluster, want.Cluster,
 			"the id is derived from the addresses under nodes unless the file sets it. If only the addresses changed, keep "+
@@ -183,14 +190,14 @@ func (m *marker) match(name string, want *marker) error {
 				"If this is a different cluster, give it its own data_dir")
 	case m.Replica != want.Replica:
 		return differs("replica", m.Replica, want.Replica,
-			"start the replica that this data belongs to, or set data_dir to the parent of this replica's own directory")
+			"start the replica that this data belongs to, or set data_dir to the parent of this replica's own directory. "+
+				"A new replica starts with an empty directory, never with a copy")
 	case m.Incarnation != want.Incarnation:
 		return differs("incarnation", m.Incarnation, want.Incarnation, "this is the data of another replica")
 	}
 	if have, wanted := m.sealedEpoch(), want.sealedEpoch(); have < wanted {
 		return differs("epoch", have, wanted,
-			"this directory is from before the cluster was sealed. To catch up, ask the other organisations for their "+
-				"votes, and run \"pbftd recover finish --fetch *.vote\" (docs/recovery.md)")
+			"this directory is from before the cluster was sealed. To catch up, "+catchUp)
 	}
 	all := maps.Clone(want.Agreed)
 	maps.Copy(all, m.Agreed)

@@ -122,7 +122,8 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 	if sealed := sealedEpoch(h); sealed != t.o.Config.Epoch && number(theirs) != number(e.start) {
 		return status.Errorf(codes.FailedPrecondition,
 			"the data of replica %d begins with epoch %d, and that of replica %d with epoch %d: "+
-				"the cluster was sealed, and the one with the lower epoch needs the new configuration file and its data_dir",
+				"the cluster was sealed, and the one with the lower epoch must be stopped, and catch up with "+
+				"\"pbftd recover finish --fetch *.vote\" (see \"If you missed a recovery\" in docs/recovery.md)",
 			from, sealed, t.self, t.o.Config.Epoch)
 	}
 	t.hear(t.o.Verifier.Members[from].Key, number(theirs), proofs)

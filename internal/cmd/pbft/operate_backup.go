@@ -19,8 +19,8 @@ func (p *program) backupCommand() *cobra.Command {
 		Short: "Write the state of the running cluster to a file, or verify such a file",
 		Long: `backup saves the application's keys and values, and which requests of each client
 have been executed. It includes every request that has been answered so far, and the
-cluster keeps serving requests meanwhile. "` + p.names.Other + ` restore" creates a new cluster
-from FILE.
+cluster keeps serving requests meanwhile. "` + p.names.Other + ` recover restore" creates a new
+cluster from FILE.
 
 The state comes from one replica, which is not trusted: it must carry the signatures
 of a quorum, checked against the keys in the configuration. If it does not, another

@@ -17,8 +17,8 @@ func (p *program) backupVerifyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify FILE",
 		Short: "Check a backup without contacting the cluster",
-		Long: `verify checks a whole backup, as "` + p.names.Other + ` restore" would with the configuration as
-its --from file. It prints what the backup holds, and which keys were trusted. It
+		Long: `verify checks a whole backup, as "` + p.names.Other + ` recover restore" would with the same
+configuration. It prints what the backup holds, and which keys were trusted. It
 makes no connections and writes no files. If FILE is -, it reads standard input.
 If FILE is an increment, name all earlier backups of its series with --base.
 

@@ -63,22 +63,15 @@ error. It changes nothing.`,
 
 func (p *program) sealCommand() *cobra.Command {
 	var o options
-	var replay, borrowed bool
+	var replay, borrowed, acceptLoss bool
 	var dryRun *bool
 	cmd := &cobra.Command{
-		Use:   "seal DIR -i INDEX -c FILE",
-		Short: "Carry a stopped replica's data over into the next epoch",
-		Long: `seal creates the data directory with which replica INDEX begins the epoch that FILE
-describes. It copies the state from DIR, and leaves DIR unchanged. This makes it possible
-to change anything that the replicas must agree on, such as keys and limits. All replicas
-must be stopped, and must have executed the same batches.
-
-seal prints the digest of the state, which must be the same on all hosts, and a vote for
-it. List the votes of a quorum under "sealed" in FILE, and start the replicas with it.
-
-On standard error, seal reports the first answer that changes, the batches that are
-dropped, and every setting that changes. "` + p.names.Self + ` recover seal" does the same without
-a hand-written FILE (docs/recovery.md).`,
+		Use:    "seal DIR -i INDEX -c FILE",
+		Short:  "Carry a stopped replica's data over into the next epoch",
+		Hidden: true,
+		Long: `"` + p.names.Self + ` recover seal" has replaced this command, which remains for existing scripts.
+It creates the data directory with which replica INDEX begins the epoch that FILE
+describes, and prints a vote to list under "sealed" in FILE (docs/upgrade.md).`,
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("index") || !cmd.Flags().Changed("config") {
@@ -116,6 +109,10 @@ a hand-written FILE (docs/recovery.md).`,
 			} else {
 				s.Settings += local
 			}
+			if s.Lacks > 0 && !acceptLoss && !*dryRun {
+				p.reportSeal(s)
+				return refuseLoss(s)
+			}
 			p.printState("sealed", s, *dryRun)
 			p.reportSeal(s)
 			return p.emitSealed(s, *dryRun)
@@ -129,13 +126,14 @@ a hand-written FILE (docs/recovery.md).`,
 	o.host.defineDataDir(fs)
 	dryRun = cli.DryRunFlag(cmd)
 	defineSealFlags(cmd, &replay, &borrowed)
+	defineAcceptLoss(cmd, &acceptLoss)
 	return cmd
 }
 
 func defineSealFlags(cmd *cobra.Command, replay, borrowed *bool) {
 	cmd.Flags().BoolVar(replay, "replay", false,
 		"execute the batches after the last stable checkpoint again, even if a graceful stop saved them")
-	cmd.Flags().BoolVar(borrowed, "borrowed", false, "DIR holds the data of another replica, which you trust")
+	cmd.Flags().BoolVar(borrowed, "borrowed", false, "the data comes from another replica, which you trust")
 }
 
 // sealSource returns the directory to seal, which dir may be a link to. A borrowed directory must contain only plain
@@ -203,6 +201,7 @@ func describeLocal(current, next *config.Config) (text string, err error) {
 func (p *program) appOrStandIn(name string) statemachine.StateMachine {
 	app, err := p.apps.Find(name)
 	if err != nil {
+		p.warnAll([]string{"cannot check that the application accepts the new state: " + escape.Printable(err.Error())})
 		return standIn{err}
 	}
 	return app.New()
@@ -222,6 +221,10 @@ func (standIn) MaxVersion() uint64 { return rules.MaxVersion }
 // reportSeal tells the operator what starting the sealed state would change or lose.
 func (p *program) reportSeal(s *offline.Sealed) {
 	fmt.Fprintf(p.stderr, "the state contains the batches up to %d\n%s%s", s.Executed, s.Settings, s.Warnings)
+	if s.Fetched {
+		fmt.Fprintln(p.stderr, "warning: this state is from a replica that lost its data, and has only what that replica "+
+			"has fetched since; a survivor's vote must confirm it")
+	}
 	if s.ChangedAt > 0 {
 		fmt.Fprintf(p.stderr, "warning: %s; later answers may have changed too\n", s.Changed)
 	}

@@ -48,8 +48,8 @@ func (p *program) rehearseCluster(r *restoration, b *openBackup, dir string) (er
 	for _, m := range cluster.Members {
 		fmt.Fprintf(p.stdout, "  %d  %s\n", m.Index, m.Address)
 	}
-	fmt.Fprintf(p.stdout, "\nIt would begin with %s.\nThese settings would come from the backup:\n\n%s", done.Backup,
-		b.head.Header.DescribeSettings())
+	fmt.Fprintf(p.stdout, "\nIt would begin with %s.\n%s\nThese settings would come from the backup:\n\n%s",
+		done.Backup, laterAnswersDropped, b.head.Header.DescribeSettings())
 	if next.Signed() {
 		fmt.Fprintf(p.stdout, "\n%s would be the key of an additional administrator.\n", adminKey)
 	}

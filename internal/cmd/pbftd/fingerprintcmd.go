@@ -61,10 +61,10 @@ func (p *program) fingerprint(dir, file string) error {
 	if err != nil {
 		return err
 	}
-	if err := p.checkCertificates(filepath.Join(filepath.Dir(file), certificates), cfg); err != nil {
+	if err := p.printFingerprint(file, cfg, own); err != nil {
 		return err
 	}
-	if err := p.printFingerprint(file, cfg, own); err != nil {
+	if err := p.checkCertificates(filepath.Join(filepath.Dir(file), certificates), cfg); err != nil {
 		return err
 	}
 	if own.replica < 0 && own.admin < 0 {
@@ -88,8 +88,8 @@ func (p *program) checkCertificates(file string, c *config.Config) error {
 		err = founding.CheckCertificates(c, text)
 	}
 	if err != nil {
-		return fmt.Errorf("%s does not belong to this configuration: %w\ndelete it: \"pbft certs\" writes it once "+
-			"the cluster runs", file, err)
+		return fmt.Errorf("%s does not belong to this configuration: %w\nThe fingerprint does not cover that file, which "+
+			"goes out of date when keys or hosts change. Delete it: \"pbft certs\" writes it once the cluster runs", file, err)
 	}
 	return nil
 }

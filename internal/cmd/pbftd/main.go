@@ -121,7 +121,7 @@ var examples = [][2]string{
 	{"assemble *.txt", "build pbft.yaml from all organisations' descriptions"},
 	{"check data/0", "examine a data directory"},
 	{"compare data/*", "find the first batch and key at which replicas differ"},
-	{"restore f new --from OLD", "create a cluster in the directory new from the backup f"},
+	{"recover restore f new", "create a cluster in the directory new from the backup f"},
 	{"config pbft.yaml", "check a configuration and print the values in effect"},
 }
 

@@ -125,7 +125,7 @@ func TestBorrowedDataMustNotLinkToTheHostsFiles(t *testing.T) {
 	})
 }
 
-func TestASealWarnsOfACopyThatIsBehindTheHostsOwnData(t *testing.T) {
+func TestASealRefusesACopyThatIsBehindTheHostsOwnData(t *testing.T) {
 	longtest.Slow(t)
 	withJoint(t, func(t *testing.T, j *joint) {
 		j.halt()
@@ -135,7 +135,8 @@ func TestASealWarnsOfACopyThatIsBehindTheHostsOwnData(t *testing.T) {
 		j.submit("alice", "put colour red", "OK")
 		j.halt()
 		const warning = "this host's own data goes on to batch"
-		j.vote(1, warning, "seal", stale, "--borrowed")
+		j.refuses(1, warning, "seal", stale, "--borrowed")
+		j.vote(1, warning, "seal", stale, "--borrowed", "--accept-loss")
 		if got := j.vote(2, "", "seal", j.DataDir(0), "--borrowed"); strings.Contains(got, warning) {
 			t.Errorf("the copy is up to date, but the report is:\n%s", got)
 		}

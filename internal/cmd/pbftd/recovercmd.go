@@ -15,13 +15,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -34,6 +31,7 @@ type recovery struct {
 	own          *config.Config // own is this host's configuration.
 	live, staged string         // These are the replica's data directory, and the one that is to replace it.
 	here         string         // here repeats, for a shell, the flags that have located the replica.
+	acceptLoss   bool
 
 	held    offline.Examination // held describes the live directory, as far as it is readable.
 	damaged error               // damaged is nil if that directory exists and is intact.
@@ -95,7 +93,7 @@ func (r *recovery) bindVoting(cmd *cobra.Command, run func(args []string) error)
 	return r.bind(cmd, func(args []string) error {
 		mine, voted := r.pendingVote()
 		if begun := mine != nil && slices.Contains(r.own.Sealed, mine.vote); begun || mine != nil && !*again {
-			fmt.Fprint(r.stdout, ballotText(voted.Ballot)) // The shell may just have emptied the file with this vote.
+			fmt.Fprint(r.stdout, voted.text()) // The shell may just have emptied the file with this vote.
 			if begun {
 				return errors.New(`"recover finish" was interrupted on this host: run it again`)
 			}
@@ -105,7 +103,7 @@ func (r *recovery) bindVoting(cmd *cobra.Command, run func(args []string) error)
 		if err := r.discard(); err != nil {
 			return err
 		}
-		return run(args)
+		return createFor(serviceUser(r.live), filepath.Dir(r.staged), func() error { return run(args) })
 	})
 }
 
@@ -116,81 +114,30 @@ func (r *recovery) discard() error {
 	return err
 }
 
-func (p *program) recoverSealCommand() *cobra.Command {
-	r, o := &recovery{program: p}, offline.SealOptions{}
-	cmd := &cobra.Command{
-		Use:   "seal [DIR]",
-		Short: "Prepare the next epoch from a stopped replica's data, and print this host's vote",
-		Long: `seal takes the state and the settings from this replica's data directory, or from DIR.
-It reports what would change or be lost, and prints a vote for the other organisations.
-The replica's data and configuration stay as they are until "recover finish".`,
-		Args: cli.Args(0, 1, "at most one directory"),
-	}
-	defineSealFlags(cmd, &o.Replay, &o.Borrowed)
-	return r.bindVoting(cmd, func(args []string) (err error) {
-		o.Dir = append(args, r.live)[0]
-		if !exists(o.Dir) {
-			return fmt.Errorf("%s does not exist; if the disk is lost, name a copy of a survivor's data directory, "+
-				"and add --borrowed", o.Dir)
-		}
-		if o.Dir, err = sealSource(o.Dir, o.Borrowed); err != nil {
-			return err
-		}
-		if r.own.ClusterID, err = storage.SameCluster(o.Dir, r.own); err != nil {
-			return err
-		}
-		o.Config, o.Current, o.Index, o.StateMachine = new(*r.own), r.own, r.Index, p.appOrStandIn(r.own.StateMachine)
-		o.Config.DataDir = filepath.Dir(r.staged)
-		planned := plan{Cluster: r.own.ClusterID, Of: r.own.ClusterID}
-		var next *config.Config
-		o.Next = new(func(epoch uint64, settings []byte) (_ *config.Config, keyFile string, err error) {
-			if epoch <= r.own.Epoch { // Beginning an epoch twice would make the replica forget its votes.
-				return nil, "", fmt.Errorf("%s is from before epoch %d, with which %s begins", o.Dir, r.own.Epoch, r.config)
-			}
-			if next, err = r.derive(&planned, r.own, epoch, settings); err != nil {
-				return nil, "", err
-			}
-			return next, r.of(next, r.Index).KeyFile, nil
-		})
-		s, err := offline.Seal(o)
-		if err != nil {
-			return err
-		}
-		if r.held.Cluster == planned.Cluster && r.held.Committed > s.Executed+s.Lacks {
-			s.Warnings += fmt.Sprintf("warning: this host's own data goes on to batch %d, and those requests would be lost; "+
-				"seal that data instead, unless the cluster has two histories (docs/recovery.md)\n", r.held.Committed)
-		}
-		p.reportSeal(s)
-		proofs, _ := storage.ReadProofs(o.Dir) // Without them, the report shows the addresses that this host loses.
-		chain, _ := epochproof.ReadChain(new(crypto.NewReader(proofs)))
-		command := "seal"
-		if o.Borrowed {
-			command += " COPY --borrowed"
-		}
-		if o.Replay {
-			command += " --replay"
-		}
-		if err := r.vote(planned, next, s, chain, command); err != nil {
-			return err
-		}
-		return p.emitSealed(s, false)
-	})
-}
-
 func (p *program) recoverRestoreCommand() *cobra.Command {
 	r := &recovery{program: p}
 	cmd := &cobra.Command{
-		Use:   "restore FILE",
-		Short: "Prepare this host's replica of a new cluster from a backup, and print its vote",
+		Use:   "restore FILE [DIR]",
+		Short: "Begin a new cluster from a backup",
 		Long: `restore takes the state, the members and the settings from the backup FILE, which it
 verifies with this host's configuration unless --from names another. It reports what
-would change, and prints a vote. The first organisation omits --id, and sends the
-others the backup and the command that restore then prints.`,
-		Args: cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 1, "one backup")),
+would change or be lost, and prints a vote. The first organisation omits --id, and sends
+the others the backup and the command that restore then prints.
+
+With DIR, which must be missing or empty, restore instead creates a whole cluster there,
+with new keys for all replicas and for an additional administrator. That needs no votes,
+but suits only a cluster that one party runs.
+
+A FILE of - means standard input. If FILE is an increment, name all earlier backups of
+its series with --base.`,
+		Args: cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 2, "a backup, and at most one directory")),
 	}
 	r.defineSources(cmd)
 	id := cmd.Flags().BytesHex("id", nil, "the new cluster's `ID`, which must never have been used (default: random)")
-	return r.bindVoting(cmd, func(args []string) error {
+	r.dryRun = cmd.Flags().Bool("dry-run", false, "with DIR, check and report everything, but create nothing")
+	cmd.Flags().StringSliceVar(&r.hosts, "hosts", nil,
+		"with DIR, one `HOST[:PORT],…` for each replica (default: all on this machine)")
+	jointly := r.bindVoting(cmd, func(args []string) error {
 		var planned plan
 		_, _ = rand.Read(planned.Cluster[:]) // never fails
 		copy(planned.Cluster[:], *id)
@@ -198,9 +145,37 @@ others the backup and the command that restore then prints.`,
 			slices.Contains(r.own.FormerIDs, planned.Cluster) {
 			return cli.Misused(fmt.Errorf("--id must be 64 hexadecimal digits that no cluster has used, got %x", *id))
 		}
-		r.file, r.from, r.dryRun = args[0], cmp.Or(r.from, r.config), new(false)
+		r.file, r.from = args[0], cmp.Or(r.from, r.config)
 		return p.withBackup(&r.restoration, func(in *openBackup) error { return r.restore(planned, in) })
-	})
+	}).RunE
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		switch {
+		case len(args) == 2:
+			return r.restoreAlone(cmd.Flags(), args[0], args[1])
+		case *r.dryRun || r.hosts != nil:
+			return cli.Misused(errors.New("--dry-run and --hosts need a directory for the whole cluster; without one, " +
+				`--address moves a replica, and nothing changes before "recover finish"`))
+		}
+		return jointly(cmd, args)
+	}
+	return cmd
+}
+
+// restoreAlone creates a whole cluster in dir from a backup.
+func (r *recovery) restoreAlone(flags *pflag.FlagSet, backup, dir string) error {
+	given := slices.DeleteFunc([]string{"id", "again", "index", "key", "data-dir"},
+		func(name string) bool { return !flags.Changed(name) })
+	for _, edit := range r.list {
+		given = append(given, edit.Name)
+	}
+	if len(given) > 0 {
+		return cli.Misused(fmt.Errorf("--%s applies to one host's vote, so it cannot be used with a directory", given[0]))
+	}
+	if err := cli.ReadEnv(flags, "config"); err != nil {
+		return err
+	}
+	r.file, r.from = backup, cmp.Or(r.from, r.config)
+	return r.withBackup(&r.restoration, func(in *openBackup) error { return r.restoreCluster(&r.restoration, in, dir) })
 }
 
 func (r *recovery) restore(planned plan, in *openBackup) error {
@@ -221,7 +196,9 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 		return fmt.Errorf("this host's key would not be in the restored cluster; if it is newer than the backup, every "+
 			"organisation must vote with --again --replica-key %d=%s", r.Index, r.own.Nodes[r.Index].Key)
 	}
+	b := &ballot{plan: planned, next: next, reach: reach{backupData, h.State.N, h.State.N, h.State.N}}
 	if r.damaged == nil && r.held.Cluster == h.Cluster {
+		b.reach.committed = max(h.State.N, r.held.Committed)
 		r.newer = append(r.newer, r.live)
 	}
 	next.DataDir = filepath.Dir(r.staged)
@@ -232,15 +209,18 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 	if r.newer == nil && next.Signed() {
 		done.Warnings = append(done.Warnings, "all revocations since the backup are undone; --newer lists them")
 	}
-	fmt.Fprintf(r.stderr, "The new cluster begins with %s.\n", done.Backup)
+	fmt.Fprintf(r.stderr, "The new cluster begins with %s.\n%s\n", done.Backup, laterAnswersDropped)
 	r.warnAll(slices.Concat(done.Differences, done.Warnings))
 	line := "restore BACKUP --id " + hex.EncodeToString(next.ClusterID[:])
+	if r.from != r.config {
+		line += " --from OLD-CONFIG"
+	}
 	if !r.history {
 		line += " --history=false"
 	} else if r.bases != nil {
 		line += " --base EARLIER-BACKUPS"
 	}
-	if err := r.vote(planned, next, done.Replicas[0], h.Chain, line); err != nil {
+	if err := r.vote(b, done.Replicas[0], h.Chain, line); err != nil {
 		return err
 	}
 	return r.emitRestored(&r.restoration, in, done, nil)

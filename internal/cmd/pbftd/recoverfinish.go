@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"maps"
 	"math"
 	"os"
@@ -31,14 +33,22 @@ func (p *program) recoverFinishCommand() *cobra.Command {
 		Short: "Check the organisations' votes, and switch this host to the new epoch",
 		Long: `finish needs a quorum of votes that match this host's, and names those that it ignores.
 The files may be saved emails. It updates the configuration, puts the new data directory
-in place, and keeps the previous ones under names that end in .old-N.`,
+in place, and keeps the previous ones under names that end in .old-N.
+
+Pass every vote that you have received. If one of them, or this host's data, shows that a
+seal would drop answered requests, finish changes nothing without --accept-loss.`,
 		Args: cli.Args(1, math.MaxInt, "the files with the votes"),
 	}
 	start := cmd.Flags().Bool("start", false, "then run the replica")
 	fetch := cmd.Flags().Bool("fetch", false, "follow a quorum without a matching vote, and fetch the state from it")
+	defineAcceptLoss(cmd, &r.acceptLoss)
 	return r.bind(cmd, func(files []string) error {
 		if err := r.finish(files, *fetch); err != nil || !*start {
 			return err
+		}
+		if user := serviceUser(r.live); user != nil {
+			r.names.Notef(r.stderr, "warning: the replica now runs as root, and writes files that user %d cannot read; "+
+				"give %s back to that user before you start it as a service", user.Uid, r.live)
 		}
 		r.indexGiven = true
 		return p.serve(&r.options)
@@ -54,6 +64,9 @@ func (r *recovery) finish(files []string, fetch bool) error {
 	all, err := r.readBallots(files)
 	if err != nil {
 		return err
+	}
+	if mine != nil {
+		all = append(all, mine)
 	}
 	won, err := r.count(all, mine, fetch)
 	if err != nil {
@@ -75,9 +88,15 @@ func (r *recovery) finish(files []string, fetch bool) error {
 		return fmt.Errorf("the votes are for epoch %d, but %s has already reached epoch %d", next.Epoch, r.live, x.Epoch)
 	case !fetch && x.Committed > voted.Committed:
 		return fmt.Errorf("the replica has gone on from batch %d to %d since it voted: all must vote once more with "+
-			"--again; if the others have finished already, add --fetch to drop those batches", voted.Committed, x.Committed)
+			"--again; if the others have finished already, add --fetch --accept-loss to drop those batches",
+			voted.Committed, x.Committed)
 	}
-	if err := r.install(next, mine != nil && mine.matches(won)); err != nil {
+	if err := r.checkLoss(all, won, mine); err != nil {
+		return err
+	}
+	if err := r.install(next, mine != nil && mine.matches(won)); errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w; repeat the command as a user who may replace %s and the data, such as root", err, r.config)
+	} else if err != nil {
 		return err
 	}
 	fmt.Fprintf(r.stdout, "Replica %d is ready to start in epoch %d. Send %s to your clients.\n"+
@@ -93,15 +112,20 @@ func (r *recovery) readBallots(files []string) (all []*ballot, err error) {
 		if err != nil {
 			return nil, err
 		}
-		blocks := slices.DeleteFunc(keys.Blocks(text), func(b keys.Block) bool { return b.Type != ballotType })
-		if len(blocks) == 0 || len(blocks) > 4*config.MaxNodes {
-			r.ignore("%s, which has %d votes instead of 1 to %d", name, len(blocks), 4*config.MaxNodes)
+		blocks := keys.Blocks(text)
+		var votes [][]keys.Block
+		for i, block := range blocks {
+			if block.Type == ballotType {
+				votes = append(votes, blocks[i:])
+			}
+		}
+		if len(votes) == 0 || len(votes) > 4*config.MaxNodes {
+			r.ignore("%s, which has %d votes instead of 1 to %d", name, len(votes), 4*config.MaxNodes)
 			continue
 		}
-		for _, block := range blocks {
-			data, damaged := block.Bytes()
-			if b, err := readBallot(data, r.own); cmp.Or(damaged, err) != nil {
-				r.ignore("a vote in %s, which was edited or damaged: %.200v", name, cmp.Or(damaged, err))
+		for _, vote := range votes {
+			if b, err := readVote(vote, r.own); err != nil {
+				r.ignore("a vote in %s, which was edited or damaged: %.200v", name, err)
 			} else {
 				b.source, all = name, append(all, b)
 			}
@@ -118,13 +142,10 @@ func (r *recovery) ignore(format string, args ...any) {
 // match mine. Anybody can make up a plan with keys of their own, so a plan that this host has not voted for also needs
 // a quorum of the keys in this host's file.
 func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, err error) {
-	if mine != nil {
-		all = append(all, mine)
-	}
 	for _, b := range all {
 		same := mine != nil && b.plan == mine.plan
 		if !fetch && !b.matches(mine) {
-			r.ignore("the vote of replica %d in %s: %s", b.replica, b.source, b.against(mine))
+			r.ignore("the vote of replica %d in %s: %s; %v", b.replica, b.source, b.against(mine), b.reach)
 			continue
 		}
 		votes, known := map[int]string{}, map[int]bool{}
@@ -132,7 +153,7 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 			if o.matches(b) {
 				i := o.replica
 				votes[i] = o.vote
-				if i < len(r.own.Nodes) && !r.own.Nodes[i].Removed && r.own.Nodes[i].Key == b.next.Nodes[i].Key {
+				if o.isFromMemberOf(r.own) {
 					known[i] = true
 				}
 			}
@@ -158,8 +179,8 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 		return nil, fmt.Errorf("fewer than %d of the replicas in %s agree on its successor: ask for the missing votes, "+
 			"or vote on this host too", protocol.Quorum(r.own.NumReplicas()), r.config)
 	}
-	return nil, fmt.Errorf("fewer than %d votes match this host's, including its own: ask for the missing ones, "+
-		"or see \"If the votes differ\" in docs/recovery.md", protocol.Quorum(mine.next.NumReplicas()))
+	return nil, fmt.Errorf("fewer than %d votes match this host's, including its own (%v): ask for the missing ones, "+
+		"or see \"If the votes differ\" in docs/recovery.md", protocol.Quorum(mine.next.NumReplicas()), mine.reach)
 }
 
 func (b *ballot) matches(o *ballot) bool { return b.plan == o.plan && b.state == o.state }
@@ -174,12 +195,17 @@ func (b *ballot) against(mine *ballot) string {
 	case b.plan != mine.plan:
 		return "it was made with other changes: " + strings.Join(lines, "; ")
 	}
-	return fmt.Sprintf("it is for another state, %s at batch %d", b.state.State.Hex(), b.state.N)
+	return "it is for another state, " + b.state.State.Hex()
 }
 
 // install switches the host to next. The file goes first, because the old data refuses to start under it. Unless
 // useStaged is set, the replica is left without data. An interrupted call can be repeated.
 func (r *recovery) install(next *config.Config, useStaged bool) error {
+	if useStaged { // Days may have passed since the vote.
+		if _, err := offline.Examine(r.staged, io.Discard); err != nil {
+			return fmt.Errorf("the state that this host has prepared no longer opens, so vote with --again: %w", err)
+		}
+	}
 	if exists(r.live) {
 		lock, err := file.Lock(filepath.Join(r.live, "LOCK"))
 		if err != nil {

@@ -26,11 +26,14 @@ type plan struct {
 	Settings string
 }
 
+// restores reports whether the plan is for a restore, as opposed to a seal.
+func (p plan) restores() bool { return p.Of != p.Cluster }
+
 // apply returns the configuration that a host has under the plan.
 func (p plan) apply(own *config.Config) (*config.Config, error) {
 	c := *own
 	c.ClusterID, c.Epoch, c.Sealed, c.Joining = p.Cluster, p.Epoch, nil, nil
-	if p.Of != p.Cluster {
+	if p.restores() {
 		for _, id := range []crypto.ClusterID{p.Of, own.ClusterID} {
 			if id != p.Cluster && !slices.Contains(c.FormerIDs, id) {
 				c.FormerIDs = append([]crypto.ClusterID{id}, c.FormerIDs...)
@@ -77,7 +80,7 @@ func (e *edits) derive(p *plan, own *config.Config, epoch uint64, settings []byt
 			return nil, cli.Misused(fmt.Errorf("--%s: %w", v.Name, err))
 		}
 	}
-	for p.Of != p.Cluster && len(next.Nodes) > 1 && next.Nodes[len(next.Nodes)-1].Removed {
+	for p.restores() && len(next.Nodes) > 1 && next.Nodes[len(next.Nodes)-1].Removed {
 		next.Nodes = next.Nodes[:len(next.Nodes)-1] // A new cluster need not reserve these indexes.
 	}
 	values, recorded := next.Shared(), rules.ValuesOf(settings)

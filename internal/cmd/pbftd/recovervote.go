@@ -30,12 +30,14 @@ const (
 
 // A ballot is what a host sends to the others. It has a signature of its own, because the vote covers no addresses.
 type ballot struct {
-	plan plan
-	vote string // vote is the line for "sealed" in the configuration.
+	plan  plan
+	vote  string // vote is the line for "sealed" in the configuration.
+	reach reach
 
 	// The remaining fields are not sent.
 	next    *config.Config
 	replica int
+	key     crypto.PublicKey
 	source  string // source names the file that the ballot came in.
 	state   offline.Sealed
 }
@@ -43,6 +45,7 @@ type ballot struct {
 // pending is what a host remembers between its vote and the end of the recovery.
 type pending struct {
 	Ballot    []byte
+	Reach     []byte        // Reach is nil if release 0.4 cast the vote.
 	Nodes     []config.Node // Nodes includes this host's own routes, such as tunnels.
 	Committed uint64        // Committed is how far the replica had got when it voted.
 }
@@ -52,13 +55,41 @@ func (r *recovery) pendingVote() (_ *ballot, voted pending) {
 	text, _ := os.ReadFile(r.staged + pendingSuffix)
 	_ = json.Unmarshal(text, &voted) // A missing or damaged file has no valid ballot.
 	if mine, err := readBallot(voted.Ballot, r.own); err == nil && exists(r.staged) {
+		_ = mine.readReach(voted.Reach) // Without it, the reach stays unknown.
 		return mine, voted
 	}
 	return nil, voted
 }
 
-func ballotText(b []byte) string {
-	return string(pem.EncodeToMemory(&pem.Block{Type: ballotType, Bytes: b}))
+// text returns the vote as it is sent to the other organisations.
+func (p pending) text() string {
+	text := pem.EncodeToMemory(&pem.Block{Type: ballotType, Bytes: p.Ballot})
+	if p.Reach != nil {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: reachType, Bytes: p.Reach})...)
+	}
+	return string(text)
+}
+
+// readVote decodes the ballot in the first block, and its reach if the next block has it.
+func readVote(blocks []keys.Block, own *config.Config) (*ballot, error) {
+	data, err := blocks[0].Bytes()
+	if err != nil {
+		return nil, err
+	}
+	b, err := readBallot(data, own)
+	if err != nil || len(blocks) == 1 || blocks[1].Type != reachType {
+		return b, err
+	}
+	if data, err = blocks[1].Bytes(); err != nil {
+		return nil, err
+	}
+	return b, b.readReach(data)
+}
+
+// isFromMemberOf reports whether c has the key that signed the ballot, at the same index.
+func (b *ballot) isFromMemberOf(c *config.Config) bool {
+	i := b.replica
+	return i < len(c.Nodes) && !c.Nodes[i].Removed && c.Nodes[i].Key == b.next.Nodes[i].Key
 }
 
 // readBallot decodes a ballot, and verifies it with the keys in its own plan. The caller must judge that plan.
@@ -82,13 +113,13 @@ func readBallot(data []byte, own *config.Config) (_ *ballot, err error) {
 	if strings.ContainsAny(b.vote, "\r\n") { // Base64 ignores them, but they would end up in the configuration.
 		return nil, errors.New("it contains a line break")
 	}
-	key := crypto.DevelopmentSigner(b.plan.Cluster, b.replica).Public()
+	b.key = crypto.DevelopmentSigner(b.plan.Cluster, b.replica).Public()
 	if b.next.Keyed() {
-		if key, err = crypto.ParsePublicKey(b.next.Nodes[b.replica].Key); err != nil {
+		if b.key, err = crypto.ParsePublicKey(b.next.Nodes[b.replica].Key); err != nil {
 			return nil, err
 		}
 	}
-	return b, crypto.Verify(key, b.plan.Cluster, tagBallot, signed, signature)
+	return b, crypto.Verify(b.key, b.plan.Cluster, tagBallot, signed, signature)
 }
 
 // sign returns the encoded ballot for the plan and a vote.
@@ -99,9 +130,10 @@ func (p plan) sign(signer crypto.Signer, vote string) []byte {
 	return append(crypto.AppendBytes(nil, signature[:]), b...)
 }
 
-// vote signs a plan and the state s, prints the ballot, and puts it into s.Vote. chain holds the old cluster's proofs,
-// and command is what the other organisations have to run.
-func (r *recovery) vote(p plan, next *config.Config, s *offline.Sealed, chain epochproof.Chain, command string) error {
+// vote signs the plan and the reach in b and the state s, prints the vote, and puts it into s.Vote. chain holds the old
+// cluster's proofs. The other organisations have to run the first command, or the second if they have lost their data.
+func (r *recovery) vote(b *ballot, s *offline.Sealed, chain epochproof.Chain, commands ...string) error {
+	p, next := b.plan, b.next
 	signer := crypto.DevelopmentSigner(p.Cluster, r.Index)
 	if next.Keyed() {
 		files, unreadable := keyOwners(next, r.keyFiles())
@@ -121,18 +153,23 @@ func (r *recovery) vote(p plan, next *config.Config, s *offline.Sealed, chain ep
 		}
 	}
 	r.compareWithFile(next, s)
-	signed := p.sign(signer, s.Vote)
-	text, _ := json.Marshal(pending{signed, next.Nodes, r.held.Committed}) // These types can always be encoded.
+	voted := pending{p.sign(signer, s.Vote), b.reach.sign(signer, p.Cluster, s.Vote), next.Nodes, r.held.Committed}
+	text, _ := json.Marshal(voted) // These types can always be encoded.
 	if err := file.WriteFileAtomic(r.staged+pendingSuffix, text); err != nil {
 		return err
 	}
 	fmt.Fprintf(r.stderr, `replica %d votes to begin epoch %d at batch %d with state %s
 
 If you agree with all of the above, send the vote on standard output to every other organisation.
-Those that have not voted yet run:  %[5]s recover %[6]s >NAME.vote
-Once you have their votes, run:     %[5]s recover finish%[7]s *.vote
-`, r.Index, p.Epoch, s.N, s.State.Hex(), r.names.Self, command+r.words, r.here)
-	s.Vote = ballotText(signed)
+`, r.Index, p.Epoch, s.N, s.State.Hex())
+	for i, who := range []string{"Those that have not voted yet run:", "Those that lost their data run:"}[:len(commands)] {
+		fmt.Fprintf(r.stderr, "%-35s %s recover %s%s >NAME.vote\n", who, r.names.Self, commands[i], r.words)
+	}
+	fmt.Fprintf(r.stderr, "Once you have their votes, run:     %s recover finish%s *.vote\n", r.names.Self, r.here)
+	if !p.restores() {
+		fmt.Fprintln(r.stderr, "COPY is a copy of the data directory of the survivor that got furthest.")
+	}
+	s.Vote = voted.text()
 	_, err := io.WriteString(r.stdout, s.Vote)
 	return err
 }
@@ -151,6 +188,9 @@ func (r *recovery) compareWithFile(next *config.Config, s *offline.Sealed) {
 			s.Settings += line + "\n"
 		}
 		fmt.Fprintln(r.stderr, line)
+	}
+	if err := next.CheckAddresses(false); err != nil && r.own.CheckAddresses(false) == nil {
+		r.warnAll([]string{"the replicas will refuse to start: " + err.Error()})
 	}
 	admin := keys.AdminFile(filepath.Dir(r.config))
 	if _, err := findKey(admin, "administrator", next.Admins); err != nil {

@@ -88,8 +88,9 @@ func TestRestoreTakesItsSettingsFromTheBackup(t *testing.T) {
 	touch(t, dir, "again/1/lost+found/x", "again/1/restoring/x", "again/1/state/x")
 	one(exitFailed, func(c *config.Config) { c.Admins = first.Admins }, "who was removed before the backup")
 	one(exitFailed, func(c *config.Config) { c.RulesVersion = 0 }, "a version cannot be lowered")
-	one(exitOK, func(c *config.Config) { c.MaxClients, c.AppVersion = 10000, 2 },
-		"max_clients is 10000 in the new configuration, but 20000 in the backup", "app_version is 2",
+	one(exitFailed, func(c *config.Config) { c.AppVersion = 2 }, "supports only versions up to 0")
+	one(exitOK, func(c *config.Config) { c.MaxClients, c.RulesVersion = 10000, 3 },
+		"max_clients is 10000 in the new configuration, but 20000 in the backup", "rules_version is 3",
 		"who is not in the backup")
 	one(exitFailed, func(*config.Config) {}, "already exists and is not empty")
 }

@@ -20,6 +20,8 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -41,25 +43,12 @@ type restoration struct {
 func (p *program) restoreCommand() *cobra.Command {
 	r := &restoration{}
 	cmd := &cobra.Command{
-		Use:   "restore FILE DIR --from OLD",
-		Short: "Create a new cluster from a backup",
-		Long: `restore creates a new cluster in DIR that begins with the state in FILE, a backup
-from "` + p.names.Other + ` backup". DIR must be missing or empty. A FILE of - means standard input.
-
-OLD is a configuration of the cluster that was backed up. Its keys verify the
-signatures in FILE, and it may be older or somewhat newer than the backup. The
-administrators, limits and versions of the new cluster come from FILE; only local
-settings, such as timeouts, come from OLD. Like init, restore creates new keys for the
-replicas and a key for one additional administrator. The replicas run on this machine
-unless --hosts is given. Clients keep their keys and their request numbers.
-
-If FILE has the history, the new cluster gets it too. If FILE is an increment, name all
-earlier backups of its series with --base.
-
-Whoever runs this holds all keys, so it does not suit a cluster of several organisations.
-They use "` + p.names.Self + ` recover restore" instead. With -c NEW and -i in place of DIR, restore
-creates one replica of a configuration that you have written, and prints its vote
-(docs/internals/recovery.md).`,
+		Use:    "restore FILE DIR --from OLD",
+		Short:  "Create a new cluster from a backup",
+		Hidden: true,
+		Long: `"` + p.names.Self + ` recover restore" has replaced this command, which remains for existing scripts.
+With -c NEW and -i in place of DIR, it creates one replica of a configuration that you
+have written, and prints its vote (docs/upgrade.md).`,
 		Args: cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 2, "a file, and a directory for the new cluster")),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.file = args[0]
@@ -82,9 +71,6 @@ creates one replica of a configuration that you have written, and prints its vot
 				if one {
 					return p.restoreReplica(r, b)
 				}
-				if *r.dryRun {
-					return p.rehearseCluster(r, b, args[1])
-				}
 				return p.restoreCluster(r, b, args[1])
 			})
 		},
@@ -101,7 +87,7 @@ func (r *restoration) defineSources(cmd *cobra.Command) {
 	fs.StringSliceVar(&r.bases, "base", nil, "the earlier backups `FILE,…` that an increment builds on, in any order")
 	fs.BoolVar(&r.history, "history", true, "restore the history, if the backup has it")
 	fs.StringSliceVar(&r.newer, "newer", nil,
-		"list the revocations that are undone, according to these later `RECORD,…`: "+
+		"list what is dropped or undone, according to these later `RECORD,…`: "+
 			"data directories, backups or the output of \"pbft audit --json\"")
 }
 
@@ -120,8 +106,9 @@ type openBackup struct {
 	args  *restoration
 	name  string
 	from  *config.Config
-	head  *backup.Reader // head has read only the header.
-	whole io.Reader      // whole reads the backup from its first byte.
+	app   statemachine.StateMachine // app must accept the restored state, unless it is nil.
+	head  *backup.Reader            // head has read only the header.
+	whole io.Reader                 // whole reads the backup from its first byte.
 }
 
 // withBackup verifies the header of the backup, prints what the user should know before relying on
@@ -146,6 +133,14 @@ func (p *program) withBackup(r *restoration, restore func(*openBackup) error) (e
 	if err != nil {
 		return b.explain(err)
 	}
+	b.app = p.appOrStandIn(b.head.Header.Setting("state_machine"))
+	// An embedded replica may run an application of its own under a built-in name.
+	version := rules.VersionsOf(config.EncodeValues(b.head.Header.Latest())).App
+	if version > statemachine.MaxVersion(b.app) {
+		p.warnAll([]string{fmt.Sprintf("the backup has app_version %d, so this program can neither run the new cluster "+
+			"nor check that the application accepts its state", version)})
+		b.app = nil
+	}
 	b.whole = io.MultiReader(&start, in)
 	p.warnAll(b.head.Warnings(r.from))
 	return restore(b)
@@ -163,9 +158,12 @@ func (b *openBackup) restore(next *config.Config, keys map[int]string, dryRun bo
 	if dryRun {
 		restore = offline.RehearseRestore
 	}
+	if app, err := apps.Builtin.Find(next.StateMachine); err == nil && b.args.fill != nil {
+		b.app = app.New() // An import is always for a built-in application.
+	}
 	done, err := restore(offline.RestoreOptions{
 		Backup: b.whole, Bases: b.args.bases, SkipHistory: !b.args.history, From: b.from, Config: next, KeyFiles: keys,
-		Fill: b.args.fill, Newer: b.args.newer,
+		Fill: b.args.fill, Newer: b.args.newer, StateMachine: b.app,
 	})
 	if err != nil {
 		return nil, b.explain(err)
@@ -195,7 +193,8 @@ func (p *program) restoreReplica(r *restoration, b *openBackup) error {
 		return err
 	}
 	s := done.Replicas[0]
-	fmt.Fprintf(p.stderr, "%s\nThe backup has these settings:\n%s", done.Backup, b.head.Header.DescribeSettings())
+	fmt.Fprintf(p.stderr, "%s\n%s\nThe backup has these settings:\n%s",
+		done.Backup, laterAnswersDropped, b.head.Header.DescribeSettings())
 	p.warnAll(done.Differences)
 	if len(done.Differences) > 0 && !*r.dryRun {
 		fmt.Fprintf(p.stderr, "If that is not intended, correct %s, delete %s, and restore again.\n", r.config, s.Dir)
@@ -207,6 +206,10 @@ func (p *program) restoreReplica(r *restoration, b *openBackup) error {
 
 // restoreCluster creates all the files of a new cluster in dir.
 func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) error {
+	r.consultOldData(b)
+	if *r.dryRun {
+		return p.rehearseCluster(r, b, dir)
+	}
 	next, err := r.newConfig(b, dir)
 	if err != nil {
 		return err
@@ -224,8 +227,8 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 		admin = soleAdmin
 	}
 	p.printMade(dir, next.Nodes, admin, r.hosts != nil, next.StateMachine)
-	fmt.Fprintf(p.stdout, "\nThe new cluster begins with %s.\nThese settings come from the backup:\n\n%s", done.Backup,
-		b.head.Header.DescribeSettings())
+	fmt.Fprintf(p.stdout, "\nThe new cluster begins with %s.\n%s\nThese settings come from the backup:\n\n%s",
+		done.Backup, laterAnswersDropped, b.head.Header.DescribeSettings())
 	if next.Signed() {
 		fmt.Fprintf(p.stdout, "\n%s is the key of an additional administrator, %s.\n", adminKey, next.Admins[0])
 	}
@@ -236,6 +239,24 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	p.warnAll(done.Warnings)
 	return p.emitRestored(r, b, done, new(clusterAsJSON(filepath.Join(dir, defaultConfig), next)))
 }
+
+// consultOldData adds the old cluster's furthest data directory on this machine to the newer records, if there is one
+// that is intact, not in use, and ahead of the backup.
+func (r *restoration) consultOldData(b *openBackup) {
+	furthest, last := "", b.head.Header.State.N
+	for i := range b.from.Nodes {
+		dir, _ := b.from.LocateData(i) // Examine fails for an invalid path.
+		if x, err := offline.Examine(dir, io.Discard); err == nil && x.Cluster == b.from.ClusterID && x.Committed > last {
+			furthest, last = dir, x.Committed
+		}
+	}
+	if furthest != "" && !slices.Contains(r.newer, furthest) {
+		r.newer = append(r.newer, furthest)
+	}
+}
+
+// laterAnswersDropped follows the description of a backup that is being restored.
+const laterAnswersDropped = "Every request that was answered after that state is dropped."
 
 // warnOfOneParty warns that a cluster of several organisations is now controlled by the one party that has restored it.
 func (p *program) warnOfOneParty(dir string, next *config.Config) {

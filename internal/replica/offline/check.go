@@ -139,7 +139,7 @@ func checkContent(
 		countSegments(stats.Segments), stats.Bytes, records, stats.First, stats.Last, clean)
 	start = y.Replica().EpochStart()
 	p := y.Position()
-	found.View, found.Committed = p.View, max(p.LastCommitted, sum.N)
+	found.View, found.Committed = p.View, max(p.LastCommitted, sum.N, lastAnswered(i))
 	fmt.Fprintf(out, "position: view %d, asked for view %d, low watermark %d, committed up to %d, accepted up to %d\n",
 		p.View, p.Asked, p.LowWatermark, p.LastCommitted, p.Highest)
 	if p.Saved > sum.N {
@@ -148,13 +148,22 @@ func checkContent(
 	switch {
 	case p.Lost:
 		fmt.Fprintln(out, "this replica has lost votes that it sent: it will vote again once it has rejoined")
-	case !p.Joined:
-		fmt.Fprintln(out, "this replica has never taken part")
+	case !p.Joined && i.Config.NumReplicas() > 1:
+		fmt.Fprintln(out, "this replica has never taken part, or has lost its data since")
 	}
 	if i.Lost != nil { // this error names the files
 		historyErr = fmt.Errorf("%w: %w", i.Lost, execution.ErrHistory)
 	}
 	return start, historyErr
+}
+
+// lastAnswered returns the last batch in the answer log. After a crash, the log may not record it as committed.
+func lastAnswered(i *storage.Inspection) (last uint64) {
+	answers, _ := i.ReadAnswers() // A replica can do without them.
+	for n := range answers {
+		last = max(last, n)
+	}
+	return last
 }
 
 func countSegments(n int) string {

@@ -108,7 +108,7 @@ type testimony struct {
 
 // open adds a directory to the witnesses.
 func (c *comparer) open(dir string) error {
-	if slices.ContainsFunc(c.witnesses, func(w *testimony) bool { return sameDirectory(w.dir, dir) }) {
+	if slices.ContainsFunc(c.witnesses, func(w *testimony) bool { return SameDirectory(w.dir, dir) }) {
 		return fmt.Errorf("%s is listed twice", dir)
 	}
 	data, err := storage.Inspect(dir, execution.Expendable)
@@ -126,8 +126,8 @@ func (c *comparer) open(dir string) error {
 	return nil
 }
 
-// sameDirectory reports whether two paths lead to one existing directory.
-func sameDirectory(a, b string) bool {
+// SameDirectory reports whether two paths lead to one existing directory.
+func SameDirectory(a, b string) bool {
 	x, errA := os.Stat(a)
 	y, errB := os.Stat(b)
 	return errA == nil && errB == nil && os.SameFile(x, y)

@@ -67,6 +67,9 @@ func openHistory(i *storage.Inspection) (e *execution.Engine, lost execution.Ran
 	if err != nil {
 		return nil, lost, err
 	}
+	if sealed, err := i.Sealed(); sealed || err != nil { // There is no log yet.
+		return e, lost, err
+	}
 	y, err := consensus.NewRecovery(setup.Core(i.Config, i.Replica), noSignature, loaded.Restored())
 	if err != nil {
 		return nil, lost, err

@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
 )
 
@@ -52,9 +53,9 @@ func save(e *execution.Engine, n uint64) error {
 	return nil
 }
 
-// voteFor marks the state in dir as the first one of the new epoch, loads it under the new configuration, and records
-// a vote for it in s.
-func (f *founder) voteFor(dir string, s *Sealed) (err error) {
+// voteFor marks the state in dir as the first one of the new epoch, opens it as a starting replica would, with the new
+// configuration and the application, and records a vote for it in s.
+func (f *founder) voteFor(dir string, app statemachine.StateMachine, s *Sealed) (err error) {
 	if err := storage.Seal(dir, setup.Identity(f.cfg.ClusterID, f.index, f.cfg)); err != nil {
 		return err
 	}
@@ -62,8 +63,16 @@ func (f *founder) voteFor(dir string, s *Sealed) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, i.Close()) }()
-	_, loaded, err := execution.Open(setup.Engine(f.cfg, f.index), noApplication{}, i.State)
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("the application cannot open the new state: %v", v)
+		}
+		err = errors.Join(err, i.Close())
+	}()
+	_, loaded, err := execution.Open(setup.Engine(f.cfg, f.index), app, i.State)
+	if err == nil {
+		_, err = consensus.NewRecovery(setup.Core(f.cfg, f.index), noSignature, loaded.Restored())
+	}
 	if err != nil {
 		return fmt.Errorf("the new configuration does not fit the data: %w", err)
 	}

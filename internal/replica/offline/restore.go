@@ -34,7 +34,7 @@ type RestoreOptions struct {
 	// SkipHistory restores only the state. The history is then not read, and no bases are needed.
 	SkipHistory bool
 	// Newer names later records of the cluster: data directories, backups, or the output of "pbft audit --json". Restore
-	// warns of each revocation in them that it undoes.
+	// warns of the batches in them that it drops, and of each revocation that it undoes.
 	Newer []string
 	// From is a configuration of the cluster that was backed up. Its replicas' keys are used to verify the backup.
 	From *config.Config
@@ -45,6 +45,8 @@ type RestoreOptions struct {
 	KeyFiles map[int]string
 	// Fill, if it is not nil, replaces Backup and From. It writes the application's first state, the same on every host.
 	Fill func(statemachine.State) error
+	// StateMachine is the application, which must accept the restored state. If it is nil, that is not checked.
+	StateMachine statemachine.StateMachine
 }
 
 // Restored describes the result of Restore.
@@ -88,6 +90,10 @@ func Restore(o RestoreOptions) (done *Restored, err error) {
 
 // found creates the data directories, and adds their replicas to done. in and old are nil if there is no backup.
 func (o RestoreOptions) found(done *Restored, in *backup.Reader, old *config.Config) (_ *Restored, err error) {
+	app := o.StateMachine
+	if app == nil {
+		app = noApplication{}
+	}
 	var founders []*founder
 	var dirs []*restoreDir
 	defer func() {
@@ -117,7 +123,7 @@ func (o RestoreOptions) found(done *Restored, in *backup.Reader, old *config.Con
 			return nil, err
 		}
 		s := &Sealed{Dir: dirs[i].path}
-		if err := f.voteFor(work, s); err != nil {
+		if err := f.voteFor(work, app, s); err != nil {
 			return nil, err
 		}
 		done.Replicas = append(done.Replicas, s)

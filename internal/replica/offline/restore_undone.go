@@ -22,8 +22,8 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// undone returns a warning for each power that comes back with e, the state of a backup, although a newer record
-// shows that it was taken away. The records cause nothing but warnings, so they need not be trusted.
+// undone compares e, the state of a backup, with the newer records. It warns of the batches that are dropped, and of
+// each power that comes back. The records cause nothing but warnings, so they need not be trusted.
 func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings []string, err error) {
 	owners := founding.Owners(o.Config)
 	for _, name := range o.Newer {
@@ -37,6 +37,10 @@ func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings
 		if last <= of.State.N {
 			note("nothing was revoked after the backup, but that record ends at batch %d and may be older", last)
 			continue
+		}
+		if last < math.MaxUint64 {
+			note("the restore drops the batches after %d, up to at least %d, and the requests in them would be lost; "+
+				"a seal keeps them, as long as one replica has its data (docs/recovery.md)", of.State.N, last)
 		}
 		grants, keys := powersAfter(acts)
 		for _, g := range e.Grants() {
@@ -152,6 +156,7 @@ func (o RestoreOptions) readRecord(name string) (acts []request.Act, last uint64
 		if i.Cluster != o.From.ClusterID {
 			return nil, 0, errors.New("it belongs to another cluster")
 		}
+		last = lastAnswered(i)
 		if e, _, err = openHistory(i); err != nil {
 			return nil, 0, err
 		}
@@ -168,7 +173,7 @@ func (o RestoreOptions) readRecord(name string) (acts []request.Act, last uint64
 	for page, _ := e.Acts(0); len(page) > 0; page, _ = e.Acts(uint64(len(acts))) {
 		acts = append(acts, page...)
 	}
-	return acts, e.LastExecuted(), nil
+	return acts, max(last, e.LastExecuted()), nil
 }
 
 // loadBackup returns an engine that holds the state of a backup in memory. It verifies the whole state first, because

@@ -9,6 +9,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
@@ -31,7 +32,8 @@ type SealOptions struct {
 
 	// Replay executes the batches after the last stable checkpoint again, even if a graceful stop has saved their effects.
 	Replay bool
-	// Borrowed allows Dir to hold the data of another replica, which the caller then trusts.
+	// Borrowed allows Dir to hold the data of another replica, which the caller then trusts. That includes whatever a
+	// replica has fetched after losing its own data.
 	Borrowed bool
 
 	// Current is the configuration that this host has used so far, if it is known. It supplies the previous addresses of
@@ -59,7 +61,12 @@ type Sealed struct {
 	Changed   string // Changed describes that difference.
 	Settings  string // Settings has a line for each shared value that differs from the cluster's latest one.
 	Warnings  string // Warnings has a line for each weakness of the new configuration.
+	Fetched   bool   // Fetched is set if the replica had lost its data, so that the state may lack more than Lacks says.
 }
+
+// BorrowData is the advice for a host that has no data of its own to seal.
+const BorrowData = `get a copy of the data directory of the survivor that got furthest, and run ` +
+	`"pbftd recover seal COPY --borrowed" (see "Too many lost disks" in docs/recovery.md)`
 
 // Seal creates the data directory with which a replica begins the next epoch. It leaves the old directory unchanged, so
 // the old epoch can continue until a quorum has sealed the same state.
@@ -75,6 +82,9 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 	if err := checkNextEpoch(old, &o); err != nil {
 		return nil, err
 	}
+	if o.StateMachine, err = apps.Choose(o.StateMachine, old.Config.StateMachine); err != nil {
+		return nil, err
+	}
 	dir, err := o.Config.LocateData(o.Index)
 	if err != nil {
 		return nil, err
@@ -85,14 +95,14 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 	work := dir + ".new"
 	// A failed attempt may have left the working directory behind.
 	if err := errors.Join(os.RemoveAll(work), storage.Copy(o.Dir, work)); err != nil {
-		return nil, err
+		return nil, errors.Join(err, os.RemoveAll(work))
 	}
 	s = &Sealed{Dir: dir}
 	f := &finisher{o: &o, old: old, report: s}
 	if err := f.run(work); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
-	if err := f.founder.voteFor(work, s); err != nil {
+	if err := f.founder.voteFor(work, o.StateMachine, s); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
 	return s, os.Rename(work, dir)
@@ -110,6 +120,9 @@ func checkAbsent(dir string) error {
 func checkNextEpoch(old *storage.Inspection, o *SealOptions) error {
 	next := o.Config
 	switch {
+	case next.ClusterID != old.Cluster && o.Next != nil && !next.Derived():
+		return fmt.Errorf("%s holds the data of cluster %s, but the configuration is for cluster %s",
+			o.Dir, old.Cluster, next.ClusterID)
 	case old.Replica != o.Index && !o.Borrowed:
 		return fmt.Errorf("%s holds the data of replica %d, not %d; "+
 			"to continue from another replica's data, add --borrowed",
@@ -117,6 +130,12 @@ func checkNextEpoch(old *storage.Inspection, o *SealOptions) error {
 	case next.ClusterID != old.Cluster:
 		return fmt.Errorf("the new configuration describes a different cluster: "+
 			"to keep this one, add the line \"cluster_id: %s\" to it", crypto.Digest(old.Cluster).Hex())
+	case next.StateMachine != old.Config.StateMachine:
+		return fmt.Errorf("state_machine is %s in the configuration, but %q in %s: a cluster cannot change its "+
+			"application, because no other one understands its state", next.StateMachine, old.Config.StateMachine, o.Dir)
+	case next.Durability == config.Memory:
+		return errors.New("durability is memory in the configuration, so the replica would ignore the sealed state: " +
+			"write \"durability: disk\"")
 	case next.ClientWindow != old.Config.ClientWindow:
 		return fmt.Errorf("client_window is %d in the new configuration, but %d in %s: "+
 			"it cannot change, because the state depends on it", next.ClientWindow, old.Config.ClientWindow, o.Dir)

@@ -35,16 +35,14 @@ type finisher struct {
 	engine  *execution.Engine
 	founder *founder
 	earlier map[uint64]storage.Answers
+	epoch   uint64 // epoch is the epoch in which the log ends.
+	timeUS  int64  // timeUS is the agreed time of the last batch that the engine has executed.
 }
 
 // run executes the batches in the data directory's log, followed by null batches up to the next checkpoint, and saves
 // the result as a state of the next epoch.
 func (f *finisher) run(dir string) (err error) {
-	first := f.old.Config
-	sm, err := apps.Choose(f.o.StateMachine, first.StateMachine)
-	if err != nil {
-		return err
-	}
+	first, sm := f.old.Config, f.o.StateMachine
 	var failed error
 	store, err := storage.Open(storage.Options{
 		Dir: dir, Identity: *setup.Identity(f.old.Cluster, f.old.Replica, first), Limits: setup.Limits(first),
@@ -68,24 +66,15 @@ func (f *finisher) run(dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	y, err := f.readLog(dir, store, loaded)
+	f.epoch, f.timeUS, f.report.Executed = first.Epoch, loaded.LastTimeUS, loaded.N
+	sealed, err := store.Sealed()
+	if err == nil && !sealed { // A directory that has not been started since its last seal has no log.
+		err = f.catchUp(dir, store, app, loaded)
+	}
 	if err != nil {
 		return err
 	}
-	core := y.Replica()
-	at := y.Position()
-	effects, _ := store.ReadEffects() // If the file is damaged, the missing batches are executed again and compared.
-	app.Load(effects, loaded.N)
-	if f.o.Replay {
-		app.Load(app.UpTo(at.LowWatermark), loaded.N)
-	}
-	last, timeUS := f.replay(core, loaded)
-	known := max(at.LastCommitted, last)
-	for n := range f.earlier {
-		known = max(known, n)
-	}
-	f.report.Executed, f.report.Lacks, f.report.Undecided = last, known-last, max(at.Highest, known)-known
-	if err := f.prepare(at.Epoch+1, statemachine.MaxVersion(sm)); err != nil {
+	if err := f.prepare(f.epoch+1, statemachine.MaxVersion(sm)); err != nil {
 		return err
 	}
 	if f.engine.Remembers() {
@@ -93,7 +82,35 @@ func (f *finisher) run(dir string) (err error) {
 			return err
 		}
 	}
-	return f.endEpoch(last, timeUS)
+	return f.endEpoch()
+}
+
+// catchUp executes the committed batches in the log, and reports how far they reach.
+func (f *finisher) catchUp(dir string, store *storage.Storage, app *replay.Recorder, loaded *execution.Loaded) error {
+	y, err := f.readLog(dir, store, loaded)
+	if err != nil {
+		return err
+	}
+	core := y.Replica()
+	at := y.Position()
+	alone := f.old.Config.NumReplicas() == 1 && at.Epoch == 0 // Such a replica never records that it has joined.
+	f.report.Fetched = at.Lost || !at.Joined && !alone
+	if f.report.Fetched && !f.o.Borrowed {
+		return fmt.Errorf("replica %d has lost its data or has never voted, so %s may lack answered requests, "+
+			"and cannot vote for its own state. Instead, %s", f.old.Replica, f.o.Dir, BorrowData)
+	}
+	effects, _ := store.ReadEffects() // If the file is damaged, the missing batches are executed again and compared.
+	app.Load(effects, loaded.N)
+	if f.o.Replay {
+		app.Load(app.UpTo(at.LowWatermark), loaded.N)
+	}
+	f.replay(core)
+	known := max(at.LastCommitted, f.report.Executed)
+	for n := range f.earlier {
+		known = max(known, n)
+	}
+	f.epoch, f.report.Lacks, f.report.Undecided = at.Epoch, known-f.report.Executed, max(at.Highest, known)-known
+	return nil
 }
 
 // readLog restores the core from the log. After a crash, the log may not record the last batches as committed. But any
@@ -132,9 +149,8 @@ func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution
 }
 
 // replay executes the batches in the log that lie above the loaded state, and records the first difference from the
-// earlier run in the report. It returns the number and time of the last batch.
-func (f *finisher) replay(core *consensus.Replica, from *execution.Loaded) (last uint64, timeUS int64) {
-	last, timeUS = from.N, from.LastTimeUS
+// earlier run in the report.
+func (f *finisher) replay(core *consensus.Replica) {
 	batches := loggedBatches(core)
 	e, proof := f.engine, core.Certificate()
 	for i := range batches {
@@ -150,9 +166,8 @@ func (f *finisher) replay(core *consensus.Replica, from *execution.Loaded) (last
 		if x.Checkpoint && message.CheckpointDigest(f.old.Cluster, e.CheckpointState(x.N)) != proof.Votes[0].Digest {
 			f.noteChange(x.N, fmt.Sprintf("the state after batch %d is not the one that a quorum certified", x.N))
 		}
-		last, timeUS = x.N, x.TimeUS
+		f.report.Executed, f.timeUS = x.N, x.TimeUS
 	}
-	return last, timeUS
 }
 
 func (f *finisher) noteChange(n uint64, what string) {
@@ -187,6 +202,7 @@ func (f *finisher) prepare(epoch, maxVersion uint64) (err error) {
 }
 
 // describe reports how the next configuration differs from the cluster's latest settings, and what is weak about it.
+// It fails if the state has no room under the new limits.
 func (f *finisher) describe(settings []byte) error {
 	next := f.o.Config
 	now, err := founding.Combine(cmp.Or(f.o.Current, next), settings)
@@ -201,6 +217,14 @@ func (f *finisher) describe(settings []byte) error {
 			f.report.Settings += line + "\n"
 		}
 	}
+	if clients := f.engine.Clients(); next.MaxClients < min(clients, now.MaxClients) {
+		return fmt.Errorf("max_clients is %d in the new configuration, but the state has %d clients",
+			next.MaxClients, clients)
+	}
+	if size := f.engine.StateBytes(); next.MaxStateBytes > 0 && size > next.MaxStateBytes {
+		f.report.Warnings += fmt.Sprintf("warning: the state has %d bytes, but max_state_bytes is %d, so it cannot grow\n",
+			size, next.MaxStateBytes)
+	}
 	voters := setup.Members(now, f.engine.LatestEpoch())
 	for _, i := range setup.Members(next, nil) {
 		if !slices.Contains(voters, i) {
@@ -212,10 +236,10 @@ func (f *finisher) describe(settings []byte) error {
 }
 
 // endEpoch executes null batches up to a checkpoint of the next epoch, and saves the resulting state.
-func (f *finisher) endEpoch(last uint64, timeUS int64) error {
+func (f *finisher) endEpoch() error {
 	e, next := f.engine, f.o.Config
 	e.RecordSeal(config.EncodeValues(next.Agreed()))
 	e.LeaveEpochs(next.Epoch, next.Digest())
-	err := f.founder.executeNull(e, next.Epoch-1, last, timeUS)
+	err := f.founder.executeNull(e, next.Epoch-1, f.report.Executed, f.timeUS)
 	return errors.Join(err, e.CopyBodies()) // the bodies are copied because the log is about to be deleted
 }

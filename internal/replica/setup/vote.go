@@ -38,7 +38,7 @@ func parseVote(text string, epoch uint64) (m message.Checkpoint, err error) {
 	m = message.Checkpoint{Epoch: epoch, Replica: message.ReplicaID(in.U16()), Incarnation: incarnation,
 		N: in.U64(), Digest: in.Digest()}
 	if err != nil || in.Err() != nil || in.Len() != len(m.Signature) {
-		return m, errors.New("the vote is incomplete or has extra characters; copy the line exactly as seal printed it")
+		return m, errors.New("the vote is incomplete or has extra characters; copy the line exactly as it was printed")
 	}
 	copy(m.Signature[:], b[len(b)-len(m.Signature):])
 	return m, nil
@@ -74,7 +74,7 @@ func FirstState(cfg *config.Config) (*message.Certificate, error) {
 	}
 	if q := protocol.Quorum(cfg.NumReplicas()); len(c.Votes) < q {
 		return nil, fmt.Errorf("epoch %d needs the votes of %d replicas for its first state, but the configuration has %d: "+
-			"list the votes that the seal command printed under \"sealed\", and keep them there",
+			"copy the lines under \"sealed\" from another host's file, where \"pbftd recover finish\" has written them",
 			cfg.Epoch, q, len(c.Votes))
 	}
 	slices.SortFunc(c.Votes, func(a, b message.Checkpoint) int { return cmp.Compare(a.Replica, b.Replica) })

@@ -1,0 +1,229 @@
+package pbftd
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/offline"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/statemachine/kv"
+	"github.com/pbft-go/pbft/server/storage"
+)
+
+// refuses runs a command that must fail with text, and leave neither a vote nor a prepared state.
+func (j *joint) refuses(i int, text string, args ...string) {
+	j.t.Helper()
+	vote := runs(j.t, exitFailed, text, slices.Concat([]string{"recover", "-c", j.path(i, defaultConfig)}, args)...)
+	left, _ := filepath.Glob(filepath.Join(j.Config.DataDir, "recovering", filepath.Base(j.DataDir(i))+"*"))
+	if vote != "" || left != nil {
+		j.t.Fatalf("%q has failed, but has printed %q and left %q", args, vote, left)
+	}
+}
+
+func TestReplicasThatRestartedEmptyCannotOutvoteTheSurvivor(t *testing.T) {
+	longtest.Slow(t)
+	withJoint(t, func(_ *testing.T, j *joint) {
+		j.RestartAll() // This leaves the founding records beside the hosts' keys.
+		j.halt()
+		j.ok(os.RemoveAll(j.DataDir(1)), os.RemoveAll(j.DataDir(2)), os.RemoveAll(j.DataDir(3)))
+		j.refuses(1, "COPY --borrowed", "seal")
+		for i := range 4 { // The empty replicas fetch the last checkpoint, but not the batches after it.
+			j.Restart(i)
+		}
+		j.halt()
+		for i := 1; i < 4; i++ {
+			j.refuses(i, "has lost its data", "seal")
+			j.vote(i, "a survivor's vote must confirm it", "seal", "--borrowed")
+		}
+		j.finish(1, exitFailed, "no survivor confirms it")
+		j.finish(0, exitFailed, "this host's own data goes on", "--fetch")
+		j.vote(0, "seal COPY --borrowed >NAME.vote", "seal")
+		j.finish(0, exitFailed, "from a replica that lost its data")
+		j.finish(1, exitFailed, "replica 0 says that the cluster had committed")
+		for i := 1; i < 4; i++ {
+			j.vote(i, "", "seal", j.DataDir(0), "--borrowed", "--again")
+		}
+		for i := range 4 {
+			j.finish(i, exitOK, "only 1 of these votes")
+		}
+		j.resume()
+	})
+}
+
+func TestAQuorumOfOldSnapshotsDropsAnswersOnlyIfToldTo(t *testing.T) {
+	longtest.Slow(t)
+	withJoint(t, func(_ *testing.T, j *joint) {
+		j.halt()
+		for i := range 3 {
+			j.ok(storage.Copy(j.DataDir(i), j.path(i, "snapshot")))
+		}
+		j.RestartAll()
+		j.submit("alice", "put colour red", "OK")
+		j.halt()
+		for i := range 3 {
+			j.ok(os.RemoveAll(j.DataDir(i)), storage.Copy(j.path(i, "snapshot"), j.DataDir(i)))
+		}
+		for i := range 4 {
+			j.vote(i, "", "seal")
+		}
+		for i := range 4 {
+			j.finish(i, exitFailed, "would be lost", "--fetch")
+			j.finish(i, exitOK, "would be lost", "--fetch", "--accept-loss")
+		}
+		j.resume()
+	})
+}
+
+func TestWhichVotesShowALoss(t *testing.T) {
+	own, err := config.Parse(defaultConfig, config.Local())
+	if err != nil {
+		t.Fatal(err)
+	}
+	at := func(from origin, n uint64) reach { return reach{from, n, n, n} }
+	good, fetched, undecided := at(ownData, 5), at(fetchedData, 5), reach{ownData, 5, 5, 6}
+	for name, test := range map[string]struct {
+		quorum [3]reach
+		other  reach // other belongs to a vote for another state.
+		want   string
+	}{
+		"a replica lags":          {[3]reach{good, good, good}, at(ownData, 4), ""},
+		"a replica is ahead":      {[3]reach{good, good, good}, at(ownData, 6), "replica 3 says"},
+		"a voter exaggerates":     {[3]reach{at(ownData, 9), good, good}, at(ownData, 6), "replica 3 says"},
+		"a voter understates":     {[3]reach{at(ownData, 0), good, good}, at(ownData, 4), ""},
+		"a voter knows of more":   {[3]reach{{ownData, 5, 7, 7}, good, good}, at(ownData, 4), "replica 0 says"},
+		"a survivor confirms":     {[3]reach{good, fetched, fetched}, at(fetchedData, 0), ""},
+		"nobody has survived":     {[3]reach{fetched, fetched, fetched}, at(fetchedData, 0), "no survivor"},
+		"a few accepted more":     {[3]reach{undecided, undecided, good}, at(ownData, 4), ""},
+		"a quorum accepted more":  {[3]reach{undecided, undecided, undecided}, at(ownData, 4), "a quorum had accepted"},
+		"the quorum has no reach": {[3]reach{}, good, "do not tell"},
+		"the other has no reach":  {[3]reach{good, good, good}, reach{}, "do not tell"},
+	} {
+		var all []*ballot
+		for i, x := range append(test.quorum[:], test.other) {
+			all = append(all, &ballot{plan: plan{Epoch: 1}, next: own, replica: i, reach: x, state: offline.Sealed{N: 128}})
+		}
+		all[3].state.State[0]++
+		got := strings.Join((&recovery{own: own}).judge(all, all[0], nil).losses, "\n")
+		if !strings.Contains(got, test.want) || test.want == "" && got != "" {
+			t.Errorf("%s: got %q, want %q", name, got, test.want)
+		}
+	}
+}
+
+// A fussy application refuses every state from the given batch on.
+type fussy struct {
+	kv.WithPast
+	from uint64
+}
+
+func (f *fussy) Restored(n uint64, _ statemachine.State) error {
+	if n >= f.from {
+		return errors.New("the books do not balance")
+	}
+	return nil
+}
+
+func TestNobodyVotesForAStateThatDoesNotOpen(t *testing.T) {
+	longtest.Slow(t)
+	withJoint(t, func(t *testing.T, j *joint) {
+		backup := j.path(0, "backup")
+		j.save(backup)
+		j.halt()
+		held, err := offline.Examine(j.DataDir(0), new(strings.Builder))
+		j.ok(err)
+		for _, args := range [][]string{{"seal"}, {"restore", backup}} {
+			for _, setting := range []string{"state_machine=etcd", "state_machine=log", "app_version=99"} {
+				name, _, _ := strings.Cut(setting, "=")
+				j.refuses(0, name, append(args, "--set", setting)...)
+			}
+			b := newTestbed(0, untilEnd)
+			b.apps = apps.Table{{Name: "kv", New: func() statemachine.StateMachine { return &fussy{from: held.Committed + 1} }}}
+			code := b.main(append([]string{"recover", "-c", j.path(0, defaultConfig)}, args...))
+			if code != exitFailed || !strings.Contains(b.stderr.String(), "do not balance") {
+				t.Errorf("%q: exit code %d, want the application's refusal:\n%s", args, code, b.stderr.String())
+			}
+		}
+	})
+}
+
+func TestFinishKeepsTheDataIfThePreparedStateIsDamaged(t *testing.T) {
+	longtest.Slow(t)
+	withVotes(t, func(_ *testing.T, j *joint) {
+		j.ok(os.RemoveAll(filepath.Join(j.Config.DataDir, "recovering", "0", "state")))
+		j.finish(0, exitFailed, "no longer opens")
+		j.vote(0, "", "seal", "--again")
+		j.finish(0, exitOK, "agree")
+	})
+}
+
+func TestASealCanFollowAnotherWithoutAStart(t *testing.T) {
+	longtest.Slow(t)
+	withVotes(t, func(t *testing.T, j *joint) {
+		for i := range 4 {
+			j.finish(i, exitOK, "agree")
+		}
+		var err error
+		j.Config, err = config.Load(j.path(0, defaultConfig))
+		j.ok(err)
+		j.Restart(0) // One organisation was quick to start.
+		j.halt()
+		for i := range 4 {
+			j.vote(i, "", "seal")
+		}
+		for i := range 4 {
+			j.finish(i, exitOK, "the replicas [0 1 2 3] agree")
+		}
+		if dump := runs(t, exitOK, "", "dump", j.DataDir(1)); !strings.Contains(dump, "put colour green") {
+			t.Errorf("the sealed directory has the history %s", dump)
+		}
+		j.resume()
+	})
+}
+
+func TestARestoreSaysWhatItDrops(t *testing.T) {
+	longtest.Slow(t)
+	withJoint(t, func(t *testing.T, j *joint) {
+		backup := j.path(0, "backup")
+		j.save(backup)
+		j.submit("alice", "put colour red", "OK")
+		j.halt()
+		const drops = "the restore drops the batches after"
+		runs(t, exitOK, drops, "recover", "restore", backup, j.path(0, "new"), "-c", j.path(0, defaultConfig))
+		runs(t, exitUsage, "--id applies to one host", "recover", "restore", backup, j.path(0, "other"), newID)
+		j.ok(os.RemoveAll(j.DataDir(1)), os.RemoveAll(j.DataDir(2)))
+		j.vote(0, drops, "restore", backup, newID)
+		j.vote(1, laterAnswersDropped, "restore", backup, newID)
+		j.vote(2, "--from OLD-CONFIG", "restore", backup, newID, "--from", j.path(0, defaultConfig))
+		j.finish(1, exitOK, "replica 0 says that the cluster had committed")
+	})
+}
+
+func TestRootLeavesTheDataToTheServicesUser(t *testing.T) {
+	longtest.Slow(t)
+	if os.Geteuid() != 0 {
+		t.Skip("only root can give files away")
+	}
+	withVotes(t, func(t *testing.T, j *joint) {
+		const user = 12345
+		home := j.path(0, "home")
+		j.ok(os.Mkdir(home, 0o700), os.Chown(home, user, user))
+		flag := "--data-dir=" + filepath.Join(home, "data")
+		j.vote(0, "", "seal", j.DataDir(1), "--borrowed", flag)
+		j.finish(0, exitOK, "agree", flag)
+		j.ok(filepath.Walk(home, func(name string, info fs.FileInfo, err error) error {
+			if err == nil && info.Sys().(*syscall.Stat_t).Uid != user {
+				t.Errorf("%s does not belong to the service's user", name)
+			}
+			return err
+		}))
+	})
+}
