@@ -12,7 +12,7 @@ export default [
   {
     // Everything else must also work in a browser.
     files: ["src/*.ts"],
-    ignores: ["src/node.ts", "src/tls.ts"],
+    ignores: ["src/native.ts", "src/node.ts", "src/tls.ts"],
     rules: {
       "no-restricted-imports": ["error", { patterns: ["node:*"] }],
       "no-restricted-globals": ["error", "Buffer", "process"],

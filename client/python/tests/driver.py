@@ -7,7 +7,7 @@ import threading
 from dataclasses import asdict
 from typing import Any
 
-from pbft_client import Client, Config, verify_receipt
+from pbft_client import Client, Config, verify_answer, verify_receipt
 
 
 def plain(result: Any) -> dict[str, Any]:
@@ -23,14 +23,20 @@ def execute(client: Client, method: str, argument: Any, options: dict[str, Any])
     if "timeout" in options:
         options["timeout"] /= 1000
     match method:
-        case "sign":
-            return client.sign(argument, **options)
+        case "sign" | "delete" | "list":
+            return getattr(client, method)(argument, **options)
+        case "get":
+            return None if (value := client.get(argument)) is None else value.decode()
+        case "put":
+            return plain(client.put(*argument))
         case "position":
             return client.position()
         case "keys":
             return [replica and replica.key for replica in client.config.replicas]
         case "verify":
             return plain(verify_receipt(Config.load(options["config"]), argument))
+        case "verifyAnswer":
+            return plain(verify_answer(Config.load(options["config"]), argument))
         case "events" | "log":
             items = getattr(client, method)(options.pop("from"), **options)
             return [plain(item) for item in itertools.islice(items, argument)]

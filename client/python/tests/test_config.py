@@ -2,6 +2,9 @@ import tempfile
 import unittest
 from pathlib import Path
 
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
 from pbft_client import Config, ConfigError, Key, Replica
 
 A, B = (f"MCowBQYDK2VwAyEA{letter * 42}A=" for letter in "ab")
@@ -27,8 +30,19 @@ class ConfigTest(unittest.TestCase):
                 self.assertEqual(Config.load(path), config)
             self.assertEqual(list(path.parent.iterdir()), [path])
 
+    def test_files_load_as_windows_saves_them(self) -> None:
+        pem = Ed25519PrivateKey.generate().private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory, "file")
+            for encoding in "utf-8-sig", "utf-16", "utf-16-be":
+                path.write_text(FILE, encoding, newline="\r\n")
+                self.assertEqual(Config.load(path), Config.parse(FILE))
+                path.write_text(pem, encoding, newline="\r\n")
+                self.assertEqual(Key.load(path).public_key, Key.parse(pem).public_key)
+
     def test_unusable_files_are_refused(self) -> None:
         for text in "", "[", FILE.replace("cluster_id", "id"), FILE.replace(B, A, 1), FILE.replace(A, "none"):
             with self.subTest(text):
                 self.assertRaises(ConfigError, Config.parse, text)
         self.assertRaises(ConfigError, Key.parse, A)
+        self.assertRaisesRegex(ConfigError, "encrypted", Key.parse, "-----BEGIN OPENSSH PRIVATE KEY-----")

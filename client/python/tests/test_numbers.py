@@ -5,22 +5,44 @@ from unittest import mock
 from pbft_client import UnavailableError
 from pbft_client._numbers import Numbers
 
+START = 1 << 50
 
-class NumbersTest(unittest.TestCase):
-    def test_numbers_follow_the_clock_only_while_all_requests_are_settled(self) -> None:
-        numbers = Numbers(64)
-        with mock.patch("time.time_ns", return_value=1_000_000) as clock:
-            self.assertEqual(numbers.take(), 1000)
-            clock.return_value = 9_000_000
-            self.assertEqual(numbers.take(), 1001)
-            numbers.settle(1000)
-            numbers.settle(1001)
-            self.assertEqual(numbers.take(), 9000)
 
-    def test_a_request_waits_rather_than_close_an_earlier_number(self) -> None:
-        numbers = Numbers(64)
+def numbers_from(start: int) -> Numbers:
+    numbers = Numbers(64)
+    numbers.learn(start)
+    return numbers
+
+
+class NumbersTest(unittest.IsolatedAsyncioTestCase):
+    def test_a_process_on_its_own_counts_up_from_the_highest_number(self) -> None:
+        numbers = numbers_from(START)
+        first = numbers.take()
+        self.assertIn(first - START, range(16))
+        numbers.succeed(first, first + 1)
+        self.assertEqual(numbers.take(), first + 1)
+
+    def test_an_unsigned_hint_cannot_close_the_numbers_of_others(self) -> None:
+        numbers = numbers_from(START)
+        first = numbers.take()
+        numbers.succeed(first, first + 64)
+        self.assertTrue(numbers.stale)
+        self.assertEqual(numbers.take(), first + 1)
+
+    def test_only_an_operation_that_keeps_losing_leaps_beyond_the_window(self) -> None:
+        numbers = numbers_from(START)
+        first = numbers.take()
+        for _ in range(20):
+            numbers.lose(collided=True)
+        with mock.patch("secrets.randbelow", lambda n: n - 1):
+            self.assertEqual(numbers.take(losses=3), first + 16)
+            self.assertGreater(numbers.take(losses=7), first + 128)
+
+    async def test_a_request_waits_rather_than_close_an_earlier_number(self) -> None:
+        numbers = numbers_from(START)
         with numbers.hold(63), numbers.hold(64):
             with numbers.hold(0):
-                numbers.await_turn(63, math.inf)
-                self.assertRaises(UnavailableError, numbers.await_turn, 64, 0)
-            numbers.await_turn(64, math.inf)
+                await numbers.await_turn(63, math.inf)
+                with self.assertRaises(UnavailableError):
+                    await numbers.await_turn(64, 0)
+            await numbers.await_turn(64, math.inf)

@@ -2,34 +2,37 @@
 
 import json
 import re
+import time
 import unittest
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from pbft_client import Config, Key, VerificationError
-from pbft_client._answer import SUBJECTS, Question, Subject, check_answer
+from pbft_client._answer import SUBJECTS, Question, Subject
 from pbft_client._cluster import Cluster
 from pbft_client._crypto import format_key
 from pbft_client._encoding import from_base64
 from pbft_client._key import sign_request, sign_token
+from pbft_client._members import Members
 from pbft_client._message import Message
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 
 
 def verify(case: Message) -> None:
-    cluster = Cluster(Config.parse(case.string("config")), None, case.string("caller"), ())
+    config = Config.parse(case.string("config"))
+    cluster = Cluster(config, Members.of(config), None, case.string("caller"), ())
     request, response = case.message("request"), case.message("response")
     subject = Subject(request.choice("subject", SUBJECTS))
     question = Question(subject, request.binary("op"), request.uint("number"), request.binary("nonce"))
     if subject == Subject.RECEIPT:
-        cluster._receipt_in(response, question.op.decode(), question.number)
+        cluster.receipt_in(response, question.op.decode(), question.number)
     else:
-        check_answer(*cluster._open(response, "answer"), question, cluster.name)
+        cluster.answer_in(response, question, asked_at=time.time())
 
 
-class VectorTest(unittest.TestCase):
+class VectorTest(unittest.IsolatedAsyncioTestCase):
     def test_only_valid_answers_are_accepted(self) -> None:
         cases = Message(json.loads((DOCS / "answers.json").read_bytes())).messages("cases")
         self.assertEqual({case.flag("valid") for case in cases}, {True, False})
@@ -40,11 +43,11 @@ class VectorTest(unittest.TestCase):
                 else:
                     self.assertRaises(VerificationError, verify, case)
 
-    def test_signatures_are_those_of_the_manual(self) -> None:
+    async def test_signatures_are_those_of_the_manual(self) -> None:
         manual = re.sub(r"\s", "", (DOCS / "signing.md").read_text(encoding="utf-8"))
         secret = Ed25519PrivateKey.from_private_bytes(bytes(range(32)))
         key, cluster = Key(format_key(secret.public_key()), secret.sign), bytes(range(0xA0, 0xC0))
-        request = sign_request(key, cluster, "alice", 7, 0, b"put colour green")
+        request = await sign_request(key, cluster, "alice", 7, 0, b"put colour green")
         self.assertIn(f"signature:{from_base64(request['signature']).hex()}`", manual)
         replica = bytes.fromhex(manual.partition("replicakey:")[2][:64])
-        self.assertIn(f"token:{sign_token(key, cluster, replica, 1800000000)}`", manual)
+        self.assertIn(f"token:{await sign_token(key, cluster, replica, 1800000000)}`", manual)

@@ -1,14 +1,19 @@
 // Questions and their signed answers, as docs/internals/answers.md defines them.
 
+import type { Config } from "./config.js";
 import { digest, tagged } from "./crypto.js";
 import { equal, sized, toBase64, toBytes, toText, u32, u64, u8 } from "./encoding.js";
-import { check } from "./errors.js";
+import { check, UnknownSignersError } from "./errors.js";
 import { PageState } from "./feed.js";
-import { type Key, signToken } from "./key.js";
-import { maxFaulty, type Members, quorum } from "./members.js";
+import { type Key, OPERATION, signToken } from "./key.js";
+import { maxFaulty, Members, quorum } from "./members.js";
 import type { Message } from "./message.js";
+import { withChain } from "./proof.js";
+import { verifyReceipt } from "./receipt.js";
+import type { Answer } from "./results.js";
+import { decodeText, parseSaved } from "./saved.js";
 
-export const Subject = { READ: 1, NUMBERS: 2, LOG: 3, EVENTS: 4, RECEIPT: 5 } as const;
+export const Subject = { READ: 1, NUMBERS: 2, LOG: 3, EVENTS: 4, RECEIPT: 5, OUTCOME: 6, PROGRESS: 7 } as const;
 export const SUBJECTS = ["UNSPECIFIED", ...Object.keys(Subject)].map((name) => `SUBJECT_${name}`);
 
 /** A relay can repeat a question for this many seconds. It is also how far our clock may be behind. */
@@ -19,19 +24,6 @@ export interface Question {
   op: Uint8Array;
   number: number;
   nonce: Uint8Array;
-}
-
-/** The verified result of a read. It reflects every write that was answered before the read began. */
-export interface Answer {
-  readonly result: Uint8Array;
-  /** The result, decoded as UTF-8. */
-  readonly text: string;
-  /** A batch that a correct signer had executed. */
-  readonly batch: number;
-  readonly epoch: number;
-  readonly signers: readonly number[];
-  /** The signed document as JSON, for `pbft verify`. */
-  readonly proof: string;
 }
 
 export function newQuestion(subject: number, op: string | Uint8Array, number = 0): Question {
@@ -45,38 +37,63 @@ export async function encodeQuestion({ subject, op, number, nonce }: Question, c
   return { subject: SUBJECTS[subject], op: toBase64(op), number, nonce: toBase64(nonce), token };
 }
 
+/**
+ * Checks the saved proof of a read without the cluster, and throws a VerificationError unless it is valid. The result
+ * was true at some time, but may not be any more. Check that `op` and `subject` are what you expect.
+ */
+export async function verifyAnswer(config: Config, json: string | Uint8Array): Promise<Required<Answer>> {
+  if (!decodeText(json).includes('"nonce"')) {
+    // The proof of a read that had to be ordered is a receipt.
+    const { kind, op, result, batch, epoch, signers, proof } = await verifyReceipt(config, json);
+    check(result && kind === OPERATION, "it is a receipt that does not hold the result of an operation");
+    return { result, text: toText(result), batch, epoch, signers, proof, op, subject: "SUBJECT_READ" };
+  }
+  const document = parseSaved(json, "answer");
+  const [subject, nonce] = [document.choice("subject", SUBJECTS), document.bytes("nonce")];
+  check(subject !== 0 && subject !== Subject.RECEIPT, `no answer has the subject ${SUBJECTS[subject]}`);
+  check(nonce.length === 16, `the nonce must have 16 bytes, got ${nonce.length}`);
+  const members = await Members.of(config).followSaved(document);
+  const question = { subject, op: document.bytes("op"), number: 0, nonce };
+  const answer = await checkAnswer(members, document, question, document.string("caller"));
+  return withChain(answer, toBase64(document.bytes("chain")));
+}
+
 /** Checks that a document, whose chain has been followed, answers the question that the named client asked. */
 export async function checkAnswer(
   members: Members,
   document: Message,
   question: Question,
   name: string,
-): Promise<Answer> {
+): Promise<Required<Answer>> {
   const { cluster } = members;
   const { subject, nonce, op } = question;
   const [epoch, voters] = [document.uint("epoch"), document.uint("voters")];
   const [caller, result] = [document.string("caller"), document.bytes("result")];
-  check(equal(document.bytes("cluster_id"), cluster), "the answer belongs to another cluster");
+  if (!equal(document.bytes("cluster_id"), cluster)) {
+    throw new UnknownSignersError("the answer belongs to another cluster");
+  }
   check(equal(document.bytes("nonce"), nonce), "the answer has another nonce, so it may be stale");
   check(
     document.choice("subject", SUBJECTS) === subject && equal(document.bytes("op"), op),
     "it answers another question",
   );
   check(caller === "" || caller === name, `the answer is meant for a caller other than "${name}"`);
-  check(epoch >= members.epoch, `the answer is from epoch ${epoch}, but epoch ${members.epoch} has begun`);
   const votersDigest = await members.votersDigest();
-  check(
-    voters === members.voters && equal(document.bytes("voters_digest"), votersDigest),
-    `no proofs lead to the voters of epoch ${epoch}: they are being withheld, or you need the current pbft.yaml`,
-  );
+  if (voters !== members.voters || !equal(document.bytes("voters_digest"), votersDigest)) {
+    throw new UnknownSignersError(
+      `no proofs lead to the voters of epoch ${epoch}: they are being withheld, or you need the current pbft.yaml`,
+    );
+  }
 
-  // Entries never change, so one correct signer is enough for them.
+  // One correct signer is enough for a statement that stays true for ever.
   const hasEntries = (subject === Subject.LOG || subject === Subject.EVENTS) && result[0] === PageState.ENTRIES;
+  const lasting = hasEntries || subject === Subject.OUTCOME || subject === Subject.PROGRESS;
   const digests = [await digest("value", cluster, op), await digest("value", cluster, result)];
   const statement = [u64(epoch), u32(voters), votersDigest, u8(subject), nonce, sized(caller), ...digests];
-  const valid = await members.signatures(document, hasEntries ? maxFaulty(members.size) + 1 : quorum(voters), (s) =>
+  const valid = await members.signatures(document, lasting ? maxFaulty(members.size) + 1 : quorum(voters), (s) =>
     tagged("answer", cluster, ...statement, u64(s.uint("n")), u64(s.uint("time_us"))),
   );
+  for (const i of valid.keys()) if (!members.replicas[i]?.votes) valid.delete(i);
 
   const signatures = Array.from(valid, ([replica, s]) => {
     return { replica, n: s.uint("n"), time_us: s.uint("time_us"), signature: toBase64(s.bytes("signature")) };
@@ -84,8 +101,16 @@ export async function checkAnswer(
   const batch = signatures.map((s) => s.n).sort((a, b) => b - a)[maxFaulty(voters)] ?? 0;
   const proof = JSON.stringify({
     ...{ cluster_id: toBase64(cluster), epoch, voters, subject: SUBJECTS[subject], nonce: toBase64(nonce), caller },
-    ...{ op: toBase64(op), result: toBase64(result), signatures, chain: members.encodedChain },
-    voters_digest: toBase64(votersDigest),
+    ...{ op: toBase64(op), result: toBase64(result), voters_digest: toBase64(votersDigest), signatures },
   });
-  return { result, text: toText(result), batch, epoch, signers: [...valid.keys()], proof };
+  return {
+    result,
+    text: toText(result),
+    batch,
+    epoch,
+    signers: [...valid.keys()],
+    proof,
+    op,
+    subject: SUBJECTS[subject] ?? "",
+  };
 }

@@ -1,8 +1,8 @@
-import { type Answer, Subject } from "./answer.js";
+import { newQuestion, Subject } from "./answer.js";
 import { Cluster, PATIENCE } from "./cluster.js";
 import type { Config } from "./config.js";
 import { toBytes, toText } from "./encoding.js";
-import { ConfigError, RefusedError, UnavailableError, UnknownOutcomeError } from "./errors.js";
+import { ConfigError, isRefusal, PbftError, UnavailableError, UnknownOutcomeError } from "./errors.js";
 import {
   type FeedEvent,
   type Gap,
@@ -13,11 +13,12 @@ import {
   toEvent,
   toLogEntry,
 } from "./feed.js";
-import type { SignedRequest } from "./key.js";
+import { Gate, MAX_IN_FLIGHT } from "./gate.js";
+import { checkResult, command, firstWord, getValue, listKeys } from "./kv.js";
 import type { CallOptions, ClientOptions, FollowOptions, SubmitOptions } from "./options.js";
 import { fullestReceipt, isLostNumber } from "./outcome.js";
-import type { Receipt } from "./receipt.js";
-import { fetchTransport, type Transport } from "./transport.js";
+import type { Answer, Receipt, SignedRequest } from "./results.js";
+import { type Endpoint, fetchTransport, type Transport } from "./transport.js";
 import { checkNumber, Writer } from "./writer.js";
 
 const DEFAULT_TIMEOUT = 30_000;
@@ -31,6 +32,7 @@ export class Client {
   readonly #cluster: Cluster;
   readonly #writers = new Map<string, Writer>();
   readonly #calls = new Set<AbortController>();
+  readonly #reading = new Gate(() => MAX_IN_FLIGHT);
   #closed = false;
 
   /** Creates a client that calls relays. To call the replicas directly, use `connect` from "pbft-client/node". */
@@ -47,17 +49,17 @@ export class Client {
 
   /** The latest members that the client has verified. A later client can start from them. */
   get config(): Config {
-    const { epoch, replicas } = this.#cluster.members;
-    return { ...this.#cluster.options.config, epoch, replicas };
+    return { ...this.#cluster.config };
   }
 
   /**
    * Has an operation executed exactly once, and returns its receipt.
    *
+   * @throws ApplicationError if `check` is set, and the result begins with ERROR.
    * @throws UnknownOutcomeError if it may have been executed. After any other error, this call has not executed it.
    */
   submit(op: string | Uint8Array, options: SubmitOptions = {}): Promise<Receipt> {
-    return this.#call(options, (signal) => this.#writer().submit(toBytes(op), options.number, signal));
+    return this.#call(options, (signal) => this.#writer().submit(toBytes(op), options.number, !!options.check, signal));
   }
 
   /** Numbers and signs an operation without sending it, so that a program can store the request first. */
@@ -65,9 +67,12 @@ export class Client {
     return this.#call(options, (signal) => this.#writer().sign(toBytes(op), options.number, signal));
   }
 
-  /** Sends a signed request, which may have been sent before, and returns its receipt. */
+  /**
+   * Sends a signed request, which may have been sent before, and returns its receipt. It throws the same errors as
+   * `submit`, or a NumberTakenError if the request can never be executed.
+   */
   send(request: SignedRequest, options: CallOptions = {}): Promise<Receipt> {
-    return this.#call(options, (signal) => this.#writer(request.client).send(request, signal));
+    return this.#call(options, (signal) => this.#writer(request.client).send(request, !!options.check, signal));
   }
 
   /**
@@ -75,15 +80,36 @@ export class Client {
    * client with a key submits it instead, perhaps more than once. So never pass an operation that changes the state.
    */
   read(op: string | Uint8Array, options: CallOptions = {}): Promise<Answer> {
-    const bytes = toBytes(op);
-    return this.#call(options, async (signal) => {
-      try {
-        return await this.#cluster.ask(signal, Subject.READ, bytes, { canOrder: !!this.#cluster.options.key });
-      } catch (error) {
-        if (!(error instanceof RefusedError && error.code === "FAILED_PRECONDITION")) throw error;
-        return this.#orderRead(bytes, signal);
-      }
-    });
+    return this.#call(options, (signal) => this.#read(toBytes(op), !!options.check, signal));
+  }
+
+  /** Returns the value of a key of the kv application as text, or undefined if there is none. */
+  async get(key: string | Uint8Array, options: CallOptions = {}): Promise<string | undefined> {
+    const value = await this.getBytes(key, options);
+    return value && toText(value);
+  }
+
+  /** Like `get`, but returns the value's bytes. */
+  getBytes(key: string | Uint8Array, options: CallOptions = {}): Promise<Uint8Array | undefined> {
+    return this.#call(options, (signal) => getValue((op, check) => this.#read(op, check, signal), key));
+  }
+
+  /** Stores a value in the kv application, and throws an ApplicationError if it refuses. */
+  async put(key: string | Uint8Array, value: string | Uint8Array, options: CallOptions = {}): Promise<Receipt> {
+    const receipt = await this.submit(command("put", key, value), { ...options, check: true });
+    firstWord(receipt, "OK");
+    return receipt;
+  }
+
+  /** Deletes a key of the kv application, and reports whether it existed. */
+  async delete(key: string | Uint8Array, options: CallOptions = {}): Promise<boolean> {
+    const receipt = await this.submit(command("delete", key), { ...options, check: true });
+    return firstWord(receipt, "OK", "NOT_FOUND") === "OK";
+  }
+
+  /** Returns the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read. */
+  list(prefix: string | Uint8Array = "", options: CallOptions = {}): Promise<string[]> {
+    return this.#call(options, (signal) => listKeys((op, check) => this.#read(op, check, signal), prefix));
   }
 
   /** Returns the receipt for an earlier request of this client id, or of another one. */
@@ -91,7 +117,8 @@ export class Client {
     const [cluster, id] = [this.#cluster, { client: options.clientId ?? this.clientId, number }];
     return this.#call(options, async (signal) => {
       checkNumber(number);
-      return fullestReceipt(cluster, signal, (endpoint, signal) => cluster.receiptAt(endpoint, id, signal));
+      const attempt = (endpoint: Endpoint, signal: AbortSignal) => cluster.receiptAt(endpoint, id, signal);
+      return this.#reading.enter(signal, () => fullestReceipt(cluster, signal, attempt));
     });
   }
 
@@ -118,8 +145,24 @@ export class Client {
   /** Ends all calls and iterations, and closes the connections. */
   close(): void {
     this.#closed = true;
-    for (const call of this.#calls) call.abort(new Error("the client is closed"));
-    this.#cluster.transport.close();
+    for (const call of this.#calls) call.abort(new PbftError("the client is closed"));
+    this.#cluster.close();
+  }
+
+  async #read(op: Uint8Array, check: boolean, signal: AbortSignal): Promise<Answer> {
+    const cluster = this.#cluster;
+    const policy = { cost: 1, canOrder: !!cluster.options.key };
+    const attempt = (to: Endpoint, signal: AbortSignal) => cluster.askAt(to, newQuestion(Subject.READ, op), signal);
+    let answer;
+    try {
+      answer = await this.#reading.enter(signal, () => cluster.call(signal, attempt, policy));
+      answer = await cluster.withWholeChain(answer, signal);
+    } catch (error) {
+      if (!isRefusal(error, "FAILED_PRECONDITION")) throw error;
+      answer = await this.#orderRead(op, signal);
+    }
+    if (check) checkResult(op, answer);
+    return answer;
   }
 
   async #orderRead(op: Uint8Array, signal: AbortSignal): Promise<Answer> {
@@ -127,11 +170,11 @@ export class Client {
     const shared = !this.#writer().numbers.used;
     const writer = this.#writer(shared ? `${this.#cluster.name}/~reads` : this.clientId);
     for (;;) {
-      if (shared) await writer.learnNumbers(signal); // A receipt is fresh only if its number is.
+      if (shared) await writer.learnNumbers(signal); // Without an outcome, a receipt is fresh only if its number is.
       try {
-        const { result, batch, epoch, signers, proof } = await writer.submit(op, undefined, signal);
+        const { result, batch, epoch, signers, proof } = await writer.submit(op, undefined, false, signal);
         if (!result) throw new UnavailableError("the read was ordered, but no endpoint has returned its result");
-        return { result, text: toText(result), batch, epoch, signers, proof };
+        return { result, text: toText(result), batch, epoch, signers, proof, op, subject: "SUBJECT_READ" };
       } catch (error) {
         const cause = error instanceof UnknownOutcomeError ? error.cause : error;
         if (!isLostNumber(cause)) throw cause;
@@ -148,8 +191,13 @@ export class Client {
     if (!/^\d+(\.\d+)?$/.test(position)) throw new ConfigError(`a position must look like "12.3", got "${position}"`);
     const limits = { signal: options.signal, timeout: (options.timeout ?? Infinity) + LONG_POLL };
     const ended = () => this.#closed || options.signal?.aborted;
-    const ask = (signal: AbortSignal) =>
-      this.#cluster.ask(signal, subject, position, { patience: LONG_POLL + PATIENCE });
+    const attempt = async (endpoint: Endpoint, signal: AbortSignal) => {
+      await this.#cluster.reconfirmAt(endpoint, signal);
+      const { result } = await this.#cluster.askAt(endpoint, newQuestion(subject, position), signal);
+      return { result, endpoint };
+    };
+    let after: Endpoint | undefined;
+    const ask = (signal: AbortSignal) => this.#cluster.call(signal, attempt, { patience: LONG_POLL + PATIENCE, after });
     while (!ended()) {
       const { executed } = this.#cluster;
       const answer = await this.#call(limits, ask).catch((error: unknown) => {
@@ -157,7 +205,8 @@ export class Client {
       });
       if (!answer) return;
       const { state, next, entries } = parsePage(answer.result);
-      if (parseInt(next) <= executed) this.#cluster.rotate(); // Short pages must not let one replica hold us back.
+      // Short pages must not let one replica hold us back.
+      after = parseInt(next) <= executed ? answer.endpoint : undefined;
       if (state === PageState.GAP) yield { type: "gap", position, next };
       for (const entry of entries) if (!ended()) yield convert(entry);
       if (state !== PageState.IDLE) position = next;
@@ -181,7 +230,7 @@ export class Client {
     const timer = limit <= MAX_TIMER ? setTimeout(expire, limit) : undefined;
     signal?.addEventListener("abort", cancel);
     if (signal?.aborted) cancel();
-    if (this.#closed) call.abort(new Error("the client is closed"));
+    if (this.#closed) call.abort(new PbftError("the client is closed"));
     this.#calls.add(call);
     try {
       return await work(call.signal);

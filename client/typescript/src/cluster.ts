@@ -1,16 +1,23 @@
-import { type Answer, checkAnswer, encodeQuestion, newQuestion, type Question, Subject } from "./answer.js";
-import type { Replica } from "./config.js";
-import { check, describe } from "./errors.js";
+import { checkAnswer, encodeQuestion, newQuestion, type Question, Subject } from "./answer.js";
+import type { Config, Replica } from "./config.js";
+import { check, describe, isRefusal, UnknownSignersError, VerificationError } from "./errors.js";
 import { Failover, HedgeBudget, type Plan } from "./failover.js";
-import type { SignedRequest } from "./key.js";
+import { Waiters } from "./gate.js";
+import { Lineage } from "./lineage.js";
 import { maxFaulty, Members, quorum } from "./members.js";
+import type { Message } from "./message.js";
 import type { ClientOptions } from "./options.js";
-import { checkReceipt, type Receipt } from "./receipt.js";
-import { type Endpoint, type Transport, UnexpectedKeyError } from "./transport.js";
+import { parseChain, withChain } from "./proof.js";
+import { Ranking } from "./ranking.js";
+import { checkReceipt } from "./receipt.js";
+import type { Answer, Receipt, SignedRequest } from "./results.js";
+import { type Endpoint, idOf, type Transport, UnexpectedKeyError } from "./transport.js";
 
 /** For how many milliseconds a quorum's answer counts as confirming the members. */
 const CONFIRMATION_LIFETIME = 5000;
 export const PATIENCE = 1000;
+const REFRESH_INTERVAL = 2000;
+const PROBE_TIMEOUT = 5000;
 
 /** The codes that asking again will not change. */
 const FINAL = [
@@ -24,7 +31,13 @@ const FINAL = [
   "DATA_LOSS",
 ];
 
+type RequestId = Pick<SignedRequest, "client" | "number">;
+
 interface Policy {
+  /** How many times as long as a probe an attempt should take, or 0 if that cannot be said. */
+  cost?: number;
+  /** The call begins with the endpoint that follows this one. */
+  after?: Endpoint | undefined;
   patience?: number;
   /** Whether the caller will order the question if it cannot be answered as a read. */
   canOrder?: boolean;
@@ -33,11 +46,22 @@ interface Policy {
 /** What a client knows about a cluster. Every response is verified here, and updates that knowledge. */
 export class Cluster {
   members: Members;
+  config: Config;
   /** The highest batch that is known to have been executed. */
   executed = 0;
   /** What a quorum last signed. The members can be behind this epoch only if it has the same voters. */
   #confirmed = { epoch: 0, at: -Infinity };
-  #preferred = "";
+  #endpoints: Endpoint[];
+  readonly #relays: number;
+  readonly #ranking = new Ranking();
+  readonly #lineage: Lineage;
+  /** The last epoch for which all endpoints have been probed. */
+  #surveyed = -1;
+  #surveying = 0;
+  readonly #surveyWaiters = new Waiters();
+  readonly #chores = new Set<AbortController>();
+  #refresher: ReturnType<typeof setTimeout> | undefined;
+  #closed = false;
   readonly #hedges = new HedgeBudget();
 
   constructor(
@@ -46,6 +70,24 @@ export class Cluster {
     readonly transport: Transport,
   ) {
     this.members = Members.of(options.config);
+    this.config = options.config;
+    const relays = Array.from(new Set(options.urls), (url) => ({ url }));
+    this.#relays = relays.length;
+    this.#endpoints = this.direct ? this.#replicaEndpoints() : relays;
+    this.#lineage = new Lineage(this.members, relays.length);
+    if (this.direct) this.#refreshLater(0);
+  }
+
+  /** Whether the client calls the replicas themselves. */
+  get direct(): boolean {
+    return !this.options.urls;
+  }
+
+  close(): void {
+    this.#closed = true;
+    clearTimeout(this.#refresher);
+    for (const chore of this.#chores) chore.abort();
+    this.transport.close();
   }
 
   /** Whether a quorum has answered recently. If not, f+1 signatures might come from keys that have been retired. */
@@ -55,52 +97,44 @@ export class Cluster {
   }
 
   /** Makes attempts until one succeeds. */
-  async call<T>(signal: AbortSignal, attempt: Plan<T>["attempt"], policy: Policy = {}): Promise<T> {
+  call<T>(signal: AbortSignal, attempt: Plan<T>["attempt"], policy: Policy = {}): Promise<T> {
+    if (this.direct) this.#survey(0);
+    const witnesses = this.#relays || maxFaulty(this.members.voters) + 1;
     const failover = new Failover({
-      endpoints: () => this.#endpoints(),
+      endpoints: () => {
+        const ranked = this.#ranking.order(this.#endpoints);
+        const start = policy.after ? ranked.indexOf(policy.after) + 1 : 0;
+        return [...ranked.slice(start), ...ranked.slice(0, start)];
+      },
       patience: policy.patience ?? PATIENCE,
       hedges: this.#hedges,
+      witnesses,
+      outdone: (endpoint) => this.#ranking.avoid(endpoint),
+      warn: (message) => {
+        if (!this.options.onFailure) console.warn(`pbft-client: ${message}`);
+      },
       refusalsNeeded: (code) => {
-        const relays = new Set(this.options.urls).size;
-        if (code === "FAILED_PRECONDITION" && policy.canOrder) return relays || maxFaulty(this.members.voters) + 1;
-        return FINAL.includes(code) ? relays || quorum(this.members.voters) : Infinity;
+        if (code === "FAILED_PRECONDITION" && policy.canOrder) return witnesses;
+        return FINAL.includes(code) ? this.#relays || quorum(this.members.voters) : Infinity;
       },
       attempt: async (endpoint, signal) => {
+        const began = performance.now();
         try {
-          return await attempt(endpoint, signal);
+          const value = await attempt(endpoint, signal);
+          if (policy.cost) this.#ranking.served(endpoint, (performance.now() - began) / policy.cost);
+          return value;
         } catch (error) {
           if (!signal.aborted) this.options.onFailure?.(endpoint.url, error);
-          // A stranger may be the replica's successor. It gets only a harmless question, so that it can prove that.
-          if (error instanceof UnexpectedKeyError) {
-            await this.#probe({ url: endpoint.url }, signal).catch((cause: unknown) => {
-              throw new UnexpectedKeyError(`${error.message}, and is not a proven successor: ${describe(cause)}`);
-            });
-          }
+          if (error instanceof UnexpectedKeyError) await this.#meetStranger(endpoint, error, signal);
           throw error;
         }
       },
     });
-    const { value, endpoint } = await failover.run(signal);
-    this.#preferred = endpoint.url;
-    return value;
-  }
-
-  ask(signal: AbortSignal, subject: number, op: string | Uint8Array, policy?: Policy): Promise<Answer> {
-    const attempt = async (endpoint: Endpoint, signal: AbortSignal) => {
-      if (subject === Subject.LOG || subject === Subject.EVENTS) await this.reconfirmAt(endpoint, signal);
-      return this.askAt(endpoint, newQuestion(subject, op), signal);
-    };
-    return this.call(signal, attempt, policy);
-  }
-
-  /** Makes the next call begin with another endpoint. */
-  rotate(): void {
-    const urls = this.#endpoints().map(({ url }) => url);
-    if (urls[0] === this.#preferred) this.#preferred = urls[1] ?? "";
+    return failover.run(signal);
   }
 
   /** Has a quorum confirm the members. */
-  confirm(signal: AbortSignal): Promise<Answer> {
+  confirm(signal: AbortSignal): Promise<void> {
     return this.call(signal, (endpoint, signal) => this.#probe(endpoint, signal));
   }
 
@@ -109,66 +143,158 @@ export class Cluster {
     if (!this.confirmed) await this.#probe(endpoint, signal);
   }
 
-  /** Submits a request, or looks one up if it has no signature, and returns the receipt for its number. */
-  async receiptAt(
-    endpoint: Endpoint,
-    request: SignedRequest | Pick<SignedRequest, "client" | "number">,
-    signal: AbortSignal,
-  ): Promise<Receipt> {
-    const { members, document } = await ("signature" in request
-      ? this.#post(endpoint, "/v1/submit", { ...request, prove: true }, "receipt", signal)
-      : this.#prove(endpoint, newQuestion(Subject.RECEIPT, request.client, request.number), "receipt", signal));
-    const receipt = await checkReceipt(members, document);
-    check(receipt.client === request.client && receipt.number === request.number, "the receipt is for another request");
-    this.executed = Math.max(this.executed, receipt.batch);
-    return receipt;
+  /** Gives a proof the chain that leads to it from the founding file. */
+  async withWholeChain<T extends Receipt | Answer>(verified: T, signal: AbortSignal): Promise<T> {
+    while (this.#lineage.settled < verified.epoch && !signal.aborted) {
+      if (this.#surveying === 0) this.#survey(verified.epoch);
+      if (this.#surveying === 0) break;
+      await this.#surveyWaiters.wait(signal).catch(() => undefined); // The result is valid in any case.
+    }
+    return withChain(verified, await this.#lineage.encode(verified.epoch, "number" in verified));
   }
 
-  /** Asks for the numbers of the empty client id. Every key may do so, and no write interferes with the answer. */
-  #probe(endpoint: Endpoint, signal: AbortSignal): Promise<Answer> {
-    return this.askAt(endpoint, newQuestion(Subject.NUMBERS, ""), signal);
+  post(endpoint: Endpoint, path: string, body: object, signal: AbortSignal): Promise<Message> {
+    const known = Math.max(this.members.epoch, this.#lineage.settled);
+    return this.transport.post(endpoint, path, JSON.stringify({ proofs_after: known, ...body }), signal);
   }
 
   async askAt(endpoint: Endpoint, question: Question, signal: AbortSignal): Promise<Answer> {
     const at = Date.now();
-    const { members, document } = await this.#prove(endpoint, question, "answer", signal);
+    return this.answerIn(await this.#prove(endpoint, question, signal), question, "answer", at);
+  }
+
+  async receiptAt(endpoint: Endpoint, id: RequestId, signal: AbortSignal): Promise<Receipt> {
+    return this.receiptIn(await this.#prove(endpoint, newQuestion(Subject.RECEIPT, id.client, id.number), signal), id);
+  }
+
+  /** Verifies an answer. `askedAt` is when the question's nonce was sent, provided that it is a fresh one. */
+  async answerIn(response: Message, question: Question, field: string, askedAt?: number): Promise<Answer> {
+    const { members, document } = await this.#open(response, field);
     const answer = await checkAnswer(members, document, question, this.name);
-    this.executed = Math.max(this.executed, answer.batch);
-    if (answer.signers.length >= quorum(members.voters) && answer.epoch >= this.#confirmed.epoch) {
-      this.#confirmed = { epoch: answer.epoch, at };
+    if (askedAt !== undefined && answer.signers.length >= quorum(members.voters) && answer.epoch >= this.#epoch) {
+      this.#confirmed = { epoch: answer.epoch, at: askedAt };
     }
-    return answer;
+    return this.#accept(answer, members);
   }
 
-  async #prove(endpoint: Endpoint, question: Question, field: string, signal: AbortSignal) {
-    const body = await encodeQuestion(question, this.members.cluster, this.options.key);
-    return this.#post(endpoint, "/v1/prove", body, field, signal);
+  async receiptIn(response: Message, { client, number }: RequestId): Promise<Receipt> {
+    const { members, document } = await this.#open(response, "receipt");
+    const receipt = await checkReceipt(members, document);
+    check(receipt.client === client && receipt.number === number, "the receipt is for another request");
+    return this.#accept(receipt, members);
   }
 
-  /** Returns the document in a field of the response, and the members that must have signed it. */
-  async #post(endpoint: Endpoint, path: string, body: object, field: string, signal: AbortSignal) {
-    const text = JSON.stringify({ ...body, proofs_after: this.members.epoch });
-    const response = await this.transport.post(endpoint, path, text, signal);
+  get #epoch(): number {
+    return Math.max(this.members.epoch, this.#confirmed.epoch);
+  }
+
+  /** Returns the document in a field of a response, and the members that must have signed it. */
+  async #open(response: Message, field: string) {
     check(response.has(field), `the response has no ${field}`);
     const document = response.message(field);
-    const reached = await this.members.follow(document);
-    if (reached.epoch > this.members.epoch) this.members = reached;
-    const [epoch, latest] = [document.uint("epoch"), Math.max(this.members.epoch, this.#confirmed.epoch)];
-    check(epoch >= latest, `the ${field} is from epoch ${epoch}, but epoch ${latest} has begun`);
-    // Without its proof, a later epoch may have retired keys that we still count. Only a file cannot know its epoch.
-    check(epoch === this.members.epoch || this.members.chain.length === 0, `the proof of epoch ${epoch} is missing`);
+    const signers = document.messages("signatures").map((signature) => signature.uint("replica"));
+    check(new Set(signers).size === signers.length, `the ${field} repeats a signer`); // Invalid ones are expensive.
+    const [reached, epoch] = [await this.members.follow(document), document.uint("epoch")];
+    if (reached.epoch > this.members.epoch) this.#adopt(reached);
+    check(epoch >= this.#epoch, `the ${field} is from epoch ${epoch}, but epoch ${this.#epoch} has begun`);
     return { members: this.members, document };
   }
 
-  #endpoints(): Endpoint[] {
-    const all = this.options.urls?.map((url) => ({ url })) ?? this.#replicaEndpoints();
-    const first = Math.max(
-      0,
-      all.findIndex(({ url }) => url === this.#preferred),
-    );
-    // An endpoint that withholds proofs must not stay the favourite, or we would never learn of new addresses.
-    const start = this.#confirmed.epoch > this.members.epoch ? first + 1 : first;
-    return [...all.slice(start), ...all.slice(0, start)];
+  #accept<T extends Receipt | Answer>(verified: T, signers: Members): T {
+    check(signers === this.members, "the members have changed in the meantime");
+    // An epoch without a proof, as after a seal, may have retired keys that we count. Only a quorum can tell.
+    if (verified.epoch > this.#epoch) {
+      this.#confirmed.at = -Infinity;
+      throw new VerificationError(`the proof of epoch ${verified.epoch} is missing`);
+    }
+    this.executed = Math.max(this.executed, verified.batch);
+    return verified;
+  }
+
+  #adopt(members: Members): void {
+    const [file, settings] = [this.options.config, members.chain.at(-1)?.epoch.settings];
+    this.members = members;
+    this.config = {
+      ...file,
+      epoch: members.epoch,
+      replicas: members.replicas,
+      rulesVersion: Math.max(Number(settings?.get("rules_version") ?? 0), file.rulesVersion ?? 0),
+    };
+    if (this.direct) this.#endpoints = this.#replicaEndpoints();
+    this.#lineage.advance(members);
+  }
+
+  async #prove(endpoint: Endpoint, question: Question, signal: AbortSignal, more = {}): Promise<Message> {
+    const body = await encodeQuestion(question, this.members.cluster, this.options.key);
+    return this.post(endpoint, "/v1/prove", { ...body, ...more }, signal);
+  }
+
+  /** Asks for the numbers of the empty client id. Every key may do so, and no write interferes with the answer. */
+  async #probe(endpoint: Endpoint, signal: AbortSignal): Promise<void> {
+    const [question, at, began] = [newQuestion(Subject.NUMBERS, ""), Date.now(), performance.now()];
+    const response = await this.#prove(endpoint, question, signal, { proofs_after: this.#lineage.settled });
+    const duration = performance.now() - began;
+    const { epoch } = await this.answerIn(response, question, "answer", at);
+    if (!this.#endpoints.map(idOf).includes(idOf(endpoint))) return;
+    this.#ranking.probed(endpoint, duration);
+    if (this.#lineage.settled < epoch) {
+      const chain = parseChain(response.message("answer").bytes("chain"));
+      await this.#lineage.hear(endpoint.key ?? endpoint.url, epoch, chain);
+    }
+  }
+
+  /** A stranger may be the replica's successor. It gets only a harmless question, so that it can prove that. */
+  async #meetStranger({ url }: Endpoint, error: UnexpectedKeyError, signal: AbortSignal): Promise<void> {
+    try {
+      await this.#probe({ url }, signal);
+    } catch (cause) {
+      const message = `${error.message}, and is not a proven successor: ${describe(cause)}`;
+      const foreign = isRefusal(cause, "UNAUTHENTICATED") || cause instanceof UnknownSignersError;
+      throw foreign ? new UnknownSignersError(message) : new UnexpectedKeyError(message);
+    }
+  }
+
+  /** Begins to probe all endpoints, for their distances and their chains, at most once for each epoch. */
+  #survey(epoch: number): void {
+    if (this.#surveyed >= epoch) return;
+    this.#surveyed = epoch;
+    for (const endpoint of this.#ranking.order(this.#endpoints)) {
+      this.#surveying++;
+      void this.#chore((signal) => this.#probe(endpoint, signal)).then(() => {
+        this.#surveying--;
+        this.#surveyWaiters.wakeAll();
+      });
+    }
+  }
+
+  /** Probes the replicas in turn. An idle client could otherwise lose a cluster whose addresses all change. */
+  #refreshLater(turn: number): void {
+    const refresh = async () => {
+      const endpoint = this.#endpoints[turn % this.#endpoints.length];
+      const answered = endpoint && (await this.#chore((signal) => this.#probe(endpoint, signal)));
+      if (!answered) await this.#chore((signal) => this.confirm(signal));
+      if (!this.#closed) this.#refreshLater(turn + 1);
+    };
+    this.#refresher = setTimeout(() => void refresh(), REFRESH_INTERVAL);
+    this.#refresher.unref?.(); // It must not keep Node.js from exiting.
+  }
+
+  /** Does work in the background, and reports whether it has succeeded. A lasting failure will show in a call. */
+  async #chore(work: (signal: AbortSignal) => Promise<void>): Promise<boolean> {
+    if (this.#closed) return false;
+    const chore = new AbortController();
+    const timer = setTimeout(() => chore.abort(), PROBE_TIMEOUT);
+    this.#chores.add(chore);
+    try {
+      await work(chore.signal);
+      return true;
+    } catch {
+      chore.abort();
+      return false;
+    } finally {
+      this.#chores.delete(chore);
+      clearTimeout(timer);
+    }
   }
 
   /** Lists each voter under its address in the file, which may be a tunnel, and under the one on record. */

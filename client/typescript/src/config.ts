@@ -20,6 +20,8 @@ export interface Config {
   /** The cluster has reached at least this epoch. */
   readonly epoch: number;
   readonly clientWindow: number;
+  /** The cluster has reached at least this version of the rules. */
+  readonly rulesVersion?: number;
   /** The replicas by index, with null for those that have been removed. */
   readonly replicas: readonly (Replica | null)[];
 }
@@ -45,6 +47,7 @@ export function parseConfig(text: string): Config {
     clusterId: unquote(section("cluster_id") ?? ""),
     epoch: Number(unquote(section("epoch") ?? "0")),
     clientWindow: Number(unquote(section("client_window") ?? "1024")),
+    rulesVersion: Number(unquote(section("rules_version") ?? "0")),
     replicas,
   });
 }
@@ -81,6 +84,7 @@ export function checkConfig(config: Config): Config {
     'cluster_id must have 64 hexadecimal digits; "pbftd config" prints it',
   );
   demand(Number.isSafeInteger(config.epoch) && config.epoch >= 0, `epoch must be a whole number, got ${config.epoch}`);
+  demand(Number.isSafeInteger(config.rulesVersion ?? 0), "rules_version must be a whole number");
   demand(config.clientWindow >= 1, `client_window must be at least 1, got ${config.clientWindow}`);
   demand(
     config.replicas.some((replica) => replica?.votes) && config.replicas.length <= MAX_REPLICAS,

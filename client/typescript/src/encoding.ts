@@ -1,14 +1,28 @@
 // The canonical encoding of docs/encoding.md, and conversions between bytes and text.
 
-import { check, VerificationError } from "./errors.js";
+import { check, ConfigError, VerificationError } from "./errors.js";
+
+const encoder = new TextEncoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** Returns a copy of the bytes, or the UTF-8 encoding of the text. */
 export function toBytes(data: string | Uint8Array): Uint8Array {
-  return typeof data === "string" ? new TextEncoder().encode(data) : new Uint8Array(data);
+  if (typeof data === "string") return encoder.encode(data);
+  // Uint8Array would silently turn a number or a plain object into zeros or into nothing.
+  const value = Object(data) as object;
+  if (!("length" in value || "byteLength" in value)) {
+    throw new ConfigError(`expected a string or a Uint8Array, got a value of type ${typeof data}`);
+  }
+  return new Uint8Array(data);
 }
 
 export function toText(data: Uint8Array): string {
-  return new TextDecoder("utf-8", { ignoreBOM: true }).decode(data);
+  return decoder.decode(data);
+}
+
+/** Makes a server's text safe for a log or a terminal. */
+export function printable(text: string): string {
+  return text.slice(0, 500).replace(/\p{C}/gu, " ");
 }
 
 export function toHex(data: Uint8Array): string {
@@ -32,7 +46,9 @@ export function fromBase64(text: string): Uint8Array {
   } catch {
     throw new VerificationError("a value is not valid base64");
   }
-  return new Uint8Array(binary.length).map((_, i) => binary.charCodeAt(i));
+  const bytes = new Uint8Array(binary.length);
+  for (let i = 0; i < bytes.length; i++) bytes[i] = binary.charCodeAt(i);
+  return bytes;
 }
 
 export function equal(a: Uint8Array, b: Uint8Array): boolean {
@@ -51,9 +67,9 @@ export function concat(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
 
 function unsigned(value: number | bigint, size: number): Uint8Array {
   check(value >= 0 && value < 2 ** (8 * size), `${value} does not fit into ${8 * size} bits`);
-  const view = new DataView(new ArrayBuffer(8));
-  view.setBigUint64(0, BigInt(value));
-  return new Uint8Array(view.buffer, 8 - size);
+  const bytes = new Uint8Array(size);
+  for (let i = size - 1, rest = BigInt(value); rest > 0; i--, rest >>= 8n) bytes[i] = Number(rest & 0xffn);
+  return bytes;
 }
 
 export const u8 = (value: number) => unsigned(value, 1);

@@ -1,8 +1,10 @@
-import type { SignedRequest } from "./key.js";
+import type { Answer, Receipt, SignedRequest } from "./results.js";
 
 /** The base class of this package's errors. */
 export class PbftError extends Error {
   override name = "PbftError";
+  /** Whether trying again may help, without anybody changing anything. */
+  retryable = false;
 }
 
 /** The configuration, the key or an option is unusable. */
@@ -15,9 +17,32 @@ export class VerificationError extends PbftError {
   override name = "VerificationError";
 }
 
+/** No proofs lead from the client's configuration to those who have answered. */
+export class UnknownSignersError extends VerificationError {}
+
 /** No verified answer arrived in time, or the client was closed. The message says what each endpoint did. */
 export class UnavailableError extends PbftError {
   override name = "UnavailableError";
+  override retryable = true;
+}
+
+/** The replicas keep answering with keys to which no proofs lead, as after a seal. Get the current pbft.yaml. */
+export class OutdatedConfigError extends UnavailableError {
+  override name = "OutdatedConfigError";
+  override retryable = false;
+}
+
+/** The application has refused an operation. */
+export class ApplicationError extends PbftError {
+  override name = "ApplicationError";
+
+  constructor(
+    message: string,
+    /** The receipt or the answer that says so. */
+    readonly outcome: Receipt | Answer,
+  ) {
+    super(message);
+  }
 }
 
 /** A quorum of the replicas, or every relay, has refused a call. Refusals are not signed. */
@@ -33,12 +58,15 @@ export class RefusedError extends PbftError {
   }
 }
 
-/** A receipt proves that another operation has used the request's number, so the request will never be executed. */
+/** Another request has used or closed this request's number, so it has not been executed, and never will be. */
 export class NumberTakenError extends PbftError {
   override name = "NumberTakenError";
 }
 
-/** A request may or may not have been executed. It is safe to pass `request` to `Client.send` again. */
+/**
+ * A request may or may not have been executed. It is safe to pass `request` to `Client.send` again. That is pointless
+ * if `retryable` is false, as it is when a quorum has refused the request.
+ */
 export class UnknownOutcomeError extends PbftError {
   override name = "UnknownOutcomeError";
 
@@ -47,7 +75,19 @@ export class UnknownOutcomeError extends PbftError {
     cause: unknown,
   ) {
     super(`the outcome of request ${request.number} of ${request.client} is unknown: ${describe(cause)}`, { cause });
+    this.retryable = !(cause instanceof PbftError) || cause.retryable;
   }
+}
+
+/** Returns the error for a call whose signal has been aborted. */
+export function unavailable(signal: AbortSignal, details = ""): UnavailableError {
+  const error = new UnavailableError(describe(signal.reason) + details, { cause: signal.reason });
+  if (signal.reason instanceof PbftError) error.retryable = signal.reason.retryable;
+  return error;
+}
+
+export function isRefusal(error: unknown, code: string): boolean {
+  return error instanceof RefusedError && error.code === code;
 }
 
 export function describe(error: unknown): string {

@@ -1,7 +1,7 @@
 // Tries endpoints in turn until one of them gives a verified answer. All times are in milliseconds.
 
-import { describe, RefusedError, UnavailableError } from "./errors.js";
-import type { Endpoint } from "./transport.js";
+import { describe, OutdatedConfigError, RefusedError, unavailable, UnknownSignersError } from "./errors.js";
+import { type Endpoint, idOf } from "./transport.js";
 
 const FIRST_PAUSE = 50;
 const LONGEST_PAUSE = 1000;
@@ -9,6 +9,9 @@ const LONGEST_PAUSE = 1000;
 const ATTEMPT_TIMEOUT = 10_000;
 const LONGEST_ATTEMPT = 60_000;
 const HEDGE_INTERVAL = 250;
+/** Unknown signers end a call after this time. They are normal for a moment while the members change. */
+const OUTDATED_AFTER = 10_000;
+const WARNING_INTERVAL = 30_000;
 
 /** Limits how often a client duplicates attempts that are merely slow, since that makes an overload worse. */
 export class HedgeBudget {
@@ -30,6 +33,11 @@ export interface Plan<T> {
   /** How long an attempt runs alone before the next endpoint is tried as well. */
   patience: number;
   hedges: HedgeBudget;
+  /** How many endpoints include a correct one. */
+  witnesses: number;
+  /** Is told of each endpoint that was tried before the one that succeeded. */
+  outdone(endpoint: Endpoint): void;
+  warn(message: string): void;
 }
 
 interface Progress {
@@ -44,13 +52,16 @@ interface Progress {
 /** One call. Each endpoint has at most one attempt at a time, and none can keep the others from being tried. */
 export class Failover<T> {
   readonly #progress = new Map<string, Progress>();
+  readonly #tried = new Set<Endpoint>();
   #nextStart = 0;
+  #nextWarning = performance.now() + WARNING_INTERVAL;
+  #outdatedSince = Infinity;
   #outcome: { value: T; endpoint: Endpoint } | undefined;
   #wake = (): void => undefined;
 
   constructor(readonly plan: Plan<T>) {}
 
-  async run(signal: AbortSignal): Promise<{ value: T; endpoint: Endpoint }> {
+  async run(signal: AbortSignal): Promise<T> {
     const wake = () => {
       this.#wake();
     };
@@ -59,12 +70,15 @@ export class Failover<T> {
       while (!this.#outcome) {
         const current = this.plan.endpoints().map((endpoint) => this.#progressOf(endpoint));
         this.#checkRefusals(current);
-        if (signal.aborted)
-          throw new UnavailableError(describe(signal.reason) + report(current), { cause: signal.reason });
+        this.#checkTime(current, signal);
         this.#step(current);
         await new Promise<void>((resolve) => (this.#wake = resolve));
       }
-      return this.#outcome;
+      for (const endpoint of this.#tried) {
+        if (endpoint === this.#outcome.endpoint) break;
+        this.plan.outdone(endpoint);
+      }
+      return this.#outcome.value;
     } finally {
       clearInterval(ticker);
       for (const { running } of this.#progress.values()) running?.abort();
@@ -72,20 +86,37 @@ export class Failover<T> {
   }
 
   #progressOf(endpoint: Endpoint): Progress {
-    const id = JSON.stringify(endpoint);
+    const id = idOf(endpoint);
     const progress = this.#progress.get(id) ?? { endpoint, failures: 0, due: 0 };
     this.#progress.set(id, progress);
     return progress;
+  }
+
+  #checkTime(current: Progress[], signal: AbortSignal): void {
+    const now = performance.now();
+    const strangers = count(current.filter(({ error }) => error instanceof UnknownSignersError));
+    this.#outdatedSince = strangers >= this.plan.witnesses ? Math.min(this.#outdatedSince, now) : Infinity;
+    if (now - this.#outdatedSince >= OUTDATED_AFTER) {
+      throw new OutdatedConfigError(
+        "the cluster may have been sealed or restored: get the current pbft.yaml from its operators, " +
+          `and create a new client with it${report(current)}`,
+      );
+    }
+    if (signal.aborted) throw unavailable(signal, report(current));
+    if (now >= this.#nextWarning) {
+      this.#nextWarning = now + WARNING_INTERVAL;
+      this.plan.warn(`still waiting for a verified answer${report(current)}`);
+    }
   }
 
   #checkRefusals(current: Progress[]): void {
     for (const { error } of current) {
       if (!(error instanceof RefusedError)) continue;
       const same = current.filter((other) => other.error instanceof RefusedError && other.error.code === error.code);
-      // A replica counts once, even if it has two addresses.
-      const refusers = new Set(same.map(({ endpoint }) => endpoint.key ?? endpoint.url));
-      if (refusers.size >= this.plan.refusalsNeeded(error.code)) {
-        throw new RefusedError(error.code, `the call was refused${report(same)}`);
+      if (count(same) >= this.plan.refusalsNeeded(error.code)) {
+        const advice =
+          error.code === "UNAUTHENTICATED" ? " (check the key's grant, and that pbft.yaml is current)" : "";
+        throw new RefusedError(error.code, `the call was refused${advice}${report(same)}`);
       }
     }
   }
@@ -103,6 +134,7 @@ export class Failover<T> {
   async #attempt(progress: Progress, now: number): Promise<void> {
     const running = (progress.running = new AbortController());
     progress.due = now + Math.min(ATTEMPT_TIMEOUT * (progress.failures + 1), LONGEST_ATTEMPT);
+    this.#tried.add(progress.endpoint);
     this.#nextStart = now + this.plan.patience;
     try {
       const value = await this.plan.attempt(progress.endpoint, running.signal);
@@ -116,6 +148,11 @@ export class Failover<T> {
     progress.running = undefined;
     this.#wake();
   }
+}
+
+/** Counts endpoints. A replica counts once, even if it has two addresses. */
+function count(some: Progress[]): number {
+  return new Set(some.map(({ endpoint }) => endpoint.key ?? endpoint.url)).size;
 }
 
 function report(all: Progress[]): string {

@@ -5,12 +5,14 @@
  * @module
  */
 
-export type { Answer } from "./answer.js";
+export { verifyAnswer } from "./answer.js";
 export { Client } from "./client.js";
 export { type Config, parseConfig, type Replica } from "./config.js";
 export {
+  ApplicationError,
   ConfigError,
   NumberTakenError,
+  OutdatedConfigError,
   PbftError,
   RefusedError,
   UnavailableError,
@@ -18,6 +20,7 @@ export {
   VerificationError,
 } from "./errors.js";
 export type { FeedEvent, Gap, LogEntry } from "./feed.js";
-export { type Key, parseKey, type SignedRequest } from "./key.js";
+export { type Key, parseKey } from "./key.js";
 export type { CallOptions, ClientOptions, FollowOptions, SubmitOptions } from "./options.js";
-export { type Receipt, verifyReceipt } from "./receipt.js";
+export { verifyReceipt } from "./receipt.js";
+export type { Answer, Receipt, SignedRequest } from "./results.js";

@@ -3,21 +3,13 @@
 import { digest, rawKey, tagged } from "./crypto.js";
 import { concat, fromBase64, sized, toBase64, toHex, u32, u64, u8 } from "./encoding.js";
 import { ConfigError } from "./errors.js";
+import { platform } from "./platform.js";
+import type { SignedRequest } from "./results.js";
 
 /** The kind of a request that holds an operation of the application. */
 export const OPERATION = 1;
 
 const NO_CLIENT_TIME = 0x7ff8000000000001n;
-
-/** A request that is executed at most once, however often it is sent. It can be stored as JSON. */
-export interface SignedRequest {
-  readonly client: string;
-  readonly number: number;
-  readonly session: number;
-  /** The operation, in base64. */
-  readonly op: string;
-  readonly signature: string;
-}
 
 /** An Ed25519 key. Implement this interface to keep the private key elsewhere, such as in a hardware module. */
 export interface Key {
@@ -28,33 +20,44 @@ export interface Key {
   sign(data: Uint8Array): Promise<Uint8Array>;
 }
 
+/** Removes the indentation or the quoting that a key file may have gained on its way. */
+export const unquote = (pem: string) => pem.replace(/^[> \t]+/gm, "");
+
 /** Parses the text of a key file, as `pbft key` writes it. */
 export async function parseKey(pem: string): Promise<Key> {
-  const body = /-----BEGIN PRIVATE KEY-----([^-]*)-----END/.exec(pem)?.[1] ?? "";
+  if (/BEGIN (OPENSSH|ENCRYPTED) PRIVATE KEY/.test(pem)) {
+    throw new ConfigError(
+      "the key is encrypted or in OpenSSH's format, which this library cannot read: " +
+        'create a plain key for this program with "pbft key FILE", and have it granted',
+    );
+  }
+  const body = /-----BEGIN PRIVATE KEY-----([^-]*)-----END/.exec(unquote(pem))?.[1] ?? "";
   try {
     const secret = await crypto.subtle.importKey("pkcs8", fromBase64(body).slice(), "Ed25519", true, ["sign"]);
     const { x = "" } = await crypto.subtle.exportKey("jwk", secret);
     return {
       publicKey: `MCowBQYDK2VwAyEA${x.replaceAll("-", "+").replaceAll("_", "/")}=`,
-      sign: async (data) => new Uint8Array(await crypto.subtle.sign("Ed25519", secret, data.slice())),
+      sign: (data) => platform.sign(secret, data),
     };
   } catch (cause) {
     throw new ConfigError('the key must be an Ed25519 private key in PEM, as "pbft key" writes it', { cause });
   }
 }
 
-/** Signs an operation. The session is a number below 2^32, or 0 for none. */
+/** Returns the session under which an operation is executed. The argument is a number below 2^32, or 0 for none. */
+export async function signedSession(cluster: Uint8Array, session: number, op: Uint8Array): Promise<Uint8Array> {
+  const hashed = await digest("value", cluster, op);
+  if (session === 0) return u64(BigInt(`0x${toHex(hashed.subarray(0, 8))}`) | (1n << 63n));
+  return concat([u32(session), hashed.slice(4, 8)]);
+}
+
 export async function signRequest(
   key: Key,
   cluster: Uint8Array,
   id: Pick<SignedRequest, "client" | "number" | "session">,
   op: Uint8Array,
 ): Promise<SignedRequest> {
-  const hash = await digest("value", cluster, op);
-  const session =
-    id.session === 0
-      ? u64(BigInt(`0x${toHex(hash.subarray(0, 8))}`) | (1n << 63n))
-      : concat([u32(id.session), hash.subarray(4, 8)]);
+  const session = await signedSession(cluster, id.session, op);
   const request = [u64(id.number), u8(OPERATION), sized(op), u64(NO_CLIENT_TIME), sized("")];
   const signature = await key.sign(tagged("group", cluster, sized(id.client), session, u32(1), ...request));
   return { ...id, op: toBase64(op), signature: toBase64(concat([rawKey(key.publicKey), signature])) };

@@ -2,10 +2,20 @@
 
 import { checkConfig, type Config, MAX_REPLICAS, type Replica } from "./config.js";
 import { digest, rawKey, tagged, verify } from "./crypto.js";
-import { fromHex, toBase64, u32 } from "./encoding.js";
-import { check } from "./errors.js";
+import { fromHex, u32 } from "./encoding.js";
+import { check, VerificationError } from "./errors.js";
 import type { Message } from "./message.js";
-import { checkDigests, encodeChain, type Epoch, parseChain, type Proof, replicasOf, type Settings } from "./proof.js";
+import {
+  checkDigests,
+  type Epoch,
+  merge,
+  parseChain,
+  parseProof,
+  type Proof,
+  replicasOf,
+  type Settings,
+  splitChain,
+} from "./proof.js";
 
 type Replicas = readonly (Replica | null)[];
 
@@ -18,7 +28,7 @@ const sameKeys = (a: Replicas, b: Replicas) => a.length === b.length && a.every(
 
 /** The replicas that a client trusts, as of an epoch. It is immutable. */
 export class Members {
-  #encodedChain: string | undefined;
+  #votersDigest: Promise<Uint8Array> | undefined;
 
   private constructor(
     readonly cluster: Uint8Array,
@@ -32,19 +42,14 @@ export class Members {
     return new Members(fromHex(checkConfig(config).clusterId), config.epoch, config.replicas, []);
   }
 
-  /** The chain in base64, which goes into every proof. */
-  get encodedChain(): string {
-    return (this.#encodedChain ??= toBase64(encodeChain(this.chain)));
-  }
-
   get voters(): number {
     return countVoters(this.replicas);
   }
 
   /** Returns the digest of the voters' indexes and keys, which every answer signs. */
   votersDigest(): Promise<Uint8Array> {
-    const voters = this.replicas.flatMap((replica, i) => (replica?.votes ? [u32(i), rawKey(replica.key)] : []));
-    return digest("voters", this.cluster, ...voters);
+    const voters = () => this.replicas.flatMap((replica, i) => (replica?.votes ? [u32(i), rawKey(replica.key)] : []));
+    return (this.#votersDigest ??= digest("voters", this.cluster, ...voters()));
   }
 
   /** The number of replicas, including those without a vote. */
@@ -61,19 +66,54 @@ export class Members {
     return reached ?? this;
   }
 
-  /** Returns the valid signatures of a document by voter, and throws if there are fewer than needed. */
-  async signatures(document: Message, needed: number, signed: (signature: Message) => Uint8Array<ArrayBuffer>) {
+  /** Like `follow`, but skips an invalid proof, as `pbft verify` does. The signers may be known without it. */
+  async followSaved(document: Message): Promise<Members> {
+    let reached: Members | undefined;
+    for (const encoded of splitChain(document.bytes("chain"))) {
+      try {
+        const proof = parseProof(encoded);
+        if (proof.epoch.number <= document.uint("epoch")) reached = await (reached ?? this).#next(proof);
+      } catch (error) {
+        if (!(error instanceof VerificationError)) throw error;
+      }
+    }
+    return reached ?? this;
+  }
+
+  /** Reports whether a proof is signed by the voters that it names itself, which does not make it genuine. */
+  async isConsistent(proof: Proof): Promise<boolean> {
+    try {
+      await checkDigests(this.cluster, proof);
+      this.#replicasIn(proof.epoch);
+      await this.#checkVotes(proof, this.#replicasIn(proof.before, proof.original));
+      return true;
+    } catch (error) {
+      if (!(error instanceof VerificationError)) throw error;
+      return false;
+    }
+  }
+
+  /** Reports whether a verified proof changes any key or vote. */
+  changesVoters(proof: Proof): boolean {
+    if (!proof.epoch.settings) return false;
+    const [before, after] = [this.#replicasIn(proof.before, proof.original), this.#replicasIn(proof.epoch)];
+    return !sameKeys(before, after) || before.some((replica, i) => replica?.votes !== after[i]?.votes);
+  }
+
+  /** Returns the valid signatures of a document by replica, and throws if too few are from voters. */
+  async signatures(document: Message, needed: number, signed: (signature: Message) => Uint8Array) {
     const list = document.messages("signatures");
     check(list.length <= MAX_REPLICAS, `there are ${list.length} signatures, but at most ${MAX_REPLICAS} replicas`);
     const valid = new Map<number, Message>();
     for (const signature of list) {
       const index = signature.uint("replica");
       const replica = this.replicas[index];
-      if (replica?.votes && (await verify(replica.key, signed(signature), signature.bytes("signature")))) {
+      if (replica && (await verify(replica.key, signed(signature).slice(), signature.bytes("signature")))) {
         valid.set(index, signature);
       }
     }
-    check(valid.size >= needed, `it has valid signatures from ${valid.size} known voters, but needs ${needed}`);
+    const count = [...valid.keys()].filter((i) => this.replicas[i]?.votes).length;
+    check(count >= needed, `it has valid signatures from ${count} known voters, but needs ${needed}`);
     return new Map([...valid].sort(([a], [b]) => a - b));
   }
 
@@ -87,15 +127,16 @@ export class Members {
     // A file may list a replica that has no vote yet, so its quorum is that of a cluster with one replica fewer.
     const needed = quorum(this.chain.length > 0 ? this.voters : Math.min(this.size, Math.max(this.size - 1, 4)));
     const known = proof.votes.filter(
-      ({ replica: i }) => this.replicas[i]?.votes && this.replicas[i].key === before[i]?.key,
+      ({ replica: i }) =>
+        this.replicas[i] &&
+        (this.replicas[i].votes || this.chain.length === 0) &&
+        this.replicas[i].key === before[i]?.key,
     );
     // Signatures alone are not enough, because an old proof could lead a new file back to retired keys.
     if (known.length < needed || !(sameKeys(this.replicas, before) || sameKeys(this.replicas, after))) return this;
 
     await this.#checkVotes(proof, before);
-    // A proof that changed nothing is not needed once there is a later one, so rejoining cannot make the chain grow.
-    const chain = this.chain.filter((p, i) => i < this.chain.length - 1 || this.#changesMembers(p));
-    return new Members(this.cluster, proof.epoch.number, after, [...chain, proof]);
+    return new Members(this.cluster, proof.epoch.number, after, merge(this.chain, [proof]));
   }
 
   async #checkVotes(proof: Proof, before: Replicas): Promise<void> {
@@ -108,10 +149,6 @@ export class Members {
       check(await verify(replica.key, tagged("ckpt", this.cluster, vote.signed), vote.signature), "a vote is forged");
       previous = vote.replica;
     }
-  }
-
-  #changesMembers({ before, original, epoch }: Proof): boolean {
-    return JSON.stringify(this.#replicasIn(before, original)) !== JSON.stringify(this.#replicasIn(epoch));
   }
 
   #replicasIn(epoch: Epoch | undefined, original?: Settings): Replicas {

@@ -9,13 +9,16 @@ import { readFile } from "node:fs/promises";
 
 import { Client } from "./client.js";
 import { type Config, parseConfig } from "./config.js";
-import { type Key, parseKey } from "./key.js";
+import { type Key, parseKey, unquote } from "./key.js";
+import { native } from "./native.js";
 import type { ClientOptions } from "./options.js";
+import { platform } from "./platform.js";
+import { decodeText } from "./saved.js";
 import { PinnedTransport } from "./tls.js";
 
 export * from "./index.js";
 
-const REFRESH_INTERVAL = 2000;
+Object.assign(platform, native);
 
 export interface ConnectOptions extends Omit<ClientOptions, "config" | "key"> {
   /** The configuration, or the path of pbft.yaml. */
@@ -26,12 +29,12 @@ export interface ConnectOptions extends Omit<ClientOptions, "config" | "key"> {
 
 /** Reads pbft.yaml. */
 export async function loadConfig(path: string): Promise<Config> {
-  return parseConfig(await readFile(path, "utf8"));
+  return parseConfig(decodeText(await readFile(path)));
 }
 
 /** Reads a key file, including the name that `pbft key` has put into it. */
 export async function loadKey(path: string): Promise<Key> {
-  const pem = await readFile(path, "utf8");
+  const pem = unquote(decodeText(await readFile(path)));
   const subject = pem.includes("BEGIN CERTIFICATE") ? new X509Certificate(pem).toLegacyObject().subject : undefined;
   return { ...(await parseKey(pem)), name: subject?.CN?.toString() };
 }
@@ -40,22 +43,5 @@ export async function loadKey(path: string): Promise<Key> {
 export async function connect(options: ConnectOptions): Promise<Client> {
   const config = typeof options.config === "string" ? await loadConfig(options.config) : options.config;
   const key = typeof options.key === "string" ? await loadKey(options.key) : options.key;
-  return options.urls ? new Client({ ...options, config, key }) : new DirectClient({ ...options, config, key });
-}
-
-/** Keeps asking for the members, because an idle client could not find a cluster whose addresses have all changed. */
-class DirectClient extends Client {
-  #timer: NodeJS.Timeout | undefined;
-
-  constructor(options: ClientOptions) {
-    super(options, new PinnedTransport());
-    const again = () => this.#timer?.refresh();
-    this.#timer = setTimeout(() => void this.position().then(again, again), REFRESH_INTERVAL).unref();
-  }
-
-  override close(): void {
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
-    super.close();
-  }
+  return new Client({ ...options, config, key }, options.urls ? undefined : new PinnedTransport());
 }

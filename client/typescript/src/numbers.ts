@@ -1,78 +1,103 @@
-/** The most requests of one client id that are sent at a time. */
-const MAX_IN_FLIGHT = 32;
+// Chooses the request numbers of a client id that any number of processes may share (docs/internals/client.md).
+
+import { MAX_IN_FLIGHT, Waiters } from "./gate.js";
+
+/** A new id begins at the time in microseconds, rounded down to about an hour so that all processes begin together. */
+const FIRST_SPAN = 2 ** 32;
+/** Lower numbers were chosen by a caller. */
+const LEAST_FROM_CLOCK = 2 ** 49;
+const FIRST_STEP = 16;
+/** Each collision doubles the step, and each success multiplies it by this, so about one request in 15 collides. */
+const DECAY = 0.95;
+/** An operation that has lost more numbers than this aims ahead of the other processes. */
+const PATIENT_LOSSES = 3;
+// These say for how many milliseconds the id's highest number counts as known.
+const LIFETIME_ALONE = 5000;
+const LIFETIME_SHARED = 1000;
 
 /**
- * Chooses the request numbers of one client id. Executing a request closes all numbers that are a window or more
- * below its own, so no request may get that far ahead of one that is still being sent.
+ * The numbers of one client id. They affect only how often a request must be repeated, never its safety.
+ *
+ * Executing a request closes all numbers that are a window or more below its own. So each number is only a small,
+ * random step above the highest one known, and no request may get a window ahead of one that is still being sent.
  */
 export class Numbers {
-  /** Whether the cluster must be asked for its next number before one is chosen. */
-  stale = true;
+  /** Whether any number has been chosen. */
+  used = false;
+  /** Whether another process has been seen to use the id. */
+  shared = false;
   #next = 0;
-  /** The numbers within the window whose outcome is not known yet. */
-  readonly #open = new Set<number>();
-  /** The requests that are being sent or wait for their turn, sorted by number. */
-  readonly #queue: { number: number; start: () => void }[] = [];
+  #step = 1;
+  #heard = -Infinity;
+  /** The numbers that are being sent or wait for their turn, in ascending order. */
+  readonly #held: number[] = [];
+  readonly #waiters = new Map<number, Waiters>();
 
   constructor(readonly window: number) {}
 
-  /** Whether any number has been chosen. */
-  get used(): boolean {
-    return this.#next > 0;
+  /** Whether the cluster must be asked for the id's next number before one is chosen. */
+  get stale(): boolean {
+    return Math.abs(Date.now() - this.#heard) > (this.shared ? LIFETIME_SHARED : LIFETIME_ALONE);
   }
 
-  /** Records the next number according to the cluster, in case another program's clock was ahead of ours. */
+  /** How many requests may be in flight. Processes that often collide leave room for each other. */
+  get room(): number {
+    return Math.max(1, Math.min(MAX_IN_FLIGHT, Math.floor(this.window / 2 / this.#step)));
+  }
+
+  /** Records the id's next number according to a verified answer. */
   learn(next: number): void {
-    // That program may still have a window of requests in flight.
-    if (next > this.#next) this.#next = next + this.window;
-    this.stale = false;
+    if (next < LEAST_FROM_CLOCK) next = this.#next || Math.floor((Date.now() * 1000) / FIRST_SPAN) * FIRST_SPAN;
+    this.#next = Math.max(this.#next, next);
+    this.#heard = Date.now();
   }
 
-  /**
-   * Returns an unused number. Numbers follow the clock, in microseconds, so that they exceed those of any program that
-   * used the id before. While a request is unsettled they only count up, because a jump would close its number.
-   */
-  take(): number {
-    if (this.#open.size === 0) this.#next = Math.max(this.#next, Date.now() * 1000);
-    this.#open.delete(this.#next - this.window);
-    this.#open.add(this.#next);
+  /** Returns a number for an operation that has already lost the given count of numbers. */
+  take(losses = 0): number {
+    let step = this.used ? Math.floor(this.#step) : FIRST_STEP;
+    // A distant process would otherwise never catch up with a near, busy one.
+    if (losses > PATIENT_LOSSES) step += (this.window / 8) * 2 ** Math.min(losses - PATIENT_LOSSES, 9);
+    this.used = true;
+    this.#next += Math.floor(Math.random() * step);
     return this.#next++;
   }
 
-  /** Records that a request need not be sent again. */
-  settle(number: number): void {
-    this.#open.delete(number);
+  /** Records an executed request. The hint is one endpoint's claim of the next number, so it cannot lead far. */
+  succeed(number: number, hint: number): void {
+    this.#step = Math.max(1, this.#step * DECAY);
+    if (hint > Math.max(this.#next, number + this.window / 4)) this.#heard = -Infinity;
+    else if (number < this.#next && !this.stale && (hint > 0 || !this.shared)) this.learn(hint);
   }
 
-  /** Records that another program has used or closed a number. */
-  lose(number: number): void {
-    this.stale = true;
-    for (const open of this.#open) if (open <= number) this.#open.delete(open);
+  /** Records that another process has used a number, or has closed it. */
+  lose(collided: boolean): void {
+    this.#heard = -Infinity;
+    this.shared = true;
+    if (collided) this.#step = Math.max(1, Math.min(2 * this.#step, this.window / 4));
   }
 
-  /** Calls `send` once the number is close enough to the lowest one being sent, or the signal is aborted. */
-  async inTurn<T>(number: number, signal: AbortSignal, send: () => Promise<T>): Promise<T> {
-    const entry = { number, start: (): void => undefined };
-    await new Promise<void>((resolve) => {
-      entry.start = () => {
-        resolve();
-      };
-      signal.addEventListener("abort", entry.start);
-      if (signal.aborted) resolve();
-      this.#queue.splice(this.#queue.findLastIndex((other) => other.number <= number) + 1, 0, entry);
-      this.#admit();
-    });
+  /** Keeps this process's other requests from closing a number during some work. */
+  async hold<T>(number: number, work: () => Promise<T>): Promise<T> {
+    this.#held.splice(this.#held.findLastIndex((other) => other <= number) + 1, 0, number);
     try {
-      return await send();
+      return await work();
     } finally {
-      signal.removeEventListener("abort", entry.start);
-      this.#queue.splice(this.#queue.indexOf(entry), 1);
-      this.#admit();
+      this.#held.splice(this.#held.indexOf(number), 1);
+      const limit = (this.#held[0] ?? Infinity) + this.window;
+      for (const [waiting, waiters] of this.#waiters) {
+        if (waiting >= limit) continue;
+        this.#waiters.delete(waiting);
+        waiters.wakeAll();
+      }
     }
   }
 
-  #admit(): void {
-    const limit = (this.#queue[0]?.number ?? 0) + this.window;
-    for (const entry of this.#queue.slice(0, MAX_IN_FLIGHT)) if (entry.number < limit) entry.start();
+  /** Waits until a held number is close enough to the lowest one. */
+  async awaitTurn(number: number, signal: AbortSignal): Promise<void> {
+    while (number >= (this.#held[0] ?? number) + this.window) {
+      const waiters = this.#waiters.get(number) ?? new Waiters();
+      this.#waiters.set(number, waiters);
+      await waiters.wait(signal);
+    }
   }
 }

@@ -9,13 +9,13 @@ export interface ClientOptions {
   /** The client's key. Without one, the client cannot submit, and reads with the rights of the relay. */
   key?: Key | undefined;
   /**
-   * The key's name, or an id below it such as "alice/billing". Programs that submit at the same time need different
-   * ids. The default is the name in the key, if it has one. Without a key, this is the name of the relay's key.
+   * The key's name, or an id below it such as "alice/billing". Any number of processes may share an id. The
+   * default is the name in the key, if it has one. Without a key, this is the name of the relay's key.
    */
   clientId?: string | undefined;
   /** How long a call may take, in milliseconds. The default is 30 seconds. */
   timeout?: number | undefined;
-  /** Is called for each failed attempt, before the client tries again. */
+  /** Is called for each failed attempt, before the client tries again. Without it, long waits go to the console. */
   onFailure?: ((url: string, error: unknown) => void) | undefined;
 }
 
@@ -24,6 +24,8 @@ export interface CallOptions {
   timeout?: number | undefined;
   /** Ends the call as a timeout would. */
   signal?: AbortSignal | undefined;
+  /** Makes `submit`, `send` and `read` throw an ApplicationError if the result begins with ERROR. */
+  check?: boolean | undefined;
 }
 
 export interface SubmitOptions extends CallOptions {

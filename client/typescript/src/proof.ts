@@ -8,6 +8,8 @@ import { check } from "./errors.js";
 const WITH_SETTINGS = 2 ** 31;
 const MAX_SETTINGS = 4096;
 const MAX_CHAIN_BYTES = 32 << 20;
+const MAX_SETTINGS_BYTES = 32768;
+const MAX_PROOFS = 65536;
 
 export type Settings = ReadonlyMap<string, string>;
 
@@ -33,7 +35,7 @@ export interface Proof {
   encoded: Uint8Array;
 }
 
-function parseProof(encoded: Uint8Array): Proof {
+export function parseProof(encoded: Uint8Array): Proof {
   const r = new Reader(encoded);
   const hasBefore = r.uint(1);
   check(hasBefore <= 1, "the proof of an epoch must begin with 0 or 1");
@@ -48,15 +50,47 @@ function parseProof(encoded: Uint8Array): Proof {
 
 /** Decodes the field `chain` of a signed document, one proof at a time. */
 export function* parseChain(encoded: Uint8Array): Generator<Proof, void> {
-  if (encoded.length === 0) return;
+  for (const proof of splitChain(encoded)) yield parseProof(proof);
+}
+
+export function splitChain(encoded: Uint8Array): Uint8Array[] {
+  if (encoded.length === 0) return [];
   check(encoded.length <= MAX_CHAIN_BYTES, `the chain of proofs exceeds the limit of ${MAX_CHAIN_BYTES} bytes`);
   const r = new Reader(encoded);
-  for (let left = r.uint(4); left > 0; left--) yield parseProof(r.sized());
+  const proofs = r.list(MAX_PROOFS, () => r.sized());
   r.end();
+  return proofs;
 }
 
 export function encodeChain(proofs: readonly Proof[]): Uint8Array {
   return concat([u32(proofs.length), ...proofs.map((proof) => sized(proof.encoded))]);
+}
+
+/** Adds a chain in base64 to the proof of a receipt or an answer. */
+export function withChain<T extends { proof: string }>(verified: T, chain: string): T {
+  return { ...verified, proof: `${verified.proof.slice(0, -1)},"chain":"${chain}"}` };
+}
+
+/** Adds proofs to a chain. One that changed nothing is kept only at the end, so rejoining cannot make it grow. */
+export function merge(chain: readonly Proof[], more: readonly Proof[]): Proof[] {
+  const byEpoch = new Map([...more, ...chain].map((proof) => [proof.epoch.number, proof]));
+  const proofs = [...byEpoch.values()].sort((a, b) => a.epoch.number - b.epoch.number);
+  return proofs.filter((proof) => proof === proofs.at(-1) || !sameTerms(proof.before, proof.epoch));
+}
+
+/** Reports whether a chain leads from the cluster's first settings to its last proof without a gap. */
+export function isComplete(chain: readonly Proof[]): boolean {
+  return chain.every((proof, i) => sameTerms(proof.before, chain[i - 1]?.epoch));
+}
+
+/** Reports whether two epochs have the same settings and voters. */
+function sameTerms(a: Epoch | undefined, b: Epoch | undefined): boolean {
+  if (!a?.settings || !b?.settings) return !a?.settings && !b?.settings;
+  return (
+    a.settings.size === b.settings.size &&
+    [...a.settings].every(([name, value]) => b.settings?.get(name) === value) &&
+    a.incarnations.every((n, i) => (n === 0) === (b.incarnations[i] === 0))
+  );
 }
 
 function readEpoch(r: Reader): Epoch {
@@ -86,6 +120,7 @@ function readVote(r: Reader) {
 }
 
 function parseSettings(encoded: Uint8Array): Settings {
+  check(encoded.length <= MAX_SETTINGS_BYTES, `the settings exceed the limit of ${MAX_SETTINGS_BYTES} bytes`);
   const r = new Reader(encoded);
   const pairs = r.list(MAX_SETTINGS, () => [toText(r.sized()), toText(r.sized())] as const);
   r.end();
@@ -124,7 +159,10 @@ export async function checkDigests(cluster: Uint8Array, proof: Proof): Promise<v
   demand(!before || (await hashesTo(before.encoded, state.config)), "has a state of a different epoch");
   demand(epoch.settings ?? !before?.settings, "has no settings, although the previous epoch has some");
   if (original) {
-    const agreed = [...original].filter(([name]) => !/^nodes\[\d+\]\.(host|port|peer_port)$/.test(name));
+    const addresses = replicasOf(original).flatMap((_, i) =>
+      ["host", "port", "peer_port"].map((x) => `nodes[${i}].${x}`),
+    );
+    const agreed = [...original].filter(([name]) => !addresses.includes(name));
     const encoded = concat([u32(agreed.length), ...agreed.flat().map(sized)]);
     demand(await hashesTo(encoded, before?.config ?? state.config), "has the wrong original settings");
   }

@@ -1,8 +1,9 @@
-import { concat, toText } from "./encoding.js";
+import { concat, printable, toText } from "./encoding.js";
 import { check, PbftError, RefusedError } from "./errors.js";
 import { Message } from "./message.js";
 
 const MAX_RESPONSE = 96 << 20;
+const TOO_LARGE = 413;
 
 /** A replica, or a relay such as `pbft serve`. */
 export interface Endpoint {
@@ -10,6 +11,8 @@ export interface Endpoint {
   /** The key that a replica must present. This keeps operations private; answers are verified in any case. */
   readonly key?: string;
 }
+
+export const idOf = ({ url, key = "" }: Endpoint) => key + url;
 
 /** Carries calls to endpoints. */
 export interface Transport {
@@ -48,8 +51,12 @@ export async function readResponse(status: number, body: AsyncIterable<Uint8Arra
   }
   const text = toText(data.subarray(0, size));
   if (status === 200) return Message.parse(text);
+  if (status === TOO_LARGE && !text.startsWith("{")) {
+    // It comes from a web server in front of a relay.
+    throw new RefusedError("INVALID_ARGUMENT", "the call is too large for this server");
+  }
   check(text.startsWith("{"), `the response has the HTTP status ${status}`);
   const error = Message.parse(text);
-  const printable = (name: string) => error.string(name).slice(0, 500).replace(/\p{C}/gu, " ");
-  throw new RefusedError(printable("code"), `${printable("code")}: ${printable("message")}`);
+  const code = printable(error.string("code"));
+  throw new RefusedError(code, `${code}: ${printable(error.string("message"))}`);
 }

@@ -1,23 +1,35 @@
-import { Subject } from "./answer.js";
+import { newQuestion, Subject } from "./answer.js";
 import type { Cluster } from "./cluster.js";
-import { ConfigError, describe, NumberTakenError, UnavailableError } from "./errors.js";
-import { type Key, type SignedRequest, signRequest } from "./key.js";
+import { ConfigError, isRefusal, NumberTakenError, RefusedError, UnknownOutcomeError } from "./errors.js";
+import { Gate, MAX_IN_FLIGHT } from "./gate.js";
+import { type Key, signRequest } from "./key.js";
+import { checkResult } from "./kv.js";
 import { Numbers } from "./numbers.js";
-import { deliver, isLostNumber } from "./outcome.js";
-import type { Receipt } from "./receipt.js";
+import { Delivery, isLostNumber } from "./outcome.js";
+import type { Receipt, SignedRequest } from "./results.js";
+import type { Endpoint } from "./transport.js";
 
-/** Signs and submits the requests of one client id. */
+/** Replicas sign outcomes from this version of the rules onwards. */
+const OUTCOMES_SINCE = 4;
+/** Beyond this, the oldest is forgotten, and the replicas may have to search longer for it. */
+const MAX_UNSETTLED = 4096;
+
+/** Signs and submits the requests of one client id. The argument `chosen` is the caller's own number, if any. */
 export class Writer {
   readonly numbers: Numbers;
-  readonly #session = 1 + Math.floor(Math.random() * (2 ** 32 - 1));
-  #preparing: Promise<unknown> | undefined;
+  readonly #numbering = new Gate(() => this.numbers.room);
+  readonly #preparing = new Gate(() => 1);
+  readonly #connections = new Gate(() => MAX_IN_FLIGHT);
+  #signsOutcomes = false;
+  /** For each request's signature, a batch that preceded it. */
+  readonly #unsettled = new Map<string, number>();
 
   constructor(
     readonly cluster: Cluster,
     readonly key: Key,
     readonly client: string,
   ) {
-    this.numbers = new Numbers(cluster.options.config.clientWindow);
+    this.numbers = new Numbers(cluster.config.clientWindow);
   }
 
   async sign(op: Uint8Array, chosen: number | undefined, signal: AbortSignal): Promise<SignedRequest> {
@@ -26,63 +38,104 @@ export class Writer {
     return this.#sign(op, chosen ?? this.numbers.take(), chosen);
   }
 
-  async submit(op: Uint8Array, chosen: number | undefined, signal: AbortSignal): Promise<Receipt> {
+  async submit(op: Uint8Array, chosen: number | undefined, check: boolean, signal: AbortSignal): Promise<Receipt> {
     checkNumber(chosen);
-    for (;;) {
-      await this.#prepare(chosen === undefined, signal);
-      const number = chosen ?? this.numbers.take();
-      try {
-        return await this.numbers.inTurn(number, signal, async () =>
-          this.#deliver(await this.#sign(op, number, chosen), signal),
-        );
-      } catch (error) {
-        if (chosen !== undefined || !(error instanceof NumberTakenError)) throw error;
-      }
+    const under = (number: number) =>
+      this.numbers.hold(number, async () => this.send(await this.#sign(op, number, chosen), check, signal, true));
+    if (chosen !== undefined) {
+      return this.numbers.hold(chosen, () => this.#prepare(false, signal).then(() => under(chosen)));
     }
+    return this.#numbering.enter(signal, async () => {
+      for (let losses = 0; ;) {
+        await this.#prepare(true, signal);
+        try {
+          return await under(this.numbers.take(losses));
+        } catch (error) {
+          if (!(error instanceof NumberTakenError)) throw error;
+          losses++;
+        }
+        await new Promise((resolve) => setTimeout(resolve, Math.random() * 2 ** Math.min(losses, 9)));
+      }
+    });
   }
 
-  send(request: SignedRequest, signal: AbortSignal): Promise<Receipt> {
-    return this.numbers.inTurn(request.number, signal, () => this.#deliver(request, signal));
+  async send(request: SignedRequest, check: boolean, signal: AbortSignal, isNew = false): Promise<Receipt> {
+    const [{ number }, { numbers }] = [request, this];
+    const delivery = new Delivery(this.cluster, request, {
+      since: this.#unsettled.get(request.signature) ?? 0,
+      strict: this.#signsOutcomes || this.#mustSignOutcomes,
+      contested: isNew || numbers.shared,
+    });
+    const deliver = async () => {
+      await numbers.awaitTurn(number, signal);
+      return this.#connections.enter(signal, () => delivery.run(signal));
+    };
+    const outcome = await numbers.hold(number, deliver).catch((cause: unknown) => {
+      if (isLostNumber(cause)) numbers.lose(false);
+      throw new UnknownOutcomeError(request, cause); // Errors are not signed, so they prove nothing.
+    });
+    this.#unsettled.delete(request.signature);
+    if (typeof outcome === "string") {
+      numbers.lose(outcome === "taken");
+      const reason =
+        outcome === "taken"
+          ? `has used the number ${number} for another operation`
+          : `has closed the number ${number} without using it`;
+      throw new NumberTakenError(`${this.client} ${reason}, so this request will never be executed: make a new one`);
+    }
+    numbers.succeed(number, delivery.hint);
+    if (check && !outcome.result) {
+      const cause = new RefusedError("DATA_LOSS", "it was executed, but no endpoint has returned its result");
+      throw new UnknownOutcomeError(request, cause);
+    }
+    if (check) checkResult(outcome.op, outcome);
+    return outcome;
   }
 
-  /** Makes sure that later numbers were still unused at the time of this call. */
   async learnNumbers(signal: AbortSignal): Promise<void> {
-    const { result } = await this.cluster.ask(signal, Subject.NUMBERS, this.client);
-    const next = new DataView(result.slice().buffer).getBigUint64(8);
+    const { subject, result } = await this.cluster.call(signal, (endpoint, signal) =>
+      this.#numbersAt(endpoint, signal),
+    );
+    const next = new DataView(result.slice(-8).buffer).getBigUint64(0);
     if (next > Number.MAX_SAFE_INTEGER - 2 * this.numbers.window) {
       throw new ConfigError(`${this.client} has used up its numbers or has been retired: use another client id`);
     }
+    this.#signsOutcomes = subject === "SUBJECT_PROGRESS";
     this.numbers.learn(Number(next));
+  }
+
+  get #mustSignOutcomes(): boolean {
+    return (this.cluster.config.rulesVersion ?? 0) >= OUTCOMES_SINCE;
+  }
+
+  /** Returns an answer whose result ends with the id's next number. */
+  async #numbersAt(endpoint: Endpoint, signal: AbortSignal) {
+    await this.cluster.reconfirmAt(endpoint, signal);
+    try {
+      return await this.cluster.askAt(endpoint, newQuestion(Subject.PROGRESS, this.client), signal);
+    } catch (error) {
+      if (this.#mustSignOutcomes || !isRefusal(error, "INVALID_ARGUMENT")) throw error;
+      return this.cluster.askAt(endpoint, newQuestion(Subject.NUMBERS, this.client), signal);
+    }
   }
 
   /** Confirms the members, and learns the numbers if necessary. Concurrent calls share one question. */
   async #prepare(needsNumber: boolean, signal: AbortSignal): Promise<void> {
-    while (this.#preparing) await settled(this.#preparing, signal);
-    if (needsNumber && this.numbers.stale) this.#preparing = this.learnNumbers(signal);
-    else if (!this.cluster.confirmed) this.#preparing = this.cluster.confirm(signal);
-    else return;
-    try {
-      await this.#preparing;
-    } finally {
-      this.#preparing = undefined;
-    }
+    if (this.cluster.confirmed && !(needsNumber && this.numbers.stale)) return;
+    await this.#preparing.enter(signal, async () => {
+      if (needsNumber && this.numbers.stale) await this.learnNumbers(signal);
+      else if (!this.cluster.confirmed) await this.cluster.confirm(signal);
+    });
   }
 
-  #sign(op: Uint8Array, number: number, chosen: number | undefined): Promise<SignedRequest> {
+  async #sign(op: Uint8Array, number: number, chosen: number | undefined): Promise<SignedRequest> {
     // Without a session, a program that restarts and chooses the same number signs the same request.
-    const session = chosen === undefined ? this.#session : 0;
-    return signRequest(this.key, this.cluster.members.cluster, { client: this.client, number, session }, op);
-  }
-
-  async #deliver(request: SignedRequest, signal: AbortSignal): Promise<Receipt> {
-    try {
-      const receipt = await deliver(this.cluster, request, signal);
-      this.numbers.settle(request.number);
-      return receipt;
-    } catch (error) {
-      if (error instanceof NumberTakenError || isLostNumber((error as Error).cause)) this.numbers.lose(request.number);
-      throw error;
-    }
+    const session = chosen === undefined ? crypto.getRandomValues(new Uint32Array(1))[0] || 1 : 0;
+    const { executed, members } = this.cluster;
+    const request = await signRequest(this.key, members.cluster, { client: this.client, number, session }, op);
+    const [oldest = ""] = this.#unsettled.set(request.signature, executed).keys();
+    if (this.#unsettled.size > MAX_UNSETTLED) this.#unsettled.delete(oldest);
+    return request;
   }
 }
 
@@ -90,18 +143,4 @@ export function checkNumber(number: number | undefined): void {
   if (number !== undefined && !(Number.isSafeInteger(number) && number >= 0)) {
     throw new ConfigError(`a request number must be a whole number below 2^53, got ${number}`);
   }
-}
-
-/** Waits until another call's work has ended, whatever its outcome. */
-function settled(work: Promise<unknown>, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const end = () => {
-      signal.removeEventListener("abort", end);
-      if (signal.aborted) reject(new UnavailableError(describe(signal.reason), { cause: signal.reason }));
-      else resolve();
-    };
-    signal.addEventListener("abort", end);
-    if (signal.aborted) end();
-    work.then(end, end);
-  });
 }

@@ -1,17 +1,20 @@
-// Tests the libraries of both languages against one cluster, whose members are all replaced along the way.
+// Tests the libraries of both languages against a ledger, whose members are all replaced along the way, and then kv.
 
 import { test } from "node:test";
 
 import { browser } from "./scenarios/browser.js";
 import { calls } from "./scenarios/calls.js";
+import { kv } from "./scenarios/kv.js";
 import { lies } from "./scenarios/lies.js";
 import { manual } from "./scenarios/manual.js";
+import { seals } from "./scenarios/seals.js";
+import { forking, sharing } from "./scenarios/sharing.js";
 import { afterChanges, survival } from "./scenarios/survival.js";
 import { PATIENCE, TestCluster } from "./support/cluster.js";
 import { LANGUAGES, opener } from "./support/programs.js";
 import type { Scenarios } from "./support/scenario.js";
 
-const cluster = new TestCluster();
+let cluster = new TestCluster();
 const limit = { timeout: 3 * PATIENCE };
 
 async function inBothLanguages(scenarios: Scenarios): Promise<void> {
@@ -24,13 +27,25 @@ async function inBothLanguages(scenarios: Scenarios): Promise<void> {
 
 try {
   await cluster.start();
-  await test("the programs in the manual print what it says", limit, () => manual(cluster));
-  await inBothLanguages(lies);
+  await test("the programs in the manual print what it says", limit, () => manual(cluster, "north/anna|north/ben"));
+  await inBothLanguages({ ...lies, ...sharing });
+  await test("forked workers share Python's clients", limit, (t) => forking(opener(t, cluster, "node"), cluster));
   if (!process.env.QUICK) {
     await test("programs in both languages survive", limit, (t) => survival(t, cluster));
     await inBothLanguages({ ...afterChanges, ...calls });
     await test("a page in Chromium never shows a wrong or stale value", limit, (t) => browser(t, cluster));
   }
+} finally {
+  await cluster.stop();
+}
+
+cluster = new TestCluster("pbftd");
+try {
+  await cluster.start();
+  for (const name of ["north", "web"]) await cluster.pbft("space", "set", `${name}/`, "--write", name);
+  await inBothLanguages(kv);
+  await test("the manual's programs for kv print what it says", limit, () => manual(cluster, "north/colour"));
+  if (!process.env.QUICK) await test("a follower survives a seal, or says what to do", limit, (t) => seals(t, cluster));
 } finally {
   await cluster.stop();
 }

@@ -25,4 +25,5 @@ await test("unusable files are refused", async () => {
     assert.throws(() => parseConfig(text), ConfigError, text);
   }
   await assert.rejects(parseKey(a), ConfigError);
+  await assert.rejects(parseKey("-----BEGIN OPENSSH PRIVATE KEY-----"), /encrypted/);
 });

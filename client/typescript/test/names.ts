@@ -4,10 +4,13 @@ import { readFileSync } from "node:fs";
 
 import ts from "typescript";
 
-const manifest = JSON.parse(readFileSync("package.json", "utf8")) as { name: string; exports: Record<string, string> };
+const manifest = JSON.parse(readFileSync("package.json", "utf8")) as {
+  name: string;
+  exports: Record<string, { default: string }>;
+};
 const entries = Object.entries(manifest.exports).map(([path, file]) => ({
   name: manifest.name + path.slice(1),
-  source: file.replace(/^\.\/dist\/(.*)\.js$/, "src/$1.ts"),
+  source: file.default.replace(/^\.\/dist\/(.*)\.js$/, "src/$1.ts"),
 }));
 const config: unknown = ts.readConfigFile("tsconfig.json", (path) => readFileSync(path, "utf8")).config;
 const program = ts.createProgram(

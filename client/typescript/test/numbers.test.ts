@@ -4,23 +4,42 @@ import { setImmediate } from "node:timers/promises";
 
 import { Numbers } from "../src/numbers.js";
 
-await test("numbers follow the clock only while all requests are settled", (t) => {
-  let now = 1;
-  t.mock.method(Date, "now", () => now);
+const START = 2 ** 50;
+
+function begin() {
   const numbers = new Numbers(64);
-  assert.equal(numbers.take(), 1000);
-  now = 9;
-  assert.equal(numbers.take(), 1001);
-  numbers.settle(1000);
-  numbers.settle(1001);
-  assert.equal(numbers.take(), 9000);
+  numbers.learn(START);
+  return { numbers, first: numbers.take() };
+}
+
+await test("a process on its own counts up from the highest number", () => {
+  const { numbers, first } = begin();
+  assert.ok(first >= START && first < START + 16);
+  numbers.succeed(first, first + 1);
+  assert.equal(numbers.take(), first + 1);
+});
+
+await test("an unsigned hint cannot close the numbers of others", () => {
+  const { numbers, first } = begin();
+  numbers.succeed(first, first + 64);
+  assert.ok(numbers.stale);
+  assert.equal(numbers.take(), first + 1);
+});
+
+await test("only an operation that keeps losing leaps beyond the window", (t) => {
+  const { numbers, first } = begin();
+  for (let i = 0; i < 20; i++) numbers.lose(true);
+  t.mock.method(Math, "random", () => 0.999);
+  assert.equal(numbers.take(3), first + 16);
+  assert.ok(numbers.take(7) > first + 128);
 });
 
 await test("a request waits rather than close an earlier number", async () => {
-  const numbers = new Numbers(64);
+  const { numbers } = begin();
   const finished: number[] = [];
   const send = (number: number) =>
-    numbers.inTurn(number, new AbortController().signal, async () => {
+    numbers.hold(number, async () => {
+      await numbers.awaitTurn(number, new AbortController().signal);
       if (number === 0) await setImmediate();
       finished.push(number);
     });

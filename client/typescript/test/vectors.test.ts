@@ -13,7 +13,11 @@ import { Message } from "../src/message.js";
 
 function verify(vector: Message): Promise<unknown> {
   const transport = { post: () => Promise.resolve(vector.message("response")), close: () => undefined };
-  const cluster = new Cluster({ config: parseConfig(vector.string("config")) }, vector.string("caller"), transport);
+  const cluster = new Cluster(
+    { config: parseConfig(vector.string("config")), urls: [""] },
+    vector.string("caller"),
+    transport,
+  );
   const request = vector.message("request");
   const [subject, op, number] = [request.choice("subject", SUBJECTS), request.bytes("op"), request.uint("number")];
   const { signal } = new AbortController();

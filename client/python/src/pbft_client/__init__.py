@@ -1,18 +1,20 @@
 """A client for a PBFT cluster that trusts no single replica, and no relay.
 
     with Client("pbft.yaml", "alice.pem") as client:
-        client.submit("put colour green")
-        print(client.read("get colour").text)
+        client.put("colour", "green")
+        print(client.get("colour"))
 
-Failed attempts are logged to the logger "pbft_client", at the level INFO.
+Failed attempts are logged to the logger "pbft_client", at the level INFO, and long waits at the level WARNING.
 """
 
-from ._answer import Answer
-from ._client import Client
+from ._answer import verify_answer
+from ._client import AsyncClient, Client
 from ._config import Config, Replica
 from ._errors import (
+    ApplicationError,
     ConfigError,
     NumberTakenError,
+    OutdatedConfigError,
     PbftError,
     RefusedError,
     UnavailableError,
@@ -20,11 +22,14 @@ from ._errors import (
     VerificationError,
 )
 from ._feed import Event, Gap, LogEntry
-from ._key import Key, SignedRequest
-from ._receipt import Receipt, verify_receipt
+from ._key import Key
+from ._receipt import verify_receipt
+from ._results import Answer, Receipt, SignedRequest
 
 __all__ = [
     "Answer",
+    "ApplicationError",
+    "AsyncClient",
     "Client",
     "Config",
     "ConfigError",
@@ -33,6 +38,7 @@ __all__ = [
     "Key",
     "LogEntry",
     "NumberTakenError",
+    "OutdatedConfigError",
     "PbftError",
     "Receipt",
     "RefusedError",
@@ -41,5 +47,6 @@ __all__ = [
     "UnavailableError",
     "UnknownOutcomeError",
     "VerificationError",
+    "verify_answer",
     "verify_receipt",
 ]

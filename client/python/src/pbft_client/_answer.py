@@ -1,19 +1,22 @@
 """Questions and their signed answers, as docs/internals/answers.md defines them."""
 
 import enum
-import json
 import secrets
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
+from ._config import Config
 from ._crypto import digest, tagged
 from ._encoding import sized, to_base64, u8, u32, u64
-from ._errors import check
+from ._errors import UnknownSignersError, VerificationError, check
 from ._feed import PageState
-from ._key import Key, sign_token
+from ._key import OPERATION, Key, sign_token
 from ._members import Members, max_faulty, quorum
-from ._message import Message
-from ._proof import encode_chain
+from ._message import Message, to_json
+from ._proof import with_chain
+from ._receipt import verify_receipt
+from ._results import Answer
+from ._saved import decode_text, parse_saved
 
 # A relay can repeat a question for this many seconds. It is also how far our clock may be behind.
 _TOKEN_LIFETIME = 300
@@ -26,6 +29,8 @@ class Subject(enum.IntEnum):
     LOG = 3
     EVENTS = 4
     RECEIPT = 5
+    OUTCOME = 6
+    PROGRESS = 7
 
 
 SUBJECTS = [f"SUBJECT_{subject.name}" for subject in Subject]
@@ -38,7 +43,7 @@ class Question:
     number: int = 0
     nonce: bytes = field(default_factory=lambda: secrets.token_bytes(16))
 
-    def encode(self, cluster: bytes, key: Key | None) -> dict[str, object]:
+    async def encode(self, cluster: bytes, key: Key | None) -> dict[str, object]:
         """Return the body of a call to /v1/prove."""
         audience = digest("question", cluster, u8(self.subject), self.nonce, u64(self.number), self.op)
         return {
@@ -46,26 +51,27 @@ class Question:
             "op": to_base64(self.op),
             "number": self.number,
             "nonce": to_base64(self.nonce),
-            "token": sign_token(key, cluster, audience, int(time.time()) + _TOKEN_LIFETIME) if key else "",
+            "token": await sign_token(key, cluster, audience, int(time.time()) + _TOKEN_LIFETIME) if key else "",
         }
 
 
-@dataclass(frozen=True)
-class Answer:
-    """The verified result of a read. It reflects every write that was answered before the read began."""
+def verify_answer(config: Config, text: str | bytes) -> Answer:
+    """Check the saved proof of a read without the cluster. Raise a VerificationError unless it is valid.
 
-    result: bytes
-    batch: int
-    """A batch that a correct signer had executed."""
-    epoch: int
-    signers: tuple[int, ...]
-    proof: str = field(repr=False)
-    """The signed document as JSON, for `pbft verify`."""
-
-    @property
-    def text(self) -> str:
-        """The result, decoded as UTF-8."""
-        return self.result.decode(errors="replace")
+    The result was true at some time, but may not be any more. Check that `op` and `subject` are what you expect.
+    """
+    if '"nonce"' not in decode_text(text):  # The proof of a read that had to be ordered is a receipt.
+        r = verify_receipt(config, text)
+        if r.result is None or r.kind != OPERATION:
+            raise VerificationError("it is a receipt that does not hold the result of an operation")
+        return Answer(r.result, r.batch, r.epoch, r.signers, r.proof, r.op)
+    document = parse_saved(text, "answer")
+    subject, nonce = Subject(document.choice("subject", SUBJECTS)), document.binary("nonce")
+    check(subject not in (Subject.UNSPECIFIED, Subject.RECEIPT), f"no answer has the subject {SUBJECTS[subject]}")
+    check(len(nonce) == 16, f"the nonce must have 16 bytes, got {len(nonce)}")
+    question = Question(subject, document.binary("op"), nonce=nonce)
+    answer = check_answer(Members.of(config).follow_saved(document), document, question, document.string("caller"))
+    return replace(answer, proof=with_chain(answer.proof, to_base64(document.binary("chain"))))
 
 
 def check_answer(members: Members, document: Message, question: Question, name: str) -> Answer:
@@ -73,30 +79,32 @@ def check_answer(members: Members, document: Message, question: Question, name: 
     cluster, subject, nonce, op = members.cluster, question.subject, question.nonce, question.op
     epoch, voters = document.uint("epoch"), document.uint("voters")
     caller, result = document.string("caller"), document.binary("result")
-    check(document.binary("cluster_id") == cluster, "the answer belongs to another cluster")
+    if document.binary("cluster_id") != cluster:
+        raise UnknownSignersError("the answer belongs to another cluster")
     check(document.binary("nonce") == nonce, "the answer has another nonce, so it may be stale")
     check((document.choice("subject", SUBJECTS), document.binary("op")) == (subject, op), "it answers another question")
     check(caller in ("", name), f'the answer is meant for a caller other than "{name}"')
-    check(epoch >= members.epoch, f"the answer is from epoch {epoch}, but epoch {members.epoch} has begun")
     voters_digest = members.voters_digest
-    check(
-        (voters, document.binary("voters_digest")) == (len(members.voters), voters_digest),
-        f"no proofs lead to the voters of epoch {epoch}: they are being withheld, or you need the current pbft.yaml",
-    )
+    if (voters, document.binary("voters_digest")) != (len(members.voters), voters_digest):
+        raise UnknownSignersError(
+            f"no proofs lead to the voters of epoch {epoch}: they are being withheld, or you need the current pbft.yaml"
+        )
 
-    # Entries never change, so one correct signer is enough for them.
+    # One correct signer is enough for a statement that stays true for ever.
     has_entries = subject in (Subject.LOG, Subject.EVENTS) and result[:1] == u8(PageState.ENTRIES)
+    lasting = has_entries or subject in (Subject.OUTCOME, Subject.PROGRESS)
     digests = digest("value", cluster, op) + digest("value", cluster, result)
     signers = u64(epoch) + u32(voters) + voters_digest
     statement = tagged("answer", cluster, signers, u8(subject), nonce, sized(caller), digests)
-    needed = max_faulty(len(members.keys)) + 1 if has_entries else quorum(voters)
+    needed = max_faulty(len(members.keys)) + 1 if lasting else quorum(voters)
     valid = members.signatures(document, needed, lambda s: statement + u64(s.uint("n")) + u64(s.uint("time_us")))
+    valid = {i: signature for i, signature in valid.items() if i in members.voters}
 
     batch = sorted((s.uint("n") for s in valid.values()), reverse=True)[max_faulty(voters)]
     proof = dict(cluster_id=cluster, epoch=epoch, voters=voters, subject=SUBJECTS[subject], nonce=nonce, caller=caller)
-    proof.update(op=op, result=result, chain=encode_chain(members.chain), voters_digest=voters_digest)
+    proof.update(op=op, result=result, voters_digest=voters_digest)
     proof["signatures"] = [
         {"replica": i, "n": s.uint("n"), "time_us": s.uint("time_us"), "signature": s.binary("signature")}
         for i, s in valid.items()
     ]
-    return Answer(result, batch, epoch, tuple(valid), json.dumps(proof, default=to_base64))
+    return Answer(result, batch, epoch, tuple(valid), to_json(proof), op, SUBJECTS[subject])

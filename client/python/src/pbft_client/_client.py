@@ -1,46 +1,52 @@
-"""The public client."""
+"""The public clients, which hand their calls to the loop of the current process."""
 
 from __future__ import annotations
 
+import asyncio
 import math
 import os
-import re
-import threading
 import time
 import weakref
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from dataclasses import replace
+from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from typing import Any, TypeVar
 
-from ._answer import Answer, Subject
-from ._cluster import PATIENCE, Cluster
+from ._answer import Subject
+from ._calls import Calls
+from ._cluster import Cluster
 from ._config import Config
 from ._encoding import to_bytes
-from ._errors import ConfigError, PbftError, RefusedError, UnavailableError, UnknownOutcomeError
-from ._feed import Event, Gap, LogEntry, PageState, RawEntry, parse_page
-from ._key import Key, SignedRequest
-from ._outcome import fullest_receipt, is_lost_number
-from ._receipt import Receipt
-from ._writer import Writer, check_number
+from ._errors import ConfigError
+from ._feed import Event, Gap, LogEntry, RawEntry
+from ._key import Key
+from ._members import Members
+from ._results import Answer, Receipt, SignedRequest
+from ._runtime import Runtime, runtime
 
 _DEFAULT_TIMEOUT = 30.0
-_LONG_POLL = 5  # How long a replica holds the question for a page while there is nothing new.
-_REFRESH_INTERVAL = 2
+
+T = TypeVar("T")
 
 
-class Client:
-    """A client that believes only what enough replicas have signed. Any number of threads may share it.
+def _block(call: Coroutine[Any, Any, T]) -> T:
+    future = asyncio.run_coroutine_threadsafe(call, runtime().loop)
+    try:
+        return future.result()
+    finally:
+        future.cancel()  # The wait may have been interrupted.
 
-    Args:
-        config: The replicas to trust at first, or the path of pbft.yaml.
-        key: The client's key, or the path of its file. Without one, the client cannot submit, and reads with the
-            rights of the relay.
-        client_id: The key's name, or an id below it such as "alice/billing". Programs that submit at the same time
-            need different ids. The default is the name in the key. Without a key, it is the name of the relay's key.
-        urls: The base URLs of relays, such as `pbft serve`, to call instead of the replicas.
-        timeout: How long a call may take, in seconds. Each call can override it.
-    """
 
+def _schedule(call: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+    return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, runtime().loop))
+
+
+def _close(by_process: dict[Runtime, Calls]) -> None:
+    for owner, calls in list(by_process.items()):
+        calls.cluster.closed = True
+        if owner.pid == os.getpid():
+            owner.loop.call_soon_threadsafe(calls.cluster.close)
+
+
+class _Base:
     def __init__(
         self,
         config: Config | str | os.PathLike[str],
@@ -57,12 +63,48 @@ class Client:
             raise ConfigError("set client_id to the name to which the key was granted")
         if not all(url.startswith(("http://", "https://")) for url in urls):
             raise ConfigError("urls must be a list of URLs that begin with http:// or https://")
-        self._timeout = timeout
-        self._cluster = Cluster(config, key, self.client_id.partition("/")[0], urls)
-        self._writers: dict[str, Writer] = {}
-        if not urls:
-            threading.Thread(target=_refresh, args=(self._cluster,), name="pbft-members", daemon=True).start()
-            weakref.finalize(self, self._cluster.closed.set)
+        self._file, self._key, self._urls, self._timeout = config, key, tuple(urls), timeout
+        self._by_process: dict[Runtime, Calls] = {}
+        self._start(Members.of(config), closed=False)
+        weakref.finalize(self, _close, self._by_process).atexit = False
+
+    @property
+    def config(self) -> Config:
+        """The latest members that the client has verified. A later client can start from them."""
+        return self._calls.cluster.config
+
+    @property
+    def _calls(self) -> Calls:
+        """The client's state in this process. A forked child keeps nothing but the verified members."""
+        if calls := self._by_process.get(runtime()):
+            return calls
+        inherited = list(self._by_process.values())[-1].cluster
+        return self._start(inherited.members, inherited.closed)
+
+    def _start(self, members: Members, closed: bool) -> Calls:
+        cluster = Cluster(self._file, members, self._key, self.client_id.partition("/")[0], self._urls)
+        cluster.closed = closed
+        calls = self._by_process.setdefault(runtime(), Calls(cluster, self.client_id))
+        if calls.cluster is cluster:  # Otherwise another thread was faster.
+            runtime().loop.call_soon_threadsafe(cluster.start)
+        return calls
+
+    def _deadline(self, timeout: float | None) -> float:
+        return time.monotonic() + (self._timeout if timeout is None else timeout)
+
+
+class Client(_Base):
+    """A client that believes only what enough replicas have signed. Threads and forked processes may share it.
+
+    Args:
+        config: The replicas to trust at first, or the path of pbft.yaml.
+        key: The client's key, or the path of its file. Without one, the client cannot submit, and reads with the
+            rights of the relay.
+        client_id: The key's name, or an id below it such as "alice/billing". Any number of processes may share
+            an id. The default is the name in the key. Without a key, it is the name of the relay's key.
+        urls: The base URLs of relays, such as `pbft serve`, to call instead of the replicas.
+        timeout: How long a call may take, in seconds. Each call can override it.
+    """
 
     def __enter__(self) -> Client:
         return self
@@ -72,60 +114,63 @@ class Client:
 
     def close(self) -> None:
         """End all calls and iterations, and close the connections."""
-        self._cluster.close()
+        _close(self._by_process)
 
-    @property
-    def config(self) -> Config:
-        """The latest members that the client has verified. A later client can start from them."""
-        members = self._cluster.members
-        return replace(self._cluster.config, epoch=members.epoch, replicas=members.replicas)
-
-    def submit(self, op: str | bytes, *, number: int | None = None, timeout: float | None = None) -> Receipt:
+    def submit(
+        self, op: str | bytes, *, check: bool = False, number: int | None = None, timeout: float | None = None
+    ) -> Receipt:
         """Have an operation executed exactly once, and return its receipt.
 
         For each client id, either choose all numbers yourself or none.
 
         Raises:
+            ApplicationError: `check` is set, and the result begins with ERROR.
             UnknownOutcomeError: It may have been executed. After any other PbftError, this call has not executed it.
         """
-        return self._writer(self.client_id).submit(to_bytes(op), number, self._deadline(timeout))
+        return _block(self._calls.writer(self.client_id).submit(to_bytes(op), number, check, self._deadline(timeout)))
 
     def sign(self, op: str | bytes, *, number: int | None = None, timeout: float | None = None) -> SignedRequest:
         """Number and sign an operation without sending it, so that a program can store the request first."""
-        return self._writer(self.client_id).sign(to_bytes(op), number, self._deadline(timeout))
+        return _block(self._calls.writer(self.client_id).sign(to_bytes(op), number, self._deadline(timeout)))
 
-    def send(self, request: SignedRequest, *, timeout: float | None = None) -> Receipt:
-        """Send a signed request, which may have been sent before, and return its receipt."""
-        return self._writer(request["client"]).send(request, self._deadline(timeout))
+    def send(self, request: SignedRequest, *, check: bool = False, timeout: float | None = None) -> Receipt:
+        """Send a signed request, which may have been sent before, and return its receipt.
 
-    def read(self, op: str | bytes, *, timeout: float | None = None) -> Answer:
+        It raises the same errors as `submit`, or a NumberTakenError if the request can never be executed.
+        """
+        return _block(self._calls.writer(request["client"]).send(request, check, self._deadline(timeout)))
+
+    def read(self, op: str | bytes, *, check: bool = False, timeout: float | None = None) -> Answer:
         """Return the current result of a read-only operation.
 
         If the replicas cannot agree on it without ordering it, a client with a key submits it instead, perhaps more
         than once. So never pass an operation that changes the state.
         """
-        deadline = self._deadline(timeout)
-        try:
-            return self._cluster.ask(deadline, Subject.READ, to_bytes(op))
-        except RefusedError as error:
-            if error.code != "FAILED_PRECONDITION":
-                raise
-        return self._order_read(to_bytes(op), deadline)
+        return _block(self._calls.read(to_bytes(op), check, self._deadline(timeout)))
+
+    def get(self, key: str | bytes, *, timeout: float | None = None) -> bytes | None:
+        """Return the value of a key of the kv application, or None if there is none."""
+        return _block(self._calls.get(key, self._deadline(timeout)))
+
+    def put(self, key: str | bytes, value: str | bytes, *, timeout: float | None = None) -> Receipt:
+        """Store a value in the kv application. Raise an ApplicationError if it refuses."""
+        return _block(self._calls.put(key, to_bytes(value), self._deadline(timeout)))
+
+    def delete(self, key: str | bytes, *, timeout: float | None = None) -> bool:
+        """Delete a key of the kv application, and report whether it existed."""
+        return _block(self._calls.delete(key, self._deadline(timeout)))
+
+    def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
+        """Return the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read."""
+        return _block(self._calls.keys(prefix, self._deadline(timeout)))
 
     def receipt(self, number: int, *, client_id: str | None = None, timeout: float | None = None) -> Receipt:
         """Return the receipt for an earlier request of this client id, or of another one."""
-        check_number(number)
-        cluster, client = self._cluster, client_id or self.client_id
-        return fullest_receipt(
-            cluster,
-            self._deadline(timeout),
-            lambda endpoint, cancellation: cluster.receipt_at(endpoint, client, number, cancellation),
-        )
+        return _block(self._calls.receipt(client_id or self.client_id, number, self._deadline(timeout)))
 
     def position(self, *, timeout: float | None = None) -> str:
         """Return a position in both feeds that follows all that this client has seen, and precedes all future items."""
-        self._cluster.confirm(self._deadline(timeout))
-        return f"{self._cluster.executed + 1}.0"
+        return _block(self._calls.position(self._deadline(timeout)))
 
     def events(self, start: str = "1.0", *, topic: str = "", timeout: float = math.inf) -> Iterator[Event | Gap]:
         """Yield each event whose topic begins with `topic` exactly once and in order, and wait for more at the end.
@@ -143,56 +188,89 @@ class Client:
         for item in self._follow(Subject.LOG, start, timeout):
             yield item if isinstance(item, Gap) else item.operation
 
-    def _order_read(self, op: bytes, deadline: float) -> Answer:
-        # A read must not close numbers that the caller chooses or has stored, so it may need an id of its own.
-        shared = not self._writer(self.client_id).numbers.used
-        writer = self._writer(f"{self._cluster.name}/~reads" if shared else self.client_id)
-        while True:
-            if shared:
-                writer.learn_numbers(deadline)  # A receipt is fresh only if its number is.
-            try:
-                receipt = writer.submit(op, None, deadline)
-            except UnknownOutcomeError as error:
-                if is_lost_number(error.__cause__):
-                    continue
-                raise error.__cause__ or error from None
-            if receipt.result is None:
-                raise UnavailableError("the read was ordered, but no endpoint has returned its result")
-            return Answer(receipt.result, receipt.batch, receipt.epoch, receipt.signers, receipt.proof)
-
     def _follow(self, subject: Subject, position: str, timeout: float) -> Iterator[RawEntry | Gap]:
-        if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", position):
-            raise ConfigError(f'a position must look like "12.3", got {position!r}')
-        while True:
-            deadline, executed = self._deadline(timeout + _LONG_POLL), self._cluster.executed
-            try:
-                answer = self._cluster.ask(deadline, subject, position.encode(), _LONG_POLL + PATIENCE)
-            except UnavailableError:
-                if self._cluster.closed.is_set():
-                    return
-                raise
-            state, following, entries = parse_page(answer.result)
-            if int(following.partition(".")[0]) <= executed:
-                self._cluster.rotate()  # Short pages must not let one replica hold us back.
-            if state == PageState.GAP:
-                yield Gap(position, following)
-            yield from entries
-            if state != PageState.IDLE:
-                position = following
-
-    def _writer(self, client: str) -> Writer:
-        key = self._cluster.key
-        if key is None:
-            raise ConfigError("a client needs a key to submit requests")
-        return self._writers.get(client) or self._writers.setdefault(client, Writer(self._cluster, key, client))
-
-    def _deadline(self, timeout: float | None) -> float:
-        return time.monotonic() + (self._timeout if timeout is None else timeout)
+        while page := _block(self._calls.page(subject, position, timeout)):
+            items, position = page
+            yield from items
 
 
-def _refresh(cluster: Cluster) -> None:
-    """Keep asking for the members, because an idle client could not find a cluster whose addresses have all changed."""
-    while not cluster.closed.wait(_REFRESH_INTERVAL):
-        with suppress(PbftError):  # The next call will report it.
-            cluster.confirm(time.monotonic() + _DEFAULT_TIMEOUT)
-    cluster.close()
+class AsyncClient(_Base):
+    """The same as `Client`, for asyncio. It may be created before any event loop runs, and used from several.
+
+    A write that is cancelled may still be executed. To learn its outcome, set `timeout` instead of cancelling it.
+    """
+
+    async def __aenter__(self) -> AsyncClient:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """See `Client.close`."""
+        _close(self._by_process)
+
+    async def submit(
+        self, op: str | bytes, *, check: bool = False, number: int | None = None, timeout: float | None = None
+    ) -> Receipt:
+        """See `Client.submit`."""
+        return await _schedule(
+            self._calls.writer(self.client_id).submit(to_bytes(op), number, check, self._deadline(timeout))
+        )
+
+    async def sign(self, op: str | bytes, *, number: int | None = None, timeout: float | None = None) -> SignedRequest:
+        """See `Client.sign`."""
+        return await _schedule(self._calls.writer(self.client_id).sign(to_bytes(op), number, self._deadline(timeout)))
+
+    async def send(self, request: SignedRequest, *, check: bool = False, timeout: float | None = None) -> Receipt:
+        """See `Client.send`."""
+        return await _schedule(self._calls.writer(request["client"]).send(request, check, self._deadline(timeout)))
+
+    async def read(self, op: str | bytes, *, check: bool = False, timeout: float | None = None) -> Answer:
+        """See `Client.read`."""
+        return await _schedule(self._calls.read(to_bytes(op), check, self._deadline(timeout)))
+
+    async def get(self, key: str | bytes, *, timeout: float | None = None) -> bytes | None:
+        """See `Client.get`."""
+        return await _schedule(self._calls.get(key, self._deadline(timeout)))
+
+    async def put(self, key: str | bytes, value: str | bytes, *, timeout: float | None = None) -> Receipt:
+        """See `Client.put`."""
+        return await _schedule(self._calls.put(key, to_bytes(value), self._deadline(timeout)))
+
+    async def delete(self, key: str | bytes, *, timeout: float | None = None) -> bool:
+        """See `Client.delete`."""
+        return await _schedule(self._calls.delete(key, self._deadline(timeout)))
+
+    async def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
+        """See `Client.list`."""
+        return await _schedule(self._calls.keys(prefix, self._deadline(timeout)))
+
+    async def receipt(self, number: int, *, client_id: str | None = None, timeout: float | None = None) -> Receipt:
+        """See `Client.receipt`."""
+        return await _schedule(self._calls.receipt(client_id or self.client_id, number, self._deadline(timeout)))
+
+    async def position(self, *, timeout: float | None = None) -> str:
+        """See `Client.position`."""
+        return await _schedule(self._calls.position(self._deadline(timeout)))
+
+    async def events(
+        self, start: str = "1.0", *, topic: str = "", timeout: float = math.inf
+    ) -> AsyncIterator[Event | Gap]:
+        """See `Client.events`."""
+        async for item in self._follow(Subject.EVENTS, start, timeout):
+            if isinstance(item, Gap):
+                yield item
+            elif item.event.topic.startswith(topic):
+                yield item.event
+
+    async def log(self, start: str = "1.0", *, timeout: float = math.inf) -> AsyncIterator[LogEntry | Gap]:
+        """See `Client.log`."""
+        async for item in self._follow(Subject.LOG, start, timeout):
+            yield item if isinstance(item, Gap) else item.operation
+
+    async def _follow(self, subject: Subject, position: str, timeout: float) -> AsyncIterator[RawEntry | Gap]:
+        while page := await _schedule(self._calls.page(subject, position, timeout)):
+            items, position = page
+            for item in items:
+                yield item

@@ -1,24 +1,32 @@
 """What a client knows about a cluster. Every response is verified here, and updates that knowledge."""
 
-import logging
+import asyncio
+import itertools
 import math
-import threading
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from typing import NamedTuple, TypeVar
 
-from ._answer import Answer, Question, Subject, check_answer
+from ._answer import Question, Subject, check_answer
 from ._config import Config
-from ._errors import PbftError, check
-from ._failover import Attempt, Failover, HedgeBudget
-from ._key import Key, SignedRequest
+from ._errors import PbftError, RefusedError, UnknownSignersError, VerificationError, check
+from ._failover import Attempt, Failover, HedgeBudget, Plan, log
+from ._key import Key
+from ._lineage import Lineage
 from ._members import Members, max_faulty, quorum
 from ._message import Message
-from ._receipt import Receipt, check_receipt
-from ._transport import Cancellation, Endpoint, Transport, UnexpectedKeyError
+from ._proof import parse_chain, with_chain
+from ._ranking import Ranking
+from ._receipt import check_receipt
+from ._results import Answer, Receipt
+from ._transport import Endpoint, Transport, UnexpectedKeyError
 
 PATIENCE = 1.0
 _CONFIRMATION_LIFETIME = 5  # For how many seconds a quorum's answer counts as confirming the members.
+_REFRESH_INTERVAL = 2
+_PROBE_TIMEOUT = 5
 
 # The codes that asking again will not change.
 _FINAL = {
@@ -32,7 +40,6 @@ _FINAL = {
     "DATA_LOSS",
 }
 
-_log = logging.getLogger("pbft_client")
 T = TypeVar("T")
 
 
@@ -44,68 +51,84 @@ class _Confirmation(NamedTuple):
 
 
 class Cluster:
-    """The members and the ways to reach them, shared by all threads. Deadlines are values of time.monotonic."""
+    """The members and the ways to reach them. Deadlines are values of time.monotonic."""
 
-    def __init__(self, config: Config, key: Key | None, name: str, urls: Sequence[str]) -> None:
-        self.config, self.key, self.name = config, key, name
-        self.members = Members.of(config)
+    def __init__(self, file: Config, members: Members, key: Key | None, name: str, urls: Sequence[str]) -> None:
+        self.key, self.name, self.direct = key, name, not urls
         self.executed = 0  # The highest batch that is known to have been executed.
-        self.closed = threading.Event()
+        self.closed = False
+        self._file = file
         self._relays = list(dict.fromkeys(Endpoint(url.rstrip("/")) for url in urls))
-        self._transport = Transport(direct=not urls)
-        self._lock = threading.Lock()  # It keeps the members and the confirmation from moving backwards.
+        self._transport = Transport(self.direct)
         self._confirmation = _Confirmation()
-        self._hedges = HedgeBudget()
-        self._preferred: Endpoint | None = None
+        self._hedges, self._ranking = HedgeBudget(), Ranking()
+        self._lineage = Lineage(members, len(self._relays))
+        self._refresher: asyncio.Task[None] | None = None
+        self._probes: set[asyncio.Task[bool]] = set()
+        self._surveyed = -1  # The last epoch for which all endpoints have been probed.
+        self._adopt(members)
+
+    def start(self) -> None:
+        if self.direct and not self.closed:
+            self._refresher = asyncio.create_task(self._refresh())
 
     def close(self) -> None:
-        self.closed.set()
+        self.closed = True
         self._transport.close()
+        if self._refresher:
+            self._refresher.cancel()
+        for probe in self._probes:
+            probe.cancel()
 
-    def call(self, deadline: float, attempt: Attempt[T], patience: float = PATIENCE, can_order: bool = False) -> T:
-        """Make attempts until one succeeds. can_order says whether the caller can submit a question instead."""
+    async def call(
+        self,
+        deadline: float,
+        attempt: Attempt[T],
+        *,
+        cost: int = 0,
+        patience: float = PATIENCE,
+        can_order: bool = False,
+        after: Endpoint | None = None,
+    ) -> T:
+        """Make attempts until one succeeds.
+
+        Args:
+            cost: How many times as long as a probe an attempt should take, or 0 if that cannot be said.
+            can_order: Whether the caller can submit a question instead.
+            after: Begin with the endpoint that follows this one.
+        """
+        witnesses = len(self._relays) or max_faulty(len(self.members.voters)) + 1
+
+        def endpoints() -> list[Endpoint]:
+            ranked = self._ranking.order(self._endpoints)
+            start = ranked.index(after) + 1 if after and after in ranked else 0
+            return ranked[start:] + ranked[:start]
 
         def refusals_needed(code: str) -> float:
-            voters = len(self.members.voters)
             if code == "FAILED_PRECONDITION" and can_order:
-                return len(self._relays) or max_faulty(voters) + 1
-            return (len(self._relays) or quorum(voters)) if code in _FINAL else math.inf
+                return witnesses
+            return (len(self._relays) or quorum(len(self.members.voters))) if code in _FINAL else math.inf
 
-        def observed(endpoint: Endpoint, cancellation: Cancellation) -> T:
+        async def observed(endpoint: Endpoint) -> T:
+            began = time.monotonic()
             try:
-                return attempt(endpoint, cancellation)
-            except Exception as error:
-                if not cancellation.cancelled:
-                    _log.info("%s: %r", endpoint.url, error)
-                if isinstance(error, UnexpectedKeyError):
-                    # A stranger may be the replica's successor. A harmless question lets it prove that.
-                    try:
-                        self._probe(Endpoint(endpoint.url), cancellation)
-                    except PbftError as cause:
-                        raise UnexpectedKeyError(f"{error}, and is not a proven successor: {cause}") from cause
+                value = await attempt(endpoint)
+            except UnexpectedKeyError as error:
+                await self._meet_stranger(endpoint, error)
                 raise
+            if cost:
+                self._ranking.served(endpoint, (time.monotonic() - began) / cost)
+            return value
 
-        failover = Failover(self._endpoints, observed, refusals_needed, patience, self._hedges)
-        value, self._preferred = failover.run(deadline, self.closed)
-        return value
+        if self.direct:
+            self._survey(0)
+        avoid = self._ranking.avoid
+        plan = Plan(endpoints, observed, refusals_needed, witnesses, patience, self._hedges, avoid, lambda: self.closed)
+        return await Failover(plan).run(deadline)
 
-    def ask(self, deadline: float, subject: Subject, op: bytes, patience: float = PATIENCE) -> Answer:
-        def attempt(endpoint: Endpoint, cancellation: Cancellation) -> Answer:
-            if subject in (Subject.LOG, Subject.EVENTS):
-                self.reconfirm_at(endpoint, cancellation)
-            return self._ask_at(endpoint, Question(subject, op), cancellation)
-
-        return self.call(deadline, attempt, patience, can_order=subject == Subject.READ and self.key is not None)
-
-    def rotate(self) -> None:
-        """Make the next call begin with another endpoint."""
-        first, *others = self._endpoints()
-        if others and first == self._preferred:
-            self._preferred = others[0]
-
-    def confirm(self, deadline: float) -> Answer:
+    async def confirm(self, deadline: float) -> None:
         """Have a quorum confirm the members."""
-        return self.call(deadline, self._probe)
+        await self.call(deadline, self._probe)
 
     @property
     def confirmed(self) -> bool:
@@ -113,75 +136,135 @@ class Cluster:
         # The monotonic clock may stand still while the machine sleeps.
         return abs(time.time() - self._confirmation.at) < _CONFIRMATION_LIFETIME
 
-    def reconfirm_at(self, endpoint: Endpoint, cancellation: Cancellation) -> None:
+    async def reconfirm_at(self, endpoint: Endpoint) -> None:
         """Precede each attempt that relies on f+1 signatures, since a call may outlast any number of changes."""
         if not self.confirmed:
-            self._probe(endpoint, cancellation)
+            await self._probe(endpoint)
 
-    def submit_at(self, endpoint: Endpoint, request: SignedRequest, cancellation: Cancellation) -> Receipt:
-        """Submit a request, and return the receipt for its number."""
-        response = self._post(endpoint, "/v1/submit", dict(request, prove=True), cancellation)
-        return self._receipt_in(response, request["client"], request["number"])
+    async def whole_proof(self, verified: Receipt | Answer, deadline: float) -> str:
+        """Return a proof with the chain that leads to it from the founding file."""
+        while self._lineage.settled < verified.epoch and time.monotonic() < deadline:
+            if not self._probes:
+                self._survey(verified.epoch)
+            if not self._probes:
+                break
+            await asyncio.wait(self._probes, timeout=deadline - time.monotonic(), return_when=asyncio.FIRST_COMPLETED)
+        return with_chain(verified.proof, self._lineage.encode(verified.epoch, isinstance(verified, Receipt)))
 
-    def receipt_at(self, endpoint: Endpoint, client: str, number: int, cancellation: Cancellation) -> Receipt:
-        response = self._prove(endpoint, Question(Subject.RECEIPT, client.encode(), number), cancellation)
-        return self._receipt_in(response, client, number)
+    async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
+        known = max(self.members.epoch, self._lineage.settled)
+        return await self._transport.post(endpoint, path, {"proofs_after": known, **body})
 
-    def _receipt_in(self, response: Message, client: str, number: int) -> Receipt:
-        receipt = check_receipt(*self._open(response, "receipt"))
-        check((receipt.client, receipt.number) == (client, number), "the receipt is for another request")
-        with self._lock:
-            self.executed = max(self.executed, receipt.batch)
-        return receipt
-
-    def _probe(self, endpoint: Endpoint, cancellation: Cancellation) -> Answer:
-        """Ask for the numbers of the empty client id. Every key may do so, and no write interferes with it."""
-        return self._ask_at(endpoint, Question(Subject.NUMBERS, b""), cancellation)
-
-    def _ask_at(self, endpoint: Endpoint, question: Question, cancellation: Cancellation) -> Answer:
+    async def ask_at(self, endpoint: Endpoint, question: Question) -> Answer:
         at = time.time()
-        members, document = self._open(self._prove(endpoint, question, cancellation), "answer")
-        answer = check_answer(members, document, question, self.name)
-        has_quorum = len(answer.signers) >= quorum(len(members.voters))
-        with self._lock:
-            self.executed = max(self.executed, answer.batch)
-            if has_quorum and answer.epoch >= self._confirmation.epoch:
-                self._confirmation = _Confirmation(answer.epoch, at)
+        return self.answer_in(await self._prove(endpoint, question), question, asked_at=at)
+
+    async def receipt_at(self, endpoint: Endpoint, client: str, number: int) -> Receipt:
+        response = await self._prove(endpoint, Question(Subject.RECEIPT, client.encode(), number))
+        return self.receipt_in(response, client, number)
+
+    def answer_in(self, response: Message, question: Question, field: str = "answer", asked_at: float = 0) -> Answer:
+        """Verify an answer. asked_at is when the question's nonce was sent, or 0 if that is not a fresh one."""
+        document = self._open(response, field)
+        answer = check_answer(self.members, document, question, self.name)
+        if asked_at and len(answer.signers) >= quorum(len(self.members.voters)):
+            self._confirmation = _Confirmation(answer.epoch, asked_at)
+        self._accept(answer)
         return answer
 
-    def _prove(self, endpoint: Endpoint, question: Question, cancellation: Cancellation) -> Message:
-        return self._post(endpoint, "/v1/prove", question.encode(self.members.cluster, self.key), cancellation)
+    def receipt_in(self, response: Message, client: str, number: int) -> Receipt:
+        document = self._open(response, "receipt")
+        receipt = check_receipt(self.members, document)
+        check((receipt.client, receipt.number) == (client, number), "the receipt is for another request")
+        self._accept(receipt)
+        return receipt
 
-    def _post(self, endpoint: Endpoint, path: str, body: Mapping[str, object], cancellation: Cancellation) -> Message:
-        return self._transport.post(endpoint, path, dict(body, proofs_after=self.members.epoch), cancellation)
+    @property
+    def _epoch(self) -> int:
+        return max(self.members.epoch, self._confirmation.epoch)
 
-    def _open(self, response: Message, field: str) -> tuple[Members, Message]:
-        """Return the members that must have signed the document in a field, and that document."""
+    def _open(self, response: Message, field: str) -> Message:
+        """Return the document in a field, after following its chain."""
         check(response.has(field), f"the response has no {field}")
         document = response.message(field)
-        reached = self.members.follow(document)
-        with self._lock:
-            if reached.epoch > self.members.epoch:
-                self.members = reached
-            epoch, latest = document.uint("epoch"), max(self.members.epoch, self._confirmation.epoch)
-            check(epoch >= latest, f"the {field} is from epoch {epoch}, but epoch {latest} has begun")
-            # Without its proof, a later epoch may have retired keys that we count. Only a file cannot know its epoch.
-            check(epoch == self.members.epoch or not self.members.chain, f"the proof of epoch {epoch} is missing")
-            return self.members, document
+        signers = [signature.uint("replica") for signature in document.messages("signatures")]
+        check(len(set(signers)) == len(signers), f"the {field} repeats a signer")  # Invalid signatures are expensive.
+        reached, epoch = self.members.follow(document), document.uint("epoch")
+        if reached is not self.members:
+            self._adopt(reached)
+            self._lineage.advance(reached)
+        check(epoch >= self._epoch, f"the {field} is from epoch {epoch}, but epoch {self._epoch} has begun")
+        return document
 
-    def _endpoints(self) -> list[Endpoint]:
-        endpoints = self._relays or self._replica_endpoints()
-        start = next((i for i, endpoint in enumerate(endpoints) if endpoint == self._preferred), 0)
-        # An endpoint that withholds proofs must not stay the favourite, or we would never learn of new addresses.
-        if self._confirmation.epoch > self.members.epoch:
-            start += 1
-        return endpoints[start:] + endpoints[:start]
+    def _accept(self, verified: Receipt | Answer) -> None:
+        # An epoch without a proof, as after a seal, may have retired keys that we count. Only a quorum can tell.
+        if verified.epoch > self._epoch:
+            self._confirmation = _Confirmation(self._confirmation.epoch)
+            raise VerificationError(f"the proof of epoch {verified.epoch} is missing")
+        self.executed = max(self.executed, verified.batch)
+
+    def _adopt(self, members: Members) -> None:
+        settings = members.chain[-1].epoch.settings if members.chain else None
+        version = max(Message(settings or {}).uint("rules_version"), self._file.rules_version)
+        self.config = replace(self._file, epoch=members.epoch, replicas=members.replicas, rules_version=version)
+        self.members = members
+        self._endpoints = self._relays or self._replica_endpoints()
+
+    async def _prove(self, endpoint: Endpoint, question: Question, **more: object) -> Message:
+        return await self.post(endpoint, "/v1/prove", await question.encode(self.members.cluster, self.key) | more)
+
+    async def _probe(self, endpoint: Endpoint) -> None:
+        """Ask for the numbers of the empty client id. Every key may do so, and no write interferes with it."""
+        question, at, began = Question(Subject.NUMBERS, b""), time.time(), time.monotonic()
+        response = await self._prove(endpoint, question, proofs_after=self._lineage.settled)
+        duration = time.monotonic() - began
+        epoch = self.answer_in(response, question, asked_at=at).epoch
+        if endpoint in self._endpoints:
+            self._ranking.probed(endpoint, duration)
+            if self._lineage.settled < epoch:
+                chain = parse_chain(response.message("answer").binary("chain"))
+                self._lineage.hear(endpoint.key or endpoint.url, epoch, chain)
+
+    async def _meet_stranger(self, endpoint: Endpoint, error: UnexpectedKeyError) -> None:
+        """A stranger may be the replica's successor. A harmless question lets it prove that."""
+        try:
+            await self._probe(Endpoint(endpoint.url))
+        except PbftError as cause:
+            foreign = isinstance(cause, RefusedError) and cause.code == "UNAUTHENTICATED"
+            kind = UnknownSignersError if foreign or isinstance(cause, UnknownSignersError) else UnexpectedKeyError
+            raise kind(f"{error}, and is not a proven successor: {cause}") from cause
+
+    def _survey(self, epoch: int) -> None:
+        """Begin to probe all endpoints, for their distances and their chains, at most once for each epoch."""
+        if self._surveyed < epoch and not self.closed:
+            self._surveyed = epoch
+            for endpoint in self._ranking.order(self._endpoints):
+                probe = asyncio.create_task(self._try_probe(endpoint))
+                self._probes.add(probe)
+                probe.add_done_callback(self._probes.discard)
+
+    async def _try_probe(self, endpoint: Endpoint) -> bool:
+        try:
+            async with asyncio.timeout(_PROBE_TIMEOUT):
+                await self._probe(endpoint)
+        except Exception as error:
+            log.debug("%s: %r", endpoint.url, error)
+            return False
+        return True
+
+    async def _refresh(self) -> None:
+        """Probe the replicas in turn. An idle client could otherwise lose a cluster whose addresses all change."""
+        for turn in itertools.count():
+            await asyncio.sleep(_REFRESH_INTERVAL)
+            if not await self._try_probe(self._endpoints[turn % len(self._endpoints)]):
+                with suppress(PbftError):  # The next call will report it.
+                    await self.confirm(time.monotonic() + _PROBE_TIMEOUT)
 
     def _replica_endpoints(self) -> list[Endpoint]:
         """List each voter under its address in the file, which may be a tunnel, and under the one on record."""
         members, endpoints = self.members, []
         for i, key in members.voters.items():
-            for replica in filter(None, (*self.config.replicas[i : i + 1], members.replicas[i])):
+            for replica in filter(None, (*self._file.replicas[i : i + 1], members.replicas[i])):
                 host = f"[{replica.host}]" if ":" in replica.host else replica.host
                 endpoints.append(Endpoint(f"https://{host}:{replica.port}", key))
         return list(dict.fromkeys(endpoints))

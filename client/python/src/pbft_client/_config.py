@@ -13,6 +13,7 @@ import yaml
 from ._crypto import is_public_key
 from ._errors import ConfigError, VerificationError
 from ._message import Message
+from ._saved import decode_text
 
 MAX_REPLICAS = 64
 
@@ -40,6 +41,8 @@ class Config:
     epoch: int = 0
     """The cluster has reached at least this epoch."""
     client_window: int = 1024
+    rules_version: int = 0
+    """The cluster has reached at least this version of the rules."""
 
     def __post_init__(self) -> None:
         if not re.fullmatch("[0-9a-fA-F]{64}", self.cluster_id):
@@ -61,7 +64,7 @@ class Config:
     @classmethod
     def load(cls, path: str | os.PathLike[str]) -> Config:
         """Read pbft.yaml, or a file that `save` has written."""
-        return cls.parse(Path(path).read_text(encoding="utf-8"))
+        return cls.parse(decode_text(Path(path).read_bytes()))
 
     @classmethod
     def parse(cls, text: str) -> Config:
@@ -79,7 +82,7 @@ class Config:
             file = Message(yaml.load(text, yaml.BaseLoader))
             replicas = tuple(replica(node) for node in file.messages("nodes"))
             window = file.uint("client_window") if file.has("client_window") else cls.client_window
-            return cls(file.string("cluster_id"), replicas, file.uint("epoch"), window)
+            return cls(file.string("cluster_id"), replicas, file.uint("epoch"), window, file.uint("rules_version"))
         except (yaml.YAMLError, VerificationError) as error:
             raise ConfigError(f"cannot parse the configuration: {error}") from error
 
@@ -90,7 +93,7 @@ class Config:
         temporary = Path(f"{os.fspath(path)}.{secrets.token_hex(8)}")
         try:
             with temporary.open("x", encoding="utf-8") as file:
-                yaml.safe_dump(dict(values, nodes=nodes), file)
+                yaml.safe_dump(dict(values, rules_version=self.rules_version, nodes=nodes), file)
                 file.writelines(f"# no vote yet: {r.key}\n" for r in self.replicas if r and not r.votes)
                 file.flush()
                 os.fsync(file.fileno())

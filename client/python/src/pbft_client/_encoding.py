@@ -77,3 +77,8 @@ class Reader:
 
     def end(self) -> None:
         check(self.offset == len(self._data), "the canonical bytes have trailing data")
+
+
+def printable(text: str) -> str:
+    """Make a server's text safe for a log or a terminal."""
+    return "".join(c if c.isprintable() else " " for c in text[:500])

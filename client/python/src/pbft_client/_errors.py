@@ -1,15 +1,23 @@
 """The exceptions of this package."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from ._key import SignedRequest
+from ._results import Answer, Receipt, SignedRequest
 
 
 class PbftError(Exception):
-    """The base class of this package's exceptions."""
+    """The base class of this package's exceptions. They can be pickled, together with their causes.
+
+    The attribute `retryable` says whether trying again may help, without anybody changing anything.
+    """
+
+    retryable = False
+
+    def __reduce__(self) -> tuple[object, ...]:
+        cause = self.__cause__ if isinstance(self.__cause__, PbftError) else None
+        return _restore, (type(self), self.args), dict(vars(self), __cause__=cause)
+
+
+def _restore(kind: type[PbftError], args: tuple[object, ...]) -> PbftError:
+    return kind.__new__(kind, *args)
 
 
 class ConfigError(PbftError):
@@ -20,8 +28,28 @@ class VerificationError(PbftError):
     """A document is malformed, or its signatures do not prove what it claims."""
 
 
+class UnknownSignersError(VerificationError):
+    """No proofs lead from the client's configuration to those who have answered."""
+
+
 class UnavailableError(PbftError):
     """No verified answer arrived in time, or the client was closed. The message says what each endpoint did."""
+
+    retryable = True
+
+
+class OutdatedConfigError(UnavailableError):
+    """The replicas keep answering with keys to which no proofs lead, as after a seal. Get the current pbft.yaml."""
+
+    retryable = False
+
+
+class ApplicationError(PbftError):
+    """The application has refused an operation. The attribute `outcome` is the receipt or the answer that says so."""
+
+    def __init__(self, message: str, outcome: Receipt | Answer) -> None:
+        super().__init__(message)
+        self.outcome = outcome
 
 
 class RefusedError(PbftError):
@@ -36,15 +64,19 @@ class RefusedError(PbftError):
 
 
 class NumberTakenError(PbftError):
-    """A receipt proves that another operation has used the request's number, so the request will never be executed."""
+    """Another request has used or closed this request's number, so it has not been executed, and never will be."""
 
 
 class UnknownOutcomeError(PbftError):
-    """A request may or may not have been executed. It is safe to pass `request` to `Client.send` again."""
+    """A request may or may not have been executed. It is safe to pass `request` to `Client.send` again.
+
+    That is pointless if `retryable` is false, as it is when a quorum has refused the request.
+    """
 
     def __init__(self, request: SignedRequest, cause: Exception) -> None:
         super().__init__(f"the outcome of request {request['number']} of {request['client']} is unknown: {cause}")
         self.request = request
+        self.retryable = not isinstance(cause, PbftError) or cause.retryable
 
 
 def check(condition: object, problem: str) -> None:

@@ -1,14 +1,16 @@
 """Tries endpoints in turn until one of them gives a verified answer. All times are in seconds."""
 
-import queue
-import threading
+import asyncio
+import logging
+import math
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from ._errors import RefusedError, UnavailableError
-from ._transport import Cancellation, Endpoint, printable
+from ._encoding import printable
+from ._errors import OutdatedConfigError, RefusedError, UnavailableError, UnknownSignersError
+from ._transport import Endpoint
 
 _FIRST_PAUSE = 0.05
 _LONGEST_PAUSE = 1.0
@@ -16,30 +18,45 @@ _LONGEST_PAUSE = 1.0
 _ATTEMPT_TIMEOUT = 10
 _LONGEST_ATTEMPT = 60
 _HEDGE_INTERVAL = 0.25
+# Unknown signers end a call after this time. They are normal for a moment while the members change.
+_OUTDATED_AFTER = 10
+_WARNING_INTERVAL = 30
 
+log = logging.getLogger("pbft_client")
 T = TypeVar("T")
-Attempt = Callable[[Endpoint, Cancellation], T]
+Attempt = Callable[[Endpoint], Awaitable[T]]
 
 
 class HedgeBudget:
     """Limits how often a client duplicates attempts that are merely slow, since that makes an overload worse."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
         self._next = 0.0
 
     def take(self, now: float) -> bool:
-        with self._lock:
-            if now < self._next:
-                return False
-            self._next = now + _HEDGE_INTERVAL
-            return True
+        if now < self._next:
+            return False
+        self._next = now + _HEDGE_INTERVAL
+        return True
+
+
+@dataclass
+class Plan(Generic[T]):
+    endpoints: Callable[[], list[Endpoint]]  # They are in order of preference, and may change during the call.
+    attempt: Attempt[T]
+    refusals_needed: Callable[[str], float]  # How many endpoints must refuse with a code before the call fails.
+    witnesses: int  # How many endpoints include a correct one.
+    patience: float  # How long an attempt runs alone before the next endpoint is tried as well.
+    hedges: HedgeBudget
+    outdone: Callable[[Endpoint], None]  # It is told of each endpoint that was tried before the one that succeeded.
+    closed: Callable[[], bool]
 
 
 @dataclass
 class _Progress:
     endpoint: Endpoint
-    running: Cancellation | None = None
+    running: asyncio.Task[None] | None = None
+    first_tried: float = math.inf
     failures: int = 0
     pause: float = _FIRST_PAUSE
     due: float = 0  # When the next attempt may begin or, while one is running, when it is given up.
@@ -47,55 +64,61 @@ class _Progress:
 
 
 class Failover(Generic[T]):
-    """One call. Each endpoint has at most one attempt at a time, and none can keep the others from being tried.
+    """One call. Each endpoint has at most one attempt at a time, and none can keep the others from being tried."""
 
-    Args:
-        endpoints: Returns the endpoints in order of preference. They may change during the call.
-        attempt: Makes one attempt, on a thread of its own.
-        refusals_needed: Returns how many endpoints must refuse with a code before the call fails.
-        patience: How long an attempt runs alone before the next endpoint is tried as well.
-        hedges: The budget for such additional attempts, which all calls share.
-    """
-
-    def __init__(
-        self,
-        endpoints: Callable[[], list[Endpoint]],
-        attempt: Attempt[T],
-        refusals_needed: Callable[[str], float],
-        patience: float,
-        hedges: HedgeBudget,
-    ) -> None:
-        self._endpoints = endpoints
-        self._attempt = attempt
-        self._refusals_needed = refusals_needed
-        self._patience = patience
-        self._hedges = hedges
+    def __init__(self, plan: Plan[T]) -> None:
+        self._plan = plan
         self._next_start = 0.0
-        self._finished: queue.SimpleQueue[tuple[_Progress, T | Exception]] = queue.SimpleQueue()
+        self._next_warning = time.monotonic() + _WARNING_INTERVAL
+        self._outdated_since = math.inf
+        self._outcome: tuple[T, _Progress] | None = None
+        self._wake = asyncio.Event()
 
-    def run(self, deadline: float, closed: threading.Event) -> tuple[T, Endpoint]:
+    async def run(self, deadline: float) -> T:
         known: dict[Endpoint, _Progress] = {}
         try:
-            while True:
-                current = [known.setdefault(endpoint, _Progress(endpoint)) for endpoint in self._endpoints()]
+            while not self._outcome:
+                current = [known.get(e) or known.setdefault(e, _Progress(e)) for e in self._plan.endpoints()]
                 self._check_refusals(current)
-                if closed.is_set():
-                    raise UnavailableError("the client is closed")
-                if time.monotonic() >= deadline:
-                    raise UnavailableError("there was no verified answer in time" + _report(current))
+                self._check_time(current, deadline)
                 self._step(current)
-                try:
-                    progress, outcome = self._finished.get(timeout=_FIRST_PAUSE)
-                except queue.Empty:
-                    continue
-                progress.running = None
-                if not isinstance(outcome, Exception):
-                    return outcome, progress.endpoint
-                self._fail(progress, outcome)
+                await self._sleep(deadline)
         finally:
             for progress in known.values():
                 if progress.running:
                     progress.running.cancel()
+        value, winner = self._outcome
+        for progress in known.values():
+            if progress.first_tried < winner.first_tried:
+                self._plan.outdone(progress.endpoint)
+        return value
+
+    async def _sleep(self, deadline: float) -> None:
+        now = time.monotonic()
+        pause = min(max(self._next_start - now, _FIRST_PAUSE), _HEDGE_INTERVAL, deadline - now)
+        timer = asyncio.get_running_loop().call_later(pause, self._wake.set)
+        await self._wake.wait()
+        self._wake.clear()
+        timer.cancel()
+
+    def _check_time(self, current: list[_Progress], deadline: float) -> None:
+        now = time.monotonic()
+        if self._plan.closed():
+            closed = UnavailableError("the client is closed")
+            closed.retryable = False
+            raise closed
+        strangers = [p for p in current if isinstance(p.error, UnknownSignersError)]
+        self._outdated_since = min(self._outdated_since, now) if _count(strangers) >= self._plan.witnesses else math.inf
+        if now - self._outdated_since >= _OUTDATED_AFTER:
+            raise OutdatedConfigError(
+                "the cluster may have been sealed or restored: get the current pbft.yaml from its operators, "
+                "and create a new client with it" + _report(current)
+            )
+        if now >= deadline:
+            raise UnavailableError("there was no verified answer in time" + _report(current))
+        if now >= self._next_warning:
+            self._next_warning = now + _WARNING_INTERVAL
+            log.warning("still waiting for a verified answer%s", _report(current))
 
     def _check_refusals(self, current: list[_Progress]) -> None:
         by_code: dict[str, list[_Progress]] = {}
@@ -103,9 +126,9 @@ class Failover(Generic[T]):
             if isinstance(progress.error, RefusedError):
                 by_code.setdefault(progress.error.code, []).append(progress)
         for code, same in by_code.items():
-            # A replica counts once, even if it has two addresses.
-            if len({p.endpoint.key or p.endpoint.url for p in same}) >= self._refusals_needed(code):
-                raise RefusedError(code, "the call was refused" + _report(same))
+            if _count(same) >= self._plan.refusals_needed(code):
+                advice = " (check the key's grant, and that pbft.yaml is current)" if code == "UNAUTHENTICATED" else ""
+                raise RefusedError(code, "the call was refused" + advice + _report(same))
 
     def _step(self, current: list[_Progress]) -> None:
         now = time.monotonic()
@@ -114,24 +137,33 @@ class Failover(Generic[T]):
             free = self._next_start == 0 or progress is current[0]
             if progress.running:
                 progress.running.cancel()
-            elif now >= self._next_start and (free or self._hedges.take(now)):
-                self._next_start = now + self._patience
+                self._fail(progress, UnavailableError("it has not answered"))
+            elif now >= self._next_start and (free or self._plan.hedges.take(now)):
+                self._next_start = now + self._plan.patience
                 progress.due = now + min(_ATTEMPT_TIMEOUT * (progress.failures + 1), _LONGEST_ATTEMPT)
-                progress.running = Cancellation()
-                threading.Thread(target=self._work, args=(progress, progress.running), daemon=True).start()
+                progress.first_tried = min(progress.first_tried, now)
+                progress.running = asyncio.create_task(self._work(progress))
 
-    def _work(self, progress: _Progress, cancellation: Cancellation) -> None:
+    async def _work(self, progress: _Progress) -> None:
         try:
-            self._finished.put((progress, self._attempt(progress.endpoint, cancellation)))
+            value = await self._plan.attempt(progress.endpoint)
+            self._outcome = self._outcome or (value, progress)
         except Exception as error:  # Whatever one endpoint manages to cause, the others must still be tried.
-            self._finished.put((progress, error))
+            self._fail(progress, error)
+        self._wake.set()
 
     def _fail(self, progress: _Progress, error: Exception) -> None:
-        progress.error = error
+        log.info("%s: %r", progress.endpoint.url, error)
+        progress.running, progress.error = None, error
         progress.failures += 1
         progress.due = time.monotonic() + progress.pause
         progress.pause = min(2 * progress.pause, _LONGEST_PAUSE)
         self._next_start = 0
+
+
+def _count(some: list[_Progress]) -> int:
+    """Count endpoints. A replica counts once, even if it has two addresses."""
+    return len({p.endpoint.key or p.endpoint.url for p in some})
 
 
 def _report(current: list[_Progress]) -> str:

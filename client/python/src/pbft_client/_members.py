@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 from ._config import MAX_REPLICAS, Config, Replica
 from ._crypto import digest, raw_key, tagged, verify
 from ._encoding import u32
-from ._errors import check
+from ._errors import VerificationError, check
 from ._message import Message
-from ._proof import Epoch, Proof, Settings, check_digests, parse_chain, replicas_of
+from ._proof import Epoch, Proof, Settings, check_digests, merge, parse_chain, parse_proof, replicas_of, split_chain
 
 
 def max_faulty(n: int) -> int:
@@ -35,17 +37,17 @@ class Members:
     def of(cls, config: Config) -> Members:
         return cls(bytes.fromhex(config.cluster_id), config.epoch, config.replicas)
 
-    @property
+    @cached_property
     def keys(self) -> dict[int, str]:
         """The keys by index, including those of replicas without a vote."""
         return {i: replica.key for i, replica in enumerate(self.replicas) if replica}
 
-    @property
+    @cached_property
     def voters(self) -> dict[int, str]:
         """The voters' keys by index."""
         return {i: replica.key for i, replica in enumerate(self.replicas) if replica and replica.votes}
 
-    @property
+    @cached_property
     def voters_digest(self) -> bytes:
         """The digest of the voters' indexes and keys, which every answer signs."""
         return digest("voters", self.cluster, *(u32(i) + raw_key(key) for i, key in self.voters.items()))
@@ -58,16 +60,44 @@ class Members:
                 reached = reached._next(proof)
         return reached
 
+    def follow_saved(self, document: Message) -> Members:
+        """Like `follow`, but skip an invalid proof, as `pbft verify` does. The signers may be known without it."""
+        reached, epoch = self, document.uint("epoch")
+        for encoded in split_chain(document.binary("chain")):
+            with suppress(VerificationError):
+                proof = parse_proof(encoded)
+                if reached.epoch < proof.epoch.number <= epoch:
+                    reached = reached._next(proof)
+        return reached
+
+    def is_consistent(self, proof: Proof) -> bool:
+        """Report whether a proof is signed by the voters that it names itself, which does not make it genuine."""
+        try:
+            check_digests(self.cluster, proof)
+            self._during(proof.epoch)
+            self._during(proof.before, proof.original)._check_votes(proof)
+        except VerificationError:
+            return False
+        return True
+
+    def changes_voters(self, proof: Proof) -> bool:
+        """Report whether a verified proof changes any key or vote."""
+        if not proof.epoch.settings:
+            return False
+        before, after = self._during(proof.before, proof.original), self._during(proof.epoch)
+        return (before.keys, before.voters) != (after.keys, after.voters)
+
     def signatures(self, document: Message, needed: int, signed: Callable[[Message], bytes]) -> dict[int, Message]:
-        """Return the valid signatures of a document by voter, and raise an error if there are fewer than needed."""
+        """Return the valid signatures of a document by replica. Raise an error if too few are from voters."""
         listed = document.messages("signatures")
         check(len(listed) <= MAX_REPLICAS, f"there are {len(listed)} signatures, but at most {MAX_REPLICAS} replicas")
-        voters, valid = self.voters, {}
+        keys, valid = self.keys, {}
         for signature in listed:
             index = signature.uint("replica")
-            if index in voters and verify(voters[index], signed(signature), signature.binary("signature")):
+            if index in keys and verify(keys[index], signed(signature), signature.binary("signature")):
                 valid[index] = signature
-        check(len(valid) >= needed, f"it has valid signatures from {len(valid)} known voters, but needs {needed}")
+        count = len(valid.keys() & self.voters.keys())
+        check(count >= needed, f"it has valid signatures from {count} known voters, but needs {needed}")
         return dict(sorted(valid.items()))
 
     def _next(self, proof: Proof) -> Members:
@@ -78,15 +108,13 @@ class Members:
         # A file may list a replica that has no vote yet, so its quorum is that of a cluster with one replica fewer.
         size = len(self.keys)
         needed = quorum(len(self.voters) if self.chain else min(size, max(size - 1, 4)))
-        known = dict(self.voters.items() & before.keys.items())
+        known = dict((self.voters if self.chain else self.keys).items() & before.keys.items())
         # Signatures alone are not enough, because an old proof could lead a new file back to retired keys.
         if sum(vote.replica in known for vote in proof.votes) < needed or self.keys not in (before.keys, after.keys):
             return self
 
         before._check_votes(proof)
-        # A proof that changed nothing is not needed once there is a later one, so rejoining cannot make the chain grow.
-        chain = (*self.chain[:-1], *filter(self._changes_members, self.chain[-1:]), proof)
-        return replace(after, epoch=proof.epoch.number, chain=chain)
+        return replace(after, epoch=proof.epoch.number, chain=merge(self.chain, [proof]))
 
     def _check_votes(self, proof: Proof) -> None:
         voters, previous = self.voters, -1
@@ -98,9 +126,6 @@ class Members:
             signed = tagged("ckpt", self.cluster, vote.signed)
             check(verify(voters[vote.replica], signed, vote.signature), "a vote is forged")
             previous = vote.replica
-
-    def _changes_members(self, proof: Proof) -> bool:
-        return self._during(proof.before, proof.original).replicas != self._during(proof.epoch).replicas
 
     def _during(self, epoch: Epoch | None, original: Settings | None = None) -> Members:
         settings = epoch.settings if epoch and epoch.settings else original

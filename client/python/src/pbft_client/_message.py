@@ -6,13 +6,15 @@ import json
 import re
 from typing import TypeVar
 
-from ._encoding import from_base64, to_bytes
+from ._encoding import from_base64, to_base64, to_bytes
 from ._errors import VerificationError, check
 
 # Each value takes far more memory than its text. This is plenty for the signatures of the largest cluster.
 _MAX_VALUES = 4096
 
 T = TypeVar("T")
+
+to_json = json.JSONEncoder(separators=(",", ":"), default=to_base64).encode
 
 
 class Message:

@@ -1,84 +1,95 @@
-"""Chooses the request numbers of one client id."""
+"""Chooses the request numbers of a client id that any number of processes may share (docs/internals/client.md)."""
 
-import threading
+import asyncio
+import bisect
+import math
+import secrets
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from ._errors import UnavailableError
+from ._gate import MAX_IN_FLIGHT, wait_until
 
-
-def remaining(deadline: float) -> float:
-    """Return the time until a deadline, within the range that locks accept."""
-    return min(max(deadline - time.monotonic(), 0), threading.TIMEOUT_MAX)
+# A new id begins at the time in microseconds, rounded down to about an hour so that all processes begin together.
+_FIRST_SPAN = 1 << 32
+_LEAST_FROM_CLOCK = 1 << 49  # Lower numbers were chosen by a caller.
+_FIRST_STEP = 16
+# Each collision doubles the step, and each success multiplies it by this, so about one request in 15 collides.
+_DECAY = 0.95
+_PATIENT_LOSSES = 3  # An operation that has lost more numbers than this aims ahead of the other processes.
+# These say for how many seconds the id's highest number counts as known.
+_LIFETIME_ALONE = 5
+_LIFETIME_SHARED = 1
 
 
 class Numbers:
-    """The numbers of one client id. It is safe for concurrent use.
+    """The numbers of one client id. They affect only how often a request must be repeated, never its safety.
 
-    Executing a request closes all numbers that are a window or more below its own, so no request may get that far
-    ahead of one that is still being sent.
+    Executing a request closes all numbers that are a window or more below its own. So each number is only a small,
+    random step above the highest one known, and no request may get a window ahead of one that is still being sent.
     """
 
     def __init__(self, window: int) -> None:
-        self.stale = True  # Whether the cluster must be asked for its next number before one is chosen.
+        self.used = False  # Whether any number has been chosen.
+        self.shared = False  # Whether another process has been seen to use the id.
         self._window = window
-        self._changed = threading.Condition()
         self._next = 0
-        self._open: set[int] = set()  # The numbers within the window whose outcome is not known yet.
-        self._held: list[int] = []  # The numbers that are being sent or wait for their turn.
+        self._step = 1.0
+        self._heard = -math.inf
+        self._held: list[int] = []  # The numbers that are being sent or wait for their turn, in ascending order.
+        self._turns: dict[int, asyncio.Event] = {}
 
     @property
-    def used(self) -> bool:
-        """Whether any number has been chosen."""
-        return self._next > 0
+    def stale(self) -> bool:
+        """Whether the cluster must be asked for the id's next number before one is chosen."""
+        return abs(time.time() - self._heard) > (_LIFETIME_SHARED if self.shared else _LIFETIME_ALONE)
 
-    def learn(self, number: int) -> None:
-        """Record the next number according to the cluster, in case another program's clock was ahead of ours."""
-        with self._changed:
-            if number > self._next:
-                self._next = number + self._window  # That program may still have a window of requests in flight.
-            self.stale = False
+    def room(self) -> int:
+        """Return how many requests may be in flight. Processes that often collide leave room for each other."""
+        return max(1, min(MAX_IN_FLIGHT, int(self._window / 2 / self._step)))
 
-    def take(self) -> int:
-        """Return an unused number.
+    def learn(self, following: int) -> None:
+        """Record the id's next number according to a verified answer."""
+        if following < _LEAST_FROM_CLOCK:
+            following = self._next or time.time_ns() // 1000 // _FIRST_SPAN * _FIRST_SPAN
+        self._next, self._heard = max(self._next, following), time.time()
 
-        Numbers follow the clock, in microseconds, so that they exceed those of any program that used the id before.
-        While a request is unsettled they only count up, because a jump would close its number.
-        """
-        with self._changed:
-            number = self._next if self._open else max(self._next, time.time_ns() // 1000)
-            self._open.discard(number - self._window)
-            self._open.add(number)
-            self._next = number + 1
-            return number
+    def take(self, losses: int = 0) -> int:
+        """Return a number for an operation that has already lost the given count of numbers."""
+        step = int(self._step) if self.used else _FIRST_STEP
+        if losses > _PATIENT_LOSSES:  # A distant process would otherwise never catch up with a near, busy one.
+            step += self._window // 8 << min(losses - _PATIENT_LOSSES, 9)
+        number = self._next + secrets.randbelow(step)
+        self._next, self.used = number + 1, True
+        return number
 
-    def settle(self, number: int) -> None:
-        """Record that a request need not be sent again."""
-        with self._changed:
-            self._open.discard(number)
+    def succeed(self, number: int, hint: int) -> None:
+        """Record an executed request. The hint is one endpoint's claim of the next number, so it cannot lead far."""
+        self._step = max(1, self._step * _DECAY)
+        if hint > max(self._next, number + self._window // 4):
+            self._heard = -math.inf
+        elif number < self._next and not self.stale and (hint or not self.shared):
+            self.learn(hint)
 
-    def lose(self, number: int) -> None:
-        """Record that another program has used or closed a number."""
-        with self._changed:
-            self.stale = True
-            self._open = {other for other in self._open if other > number}
+    def lose(self, collided: bool) -> None:
+        """Record that another process has used a number, or has closed it."""
+        self._heard, self.shared = -math.inf, True
+        if collided:
+            self._step = max(1, min(2 * self._step, self._window / 4))
 
     @contextmanager
-    def hold(self, number: int | None) -> Iterator[int]:
-        """Keep other requests from closing the given number, or a new one."""
-        with self._changed:
-            held = self.take() if number is None else number
-            self._held.append(held)
+    def hold(self, number: int) -> Iterator[None]:
+        """Keep this process's other requests from closing a number."""
+        bisect.insort(self._held, number)
         try:
-            yield held
+            yield
         finally:
-            with self._changed:
-                self._held.remove(held)
-                self._changed.notify_all()
+            self._held.remove(number)
+            limit = self._held[0] + self._window if self._held else math.inf
+            for ready in [waiting for waiting in self._turns if waiting < limit]:
+                self._turns.pop(ready).set()
 
-    def await_turn(self, number: int, deadline: float) -> None:
+    async def await_turn(self, number: int, deadline: float) -> None:
         """Wait until a held number is close enough to the lowest one."""
-        with self._changed:
-            if not self._changed.wait_for(lambda: number < min(self._held) + self._window, remaining(deadline)):
-                raise UnavailableError("earlier requests were still being sent when the time ran out")
+        while number >= self._held[0] + self._window:
+            await wait_until(deadline, self._turns.setdefault(number, asyncio.Event()).wait())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from ._config import MAX_REPLICAS, Replica
@@ -15,7 +15,8 @@ from ._message import Message
 _WITH_SETTINGS = 1 << 31
 _MAX_SETTINGS = 4096
 _MAX_CHAIN_BYTES = 32 << 20
-_ADDRESS = re.compile(r"nodes\[[0-9]+\]\.(host|port|peer_port)")
+_MAX_SETTINGS_BYTES = 32768
+_MAX_PROOFS = 65536
 
 Settings = dict[str, str]
 
@@ -57,7 +58,7 @@ class Proof(NamedTuple):
     encoded: bytes
 
 
-def _parse_proof(encoded: bytes) -> Proof:
+def parse_proof(encoded: bytes) -> Proof:
     r = Reader(encoded)
     has_before = r.uint(1)
     check(has_before <= 1, "the proof of an epoch must begin with 0 or 1")
@@ -72,17 +73,43 @@ def _parse_proof(encoded: bytes) -> Proof:
 
 def parse_chain(encoded: bytes) -> Iterator[Proof]:
     """Decode the field `chain` of a signed document, one proof at a time."""
+    return map(parse_proof, split_chain(encoded))
+
+
+def split_chain(encoded: bytes) -> list[bytes]:
     if not encoded:
-        return
+        return []
     check(len(encoded) <= _MAX_CHAIN_BYTES, f"the chain of proofs exceeds the limit of {_MAX_CHAIN_BYTES} bytes")
     r = Reader(encoded)
-    for _ in range(r.uint(4)):
-        yield _parse_proof(r.sized())
+    proofs = [r.sized() for _ in r.items(_MAX_PROOFS)]
     r.end()
+    return proofs
 
 
 def encode_chain(proofs: Sequence[Proof]) -> bytes:
     return u32(len(proofs)) + b"".join(sized(proof.encoded) for proof in proofs)
+
+
+def with_chain(document: str, chain: str) -> str:
+    """Add a chain in base64 to a document in JSON."""
+    return f'{document[:-1]},"chain":"{chain}"}}'
+
+
+def merge(chain: Iterable[Proof], more: Iterable[Proof]) -> tuple[Proof, ...]:
+    """Add proofs to a chain. One that changed nothing is kept only at the end, so rejoining cannot make it grow."""
+    by_epoch = {proof.epoch.number: proof for proof in (*more, *chain)}
+    proofs = [by_epoch[number] for number in sorted(by_epoch)]
+    return tuple(p for p in proofs if p is proofs[-1] or _terms(p.before) != _terms(p.epoch))
+
+
+def is_complete(chain: Sequence[Proof]) -> bool:
+    """Report whether a chain leads from the cluster's first settings to its last proof without a gap."""
+    return all(_terms(proof.before) == _terms(chain[i - 1].epoch if i else None) for i, proof in enumerate(chain))
+
+
+def _terms(epoch: Epoch | None) -> tuple[Settings, list[bool]] | None:
+    """Return an epoch's settings and who votes in it, or None if they are those with which the cluster began."""
+    return (epoch.settings, [n > 0 for n in epoch.incarnations]) if epoch and epoch.settings else None
 
 
 def _read_epoch(r: Reader) -> Epoch:
@@ -119,6 +146,7 @@ def _read_vote(r: Reader) -> Vote:
 
 
 def _parse_settings(encoded: bytes) -> Settings:
+    check(len(encoded) <= _MAX_SETTINGS_BYTES, f"the settings exceed the limit of {_MAX_SETTINGS_BYTES} bytes")
     r = Reader(encoded)
     pairs = [(r.string(), r.string()) for _ in r.items(_MAX_SETTINGS)]
     r.end()
@@ -138,7 +166,8 @@ def replicas_of(settings: Settings) -> tuple[Replica | None, ...]:
         if not key:
             return None
         check(is_public_key(key), f"the settings have an invalid key for replica {i}")
-        return Replica(key, values.string(f"nodes[{i}].host"), values.uint(f"nodes[{i}].port"))
+        port = values.string(f"nodes[{i}].port")  # Nobody signs the original addresses, so they cannot spoil a proof.
+        return Replica(key, values.string(f"nodes[{i}].host"), int(port) if re.fullmatch("[0-9]{1,5}", port) else 0)
 
     return tuple(replica(i) for i in range(length))
 
@@ -159,6 +188,8 @@ def check_digests(cluster: bytes, proof: Proof) -> None:
         demand(digest("config", cluster, before.encoded) == state.config, "has a state of a different epoch")
         demand(epoch.settings or not before.settings, "has no settings, although the previous epoch has some")
     if proof.original:
-        agreed = [sized(name) + sized(value) for name, value in proof.original.items() if not _ADDRESS.fullmatch(name)]
+        indexes = range(len(replicas_of(proof.original)))
+        addresses = {f"nodes[{i}].{name}" for i in indexes for name in ("host", "port", "peer_port")}
+        agreed = [sized(name) + sized(value) for name, value in proof.original.items() if name not in addresses]
         expected = before.config if before else state.config
         demand(digest("config", cluster, u32(len(agreed)), *agreed) == expected, "has the wrong original settings")

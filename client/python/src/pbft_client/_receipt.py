@@ -1,52 +1,30 @@
 """Receipts, as docs/receipts.md defines them."""
 
-import json
-from dataclasses import dataclass, field
+from dataclasses import replace
 
 from ._config import Config
 from ._crypto import digest, tagged
 from ._encoding import sized, to_base64, u8, u64
 from ._errors import check
 from ._members import Members, max_faulty
-from ._message import Message
-from ._proof import encode_chain
+from ._message import Message, to_json
+from ._proof import with_chain
+from ._results import Receipt
+from ._saved import parse_saved
 
 _KINDS = [f"REQUEST_KIND_{name}" for name in ("UNSPECIFIED", "OPERATION", "READ", "CONFIG", "REJOIN")]
 _STATUS_OK = 1
 
 
-@dataclass(frozen=True)
-class Receipt:
-    """The verified statement of f+1 voters that a request was executed."""
-
-    client: str
-    number: int
-    kind: int
-    """1 for an operation of the application, and 3 for an administrator's request."""
-    op: bytes
-    result: bytes | None
-    """The result, unless the receipt has only its digest."""
-    batch: int
-    """The batch that executed the request."""
-    epoch: int
-    signers: tuple[int, ...]
-    proof: str = field(repr=False)
-    """The receipt as JSON, for `verify_receipt` and `pbft verify`."""
-
-    @property
-    def text(self) -> str | None:
-        """The result, decoded as UTF-8."""
-        return None if self.result is None else self.result.decode(errors="replace")
-
-
 def verify_receipt(config: Config, text: str | bytes) -> Receipt:
     """Check a receipt in JSON without the cluster. Raise a VerificationError unless it is valid."""
-    document = Message.parse(text)
-    return check_receipt(Members.of(config).follow(document), document)
+    document = parse_saved(text, "receipt")
+    receipt = check_receipt(Members.of(config).follow_saved(document), document)
+    return replace(receipt, proof=with_chain(receipt.proof, to_base64(document.binary("chain"))))
 
 
 def check_receipt(members: Members, document: Message) -> Receipt:
-    """Check a receipt whose chain has been followed."""
+    """Check a receipt whose chain has been followed. The proof in the result has no chain yet."""
     cluster = members.cluster
     check(document.binary("cluster_id") == cluster, "the receipt belongs to another cluster")
     client, number, op = document.string("client"), document.uint("number"), document.binary("op")
@@ -60,8 +38,10 @@ def check_receipt(members: Members, document: Message) -> Receipt:
 
     request = sized(client) + u64(number) + u64(batch) + digest("request", cluster, u8(kind), op)
     signed = tagged("reply", cluster, u64(epoch), request, u8(_STATUS_OK), hashed)
+    valid = members.signatures(document, max_faulty(len(members.voters)) + 1, lambda _: signed)
     # Replicas without a vote count towards f, so forgers cannot lower it by ending the chain before one got its vote.
-    valid = members.signatures(document, max_faulty(len(members.keys)) + 1, lambda _: signed)
+    needed = max_faulty(len(members.keys)) + 1
+    check(len(valid) >= needed, f"it has valid signatures from {len(valid)} known replicas, but needs {needed}")
 
     # The proof is rebuilt from what was verified, so that a relay cannot spoil it with additions.
     proof = dict(cluster_id=cluster, epoch=epoch, client=client, number=number, kind=_KINDS[kind], op=op, n=batch)
@@ -70,5 +50,4 @@ def check_receipt(members: Members, document: Message) -> Receipt:
     else:
         proof["result"] = result
     proof["signatures"] = [{"replica": i, "signature": s.binary("signature")} for i, s in valid.items()]
-    proof["chain"] = encode_chain(members.chain)
-    return Receipt(client, number, kind, op, result, batch, epoch, tuple(valid), json.dumps(proof, default=to_base64))
+    return Receipt(client, number, kind, op, result, batch, epoch, tuple(valid), to_json(proof))

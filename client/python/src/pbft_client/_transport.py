@@ -1,28 +1,29 @@
 """Carries calls to replicas and relays."""
 
-from __future__ import annotations
-
+import asyncio
 import functools
-import json
 import socket
 import ssl
-import threading
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
-from http.client import HTTPConnection, HTTPResponse
+from collections.abc import Mapping
+from contextlib import suppress
 from typing import NamedTuple
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from ._crypto import format_key
-from ._errors import PbftError, RefusedError, UnavailableError, check
-from ._message import Message
+from ._encoding import printable
+from ._errors import PbftError, RefusedError, check
+from ._gate import MAX_IN_FLIGHT
+from ._http import encode_post, read_response
+from ._message import Message, to_json
+from ._runtime import in_thread, runtime
 
-_MAX_RESPONSE = 96 << 20
-_MAX_IDLE = 32  # Further connections to an endpoint are closed after use.
 _CONNECT_TIMEOUT = 10
+_TOO_LARGE = 413
+
+_Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Endpoint(NamedTuple):
@@ -36,108 +37,70 @@ class UnexpectedKeyError(PbftError):
     """The server at a replica's address has another key, perhaps because the replica has been replaced."""
 
 
-class Cancellation:
-    """Lets another thread interrupt a call. A socket's timeout would not stop a server that sends byte by byte."""
-
-    def __init__(self) -> None:
-        self.cancelled = False
-        self._lock = threading.Lock()
-        self._socket: socket.socket | None = None
-
-    def cancel(self) -> None:
-        with self._lock, suppress(OSError):
-            self.cancelled = True
-            if self._socket:
-                # SSLSocket.shutdown would switch the other thread to plain text.
-                socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
-
-    @contextmanager
-    def watch(self, sock: socket.socket) -> Iterator[None]:
-        self._attach(sock)
-        try:
-            yield
-        finally:
-            self._attach(None)
-
-    def _attach(self, sock: socket.socket | None) -> None:
-        with self._lock:
-            self._socket = sock
-            if self.cancelled:
-                raise UnavailableError("it has not answered")
-
-
 class Transport:
     """A pool of connections. Replicas are recognised by their keys, and relays by the system's certificates."""
 
     def __init__(self, direct: bool) -> None:
         self._direct = direct
-        self._lock = threading.Lock()
-        self._idle: dict[Endpoint, list[HTTPConnection]] = {}
+        self._idle: dict[Endpoint, list[_Connection]] = {}
         self._closed = False
 
-    def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object], cancellation: Cancellation) -> Message:
+    async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
         """Return the message in the response, or raise the error in it."""
-        connection = self._take(endpoint) or self._connect(endpoint)
+        url = urlsplit(endpoint.url)
+        call = encode_post(url.netloc.rpartition("@")[2], quote(url.path, "/%") + path, to_json(body).encode())
+        reader, writer = self._take(endpoint) or await self._connect(endpoint)
         try:
-            with cancellation.watch(connection.sock):
-                headers = {"Content-Type": "application/json"}
-                connection.request("POST", urlsplit(endpoint.url).path + path, json.dumps(body).encode(), headers)
-                with connection.getresponse() as response:
-                    data = _read(response)
-        except BaseException:
-            connection.close()
-            self._discard(endpoint)  # If the server has restarted, the other connections are broken too.
+            writer.write(call)
+            status, data, reusable = await read_response(reader)
+        except BaseException as error:
+            writer.transport.abort()
+            if isinstance(error, OSError | EOFError):
+                self._discard(endpoint)  # If the server has restarted, the other connections are broken too.
+            if isinstance(error, EOFError):
+                raise ConnectionError("it has closed the connection") from None
             raise
-        self._release(endpoint, connection)
-        if response.status == 200:
+        idle = self._idle.setdefault(endpoint, [])
+        if reusable and not self._closed and len(idle) < MAX_IN_FLIGHT:
+            idle.append((reader, writer))
+        else:
+            writer.transport.abort()
+        if status == 200:
             return Message.parse(data)
-        check(data.startswith(b"{"), f"the response has the HTTP status {response.status}")
-        error = Message.parse(data)
-        code = printable(error.string("code"))
-        raise RefusedError(code, f"{code}: {printable(error.string('message'))}")
+        raise _refusal(status, data)
 
     def close(self) -> None:
-        with self._lock:
-            self._closed = True
-            endpoints = list(self._idle)
-        for endpoint in endpoints:
+        self._closed = True
+        for endpoint in self._idle:
             self._discard(endpoint)
 
-    def _take(self, endpoint: Endpoint) -> HTTPConnection | None:
-        with self._lock:
-            idle = self._idle.get(endpoint)
-            return idle.pop() if idle else None
-
-    def _release(self, endpoint: Endpoint, connection: HTTPConnection) -> None:
-        with self._lock:
-            idle = self._idle.setdefault(endpoint, [])
-            if connection.sock and not self._closed and len(idle) < _MAX_IDLE:
-                idle.append(connection)
-            else:
-                connection.close()
+    def _take(self, endpoint: Endpoint) -> _Connection | None:
+        idle = self._idle.get(endpoint)
+        while idle:
+            reader, writer = idle.pop()
+            if not reader.at_eof() and not writer.is_closing():
+                return reader, writer
+            writer.close()
+        return None
 
     def _discard(self, endpoint: Endpoint) -> None:
         while connection := self._take(endpoint):
-            connection.close()
+            connection[1].transport.abort()
 
-    def _connect(self, endpoint: Endpoint) -> HTTPConnection:
+    async def _connect(self, endpoint: Endpoint) -> _Connection:
         url = urlsplit(endpoint.url)
-        secure = url.scheme == "https"
-        connection = HTTPConnection(url.hostname or "", url.port or (443 if secure else 80), _CONNECT_TIMEOUT)
-        connection.auto_open = False  # Reconnecting would bypass TLS.
+        sock = await _dial(url.hostname or "", url.port or (443 if url.scheme == "https" else 80))
+        if url.scheme != "https":
+            return await asyncio.open_connection(sock=sock)
+        name = "pbft" if self._direct else url.hostname  # "pbft" selects the certificate of a replica's own key.
+        reader, writer = await asyncio.open_connection(sock=sock, ssl=self._context, server_hostname=name)
         try:
-            connection.connect()
-            if secure:
-                # The name "pbft" selects the certificate of a replica's own key.
-                name = "pbft" if self._direct else url.hostname
-                connection.sock = tls = self._context.wrap_socket(connection.sock, server_hostname=name)
-                if endpoint.key and endpoint.key != _key_of(tls):
-                    raise UnexpectedKeyError("it does not have the replica's key")
-            connection.sock.settimeout(None)
-        except BaseException:
-            connection.close()
+            if endpoint.key and endpoint.key != _key_of(writer.get_extra_info("ssl_object")):
+                raise UnexpectedKeyError("it does not have the replica's key")
+        except Exception:
+            writer.transport.abort()
             raise
-        return connection
+        return reader, writer
 
     @functools.cached_property
     def _context(self) -> ssl.SSLContext:
@@ -150,19 +113,41 @@ class Transport:
         return context
 
 
-def _key_of(sock: ssl.SSLSocket) -> str | None:
-    key = x509.load_der_x509_certificate(sock.getpeercert(binary_form=True) or b"").public_key()
+def _key_of(tls: ssl.SSLObject) -> str | None:
+    key = x509.load_der_x509_certificate(tls.getpeercert(binary_form=True) or b"").public_key()
     return format_key(key) if isinstance(key, Ed25519PublicKey) else None
 
 
-def _read(response: HTTPResponse) -> bytes:
-    data, buffer = bytearray(), bytearray(1 << 16)
-    while size := response.readinto(buffer):
-        data += buffer[:size]
-        check(len(data) <= _MAX_RESPONSE, f"the response exceeds the limit of {_MAX_RESPONSE} bytes")
-    return bytes(data)
+async def _dial(host: str, port: int) -> socket.socket:
+    """Connect to the first address of a host that accepts."""
+
+    async def connect(family: int, address: tuple[object, ...]) -> socket.socket:
+        sock = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+        runtime().sockets.add(sock)
+        try:
+            sock.setblocking(False)
+            async with asyncio.timeout(_CONNECT_TIMEOUT):
+                await asyncio.get_running_loop().sock_connect(sock, address)
+        except BaseException:
+            sock.close()
+            raise
+        return sock
+
+    try:
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+    except socket.gaierror:
+        found = await in_thread(lambda: socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
+    *others, last = [(family, address) for family, _, _, _, address in found]
+    for other in others:
+        with suppress(OSError):
+            return await connect(*other)
+    return await connect(*last)
 
 
-def printable(text: str) -> str:
-    """Make a server's text safe for a log or a terminal."""
-    return "".join(c if c.isprintable() else " " for c in text[:500])
+def _refusal(status: int, data: bytes) -> RefusedError:
+    if status == _TOO_LARGE and not data.startswith(b"{"):  # It comes from a web server in front of a relay.
+        return RefusedError("INVALID_ARGUMENT", "the call is too large for this server")
+    check(data.startswith(b"{"), f"the response has the HTTP status {status}")
+    error = Message.parse(data)
+    code = printable(error.string("code"))
+    return RefusedError(code, f"{code}: {printable(error.string('message'))}")

@@ -5,17 +5,22 @@ import type { TestContext } from "node:test";
 import { digest } from "../../src/crypto.js";
 import { concat, fromHex, toBase64, toBytes, u32, u64, u8 } from "../../src/encoding.js";
 import { loadConfig, type UnknownOutcomeError } from "../../src/node.js";
-import { eventually, PORT, PROXY, type TestCluster } from "../support/cluster.js";
+import { eventually, PROXY, type TestCluster } from "../support/cluster.js";
 import { forge } from "../support/forge.js";
 import { edit, honest, LIES, Relay } from "../support/relay.js";
 import { balance, openAccount, type Scenarios } from "../support/scenario.js";
 
 /** Starts a relay that holds a key, and returns a configuration in which it has the address of replica 0. */
-export async function poseAsReplica(t: TestContext, cluster: TestCluster, keyFile: string) {
+export async function poseAsReplica(
+  t: TestContext,
+  cluster: TestCluster,
+  keyFile: string,
+  file = cluster.path("founding.yaml"),
+) {
   const cert = await cluster.run("openssl", "req", "-x509", "-new", "-key", keyFile, "-subj", "/CN=pbft");
   const relay = await Relay.start(t, { cert, key: await readFile(cluster.path(keyFile)) });
-  const [config, text] = [cluster.path("posed.yaml"), await readFile(cluster.path("founding.yaml"), "utf8")];
-  await writeFile(config, text.replace(`port: ${PORT}`, `port: ${relay.port}`));
+  const [config, text] = [cluster.path("posed.yaml"), await readFile(file, "utf8")];
+  await writeFile(config, text.replace(/\bport: \d+/, `port: ${relay.port}`));
   return { relay, config };
 }
 

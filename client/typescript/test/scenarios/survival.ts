@@ -3,6 +3,8 @@ import { copyFile } from "node:fs/promises";
 import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
+import { fromBase64 } from "../../src/encoding.js";
+import { parseChain } from "../../src/proof.js";
 import { eventually, PORT, PROXY, type TestCluster } from "../support/cluster.js";
 import { forge } from "../support/forge.js";
 import { LANGUAGES, opener, type Program } from "../support/programs.js";
@@ -101,6 +103,31 @@ export const afterChanges: Scenarios = {
     await openAccount(await open());
     await openAccount(await open({ urls: [PROXY] }));
     await openAccount(await open({ config: cluster.path("pbft.yaml") }));
+  },
+
+  async "a client with the current file saves the same proofs as the pbft command"(open, cluster, t) {
+    const [current, config] = [cluster.path("pbft.yaml"), cluster.path("founding.yaml")];
+    const { relay, config: posed } = await poseAsReplica(t, cluster, cluster.keyFile(0), current);
+    relay.otherwise = edit(() => ({ chain: "" }));
+    // Each replica may have collected other signatures and votes.
+    const unsigned = (proof: string) => {
+      const document = JSON.parse(proof) as { chain: string };
+      const chain = Array.from(parseChain(fromBase64(document.chain)), ({ state }) => state);
+      return { ...document, signatures: [], chain };
+    };
+    for (const options of [{ config: posed }, { config: current, urls: [PROXY] }]) {
+      const program = await open(options);
+      const { client, number, proof } = await program.submit("help");
+      await program.verify(proof, { config });
+      assert.deepEqual(unsigned(proof), unsigned(await cluster.pbft("receipt", client, `${number}`)));
+      for (const op of ["balance north/none", "help"]) {
+        const answer = await program.read(op);
+        assert.equal((await program.verifyAnswer(answer.proof, { config })).text, answer.text);
+        const altered = answer.proof.replace(btoa(op), btoa("other"));
+        await assert.rejects(program.verifyAnswer(altered, { config }), { name: "VerificationError" });
+      }
+    }
+    assert.ok(relay.calls.length > 0);
   },
 
   async "even a quorum of retired keys cannot fool a client that knows of the change"(open, cluster, t) {

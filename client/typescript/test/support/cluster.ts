@@ -1,4 +1,4 @@
-// A cluster of real processes with keys, which runs the example ledger. tools/libraries/run sets BIN and APP.
+// A cluster of real processes with keys, which runs the example ledger or kv. tools/libraries/run sets BIN and APP.
 
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
@@ -31,8 +31,8 @@ export async function eventually(assertion: () => unknown): Promise<void> {
   }
 }
 
-async function kill(child: ChildProcess | undefined): Promise<void> {
-  if (child?.kill("SIGKILL")) await once(child, "exit");
+async function kill(child: ChildProcess | undefined, signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
+  if (child?.kill(signal)) await once(child, "exit");
 }
 
 export class TestCluster {
@@ -41,14 +41,28 @@ export class TestCluster {
   readonly #homes: string[] = [];
   readonly #replicas: ChildProcess[] = [];
 
+  constructor(readonly server: "ledger" | "pbftd" = "ledger") {}
+
   path(name: string): string {
     return join(this.#dir, name);
+  }
+
+  keyFile(index: number): string {
+    return join(this.#homes[index] ?? ".", `replica-${index}.pem`);
   }
 
   async start(): Promise<void> {
     this.#dir = await mkdtemp(join(tmpdir(), "pbft-libraries-"));
     const indexes = [0, 1, 2, 3];
-    await this.run(program("ledger"), "init", ".", "--hosts", indexes.map((i) => `127.0.0.1:${PORT + i}`).join());
+    const app = this.server === "pbftd" ? ["--app", "kv"] : [];
+    await this.run(
+      program(this.server),
+      "init",
+      ".",
+      ...app,
+      "--hosts",
+      indexes.map((i) => `127.0.0.1:${PORT + i}`).join(),
+    );
     await appendFile(this.path("pbft.yaml"), "client_window: 64\nckpt_interval: 16\n");
     await copyFile(this.path("pbft.yaml"), this.path("founding.yaml"));
     for (const i of indexes) this.startReplica(i);
@@ -63,7 +77,7 @@ export class TestCluster {
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.#children.map(kill));
+    await Promise.all(this.#children.map((child) => kill(child)));
     await rm(this.#dir, { recursive: true });
   }
 
@@ -87,7 +101,7 @@ export class TestCluster {
 
   startReplica(index: number, { dir = this.#homes[index] ?? ".", lie = "" } = {}): void {
     this.#homes[index] = dir;
-    this.#replicas[index] = this.#spawn("ledger", ["-i", `${index}`], dir, { PBFT_LIE: lie });
+    this.#replicas[index] = this.#spawn(this.server, ["-i", `${index}`], dir, { PBFT_LIE: lie });
   }
 
   killReplica(index: number): Promise<void> {
@@ -98,7 +112,7 @@ export class TestCluster {
   async replace(index: number, port: number): Promise<string> {
     const dir = `host-${this.#children.length}`;
     await mkdir(this.path(dir));
-    const key = await this.run(program("ledger"), "key", `${dir}/replica-${index}.pem`);
+    const key = await this.run(program(this.server), "key", `${dir}/replica-${index}.pem`);
     await this.pbft("member", "replace", `${index}`, `127.0.0.1:${port}`, key, "--write");
     const file = await this.pbft("member", "list", "--file");
     await writeFile(this.path(`${dir}/pbft.yaml`), file.replace(/^data_dir:.*/m, ""));
@@ -106,6 +120,21 @@ export class TestCluster {
     this.startReplica(index, { dir });
     await this.healthy();
     return key;
+  }
+
+  /** Stops the cluster, and seals and restarts it without replica 3. */
+  async seal(...changes: string[]): Promise<void> {
+    await Promise.all(this.#replicas.map((child) => kill(child, "SIGTERM")));
+    const indexes = [0, 1, 2];
+    const recover = (i: number, ...args: string[]) =>
+      this.run(program(this.server), "recover", ...args, "-i", `${i}`, "-c", `${i}.yaml`);
+    for (const i of indexes) {
+      await copyFile(this.path("pbft.yaml"), this.path(`${i}.yaml`));
+      await writeFile(this.path(`${i}.vote`), await recover(i, "seal", ...changes));
+    }
+    for (const i of indexes) await recover(i, "finish", ...indexes.map((voter) => `${voter}.vote`));
+    await copyFile(this.path("0.yaml"), this.path("pbft.yaml"));
+    for (const i of indexes) this.startReplica(i);
   }
 
   #spawn(name: string, args: string[], dir = ".", env = {}): ChildProcess {

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import type { TestContext } from "node:test";
 
-import { connect, type ConnectOptions, loadConfig, verifyReceipt } from "../../src/node.js";
+import { connect, type ConnectOptions, loadConfig, verifyAnswer, verifyReceipt } from "../../src/node.js";
 import { PATIENCE, PYTHON, type TestCluster } from "./cluster.js";
 
 export const LANGUAGES = ["node", "python"] as const;
@@ -41,6 +41,10 @@ async function nodeProgram(options: ConnectOptions) {
     sign: client.sign.bind(client),
     send: client.send.bind(client),
     read: client.read.bind(client),
+    get: client.get.bind(client),
+    put: ([key, value]: [string, string]) => client.put(key, value),
+    delete: client.delete.bind(client),
+    list: client.list.bind(client),
     receipt: client.receipt.bind(client),
     position: client.position.bind(client),
     events: (count: number, options: { from: string; topic?: string }) =>
@@ -49,6 +53,8 @@ async function nodeProgram(options: ConnectOptions) {
       first<{ next: string; number?: number }>(count, client.log(options)),
     keys: () => Promise.resolve(client.config.replicas.map((replica) => replica?.key)),
     verify: async (proof: string, { config }: { config: string }) => verifyReceipt(await loadConfig(config), proof),
+    verifyAnswer: async (proof: string, { config }: { config: string }) =>
+      verifyAnswer(await loadConfig(config), proof),
     close: () => Promise.resolve(client.close()),
   };
 }
@@ -75,12 +81,17 @@ function pythonProgram(options: ConnectOptions): Program {
     sign: method("sign"),
     send: method("send"),
     read: method("read"),
+    get: method("get"),
+    put: method("put"),
+    delete: method("delete"),
+    list: method("list"),
     receipt: method("receipt"),
     position: method("position"),
     events: method("events"),
     log: method("log"),
     keys: method("keys"),
     verify: method("verify"),
+    verifyAnswer: method("verifyAnswer"),
     close() {
       child.stdin.end();
       return exited;

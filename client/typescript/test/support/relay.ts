@@ -11,6 +11,7 @@ import { PROXY } from "./cluster.js";
 
 export interface Call {
   op: string;
+  number?: number;
   nonce?: string;
   subject?: string;
   token?: string;

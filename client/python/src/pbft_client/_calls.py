@@ -1,0 +1,131 @@
+"""The calls behind both public clients, which document them. They run on the loop of one process."""
+
+import re
+import time
+from dataclasses import replace
+
+from ._answer import Question, Subject
+from ._cluster import PATIENCE, Cluster
+from ._errors import ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
+from ._feed import Gap, PageState, RawEntry, parse_page
+from ._gate import MAX_IN_FLIGHT, Gate
+from ._kv import check_result, encode_key, split_result
+from ._outcome import fullest_receipt, is_lost_number
+from ._results import Answer, Receipt
+from ._transport import Endpoint
+from ._writer import Writer, check_number
+
+_LONG_POLL = 5  # How long a replica holds the question for a page while there is nothing new.
+
+
+class Calls:
+    def __init__(self, cluster: Cluster, client_id: str) -> None:
+        self.cluster, self._client_id = cluster, client_id
+        self._writers: dict[str, Writer] = {}
+        self._reading = Gate(lambda: MAX_IN_FLIGHT)
+        self._behind: Endpoint | None = None  # The endpoint whose last page left a follower behind.
+
+    def writer(self, client: str | None = None) -> Writer:
+        key, client = self.cluster.key, client or self._client_id
+        if key is None:
+            raise ConfigError("a client needs a key to submit requests")
+        return self._writers.get(client) or self._writers.setdefault(client, Writer(self.cluster, key, client))
+
+    async def read(self, op: bytes, check: bool, deadline: float) -> Answer:
+        cluster = self.cluster
+
+        async def attempt(endpoint: Endpoint) -> Answer:
+            return await cluster.ask_at(endpoint, Question(Subject.READ, op))
+
+        try:
+            async with self._reading.enter(deadline):
+                answer = await cluster.call(deadline, attempt, cost=1, can_order=cluster.key is not None)
+            answer = replace(answer, proof=await cluster.whole_proof(answer, deadline))
+        except RefusedError as error:
+            if error.code != "FAILED_PRECONDITION":
+                raise
+            answer = await self._order_read(op, deadline)
+        if check:
+            check_result(op, answer)
+        return answer
+
+    async def receipt(self, client: str, number: int, deadline: float) -> Receipt:
+        check_number(number)
+
+        async def attempt(endpoint: Endpoint) -> Receipt:
+            return await self.cluster.receipt_at(endpoint, client, number)
+
+        async with self._reading.enter(deadline):
+            return await fullest_receipt(self.cluster, deadline, attempt)
+
+    async def position(self, deadline: float) -> str:
+        await self.cluster.confirm(deadline)
+        return f"{self.cluster.executed + 1}.0"
+
+    async def page(self, subject: Subject, position: str, timeout: float) -> tuple[list[RawEntry | Gap], str] | None:
+        """Return the next items of a feed and the position after them, or None once the client is closed."""
+        if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", position):
+            raise ConfigError(f'a position must look like "12.3", got {position!r}')
+        cluster, executed = self.cluster, self.cluster.executed
+
+        async def attempt(endpoint: Endpoint) -> tuple[list[RawEntry | Gap], str]:
+            await cluster.reconfirm_at(endpoint)
+            answer = await cluster.ask_at(endpoint, Question(subject, position.encode()))
+            state, following, entries = parse_page(answer.result)
+            # Short pages must not let one replica hold us back.
+            self._behind = endpoint if int(following.partition(".")[0]) <= executed else None
+            if state == PageState.GAP:
+                return [Gap(position, following)], following
+            return list(entries), position if state == PageState.IDLE else following
+
+        try:
+            deadline = time.monotonic() + timeout + _LONG_POLL
+            return await cluster.call(deadline, attempt, patience=_LONG_POLL + PATIENCE, after=self._behind)
+        except UnavailableError:
+            if cluster.closed:
+                return None
+            raise
+
+    async def get(self, key: str | bytes, deadline: float) -> bytes | None:
+        answer = await self.read(b"get " + encode_key(key), False, deadline)
+        if answer.result != b"NOT_FOUND" and not answer.result.startswith(b"ERROR "):
+            return answer.result
+        # That text may be the stored value. This command changes nothing, and its result is never ambiguous.
+        answer = await self.read(b"cas %s NOT_FOUND NOT_FOUND" % encode_key(key), True, deadline)
+        word, value = split_result(answer, b"MISMATCH", b"OK", b"NOT_FOUND")
+        return {b"MISMATCH": value, b"OK": b"NOT_FOUND"}.get(word)
+
+    async def put(self, key: str | bytes, value: bytes, deadline: float) -> Receipt:
+        receipt = await self.writer().submit(b"put %s %s" % (encode_key(key), value), None, True, deadline)
+        split_result(receipt, b"OK")
+        return receipt
+
+    async def delete(self, key: str | bytes, deadline: float) -> bool:
+        receipt = await self.writer().submit(b"delete " + encode_key(key), None, True, deadline)
+        return split_result(receipt, b"OK", b"NOT_FOUND")[0] == b"OK"
+
+    async def keys(self, prefix: str | bytes, deadline: float) -> list[str]:
+        keys: list[bytes] = []
+        while True:
+            op = b" ".join([b"list", encode_key(prefix, least=0), *keys[-1:]])
+            word, page = split_result(await self.read(op, True, deadline), b"OK", b"MORE")
+            keys += filter(None, page.split(b" "))
+            if word == b"OK":
+                return [key.decode(errors="surrogateescape") for key in keys]
+
+    async def _order_read(self, op: bytes, deadline: float) -> Answer:
+        # A read must not close numbers that the caller chooses or has stored, so it may need an id of its own.
+        shared = not self.writer().numbers.used
+        writer = self.writer(f"{self.cluster.name}/~reads" if shared else None)
+        while True:
+            if shared:
+                await writer.learn_numbers(deadline)  # Without an outcome, a receipt is fresh only if its number is.
+            try:
+                receipt = await writer.submit(op, None, False, deadline)
+            except UnknownOutcomeError as error:
+                if is_lost_number(error.__cause__):
+                    continue
+                raise error.__cause__ or error from None
+            if receipt.result is None:
+                raise UnavailableError("the read was ordered, but no endpoint has returned its result")
+            return Answer(receipt.result, receipt.batch, receipt.epoch, receipt.signers, receipt.proof, op)

@@ -1,0 +1,61 @@
+"""The records that calls return, and that errors carry."""
+
+from dataclasses import dataclass, field
+from typing import TypedDict
+
+
+class SignedRequest(TypedDict):
+    """A request that is executed at most once, however often it is sent. It can be stored as JSON."""
+
+    client: str
+    number: int
+    session: int
+    op: str
+    """The operation, in base64."""
+    signature: str
+
+
+@dataclass(frozen=True)
+class Receipt:
+    """The verified statement of f+1 voters that a request was executed."""
+
+    client: str
+    number: int
+    kind: int
+    """1 for an operation of the application, and 3 for an administrator's request."""
+    op: bytes
+    result: bytes | None
+    """The result, unless the receipt has only its digest."""
+    batch: int
+    """The batch that executed the request."""
+    epoch: int
+    signers: tuple[int, ...]
+    proof: str = field(repr=False)
+    """The receipt as JSON, for `verify_receipt` and `pbft verify`."""
+
+    @property
+    def text(self) -> str | None:
+        """The result, decoded as UTF-8."""
+        return None if self.result is None else self.result.decode(errors="replace")
+
+
+@dataclass(frozen=True)
+class Answer:
+    """The verified result of a read. It reflects every write that was answered before the read began."""
+
+    result: bytes
+    batch: int
+    """A batch that a correct signer had executed."""
+    epoch: int
+    signers: tuple[int, ...]
+    proof: str = field(repr=False)
+    """The signed document as JSON, for `verify_answer` and `pbft verify`."""
+    op: bytes = b""
+    """The operation that was read."""
+    subject: str = "SUBJECT_READ"
+    """What was asked. A saved answer may have another subject, such as a page of a feed."""
+
+    @property
+    def text(self) -> str:
+        """The result, decoded as UTF-8."""
+        return self.result.decode(errors="replace")

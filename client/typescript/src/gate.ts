@@ -1,0 +1,56 @@
+// Makes calls wait for their turn.
+
+import { unavailable } from "./errors.js";
+
+/** A client sends at most this many reads at a time, and as many writes of each id. Each takes a connection. */
+export const MAX_IN_FLIGHT = 64;
+
+/** A queue of waiting calls. It holds at most one entry for each call that the program has made. */
+export class Waiters {
+  readonly #waiting = new Set<() => void>();
+
+  /** Waits to be woken, and throws an UnavailableError if the signal is aborted first. */
+  wait(signal: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const end = () => {
+        this.#waiting.delete(end);
+        signal.removeEventListener("abort", end);
+        if (signal.aborted) reject(unavailable(signal));
+        else resolve();
+      };
+      this.#waiting.add(end);
+      signal.addEventListener("abort", end);
+      if (signal.aborted) end();
+    });
+  }
+
+  /** Wakes the call that has waited longest, and reports whether there was one. */
+  wakeOne(): boolean {
+    const [first] = this.#waiting;
+    first?.();
+    return first !== undefined;
+  }
+
+  wakeAll(): void {
+    for (const wake of this.#waiting) wake();
+  }
+}
+
+/** A fair semaphore whose limit may change. */
+export class Gate {
+  #inside = 0;
+  readonly #waiters = new Waiters();
+
+  constructor(readonly limit: () => number) {}
+
+  async enter<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T> {
+    if (this.#inside < this.limit()) this.#inside++;
+    else await this.#waiters.wait(signal);
+    try {
+      return await work();
+    } finally {
+      this.#inside--;
+      while (this.#inside < this.limit() && this.#waiters.wakeOne()) this.#inside++;
+    }
+  }
+}

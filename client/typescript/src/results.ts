@@ -1,0 +1,47 @@
+// The records that calls return, and that errors carry.
+
+/** A request that is executed at most once, however often it is sent. It can be stored as JSON. */
+export interface SignedRequest {
+  readonly client: string;
+  readonly number: number;
+  readonly session: number;
+  /** The operation, in base64. */
+  readonly op: string;
+  readonly signature: string;
+}
+
+/** The verified statement of f+1 voters that a request was executed. */
+export interface Receipt {
+  readonly client: string;
+  readonly number: number;
+  /** 1 for an operation of the application, and 3 for an administrator's request. */
+  readonly kind: number;
+  readonly op: Uint8Array;
+  /** The result, unless the receipt has only its digest. */
+  readonly result: Uint8Array | undefined;
+  /** The result, decoded as UTF-8. */
+  readonly text: string | undefined;
+  /** The batch that executed the request. */
+  readonly batch: number;
+  readonly epoch: number;
+  readonly signers: readonly number[];
+  /** The receipt as JSON, for `verifyReceipt` and `pbft verify`. */
+  readonly proof: string;
+}
+
+/** The verified result of a read. It reflects every write that was answered before the read began. */
+export interface Answer {
+  readonly result: Uint8Array;
+  /** The result, decoded as UTF-8. */
+  readonly text: string;
+  /** A batch that a correct signer had executed. */
+  readonly batch: number;
+  readonly epoch: number;
+  readonly signers: readonly number[];
+  /** The signed document as JSON, for `verifyAnswer` and `pbft verify`. */
+  readonly proof: string;
+  /** The operation that was read. */
+  readonly op?: Uint8Array;
+  /** What was asked. It is SUBJECT_READ, except that a saved answer may be, for example, a page of a feed. */
+  readonly subject?: string;
+}
