@@ -101,6 +101,8 @@ func allowedText(k kind) string {
 		return fmt.Sprintf("%v to %v", k.low, k.high)
 	case choice:
 		return strings.Join(k.allowed, ", ")
+	case optOut:
+		return "on, off"
 	case version:
 		return fmt.Sprintf("0 to %d", rules.MaxVersion)
 	case name:

@@ -101,11 +101,12 @@ func (r *Replica) timeBatches() {
 }
 
 // weighPatience accounts for a batch that has just been committed. The wait since the quorum of Prepares is a loss. An
-// early commit has saved a sync and a delay, which take at least half as long as the way to that quorum did.
+// early commit has saved a sync and a delay, which take at least half as long as the way to that quorum did. That
+// estimate would be too generous for a large batch, which spends most of the time in transit.
 func (r *Replica) weighPatience(s *slot, t timing) {
 	l := &r.lazy
 	loss := r.wallUS - t.quorumUS
-	if r.isUnanimous(s, vote{r.gen(), s.digest}) {
+	if r.isUnanimous(s, vote{r.gen(), s.digest}) && s.freshSize <= smallBytes {
 		loss -= (t.quorumUS - t.acceptedUS) / 2
 	}
 	loss = min(max(loss, -maxHoldUS), maxHoldUS)

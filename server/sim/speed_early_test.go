@@ -127,6 +127,30 @@ func TestAnErraticBackupLeavesWritesAsFastAsThreePhases(t *testing.T) {
 	}
 }
 
+// The client needs the primary's own answer, and the liar is late there by less than a large value takes to travel.
+func TestLargeValuesDoNotExcuseALateBackup(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	run := func(classic uint64) int64 {
+		w := withDefaults(4, 100, func(p *Plan) {
+			p.Application, p.Net.Rate, p.classic = "kv", 12_500_000, classic
+			p.Liars, p.Clients = []LiarPlan{{Replica: 3}}, []ClientPlan{steady(ModeUnary)}
+			p.Clients[0].OpBytes = 100 << 10
+		})
+		w.clients[0].gateway = 0
+		w.net.drop = func(from, _ int, m message.Message) bool {
+			_, reply := m.(*message.Reply)
+			return reply && from > 1
+		}
+		late := func(to int, _ uint64, _ bool) int64 { return delayIf(to == 0, 11*millisecond) }
+		w.hosts[3].liar.behaviours = []Behaviour{&erratic{delay: late}}
+		return w.timePerWrite(t, oneSecond, 3*oneSecond)
+	}
+	if took, classic := run(0), run(allClassic); took > classic*11/10 {
+		t.Errorf("a write takes %s instead of %s", us(took), us(classic))
+	}
+}
+
 func TestWritesTakeOneSyncAgainAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	w := oneWriter(100, 5*millisecond, func(p *Plan) {

@@ -89,7 +89,7 @@ func NewQueue(l log, saved uint64, at consensus.Position, o WriterOptions) *Queu
 }
 
 // Persist queues a copy of records under the ID k, and reports whether the queue must be written now. Records that no
-// vote is waiting for are held back and written with later ones, so that a batch costs two syncs rather than three.
+// vote is waiting for are held back and written with later ones, which saves a sync for each batch.
 // The queue needs no limit of its own: the core bounds it, because its votes wait for their records.
 func (q *Queue) Persist(k consensus.PersistID, records []consensus.Record) (urgent bool) {
 	q.mu.Lock()

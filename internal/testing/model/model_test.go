@@ -33,7 +33,10 @@ func expectNoFlaw(t *testing.T, name string, d design, z size) {
 
 func TestClassicPBFTHasNoFlaw(t *testing.T) { expectNoFlaw(t, "classic", classic, small) }
 
-func TestTheEarlyCommitHasNoFlaw(t *testing.T) { expectNoFlaw(t, "early commit", early, small) }
+// TestLargerSizes lifts the limit on views.
+func TestTheEarlyCommitHasNoFlaw(t *testing.T) {
+	expectNoFlaw(t, "early commit", early, size{replicas: 4, batches: 2, views: 3})
+}
 
 func TestEveryRuleIsNeeded(t *testing.T) {
 	for _, c := range []struct {
@@ -64,7 +67,7 @@ func TestEveryRuleIsNeeded(t *testing.T) {
 
 func TestLargerSizes(t *testing.T) {
 	longtest.Slow(t)
-	sizes := longtest.Pick([]size{{4, 3, 3}, {5, 2, 2}}, []size{{4, 3, 4}, {5, 2, 0}, {7, 2, 2}})
+	sizes := longtest.Pick([]size{small, {4, 3, 3}, {5, 2, 2}}, []size{small, {4, 3, 4}, {5, 2, 0}, {7, 2, 2}})
 	if *sizeFlag != "" {
 		var z size
 		_, err := fmt.Sscanf(*sizeFlag, "%d,%d,%d", &z.replicas, &z.batches, &z.views)
