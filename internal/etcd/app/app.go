@@ -11,6 +11,7 @@
 package app
 
 import (
+	"math"
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
@@ -87,6 +88,7 @@ func emptyApp() App {
 func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	defer a.release()
 	a.work, a.written, a.keepAlives, a.simple = 0, 0, 0, simpleWrites{}
+	a.leases.batch = b.N
 	if a.meta.timeUS == 0 {
 		a.saveMeta(st) // Reserve the space for this entry before the operations can use it up.
 	}
@@ -193,7 +195,7 @@ func (a *App) mayExceedBudget() bool {
 	return a.generation > 0 && (len(a.spaces) == 0 || a.writer != nil)
 }
 
-// update executes a valid operation that must be ordered.
+// update executes a valid operation that changes the store or looks up leases.
 func (a *App) update(o *op.Op, st statemachine.State, result *op.Result) op.Error {
 	if !a.permits(o) {
 		return op.ErrPermissionDenied
@@ -213,16 +215,16 @@ func (a *App) update(o *op.Op, st statemachine.State, result *op.Result) op.Erro
 	case op.KindKeepAlive:
 		result.TTL = a.keepAlive(o.Lease, o.SentUS, st)
 	case op.KindTimeToLive:
-		return a.describeLease(o.Lease, o.WithKeys, result)
+		return a.describeLease(o.Lease, o.WithKeys, a.meta.clockUS, result)
 	case op.KindLeases:
-		a.listLeases(o.Lease, result)
+		a.listLeases(o.Lease, a.generation > 0, result)
 	}
 	return op.OK
 }
 
 // Read implements statemachine.Reader.
 func (a *App) Read(data []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
-	return a.read(data, st, a.snapshot(st), b)
+	return a.read(data, st, latest, a.snapshot(st), b)
 }
 
 // ReadAt implements statemachine.PastReader. It cannot answer for batches that precede the last call of Restored.
@@ -234,7 +236,10 @@ func (a *App) ReadAt(n uint64, data []byte, st statemachine.View, b []byte) (res
 	if _, limit := statemachine.Size(st); limit != then.limit && op.KindOf(data)&^op.ExtendedBit == op.KindStatus {
 		return b, false // The limit changes between calls of Apply, so its value at batch n is not known.
 	}
-	return a.read(data, st, then, b)
+	if op.KindOf(data)&^op.ExtendedBit == op.KindLeases && !then.version3 {
+		return b, false // So do the rules, which determine the order of the list.
+	}
+	return a.read(data, st, n, then, b)
 }
 
 // ContinueRead lets a replica take the steps of a long read. See op.ContinueRead.
@@ -246,10 +251,20 @@ func (*App) ContinueRead(step, joined, result []byte) (next, all []byte) {
 // goroutine. See op.IsBulkRead.
 func (*App) IsBulkRead(data []byte) bool { return op.IsBulkRead(data) }
 
-func (a *App) read(data []byte, st statemachine.View, at snapshot, b []byte) ([]byte, bool) {
+// latest stands for the last batch that was executed.
+const latest = math.MaxUint64
+
+// read answers as of the end of batch n, which at describes.
+func (a *App) read(data []byte, st statemachine.View, n uint64, at snapshot, b []byte) ([]byte, bool) {
 	defer a.release()
 	o := &a.op
-	if _, generation := statemachine.SpacesOf(st); a.decode(data, generation) != op.OK || !o.ReadOnly() {
+	switch _, generation := statemachine.SpacesOf(st); {
+	case a.decode(data, generation) != op.OK:
+		return b, false
+	case o.LooksUpLeases() && a.leases.unchangedSince(n, o):
+		result := a.lookUp(o, at, generation > 0)
+		return result.Append(b), true
+	case !o.ReadOnly():
 		return b, false
 	}
 	rd := a.newReader(st, at)
@@ -266,5 +281,7 @@ func (a *App) read(data []byte, st statemachine.View, at snapshot, b []byte) ([]
 
 func (a *App) snapshot(st statemachine.View) snapshot {
 	used, limit := statemachine.Size(st)
-	return snapshot{marks: a.meta.marks, space: space{used: used, limit: limit}}
+	return snapshot{
+		marks: a.meta.marks, space: space{used: used, limit: limit}, clockUS: a.meta.clockUS, version3: a.generation > 0,
+	}
 }

@@ -111,7 +111,7 @@ func (a *App) expire(st statemachine.State) {
 	}
 }
 
-func (a *App) describeLease(id int64, withKeys bool, result *op.Result) op.Error {
+func (a *App) describeLease(id int64, withKeys bool, clockUS int64, result *op.Result) op.Error {
 	a.work += getCost
 	l := a.leases.get(id)
 	if l == nil {
@@ -121,7 +121,7 @@ func (a *App) describeLease(id int64, withKeys bool, result *op.Result) op.Error
 	if withKeys && (l.keys > op.MaxLeaseKeys || l.keyBytes > op.MaxLeaseKeyBytes) {
 		return op.ErrLeaseFull
 	}
-	result.TTL, result.GrantedTTL = min(max(l.deadlineUS-a.meta.clockUS, 0)/secondUS, l.ttl), l.ttl
+	result.TTL, result.GrantedTTL = min(max(l.deadlineUS-clockUS, 0)/secondUS, l.ttl), l.ttl
 	if withKeys {
 		for _, key := range a.sortedKeys(l) {
 			result.Keys = append(result.Keys, []byte(key))
@@ -130,7 +130,7 @@ func (a *App) describeLease(id int64, withKeys bool, result *op.Result) op.Error
 	return op.OK
 }
 
-func (a *App) listLeases(from int64, result *op.Result) {
+func (a *App) listLeases(from int64, byExpiry bool, result *op.Result) {
 	for id := range a.leases.byID.Ascend(btreemap.GE(uint64(from)), btreemap.Max[uint64]()) {
 		if len(result.Leases) == leasesPerPage {
 			result.More = true
@@ -138,7 +138,7 @@ func (a *App) listLeases(from int64, result *op.Result) {
 		}
 		result.Leases = append(result.Leases, int64(id))
 	}
-	if a.generation > 0 && len(result.Leases) == a.leases.byID.Len() {
+	if byExpiry && len(result.Leases) == a.leases.byID.Len() {
 		result.Leases = result.Leases[:0]
 		for e := range a.leases.byExpiry.Ascend(btreemap.Min[expiry](), btreemap.Max[expiry]()) {
 			result.Leases = append(result.Leases, e.id)

@@ -31,11 +31,13 @@ func (a *App) setLease(it item, id int64, space int) {
 	}
 	if l := a.leases.get(it.lease); l != nil {
 		l.detach(it, space)
+		l.keysChangedIn = a.leases.batch
 		a.shrink(l)
 	}
 	it.lease = id
 	if l := a.leases.get(id); l != nil {
 		l.attach(it, space)
+		l.keysChangedIn = a.leases.batch
 	}
 }
 

@@ -18,6 +18,9 @@ type lease struct {
 	owner string
 	// checkedIn is the serial number of the last operation whose caller was found to be a writer of all the keys.
 	checkedIn uint64
+	// renewedIn is the last batch that granted or renewed the lease, and keysChangedIn the last that attached or detached
+	// a key. They are not replicated, and are 0 for batches before the last call of Restored.
+	renewedIn, keysChangedIn uint64
 
 	leaseKeys
 }
@@ -32,6 +35,10 @@ type leases struct {
 	byID     *btreemap.BTreeMap[uint64, *lease]
 	byExpiry *btreemap.BTreeMap[expiry, *lease]
 	owned    map[string]int // the number of leases of each owner
+
+	// batch is the batch that is being executed. renewedIn is the last one that granted or renewed any lease, and
+	// removedIn the last that removed one.
+	batch, renewedIn, removedIn uint64
 }
 
 func newLeases() leases {
@@ -61,12 +68,14 @@ func (ls *leases) next() *lease {
 }
 
 func (ls *leases) add(l *lease) {
+	l.renewedIn, ls.renewedIn = ls.batch, ls.batch
 	ls.owned[l.owner]++
 	ls.byID.ReplaceOrInsert(uint64(l.id), l)
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
 }
 
 func (ls *leases) remove(l *lease) {
+	ls.removedIn = ls.batch
 	ls.owned[l.owner]--
 	if ls.owned[l.owner] == 0 {
 		delete(ls.owned, l.owner)
@@ -78,6 +87,7 @@ func (ls *leases) remove(l *lease) {
 func (ls *leases) renew(l *lease, deadlineUS int64) {
 	ls.byExpiry.Delete(l.expiry())
 	l.deadlineUS = deadlineUS
+	l.renewedIn, ls.renewedIn = ls.batch, ls.batch
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
 }
 

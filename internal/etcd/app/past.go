@@ -3,10 +3,12 @@ package app
 import "sort"
 
 // A snapshot describes the store at a moment between two operations. It holds everything that a read needs apart from
-// the records.
+// the records and the leases.
 type snapshot struct {
 	marks
 	space
+	clockUS  int64 // clockUS is the time on the lease clock.
+	version3 bool  // version3 is set if the rules are known to have reached that version.
 }
 
 // pastBatches is the number of batches with changes for which reads can still be answered.

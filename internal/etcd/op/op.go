@@ -94,12 +94,12 @@ const (
 	// KindKeepAlive renews Lease. It sets TTL, which is 0 if the lease does not exist.
 	KindKeepAlive
 	// KindTimeToLive describes Lease. It sets TTL to the remaining seconds, or to -1 if the lease does not exist. It
-	// also sets GrantedTTL and, if WithKeys is set, Keys. It must be ordered, but is safe to repeat. It fails with
-	// ErrLeaseFull if the keys do not fit into one result. A Range can then select them by their lease.
+	// also sets GrantedTTL and, if WithKeys is set, Keys. It fails with ErrLeaseFull if the keys do not fit into one
+	// result. A Range can then select them by their lease.
 	KindTimeToLive
 	// KindLeases lists the ids of leases, in ascending order as unsigned numbers, starting from Lease. It sets Leases
-	// and More. The next page starts at the last id plus one. It must be ordered, but is safe to repeat. From
-	// rules_version 3 on, a page that holds all leases is in the order of their expiry.
+	// and More. The next page starts at the last id plus one. From rules_version 3 on, a page that holds all leases
+	// is in the order of their expiry.
 	KindLeases
 )
 
@@ -141,7 +141,11 @@ func (o *Op) Resume(r *Result) {
 	}
 }
 
-// ReadOnly reports whether o can be answered without being ordered.
+// LooksUpLeases reports whether o only describes leases. It may then be sent as a read too, although replicas up to
+// release 0.4 have it ordered.
+func (o *Op) LooksUpLeases() bool { return o.Kind == KindTimeToLive || o.Kind == KindLeases }
+
+// ReadOnly reports whether o only reads keys, events or the status, and so can be answered without being ordered.
 func (o *Op) ReadOnly() bool {
 	switch o.Kind {
 	case KindRequest:
