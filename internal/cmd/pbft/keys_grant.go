@@ -3,8 +3,10 @@ package pbft
 import (
 	"cmp"
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -15,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -24,12 +27,15 @@ const grantTimeout = 10 * time.Second
 
 func (p *program) grantCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "grant NAME KEY",
+		Use:   "grant NAME (KEY | --key-file FILE)",
 		Short: "Give rights to the holder of a key",
 		Long: `grant lets the holder of the public key KEY use the client id NAME, and all ids that
 begin with NAME and a slash. KEY is what "` + p.names.Self + ` key FILE" prints. If the name already
 has a key, the new key replaces it. The command needs an administrator's key, or the
 admin right.
+
+For a program of your own, such as a proxy, --key-file creates the key and grants it in
+one step. It keeps a file that exists, so the command can be repeated.
 
 The rights are submit (order operations), read (see everything) and admin (grant and
 revoke). These parts of read can also be granted alone: query (read from the
@@ -40,8 +46,14 @@ its id, and exits with code 10. A holder of the admin right needs no approval, b
 only grant the other rights to new names, and change the names that it has granted.
 The holder's own --ids, which defaults to 256, limits the total number of client ids
 that it may hand out.`,
-		Args: cli.Args(2, 2, "a name and a key"),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("key-file") {
+				return cli.Args(1, 1, "only a name with --key-file")(cmd, args)
+			}
+			return cli.Args(2, 2, "a name and a key")(cmd, args)
+		},
 	}
+	file := cmd.Flags().String("key-file", "", "grant the key in `FILE`, and first create it if it does not exist")
 	list := cmd.Flags().String("rights", "submit,read", "what the client may do, as a `LIST` of the rights above")
 	ids := cmd.Flags().Uint32("ids", 16,
 		"the `NUMBER` of client ids that it may use; programs that run at the same time need one each")
@@ -52,6 +64,13 @@ that it may hand out.`,
 		rights, err := request.ParseRights(*list)
 		if err != nil {
 			return cli.Misused(fmt.Errorf("--rights: %w", err))
+		}
+		if len(args) == 1 {
+			key, err := p.keyToGrant(c, *file, args[0], *o.dryRun)
+			if err != nil {
+				return err
+			}
+			args = append(args, key)
 		}
 		g, err := pbftclient.NewGrant(args[0], args[1], rights)
 		if err != nil {
@@ -66,6 +85,27 @@ that it may hand out.`,
 		return p.grant(ctx, c, g, *owner, o)
 	})
 	return cmd
+}
+
+// keyToGrant returns the public key in file, and first creates a key for name there if necessary. A dry run creates
+// nothing, and rehearses with a throwaway key.
+func (p *program) keyToGrant(c *cluster, file, name string, dryRun bool) (string, error) {
+	key, err := keys.ReadPublic(file)
+	switch {
+	case c.key == nil:
+		return "", errNoAdmins
+	case !errors.Is(err, fs.ErrNotExist) || file == "" || strings.HasSuffix(file, ".pub"): // People share such files.
+		return crypto.FormatPublicKey(key), err
+	case dryRun:
+		p.names.Notef(p.stderr, "%s would be created, with another key than the one shown", file)
+		throwaway, _, err := ed25519.GenerateKey(nil)
+		return crypto.FormatPublicKey(throwaway), err
+	}
+	public, err := pbftclient.NewKey(file, name)
+	if err == nil {
+		p.names.Notef(p.stderr, "created %s, the key of client %q", file, name)
+	}
+	return public, err
 }
 
 func (p *program) revokeCommand() *cobra.Command {
