@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/rawconn"
+	"github.com/pbft-go/pbft/internal/base/refusal"
 	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
@@ -64,6 +65,7 @@ type Mux struct {
 
 	listener   net.Listener
 	options    Options
+	report     reporter
 	grpc, http *half
 	waiting    waiting
 	open       open
@@ -87,6 +89,9 @@ func New(ln net.Listener, o Options) *Mux {
 		waiting:  newWaiting(o.Max, o.MaxSource),
 		open:     open{max: o.MaxOpen, conns: make(map[*conn]struct{}), owners: make(map[string]int)},
 		closed:   closed,
+	}
+	if l, ok := ln.(*refusal.Listener); ok {
+		m.report, m.waiting.report, m.open.report = l.Refused, l.Refused, l.Refused
 	}
 	m.close = sync.OnceValue(func() error {
 		cancel()
@@ -182,6 +187,9 @@ func (m *Mux) classify(raw net.Conn, e *entry) (*conn, *half, error) {
 	}
 	if err := raw.SetDeadline(time.Time{}); err != nil {
 		return nil, nil, err
+	}
+	if first[0] == handshake && m.options.Secure == nil {
+		m.report.refused(raw, refusal.Protocol, errTLS) // The HTTP server's answer tells the caller of its mistake.
 	}
 	to := m.http
 	if bytes.Equal(first, preface) {

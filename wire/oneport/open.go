@@ -8,13 +8,15 @@ import (
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/internal/base/evict"
+	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 // open tracks the accepted connections and limits them, so that clients cannot use up
 // the process's file descriptors.
 type open struct {
-	max   int
-	clock atomic.Uint64 // clock is a logical clock that advances with each read.
+	max    int
+	report reporter
+	clock  atomic.Uint64 // clock is a logical clock that advances with each read.
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}
@@ -64,6 +66,7 @@ func (o *open) addAndUnlock(c *conn, most int) {
 		// The connection's server notices and cleans up. Closing the TLS layer instead would first send an alert, which could
 		// block.
 		silent.raw.Close()
+		o.report.refused(silent.raw, refusal.Limit, errFull)
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 // handshake is the first byte of a TLS connection (RFC 8446, section 5.1). HTTP and gRPC never start with it.
@@ -29,8 +31,11 @@ func (m *Mux) secure(raw net.Conn, e *entry) (net.Conn, error) {
 		return nil, err
 	}
 	if first[0] == handshake {
-		return m.options.Secure(&handshaking{Conn: &again{raw, first}, entry: e})
+		c, err := m.options.Secure(&handshaking{Conn: &again{raw, first}, entry: e})
+		m.report.handshakeEnded(raw, err)
+		return c, err
 	}
+	m.report.refused(raw, refusal.Protocol, errPlaintext)
 	answer := []byte(useHTTPS)
 	if bytes.Equal(first, preface) {
 		var err error

@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/evict"
+	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 // waiting tracks the pending connections, oldest first.
 type waiting struct {
 	max, maxSource int
+	report         reporter
 
 	mu      sync.Mutex
 	closed  bool
@@ -53,7 +55,11 @@ func (w *waiting) add(c net.Conn) *entry {
 	e := &entry{conn: c, source: evict.Source(c.RemoteAddr())}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed || !w.makeRoom(e.source) {
+	if w.closed {
+		return nil
+	}
+	if !w.makeRoom(e.source) {
+		w.report.refused(c, refusal.Limit, errFull)
 		return nil
 	}
 	w.sources[e.source]++
@@ -82,6 +88,7 @@ func (w *waiting) makeRoom(source netip.Prefix) bool {
 		return false
 	}
 	victim.conn.Close()
+	w.report.refused(victim.conn, refusal.Limit, errFull)
 	w.drop(victim)
 	return true
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
+	proxyservice "github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -61,7 +62,7 @@ func openEtcd(
 	if err != nil {
 		return nil, "", fmt.Errorf("%w; use --etcd to choose another address", err)
 	}
-	url, etcdctl := address.URL(ln, false), "etcdctl"
+	url, etcdctl := address.URL(ln), "etcdctl"
 	if url != "http://"+defaultEtcdAddress {
 		etcdctl += " --endpoints " + url
 	}
@@ -75,7 +76,7 @@ func openEtcd(
 			return err
 		}
 		defer client.Close()
-		return etcdproxy.Serve(ctx, ln, etcdproxy.Options{
+		return etcdproxy.Serve(ctx, []proxyservice.Port{{Listener: ln}}, etcdproxy.Options{
 			Client: client, Name: request.AdminClient, Config: c.config, URL: url,
 			Logger: slog.New(slog.NewTextHandler(stderr, nil)),
 		})

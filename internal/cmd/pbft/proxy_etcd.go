@@ -1,13 +1,13 @@
 package pbft
 
 import (
+	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,6 +18,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 )
@@ -25,82 +26,38 @@ import (
 // usualViewChangeTimeout is assumed for a cluster that is given by --replicas, without a configuration file.
 const usualViewChangeTimeout = 2 * time.Second
 
-// ballastBytes is the size of an allocation that the proxy never touches. Its only purpose is to make the garbage
-// collector run less often. The proxy's own heap is so small that it would be collected many times a second, and each
-// collection shrinks the stacks of the gRPC workers, which must then grow again. A higher GOGC would help too, but it
-// would multiply the memory that a large response needs.
-const ballastBytes = 32 << 20
-
-const notifyFlag = "watch-progress-notify-interval"
-
 // etcdOptions are the flags of serve that concern etcd's API.
 type etcdOptions struct {
-	listen                    string
-	certFile, keyFile, caFile string
-	txnOps, requestBytes      int
-	readOnly, strict          bool
-	notifyInterval            time.Duration
-
-	// The check method sets the remaining fields.
-	given   bool
-	address etcdproxy.Address
-	tls     *tls.Config
+	etcdflags.Flags
+	address string
+	given   bool // given is set by check if the proxy is to serve etcd's API.
 }
 
 func (o *etcdOptions) define(fs *pflag.FlagSet) {
-	fs.SortFlags = false
-	fs.StringVar(&o.listen, "etcd", "", "serve etcd's API at `ADDRESS`, which is HOST:PORT or unix:PATH")
-	fs.BoolVar(&o.readOnly, "read-only", false, "with --etcd: refuse all calls that could change the store")
-	fs.BoolVar(&o.strict, "strict", false, "with --etcd: follow etcd 3.7 more closely, as docs/etcd.md describes")
-	fs.DurationVar(&o.notifyInterval, notifyFlag, etcdproxy.NotifyInterval,
-		"with --etcd: the `TIME` between progress notifications")
-	fs.IntVar(&o.txnOps, "max-txn-ops", op.MaxTxnOps, "with --etcd: allow `N` operations in a transaction")
-	fs.IntVar(&o.requestBytes, "max-request-bytes", etcdproxy.DefaultRequestBytes,
-		"with --etcd: allow requests of `N` bytes, within max_batch_bytes")
-	fs.StringVar(&o.certFile, "tls-cert", "", "with --etcd: the `FILE` with the proxy's certificate")
-	fs.StringVar(&o.keyFile, "tls-key", "", "with --etcd: the `FILE` with that certificate's private key")
-	fs.StringVar(&o.caFile, "client-ca", "", "with --etcd: the `FILE` with the authorities that issue client certificates")
+	fs.StringVar(&o.address, "etcd", "", "serve etcd's API at `ADDRESS`, which is HOST:PORT or unix:PATH")
+	o.Define(fs)
 }
 
 // check validates the flags without contacting the cluster, and loads the certificates.
-func (o *etcdOptions) check(cmd *cobra.Command, _ []string) (err error) {
-	o.given = cmd.Flags().Changed("etcd")
-	if !o.given {
-		for _, name := range []string{
-			notifyFlag, "read-only", "strict", "tls-cert", "tls-key", "client-ca", "max-txn-ops", "max-request-bytes",
-		} {
-			if cmd.Flags().Changed(name) {
-				return cli.Misused(fmt.Errorf("--%s works only together with --etcd", name))
-			}
-		}
-		return nil
-	}
-	if o.strict && !cmd.Flags().Changed(notifyFlag) {
-		o.notifyInterval = 10 * time.Minute // This is etcd's default.
-	}
-	secure := o.certFile != "" || o.keyFile != "" || o.caFile != ""
+func (o *etcdOptions) check(cmd *cobra.Command, _ []string) error {
+	short, long := cmd.Flags().Changed("etcd"), cmd.Flags().Changed(etcdflags.ListenFlag)
+	o.given = short || long
 	switch {
+	case !o.given:
+		return o.CheckUnused()
 	case cmd.Flags().Changed("listen"):
-		return cli.Misused(errors.New("--etcd and --listen cannot be combined; run one proxy for each API"))
-	case o.notifyInterval < 100*time.Millisecond:
-		return cli.Misused(fmt.Errorf("--%s must be at least 100ms, got %v", notifyFlag, o.notifyInterval))
-	case min(o.txnOps, o.requestBytes) < 1:
-		return cli.Misused(fmt.Errorf("--max-txn-ops and --max-request-bytes must be positive, got %d and %d",
-			o.txnOps, o.requestBytes))
-	case secure && (o.certFile == "" || o.keyFile == "" || o.caFile == ""):
-		return cli.Misused(errors.New("--tls-cert, --tls-key and --client-ca must be given together"))
-	}
-	o.address, err = etcdproxy.ParseAddress(o.listen, secure)
-	if err != nil {
-		return cli.Misused(fmt.Errorf("--etcd: %w", err))
-	}
-	if secure {
-		o.tls, err = etcdproxy.LoadTLS(o.certFile, o.keyFile, o.caFile, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
-		if err != nil {
-			return cli.BadConfig(err)
+		return cli.Misused(errors.New("etcd's API and --listen cannot be combined; run one proxy for each API"))
+	case short && long:
+		return cli.Misused(fmt.Errorf("--etcd and --%s cannot be combined; give all addresses to the latter",
+			etcdflags.ListenFlag))
+	case short: // Released command lines must not pick up variables that were meant for etcd or its clients.
+		o.Listen = []string{o.address}
+	default:
+		if err := o.ReadEnv(); err != nil {
+			return err
 		}
 	}
-	return nil
+	return o.Check(slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
 }
 
 func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, name string) error {
@@ -122,23 +79,16 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 	if err != nil {
 		return err
 	}
-	ln, err := o.address.Listen(p.listen)
+	proxy, err := o.Open(p.listen)
 	if err != nil {
-		return fmt.Errorf("%w (choose another address with --etcd)", err)
+		return fmt.Errorf("%w (choose another address)", err)
 	}
-	cfg := c.cfg
-	if cfg == nil {
-		cfg = &config.Config{ViewChangeTimeout: usualViewChangeTimeout}
+	proxy.Client, proxy.Name, proxy.Logger = client, name, log
+	proxy.Config = cmp.Or(c.cfg, &config.Config{ViewChangeTimeout: usualViewChangeTimeout})
+	proxy.Ready = func() {
+		fmt.Fprintf(p.stdout, "Serving etcd's API at %s.\nPress Ctrl-C to stop.\n", strings.Join(proxy.Endpoints, " and "))
 	}
-	defer runtime.KeepAlive(make([]byte, ballastBytes))
-	url := o.address.URL(ln, o.tls != nil)
-	return etcdproxy.Serve(ctx, ln, etcdproxy.Options{
-		Client: client, Name: name, Config: cfg, URL: url, TLS: o.tls, ReadOnly: o.readOnly, Logger: log,
-		MaxTxnOps: o.txnOps, MaxRequestBytes: o.requestBytes, Strict: o.strict,
-		Ready: func() { fmt.Fprintf(p.stdout, "Serving etcd's API at %s.\nPress Ctrl-C to stop.\n", url) },
-
-		NotifyInterval: o.notifyInterval,
-	})
+	return proxy.Serve(ctx)
 }
 
 // needsEtcd returns an error unless the cluster runs the etcd application. If the replicas do not say what they run,

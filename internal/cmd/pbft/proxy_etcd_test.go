@@ -8,23 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/spf13/cobra"
-
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
-
-func TestStrictChangesOnlyTheDefaultOfTheProgressInterval(t *testing.T) {
-	for flags, want := range map[string]string{"": "5s", "--strict": "10m0s", "--strict --" + notifyFlag + " 5s": "5s"} {
-		cmd, o := new(cobra.Command), new(etcdOptions)
-		o.define(cmd.Flags())
-		if err := cmd.ParseFlags(strings.Fields("--etcd 127.0.0.1:2379 " + flags)); err != nil {
-			t.Fatal(err)
-		}
-		if err := o.check(cmd, nil); err != nil || o.notifyInterval.String() != want {
-			t.Errorf("%q gave %v and the error %v, want %s", flags, o.notifyInterval, err, want)
-		}
-	}
-}
 
 func TestServeRefusesToStartAnEtcdProxyThatWouldBeUnsafeOrUseless(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {

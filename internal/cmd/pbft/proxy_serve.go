@@ -19,6 +19,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/frontend/proxy"
+	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -37,10 +38,13 @@ A caller that asks for signed answers need not trust the proxy; see docs/answers
 Anyone who can reach the proxy acts with this key, without TLS or a password, so keep
 it on a loopback address. serve prints a warning for any other address.
 
-With --etcd, the proxy offers etcd's v3 API instead, for etcdctl and etcd's client
-libraries. The cluster must run state_machine: etcd, with or without keys. The address
-must be on loopback or a Unix socket, unless --tls-cert, --tls-key and --client-ca
-make the proxy require client certificates. See docs/etcd.md.`,
+With --etcd or --listen-client-urls, the proxy offers etcd's v3 API instead, for etcdctl
+and etcd's client libraries. The cluster must run state_machine: etcd, with or without
+keys. An address must be on loopback or a Unix socket, unless --cert-file, --key-file
+and --trusted-ca-file make the proxy require client certificates.
+
+The flags below --listen-client-urls apply only to etcd's API. If that flag is given,
+etcd's environment variables can set them too. See docs/etcd.md.`,
 		Args:    cli.Args(0, 0, "no arguments"),
 		PreRunE: etcd.check,
 		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
@@ -50,7 +54,12 @@ make the proxy require client certificates. See docs/etcd.md.`,
 			if etcd.given {
 				return p.serveEtcd(ctx, c, &etcd, name)
 			}
-			return p.serve(ctx, c, listen, name, origins)
+			probes, err := etcd.OpenProbes(p.listen)
+			if err != nil {
+				return fmt.Errorf("%w (choose another address with --listen-metrics-urls)", err)
+			}
+			defer service.Close(probes)
+			return p.serve(ctx, c, listen, name, origins, probes)
 		}),
 	}
 	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8080", "the `ADDRESS` to listen on")
@@ -62,7 +71,9 @@ make the proxy require client certificates. See docs/etcd.md.`,
 
 var webOrigin = regexp.MustCompile(`^https?://[a-z0-9_.:\[\]-]+$`)
 
-func (p *program) serve(ctx context.Context, c *cluster, listen, name string, origins []string) error {
+func (p *program) serve(
+	ctx context.Context, c *cluster, listen, name string, origins []string, probes []service.Port,
+) error {
 	for _, origin := range origins {
 		if !webOrigin.MatchString(origin) {
 			return cli.Misused(fmt.Errorf("--origin must be a scheme, a host and perhaps a port, in lower case and "+
@@ -97,7 +108,7 @@ func (p *program) serve(ctx context.Context, c *cluster, listen, name string, or
 	replicas := &proxiedCluster{c: c}
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
-		Log: replicas.log, Complain: replicas.complain, Origins: origins,
+		Log: replicas.log, Complain: replicas.complain, Origins: origins, Probes: probes,
 	})
 }
 

@@ -63,6 +63,8 @@ func explain(ctx context.Context, err error) error {
 		return status.Errorf(codes.PermissionDenied, "pbft: the cluster refuses this proxy's key: %s", refused.Message)
 	case isRefusal:
 		return status.Errorf(codes.InvalidArgument, "pbft: the cluster refuses the request: %s", refused.Message)
+	case errors.Is(err, pbftclient.ErrOutdatedConfig):
+		return status.Errorf(codes.Unavailable, "pbft: %v", err)
 	case errors.Is(err, pbftclient.ErrClosed):
 		return rpctypes.ErrGRPCStopped
 	case errors.Is(err, errOtherApplication):

@@ -194,7 +194,7 @@ func (f *feed) publish(joining watchSet, p *page) {
 // handleFailure handles a failure to read the page for some watches. err is a gRPC status. It ends their streams,
 // unless the cluster is merely unavailable or busy, and then pauses before the next attempt.
 func (f *feed) handleFailure(ctx context.Context, watches watchSet, err error) {
-	if ctx.Err() == nil && !isTemporary(err) {
+	if ctx.Err() == nil && (!isTemporary(err) || f.store.unusable() != nil) {
 		f.mu.Lock()
 		for w := range watches {
 			w.stream.end(err)

@@ -87,13 +87,18 @@ func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 	calls := limit{max: maxCalls}
 	return func(srv any, ctx context.Context, recv func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
 		p.countRequest(ctx, "unary")
-		if p.store.quorum.lost() && requiresLeader(ctx) {
-			return nil, rpctypes.ErrGRPCNoLeader
-		}
 		if !calls.take(1) {
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
 		defer calls.release(1)
+		if srv != p.store.quorum.health { // A health check must answer at once.
+			if err := p.awaitCheck(ctx); err != nil {
+				return nil, err
+			}
+		}
+		if p.store.quorum.lost() && requiresLeader(ctx) {
+			return nil, rpctypes.ErrGRPCNoLeader
+		}
 		held := reservation{of: &p.decoded}
 		defer held.end()
 		return handle(srv, ctx, func(m any) error { return p.decode(ctx, recv, m, &held) }, i)
@@ -108,6 +113,9 @@ func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 			return rpctypes.ErrGRPCRequestTooManyRequests
 		}
 		defer streams.release(1)
+		if err := p.awaitCheck(stream.Context()); err != nil {
+			return err
+		}
 		return p.whileServing(stream.Context(), func(ctx context.Context) error {
 			s := &admittedStream{stream, p, reservation{of: &p.decoded}, ctx}
 			defer s.held.end()

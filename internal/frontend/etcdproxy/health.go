@@ -16,24 +16,31 @@ import (
 // healthTimeout is the least time for which a health check waits for the cluster.
 const healthTimeout = 5 * time.Second
 
-// handleHealth adds etcd's health paths to mux.
-func (p *proxy) handleHealth(mux *http.ServeMux) {
+// newProbeMux returns the paths that describe the proxy, and reveal no keys or values.
+func (p *proxy) newProbeMux() *http.ServeMux {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/metrics", p.serveMetrics)
+	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version})
+	})
 	mux.HandleFunc("GET /health", p.serveHealth)
 	for path, checks := range map[string][]string{
-		"GET /livez":  {"serializable_read"},
-		"GET /readyz": {"data_corruption", "serializable_read", "linearizable_read", "non_learner"},
+		"GET /livez": {"serializable_read"},
+		// The linearizable read comes first, because it fails at once during an outage.
+		"GET /readyz": {"data_corruption", "linearizable_read", "serializable_read", "non_learner"},
 	} {
 		mux.Handle(path, p.serveChecks(checks...))
 		for _, name := range checks {
 			mux.Handle(path+"/"+name, p.serveChecks(name))
 		}
 	}
+	return mux
 }
 
 // checkHealth returns nil if the cluster answers a read of the given kind.
 func (p *proxy) checkHealth(ctx context.Context, serializable bool) error {
-	if !serializable && p.store.quorum.lost() {
-		return rpctypes.ErrGRPCNoLeader
+	if err := p.store.quorum.problem(); err != nil && !serializable {
+		return err
 	}
 	// A serializable read first waits view_change_timeout for a quorum.
 	timeout := max(healthTimeout, 2*p.o.Config.ViewChangeTimeout)

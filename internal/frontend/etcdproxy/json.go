@@ -50,7 +50,7 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 	if err != nil {
 		return nil, err
 	}
-	mux := http.NewServeMux()
+	mux, hosts := p.newProbeMux(), p.o.hosts()
 	for _, prefix := range []string{"/v3/", "/v3beta/", "/v3alpha/"} { // Older clients still use the last two.
 		mux.HandleFunc(prefix, func(w http.ResponseWriter, r *http.Request) {
 			r.URL.Path, r.URL.RawPath = "/v3/"+strings.TrimPrefix(r.URL.Path, prefix), ""
@@ -60,18 +60,13 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 	mux.HandleFunc("/v2/", func(w http.ResponseWriter, _ *http.Request) {
 		writeError(w, unsupported("etcd's v2 API", "configure the client for the v3 API"))
 	})
-	mux.HandleFunc("/metrics", p.serveMetrics)
-	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version})
-	})
-	p.handleHealth(mux)
 	guard := func(w http.ResponseWriter, r *http.Request) {
 		if _, origin, _ := strings.Cut(r.Header.Get("Origin"), "://"); origin == r.Host && strings.Contains(origin, ":") {
 			r.Header.Del("Origin") // WebSocket libraries send the proxy's own address, at which there is no page.
 		}
 		err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r))
 		if err == nil && checkHost {
-			err = localhttp.CheckHost(r, p.o.Config.PublicHosts)
+			err = localhttp.CheckHost(r, hosts)
 		}
 		if err != nil {
 			writeError(w, status.Errorf(codes.PermissionDenied, "pbft: %v", err))

@@ -24,9 +24,9 @@ import (
 
 func TestOnlyClientCertificatesOpenTheProxyToOtherMachines(t *testing.T) {
 	for text, want := range map[string]Address{
-		"127.0.0.1:2379": {"tcp", "127.0.0.1:2379"}, "[::1]:0": {"tcp", "[::1]:0"},
-		"http://localhost:2379/": {"tcp", "localhost:2379"},
-		"unix:etcd.sock":         {"unix", "etcd.sock"}, "unix:///run/etcd.sock": {"unix", "/run/etcd.sock"},
+		"127.0.0.1:2379": {"tcp", "127.0.0.1:2379", false}, "[::1]:0": {"tcp", "[::1]:0", false},
+		"http://localhost:2379/": {"tcp", "localhost:2379", false},
+		"unix:etcd.sock":         {"unix", "etcd.sock", false}, "unix:///run/etcd.sock": {"unix", "/run/etcd.sock", false},
 		":2379": {}, "0.0.0.0:2379": {}, "[::]:2379": {}, "192.0.2.1:2379": {}, "localhost.example:2379": {},
 		"https://127.0.0.1:2379": {}, "127.0.0.1": {}, "127.0.0.1:65536": {}, "unix:": {}, "unix:@abstract": {}, "": {},
 	} {
@@ -42,7 +42,7 @@ func TestOnlyAnAbandonedSocketIsReplaced(t *testing.T) {
 		t.Skip("sockets are not ordinary files here")
 	}
 	t.Chdir(t.TempDir()) // The path of a socket must be short.
-	socket, file := Address{"unix", "socket"}, Address{"unix", "file"}
+	socket, file := Address{"unix", "socket", false}, Address{"unix", "file", false}
 	must(0, os.WriteFile(file.Addr, nil, 0o600))(t)
 	first := must(socket.Listen(net.Listen))(t)
 	for _, a := range []Address{socket, file} {
@@ -55,11 +55,13 @@ func TestOnlyAnAbandonedSocketIsReplaced(t *testing.T) {
 	must(socket.Listen(net.Listen))(t).Close()
 }
 
+const certificateLife = time.Minute
+
 // selfSigned writes a certificate for 127.0.0.1, and its key, to one file.
 func selfSigned(t *testing.T) (file string) {
 	public, key, _ := ed25519.GenerateKey(nil)
 	c := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}},
+		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(certificateLife), IPAddresses: []net.IP{{127, 0, 0, 1}},
 	}
 	signed, secret := must(x509.CreateCertificate(nil, c, c, public, key))(t), must(x509.MarshalPKCS8PrivateKey(key))(t)
 	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed})
@@ -72,7 +74,8 @@ func selfSigned(t *testing.T) (file string) {
 func TestCallersNeedACertificateFromTheAuthority(t *testing.T) {
 	withoutKeys(t, func(t *testing.T, l *lab) {
 		server, friend, stranger := selfSigned(t), selfSigned(t), selfSigned(t)
-		p := must(l.tryStart(Options{TLS: must(LoadTLS(server, server, friend, slog.Default()))(t)}))(t)
+		l.tls = must((&Certificates{CertFile: server, KeyFile: server, CAFile: friend}).Load(slog.Default()))(t)
+		p := l.start()
 		if _, err := p.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}); err == nil {
 			t.Error("a put in plaintext was accepted")
 		}
@@ -102,8 +105,8 @@ func TestCallersNeedACertificateFromTheAuthority(t *testing.T) {
 
 func TestRenewedCertificatesApplyOnceTheyAreValid(t *testing.T) {
 	file, renewed := selfSigned(t), selfSigned(t)
-	c := must(LoadTLS(file, file, file, slog.Default()))(t)
-	want := must(readTLS(renewed, renewed, renewed))(t)
+	c := must((&Certificates{CertFile: file, KeyFile: file, CAFile: file}).Load(slog.Default()))(t)
+	want := must((&Certificates{CertFile: renewed, KeyFile: renewed, CAFile: renewed}).read())(t)
 	for _, text := range [][]byte{must(os.ReadFile(renewed))(t), []byte("half written")} {
 		must(0, os.WriteFile(file, text, 0o600))(t)
 		got := must(c.GetConfigForClient(nil))(t)

@@ -13,8 +13,6 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// To its callers, the proxy is the only member of a cluster, and always the leader.
-
 // Status implements pb.MaintenanceServer. The revision stands in for Raft's index, which tools expect to grow.
 func (p *proxy) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
 	s, err := p.store.status(ctx)
@@ -97,21 +95,6 @@ func (p *proxy) HashKV(ctx context.Context, in *pb.HashKVRequest) (*pb.HashKVRes
 func (p *proxy) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
 	r, err := p.HashKV(ctx, nil)
 	return &pb.HashResponse{Header: r.GetHeader(), Hash: r.GetHash()}, err
-}
-
-// MemberList implements pb.ClusterServer. It must not list the replicas, because clients connect to the listed
-// addresses.
-func (p *proxy) MemberList(ctx context.Context, in *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	if in.GetLinearizable() {
-		if _, err := p.store.status(ctx); err != nil {
-			return nil, err
-		}
-	}
-	urls := []string{p.o.URL}
-	return &pb.MemberListResponse{
-		Header:  p.header(0), // etcd also omits the revision here.
-		Members: []*pb.Member{{ID: p.memberID, Name: "pbft", PeerURLs: urls, ClientURLs: urls}},
-	}, nil
 }
 
 // AuthStatus implements pb.AuthServer.

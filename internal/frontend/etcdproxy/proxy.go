@@ -15,14 +15,12 @@ package etcdproxy
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"hash/fnv"
 	"log/slog"
 	"net"
-	"os"
+	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,7 +34,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
-	"github.com/pbft-go/pbft/wire/oneport"
+	"github.com/pbft-go/pbft/internal/frontend/service"
 )
 
 const (
@@ -59,10 +57,12 @@ type Options struct {
 	Name string
 	// Config is the cluster's configuration.
 	Config *config.Config
-	// URL is the endpoint at which callers reach the proxy. The proxy lists it as the cluster's only member.
-	URL string
-	// TLS, if it is not nil, secures every connection. See [LoadTLS].
-	TLS *tls.Config
+	// URL is the endpoint under which the proxy appears in the member list, and MemberName its optional name there.
+	URL, MemberName string
+	// Advertised lists the endpoints of all members, including URL. If it is empty, the proxy is the only member.
+	Advertised []string
+	// Probes lists further ports, which serve only the health paths and metrics.
+	Probes []service.Port
 	// ReadOnly makes the proxy refuse every call that could change the store.
 	ReadOnly bool
 	// Strict makes the proxy follow etcd 3.7 even where programs that already use the proxy may rely on a difference.
@@ -73,7 +73,7 @@ type Options struct {
 	NotifyInterval time.Duration
 	// Logger receives warnings about the cluster.
 	Logger *slog.Logger
-	// Ready, if it is not nil, is called once the proxy has begun to serve.
+	// Ready, if it is not nil, is called once the cluster has accepted the proxy.
 	Ready func()
 }
 
@@ -92,6 +92,7 @@ type proxy struct {
 	feed     *feed
 	calls    *grpcprom.ServerMetrics
 	requests *prometheus.CounterVec
+	monitor  *service.Monitor
 
 	clusterID, memberID uint64
 	stopping            context.Context //nolint:containedctx // it ends the streams, which have contexts of their own
@@ -101,45 +102,52 @@ type proxy struct {
 	joined        limit // joined counts the bytes of the responses that are being assembled from pages or sent as JSON.
 }
 
-// Serve serves etcd's API on ln until ctx ends, and closes ln. It fails if the cluster runs another application or
-// refuses the client's key. If the cluster is unreachable, Serve waits for it.
-func Serve(ctx context.Context, ln net.Listener, o Options) error {
-	defer ln.Close()
+// Serve serves etcd's API on the ports until ctx ends, and closes them. It fails if the cluster runs another
+// application or refuses the client's key. If the cluster is unreachable, Serve waits for it, and meanwhile answers
+// the health paths.
+func Serve(ctx context.Context, ports []service.Port, o Options) error {
+	defer service.Close(slices.Concat(ports, o.Probes))
 	s := newStore(o)
 	defer s.close()
-	if err := s.connect(ctx, o.ReadOnly); err != nil || ctx.Err() != nil {
-		return err
-	}
 	ctx, stop := context.WithCancel(ctx)
-	var background sync.WaitGroup
-	defer background.Wait()
-	defer stop()
 	p := newProxy(ctx, s, o)
-	s.learnRules(ctx)
-	background.Go(func() { s.awaitRules(ctx) })
-	background.Go(func() { s.quorum.monitor(ctx, s) })
+	var background sync.WaitGroup
+	var refused error
+	background.Go(func() {
+		defer stop()
+		if refused = s.connect(ctx, o.ReadOnly); refused != nil || ctx.Err() != nil {
+			return
+		}
+		if o.Ready != nil {
+			o.Ready()
+		}
+		background.Go(func() { s.awaitRules(ctx) })
+		s.monitor(ctx)
+	})
 	background.Go(func() { p.feed.run(ctx) })
 	background.Go(func() { p.feed.trackHead(ctx) })
-	return p.serve(ctx, ln, stop)
+	background.Go(func() { p.monitor.ServeProbes(ctx, o.Probes, p.newProbeMux()) })
+	err := p.serve(ctx, ports, stop)
+	stop()
+	background.Wait()
+	return errors.Join(refused, err)
 }
 
 func newProxy(stopping context.Context, s *store, o Options) *proxy {
-	host, _ := os.Hostname() // The name only helps to tell proxies apart, so an error does not matter.
-	member := fnv.New64a()
-	fmt.Fprint(member, host, " ", o.URL)
 	p := &proxy{
 		o: o, store: s, reads: &gatherer{store: s}, requests: newRequestCounter(), stopping: stopping,
-		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]), memberID: member.Sum64(),
+		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]), memberID: memberID(o.URL),
 		calls: grpcprom.NewServerMetrics(grpcprom.WithServerHandlingTimeHistogram()), joined: limit{max: maxJoinedBytes},
 		decoded: limit{max: maxDecodedBytes}, json: limit{max: maxJSONBytes},
 		guard: grpclimit.NewGuard(o.Logger, maxUnfinishedBytes, maxUnreadBytes),
 	}
 	p.feed = newFeed(s, p.header)
+	p.monitor = service.NewMonitor(o.Client, s.quorum.problem, o.Logger)
 	return p
 }
 
 // serve runs the gRPC and HTTP servers until ctx ends or one of them fails, in which case it calls stop.
-func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
+func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) error {
 	pipe := bufconn.Listen(pipeBytes)
 	conn, err := grpc.NewClient("passthrough:///json", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return pipe.DialContext(ctx) }),
@@ -149,19 +157,19 @@ func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
 		return err
 	}
 	defer conn.Close()
-	web, err := p.newHTTPServer(ctx, conn, p.o.TLS == nil && ln.Addr().Network() != "unix")
-	if err != nil {
-		return err
-	}
-	rpc, port := p.newGRPCServer(), oneport.New(ln, p.portOptions(ctx))
-	servers := []func() error{
-		port.Serve,
-		func() error { return rpc.Serve(p.guard.Listener(port.GRPC)) },
-		// The pipe has a guard of its own, so that gRPC callers cannot get it closed.
-		func() error {
-			return rpc.Serve(grpclimit.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes).Listener(pipe))
-		},
-		func() error { return web.Serve(port.HTTP) },
+	// The pipe has a guard of its own, so that gRPC callers cannot get it closed.
+	rpc, pipeGuard := p.newGRPCServer(), grpclimit.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes)
+	defer rpc.Stop()
+	servers := []func() error{func() error { return rpc.Serve(pipeGuard.Listener(pipe)) }}
+	webs := make([]*http.Server, len(ports))
+	for i, port := range ports {
+		if webs[i], err = p.newHTTPServer(ctx, conn, port.TLS == nil && port.Addr().Network() != "unix"); err != nil {
+			return err
+		}
+		split := p.monitor.Split(port, maxConnections)
+		servers = append(servers, split.Serve,
+			func() error { return rpc.Serve(p.guard.Listener(split.GRPC)) },
+			func() error { return webs[i].Serve(split.HTTP) })
 	}
 	errs := make([]error, len(servers))
 	var running sync.WaitGroup
@@ -174,33 +182,18 @@ func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
 			}
 		})
 	}
-	if p.o.Ready != nil {
-		p.o.Ready()
-	}
 	<-ctx.Done()
-	_ = port.Close() // Nothing can be done about an error.
+	service.Close(ports)
 	defer time.AfterFunc(stopTimeout, p.store.close).Stop()
 	defer context.AfterFunc(p.store.life, rpc.Stop)()
-	if web.Shutdown(p.store.life) != nil {
-		_ = web.Close() // Nothing can be done about an error.
+	for _, web := range webs {
+		if web.Shutdown(p.store.life) != nil {
+			_ = web.Close() // Nothing can be done about an error.
+		}
 	}
 	rpc.GracefulStop()
 	running.Wait()
 	return errors.Join(errs...)
-}
-
-func (p *proxy) portOptions(ctx context.Context) oneport.Options {
-	o := oneport.Options{
-		MaxOpen: maxConnections, MaxSource: oneport.DefaultMax, // Usually all callers have the same address.
-		AcceptFailed: func(err error) { p.o.Logger.Warn("cannot accept a connection", "err", err) },
-	}
-	if p.o.TLS != nil {
-		o.Secure = func(raw net.Conn) (net.Conn, error) {
-			conn := tls.Server(raw, p.o.TLS)
-			return conn, conn.HandshakeContext(ctx)
-		}
-	}
-	return o
 }
 
 // header returns the header of a response that reflects the given revision.

@@ -1,8 +1,10 @@
 package etcdproxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
+	"crypto/tls"
 	"errors"
 	"log/slog"
 	"os/exec"
@@ -21,6 +23,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -32,6 +35,7 @@ type lab struct {
 	t    *testing.T
 	name string             // name is the name granted to the proxies' key, or empty if clients have no keys.
 	key  ed25519.PrivateKey // key is shared by all proxies.
+	tls  *tls.Config        // tls secures the proxies that start from now on.
 }
 
 func withoutKeys(t *testing.T, test func(*testing.T, *lab)) {
@@ -102,10 +106,10 @@ func (l *lab) start() *running { return must(l.tryStart(Options{}))(l.t) }
 
 func (l *lab) tryStart(o Options) (*running, error) {
 	ln, ready, ended := testport.Listen(l.t), make(chan struct{}), make(chan error, 1)
-	o.Client, o.Name, o.Config, o.URL = l.client(), l.name, l.Config, "http://"+ln.Addr().String()
-	o.Logger, o.Ready = slog.New(slog.DiscardHandler), func() { close(ready) }
+	o.Client, o.Name, o.Config, o.URL = l.client(), l.name, l.Config, cmp.Or(o.URL, "http://"+ln.Addr().String())
+	o.Logger, o.Ready = cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), func() { close(ready) }
 	ctx, cancel := context.WithCancel(context.Background())
-	go func() { ended <- Serve(ctx, ln, o) }()
+	go func() { ended <- Serve(ctx, []service.Port{{Listener: ln, TLS: l.tls}}, o) }()
 	select {
 	case err := <-ended:
 		cancel()

@@ -1,17 +1,20 @@
 package etcdproxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
 const (
@@ -27,13 +30,39 @@ type quorum struct {
 	health *health.Server // health is gRPC's standard health service.
 
 	present atomic.Pointer[context.Context] // present ends when the quorum is lost, and is replaced when it is back.
-	lose    context.CancelFunc              // lose ends present. Only monitor calls it.
+	lose    context.CancelFunc              // lose ends present. Only record calls it.
+	latest  atomic.Pointer[error]           // latest is the result of problem.
+	checked chan struct{}                   // checked is closed once the first check has ended.
 }
 
 func newQuorum() *quorum {
-	q := &quorum{health: health.NewServer()}
+	q := &quorum{health: health.NewServer(), checked: make(chan struct{})}
+	q.health.SetServingStatus("", healthv1.HealthCheckResponse_NOT_SERVING)
 	q.regain()
 	return q
+}
+
+// problem returns nil if the latest check has succeeded, and otherwise a gRPC status with the reason.
+func (q *quorum) problem() error {
+	if err := q.latest.Load(); err != nil {
+		return *err
+	}
+	return rpctypes.ErrGRPCNoLeader
+}
+
+// awaitCheck holds a call back while a new proxy finds out what the cluster runs, and under which rules.
+func (p *proxy) awaitCheck(ctx context.Context) error {
+	if p.store.quorum.latest.Load() != nil {
+		return nil
+	}
+	select {
+	case <-p.store.quorum.checked:
+		return nil
+	case <-p.stopping.Done():
+		return rpctypes.ErrGRPCStopped
+	case <-ctx.Done():
+		return endedBy(ctx)
+	}
 }
 
 func (q *quorum) lost() bool { return (*q.present.Load()).Err() != nil }
@@ -45,7 +74,7 @@ func (q *quorum) regain() {
 }
 
 // monitor reads from the cluster at intervals until ctx ends.
-func (q *quorum) monitor(ctx context.Context, s *store) {
+func (s *store) monitor(ctx context.Context) {
 	for wait.Sleep(ctx, probeInterval) {
 		probe, cancel := context.WithTimeout(ctx, probeTimeouts*s.config.ViewChangeTimeout)
 		r, err := s.exchange(probe, statusOp, true, private.Ordinary)
@@ -53,24 +82,47 @@ func (q *quorum) monitor(ctx context.Context, s *store) {
 		if ctx.Err() != nil {
 			return
 		}
-		serving := healthv1.HealthCheckResponse_NOT_SERVING
-		if err == nil {
-			serving = healthv1.HealthCheckResponse_SERVING
-			s.probed.Store(r)
-		}
-		q.health.SetServingStatus("", serving)
-		// If the cluster refuses the key, it has still answered. Callers need to see the reason, which "no leader" would
-		// hide.
-		lost := err != nil && !errors.As(err, new(*pbftclient.RefusedError))
-		if lost == q.lost() {
-			continue
-		}
-		if lost {
-			q.lose()
-			s.log.Warn("the cluster does not answer", "err", err)
-		} else {
-			q.regain()
-			s.log.Info("the cluster answers again")
-		}
+		s.record(ctx, r, cmp.Or(s.unusable(), err))
+	}
+}
+
+// unusable returns an error if the proxy cannot continue with its configuration file.
+func (s *store) unusable() error { return private.Of(s.client).Unusable() }
+
+// isRejection reports whether the cluster has answered, but does not accept the proxy's key or configuration. Callers
+// need to see the reason, which "no leader" would hide.
+func isRejection(err error) bool {
+	return errors.As(err, new(*pbftclient.RefusedError)) || errors.Is(err, pbftclient.ErrOutdatedConfig)
+}
+
+// record publishes the outcome of a check, and logs any change. It must not be called concurrently.
+func (s *store) record(ctx context.Context, r *op.Result, err error) {
+	q, wasLost := s.quorum, s.quorum.lost()
+	serving, problem := healthv1.HealthCheckResponse_NOT_SERVING, rpctypes.ErrGRPCNoLeader
+	switch {
+	case err == nil:
+		serving, problem = healthv1.HealthCheckResponse_SERVING, nil
+		s.probed.Store(r)
+	case isRejection(err):
+		problem = explain(ctx, err)
+	}
+	lost := err != nil && !isRejection(err)
+	if lost {
+		q.lose()
+	} else if wasLost {
+		q.regain()
+	}
+	q.health.SetServingStatus("", serving)
+	before := q.latest.Swap(&problem)
+	if before == nil {
+		close(q.checked)
+	}
+	switch failed := before != nil && *before != nil; {
+	case lost && !wasLost:
+		s.log.Warn("the cluster does not answer", "err", err)
+	case isRejection(err) && (wasLost || !failed):
+		s.log.Warn("the cluster does not accept this proxy", "err", err)
+	case err == nil && failed:
+		s.log.Info("the cluster answers again")
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"go.etcd.io/bbolt"
@@ -20,7 +21,7 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// snapshots counts the temporary files of this process, each of which holds the whole store. Further calls are refused.
+// snapshots counts the snapshots in progress, each of which needs temporary files. Further calls are refused.
 var snapshots = limit{max: 4}
 
 // Snapshot implements pb.MaintenanceServer. It builds etcd's database from confirmed reads, and appends its SHA-256.
@@ -36,15 +37,20 @@ func (p *proxy) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotSe
 }
 
 func (p *proxy) sendSnapshot(stream pb.Maintenance_SnapshotServer, history bool) error {
-	file, err := os.CreateTemp("", "pbft-snapshot-")
+	dir, err := os.MkdirTemp("", "pbft-snapshot-")
 	if err != nil {
 		return err
 	}
-	defer func() { _, _ = file.Close(), os.Remove(file.Name()) }()
-	db, err := bbolt.Open(file.Name(), 0, &bbolt.Options{NoSync: true, NoGrowSync: true})
-	if err == nil {
-		err = cmp.Or(p.export(stream.Context(), db, history), db.Close())
+	defer func() { _ = os.RemoveAll(dir) }()
+	path := filepath.Join(dir, "db")
+	if err := writePacked(path, func(db *bbolt.DB) error { return p.export(stream.Context(), db, history) }); err != nil {
+		return err
 	}
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }()
 	size, _ := file.Seek(0, io.SeekEnd) // Clients refuse an empty snapshot.
 	for hash, left := sha256.New(), size; err == nil; {
 		if left == 0 {
@@ -57,6 +63,26 @@ func (p *proxy) sendSnapshot(stream pb.Maintenance_SnapshotServer, history bool)
 		err = cmp.Or(err, stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(left), Blob: blob, Version: version}))
 	}
 	return err
+}
+
+// writePacked creates a database without free space, because etcd counts the whole file towards its quota. The pairs
+// do not arrive in the order of their revisions, so their pages can be filled only by copying them from a draft.
+func writePacked(path string, fill func(*bbolt.DB) error) error {
+	const transactionBytes = 4 << 20
+	options := &bbolt.Options{NoSync: true, NoGrowSync: true}
+	draft, err := bbolt.Open(path+".draft", 0o600, options)
+	if err != nil {
+		return err
+	}
+	defer func() { _, _ = draft.Close(), os.Remove(path+".draft") }()
+	if err := fill(draft); err != nil {
+		return err
+	}
+	packed, err := bbolt.Open(path, 0o600, options)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(bbolt.Compact(packed, draft, transactionBytes), packed.Close())
 }
 
 // export writes the keys as they were before the compacted revision, the events since then, and the leases.

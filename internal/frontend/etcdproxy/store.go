@@ -23,7 +23,7 @@ const (
 	// if that is longer. A caller's own deadline may be earlier.
 	minTimeout   = 30 * time.Second
 	callTimeouts = 8
-	// connectInterval is the time between two warnings that the proxy is still waiting for the cluster.
+	// connectInterval is how long a new proxy waits for the cluster before it reports an outage, and tries again.
 	connectInterval = 10 * time.Second
 )
 
@@ -93,12 +93,15 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 			r, err = s.exchange(attempt, statusOp, true, private.Ordinary)
 		}
 		cancel()
-		s.probed.Store(r)
 		switch {
-		case err == nil, errors.Is(err, errOtherApplication), errors.As(err, new(*pbftclient.RefusedError)):
+		case errors.Is(err, errOtherApplication), isRejection(err):
 			return err
+		case err == nil:
+			s.learnRules(ctx)
+			s.record(ctx, r, nil)
+			return nil
 		case ctx.Err() == nil:
-			s.log.Warn("waiting for the cluster", "err", err)
+			s.record(ctx, nil, err)
 			wait.Sleep(ctx, probeInterval)
 		}
 	}
@@ -169,7 +172,7 @@ func (s *store) try(ctx context.Context, o *op.Op, hint private.Hint) (*op.Resul
 }
 
 func isRepeatable(o *op.Op) bool {
-	return o.ReadOnly() || o.Kind == op.KindKeepAlive || o.Kind == op.KindTimeToLive || o.Kind == op.KindLeases
+	return o.ReadOnly() || o.LooksUpLeases() || o.Kind == op.KindKeepAlive
 }
 
 // send sends an operation until it has a result, or until another attempt would be unsafe or too late.
@@ -183,7 +186,7 @@ func (s *store) send(ctx context.Context, o *op.Op, encoded []byte, hint private
 		return r, nil
 	}
 	for {
-		r, err := s.exchange(ctx, encoded, o.ReadOnly(), hint)
+		r, err := s.exchange(ctx, encoded, o.ReadOnly() || o.LooksUpLeases(), hint)
 		switch {
 		case err == nil && r.Error != op.ErrAgain:
 			return r, nil

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -22,6 +23,8 @@ import (
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
@@ -60,6 +63,8 @@ type Options struct {
 	Logger  *slog.Logger
 	// Origins lists the web origins whose pages may call the proxy.
 	Origins []string
+	// Probes lists further ports, which serve only the health paths and metrics.
+	Probes []service.Port
 
 	// Log returns log entries that f+1 replicas confirm.
 	Log func(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error)
@@ -72,7 +77,8 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	d := &proxy{o: o, ctx: ctx, began: time.Now(), places: make(chan struct{}, maxOrders)}
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
 	options.WebOrigins = o.Origins
-	options.Metrics = d
+	monitor := service.NewMonitor(o.Client, d.Ready, o.Logger)
+	options.Metrics, d.warnings.Interval = monitor, service.WarnInterval
 	server, err := gateway.New(options, d)
 	if err != nil {
 		return err
@@ -81,10 +87,11 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	d.orders.Go(func() { d.watchKey(watching) })
+	d.orders.Go(func() { monitor.ServeProbes(watching, o.Probes, d.probeHandler(monitor)) })
 	// Even without callers, the proxy must know when an outage began.
 	d.orders.Go(func() { wait.Every(watching, reconnectTime/10, func() { _ = d.Accepts() }) })
 	served := make(chan error, 1)
-	go func() { served <- d.server.Serve(ln) }()
+	go func() { served <- d.server.Serve(monitor.Watch(ln)) }()
 	select {
 	case err = <-served:
 	case <-ctx.Done():
@@ -132,7 +139,8 @@ type proxy struct {
 	lastExecuted atomic.Uint64 // lastExecuted is the latest batch that has answered a request.
 	view         atomic.Uint64 // view is the cluster's view as of the latest answer.
 
-	refusal atomic.Pointer[pbftclient.RefusedError] // refusal is set while the cluster refuses the proxy's key.
+	refusal  atomic.Pointer[pbftclient.RefusedError] // refusal is set while the cluster refuses the proxy's key.
+	warnings rate.Sometimes                          // warnings limits the log lines about refused requests.
 }
 
 // watchKey keeps d.refusal current until ctx ends. It polls the cluster instead of relying on callers' requests: a load
@@ -200,6 +208,9 @@ func (d *proxy) Info() wire.ServerInfo {
 }
 
 func (d *proxy) Ready() error {
+	if err := private.Of(d.o.Client).Unusable(); err != nil {
+		return err
+	}
 	if refused := d.refusal.Load(); refused != nil {
 		return fmt.Errorf("the cluster refuses this proxy's key: %s", refused.Message)
 	}
@@ -221,6 +232,9 @@ func (d *proxy) connected() error {
 // Accepts implements gateway.Backend. It fails while fewer than f+1 replicas are connected, except just after start-up,
 // so that callers do not wait for an answer that cannot come.
 func (d *proxy) Accepts() error {
+	if err := private.Of(d.o.Client).Unusable(); err != nil {
+		return err
+	}
 	if time.Since(d.began) < connectTime || d.o.Client.Connected() >= d.voters().Witnesses() {
 		d.accepted.Store(int64(time.Since(d.began)))
 		return nil
@@ -301,7 +315,9 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	case errors.Is(err, pbftclient.ErrExpired):
 		result = request.Result{Number: r.Number, Status: request.StatusExpired}
 	case errors.As(err, new(*pbftclient.RefusedError)):
-		d.o.Logger.Warn("the cluster refused a request", "client", s.ID(), "number", r.Number, "err", err)
+		d.warnings.Do(func() {
+			d.o.Logger.Warn("the cluster refused a request", "client", s.ID(), "number", r.Number, "err", err)
+		})
 		return explain(err)
 	case errors.Is(err, pbftclient.ErrNotSent):
 		return status.Error(codes.Unavailable, err.Error())

@@ -1,0 +1,161 @@
+// Package etcdflags turns etcd's command-line flags into the ports and options of a proxy for etcd's API. It is shared
+// by "pbft serve --etcd" and "pbftd etcd".
+package etcdflags
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
+
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
+)
+
+const (
+	// ListenFlag is the name of the flag that sets Flags.Listen.
+	ListenFlag = "listen-client-urls"
+	probesFlag = "listen-metrics-urls"
+	notifyFlag = "watch-progress-notify-interval"
+)
+
+// aliases maps the names that earlier releases, or earlier versions of etcd, gave to flags to the current ones.
+var aliases = map[string]string{
+	"tls-cert": "cert-file", "tls-key": "key-file", "client-ca": "trusted-ca-file",
+	"experimental-" + notifyFlag: notifyFlag,
+}
+
+// Flags holds the values of the flags.
+type Flags struct {
+	// Listen lists the addresses of etcd's API. Its value at the call of Define is the default.
+	Listen []string
+
+	set                               *pflag.FlagSet
+	options                           etcdproxy.Options
+	certificates                      etcdproxy.Certificates
+	listenHTTP, listenProbes, ciphers []string
+	minVersion, maxVersion            string
+	clientAuth                        bool
+
+	// Check sets the remaining fields.
+	api, probes []etcdproxy.Address
+	tls         *tls.Config
+}
+
+// Define adds the flags to a command's flags.
+func (f *Flags) Define(all *pflag.FlagSet) {
+	fs, o, c := pflag.NewFlagSet("etcd", pflag.ContinueOnError), &f.options, &f.certificates
+	f.set, fs.SortFlags, all.SortFlags = fs, false, false
+	fs.StringSliceVar(&f.listenProbes, probesFlag, nil, "serve the health paths and metrics at these `URLS` too")
+	fs.StringSliceVar(&f.Listen, ListenFlag, f.Listen, "serve etcd's API at these `URLS`")
+	fs.StringSliceVar(&f.listenHTTP, "listen-client-http-urls", nil, "serve it at these `URLS` too")
+	fs.StringSliceVar(&o.Advertised, "advertise-client-urls", nil,
+		"list these `URLS` as the members: all your proxies, or their load balancer")
+	fs.StringVar(&o.MemberName, "name", "", "the `NAME` of this proxy in that list")
+	fs.StringVar(&c.CertFile, "cert-file", "", "the `FILE` with the proxy's certificate (also --tls-cert)")
+	fs.StringVar(&c.KeyFile, "key-file", "", "the `FILE` with that certificate's private key (also --tls-key)")
+	fs.StringVar(&c.CAFile, "trusted-ca-file", "",
+		"the `FILE` with the authorities that issue client certificates (also --client-ca)")
+	fs.BoolVar(&f.clientAuth, "client-cert-auth", false, "require client certificates; --trusted-ca-file implies this")
+	fs.StringVar(&c.CRLFile, "client-crl-file", "", "the `FILE` that lists revoked client certificates")
+	fs.StringSliceVar(&c.Hostnames, "client-cert-allowed-hostname", nil,
+		"accept only client certificates for one of these `HOSTS`")
+	fs.StringVar(&f.minVersion, "tls-min-version", "TLS1.2", "the oldest `VERSION` of TLS: TLS1.2 or TLS1.3")
+	fs.StringVar(&f.maxVersion, "tls-max-version", "TLS1.3", "the newest `VERSION` of TLS")
+	fs.StringSliceVar(&f.ciphers, "cipher-suites", nil, "allow only these `SUITES` in TLS 1.2")
+	fs.String("metrics", "", "ignored, because the `LEVEL` of detail is always etcd's extensive")
+	fs.BoolVar(&o.ReadOnly, "read-only", false, "refuse all calls that could change the store")
+	fs.BoolVar(&o.Strict, "strict", false, "follow etcd 3.7 more closely, as docs/etcd.md describes")
+	fs.DurationVar(&o.NotifyInterval, notifyFlag, etcdproxy.NotifyInterval, "the `TIME` between progress notifications")
+	fs.IntVar(&o.MaxTxnOps, "max-txn-ops", op.MaxTxnOps, "allow `N` operations in a transaction")
+	fs.IntVar(&o.MaxRequestBytes, "max-request-bytes", etcdproxy.DefaultRequestBytes,
+		"allow requests of `N` bytes, within max_batch_bytes")
+	all.AddFlagSet(fs)
+	all.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		return pflag.NormalizedName(cmp.Or(aliases[name], name))
+	})
+}
+
+// ReadEnv sets the flags that the command line omits from etcd's environment variables, such as ETCD_CERT_FILE.
+func (f *Flags) ReadEnv() (err error) {
+	f.set.VisitAll(func(flag *pflag.Flag) {
+		name := "ETCD_" + strings.ToUpper(strings.ReplaceAll(flag.Name, "-", "_"))
+		if value := os.Getenv(name); value != "" && !flag.Changed && f.set.Set(flag.Name, value) != nil {
+			err = cli.Misused(fmt.Errorf("%s must be a valid value for --%s, got %q", name, flag.Name, value))
+		}
+	})
+	return err
+}
+
+// CheckUnused replaces Check for a proxy that does not serve etcd's API. It allows only the ports for probes.
+func (f *Flags) CheckUnused() (err error) {
+	f.probes, err = parseAll(f.listenProbes, false, etcdproxy.ParseProbeAddress)
+	f.set.VisitAll(func(flag *pflag.Flag) {
+		if flag.Changed && flag.Name != probesFlag {
+			err = fmt.Errorf("--%s works only together with --etcd or --%s", flag.Name, ListenFlag)
+		}
+	})
+	if err != nil {
+		return cli.Misused(err)
+	}
+	return nil
+}
+
+// Check validates the flags without contacting the cluster, and loads the certificates. Problems with a later renewal
+// of the certificates go to log.
+func (f *Flags) Check(log *slog.Logger) (err error) {
+	if err := cmp.Or(f.checkLimits(), f.checkTLS(), f.checkAddresses()); err != nil {
+		return cli.Misused(err)
+	}
+	if f.certificates.CertFile != "" {
+		if f.tls, err = f.certificates.Load(log); err != nil {
+			return cli.BadConfig(err)
+		}
+	}
+	return nil
+}
+
+func (f *Flags) checkLimits() error {
+	o := &f.options
+	if o.Strict && !f.set.Changed(notifyFlag) {
+		o.NotifyInterval = 10 * time.Minute // This is etcd's default.
+	}
+	switch {
+	case o.NotifyInterval < 100*time.Millisecond:
+		return fmt.Errorf("--%s must be at least 100ms, got %v", notifyFlag, o.NotifyInterval)
+	case min(o.MaxTxnOps, o.MaxRequestBytes) < 1:
+		return fmt.Errorf("--max-txn-ops and --max-request-bytes must be positive, got %d and %d",
+			o.MaxTxnOps, o.MaxRequestBytes)
+	}
+	return nil
+}
+
+func (f *Flags) checkTLS() (err error) {
+	c := &f.certificates
+	wanted := f.clientAuth || len(c.Hostnames) > 0 || cmp.Or(c.CertFile, c.KeyFile, c.CAFile, c.CRLFile) != ""
+	if wanted && (c.CertFile == "" || c.KeyFile == "" || c.CAFile == "") {
+		return errors.New("--cert-file, --key-file and --trusted-ca-file must be given together, " +
+			"because the proxy always authenticates the callers that use TLS")
+	}
+	oldest, badMin := tlsutil.GetTLSVersion(f.minVersion)
+	newest, badMax := tlsutil.GetTLSVersion(f.maxVersion)
+	if badMin != nil || badMax != nil || newest != 0 && newest < oldest {
+		return fmt.Errorf("--tls-min-version and --tls-max-version must be TLS1.2 or TLS1.3, in ascending order, "+
+			"got %q and %q", f.minVersion, f.maxVersion)
+	}
+	c.MinVersion, c.MaxVersion = oldest, newest
+	if len(f.ciphers) > 0 {
+		if c.CipherSuites, err = tlsutil.GetCipherSuites(f.ciphers); err != nil {
+			return fmt.Errorf("--cipher-suites: %w; use names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,152 @@
+package etcdflags
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
+	"github.com/pbft-go/pbft/internal/frontend/service"
+)
+
+// ballastBytes is the size of an allocation that the proxy never touches. Its only purpose is to make the garbage
+// collector run less often. The proxy's own heap is so small that it would be collected many times a second, and each
+// collection shrinks the stacks of the gRPC workers, which must then grow again. A higher GOGC would help too, but it
+// would multiply the memory that a large response needs.
+const ballastBytes = 32 << 20
+
+func parseAll(
+	texts []string, certified bool, parse func(string, bool) (etcdproxy.Address, error),
+) (all []etcdproxy.Address, err error) {
+	for _, text := range texts {
+		a, err := parse(strings.TrimSpace(text), certified)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, a)
+	}
+	return all, nil
+}
+
+func (f *Flags) checkAddresses() (err error) {
+	certified := f.certificates.CertFile != ""
+	f.api, err = parseAll(slices.Concat(f.Listen, f.listenHTTP), certified, etcdproxy.ParseAddress)
+	switch {
+	case err != nil:
+		return err
+	case len(f.Listen) == 0:
+		return fmt.Errorf("--%s needs at least one URL, such as http://127.0.0.1:2379", ListenFlag)
+	case certified && !slices.ContainsFunc(f.api, func(a etcdproxy.Address) bool { return a.Secure }):
+		return fmt.Errorf("%q asks for plaintext, but certificates are given: use https", f.Listen[0])
+	}
+	if f.probes, err = parseAll(f.listenProbes, certified, etcdproxy.ParseProbeAddress); err != nil {
+		return fmt.Errorf("--%s: %w", probesFlag, err)
+	}
+	var distinct []string
+	for _, text := range f.options.Advertised {
+		text = strings.TrimSuffix(strings.TrimSpace(text), "/")
+		if err := checkAdvertised(text); err != nil {
+			return fmt.Errorf("--advertise-client-urls: cannot use %q: %w", text, err)
+		}
+		if !slices.Contains(distinct, text) {
+			distinct = append(distinct, text)
+		}
+	}
+	f.options.Advertised = distinct
+	return nil
+}
+
+func checkAdvertised(text string) error {
+	u, err := url.Parse(text)
+	isWeb := err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Hostname() != "" &&
+		text == u.Scheme+"://"+u.Host && u.Port() != "" && u.Port() != "0"
+	if !isWeb && !strings.HasPrefix(text, "unix:") && !strings.HasPrefix(text, "unixs:") {
+		return errors.New("a URL must consist of a scheme, a host and a port, such as https://etcd.example.org:2379")
+	}
+	_, err = etcdproxy.ParseProbeAddress(text, true)
+	return err
+}
+
+// A Proxy is a proxy whose ports are open. Its caller must set the options that describe the cluster, and the logger.
+type Proxy struct {
+	etcdproxy.Options
+	// Endpoints holds the URLs of the ports for etcd's API.
+	Endpoints []string
+
+	ports   []service.Port
+	guessed bool // guessed is set if the member list may name an address that callers cannot use.
+}
+
+// Open opens all ports with the given function, which is usually net.Listen.
+func (f *Flags) Open(listen func(network, addr string) (net.Listener, error)) (p *Proxy, err error) {
+	p = &Proxy{Options: f.options}
+	if p.ports, err = f.open(f.api, listen); err != nil {
+		return nil, err
+	}
+	if p.Probes, err = f.OpenProbes(listen); err != nil {
+		p.Close()
+		return nil, err
+	}
+	for i, a := range f.api {
+		p.Endpoints = append(p.Endpoints, a.URL(p.ports[i]))
+	}
+	if len(p.Advertised) > 0 {
+		p.URL = ownURL(p.Advertised, p.Endpoints)
+		p.guessed = slices.ContainsFunc(p.Advertised, isUnspecified)
+	} else {
+		p.URL = p.Endpoints[0]
+		p.guessed = len(f.Listen) > 1 || isUnspecified("//"+p.ports[0].Addr().String())
+	}
+	return p, nil
+}
+
+// OpenProbes opens only the ports for probes.
+func (f *Flags) OpenProbes(listen func(network, addr string) (net.Listener, error)) ([]service.Port, error) {
+	return f.open(f.probes, listen)
+}
+
+func (f *Flags) open(
+	addresses []etcdproxy.Address, listen func(network, addr string) (net.Listener, error),
+) (ports []service.Port, err error) {
+	for _, a := range addresses {
+		var port service.Port
+		if port.Listener, err = a.Listen(listen); err != nil {
+			service.Close(ports)
+			return nil, err
+		}
+		if a.Secure {
+			port.TLS = f.tls
+		}
+		ports = append(ports, port)
+	}
+	return ports, nil
+}
+
+func isUnspecified(endpoint string) bool {
+	u, err := url.Parse(endpoint)
+	return err == nil && net.ParseIP(u.Hostname()).IsUnspecified()
+}
+
+// ownURL returns the first advertised URL at which the proxy listens, or else the first of all. Some clients look for
+// the member that has answered them, so the proxy must be in its own list even behind a load balancer.
+func ownURL(advertised, endpoints []string) string {
+	return advertised[max(0, slices.IndexFunc(advertised, func(u string) bool { return slices.Contains(endpoints, u) }))]
+}
+
+// Close closes the ports.
+func (p *Proxy) Close() { service.Close(slices.Concat(p.ports, p.Probes)) }
+
+// Serve runs the proxy until ctx ends, and closes the ports. See etcdproxy.Serve.
+func (p *Proxy) Serve(ctx context.Context) error {
+	if p.guessed {
+		p.Logger.Warn("the advertised address is a guess, and clients that discover endpoints may fail to reach it; "+
+			"list the URLs that they use with --advertise-client-urls", "url", p.URL)
+	}
+	defer runtime.KeepAlive(make([]byte, ballastBytes))
+	return etcdproxy.Serve(ctx, p.ports, p.Options)
+}

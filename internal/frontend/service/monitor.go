@@ -1,0 +1,100 @@
+package service
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"golang.org/x/time/rate"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/refusal"
+)
+
+// WarnInterval is the least time between two warnings of one kind that callers can provoke.
+const WarnInterval = 10 * time.Second
+
+var (
+	readyMetric = prometheus.NewDesc("pbft_proxy_ready",
+		"Whether the cluster answers the proxy and accepts its key.", nil, nil)
+	replicasMetric = prometheus.NewDesc("pbft_proxy_connected_replicas",
+		"Number of replicas to which the proxy is connected.", nil, nil)
+	dissentMetric = prometheus.NewDesc("pbft_peer_dissent_total",
+		"Number of times that the replica has contradicted what was agreed, by kind.", []string{"peer", "kind"}, nil)
+)
+
+// A Monitor logs and counts a proxy's refused connections, and collects the metrics that both proxies have. It is safe
+// for concurrent use.
+type Monitor struct {
+	client  *pbftclient.Client
+	ready   func() error
+	log     *slog.Logger
+	refused *prometheus.CounterVec
+	// Each reason has its own limit, so that a scanner does not hide an expired certificate.
+	warnings map[refusal.Reason]*rate.Sometimes
+}
+
+// NewMonitor returns the monitor of a proxy. ready reports why the proxy cannot serve, and must not block.
+func NewMonitor(client *pbftclient.Client, ready func() error, log *slog.Logger) *Monitor {
+	m := &Monitor{client: client, ready: ready, log: log, warnings: map[refusal.Reason]*rate.Sometimes{}}
+	m.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "pbft_proxy_connections_refused_total", Help: "Number of connections that were refused, by reason.",
+	}, []string{"reason"})
+	for _, reason := range []refusal.Reason{refusal.Certificate, refusal.Handshake, refusal.Protocol, refusal.Limit} {
+		m.refused.WithLabelValues(string(reason))
+		m.warnings[reason] = &rate.Sometimes{Interval: WarnInterval}
+	}
+	return m
+}
+
+// Watch returns a listener for wire/oneport that reports its refusals to m.
+func (m *Monitor) Watch(ln net.Listener) net.Listener {
+	return &refusal.Listener{Listener: ln, Refused: func(from net.Addr, reason refusal.Reason, err error) {
+		m.refused.WithLabelValues(string(reason)).Inc()
+		details := []any{"from", fmt.Sprint(from), "reason", reason, "err", fmt.Sprintf("%.300v", err)}
+		if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && len(bad.UnverifiedCertificates) > 0 {
+			details = append(details, "subject", fmt.Sprintf("%.100v", bad.UnverifiedCertificates[0].Subject))
+		}
+		m.warn(reason, "refused a connection", details...)
+	}}
+}
+
+func (m *Monitor) warn(reason refusal.Reason, message string, details ...any) {
+	m.warnings[reason].Do(func() { m.log.Warn(message, details...) })
+}
+
+// Registry returns a new registry with the metrics of m, the process and the Go runtime.
+func (m *Monitor) Registry() *prometheus.Registry {
+	all := prometheus.NewRegistry()
+	all.MustRegister(m, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return all
+}
+
+// Describe implements prometheus.Collector.
+func (m *Monitor) Describe(to chan<- *prometheus.Desc) {
+	to <- readyMetric
+	to <- replicasMetric
+	to <- dissentMetric
+	m.refused.Describe(to)
+}
+
+// Collect implements prometheus.Collector.
+func (m *Monitor) Collect(to chan<- prometheus.Metric) {
+	ready := 0.0
+	if m.ready() == nil {
+		ready = 1
+	}
+	to <- prometheus.MustNewConstMetric(readyMetric, prometheus.GaugeValue, ready)
+	to <- prometheus.MustNewConstMetric(replicasMetric, prometheus.GaugeValue, float64(m.client.Connected()))
+	for _, x := range m.client.Dissent() {
+		peer := strconv.Itoa(x.Replica)
+		to <- prometheus.MustNewConstMetric(dissentMetric, prometheus.CounterValue, float64(x.Count), peer, x.Kind)
+	}
+	m.refused.Collect(to)
+}

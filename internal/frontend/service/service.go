@@ -1,0 +1,81 @@
+// Package service holds what both proxies need in order to run unattended: ports that report the connections that they
+// refuse, the metrics on which the alerts rely, and separate ports for probes and Prometheus.
+package service
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/base/localhttp"
+	"github.com/pbft-go/pbft/internal/base/refusal"
+	"github.com/pbft-go/pbft/wire/oneport"
+)
+
+const (
+	// maxProbes limits the connections of a port for probes. At the limit, the one that has been idle longest is closed.
+	maxProbes = 128
+	// probeTimeout is how long such a connection may take to send a request, and how long it may be idle.
+	probeTimeout = 2 * time.Minute
+	// maxProbeBytes limits the headers of a request on such a connection.
+	maxProbeBytes = 16 << 10
+)
+
+// A Port is a listener of a proxy.
+type Port struct {
+	net.Listener
+	// TLS, if it is not nil, secures every connection.
+	TLS *tls.Config
+}
+
+// Close closes the listeners of the ports. They may have been closed before.
+func Close(ports []Port) {
+	for _, p := range ports {
+		p.Listener.Close()
+	}
+}
+
+// Split separates the gRPC and HTTP connections of a port, of which at most maxOpen may be open.
+func (m *Monitor) Split(p Port, maxOpen int) *oneport.Mux {
+	pending := min(maxOpen, oneport.DefaultMax)
+	o := oneport.Options{
+		MaxOpen: maxOpen, Max: pending, MaxSource: pending, // Usually all callers have the same address.
+		AcceptFailed: func(err error) { m.warn(refusal.Limit, "cannot accept a connection", "err", err) },
+	}
+	if p.TLS != nil {
+		o.Secure = func(raw net.Conn) (net.Conn, error) {
+			conn := tls.Server(raw, p.TLS)
+			return conn, conn.Handshake()
+		}
+	}
+	return oneport.New(m.Watch(p.Listener), o)
+}
+
+// ServeProbes serves the health paths and metrics in h until ctx ends, and closes the ports. Their callers need not be
+// authenticated, so h must neither reveal nor change any keys or values.
+func (m *Monitor) ServeProbes(ctx context.Context, ports []Port, h http.Handler) {
+	web := &http.Server{ReadTimeout: probeTimeout, MaxHeaderBytes: maxProbeBytes}
+	web.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r)); err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
+		h.ServeHTTP(w, r)
+	})
+	var running sync.WaitGroup
+	for _, p := range ports {
+		port := m.Split(p, maxProbes)
+		port.GRPC.Close()
+		// Both servers end only when their listeners are closed.
+		running.Go(func() { _ = port.Serve() })
+		running.Go(func() { _ = web.Serve(port.HTTP) })
+	}
+	<-ctx.Done()
+	Close(ports)
+	_ = web.Close() // Nothing can be done about an error.
+	running.Wait()
+}

@@ -1,0 +1,36 @@
+package oneport
+
+import (
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"syscall"
+
+	"github.com/pbft-go/pbft/internal/base/refusal"
+)
+
+var (
+	errTLS  = errors.New("received TLS on a plaintext port")
+	errFull = errors.New("the port has reached its limit on connections")
+)
+
+// A reporter is told of refused connections. It is nil unless the listener is a *refusal.Listener.
+type reporter func(from net.Addr, reason refusal.Reason, err error)
+
+func (r reporter) refused(c net.Conn, reason refusal.Reason, err error) {
+	if r != nil {
+		r(c.RemoteAddr(), reason, err)
+	}
+}
+
+// handshakeEnded reports a failed handshake. A caller that just hangs up, as load balancers do, has not been refused.
+func (r reporter) handshakeEnded(c net.Conn, err error) {
+	switch {
+	case err == nil, errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed):
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		r.refused(c, refusal.Certificate, err)
+	default:
+		r.refused(c, refusal.Handshake, err)
+	}
+}
