@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/demo"
 	"github.com/pbft-go/pbft/internal/cmd/pbft"
 	"github.com/pbft-go/pbft/internal/cmd/pbftd"
+	"github.com/pbft-go/pbft/internal/cmd/standalone"
 )
 
 var update = flag.Bool("update", false, "rewrite docs/commands.md")
@@ -36,7 +37,7 @@ func help(t *testing.T, command string) string {
 		pbft.Main(cli.As("pbft", "cmd/pbft", "cmd/pbftd"))
 	} else {
 		names := cli.As("pbftd", "cmd/pbftd", "cmd/pbft")
-		pbftd.Main(names, demo.Command(names))
+		pbftd.Main(names, standalone.Command(names), demo.Command(names))
 	}
 	text, err := os.ReadFile(out.Name())
 	if err != nil {

@@ -67,7 +67,7 @@ func TestInitChoosesTheApplication(t *testing.T) {
 	for _, flag := range []string{"--app", "--state-machine"} {
 		dir, b := t.TempDir(), newTestbed(0, untilEnd)
 		code := b.main([]string{"init", dir, flag, "etcd"})
-		if code != exitOK || !strings.Contains(b.stdout.String(), "serve --etcd") {
+		if code != exitOK || !strings.Contains(b.stdout.String(), "etcdctl put") {
 			t.Fatalf("%s: exit code %d: %s%s", flag, code, b.stdout.String(), b.stderr.String())
 		}
 		cfg, err := config.Load(filepath.Join(dir, "pbft.yaml"))

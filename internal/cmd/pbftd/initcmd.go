@@ -211,6 +211,11 @@ func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts
 		line(adminKey, "private key of "+admin)
 	}
 	line(certificates, "certificates of the replicas, for curl --cacert and similar tools")
+	if !hosts && app == "etcd" {
+		fmt.Fprintf(p.stdout, "\nStart it: %s etcd %s\nUse it:   etcdctl put colour green\n",
+			p.names.Self, escape.ShellWord(dir))
+		return
+	}
 	if !hosts {
 		file := escape.ShellWord(filepath.Join(dir, defaultConfig))
 		fmt.Fprintf(p.stdout, "\nStart it: %s --all -c %s\nUse it:   %s -c %s %s\n",
@@ -223,11 +228,8 @@ func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts
 
 // firstCommand returns the arguments of a pbft command that suits the application.
 func firstCommand(app string) string {
-	switch app {
-	case "kv":
+	if app == "kv" {
 		return "submit 'put colour green'"
-	case "etcd":
-		return "serve --etcd 127.0.0.1:2379"
 	}
 	return "submit hello"
 }

@@ -25,7 +25,10 @@ type runner interface {
 }
 
 // serve runs the root command.
-func (p *program) serve(o *options) error {
+func (p *program) serve(o *options) error { return p.serveBeside(o, nil) }
+
+// serveBeside runs the replicas, and also a server unless that is nil. See Local.Beside.
+func (p *program) serveBeside(o *options, server func(context.Context, *config.Config, *slog.Logger) error) error {
 	if err := o.check(); err != nil {
 		return cli.Misused(err)
 	}
@@ -73,7 +76,10 @@ func (p *program) serve(o *options) error {
 		return err
 	}
 	announce(logs.process, cfg)
-	return proc.run(runners, func() {
+	if server != nil {
+		return proc.runBeside(runners, func(ctx context.Context) error { return server(ctx, cfg, logs.process) })
+	}
+	return proc.run(proc.ctx, runners, func() {
 		if o.all {
 			printBanner(p.stdout, cfg, o.config, made, p.names.Other)
 		}
@@ -229,14 +235,14 @@ func (l *process) end() {
 	l.cancel()
 }
 
-// run serves until a signal arrives or no replica is left. If a replica halts, the
+// run serves until ctx ends or no replica is left. If a replica halts, the
 // others continue.
-func (l *process) run(runners []runner, started func()) error {
+func (l *process) run(ctx context.Context, runners []runner, started func()) error {
 	l.running.Store(true)
 	ends := make(chan error, len(runners))
 	for k, r := range runners {
 		go func() {
-			err := r.Run(l.ctx)
+			err := r.Run(ctx)
 			switch {
 			case errors.Is(err, replica.ErrLeft):
 				l.logs.replicas[k].Info("replica has left its cluster", "reason", err)
