@@ -5,6 +5,8 @@ package deploy_test
 import (
 	"crypto/tls"
 	"fmt"
+	"log/slog"
+	"maps"
 	"net/http"
 	"os"
 	"regexp"
@@ -19,7 +21,10 @@ import (
 	"github.com/prometheus/common/model"
 	"gopkg.in/yaml.v3"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
+	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -94,8 +99,13 @@ func scrape(t *testing.T, c *replicatest.Cluster) series {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return parseMetrics(t, get(t, "https://"+c.Addr(1)+"/metrics", certificate))
+}
+
+func parseMetrics(t *testing.T, page *http.Response) series {
+	t.Helper()
 	parser := expfmt.NewTextParser(model.LegacyValidation)
-	families, err := parser.TextToMetricFamilies(get(t, "https://"+c.Addr(1)+"/metrics", certificate).Body)
+	families, err := parser.TextToMetricFamilies(page.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,16 +160,53 @@ func (s series) has(metric, label, value string) bool {
 	})
 }
 
+// startProxy starts a cluster with a proxy for etcd's API, and returns the URL of the proxy's port for probes.
+func startProxy(t *testing.T) string {
+	c, probes, ended := replicatest.Start(t, 1, "state_machine: etcd"), testport.Listen(t), make(chan error)
+	options := pbftclient.FromConfig(c.Config)
+	options.Streams = pbftclient.AllStreams
+	client, err := pbftclient.New(options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ready := make(chan struct{})
+	go func() {
+		defer client.Close()
+		ended <- etcdproxy.Serve(t.Context(), nil, etcdproxy.Options{
+			Client: client, Config: c.Config, Logger: slog.New(slog.DiscardHandler),
+			Probes: []service.Port{{Listener: probes}}, Ready: func() { close(ready) },
+		})
+	}()
+	select {
+	case err := <-ended:
+		t.Fatal(err)
+	case <-ready:
+	}
+	t.Cleanup(func() { <-ended })
+	return "http://" + probes.Addr().String()
+}
+
+// A rule fails for all replicas if one of them can make it yield two alerts with the same labels.
+func TestEveryAlertOnReplicasLimitsTheSeriesOfAnInstance(t *testing.T) {
+	limited := regexp.MustCompile(`^(\d \* |label_replace\()?(topk|sum|max|count) by \(job|job!~"pbft`)
+	for _, query := range valuesOf(t, alertsFile, "expr") {
+		if !limited.MatchString(query) {
+			t.Errorf("this rule must begin with an aggregation, as the top of %s explains:\n%s", alertsFile, query)
+		}
+	}
+}
+
 func TestAlertsAndDashboardNameOnlyMetricsThatExist(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartSigned(t, 4, "rules_version: 3")
 		c.SetSpace(statemachine.Space{Writers: []string{"north"}})
 		synctest.Wait()
-		metrics := scrape(t, c)
+		metrics := parseMetrics(t, get(t, startProxy(t)+"/metrics"))
+		maps.Copy(metrics, scrape(t, c))
 		for _, file := range []string{alertsFile, "grafana/dashboard.json"} {
 			for _, query := range valuesOf(t, file, "expr") {
 				if names := metrics.missing(query); names != nil {
-					t.Errorf("%s: replicas do not report %q, which this query names:\n%s", file, names, query)
+					t.Errorf("%s: neither replicas nor proxies report %q, which this query names:\n%s", file, names, query)
 				}
 			}
 		}
@@ -192,6 +239,10 @@ func TestTheKubeletsProbesNeedNoKey(t *testing.T) {
 			for i, path := range valuesOf(t, manifest, "path") {
 				get(t, strings.ToLower(schemes[i])+"://"+c.Addr(0)+path)
 			}
+		}
+		proxy := startProxy(t)
+		for _, path := range valuesOf(t, "kubernetes/proxy/etcd.yaml", "path") {
+			get(t, proxy+path)
 		}
 	})
 }

@@ -28,6 +28,15 @@ contents:
   - {src: "${PROGRAMS}/pbft", dst: /usr/bin/pbft, expand: true, file_info: *program}
   - {src: deploy/systemd/pbftd.service, dst: /usr/lib/systemd/system/pbftd.service, file_info: &text {mode: 0644}}
   - {src: deploy/systemd/pbftd.env, dst: /etc/default/pbftd, type: config|noreplace, file_info: *text}
+  - {src: deploy/systemd/pbft-proxy@.service, dst: /usr/lib/systemd/system/, file_info: *text}
+  - src: deploy/systemd/pbft-proxy-etcd.env
+    dst: /etc/default/pbft-proxy-etcd
+    type: config|noreplace
+    file_info: *text
+  - src: deploy/systemd/pbft-proxy-json.env
+    dst: /etc/default/pbft-proxy-json
+    type: config|noreplace
+    file_info: *text
 
   - src: ${GENERATED}/pbftd.bash
     dst: /usr/share/bash-completion/completions/pbftd

@@ -1,15 +1,20 @@
 # Alerts for pbft clusters. docs/monitoring.md lists them, and alerts_test.yml tests them.
 #
-# The alerts work whether Prometheus scrapes all replicas of a cluster or only your own. An alert with
-# an instance label repeats what that one replica says, which may be false if the replica is faulty.
+# The alerts work whether Prometheus scrapes all replicas of a cluster or only your own. A faulty replica
+# can export any series, even ones named "up", and choose all their labels except job and instance. So:
+#
+# - The groups pbft-cluster and pbft-limits concern the whole cluster. Their alerts need more than a third
+#   of the scraped replicas, and count instances instead of series.
+# - The other alerts repeat what one replica or proxy says about itself.
+# - topk keeps one series of each instance, with the labels of its target. Otherwise two series that differ
+#   only in a label named severity would make the rule fail for all replicas.
 groups:
   - name: pbft-cluster
     rules:
-      # A majority decides, so that a faulty replica can neither raise nor suppress this alert.
       - alert: PBFTClusterUnavailable
         expr: |
-          2 * count by (job) (up{job=~"pbft.*"} unless on (job, instance) pbft_ready == 1)
-            > count by (job) (up{job=~"pbft.*"})
+          2 * count by (job) (group by (job, instance) (up{job=~"pbft.*"}) unless on (job, instance) pbft_ready == 1)
+            > count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
         for: 1m
         labels:
           severity: critical
@@ -19,12 +24,15 @@ groups:
             The cluster has probably lost its quorum, and cannot order requests. Run "pbft status", and start any
             stopped replicas.
 
-      # This is the median of the replicas' own counts, so it also works if only one replica is scraped.
       - alert: PBFTNoFaultTolerance
         expr: |
-          quantile by (job) (0.5,
-            sum by (job, instance) (pbft_peer_connected) + 1 - max by (job, instance) (pbft_quorum)
-          ) == 0
+          count by (job) (sum by (job, instance) (pbft_peer_connected) + 1 == max by (job, instance) (pbft_quorum))
+            unless on (job) (
+              3 * count by (job) (group by (job, instance) (
+                sum by (job, instance) (pbft_peer_connected) + 1 == max by (job, instance) (pbft_quorum)
+              ))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
         for: 5m
         labels:
           severity: warning
@@ -34,18 +42,13 @@ groups:
             Only just enough replicas are connected to form a quorum. Postpone any maintenance, and bring the
             missing replicas back.
 
-      - alert: PBFTStateMismatch
-        expr: increase(pbft_state_mismatches_total[10m]) > 0
-        labels:
-          severity: critical
-        annotations:
-          summary: The state of {{ $labels.instance }} differed from that of a quorum.
-          description: >-
-            The cause may be faulty memory, a different program, or an application that is not deterministic. Keep
-            the data and the log, and see docs/recovery.md.
-
       - alert: PBFTCheckpointDisagreement
-        expr: increase(pbft_checkpoint_disagreements_total[10m]) > 0
+        expr: |
+          topk by (job, instance) (1, increase(pbft_checkpoint_disagreements_total[10m]) > 0)
+            unless on (job) (
+              3 * count by (job) (group by (job, instance) (increase(pbft_checkpoint_disagreements_total[10m]) > 0))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
         labels:
           severity: critical
         annotations:
@@ -53,14 +56,13 @@ groups:
           description: >-
             The application is probably not deterministic. See "A bug in the application" in docs/recovery.md.
 
-      # A third of the replicas is at least f+1, so faulty ones cannot raise this alert against a correct one. Scrape
-      # proxies under a job of their own whose name does not begin with pbft; each of them is believed.
+      # A proxy needs no confirmation, because it is your own.
       - alert: PBFTDissent
         expr: |
           sum by (job, instance, peer) (pbft_peer_dissent_total) > 0
             unless on (job, peer) (
-              3 * count by (job, peer) (sum by (job, instance, peer) (pbft_peer_dissent_total) > 0)
-                < on (job) group_left() count by (job) (up{job=~"pbft.*"})
+              3 * count by (job, peer) (group by (job, instance, peer) (pbft_peer_dissent_total > 0))
+                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
             )
         labels:
           severity: critical
@@ -70,14 +72,153 @@ groups:
             Confirm this with "pbft status", export any proof with "pbft evidence", and see docs/dissent.md.
 
       - alert: PBFTEquivocation
-        expr: increase(pbft_peer_equivocations_total[10m]) > 0
+        expr: |
+          topk by (job, instance, peer) (1, increase(pbft_peer_equivocations_total[10m]) > 0)
+            unless on (job, peer) (
+              3 * count by (job, peer) (group by (job, instance, peer) (
+                increase(pbft_peer_equivocations_total[10m]) > 0
+              ))
+                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} reports that replica {{ $labels.peer }} contradicted itself."
           description: >-
-            Either that replica is faulty, or two processes are running with its key. Check whether other replicas
-            report the same.
+            Either that replica is faulty, or two processes are running with its key. See docs/dissent.md.
+
+      - alert: PBFTSlowPrimaryReplaced
+        expr: |
+          3 * count by (job) (group by (job, instance) (increase(pbft_view_changes_total{cause="too_slow"}[1h]) > 0))
+            > count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+        labels:
+          severity: info
+        annotations:
+          summary: The replicas of {{ $labels.job }} have replaced a slow primary.
+          description: Check the former primary's host and links.
+
+      - alert: PBFTProposalOpen
+        expr: |
+          max by (job) (pbft_open_proposals > 0)
+            unless on (job) (
+              3 * count by (job) (group by (job, instance) (pbft_open_proposals > 0))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
+        labels:
+          severity: warning
+        annotations:
+          summary: A proposal is waiting for the administrators.
+          description: Read it with "pbft proposals", and approve or reject it. See docs/administrators.md.
+
+  - name: pbft-replica
+    rules:
+      - alert: PBFTReplicaDown
+        expr: topk by (job, instance) (1, up{job=~"pbft.*"} == 0)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped."
+          description: >-
+            If the replica is down, start it with its data. If it is running, check that the scraping key still has
+            the metrics right, and renew cluster.crt.
+
+      - alert: PBFTReplicaHalted
+        expr: topk by (job, instance) (1, pbft_status{status="halted"} == 1)
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has halted."
+          description: Its log gives the reason. Keep its data, and see docs/recovery.md.
+
+      - alert: PBFTReplicaNotReady
+        expr: topk by (job, instance) (1, pbft_ready == 0)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is not ready."
+          description: GET /readyz on the replica returns the reason.
+
+      - alert: PBFTReplicaNotVoting
+        expr: topk by (job, instance) (1, pbft_status{status=~"starting|learner"} == 1)
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has the status {{ $labels.status }}, and does not vote."
+          description: >-
+            It counts as faulty until it votes again. This is expected while a new replica fetches a large state.
+
+      - alert: PBFTViewChangeStuck
+        expr: topk by (job, instance) (1, pbft_status{status="changing"} == 1)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is waiting for a new view."
+          description: >-
+            If only this replica is waiting, run "pbft handover". If several are, fewer than a quorum can vote.
+
+      - alert: PBFTPeerUnreachable
+        expr: topk by (job, instance, peer) (1, pbft_peer_connected == 0)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has no link to replica {{ $labels.peer }}."
+          description: >-
+            Look for "no link to peer" in its log, which gives the reason.
+
+      # 512 batches is the default size of the window.
+      - alert: PBFTReplicaLagging
+        expr: topk by (job, instance) (1, pbft_lag_batches > 512)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is {{ $value }} batches behind."
+          description: The replica is not catching up. Check its disk, its CPU and its links.
+
+      - alert: PBFTDiskFillingUp
+        expr: topk by (job, instance) (1, pbft_disk_free_bytes < 2 * pbft_disk_least_bytes)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of {{ $labels.instance }} is almost full.
+          description: >-
+            The replica will soon refuse requests. See "A full disk" in docs/disks.md.
+
+      - alert: PBFTClockSkew
+        expr: topk by (job, instance) (1, increase(pbft_clock_skews_total[10m]) > 0)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The clock of {{ $labels.instance }} differs from the primary's by more than max_drift.
+          description: Check the time service on both hosts.
+
+      - alert: PBFTAgreedTimeAhead
+        expr: topk by (job, instance) (1, pbft_agreed_time_ahead_seconds > 0)
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The agreed time is ahead of the clock of {{ $labels.instance }}.
+          description: >-
+            If all replicas report this, their clocks were set back, and below rules_version 3 no lease or timer
+            expires. See docs/time.md.
+
+      - alert: PBFTStateMismatch
+        expr: topk by (job, instance) (1, increase(pbft_state_mismatches_total[10m]) > 0)
+        labels:
+          severity: critical
+        annotations:
+          summary: The state of {{ $labels.instance }} differed from that of a quorum.
+          description: >-
+            The cause may be faulty memory, a different program, or an application that is not deterministic. Keep
+            the data and the log, and see docs/recovery.md.
 
       # increase() extrapolates, so a single view change can count as slightly more than 1.
       - alert: PBFTRepeatedViewChanges
@@ -92,139 +233,35 @@ groups:
           summary: "{{ $labels.instance }} keeps asking for a new primary."
           description: Either the primaries keep failing, or view_change_timeout is too short for this network.
 
-      # Each replica gives its own reason for a view change, so more than a third of them must agree.
-      - alert: PBFTSlowPrimaryReplaced
+      # The version of Go is ignored. The delay leaves time for a rolling upgrade.
+      - alert: PBFTMixedVersions
         expr: |
-          3 * count by (job) (sum by (job, instance) (increase(pbft_view_changes_total{cause="too_slow"}[1h])) > 0)
-            > count by (job) (up{job=~"pbft.*"})
+          label_replace(topk by (job, instance) (1, pbft_build_info), "version", "$1", "version", "(.*) go1.*")
+            unless on (job, version) (
+              3 * count by (job, version) (
+                label_replace(topk by (job, instance) (1, pbft_build_info), "version", "$1", "version", "(.*) go1.*")
+              ) >= on (job) group_left() 2 * count by (job) (group by (job, instance) (pbft_build_info))
+            )
+        for: 1h
         labels:
-          severity: info
+          severity: warning
         annotations:
-          summary: The replicas of {{ $labels.job }} have replaced a slow primary.
-          description: Check the former primary's host and links.
-
-  - name: pbft-replica
-    rules:
-      - alert: PBFTReplicaDown
-        expr: up{job=~"pbft.*"} == 0
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $labels.instance }} cannot be scraped."
+          summary: "{{ $labels.instance }} runs a version that fewer than two thirds of the replicas run."
           description: >-
-            If the replica is down, start it with its data. If it is running, check that the scraping key still has
-            the metrics right, and renew cluster.crt.
-
-      - alert: PBFTReplicaHalted
-        expr: pbft_status{status="halted"} == 1
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $labels.instance }} has halted."
-          description: Its log gives the reason. Keep its data, and see docs/recovery.md.
-
-      - alert: PBFTReplicaNotReady
-        expr: pbft_ready == 0
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }} is not ready."
-          description: GET /readyz on the replica returns the reason.
-
-      - alert: PBFTReplicaNotVoting
-        expr: pbft_status{status=~"starting|learner"} == 1
-        for: 2m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }} has the status {{ $labels.status }}, and does not vote."
-          description: >-
-            It counts as faulty until it votes again. This is expected while a new replica fetches a large state.
-
-      - alert: PBFTViewChangeStuck
-        expr: pbft_status{status="changing"} == 1
-        for: 1m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }} is waiting for a new view."
-          description: >-
-            If only this replica is waiting, run "pbft handover". If several are, fewer than a quorum can vote.
-
-      - alert: PBFTPeerUnreachable
-        expr: pbft_peer_connected == 0
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }} has no link to replica {{ $labels.peer }}."
-          description: >-
-            Look for "no link to peer" in its log, which gives the reason.
-
-      # 512 batches is the default size of the window.
-      - alert: PBFTReplicaLagging
-        expr: pbft_lag_batches > 512
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} batches behind."
-          description: The replica is not catching up. Check its disk, its CPU and its links.
-
-      - alert: PBFTDiskFillingUp
-        expr: pbft_disk_free_bytes < 2 * pbft_disk_least_bytes
-        for: 1m
-        labels:
-          severity: warning
-        annotations:
-          summary: The disk of {{ $labels.instance }} is almost full.
-          description: >-
-            The replica will soon refuse requests. See "A full disk" in docs/disks.md.
-
-      - alert: PBFTClockSkew
-        expr: increase(pbft_clock_skews_total[10m]) > 0
-        for: 15m
-        labels:
-          severity: warning
-        annotations:
-          summary: The clock of {{ $labels.instance }} differs from the primary's by more than max_drift.
-          description: Check the time service on both hosts.
-
-      - alert: PBFTQuotaNearlyFull
-        expr: pbft_space_used_bytes > 0.8 * pbft_space_quota_bytes
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: The space {{ $labels.prefix }} uses more than 80 % of its quota.
-          description: Its writes will soon be refused. Delete keys, or raise the quota. See docs/spaces.md.
-
-      - alert: PBFTProposalOpen
-        expr: max by (job) (pbft_open_proposals) > 0
-        labels:
-          severity: warning
-        annotations:
-          summary: A proposal is waiting for the administrators.
-          description: Read it with "pbft proposals", and approve or reject it. See docs/administrators.md.
-
-      - alert: PBFTAgreedTimeAhead
-        expr: pbft_agreed_time_ahead_seconds > 0
-        for: 2m
-        labels:
-          severity: warning
-        annotations:
-          summary: The agreed time is ahead of the clock of {{ $labels.instance }}.
-          description: >-
-            If all replicas report this, their clocks were set back, and below rules_version 3 no lease or timer
-            expires. See docs/time.md.
+            "pbft status" lists the versions. Finish the upgrade; see docs/upgrade.md.
 
   - name: pbft-limits
     rules:
       # The application etcd fills 3/4 of the state with history, and refuses writes at 7/8.
       - alert: PBFTStateFillingUp
-        expr: pbft_application_bytes / pbft_application_limit_bytes >= 0.8
+        expr: |
+          topk by (job, instance) (1, pbft_application_bytes / pbft_application_limit_bytes >= 0.8)
+            unless on (job) (
+              3 * count by (job) (group by (job, instance) (
+                pbft_application_bytes / pbft_application_limit_bytes >= 0.8
+              ))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
         for: 1m
         labels:
           severity: warning
@@ -233,7 +270,12 @@ groups:
           description: Writes that do not fit are refused. Delete data, or raise the limit; see docs/memory.md.
 
       - alert: PBFTClientTableFillingUp
-        expr: pbft_clients_reserved / pbft_clients_limit >= 0.8
+        expr: |
+          topk by (job, instance) (1, pbft_clients_reserved / pbft_clients_limit >= 0.8)
+            unless on (job) (
+              3 * count by (job) (group by (job, instance) (pbft_clients_reserved / pbft_clients_limit >= 0.8))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
         for: 1m
         labels:
           severity: warning
@@ -243,7 +285,12 @@ groups:
             A full table refuses grants or, if clients have no keys, forgets idle clients. Raise max_clients.
 
       - alert: PBFTClientIDsRunningOut
-        expr: pbft_id_quotas_nearly_full > 0
+        expr: |
+          topk by (job, instance) (1, pbft_id_quotas_nearly_full > 0)
+            unless on (job) (
+              3 * count by (job) (group by (job, instance) (pbft_id_quotas_nearly_full > 0))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
         for: 1m
         labels:
           severity: warning
@@ -252,24 +299,27 @@ groups:
           description: >-
             "pbft status" lists them. See "Running out of client ids" in docs/clients.md.
 
-      # The version of Go is ignored. The delay leaves time for a rolling upgrade.
-      - alert: PBFTMixedVersions
+      - alert: PBFTQuotaNearlyFull
         expr: |
-          count by (job) (
-            count by (job, version) (label_replace(pbft_build_info, "version", "$1", "version", "(.*) go1.*"))
-          ) > 1
-        for: 1h
+          topk by (job, instance, prefix) (1, pbft_space_used_bytes > 0.8 * pbft_space_quota_bytes)
+            unless on (job, prefix) (
+              3 * count by (job, prefix) (group by (job, instance, prefix) (
+                pbft_space_used_bytes > 0.8 * pbft_space_quota_bytes
+              ))
+                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
+        for: 5m
         labels:
           severity: warning
         annotations:
-          summary: The replicas of {{ $labels.job }} run {{ $value }} different versions.
-          description: >-
-            "pbft status" lists them. Finish the upgrade; see docs/upgrade.md.
+          summary: The space {{ $labels.prefix }} uses more than 80 % of its quota.
+          description: Its writes will soon be refused. Delete keys, or raise the quota. See docs/spaces.md.
 
   - name: pbft-performance
     rules:
       - alert: PBFTSlowDisk
-        expr: histogram_quantile(0.99, rate(pbft_wal_fsync_duration_seconds_bucket[5m])) > 0.1
+        expr: |
+          topk by (job, instance) (1, histogram_quantile(0.99, rate(pbft_wal_fsync_duration_seconds_bucket[5m])) > 0.1)
         for: 10m
         labels:
           severity: warning
@@ -279,7 +329,7 @@ groups:
 
       # Between distant sites, raise the threshold to four times the longest one-way delay.
       - alert: PBFTSlowCommits
-        expr: histogram_quantile(0.9, rate(pbft_commit_duration_seconds_bucket[5m])) > 0.5
+        expr: topk by (job, instance) (1, histogram_quantile(0.9, rate(pbft_commit_duration_seconds_bucket[5m])) > 0.5)
         for: 10m
         labels:
           severity: warning
@@ -290,7 +340,7 @@ groups:
             run "pbft handover".
 
       - alert: PBFTPrimaryAccused
-        expr: pbft_primary_accused == 1
+        expr: topk by (job, instance) (1, pbft_primary_accused == 1)
         for: 5m
         labels:
           severity: warning
@@ -300,7 +350,7 @@ groups:
             Check the link between the two and the load on both hosts, or run "pbft handover".
 
       - alert: PBFTHistoryScarce
-        expr: pbft_history_scarce_batches > 0
+        expr: topk by (job, instance) (1, pbft_history_scarce_batches > 0)
         for: 5m
         labels:
           severity: critical
@@ -309,7 +359,7 @@ groups:
           description: Replace no disk. "pbft status" names the replicas that hold it; see docs/history.md.
 
       - alert: PBFTHistoryLost
-        expr: pbft_history_lost_batches > 0
+        expr: topk by (job, instance) (1, pbft_history_lost_batches > 0)
         for: 5m
         labels:
           severity: warning
@@ -318,7 +368,7 @@ groups:
           description: Keep the backups that have it. "pbft status" names the batches; see docs/history.md.
 
       - alert: PBFTHistoryIncomplete
-        expr: pbft_history_missing_batches > 0
+        expr: topk by (job, instance) (1, pbft_history_missing_batches > 0)
         for: 15m
         labels:
           severity: warning
@@ -327,7 +377,7 @@ groups:
           description: Replace no other disk until "pbft status --wait" succeeds.
 
       - alert: PBFTWindowFull
-        expr: rate(pbft_window_full_seconds_total[5m]) > 0.1
+        expr: topk by (job, instance) (1, rate(pbft_window_full_seconds_total[5m]) > 0.1)
         for: 10m
         labels:
           severity: warning
@@ -336,10 +386,44 @@ groups:
           description: Look for a slow replica, or raise window_checkpoints.
 
       - alert: PBFTOverloaded
-        expr: rate(pbft_client_groups_rejected_total{reason="overloaded"}[5m]) > 0
+        expr: topk by (job, instance) (1, rate(pbft_client_groups_rejected_total{reason="overloaded"}[5m]) > 0)
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} keeps refusing requests because of overload."
           description: Reduce the load, or use docs/tuning.md to find out what limits the cluster.
+
+  # These rules ignore the replicas' jobs, so that a replica cannot pose as a proxy.
+  - name: pbft-proxy
+    rules:
+      # In a job with another name, a proxy is recognised for a day by the metrics that it has exported.
+      - alert: PBFTProxyDown
+        expr: |
+          up{job=~"proxy-pbft.*"} == 0
+            or (up{job!~"pbft.*"} == 0 and on (job, instance) count_over_time(pbft_proxy_ready[1d]))
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The proxy {{ $labels.instance }} cannot be scraped.
+          description: Programs that know no other proxy cannot use the cluster. Read its log, and start it.
+
+      - alert: PBFTProxyNotReady
+        expr: pbft_proxy_ready{job!~"pbft.*"} == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The proxy {{ $labels.instance }} cannot use its cluster.
+          description: GET /readyz on the proxy returns the reason.
+
+      - alert: PBFTProxyRefusesConnections
+        expr: increase(pbft_proxy_connections_refused_total{job!~"pbft.*"}[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The proxy {{ $labels.instance }} keeps refusing connections ({{ $labels.reason }}).
+          description: >-
+            Look for "refused a connection" in its log, which names the caller. A certificate may have expired.

@@ -421,9 +421,9 @@ tests:
           - {labels: '{alertname="PBFTStateFillingUp", instance="b"}', value: 1}
           - {labels: '{alertname="PBFTClientTableFillingUp", instance="b"}', value: 1}
           - {labels: '{alertname="PBFTClientIDsRunningOut", instance="b"}', value: 1}
-      - expr: count by (job) (ALERTS{alertstate="firing", alertname="PBFTMixedVersions"})
+      - expr: count by (instance) (ALERTS{alertstate="firing", alertname="PBFTMixedVersions"})
         eval_time: 65m
-        exp_samples: [{labels: '{job="pbft2"}', value: 1}]
+        exp_samples: [{labels: '{instance="c"}', value: 1}, {labels: '{instance="d"}', value: 1}]
 
   - name: A cluster with one replica down is still available
     interval: 1m
@@ -453,3 +453,149 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: []
+
+  - name: One replica raises alerts only about itself
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '1x20'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x20'}
+      - {series: 'up{job="pbft", instance="c"}', values: '1x20'}
+      - {series: 'up{job="pbft", instance="d"}', values: '1x20'}
+      - {series: 'pbft_ready{job="pbft", instance="a"}', values: '1x20'}
+      - {series: 'pbft_build_info{job="pbft", instance="a", version="v1 go1.26"}', values: '1x20'}
+      - {series: 'pbft_ready{job="pbft", instance="b"}', values: '1x20'}
+      - {series: 'pbft_build_info{job="pbft", instance="b", version="v1 go1.26"}', values: '1x20'}
+      - {series: 'pbft_ready{job="pbft", instance="c"}', values: '1x20'}
+      - {series: 'pbft_build_info{job="pbft", instance="c", version="v1 go1.26"}', values: '1x20'}
+      - {series: 'up{job="pbft", instance="d", copy="0"}', values: '1x20'}
+      - {series: 'up{job="pbft", instance="d", copy="1"}', values: '1x20'}
+      - {series: 'up{job="pbft", instance="d", copy="2"}', values: '1x20'}
+      - {series: 'pbft_ready{job="pbft", instance="d"}', values: '0x20'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="d", peer="8"}', values: '1x20'}
+      - {series: 'pbft_quorum{job="pbft", instance="d"}', values: '2x20'}
+      - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="d"}', values: '0+1x20'}
+      - {series: 'pbft_peer_dissent_total{job="pbft", instance="d", peer="3"}', values: '1x20'}
+      - {series: 'pbft_peer_equivocations_total{job="pbft", instance="d", peer="3"}', values: '0+1x20'}
+      - {series: 'pbft_view_changes_total{job="pbft", instance="d", cause="too_slow"}', values: '0+1x20'}
+      - {series: 'pbft_open_proposals{job="pbft", instance="d"}', values: '1x20'}
+      - {series: 'pbft_space_used_bytes{job="pbft", instance="d", prefix="p"}', values: '9x20'}
+      - {series: 'pbft_space_quota_bytes{job="pbft", instance="d", prefix="p"}', values: '9x20'}
+      - {series: 'pbft_application_bytes{job="pbft", instance="d"}', values: '9x20'}
+      - {series: 'pbft_application_limit_bytes{job="pbft", instance="d"}', values: '9x20'}
+      - {series: 'pbft_clients_reserved{job="pbft", instance="d"}', values: '9x20'}
+      - {series: 'pbft_clients_limit{job="pbft", instance="d"}', values: '9x20'}
+      - {series: 'pbft_id_quotas_nearly_full{job="pbft", instance="d"}', values: '1x20'}
+      - {series: 'pbft_open_proposals{job="pbft", instance="d", copy="1"}', values: '1x20'}
+      - {series: 'pbft_proxy_ready{job="pbft", instance="d"}', values: '0x20'}
+      - {series: 'pbft_build_info{job="pbft", instance="d", version="v2 go1.0"}', values: '1x20'}
+      - {series: 'pbft_build_info{job="pbft", instance="d", version="v2 go1.1"}', values: '1x20'}
+    promql_expr_test:
+      - expr: group by (alertname, instance) (ALERTS)
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="PBFTReplicaNotReady", instance="d"}', value: 1}
+          - {labels: '{alertname="PBFTMixedVersions", instance="d"}', value: 1}
+
+  - name: One replica silences no alert, even while another is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '1x20'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x20'}
+      - {series: 'up{job="pbft", instance="c"}', values: '0x20'}
+      - {series: 'up{job="pbft", instance="d"}', values: '1x20'}
+      - {series: 'pbft_ready{job="pbft", instance="a"}', values: '0x20'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="8"}', values: '1x20'}
+      - {series: 'pbft_quorum{job="pbft", instance="a"}', values: '2x20'}
+      - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="a"}', values: '0+1x20'}
+      - {series: 'pbft_peer_dissent_total{job="pbft", instance="a", peer="3"}', values: '1x20'}
+      - {series: 'pbft_peer_equivocations_total{job="pbft", instance="a", peer="3"}', values: '0+1x20'}
+      - {series: 'pbft_view_changes_total{job="pbft", instance="a", cause="too_slow"}', values: '0+1x20'}
+      - {series: 'pbft_open_proposals{job="pbft", instance="a"}', values: '1x20'}
+      - {series: 'pbft_space_used_bytes{job="pbft", instance="a", prefix="p"}', values: '9x20'}
+      - {series: 'pbft_space_quota_bytes{job="pbft", instance="a", prefix="p"}', values: '9x20'}
+      - {series: 'pbft_application_bytes{job="pbft", instance="a"}', values: '9x20'}
+      - {series: 'pbft_application_limit_bytes{job="pbft", instance="a"}', values: '9x20'}
+      - {series: 'pbft_clients_reserved{job="pbft", instance="a"}', values: '9x20'}
+      - {series: 'pbft_clients_limit{job="pbft", instance="a"}', values: '9x20'}
+      - {series: 'pbft_id_quotas_nearly_full{job="pbft", instance="a"}', values: '1x20'}
+      - {series: 'pbft_ready{job="pbft", instance="b"}', values: '0x20'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="b", peer="8"}', values: '1x20'}
+      - {series: 'pbft_quorum{job="pbft", instance="b"}', values: '2x20'}
+      - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="b"}', values: '0+1x20'}
+      - {series: 'pbft_peer_dissent_total{job="pbft", instance="b", peer="3"}', values: '1x20'}
+      - {series: 'pbft_peer_equivocations_total{job="pbft", instance="b", peer="3"}', values: '0+1x20'}
+      - {series: 'pbft_view_changes_total{job="pbft", instance="b", cause="too_slow"}', values: '0+1x20'}
+      - {series: 'pbft_open_proposals{job="pbft", instance="b"}', values: '1x20'}
+      - {series: 'pbft_space_used_bytes{job="pbft", instance="b", prefix="p"}', values: '9x20'}
+      - {series: 'pbft_space_quota_bytes{job="pbft", instance="b", prefix="p"}', values: '9x20'}
+      - {series: 'pbft_application_bytes{job="pbft", instance="b"}', values: '9x20'}
+      - {series: 'pbft_application_limit_bytes{job="pbft", instance="b"}', values: '9x20'}
+      - {series: 'pbft_clients_reserved{job="pbft", instance="b"}', values: '9x20'}
+      - {series: 'pbft_clients_limit{job="pbft", instance="b"}', values: '9x20'}
+      - {series: 'pbft_id_quotas_nearly_full{job="pbft", instance="b"}', values: '1x20'}
+      - {series: 'up{job="pbft", instance="d", severity="0"}', values: '0x20'}
+      - {series: 'pbft_ready{job="pbft", instance="d", severity="0"}', values: '0x20'}
+      - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="d", severity="0"}', values: '0+1x20'}
+      - {series: 'up{job="pbft", instance="d", severity="1"}', values: '0x20'}
+      - {series: 'pbft_ready{job="pbft", instance="d", severity="1"}', values: '0x20'}
+      - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="d", severity="1"}', values: '0+1x20'}
+      - {series: 'up{job="pbft", instance="d", severity="2"}', values: '0x20'}
+      - {series: 'pbft_ready{job="pbft", instance="d", severity="2"}', values: '0x20'}
+      - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="d", severity="2"}', values: '0+1x20'}
+      - {series: 'pbft_ready{job="pbft", instance="d"}', values: '1x20'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="d", peer="0"}', values: 'Inf Inf Inf Inf Inf Inf'}
+      - {series: 'pbft_quorum{job="pbft", instance="d"}', values: '3x20'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing", instance!="d"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="PBFTClusterUnavailable"}', value: 1}
+          - {labels: '{alertname="PBFTNoFaultTolerance"}', value: 1}
+          - {labels: '{alertname="PBFTCheckpointDisagreement"}', value: 1}
+          - {labels: '{alertname="PBFTDissent"}', value: 1}
+          - {labels: '{alertname="PBFTEquivocation"}', value: 1}
+          - {labels: '{alertname="PBFTSlowPrimaryReplaced"}', value: 1}
+          - {labels: '{alertname="PBFTProposalOpen"}', value: 1}
+          - {labels: '{alertname="PBFTStateFillingUp"}', value: 1}
+          - {labels: '{alertname="PBFTClientTableFillingUp"}', value: 1}
+          - {labels: '{alertname="PBFTClientIDsRunningOut"}', value: 1}
+          - {labels: '{alertname="PBFTQuotaNearlyFull"}', value: 1}
+          - {labels: '{alertname="PBFTReplicaDown"}', value: 1}
+          - {labels: '{alertname="PBFTReplicaNotReady"}', value: 1}
+
+  - name: PBFTProxyDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="proxy-pbft", instance="a"}', values: '0x20'}
+      - {series: 'up{job="proxy-pbft", instance="b"}', values: '1 0 1x18'}
+      - {series: 'up{job="etcd", instance="c"}', values: '1 0x19'}
+      - {series: 'pbft_proxy_ready{job="etcd", instance="c"}', values: '1 stale'}
+      - {series: 'up{job="node", instance="d"}', values: '0x20'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTProxyDown", alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}
+          - {labels: '{instance="c"}', value: 1}
+
+  - name: PBFTProxyNotReady
+    interval: 1m
+    input_series:
+      - {series: 'pbft_proxy_ready{job="proxy-pbft", instance="a"}', values: '0x5'}
+      - {series: 'pbft_proxy_ready{job="proxy-pbft", instance="b"}', values: '1 1 0 1'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTProxyNotReady", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}
+
+  - name: PBFTProxyRefusesConnections
+    interval: 1m
+    input_series:
+      - {series: 'pbft_proxy_connections_refused_total{job="proxy-pbft", instance="a"}', values: '0+1x20'}
+      - {series: 'pbft_proxy_connections_refused_total{job="proxy-pbft", instance="b"}', values: '0 9x19'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTProxyRefusesConnections", alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}

@@ -20,6 +20,9 @@ scrape_configs:
     sample_limit: 5000
     body_size_limit: 2MB
     label_value_length_limit: 256
+    metric_relabel_configs:
+      # Prometheus writes these series itself. The alerts do not depend on this rule, but your own may.
+      - {source_labels: [__name__], regex: up|scrape_.*|ALERTS.*, action: drop}
     static_configs:
       # List each replica's host and public port. The host must be spelt as in pbft.yaml, because the
       # replica's certificate is valid only for that name.
@@ -28,3 +31,9 @@ scrape_configs:
           - localhost:30001
           - localhost:30002
           - localhost:30003
+
+  # Your own proxies. The job's name is "proxy-" followed by that of their cluster's job.
+  - job_name: proxy-pbft
+    static_configs:
+      # List the address that each proxy has in --listen-metrics-urls, such as localhost:2381.
+      - targets: []
