@@ -7,6 +7,7 @@ package cluster
 import (
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -147,6 +148,19 @@ func (c *Cluster) StartProxy(flags ...string) *Proxy {
 	c.proxies++
 	p.Start()
 	return p
+}
+
+// StartAdvertisedProxies starts n proxies, each of which lists all of them as the members.
+func (c *Cluster) StartAdvertisedProxies(n int) (proxies []*Proxy) {
+	c.t.Helper()
+	urls := make([]string, n)
+	for i := range urls {
+		urls[i] = "http://" + c.c.Endpoint(Replicas+c.proxies+i)
+	}
+	for range n {
+		proxies = append(proxies, c.StartProxy("--advertise-client-urls", strings.Join(urls, ",")))
+	}
+	return proxies
 }
 
 // StartProxyAs grants a name to a new key, which this and all later proxies use.
