@@ -80,7 +80,8 @@ func (l *Local) create(p *program, data string) error {
 	return p.initCluster(l.Dir, l.Hosts, app)
 }
 
-// movedData returns data if the directory has been moved since data_dir was written, and otherwise "".
+// movedData returns data if that must override data_dir, and otherwise "". It must if the directory has been moved, or
+// if data_dir has its default, which depends on the working directory.
 func (l *Local) movedData(cfg *config.Config, data string) (string, error) {
 	first, _ := cfg.LocateData(0) // loadConfig has checked the path.
 	own, _ := os.Stat(data)
@@ -88,7 +89,7 @@ func (l *Local) movedData(cfg *config.Config, data string) (string, error) {
 	switch {
 	case own == nil, os.SameFile(own, named):
 		return "", nil
-	case named == nil:
+	case named == nil, filepath.Clean(cfg.DataDir) == dataName:
 		return data, nil
 	}
 	return "", cli.BadConfig(fmt.Errorf("data_dir in %s is %s, but %s exists too; "+
