@@ -30,9 +30,14 @@ func FormatPublicKey(key PublicKey) string {
 var ErrPrivateKey = errors.New("a private key, which must never leave its file: " +
 	"generate a new key, since this one has been exposed, and put its public key here")
 
+// toASCII removes byte-order marks, and the zero bytes that ASCII has in UTF-16. A real decoder would fail on
+// "$(cat key.pub)", because the shell drops the zero bytes but keeps the mark.
+var toASCII = strings.NewReplacer("\ufeff", "", "\xff\xfe", "", "\xfe\xff", "", "\x00", "")
+
 // ParsePublicKey parses the output of FormatPublicKey, a whole PEM file, or OpenSSH's "ssh-ed25519 AAAA… comment". It
 // rejects unsafe keys: anyone can sign for a key of small order, and a key with two encodings could be counted twice.
 func ParsePublicKey(text string) (PublicKey, error) {
+	text = toASCII.Replace(text)
 	line := strings.Join(strings.Fields(strings.NewReplacer(
 		"-----BEGIN PUBLIC KEY-----", "", "-----END PUBLIC KEY-----", "").Replace(text)), "")
 	switch {

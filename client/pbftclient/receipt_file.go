@@ -6,6 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -20,12 +21,13 @@ const maxCommas = 8 * config.MaxNodes
 // MarshalReceipt returns a receipt as one line of JSON, as "pbft receipt" prints it and "pbft verify" reads it.
 func MarshalReceipt(r *pbftv1.Receipt) ([]byte, error) { return wire.Marshaler{}.Marshal(r) }
 
-// ParseReceipt decodes the JSON form of a receipt, which may come from an untrusted source. It does not check the
-// signatures; [VerifyReceipt] does.
+// ParseReceipt decodes the JSON form of a receipt, which may come from an untrusted source. It also accepts the whole
+// response to a call, a byte-order mark, and UTF-16. It does not check the signatures; [VerifyReceipt] does.
 func ParseReceipt(text []byte) (*pbftv1.Receipt, error) {
 	if len(text) > MaxReceipt {
 		return nil, fmt.Errorf("it has more than %d bytes, which is too large for a receipt", MaxReceipt)
 	}
+	text = signedanswer.Unwrap(text)
 	if n := bytes.Count(text, []byte(",")); n > maxCommas {
 		return nil, fmt.Errorf("it has about %d values, but a receipt has at most %d signatures", n, config.MaxNodes)
 	}

@@ -1,7 +1,6 @@
 package keys
 
 import (
-	"bytes"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/pem"
@@ -67,12 +66,9 @@ func Blocks(file []byte) []Block {
 
 // plainText decodes a file that may have been saved as UTF-16 or as a mail.
 func plainText(file []byte) string {
-	if bytes.IndexByte(file, 0) >= 0 {
-		file = fromUTF16(file)
-	}
 	// Each part of a mail has its own encoding.
 	var text strings.Builder
-	for _, part := range transferEncoding.Split(string(file), -1) {
+	for _, part := range transferEncoding.Split(string(DecodeText(file)), -1) {
 		if quotedPrintable.MatchString(part) {
 			part = quotedByte.ReplaceAllStringFunc(part, func(escape string) string {
 				b, _ := hex.DecodeString(escape[1:]) // A soft line break decodes to nothing.
@@ -85,29 +81,6 @@ func plainText(file []byte) string {
 		text.WriteString(part)
 	}
 	return text.String()
-}
-
-// fromUTF16 converts UTF-16 to UTF-8. The file may lack a byte-order mark, so the byte order is inferred from the
-// positions of the zero bytes.
-func fromUTF16(file []byte) []byte {
-	var zeros [2]int
-	for i, b := range file {
-		if b == 0 {
-			zeros[i%2]++
-		}
-	}
-	if max(zeros[0], zeros[1]) < len(file)/4 {
-		return file // A few stray zero bytes do not make it UTF-16.
-	}
-	high := 0
-	if zeros[1] > zeros[0] {
-		high = 1
-	}
-	var text bytes.Buffer
-	for i := 0; i+1 < len(file); i += 2 {
-		text.WriteRune(rune(file[i+high])<<8 | rune(file[i+1-high]))
-	}
-	return text.Bytes()
 }
 
 func typeOf(words string) string {

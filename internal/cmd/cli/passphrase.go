@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"golang.org/x/term"
+
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
 const (
@@ -17,25 +19,45 @@ const (
 	maxPassphrase = 1024 // bytes
 )
 
-// Passphrase returns the passphrase of a key file. It reads the first line of the file that PBFT_PASSPHRASE_FILE names,
-// or else asks on the terminal.
-func Passphrase(keyFile string) (secret []byte, err error) {
-	if file := os.Getenv(passphraseEnv); file != "" {
-		secret, err = ReadInput(file, os.Stdin, maxPassphrase)
-		secret, _, _ = bytes.Cut(secret, []byte("\n"))
-		secret = bytes.TrimSuffix(secret, []byte("\r"))
-	} else {
-		secret, err = askSecret("Passphrase for " + keyFile + ": ")
+// ReadSigner reads a client's key file. If the key needs a passphrase, it reads the first line of the file that
+// PBFT_PASSPHRASE_FILE names, or else asks on the terminal.
+func ReadSigner(keyFile string) (keys.Signer, string, error) {
+	var secret, undecoded []byte
+	key, name, err := keys.ReadSigner(keyFile, func(string) (_ []byte, err error) {
+		secret, undecoded, err = readPassphrase(keyFile)
+		return secret, err
+	})
+	if err != nil && !bytes.Equal(secret, undecoded) {
+		// Release 0.4 protected keys with the file's bytes as they were, including any byte-order mark.
+		return keys.ReadSigner(keyFile, func(string) ([]byte, error) { return undecoded, nil })
 	}
+	return key, name, err
+}
+
+// readPassphrase returns a passphrase both in UTF-8 and as it was given.
+func readPassphrase(keyFile string) (secret, undecoded []byte, err error) {
+	var input []byte
+	if file := os.Getenv(passphraseEnv); file != "" {
+		input, err = ReadInput(file, os.Stdin, 4*maxPassphrase) // This leaves room for UTF-16.
+	} else {
+		input, err = askSecret("Passphrase for " + keyFile + ": ")
+	}
+	secret = firstLine(keys.DecodeText(input))
 	if err == nil && (len(secret) == 0 || len(secret) > maxPassphrase) {
 		err = fmt.Errorf("the passphrase must have between 1 and %d bytes", maxPassphrase)
 	}
-	return secret, err
+	return secret, firstLine(input), err
 }
 
-// NewPassphrase is like Passphrase, but asks twice on a terminal, because a typing error would lose the key.
+func firstLine(text []byte) []byte {
+	line, _, _ := bytes.Cut(text, []byte("\n"))
+	return bytes.TrimSuffix(line, []byte("\r"))
+}
+
+// NewPassphrase returns the passphrase with which to protect a key, from the same sources as ReadSigner. It asks twice
+// on a terminal, because a typing error would lose the key.
 func NewPassphrase(keyFile string) ([]byte, error) {
-	secret, err := Passphrase(keyFile)
+	secret, _, err := readPassphrase(keyFile)
 	if err != nil || os.Getenv(passphraseEnv) != "" {
 		return secret, err
 	}

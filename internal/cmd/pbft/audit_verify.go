@@ -16,6 +16,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/backup"
@@ -53,7 +54,7 @@ configuration has no keys.`,
 				return cli.Misused(fmt.Errorf("%s is a backup, not a receipt: check it with \"%s backup verify\"",
 					args[0], p.names.Self))
 			}
-			text, err := p.readProof(args[0])
+			file, err := cli.ReadInput(args[0], p.stdin, pbftclient.MaxReceipt)
 			if err != nil {
 				return cli.BadConfig(fmt.Errorf("%s: %w", args[0], err))
 			}
@@ -61,13 +62,14 @@ configuration has no keys.`,
 				return cli.BadConfig(errors.New("the configuration does not list the replicas' keys, which are needed to verify " +
 					"a receipt"))
 			}
+			text := signedanswer.Unwrap(file)
 			if isEvidence(text) {
 				return p.verifyEvidence(cfg, text, *asJSON)
 			}
 			if isAnswer(text) {
 				return p.verifyAnswer(cfg, args[0], text, *asJSON)
 			}
-			r, err := pbftclient.ParseReceipt(text)
+			r, err := pbftclient.ParseReceipt(file)
 			if err != nil {
 				return cli.BadConfig(fmt.Errorf("%s: %w", args[0], err))
 			}
@@ -139,11 +141,6 @@ func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 		p.names.Notef(p.stderr, "warning: the receipt has no signature to spare, so it proves nothing "+
 			"if one of its signers had no vote yet; files from earlier releases do not mark such replicas")
 	}
-}
-
-func (p *program) readProof(name string) ([]byte, error) {
-	text, err := cli.ReadInput(name, p.stdin, pbftclient.MaxReceipt)
-	return unwrapProof(text), err
 }
 
 func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {

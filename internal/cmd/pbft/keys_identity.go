@@ -31,7 +31,7 @@ func (c *cluster) identify(o *options) error {
 	}
 	file := cmp.Or(o.key, keys.AdminFile(filepath.Dir(o.config)))
 	var err error
-	c.key, c.name, err = pbftclient.ReadSigner(file, cli.Passphrase)
+	c.key, c.name, err = cli.ReadSigner(file)
 	if errors.Is(err, fs.ErrNotExist) && o.key == "" {
 		err = fmt.Errorf("clients need a key in this cluster, but %s does not exist: specify your key file with --key", file)
 	}

@@ -58,19 +58,6 @@ func (o *submitOptions) saveProof(ctx context.Context, c *cluster, client string
 	return os.WriteFile(o.proofFile, append(text, '\n'), 0o600)
 }
 
-// unwrapProof returns the answer or the receipt in the response to a call. It returns any other text unchanged.
-func unwrapProof(text []byte) []byte {
-	var has struct{ Answer, Receipt json.RawMessage }
-	_ = json.Unmarshal(text, &has) // Parsing the proof reports any error.
-	switch {
-	case has.Answer != nil:
-		return has.Answer
-	case has.Receipt != nil:
-		return has.Receipt
-	}
-	return text
-}
-
 func isAnswer(text []byte) bool {
 	var has struct{ Nonce *string }
 	return json.Unmarshal(text, &has) == nil && has.Nonce != nil

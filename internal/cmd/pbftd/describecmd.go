@@ -69,7 +69,7 @@ func (p *program) describe(name, dir, addr string, peerPort int) error {
 		return err
 	}
 	makeAdmin := func(file string) (ed25519.PrivateKey, error) { return keys.MakeClient(file, request.AdminClient) }
-	admin, _, err := keys.ReadSigner(keys.AdminFile(dir), cli.Passphrase)
+	admin, _, err := cli.ReadSigner(keys.AdminFile(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		admin, err = p.readOrMake(keys.AdminFile(dir), "administrator", makeAdmin)
 	} else if err == nil {
