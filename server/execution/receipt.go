@@ -26,12 +26,9 @@ func (e *Engine) ReceiptIn(n uint64, client string, number uint64) (request.Rece
 	if result.Status != request.StatusOK || result.N != n {
 		result = request.Result{Number: number, Status: request.StatusOK, N: n, Tombstone: true}
 	}
-	for record := range e.Records(n, n, true) {
-		batch, err := record.Parse()
-		if err != nil {
-			return request.Receipt{}, result, err
-		}
-		for it := range record.Items(batch) {
+	// Parsing the record would hash the whole batch again for each of its requests.
+	for x := range e.batchesIn(n, n, true) {
+		for it := range e.record(x).Items(x.batch) {
 			if !it.Executed || it.Number != number || string(it.Group.Client) != client {
 				continue
 			}
