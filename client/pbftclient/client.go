@@ -111,7 +111,8 @@ func FromConfig(c *config.Config) Options {
 //   - It returns the result of an ordered operation only once f+1 voting replicas have confirmed it, and the
 //     result of a read that was not ordered only once a quorum has.
 //   - A request keeps its number however often it is sent, so retries do not execute it twice, unless the
-//     cluster has forgotten the client id in between (see [ErrExpired]).
+//     cluster has forgotten the client id in between (see [ErrExpired]). An operation gets another number only
+//     once f+1 replicas have confirmed that the first can never execute it.
 //   - Every call ends exactly once: when it is answered or refused, when its context ends, or when the client
 //     is closed.
 //   - A client with a key follows changes of the cluster's members. It counts the replies on a new stream only
@@ -158,6 +159,7 @@ type Client struct {
 	admin   admin         // inspects and administers the cluster
 
 	retryLoop  retryLoop
+	executed   atomic.Uint64               // a recent batch that a correct replica has executed
 	lastSigned atomic.Pointer[signedGroup] // see signExternally
 
 	// mu guards the fields below, and the mutable fields of all sessions and conns.

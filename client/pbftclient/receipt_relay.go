@@ -24,7 +24,8 @@ import (
 const proofHedge = 250 * time.Millisecond
 
 // relay returns a verified proof for q, which name asks unless q has a token. If submit is not nil, it is sent instead
-// of q, which must ask for its receipt. relay modifies both, and its error is a gRPC status.
+// of q, which must ask for its receipt, and the proof may also have the outcome as its answer. relay modifies both
+// arguments, and its error is a gRPC status.
 func (c *Client) relay(
 	ctx context.Context, name string, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
 ) (*pbftv1.ProveResponse, error) {
@@ -51,7 +52,9 @@ func (c *Client) relay(
 			err = errWrongProof
 		}
 		x := &pbftv1.ProveResponse{Receipt: r}
-		return x, cmp.Or(err, checkProof(v.Known.Anchor(), name, q, x))
+		err = cmp.Or(err, checkProof(v.Known.Anchor(), name, q, x))
+		x.Answer = outcomeIn(v.Known.Anchor(), out)
+		return x, err
 	})
 	if err != nil {
 		return nil, err
@@ -65,6 +68,20 @@ func (c *Client) relay(
 	}
 	signedanswer.SetChain(x, chain.Until(epoch).After(after))
 	return x, nil
+}
+
+// outcomeIn returns the valid outcome that accompanies the receipt in a response, or nil.
+func outcomeIn(trusted epochproof.Anchor, out *pbftv1.SubmitResponse) *pbftv1.Answer {
+	a, r := out.GetOutcome(), out.GetReceipt()
+	q := &pbftv1.ProveRequest{
+		Subject: pbftv1.Subject_SUBJECT_OUTCOME, Nonce: make([]byte, signedanswer.NonceSize),
+		Op: signedanswer.OutcomeQuery{Client: r.GetClient(), Number: r.GetNumber()}.Op(),
+	}
+	if a.GetEpoch() != r.GetEpoch() || checkProof(trusted, "", q, &pbftv1.ProveResponse{Answer: a}) != nil {
+		return nil
+	}
+	a.Chain = nil
+	return a
 }
 
 var errWrongProof = errors.New("its response is not a current proof of what was asked")

@@ -86,6 +86,15 @@ func (s *Session) onSingle(k *conn, x *wire.Single, ended []*Call) []*Call {
 	if s.c.streams.phase == vouched && x.Result.Status != request.StatusNotExecuted && s.out.at(x.Result.Number) != nil {
 		s.c.useAllStreams("a stored result has no vouchers")
 	}
+	lost := x.Result.Status == request.StatusRejected || x.Result.Status == request.StatusExpired
+	if r := s.out.at(x.Result.Number); lost && r != nil && r.votes == nil && !r.elsewhere && x.Session == s.session {
+		s.ask(r) // No block will answer this request, so ask the others now instead of after a timeout.
+		for _, other := range s.c.conns {
+			if other != k {
+				other.ask(wire.OutcomeQuery{Handle: s.handle, Number: r.number, Session: s.session})
+			}
+		}
+	}
 	return s.vote(k, x.Session, &x.Result, ended)
 }
 

@@ -216,6 +216,7 @@ func (s *Session) end(r *slot, result Result, err error) *Call {
 	call.Result, call.Err = result, err
 	if err == nil && !r.elsewhere { // A placeholder ends without an error, whatever became of its request.
 		s.c.gaveUp = 0
+		s.c.executed.Store(result.N)
 	}
 	if r.votes != nil {
 		s.asked--

@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -36,16 +37,9 @@ const (
 // because other programs may have used the client id before.
 func (s *Session) begin(ctx context.Context) {
 	s.begun.Do(func() {
-		s.c.mu.Lock()
-		defer s.c.mu.Unlock()
-		if s.c.closed {
+		if !s.c.spawn(s.takeOver) {
 			close(s.first)
-			return
 		}
-		s.c.wg.Go(func() {
-			defer close(s.first)
-			s.takeOver()
-		})
 	})
 	select {
 	case <-s.first:
@@ -56,16 +50,22 @@ func (s *Session) begin(ctx context.Context) {
 // takeOver chooses the first number of a session. The number comes from the clock, unless another program has
 // already used a higher one. In that case takeOver skips all numbers that the other program may still have in
 // flight. If the replicas do not answer in time, the number from the clock stays.
+//
+// A session joins the numbers of programs that are busy under the same id. The replicas would refuse a jump for as long
+// as those programs had requests pending.
 func (s *Session) takeOver() {
+	defer close(s.first)
 	ctx, cancel := s.c.withPatience()
 	defer cancel()
-	next, err := s.c.nextNumber(ctx, s.id)
+	next, busy, err := s.c.survey(ctx, s.id)
 	if err != nil {
 		return
 	}
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	if next > s.next {
+	if busy && next > 0 && s.renumbers() {
+		s.next = next + s.c.limits.window/4
+	} else if next > s.next {
 		s.next = next + 2*s.c.limits.window
 	}
 }
@@ -95,39 +95,49 @@ func (c *Client) freeNumber(ctx context.Context, id string, spread uint64) (uint
 }
 
 // nextNumber returns one more than the highest number that a client id has used, or 0 if the replicas do not
-// know the id. It waits for a quorum, and takes the highest number that f+1 replicas have reached, so faulty
-// replicas cannot raise it. If one answer is so much higher that this number may already have expired, then
-// either that replica is faulty or the others are lagging. nextNumber asks again a few times to let them catch
-// up.
+// know the id.
 func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
+	next, _, err := c.survey(ctx, id)
+	return next, err
+}
+
+// survey returns the next number of a client id, and whether f+1 replicas have single calls of that id waiting.
+//
+// It waits for a quorum, and takes the highest number that f+1 replicas have reached, so faulty
+// replicas cannot raise it. If one answer is so much higher that this number may already have expired, then
+// either that replica is faulty or the others are lagging. survey asks again a few times to let them catch up.
+func (c *Client) survey(ctx context.Context, id string) (next uint64, busy bool, err error) {
 	select {
 	case c.asking <- struct{}{}:
 		defer func() { <-c.asking }()
 	case <-ctx.Done():
-		return 0, c.notAsked(ctx)
+		return 0, false, c.notAsked(ctx)
 	}
 	backoff := wait.Backoff{First: redialFirst, Max: redialMost}
 	for doubts := 0; ; {
 		numbers, voters, err := c.askNext(ctx, id)
-		if err == nil {
-			err = c.awaitLimits(ctx)
+		// A refusal means nothing if it comes from another cluster.
+		if unconfirmed := c.awaitLimits(ctx); err == nil || errors.Is(unconfirmed, ErrOutdatedConfig) {
+			err = unconfirmed
 		}
 		if err != nil {
-			return 0, err
+			return 0, false, err
 		}
-		if highest, ok := voters.Covering(numbers.Of); ok {
-			next, _ := voters.Reached(numbers.Of)
+		if highest, ok := voters.Covering(numbers.next.Of); ok {
+			next, _ := voters.Reached(numbers.next.Of)
 			if doubts == maxDoubts || !c.closes(highest, next) {
-				return next, nil
+				last, _ := voters.Reached(numbers.executed.Of)
+				c.executed.Store(last)
+				return next, voters.Vouch(numbers.busy), nil
 			}
 			doubts++
 		}
 		select {
 		case <-time.After(backoff.Next()):
 		case <-ctx.Done():
-			return 0, c.notAsked(ctx)
+			return 0, false, c.notAsked(ctx)
 		case <-c.ctx.Done():
-			return 0, errUnsent
+			return 0, false, errUnsent
 		}
 	}
 }
@@ -172,8 +182,15 @@ func (c *Client) notAsked(ctx context.Context) error {
 		ErrNotSent, ctx.Err(), c.stateFor(c.quorum()))
 }
 
+// idReports holds what the replicas have said about a client id.
+type idReports struct {
+	next     quorum.Tally[uint64]
+	executed quorum.Tally[uint64] // executed holds each replica's last batch.
+	busy     quorum.Set
+}
+
 // askNext asks the voters once for a client's next number, and returns as soon as a quorum has answered.
-func (c *Client) askNext(ctx context.Context, id string) (*quorum.Tally[uint64], quorum.Voters, error) {
+func (c *Client) askNext(ctx context.Context, id string) (*idReports, quorum.Voters, error) {
 	v, err := c.votersView()
 	if err != nil {
 		return nil, quorum.Voters{}, err
@@ -181,11 +198,15 @@ func (c *Client) askNext(ctx context.Context, id string) (*quorum.Tally[uint64],
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
 		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id})
 	}
-	var numbers quorum.Tally[uint64]
+	var numbers idReports
 	var denials quorum.Tally[string]
 	for a := range clusterview.Poll(ctx, v, ask) {
 		if a.Err == nil {
-			numbers.Add(a.Replica, a.Value.GetNext())
+			numbers.next.Add(a.Replica, a.Value.GetNext())
+			numbers.executed.Add(a.Replica, a.Value.GetLastExecuted())
+			if a.Value.GetBusy() {
+				numbers.busy = numbers.busy.With(a.Replica)
+			}
 		} else if clusterview.Denied(a.Err) {
 			denials.Add(a.Replica, a.Err.Error())
 		}
@@ -193,7 +214,7 @@ func (c *Client) askNext(ctx context.Context, id string) (*quorum.Tally[uint64],
 		if v.Voters().Decide(denials.Heard()) {
 			return nil, v.Voters(), &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&denials, v.Voters())}
 		}
-		if v.Voters().Decide(numbers.Heard()) {
+		if v.Voters().Decide(numbers.next.Heard()) {
 			break
 		}
 	}

@@ -55,21 +55,46 @@ func (c *Client) resultOf(r *request.Result) Result {
 // and the operation is executed at most once. Each call of Submit is a new request; use [Session.SubmitNumber]
 // to repeat an earlier one.
 //
+// If clients have keys, other programs may use the same client id. If one of them takes or closes the request's number,
+// Submit sends the operation again under a free one.
+//
 // A non-nil error matches [ErrNotSent], [ErrExpired] or [ErrNumberReused], or is an [*UnknownError] or a
 // [*RefusedError]. If the call ends because the client is closed, the error also matches [ErrClosed].
 func (s *Session) Submit(ctx context.Context, op []byte) (Result, error) {
-	return s.wait(ctx, op, nil)
+	a := s.newAttempt(ctx)
+	number, r, err := s.wait(ctx, op, nil)
+	if s.mustRenumber(err) {
+		a.number = number
+		return s.renumber(ctx, op, a, err)
+	}
+	return r, err
 }
 
 // Go orders an operation without waiting for its result. It calls done exactly once, with the values that
 // [Session.Submit] would return; done must not block. Go itself blocks in the same cases as [Session.Start].
 func (s *Session) Go(ctx context.Context, op []byte, done func(Result, error)) {
-	s.Start(ctx, &Call{Op: op, Done: func(call *Call) { done(call.Result, call.Err) }})
+	a := s.newAttempt(ctx)
+	s.Start(ctx, &Call{Op: op, Done: func(call *Call) {
+		a := attempt{call.Number, a.session, a.since}
+		if !s.mustRenumber(call.Err) || !s.c.spawn(func() { done(s.renumber(ctx, op, a, call.Err)) }) {
+			done(call.Result, call.Err)
+		}
+	}})
+}
+
+// spawn runs f on a goroutine for which Close waits. It reports false if the client is closed already.
+func (c *Client) spawn(f func()) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.closed {
+		c.wg.Go(f)
+	}
+	return !c.closed
 }
 
 // Start orders operations without waiting for their results. It numbers the calls consecutively, in the order
 // given. When a call ends, its Done function runs either on one of the client's goroutines or on the goroutine
-// that called Start.
+// that called Start. A call never gets another number, so Start needs a client id that no other program uses.
 //
 // Start blocks until f+1 replicas are connected, and while the session's window of outstanding requests is
 // full. Before a session's first request, it also waits for the replicas to report which numbers are free. For
@@ -100,12 +125,14 @@ func (c *Client) newWaiter() *waiter {
 	return w
 }
 
-// wait orders op and waits for its result. If number is nil, the request gets the session's next number.
-func (s *Session) wait(ctx context.Context, op []byte, number *uint64) (Result, error) {
+// wait orders op and returns its number and result. If number is nil, the request gets the session's next number.
+func (s *Session) wait(ctx context.Context, op []byte, number *uint64) (uint64, Result, error) {
 	w := s.c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, false, Result{}, nil
 	finished(s.order(ctx, number, []*Call{&w.Call}))
-	return s.await(ctx, w)
+	used := w.Number
+	r, err := s.await(ctx, w)
+	return used, r, err
 }
 
 // await waits until w's call or ctx ends, and then returns w to the pool.

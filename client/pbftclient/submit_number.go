@@ -92,7 +92,8 @@ func (s *Session) submitAlone(
 	}
 	defer s.c.closeSingle(one)
 	s.skipNumber(number)
-	return one.wait(ctx, op, &number)
+	_, r, err := one.wait(ctx, op, &number)
+	return r, err
 }
 
 // skipNumber keeps Submit from using a number that was picked for another request under the same client id, such as a
@@ -155,26 +156,6 @@ func (s *Session) release(k *conn) {
 	if t := &s.tally; k.index < len(t.rings) {
 		for i := range t.rings[k.index] {
 			s.c.release(k, &t.rings[k.index][i])
-		}
-	}
-}
-
-// SubmitShared is like [Session.Submit], for a client id that several programs use at the same time. It asks
-// the replicas for a free number before each operation, and tries another number if a different program took
-// that one first.
-func (s *Session) SubmitShared(ctx context.Context, op []byte) (Result, error) {
-	return s.submitShared(ctx, op, request.KindOperation)
-}
-
-func (s *Session) submitShared(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
-	for spread := uint64(minSpread); ; spread *= 2 {
-		number, err := s.c.freeNumber(ctx, s.id, spread)
-		if err != nil {
-			return Result{}, err
-		}
-		r, err := s.submitAlone(ctx, number, op, random(), kind)
-		if !errors.Is(err, ErrNumberReused) {
-			return r, err
 		}
 	}
 }

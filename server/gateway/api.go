@@ -88,6 +88,9 @@ func (a api) GetClientInfo(ctx context.Context,
 		own, others := a.sessions.areOpen(sessionKey{in.GetClient(), in.GetSession()})
 		out.SessionOpen, out.OthersOpen = &own, &others
 	}
+	if a.collector.busy(in.GetClient()) {
+		out.Busy = new(true)
+	}
 	if err := a.listIDs(ctx, in, out); err != nil {
 		return nil, err
 	}

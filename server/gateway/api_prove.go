@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -95,6 +96,8 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 			return s.may(ctx, anyRight)
 		}
 		return s.maySee(ctx, string(in.GetOp()))
+	case pbftv1.Subject_SUBJECT_OUTCOME, pbftv1.Subject_SUBJECT_PROGRESS:
+		return s.mayAskOutcome(ctx, in)
 	case pbftv1.Subject_SUBJECT_LOG, pbftv1.Subject_SUBJECT_EVENTS:
 		return s.may(ctx, rightToFollow(signedanswer.Feeds[in.GetSubject()]))
 	default:
@@ -112,6 +115,13 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 		Subject: int32(in.GetSubject()), Op: in.GetOp(), Number: in.GetNumber(), Caller: request.NameOf(who.name), Batch: n,
 	}
 	copy(q.Nonce[:], in.GetNonce())
+	if in.GetSubject() == pbftv1.Subject_SUBJECT_PROGRESS { // Signers who are further ahead confirm the same number.
+		s.refresh(ctx)
+		var err error
+		if _, q.Number, q.Batch, err = s.backend.ClientInfo(ctx, string(q.Op)); err != nil {
+			return nil, err
+		}
+	}
 	for attempt, wait := 1, pageWait; ; attempt, wait = attempt+1, readTimeout {
 		if err := s.findPageEnd(ctx, &q, wait); err != nil {
 			return nil, err
@@ -174,7 +184,7 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 		r := proof.GetReceipt()
 		return &pbftv1.SubmitResponse{
 			Client: r.GetClient(), Session: in.GetSession(), Number: r.GetNumber(), Status: pbftv1.ReplyStatus_REPLY_STATUS_OK,
-			N: r.GetN(), Result: r.GetResult(), Tombstone: r.GetTombstone(), Receipt: r,
+			N: r.GetN(), Result: r.GetResult(), Tombstone: r.GetTombstone(), Receipt: r, Outcome: proof.GetAnswer(),
 		}, err
 	}
 	in.Prove = nil
@@ -190,12 +200,20 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 		q.Op = []byte(a.standIn.ClientID(in.GetClient()))
 		proof, err = a.standIn.Relay(ctx, q, nil)
 	} else {
+		var outcome sync.WaitGroup
+		if in.GetSession() != 0 && a.signsOutcomes() {
+			outcome.Go(func() { a.addOutcome(ctx, out) })
+		}
 		proof, err = a.prove(ctx, q, out.GetN())
+		outcome.Wait()
 	}
 	if err != nil { // Any other code would tell the caller that the request was not executed.
 		return nil, status.Errorf(codes.DeadlineExceeded, "request %d of client %q was executed, but has no proof yet, "+
 			"so send the same request again: %s", in.GetNumber(), in.GetClient(), status.Convert(err).Message())
 	}
 	out.Receipt = proof.GetReceipt()
+	if out.GetOutcome().GetEpoch() != out.GetReceipt().GetEpoch() { // The receipt's chain must serve for both.
+		out.Outcome = nil
+	}
 	return out, nil
 }

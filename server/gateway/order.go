@@ -23,6 +23,8 @@ const (
 	maxWait = 60 * time.Second
 	// maxRetry bounds the exponential backoff of queries to all replicas.
 	maxRetry = 8 * time.Second
+	// takenRetry is how long the other replicas get to execute a batch that has taken a caller's number here.
+	takenRetry = 5 * time.Millisecond
 )
 
 // minOverloadPause is the shortest time that a caller is asked to wait after a refusal for overload.
@@ -209,6 +211,9 @@ func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 		select {
 		case a := <-w.done:
 			return a, nil
+		case <-w.taken:
+			pauses = wait.Backoff{First: takenRetry + s.backend.RoundTrip(), Max: maxRetry}
+			retry.Reset(takenRetry)
 		case <-retry.C:
 			ask()
 			retry.Reset(pauses.Next())

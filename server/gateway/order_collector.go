@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/message"
@@ -30,6 +31,7 @@ type collector struct {
 
 	mu      sync.Mutex
 	waiters map[waitKey][]*waiter
+	clients map[string]int // clients counts the waiters of each client id that has any.
 	count   int
 	values  int   // values is the total size of the results held in votes, in bytes.
 	held    []int // held breaks values down by replica.
@@ -42,13 +44,14 @@ type waitKey struct {
 	number uint64
 }
 
-// waiter is one caller. All fields except done are guarded by the collector's mutex.
+// waiter is one caller. All fields except the channels are guarded by the collector's mutex.
 type waiter struct {
 	key     waitKey
 	session uint64 // session is the session that replies must have, or 0 for any.
 	query   bool   // query is set if NOT_EXECUTED counts as an answer.
 	votes   []vote // votes holds at most one vote per replica.
 	done    chan agreement
+	taken   wait.Bell // taken rings when this replica has executed the number under another session.
 }
 
 // vote is the latest reply of one replica.
@@ -68,7 +71,7 @@ type agreement struct {
 
 func newCollector(c crypto.ClusterID, replicas, voters int) *collector {
 	return &collector{cluster: c, replicas: replicas, voters: voters,
-		waiters: map[waitKey][]*waiter{}, held: make([]int, replicas)}
+		waiters: map[waitKey][]*waiter{}, clients: map[string]int{}, held: make([]int, replicas)}
 }
 
 // resize adapts the collector to a new epoch. An index may now denote a different replica, so all votes are dropped.
@@ -88,12 +91,14 @@ func (c *collector) resize(replicas, voters int) {
 // must call leave.
 func (c *collector) wait(client string, session, number uint64, query bool) (*waiter, bool) {
 	w := &waiter{key: waitKey{client, number}, session: session, query: query, done: make(chan agreement, 1)}
+	w.taken = wait.NewBell()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.count >= maxWaiters || len(c.waiters[w.key]) >= maxSameWaiters {
 		return nil, false
 	}
 	c.count++
+	c.clients[client]++
 	c.waiters[w.key] = append(c.waiters[w.key], w)
 	return w, true
 }
@@ -115,6 +120,10 @@ func (c *collector) remove(w *waiter) {
 		c.hold(&w.votes[j], -1)
 	}
 	c.count--
+	c.clients[w.key.client]--
+	if c.clients[w.key.client] == 0 {
+		delete(c.clients, w.key.client)
+	}
 	if len(all) == 1 {
 		delete(c.waiters, w.key)
 		return
@@ -127,6 +136,30 @@ func (c *collector) waiting() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.count
+}
+
+// busy reports whether any caller is waiting for a request of a client id.
+func (c *collector) busy(client string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.clients[client] > 0
+}
+
+// alertLosers tells the callers whose numbers another session has just used. Their requests were dropped as
+// duplicates, so no replica will reply unless it is asked.
+func (c *collector) alertLosers(client string, session uint64, results []request.Result) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.clients[client] == 0 {
+		return
+	}
+	for i := range results {
+		for _, w := range c.waiters[waitKey{client, results[i].Number}] {
+			if w.session != session && results[i].Status == request.StatusOK {
+				w.taken.Ring()
+			}
+		}
+	}
 }
 
 // deliver counts one replica's reply for every caller that waits for it.

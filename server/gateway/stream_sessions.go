@@ -184,6 +184,7 @@ func (s *sessions) size() (streams, open int) {
 // is closed.
 func (s *Server) DeliverBlock(n, view uint64, b *execution.Block) {
 	s.vouching.block(n, b)
+	s.collector.alertLosers(b.Client, b.Session, b.Results)
 	s.sessions.each(sessionKey{b.Client, b.Session}, func(sub subscriber) {
 		out := wire.Block{Handle: sub.handle, N: n, View: view}
 		if sub.digests && !isSmall(b.Results) {

@@ -17,13 +17,14 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/zip215"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
 // maxProofs is how many times per second a replica gathers signatures. It signs twice as often for each peer, so that
 // only a faulty one runs out.
-const maxProofs = 2000
+const maxProofs = 4000
 
 // signing signs this replica's answers, and gathers the signatures of its peers (docs/answers.md).
 type signing struct {
@@ -34,6 +35,7 @@ type signing struct {
 	peers   [protocol.MaxReplicas]*rate.Limiter
 	awaited sync.Map // awaited maps the peerQuestion of each open question to a chan peerSignature.
 
+	verifier  zip215.Verifier
 	inquiries [protocol.MaxReplicas]*rate.Limiter // inquiries limits the attempts to prove each peer wrong.
 }
 
@@ -170,7 +172,7 @@ func (g *signing) gather(
 			p.heard = append(p.heard, m)
 			switch {
 			case !voters.Has(m.peer) || m.Bytes == [crypto.SignatureSize]byte{}:
-			case addSignature(d, m):
+			case g.addSignature(d, m):
 				needed--
 			default:
 				late, failure = time.After(patience), errNoAgreement
@@ -189,12 +191,13 @@ func (g *signing) gather(
 
 var errFewSigners = errors.New("too few replicas sign its answer: they are down, behind, or run an earlier release")
 
-// addSignature adds a voter's signature to a draft, and reports whether it is valid.
-func addSignature(d *backend.Draft, m peerSignature) bool {
+// addSignature adds a voter's signature to a draft, and reports whether it is valid. It leaves out the crafted
+// signatures that only ZIP 215 accepts, because they are slow to verify in other languages.
+func (g *signing) addSignature(d *backend.Draft, m peerSignature) bool {
 	tag, signed := signedBytes(d.Receipt != nil, d.Statement, m.Signature)
-	replica := uint32(m.peer)
+	replica, signed := uint32(m.peer), crypto.SignedBytes(d.Anchor.Cluster, tag, signed)
 	switch {
-	case crypto.Verify(d.Anchor.Keys[m.peer], d.Anchor.Cluster, tag, signed, m.Bytes[:]) != nil,
+	case !g.verifier.Strict(zip215.Signed{Key: d.Anchor.Keys[m.peer], Message: signed, Signature: m.Bytes[:]}),
 		!signedanswer.FitsJSON(m.N, m.TimeUS):
 		return false
 	case d.Receipt != nil:

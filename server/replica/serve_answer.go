@@ -26,20 +26,28 @@ func (b served) Draft(asker int, q *message.FetchSignature, done func(*backend.D
 	if floor := b.readFrom.Load(); floor != nil {
 		read.From = *floor
 	}
+	subject := pbftv1.Subject(q.Subject)
 	switch {
-	case pbftv1.Subject(q.Subject) == pbftv1.Subject_SUBJECT_RECEIPT: // A result never changes, so it needs no floor.
-		read.From.N = q.Batch
+	case subject == pbftv1.Subject_SUBJECT_RECEIPT, subject == pbftv1.Subject_SUBJECT_PROGRESS,
+		subject == pbftv1.Subject_SUBJECT_OUTCOME && q.Batch > 0:
+		read.From.N = q.Batch // These statements stay true, so they need no floor.
 	case q.Index > 0:
 		read.From.N = max(read.From.N, q.Batch)
 	case q.Batch > 0:
 		read.From.N = max(read.From.N, q.Batch-1)
 	}
 	read.Answer = func(_ []byte, reached bool) {
-		e, known, d := b.exec.Engine, b.known.Cluster(), &backend.Draft{Err: errNotCurrent}
-		if reached && b.withheld() == nil && e.Epoch() == read.From.Epoch && e.Epoch() == known.Epoch() {
-			d.N, d.TimeUS, d.Anchor, d.Chain = e.LastExecuted(), e.TimeUS(), known.Anchor(), known.Chain()
-			d.Err = b.fillDraft(d, q)
+		e, known := b.exec.Engine, b.known.Cluster()
+		if !reached || b.withheld() != nil || e.Epoch() != read.From.Epoch || e.Epoch() != known.Epoch() {
+			done(&backend.Draft{Err: errNotCurrent})
+			return
 		}
+		d := &backend.Draft{N: e.LastExecuted(), TimeUS: e.TimeUS(), Anchor: known.Anchor(), Chain: known.Chain()}
+		if subject == pbftv1.Subject_SUBJECT_OUTCOME {
+			b.draftOutcome(asker, d, q, done)
+			return
+		}
+		d.Err = b.fillDraft(d, q)
 		done(d)
 	}
 	b.exec.queueReads(asker, q.Caller, func(int) { read.Answer(nil, false) }, read)
@@ -47,11 +55,7 @@ func (b served) Draft(asker int, q *message.FetchSignature, done func(*backend.D
 
 // fillDraft adds the answer or the receipt to a draft. It runs on the executor.
 func (b served) fillDraft(d *backend.Draft, q *message.FetchSignature) error {
-	e, a := b.exec.Engine, &pbftv1.Answer{
-		ClusterId: b.cluster[:], Epoch: d.Anchor.Epoch, Voters: uint32(len(d.Anchor.Voters)),
-		VotersDigest: signedanswer.VotersDigest(d.Anchor), Subject: pbftv1.Subject(q.Subject), Nonce: q.Nonce[:], Op: q.Op,
-	}
-	switch a.GetSubject() {
+	switch e, subject := b.exec.Engine, pbftv1.Subject(q.Subject); subject {
 	case pbftv1.Subject_SUBJECT_RECEIPT:
 		r, result, err := e.ReceiptIn(max(q.Batch, 1), string(q.Op), q.Number) // There is no batch 0.
 		if err == nil {
@@ -59,32 +63,46 @@ func (b served) fillDraft(d *backend.Draft, q *message.FetchSignature) error {
 		}
 		return err
 	case pbftv1.Subject_SUBJECT_READ:
+		var caller string
 		result, ok := e.Answer(q.Op)
 		if !ok { // The application may have asked for the caller.
-			a.Caller = q.Caller
+			caller = q.Caller
 			result, ok = e.AnswerFor(q.Caller, q.Op)
 		}
 		if !ok {
 			return status.Error(codes.FailedPrecondition, "the operation cannot be answered without ordering: submit it")
 		}
-		a.Result = bytes.Clone(result)
+		b.setAnswer(d, q, caller, bytes.Clone(result))
 	case pbftv1.Subject_SUBJECT_NUMBERS:
 		low, next := e.ClientInfo(string(q.Op))
-		a.Result = crypto.AppendU64(crypto.AppendU64(nil, low), next)
+		b.setAnswer(d, q, "", crypto.AppendU64(crypto.AppendU64(nil, low), next))
+	case pbftv1.Subject_SUBJECT_PROGRESS:
+		if _, next := e.ClientInfo(string(q.Op)); next < q.Number {
+			return errNotCurrent
+		}
+		b.setAnswer(d, q, "", crypto.AppendU64(nil, q.Number))
 	default:
 		from, err := feed.ParsePosition(string(q.Op))
 		if err != nil {
 			return err
 		}
-		page, ok := e.Page(signedanswer.Feeds[a.GetSubject()], from.Start())
+		page, ok := e.Page(signedanswer.Feeds[subject], from.Start())
 		if !ok {
 			page = feed.Page{From: from.Start(), Next: from.Start()}
 		}
-		a.Result = signedanswer.EncodePage(page, feed.Position{Batch: q.Batch, Index: q.Index})
+		b.setAnswer(d, q, "", signedanswer.EncodePage(page, feed.Position{Batch: q.Batch, Index: q.Index}))
 	}
-	a.Result = b.told(a.GetResult())
-	d.Answer, d.Statement = a, signedanswer.Statement(b.cluster, a)
 	return nil
+}
+
+// setAnswer completes a draft with the result of a question. The caller is empty unless the result depends on it.
+func (b served) setAnswer(d *backend.Draft, q *message.FetchSignature, caller string, result []byte) {
+	d.Answer = &pbftv1.Answer{
+		ClusterId: b.cluster[:], Epoch: d.Anchor.Epoch, Voters: uint32(len(d.Anchor.Voters)),
+		VotersDigest: signedanswer.VotersDigest(d.Anchor), Subject: pbftv1.Subject(q.Subject), Nonce: q.Nonce[:], Op: q.Op,
+		Caller: caller, Result: b.told(result),
+	}
+	d.Statement = signedanswer.Statement(b.cluster, d.Answer)
 }
 
 // told returns the result unchanged, unless this replica has been set up to lie.

@@ -39,6 +39,10 @@ const (
 	Subject_SUBJECT_EVENTS Subject = 4
 	// The receipt for a request of the client id in op.
 	Subject_SUBJECT_RECEIPT Subject = 5
+	// Which session has used a request number, or that the number was closed without being used.
+	Subject_SUBJECT_OUTCOME Subject = 6
+	// A next number that the client id in op has reached. Unlike SUBJECT_NUMBERS, it is answered while others write.
+	Subject_SUBJECT_PROGRESS Subject = 7
 )
 
 // Enum value maps for Subject.
@@ -50,6 +54,8 @@ var (
 		3: "SUBJECT_LOG",
 		4: "SUBJECT_EVENTS",
 		5: "SUBJECT_RECEIPT",
+		6: "SUBJECT_OUTCOME",
+		7: "SUBJECT_PROGRESS",
 	}
 	Subject_value = map[string]int32{
 		"SUBJECT_UNSPECIFIED": 0,
@@ -58,6 +64,8 @@ var (
 		"SUBJECT_LOG":         3,
 		"SUBJECT_EVENTS":      4,
 		"SUBJECT_RECEIPT":     5,
+		"SUBJECT_OUTCOME":     6,
+		"SUBJECT_PROGRESS":    7,
 	}
 )
 
@@ -489,14 +497,16 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12\f\n" +
 	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x17\n" +
 	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\x12\x1c\n" +
-	"\tsignature\x18\x04 \x01(\fR\tsignature*\x83\x01\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature*\xae\x01\n" +
 	"\aSubject\x12\x17\n" +
 	"\x13SUBJECT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fSUBJECT_READ\x10\x01\x12\x13\n" +
 	"\x0fSUBJECT_NUMBERS\x10\x02\x12\x0f\n" +
 	"\vSUBJECT_LOG\x10\x03\x12\x12\n" +
 	"\x0eSUBJECT_EVENTS\x10\x04\x12\x13\n" +
-	"\x0fSUBJECT_RECEIPT\x10\x05B,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"\x0fSUBJECT_RECEIPT\x10\x05\x12\x13\n" +
+	"\x0fSUBJECT_OUTCOME\x10\x06\x12\x14\n" +
+	"\x10SUBJECT_PROGRESS\x10\aB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
 var (
 	file_pbft_v1_answer_proto_rawDescOnce sync.Once

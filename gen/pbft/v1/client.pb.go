@@ -300,7 +300,12 @@ type SubmitResponse struct {
 	// The indexes of the replicas that agreed.
 	Replicas []uint32 `protobuf:"varint,9,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
 	// The receipt, if the request asked for it.
-	Receipt       *Receipt `protobuf:"bytes,10,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	Receipt *Receipt `protobuf:"bytes,10,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	// The answer to SUBJECT_OUTCOME, which proves under which session the number was executed. It may accompany the
+	// receipt of a request that names a session.
+	Outcome *Answer `protobuf:"bytes,11,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// The client id's next number according to this replica. It may accompany outcome, and is not signed.
+	Next          *uint64 `protobuf:"varint,12,opt,name=next,proto3,oneof" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -403,6 +408,20 @@ func (x *SubmitResponse) GetReceipt() *Receipt {
 		return x.Receipt
 	}
 	return nil
+}
+
+func (x *SubmitResponse) GetOutcome() *Answer {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *SubmitResponse) GetNext() uint64 {
+	if x != nil && x.Next != nil {
+		return *x.Next
+	}
+	return 0
 }
 
 // SessionRequest is a frame that carries everything that the client had queued.
@@ -1912,7 +1931,9 @@ type GetClientInfoResponse struct {
 	// The client id to ask about for the next part of the list, or empty if the list is complete.
 	MoreIdsFrom string `protobuf:"bytes,8,opt,name=more_ids_from,json=moreIdsFrom,proto3" json:"more_ids_from,omitempty"`
 	// The version of the rules in force. It is present only if the response lists ids.
-	RulesVersion  *uint64 `protobuf:"varint,9,opt,name=rules_version,json=rulesVersion,proto3,oneof" json:"rules_version,omitempty"`
+	RulesVersion *uint64 `protobuf:"varint,9,opt,name=rules_version,json=rulesVersion,proto3,oneof" json:"rules_version,omitempty"`
+	// Present and true if single calls of the client id are waiting for their outcomes at this replica.
+	Busy          *bool `protobuf:"varint,10,opt,name=busy,proto3,oneof" json:"busy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2008,6 +2029,13 @@ func (x *GetClientInfoResponse) GetRulesVersion() uint64 {
 		return *x.RulesVersion
 	}
 	return 0
+}
+
+func (x *GetClientInfoResponse) GetBusy() bool {
+	if x != nil && x.Busy != nil {
+		return *x.Busy
+	}
+	return false
 }
 
 // GetOutcomeRequest names a request.
@@ -2192,7 +2220,7 @@ var File_pbft_v1_client_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_client_proto_rawDesc = "" +
 	"\n" +
-	"\x14pbft/v1/client.proto\x12\apbft.v1\x1a\x15pbft/v1/receipt.proto\x1a\x13pbft/v1/types.proto\"\xe2\x02\n" +
+	"\x14pbft/v1/client.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x15pbft/v1/receipt.proto\x1a\x13pbft/v1/types.proto\"\xe2\x02\n" +
 	"\rSubmitRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +
@@ -2208,7 +2236,7 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	" \x01(\x04H\x02R\vproofsAfter\x88\x01\x01B\x0e\n" +
 	"\f_client_timeB\b\n" +
 	"\x06_proveB\x0f\n" +
-	"\r_proofs_after\"\xbc\x02\n" +
+	"\r_proofs_after\"\x89\x03\n" +
 	"\x0eSubmitResponse\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +
@@ -2220,7 +2248,10 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\ttombstone\x18\b \x01(\v2\x12.pbft.v1.TombstoneR\ttombstone\x12\x1a\n" +
 	"\breplicas\x18\t \x03(\rR\breplicas\x12*\n" +
 	"\areceipt\x18\n" +
-	" \x01(\v2\x10.pbft.v1.ReceiptR\areceipt\"\xd2\x01\n" +
+	" \x01(\v2\x10.pbft.v1.ReceiptR\areceipt\x12)\n" +
+	"\aoutcome\x18\v \x01(\v2\x0f.pbft.v1.AnswerR\aoutcome\x12\x17\n" +
+	"\x04next\x18\f \x01(\x04H\x00R\x04next\x88\x01\x01B\a\n" +
+	"\x05_next\"\xd2\x01\n" +
 	"\x0eSessionRequest\x12#\n" +
 	"\x05opens\x18\x01 \x03(\v2\r.pbft.v1.OpenR\x05opens\x12&\n" +
 	"\x06groups\x18\x02 \x03(\v2\x0e.pbft.v1.GroupR\x06groups\x121\n" +
@@ -2341,7 +2372,7 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x14GetClientInfoRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x19\n" +
-	"\blist_ids\x18\x03 \x01(\bR\alistIds\"\xdb\x02\n" +
+	"\blist_ids\x18\x03 \x01(\bR\alistIds\"\xfd\x02\n" +
 	"\x15GetClientInfoResponse\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x10\n" +
 	"\x03low\x18\x02 \x01(\x04R\x03low\x12\x12\n" +
@@ -2352,10 +2383,13 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"othersOpen\x88\x01\x01\x12\x10\n" +
 	"\x03ids\x18\a \x03(\tR\x03ids\x12\"\n" +
 	"\rmore_ids_from\x18\b \x01(\tR\vmoreIdsFrom\x12(\n" +
-	"\rrules_version\x18\t \x01(\x04H\x02R\frulesVersion\x88\x01\x01B\x0f\n" +
+	"\rrules_version\x18\t \x01(\x04H\x02R\frulesVersion\x88\x01\x01\x12\x17\n" +
+	"\x04busy\x18\n" +
+	" \x01(\bH\x03R\x04busy\x88\x01\x01B\x0f\n" +
 	"\r_session_openB\x0e\n" +
 	"\f_others_openB\x10\n" +
-	"\x0e_rules_version\"]\n" +
+	"\x0e_rules_versionB\a\n" +
+	"\x05_busy\"]\n" +
 	"\x11GetOutcomeRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
@@ -2430,47 +2464,49 @@ var file_pbft_v1_client_proto_goTypes = []any{
 	(ReplyStatus)(0),              // 24: pbft.v1.ReplyStatus
 	(*Tombstone)(nil),             // 25: pbft.v1.Tombstone
 	(*Receipt)(nil),               // 26: pbft.v1.Receipt
-	(*Reply)(nil),                 // 27: pbft.v1.Reply
+	(*Answer)(nil),                // 27: pbft.v1.Answer
+	(*Reply)(nil),                 // 28: pbft.v1.Reply
 }
 var file_pbft_v1_client_proto_depIdxs = []int32{
 	23, // 0: pbft.v1.SubmitRequest.kind:type_name -> pbft.v1.RequestKind
 	24, // 1: pbft.v1.SubmitResponse.status:type_name -> pbft.v1.ReplyStatus
 	25, // 2: pbft.v1.SubmitResponse.tombstone:type_name -> pbft.v1.Tombstone
 	26, // 3: pbft.v1.SubmitResponse.receipt:type_name -> pbft.v1.Receipt
-	5,  // 4: pbft.v1.SessionRequest.opens:type_name -> pbft.v1.Open
-	7,  // 5: pbft.v1.SessionRequest.groups:type_name -> pbft.v1.Group
-	9,  // 6: pbft.v1.SessionRequest.outcomes:type_name -> pbft.v1.OutcomeQuery
-	10, // 7: pbft.v1.SessionRequest.reads:type_name -> pbft.v1.ReadQuery
-	0,  // 8: pbft.v1.Open.form:type_name -> pbft.v1.ReplyForm
-	6,  // 9: pbft.v1.Open.tickets:type_name -> pbft.v1.Ticket
-	8,  // 10: pbft.v1.Group.requests:type_name -> pbft.v1.Request
-	23, // 11: pbft.v1.Request.kind:type_name -> pbft.v1.RequestKind
-	14, // 12: pbft.v1.SessionResponse.info:type_name -> pbft.v1.ServerInfo
-	15, // 13: pbft.v1.SessionResponse.blocks:type_name -> pbft.v1.BlockReply
-	17, // 14: pbft.v1.SessionResponse.singles:type_name -> pbft.v1.SingleReply
-	18, // 15: pbft.v1.SessionResponse.refusals:type_name -> pbft.v1.Refusal
-	13, // 16: pbft.v1.SessionResponse.reads:type_name -> pbft.v1.ReadAnswer
-	12, // 17: pbft.v1.SessionResponse.vouchers:type_name -> pbft.v1.Voucher
-	16, // 18: pbft.v1.BlockReply.results:type_name -> pbft.v1.Result
-	24, // 19: pbft.v1.Result.status:type_name -> pbft.v1.ReplyStatus
-	25, // 20: pbft.v1.Result.tombstone:type_name -> pbft.v1.Tombstone
-	27, // 21: pbft.v1.SingleReply.reply:type_name -> pbft.v1.Reply
-	1,  // 22: pbft.v1.Refusal.reason:type_name -> pbft.v1.RefusalReason
-	24, // 23: pbft.v1.GetOutcomeResponse.status:type_name -> pbft.v1.ReplyStatus
-	25, // 24: pbft.v1.GetOutcomeResponse.tombstone:type_name -> pbft.v1.Tombstone
-	2,  // 25: pbft.v1.ClientService.Submit:input_type -> pbft.v1.SubmitRequest
-	4,  // 26: pbft.v1.ClientService.Session:input_type -> pbft.v1.SessionRequest
-	19, // 27: pbft.v1.ClientService.GetClientInfo:input_type -> pbft.v1.GetClientInfoRequest
-	21, // 28: pbft.v1.ClientService.GetOutcome:input_type -> pbft.v1.GetOutcomeRequest
-	3,  // 29: pbft.v1.ClientService.Submit:output_type -> pbft.v1.SubmitResponse
-	11, // 30: pbft.v1.ClientService.Session:output_type -> pbft.v1.SessionResponse
-	20, // 31: pbft.v1.ClientService.GetClientInfo:output_type -> pbft.v1.GetClientInfoResponse
-	22, // 32: pbft.v1.ClientService.GetOutcome:output_type -> pbft.v1.GetOutcomeResponse
-	29, // [29:33] is the sub-list for method output_type
-	25, // [25:29] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	27, // 4: pbft.v1.SubmitResponse.outcome:type_name -> pbft.v1.Answer
+	5,  // 5: pbft.v1.SessionRequest.opens:type_name -> pbft.v1.Open
+	7,  // 6: pbft.v1.SessionRequest.groups:type_name -> pbft.v1.Group
+	9,  // 7: pbft.v1.SessionRequest.outcomes:type_name -> pbft.v1.OutcomeQuery
+	10, // 8: pbft.v1.SessionRequest.reads:type_name -> pbft.v1.ReadQuery
+	0,  // 9: pbft.v1.Open.form:type_name -> pbft.v1.ReplyForm
+	6,  // 10: pbft.v1.Open.tickets:type_name -> pbft.v1.Ticket
+	8,  // 11: pbft.v1.Group.requests:type_name -> pbft.v1.Request
+	23, // 12: pbft.v1.Request.kind:type_name -> pbft.v1.RequestKind
+	14, // 13: pbft.v1.SessionResponse.info:type_name -> pbft.v1.ServerInfo
+	15, // 14: pbft.v1.SessionResponse.blocks:type_name -> pbft.v1.BlockReply
+	17, // 15: pbft.v1.SessionResponse.singles:type_name -> pbft.v1.SingleReply
+	18, // 16: pbft.v1.SessionResponse.refusals:type_name -> pbft.v1.Refusal
+	13, // 17: pbft.v1.SessionResponse.reads:type_name -> pbft.v1.ReadAnswer
+	12, // 18: pbft.v1.SessionResponse.vouchers:type_name -> pbft.v1.Voucher
+	16, // 19: pbft.v1.BlockReply.results:type_name -> pbft.v1.Result
+	24, // 20: pbft.v1.Result.status:type_name -> pbft.v1.ReplyStatus
+	25, // 21: pbft.v1.Result.tombstone:type_name -> pbft.v1.Tombstone
+	28, // 22: pbft.v1.SingleReply.reply:type_name -> pbft.v1.Reply
+	1,  // 23: pbft.v1.Refusal.reason:type_name -> pbft.v1.RefusalReason
+	24, // 24: pbft.v1.GetOutcomeResponse.status:type_name -> pbft.v1.ReplyStatus
+	25, // 25: pbft.v1.GetOutcomeResponse.tombstone:type_name -> pbft.v1.Tombstone
+	2,  // 26: pbft.v1.ClientService.Submit:input_type -> pbft.v1.SubmitRequest
+	4,  // 27: pbft.v1.ClientService.Session:input_type -> pbft.v1.SessionRequest
+	19, // 28: pbft.v1.ClientService.GetClientInfo:input_type -> pbft.v1.GetClientInfoRequest
+	21, // 29: pbft.v1.ClientService.GetOutcome:input_type -> pbft.v1.GetOutcomeRequest
+	3,  // 30: pbft.v1.ClientService.Submit:output_type -> pbft.v1.SubmitResponse
+	11, // 31: pbft.v1.ClientService.Session:output_type -> pbft.v1.SessionResponse
+	20, // 32: pbft.v1.ClientService.GetClientInfo:output_type -> pbft.v1.GetClientInfoResponse
+	22, // 33: pbft.v1.ClientService.GetOutcome:output_type -> pbft.v1.GetOutcomeResponse
+	30, // [30:34] is the sub-list for method output_type
+	26, // [26:30] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_client_proto_init() }
@@ -2478,9 +2514,11 @@ func file_pbft_v1_client_proto_init() {
 	if File_pbft_v1_client_proto != nil {
 		return
 	}
+	file_pbft_v1_answer_proto_init()
 	file_pbft_v1_receipt_proto_init()
 	file_pbft_v1_types_proto_init()
 	file_pbft_v1_client_proto_msgTypes[0].OneofWrappers = []any{}
+	file_pbft_v1_client_proto_msgTypes[1].OneofWrappers = []any{}
 	file_pbft_v1_client_proto_msgTypes[6].OneofWrappers = []any{}
 	file_pbft_v1_client_proto_msgTypes[14].OneofWrappers = []any{
 		(*Result_Result)(nil),

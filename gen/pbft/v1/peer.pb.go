@@ -1354,7 +1354,10 @@ type Status struct {
 	Echo uint64 `protobuf:"varint,20,opt,name=echo,proto3" json:"echo,omitempty"`
 	// The sender's clock in microseconds since 1970, or 0 if it runs an earlier release. The primary
 	// uses it to avoid timestamps for which the backups would have to wait.
-	WallUs        int64 `protobuf:"varint,21,opt,name=wall_us,json=wallUs,proto3" json:"wall_us,omitempty"`
+	WallUs int64 `protobuf:"varint,21,opt,name=wall_us,json=wallUs,proto3" json:"wall_us,omitempty"`
+	// Set if the sender expects to commit batches on the Prepares of all voters. While all voters say
+	// so, the receiver may hold its Commits back for up to 20 ms, to share a sync with the next batch.
+	Patient       bool `protobuf:"varint,22,opt,name=patient,proto3" json:"patient,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1534,6 +1537,13 @@ func (x *Status) GetWallUs() int64 {
 		return x.WallUs
 	}
 	return 0
+}
+
+func (x *Status) GetPatient() bool {
+	if x != nil {
+		return x.Patient
+	}
+	return false
 }
 
 // Pace is the message with which backups measure the response times of the primary and of each
@@ -3599,7 +3609,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\tsignature\x18! \x01(\v2\x16.pbft.v1.PeerSignatureH\x00R\tsignature\x12O\n" +
 	"\x14abridged_view_change\x18\" \x01(\v2\x1b.pbft.v1.AbridgedViewChangeH\x00R\x12abridgedViewChange\x12V\n" +
 	"\x17fetch_whole_view_change\x18# \x01(\v2\x1d.pbft.v1.FetchWholeViewChangeH\x00R\x14fetchWholeViewChangeB\t\n" +
-	"\amessage\"\x89\x05\n" +
+	"\amessage\"\xa3\x05\n" +
 	"\x06Status\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12.\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x16.pbft.v1.ReplicaStatusR\x06status\x12\x17\n" +
@@ -3624,7 +3634,8 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\arejoins\x18\x12 \x01(\bR\arejoins\x12\x14\n" +
 	"\x05stamp\x18\x13 \x01(\x04R\x05stamp\x12\x12\n" +
 	"\x04echo\x18\x14 \x01(\x04R\x04echo\x12\x17\n" +
-	"\awall_us\x18\x15 \x01(\x03R\x06wallUs\"\xd0\x01\n" +
+	"\awall_us\x18\x15 \x01(\x03R\x06wallUs\x12\x18\n" +
+	"\apatient\x18\x16 \x01(\bR\apatient\"\xd0\x01\n" +
 	"\x04Pace\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\x12\x14\n" +

@@ -67,8 +67,9 @@ func FitsJSON(n uint64, timeUS int64) bool { return max(n, uint64(timeUS)) < 1<<
 // it, which protects a verifier that has not heard that the cluster has grown.
 func Needed(trusted epochproof.Anchor, a *pbftv1.Answer) int {
 	voters := quorum.Everybody(max(len(trusted.Voters), int(min(a.GetVoters(), protocol.MaxReplicas))))
-	if Feeds[a.GetSubject()] != 0 && bytes.HasPrefix(a.GetResult(), []byte{pageEntries}) {
-		// Entries never change, so the signers may lag. As for a receipt, newcomers count towards f, so that forgers
+	entries := Feeds[a.GetSubject()] != 0 && bytes.HasPrefix(a.GetResult(), []byte{pageEntries})
+	if entries || a.GetSubject() == pbftv1.Subject_SUBJECT_OUTCOME || a.GetSubject() == pbftv1.Subject_SUBJECT_PROGRESS {
+		// These statements stay true, so the signers may lag. As for a receipt, newcomers count towards f, so that forgers
 		// cannot lower it by ending the chain early.
 		return max(voters.Witnesses(), request.KeyHolders(trusted.Keys).Witnesses())
 	}
@@ -92,7 +93,8 @@ func Verify(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbftv1.Answer
 	switch {
 	case !bytes.Equal(a.GetClusterId(), c[:]):
 		return nil, fmt.Errorf("it belongs to cluster %.64x, not to cluster %x", a.GetClusterId(), c[:])
-	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_EVENTS,
+	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_PROGRESS,
+		a.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT,
 		len(a.GetNonce()) != NonceSize, len(a.GetVotersDigest()) != len(crypto.Digest{}),
 		len(a.GetSignatures()) > protocol.MaxReplicas:
 		return nil, errors.New("it has an unknown subject, a nonce or digest of the wrong size, or too many signatures")
@@ -111,13 +113,13 @@ func Verify(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbftv1.Answer
 	return valid, nil
 }
 
-// SetChain replaces the chain of the answer or the receipt in a response.
+// SetChain replaces the chain of the receipt in a response, or else that of its answer.
 func SetChain(x *pbftv1.ProveResponse, chain epochproof.Chain) {
 	var encoded []byte
 	if len(chain) > 0 {
 		encoded = chain.Append(nil)
 	}
-	if x.GetAnswer() != nil {
+	if x.GetReceipt() == nil {
 		x.Answer.Chain = encoded
 	} else {
 		x.Receipt.Chain = encoded

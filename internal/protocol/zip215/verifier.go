@@ -75,6 +75,19 @@ func (v *Verifier) FirstInvalid(all []Signed) int {
 	return -1
 }
 
+// Strict reports whether crypto/ed25519 accepts a signature, as OpenSSL and WebCrypto then do. Every honest signature
+// passes, and ZIP 215 accepts all that pass. Replicas must never use Strict for anything on which they have to agree.
+func (v *Verifier) Strict(s Signed) bool {
+	if one := []Signed{s}; len(unconfirmed(one, v.tablesFor(one))) == 0 {
+		return true
+	}
+	valid := s.wellFormed() && ed25519.Verify(s.Key, s.Message, s.Signature)
+	if valid {
+		v.countValid(s.Key)
+	}
+	return valid
+}
+
 // validTogether reports whether the signatures with the given indexes are all valid.
 func validTogether(all []Signed, indexes []int) bool {
 	batch := ed25519consensus.NewPreallocatedBatchVerifier(len(indexes))

@@ -46,17 +46,53 @@ func NewFinder(use func(func(History)) error, busyUntil func() time.Time) *Finde
 
 // Find returns the last batch in the history that executed a request, or 0 if there is none.
 func (f *Finder) Find(ctx context.Context, caller, client string, number uint64) (uint64, error) {
-	s := &search{client: client, number: number}
-	if err := f.use(func(h History) { s.left = h.Holdings()[archive.Batch] }); err != nil || len(s.left) == 0 {
-		return 0, err
+	found, err := f.Search(ctx, caller, Query{Client: client, Number: number, In: archive.Span(1, archive.MaxBatch)})
+	return found.Batch, err
+}
+
+// A Query says which request to look for, and in which batches.
+type Query struct {
+	Client string
+	Number uint64
+	In     archive.Ranges
+	// Window is the cluster's client_window, or 0 if clients can be forgotten. It lets the client's other requests rule
+	// out batches, including those that the history lacks.
+	Window uint64
+}
+
+// A Finding is the result of a search.
+type Finding struct {
+	Batch   uint64 // Batch is the last batch that is known to have executed the request, or 0.
+	Session uint64 // Session is the session under which it did so.
+	// Missing holds the batches that could be neither read nor ruled out. If there are any, the request may be in them.
+	Missing archive.Ranges
+}
+
+// Search is like Find, but can also establish that a request was not executed.
+func (f *Finder) Search(ctx context.Context, caller string, q Query) (Finding, error) {
+	s := &search{Query: q, known: &f.summary}
+	err := f.run(ctx, caller, s)
+	if err == nil && s.Batch == 0 && len(s.Missing) > 0 && q.Window > 0 {
+		s.known = &summary{} // The summary may have skipped the very requests that rule out the missing batches.
+		err = f.run(ctx, caller, s)
 	}
-	s.oldest, s.low, s.high = s.left[0].First, s.left[0].First, s.left[len(s.left)-1].Last
-	for len(s.left) > 0 {
-		if err := f.steps.Do(ctx, caller, func() (time.Duration, error) { return f.step(s) }); err != nil {
-			return 0, err
-		}
+	return s.Finding, err
+}
+
+func (f *Finder) run(ctx context.Context, caller string, s *search) error {
+	var held archive.Ranges
+	err := f.use(func(h History) { held = h.Holdings()[archive.Batch] })
+	if err != nil {
+		return err
 	}
-	return s.found, nil
+	s.left, s.Missing = s.In.Intersect(held), s.In.Minus(held)
+	if len(s.left) > 0 {
+		s.oldest, s.low, s.high = held[0].First, s.left[0].First, s.left[len(s.left)-1].Last
+	}
+	for err == nil && len(s.left) > 0 {
+		err = f.steps.Do(ctx, caller, func() (time.Duration, error) { return f.step(s) })
+	}
+	return err
 }
 
 // step reads a few batches, and returns how long that kept the replica busy. It cannot be cancelled, or else a caller
@@ -64,7 +100,7 @@ func (f *Finder) Find(ctx context.Context, caller, client string, number uint64)
 func (f *Finder) step(s *search) (took time.Duration, err error) {
 	began := time.Now()
 	f.summary.trim(s.oldest)
-	next, ok := s.next(&f.summary)
+	next, ok := s.next(s.known)
 	took = time.Since(began)
 	if !ok {
 		return took, nil
@@ -85,10 +121,11 @@ func (f *Finder) step(s *search) (took time.Duration, err error) {
 		return 0, err
 	}
 	began = time.Now()
-	s.left = s.left.Minus(archive.Ranges{next})
+	s.left, s.Missing = s.left.Minus(archive.Ranges{next}), s.Missing.Union(archive.Ranges{next})
 	for _, r := range records {
 		s.examine(r, &f.summary)
 	}
+	s.left, s.Missing = s.left.Intersect(s.In), s.Missing.Intersect(s.In)
 	return took + time.Since(began), nil
 }
 

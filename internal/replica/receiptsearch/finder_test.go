@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"iter"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -24,6 +25,7 @@ type lab struct {
 	group func(n uint64) request.Group
 	delay time.Duration // delay is the time that each step takes.
 
+	damaged      uint64 // damaged is a batch that is held, but cannot be read.
 	busyUntil    time.Time
 	reads, steps uint64
 }
@@ -49,7 +51,7 @@ func (l *lab) Records(first, last uint64, _ bool) iter.Seq[*archive.Record] {
 			b := message.NewBatch(crypto.ClusterID{}, message.Header{N: n}, []request.GroupView{v})
 			outcomes := bytes.Repeat([]byte{archive.Outcome(request.StatusOK, g.Session == 1)}, v.Count)
 			l.reads++
-			if !yield(&archive.Record{Header: b.Header, Body: b.Body, Outcomes: outcomes}) {
+			if n != l.damaged && !yield(&archive.Record{Header: b.Header, Body: b.Body, Outcomes: outcomes}) {
 				return
 			}
 		}
@@ -168,4 +170,28 @@ func TestASearchDoesNotRestAtAnIdleReplica(t *testing.T) {
 			t.Errorf("%d steps of %v took %v", l.steps, l.delay, took)
 		}
 	})
+}
+
+func TestASearchReportsTheBatchesThatItCouldNotRead(t *testing.T) {
+	l := newLab(t, 100, evenNumbers)
+	l.held, l.damaged = l.held.Minus(archive.Span(10, 39)), 70
+	want := archive.Ranges{{First: 30, Last: 39}, {First: 70, Last: 70}, {First: 101, Last: 105}}
+	for range 2 { // The second search relies on the summary.
+		found, err := l.Search(t.Context(), "", Query{Client: "alice", Number: 140, In: archive.Span(30, 105)})
+		if err != nil || found.Batch != 0 || !slices.Equal(found.Missing, want) {
+			t.Errorf("got %+v (%v), want nothing found and %v missing", found, err, want)
+		}
+	}
+}
+
+func TestTheWindowRulesOutBatchesThatTheHistoryLacks(t *testing.T) {
+	l := newLab(t, 1<<30, evenNumbers)
+	l.held = l.held.Minus(archive.Span(1, 99)) // The oldest number in the history is 200.
+	for number, certain := range map[uint64]bool{263: false, 265: true, 267: true, 1<<29 + 1: true} {
+		q := Query{Client: "alice", Number: number, In: archive.Span(1, 1<<30), Window: 65}
+		found, err := l.Search(t.Context(), "", q)
+		if err != nil || found.Batch != 0 || (len(found.Missing) == 0) != certain {
+			t.Errorf("number %d: got %+v (%v), want certainty to be %v", number, found, err, certain)
+		}
+	}
 }

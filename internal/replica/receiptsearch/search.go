@@ -5,11 +5,11 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// A search is the state of one call of Find.
+// A search is the state of one call of Search.
 type search struct {
-	client string
-	number uint64
-	found  uint64         // found is the last batch that is known to have executed the request, or 0.
+	Finding
+	Query                 // Its batches shrink as the window rules them out.
+	known  *summary       // known is the summary that spares this search from reading batches.
 	oldest uint64         // oldest is the first batch of the history.
 	left   archive.Ranges // left holds the batches that have not been ruled out.
 
@@ -20,7 +20,7 @@ type search struct {
 
 // next rules out what it can with the summary, and returns the batches to read next. It reports false if none are left.
 func (s *search) next(known *summary) (archive.Range, bool) {
-	likely := known.matches(s.client, s.number).Intersect(s.left)
+	likely := known.matches(s.Client, s.Number).Intersect(s.left)
 	s.left = s.left.Minus(known.read).Union(likely)
 	upper, whole := archive.Span((s.low+s.high)/2, s.high), archive.Span(s.low, s.high)
 	for _, batches := range []archive.Ranges{likely, s.left} {
@@ -42,6 +42,8 @@ func (s *search) examine(r *archive.Record, known *summary) {
 		return // The batch stays out of the summary, so it is read again once it has been repaired.
 	}
 	n, keys := r.Header.N, make([]key, 0, r.Header.Count)
+	s.Missing = s.Missing.Minus(archive.Span(n, n))
+	var notBefore, notAfter bool
 	for it := range r.Items(batch) {
 		if !it.Executed {
 			continue
@@ -50,17 +52,25 @@ func (s *search) examine(r *archive.Record, known *summary) {
 			keys = append(keys, k)
 		}
 		switch {
-		case string(it.Group.Client) != s.client:
-		case it.Number < s.number:
+		case string(it.Group.Client) != s.Client:
+		case it.Number < s.Number:
 			s.low = max(s.low, n)
-		case it.Number > s.number:
+			notBefore = notBefore || s.Number-it.Number >= s.Window
+		case it.Number > s.Number:
 			s.high = min(s.high, n)
+			notAfter = notAfter || it.Number-s.Number >= s.Window
 		case len(it.Group.Signature) == request.GroupSignatureSize:
-			s.found, s.left = n, nil
+			s.Batch, s.Session, s.left = n, it.Group.Session, nil
 		default:
 			// A client without a key can be forgotten and use the number again. All replicas must name the same execution.
-			s.found, s.left = n, s.left.Minus(archive.Span(1, n))
+			s.Batch, s.Session, s.left = n, it.Group.Session, s.left.Minus(archive.Span(1, n))
 		}
+	}
+	if s.Window > 0 && notBefore { // The request would have closed a number that this batch has executed.
+		s.In = s.In.Minus(archive.Span(1, n-1))
+	}
+	if s.Window > 0 && notAfter { // This batch has closed the request's number.
+		s.In = s.In.Intersect(archive.Span(1, n))
 	}
 	if !known.read.Contains(n) {
 		known.add(n, sizeOf(r), keys)

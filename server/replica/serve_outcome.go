@@ -1,0 +1,67 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/internal/replica/receiptsearch"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// outcomeSearch is how long one question may search the history. Together with the gateway's limit on questions per
+// second, it bounds the searches that wait. If the time runs out, the next search skips what this one has read.
+const outcomeSearch = 2 * time.Second
+
+// draftOutcome completes the draft for SUBJECT_OUTCOME, and passes it to done. It runs on the executor, but searches
+// the history in the background.
+func (b served) draftOutcome(asker int, d *backend.Draft, q *message.FetchSignature, done func(*backend.Draft)) {
+	e, x := b.exec.Engine, signedanswer.ParseOutcomeQuery(q.Op)
+	low, next := e.ClientInfo(x.Client)
+	d.Next = next
+	switch result, session := e.Lookup(x.Client, 0, x.Number); {
+	case result.Status == request.StatusOK:
+		b.setAnswer(d, q, "", signedanswer.ExecutedUnder(session))
+	case x.Number >= low:
+		d.Err = status.Errorf(codes.NotFound, "request %d of client %q has not been executed yet", x.Number, x.Client)
+	default:
+		go func() {
+			d.Err = b.searchOutcome(asker, d, q)
+			done(d)
+		}()
+		return
+	}
+	done(d)
+}
+
+// searchOutcome completes the draft for a number that was closed by batch d.N, so that no later batch matters.
+func (b served) searchOutcome(asker int, d *backend.Draft, q *message.FetchSignature) error {
+	ctx, cancel := context.WithTimeout(context.Background(), outcomeSearch)
+	defer cancel()
+	x, caller := signedanswer.ParseOutcomeQuery(q.Op), q.Caller
+	if asker != b.o.Index { // A peer could invent callers in order to get more turns.
+		caller = fmt.Sprint("/replica ", asker)
+	}
+	found, err := b.exec.finder.Search(ctx, caller, receiptsearch.Query{
+		Client: x.Client, Number: x.Number, In: archive.Span(min(x.Since, d.N)+1, d.N), Window: uint64(b.cfg.ClientWindow),
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("it has not finished searching its history: %w", err)
+	case found.Batch > 0:
+		b.setAnswer(d, q, "", signedanswer.ExecutedUnder(found.Session))
+	case len(found.Missing) > 0:
+		return status.Errorf(codes.OutOfRange, "this replica cannot tell whether request %d of client %q was executed, "+
+			"because batch %d is not in its history (see docs/history.md)", x.Number, x.Client, found.Missing[0].First)
+	default:
+		b.setAnswer(d, q, "", signedanswer.ClosedUnused())
+	}
+	return nil
+}
