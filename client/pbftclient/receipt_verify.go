@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/server/message"
 )
 
 // VerifyReceipt checks a receipt without contacting the cluster, and returns the indexes of the replicas that signed
@@ -48,7 +49,7 @@ type chained interface {
 }
 
 // anchorFor returns the voters to which the chain in x leads from a configuration, and that chain.
-func anchorFor(cfg *config.Config, x chained) (none epochproof.Anchor, _ epochproof.Chain, _ error) {
+func anchorFor(cfg *config.Config, x chained) (none epochproof.Anchor, _ []*message.EpochStart, _ error) {
 	if !cfg.Keyed() {
 		return none, nil, errors.New("the configuration does not list the replicas' keys, which are needed for a proof")
 	}
@@ -60,16 +61,26 @@ func anchorFor(cfg *config.Config, x chained) (none epochproof.Anchor, _ epochpr
 	if err != nil {
 		return none, nil, err
 	}
-	anchor, followed := file.Anchor().Follow(chain.Until(x.GetEpoch()))
-	if len(followed) == 0 {
+	// A proof that fails for any reason is ignored, as if it had been left out. The verdict therefore does not depend on
+	// the order of the checks, in which verifiers in other languages may differ.
+	anchor := file.Anchor()
+	for _, m := range chain {
+		if next, err := anchor.Next(m); err == nil && next.Epoch <= x.GetEpoch() {
+			anchor = next
+		}
+	}
+	if anchor.Epoch == file.Anchor().Epoch {
 		joining := func(i int) bool { return slices.Contains(cfg.Joining, cfg.Nodes[i].Key) }
 		anchor.Voters = slices.DeleteFunc(anchor.Voters, joining)
 	}
 	return anchor, chain, nil
 }
 
-// chainOf decodes the proofs in x.
-func chainOf(x chained) (epochproof.Chain, error) {
+// maxChainProofs is more than the number of genuine proofs that fit into a chain of the maximum size.
+const maxChainProofs = 1 << 16
+
+// chainOf returns the proofs in x that can be decoded. They may be in any order.
+func chainOf(x chained) ([]*message.EpochStart, error) {
 	const most = 2 * epochproof.MaxChainBytes
 	if size := len(x.GetChain()); size == 0 {
 		return nil, nil
@@ -77,11 +88,20 @@ func chainOf(x chained) (epochproof.Chain, error) {
 		return nil, fmt.Errorf("its chain of proofs has %d bytes, but at most %d are allowed", size, most)
 	}
 	in := crypto.NewReader(x.GetChain())
-	chain, err := epochproof.ReadChain(&in)
-	if err != nil {
-		return nil, err
+	count := in.U32()
+	if count > maxChainProofs {
+		return nil, fmt.Errorf("its chain has %d proofs, but at most %d are allowed", count, maxChainProofs)
 	}
-	return chain, in.Done()
+	var chain []*message.EpochStart
+	for ; count > 0 && in.Err() == nil; count-- {
+		if one, err := epochproof.Parse([][]byte{in.Bytes()}); err == nil {
+			chain = append(chain, one...)
+		}
+	}
+	if err := in.Done(); err != nil {
+		return nil, fmt.Errorf("its chain of proofs is damaged: %w", err)
+	}
+	return chain, nil
 }
 
 // verifySigners checks that f+1 of an anchor's voters have signed a receipt.
@@ -108,7 +128,7 @@ func verifySigners(a epochproof.Anchor, x *pbftv1.Receipt) ([]int, error) {
 }
 
 // neededFile says which configuration file would verify a receipt that cfg does not, if the receipt's claims are true.
-func neededFile(cfg *config.Config, x *pbftv1.Receipt, chain epochproof.Chain) string {
+func neededFile(cfg *config.Config, x *pbftv1.Receipt, chain []*message.EpochStart) string {
 	isItsCluster := func(id crypto.ClusterID) bool { return bytes.Equal(id[:], x.GetClusterId()) }
 	switch {
 	case slices.ContainsFunc(cfg.FormerIDs, isItsCluster):

@@ -100,6 +100,9 @@ func TestAFalseReadBecomesEvidence(t *testing.T) {
 		})
 		text, _, _ := strings.Cut(r.want(t, exitOK, "evidence"), "\n")
 		wantVerdict(t, text, r.file, exitOK, "replica 3 signed a statement about the result of a read", `"has-query"`)
+		for _, encoding := range textEncodings {
+			wantVerdict(t, string(encodeText("\ufeff"+text, encoding)), r.file, exitOK, "valid: replica 3")
+		}
 
 		monitor := r.dialWith(t, r.grantRight(t, "metrics"))
 		s := sure(pbftv1.NewAdminServiceClient(monitor).GetStatus(t.Context(), &pbftv1.GetStatusRequest{}))

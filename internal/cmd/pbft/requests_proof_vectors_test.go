@@ -28,7 +28,7 @@ import (
 
 const vectorFile = "../../../docs/answers.json"
 
-var updateVectors = flag.Bool("update-vectors", false, "rewrite docs/answers.json")
+var updateVectors = flag.Bool("update-vectors", false, "rewrite docs/answers.json and docs/proofs.json")
 
 type vectors struct {
 	ClusterID string   `json:"cluster_id"`
@@ -155,6 +155,11 @@ func (m *vectorMaker) laterEpochs() {
 	m.keys = append(m.keys, sure(keys.ReadKey(joiner)))
 	m.ask("a read after a replica was added", pbftv1.Subject_SUBJECT_READ, "get bob")
 	m.edit("a replica without a vote", false, nil, 0, 1, 4)
+	m.edit("a vote that only ZIP 215 accepts", true, func(a *pbftv1.Answer) {
+		chain := sure(epochproof.ReadChain(new(crypto.NewReader(a.GetChain()))))
+		resignVote(r.Config.ClusterID, chain[0], m.keys, signTwisted)
+		a.Chain = chain.Append(nil)
+	})
 	early := m.x
 	r.Join(sure(config.Parse("new.yaml", []byte(r.want(t, exitOK, "member", "list", "--file")))), joiner)
 	r.WaitReady(4)
