@@ -1,0 +1,30 @@
+"""A web application for gunicorn that submits the body of each request, and responds with the receipt."""
+
+import os
+from wsgiref.types import StartResponse, WSGIEnvironment
+
+from pbft_client import Client, NumberTakenError, Receipt, UnknownOutcomeError
+
+# With --preload, every worker inherits a client that has connections and numbers already.
+client = Client("pbft.yaml", "shop.pem")
+client.submit("open shop/till", check=True)
+
+
+def submit(op: bytes) -> Receipt:
+    """Execute an operation exactly once, as docs/libraries.md describes."""
+    request = None
+    while True:
+        try:
+            return client.send(request) if request else client.submit(op, check=True)
+        except UnknownOutcomeError as error:
+            if not error.retryable:
+                raise
+            request = error.request
+        except NumberTakenError:
+            request = None
+
+
+def application(environ: WSGIEnvironment, start_response: StartResponse) -> list[bytes]:
+    proof = submit(environ["wsgi.input"].read()).proof.encode()
+    start_response("200 OK", [("Content-Length", str(len(proof))), ("Worker", str(os.getpid()))])
+    return [proof]
