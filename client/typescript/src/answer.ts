@@ -5,7 +5,7 @@ import { digest, tagged } from "./crypto.js";
 import { equal, sized, toBase64, toBytes, toText, u32, u64, u8 } from "./encoding.js";
 import { check, UnknownSignersError } from "./errors.js";
 import { PageState } from "./feed.js";
-import { type Key, OPERATION, signToken } from "./key.js";
+import { type Key, OPERATION, signToken, TOKEN_LIFETIME } from "./key.js";
 import { maxFaulty, Members, quorum } from "./members.js";
 import type { Message } from "./message.js";
 import { withChain } from "./proof.js";
@@ -15,9 +15,6 @@ import { decodeText, parseSaved } from "./saved.js";
 
 export const Subject = { READ: 1, NUMBERS: 2, LOG: 3, EVENTS: 4, RECEIPT: 5, OUTCOME: 6, PROGRESS: 7 } as const;
 export const SUBJECTS = ["UNSPECIFIED", ...Object.keys(Subject)].map((name) => `SUBJECT_${name}`);
-
-/** A relay can repeat a question for this many seconds. It is also how far our clock may be behind. */
-const TOKEN_LIFETIME = 300;
 
 export interface Question {
   subject: number;

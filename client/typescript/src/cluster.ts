@@ -10,6 +10,7 @@ import type { ClientOptions } from "./options.js";
 import { parseChain, withChain } from "./proof.js";
 import { Ranking } from "./ranking.js";
 import { checkReceipt } from "./receipt.js";
+import { Reports } from "./reports.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
 import { type Endpoint, idOf, type Transport, UnexpectedKeyError } from "./transport.js";
 
@@ -55,6 +56,7 @@ export class Cluster {
   readonly #relays: number;
   readonly #ranking = new Ranking();
   readonly #lineage: Lineage;
+  readonly #reports: Reports;
   /** The last epoch for which all endpoints have been probed. */
   #surveyed = -1;
   #surveying = 0;
@@ -75,6 +77,7 @@ export class Cluster {
     this.#relays = relays.length;
     this.#endpoints = this.direct ? this.#replicaEndpoints() : relays;
     this.#lineage = new Lineage(this.members, relays.length);
+    this.#reports = new Reports(transport, options);
     if (this.direct) this.#refreshLater(0);
   }
 
@@ -126,6 +129,7 @@ export class Cluster {
         } catch (error) {
           if (!signal.aborted) this.options.onFailure?.(endpoint.url, error);
           if (error instanceof UnexpectedKeyError) await this.#meetStranger(endpoint, error, signal);
+          if (error instanceof UnknownSignersError) await this.#askForMembers(endpoint, signal);
           throw error;
         }
       },
@@ -218,7 +222,7 @@ export class Cluster {
       ...file,
       epoch: members.epoch,
       replicas: members.replicas,
-      rulesVersion: Math.max(Number(settings?.get("rules_version") ?? 0), file.rulesVersion ?? 0),
+      rulesVersion: Math.max(Number(settings?.get("rules_version") ?? 0), this.config.rulesVersion ?? 0),
     };
     if (this.direct) this.#endpoints = this.#replicaEndpoints();
     this.#lineage.advance(members);
@@ -252,6 +256,12 @@ export class Cluster {
       const foreign = isRefusal(cause, "UNAUTHENTICATED") || cause instanceof UnknownSignersError;
       throw foreign ? new UnknownSignersError(message) : new UnexpectedKeyError(message);
     }
+  }
+
+  async #askForMembers(endpoint: Endpoint, signal: AbortSignal): Promise<void> {
+    await this.#reports.fetch(endpoint, signal).catch(() => undefined); // The unknown signers are the error to report.
+    const reported = this.#reports.agreed(this.members);
+    if (reported.epoch > this.#epoch) this.#adopt(reported);
   }
 
   /** Begins to probe all endpoints, for their distances and their chains, at most once for each epoch. */

@@ -9,6 +9,9 @@ import type { SignedRequest } from "./results.js";
 /** The kind of a request that holds an operation of the application. */
 export const OPERATION = 1;
 
+/** A relay can repeat a question for this many seconds. It is also how far our clock may be behind. */
+export const TOKEN_LIFETIME = 300;
+
 const NO_CLIENT_TIME = 0x7ff8000000000001n;
 
 /** An Ed25519 key. Implement this interface to keep the private key elsewhere, such as in a hardware module. */

@@ -50,6 +50,10 @@ export class Message {
     return value;
   }
 
+  uints(name: string): number[] {
+    return this.#list(name).map((item) => new Message({ [name]: item }).uint(name));
+  }
+
   /** Returns the number of an enum value, which may be given by name. */
   choice(name: string, names: readonly string[]): number {
     const index = names.findIndex((value, i) => this.fields[name] === value || (this.fields[name] ?? 0) === i);

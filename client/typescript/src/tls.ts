@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import type { IncomingMessage } from "node:http";
+import type { IncomingMessage, RequestOptions } from "node:http";
 import { Agent, request } from "node:https";
 import type { TLSSocket } from "node:tls";
 
@@ -17,10 +17,22 @@ export class PinnedTransport implements Transport {
     maxCachedSessions: 0, // A resumed session would present no certificate.
   });
 
-  async post(endpoint: Endpoint, path: string, body: string, signal: AbortSignal): Promise<Message> {
+  post(endpoint: Endpoint, path: string, body: string, signal: AbortSignal): Promise<Message> {
+    return this.#exchange(
+      endpoint,
+      { method: "POST", path, headers: { "Content-Type": "application/json" } },
+      body,
+      signal,
+    );
+  }
+
+  get(endpoint: Endpoint, path: string, token: string, signal: AbortSignal): Promise<Message> {
+    return this.#exchange(endpoint, { path, headers: { Authorization: `Bearer ${token}` } }, "", signal);
+  }
+
+  async #exchange(endpoint: Endpoint, options: RequestOptions, body: string, signal: AbortSignal): Promise<Message> {
     signal.throwIfAborted();
-    const headers = { "Content-Type": "application/json" };
-    const call = request(endpoint.url + path, { method: "POST", headers, agent: this.#agent });
+    const call = request(endpoint.url, { ...options, agent: this.#agent });
     const abort = () => call.destroy(new Error("it has not answered"));
     signal.addEventListener("abort", abort);
     call.on("error", () => undefined); // Errors are reported through the response.

@@ -17,6 +17,8 @@ export const idOf = ({ url, key = "" }: Endpoint) => key + url;
 /** Carries calls to endpoints. */
 export interface Transport {
   post(endpoint: Endpoint, path: string, body: string, signal: AbortSignal): Promise<Message>;
+  /** Only a transport that checks the replicas' keys may have this method. */
+  get?(endpoint: Endpoint, path: string, token: string, signal: AbortSignal): Promise<Message>;
   close(): void;
 }
 

@@ -10,16 +10,13 @@ from ._crypto import digest, tagged
 from ._encoding import sized, to_base64, u8, u32, u64
 from ._errors import UnknownSignersError, VerificationError, check
 from ._feed import PageState
-from ._key import OPERATION, Key, sign_token
+from ._key import OPERATION, TOKEN_LIFETIME, Key, sign_token
 from ._members import Members, max_faulty, quorum
 from ._message import Message, to_json
 from ._proof import with_chain
 from ._receipt import verify_receipt
 from ._results import Answer
 from ._saved import decode_text, parse_saved
-
-# A relay can repeat a question for this many seconds. It is also how far our clock may be behind.
-_TOKEN_LIFETIME = 300
 
 
 class Subject(enum.IntEnum):
@@ -51,7 +48,7 @@ class Question:
             "op": to_base64(self.op),
             "number": self.number,
             "nonce": to_base64(self.nonce),
-            "token": await sign_token(key, cluster, audience, int(time.time()) + _TOKEN_LIFETIME) if key else "",
+            "token": await sign_token(key, cluster, audience, int(time.time()) + TOKEN_LIFETIME) if key else "",
         }
 
 

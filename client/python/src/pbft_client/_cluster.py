@@ -20,6 +20,7 @@ from ._message import Message
 from ._proof import parse_chain, with_chain
 from ._ranking import Ranking
 from ._receipt import check_receipt
+from ._reports import Reports
 from ._results import Answer, Receipt
 from ._transport import Endpoint, Transport, UnexpectedKeyError
 
@@ -57,12 +58,13 @@ class Cluster:
         self.key, self.name, self.direct = key, name, not urls
         self.executed = 0  # The highest batch that is known to have been executed.
         self.closed = False
-        self._file = file
+        self._file = self.config = file
         self._relays = list(dict.fromkeys(Endpoint(url.rstrip("/")) for url in urls))
         self._transport = Transport(self.direct)
         self._confirmation = _Confirmation()
         self._hedges, self._ranking = HedgeBudget(), Ranking()
         self._lineage = Lineage(members, len(self._relays))
+        self._reports = Reports(self._transport, key, members.cluster)
         self._refresher: asyncio.Task[None] | None = None
         self._probes: set[asyncio.Task[bool]] = set()
         self._surveyed = -1  # The last epoch for which all endpoints have been probed.
@@ -115,6 +117,9 @@ class Cluster:
                 value = await attempt(endpoint)
             except UnexpectedKeyError as error:
                 await self._meet_stranger(endpoint, error)
+                raise
+            except UnknownSignersError:
+                await self._ask_for_members(endpoint)
                 raise
             if cost:
                 self._ranking.served(endpoint, (time.monotonic() - began) / cost)
@@ -192,7 +197,6 @@ class Cluster:
         reached, epoch = self.members.follow(document), document.uint("epoch")
         if reached is not self.members:
             self._adopt(reached)
-            self._lineage.advance(reached)
         check(epoch >= self._epoch, f"the {field} is from epoch {epoch}, but epoch {self._epoch} has begun")
         return document
 
@@ -205,9 +209,10 @@ class Cluster:
 
     def _adopt(self, members: Members) -> None:
         settings = members.chain[-1].epoch.settings if members.chain else None
-        version = max(Message(settings or {}).uint("rules_version"), self._file.rules_version)
+        version = max(Message(settings or {}).uint("rules_version"), self.config.rules_version)
         self.config = replace(self._file, epoch=members.epoch, replicas=members.replicas, rules_version=version)
         self.members = members
+        self._lineage.advance(members)
         self._endpoints = self._relays or self._replica_endpoints()
 
     async def _prove(self, endpoint: Endpoint, question: Question, **more: object) -> Message:
@@ -233,6 +238,12 @@ class Cluster:
             foreign = isinstance(cause, RefusedError) and cause.code == "UNAUTHENTICATED"
             kind = UnknownSignersError if foreign or isinstance(cause, UnknownSignersError) else UnexpectedKeyError
             raise kind(f"{error}, and is not a proven successor: {cause}") from cause
+
+    async def _ask_for_members(self, endpoint: Endpoint) -> None:
+        with suppress(PbftError):  # The unknown signers are the error to report.
+            await self._reports.fetch(endpoint)
+        if (reported := self._reports.agreed(self.members)).epoch > self._epoch:
+            self._adopt(reported)
 
     def _survey(self, epoch: int) -> None:
         """Begin to probe all endpoints, for their distances and their chains, at most once for each epoch."""

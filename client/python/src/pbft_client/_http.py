@@ -3,6 +3,7 @@
 import asyncio
 import re
 from typing import NamedTuple
+from urllib.parse import quote, urlsplit
 
 from ._errors import VerificationError, check
 
@@ -15,8 +16,10 @@ class Response(NamedTuple):
     reusable: bool  # Whether the connection can carry another call.
 
 
-def encode_post(host: str, path: str, body: bytes) -> bytes:
-    head = f"POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}"
+def encode_request(method: str, url: str, header: str, body: bytes = b"") -> bytes:
+    parts = urlsplit(url)
+    host, path = parts.netloc.rpartition("@")[2], quote(parts.path, "/%")
+    head = f"{method} {path} HTTP/1.1\r\nHost: {host}\r\n{header}\r\nContent-Length: {len(body)}"
     return head.encode() + b"\r\n\r\n" + body
 
 

@@ -22,6 +22,8 @@ from ._runtime import in_thread
 from ._saved import decode_text
 
 OPERATION = 1  # The kind of a request that holds an operation of the application.
+# A relay can repeat a question for this many seconds. It is also how far our clock may be behind.
+TOKEN_LIFETIME = 300
 _NO_CLIENT_TIME = 0x7FF8000000000001
 
 

@@ -26,7 +26,7 @@ class Lineage:
         self._relays = relays
         self._shown: dict[str, _Shown] = {}
         self._encoded: dict[tuple[int, bool], str] = {}
-        self.advance(members)
+        self._members = members
 
     def advance(self, members: Members) -> None:
         """Add the proofs that the client has followed."""

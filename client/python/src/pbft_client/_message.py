@@ -53,6 +53,9 @@ class Message:
         check(0 <= value < 1 << 53 and not isinstance(value, bool), f"{name} must be a whole number below 2^53")
         return value
 
+    def uints(self, name: str) -> list[int]:
+        return [Message({name: item}).uint(name) for item in self._get(name, list)]
+
     def choice(self, name: str, names: list[str]) -> int:
         """Return the number of an enum value, which may be given by name."""
         index = names.index(self.string(name)) if self.fields.get(name) in names else self.uint(name)

@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
@@ -16,7 +16,7 @@ from ._crypto import format_key
 from ._encoding import printable
 from ._errors import PbftError, RefusedError, check
 from ._gate import MAX_IN_FLIGHT
-from ._http import encode_post, read_response
+from ._http import encode_request, read_response
 from ._message import Message, to_json
 from ._runtime import in_thread, runtime
 
@@ -46,9 +46,15 @@ class Transport:
         self._closed = False
 
     async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
+        call = encode_request("POST", endpoint.url + path, "Content-Type: application/json", to_json(body).encode())
+        return await self._exchange(endpoint, call)
+
+    async def get(self, endpoint: Endpoint, path: str, token: str) -> Message:
+        call = encode_request("GET", endpoint.url + path, f"Authorization: Bearer {token}")
+        return await self._exchange(endpoint, call)
+
+    async def _exchange(self, endpoint: Endpoint, call: bytes) -> Message:
         """Return the message in the response, or raise the error in it."""
-        url = urlsplit(endpoint.url)
-        call = encode_post(url.netloc.rpartition("@")[2], quote(url.path, "/%") + path, to_json(body).encode())
         reader, writer = self._take(endpoint) or await self._connect(endpoint)
         try:
             writer.write(call)
