@@ -9,6 +9,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/register"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -63,6 +64,35 @@ func (e *Engine) checkNote(op *request.ConfigOp) error {
 	return nil
 }
 
+// checkHolder is like clienttable.Table.CheckHolder. It also refuses a new name under which a client would pass for
+// another organisation in receipts and in the log.
+func (e *Engine) checkHolder(holder, g *request.Grant, reviewed *register.Register) error {
+	if e.cfg.RulesVersion >= rules.GuardedGrantsSince && g.Rights != 0 && e.clients.GrantOf(g.Name).IDs == 0 {
+		if other := e.owners().Resembling(g.Name); other != "" && other != OrganisationOf(e, holder.Name) {
+			return rules.NameOfOthers.Err(g.Name, other)
+		}
+	}
+	return e.clients.CheckHolder(holder, g, reviewed)
+}
+
+// voidGrantsFor voids the proposed grants for organisations that leave or are renamed. A proposal's id covers the name
+// of its organisation, so it cannot follow a renaming, and it must not fall to whoever takes that name next.
+func (e *Engine) voidGrantsFor(leaving []string, renamed map[string]string) {
+	if e.cfg.RulesVersion < rules.GuardedGrantsSince {
+		return
+	}
+	r := e.clients.Register()
+	for _, p := range r.Proposals {
+		owner := p.Decoded.Organisation
+		if p.State != request.ProposalOpen || p.Decoded.Grant.Name == "" || owner == "" {
+			continue
+		}
+		if _, isRenamed := renamed[owner]; isRenamed || slices.Contains(leaving, owner) {
+			p.State, r.Changed = request.ProposalVoid, true
+		}
+	}
+}
+
 // settleClients completes the change that act a records. It revokes the clients of the organisation that leaves, if
 // any, and lets the clients of a renamed organisation follow its keys. before holds the previous settings.
 //
@@ -82,6 +112,7 @@ func (e *Engine) settleClients(before []byte, leaves string, a request.Act, n ui
 func (e *Engine) reassignClients(
 	leaving []string, renamed map[string]string, a request.Act, n uint64, out *Output,
 ) (acts []request.Act) {
+	e.voidGrantsFor(leaving, renamed)
 	all, owners, limit := e.Grants(), map[string]string{}, e.grantableIDs(&request.Grant{})
 	for _, g := range all { // Revoking a name cuts the link to its manager, so look them all up first.
 		owners[g.Name] = OrganisationOf(e, g.Name)

@@ -27,10 +27,15 @@ type consortium struct {
 
 func newConsortium(t *testing.T) *consortium {
 	t.Helper()
+	return consortiumUnder(t, 3)
+}
+
+func consortiumUnder(t *testing.T, version uint64) *consortium {
+	t.Helper()
 	l := newLab(t, &echo{}, func(c *Config) {
 		epochConfig(c)
 		withQuorum(c)
-		c.RulesVersion, c.Agreed = 3, ownedSettings("old", "west")
+		c.RulesVersion, c.Agreed = version, ownedSettings("old", "west")
 		c.Settle = func([]byte) (message.Params, error) { return c.Params, nil }
 	})
 	run := func(groups ...request.GroupView) *Output { return l.runTo(l.lastN+1, groups...) }
@@ -73,5 +78,45 @@ func TestClientsFollowTheKeysOfTheirOrganisationAndNotItsIndex(t *testing.T) {
 func TestAChangeCannotPretendToRevokeClients(t *testing.T) {
 	if got := newConsortium(t).propose("new", "coast", "vvest"); !strings.Contains(got, "there is no organisation") {
 		t.Errorf("revoking the clients of an unknown organisation got %q, want a refusal", got)
+	}
+}
+
+func TestGrantsAreGuardedFromVersion4On(t *testing.T) {
+	for name, test := range map[string]struct {
+		run           func(c *consortium) string
+		before, after string
+	}{
+		"a key that has revoked itself": {func(c *consortium) string {
+			c.run(signedBy(t, 6, request.RevocationID(keyOfClient(6), "shop"), request.KindConfig, 1, revocationOf("shop")))
+			return c.grant(5, grantFor("store", 6, request.RightSubmit, 1))
+		}, "granted", `ERROR this key has revoked itself, so it may have been stolen: grant "store" to a new key`},
+		"a holder that has revoked itself": {func(c *consortium) string {
+			c.grant(5, request.Grant{Name: "desk"})
+			return c.grant(0, grantFor("desk", 5, request.RightAdmin, 10))
+		}, "approvals", "has revoked itself"},
+		"a key that somebody else has revoked": {func(c *consortium) string {
+			c.grant(5, request.Grant{Name: "shop"})
+			return c.grant(5, grantFor("shop", 6, request.RightSubmit, 1))
+		}, "granted", "granted"},
+		"the holder's own organisation": {func(c *consortium) string {
+			return c.grant(5, grantFor("west", 7, request.RightSubmit, 1))
+		}, "granted", "granted"},
+		"another organisation": {func(c *consortium) string {
+			c.approve(1, c.propose("new", "coast", ""))
+			return c.grant(5, grantFor("C0ast", 7, request.RightSubmit, 1))
+		}, "granted",
+			`ERROR the name "C0ast" could be mistaken for the organisation coast, so only the administrators can grant it`},
+		"a renamed organisation": {func(c *consortium) string {
+			late := grantFor("late", 7, request.RightSubmit, 1)
+			proposal := c.ask(0, request.Note{Organisation: "west"}.Wrap(late.AppendOp(nil)))
+			c.approve(1, c.propose("old", "far-west", ""))
+			return c.approve(1, proposal)
+		}, "there is no organisation", "is void"},
+	} {
+		for version, want := range map[uint64]string{3: test.before, 4: test.after} {
+			if got := test.run(consortiumUnder(t, version)); !strings.Contains(got, want) {
+				t.Errorf("%s, under version %d: got %q, want %q", name, version, got, want)
+			}
+		}
 	}
 }

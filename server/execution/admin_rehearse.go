@@ -43,7 +43,7 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 	case !isGrant || op.Organisation != "" || holder == nil:
 		err = rules.NotAnAdmin.Err()
 	case e.adminRules().Separate():
-		err = t.CheckHolder(holder, &op.Grant, reviewed)
+		err = e.checkHolder(holder, &op.Grant, reviewed)
 	}
 	if err == nil && holder != nil {
 		err = e.checkWriterName(holder.Name, &op.Grant, x.TimeUS)

@@ -69,7 +69,7 @@ func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consen
 	}
 	if r.Separate() {
 		t.Register().Review(e.basis(x.TimeUS))
-		if err := t.CheckHolder(holder, &g, t.Register()); err != nil {
+		if err := e.checkHolder(holder, &g, t.Register()); err != nil {
 			return "", err
 		}
 	}
@@ -120,6 +120,7 @@ func (e *Engine) revokeOwnName(g request.Grant, signer publicKey, n uint64, out 
 	if err == nil {
 		a.Client, a.Changes = g.Name, before.compare(e.standingOf(g.Name))
 		e.recordAct(a)
+		e.clients.Disown(signer)
 		r := e.clients.Register()
 		for _, p := range r.Proposals {
 			if p.State == request.ProposalOpen && p.Decoded.Grant.Key == signer {

@@ -144,12 +144,14 @@ var (
 	similarPairs   = strings.NewReplacer("m", "rn", "w", "vv", "d", "cl")
 )
 
+func shapeOf(name string) string { return similarPairs.Replace(similarLetters.Replace(name)) }
+
 // CheckNames returns an error unless the names are valid, and can be told apart from each other and from the words that
 // the programs print in place of a name.
 func CheckNames(names ...string) error {
 	seen := map[string]string{}
 	for _, name := range append([]string{Nobody, "you", "yours"}, names...) {
-		shape := similarPairs.Replace(similarLetters.Replace(name))
+		shape := shapeOf(name)
 		switch {
 		case !organisationName.MatchString(name):
 			return badOwner.Err(shorten(name))

@@ -120,10 +120,20 @@ func (t *Table) takeSelfRevocation(g *request.GroupView, latest *message.Params)
 	if !ok || !t.RevokesItself(&request.Grant{Name: name}, request.Key(g.Signer()), latest) {
 		return false
 	}
-	mark := append([]byte{'v'}, g.Signer()...)
+	mark := revocationMark(g.Signer())
 	if number < t.number(mark) {
 		return false
 	}
 	t.setNumber(mark, number+1)
 	return true
+}
+
+func revocationMark(key []byte) []byte { return append([]byte{'v'}, key...) }
+
+// Disown makes sure that a key which has revoked itself has its mark. A holder can also revoke itself under an
+// administrative client id, which takeSelfRevocation does not see.
+func (t *Table) Disown(key request.Key) {
+	if mark := revocationMark(key[:]); t.cfg.RulesVersion >= rules.GuardedGrantsSince && t.number(mark) == 0 {
+		t.setNumber(mark, 1)
+	}
 }
