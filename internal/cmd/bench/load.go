@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"sync"
 	"time"
@@ -64,9 +63,8 @@ func newLoad(ctx context.Context, o *Options, c Cluster) (*load, error) {
 		}
 		l.clients = append(l.clients, client)
 	}
-	run := c.IDPrefix(ctx)
-	for i := range o.clients {
-		s, err := l.clients[i%len(l.clients)].Session(fmt.Sprintf("%s-%d", run, i))
+	for i, id := range o.ClientIDs(c.IDPrefix(ctx)) {
+		s, err := l.clients[i%len(l.clients)].Session(id)
 		if err != nil {
 			return l, err
 		}

@@ -14,6 +14,8 @@ const (
 	perClient        = 512
 	closedInFlight   = 100
 	openInFlight     = 10_000
+	openSeconds      = 4      // how many seconds of an open loop's requests may be in flight, up to openInFlight
+	openClients      = 10     // enough client ids for openInFlight, and fewer than a default grant has
 	maxClients       = 10_000 // the number of clients that replicas remember by default
 	maxOutstanding   = 1_000_000
 	maxRate          = 10_000_000
@@ -50,7 +52,8 @@ func (o *Options) Define(fs *pflag.FlagSet) {
 		"a `LIST` such as 1,10,100 measures a series", closedInFlight, openInFlight),
 		o.outstandings.set("whole number", maxOutstanding, parseCount))
 	fs.IntVar(&o.clients, "clients", 0,
-		fmt.Sprintf("number of client ids that share the requests (default: outstanding / %d, rounded up)", perClient))
+		fmt.Sprintf("number of client ids that share the requests (default: outstanding / %d, rounded up, "+
+			"and at most %d with --rate alone)", perClient, openClients))
 	fs.IntVar(&o.connections, "connections", 1,
 		"number of Go clients that share the client ids, each with its own connections")
 	fs.Func("rate", "requests per second, or 0 to send as fast as answers arrive; "+
@@ -75,14 +78,16 @@ func (o *Options) complete() error {
 	if err := o.completeMicro(); err != nil {
 		return err
 	}
+	mostClients := maxClients
 	if o.outstanding == 0 {
 		o.outstanding = closedInFlight
 		if o.rate > 0 {
-			o.outstanding = openInFlight
+			o.outstanding = max(int(min(o.rate*openSeconds, openInFlight)), perClient, o.clients, o.connections)
+			mostClients = openClients
 		}
 	}
 	if o.clients == 0 {
-		o.clients = max((o.outstanding+perClient-1)/perClient, o.connections)
+		o.clients = max(min((o.outstanding+perClient-1)/perClient, mostClients), o.connections)
 	}
 	for _, x := range []struct {
 		flag        string
@@ -120,3 +125,12 @@ func (o *Options) KeyValue() (needed bool, instead string) {
 
 // Workload returns the name of the workload.
 func (o *Options) Workload() string { return o.workload }
+
+// ClientIDs returns the client ids that the load uses, given the result of Cluster.IDPrefix.
+func (o *Options) ClientIDs(prefix string) []string {
+	ids := make([]string, o.clients)
+	for i := range ids {
+		ids[i] = fmt.Sprintf("%s-%d", prefix, i)
+	}
+	return ids
+}

@@ -55,9 +55,9 @@ func TestAListOfLoadsIsASeriesOfPoints(t *testing.T) {
 		{"--outstanding 1,10,1000", []int{1, 10, 1000}, []float64{0, 0, 0}, []int{1, 1, 2}, "1 10 1000"},
 		{"--outstanding 8,0x10 --clients 4", []int{8, 16}, []float64{0, 0}, []int{4, 4}, "8 16"},
 		{"--outstanding 7,8 --outstanding 9", []int{9}, []float64{0}, []int{1}, "9"},
-		{"--rate 500", []int{10_000}, []float64{500}, []int{20}, "10000"},
+		{"--rate 500", []int{2000}, []float64{500}, []int{4}, "2000"},
 		{"--rate 0", []int{100}, []float64{0}, []int{1}, "100"},
-		{"--rate 0.5,1e6", []int{10_000, 10_000}, []float64{0.5, 1e6}, []int{20, 20}, "0.5 1000000"},
+		{"--rate 0.5,1e6", []int{512, 10_000}, []float64{0.5, 1e6}, []int{1, 10}, "0.5 1000000"},
 		{"--rate 100,200 --outstanding 50", []int{50, 50}, []float64{100, 200}, []int{1, 1}, "100 200"},
 		{"--rate 100 --outstanding 5,6", []int{5, 6}, []float64{100, 100}, []int{1, 1}, "5 6"},
 	} {

@@ -84,7 +84,7 @@ func TestBenchFillsInWhatWasNotGiven(t *testing.T) {
 		{Options{connections: 1}, 100, 1},
 		{Options{connections: 1, outstanding: 1000}, 1000, 2},
 		{Options{connections: 1, outstanding: 10_000}, 10_000, 20},
-		{Options{connections: 1, rate: 5}, 10_000, 20},
+		{Options{connections: 1, rate: 5}, 512, 1},
 		{Options{connections: 200, outstanding: 200}, 200, 200},
 	} {
 		o := tt.o

@@ -5,7 +5,9 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"net"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -70,7 +72,38 @@ func (p *program) bench(ctx context.Context, c *cluster, points []*bench.Options
 	if err := checkWorkload(points[0], answers); err != nil {
 		return err
 	}
-	return b.Run(ctx, benchCluster{c})
+	target := benchCluster{c}
+	if err := target.checkIDs(ctx, points); err != nil {
+		return err
+	}
+	return b.Run(ctx, target)
+}
+
+// checkIDs refuses loads that need more client ids than the grant has left. They would fail only after taking them all.
+func (c benchCluster) checkIDs(ctx context.Context, points []*bench.Options) error {
+	if c.key == nil || c.isAdmin() || c.Unconfirmed != nil {
+		return nil
+	}
+	client, err := c.NewClient(0)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	ctx, cancel := c.withTimeout(ctx, clusterview.AskTimeout)
+	defer cancel()
+	grants, _ := client.Grants(ctx) // Without the read right, the load itself has to find out.
+	ids, _ := client.IDs(ctx, c.name)
+	for _, point := range points {
+		ids = append(ids, point.ClientIDs(c.IDPrefix(ctx))...)
+	}
+	needed := len(slices.Compact(slices.Sorted(slices.Values(append(ids, c.name)))))
+	for _, g := range grants {
+		if g.Name == c.name && needed > int(g.IDs) {
+			return coded{fmt.Errorf("with this load, %q would use %d client ids, but its grant has %d: "+
+				"lower --clients or --outstanding, or ask for a grant with more --ids", c.name, needed, g.IDs), exitRefused}
+		}
+	}
+	return nil
 }
 
 // checkWorkload checks that the cluster answers, and has the state machine that the workload needs.

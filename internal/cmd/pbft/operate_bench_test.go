@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/bench"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestRemovedReplicasAreNotMissed(t *testing.T) {
@@ -73,4 +74,16 @@ func TestStatusReportsHowManyReplicasAnswered(t *testing.T) {
 		!bytes.Contains(table, []byte("unreachable")) {
 		t.Errorf("want three lines without control characters and an unreachable replica, got:\n%s", table)
 	}
+}
+
+func TestBenchTakesNoClientIDsUnlessThereAreEnough(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		web := r.newActor(t, "web")
+		r.want(t, exitOK, "grant", "web", web.key)
+		settleReplicas()
+		web.wants(t, exitRefused, "would use 21 client ids, but its grant has 16", "bench", "--outstanding=10000")
+		web.wants(t, exitOK, "", "submit", "--client=web/billing", "x")
+	})
 }
