@@ -120,3 +120,26 @@ func (m *members) checkRemaining(next *config.Config) error {
 	}
 	return nil
 }
+
+// keyWarnings warns of each running replica that a change would stop by giving it a key that it lacks. This is no
+// reason to refuse the change, because a replica in the wrong hands could then keep its key for ever.
+func (m *members) keyWarnings(next *config.Config) (lines []string) {
+	for i, old := range m.Config.Nodes[:min(len(m.Config.Nodes), len(next.Nodes))] {
+		n, s := next.Nodes[i], m.status[i].Claim
+		if n.Removed || old.Removed || n.Key == old.Key || n.Addr() != old.Addr() || n.Key == s.GetNextKey() {
+			continue
+		}
+		why := "it says that it has no next key"
+		switch {
+		case s == nil:
+			why = "it does not answer, so this cannot be checked"
+		case s.GetNextKeyError() != "":
+			why = fmt.Sprintf("it says that it cannot read its next key: %.300q", s.GetNextKeyError())
+		case s.GetNextKey() != "":
+			why = fmt.Sprintf("it says that its next key is %.100q", s.GetNextKey())
+		}
+		lines = append(lines, fmt.Sprintf("warning: replica %d will stop unless its operator gives it the new key first; %s",
+			i, why))
+	}
+	return lines
+}

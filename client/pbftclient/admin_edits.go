@@ -92,15 +92,14 @@ func ChangeKey(index int, key string) Edit {
 		switch {
 		case key != "":
 		case s.Claim.GetNextKeyError() != "":
-			return fmt.Errorf("replica %d cannot read its next key: %s\nrepair it, or run \"pbft member key %[1]d KEY\"",
+			return fmt.Errorf("replica %d cannot read its next key: %s\nits operator must repair that file first",
 				index, escape.Printable(s.Claim.GetNextKeyError()))
 		case s.Err != nil:
 			return fmt.Errorf("replica %d does not answer, so its next key is unknown: %s\nstart it; "+
 				"if it has lost its key, make a new one on its host and run \"pbft member key %[1]d KEY\"",
 				index, escape.Printable(s.Err.Error()))
 		case reported == "":
-			return fmt.Errorf("replica %d has no next key: on its host, run \"pbftd key\" with the name of its "+
-				"key file and the suffix .next, such as replica.pem.next or replica-%[1]d.pem.next", index)
+			return fmt.Errorf("replica %d has no next key: run \"pbft member rekey\" on its host", index)
 		}
 		next, err := parseKey(p.After, cmp.Or(key, reported))
 		if err != nil {

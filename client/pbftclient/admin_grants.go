@@ -158,6 +158,8 @@ func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (
 			wanted.Organisation = owners[publicKey(v.Dialer.Key)]
 		}
 		p.Changes = append(p.Changes, describeOwner(&g, wanted.Organisation, now)...)
+		p.Changes = slices.Concat(p.Changes, describeAccess(&g, spacesOf(ctx, v), grantsOf(ctx, v), nil),
+			nameWarnings(&g, wanted.Organisation, owners))
 		if witnesses == 0 && g.Rights != 0 {
 			p.Changes = append(p.Changes, unknownGrant)
 		}

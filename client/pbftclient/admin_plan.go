@@ -75,10 +75,16 @@ type Plan struct {
 }
 
 // SetReason attaches a reason of up to 256 bytes to the request, such as the number of a ticket. The approvers and the
-// audit trail see it. It needs rules_version 3.
+// audit trail see it. It needs rules_version 3. The change that introduces that version is still made under the older
+// rules, so it goes without its reason, and Changes gains a warning.
 func (p *Plan) SetReason(reason string) error {
 	if err := (request.Note{Reason: reason}).Check(); err != nil {
 		return markedError{err, ErrInvalid}
+	}
+	if reason != "" && p.After != nil &&
+		p.Before.RulesVersion < rules.OrganisationsSince && p.After.RulesVersion >= rules.OrganisationsSince {
+		p.Changes = append(p.Changes, "warning: the reason is not recorded, because the present rules have no place for it")
+		return nil
 	}
 	p.note.Reason = reason
 	return nil
@@ -156,6 +162,7 @@ func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (
 	p.Changes, p.op = describeChange(m.Config, &next), (&Change{From: m.Digest, Settings: settings}).AppendOp(nil)
 	p.Changes = append(p.Changes, describeClients(grantsOf(ctx, v), m.Config, &next, p.note.Organisation)...)
 	p.Changes = append(p.Changes, founding.AuthorWarnings(m.Config, &next, m.own, p.note.Organisation)...)
+	p.Changes = append(p.Changes, m.keyWarnings(&next)...)
 	p.removesCaller = !slices.Contains(next.Admins, m.own)
 	return p, nil
 }

@@ -83,7 +83,7 @@ func (adm *admin) agenda(ctx context.Context, v *clusterview.View, enacted bool)
 
 // review describes the chosen proposals.
 func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
-	grants := grantsOf(ctx, a.view)
+	grants, spaces := grantsOf(ctx, a.view), spacesOf(ctx, a.view)
 	history := a.history()
 	all := make([]Review, len(chosen))
 	for i, x := range chosen {
@@ -102,6 +102,10 @@ func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
 			a.reviewChange(r, a.base(x.Change, history), grants)
 		default:
 			reviewGrant(r, grants)
+			if x.State == ProposalOpen {
+				r.Changes = slices.Concat(r.Changes, describeAccess(x.Grant, spaces, grants, a.proposals),
+					nameWarnings(x.Grant, x.Organisation, r.Organisations))
+			}
 		}
 	}
 	return all
@@ -117,7 +121,7 @@ func (a *agenda) reviewChange(r *Review, base *config.Config, grants grantSource
 		r.Changes = []string{fmt.Sprintf("make a change that this program does not understand: %v", err)}
 	case base != nil && r.State == ProposalOpen:
 		r.Changes = slices.Concat(describeChange(base, next), describeClients(grants, base, next, r.Organisation),
-			founding.AuthorWarnings(base, next, r.Author, r.Organisation))
+			founding.AuthorWarnings(base, next, r.Author, r.Organisation), a.keyWarnings(next))
 	default:
 		r.Changes = append(describeChange(base, next), founding.Revocation(r.Organisation)...)
 	}
@@ -222,6 +226,9 @@ func (a *agenda) whyVoid(x *Proposal, history membership.SettingsIndex) string {
 	}
 	if x.Space != nil {
 		return "the space was set or removed since, or the author was not an administrator for a while"
+	}
+	if hasLostOwner(x.Organisation, founding.Owners(a.Config)) {
+		return fmt.Sprintf("the organisation %s was renamed or removed since; propose the grant again", x.Organisation)
 	}
 	return "the name was granted or revoked since, the key has revoked itself, " +
 		"or the author was not an administrator for a while"

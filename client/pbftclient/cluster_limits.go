@@ -148,6 +148,10 @@ func (c *Client) stateFor(needed int) string {
 	}
 	if c.outdated {
 		s += "; the cluster's members have changed, so this client needs a current configuration"
+	} else if c.leftBehind() {
+		s += "; " + c.confirm.refusal.Error()
+	} else if c.holdsStreams() && c.voters.Vouch(c.ahead()) {
+		s += "; if the cluster was sealed after the configuration file was written, get the current file from an operator"
 	}
 	if len(errs) > 0 {
 		s += "; " + strings.Join(errs, "; ")

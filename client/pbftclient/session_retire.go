@@ -101,6 +101,9 @@ func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
 		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id, ListIds: true})
 	}
+	if err := c.awaitLimits(ctx); err != nil { // Only the confirmed members of this cluster may be believed.
+		return nil, err
+	}
 	statement := func(x *pbftv1.GetClientInfoResponse) string {
 		s := fmt.Sprint(x.RulesVersion != nil, x.GetRulesVersion())
 		if list {

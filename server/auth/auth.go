@@ -244,7 +244,7 @@ func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (kno
 		return a.known, fmt.Errorf("client %q is registered with a key other than %s", id, crypto.FormatPublicKey(k))
 	case granted:
 		return a.known, fmt.Errorf("client %q was revoked, so its key is not known here any more: "+
-			"an administrator can grant the name to a new key (pbft grant)", id)
+			"an administrator can grant the name to a new one (pbft grant)", id)
 	}
 	return a.known, fmt.Errorf("client %q is not known here: an administrator can admit it with: %s",
 		id, grantCommand(name, k))

@@ -33,7 +33,6 @@ const (
 	privateKey  = "PRIVATE KEY" // PKCS#8
 	openSSHKey  = "OPENSSH PRIVATE KEY"
 	certificate = "CERTIFICATE"
-	replicaName = "replica" // the name in the certificate of a replica's key file
 
 	// maxKeyFile is the maximum size of a key file, in bytes. A key takes 119 bytes, and a certificate about 500 more.
 	maxKeyFile = 64 << 10
@@ -47,6 +46,12 @@ const (
 	restoreIt = "restore the file from its backup; if there is none, " +
 		"the key is lost, and an administrator has to replace it in the cluster"
 )
+
+// ReplicaName is the name in the certificate of a replica's key file.
+const ReplicaName = "replica"
+
+// Next is the suffix of the file that holds a replica's next key.
+const Next = ".next"
 
 // FounderKey is the name of a replica's key file if the key was generated before the replica had an index.
 const FounderKey = "replica.pem"
@@ -143,7 +148,7 @@ func MakeKey(name string) (ed25519.PrivateKey, error) { return MakeClient(name, 
 
 // MakeReplicaKey is like MakeKey, but for a replica. Like a client's file, the file also contains a certificate, so
 // that the operator can present the key to the replica with curl --cert.
-func MakeReplicaKey(name string) (ed25519.PrivateKey, error) { return MakeClient(name, replicaName) }
+func MakeReplicaKey(name string) (ed25519.PrivateKey, error) { return MakeClient(name, ReplicaName) }
 
 func pemOfKey(key ed25519.PrivateKey) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)

@@ -92,7 +92,7 @@ func Protect(file, name string, passphrase func(file string) ([]byte, error)) er
 	switch p, ok := errors.AsType[*protectedKey](err); {
 	case ok && p.encrypted != nil:
 		return fmt.Errorf("%s already has a passphrase, which \"ssh-keygen -p\" can change", file)
-	case known == replicaName:
+	case known == ReplicaName:
 		return fmt.Errorf("%s is a replica's key, which must stay plain so that the replica can start unattended", file)
 	case isNew:
 		_, key, _ = ed25519.GenerateKey(nil) // The system's random source never fails.

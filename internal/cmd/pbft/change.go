@@ -95,6 +95,11 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 	if err := cmp.Or(err, x.SetReason(x.reason)); err != nil {
 		return err
 	}
+	for _, line := range x.Changes { // An approver and a dry run see the whole description anyway.
+		if strings.HasPrefix(line, "warning: ") && !*x.dryRun && !*x.json && x.Proposal == nil {
+			p.names.Notef(p.stderr, "%s", printable(line))
+		}
+	}
 	send := client.Apply
 	if *x.dryRun {
 		send = client.DryRun
@@ -108,11 +113,6 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 	}
 	if w := e.Waiting; w != nil && !*x.dryRun && x.Proposal == nil {
 		err = p.say(x.changeOptions, "%s", w.ID)
-	}
-	for _, line := range x.Changes { // An approver and a dry run see the whole description anyway.
-		if strings.HasPrefix(line, "warning: ") && err == nil && !*x.dryRun && !*x.json && x.Proposal == nil {
-			p.names.Notef(p.stderr, "%s", printable(line))
-		}
 	}
 	report := x.report(e, err)
 	if w := e.Waiting; w != nil && x.wait && !*x.dryRun {

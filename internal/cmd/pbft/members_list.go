@@ -36,9 +36,10 @@ func (p *program) memberListCommand() *cobra.Command {
 configuration file. With --file, it prints a configuration file instead, with which a
 new host can join. With --write, it updates the configuration file in place, keeping
 its comments, its local settings and its own addresses. Both flags need a quorum of
-the replicas.`,
-		Args: cli.Args(0, 0, "no arguments"),
-		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error { return p.listMembers(ctx, c, &o) }),
+the replicas. On a host without an administrator's key, list uses the replica's key.`,
+		Args:   cli.Args(0, 0, "no arguments"),
+		PreRun: func(*cobra.Command, []string) { p.options.defaultToHostKey() },
+		RunE:   p.withFile(func(ctx context.Context, c *cluster, _ []string) error { return p.listMembers(ctx, c, &o) }),
 	}
 	cmd.Flags().BoolVar(&o.file, "file", false, "print a configuration file for a new host")
 	cmd.Flags().BoolVar(&o.write, "write", false, "update the configuration file and cluster.crt")

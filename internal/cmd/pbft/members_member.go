@@ -30,7 +30,7 @@ change and shows what it would do.
 If admin_quorum is above 1, a command only proposes its change. It prints the id that
 the other administrators must approve, and exits with code 10 unless --wait is given.`,
 	}, p.memberListCommand(), p.memberAddCommand(), p.memberRemoveCommand(), p.memberReplaceCommand(),
-		p.memberKeyCommand(), p.memberSetCommand())
+		p.memberKeyCommand(), p.memberRekeyCommand(), p.memberSetCommand())
 }
 
 // withCommands completes a command that only groups others.
@@ -173,11 +173,9 @@ func (p *program) memberKeyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "key INDEX [KEY]",
 		Short: "Switch a replica to a new key",
-		Long: `key switches a replica to its next key. First create that key on the replica's host,
-next to the current key file and with the suffix ".next", for example with
-"` + p.names.Other + ` key replica.pem.next". Keep the old file until the change has taken effect,
-and only then rename the new one over it. --wait does that for you if both files are
-beside the configuration file.
+		Long: `key switches a replica to its next key. The operator first runs "` + p.names.Self + ` member rekey"
+on the replica's host, which prints KEY and later completes the change there. You and
+the approvers are warned if the running replica lacks that key, and would stop.
 
 If a replica has lost its key, create a new key file on its host, pass the public key
 as KEY, and then start the replica.`,
@@ -206,8 +204,7 @@ func (p *program) howToChangeKey(x *pbftclient.Plan, args []string) string {
 		return fmt.Sprintf("Start replica %d again, with the new key in its key file.\n%s", i, p.howToRenewCerts())
 	}
 	return fmt.Sprintf("Replica %d now uses its next key. If its host still has the file that ends in .next, "+
-		"rename that over the old key file.\n\"%s\" renews each party's files.",
-		i, p.line("member", "list", "--write"))
+		"\"%s member rekey\" completes the change there.", i, p.names.Self)
 }
 
 func (p *program) memberSetCommand() *cobra.Command {

@@ -36,7 +36,8 @@ func (c *cluster) awaitDecision(ctx context.Context, x *change, id pbftclient.Pr
 		i := slices.IndexFunc(all, func(r pbftclient.Review) bool { return r.ID == id })
 		switch refused := errors.Is(err, pbftclient.ErrRefused); {
 		case refused && x.After != nil && !slices.Contains(x.After.Admins, c.publicKey()):
-			return pbftclient.Effect{Message: "your key is no longer an administrator's"}, nil
+			return pbftclient.Effect{Message: "the change has taken effect, and has retired this key as planned; " +
+				"if you have a new one, use it to run \"pbft member list --write\""}, nil
 		case refused:
 			return e, coded{err, exitRefused}
 		case err != nil, i >= 0 && all[i].State == pbftclient.ProposalOpen:
@@ -94,14 +95,22 @@ func (p *program) awaitNewcomer(ctx context.Context, c *cluster, before *config.
 		}
 		lacking = p.renewCertificates(ctx, c, latest.Config)
 		if lacking == nil {
-			c.own = nil // Read the file again, since it has changed.
-			if err := c.load(&p.options); err != nil {
+			if err := c.reload(&p.options); err != nil {
 				return err
 			}
 			return p.refreshFile(c, latest.Config, before, true)
 		}
 	}
 	return lacking
+}
+
+// reload reads the configuration file again, because it may have changed during a long wait.
+func (c *cluster) reload(o *options) error {
+	c.own = nil
+	if err := c.load(o); err != nil {
+		return err
+	}
+	return c.resolved()
 }
 
 // retireKeys renames a replica's next key over its old one, provided that the cluster has switched to the next key and
@@ -116,10 +125,10 @@ func (p *program) retireKeys(c *cluster) error {
 	for i := range c.cfg.Nodes {
 		for _, name := range []string{keys.FounderKey, keys.ReplicaKey(i)} {
 			file := filepath.Join(filepath.Dir(p.options.config), name)
-			if _, err := os.Stat(file); err != nil || indexOf(file+".next") != i || indexOf(file) >= 0 {
+			if _, err := os.Stat(file); err != nil || indexOf(file+keys.Next) != i || indexOf(file) >= 0 {
 				continue
 			}
-			if err := os.Rename(file+".next", file); err != nil {
+			if err := os.Rename(file+keys.Next, file); err != nil && !errors.Is(err, os.ErrNotExist) {
 				return err
 			}
 			p.names.Notef(p.stderr, "renamed %s.next to %[1]s, so the old key is gone", file)

@@ -95,6 +95,9 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 		return cmp.Or(p.printStatus(s, show), c.Unconfirmed)
 	}
 	if c.restrictToOwn(s) {
+		if latest, err := c.Found.Latest(); err == nil && s.Unconfirmed == nil && !o.json {
+			_ = p.refreshFile(c, latest.Config, latest.Config, false) // This only prints a note.
+		}
 		return cmp.Or(p.printStatus(s, show), checkOwn(&s.Replicas[0]))
 	}
 	p.warnUnconfirmed(c)

@@ -23,6 +23,7 @@ func (p *program) withFile(run clusterCommand) func(*cobra.Command, []string) er
 		if err != nil {
 			return err
 		}
+		c = p.followKey(cmd, c)
 		defer p.warnOfDissent(c)
 		defer c.close()
 		c.timeoutGiven = timeoutGiven(cmd)
@@ -60,6 +61,9 @@ func (p *program) withCluster(run clusterCommand) func(*cobra.Command, []string)
 
 // outdated reports whether the configuration file has turned out to belong to another cluster or epoch.
 func (c *cluster) outdated() bool { return errors.Is(c.Unconfirmed, membership.ErrOutdated) }
+
+// denied reports whether a quorum has refused this client's key.
+func (c *cluster) denied() bool { return errors.Is(c.Unconfirmed, membership.ErrDenied) }
 
 func (p *program) warnUnconfirmed(c *cluster) {
 	if c.Unconfirmed == nil || !c.CanChange() || c.outdated() {

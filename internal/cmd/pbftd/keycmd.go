@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/server/replica"
 )
 
@@ -29,7 +30,7 @@ key there. Keep the file on the replica's host; the printed line is not secret.`
 			key, err := keys.ReadKey(args[0])
 			created := errors.Is(err, fs.ErrNotExist)
 			if created {
-				key, err = keys.MakeReplicaKey(args[0])
+				key, err = configfile.MakeReplicaKey(args[0])
 				if err == nil {
 					fmt.Fprintf(p.stderr, "%s: created %s: keep it on this host, and back it up where nobody else can read it\n",
 						p.names.Short, args[0])
