@@ -49,6 +49,7 @@ func (b served) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) {
 	s.MaxRulesVersion, s.MaxAppVersion = rules.Latest, r.maxAppVersion()
 	s.ClusterIdHex = hex.EncodeToString(r.cluster[:])
 	s.NextKey, s.NextKeyError = r.nextKey()
+	s.StaleFile = r.staleFile()
 	addUsage(s)
 	if d := r.disk; d != nil {
 		s.DataDir, s.DiskFreeBytes = d.dir, r.lastSpace().Free

@@ -182,8 +182,10 @@ type GetStatusResponse struct {
 	History *HistoryStatus `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
 	// The prefixes of the spaces that use more than 80 % of their quotas.
 	NearlyFullSpaces []string `protobuf:"bytes,80,rep,name=nearly_full_spaces,json=nearlyFullSpaces,proto3" json:"nearly_full_spaces,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Why the configuration file on the replica's host is too old for a start without data, or empty if it is not.
+	StaleFile     string `protobuf:"bytes,90,opt,name=stale_file,json=staleFile,proto3" json:"stale_file,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -629,6 +631,13 @@ func (x *GetStatusResponse) GetNearlyFullSpaces() []string {
 	return nil
 }
 
+func (x *GetStatusResponse) GetStaleFile() string {
+	if x != nil {
+		return x.StaleFile
+	}
+	return ""
+}
+
 // HistoryStatus says which executed batches a replica holds. Each list is in ascending order and has
 // at most 256 ranges; beyond that, the oldest gaps are not shown.
 type HistoryStatus struct {
@@ -647,7 +656,9 @@ type HistoryStatus struct {
 	// Set if the replica has found damage, and is checking the rest of its history.
 	Checking bool `protobuf:"varint,6,opt,name=checking,proto3" json:"checking,omitempty"`
 	// The wanted batches whose absence neither a trim nor a restore would explain.
-	Expected      []*BatchRange `protobuf:"bytes,7,rep,name=expected,proto3" json:"expected,omitempty"`
+	Expected []*BatchRange `protobuf:"bytes,7,rep,name=expected,proto3" json:"expected,omitempty"`
+	// The replica's history_keep in bytes, or -1 if it keeps everything. Releases up to 0.4 report 0.
+	KeepBytes     int64 `protobuf:"varint,8,opt,name=keep_bytes,json=keepBytes,proto3" json:"keep_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -729,6 +740,13 @@ func (x *HistoryStatus) GetExpected() []*BatchRange {
 		return x.Expected
 	}
 	return nil
+}
+
+func (x *HistoryStatus) GetKeepBytes() int64 {
+	if x != nil {
+		return x.KeepBytes
+	}
+	return 0
 }
 
 // Usage says how much of a limit is in use.
@@ -1817,7 +1835,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x16pbft/v1/evidence.proto\x1a\x12pbft/v1/peer.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xf7\x10\n" +
+	"\x10GetStatusRequest\"\x96\x11\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -1893,7 +1911,9 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\bid_usage\x188 \x03(\v2\x0e.pbft.v1.UsageR\aidUsage\x12&\n" +
 	"\x0fdisk_free_bytes\x189 \x01(\x04R\rdiskFreeBytes\x120\n" +
 	"\ahistory\x18< \x01(\v2\x16.pbft.v1.HistoryStatusR\ahistory\x12,\n" +
-	"\x12nearly_full_spaces\x18P \x03(\tR\x10nearlyFullSpaces\"\xcb\x02\n" +
+	"\x12nearly_full_spaces\x18P \x03(\tR\x10nearlyFullSpaces\x12\x1d\n" +
+	"\n" +
+	"stale_file\x18Z \x01(\tR\tstaleFile\"\xea\x02\n" +
 	"\rHistoryStatus\x12+\n" +
 	"\x06wanted\x18\x01 \x03(\v2\x13.pbft.v1.BatchRangeR\x06wanted\x12-\n" +
 	"\abatches\x18\x02 \x03(\v2\x13.pbft.v1.BatchRangeR\abatches\x12-\n" +
@@ -1901,7 +1921,9 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\x06events\x18\x04 \x03(\v2\x13.pbft.v1.BatchRangeR\x06events\x125\n" +
 	"\vunconfirmed\x18\x05 \x03(\v2\x13.pbft.v1.BatchRangeR\vunconfirmed\x12\x1a\n" +
 	"\bchecking\x18\x06 \x01(\bR\bchecking\x12/\n" +
-	"\bexpected\x18\a \x03(\v2\x13.pbft.v1.BatchRangeR\bexpected\"E\n" +
+	"\bexpected\x18\a \x03(\v2\x13.pbft.v1.BatchRangeR\bexpected\x12\x1d\n" +
+	"\n" +
+	"keep_bytes\x18\b \x01(\x03R\tkeepBytes\"E\n" +
 	"\x05Usage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04used\x18\x02 \x01(\x04R\x04used\x12\x14\n" +

@@ -17,9 +17,11 @@ var (
 	clusterConditions = []func(*Cluster) Problem{
 		noQuorum, unconfirmed, noPrimary,
 		stateLimit, clientLimit, idLimit, mixedVersions, scarceHistory, lostHistory, timeAhead,
-		quotaNearlyFull,
+		quotaNearlyFull, mixedHistoryKeep, unsharedHistory,
 	}
-	replicaConditions = []func(*Cluster, *Replica) Problem{unfit, diverged, equivocated, dissented, accuses, clockBehind}
+	replicaConditions = []func(*Cluster, *Replica) Problem{
+		unfit, diverged, equivocated, dissented, accuses, clockBehind, staleFile,
+	}
 
 	none Problem
 )
@@ -172,6 +174,17 @@ func disconnected(c *Cluster, r *Replica) Problem {
 		return problem("disconnected", "says that it is not connected to %s", Names(peers))
 	}
 	return none
+}
+
+func staleFile(c *Cluster, r *Replica) Problem {
+	why := c.Claim(r.Index).GetStaleFile()
+	if why == "" {
+		return none
+	}
+	p := warning("stale_file", "needs \"pbft member list --write\" on its host, "+
+		"because its configuration file is too old for a safe start after a lost disk")
+	p.Quote = why
+	return p
 }
 
 func diverged(c *Cluster, r *Replica) Problem {

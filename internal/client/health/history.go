@@ -1,9 +1,13 @@
 package health
 
 import (
+	"fmt"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"maps"
+	"slices"
+	"strings"
 )
 
 // This file judges whether the history has enough copies. A gap keeps the cluster from being healthy for as long as
@@ -106,7 +110,10 @@ func scarceHistory(c *Cluster) Problem {
 // lostHistory reports gaps that no voter is known to be able to fill.
 func lostHistory(c *Cluster) Problem {
 	held, _ := c.listed(batches)
-	_, want := c.listed(expected)
+	bySome, want := c.listed(expected)
+	if len(c.historyKeeps()) > 1 { // Those who keep less do not miss what the others have lost.
+		want = bySome
+	}
 	lost := want.Minus(held)
 	switch silent := c.saying(func(x *Claim) bool { return x.GetHistory() == nil }); {
 	case len(lost) > 0 && c.historyIsKnown():
@@ -116,4 +123,54 @@ func lostHistory(c *Cluster) Problem {
 			"finish any upgrade before you replace a disk", lost, Names(silent))
 	}
 	return none
+}
+
+// historyKeeps groups the members by the history_keep that they report.
+func (c *Cluster) historyKeeps() map[int64]quorum.Set {
+	groups := make(map[int64]quorum.Set)
+	for i, x := range c.claims {
+		if keep := x.GetHistory().GetKeepBytes(); keep != 0 {
+			groups[keep] = groups[keep].With(i)
+		}
+	}
+	return groups
+}
+
+func mixedHistoryKeep(c *Cluster) Problem {
+	groups := c.historyKeeps()
+	if len(groups) < 2 {
+		return none
+	}
+	var list []string
+	for _, keep := range slices.Sorted(maps.Keys(groups)) {
+		size := "all"
+		if keep > 0 {
+			size = fmt.Sprintf("%.10g MiB", float64(keep)/(1<<20))
+		}
+		list = append(list, size+" on "+Names(groups[keep]))
+	}
+	return warning("mixed_history_keep", "the replicas report different values of history_keep (%s), and clients can "+
+		"read only what %d of them keep; agree on one value (docs/history.md)", strings.Join(list, "; "),
+		c.Voters.Witnesses())
+}
+
+// unsharedHistory reports batches that too few voters hold because the others keep less. With equal settings, such
+// batches are merely about to be trimmed.
+func unsharedHistory(c *Cluster) Problem {
+	if len(c.historyKeeps()) < 2 || !c.historyIsKnown() {
+		return none
+	}
+	some, enough := c.listed(batches)
+	_, shared := c.listed(wanted)
+	if len(enough) == 0 {
+		return none
+	}
+	// A replica that is ahead is alone with its newest batches too, but only for a moment.
+	few := some.Minus(archive.Span(enough[0].First, archive.MaxBatch)).Minus(shared)
+	if len(few) == 0 {
+		return none
+	}
+	holders := c.saying(func(x *Claim) bool { return len(batches.of(x).Intersect(few)) > 0 })
+	return warning("scarce_history", "batches %s are kept only by %s, so replacing a disk there can lose the only copy; "+
+		"first raise history_keep on the others (docs/history.md)", few, Names(holders))
 }

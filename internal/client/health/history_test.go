@@ -25,6 +25,9 @@ func TestTheClusterIsUnhealthyWhileWaitingWouldAddCopiesOfTheHistory(t *testing.
 	small.Wanted, stuck.Unconfirmed, eventless.Events, checking.Checking = list(6, 8), list(1, 5), nil, true
 	eroded := holds(6, 10)
 	eroded.Expected = list(1, 8)
+	keeper, ahead, bereft, modest := holds(1, 10), holds(6, 12), holds(6, 10), holds(6, 10)
+	keeper.KeepBytes, ahead.KeepBytes, bereft.KeepBytes, modest.KeepBytes = -1, -1, -1, 1<<20
+	bereft.Expected, modest.Wanted = list(1, 8), list(6, 8)
 	for name, test := range map[string]struct {
 		accounts [4]account
 		want     string
@@ -34,6 +37,10 @@ func TestTheClusterIsUnhealthyWhileWaitingWouldAddCopiesOfTheHistory(t *testing.
 		"lost events":          {[4]account{whole, eventless, whole, whole}, "1:refilling"},
 		"damage":               {[4]account{checking, whole, whole, whole}, "0:refilling"},
 		"one keeps more":       {[4]account{whole, small, small, small}, ""},
+		"an only copy":         {[4]account{keeper, modest, modest, modest}, "-1:mixed_history_keep? -1:scarce_history?"},
+		"a lost only copy":     {[4]account{bereft, modest, modest, modest}, "-1:lost_history? -1:mixed_history_keep?"},
+		"two keep all":         {[4]account{keeper, keeper, modest, modest}, "-1:mixed_history_keep?"},
+		"one is ahead":         {[4]account{ahead, modest, modest, modest}, "-1:mixed_history_keep?"},
 		"one copy":             {[4]account{whole, late, stuck, late}, "-1:scarce_history"},
 		"an unverifiable copy": {[4]account{whole, stuck, stuck, stuck}, "-1:scarce_history?"},
 		"no copy":              {[4]account{hole, hole, hole, late}, "-1:lost_history? 3:refilling"},

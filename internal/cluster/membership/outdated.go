@@ -8,8 +8,10 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
@@ -79,4 +81,23 @@ func askID(ctx context.Context, g grpc.ClientConnInterface) (id crypto.ClusterID
 		return crypto.ClusterID(first.GetInfo().GetClusterId())
 	}
 	return id
+}
+
+// Staleness returns why replica own could not safely start from a file alone, or "" if the proofs make up for the
+// file's age.
+func (c *Cluster) Staleness(file *config.Config, own int) string {
+	retired := 0
+	for i, n := range file.Nodes {
+		if _, isRetired := c.FormerIndex(n.Key); !isRetired {
+			continue
+		}
+		if i == own {
+			return "it lists this replica's retired key"
+		}
+		retired++
+	}
+	if retired > protocol.MaxFaulty(file.NumReplicas()) {
+		return fmt.Sprintf("it trusts %d retired keys", retired)
+	}
+	return ""
 }

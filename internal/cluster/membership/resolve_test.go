@@ -255,3 +255,20 @@ func TestItTakesMoreThanFReplicasToReportARestore(t *testing.T) {
 		})
 	}
 }
+
+func TestAHostsFileIsStaleWithItsOwnRetiredKeyOrMoreThanF(t *testing.T) {
+	first, err := FromFile(fileOf(t, "abcd"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	now := first.Follow(replicaAfter(t, "abcd", "abed", "abef").chain)
+	for _, c := range []struct {
+		file  string
+		own   int
+		stale bool
+	}{{"abef", 3, false}, {"abed", 0, false}, {"abed", 3, true}, {"abcd", 0, true}, {"gbef", 0, false}} {
+		if why := now.Staleness(fileOf(t, c.file), c.own); (why != "") != c.stale {
+			t.Errorf("replica %d with the file %s: got %q, want stale = %t", c.own, c.file, why, c.stale)
+		}
+	}
+}

@@ -1,0 +1,52 @@
+package pbftclient_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+)
+
+func TestARunningClientReportsAnotherClusterAndRecovers(t *testing.T) {
+	t.Parallel()
+	for _, start := range []func(testing.TB, int, string) *replicatest.Cluster{
+		replicatest.StartSigned, replicatest.Start,
+	} {
+		testport.Simulate(t, func(t *testing.T) {
+			cluster := start(t, 4, "")
+			o := pbftclient.FromConfig(cluster.Config)
+			o.Key, o.ClientID = cluster.Admin, "admin"
+			client, err := pbftclient.New(o)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			check := func(want error) {
+				t.Helper()
+				time.Sleep(15 * time.Second)
+				if err := private.Of(client).Unusable(); !errors.Is(err, want) {
+					t.Errorf("the idle client reports %v, want %v", err, want)
+				}
+				if _, err := client.Submit(deadline(t), []byte("x")); !errors.Is(err, want) {
+					t.Errorf("Submit returned %v, want %v", err, want)
+				}
+			}
+			check(nil)
+			own, other := cluster.Config, *cluster.Config
+			other.ClusterID, other.DataDir = crypto.ClusterID{9}, t.TempDir()
+			cluster.Stop()
+			cluster.Config = &other
+			cluster.RestartAll()
+			check(pbftclient.ErrOutdatedConfig)
+			cluster.Stop()
+			cluster.Config = own
+			cluster.RestartAll()
+			check(nil)
+		})
+	}
+}
