@@ -28,8 +28,11 @@ func drawBoard(p *Plan) {
 
 func (p *Plan) hasBoard() bool { return p.Limits.Signed && p.Members.Board }
 
-// rulesVersion returns the version of the rules that a run uses throughout.
+// rulesVersion returns the version of the rules that a run begins with.
 func (p *Plan) rulesVersion() uint64 {
+	if p.raisesRules {
+		return rules.EarlyCommitSince - 1
+	}
 	if p.latestRules || p.Seed%5 >= 3 {
 		return rules.Latest
 	}

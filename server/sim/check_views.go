@@ -2,6 +2,7 @@ package sim
 
 import (
 	"math"
+	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/message"
@@ -66,8 +67,37 @@ func (k *checker) checkDecision(h *host, nv *message.NewView) *decision {
 			k.w.cover.add("batches chosen")
 		}
 	}
+	k.coverEarlyCommits(nv.Epoch, set, d)
 	k.newViews[nv] = d
 	return d
+}
+
+// These are the coverage counts of committed batches that a new view kept although they were in no P of its view
+// changes. A rival is another digest that f+1 of those have in Q.
+const (
+	chosenFromQ     = "committed batches chosen from Q alone"
+	chosenOverRival = "committed batches chosen over a rival"
+)
+
+func (k *checker) coverEarlyCommits(epoch uint64, set []*message.ViewChange, d *decision) {
+	for i, x := range d.chosen {
+		n := d.h + 1 + uint64(i)
+		isChosen := func(e message.PQ) bool { return e.Digest == x.digest }
+		prepared, rival, accepted := false, false, map[crypto.Digest]int{}
+		for _, m := range set {
+			prepared = prepared || slices.ContainsFunc(entriesAt(m.P, n), isChosen)
+			for _, e := range entriesAt(m.Q, n) {
+				accepted[e.Digest]++
+				rival = rival || e.Digest != x.digest && accepted[e.Digest] > k.w.tolerated(epoch)
+			}
+		}
+		if !prepared && !x.null && k.committed[n] == x.digest {
+			k.w.cover.add(chosenFromQ)
+			if rival {
+				k.w.cover.add(chosenOverRival)
+			}
+		}
+	}
 }
 
 // checkPreserved checks that a new view chooses every batch that may have been committed in a lower view,

@@ -32,6 +32,7 @@ type Collusion struct {
 	unproposedBodies  map[crypto.Digest]*message.Batch
 	victim            string // victim is the client that the starving behaviour targets.
 	viewChangesForced bool
+	ambush            *ambush // ambush is the latest ambush, or nil.
 }
 
 // Vote is a Prepare or a Commit.

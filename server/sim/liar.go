@@ -75,7 +75,7 @@ func newLiar(w *world, h *host, names []string) *Liar {
 		Rand: rand.New(rand.NewPCG(p.Seed, liarStream<<8|uint64(h.id))), pauses: map[Behaviour]int64{},
 	}
 	for _, name := range names {
-		all := slices.Concat(registry, paceRegistry, timerRegistry)
+		all := slices.Concat(registry, paceRegistry, timerRegistry, earlyRegistry)
 		i := slices.IndexFunc(all, func(r registered) bool { return r.name == name })
 		l.behaviours = append(l.behaviours, all[i].make()...)
 	}
@@ -186,8 +186,8 @@ const (
 	isTwice        = "B38 twins"
 )
 
-// registry lists the behaviours by name, apart from those in paceRegistry and timerRegistry. Each name begins with
-// the behaviour's number in simulator.md.
+// registry lists the behaviours by name, apart from those in paceRegistry, timerRegistry and earlyRegistry. Each name
+// begins with the behaviour's number in simulator.md.
 var registry = []registered{
 	{"B01 equivocating primary", func() layers { return layers{&equivocating{}} }},
 	{"B02 equivocating primary that votes for both", func() layers { return layers{&equivocating{votes: true}} }},

@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -86,6 +87,9 @@ func (w *world) settle(b []byte) (message.Params, error) {
 	params.Interval, params.Window = s.interval(), s.interval()*(p.Window/p.Interval)
 	if !bytes.Equal(b, p.firstSettings()) {
 		params.ConfigDigest = clusterID.ValueDigest(b)
+		if p.raisesRules {
+			params.RulesVersion = rules.Latest
+		}
 	}
 	return params, nil
 }
@@ -284,10 +288,13 @@ func (h *host) stopIfRemoved(m *message.EpochStart) bool {
 	return true
 }
 
-// planOf returns a copy of the plan with an epoch's N and Window, for use by decide.
+// planOf returns a copy of the plan with an epoch's N, Window and version of the rules.
 func (w *world) planOf(epoch uint64) *Plan {
 	v := w.verifierOf(epoch)
 	p := *w.plan
 	p.N, p.Window = len(w.members(epoch)), v.Window
+	if p.raisesRules && v.Config != w.verifierOf(0).Config {
+		p.raisesRules, p.latestRules = false, true
+	}
 	return &p
 }

@@ -34,7 +34,7 @@ func (t *network) cut(from, to int) bool { return t.cuts[t.link(from, to)] > 0 }
 // send sends a message between replicas. A connection does not survive a restart, so the message is lost if
 // the receiver restarts before it arrives.
 func (t *network) send(from int, to *host, m message.Message) {
-	if t.drop != nil && t.drop(from, to.id, m) {
+	if t.drop != nil && t.drop(from, to.id, m) || t.w.liars.ambush.drops(from, to.id, m) {
 		return
 	}
 	boot, epoch := to.boot, t.w.hosts[from].core.EpochStart()

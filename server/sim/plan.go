@@ -14,6 +14,7 @@ import (
 // times are in microseconds of simulated time.
 type Plan struct {
 	latestRules bool   // latestRules overrides the drawn version of the rules.
+	raisesRules bool   // raisesRules withholds the early commit until the first change of the settings.
 	classic     uint64 // classic has a bit for each replica that must have early_commit off.
 	leastSync   int64  // leastSync is added to every sync of a disk.
 

@@ -51,6 +51,7 @@ func Run(seed uint64, o Options) *Report {
 		o.Edit(p)
 	} else {
 		drawRace(p) // An edit would break the conditions of a race.
+		drawEarlyCommit(p)
 	}
 	return newWorld(p, &o).runAndReport(seed)
 }
