@@ -21,7 +21,7 @@ import (
 // catchUpTimeout bounds the wait for a batch that may never be committed.
 const catchUpTimeout = 3 * time.Second
 
-// CatchUp waits until the replica has executed and answered every batch that it has prepared so far.
+// CatchUp waits until the replica has executed and answered every batch up to its current read floor.
 func (b served) CatchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
