@@ -115,7 +115,8 @@ func (r *Replica) checkFounding(at consensus.Position) error {
 	lost := r.lostDataError()
 	r.core.LostData()
 	r.startingReason = "it is waiting for peers that have kept their data: " + lost.Error()
-	r.log.Warn("this replica will rejoin its cluster, but will not found it again", "reason", lost, "record", record)
+	r.events.lostData("this replica will rejoin its cluster, but will not found it again",
+		"reason", lost, "record", record)
 	return nil
 }
 
@@ -142,7 +143,8 @@ func (r *Replica) lostDataError() error {
 
 // noDataError is the error if no replica has any data, which is how a discarded trial cluster looks.
 func (r *Replica) noDataError(record string) error {
-	how := "delete the files " + filepath.Join(filepath.Dir(record), fmt.Sprintf("founded-%x-*", r.cluster[:8]))
+	how := "stop all replicas, and delete their data and the files " +
+		filepath.Join(filepath.Dir(record), fmt.Sprintf("founded-%x-*", r.cluster[:8]))
 	if r.file.Keyed() { // What the old keys sign for a second history would be evidence against their replicas.
 		how = "create one with new keys in another directory (docs/founding.md)"
 	}

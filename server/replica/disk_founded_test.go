@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -110,6 +111,17 @@ func TestTheErrorSaysHowToStartOver(t *testing.T) {
 		o := l.options(l.file, 0, l.file.Nodes[0])
 		o.ReplicasInProcess = 4
 		_, err := replica.New(o)
+		if text := fmt.Sprint(err); !strings.Contains(text, "with new keys") || strings.Contains(text, "delete") {
+			t.Errorf("got %q, want advice that does not let the old keys sign a second history", text)
+		}
+		keyless := *l.file
+		keyless.Nodes, keyless.File = slices.Clone(keyless.Nodes), l.keys[0] // The records are beside that file.
+		for i := range keyless.Nodes {
+			keyless.Nodes[i].Key = ""
+		}
+		o = l.options(&keyless, 0, keyless.Nodes[0])
+		o.ReplicasInProcess, o.KeyFile = 4, ""
+		_, err = replica.New(o)
 		_, pattern, _ := strings.Cut(fmt.Sprint(err), "delete their data and the files ")
 		if failed := removeMatches(pattern); failed != nil {
 			t.Fatalf("cannot follow the advice in %q: %v", err, failed)

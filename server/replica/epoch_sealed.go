@@ -57,6 +57,6 @@ func (r *Replica) requireFirstState(c *consensus.Config, where string) error {
 	}
 	r.startingReason = fmt.Sprintf("it found no data in %s, and is waiting for the other replicas to send "+
 		"the state at %d, with which epoch %d begins", where, c.First, r.cfg.Epoch)
-	r.log.Warn("this replica is not taking part yet: " + r.startingReason)
+	r.events.lostData("this replica is not taking part yet: " + r.startingReason)
 	return nil
 }

@@ -3,6 +3,7 @@ package replica_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -391,6 +392,50 @@ func TestSealCountsTheBatchesThatItLacks(t *testing.T) {
 		l.stop(everyone...)
 		if s := l.seal(1, map[int]int{3: 3}, nil); s.Executed != 1 || s.Lacks != 3 {
 			t.Errorf("seal reported %+v, want Executed = 1 and Lacks = 3", s)
+		}
+	})
+}
+
+// After a crash, the log may hold nothing of an answered batch but the record of its acceptance.
+func TestSealKeepsAnAcceptedBatchIfItWasAnsweredAndReportsItOtherwise(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := adderLab(t, steps(1))
+		l.count(0, 1)
+		l.pass(func(to int, in *consensus.Input) bool {
+			_, proposal := in.Msg.(*message.PrePrepare)
+			return to != 3 || proposal || in.Msg == nil
+		})
+		l.count(1, 2)
+		l.crash(everyone...)
+		before := l.file
+		if s := l.seal(1, map[int]int{3: 3}, nil); s.Executed != 1 || s.Undecided != 1 {
+			t.Errorf("seal reported %+v, want Executed = 1 and Undecided = 1", s)
+		}
+		l.file = before
+		for _, name := range []string{"log/answers.0", "log/answers.1"} {
+			from, to := filepath.Join(before.ReplicaDir(0), name), filepath.Join(before.ReplicaDir(3), name)
+			if err := os.Rename(from, to); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if s := l.seal(1, map[int]int{3: 3}, nil); s.Executed != 2 || s.Undecided != 0 {
+			t.Errorf("seal reported %+v, want Executed = 2 and nothing undecided", s)
+		}
+	})
+}
+
+func TestANewcomerRefusesAFoundersData(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := adderLab(t, steps(1))
+		added := l.add()
+		l.stop(0, added)
+		dir := l.file.ReplicaDir(added)
+		if err := errors.Join(os.RemoveAll(dir), os.Rename(l.file.ReplicaDir(0), dir)); err != nil {
+			t.Fatal(err)
+		}
+		_, err := replica.New(l.options(l.present, added, l.present.Nodes[added]))
+		if err == nil || !strings.Contains(err.Error(), "starts with an empty directory") {
+			t.Errorf("got %v, want advice to start with an empty directory", err)
 		}
 	})
 }

@@ -65,7 +65,7 @@ func (p *program) backup(ctx context.Context, c *cluster, name, since string, o 
 		return cli.Misused(errors.New("--since continues a history, so it cannot be used with --history=false"))
 	case since != "":
 		var err error
-		o.Since, err = unlessStopped(ctx, func() (*pbftbackup.Info, error) { return p.verifyBackup(since, c.file) })
+		o.Since, err = unlessStopped(ctx, func() (*pbftbackup.Info, error) { return p.verifyPrevious(since, c.file) })
 		if err != nil {
 			return fmt.Errorf("cannot continue %s (leave out --since to take a full backup): %w", since, err)
 		}

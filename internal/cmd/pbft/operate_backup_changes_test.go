@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -60,6 +62,26 @@ func TestABackupWorksAfterEachChange(t *testing.T) {
 			t.Errorf("it took %v to notice that there is no quorum", took)
 		}
 		wantAll(t, r.verified(t, "--stable"), "warning: the backup lacks at least ", "pbftd recover seal")
+	})
+}
+
+func TestASeriesContinuesAcrossAChangeOfKeys(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "ckpt_interval: 4")
+		mon, tue := filepath.Join(t.TempDir(), "mon"), filepath.Join(t.TempDir(), "tue")
+		r.want(t, exitOK, "backup", mon)
+		for i := range 3 {
+			keyFile(t, r.Keys[i]+".next")
+			r.want(t, exitOK, "member", "key", strconv.Itoa(i), "--write")
+		}
+		r.wants(t, exitOK, "begin a new series", "backup", "--since", mon, tue)
+		r.wants(t, exitFailed, "pbft.yaml.old-1", "backup", "verify", tue, "--base", mon)
+		b := newTestbed("")
+		b.want(t, exitOK, "backup", "verify", tue, "--base", mon, "-c", r.file+".old-1")
+		if got := b.stderr.String(); !strings.Contains(got, "retired") || strings.Contains(got, "current file") {
+			t.Errorf("got %q, want a warning that does not lead back to the current file", got)
+		}
 	})
 }
 

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftbackup"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/server/backup"
 )
 
@@ -74,6 +76,25 @@ func (p *program) verifySeries(name string, bases []string, trusted *config.Conf
 		}
 	}
 	return info, backup.NameBase(info.CheckBases(earlier...), bases)
+}
+
+// verifyPrevious verifies the backup that an increment is to continue. If keys have changed since, only a former
+// configuration file may prove it. Trusting that file is safe here: the previous backup only decides which batches the
+// increment leaves out, and is checked again when the series is verified.
+func (p *program) verifyPrevious(name string, current *config.Config) (*pbftbackup.Info, error) {
+	info, err := p.verifyBackup(name, current)
+	if _, damaged := errors.AsType[*backup.DamageError](err); err == nil || damaged || !backup.IsFile(name) {
+		return info, err
+	}
+	files, _ := configfile.Former(p.options.config)
+	for _, file := range slices.Backward(files) {
+		if former, err := config.Load(file); err == nil {
+			if info, err := p.verifyBackup(name, former); err == nil {
+				return info, nil
+			}
+		}
+	}
+	return nil, err
 }
 
 // verifyBackup verifies the backup in the named file, or on standard input.

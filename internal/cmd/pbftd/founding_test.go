@@ -100,5 +100,8 @@ func TestAnOrganisationNoticesThatItWasCheated(t *testing.T) {
 	if err := os.Rename("a/cluster.crt", "b/cluster.crt"); err != nil {
 		t.Fatal(err)
 	}
-	runs(t, exitFailed, "does not belong to this configuration: replica 3", "fingerprint", "b/pbft.yaml")
+	stale := runs(t, exitFailed, "does not belong to this configuration: replica 3", "fingerprint", "b/pbft.yaml")
+	if !strings.Contains(stale, "Fingerprint: ") {
+		t.Errorf("stale certificates have suppressed the fingerprint:\n%s", stale)
+	}
 }

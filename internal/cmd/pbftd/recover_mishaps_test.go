@@ -90,6 +90,7 @@ func TestFinishDoesNotReplaceDataOfTheRestoredCluster(t *testing.T) {
 		j.resume()
 		j.halt()
 		j.finish(0, exitFailed, "has already reached epoch")
+		j.vote(0, "", "seal") // What is left of that attempt must not block the next recovery.
 	})
 }
 

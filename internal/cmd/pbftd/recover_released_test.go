@@ -1,6 +1,7 @@
 package pbftd
 
 import (
+	"encoding/pem"
 	"os"
 	"path/filepath"
 	"testing"
@@ -26,4 +27,20 @@ func TestTheVotesOfAReleaseFinishASeal(t *testing.T) {
 		t.Errorf("the file has epoch %d, max_clients %d and %d votes, want 5, 30000 and 3",
 			next.Epoch, next.MaxClients, len(next.Sealed))
 	}
+}
+
+// These votes were printed by the first program that signs how far its data reaches.
+func TestTheReachOfAVoteIsReadAndCannotBeEdited(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join("testdata", "reach"))); err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir(dir)
+	vote, rest := pem.Decode(must(os.ReadFile("west.vote")))
+	reach, _ := pem.Decode(rest)
+	reach.Bytes[8]-- // This is the lowest byte of the last executed batch.
+	writeText(t, "edited.vote", pending{Ballot: vote.Bytes, Reach: reach.Bytes}.text())
+	finish := []string{"recover", "finish", "--fetch", "-i=2", "north.vote", "south.vote"}
+	runs(t, exitFailed, "edited or damaged", append(finish, "edited.vote")...)
+	runs(t, exitOK, "replica 3: it has the batches up to 129, from its own data", append(finish, "west.vote")...)
 }

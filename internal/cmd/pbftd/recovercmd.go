@@ -92,7 +92,11 @@ func (r *recovery) bindVoting(cmd *cobra.Command, run func(args []string) error)
 	again := cmd.Flags().Bool("again", false, "discard this host's earlier attempt")
 	return r.bind(cmd, func(args []string) error {
 		mine, voted := r.pendingVote()
-		if begun := mine != nil && slices.Contains(r.own.Sealed, mine.vote); begun || mine != nil && !*again {
+		begun := mine != nil && slices.Contains(r.own.Sealed, mine.vote)
+		if begun && r.hasReached(mine.plan) && r.held.Committed >= mine.state.N && r.held.Committed != voted.Committed {
+			mine, begun = nil, false // The replica has fetched the state that an interrupted finish did not put in place.
+		}
+		if begun || mine != nil && !*again {
 			fmt.Fprint(r.stdout, voted.text()) // The shell may just have emptied the file with this vote.
 			if begun {
 				return errors.New(`"recover finish" was interrupted on this host: run it again`)
@@ -105,6 +109,11 @@ func (r *recovery) bindVoting(cmd *cobra.Command, run func(args []string) error)
 		}
 		return createFor(serviceUser(r.live), filepath.Dir(r.staged), func() error { return run(args) })
 	})
+}
+
+// hasReached reports whether this host's data is in the epoch that a plan begins, or in a later one.
+func (r *recovery) hasReached(p plan) bool {
+	return r.held.Cluster == p.Cluster && r.held.Epoch >= p.Epoch
 }
 
 // discard deletes this host's vote and the directory that it has prepared.

@@ -84,7 +84,7 @@ func (r *recovery) finish(files []string, fetch bool) error {
 	switch x := r.held; {
 	case r.Index < 0 || r.Index >= len(next.Nodes) || next.Nodes[r.Index].Removed:
 		return fmt.Errorf("the votes are for a cluster without replica %d, so this host has nothing to finish", r.Index)
-	case x.Cluster == next.ClusterID && x.Epoch >= next.Epoch && (fetch || !unchanged):
+	case r.hasReached(won.plan) && (fetch || !unchanged):
 		return fmt.Errorf("the votes are for epoch %d, but %s has already reached epoch %d", next.Epoch, r.live, x.Epoch)
 	case !fetch && x.Committed > voted.Committed:
 		return fmt.Errorf("the replica has gone on from batch %d to %d since it voted: all must vote once more with "+

@@ -148,7 +148,7 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot) (v verdict) {
 			undecided[b.replica] = true
 		case b.plan.restores() || b.matches(won) || exact && x.origin != unknownOrigin:
 		case b.state.N > won.state.N || b.state.N == won.state.N && b.plan == won.plan:
-			lose("replica %d has another state, and votes of release 0.4 do not tell which is the later one", b.replica)
+			lose("replica %d has another state, and the votes do not tell which is the later one", b.replica)
 		}
 	}
 	if r.held.Cluster == won.plan.Of && r.held.Committed > settled {
