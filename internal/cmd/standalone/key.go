@@ -31,7 +31,7 @@ func proxyKey(ctx context.Context, cfg *config.Config, dir string) (keys.Signer,
 			return nil, err
 		}
 	}
-	key, _, err := pbftclient.ReadSigner(file, cli.Passphrase)
+	key, _, err := cli.ReadSigner(file)
 	return key, err
 }
 
@@ -39,7 +39,7 @@ func proxyKey(ctx context.Context, cfg *config.Config, dir string) (keys.Signer,
 func grant(ctx context.Context, cfg *config.Config, adminFile, file string) (err error) {
 	o := pbftclient.FromConfig(cfg)
 	o.ClientID = request.AdminClient
-	if o.Signer, _, err = pbftclient.ReadSigner(adminFile, cli.Passphrase); err != nil {
+	if o.Signer, _, err = cli.ReadSigner(adminFile); err != nil {
 		return err
 	}
 	if _, err := pbftclient.NewKey(file, proxyName); err != nil && !errors.Is(err, fs.ErrExist) {
