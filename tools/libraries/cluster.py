@@ -58,7 +58,7 @@ class Cluster:
 
     def start(self, name: str, *command: str | Path) -> Process:
         with open(self.directory / f"{name}.log", "ab") as log:
-            process = subprocess.Popen(command, cwd=self.directory, stdout=log, stderr=log, start_new_session=True)
+            process = subprocess.Popen(command, cwd=self.directory, stdout=log, stderr=log, process_group=0)
         self._cleanup.callback(kill, process)
         return process
 

@@ -14,7 +14,7 @@ from http.client import HTTPConnection
 from pbft_client import Client
 
 target, in_flight, each = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
-client = Client("pbft.yaml", "shop.pem")
+client = Client("pbft.yaml", "shop.pem", timeout=300)
 numbers = itertools.count()
 
 

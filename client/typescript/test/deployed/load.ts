@@ -5,7 +5,7 @@ import type * as Library from "../../src/node.js";
 
 const [library = "", inFlight, each] = process.argv.slice(2);
 const { connect } = (await import(library)) as typeof Library;
-const client = await connect({ config: "pbft.yaml", key: "shop.pem" });
+const client = await connect({ config: "pbft.yaml", key: "shop.pem", timeout: 300_000 });
 
 async function write(_: unknown, caller: number): Promise<void> {
   for (let i = 0; i < Number(each); i++) {
