@@ -73,7 +73,7 @@ class Cluster:
         """Give a replica a new key, and bring pbft.yaml up to date."""
         key = self.run(self.server, "key", f"replica-{index}.pem.next")
         self.pbft("status", "--wait", TIMEOUT)
-        self.pbft("member", "key", str(index), key, "--wait", TIMEOUT, "--write")
+        self.pbft("member", "key", str(index), key, "--wait", "--write")
 
 
 @contextmanager
