@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -199,9 +200,10 @@ func (r *Replica) logReadiness(ctx context.Context) {
 			continue
 		}
 		_, over := grace.Note(now)
-		if (over || r.stalled() != nil) && now.Sub(warned) >= repeatInterval {
+		stall := r.stalled()
+		if (over || stall != nil) && now.Sub(warned) >= repeatInterval {
 			warned = now
-			r.log.Warn("not ready", "reason", err)
+			r.log.Warn("not ready", "reason", cmp.Or(stall, err))
 		} else if lost.IsZero() {
 			r.log.Info("not ready", "reason", err)
 		}
