@@ -50,19 +50,25 @@ func timedOut(err error) bool {
 
 // execute runs a command line in a directory, and returns its standard output.
 func (r *run) execute(ctx context.Context, dir string, line ...string) (string, error) {
+	stdout, _, err := r.capture(ctx, dir, line...)
+	return stdout, err
+}
+
+// capture is like execute, but also returns the standard error.
+func (r *run) capture(ctx context.Context, dir string, line ...string) (stdout, stderr string, err error) {
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Dir = dir
 	text := strings.ReplaceAll(strings.Join(line, " "), r.dir+"/", "")
 	p, err := cluster.StartProcess(cmd, "")
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 	err = p.Wait(ctx, 2*r.patience) // The command's own timeouts expire first.
 	r.logf("%s: %v\n%.300s%s", text, cmd.ProcessState, &p.Stdout, &p.Stderr)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return "", &commandError{text, p.Stderr.String(), exit.ExitCode()}
+		return "", "", &commandError{text, p.Stderr.String(), exit.ExitCode()}
 	}
-	return p.Stdout.String(), cmp.Or(err, checkLog(text, p.Stderr.Bytes()))
+	return p.Stdout.String(), p.Stderr.String(), cmp.Or(err, checkLog(text, p.Stderr.Bytes()))
 }
 
 // insist runs a command, and repeats it for as long as it times out. The command must be safe to repeat.

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -48,6 +47,7 @@ type names struct {
 	subnet   string         // subnet holds the first three bytes of the hosts' addresses.
 	keys     map[int]string // keys holds the public keys.
 	defaults facts          // defaults holds the agreed values that the cluster began with.
+	oldest   int            // oldest is the rules version that the cluster has until the plan raises it.
 	newest   int            // newest is the highest rules version that the programs support.
 }
 
@@ -65,7 +65,7 @@ func (n *names) facts(m *model) facts {
 	want := facts{}
 	maps.Copy(want, n.defaults)
 	want["replicas"], want["state_machine"] = strconv.Itoa(len(m.members)), m.machine
-	want["rules_version"], want["app_version"] = "0", "0"
+	want["rules_version"], want["app_version"] = strconv.Itoa(n.oldest), "0"
 	if m.halfway {
 		want["rules_version"] = "1"
 	}
@@ -165,16 +165,4 @@ func inBytes(value string) string {
 		return value
 	}
 	return strconv.Itoa(n << (10 * power))
-}
-
-// alarming matches the log lines that none of the operations in the manual may cause.
-var alarming = regexp.MustCompile(`(?m)^.*(diverged|split at|replica halts|the core failed|equivocation of|` +
-	`contradicted what was agreed|is damaged|panic|fatal error|DATA RACE).*$`)
-
-// checkLog returns an error with the first alarming line of a log.
-func checkLog(name string, text []byte) error {
-	if line := alarming.Find(text); line != nil {
-		return fmt.Errorf("%s: %s", name, line)
-	}
-	return nil
 }

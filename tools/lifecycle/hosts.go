@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -23,31 +22,13 @@ const maxHost = 254
 
 // watch fails the run if a process ends unexpectedly, and has checkLogs read the log with the given name.
 func (r *run) watch(name string, p *cluster.Process) {
-	path := filepath.Join(r.dir, name+".log")
-	if _, known := r.logs[path]; !known {
-		r.logs[path] = 0
-	}
+	r.logOf(name)
 	go func() {
 		<-p.Done
 		if !p.MayEnd.Load() {
 			r.abort(fmt.Errorf("%s: %w", name, p.Check()))
 		}
 	}()
-}
-
-// checkLogs checks what the watched processes have logged since the last call.
-func (r *run) checkLogs() error {
-	for path, checked := range r.logs {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		if err := checkLog(filepath.Base(path), text[checked:]); err != nil {
-			return err
-		}
-		r.logs[path] = bytes.LastIndexByte(text, '\n') + 1
-	}
-	return nil
 }
 
 func hostName(host int) string { return fmt.Sprint("host-", host) }
@@ -84,22 +65,45 @@ func (r *run) running(m *model) []int {
 
 // start starts replicas with the files and the programs that the model gives them.
 func (r *run) start(m *model, indexes ...int) error {
+	if err := r.checkLogs(); err != nil { // What is expected of a log changes with its process.
+		return err
+	}
 	for _, i := range indexes {
 		host := m.members[i].host
-		r.logf("start replica %d on host-%d with configuration %d", i, host, m.members[i].file)
 		if err := copyFile(r.file(m.members[i].file), r.onHost(host, "pbft.yaml")); err != nil {
 			return err
 		}
-		cmd := exec.Command(r.program(m, "pbftd"), "-i", strconv.Itoa(i))
-		cmd.Dir = r.onHost(host)
-		p, err := r.cluster.Spawn(host, hostName(host), cmd)
+		p, err := r.spawn(m, i)
 		if err != nil {
 			return err
 		}
 		r.watch(hostName(host), p)
 		r.replicas[host] = p
+		l := r.logOf(hostName(host))
+		l.quiet, l.mayLose = !m.released && !r.released, false
 	}
 	return nil
+}
+
+// spawn starts replica i with whatever is on its host.
+func (r *run) spawn(m *model, i int) (*cluster.Process, error) {
+	host := m.members[i].host
+	r.logf("start replica %d on host-%d with configuration %d", i, host, m.members[i].file)
+	if keys, _ := filepath.Glob(r.onHost(host, "admin*")); keys != nil {
+		return nil, fmt.Errorf("an administrator's key is on a replica's host: %v", keys)
+	}
+	cmd := exec.Command(r.program(m, "pbftd"), "-i", strconv.Itoa(i))
+	cmd.Dir = r.onHost(host)
+	return r.cluster.Spawn(host, hostName(host), cmd)
+}
+
+// copyDisk copies the data directory of a stopped replica, and replaces any earlier copy.
+func (r *run) copyDisk(ctx context.Context, from, to string) error {
+	if err := os.RemoveAll(to); err != nil {
+		return err
+	}
+	_, err := r.execute(ctx, r.dir, "cp", "-a", "--sparse=always", from, to)
+	return err
 }
 
 // stop stops the given replicas at the same time, with SIGKILL if kill is set. After SIGTERM, they must exit with code

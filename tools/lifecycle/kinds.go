@@ -64,7 +64,7 @@ var kinds = []*kind{
 	{name: "restore-by-host", theme: hosts, plan: planNewCluster, run: (*run).restoreByHost, offline: true},
 	{name: "seal", theme: hosts, plan: planSeal, run: (*run).seal, offline: true},
 	{name: "seal-lost-disks", theme: disks, plan: planSealLostDisks, run: (*run).sealLostDisks, offline: true},
-	{name: "seal-borrowed", theme: hosts, plan: planSealBorrowed, run: (*run).sealBorrowed, offline: true},
+	{name: "seal-borrowed", theme: hosts, plan: planSealBorrowed, run: (*run).sealLostDisks, offline: true},
 	{name: "upgrade", theme: upgrading, possible: canUpgrade, plan: planUpgrade, run: (*run).upgrade, onRelease: true},
 	{name: "raise", theme: upgrading, possible: canRaise, plan: planRaise, run: (*run).raise, command: "member"},
 }
@@ -221,6 +221,7 @@ func planSealLostDisks(p *planner, s *step) {
 // planSealBorrowed plans a seal after the loss of every disk except the target's.
 func planSealBorrowed(p *planner, s *step) {
 	p.chooseTarget(s)
+	s.lost = s.before.indexes(s.target)
 	planSeal(p, s)
 }
 

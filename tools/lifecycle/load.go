@@ -60,6 +60,17 @@ func (r *run) order(session string) error {
 	return r.ledger.finish(q, result)
 }
 
+// watchdog returns a timer that fails the run unless it is stopped in time.
+func (r *run) watchdog() *time.Timer {
+	return time.AfterFunc(r.patience, func() { r.abort(fmt.Errorf("the Go client got no answer within %v", r.patience)) })
+}
+
+// orderNow sends one request through the Go client, and returns as soon as it is answered. The load must be paused.
+func (r *run) orderNow() error {
+	defer r.watchdog().Stop()
+	return r.order(numberedSession)
+}
+
 // read reads and checks a client's counter through the Go client. It does nothing unless the application is "kv".
 func (r *run) read(client string) error {
 	if r.ledger.machine != "kv" {
@@ -159,9 +170,7 @@ func (r *run) checkRequests(ctx context.Context, s *step) error {
 			return err
 		}
 	}
-	watchdog := time.AfterFunc(r.patience,
-		func() { r.abort(fmt.Errorf("the Go client got no answer within %v", r.patience)) })
-	defer watchdog.Stop()
+	defer r.watchdog().Stop()
 	for _, q := range r.ledger.sample(numberedSession, 8) {
 		result, err := r.ask(q.Operation)
 		if err := cmp.Or(err, checkRepeat(q, result)); err != nil {

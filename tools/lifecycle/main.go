@@ -12,8 +12,8 @@
 //
 // A seed determines a plan (plan.go), which is a list of steps (step.go). Each step is one kind of operation
 // (kinds.go), and comes with a model of the cluster before and after it (model.go). A run (run.go) carries out the
-// steps (online.go, offline.go, proposals.go), compares the replicas with the model (observe.go, facts.go), and checks
-// the results of the load (load.go, ledger.go).
+// steps (online.go, offline.go, recovery.go, proposals.go, printed.go), compares the replicas with the model
+// (observe.go, facts.go), and checks their logs (logs.go) and the results of the load (load.go, ledger.go).
 package main
 
 import (
@@ -34,7 +34,7 @@ import (
 const maxSteps = (maxHost - minReplicas) / maxReplicas
 
 // defaultRelease is the release from which upgrades start, unless -release names another.
-const defaultRelease = "0.2"
+const defaultRelease = "0.4"
 
 type options struct {
 	seeds, first    uint64

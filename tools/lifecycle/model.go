@@ -27,7 +27,7 @@ type model struct {
 
 	machine  string // machine is the application, "log" or "kv".
 	released bool   // released is true while the replicas run the programs of the release.
-	raised   bool   // raised is true if rules_version is the newest one, and false if it is 0.
+	raised   bool   // raised is true if rules_version is the newest one, and not the one that the old release began with.
 	halfway  bool   // halfway is true while rules_version is 1, on the way from 0 to the newest.
 
 	// firstFile is the oldest file from which a newcomer can reach the current epoch. Three things make older files

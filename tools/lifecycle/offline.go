@@ -5,9 +5,7 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -18,6 +16,10 @@ import (
 )
 
 // This file holds the operations that create a cluster or stop all of its replicas.
+
+// keptRules is the lowest rules version that a cluster keeps from its old release. The clusters of earlier releases
+// begin with version 0, so that the longest way up is tested too.
+const keptRules = 3
 
 // initialize creates the first cluster, starts it, and grants access to the clients that generate the load.
 func (r *run) initialize(ctx context.Context, m *model) error {
@@ -35,8 +37,9 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 	for name, value := range m.settings {
 		f[name] = value
 	}
-	if !m.raised {
-		delete(f, "rules_version") // The plan raises it from 0 later, whichever rules the old release begins with.
+	if r.oldest, _ = f["rules_version"].(int); !m.raised && r.oldest < keptRules {
+		r.oldest = 0
+		delete(f, "rules_version")
 	}
 	if m.partners != nil {
 		if err := r.makePartners(ctx, m); err != nil {
@@ -85,7 +88,7 @@ func (r *run) endpoints(m *model) string {
 	return strings.Join(all, ",")
 }
 
-// distribute hands out the keys that "pbftd init" or "pbftd restore" has created in the directory made.
+// distribute hands out the keys that "pbftd init" or "pbftd recover restore" has created in the directory made.
 func (r *run) distribute(ctx context.Context, m *model, made string) error {
 	for i, replica := range m.members {
 		if err := os.MkdirAll(r.onHost(replica.host, "data"), 0o755); err != nil {
@@ -138,9 +141,13 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 	return nil
 }
 
+func (r *run) lastBackup(s *step) string {
+	return filepath.Join(r.dir, "backups", fmt.Sprintf("before-%d.pbft", s.number))
+}
+
 // abandon takes a last backup of the cluster, and destroys it. It returns the backup.
 func (r *run) abandon(ctx context.Context, s *step) (backup string, err error) {
-	backup = filepath.Join(r.dir, "backups", fmt.Sprintf("before-%d.pbft", s.number))
+	backup = r.lastBackup(s)
 	args := []string{"backup", backup}
 	if !r.released {
 		args = append(args, "--history")
@@ -161,7 +168,7 @@ func (r *run) restore(ctx context.Context, s *step) error {
 		return err
 	}
 	m, made := s.after, filepath.Join(r.dir, fmt.Sprint("made-", s.number))
-	if _, err := r.execute(ctx, r.dir, r.program(m, "pbftd"), "restore", backup, made,
+	if _, err := r.execute(ctx, r.dir, r.program(m, "pbftd"), "recover", "restore", backup, made,
 		"--from", r.file(s.file), "--hosts", r.endpoints(m)); err != nil {
 		return err
 	}
@@ -181,11 +188,10 @@ func (r *run) restore(ctx context.Context, s *step) error {
 
 // restoreByHost restores a backup on each host separately, so that no private key leaves its host.
 func (r *run) restoreByHost(ctx context.Context, s *step) error {
-	backup, err := r.abandon(ctx, s)
-	if err != nil {
+	if _, err := r.abandon(ctx, s); err != nil {
 		return err
 	}
-	args := []string{"restore", backup, "--id", fmt.Sprintf("%064x", s.number)}
+	args := []string{"restore", "BACKUP"}
 	for i, replica := range s.after.members {
 		err := copyFile(r.file(s.file), r.onHost(replica.host, "pbft.yaml"))
 		if err := cmp.Or(err, r.replicaKey(ctx, s.after, i, keyName(i))); err != nil {
@@ -198,112 +204,4 @@ func (r *run) restoreByHost(ctx context.Context, s *step) error {
 		args = append(args, fmt.Sprint("--remove=", i))
 	}
 	return r.beginEpoch(ctx, s, args)
-}
-
-// beginEpoch has every host vote with "pbftd recover" and the given arguments, finish the recovery, and start.
-func (r *run) beginEpoch(ctx context.Context, s *step, args []string) error {
-	m, file, votes := s.after, filepath.Join(r.dir, "votes"), ""
-	for _, args := range [][]string{args, {"finish", file}} {
-		for _, i := range m.indexes() {
-			out, err := r.pbftd(ctx, m, m.members[i].host, append([]string{"recover", fmt.Sprint("-i=", i)}, args...)...)
-			votes += out
-			if err := cmp.Or(err, os.WriteFile(file, []byte(votes), 0o600)); err != nil {
-				return err
-			}
-		}
-	}
-	for _, i := range m.indexes() {
-		err := copyFile(r.onHost(m.members[i].host, "pbft.yaml"), r.file(s.number))
-		if err := cmp.Or(err, r.checkFile(r.file(s.number), m, false), os.RemoveAll(r.disk(m, i)+".old-1")); err != nil {
-			return err
-		}
-	}
-	return r.start(m, m.indexes()...)
-}
-
-// standstill waits until all replicas have executed the same batches, at least up to batch least. It returns their
-// last executed batch.
-func (r *run) standstill(ctx context.Context, m *model, least int) (executed int, err error) {
-	all, err := r.await(ctx, m, func(all []*observation) string {
-		for _, o := range all {
-			if a, b := &o.status, &all[0].status; a.LastExecuted < least || a.LastExecuted != b.LastExecuted ||
-				a.Epoch != b.Epoch {
-				return fmt.Sprintf("replica %d is at batch %d of epoch %d, replica %d at batch %d of epoch %d, "+
-					"and all must reach batch %d",
-					o.index, a.LastExecuted, a.Epoch, all[0].index, b.LastExecuted, b.Epoch, least)
-			}
-		}
-		return ""
-	})
-	if err != nil {
-		return 0, err
-	}
-	return all[0].status.LastExecuted, nil
-}
-
-func (r *run) seal(ctx context.Context, s *step) error { return r.sealWith(ctx, s, "seal") }
-
-// sealBorrowed has every host seal the data of the target, as if no other disk had survived.
-func (r *run) sealBorrowed(ctx context.Context, s *step) error {
-	return r.sealWith(ctx, s, "seal", r.disk(s.before, s.target), "--borrowed")
-}
-
-// sealWith stops the cluster, and seals it with the given arguments and the changes of the step.
-func (r *run) sealWith(ctx context.Context, s *step, args ...string) error {
-	if _, err := r.standstill(ctx, s.before, 0); err != nil {
-		return err
-	}
-	if err := r.stop(ctx, s.before, s.kill, s.before.indexes()...); err != nil {
-		return err
-	}
-	if s.after.admin() != s.before.admin() {
-		if err := r.clientKey(ctx, s.after, s.after.admin(), "admin", ""); err != nil {
-			return err
-		}
-		args = append(args, "--set=admins="+strings.Join(r.adminKeys(s.after), ","))
-	}
-	for name, value := range s.after.settings {
-		if value != s.before.settings[name] {
-			args = append(args, fmt.Sprintf("--set=%s=%v", name, value))
-		}
-	}
-	return r.beginEpoch(ctx, s, args)
-}
-
-// copyProofs copies a surviving replica's proofs, if it has any, to a replica that lost its disk.
-func (r *run) copyProofs(s *step, to int) error {
-	proofs := filepath.Join(r.disk(s.before, s.before.indexes(s.lost...)[0]), "proofs")
-	if _, err := os.Stat(proofs); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return copyFile(proofs, filepath.Join(r.disk(s.before, to), "proofs"))
-}
-
-// sealLostDisks recovers from the loss of so many disks that no quorum is left. The empty
-// replicas fetch the state from the others, and then all of them seal it.
-func (r *run) sealLostDisks(ctx context.Context, s *step) error {
-	executed, err := r.standstill(ctx, s.before, 0)
-	if err != nil {
-		return err
-	}
-	if err := r.stop(ctx, s.before, true, s.lost...); err != nil {
-		return err
-	}
-	empty := s.before.clone()
-	for _, i := range s.lost {
-		if err := os.RemoveAll(r.disk(s.before, i)); err != nil {
-			return err
-		}
-		if err := r.copyProofs(s, i); err != nil {
-			return err
-		}
-		empty.members[i].file = s.number - 1
-	}
-	if err := r.start(empty, s.lost...); err != nil {
-		return err
-	}
-	if _, err := r.standstill(ctx, s.before, executed); err != nil {
-		return err
-	}
-	return r.seal(ctx, s)
 }

@@ -32,13 +32,13 @@ func afterDeath(parts ...operation) operation { return inOrder((*run).stopTarget
 
 var (
 	add     = inOrder((*run).makeKey, (*run).addMember, (*run).startTarget)
-	replace = inOrder((*run).makeKey, (*run).reassign, (*run).startTarget, (*run).awaitOldHost)
+	replace = inOrder((*run).makeKey, (*run).reassign, (*run).startWithoutData, (*run).awaitOldHost)
 	// move takes a replica to a new address together with its disk and its key.
 	move = inOrder((*run).reassign, (*run).awaitOldHost, (*run).moveHost, (*run).startTarget)
 	// loseKey gives a new key to a replica that has lost its key file but not its data.
 	loseKey           = afterDeath((*run).removeKey, (*run).makeKey, (*run).announceKey, (*run).startTarget)
-	loseDisk          = afterDeath((*run).removeDisk, (*run).startTarget, (*run).publish)
-	returnWithOldDisk = afterDeath((*run).removeDisk, (*run).mountOldDisk, (*run).startTarget, (*run).publish)
+	loseDisk          = afterDeath((*run).removeDisk, (*run).startWithoutData, (*run).awaitLossWarning, (*run).publish)
+	returnWithOldDisk = afterDeath((*run).removeDisk, (*run).mountOldDisk, (*run).startWithoutData, (*run).publish)
 )
 
 func (r *run) stopTarget(ctx context.Context, s *step) error {
@@ -48,6 +48,11 @@ func (r *run) startTarget(_ context.Context, s *step) error { return r.start(s.a
 func (r *run) removeKey(_ context.Context, s *step) error   { return os.Remove(r.targetKey(s)) }
 func (r *run) removeDisk(_ context.Context, s *step) error {
 	return os.RemoveAll(r.disk(s.after, s.target))
+}
+
+func (r *run) startWithoutData(_ context.Context, s *step) error {
+	defer r.expectLoss(s.after, s.target)
+	return r.start(s.after, s.target)
 }
 
 func (r *run) targetKey(s *step) string {
@@ -109,6 +114,9 @@ func (r *run) moveHost(ctx context.Context, s *step) error {
 }
 
 func (r *run) rotate(ctx context.Context, s *step) error {
+	if s.rekeys() && !r.released {
+		return r.rekey(ctx, s)
+	}
 	file := r.targetKey(s)
 	if err := r.replicaKey(ctx, s.after, s.target, file+".next"); err != nil {
 		return err
@@ -208,14 +216,14 @@ func (r *run) upgrade(ctx context.Context, s *step) error {
 	return r.publish(ctx, s)
 }
 
-// raise switches to the newest rules. In odd-numbered steps, it first switches to version 1.
+// raise switches to the newest rules. In odd-numbered steps, it first switches from version 0 to 1.
 func (r *run) raise(ctx context.Context, s *step) error {
 	var force []string
 	if len(s.down) > 0 {
 		force = []string{"--force"} // A replica that is down cannot confirm that it supports the new rules.
 	}
 	from := s.before
-	if s.number%2 == 1 {
+	if s.number%2 == 1 && r.oldest == 0 {
 		from = s.before.clone()
 		from.halfway = true
 		args := append([]string{"member", "set", "rules_version=1"}, force...)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -48,15 +47,18 @@ func (n *names) organisations(m *model) string {
 	return strings.ReplaceAll(strings.Join(entries, " "), "=-1,", "=")
 }
 
+// addOrganisation describes the newcomer on its host, and then takes its administrator's key away from there.
 func (r *run) addOrganisation(ctx context.Context, s *step) error {
 	key, host := s.after.partners[len(s.after.partners)-1], s.after.members[s.target].host
-	err := r.clientKey(ctx, s.after, key, "admin", "")
-	dir, file := filepath.Dir(r.keyFiles[key]), r.onHost(host, "description.txt")
-	if err := cmp.Or(err, copyFile(r.targetKey(s), filepath.Join(dir, "replica.pem"))); err != nil {
+	replica, admin, file := r.onHost(host, "replica.pem"), r.onHost(host, "admin.pem"), r.cluster.Path("description.txt")
+	if err := os.Rename(r.targetKey(s), replica); err != nil {
 		return err
 	}
-	out, err := r.pbftd(ctx, s.after, host, "describe", r.endpoint(host), "--name", orgName(key), "--dir", dir)
-	if err := cmp.Or(err, os.WriteFile(file, []byte(out), 0o600)); err != nil {
+	out, err := r.pbftd(ctx, s.after, host, "describe", r.endpoint(host), "--name", orgName(key))
+	if err := cmp.Or(err, os.WriteFile(file, []byte(out), 0o600), os.Rename(replica, r.targetKey(s))); err != nil {
+		return err
+	}
+	if err := cmp.Or(r.clientKey(ctx, s.after, key, "admin", admin), os.Remove(admin)); err != nil {
 		return err
 	}
 	return r.administer(ctx, s, "org", "add", file, "--reason", fmt.Sprint("step ", s.number))

@@ -54,7 +54,7 @@ func TestPlansStayWithinWhatTheClusterTolerates(t *testing.T) {
 			return "nothing is restarted"
 		case s.lost != nil && s.before.size()-len(s.lost) >= s.before.quorum():
 			return "the lost disks leave a quorum, so no seal is needed"
-		case s.lost != nil && s.before.size()-len(s.lost) <= s.before.f():
+		case s.kind.name == "seal-lost-disks" && s.before.size()-len(s.lost) <= s.before.f():
 			return "too few disks are left to vouch for the state"
 		case slices.ContainsFunc(s.after.members, func(m member) bool { return m.host > maxHost }):
 			return "a host has no address"
@@ -125,7 +125,7 @@ func uncovered(first, seeds, n int) (missing []string) {
 	}
 	for _, name := range []string{
 		"f rises", "f falls", "replicas down", "long outage", "stale client file", "stale replica file", "newer replica file",
-		"several administrators", "--write",
+		"several administrators", "--write", "seal after a write and SIGKILL", "all killed after a write", "member rekey",
 		string(paused), string(tunneled), string(idle), string(asleep), "SIGKILL", "SIGTERM",
 	} {
 		if total.circumstances[name] == 0 {

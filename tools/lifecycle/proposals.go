@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
@@ -28,6 +29,8 @@ type proposal struct {
 	ID        string
 	State     string
 	Approvals []string
+
+	approve string // approve is the command that the author was told to pass on.
 }
 
 func (r *run) makePartners(ctx context.Context, m *model) error {
@@ -64,7 +67,7 @@ func (r *run) decidingLine(ctx context.Context, m *model, want facts, file strin
 	p.State, p.Approvals = "PROPOSAL_STATE_ENACTED", append(p.Approvals, r.keys[last])
 	r.proposals = append(r.proposals, p)
 	flags := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg != "--write" && arg != "--force" })
-	return r.pbftAs(m, last, file, append([]string{"approve", p.ID}, flags...)...), err
+	return r.asAdmin(last, file, p.approve+" "+strings.Join(flags, " ")), err
 }
 
 var proposalID = regexp.MustCompile(`proposal ([0-9a-f]{64})`)
@@ -82,9 +85,12 @@ func (r *run) propose(ctx context.Context, m *model, keys []int, file string, ar
 		return p, err
 	}
 	p.ID = proposalID.FindStringSubmatch(e.stderr)[1]
+	if p.approve, err = printed(e.stderr, "approve it with"); err != nil {
+		return p, err
+	}
 	for _, key := range keys {
 		p.Approvals = append(p.Approvals, r.keys[key])
-		if _, err := r.insist(ctx, r.pbftAs(m, key, file, "approve", p.ID)...); err != nil {
+		if _, err := r.insist(ctx, r.asAdmin(key, file, p.approve)...); err != nil {
 			return p, err
 		}
 	}

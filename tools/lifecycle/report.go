@@ -14,13 +14,14 @@ import (
 type tally struct {
 	mu                   sync.Mutex
 	kinds, circumstances map[string]int
+	observed             map[string]int
 	seeds, requests      int
 	timeouts             int64
 	failed               []uint64
 }
 
 func newTally() *tally {
-	t := &tally{kinds: map[string]int{}, circumstances: map[string]int{}}
+	t := &tally{kinds: map[string]int{}, circumstances: map[string]int{}, observed: map[string]int{}}
 	for _, k := range kinds {
 		t.kinds[k.name] = 0 // This makes a kind that never ran show up in the report.
 	}
@@ -34,6 +35,9 @@ func (t *tally) add(seed uint64, r *run, completed []*step, passed bool) {
 	t.seeds++
 	t.requests += r.ledger.count()
 	t.timeouts += r.timeouts.Load()
+	for name, n := range r.observed {
+		t.observed[name] += n
+	}
 	if !passed {
 		t.failed = append(t.failed, seed)
 	}
@@ -50,9 +54,9 @@ func (t *tally) addSteps(steps []*step) {
 }
 
 func (t *tally) String() string {
-	return fmt.Sprintf("steps: %s\ncircumstances: %s\n%d seeds, %d failed; %d requests; "+
+	return fmt.Sprintf("steps: %s\ncircumstances: %s\nby timing: %s\n%d seeds, %d failed; %d requests; "+
 		"%d commands timed out and were repeated\n",
-		counts(t.kinds), counts(t.circumstances), t.seeds, len(t.failed), t.requests, t.timeouts)
+		counts(t.kinds), counts(t.circumstances), counts(t.observed), t.seeds, len(t.failed), t.requests, t.timeouts)
 }
 
 func counts(byName map[string]int) string {

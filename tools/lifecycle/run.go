@@ -30,7 +30,9 @@ type run struct {
 	stepNumber int
 	keyFiles   map[int]string           // keyFiles holds the files of the clients' keys.
 	replicas   map[int]*cluster.Process // replicas holds the running replicas by host.
-	logs       map[string]int           // logs holds the number of bytes that have been checked, by path.
+	logs       map[string]*logFile      // logs holds the logs that are checked, by file name.
+	launched   int                      // launched counts the commands that have a log of their own.
+	observed   map[string]int           // observed counts what has happened because of timing, and not because of the plan.
 	proposals  []proposal               // proposals holds what every replica must list.
 
 	ledger     *ledger
@@ -44,8 +46,8 @@ type run struct {
 func newRun(o *options, dir string, first *model) *run {
 	return &run{
 		options: o, dir: dir, names: names{keys: map[int]string{}},
-		keyFiles: map[int]string{}, replicas: map[int]*cluster.Process{}, logs: map[string]int{},
-		ledger: newLedger(first.machine), turn: make(chan struct{}, 1), loadPaused: true,
+		keyFiles: map[int]string{}, replicas: map[int]*cluster.Process{}, logs: map[string]*logFile{},
+		ledger: newLedger(first.machine), turn: make(chan struct{}, 1), loadPaused: true, observed: map[string]int{},
 	}
 }
 
@@ -157,15 +159,17 @@ func (r *run) restart(ctx context.Context, s *step) error {
 	if len(s.restart) == 0 {
 		return nil
 	}
+	if s.blackout() {
+		if err := r.submit(ctx, s.after, s.checkFile, commandClient); err != nil {
+			return err
+		}
+	}
 	if err := r.stop(ctx, s.after, s.kill, s.restart...); err != nil {
 		return err
 	}
 	if s.copyDisk >= 0 {
 		to := r.onHost(s.after.members[s.copyDisk].host, oldDisk)
-		if err := os.RemoveAll(to); err != nil { // A seal leaves a stale copy behind.
-			return err
-		}
-		if _, err := r.execute(ctx, r.dir, "cp", "-a", "--sparse=always", r.disk(s.after, s.copyDisk), to); err != nil {
+		if err := r.copyDisk(ctx, r.disk(s.after, s.copyDisk), to); err != nil {
 			return err
 		}
 	}

@@ -61,6 +61,21 @@ func (s *step) movedSinceFile() (moved []int) {
 	return moved
 }
 
+// hasty reports whether the step is a seal for which the replicas stop directly after a write has been answered.
+func (s *step) hasty() bool { return s.kind.name == "seal" && (s.kill || s.number%2 == 0) }
+
+// fetches reports whether the replicas that lose their disks fetch the state before the seal, and so need no copy.
+func (s *step) fetches() bool { return s.kind.name == "seal-lost-disks" && s.number%2 == 0 }
+
+// blackout reports whether the restart kills all replicas at once, under load and directly after a write.
+func (s *step) blackout() bool { return s.kill && len(s.restart) == s.after.size() && s.load != idle }
+
+// rekeys reports whether the step changes a key with "pbft member rekey". The commands that it prints are run as they
+// are, so a step with other flags or delays handles the key files itself.
+func (s *step) rekeys() bool {
+	return s.kind.name == "rotate" && !s.before.released && s.slow == "" && !s.write
+}
+
 // circumstances returns the names of everything that makes the step harder, for the statistics.
 func (s *step) circumstances() (names []string) {
 	add := func(applies bool, name string) {
@@ -83,6 +98,10 @@ func (s *step) circumstances() (names []string) {
 	add(staleHost, "stale replica file")
 	add(newerHost, "newer replica file")
 	add(s.before.partners != nil && s.kind.command != "", "several administrators")
+	add(s.hasty() && s.kill, "seal after a write and SIGKILL")
+	add(s.hasty() && !s.kill, "seal after a write and SIGTERM")
+	add(s.blackout(), "all killed after a write")
+	add(s.rekeys(), "member rekey")
 	add(s.write, "--write")
 	add(s.slow != "", string(s.slow))
 	add(s.load != "", string(s.load))
@@ -109,6 +128,9 @@ func (s *step) String() string {
 	}
 	add(s.before.released, "on the release")
 	add(s.before.partners != nil && s.kind.command != "", "as a proposal")
+	add(s.hasty(), "directly after a write")
+	add(s.rekeys(), "by member rekey")
+	add(s.fetches(), "fetching the state")
 	add(s.byKey, "by member key")
 	add(s.write, "--write")
 	add(s.slow != "", "%s", s.slow)

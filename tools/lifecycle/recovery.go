@@ -1,0 +1,252 @@
+//go:build linux
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
+)
+
+// This file holds seals, and the voting that they share with joint restores. Only the first host's command is written
+// here. The others run what it prints.
+
+// These words introduce the commands that a vote prints.
+const (
+	forOthers = "Those that have not voted yet run:"
+	forLost   = "Those that lost their data run:"
+	forFinish = "Once you have their votes, run:"
+)
+
+// errDisagree means that no host could finish a recovery with the votes that were cast.
+var errDisagree = errors.New("the votes were refused")
+
+// refusedWith reports whether a command has failed with an error that contains text.
+func refusedWith(err error, text string) bool {
+	e, ok := errors.AsType[*commandError](err)
+	return ok && strings.Contains(e.stderr, text)
+}
+
+// paste runs a printed command on the host of replica i, after filling in its placeholders. It returns the command's
+// standard error.
+func (r *run) paste(ctx context.Context, s *step, i int, command string) (string, error) {
+	dir := r.onHost(s.after.members[i].host)
+	command = strings.NewReplacer(
+		">NAME.", fmt.Sprintf(">%d.", i), " COPY ", " ../copy ", " BACKUP ", " '"+r.lastBackup(s)+"' ").Replace(command)
+	_, report, err := r.capture(ctx, dir, shell(command)...)
+	if refusedWith(err, "add -i INDEX") { // The host's file is older than its key.
+		_, report, err = r.capture(ctx, dir, shell(fmt.Sprint(command, " -i ", i))...)
+	}
+	return report, err
+}
+
+// beginEpoch has all hosts vote and finish, and starts them. The first host that has not lost its data runs
+// "pbftd recover" with the given arguments.
+func (r *run) beginEpoch(ctx context.Context, s *step, args []string, lost ...int) error {
+	m, reports := s.after, map[int]string{}
+	order := append(m.indexes(lost...), lost...)
+	command := fmt.Sprintf("'%s' recover %s >NAME.vote", r.program(m, "pbftd"), strings.Join(args, " "))
+	for _, i := range order {
+		var err error
+		if slices.Contains(lost, i) {
+			reports[i], err = r.voteWithoutData(ctx, s, i, command, reports[order[0]])
+		} else if reports[i], err = r.paste(ctx, s, i, command); refusedWith(err, "add --again") {
+			reports[i], err = r.paste(ctx, s, i, command+" --again")
+		}
+		if err != nil {
+			return err
+		}
+		if command, err = printed(reports[order[0]], forOthers); err != nil {
+			return err
+		}
+		vote := fmt.Sprint(i, ".vote")
+		for _, to := range m.indexes(i) {
+			if err := copyFile(r.onHost(m.members[i].host, vote), r.onHost(m.members[to].host, vote)); err != nil {
+				return err
+			}
+		}
+	}
+	fetching, err := r.finish(ctx, s, reports)
+	if err != nil {
+		return err
+	}
+	for _, i := range m.indexes() {
+		err := copyFile(r.onHost(m.members[i].host, "pbft.yaml"), r.file(s.number))
+		if err := cmp.Or(err, r.checkFile(r.file(s.number), m, false), os.RemoveAll(r.disk(m, i)+".old-1")); err != nil {
+			return err
+		}
+	}
+	defer r.expectLoss(m, fetching...)
+	return r.start(m, m.indexes()...)
+}
+
+// voteWithoutData first makes the mistake of running the survivors' command, which must fail. It then runs the one that
+// a survivor's report has for this case.
+func (r *run) voteWithoutData(ctx context.Context, s *step, i int, mistake, report string) (string, error) {
+	if _, err := r.paste(ctx, s, i, mistake); !refusedWith(err, "--borrowed") {
+		return "", cmp.Or(err, fmt.Errorf("replica %d has lost its data, and has yet voted for its own state", i))
+	}
+	command, err := printed(report, forLost)
+	if err != nil {
+		return "", err
+	}
+	if s.fetches() {
+		command = strings.Replace(command, " COPY", "", 1)
+	}
+	return r.paste(ctx, s, i, command)
+}
+
+// finish runs, on each host, the last command that its own vote has printed. It returns the replicas that were
+// outvoted, and will fetch the state. Only a hasty seal may have any.
+func (r *run) finish(ctx context.Context, s *step, reports map[int]string) (outvoted []int, err error) {
+	commands := map[int]string{}
+	for _, i := range s.after.indexes() {
+		if commands[i], err = printed(reports[i], forFinish); err != nil {
+			return nil, err
+		}
+		_, err = r.paste(ctx, s, i, commands[i])
+		if s.hasty() && (refusedWith(err, "votes differ") || refusedWith(err, "--fetch") || refusedWith(err, "be lost")) {
+			outvoted = append(outvoted, i)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	if len(outvoted) == s.after.size() {
+		return nil, fmt.Errorf("%w: %w", errDisagree, err)
+	}
+	for _, i := range outvoted {
+		r.observed["outvoted in a seal"]++
+		if _, err := r.paste(ctx, s, i, commands[i]+" --fetch"); err != nil {
+			return nil, err
+		}
+	}
+	return outvoted, nil
+}
+
+// standstill waits until all replicas have executed the same batches.
+func (r *run) standstill(ctx context.Context, m *model) error {
+	_, err := r.await(ctx, m, func(all []*observation) string {
+		for _, o := range all {
+			if a, b := &o.status, &all[0].status; a.LastExecuted != b.LastExecuted || a.Epoch != b.Epoch {
+				return fmt.Sprintf("replica %d is at batch %d of epoch %d, and replica %d at batch %d of epoch %d",
+					o.index, a.LastExecuted, a.Epoch, all[0].index, b.LastExecuted, b.Epoch)
+			}
+		}
+		return ""
+	})
+	return err
+}
+
+// seal seals a cluster that has all its disks. A hasty seal may be refused, but it must not lose the last write.
+func (r *run) seal(ctx context.Context, s *step) error {
+	if s.hasty() {
+		if err := r.orderNow(); err != nil {
+			return err
+		}
+		err := r.stopAndSeal(ctx, s, s.kill)
+		if !errors.Is(err, errDisagree) && !refusedWith(err, "be lost") {
+			return err
+		}
+		r.observed["seal repeated"]++ // The manual says to let the replicas catch up, and to begin again.
+		if err := r.start(s.before, s.before.indexes()...); err != nil {
+			return err
+		}
+		if err := r.orderNow(); err != nil {
+			return err
+		}
+	}
+	if err := r.standstill(ctx, s.before); err != nil {
+		return err
+	}
+	return r.stopAndSeal(ctx, s, false)
+}
+
+// stopAndSeal stops the cluster, and seals it with the changes of the step.
+func (r *run) stopAndSeal(ctx context.Context, s *step, kill bool, lost ...int) error {
+	if err := r.stop(ctx, s.before, kill, r.running(s.before)...); err != nil {
+		return err
+	}
+	if lost != nil {
+		if err := r.copyDisk(ctx, r.disk(s.before, s.before.indexes(lost...)[0]), r.cluster.Path("copy")); err != nil {
+			return err
+		}
+	}
+	args := []string{"seal"}
+	if s.after.admin() != s.before.admin() {
+		if err := r.clientKey(ctx, s.after, s.after.admin(), "admin", ""); err != nil {
+			return err
+		}
+		args = append(args, "--set=admins="+strings.Join(r.adminKeys(s.after), ","))
+	}
+	for _, value := range s.values {
+		args = append(args, "--set="+value)
+	}
+	return r.beginEpoch(ctx, s, args, lost...)
+}
+
+// unattended is how long the empty replicas run before their operators notice. No check depends on how far they get.
+const unattended = 3 * time.Second
+
+// sealLostDisks recovers from the loss of so many disks that no quorum is left. Service managers restart the empty
+// replicas with whatever file is on their hosts.
+func (r *run) sealLostDisks(ctx context.Context, s *step) error {
+	if err := r.standstill(ctx, s.before); err != nil {
+		return err
+	}
+	if err := r.stop(ctx, s.before, true, s.lost...); err != nil {
+		return err
+	}
+	var empty []*cluster.Process
+	for _, i := range s.lost {
+		if err := cmp.Or(os.RemoveAll(r.disk(s.before, i)), r.checkLogs()); err != nil {
+			return err
+		}
+		// With an outdated file, the replica may rightly complain or refuse to start, so it is not watched.
+		r.logOf(hostName(s.before.members[i].host)).quiet = false
+		p, err := r.spawn(s.before, i)
+		if err != nil {
+			return err
+		}
+		empty = append(empty, p)
+	}
+	if err := cluster.Sleep(ctx, unattended); err != nil {
+		return err
+	}
+	for _, p := range empty {
+		p.Kill()
+	}
+	if s.fetches() {
+		if err := r.fetchState(ctx, s); err != nil {
+			return err
+		}
+	}
+	return r.stopAndSeal(ctx, s, s.kill && !s.fetches(), s.lost...)
+}
+
+// fetchState starts the empty replicas with a current file and a survivor's proofs, and waits until they have caught
+// up.
+func (r *run) fetchState(ctx context.Context, s *step) error {
+	m := s.before.clone()
+	proofs := filepath.Join(r.disk(m, m.indexes(s.lost...)[0]), "proofs")
+	for _, i := range s.lost {
+		m.members[i].file = s.number - 1
+		err := cmp.Or(os.RemoveAll(r.disk(m, i)), copyFile(proofs, filepath.Join(r.disk(m, i), "proofs")))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // A cluster that has never changed has no proofs.
+			return err
+		}
+	}
+	if err := r.start(m, s.lost...); err != nil {
+		return err
+	}
+	r.expectLoss(m, s.lost...)
+	return r.standstill(ctx, m)
+}
