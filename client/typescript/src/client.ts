@@ -197,7 +197,8 @@ export class Client {
       return { result, endpoint };
     };
     let after: Endpoint | undefined;
-    const ask = (signal: AbortSignal) => this.#cluster.call(signal, attempt, { patience: LONG_POLL + PATIENCE, after });
+    const ask = (signal: AbortSignal) =>
+      this.#cluster.call(signal, attempt, { patience: LONG_POLL + PATIENCE, after, warns: true });
     while (!ended()) {
       const { executed } = this.#cluster;
       const answer = await this.#call(limits, ask).catch((error: unknown) => {

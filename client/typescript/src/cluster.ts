@@ -19,6 +19,8 @@ const CONFIRMATION_LIFETIME = 5000;
 export const PATIENCE = 1000;
 const REFRESH_INTERVAL = 2000;
 const PROBE_TIMEOUT = 5000;
+/** This many calls at once should take no longer than one. */
+const PARALLEL = 4;
 
 /** The codes that asking again will not change. */
 const FINAL = [
@@ -39,6 +41,8 @@ interface Policy {
   cost?: number;
   /** The call begins with the endpoint that follows this one. */
   after?: Endpoint | undefined;
+  /** Whether a long wait is reported, because the call may have no timeout. */
+  warns?: boolean;
   patience?: number;
   /** Whether the caller will order the question if it cannot be answered as a read. */
   canOrder?: boolean;
@@ -60,6 +64,8 @@ export class Cluster {
   /** The last epoch for which all endpoints have been probed. */
   #surveyed = -1;
   #surveying = 0;
+  /** How many reads and writes are in flight. */
+  #calls = 0;
   readonly #surveyWaiters = new Waiters();
   readonly #chores = new Set<AbortController>();
   #refresher: ReturnType<typeof setTimeout> | undefined;
@@ -112,19 +118,20 @@ export class Cluster {
       patience: policy.patience ?? PATIENCE,
       hedges: this.#hedges,
       witnesses,
-      outdone: (endpoint) => this.#ranking.avoid(endpoint),
+      ranking: this.#ranking,
       warn: (message) => {
-        if (!this.options.onFailure) console.warn(`pbft-client: ${message}`);
+        if (policy.warns && !this.options.onFailure) console.warn(`pbft-client: ${message}`);
       },
       refusalsNeeded: (code) => {
         if (code === "FAILED_PRECONDITION" && policy.canOrder) return witnesses;
         return FINAL.includes(code) ? this.#relays || quorum(this.members.voters) : Infinity;
       },
       attempt: async (endpoint, signal) => {
-        const began = performance.now();
+        // Calls also wait for each other, which is not the endpoint's fault.
+        const [began, scale] = [performance.now(), (policy.cost ?? 0) * Math.max(1, this.#calls / PARALLEL)];
         try {
           const value = await attempt(endpoint, signal);
-          if (policy.cost) this.#ranking.served(endpoint, (performance.now() - began) / policy.cost);
+          if (policy.cost) this.#ranking.served(endpoint, (performance.now() - began) / scale);
           return value;
         } catch (error) {
           if (!signal.aborted) this.options.onFailure?.(endpoint.url, error);
@@ -134,7 +141,9 @@ export class Cluster {
         }
       },
     });
-    return failover.run(signal);
+    if (!policy.cost) return failover.run(signal);
+    this.#calls++;
+    return failover.run(signal).finally(() => this.#calls--);
   }
 
   /** Has a quorum confirm the members. */

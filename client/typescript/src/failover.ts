@@ -1,6 +1,7 @@
 // Tries endpoints in turn until one of them gives a verified answer. All times are in milliseconds.
 
 import { describe, OutdatedConfigError, RefusedError, unavailable, UnknownSignersError } from "./errors.js";
+import type { Ranking } from "./ranking.js";
 import { type Endpoint, idOf } from "./transport.js";
 
 const FIRST_PAUSE = 50;
@@ -12,6 +13,8 @@ const HEDGE_INTERVAL = 250;
 /** Unknown signers end a call after this time. They are normal for a moment while the members change. */
 const OUTDATED_AFTER = 10_000;
 const WARNING_INTERVAL = 30_000;
+/** An endpoint that is serving other calls gets this much more time. */
+const BUSY_PATIENCE = 3000;
 
 /** Limits how often a client duplicates attempts that are merely slow, since that makes an overload worse. */
 export class HedgeBudget {
@@ -35,8 +38,7 @@ export interface Plan<T> {
   hedges: HedgeBudget;
   /** How many endpoints include a correct one. */
   witnesses: number;
-  /** Is told of each endpoint that was tried before the one that succeeded. */
-  outdone(endpoint: Endpoint): void;
+  ranking: Ranking;
   warn(message: string): void;
 }
 
@@ -76,7 +78,7 @@ export class Failover<T> {
       }
       for (const endpoint of this.#tried) {
         if (endpoint === this.#outcome.endpoint) break;
-        this.plan.outdone(endpoint);
+        this.plan.ranking.avoid(endpoint);
       }
       return this.#outcome.value;
     } finally {
@@ -127,6 +129,8 @@ export class Failover<T> {
     for (const { running } of due) running?.abort();
     const [next] = due.filter(({ running }) => !running).sort((a, b) => a.due - b.due);
     if (!next || now < this.#nextStart) return;
+    const busy = (p: Progress) => p.running && this.plan.ranking.silence(p.endpoint) < this.plan.patience;
+    if (this.#nextStart > 0 && now < this.#nextStart + BUSY_PATIENCE && current.some(busy)) return;
     // It costs nothing to replace a failed attempt, or to try an endpoint that has become the favourite.
     if (this.#nextStart === 0 || next === current[0] || this.plan.hedges.take(now)) void this.#attempt(next, now);
   }

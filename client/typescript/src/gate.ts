@@ -4,6 +4,8 @@ import { unavailable } from "./errors.js";
 
 /** A client sends at most this many reads at a time, and as many writes of each id. Each takes a connection. */
 export const MAX_IN_FLIGHT = 64;
+const LEAST_FOR_WAVES = 8;
+const LONGEST_GATHERING = 20;
 
 /** A queue of waiting calls. It holds at most one entry for each call that the program has made. */
 export class Waiters {
@@ -38,19 +40,39 @@ export class Waiters {
 
 /** A fair semaphore whose limit may change. */
 export class Gate {
-  #inside = 0;
+  inside = 0;
   readonly #waiters = new Waiters();
 
   constructor(readonly limit: () => number) {}
 
   async enter<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T> {
-    if (this.#inside < this.limit()) this.#inside++;
+    if (this.inside < this.limit()) this.inside++;
     else await this.#waiters.wait(signal);
     try {
       return await work();
     } finally {
-      this.#inside--;
-      while (this.#inside < this.limit() && this.#waiters.wakeOne()) this.#inside++;
+      this.inside--;
+      while (this.inside < this.limit() && this.#waiters.wakeOne()) this.inside++;
     }
+  }
+}
+
+/** Makes a busy client's requests leave together. If they trickled out, each would be ordered in its own batch. */
+export class Waves {
+  readonly #gathered: (() => void)[] = [];
+  #timer: ReturnType<typeof setTimeout> | undefined;
+
+  /** Waits briefly until half of the requests in flight have gathered. */
+  join(inFlight: number): Promise<void> {
+    return new Promise((resolve) => {
+      const size = this.#gathered.push(resolve);
+      if (inFlight < LEAST_FOR_WAVES || 2 * size >= inFlight) this.#release();
+      else if (size === 1) this.#timer = setTimeout(() => this.#release(), LONGEST_GATHERING);
+    });
+  }
+
+  #release(): void {
+    clearTimeout(this.#timer);
+    for (const leave of this.#gathered.splice(0)) leave();
   }
 }

@@ -7,6 +7,8 @@ const FIRST_SPAN = 2 ** 32;
 /** Lower numbers were chosen by a caller. */
 const LEAST_FROM_CLOCK = 2 ** 49;
 const FIRST_STEP = 16;
+/** Each success adds one, so processes that start together notice each other before they are busy. */
+const FIRST_ROOM = 4;
 /** Each collision doubles the step, and each success multiplies it by this, so about one request in 15 collides. */
 const DECAY = 0.95;
 /** An operation that has lost more numbers than this aims ahead of the other processes. */
@@ -28,6 +30,7 @@ export class Numbers {
   shared = false;
   #next = 0;
   #step = 1;
+  #room = FIRST_ROOM;
   #heard = -Infinity;
   /** The numbers that are being sent or wait for their turn, in ascending order. */
   readonly #held: number[] = [];
@@ -42,7 +45,7 @@ export class Numbers {
 
   /** How many requests may be in flight. Processes that often collide leave room for each other. */
   get room(): number {
-    return Math.max(1, Math.min(MAX_IN_FLIGHT, Math.floor(this.window / 2 / this.#step)));
+    return Math.max(1, Math.min(this.#room, Math.floor(this.window / 2 / this.#step)));
   }
 
   /** Records the id's next number according to a verified answer. */
@@ -65,6 +68,7 @@ export class Numbers {
   /** Records an executed request. The hint is one endpoint's claim of the next number, so it cannot lead far. */
   succeed(number: number, hint: number): void {
     this.#step = Math.max(1, this.#step * DECAY);
+    this.#room = Math.min(this.#room + 1, MAX_IN_FLIGHT);
     if (hint > Math.max(this.#next, number + this.window / 4)) this.#heard = -Infinity;
     else if (number < this.#next && !this.stale && (hint > 0 || !this.shared)) this.learn(hint);
   }
@@ -73,7 +77,7 @@ export class Numbers {
   lose(collided: boolean): void {
     this.#heard = -Infinity;
     this.shared = true;
-    if (collided) this.#step = Math.max(1, Math.min(2 * this.#step, this.window / 4));
+    if (collided) this.#step = Math.max(1, Math.min(Math.max(2 * this.#step, FIRST_STEP), this.window / 4));
   }
 
   /** Keeps this process's other requests from closing a number during some work. */

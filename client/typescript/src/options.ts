@@ -15,7 +15,7 @@ export interface ClientOptions {
   clientId?: string | undefined;
   /** How long a call may take, in milliseconds. The default is 30 seconds. */
   timeout?: number | undefined;
-  /** Is called for each failed attempt, before the client tries again. Without it, long waits go to the console. */
+  /** Is called for each failed attempt, before the client tries again. Without it, a stalled feed logs a warning. */
   onFailure?: ((url: string, error: unknown) => void) | undefined;
 }
 

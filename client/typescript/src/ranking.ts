@@ -61,6 +61,11 @@ export class Ranking {
     standing.lastCall = performance.now();
   }
 
+  /** Returns the time since an endpoint last served a call. */
+  silence(endpoint: Endpoint): number {
+    return performance.now() - this.#of(endpoint).lastCall;
+  }
+
   /** Puts an endpoint last for a while, and for twice as long if it soon fails again. */
   avoid(endpoint: Endpoint): void {
     const [standing, now] = [this.#of(endpoint), performance.now()];

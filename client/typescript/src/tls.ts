@@ -3,15 +3,22 @@ import type { IncomingMessage, RequestOptions } from "node:http";
 import { Agent, request } from "node:https";
 import type { TLSSocket } from "node:tls";
 
+import { Gate } from "./gate.js";
 import type { Message } from "./message.js";
 import { type Endpoint, readResponse, type Transport, UnexpectedKeyError } from "./transport.js";
+
+/** A handshake costs more than a call, so a burst of calls mostly waits for connections to be free. */
+const MAX_DIALING = 4;
 
 /** Calls replicas directly, and recognises them by their keys, so it needs no certificates when members change. */
 export class PinnedTransport implements Transport {
   readonly #keys = new WeakMap<TLSSocket, string | undefined>();
+  readonly #dialing = new Map<string, Gate>();
   readonly #agent = new Agent({
     keepAlive: true,
     minVersion: "TLSv1.3",
+    // Some systems prefer a curve that costs several times as much. From 3.5, OpenSSL has a post-quantum default.
+    ...(/^3\.[0-4]\./.test(process.versions.openssl) && { ecdhCurve: "X25519:P-256" }),
     servername: "pbft", // This name selects the certificate of the replica's own key.
     rejectUnauthorized: false, // The key is checked before anything is sent.
     maxCachedSessions: 0, // A resumed session would present no certificate.
@@ -30,7 +37,17 @@ export class PinnedTransport implements Transport {
     return this.#exchange(endpoint, { path, headers: { Authorization: `Bearer ${token}` } }, "", signal);
   }
 
-  async #exchange(endpoint: Endpoint, options: RequestOptions, body: string, signal: AbortSignal): Promise<Message> {
+  #exchange(endpoint: Endpoint, options: RequestOptions, body: string, signal: AbortSignal): Promise<Message> {
+    const gate = this.#dialing.get(endpoint.url) ?? new Gate(() => MAX_DIALING);
+    this.#dialing.set(endpoint.url, gate);
+    return new Promise((resolve, reject) => {
+      const dial = (connected: () => void) =>
+        resolve(this.#send(endpoint, options, body, signal, connected).finally(connected));
+      gate.enter(signal, () => new Promise<void>(dial)).catch(reject);
+    });
+  }
+
+  async #send(endpoint: Endpoint, options: RequestOptions, body: string, signal: AbortSignal, connected: () => void) {
     signal.throwIfAborted();
     const call = request(endpoint.url, { ...options, agent: this.#agent });
     const abort = () => call.destroy(new Error("it has not answered"));
@@ -38,6 +55,7 @@ export class PinnedTransport implements Transport {
     call.on("error", () => undefined); // Errors are reported through the response.
     call.once("socket", (socket: TLSSocket) => {
       const send = () => {
+        connected();
         if (endpoint.key === undefined || endpoint.key === this.#keyOf(socket)) call.end(body);
         else call.destroy(new UnexpectedKeyError("it does not have the replica's key"));
       };

@@ -1,7 +1,7 @@
 import { newQuestion, Subject } from "./answer.js";
 import type { Cluster } from "./cluster.js";
 import { ConfigError, isRefusal, NumberTakenError, RefusedError, UnknownOutcomeError } from "./errors.js";
-import { Gate, MAX_IN_FLIGHT } from "./gate.js";
+import { Gate, MAX_IN_FLIGHT, Waves } from "./gate.js";
 import { type Key, signRequest } from "./key.js";
 import { checkResult } from "./kv.js";
 import { Numbers } from "./numbers.js";
@@ -20,6 +20,7 @@ export class Writer {
   readonly #numbering = new Gate(() => this.numbers.room);
   readonly #preparing = new Gate(() => 1);
   readonly #connections = new Gate(() => MAX_IN_FLIGHT);
+  readonly #waves = new Waves();
   #signsOutcomes = false;
   /** For each request's signature, a batch that preceded it. */
   readonly #unsettled = new Map<string, number>();
@@ -45,18 +46,19 @@ export class Writer {
     if (chosen !== undefined) {
       return this.numbers.hold(chosen, () => this.#prepare(false, signal).then(() => under(chosen)));
     }
-    return this.#numbering.enter(signal, async () => {
-      for (let losses = 0; ;) {
+    for (let losses = 0; ; losses++) {
+      // Each loss may leave less room.
+      const receipt = await this.#numbering.enter(signal, async () => {
         await this.#prepare(true, signal);
         try {
           return await under(this.numbers.take(losses));
         } catch (error) {
           if (!(error instanceof NumberTakenError)) throw error;
-          losses++;
+          await new Promise((resolve) => setTimeout(resolve, Math.random() * 2 ** Math.min(losses + 1, 9)));
         }
-        await new Promise((resolve) => setTimeout(resolve, Math.random() * 2 ** Math.min(losses, 9)));
-      }
-    });
+      });
+      if (receipt) return receipt;
+    }
   }
 
   async send(request: SignedRequest, check: boolean, signal: AbortSignal, isNew = false): Promise<Receipt> {
@@ -68,7 +70,10 @@ export class Writer {
     });
     const deliver = async () => {
       await numbers.awaitTurn(number, signal);
-      return this.#connections.enter(signal, () => delivery.run(signal));
+      return this.#connections.enter(signal, async () => {
+        await this.#waves.join(this.#connections.inside);
+        return delivery.run(signal);
+      });
     };
     const outcome = await numbers.hold(number, deliver).catch((cause: unknown) => {
       if (isLostNumber(cause)) numbers.lose(false);

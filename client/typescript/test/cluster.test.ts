@@ -42,7 +42,8 @@ try {
 cluster = new TestCluster("pbftd");
 try {
   await cluster.start();
-  for (const name of ["north", "web"]) await cluster.pbft("space", "set", `${name}/`, "--write", name);
+  for (const name of ["north", "web"])
+    await cluster.pbft("space", "set", `${name}/`, "--write", name, "--quota", "10MiB");
   await inBothLanguages(kv);
   await test("the manual's programs for kv print what it says", limit, () => manual(cluster, "north/colour"));
   if (!process.env.QUICK) await test("a follower survives a seal, or says what to do", limit, (t) => seals(t, cluster));

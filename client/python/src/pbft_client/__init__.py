@@ -4,7 +4,7 @@
         client.put("colour", "green")
         print(client.get("colour"))
 
-Failed attempts are logged to the logger "pbft_client", at the level INFO, and long waits at the level WARNING.
+Failed attempts are logged to the logger "pbft_client", at the level INFO, and a stalled feed at WARNING.
 """
 
 from ._answer import verify_answer

@@ -28,6 +28,7 @@ PATIENCE = 1.0
 _CONFIRMATION_LIFETIME = 5  # For how many seconds a quorum's answer counts as confirming the members.
 _REFRESH_INTERVAL = 2
 _PROBE_TIMEOUT = 5
+_PARALLEL = 4  # This many calls at once should take no longer than one.
 
 # The codes that asking again will not change.
 _FINAL = {
@@ -58,6 +59,7 @@ class Cluster:
         self.key, self.name, self.direct = key, name, not urls
         self.executed = 0  # The highest batch that is known to have been executed.
         self.closed = False
+        self._calls = 0  # How many reads and writes are in flight.
         self._file = self.config = file
         self._relays = list(dict.fromkeys(Endpoint(url.rstrip("/")) for url in urls))
         self._transport = Transport(self.direct)
@@ -112,7 +114,8 @@ class Cluster:
             return (len(self._relays) or quorum(len(self.members.voters))) if code in _FINAL else math.inf
 
         async def observed(endpoint: Endpoint) -> T:
-            began = time.monotonic()
+            # Calls also wait for each other, which is not the endpoint's fault.
+            began, scale = time.monotonic(), cost * max(1, self._calls / _PARALLEL)
             try:
                 value = await attempt(endpoint)
             except UnexpectedKeyError as error:
@@ -122,14 +125,19 @@ class Cluster:
                 await self._ask_for_members(endpoint)
                 raise
             if cost:
-                self._ranking.served(endpoint, (time.monotonic() - began) / cost)
+                self._ranking.served(endpoint, (time.monotonic() - began) / scale)
             return value
 
         if self.direct:
             self._survey(0)
-        avoid = self._ranking.avoid
-        plan = Plan(endpoints, observed, refusals_needed, witnesses, patience, self._hedges, avoid, lambda: self.closed)
-        return await Failover(plan).run(deadline)
+        plan = Plan(
+            endpoints, observed, refusals_needed, witnesses, patience, self._hedges, self._ranking, lambda: self.closed
+        )
+        self._calls += bool(cost)
+        try:
+            return await Failover(plan).run(deadline)
+        finally:
+            self._calls -= bool(cost)
 
     async def confirm(self, deadline: float) -> None:
         """Have a quorum confirm the members."""

@@ -10,6 +10,7 @@ from typing import Generic, TypeVar
 
 from ._encoding import printable
 from ._errors import OutdatedConfigError, RefusedError, UnavailableError, UnknownSignersError
+from ._ranking import Ranking
 from ._transport import Endpoint
 
 _FIRST_PAUSE = 0.05
@@ -21,6 +22,7 @@ _HEDGE_INTERVAL = 0.25
 # Unknown signers end a call after this time. They are normal for a moment while the members change.
 _OUTDATED_AFTER = 10
 _WARNING_INTERVAL = 30
+_BUSY_PATIENCE = 3  # An endpoint that is serving other calls gets this much more time.
 
 log = logging.getLogger("pbft_client")
 T = TypeVar("T")
@@ -48,7 +50,7 @@ class Plan(Generic[T]):
     witnesses: int  # How many endpoints include a correct one.
     patience: float  # How long an attempt runs alone before the next endpoint is tried as well.
     hedges: HedgeBudget
-    outdone: Callable[[Endpoint], None]  # It is told of each endpoint that was tried before the one that succeeded.
+    ranking: Ranking
     closed: Callable[[], bool]
 
 
@@ -90,7 +92,7 @@ class Failover(Generic[T]):
         value, winner = self._outcome
         for progress in known.values():
             if progress.first_tried < winner.first_tried:
-                self._plan.outdone(progress.endpoint)
+                self._plan.ranking.avoid(progress.endpoint)
         return value
 
     async def _sleep(self, deadline: float) -> None:
@@ -116,7 +118,7 @@ class Failover(Generic[T]):
             )
         if now >= deadline:
             raise UnavailableError("there was no verified answer in time" + _report(current))
-        if now >= self._next_warning:
+        if now >= self._next_warning and deadline == math.inf:
             self._next_warning = now + _WARNING_INTERVAL
             log.warning("still waiting for a verified answer%s", _report(current))
 
@@ -132,6 +134,9 @@ class Failover(Generic[T]):
 
     def _step(self, current: list[_Progress]) -> None:
         now = time.monotonic()
+        if self._next_start and now < self._next_start + _BUSY_PATIENCE:
+            if any(p.running and self._plan.ranking.silence(p.endpoint) < self._plan.patience for p in current):
+                return
         for progress in sorted((p for p in current if p.due <= now), key=lambda p: p.due):
             # It costs nothing to replace a failed attempt, or to try an endpoint that has become the favourite.
             free = self._next_start == 0 or progress is current[0]

@@ -9,6 +9,8 @@ from ._errors import UnavailableError
 
 # A client sends at most this many reads at a time, and as many writes of each id. Each takes a connection.
 MAX_IN_FLIGHT = 64
+_LEAST_FOR_WAVES = 8
+_LONGEST_GATHERING = 0.02
 
 
 async def wait_until(deadline: float, turn: Awaitable[object]) -> None:
@@ -24,7 +26,7 @@ class Gate:
 
     def __init__(self, limit: Callable[[], int]) -> None:
         self._limit = limit
-        self._inside = 0
+        self.inside = 0
         self._waiting: deque[asyncio.Future[None]] = deque()
 
     @asynccontextmanager
@@ -38,12 +40,35 @@ class Gate:
             yield
         finally:
             if not turn.cancelled():
-                self._inside -= 1
+                self.inside -= 1
             self._admit()
 
     def _admit(self) -> None:
-        while self._waiting and self._inside < self._limit():
+        while self._waiting and self.inside < self._limit():
             turn = self._waiting.popleft()
             if not turn.cancelled():
-                self._inside += 1
+                self.inside += 1
                 turn.set_result(None)
+
+
+class Waves:
+    """Makes a busy client's requests leave together. If they trickled out, each would be ordered in its own batch."""
+
+    def __init__(self) -> None:
+        self._size = 0
+        self._leave = asyncio.Event()
+
+    async def join(self, in_flight: int) -> None:
+        """Wait briefly until half of the requests in flight have gathered."""
+        leave = self._leave
+        self._size += 1
+        if in_flight < _LEAST_FOR_WAVES or 2 * self._size >= in_flight:
+            self._release(leave)
+        elif self._size == 1:
+            asyncio.get_running_loop().call_later(_LONGEST_GATHERING, self._release, leave)
+        await leave.wait()
+
+    def _release(self, leave: asyncio.Event) -> None:
+        if leave is self._leave:
+            leave.set()
+            self._size, self._leave = 0, asyncio.Event()

@@ -14,6 +14,7 @@ from ._gate import MAX_IN_FLIGHT, wait_until
 _FIRST_SPAN = 1 << 32
 _LEAST_FROM_CLOCK = 1 << 49  # Lower numbers were chosen by a caller.
 _FIRST_STEP = 16
+_FIRST_ROOM = 4  # Each success adds one, so processes that start together notice each other before they are busy.
 # Each collision doubles the step, and each success multiplies it by this, so about one request in 15 collides.
 _DECAY = 0.95
 _PATIENT_LOSSES = 3  # An operation that has lost more numbers than this aims ahead of the other processes.
@@ -35,6 +36,7 @@ class Numbers:
         self._window = window
         self._next = 0
         self._step = 1.0
+        self._room = _FIRST_ROOM
         self._heard = -math.inf
         self._held: list[int] = []  # The numbers that are being sent or wait for their turn, in ascending order.
         self._turns: dict[int, asyncio.Event] = {}
@@ -46,7 +48,7 @@ class Numbers:
 
     def room(self) -> int:
         """Return how many requests may be in flight. Processes that often collide leave room for each other."""
-        return max(1, min(MAX_IN_FLIGHT, int(self._window / 2 / self._step)))
+        return max(1, min(self._room, int(self._window / 2 / self._step)))
 
     def learn(self, following: int) -> None:
         """Record the id's next number according to a verified answer."""
@@ -66,6 +68,7 @@ class Numbers:
     def succeed(self, number: int, hint: int) -> None:
         """Record an executed request. The hint is one endpoint's claim of the next number, so it cannot lead far."""
         self._step = max(1, self._step * _DECAY)
+        self._room = min(self._room + 1, MAX_IN_FLIGHT)
         if hint > max(self._next, number + self._window // 4):
             self._heard = -math.inf
         elif number < self._next and not self.stale and (hint or not self.shared):
@@ -75,7 +78,7 @@ class Numbers:
         """Record that another process has used a number, or has closed it."""
         self._heard, self.shared = -math.inf, True
         if collided:
-            self._step = max(1, min(2 * self._step, self._window / 4))
+            self._step = max(1, min(max(2 * self._step, _FIRST_STEP), self._window / 4))
 
     @contextmanager
     def hold(self, number: int) -> Iterator[None]:

@@ -61,6 +61,10 @@ class Ranking:
         record.calls.append(duration)
         record.last_call = time.monotonic()
 
+    def silence(self, endpoint: Endpoint) -> float:
+        """Return the time since an endpoint last served a call."""
+        return time.monotonic() - self._records[endpoint].last_call
+
     def avoid(self, endpoint: Endpoint) -> None:
         """Put an endpoint last for a while, and for twice as long if it soon fails again."""
         record, now = self._records[endpoint], time.monotonic()

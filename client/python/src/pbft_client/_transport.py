@@ -4,6 +4,7 @@ import asyncio
 import functools
 import socket
 import ssl
+from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple
@@ -21,6 +22,7 @@ from ._message import Message, to_json
 from ._runtime import in_thread, runtime
 
 _CONNECT_TIMEOUT = 10
+_MAX_DIALING = 4  # A handshake costs more than a call, so a burst of calls mostly waits for connections to be free.
 _TOO_LARGE = 413
 
 _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -43,6 +45,7 @@ class Transport:
     def __init__(self, direct: bool) -> None:
         self._direct = direct
         self._idle: dict[Endpoint, list[_Connection]] = {}
+        self._dialing: dict[Endpoint, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_MAX_DIALING))
         self._closed = False
 
     async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
@@ -55,7 +58,10 @@ class Transport:
 
     async def _exchange(self, endpoint: Endpoint, call: bytes) -> Message:
         """Return the message in the response, or raise the error in it."""
-        reader, writer = self._take(endpoint) or await self._connect(endpoint)
+        if not (connection := self._take(endpoint)):
+            async with self._dialing[endpoint]:
+                connection = self._take(endpoint) or await self._connect(endpoint)
+        reader, writer = connection
         try:
             writer.write(call)
             status, data, reusable = await read_response(reader)
@@ -114,6 +120,9 @@ class Transport:
             return ssl.create_default_context()
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
+        if ssl.OPENSSL_VERSION_INFO < (3, 5):  # Later versions prefer a post-quantum exchange, which must stay.
+            with suppress(ValueError, ssl.SSLError):
+                context.set_ecdh_curve("X25519")  # Some systems prefer a curve that costs several times as much.
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE  # The key is checked before anything is sent.
         return context

@@ -8,7 +8,7 @@ from ._answer import Question, Subject
 from ._cluster import Cluster
 from ._encoding import Reader
 from ._errors import ConfigError, NumberTakenError, PbftError, RefusedError, UnknownOutcomeError
-from ._gate import MAX_IN_FLIGHT, Gate
+from ._gate import MAX_IN_FLIGHT, Gate, Waves
 from ._key import Key, sign_request
 from ._kv import check_result
 from ._numbers import Numbers
@@ -35,6 +35,7 @@ class Writer:
         self._numbering = Gate(self.numbers.room)
         self._preparing = Gate(lambda: 1)
         self._connections = Gate(lambda: MAX_IN_FLIGHT)
+        self._waves = Waves()
         self._signs_outcomes = False
         self._unsettled: dict[str, int] = {}  # For each request's signature, a batch that preceded it.
 
@@ -49,9 +50,9 @@ class Writer:
                 request = await self._sign(op, chosen, chosen)
                 await self._prepare(False, deadline)
                 return await self.send(request, check, deadline)
-        async with self._numbering.enter(deadline):
-            losses = 0
-            while True:
+        losses = 0
+        while True:
+            async with self._numbering.enter(deadline):  # Each loss may leave less room.
                 await self._prepare(True, deadline)
                 number = self.numbers.take(losses)
                 try:
@@ -70,6 +71,7 @@ class Writer:
             with self.numbers.hold(number):
                 await self.numbers.await_turn(number, deadline)
                 async with self._connections.enter(deadline):
+                    await self._waves.join(self._connections.inside)
                     outcome = await delivery.run(deadline)
         except PbftError as error:  # Errors are not signed, so they leave the outcome unknown.
             if is_lost_number(error):
