@@ -20,7 +20,9 @@ func TestARunningClientReportsAnotherClusterAndRecovers(t *testing.T) {
 		testport.Simulate(t, func(t *testing.T) {
 			cluster := start(t, 4, "")
 			o := pbftclient.FromConfig(cluster.Config)
-			o.Key, o.ClientID = cluster.Admin, "admin"
+			if o.Signed {
+				o.Key, o.ClientID = cluster.Admin, "admin"
+			}
 			client, err := pbftclient.New(o)
 			if err != nil {
 				t.Fatal(err)
