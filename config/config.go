@@ -55,7 +55,7 @@ type Config struct {
 	// Epoch is the epoch that begins with this file. It is incremented when the cluster is stopped and sealed in order
 	// to change an agreed value.
 	Epoch uint64
-	// Sealed holds the votes for the initial state of the epoch, as printed by "pbftd seal".
+	// Sealed holds the votes for the initial state of the epoch, as written by "pbftd recover finish".
 	Sealed []string
 	// ClusterState is NewCluster or Existing.
 	ClusterState string

@@ -89,7 +89,8 @@ func (t *Transport) checkIdentity(h *pbftv1.Hello) error {
 			h.GetVersion(), message.Version)
 	case !bytes.Equal(h.GetClusterId(), t.o.Config.ClusterID[:]):
 		return status.Errorf(codes.PermissionDenied,
-			"replica %d has cluster_id %.64x, but replica %d has %s: cluster_id or the node lists differ",
+			"replica %d has cluster_id %.64x, but replica %d has %s: cluster_id or the node lists differ; "+
+				"if the cluster was restored, see \"If you missed a recovery\" in docs/recovery.md",
 			i, h.GetClusterId(), t.self, crypto.Digest(t.o.Config.ClusterID).Hex())
 	case h.GetTo() != uint32(t.self):
 		return status.Errorf(codes.PermissionDenied,
