@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"flag"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/http"
 	"os"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -39,8 +41,8 @@ var (
 type families = map[string]*dto.MetricFamily
 
 func TestTheManualMatchesAScrape(t *testing.T) {
-	var metrics families
-	testport.Simulate(t, func(t *testing.T) { metrics = scrape(t) })
+	var metrics, ofProxy families
+	testport.Simulate(t, func(t *testing.T) { metrics, ofProxy = scrape(t), gatherProxy(t) })
 	current := maps.Clone(metrics)
 	for _, row := range formerRow.FindAllStringSubmatch(read(t, "upgrade.md"), -1) {
 		delete(current, row[1])
@@ -52,14 +54,26 @@ func TestTheManualMatchesAScrape(t *testing.T) {
 		t.Error("docs/metrics.md differs from what a replica exports: run go test ./docs -update")
 	}
 
+	maps.Copy(metrics, ofProxy)
 	for _, page := range markdownFiles(t, ".") {
 		for _, name := range metricName.FindAllString(read(t, page), -1) {
 			// Queries add _bucket to the name of a histogram, and pbft_client is the Python package.
 			if metrics[strings.TrimSuffix(name, "_bucket")] == nil && name != "pbft_client" {
-				t.Errorf("docs/%s mentions %s, which no replica exports", page, name)
+				t.Errorf("docs/%s mentions %s, which no replica or proxy exports", page, name)
 			}
 		}
 	}
+}
+
+// gatherProxy returns the metrics that both proxies have.
+func gatherProxy(t *testing.T) families {
+	client, metrics := replicatest.Start(t, 1, "").Client("proxy"), families{}
+	all, err := service.NewMonitor(client, func() error { return nil }, slog.Default()).Registry().Gather()
+	check(t, err)
+	for _, family := range all {
+		metrics[family.GetName()] = family
+	}
+	return metrics
 }
 
 // scrape returns a replica's own metrics. Its cluster has a space, because some metrics are absent without one.

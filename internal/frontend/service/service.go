@@ -35,7 +35,7 @@ type Port struct {
 // Close closes the listeners of the ports. They may have been closed before.
 func Close(ports []Port) {
 	for _, p := range ports {
-		p.Listener.Close()
+		p.Close()
 	}
 }
 
