@@ -119,6 +119,39 @@ test("stopping the primary by keyboard leads to a view change, which the page ex
   assert.equal(await page.evaluate(() => document.activeElement?.ariaLabel), `Stop replica ${primary}`);
 });
 
+test("the demo begins with three phases, and its switch shows the early commit and the fallback", async () => {
+  const toggle = (/** @type {boolean} */ checked) => page.getByRole("switch", { name: "Early commit", checked });
+  const classic = /Prepare.*Commit.*Reply/;
+  await submit(page, "put phases three");
+  await see(page, "#request .phases", classic);
+  assert.doesNotMatch(await page.locator("#request").innerText(), /early/);
+
+  await toggle(false).click();
+  await see(page, "#journal", "You turned the early commit on");
+  await see(page, "#request .summary", /early/);
+  const backup = ((await healthy(page)) + 2) % 4;
+  // On a busy machine, a quorum of commits can overtake the last prepare.
+  for (let i = 0; !(await page.locator("#request .summary").innerText()).includes("It committed early"); i++) {
+    assert.ok(i < 100, "no request committed early");
+    await submit(page, "put phases two");
+  }
+  await see(page, "#request .phases", /Prepare.*from all 4.*Reply.*Commit/);
+  await assertForwards("#request", "x");
+
+  await press(page, `Stop replica ${backup}`);
+  await see(page, "#verdict", "working with 3 of 4 replicas");
+  await submit(page, "put phases three again");
+  await see(page, "#request .summary", `none came from replica ${backup}`);
+  await see(page, "#request .phases", classic);
+
+  await toggle(true).click();
+  await toggle(false).waitFor();
+  await press(page, `Restart replica ${backup}`);
+  await healthy(page);
+  await submit(page, "put phases three");
+  assert.doesNotMatch(await page.locator("#request").innerText(), /early/);
+});
+
 test("events that a faulty replica invents cannot squeeze the votes out of a diagram", async () => {
   const width = await page.evaluate(async (module) => {
     const { draw } = await import(module);

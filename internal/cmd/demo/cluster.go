@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
@@ -21,6 +23,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/demofault"
+	"github.com/pbft-go/pbft/server/storage/file"
 )
 
 const (
@@ -36,6 +39,7 @@ type cluster struct {
 	config    *config.Config
 	admin     ed25519.PrivateKey
 	processes []*process
+	early     atomic.Bool // early is the value of early_commit in the file.
 }
 
 // newCluster creates the keys and the configuration. If it succeeds, the caller must call remove.
@@ -75,7 +79,7 @@ func (c *cluster) create(app apps.App) error {
 	text := fmt.Appendf(app.YAML(), "cluster_id: %x\n%s: %d\ndata_dir: %q\nclient_auth: %s\nadmins:\n  - %s\nnodes:\n",
 		id[:], rules.RulesVersionName, rules.Latest, filepath.Join(c.dir, "data"), config.Signature,
 		crypto.FormatPublicKey(keys.Public(c.admin)))
-	text = append([]byte("reply_policy: listed\n"), text...)
+	text = append([]byte("reply_policy: listed\nearly_commit: off\n"), text...)
 	for i := range replicas {
 		key, err := keys.MakeReplicaKey(filepath.Join(c.dir, keys.ReplicaKey(i)))
 		if err != nil {
@@ -165,3 +169,30 @@ func (c *cluster) Liar() int {
 
 // Do implements ui.Controls.
 func (c *cluster) Do(replica int, a ui.Action) error { return c.processes[replica].do(a) }
+
+// EarlyCommit implements ui.Controls.
+func (c *cluster) EarlyCommit() bool { return c.early.Load() }
+
+var earlyCommitLine = regexp.MustCompile(`(?m)^early_commit:.*\n`)
+
+// SetEarlyCommit implements ui.Controls. Like an operator, it edits the file and restarts the running replicas.
+func (c *cluster) SetEarlyCommit(on bool) error {
+	text, err := os.ReadFile(c.file) // The user's commands may have updated it.
+	if err != nil {
+		return err
+	}
+	text = earlyCommitLine.ReplaceAll(text, nil)
+	if !on {
+		text = append(text, "early_commit: off\n"...)
+	}
+	if err := file.WriteFileAtomic(c.file, text); err != nil {
+		return err
+	}
+	c.early.Store(on)
+	for _, p := range c.processes {
+		if p.condition() != ui.Stopped {
+			err = errors.Join(err, p.do(ui.Restart))
+		}
+	}
+	return err
+}

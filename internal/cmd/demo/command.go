@@ -49,7 +49,8 @@ func Command(names cli.Names) *cobra.Command {
 		Short: "Run a throwaway cluster, and watch it on a web page",
 		Long: `demo starts four replicas with keys on free loopback ports, sends them a light load,
 and prints the URL of a web page that shows them at work. The page has buttons to
-stop, restart, slow down or wipe a replica, and to make it lie.
+stop, restart, slow down or wipe a replica, and to make it lie. The replicas begin with
+the three phases of classic PBFT, and a switch on the page turns the early commit on.
 
 The keys, the data and the replicas' logs are in a temporary directory. Ctrl-C stops
 the replicas and deletes that directory.

@@ -17,6 +17,10 @@ type Controls interface {
 	Liar() int
 	// Do performs an action on a replica.
 	Do(replica int, a Action) error
+	// EarlyCommit reports whether the replicas may commit early.
+	EarlyCommit() bool
+	// SetEarlyCommit changes that setting, and restarts the running replicas. Calls must not overlap.
+	SetEarlyCommit(on bool) error
 }
 
 // These are the conditions of a replica's process.
@@ -79,6 +83,25 @@ func (s *Server) postAction(r *http.Request) (any, error) {
 		return nil, err
 	}
 	s.watcher.note(entry{Time: time.Now(), Level: levelInfo, Text: fmt.Sprintf(deeds[action], index)})
+	return struct{}{}, nil
+}
+
+// postEarlyCommit turns the early commit on or off.
+func (s *Server) postEarlyCommit(r *http.Request) (any, error) {
+	value := r.PathValue("value")
+	if value != "on" && value != "off" {
+		return nil, failure{http.StatusBadRequest, "The early commit must be on or off, got " + quote(value) + "."}
+	}
+	s.acting.Lock()
+	defer s.acting.Unlock()
+	if on := value == "on"; on != s.o.Controls.EarlyCommit() {
+		if err := s.o.Controls.SetEarlyCommit(on); err != nil {
+			return nil, err
+		}
+		s.traces.clear()
+		s.watcher.note(entry{Time: time.Now(), Level: levelInfo,
+			Text: "You turned the early commit " + value + ". The running replicas were restarted with that setting."})
+	}
 	return struct{}{}, nil
 }
 

@@ -21,6 +21,8 @@ type diagram struct {
 	Marks   []mark   `json:"marks"`
 	Phases  []phase  `json:"phases"`
 	Notes   []string `json:"notes"`
+
+	fallback string // fallback says why a batch did not commit early, supposing that the replicas tried.
 }
 
 // A lane is the line of one replica, or of the client.

@@ -14,6 +14,7 @@ type overview struct {
 	Client      string `json:"client"`
 	Keys        bool   `json:"keys"`
 	Demo        bool   `json:"demo"`
+	EarlyCommit bool   `json:"earlyCommit"` // EarlyCommit is the position of the demo's switch.
 
 	Verdict  problem   `json:"verdict"`
 	Problems []problem `json:"problems"`
@@ -71,6 +72,7 @@ func (s *Server) overview() *overview {
 	o.Samples, o.Journal = s.watcher.history()
 	o.Proposals = s.proposals.get()
 	if o.Demo {
+		o.EarlyCommit = s.o.Controls.EarlyCommit()
 		for i := range o.Replicas {
 			o.Replicas[i].Process = s.o.Controls.Condition(o.Replicas[i].Index)
 			o.Replicas[i].Lying = s.o.Controls.Liar() == o.Replicas[i].Index

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/client/health"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // requestDiagram draws how batch n was ordered. own is this program's request in that batch, or nil if it has none.
@@ -43,6 +44,9 @@ func requestDiagram(s *snapshot, n uint64, reports map[int]report, own *ownReque
 	b.primary, b.proposed = primaries.Agreed(k.voters)
 	b.addClient()
 	b.drawArrows()
+	if version, _ := s.Reached((*health.Claim).GetRulesVersion); version >= rules.EarlyCommitSince {
+		b.findEarly(digest)
+	}
 	outvoted := b.explainOutvoted()
 	b.explain()
 	b.Summary += outvoted
@@ -69,6 +73,7 @@ type batchSketch struct {
 	requests uint32
 	own      *ownRequest
 	outvoted quorum.Set // outvoted holds the replicas that sent this program a wrong result.
+	early    quorum.Set // early holds the voters that committed on the prepares alone.
 	primary  int
 	proposed bool // proposed is set if f+1 voters name the same replica as the source of a pre-prepare.
 }
@@ -102,8 +107,30 @@ func (b *batchSketch) explain() {
 	b.drawMarks(kindPrepared, "prepared", func(event) string { return "is prepared" })
 	b.drawMarks(kindCommitted, "committed", func(event) string { return "has committed the batch" })
 	b.drawMarks(kindExecuted, "executed", func(event) string { return "has executed the batch" })
+	start, early := b.explainProposal(), b.voters.Vouch(b.early)
+	if early {
+		b.explainEarlyCommit(start)
+	} else {
+		b.explainVotes(start)
+	}
+	b.explainReplies()
+	b.Summary = fmt.Sprintf("This batch holds %s.", count(b.requests, "request", "requests"))
+	if b.own != nil {
+		b.Summary = fmt.Sprintf("The request “%s” was ordered in this batch.", b.own.op)
+	}
+	took := span(b.Phases[len(b.Phases)-1].End - b.Phases[0].Start)
+	if early {
+		b.Summary += " It committed early, and took " + took + " without waiting for the commit phase."
+		b.explainLateCommits()
+	} else {
+		b.Summary += " The steps below took " + took + " in all."
+	}
+	b.markEarly()
+}
+
+// explainVotes adds the two rounds of votes of classic PBFT.
+func (b *batchSketch) explainVotes(start int64) {
 	quorum, all := b.voters.Quorum(), b.voters.Len()
-	start := b.explainProposal()
 	if at, ok := b.byQuorum(is(kindPrepared)); ok {
 		b.addPhase("prepare", "Prepare", min(start, at), at,
 			"Each replica records the batch and tells all the others that it accepts it. With %d of %d matching prepares, "+
@@ -114,12 +141,6 @@ func (b *batchSketch) explain() {
 			"Once a replica is prepared, it tells all the others. With %d of %d commits, the batch is committed: "+
 				"enough replicas know its number that every future primary must keep it.", quorum, all)
 	}
-	b.explainReplies()
-	b.Summary = fmt.Sprintf("This batch holds %s.", count(b.requests, "request", "requests"))
-	if b.own != nil {
-		b.Summary = fmt.Sprintf("The request “%s” was ordered in this batch.", b.own.op)
-	}
-	b.Summary += " The steps below took " + span(b.Phases[len(b.Phases)-1].End-b.Phases[0].Start) + " in all."
 }
 
 // explainProposal adds the phases up to the pre-prepare, and returns the time at which the voting began.

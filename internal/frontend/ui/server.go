@@ -132,6 +132,7 @@ func (s *Server) handler() http.Handler {
 	api.Handle("POST /api/submit", endpoint(s.postSubmit))
 	if s.o.Controls != nil {
 		api.Handle("POST /api/replicas/{index}/{action}", endpoint(s.postAction))
+		api.Handle("POST /api/early-commit/{value}", endpoint(s.postEarlyCommit))
 	}
 	all := http.NewServeMux()
 	all.Handle("/api/", s.requireSecret(api))

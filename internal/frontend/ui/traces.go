@@ -46,7 +46,11 @@ func (s *Server) getRequest(r *http.Request) (any, error) {
 		return nil, nil
 	}
 	reports := s.traces.merge(n, askForTraces(r.Context(), cluster, n, traceGrace))
-	return requestDiagram(cluster, n, reports, s.stopwatch.find(n))
+	d, err := requestDiagram(cluster, n, reports, s.stopwatch.find(n))
+	if err == nil && s.o.Controls != nil && s.o.Controls.EarlyCommit() { // Other clusters do not reveal this setting.
+		d.Summary += d.fallback
+	}
+	return d, err
 }
 
 // askForTraces asks the reachable replicas for their traces of a batch. Once a quorum has replied, it waits no longer
@@ -86,6 +90,12 @@ type traceCache struct {
 type cachedBatch struct {
 	n       uint64
 	reports map[int]report
+}
+
+func (c *traceCache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.batches = nil
 }
 
 // merge adds the reports that hold batch n to the cache, and returns all that it has about that batch.

@@ -194,7 +194,7 @@ func (c *change) explain() {
 		c.explainSuspicion(asked)
 	}
 	votes := fmt.Sprintf("%s Each of them now stops voting in the old view, and sends the others a signed list of the "+
-		"batches that it has prepared. The next primary needs the lists of %d of the %d replicas.",
+		"batches that it has voted for. The next primary needs the lists of %d of the %d replicas.",
 		c.reasons(true), c.voters.Quorum(), c.voters.Len())
 	if c.skippedViews() {
 		votes += " The first view that they asked for did not come about, so they moved on to a later one."
@@ -219,10 +219,10 @@ func (c *change) explain() {
 		c.newView, c.newPrimary)
 	if at, ok := c.byWitnesses(is(kindExecuted)); ok && c.carried.n != 0 {
 		c.addPhase("reply", "Carried over", at, at, "Some replica might already have executed batch %d. If so, a quorum "+
-			"had prepared it, and any quorum of lists includes a correct member of that quorum. The new view therefore keeps "+
+			"had voted for it, and any quorum of lists includes a correct member of that quorum. The new view therefore keeps "+
 			"the prepared batch under its number, and the replicas vote on it again and execute it.", c.carried.n)
 	} else if ok {
-		c.addPhase("reply", "Back to work", at, at, "The new primary orders its first batch. If requests were waiting, "+
+		c.addPhase("reply", "Back to work", at, at, "The new view executes its first batch. If requests were waiting, "+
 			"their clients see a delay, but each request is executed only once.")
 	}
 }

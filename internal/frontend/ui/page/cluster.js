@@ -76,7 +76,7 @@ let actionErrorTimer;
  * Explains why a button had no effect. The reason soon becomes outdated, so the text disappears after a while.
  * @param {string} text
  */
-function showActionError(text) {
+export function showActionError(text) {
   setText(byId("action-error"), text);
   clearTimeout(actionErrorTimer);
   actionErrorTimer = setTimeout(() => setText(byId("action-error"), ""), 15000);

@@ -1,8 +1,8 @@
 // Starts the page, and keeps it up to date.
 
-import { explain, get, readSecret } from "./api.js";
+import { explain, get, post, readSecret } from "./api.js";
 import { drawChart } from "./chart.js";
-import { showCluster, showFailure } from "./cluster.js";
+import { showActionError, showCluster, showFailure } from "./cluster.js";
 import { DiagramPanel } from "./diagram.js";
 import { byId, goTo, number, setText, sleep, span } from "./dom.js";
 import { Log } from "./log.js";
@@ -19,6 +19,9 @@ const log = new Log((batch) => {
 /** Counts the calls to showRequest, so that a slow response does not replace the response to a later call. */
 let requestsShown = 0;
 
+/** Set from a change of the demo's switch until a request has been drawn under the new setting. */
+let switched = false;
+
 /**
  * Draws the given batch, or the latest one if none is given. If a slow replica has not finished the batch yet, the
  * diagram is requested a few more times.
@@ -26,6 +29,7 @@ let requestsShown = 0;
  */
 async function showRequest(batch) {
   const turn = ++requestsShown;
+  switched = false;
   for (let attempt = 0; attempt < 4 && turn === requestsShown; attempt++) {
     try {
       const diagram = /** @type {Diagram | null} */ (await get(`request?batch=${batch ?? ""}`));
@@ -64,6 +68,33 @@ async function showLie(o) {
   byId("outvoted").hidden = !hasLie(request.diagram);
 }
 
+async function toggleEarlyCommit() {
+  try {
+    await post(`early-commit/${byId("early").ariaChecked === "true" ? "off" : "on"}`);
+    requestsShown++;
+    request.show(null, "The replicas are restarting. The next request will be drawn here.");
+    switched = true;
+  } catch (error) {
+    showActionError(explain(error));
+  }
+}
+
+/** @param {Overview} o */
+async function showSwitch(o) {
+  byId("early-switch").hidden = !o.demo;
+  byId("early").ariaChecked = String(o.earlyCommit);
+  const hint = o.earlyCommit
+    ? "On: a replica commits as soon as all have sent their prepares. Stop a backup, and show the latest request again."
+    : "Off: every request takes the three phases of classic PBFT. Switch it on to save a step.";
+  setText(byId("early-hint"), hint);
+  if (!switched) return;
+  // The first batches after the restart may lack a replica that is still starting.
+  const diagram = /** @type {Diagram | null} */ (await get("request").catch(() => null));
+  const running = o.replicas.filter((r) => r.process === "running");
+  const ready = running.every((r) => diagram?.marks.some((m) => m.lane === r.index && m.kind === "prepared"));
+  if (switched && diagram && ready) void showRequest(diagram.batch);
+}
+
 async function update() {
   const o = /** @type {Overview} */ (await get("overview"));
   showCluster(o);
@@ -79,6 +110,7 @@ async function update() {
   const diagram = /** @type {Diagram | null} */ (await get("view-change"));
   change.show(diagram, unknown ?? `The replicas remember no view change. ${hint}`);
   await showLie(o);
+  await showSwitch(o);
 }
 
 function setUpTheme() {
@@ -100,6 +132,7 @@ async function run() {
   addEventListener("hashchange", () => location.hash.startsWith("#key=") && location.reload());
   setUpTheme();
   byId("latest").addEventListener("click", () => void showRequest());
+  byId("early").addEventListener("click", () => void toggleEarlyCommit());
   for (;;) {
     try {
       if (!document.hidden || byId("content").hidden) await update();

@@ -24,7 +24,7 @@
 
 /**
  * @typedef {{
- *   cluster: string, application: string, client: string, keys: boolean, demo: boolean,
+ *   cluster: string, application: string, client: string, keys: boolean, demo: boolean, earlyCommit: boolean,
  *   verdict: Problem, problems: Problem[],
  *   position: Position | null, executed: number | null, latest: number | null,
  *   voters: number, quorum: number, tolerated: number, replicas: ReplicaView[],
