@@ -155,4 +155,5 @@ func (p *parser) syntax(text []byte, err error) {
 var local []byte
 
 // Local returns the text of a configuration file for a cluster on this machine, for users who do not have one yet.
+// It lists only addresses, so append a rules_version for a new cluster.
 func Local() []byte { return local }

@@ -14,6 +14,8 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/storage"
 )
 
 // readConfig is like config.Load, but gives advice if the default file is missing.
@@ -46,6 +48,28 @@ func (p *program) makeConfig(o *options) (made string, err error) {
 		return "", fmt.Errorf("cannot create %s in %s: %w; specify an existing file with -c", file, dir, err)
 	}
 	return filepath.Join(dir, file), nil
+}
+
+// keepRulesOfData lets a cluster without keys keep the rules that its data began with, if the file names newer ones.
+// That happens without any edit: a new release updates the repository's file, and the one that makeConfig writes.
+func keepRulesOfData(cfg *config.Config) {
+	if cfg.Keyed() || cfg.Signed() || cfg.Epoch > 0 || cfg.Durability == config.Memory {
+		return
+	}
+	for i := range cfg.Nodes { // A replica that has lost its data must follow the others.
+		dir, _ := cfg.LocateData(i)      // loadConfig has checked the path.
+		agreed, _ := storage.Agreed(dir) // The replica reports any damage.
+		if agreed == nil {
+			continue
+		}
+		first, err := config.ParseShared(cfg.ClusterID, config.EncodeValues(agreed))
+		if err == nil && first.RulesVersion < cfg.RulesVersion {
+			cfg.Notes = append(cfg.Notes, fmt.Sprintf("%s is %d, but the data began with version %d, which stays in force; "+
+				"docs/upgrade.md explains how to raise it", rules.RulesVersionName, cfg.RulesVersion, first.RulesVersion))
+			cfg.RulesVersion = first.RulesVersion
+		}
+		return
+	}
 }
 
 func (p *program) configCommand() *cobra.Command {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 )
 
@@ -45,13 +46,13 @@ func checkApp(app apps.App) error {
 	return nil
 }
 
-// localConfig returns the configuration of a cluster without keys that runs app on this machine.
+// localConfig returns the configuration of a new cluster without keys that runs app on this machine.
 func localConfig(app apps.App) []byte {
-	settings := app.YAML()
-	if len(settings) == 0 {
-		return config.Local()
+	text := fmt.Appendf(nil, "%s\n%s", config.Local(), app.YAML())
+	if _, chosen := app.Settings[rules.RulesVersionName]; !chosen {
+		text = fmt.Appendf(text, "%s: %d\n", rules.RulesVersionName, rules.Latest)
 	}
-	return fmt.Appendf(nil, "%s\n%s", config.Local(), settings)
+	return text
 }
 
 // embeddedNames returns the names of a user's program, given the first word of its command line and the import path of

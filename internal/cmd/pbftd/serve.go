@@ -40,6 +40,7 @@ func (p *program) serveBeside(o *options, server func(context.Context, *config.C
 	if err != nil {
 		return err
 	}
+	keepRulesOfData(cfg)
 	indices, err := o.chooseReplicas(cfg)
 	if err != nil {
 		return err
