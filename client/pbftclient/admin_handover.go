@@ -153,5 +153,6 @@ func awaitViewAfter(ctx context.Context, v *clusterview.View, old Lead) (Lead, e
 
 func errNoNewView(old Lead) error {
 	return markedError{fmt.Errorf("replica %d was asked to give up view %d, but no later view began in time: "+
-		"check the status of the replicas", old.Primary, old.View), ErrOutcomeUnknown}
+		"check the status of the replicas; if it is unwilling, see \"pbft accuse --help\"",
+		old.Primary, old.View), ErrOutcomeUnknown}
 }

@@ -95,3 +95,7 @@ func (adapter) Trace(context.Context, *pbftv1.GetTraceRequest) (*pbftv1.GetTrace
 func (adapter) Rehearse(context.Context, *request.ConfigOp, request.Key) (execution.Rehearsal, error) {
 	return execution.Rehearsal{}, errNoReplica
 }
+
+func (adapter) Accuse(context.Context, *pbftv1.AccuseRequest) (*pbftv1.AccuseResponse, error) {
+	return nil, errNoReplica
+}

@@ -4,7 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -46,6 +51,46 @@ func (b served) HandOver(ctx context.Context, view uint64) (next uint64, primary
 	if !b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDrain}}) {
 		return 0, 0, errStopping
 	}
+	return b.awaitViewAfter(ctx, view)
+}
+
+// accuseWait is how long Accuse waits to see whether the accusation ends the view.
+const accuseWait = 2 * time.Second
+
+// Accuse passes the operator's order on to the core, and reports the view that results.
+func (b served) Accuse(ctx context.Context, in *pbftv1.AccuseRequest) (*pbftv1.AccuseResponse, error) {
+	info, err := askLoop(ctx, b.Replica, func() consensus.Info { return b.core.Info() })
+	if err != nil {
+		return nil, err
+	}
+	order := consensus.Input{Kind: consensus.InAccuse, From: message.ReplicaID(info.Primary)}
+	switch {
+	case in.GetPrimary() != uint32(info.Primary):
+		return nil, status.Errorf(codes.FailedPrecondition, "the primary is replica %d, not replica %d",
+			info.Primary, in.GetPrimary())
+	case in.GetWithdraw():
+		order.Kind = consensus.InWithdraw
+	case info.Primary == b.o.Index:
+		return nil, status.Error(codes.FailedPrecondition, `it is the primary itself; use "pbft handover" instead`)
+	case info.Status != message.Normal:
+		return nil, status.Errorf(codes.FailedPrecondition, "its status is %q; try again once it votes", info.Status)
+	}
+	if !b.inbox.put(driver.Item{From: driver.FromSelf, Input: order}) {
+		return nil, errStopping
+	}
+	b.log.Info("the operator has changed this replica's verdict on the primary",
+		"primary", info.Primary, "accused", !in.GetWithdraw())
+	if !in.GetWithdraw() {
+		briefly, cancel := context.WithTimeout(ctx, accuseWait)
+		defer cancel()
+		_, _, _ = b.awaitViewAfter(briefly, info.View) // The other operators may act much later.
+	}
+	view, primary, err := b.Primary(ctx)
+	return &pbftv1.AccuseResponse{View: view, Primary: uint32(primary)}, err
+}
+
+// awaitViewAfter waits until the replica is in a later view, and returns that view and its primary.
+func (b served) awaitViewAfter(ctx context.Context, view uint64) (next uint64, primary int, err error) {
 	for {
 		next, primary, err = b.Primary(ctx)
 		if err != nil || next > view {

@@ -28,6 +28,7 @@ const (
 	ClusterService_AttestHistory_FullMethodName  = "/pbft.v1.ClusterService/AttestHistory"
 	ClusterService_ListEvidence_FullMethodName   = "/pbft.v1.ClusterService/ListEvidence"
 	ClusterService_SubmitEvidence_FullMethodName = "/pbft.v1.ClusterService/SubmitEvidence"
+	ClusterService_Accuse_FullMethodName         = "/pbft.v1.ClusterService/Accuse"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -59,6 +60,11 @@ type ClusterServiceClient interface {
 	// SubmitEvidence verifies an exhibit and keeps it. It answers INVALID_ARGUMENT if the exhibit
 	// proves nothing.
 	SubmitEvidence(ctx context.Context, in *SubmitEvidenceRequest, opts ...grpc.CallOption) (*SubmitEvidenceResponse, error)
+	// Accuse makes this replica accuse the primary, which is replaced once f+1 replicas do so. The
+	// accusation stands until the primary is replaced, it is withdrawn, or this replica restarts. The
+	// caller needs the replica's own key or, if clients have no keys, must be on the replica's host.
+	// FAILED_PRECONDITION means that the replica is not a voting backup of that primary.
+	Accuse(ctx context.Context, in *AccuseRequest, opts ...grpc.CallOption) (*AccuseResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -148,6 +154,16 @@ func (c *clusterServiceClient) SubmitEvidence(ctx context.Context, in *SubmitEvi
 	return out, nil
 }
 
+func (c *clusterServiceClient) Accuse(ctx context.Context, in *AccuseRequest, opts ...grpc.CallOption) (*AccuseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AccuseResponse)
+	err := c.cc.Invoke(ctx, ClusterService_Accuse_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -177,6 +193,11 @@ type ClusterServiceServer interface {
 	// SubmitEvidence verifies an exhibit and keeps it. It answers INVALID_ARGUMENT if the exhibit
 	// proves nothing.
 	SubmitEvidence(context.Context, *SubmitEvidenceRequest) (*SubmitEvidenceResponse, error)
+	// Accuse makes this replica accuse the primary, which is replaced once f+1 replicas do so. The
+	// accusation stands until the primary is replaced, it is withdrawn, or this replica restarts. The
+	// caller needs the replica's own key or, if clients have no keys, must be on the replica's host.
+	// FAILED_PRECONDITION means that the replica is not a voting backup of that primary.
+	Accuse(context.Context, *AccuseRequest) (*AccuseResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -207,6 +228,9 @@ func (UnimplementedClusterServiceServer) ListEvidence(context.Context, *ListEvid
 }
 func (UnimplementedClusterServiceServer) SubmitEvidence(context.Context, *SubmitEvidenceRequest) (*SubmitEvidenceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SubmitEvidence not implemented")
+}
+func (UnimplementedClusterServiceServer) Accuse(context.Context, *AccuseRequest) (*AccuseResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Accuse not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -348,6 +372,24 @@ func _ClusterService_SubmitEvidence_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_Accuse_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AccuseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).Accuse(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_Accuse_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).Accuse(ctx, req.(*AccuseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -378,6 +420,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SubmitEvidence",
 			Handler:    _ClusterService_SubmitEvidence_Handler,
+		},
+		{
+			MethodName: "Accuse",
+			Handler:    _ClusterService_Accuse_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

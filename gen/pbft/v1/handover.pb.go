@@ -216,6 +216,116 @@ func (x *HandOverResponse) GetPrimary() uint32 {
 	return 0
 }
 
+// AccuseRequest names the primary to accuse.
+type AccuseRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The index of the primary. It keeps a call that comes too late from accusing the successor.
+	Primary uint32 `protobuf:"varint,1,opt,name=primary,proto3" json:"primary,omitempty"`
+	// Whether to withdraw the accusation instead.
+	Withdraw      bool `protobuf:"varint,2,opt,name=withdraw,proto3" json:"withdraw,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AccuseRequest) Reset() {
+	*x = AccuseRequest{}
+	mi := &file_pbft_v1_handover_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AccuseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AccuseRequest) ProtoMessage() {}
+
+func (x *AccuseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_handover_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AccuseRequest.ProtoReflect.Descriptor instead.
+func (*AccuseRequest) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_handover_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AccuseRequest) GetPrimary() uint32 {
+	if x != nil {
+		return x.Primary
+	}
+	return 0
+}
+
+func (x *AccuseRequest) GetWithdraw() bool {
+	if x != nil {
+		return x.Withdraw
+	}
+	return false
+}
+
+// AccuseResponse describes the replica's view after it has waited briefly for a new one.
+type AccuseResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The view.
+	View uint64 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
+	// The index of its primary.
+	Primary       uint32 `protobuf:"varint,2,opt,name=primary,proto3" json:"primary,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AccuseResponse) Reset() {
+	*x = AccuseResponse{}
+	mi := &file_pbft_v1_handover_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AccuseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AccuseResponse) ProtoMessage() {}
+
+func (x *AccuseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_handover_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AccuseResponse.ProtoReflect.Descriptor instead.
+func (*AccuseResponse) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_handover_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *AccuseResponse) GetView() uint64 {
+	if x != nil {
+		return x.View
+	}
+	return 0
+}
+
+func (x *AccuseResponse) GetPrimary() uint32 {
+	if x != nil {
+		return x.Primary
+	}
+	return 0
+}
+
 var File_pbft_v1_handover_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_handover_proto_rawDesc = "" +
@@ -228,6 +338,12 @@ const file_pbft_v1_handover_proto_rawDesc = "" +
 	"\x0fHandOverRequest\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\"@\n" +
 	"\x10HandOverResponse\x12\x12\n" +
+	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x18\n" +
+	"\aprimary\x18\x02 \x01(\rR\aprimary\"E\n" +
+	"\rAccuseRequest\x12\x18\n" +
+	"\aprimary\x18\x01 \x01(\rR\aprimary\x12\x1a\n" +
+	"\bwithdraw\x18\x02 \x01(\bR\bwithdraw\">\n" +
+	"\x0eAccuseResponse\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\rR\aprimary2\x99\x01\n" +
 	"\x0fHandoverService\x12E\n" +
@@ -247,12 +363,14 @@ func file_pbft_v1_handover_proto_rawDescGZIP() []byte {
 	return file_pbft_v1_handover_proto_rawDescData
 }
 
-var file_pbft_v1_handover_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_pbft_v1_handover_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_pbft_v1_handover_proto_goTypes = []any{
 	(*GetPrimaryRequest)(nil),  // 0: pbft.v1.GetPrimaryRequest
 	(*GetPrimaryResponse)(nil), // 1: pbft.v1.GetPrimaryResponse
 	(*HandOverRequest)(nil),    // 2: pbft.v1.HandOverRequest
 	(*HandOverResponse)(nil),   // 3: pbft.v1.HandOverResponse
+	(*AccuseRequest)(nil),      // 4: pbft.v1.AccuseRequest
+	(*AccuseResponse)(nil),     // 5: pbft.v1.AccuseResponse
 }
 var file_pbft_v1_handover_proto_depIdxs = []int32{
 	0, // 0: pbft.v1.HandoverService.GetPrimary:input_type -> pbft.v1.GetPrimaryRequest
@@ -277,7 +395,7 @@ func file_pbft_v1_handover_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_handover_proto_rawDesc), len(file_pbft_v1_handover_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -170,7 +170,7 @@ func (p *program) command() *cobra.Command {
 		p.proposalsCommand(), p.approveCommand(), p.rejectCommand(),
 		p.withdrawCommand())
 	cli.Group(cmd, "Operating a cluster", p.statusCommand(), p.uiCommand(), p.handoverCommand(),
-		p.backupCommand(), p.benchCommand())
+		p.accuseCommand(), p.backupCommand(), p.benchCommand())
 	cli.Group(cmd, "Auditing", p.auditCommand(), p.dumpCommand(), p.receiptCommand(), p.evidenceCommand(),
 		p.verifyCommand())
 	cli.Group(cmd, "Proxies and etcd", p.serveCommand(), p.bumpCommand())

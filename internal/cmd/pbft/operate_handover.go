@@ -30,7 +30,7 @@ func (p *program) handoverCommand() *cobra.Command {
 		Long: `handover asks the primary to give up its view, waits until the next view has begun,
 and prints the new primary. Requests are delayed by a few round trips, and none is
 lost. Use it before working on the primary's host, or to move the lead nearer to the
-clients.
+clients. If the primary will not give way, use "accuse" instead.
 
 The lead passes in the order of the indexes, even to a replica that is down. Requests
 then wait for view_change_timeout (2 s by default) before the following replica takes

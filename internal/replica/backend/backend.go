@@ -73,6 +73,8 @@ type Replica interface {
 	CanHandOver(view uint64) error
 	// HandOver gives up the view if the replica is still its primary, and waits for a later view.
 	HandOver(ctx context.Context, view uint64) (next uint64, primary int, err error)
+	// Accuse answers ClusterService.Accuse for the replica's operator.
+	Accuse(ctx context.Context, in *pbftv1.AccuseRequest) (*pbftv1.AccuseResponse, error)
 }
 
 // A StandIn is a backend that is not a replica, but passes requests on to a cluster.
