@@ -291,7 +291,7 @@ export class Cluster {
     const refresh = async () => {
       const endpoint = this.#endpoints[turn % this.#endpoints.length];
       const answered = endpoint && (await this.#chore((signal) => this.#probe(endpoint, signal)));
-      if (!answered) await this.#chore((signal) => this.confirm(signal));
+      if (!answered && !this.confirmed) await this.#chore((signal) => this.confirm(signal));
       if (!this.#closed) this.#refreshLater(turn + 1);
     };
     this.#refresher = setTimeout(() => void refresh(), REFRESH_INTERVAL);

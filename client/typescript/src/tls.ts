@@ -9,9 +9,12 @@ import { type Endpoint, readResponse, type Transport, UnexpectedKeyError } from 
 
 /** A handshake costs more than a call, so a burst of calls mostly waits for connections to be free. */
 const MAX_DIALING = 4;
+/** An abandoned call gets this many milliseconds to finish. A broken connection adds a handshake to an overload. */
+const LINGER = 10_000;
 
 /** Calls replicas directly, and recognises them by their keys, so it needs no certificates when members change. */
 export class PinnedTransport implements Transport {
+  #closed = false;
   readonly #keys = new WeakMap<TLSSocket, string | undefined>();
   readonly #dialing = new Map<string, Gate>();
   readonly #agent = new Agent({
@@ -41,16 +44,29 @@ export class PinnedTransport implements Transport {
     const gate = this.#dialing.get(endpoint.url) ?? new Gate(() => MAX_DIALING);
     this.#dialing.set(endpoint.url, gate);
     return new Promise((resolve, reject) => {
-      const dial = (connected: () => void) =>
-        resolve(this.#send(endpoint, options, body, signal, connected).finally(connected));
-      gate.enter(signal, () => new Promise<void>(dial)).catch(reject);
+      const abandon = () => reject(new Error("it has not answered"));
+      const dial = (connected: () => void) => {
+        signal.addEventListener("abort", abandon);
+        void this.#send(endpoint, options, body, signal, connected)
+          .then(resolve, reject)
+          .finally(() => {
+            signal.removeEventListener("abort", abandon);
+            connected();
+          });
+      };
+      gate.enter(signal, () => new Promise<void>(dial)).catch(abandon);
     });
   }
 
   async #send(endpoint: Endpoint, options: RequestOptions, body: string, signal: AbortSignal, connected: () => void) {
     signal.throwIfAborted();
+    if (this.#closed) throw new Error("the client is closed");
     const call = request(endpoint.url, { ...options, agent: this.#agent });
-    const abort = () => call.destroy(new Error("it has not answered"));
+    let linger: NodeJS.Timeout | undefined;
+    const abort = () => {
+      call.socket?.unref();
+      linger = setTimeout(() => call.destroy(), LINGER).unref();
+    };
     signal.addEventListener("abort", abort);
     call.on("error", () => undefined); // Errors are reported through the response.
     call.once("socket", (socket: TLSSocket) => {
@@ -66,11 +82,13 @@ export class PinnedTransport implements Transport {
       const [response] = (await once(call, "response")) as [IncomingMessage];
       return await readResponse(response.statusCode ?? 0, response);
     } finally {
+      clearTimeout(linger);
       signal.removeEventListener("abort", abort);
     }
   }
 
   close(): void {
+    this.#closed = true;
     this.#agent.destroy();
   }
 

@@ -275,7 +275,7 @@ class Cluster:
         """Probe the replicas in turn. An idle client could otherwise lose a cluster whose addresses all change."""
         for turn in itertools.count():
             await asyncio.sleep(_REFRESH_INTERVAL)
-            if not await self._try_probe(self._endpoints[turn % len(self._endpoints)]):
+            if not await self._try_probe(self._endpoints[turn % len(self._endpoints)]) and not self.confirmed:
                 with suppress(PbftError):  # The next call will report it.
                     await self.confirm(time.monotonic() + _PROBE_TIMEOUT)
 

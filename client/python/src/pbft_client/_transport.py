@@ -17,12 +17,14 @@ from ._crypto import format_key
 from ._encoding import printable
 from ._errors import PbftError, RefusedError, check
 from ._gate import MAX_IN_FLIGHT
-from ._http import encode_request, read_response
+from ._http import Response, encode_request, read_response
 from ._message import Message, to_json
 from ._runtime import in_thread, runtime
 
 _CONNECT_TIMEOUT = 10
 _MAX_DIALING = 4  # A handshake costs more than a call, so a burst of calls mostly waits for connections to be free.
+# An abandoned call gets this many seconds to finish. Breaking its connection would add a handshake to an overload.
+_LINGER = 10
 _TOO_LARGE = 413
 
 _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -46,6 +48,7 @@ class Transport:
         self._direct = direct
         self._idle: dict[Endpoint, list[_Connection]] = {}
         self._dialing: dict[Endpoint, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_MAX_DIALING))
+        self._exchanges: set[asyncio.Task[Response]] = set()
         self._closed = False
 
     async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
@@ -58,14 +61,37 @@ class Transport:
 
     async def _exchange(self, endpoint: Endpoint, call: bytes) -> Message:
         """Return the message in the response, or raise the error in it."""
+        abandoned = asyncio.Event()
+        exchange = asyncio.create_task(self._send(endpoint, call, abandoned))
+        self._exchanges.add(exchange)
+        exchange.add_done_callback(self._forget)
+        try:
+            await asyncio.wait([exchange])
+        except asyncio.CancelledError:
+            abandoned.set()
+            asyncio.get_running_loop().call_later(_LINGER, exchange.cancel)
+            raise
+        status, data, _ = exchange.result()
+        if status == 200:
+            return Message.parse(data)
+        raise _refusal(status, data)
+
+    def _forget(self, exchange: asyncio.Task[Response]) -> None:
+        self._exchanges.discard(exchange)
+        if not exchange.cancelled():
+            exchange.exception()  # Otherwise asyncio would log the error of an abandoned call.
+
+    async def _send(self, endpoint: Endpoint, call: bytes, abandoned: asyncio.Event) -> Response:
         if not (connection := self._take(endpoint)):
             async with self._dialing[endpoint]:
+                if abandoned.is_set() or self._closed:
+                    raise asyncio.CancelledError
                 connection = self._take(endpoint) or await self._connect(endpoint)
         reader, writer = connection
         try:
             writer.write(call)
-            status, data, reusable = await read_response(reader)
-        except BaseException as error:
+            response = await read_response(reader)
+        except (Exception, asyncio.CancelledError) as error:
             writer.transport.abort()
             if isinstance(error, OSError | EOFError):
                 self._discard(endpoint)  # If the server has restarted, the other connections are broken too.
@@ -73,16 +99,16 @@ class Transport:
                 raise ConnectionError("it has closed the connection") from None
             raise
         idle = self._idle.setdefault(endpoint, [])
-        if reusable and not self._closed and len(idle) < MAX_IN_FLIGHT:
-            idle.append((reader, writer))
+        if response.reusable and len(idle) < MAX_IN_FLIGHT:
+            idle.append(connection)
         else:
             writer.transport.abort()
-        if status == 200:
-            return Message.parse(data)
-        raise _refusal(status, data)
+        return response
 
     def close(self) -> None:
         self._closed = True
+        for exchange in self._exchanges:
+            exchange.cancel()
         for endpoint in self._idle:
             self._discard(endpoint)
 
@@ -121,8 +147,7 @@ class Transport:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         if ssl.OPENSSL_VERSION_INFO < (3, 5):  # Later versions prefer a post-quantum exchange, which must stay.
-            with suppress(ValueError, ssl.SSLError):
-                context.set_ecdh_curve("X25519")  # Some systems prefer a curve that costs several times as much.
+            context.set_ecdh_curve("prime256v1")  # Some systems prefer a curve that costs several times as much.
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE  # The key is checked before anything is sent.
         return context

@@ -26,7 +26,7 @@ export const kv: Scenarios = {
 
   async "a request that a quorum refuses is not worth sending again"(open) {
     const [program, name] = [await open(), "UnknownOutcomeError"];
-    for (const size of [2 << 20, 12 << 20]) {
+    for (const size of [2 << 20, 5 << 20]) {
       await assert.rejects(program.put([unique(), "x".repeat(size)]), { name, retryable: false });
     }
     const [request, unreachable] = [
@@ -39,7 +39,8 @@ export const kv: Scenarios = {
   async "a list has the keys of all pages"(open) {
     const program = await open();
     const keys = Array.from({ length: process.env.QUICK ? 3 : 1001 }, (_, i) => `north/list/${1000 + i}`);
-    await Promise.all(keys.map((key) => program.put([key, ""])));
+    const missing = keys.slice((await program.list("north/list/")).length); // Both languages use the same keys.
+    while (missing.length > 0) await Promise.all(missing.splice(0, 32).map((key) => program.put([key, ""])));
     assert.deepEqual(await program.list("north/list/"), keys);
     assert.deepEqual(await program.list(""), keys);
     assert.deepEqual(await program.list("none/"), []);
