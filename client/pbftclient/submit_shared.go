@@ -28,26 +28,40 @@ type attempt struct {
 }
 
 // SubmitShared is like [Session.Submit], but asks the replicas for a free number before each operation. It suits
-// short programs that share a client id, because it never closes the numbers that the others have in flight.
+// short programs that share a client id, because it rarely closes the numbers that the others have in flight.
 func (s *Session) SubmitShared(ctx context.Context, op []byte) (Result, error) {
 	return s.submitShared(ctx, op, request.KindOperation)
 }
 
 func (s *Session) submitShared(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
+	expiries := 0
 	for spread := uint64(minSpread); ; spread = min(2*spread, math.MaxUint32) {
 		number, err := s.c.freeNumber(ctx, s.id, spread)
 		if err != nil {
 			return Result{}, err
 		}
-		a := attempt{number, random(), s.c.executed.Load()}
-		r, err := s.submitAlone(ctx, number, op, a.session, kind)
+		a := attempt{s.c.aimAhead(number, expiries), random(), s.c.executed.Load()}
+		r, err := s.submitAlone(ctx, a.number, op, a.session, kind)
 		if errors.Is(err, ErrExpired) {
+			expiries++
 			r, err = s.resolveExpired(ctx, a)
 		}
 		if !errors.Is(err, ErrNumberReused) {
 			return r, err
 		}
 	}
+}
+
+// aimAhead returns a number beyond a free one, for an operation whose numbers keep expiring on their way. A distant
+// program would otherwise never catch up with a near, busy one.
+func (c *Client) aimAhead(free uint64, expiries int) uint64 {
+	const patience, maxDoublings = 2, 6
+	if expiries < patience {
+		return free
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return free + c.limits.window<<min(expiries-patience, maxDoublings)
 }
 
 // renumbers reports whether the session gives a request another number if it loses the first. A session from Claim
@@ -68,27 +82,32 @@ func (s *Session) newAttempt(ctx context.Context) attempt {
 }
 
 // catchUp skips the numbers that other programs have used, and a random number of further ones.
-func (s *Session) catchUp(ctx context.Context) error {
+func (s *Session) catchUp(ctx context.Context, expiries int) error {
 	number, err := s.c.freeNumber(ctx, s.id, math.MaxUint32)
+	if err != nil {
+		return err
+	}
+	number = s.c.aimAhead(number, expiries)
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	s.next = max(s.next, number)
-	return err
+	return nil
 }
 
 // renumber takes over after an attempt has lost its number with the given error, and returns the final outcome.
 func (s *Session) renumber(ctx context.Context, op []byte, a attempt, err error) (r Result, _ error) {
-	for {
+	for expiries := 0; ; {
 		if errors.Is(err, ErrExpired) {
+			expiries++
 			r, err = s.resolveExpired(ctx, a)
 		}
 		if !errors.Is(err, ErrNumberReused) {
 			if errors.Is(err, ErrExpired) {
-				_ = s.catchUp(ctx) // This only keeps the next call from failing too.
+				_ = s.catchUp(ctx, 0) // This only keeps the next call from failing too.
 			}
 			return r, err
 		}
-		if s.catchUp(ctx) != nil {
+		if s.catchUp(ctx, expiries) != nil {
 			return Result{}, err
 		}
 		a.since = s.c.executed.Load()

@@ -2,6 +2,7 @@ package pbft
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -18,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -192,6 +194,35 @@ func TestAGoProgramJoinsTheNumbersOfBusyLibraries(t *testing.T) {
 		time.Sleep(time.Until(start) + time.Millisecond)
 		if r := sure(c.Submit(t.Context(), []byte("deposit"))); r.Number >= 11+64 {
 			t.Errorf("the number %d closes those that the others have in flight", r.Number)
+		}
+	})
+}
+
+func TestADistantProgramCatchesUpWithABusyOne(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		s := shareID(t, 4)
+		c := s.program()
+		number := sure(c.Submit(t.Context(), []byte("first"))).Number
+		for _, node := range s.Config.Nodes[:3] {
+			testport.Shape(t, node.Addr(), testport.Link{Delay: 100 * time.Millisecond})
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		var busy sync.WaitGroup
+		defer busy.Wait()
+		defer cancel()
+		busy.Go(func() { // This program moves on by several windows during each of the other's round trips.
+			for near := pbftv1.NewClientServiceClient(s.Conn(3)); ctx.Err() == nil; time.Sleep(40 * time.Millisecond) {
+				number += 48
+				in, _ := s.sign(number, 1)
+				_, _ = near.Submit(ctx, in) // It may lose a number too.
+			}
+		})
+		if _, err := c.Submit(ctx, []byte("second")); err != nil {
+			t.Error(err)
+		}
+		if _, err := sure(c.Session("alice")).SubmitShared(ctx, []byte("third")); err != nil {
+			t.Error(err)
 		}
 	})
 }
