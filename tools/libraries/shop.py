@@ -3,7 +3,7 @@
 import os
 from wsgiref.types import StartResponse, WSGIEnvironment
 
-from pbft_client import Client, NumberTakenError, Receipt, UnknownOutcomeError
+from pbft_client import Client, NumberTakenError, Receipt, SignedRequest, UnknownOutcomeError
 
 # With --preload, every worker inherits a client that has connections and numbers already.
 client = Client("pbft.yaml", "shop.pem")
@@ -12,7 +12,7 @@ client.submit("open shop/till", check=True)
 
 def submit(op: bytes) -> Receipt:
     """Execute an operation exactly once, as docs/libraries.md describes."""
-    request = None
+    request: SignedRequest | None = None
     while True:
         try:
             return client.send(request) if request else client.submit(op, check=True)
