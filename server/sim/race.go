@@ -4,6 +4,10 @@ package sim
 // has become slow.
 const leastThroughput = 70
 
+// classicPercent is the percentage of its throughput that a cluster keeps when a write takes five delays instead of
+// four. Any replica that is slow or silent causes that, so the bounds on throughput are relative to this rate.
+const classicPercent = 80
+
 // startRace schedules the slowness of a race, and the checks of L8 and L9.
 func (w *world) startRace() {
 	p, race := w.plan, &w.plan.Race
@@ -45,6 +49,9 @@ func (w *world) judgeRace(healthy, regained int) {
 	kind, wanted := w.plan.Race.Kind, uint64(0)
 	if kind.slowPrimary() {
 		wanted = 1
+	}
+	if w.plan.allowsEarlyCommit() {
+		healthy = healthy * classicPercent / 100
 	}
 	view := w.live.highestView()
 	w.trace.line(w, "race: %d answers before, %d at the end, view %d", healthy, regained, view)

@@ -84,7 +84,8 @@ func TestTheTrafficOfAFailoverGrowsAtMostQuadratically(t *testing.T) {
 	const few, many = 13, 31
 	small, large := failoverBytes(t, few), failoverBytes(t, many)
 	t.Logf("%d replicas sent %d bytes, and %d sent %d", few, small, many, large)
-	if limit := small * many * many / (few * few); large > limit {
+	links := func(n int) int { return (n - 1) * (n - 2) } // These are the links between the survivors.
+	if limit := small * links(many) / links(few); large > limit {
 		t.Errorf("%d replicas sent %d bytes, want at most %d", many, large, limit)
 	}
 }

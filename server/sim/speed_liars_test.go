@@ -26,6 +26,9 @@ func (x tactic) begin(w *world, faulty int) {
 	}
 }
 
+// asClassic converts the rate of a healthy cluster to what it would be without the early commit.
+func asClassic(rate float64) float64 { return rate * classicPercent / 100 }
+
 // duel returns the share of its throughput that a cluster keeps over five minutes. It runs only the first of them, and
 // assumes that the rate of its second half would continue. The clients send values of the given size through a backup,
 // over links of 20 Mbit/s.
@@ -42,7 +45,7 @@ func duel(t *testing.T, faulty, size int, x tactic) (w *world, share float64) {
 	const middle, end = duelFrom + 30*oneSecond, duelFrom + 60*oneSecond
 	before, first, later := w.rate(2*oneSecond, duelFrom), w.rate(duelFrom, middle), w.rate(middle, end)
 	w.runUntil(t, end)
-	share = (first() + 9*later()) / 10 / before()
+	share = (first() + 9*later()) / 10 / asClassic(before())
 	t.Logf("share %.2f %s", share, w.causes())
 	return w, share
 }
@@ -204,7 +207,7 @@ func TestL13NoBehaviourOfABackupSlowsTheCluster(t *testing.T) {
 		}
 		return rate()
 	}
-	healthy := run(t)
+	healthy := asClassic(run(t))
 	for _, b := range slices.Concat(registry, paceRegistry) {
 		t.Run(b.name, func(t *testing.T) {
 			if share := run(t, b.name, slanders) / healthy; share < 0.9 {

@@ -23,8 +23,8 @@ func rotating(t *testing.T, n int, delay int64, x tactic) (w *world, share float
 	w.at(from, func() { x.begin(w, 0) })
 	before, after, wait := w.rate(oneSecond, from), w.rate(from, from+round), w.longestWait(0, 3*from)
 	w.runUntil(t, from+round)
-	t.Logf("share %.2f, longest wait %s %s", after()/before(), us(*wait), w.causes())
-	return w, after() / before(), wait
+	t.Logf("share %.2f, longest wait %s %s", after()/asClassic(before()), us(*wait), w.causes())
+	return w, after() / asClassic(before()), wait
 }
 
 func TestL12WithTermsAFaultyPrimarySpoilsOnlyItsTurn(t *testing.T) {

@@ -10,16 +10,16 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
-// latency measures latencies as multiples of the one-way delay. PBFT needs five delays for a write, and two for a read.
+// latency measures latencies as multiples of the one-way delay. A write needs four delays, and a read two.
 func latency(ctx context.Context, c *trial, r *report) error {
 	const many = "--rate 50 --clients 25 --connections 25 --outstanding 250 --warmup 5s --duration 8s"
 	for _, m := range []struct {
 		name, flags string
 		limit       float64
 	}{
-		{"one write at a time, d", "--outstanding 1 --warmup 2s --duration 5s", 5.5},
+		{"one write at a time, d", "--outstanding 1 --warmup 2s --duration 5s", 4.5},
 		{"one read at a time, d", "--workload kv-get --outstanding 1 --warmup 2s --duration 3s", 2.4},
-		{"50 writes/s on 25 connections, d", many, 6},
+		{"50 writes/s on 25 connections, d", many, 5},
 		{"50 reads/s on 25 connections, d", "--workload kv-get " + many, 2.5},
 	} {
 		l, err := c.bench(ctx, m.flags)
