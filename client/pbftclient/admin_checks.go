@@ -129,7 +129,7 @@ func (m *members) keyWarnings(next *config.Config) (lines []string) {
 		if n.Removed || old.Removed || n.Key == old.Key || n.Addr() != old.Addr() || n.Key == s.GetNextKey() {
 			continue
 		}
-		why := "it says that it has no next key"
+		why := `it says that it has no next key, which "pbft member rekey" creates on its host`
 		switch {
 		case s == nil:
 			why = "it does not answer, so this cannot be checked"

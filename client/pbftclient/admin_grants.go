@@ -158,7 +158,11 @@ func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (
 			wanted.Organisation = owners[publicKey(v.Dialer.Key)]
 		}
 		p.Changes = append(p.Changes, describeOwner(&g, wanted.Organisation, now)...)
-		p.Changes = slices.Concat(p.Changes, describeAccess(&g, spacesOf(ctx, v), grantsOf(ctx, v), nil),
+		var open []Proposal
+		if several && g.Rights != 0 && isAdmin(v) {
+			open, _ = adm.proposals(ctx, false) // If this fails, the other approvers still see the proposed spaces.
+		}
+		p.Changes = slices.Concat(p.Changes, describeAccess(&g, spacesOf(ctx, v), grantsOf(ctx, v), open),
 			nameWarnings(&g, wanted.Organisation, owners))
 		if witnesses == 0 && g.Rights != 0 {
 			p.Changes = append(p.Changes, unknownGrant)

@@ -43,7 +43,7 @@ func (r *Replica) askToRejoin() {
 	now := latest.Incarnation(int(r.c.Self))
 	// If this process drew the nonce of the current incarnation, it has lost nothing. The votes that it lacks were
 	// cast by a second process with the same key, and another incarnation would not help.
-	if now.Nonce == cmp.Or(r.rejoin.nonce, r.c.Nonce) || r.isBehind() || !r.othersCanOrder() {
+	if now.Nonce == cmp.Or(r.rejoin.nonce, r.c.Nonce) || !r.othersCanOrder() || r.isBehind() {
 		return
 	}
 	if r.rejoin.nonce == 0 {
@@ -65,10 +65,10 @@ func (r *Replica) othersCanOrder() bool {
 	lost := 1 + r.countPeers(func(p *peer) bool { return p.status.Status == message.Learner })
 	if r.hasVote(r.c.Self) && lost > r.f && able < r.q && !r.restart.tooMany {
 		r.restart.tooMany = true
-		r.setStatus(message.Learner, fmt.Sprintf("%d of %d replicas lost their data, including this one, but the cluster "+
-			"tolerates only %d. The others do not form a quorum of %d, so nothing can be ordered. Stop all replicas and "+
-			"continue with \"pbftd recover seal\", which keeps what the others have executed (docs/recovery.md). "+
-			"Alternatively, put back the data of one replica if it still exists, or restore a backup",
+		r.setStatus(message.Learner, fmt.Sprintf("at least %d of %d replicas lost their data, including this one, but the "+
+			"cluster tolerates only %d. The others do not form a quorum of %d, so nothing can be ordered. Stop all "+
+			"replicas and continue with \"pbftd recover seal\", which keeps what the others have executed "+
+			"(docs/recovery.md). Alternatively, put back the data of one replica if it still exists, or restore a backup",
 			lost, len(r.members), r.f, r.q))
 	}
 	return able >= r.q

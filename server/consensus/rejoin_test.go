@@ -1,6 +1,8 @@
 package consensus
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -57,5 +59,17 @@ func TestSection5_6_OnlyTheNonceMustBeDurable(t *testing.T) {
 				t.Error("the replica did not ask to rejoin")
 			}
 		})
+	}
+}
+
+// A single survivor cannot prove its batches, so the others never catch up. They must say what to do all the same.
+func TestSection5_6_ALearnerThatIsBehindReportsTooManyLosses(t *testing.T) {
+	stable := Record{Kind: RecStable, N: 64, Certificate: &message.Certificate{Votes: []message.Checkpoint{{N: 64}}}}
+	s := startWith(t, func(c *Config) { c.Nonce = 7 }, Restored{}, Record{Kind: RecLost}, stable)
+	s.hear(message.Status{Status: message.Learner}, 2, 3)
+	var out Effects
+	s.Step(&Input{Kind: InTick, Tick: s.tick + 100}, &out)
+	if !slices.ContainsFunc(out.Events, func(e Event) bool { return strings.Contains(e.Text, "pbftd recover seal") }) {
+		t.Errorf("no event recommends a seal: %+v", out.Events)
 	}
 }

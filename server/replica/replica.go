@@ -232,7 +232,7 @@ func New(o Options) (*Replica, error) {
 		inbox:   newInbox(len(o.Config.Nodes)), halted: make(chan struct{}), started: time.Now(),
 		exit: exit{removed: make(chan struct{})}, timings: newTimings(),
 		startingReason: "it has just started and is waiting for a quorum of its peers; " +
-			"if this continues, its log explains why links are missing",
+			"if this continues, its log explains why links are missing, for example because it missed a recovery",
 	}
 	r.log, r.logs = logqueue.New(o.Logger)
 	r.events.r, r.events.seen, r.events.refused = r, make(map[eventKey]*eventCount), make(map[consensus.Reason]uint64)

@@ -41,7 +41,8 @@ func Inspect(dir string, expendable []byte) (i *Inspection, err error) {
 		return i, err
 	}
 	if m == nil {
-		return i, fmt.Errorf("%s has no %s: it is not a data directory", dir, markerName)
+		return i, fmt.Errorf("%s has no %s: it is not a data directory; each replica has its own, such as data/0",
+			dir, markerName)
 	}
 	if err := i.identify(m); err != nil {
 		return i, fmt.Errorf("%s: %w", filepath.Join(dir, markerName), err)

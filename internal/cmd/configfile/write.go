@@ -89,3 +89,16 @@ func Copy(from, to string) error {
 	_, err = f.Write(text)
 	return errors.Join(err, f.Sync(), f.Close())
 }
+
+// KeepOriginal copies a configuration file that has never been updated, because audits rest on the founding file. It
+// returns the name of the copy, or "" if none was needed.
+func KeepOriginal(name string) (kept string, err error) {
+	if earlier, _ := Former(name); len(earlier) > 0 {
+		return "", nil
+	}
+	kept = name + ".original"
+	if err = Copy(name, kept); errors.Is(err, os.ErrExist) {
+		return "", nil
+	}
+	return kept, err
+}

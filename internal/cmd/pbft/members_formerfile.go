@@ -18,26 +18,18 @@ func sameReplicaKeys(a, b *config.Config) bool {
 // also does so if the replicas' keys are about to change, because no other file may verify older receipts and backups.
 func (p *program) keepFormerFile(file, next *config.Config) error {
 	name := p.options.config
-	earlier, kept := configfile.Former(name)
-	if len(earlier) == 0 {
-		if err := p.keepCopy(name+".original", "from which audits start"); err != nil {
-			return err
+	kept, err := configfile.KeepOriginal(name)
+	if err == nil && kept != "" {
+		p.names.Notef(p.stderr, "kept the previous file as %s, because audits need the oldest file that you have", kept)
+	}
+	if err == nil && !sameReplicaKeys(file, next) {
+		_, kept = configfile.Former(name)
+		if err = configfile.Copy(name, kept); err == nil {
+			p.names.Notef(p.stderr, "kept the previous file as %s, which verifies older receipts", kept)
 		}
 	}
-	if sameReplicaKeys(file, next) {
-		return nil
-	}
-	return p.keepCopy(kept, "which verifies older receipts")
-}
-
-// keepCopy copies the configuration file to kept, unless that exists already.
-func (p *program) keepCopy(kept, purpose string) error {
-	name := p.options.config
-	if err := configfile.Copy(name, kept); errors.Is(err, fs.ErrExist) {
-		return nil
-	} else if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("%s was not updated, because no copy of it could be kept: %w", name, err)
 	}
-	p.names.Notef(p.stderr, "kept the previous file as %s, %s", kept, purpose)
 	return nil
 }

@@ -57,7 +57,9 @@ func TestApproversSeeWhatAProposalDoesNotSay(t *testing.T) {
 		shows(west.propose(t, "member", "key", "3", next), "replica 3 will stop")
 
 		space := north.propose(t, "space", "set", "north/", "--write=billing", "--quota=1MiB")
-		grant := west.propose(t, "grant", "billing", r.newActor(t, "billing").key)
+		billing := r.newActor(t, "billing").key
+		west.wants(t, exitOK, "if proposal "+space, "grant", "billing", billing, "--dry-run")
+		grant := west.propose(t, "grant", "billing", billing)
 		shows(grant, `"north/", if proposal `+space)
 		approveAll(t, space, south, east)
 		shows(grant, `"north/", because that space already lists the name`)

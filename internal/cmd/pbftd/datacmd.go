@@ -141,6 +141,9 @@ func defineSealFlags(cmd *cobra.Command, replay, borrowed *bool) {
 func sealSource(dir string, borrowed bool) (string, error) {
 	target, _ := filepath.EvalSymlinks(dir) // If this fails, so does reading the directory.
 	target = cmp.Or(target, dir)
+	if !exists(target) {
+		return "", fmt.Errorf("%s does not exist: name a replica's data directory, or a copy of one", dir)
+	}
 	if !borrowed {
 		return target, nil
 	}
@@ -230,13 +233,12 @@ func (p *program) reportSeal(s *offline.Sealed) {
 	}
 	if s.Lacks > 0 {
 		fmt.Fprintf(p.stderr, "warning: the state lacks %d later batches that were committed, "+
-			"and their answered requests would be lost; "+
-			"let this replica catch up first, or seal the data of one that has them with --borrowed. "+
-			"Do neither if this replica stopped with \"The cluster has two histories\": those batches then belong to "+
-			"the other history, and this is the state to keep (see \"Two histories\" in docs/recovery.md)\n", s.Lacks)
+			"and their answered requests would be lost. But if this replica stopped with \"The cluster has two histories\", "+
+			"those batches belong to the other history, and this is the state to keep "+
+			"(see \"Two histories\" in docs/recovery.md)\n", s.Lacks)
 	}
 	if s.Undecided > 0 {
-		fmt.Fprintf(p.stderr, "warning: %d more batches were still being ordered, and are dropped; "+
+		fmt.Fprintf(p.stderr, "warning: the batches that were still being ordered (%d) are dropped; "+
 			"other replicas may have answered them\n", s.Undecided)
 	}
 }

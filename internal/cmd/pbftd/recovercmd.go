@@ -101,8 +101,8 @@ func (r *recovery) bindVoting(cmd *cobra.Command, run func(args []string) error)
 			if begun {
 				return errors.New(`"recover finish" was interrupted on this host: run it again`)
 			}
-			return errors.New(`this host has voted already, and has printed that vote again: continue with ` +
-				`"recover finish", or add --again if no organisation has finished with that vote`)
+			return fmt.Errorf("this host has voted already (%v), so it has ignored these arguments, and printed that vote "+
+				"again. To replace the vote, add --again, provided that no organisation has finished with it", mine.reach)
 		}
 		if err := r.discard(); err != nil {
 			return err

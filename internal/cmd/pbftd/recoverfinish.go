@@ -99,7 +99,7 @@ func (r *recovery) finish(files []string, fetch bool) error {
 	} else if err != nil {
 		return err
 	}
-	fmt.Fprintf(r.stdout, "Replica %d is ready to start in epoch %d. Send %s to your clients.\n"+
+	fmt.Fprintf(r.stdout, "Replica %d is ready to start in epoch %d. Send %s to your administrator and clients.\n"+
 		"If a replica's key or host has changed, run \"%s certs\" once the cluster is up.\n",
 		r.Index, next.Epoch, r.config, r.names.Other)
 	return r.emit(clusterAsJSON(r.config, next))
@@ -119,8 +119,11 @@ func (r *recovery) readBallots(files []string) (all []*ballot, err error) {
 				votes = append(votes, blocks[i:])
 			}
 		}
-		if len(votes) == 0 || len(votes) > 4*config.MaxNodes {
-			r.ignore("%s, which has %d votes instead of 1 to %d", name, len(votes), 4*config.MaxNodes)
+		if len(votes) == 0 {
+			r.ignore("%s, which has no vote; its sender's command may have failed", name)
+		}
+		if len(votes) > 4*config.MaxNodes {
+			r.ignore("%s, which has %d votes, although a file may have at most %d", name, len(votes), 4*config.MaxNodes)
 			continue
 		}
 		for _, vote := range votes {
@@ -177,7 +180,8 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 		return won, nil
 	case fetch:
 		return nil, fmt.Errorf("fewer than %d of the replicas in %s agree on its successor: ask for the missing votes, "+
-			"or vote on this host too", protocol.Quorum(r.own.NumReplicas()), r.config)
+			"or vote on this host too. If no vote is missing, that file lacks the voters' current keys; see "+
+			"\"If you missed a recovery\" in docs/recovery.md", protocol.Quorum(r.own.NumReplicas()), r.config)
 	}
 	return nil, fmt.Errorf("fewer than %d votes match this host's, including its own (%v): ask for the missing ones, "+
 		"or see \"If the votes differ\" in docs/recovery.md", protocol.Quorum(mine.next.NumReplicas()), mine.reach)
@@ -215,6 +219,9 @@ func (r *recovery) install(next *config.Config, useStaged bool) error {
 	}
 	changed, err := configfile.ChangedKeys(r.own, next)
 	if err == nil && len(changed) > 0 {
+		if _, err := configfile.KeepOriginal(r.config); err != nil {
+			return err
+		}
 		_, kept := configfile.Former(r.config)
 		if err = configfile.Copy(r.config, kept); err == nil {
 			r.names.Notef(r.stderr, "kept the previous file as %s, which verifies older receipts and backups", kept)

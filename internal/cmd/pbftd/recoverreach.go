@@ -100,7 +100,7 @@ func (r *recovery) checkLoss(all []*ballot, won, mine *ballot) error {
 	loss := fmt.Sprintf("any requests that were answered after batch %d would be lost:\n  %s",
 		v.last, strings.Join(v.losses, "\n  "))
 	if r.acceptLoss || won.plan.restores() {
-		r.warnAll([]string{loss})
+		fmt.Fprintln(r.stderr, "warning:", loss)
 		return nil
 	}
 	return fmt.Errorf("%s\nNothing was changed. To keep those requests, let the replicas catch up, or have everybody "+
@@ -168,7 +168,7 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot) (v verdict) {
 	case origins[fetchedData] == len(voters):
 		lose("every vote for this state rests on a replica that lost its data, and no survivor confirms it")
 	case origins[ownData] < quorum:
-		v.warnings = append(v.warnings, fmt.Sprintf("only %d of these votes are known to come from a replica's own data; "+
+		v.warnings = append(v.warnings, fmt.Sprintf("a replica's own data is known to back only %d of these votes; "+
 			"if the other replicas had got further, the state lacks their last answers", origins[ownData]))
 	}
 	return v

@@ -100,6 +100,6 @@ func defineAcceptLoss(cmd *cobra.Command, accept *bool) {
 // refuseLoss deletes a sealed state that lacks committed batches, and returns the error for it.
 func refuseLoss(s *offline.Sealed) error {
 	return errors.Join(fmt.Errorf("this host has not voted, because the requests that were answered after batch %d would "+
-		"be lost. To drop them, add --accept-loss (see \"If requests would be lost\" in docs/recovery.md)", s.Executed),
-		os.RemoveAll(s.Dir))
+		"be lost. Only --accept-loss drops them. To keep them, start the replica and let it catch up; if it cannot, %s",
+		s.Executed, offline.BorrowData), os.RemoveAll(s.Dir))
 }
