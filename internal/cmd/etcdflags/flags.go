@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
 
@@ -87,12 +88,42 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 // ReadEnv sets the flags that the command line omits from etcd's environment variables, such as ETCD_CERT_FILE.
 func (f *Flags) ReadEnv() (err error) {
 	f.set.VisitAll(func(flag *pflag.Flag) {
-		name := "ETCD_" + strings.ToUpper(strings.ReplaceAll(flag.Name, "-", "_"))
+		name := variable(flag.Name)
 		if value := os.Getenv(name); value != "" && !flag.Changed && f.set.Set(flag.Name, value) != nil {
 			err = cli.Misused(fmt.Errorf("%s must be a valid value for --%s, got %q", name, flag.Name, value))
 		}
 	})
 	return err
+}
+
+func variable(flag string) string {
+	return "ETCD_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// WarnOfIgnoredEnv names those of etcd's environment variables that are set in vain, and on which an operator may be
+// relying for safety or capacity.
+func (f *Flags) WarnOfIgnoredEnv(log *slog.Logger) {
+	var ignored []string
+	for _, flag := range []string{
+		ListenFlag, "cert-file", "trusted-ca-file", "config-file", "initial-cluster", "quota-backend-bytes",
+		"auto-compaction-retention",
+	} {
+		if os.Getenv(variable(flag)) != "" && !f.set.Changed(flag) {
+			ignored = append(ignored, variable(flag))
+		}
+	}
+	if ignored != nil {
+		log.Warn("some of etcd's environment variables have no effect on this command; see docs/etcd-migration.md",
+			"ignored", strings.Join(ignored, ","))
+	}
+}
+
+// FlagError is the handler of errors in the flags of a command that takes etcd's.
+func FlagError(_ *cobra.Command, err error) error {
+	if _, unknown := errors.AsType[*pflag.NotExistError](err); unknown {
+		err = fmt.Errorf("%w; docs/etcd-migration.md says which of etcd's flags to remove", err)
+	}
+	return cli.Misused(err)
 }
 
 // CheckUnused replaces Check for a proxy that does not serve etcd's API. It allows only the ports for probes.
@@ -112,6 +143,7 @@ func (f *Flags) CheckUnused() (err error) {
 // Check validates the flags without contacting the cluster, and loads the certificates. Problems with a later renewal
 // of the certificates go to log.
 func (f *Flags) Check(log *slog.Logger) (err error) {
+	f.WarnOfIgnoredEnv(log)
 	if err := cmp.Or(f.checkLimits(), f.checkTLS(), f.checkAddresses()); err != nil {
 		return cli.Misused(err)
 	}
@@ -143,7 +175,7 @@ func (f *Flags) checkTLS() (err error) {
 	wanted := f.clientAuth || len(c.Hostnames) > 0 || cmp.Or(c.CertFile, c.KeyFile, c.CAFile, c.CRLFile) != ""
 	if wanted && (c.CertFile == "" || c.KeyFile == "" || c.CAFile == "") {
 		return errors.New("--cert-file, --key-file and --trusted-ca-file must be given together, " +
-			"because the proxy always authenticates the callers that use TLS")
+			"because the proxy always authenticates the callers that use TLS; the key with which it signs goes in --key")
 	}
 	oldest, badMin := tlsutil.GetTLSVersion(f.minVersion)
 	newest, badMax := tlsutil.GetTLSVersion(f.maxVersion)

@@ -88,3 +88,20 @@ func TestAProxyKnowsItsOwnURLAndWhetherThatIsAGuess(t *testing.T) {
 		}
 	}
 }
+
+func TestVariablesThatHaveNoEffectAreNamed(t *testing.T) {
+	t.Setenv("ETCD_INITIAL_CLUSTER", "a=http://127.0.0.1:2380")
+	t.Setenv("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:1")
+	f, err := parse("")
+	var log strings.Builder
+	f.WarnOfIgnoredEnv(slog.New(slog.NewTextHandler(&log, nil)))
+	if err != nil || !strings.HasSuffix(log.String(), "ignored=ETCD_INITIAL_CLUSTER\n") {
+		t.Errorf("got the error %v and the log %q, want a warning about the initial cluster only", err, &log)
+	}
+}
+
+func TestAProxyThatIsAdvertisedByNameKnowsItsPort(t *testing.T) {
+	if got := ownURL([]string{"http://a:1", "http://a:2"}, []string{"http://127.0.0.1:2"}); got != "http://a:2" {
+		t.Errorf("got %s, want http://a:2", got)
+	}
+}

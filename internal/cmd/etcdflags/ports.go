@@ -132,10 +132,16 @@ func isUnspecified(endpoint string) bool {
 	return err == nil && net.ParseIP(u.Hostname()).IsUnspecified()
 }
 
-// ownURL returns the first advertised URL at which the proxy listens, or else the first of all. Some clients look for
-// the member that has answered them, so the proxy must be in its own list even behind a load balancer.
+// ownURL returns the first advertised URL at which the proxy listens, or else the first with its port, or the first of
+// all. Some clients look for the member that has answered them, so the proxy must be in its own list even behind a load
+// balancer.
 func ownURL(advertised, endpoints []string) string {
-	return advertised[max(0, slices.IndexFunc(advertised, func(u string) bool { return slices.Contains(endpoints, u) }))]
+	i := slices.IndexFunc(advertised, func(u string) bool { return slices.Contains(endpoints, u) })
+	if i < 0 {
+		port := endpoints[0][strings.LastIndex(endpoints[0], ":"):]
+		i = slices.IndexFunc(advertised, func(u string) bool { return strings.HasSuffix(u, port) })
+	}
+	return advertised[max(0, i)]
 }
 
 // Close closes the ports.
@@ -144,8 +150,8 @@ func (p *Proxy) Close() { service.Close(slices.Concat(p.ports, p.Probes)) }
 // Serve runs the proxy until ctx ends, and closes the ports. See etcdproxy.Serve.
 func (p *Proxy) Serve(ctx context.Context) error {
 	if p.guessed {
-		p.Logger.Warn("the advertised address is a guess, and clients that discover endpoints may fail to reach it; "+
-			"list the URLs that they use with --advertise-client-urls", "url", p.URL)
+		p.Logger.Warn("the advertised address is a guess or a wildcard, and clients that discover endpoints may fail "+
+			"to reach it; list the URLs that they use with --advertise-client-urls", "url", p.URL)
 	}
 	defer runtime.KeepAlive(make([]byte, ballastBytes))
 	return etcdproxy.Serve(ctx, p.ports, p.Options)

@@ -21,6 +21,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // usualViewChangeTimeout is assumed for a cluster that is given by --replicas, without a configuration file.
@@ -42,8 +43,10 @@ func (o *etcdOptions) define(fs *pflag.FlagSet) {
 func (o *etcdOptions) check(cmd *cobra.Command, _ []string) error {
 	short, long := cmd.Flags().Changed("etcd"), cmd.Flags().Changed(etcdflags.ListenFlag)
 	o.given = short || long
+	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 	switch {
 	case !o.given:
+		o.WarnOfIgnoredEnv(log)
 		return o.CheckUnused()
 	case cmd.Flags().Changed("listen"):
 		return cli.Misused(errors.New("etcd's API and --listen cannot be combined; run one proxy for each API"))
@@ -57,7 +60,7 @@ func (o *etcdOptions) check(cmd *cobra.Command, _ []string) error {
 			return err
 		}
 	}
-	return o.Check(slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
+	return o.Check(log)
 }
 
 func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, name string) error {
@@ -88,7 +91,10 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 	proxy.Ready = func() {
 		fmt.Fprintf(p.stdout, "Serving etcd's API at %s.\nPress Ctrl-C to stop.\n", strings.Join(proxy.Endpoints, " and "))
 	}
-	return proxy.Serve(ctx)
+	if err = proxy.Serve(ctx); request.Lacks(err, request.RightSubmit) {
+		return fmt.Errorf("%w; for a key that may only read, add --read-only", err)
+	}
+	return err
 }
 
 // needsEtcd returns an error unless the cluster runs the etcd application. If the replicas do not say what they run,

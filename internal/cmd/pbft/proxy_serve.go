@@ -18,6 +18,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/frontend/proxy"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -66,6 +67,7 @@ etcd's environment variables can set them too. See docs/etcd.md.`,
 	cmd.Flags().StringVar(&name, "client", "", "the `NAME` that was granted to the key (default: the one in the key file)")
 	cmd.Flags().StringSliceVar(&origins, "origin", nil, "let web pages from this `ORIGIN` use the proxy and its key")
 	etcd.define(cmd.Flags())
+	cmd.SetFlagErrorFunc(etcdflags.FlagError)
 	return cmd
 }
 

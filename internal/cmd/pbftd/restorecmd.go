@@ -229,6 +229,12 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	p.printMade(dir, next.Nodes, admin, r.hosts != nil, next.StateMachine)
 	fmt.Fprintf(p.stdout, "\nThe new cluster begins with %s.\n%s\nThese settings come from the backup:\n\n%s",
 		done.Backup, laterAnswersDropped, b.head.Header.DescribeSettings())
+	if next.StateMachine == "etcd" {
+		file := escape.ShellWord(filepath.Join(dir, defaultConfig))
+		fmt.Fprintf(p.stdout, "\nThe revision has gone back, so etcd's clients would miss changes. Before any proxy starts, "+
+			"run the replicas\n(on this machine: %s --all -c %s), and then:\n  %s -c %[2]s bump-revision 1000000000\n",
+			p.names.Self, file, p.names.Other)
+	}
 	if next.Signed() {
 		fmt.Fprintf(p.stdout, "\n%s is the key of an additional administrator, %s.\n", adminKey, next.Admins[0])
 	}

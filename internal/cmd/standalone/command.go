@@ -56,6 +56,7 @@ such as ETCD_LISTEN_CLIENT_URLS. See docs/etcd.md.`,
 	fs.StringVar(&local.LogFormat, "log-format", "text", "log `FORMAT`: text or json")
 	fs.StringVar(&local.LogLevel, "log-level", "warn", "log `LEVEL`: debug, info, warn or error")
 	flags.Define(fs)
+	cmd.SetFlagErrorFunc(etcdflags.FlagError)
 	return cmd
 }
 
@@ -93,8 +94,9 @@ func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdfla
 	local.Beside = func(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
 		proxy.Config, proxy.Logger = cfg, log
 		if err := serve(ctx, proxy, local.Dir); err != nil && ctx.Err() == nil {
-			return fmt.Errorf("%w; to administer the cluster without its proxy, run \"%s --all -c %s\"",
-				err, names.Self, escape.ShellWord(local.File()))
+			return fmt.Errorf("%w; if the proxy's key was revoked, delete %s.pem to get a new one; to administer the "+
+				"cluster without its proxy, run \"%s --all -c %s\"",
+				err, filepath.Join(local.Dir, proxyName), names.Self, escape.ShellWord(local.File()))
 		}
 		return nil
 	}
