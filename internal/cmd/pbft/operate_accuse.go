@@ -23,6 +23,7 @@ type accuseJSON struct {
 	Replica int    `json:"replica"`
 	View    uint64 `json:"view"`
 	Primary int    `json:"primary"`
+	DryRun  bool   `json:"dry_run"`
 }
 
 func (p *program) accuseCommand() *cobra.Command {
@@ -46,7 +47,7 @@ vote, or PRIMARY is not the primary; 3 the key is not a replica's.`,
 	}
 	withdraw := cmd.Flags().Bool("withdraw", false, "withdraw the accusation")
 	replica := cmd.Flags().Int("replica", 0, "the `INDEX` of your replica, if clients have no keys")
-	asJSON := cli.JSONFlag(cmd)
+	asJSON, dryRun := cli.JSONFlag(cmd), cli.DryRunFlag(cmd)
 	p.runWithTimeout(cmd, handoverTimeout, "your replica", func(ctx context.Context, c *cluster, args []string) error {
 		primary, err := parseIndex(args[0])
 		if err != nil {
@@ -61,7 +62,14 @@ vote, or PRIMARY is not the primary; 3 the key is not a replica's.`,
 				return err
 			}
 		}
-		report, text, err := c.accuse(ctx, own, primary, *withdraw)
+		if err := cmp.Or(c.checkIndex(own), c.checkIndex(primary)); err != nil {
+			return err
+		}
+		order := c.accuse
+		if *dryRun {
+			order = c.rehearseAccusation
+		}
+		report, text, err := order(ctx, own, primary, *withdraw)
 		if err != nil {
 			return err
 		}
@@ -85,9 +93,6 @@ func (c *cluster) replicaOfKey() (int, error) {
 
 // accuse gives the order to replica own, and returns the outcome both for JSON output and as text.
 func (c *cluster) accuse(ctx context.Context, own, primary int, withdraw bool) (out accuseJSON, _ string, _ error) {
-	if err := cmp.Or(c.checkIndex(own), c.checkIndex(primary)); err != nil {
-		return out, "", err
-	}
 	r, err := pbftv1.NewClusterServiceClient(c.Conns[own]).Accuse(ctx,
 		&pbftv1.AccuseRequest{Primary: uint32(primary), Withdraw: withdraw})
 	out = accuseJSON{Replica: own, View: r.GetView(), Primary: int(r.GetPrimary())}
@@ -95,7 +100,8 @@ func (c *cluster) accuse(ctx context.Context, own, primary int, withdraw bool) (
 	case status.Code(err) == codes.Unimplemented:
 		return out, "", fmt.Errorf("replica %d runs a release without this command: upgrade it first", own)
 	case clusterview.Denied(err):
-		return out, "", coded{fmt.Errorf("replica %d: %s", own, clusterview.Describe(err)), exitRefused}
+		return out, "", coded{fmt.Errorf("replica %d takes this order only from its own operator: %s",
+			own, clusterview.Describe(err)), exitRefused}
 	case err != nil:
 		return out, "", fmt.Errorf("replica %d: %s", own, clusterview.Describe(err))
 	case out.Primary != primary:
@@ -108,4 +114,24 @@ func (c *cluster) accuse(ctx context.Context, own, primary int, withdraw bool) (
 	out.Status = "accused"
 	return out, fmt.Sprintf("replica %d accuses replica %d, which will be replaced once %d replicas do so\n",
 		own, primary, c.voters().Witnesses()), nil
+}
+
+// rehearseAccusation is like accuse, but only checks the order against the status of replica own.
+func (c *cluster) rehearseAccusation(ctx context.Context, own, primary int, withdraw bool) (accuseJSON, string, error) {
+	s, err := clusterview.GetStatus(ctx, c.Conns[own])
+	out := accuseJSON{Status: "accused", Replica: own, View: s.GetView(), Primary: int(s.GetPrimary()), DryRun: true}
+	switch holder, foreign := c.replicaOfKey(); {
+	case c.key != nil && (foreign != nil || holder != own):
+		return out, "", coded{fmt.Errorf("only the key of replica %d can give it this order", own), exitRefused}
+	case err != nil:
+		return out, "", fmt.Errorf("replica %d: %s", own, clusterview.Describe(err))
+	case out.Primary != primary:
+		return out, "", fmt.Errorf("the primary is replica %d, not replica %d", out.Primary, primary)
+	case own == primary:
+		return out, "", errors.New(`your replica is the primary, so use "pbft handover"`)
+	case withdraw:
+		out.Status = "withdrawn"
+		return out, fmt.Sprintf("dry run: replica %d would no longer accuse replica %d\n", own, primary), nil
+	}
+	return out, fmt.Sprintf("dry run: replica %d would accuse replica %d\n", own, primary), nil
 }

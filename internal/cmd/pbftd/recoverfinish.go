@@ -183,8 +183,9 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 			"or vote on this host too. If no vote is missing, that file lacks the voters' current keys; see "+
 			"\"If you missed a recovery\" in docs/recovery.md", protocol.Quorum(r.own.NumReplicas()), r.config)
 	}
-	return nil, fmt.Errorf("fewer than %d votes match this host's, including its own (%v): ask for the missing ones, "+
-		"or see \"If the votes differ\" in docs/recovery.md", protocol.Quorum(mine.next.NumReplicas()), mine.reach)
+	return nil, fmt.Errorf("fewer than %d votes match this host's, including its own (%v): ask for the missing ones. "+
+		"If the states differ, start the replicas without clients, let them catch up, and vote with --again "+
+		"(see \"If the votes differ\" in docs/recovery.md)", protocol.Quorum(mine.next.NumReplicas()), mine.reach)
 }
 
 func (b *ballot) matches(o *ballot) bool { return b.plan == o.plan && b.state == o.state }
