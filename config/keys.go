@@ -42,7 +42,9 @@ const minBatchBytes = request.MaxGroupBytes + requestOverhead
 const MaxTimeout = time.Minute
 
 // keysOf returns the table of keys, bound to the fields of c.
-func keysOf(c *Config) []key {
+func keysOf(c *Config) []key { return append(behaviourKeys(c), sizeKeys(c)...) }
+
+func behaviourKeys(c *Config) []key {
 	const yes, no, short = true, false, 10 * time.Millisecond
 	return []key{
 		{"state_machine", "log", yes, name{word{&c.StateMachine}},
@@ -81,7 +83,12 @@ func keysOf(c *Config) []key {
 			"minimum time without an answer before a request is sent to every replica, in seconds"},
 		{"max_drift", "5", no, seconds{short, time.Hour, &c.MaxDrift},
 			"largest accepted difference from the primary's clock, in seconds"},
+	}
+}
 
+func sizeKeys(c *Config) []key {
+	const yes, no = true, false
+	return []key{
 		{"ckpt_interval", "128", yes, integer{1, 4096, 1, &c.CheckpointInterval}, "batches between checkpoints"},
 		{"window_checkpoints", "4", yes, integer{2, 64, 1, &c.WindowCheckpoints},
 			"size of the window, in checkpoint intervals"},

@@ -182,7 +182,11 @@ func startProxy(t *testing.T) string {
 		t.Fatal(err)
 	case <-ready:
 	}
-	t.Cleanup(func() { <-ended })
+	t.Cleanup(func() {
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
 	return "http://" + probes.Addr().String()
 }
 

@@ -102,23 +102,6 @@ func TestANewViewKeepsABatchThatWasOnlyAccepted(t *testing.T) {
 	}
 }
 
-// displacing follows its new view with an invalid one for its next turn, and then with a second valid one for the
-// same view. All three arrive while the first is being synced.
-type displacing struct{ Honest }
-
-func (*displacing) Send(l *Liar, to int, m message.Message) []Outgoing {
-	first, ok := m.(*message.NewView)
-	if !ok || !l.own(m) {
-		return []Outgoing{{to, m}}
-	}
-	set := l.named(first)
-	later := l.NewView(first.View+uint64(l.N), set, first.DecisionDigest)
-	own := l.ownIn(set)
-	set[own] = l.forge(set[own], func(_ *Liar, m *message.ViewChange) { m.P, m.Q = nil, nil })
-	l.countLie("displaced new view")
-	return []Outgoing{{to, first}, {to, later}, {to, l.NewView(first.View, set, decide(l.Plan, set).digest())}, {to, set[own]}}
-}
-
 func TestAReplicaRecordsOneNewViewPerView(t *testing.T) {
 	t.Parallel()
 	w := withDefaults(4, millisecond, func(p *Plan) {
@@ -126,7 +109,7 @@ func TestAReplicaRecordsOneNewViewPerView(t *testing.T) {
 		p.leastSync, p.Liars, p.Clients = 5*millisecond, []LiarPlan{{Replica: 1}}, []ClientPlan{steady(ModeStream)}
 		p.End, p.Faults = 2*oneSecond, []Fault{{Kind: Drain, Nodes: []int{0}, At: 200 * millisecond, Until: oneSecond}}
 	})
-	w.hosts[1].liar.behaviours = []Behaviour{&displacing{}}
+	w.hosts[1].liar.behaviours = []Behaviour{&displacedNewViews{}}
 	w.runUntil(t, 500*millisecond)
 	if w.hosts[2].core.View() != 1 {
 		t.Errorf("replica 2 is in view %d, want 1", w.hosts[2].core.View())

@@ -119,9 +119,11 @@ func TestAnErraticBackupLeavesWritesAsFastAsThreePhases(t *testing.T) {
 		"late by less than a tick":   func(int, uint64, bool) int64 { return 3 * millisecond },
 		"silent for one batch in 5":  func(_ int, n uint64, _ bool) int64 { return delayIf(n%5 == 0, oneSecond) },
 		"silent for one batch in 40": func(_ int, n uint64, _ bool) int64 { return delayIf(n%40 == 0, oneSecond) },
-		"silent to changing pairs":   func(to int, n uint64, _ bool) int64 { return delayIf(n%20 == 0 && int(n%3) != to, oneSecond) },
-		"silent once it is trusted":  func(_ int, _ uint64, trusted bool) int64 { return delayIf(trusted, oneSecond) },
-		"late once it is trusted":    func(_ int, _ uint64, trusted bool) int64 { return delayIf(trusted, 2*millisecond) },
+		"silent to changing pairs": func(to int, n uint64, _ bool) int64 {
+			return delayIf(n%20 == 0 && int(n%3) != to, oneSecond)
+		},
+		"silent once it is trusted": func(_ int, _ uint64, trusted bool) int64 { return delayIf(trusted, oneSecond) },
+		"late once it is trusted":   func(_ int, _ uint64, trusted bool) int64 { return delayIf(trusted, 2*millisecond) },
 	} {
 		checkErratic(t, name, 4*oneSecond, delay)
 	}

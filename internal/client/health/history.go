@@ -2,12 +2,13 @@ package health
 
 import (
 	"fmt"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/history/archive"
-	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"maps"
 	"slices"
 	"strings"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // This file judges whether the history has enough copies. A gap keeps the cluster from being healthy for as long as
