@@ -75,8 +75,10 @@ def _abandon_inherited() -> None:
     for pid in _runtimes.keys() - {os.getpid()}:
         inherited = _runtimes.pop(pid)
         inherited.loop.set_exception_handler(lambda *_: None)  # Its tasks will never finish.
-        for sock in inherited.sockets:
-            sock.close()
+        with socket.socket() as placeholder:  # gevent aborts if a descriptor that it watches becomes invalid.
+            for sock in inherited.sockets:
+                if sock.fileno() >= 0:
+                    os.dup2(placeholder.fileno(), sock.fileno(), inheritable=False)
 
 
 def _before_fork() -> None:
