@@ -20,6 +20,7 @@ def describe(error: BaseException) -> dict[str, Any]:
 
 
 def execute(client: Client, method: str, argument: Any, options: dict[str, Any]) -> object:
+    options.pop("signal", None)
     if "timeout" in options:
         options["timeout"] /= 1000
     match method:
@@ -36,7 +37,7 @@ def execute(client: Client, method: str, argument: Any, options: dict[str, Any])
         case "verify":
             return plain(verify_receipt(Config.load(options["config"]), argument))
         case "verifyAnswer":
-            return plain(verify_answer(Config.load(options["config"]), argument))
+            return plain(verify_answer(options["config"], argument))
         case "events" | "log":
             items = getattr(client, method)(options.pop("from"), **options)
             return [plain(item) for item in itertools.islice(items, argument)]

@@ -3,15 +3,15 @@
 import type { Config } from "./config.js";
 import { digest, tagged } from "./crypto.js";
 import { equal, sized, toBase64, toBytes, toText, u32, u64, u8 } from "./encoding.js";
-import { check, UnknownSignersError } from "./errors.js";
+import { check, UnknownSignersError, unverified } from "./errors.js";
 import { PageState } from "./feed.js";
 import { type Key, OPERATION, signToken, TOKEN_LIFETIME } from "./key.js";
 import { maxFaulty, Members, quorum } from "./members.js";
 import type { Message } from "./message.js";
 import { withChain } from "./proof.js";
-import { verifyReceipt } from "./receipt.js";
+import { isAnswer, verifyReceipt } from "./receipt.js";
 import type { Answer } from "./results.js";
-import { decodeText, parseSaved } from "./saved.js";
+import { parseSaved } from "./saved.js";
 
 export const Subject = { READ: 1, NUMBERS: 2, LOG: 3, EVENTS: 4, RECEIPT: 5, OUTCOME: 6, PROGRESS: 7 } as const;
 export const SUBJECTS = ["UNSPECIFIED", ...Object.keys(Subject)].map((name) => `SUBJECT_${name}`);
@@ -39,7 +39,7 @@ export async function encodeQuestion({ subject, op, number, nonce }: Question, c
  * was true at some time, but may not be any more. Check that `op` and `subject` are what you expect.
  */
 export async function verifyAnswer(config: Config, json: string | Uint8Array): Promise<Required<Answer>> {
-  if (!decodeText(json).includes('"nonce"')) {
+  if (!isAnswer(json)) {
     // The proof of a read that had to be ordered is a receipt.
     const { kind, op, result, batch, epoch, signers, proof } = await verifyReceipt(config, json);
     check(result && kind === OPERATION, "it is a receipt that does not hold the result of an operation");
@@ -51,7 +51,7 @@ export async function verifyAnswer(config: Config, json: string | Uint8Array): P
   check(nonce.length === 16, `the nonce must have 16 bytes, got ${nonce.length}`);
   const members = await Members.of(config).followSaved(document);
   const question = { subject, op: document.bytes("op"), number: 0, nonce };
-  const answer = await checkAnswer(members, document, question, document.string("caller"));
+  const answer = await checkAnswer(members, document, question, document.string("caller")).catch(unverified);
   return withChain(answer, toBase64(document.bytes("chain")));
 }
 

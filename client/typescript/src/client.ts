@@ -14,6 +14,7 @@ import {
   toLogEntry,
 } from "./feed.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
+import { clientOf } from "./key.js";
 import { checkResult, command, firstWord, getValue, listKeys } from "./kv.js";
 import type { CallOptions, ClientOptions, FollowOptions, SubmitOptions } from "./options.js";
 import { fullestReceipt, isLostNumber } from "./outcome.js";
@@ -72,7 +73,7 @@ export class Client {
    * `submit`, or a NumberTakenError if the request can never be executed.
    */
   send(request: SignedRequest, options: CallOptions = {}): Promise<Receipt> {
-    return this.#call(options, (signal) => this.#writer(request.client).send(request, !!options.check, signal));
+    return this.#call(options, (signal) => this.#writer(clientOf(request)).send(request, !!options.check, signal));
   }
 
   /**

@@ -1,5 +1,5 @@
 import { isPublicKey } from "./crypto.js";
-import { ConfigError } from "./errors.js";
+import { ConfigError, describe } from "./errors.js";
 
 export const MAX_REPLICAS = 64;
 
@@ -31,6 +31,7 @@ export interface Config {
  * flow style, which covers every file that the programs write, and refuses anchors and tags in the values it needs.
  */
 export function parseConfig(text: string): Config {
+  if (/^\s*\{.*"clusterId"/s.test(text)) return parseStored(text);
   const joining = Array.from(text.matchAll(/^[ \t]*# no vote yet: (\S+)/gm), (match) => match[1]);
   const sections = text.replace(/^\uFEFF|(^|[ \t])#.*/gm, "").split(/^(?=["']?\w+["']? *:)/m);
   const section = (name: string) => {
@@ -50,6 +51,15 @@ export function parseConfig(text: string): Config {
     rulesVersion: Number(unquote(section("rules_version") ?? "0")),
     replicas,
   });
+}
+
+/** Parses a Config that was stored as JSON. */
+function parseStored(json: string): Config {
+  try {
+    return checkConfig(JSON.parse(json.trim()) as Config);
+  } catch (cause) {
+    throw new ConfigError(`cannot parse the stored configuration: ${describe(cause)}`, { cause });
+  }
 }
 
 function unquote(value: string): string {

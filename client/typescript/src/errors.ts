@@ -86,6 +86,12 @@ export function unavailable(signal: AbortSignal, details = ""): UnavailableError
   return error;
 }
 
+/** Throws the error for a saved proof that is well-formed, but is not valid under the given file. */
+export function unverified(error: unknown): never {
+  if (!(error instanceof VerificationError)) throw error;
+  throw new VerificationError(`${error.message}; if the cluster was sealed or restored, use the file from then`);
+}
+
 export function isRefusal(error: unknown, code: string): boolean {
   return error instanceof RefusedError && error.code === code;
 }

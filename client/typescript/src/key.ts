@@ -47,6 +47,13 @@ export async function parseKey(pem: string): Promise<Key> {
   }
 }
 
+/** Returns the client id of a request that the caller has supplied, after checking its fields. */
+export function clientOf(request: SignedRequest): string {
+  const missing = ["client", "number", "op", "signature"].find((name) => !(name in Object(request)));
+  if (missing) throw new ConfigError(`a request must be an object with the field "${missing}", as sign returns it`);
+  return request.client;
+}
+
 /** Returns the session under which an operation is executed. The argument is a number below 2^32, or 0 for none. */
 export async function signedSession(cluster: Uint8Array, session: number, op: Uint8Array): Promise<Uint8Array> {
   const hashed = await digest("value", cluster, op);

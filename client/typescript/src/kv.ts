@@ -1,11 +1,13 @@
 // The commands and the results of the kv application, and the convention for an application's errors.
 
-import { concat, printable, toBytes, toText } from "./encoding.js";
+import { concat, equal, printable, toBytes, toText, u8 } from "./encoding.js";
 import { ApplicationError, ConfigError } from "./errors.js";
 import type { Answer, Receipt } from "./results.js";
 
 const MAX_KEY = 1024;
 const SPACE = 0x20;
+/** As in Python, a byte of a key that is not UTF-8 appears in text as this surrogate plus the byte. */
+const ESCAPE = 0xdc00;
 
 type Read = (op: Uint8Array, check: boolean) => Promise<Answer>;
 
@@ -17,12 +19,40 @@ export function checkResult(op: Uint8Array, outcome: Receipt | Answer): void {
   throw new ApplicationError(`the application has refused the operation: ${printable(outcome.text)}`, outcome);
 }
 
+function checkUnicode(data: string | Uint8Array): void {
+  if (typeof data === "string" && /\p{Surrogate}/u.test(data)) {
+    throw new ConfigError("the text has a lone surrogate: pass bytes instead");
+  }
+}
+
+function encodeKey(key: string | Uint8Array): Uint8Array {
+  if (typeof key !== "string") return toBytes(key);
+  const parts = key.split(/([\udc80-\udcff])/u).map((part, i) => (i % 2 ? u8(part.charCodeAt(0) - ESCAPE) : part));
+  parts.forEach(checkUnicode);
+  return concat(parts.map(toBytes));
+}
+
+function decodeKeys(bytes: Uint8Array): string {
+  let text = toText(bytes);
+  if (!text.includes("\ufffd")) return text;
+  text = "";
+  for (let i = 0; i < bytes.length;) {
+    const [character = ""] = toText(bytes.subarray(i, i + 4));
+    const encoded = toBytes(character);
+    const valid = equal(encoded, bytes.subarray(i, i + encoded.length));
+    text += valid ? character : String.fromCharCode(ESCAPE + (bytes[i] ?? 0));
+    i += valid ? encoded.length : 1;
+  }
+  return text;
+}
+
 export function command(name: string, key: string | Uint8Array, ...rest: (string | Uint8Array)[]): Uint8Array {
-  const [bytes, least] = [toBytes(key), name === "list" ? 0 : 1];
+  const [bytes, least] = [encodeKey(key), name === "list" ? 0 : 1];
   if (bytes.length < least || bytes.length > MAX_KEY) {
     throw new ConfigError(`a key must have between ${least} and ${MAX_KEY} bytes, got ${bytes.length}`);
   }
   if (bytes.includes(SPACE)) throw new ConfigError(`a key must not contain a space, got "${printable(toText(bytes))}"`);
+  rest.forEach(checkUnicode);
   return concat([name, " ", bytes, ...rest.flatMap((word) => [" ", word])].map(toBytes));
 }
 
@@ -48,7 +78,7 @@ export async function listKeys(read: Read, prefix: string | Uint8Array): Promise
   const keys: string[] = [];
   for (let op = command("list", prefix); ;) {
     const page = await read(op, true);
-    keys.push(...page.text.split(" ").slice(1));
+    keys.push(...decodeKeys(page.result).split(" ").slice(1));
     if (firstWord(page, "OK", "MORE") === "OK") return keys;
     op = command("list", prefix, page.result.subarray(page.result.lastIndexOf(SPACE) + 1));
   }

@@ -1,20 +1,27 @@
 import type { Config } from "./config.js";
 import { digest, tagged } from "./crypto.js";
 import { equal, sized, toBase64, toText, u64, u8 } from "./encoding.js";
-import { check } from "./errors.js";
+import { check, unverified } from "./errors.js";
 import { maxFaulty, Members } from "./members.js";
 import type { Message } from "./message.js";
 import { withChain } from "./proof.js";
 import type { Receipt } from "./results.js";
-import { parseSaved } from "./saved.js";
+import { decodeText, parseSaved } from "./saved.js";
 
 const KINDS = ["UNSPECIFIED", "OPERATION", "READ", "CONFIG", "REJOIN"].map((name) => `REQUEST_KIND_${name}`);
 const STATUS_OK = 1;
 
+/** Reports whether a saved proof looks like an answer. The response to a write has a nonce too. */
+export function isAnswer(json: string | Uint8Array): boolean {
+  const text = decodeText(json);
+  return /"nonce"\s*:/.test(text) && !/"client"\s*:/.test(text);
+}
+
 /** Checks a receipt without the cluster. It throws a VerificationError unless the receipt is valid. */
 export async function verifyReceipt(config: Config, json: string | Uint8Array): Promise<Receipt> {
+  check(!isAnswer(json), "this is the answer to a read, not a receipt: use verifyAnswer");
   const document = parseSaved(json, "receipt");
-  const receipt = await checkReceipt(await Members.of(config).followSaved(document), document);
+  const receipt = await checkReceipt(await Members.of(config).followSaved(document), document).catch(unverified);
   return withChain(receipt, toBase64(document.bytes("chain")));
 }
 

@@ -53,9 +53,12 @@ export async function readResponse(status: number, body: AsyncIterable<Uint8Arra
   }
   const text = toText(data.subarray(0, size));
   if (status === 200) return Message.parse(text);
-  if (status === TOO_LARGE && !text.startsWith("{")) {
-    // It comes from a web server in front of a relay.
-    throw new RefusedError("INVALID_ARGUMENT", "the call is too large for this server");
+  if (status === TOO_LARGE) {
+    // The server would name its limit on bodies, which is not the one to aim for.
+    throw new RefusedError(
+      "INVALID_ARGUMENT",
+      "the call is too large: an operation must be smaller than max_batch_bytes in pbft.yaml",
+    );
   }
   check(text.startsWith("{"), `the response has the HTTP status ${status}`);
   const error = Message.parse(text);

@@ -1,6 +1,6 @@
 import { newQuestion, Subject } from "./answer.js";
 import type { Cluster } from "./cluster.js";
-import { ConfigError, isRefusal, NumberTakenError, RefusedError, UnknownOutcomeError } from "./errors.js";
+import { ConfigError, isRefusal, NumberTakenError, RefusedError, unavailable, UnknownOutcomeError } from "./errors.js";
 import { Gate, MAX_IN_FLIGHT, Waves } from "./gate.js";
 import { type Key, signRequest } from "./key.js";
 import { checkResult } from "./kv.js";
@@ -126,6 +126,7 @@ export class Writer {
 
   /** Confirms the members, and learns the numbers if necessary. Concurrent calls share one question. */
   async #prepare(needsNumber: boolean, signal: AbortSignal): Promise<void> {
+    if (signal.aborted) throw unavailable(signal);
     if (this.cluster.confirmed && !(needsNumber && this.numbers.stale)) return;
     await this.#preparing.enter(signal, async () => {
       if (needsNumber && this.numbers.stale) await this.learnNumbers(signal);

@@ -11,7 +11,7 @@ const flow = file(` [{host: "::1", port: 1, key: ${a}},\n  {removed: true}, {hos
 const block = file(`\n- host: '::1'\n  port: 1\n  key: ${a}\n- removed: true # gone\n- {host: b, port: 2, key: ${b}}`);
 
 await test("removed and joining replicas keep their indexes, in each style of YAML", () => {
-  for (const text of [flow, block, block.replaceAll("\n", "\r\n")]) {
+  for (const text of [flow, block, JSON.stringify(parseConfig(flow)), block.replaceAll("\n", "\r\n")]) {
     assert.deepEqual(parseConfig(text).replicas, [
       { key: a, host: "::1", port: 1, votes: true },
       null,

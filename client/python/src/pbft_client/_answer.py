@@ -1,22 +1,23 @@
 """Questions and their signed answers, as docs/internals/answers.md defines them."""
 
 import enum
+import os
 import secrets
 import time
 from dataclasses import dataclass, field, replace
 
-from ._config import Config
+from ._config import Config, as_config
 from ._crypto import digest, tagged
 from ._encoding import sized, to_base64, u8, u32, u64
-from ._errors import UnknownSignersError, VerificationError, check
+from ._errors import UnknownSignersError, VerificationError, check, unverified
 from ._feed import PageState
 from ._key import OPERATION, TOKEN_LIFETIME, Key, sign_token
 from ._members import Members, max_faulty, quorum
 from ._message import Message, to_json
 from ._proof import with_chain
-from ._receipt import verify_receipt
+from ._receipt import is_answer, verify_receipt
 from ._results import Answer
-from ._saved import decode_text, parse_saved
+from ._saved import parse_saved
 
 
 class Subject(enum.IntEnum):
@@ -52,12 +53,12 @@ class Question:
         }
 
 
-def verify_answer(config: Config, text: str | bytes) -> Answer:
+def verify_answer(config: Config | str | os.PathLike[str], text: str | bytes) -> Answer:
     """Check the saved proof of a read without the cluster. Raise a VerificationError unless it is valid.
 
     The result was true at some time, but may not be any more. Check that `op` and `subject` are what you expect.
     """
-    if '"nonce"' not in decode_text(text):  # The proof of a read that had to be ordered is a receipt.
+    if not is_answer(text):  # The proof of a read that had to be ordered is a receipt.
         r = verify_receipt(config, text)
         if r.result is None or r.kind != OPERATION:
             raise VerificationError("it is a receipt that does not hold the result of an operation")
@@ -67,7 +68,11 @@ def verify_answer(config: Config, text: str | bytes) -> Answer:
     check(subject not in (Subject.UNSPECIFIED, Subject.RECEIPT), f"no answer has the subject {SUBJECTS[subject]}")
     check(len(nonce) == 16, f"the nonce must have 16 bytes, got {len(nonce)}")
     question = Question(subject, document.binary("op"), nonce=nonce)
-    answer = check_answer(Members.of(config).follow_saved(document), document, question, document.string("caller"))
+    members = Members.of(as_config(config)).follow_saved(document)
+    try:
+        answer = check_answer(members, document, question, document.string("caller"))
+    except VerificationError as error:
+        raise unverified(error) from None
     return replace(answer, proof=with_chain(answer.proof, to_base64(document.binary("chain"))))
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from ._answer import Question, Subject
 from ._cluster import PATIENCE, Cluster
 from ._errors import ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
-from ._feed import Gap, PageState, RawEntry, parse_page
+from ._feed import Gap, Page, PageState, parse_page
 from ._gate import MAX_IN_FLIGHT, Gate
 from ._kv import check_result, encode_key, split_result
 from ._outcome import fullest_receipt, is_lost_number
@@ -62,13 +62,13 @@ class Calls:
         await self.cluster.confirm(deadline)
         return f"{self.cluster.executed + 1}.0"
 
-    async def page(self, subject: Subject, position: str, timeout: float) -> tuple[list[RawEntry | Gap], str] | None:
+    async def page(self, subject: Subject, position: str, timeout: float) -> Page | None:
         """Return the next items of a feed and the position after them, or None once the client is closed."""
-        if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", position):
+        if not isinstance(position, str) or not re.fullmatch(r"[0-9]+(\.[0-9]+)?", position):
             raise ConfigError(f'a position must look like "12.3", got {position!r}')
         cluster, executed = self.cluster, self.cluster.executed
 
-        async def attempt(endpoint: Endpoint) -> tuple[list[RawEntry | Gap], str]:
+        async def attempt(endpoint: Endpoint) -> Page:
             await cluster.reconfirm_at(endpoint)
             answer = await cluster.ask_at(endpoint, Question(subject, position.encode()))
             state, following, entries = parse_page(answer.result)

@@ -7,17 +7,17 @@ import math
 import os
 import time
 import weakref
-from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from typing import Any, TypeVar
 
 from ._answer import Subject
 from ._calls import Calls
 from ._cluster import Cluster
-from ._config import Config
+from ._config import Config, as_config
 from ._encoding import to_bytes
 from ._errors import ConfigError
-from ._feed import Event, Gap, LogEntry, RawEntry
-from ._key import Key
+from ._feed import AsyncFeed, Event, Gap, LogEntry, RawEntry
+from ._key import Key, client_of
 from ._members import Members
 from ._results import Answer, Receipt, SignedRequest
 from ._runtime import Runtime, runtime
@@ -39,6 +39,12 @@ def _schedule(call: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
     return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, runtime().loop))
 
 
+def _seconds(timeout: object) -> float:
+    if not isinstance(timeout, int | float) or math.isnan(timeout):
+        raise ConfigError(f"timeout must be a number of seconds, got {timeout!r}")
+    return timeout
+
+
 def _close(by_process: dict[Runtime, Calls]) -> None:
     for owner, calls in list(by_process.items()):
         calls.cluster.closed = True
@@ -56,7 +62,7 @@ class _Base:
         urls: Sequence[str] = (),
         timeout: float = _DEFAULT_TIMEOUT,
     ) -> None:
-        config = config if isinstance(config, Config) else Config.load(config)
+        config = as_config(config)
         key = key if key is None or isinstance(key, Key) else Key.load(key)
         self.client_id = client_id or (key.name if key else None) or ""
         if key and not self.client_id:
@@ -90,7 +96,7 @@ class _Base:
         return calls
 
     def _deadline(self, timeout: float | None) -> float:
-        return time.monotonic() + (self._timeout if timeout is None else timeout)
+        return time.monotonic() + _seconds(self._timeout if timeout is None else timeout)
 
 
 class Client(_Base):
@@ -138,7 +144,7 @@ class Client(_Base):
 
         It raises the same errors as `submit`, or a NumberTakenError if the request can never be executed.
         """
-        return _block(self._calls.writer(request["client"]).send(request, check, self._deadline(timeout)))
+        return _block(self._calls.writer(client_of(request)).send(request, check, self._deadline(timeout)))
 
     def read(self, op: str | bytes, *, check: bool = False, timeout: float | None = None) -> Answer:
         """Return the current result of a read-only operation.
@@ -189,7 +195,7 @@ class Client(_Base):
             yield item if isinstance(item, Gap) else item.operation
 
     def _follow(self, subject: Subject, position: str, timeout: float) -> Iterator[RawEntry | Gap]:
-        while page := _block(self._calls.page(subject, position, timeout)):
+        while page := _block(self._calls.page(subject, position, _seconds(timeout))):
             items, position = page
             yield from items
 
@@ -224,7 +230,7 @@ class AsyncClient(_Base):
 
     async def send(self, request: SignedRequest, *, check: bool = False, timeout: float | None = None) -> Receipt:
         """See `Client.send`."""
-        return await _schedule(self._calls.writer(request["client"]).send(request, check, self._deadline(timeout)))
+        return await _schedule(self._calls.writer(client_of(request)).send(request, check, self._deadline(timeout)))
 
     async def read(self, op: str | bytes, *, check: bool = False, timeout: float | None = None) -> Answer:
         """See `Client.read`."""
@@ -254,23 +260,19 @@ class AsyncClient(_Base):
         """See `Client.position`."""
         return await _schedule(self._calls.position(self._deadline(timeout)))
 
-    async def events(
-        self, start: str = "1.0", *, topic: str = "", timeout: float = math.inf
-    ) -> AsyncIterator[Event | Gap]:
-        """See `Client.events`."""
-        async for item in self._follow(Subject.EVENTS, start, timeout):
-            if isinstance(item, Gap):
-                yield item
-            elif item.event.topic.startswith(topic):
-                yield item.event
+    def events(self, start: str = "1.0", *, topic: str = "", timeout: float = math.inf) -> AsyncIterator[Event | Gap]:
+        """See `Client.events`. Cancelling the wait for an item neither loses it nor ends the iteration."""
+        return self._follow(
+            Subject.EVENTS, start, timeout, lambda e: e.event if e.event.topic.startswith(topic) else None
+        )
 
-    async def log(self, start: str = "1.0", *, timeout: float = math.inf) -> AsyncIterator[LogEntry | Gap]:
+    def log(self, start: str = "1.0", *, timeout: float = math.inf) -> AsyncIterator[LogEntry | Gap]:
         """See `Client.log`."""
-        async for item in self._follow(Subject.LOG, start, timeout):
-            yield item if isinstance(item, Gap) else item.operation
+        return self._follow(Subject.LOG, start, timeout, lambda entry: entry.operation)
 
-    async def _follow(self, subject: Subject, position: str, timeout: float) -> AsyncIterator[RawEntry | Gap]:
-        while page := await _schedule(self._calls.page(subject, position, timeout)):
-            items, position = page
-            for item in items:
-                yield item
+    def _follow(
+        self, subject: Subject, start: str, timeout: float, pick: Callable[[RawEntry], T | None]
+    ) -> AsyncFeed[T]:
+        return AsyncFeed(
+            lambda position: _schedule(self._calls.page(subject, position, _seconds(timeout))), start, pick
+        )

@@ -100,3 +100,9 @@ class Config:
             os.replace(temporary, path)
         finally:
             temporary.unlink(missing_ok=True)
+
+
+def as_config(config: Config | str | os.PathLike[str]) -> Config:
+    if not isinstance(config, Config | str | os.PathLike):
+        raise ConfigError(f"expected a Config or the path of pbft.yaml, got a value of type {type(config).__name__}")
+    return config if isinstance(config, Config) else Config.load(config)

@@ -2,11 +2,16 @@
 
 import base64
 
-from ._errors import VerificationError, check
+from ._errors import ConfigError, VerificationError, check
 
 
-def to_bytes(data: str | bytes) -> bytes:
-    return data.encode() if isinstance(data, str) else memoryview(data).tobytes()
+def to_bytes(data: str | bytes, errors: str = "strict") -> bytes:
+    try:
+        return data.encode(errors=errors) if isinstance(data, str) else memoryview(data).tobytes()
+    except TypeError:
+        raise ConfigError(f"expected str or bytes, got a value of type {type(data).__name__}") from None
+    except UnicodeEncodeError as error:
+        raise ConfigError(f"the text has a lone surrogate at index {error.start}: pass bytes instead") from None
 
 
 def to_base64(data: bytes) -> str:

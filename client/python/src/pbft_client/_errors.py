@@ -79,6 +79,11 @@ class UnknownOutcomeError(PbftError):
         self.retryable = not isinstance(cause, PbftError) or cause.retryable
 
 
+def unverified(error: VerificationError) -> VerificationError:
+    """Return the error for a saved proof that is well-formed, but is not valid under the given file."""
+    return VerificationError(f"{error}; if the cluster was sealed or restored, use the file from then")
+
+
 def check(condition: object, problem: str) -> None:
     """Raise a VerificationError unless the condition holds."""
     if not condition:

@@ -1,12 +1,17 @@
 """The pages of the log and of the events (docs/internals/answers.md)."""
 
+import asyncio
 import enum
+from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import NamedTuple
+from typing import Generic, NamedTuple, TypeVar
 
 from ._encoding import Reader
 from ._errors import check
+
+T = TypeVar("T")
 
 
 class PageState(enum.IntEnum):
@@ -60,6 +65,40 @@ class RawEntry(NamedTuple):
 
     event: Event
     operation: LogEntry
+
+
+Page = tuple[list[RawEntry | Gap], str]  # Some items, and the position after them.
+
+
+class AsyncFeed(Generic[T]):
+    """Iterates over pages. Unlike a generator, it survives the cancellation of a wait, as by asyncio.wait_for."""
+
+    def __init__(
+        self, fetch: Callable[[str], asyncio.Future[Page | None]], start: str, pick: Callable[[RawEntry], T | None]
+    ) -> None:
+        self._fetch, self._position, self._pick = fetch, start, pick
+        self._items: deque[T | Gap] = deque()
+        self._pending: asyncio.Future[Page | None] | None = None
+
+    def __aiter__(self) -> "AsyncFeed[T]":
+        return self
+
+    async def __anext__(self) -> T | Gap:
+        while not self._items:
+            pending = self._pending = self._pending or self._fetch(self._position)
+            await asyncio.wait([pending])
+            if pending is not self._pending:
+                continue  # Another task has taken this page.
+            self._pending = None
+            if (page := pending.result()) is None:
+                raise StopAsyncIteration
+            entries, self._position = page
+            for entry in entries:
+                if isinstance(entry, Gap):
+                    self._items.append(entry)
+                elif (item := self._pick(entry)) is not None:
+                    self._items.append(item)
+        return self._items.popleft()
 
 
 def parse_page(encoded: bytes) -> tuple[PageState, str, list[RawEntry]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -67,6 +67,14 @@ def _name_in(pem: bytes) -> str | None:
         return None
     names = x509.load_pem_x509_certificate(pem).subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
     return str(names[0].value) if names else None
+
+
+def client_of(request: SignedRequest) -> str:
+    """Return the client id of a request that the caller has supplied, after checking its fields."""
+    for name, kind in ("client", str), ("number", int), ("op", str), ("signature", str):
+        if not isinstance(request, Mapping) or not isinstance(request.get(name), kind):
+            raise ConfigError(f'a request must be a dict with the field "{name}", as sign returns it')
+    return request["client"]
 
 
 async def _sign(key: Key, data: bytes) -> bytes:

@@ -18,7 +18,7 @@ def check_result(op: bytes, outcome: Receipt | Answer) -> None:
 
 
 def encode_key(key: str | bytes, least: int = 1) -> bytes:
-    encoded = key.encode(errors="surrogateescape") if isinstance(key, str) else to_bytes(key)
+    encoded = to_bytes(key, "surrogateescape")
     if not least <= len(encoded) <= _MAX_KEY:
         raise ConfigError(f"a key must have between {least} and {_MAX_KEY} bytes, got {len(encoded)}")
     if b" " in encoded:

@@ -1,25 +1,38 @@
 """Receipts, as docs/receipts.md defines them."""
 
+import os
+import re
 from dataclasses import replace
 
-from ._config import Config
+from ._config import Config, as_config
 from ._crypto import digest, tagged
-from ._encoding import sized, to_base64, u8, u64
-from ._errors import check
+from ._encoding import sized, to_base64, to_bytes, u8, u64
+from ._errors import VerificationError, check, unverified
 from ._members import Members, max_faulty
 from ._message import Message, to_json
 from ._proof import with_chain
 from ._results import Receipt
-from ._saved import parse_saved
+from ._saved import decode_text, parse_saved
 
 _KINDS = [f"REQUEST_KIND_{name}" for name in ("UNSPECIFIED", "OPERATION", "READ", "CONFIG", "REJOIN")]
 _STATUS_OK = 1
 
 
-def verify_receipt(config: Config, text: str | bytes) -> Receipt:
+def is_answer(text: str | bytes) -> bool:
+    """Report whether a saved proof looks like an answer. The response to a write has a nonce too."""
+    decoded = decode_text(text if isinstance(text, str) else to_bytes(text))
+    return bool(re.search(r'"nonce"\s*:', decoded)) and not re.search(r'"client"\s*:', decoded)
+
+
+def verify_receipt(config: Config | str | os.PathLike[str], text: str | bytes) -> Receipt:
     """Check a receipt in JSON without the cluster. Raise a VerificationError unless it is valid."""
+    check(not is_answer(text), "this is the answer to a read, not a receipt: use verify_answer")
     document = parse_saved(text, "receipt")
-    receipt = check_receipt(Members.of(config).follow_saved(document), document)
+    members = Members.of(as_config(config)).follow_saved(document)
+    try:
+        receipt = check_receipt(members, document)
+    except VerificationError as error:
+        raise unverified(error) from None
     return replace(receipt, proof=with_chain(receipt.proof, to_base64(document.binary("chain"))))
 
 

@@ -185,8 +185,10 @@ async def _dial(host: str, port: int) -> socket.socket:
 
 
 def _refusal(status: int, data: bytes) -> RefusedError:
-    if status == _TOO_LARGE and not data.startswith(b"{"):  # It comes from a web server in front of a relay.
-        return RefusedError("INVALID_ARGUMENT", "the call is too large for this server")
+    if status == _TOO_LARGE:  # The server would name its limit on bodies, which is not the one to aim for.
+        return RefusedError(
+            "INVALID_ARGUMENT", "the call is too large: an operation must be smaller than max_batch_bytes in pbft.yaml"
+        )
     check(data.startswith(b"{"), f"the response has the HTTP status {status}")
     error = Message.parse(data)
     code = printable(error.string("code"))

@@ -22,8 +22,8 @@ _MAX_UNSETTLED = 4096  # Beyond this, the oldest is forgotten, and the replicas 
 
 
 def check_number(number: int) -> None:
-    if not 0 <= number < _NUMBER_LIMIT:
-        raise ConfigError(f"a request number must be a whole number below 2^53, got {number}")
+    if not isinstance(number, int) or not 0 <= number < _NUMBER_LIMIT:
+        raise ConfigError(f"a request number must be a whole number below 2^53, got {number!r}")
 
 
 class Writer:
@@ -46,6 +46,7 @@ class Writer:
 
     async def submit(self, op: bytes, chosen: int | None, check: bool, deadline: float) -> Receipt:
         if chosen is not None:
+            check_number(chosen)
             with self.numbers.hold(chosen):
                 request = await self._sign(op, chosen, chosen)
                 await self._prepare(False, deadline)
@@ -113,6 +114,8 @@ class Writer:
 
     async def _prepare(self, needs_number: bool, deadline: float) -> None:
         """Confirm the members, and learn the numbers. If this fails, the caller knows that nothing was sent."""
+        if self._cluster.closed or time.monotonic() >= deadline:
+            await self._cluster.confirm(deadline)  # It fails at once, with the right error.
         if self._cluster.confirmed and not (needs_number and self.numbers.stale):
             return
         async with self._preparing.enter(deadline):  # Concurrent calls share one question.

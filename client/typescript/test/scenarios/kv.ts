@@ -16,6 +16,31 @@ export const kv: Scenarios = {
     await assert.rejects(program.put(["two words", "x"]), { name: "ConfigError" });
   },
 
+  async "a key that is not UTF-8 can be listed and then used"(open) {
+    const [program, prefix] = [await open(), `${unique()}/`];
+    const key = `${prefix}ü\udcff\ufffd💀\udcc3`;
+    await program.put([key, "x"]);
+    assert.deepEqual(await program.list(prefix), [key]);
+    assert.equal(await program.delete(key), true);
+  },
+
+  async "mistakes are named, and send nothing"(open, cluster) {
+    const [program, config] = [await open(), cluster.path("pbft.yaml")];
+    for (const pair of [
+      ["a\ud800", ""],
+      ["a", "\ud800"],
+      ["a", 5],
+    ]) {
+      await assert.rejects(program.put(pair as never), { name: "ConfigError" });
+    }
+    for (const request of ["{}", {}]) await assert.rejects(program.send(request as never), { name: "ConfigError" });
+    await assert.rejects(program.verify((await program.read("get a")).proof, { config }), /use verify_?answer/i);
+    const { proof } = await program.submit("get a");
+    await assert.rejects(program.verify(proof.replace("north", "south"), { config }), /sealed or restored/);
+    const over = { timeout: 0, signal: AbortSignal.abort() };
+    await assert.rejects(program.submit("get a", over), { name: "UnavailableError" });
+  },
+
   async "a write that the application refuses is an error"(open) {
     const program = await open();
     await assert.rejects(program.put(["web/a", "x"]), { name: "ApplicationError" });
