@@ -32,7 +32,7 @@ type run struct {
 	replicas   map[int]*cluster.Process // replicas holds the running replicas by host.
 	logs       map[string]*logFile      // logs holds the logs that are checked, by file name.
 	launched   int                      // launched counts the commands that have a log of their own.
-	observed   map[string]int           // observed counts what has happened because of timing, and not because of the plan.
+	observed   map[string]int           // observed counts the events that depend on timing.
 	proposals  []proposal               // proposals holds what every replica must list.
 
 	ledger     *ledger
