@@ -35,6 +35,7 @@ type liarRun struct {
 // bestRuns names a run that has all the expected effects, for each behaviour that would otherwise need many slow
 // runs. This only saves time: if a change to the replica alters what the seed does, the remaining runs are tried.
 var bestRuns = map[string]liarRun{
+	"B31 false state":                       {4, 81},
 	"B31 state that never ends":             {4, 9},
 	"B34 data lost, claims to be new":       {4, 95},
 	"B43 colluding primaries fill replicas": {7, 13},
