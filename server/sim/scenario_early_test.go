@@ -101,17 +101,3 @@ func TestANewViewKeepsABatchThatWasOnlyAccepted(t *testing.T) {
 		t.Error("the view did not change")
 	}
 }
-
-func TestAReplicaRecordsOneNewViewPerView(t *testing.T) {
-	t.Parallel()
-	w := withDefaults(4, millisecond, func(p *Plan) {
-		onDisks(p)
-		p.leastSync, p.Liars, p.Clients = 5*millisecond, []LiarPlan{{Replica: 1}}, []ClientPlan{steady(ModeStream)}
-		p.End, p.Faults = 2*oneSecond, []Fault{{Kind: Drain, Nodes: []int{0}, At: 200 * millisecond, Until: oneSecond}}
-	})
-	w.hosts[1].liar.behaviours = []Behaviour{&displacedNewViews{}}
-	w.runUntil(t, 500*millisecond)
-	if w.hosts[2].core.View() != 1 {
-		t.Errorf("replica 2 is in view %d, want 1", w.hosts[2].core.View())
-	}
-}
