@@ -24,7 +24,7 @@ func TestApproversAreWarnedWhenAnAuthorActsForAnotherOrganisation(t *testing.T) 
 		approveAll(t, south.propose(t, "grant", "shop", r.newActor(t, "shop").key), north, east)
 		other := r.newActor(t, "other")
 		for what, args := range map[string][]string{
-			"change the key of replica 1": {"member", "key", "1", other.key},
+			"change the key of replica 1": {"member", "key", "1", keyFile(t, r.Keys[1]+".next")},
 			"change the administrators":   {"member", "set", setAdmins(north, other, east, west)},
 			`set the key of "shop"`:       {"grant", "shop", other.key},
 			`set the key of "till"`:       {"grant", "till", other.key, "--org=south"},
