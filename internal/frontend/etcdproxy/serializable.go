@@ -10,8 +10,8 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// oldestAllowed is the context key for the lowest revision that a serializable read may reflect. It is in the context
-// because, like a deadline, it belongs to the call, and holds for every read that is made on the call's behalf.
+// oldestAllowed is a context key. Its value is the lowest revision from which a serializable read may be answered. Like
+// a deadline, this limit applies to every read that a call makes, so the context carries it.
 type oldestAllowed struct{}
 
 // staleIf returns a context in which reads are serializable if allowed is true, and otherwise returns ctx. As in etcd,
