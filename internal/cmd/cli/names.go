@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"fmt"
 	"path/filepath"
 	"strings"
 
@@ -30,20 +29,15 @@ func As(arg0, self, other string) Names {
 	return n
 }
 
-// Root sets up the parts of a root command that both programs share. Each example consists of a command line
-// without the program's name, and a description.
-func (n Names) Root(cmd *cobra.Command, program string, examples [][2]string) {
+// Root sets up the parts of a root command that both programs share.
+func (n Names) Root(cmd *cobra.Command, program string) {
 	cmd.Use = n.Short + " " + cmd.Use
 	cmd.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: n.Self}
 	cmd.Version = Version(program)
 	cmd.SetVersionTemplate("{{.Version}}\n")
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return Misused(err) })
-	var lines []string
-	for _, x := range examples {
-		lines = append(lines, fmt.Sprintf("  %s %-25s  %s", n.Self, x[0], x[1]))
-	}
-	cmd.Example = strings.Join(lines, "\n")
+	cmd.SetHelpFunc(printHelp)
 }
 
 // Group adds commands to root, under a heading of its help.

@@ -48,7 +48,7 @@ func help(t *testing.T, command string) string {
 
 var (
 	listed   = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*) +[A-Z]`)
-	repeated = regexp.MustCompile(`(?s)\nGlobal Flags:.*|\nUse "[^\n]*--help" for.*|  -h, --help [^\n]*\n`)
+	repeated = regexp.MustCompile(`\nGlobal Flags:\n(.+\n)*|\nUse ".*--help" for.*\n|  -h, --help .*\n`)
 )
 
 // subcommands returns the commands that a help text lists after a heading, except for cobra's own.
@@ -91,6 +91,20 @@ func TestEveryCommandIsInAGroup(t *testing.T) {
 	for _, program := range []string{"pbft", "pbftd"} {
 		if got := subcommands(help(t, program), "\nAdditional Commands:"); !slices.Equal(got, []string{"version"}) {
 			t.Errorf("%s has the commands %q outside its groups, want only version: use cli.Group", program, got)
+		}
+	}
+}
+
+func TestTheHelpBeginsWithTheCommandsAndEndsWithTheExitCodes(t *testing.T) {
+	for _, program := range []string{"pbft", "pbftd"} {
+		text := help(t, program)
+		if before := text[:listed.FindStringIndex(text)[0]]; strings.Count(before, "\n") > 10 {
+			t.Errorf("%s lists its commands only after:\n%s", program, before)
+		}
+	}
+	for path, cmd := range newChecker(t).commands {
+		if _, rest, _ := strings.Cut(cmd.help, "Exit codes"); strings.Contains(rest, "\n\n") {
+			t.Errorf("the help of %s continues after the exit codes:%s", path, rest)
 		}
 	}
 }

@@ -24,12 +24,13 @@ func (p *program) tokenCommand() *cobra.Command {
 		Use:   "token REPLICA",
 		Short: "Print a short-lived proof of this client's key for one replica",
 		Long: `token prints a token that proves this client's key to one replica, which is given by
-its index or its address. It takes the place of a client certificate:
+its index or its address. It takes the place of a client certificate.
 
-  curl --cacert cluster.crt https://HOST:PORT/v1/status \
+For example, in the directory of a cluster with keys and replica 0 at localhost:30000:
+  curl --cacert cluster.crt https://localhost:30000/v1/status \
       -H "Authorization: Bearer $(` + p.names.Self + ` token 0)"
   grpcurl -cacert cluster.crt -H "authorization: Bearer $(` + p.names.Self + ` token 0)" \
-      HOST:PORT pbft.v1.AdminService/GetStatus
+      localhost:30000 pbft.v1.AdminService/GetStatus
 
 Until the token expires, anyone who holds it has the key's read access at that
 replica. Other replicas refuse the token, and it can neither sign requests nor

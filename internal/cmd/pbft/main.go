@@ -90,17 +90,32 @@ func (p *program) main(args []string) int {
 	return exitCode(ctx, err)
 }
 
-const longHelp = `Submits operations to the cluster that FILE describes, and inspects and
-administers that cluster. Commands that report something accept --json, and
-changes accept --dry-run; see docs/scripting.md.
+func (p *program) help() string {
+	return `Submits operations to a cluster, and inspects and administers it.
+
+Examples, to be run in the directory of a running key-value store, such as the one
+that "` + p.names.Other + ` init demo --app kv" creates:` + p.names.Examples([][2]string{
+		{"submit 'put colour green'", "order one operation and print its result"},
+		{"get colour", "print the value of a key"},
+		{"status", "show the state of every replica"},
+		{"dump", "print the executed requests as JSON"},
+		{"backup state.pbft", "save the state to a file"},
+		{"bench --workload kv-put", "write test keys, and measure the speed"},
+	}) + `
+
+Commands that report something accept --json, and changes accept --dry-run; see
+docs/scripting.md. If something fails, see docs/troubleshooting.md.
 
 With -id and no command, this program acts as the original client. It listens
 for replies at the address of entry ID under clients in the configuration, and
 sends COUNT messages in turn to POST /request, each with its own number as data.
 It exits once f+1 replicas have replied to every message. Anybody who can reach
-its port can pose as a replica. The commands below open no such port.
+its port can pose as a replica, whereas the commands open no such port. It needs a
+cluster without keys, which "` + p.names.Other + ` --all" creates in an empty directory:` +
+		p.names.Examples([][2]string{{"-id 0 -nm 5", "send five messages as client 0"}}) + "\n\n" + exitCodesHelp
+}
 
-Exit codes:
+const exitCodesHelp = `Exit codes:
   0    success
   1    failure: no connection, a port in use, or fewer than a quorum answer
   2    the command line or the configuration is wrong
@@ -114,28 +129,15 @@ Exit codes:
        answered with an error
   9    the key that was asked for does not exist
   10   the change is a proposal, and is waiting for other administrators
-  130  SIGINT (143 for SIGTERM); requests already sent may still be executed
-
-"completion --help" explains how to set up completion in your shell.`
-
-// examples holds the command lines for the help text, without the program's name, each with its description.
-var examples = [][2]string{
-	{"submit 'put colour green'", "order one operation and print its result"},
-	{"get colour", "print the value of a key"},
-	{"status", "show the state of every replica"},
-	{"dump", "print the executed requests as JSON"},
-	{"backup state.pbft", "save the cluster's state to a file"},
-	{"bench --outstanding 1000", "measure how fast the cluster is"},
-	{"-id 0 -nm 5", "act as the original client"},
-}
+  130  SIGINT (143 for SIGTERM); requests already sent may still be executed`
 
 func (p *program) command() *cobra.Command {
 	var id, count int // flags of the original client
 	p.options.warn = func(text string) { p.names.Notef(p.stderr, "warning: %s", text) }
 	cmd := &cobra.Command{
-		Use:   "(-id ID [-nm COUNT] | COMMAND) [-c FILE]",
+		Use:   "(COMMAND | -id ID [-nm COUNT]) [-c FILE]",
 		Short: "Order operations on a PBFT cluster",
-		Long:  longHelp,
+		Long:  p.help(),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return cli.Misused(fmt.Errorf("unknown command %q; the commands are %s", args[0], commandNames(cmd)))
@@ -160,7 +162,7 @@ func (p *program) command() *cobra.Command {
 		"counting from 0 (also -id)")
 	cmd.Flags().IntVar(&count, "num_messages", 10, "send `COUNT` messages (also -nm)")
 	p.options.define(cmd.PersistentFlags())
-	p.names.Root(cmd, programName, examples)
+	p.names.Root(cmd, programName)
 	cli.Group(cmd, "Requests", p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(),
 		p.idsCommand(), p.retireCommand())
 	cli.Group(cmd, "Keys and rights", p.keyCommand(), p.tokenCommand(), p.certsCommand(),

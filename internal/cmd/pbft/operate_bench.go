@@ -40,11 +40,10 @@ since the processes started.
 The workloads 0/0, 4/0 and 0/4 are the micro-benchmarks of the PBFT paper, in
 which each client uses one key. 0/0 puts one byte, 4/0 is a put of 4096 bytes in
 total, and 0/4 gets a value of 4096 bytes. 0/4 stores that value before the load
-starts, and needs state_machine: kv. A result of any other size is an error.
+starts, and needs the application kv. A result of any other size is an error.
 
-bench exits with 0 after a measurement, with 1 if no replica or no request was
-answered, and with 3 if requests were refused. "` + p.names.Self + ` --help" lists the
-other exit codes.`,
+Exit codes: 0 the measurement is complete; 1 no replica answered, or no request was
+answered; 3 requests were refused. "` + p.names.Self + ` --help" lists the others.`,
 		Args: cli.Args(0, 0, "no arguments"),
 		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
 			points, err = o.Points(cmd.Flags())

@@ -57,7 +57,7 @@ func TestBenchMeasuresTheMicroBenchmarks(t *testing.T) {
 			}
 			if tt.machine == "log" {
 				if out := r.want(t, exitUsage, "bench", "--workload", "0/4"); !strings.Contains(out,
-					`--workload 0/4 needs a key-value store, but the cluster runs the state machine "log"`) {
+					`--workload 0/4 needs the application kv, but the cluster runs "log"`) {
 					t.Errorf("bench printed %q, want an error about the state machine", out)
 				}
 			}

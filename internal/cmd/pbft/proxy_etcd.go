@@ -119,7 +119,7 @@ func (p *program) bumpCommand() *cobra.Command {
 	o := submitOptions{}
 	cmd := &cobra.Command{
 		Use:   "bump-revision AMOUNT",
-		Short: "Raise the revision of a restored store (state_machine: etcd)",
+		Short: "Raise the revision of a restored etcd store",
 		Long: `bump-revision adds AMOUNT to the store's revision, and compacts its whole history.
 
 Run it after restoring a backup, before etcd's clients connect again. Clients that

@@ -40,7 +40,7 @@ Anyone who can reach the proxy acts with this key, without TLS or a password, so
 it on a loopback address. serve prints a warning for any other address.
 
 With --etcd or --listen-client-urls, the proxy offers etcd's v3 API instead, for etcdctl
-and etcd's client libraries. The cluster must run state_machine: etcd, with or without
+and etcd's client libraries. The cluster must run the application etcd, with or without
 keys. An address must be on loopback or a Unix socket, unless --cert-file, --key-file
 and --trusted-ca-file make the proxy require client certificates.
 

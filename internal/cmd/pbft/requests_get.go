@@ -43,10 +43,11 @@ func (p *program) getCommand() *cobra.Command {
 	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "get KEY",
-		Short: "Print the value of a key (state_machine: kv)",
+		Short: "Print the value of a key in a key-value store",
 		Long: `get prints the value of KEY byte for byte, followed by a newline only on a terminal.
 It distinguishes a key that does not exist from one whose value is NOT_FOUND, unlike
 "submit 'get KEY'", whose result is NOT_FOUND in both cases.
+The cluster must have been created for the application kv.
 
 Exit codes: 0 the key exists; 9 it does not; 8 the application answered with an
 error. "` + p.names.Self + ` --help" lists the others.`,
@@ -136,8 +137,7 @@ func (c *cluster) needsKV(ctx context.Context) error {
 	// This key may lack the right to read the status, so rely on the configuration, which all replicas share.
 	if c.key != nil {
 		if c.cfg.StateMachine != "kv" {
-			return cli.Misused(fmt.Errorf("get needs a key-value store, but state_machine is %q in the configuration",
-				c.cfg.StateMachine))
+			return notKV(c.cfg.StateMachine, "get", "")
 		}
 		return nil
 	}
@@ -160,8 +160,17 @@ func checkMachine(answers []statusAnswer, suits func(machine string) bool, what,
 	}
 	machine, ok := machines.Agreed(quorum.Everybody(len(present)))
 	if ok && !suits(machine) {
-		return cli.Misused(fmt.Errorf("%s needs a key-value store, but the cluster runs the state machine %q: "+
-			"set state_machine: kv in the configuration%s", what, machine, instead))
+		return notKV(machine, what, instead)
 	}
 	return nil
+}
+
+// notKV returns the error for a cluster that runs another application. It must not point at the configuration, because
+// replicas with data refuse to start if state_machine is changed.
+func notKV(machine, what, instead string) error {
+	if machine == "etcd" && instead == "" {
+		instead = ", or read this cluster's keys with etcdctl (see docs/etcd.md)"
+	}
+	return cli.BadConfig(fmt.Errorf("%s needs the application kv, but the cluster runs %q, which cannot be changed: "+
+		`create another cluster with "pbftd init DIR --app kv"%s`, what, machine, instead))
 }

@@ -23,13 +23,14 @@ func (p *program) signCommand() *cobra.Command {
 		Long: `sign signs the operation OP, and prints a body that any replica accepts at
 POST /v1/submit. If OP is - or missing, the operation is all of standard input.
 
-  ` + p.names.Self + ` sign 'put colour green' |
-      curl --cacert cluster.crt -d @- https://HOST:PORT/v1/submit
-
-Anybody who has that line can have the operation executed, but only once and only
+Anybody who has that body can have the operation executed, but only once and only
 unchanged. With --number, sign contacts no replica, so the key may be kept on a
 machine without a network. Note that curl trusts the one replica that answers,
-whereas submit waits for f+1.`,
+whereas submit waits for f+1.
+
+For example, in the directory of a cluster with keys and a replica at localhost:30000:
+  ` + p.names.Self + ` sign 'put colour green' |
+      curl --cacert cluster.crt -d @- https://localhost:30000/v1/submit`,
 		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
 		PreRunE: o.check,
 		RunE:    p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.sign(ctx, c, &o, args) }),

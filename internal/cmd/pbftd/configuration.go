@@ -81,7 +81,7 @@ configuration as YAML. That includes every default, the cluster id, the number
 of replicas that may be faulty, and the digest of the values that all replicas
 must agree on. The output is itself a valid configuration file.
 
-The exit code is 0 if the file is valid, and 2 if it is not.`,
+Exit codes: 0 the file is valid; 2 it is not.`,
 		Args: cli.Args(0, 1, "one file"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			file := cmp.Or(os.Getenv(cli.EnvName("config")), defaultConfig)

@@ -97,12 +97,26 @@ func briefly(f func()) {
 	}
 }
 
-const longHelp = `Runs replica INDEX of the cluster that FILE describes, until it receives SIGINT or
-SIGTERM. With --all, it runs all replicas in one process, which is enough to try things
-out; if there is no ` + defaultConfig + `, it creates one for four replicas on this machine.
+func (p *program) help() string {
+	create := "init demo"
+	if p.apps[0].Name == "log" { // The client's examples need a key-value store.
+		create += " --app kv"
+	}
+	return `Runs replica INDEX of the cluster that FILE describes, until it receives SIGINT or
+SIGTERM. The commands create, examine and recover clusters.
 
-If the replicas have keys, INDEX may be omitted, and is then derived from the key.
-A flag that is marked [$NAME] can also be set with that environment variable.
+Examples, to be run in this order in an empty directory, while no other cluster
+runs on this machine:` + p.names.Examples([][2]string{
+		{create, "create a cluster with keys in the directory demo"},
+		{"config demo/pbft.yaml", "check the file, and print the values in effect"},
+		{"--all -c demo/pbft.yaml", "run all its replicas, until Ctrl-C"},
+		{"-i 0 -c demo/pbft.yaml", "run only one of them, until Ctrl-C"},
+		{"check demo/data/0", "examine the data of a stopped replica"},
+	}) + `
+
+If there is no ` + defaultConfig + `, --all creates one for four replicas without keys on this
+machine. If the replicas have keys, INDEX may be omitted, and is then derived from the
+key. A flag that is marked [$NAME] can also be set with that environment variable.
 
 Exit codes:
   0    stopped by SIGINT or SIGTERM, or removed from the cluster while running
@@ -110,19 +124,6 @@ Exit codes:
        its cluster, or has a state that differs from the others'
   2    the command line or the configuration is wrong
   130  a second signal arrived before the shutdown was complete`
-
-// examples are command lines without the program's name.
-var examples = [][2]string{
-	{"--all", "run every replica in pbft.yaml"},
-	{"-i 0 -c pbft.yaml", "run one of them"},
-	{"-i 0 -lf True", "log to log_0 in this directory"},
-	{"init demo", "create a cluster with keys in the directory demo"},
-	{"describe a.example", "create this organisation's keys for a shared cluster"},
-	{"assemble *.txt", "build pbft.yaml from all organisations' descriptions"},
-	{"check data/0", "examine a data directory"},
-	{"compare data/*", "find the first batch and key at which replicas differ"},
-	{"recover restore f new", "create a cluster in the directory new from the backup f"},
-	{"config pbft.yaml", "check a configuration and print the values in effect"},
 }
 
 func (p *program) command() *cobra.Command {
@@ -130,7 +131,7 @@ func (p *program) command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "[-i INDEX | --all] [-c FILE]",
 		Short: "Run replicas of a PBFT cluster",
-		Long:  longHelp,
+		Long:  p.help(),
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return cli.Misused(fmt.Errorf("unexpected argument %q", args[0]))
@@ -144,7 +145,7 @@ func (p *program) command() *cobra.Command {
 			return p.serve(&o)
 		},
 	}
-	p.names.Root(cmd, p.title, examples)
+	p.names.Root(cmd, p.title)
 	o.define(cmd.Flags())
 	creating := p.reporting(p.initCommand(), p.describeCommand(), p.assembleCommand(),
 		p.fingerprintCommand(), p.keyCommand())

@@ -1,0 +1,33 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// closingNotes matches the paragraph of a command's description from which on the text is printed after the flags.
+var closingNotes = regexp.MustCompile(`\n\n(Examples|Exit codes)`)
+
+// printHelp prints a command's help. Readers look for the commands and the flags first, so the examples and the exit
+// codes come last.
+func printHelp(cmd *cobra.Command, _ []string) {
+	intro, notes := strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short)), ""
+	if at := closingNotes.FindStringIndex(intro); at != nil {
+		intro, notes = intro[:at[0]], intro[at[0]:]
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s%s\n", intro, strings.TrimSpace(cmd.UsageString()), notes)
+}
+
+// Examples formats lines for the help that can be pasted into a shell. Each example consists of a command line without
+// the program's name, and a description.
+func (n Names) Examples(examples [][2]string) string {
+	var b strings.Builder
+	for _, x := range examples {
+		fmt.Fprintf(&b, "\n  %s %-25s  # %s", n.Self, x[0], x[1])
+	}
+	return b.String()
+}
