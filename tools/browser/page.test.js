@@ -49,6 +49,11 @@ test("the page shows the members, the load and its latency", async () => {
   await healthy(page);
 });
 
+test("a laptop shows the form without scrolling", async () => {
+  const bottom = await page.locator("#submit").evaluate((form) => form.getBoundingClientRect().bottom + scrollY);
+  assert.ok(bottom < 500, `the form ends ${bottom} pixels below the top`);
+});
+
 test("a request is drawn with every kind of message, and a sentence for each phase", async () => {
   await submit(page, "put colour green");
   await see(page, "#outcome", "The result is OK");
