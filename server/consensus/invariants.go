@@ -7,7 +7,7 @@ import (
 )
 
 // CheckInvariants returns an error if the replica's state violates an invariant. The errors use the invariant
-// numbers of simulator.md. It walks the whole log, so only tests, the fuzzer and the simulator call it.
+// numbers of testing.md. It walks the whole log, so only tests, the fuzzer and the simulator call it.
 func (r *Replica) CheckInvariants() error {
 	L := r.c.Window
 	switch {

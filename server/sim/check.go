@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Violation describes how a run broke one of the rules in simulator.md.
+// Violation describes how a run broke one of the rules in testing.md.
 type Violation struct {
 	Invariant string // Invariant is the rule's number, such as I1 or L11.
 	Text      string

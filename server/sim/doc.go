@@ -12,7 +12,7 @@
 // stop permanently or lose data. Any number of replicas may temporarily lose power, be disconnected,
 // suspended or slow, or have a wrong clock. All faults end at Plan.End, but liars keep lying.
 //
-// Throughout the run, a checker (check*.go) tests the invariants I1 to I28 of simulator.md against everything
+// Throughout the run, a checker (check*.go) tests the invariants I1 to I28 of testing.md against everything
 // that correct replicas send, persist and execute, and everything that clients accept. Once the faults have ended,
 // every request must be answered, every replica must catch up, and views must stop changing (L1 to L6, live.go).
 // Some seeds test performance instead. A run called a race checks that only slow primaries are replaced (L8 and L9,

@@ -8,7 +8,7 @@
 //	go -C tools run ./lifecycle -first 17 -seeds 1     one seed
 //
 // The exit code is 0 if every seed passed, 1 if one failed, 2 for an invalid command line, and 130 after a signal. See
-// lifecycle.md.
+// testing.md.
 //
 // A seed determines a plan (plan.go), which is a list of steps (step.go). Each step is one kind of operation
 // (kinds.go), and comes with a model of the cluster before and after it (model.go). A run (run.go) carries out the

@@ -1,5 +1,5 @@
 // Package archive defines the form in which executed batches travel between replicas and into backups, and decides
-// which of them to believe. docs/internals/refill.md explains the rules, and history-format.md the bytes.
+// which of them to believe. docs/internals/history-format.md explains the rules and the bytes.
 //
 // A [Record] consists of several parts, any of which its holder may lack. There are two reasons to believe a part: f+1
 // voters report the same [Marks] for it, or a [Prover] links it to the history tree, which every checkpoint certifies.

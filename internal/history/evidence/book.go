@@ -1,5 +1,5 @@
 // Package evidence records which replicas have contradicted what was agreed, and verifies the signed evidence against
-// them. Clients and replicas both use it. docs/internals/evidence.md gives the rules.
+// them. Clients and replicas both use it. docs/internals/answers.md gives the rules.
 //
 // An observer counts only what no correct replica can have sent, whatever f faulty ones do. It can therefore trust its
 // own counts. Anybody else needs the word of f+1 voters, or an exhibit.

@@ -1,5 +1,5 @@
 // Package model checks the votes and the view change by an exhaustive search, both as they are and as they would be if
-// one of their rules were weakened. model.md describes the model and its results.
+// one of their rules were weakened. testing.md describes the model and its results.
 //
 // The model follows one sequence number, n. conduct_test.go finds everything that one replica can do in a view,
 // decide_test.go finds the ways in which a view can begin, and search_test.go combines the two, view after view.
