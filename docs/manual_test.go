@@ -6,6 +6,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -34,11 +35,26 @@ func TestOnlyTheUpgradePageMentionsEarlierReleases(t *testing.T) {
 	}
 }
 
+// Only those who write a client from scratch need signing.md, and for them it is the task.
+func TestNoPageForUsersLinksIntoTheInternals(t *testing.T) {
+	for _, page := range append(usersPages(t), generatedPages...) {
+		for _, target := range linksOf(read(t, page)) {
+			name, _, _ := strings.Cut(target, "#")
+			if page != "README.md" && name != "signing.md" && isInternal(name) {
+				t.Errorf("docs/%s links to %s: state what the user needs on the page itself", page, target)
+			}
+		}
+	}
+}
+
+func isInternal(page string) bool {
+	return path.Dir(page) == "internals" || slices.Contains(pinnedInternals, page)
+}
+
 // usersPages returns the pages that are neither internals nor generated references.
 func usersPages(t *testing.T) []string {
 	return slices.DeleteFunc(markdownFiles(t, "."), func(page string) bool {
-		return path.Dir(page) == "internals" || slices.Contains(pinnedInternals, page) ||
-			slices.Contains(generatedPages, page)
+		return isInternal(page) || slices.Contains(generatedPages, page)
 	})
 }
 

@@ -1,0 +1,171 @@
+package docs_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+var (
+	// longRunning matches the commands that run until they are interrupted.
+	longRunning = regexp.MustCompile(`^(go run \S+/)?pbftd (demo|etcd|--all|-i)|^pbft .*\bui$`)
+	promised    = regexp.MustCompile(`#.* prints (\w+)$`)
+	// varying matches the parts of a page's output that differ from run to run: ports, temporary paths and omissions.
+	varying = regexp.MustCompile(`\d{4,}|/tmp/\S+|…`)
+)
+
+// isolated reports whether the test has a network of its own, in which the examples' fixed ports are free. If it has
+// none, isolated runs the test again in new namespaces. The kernel ends all their processes when that run ends.
+func isolated(t *testing.T) bool {
+	const marker = "PBFT_TEST_ISOLATED"
+	if os.Getenv(marker) != "" {
+		enableLoopback(t)
+		return true
+	}
+	// Modules cannot be downloaded from inside.
+	if out, err := exec.Command("go", "list", "-deps", "../cmd/...").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.timeout=25m", "-test.run=^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), marker+"=1", "PBFT_CONFIG=", "PBFT_KEY=", "no_proxy=*", "TMPDIR="+t.TempDir())
+	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWPID}
+	if os.Getuid() != 0 {
+		cmd.SysProcAttr.Cloneflags |= unix.CLONE_NEWUSER
+		cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
+		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
+	}
+	if err := cmd.Start(); err != nil {
+		t.Skipf("this test needs permission to create network namespaces: %v", err)
+	}
+	check(t, cmd.Wait())
+	return false
+}
+
+func enableLoopback(t *testing.T) {
+	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM, 0)
+	check(t, err)
+	defer func() { check(t, unix.Close(socket)) }()
+	request, err := unix.NewIfreq("lo")
+	check(t, err)
+	request.SetUint16(unix.IFF_UP)
+	if err := unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, request); err != nil {
+		t.Skipf("this test needs permission to configure its network namespace: %v", err)
+	}
+}
+
+// A shell runs commands as a reader would, who opens another terminal whenever a command keeps running.
+type shell struct {
+	t     *testing.T
+	dir   string
+	adapt *strings.Replacer // adapt replaces what the page tells the reader to replace.
+	jobs  []job             // jobs holds the commands that are still running.
+}
+
+// A job is a command with a process group of its own.
+type job struct {
+	group  int
+	output func() string
+	ended  chan error
+}
+
+func newShell(t *testing.T) *shell {
+	s := &shell{t: t, dir: t.TempDir(), adapt: strings.NewReplacer()}
+	t.Cleanup(s.interrupt)
+	return s
+}
+
+// run runs a command, which must succeed and print what its comment promises, and returns its output.
+func (s *shell) run(command string) string {
+	command = s.adapt.Replace(strings.TrimSpace(command))
+	s.t.Log("$", command)
+	switch program, rest, _ := strings.Cut(command, " "); {
+	case program == "cd":
+		if !filepath.IsAbs(rest) {
+			rest = filepath.Join(s.dir, rest)
+		}
+		s.dir = rest
+		return ""
+	case program == "etcdctl" || program == "grpcurl":
+		if _, err := exec.LookPath(program); err != nil {
+			s.t.Run(program, func(t *testing.T) { t.Skip(err) })
+			return ""
+		}
+	case strings.HasSuffix(command, "& done"):
+		s.jobs = append(s.jobs, s.start(command+"; wait"))
+		return ""
+	case longRunning.MatchString(command):
+		return s.serve(command)
+	}
+	j := s.start(command)
+	if err := <-j.ended; err != nil {
+		s.t.Fatalf("%v:\n%s", err, j.output())
+	}
+	if want := promised.FindStringSubmatch(command); want != nil && strings.TrimSpace(j.output()) != want[1] {
+		s.t.Errorf("the command printed %q, want %q", j.output(), want[1])
+	}
+	return j.output()
+}
+
+// serve starts a command that keeps running, and returns its output once it is ready.
+func (s *shell) serve(command string) string {
+	j, ready := s.start(command), "Ctrl-C"
+	if strings.HasPrefix(command, "pbftd -i") { // A single replica prints only its log.
+		ready = "replica started"
+	}
+	for !strings.Contains(j.output(), ready) {
+		select {
+		case err := <-j.ended:
+			s.t.Fatalf("the command has ended (%v):\n%s", err, j.output())
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+	s.jobs = append(s.jobs, j)
+	return j.output()
+}
+
+func (s *shell) start(command string) job {
+	source, err := filepath.Abs("..")
+	check(s.t, err)
+	out, err := os.CreateTemp("", "output")
+	check(s.t, err)
+	defer func() { check(s.t, out.Close()) }()
+	// The go command works on the real source, curl fails if the server refuses, and Ctrl-C waits for background jobs.
+	prelude := fmt.Sprintf(`go() { command go -C %q "$@"; }; curl() { command curl -fsS "$@"; }; trap wait INT; `, source)
+	cmd := exec.Command("bash", "-e", "-o", "pipefail", "-c", prelude+command)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = s.dir, out, out
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	check(s.t, cmd.Start())
+	j := job{cmd.Process.Pid, func() string { return read(s.t, out.Name()) }, make(chan error, 1)}
+	go func() { j.ended <- cmd.Wait() }()
+	return j
+}
+
+// interrupt presses Ctrl-C in every terminal, and waits for the commands to end.
+func (s *shell) interrupt() {
+	for _, j := range s.jobs {
+		if err := syscall.Kill(-j.group, syscall.SIGINT); err != nil {
+			s.t.Errorf("a command has ended by itself:\n%s", j.output())
+		}
+		<-j.ended
+	}
+	s.jobs = nil
+}
+
+// expect checks that the output contains each line that a page shows.
+func (s *shell) expect(output, shown string) {
+	for line := range strings.Lines(shown) {
+		pattern := varying.ReplaceAllLiteralString(regexp.QuoteMeta(strings.TrimSpace(line)), `\S+`)
+		if !regexp.MustCompile(pattern).MatchString(output) {
+			s.t.Errorf("the output lacks the line %q:\n%s", line, output)
+		}
+	}
+}
