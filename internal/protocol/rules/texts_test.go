@@ -15,7 +15,7 @@ import (
 
 const (
 	vectorFiles = "../../../server/replica/testdata/results/*.txt"
-	encodingDoc = "../../../docs/encoding.md"
+	goldenTexts = "testdata/texts.txt"
 
 	// The kv application defines its own texts, because it is written the way a user's application would be.
 	kvSource = "../../../server/statemachine/kv/kv.go"
@@ -42,14 +42,9 @@ func literals(t *testing.T, name string) (all []string) {
 	return all
 }
 
-func ruleTexts(t *testing.T) []string {
-	t.Helper()
-	return append(literals(t, "texts.go"), literals(t, "v0/texts.go")...)
-}
-
 func frozenTexts(t *testing.T) []string {
 	t.Helper()
-	return append(ruleTexts(t), literals(t, kvSource)...)
+	return slices.Concat(literals(t, "texts.go"), literals(t, "v0/texts.go"), literals(t, kvSource))
 }
 
 func readFile(t *testing.T, name string) string {
@@ -93,16 +88,16 @@ func TestEveryTextHasAVector(t *testing.T) {
 	}
 }
 
-func TestEveryTextIsDocumented(t *testing.T) {
-	doc := readFile(t, encodingDoc)
-	for _, text := range append(ruleTexts(t), append(literals(t, "retiring.go"), string(TooManyRegrants))...) {
-		if !strings.Contains(doc, "\n"+text+"\n") {
-			t.Errorf("docs/encoding.md has no line with the text %q", text)
-		}
+// TestLaterTextsAreUnchanged pins texts from version 2 onwards, which TestEveryTextHasAVector does not cover.
+func TestLaterTextsAreUnchanged(t *testing.T) {
+	var got strings.Builder
+	for _, text := range []Text{
+		Retired, RetiredButKept, TooManyRegrants, NotALeaver, NamesTooEarly, NoOrganisation, Rejected,
+		AlreadyRejected, AlreadyApproved, badOwners, badOwner, lookAlikes, KeyDisowned, NameOfOthers,
+	} {
+		got.WriteString(string(text) + "\n")
 	}
-	for _, part := range literals(t, kvSource) {
-		if !strings.Contains(doc, part) {
-			t.Errorf("docs/encoding.md lacks the text %q of kv", part)
-		}
+	if want := readFile(t, goldenTexts); got.String() != want {
+		t.Errorf("the texts are replicated state, and must match %s: got\n%s\nwant\n%s", goldenTexts, &got, want)
 	}
 }
