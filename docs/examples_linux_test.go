@@ -78,6 +78,10 @@ func followTheTutorial(t *testing.T) {
 			s.dir = t.TempDir()
 		}
 	})
+	// An operator who tries the same on a replica's host is told what works there.
+	s.run("cd ../host0")
+	s.expect(s.run("! pbft status"), "use --key replica.pem")
+	s.run("pbft --key replica.pem status")
 }
 
 // followTheHelp takes the help from commands.md, which another test keeps equal to it.

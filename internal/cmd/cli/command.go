@@ -66,7 +66,8 @@ func (n Names) Within(cmd *cobra.Command) Names {
 func (n Names) Describe(err error) string {
 	var b strings.Builder
 	for _, line := range errorLines(err) {
-		fmt.Fprintf(&b, "%s: %s\n", n.Short, line)
+		// The name of the Go client's package means nothing to the user of a command.
+		fmt.Fprintf(&b, "%s: %s\n", n.Short, strings.TrimPrefix(line, "pbftclient: "))
 	}
 	if i := (Invalid{}); errors.As(err, &i) && i.misused {
 		fmt.Fprintf(&b, "run \"%s --help\" for usage\n", n.Self)

@@ -75,8 +75,8 @@ configuration has no keys.`,
 			}
 			signers, err := pbftclient.VerifyReceipt(cfg, r)
 			if err != nil {
-				return p.reportInvalid(*asJSON, fmt.Errorf("the receipt cannot be verified with %s; "+
-					"if the cluster was sealed or restored, use the file from then\n%s is not valid under this file: %w%s",
+				return p.reportInvalid(*asJSON, fmt.Errorf("the receipt cannot be verified with %s: either it is false, or "+
+					"it needs another file, as after the cluster was sealed or restored\n%s is not valid under this file: %w%s",
 					p.options.config, args[0], err, p.hintAtOtherKeys(cfg, r)))
 			}
 			p.warnOfNewcomers(cfg, len(signers))

@@ -56,7 +56,7 @@ that it may hand out.`,
 	file := cmd.Flags().String("key-file", "", "grant the key in `FILE`, and first create it if it does not exist")
 	list := cmd.Flags().String("rights", "submit,read", "what the client may do, as a `LIST` of the rights above")
 	ids := cmd.Flags().Uint32("ids", 16,
-		"the `NUMBER` of client ids that it may use; programs that run at the same time need one each")
+		"the `NUMBER` of client ids that it may use")
 	owner := cmd.Flags().String("org", "", "the `NAME` of the organisation that the client belongs to, or none "+
 		"(default: its current one, or else yours)")
 	o := defineChange(cmd).withReason(cmd)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -34,6 +35,9 @@ func (c *cluster) identify(o *options) error {
 	c.key, c.name, err = cli.ReadSigner(file)
 	if errors.Is(err, fs.ErrNotExist) && o.key == "" {
 		err = fmt.Errorf("clients need a key in this cluster, but %s does not exist: specify your key file with --key", file)
+		if own := o.hostKey(); own != "" {
+			err = fmt.Errorf("%w; for the status of this host's replica, use --key %s", err, escape.ShellWord(own))
+		}
 	}
 	if err != nil {
 		return cli.BadConfig(err)

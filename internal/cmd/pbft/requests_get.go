@@ -149,7 +149,7 @@ func (c *cluster) needsKV(ctx context.Context) error {
 // what names the feature that needs a key-value store, and instead suggests an alternative.
 func checkMachine(answers []statusAnswer, suits func(machine string) bool, what, instead string) error {
 	if err := checkQuorum(answers); err != nil {
-		return err
+		return fmt.Errorf("%w; the status command shows why", err)
 	}
 	present := withoutRemoved(answers)
 	var machines quorum.Tally[string]

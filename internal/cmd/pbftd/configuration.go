@@ -77,9 +77,10 @@ func (p *program) configCommand() *cobra.Command {
 		Use:   "config [FILE]",
 		Short: "Check a configuration and print its effective values",
 		Long: `config checks FILE (default: $PBFT_CONFIG, or ` + defaultConfig + `) and prints the effective
-configuration as YAML. That includes every default, the cluster id, the number
+configuration as YAML. That includes most defaults, the cluster id, the number
 of replicas that may be faulty, and the digest of the values that all replicas
-must agree on. The output is itself a valid configuration file.
+must agree on. If a setting such as admin_quorum is not printed, it has the default
+in docs/configuration.md. The output is itself a valid configuration file.
 
 Exit codes: 0 the file is valid; 2 it is not.`,
 		Args: cli.Args(0, 1, "one file"),

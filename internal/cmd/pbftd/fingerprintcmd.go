@@ -173,7 +173,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 	}
 	fmt.Fprintf(&b, "\nFingerprint: %s\n\n", fingerprint)
 	b.WriteString("Compare the whole fingerprint with every other organisation, by telephone or in person.\n")
-	if own.replica >= 0 {
+	if own.replica >= 0 && c.Epoch == 0 { // A later epoch needs an imported or recovered state first.
 		fmt.Fprintf(&b, "If everyone has the same one, start your replica: %s\n", p.startLine(file, own))
 	}
 	for _, warning := range p.warningsOf(c, own) {
