@@ -1,7 +1,7 @@
 // Package backup reads and writes backup files. It is an implementation detail, not a supported API.
 //
 // A backup holds the state at a checkpoint, the signatures of the quorum that certified it, and proofs of how the
-// cluster's keys had changed up to that point. It may also hold the history. docs/backup.md describes the format.
+// cluster's keys had changed up to that point. It may also hold the history. backup-format.md describes the format.
 //
 // A replica writes a backup with [AppendHeader], [AppendPiece] and [AppendEnd]. Both the client that fetches a backup
 // and the program that restores a cluster from it use a [Reader], which always verifies what it reads.

@@ -89,7 +89,7 @@ func TestSection3_3_Rule7_TimeIsJudgedWhenThePrimarysVoteArrives(t *testing.T) {
 	l.want(l.hear(0, &message.PrePrepare{Batch: held}), "clock_skew")
 }
 
-// docs/etcd.md recommends a TTL of 60 s for a lease that is renewed after a third of its TTL. The primary dates one
+// The lease has a TTL of 60 s, and is renewed after a third of it, as etcd's clients do. The primary dates one
 // renewal as early as it can, holds the next while it serves the same proxy in bulk, and dates a batch as late as it
 // can.
 func TestSection4_6_ALeaseOfAMinuteOutlastsAFaultyPrimary(t *testing.T) {

@@ -110,7 +110,7 @@ func TestSection9_ACheckpointThatIsBeingFetchedIsKept(t *testing.T) {
 	}
 }
 
-// One of the three sources lies (behaviour B31 in testing.md).
+// One of the three sources lies (behaviour B31 of the simulator).
 func TestSection9_LiarsAreLeftOut(t *testing.T) {
 	longtest.Slow(t)
 	lies := map[string]func(m message.Message) message.Message{

@@ -10,7 +10,7 @@
 // decides whether the call may begin, and only then reads and decompresses the request.
 //
 // No client can block the replica or make it use unbounded memory. Each limit is documented where it is declared, and
-// docs/internals/limits.md lists them all. A stranger is a caller that has no key, or whose key has no rights.
+// docs/internals/limits.md explains them. A stranger is a caller that has no key, or whose key has no rights.
 // Strangers have small limits of their own, so they take nothing from known clients. Each known client has an account,
 // so that it cannot starve the others.
 //

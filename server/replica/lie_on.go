@@ -29,7 +29,7 @@ import (
 //	far         proposes once, at the end of the window, to a single other replica
 //	questions   sends the others as many queries as it can
 //
-// testing.md lists the simulated fault that corresponds to each of these.
+// The simulator has a counterpart of each of these (server/sim/liar.go).
 type liar struct {
 	demoLiar
 	flooded uint64 // flooded counts the requests that "flood" has sent.

@@ -187,7 +187,7 @@ const (
 )
 
 // registry lists the behaviours by name, apart from those in paceRegistry, timerRegistry and earlyRegistry. Each name
-// begins with the behaviour's number in testing.md.
+// begins with the behaviour's number.
 var registry = []registered{
 	{"B01 equivocating primary", func() layers { return layers{&equivocating{}} }},
 	{"B02 equivocating primary that votes for both", func() layers { return layers{&equivocating{votes: true}} }},

@@ -10,7 +10,7 @@ import (
 // This file is frozen. It answers the reads that only proxies of release 0.4 send: short pages, and the samples,
 // bounds, cursors and abridged values with which they sort large ranges. A read can be ordered, so these answers, and
 // the work that they count, are part of version 3 of the rules. No other part of the package requires you to read this
-// file. etcd-encoding.md defines the operations.
+// file.
 
 // shortAllowance applies to reads with op.Op.Short.
 var shortAllowance = allowance{bytes: 256 << 10, work: 25_000}

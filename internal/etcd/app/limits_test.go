@@ -13,7 +13,7 @@ import (
 )
 
 // The limits in this file decide replicated results, so the tests spell out their values instead of using the
-// constants. etcd-encoding.md lists them.
+// constants.
 
 // puts returns a transaction that puts n keys with the given prefix.
 func puts(name string, n, size int) op.Request {

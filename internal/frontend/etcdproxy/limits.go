@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// These limits bound the proxy's memory. docs/internals/etcd-proxy.md lists them.
+// These limits bound the proxy's memory.
 const (
 	// DefaultRequestBytes is etcd's default limit on the size of a request.
 	DefaultRequestBytes = 1536 << 10

@@ -18,7 +18,7 @@
 // result is a [Text] declared in this package. Package config uses [Read] and [ReadValues] to read settings that
 // were accepted earlier.
 //
-// docs/encoding.md lists the texts, and the golden vectors in server/replica/testdata/results pin them.
+// The file testdata/texts.txt and the golden vectors in server/replica/testdata/results pin the texts.
 //
 // # Files
 //

@@ -43,11 +43,8 @@ var foreign = map[string]string{
 	"cluster.crt":          "a file that pbftd init creates",
 	"replica.pem":          "a file that pbftd describe creates",
 	"run.log":              "a file that the lifecycle test writes",
-	"loader.log":           "a file that the lifecycle test writes",
 	"Mutex.IsOwner":        "a method in etcd's client",
 	"AsyncClient":          "a class of the Python library",
-	"asyncio.wait_for":     "a function of Python",
-	"KUBE_APISERVER":       "a variable that the tests in tools/etcd read",
 	"ACCEPTED":             "a JSON string",
 	"misc.network_timeout": "a nested key of pbft.yaml",
 }
