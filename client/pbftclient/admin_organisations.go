@@ -213,7 +213,7 @@ func describeOwner(g *Grant, owner string, now GrantInfo) []string {
 	case was != "" && was != owner:
 		return []string{fmt.Sprintf("move the name and those that it manages from the organisation %s to %s", was, owner)}
 	case owner == rules.Nobody:
-		return []string{"assign the name to no organisation, so that removing one never revokes it"}
+		return []string{"assign the client to no organisation, so that removing one never revokes it"}
 	}
-	return []string{"assign the name to the organisation " + owner}
+	return []string{"assign the client to the organisation " + owner}
 }

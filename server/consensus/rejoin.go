@@ -66,9 +66,9 @@ func (r *Replica) othersCanOrder() bool {
 	if r.hasVote(r.c.Self) && lost > r.f && able < r.q && !r.restart.tooMany {
 		r.restart.tooMany = true
 		r.setStatus(message.Learner, fmt.Sprintf("at least %d of %d replicas lost their data, including this one, but the "+
-			"cluster tolerates only %d. The others do not form a quorum of %d, so nothing can be ordered. Stop all "+
-			"replicas and continue with \"pbftd recover seal\", which keeps what the others have executed "+
-			"(docs/recovery.md). Alternatively, put back the data of one replica if it still exists, or restore a backup",
+			"cluster tolerates only %d. The others do not form a quorum of %d, so nothing can be ordered. Put back "+
+			"the data if it still exists. Otherwise keep a survivor's data with \"pbftd recover seal\" or, if there "+
+			"is no survivor, restore a backup (docs/recovery.md)",
 			lost, len(r.members), r.f, r.q))
 	}
 	return able >= r.q

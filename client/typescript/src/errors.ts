@@ -64,8 +64,8 @@ export class NumberTakenError extends PbftError {
 }
 
 /**
- * A request may or may not have been executed. It is safe to pass `request` to `Client.send` again. That is pointless
- * if `retryable` is false, as it is when a quorum has refused the request.
+ * A request may or may not have been executed. It is safe to pass `request` to `Client.send` again. If `retryable` is
+ * false, as it is when a quorum has refused the request, fix the cause first.
  */
 export class UnknownOutcomeError extends PbftError {
   override name = "UnknownOutcomeError";

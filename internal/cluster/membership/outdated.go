@@ -49,8 +49,8 @@ func (s *search) outdated() error {
 // supersededBy returns why the party cannot follow the cluster that a report describes, or "" if it might.
 func (c *Cluster) supersededBy(r *report) string {
 	if !c.unnamed && r.id != (crypto.ClusterID{}) && r.id != c.anchor.Cluster {
-		return fmt.Sprintf("the replicas belong to cluster %s, not %s, as happens when a backup is restored",
-			r.id, c.anchor.Cluster)
+		return fmt.Sprintf("the replicas belong to cluster %s, not %s, as happens when a backup is restored, or "+
+			"another cluster uses these ports", r.id, c.anchor.Cluster)
 	}
 	cl := r.present
 	if cl == nil {

@@ -93,8 +93,8 @@ func (p *program) main(args []string) int {
 func (p *program) help() string {
 	return `Submits operations to a cluster, and inspects and administers it.
 
-Examples, to be run in the directory of a running key-value store, such as the one
-that "` + p.names.Other + ` init demo --app kv" creates:` + p.names.Examples([][2]string{
+Examples, to be run in the directory of a running cluster with the application kv,
+such as the one that "` + p.names.Other + ` init demo --app kv" creates:` + p.names.Examples([][2]string{
 		{"submit 'put colour green'", "order one operation and print its result"},
 		{"get colour", "print the value of a key"},
 		{"status", "show the state of every replica"},
@@ -106,11 +106,11 @@ that "` + p.names.Other + ` init demo --app kv" creates:` + p.names.Examples([][
 Commands that report something accept --json, and changes accept --dry-run; see
 docs/scripting.md. If something fails, see docs/troubleshooting.md.
 
-With -id and no command, this program acts as the original client. It listens
-for replies at the address of entry ID under clients in the configuration, and
-sends COUNT messages in turn to POST /request, each with its own number as data.
-It exits once f+1 replicas have replied to every message. Anybody who can reach
-its port can pose as a replica, whereas the commands open no such port. It needs a
+With -id and no command, this program acts as the original client, a simple test of
+the JSON API. It listens for replies at the address of entry ID under clients in the
+configuration, and sends COUNT messages in turn to POST /request, each with its own
+number as data. It exits once f+1 replicas have replied to every message. Anybody who
+can reach its port can pose as a replica; the commands open no such port. It needs a
 cluster without keys, which "` + p.names.Other + ` --all" creates in an empty directory:` +
 		p.names.Examples([][2]string{{"-id 0 -nm 5", "send five messages as client 0"}}) + "\n\n" + exitCodesHelp
 }

@@ -175,7 +175,7 @@ func (p *program) bump(ctx context.Context, c *cluster, o *submitOptions, raise 
 	}
 	client, answer, err := o.order(ctx, c, raise.Encode())
 	if err != nil {
-		return 0, p.whatToDo(err, client, o.number)
+		return 0, p.howToRetry(err, client, o)
 	}
 	r, err := op.DecodeResult(answer.Value)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -104,6 +105,9 @@ func checkTimeout(d time.Duration) error {
 }
 
 func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op []byte) error {
+	if c.cfg.StateMachine == "etcd" && len(op) > 0 && op[0] >= ' ' { // Its operations begin with a small version number.
+		p.options.warn("this cluster runs the application etcd, which ignores text; use etcdctl (see docs/etcd.md)")
+	}
 	client, r, err := o.order(ctx, c, op)
 	if *o.json {
 		if err := p.printSubmitted(client, o.read, &r, err); err != nil {
@@ -116,7 +120,7 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 			err, request.AdminClient)
 	}
 	if err != nil {
-		return p.whatToDo(err, client, o.number)
+		return p.howToRetry(err, client, o)
 	}
 	if err := o.saveProof(ctx, c, client, r.Number); err != nil && o.read {
 		return err
@@ -194,12 +198,23 @@ func (o *submitOptions) order(
 	return s.ID(), r, err
 }
 
+// howToRetry is like whatToDo, for the commands that accept --number. Asking for an outcome is not enough, because
+// another command may have taken the same free number. Only a retry compares the operations.
+func (p *program) howToRetry(err error, client string, o *submitOptions) error {
+	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok && !o.read {
+		return fmt.Errorf("%w\nto retry without executing it twice, repeat the command with: --client %s --number %d",
+			err, escape.ShellWord(unknown.Client), unknown.Number)
+	}
+	return p.whatToDo(err, client, o.number)
+}
+
 // whatToDo extends an error with advice on how to find out the request's outcome.
 func (p *program) whatToDo(err error, client string, number uint64) error {
 	var unknown *pbftclient.UnknownError
 	switch {
 	case errors.As(err, &unknown):
-		return fmt.Errorf("%w\n\"%s\" asks what became of it", err, p.line("outcome", unknown.Client, unknown.Number))
+		return fmt.Errorf("%w\n\"%s\" shows what became of it, unless another request has taken that number",
+			err, p.line("outcome", unknown.Client, unknown.Number))
 	case errors.Is(err, pbftclient.ErrExpired):
 		return fmt.Errorf("%w\n\"%s\" shows whether it was executed; if not, send it without --number to use a free "+
 			"number\nif the dump lacks batches, it may be in those, and sending it again can execute it twice",

@@ -89,7 +89,8 @@ func (p *program) checkCertificates(file string, c *config.Config) error {
 	}
 	if err != nil {
 		return fmt.Errorf("%s does not belong to this configuration: %w\nThe fingerprint does not cover that file, which "+
-			"goes out of date when keys or hosts change. Delete it: \"pbft certs\" writes it once the cluster runs", file, err)
+			"goes out of date when keys or hosts change. Delete it, unless you are checking an old configuration: "+
+			"\"pbft certs\" writes it once the cluster runs", file, err)
 	}
 	return nil
 }

@@ -168,7 +168,7 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot) (v verdict) {
 	case origins[fetchedData] == len(voters):
 		lose("every vote for this state rests on a replica that lost its data, and no survivor confirms it")
 	case origins[ownData] < quorum:
-		v.warnings = append(v.warnings, fmt.Sprintf("a replica's own data is known to back only %d of these votes; "+
+		v.warnings = append(v.warnings, fmt.Sprintf("only %d of these votes can be traced to a replica's own data; "+
 			"if the other replicas had got further, the state lacks their last answers", origins[ownData]))
 	}
 	return v

@@ -102,8 +102,8 @@ func checkContent(
 	if historyErr != nil && !errors.Is(historyErr, execution.ErrHistory) {
 		return nil, setup.StateError(dir, historyErr)
 	}
-	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are correct\n",
-		sum.N, sum.Keys, sum.KeyBytes, sum.Clients)
+	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are correct "+
+		"(this is the last save; any later batches are in the log)\n", sum.N, sum.Keys, sum.KeyBytes, sum.Clients)
 	found.Saved, found.Committed, found.Keys, found.Clients = sum.N, sum.N, sum.Keys, sum.Clients
 	if len(sum.History) > 0 {
 		fmt.Fprint(out, "history: batches ")

@@ -35,7 +35,8 @@ func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings
 			warnings = append(warnings, escape.Printable("according to "+name+", "+fmt.Sprintf(format, args...)))
 		}
 		if last <= of.State.N {
-			note("nothing was revoked after the backup, but that record ends at batch %d and may be older", last)
+			note("the cluster reached batch %d, which the backup includes; if it got further, all later revocations "+
+				"are undone", last)
 			continue
 		}
 		if last < math.MaxUint64 {

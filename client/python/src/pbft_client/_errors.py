@@ -55,7 +55,7 @@ class ApplicationError(PbftError):
 class RefusedError(PbftError):
     """A quorum of the replicas, or every relay, has refused a call. Refusals are not signed.
 
-    The attribute `code` is the name of a gRPC status code, such as PERMISSION_DENIED.
+    The attribute `code` is the name of a gRPC status code, such as UNAUTHENTICATED.
     """
 
     def __init__(self, code: str, message: str) -> None:
@@ -70,7 +70,7 @@ class NumberTakenError(PbftError):
 class UnknownOutcomeError(PbftError):
     """A request may or may not have been executed. It is safe to pass `request` to `Client.send` again.
 
-    That is pointless if `retryable` is false, as it is when a quorum has refused the request.
+    If `retryable` is false, as it is when a quorum has refused the request, fix the cause first.
     """
 
     def __init__(self, request: SignedRequest, cause: Exception) -> None:

@@ -1,0 +1,37 @@
+package pbft
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/testing/testport"
+)
+
+func TestTheAdviceAfterATimeoutExecutesTheOperationOnce(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "state_machine: kv\nckpt_interval: 8")
+		for _, submit := range [][]string{{r.grantAlice(t), "submit"}, {"submit"}} {
+			r.want(t, exitOK, "submit", "put a 1")
+			r.Spread(1100 * time.Millisecond)
+			out := r.want(t, exitUnknown, append(submit, "--timeout", "11s", "cas a 1 2")...)
+			_, flags, _ := strings.Cut(out, "repeat the command with: ")
+			retry := append(submit, strings.Fields(flags)...)
+			r.Spread(time.Millisecond)
+			for range 2 {
+				if got := r.want(t, exitOK, append(retry, "cas a 1 2")...); got != "OK" {
+					t.Errorf("%q printed %q, want the first result, OK", retry, got)
+				}
+			}
+			r.want(t, exitReused, append(retry, "put b 1")...)
+		}
+	})
+}
+
+func TestTextForAnEtcdClusterGetsAWarning(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		wantAll(t, startSigned(t, "state_machine: etcd").want(t, exitOK, "submit", "put colour green"), "use etcdctl")
+	})
+}
