@@ -109,8 +109,9 @@ func (r *Replica) lastSpace() (c spaceCheck) {
 
 const (
 	// stepDownAfter is how long a primary that is low on disk space keeps committing batches before it starts a view
-	// change. By then, any other replica that is low on space is refusing its clients too.
-	stepDownAfter = 3 * time.Second
+	// change. By then, any other replica that is low on space is refusing its clients too. The primary's own clients
+	// wait meanwhile, so the time is just above maxPause. It lies between two checks, so that jitter cannot add a check.
+	stepDownAfter = maxPause + checkInterval/2
 	// maxPause is the longest gap between those batches that does not reset the clock. It allows for refused clients,
 	// which turn to all replicas after a second.
 	maxPause = 2 * time.Second

@@ -80,7 +80,7 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 		looks string // one character per check; c means that a batch was committed since the previous one
 		want  bool
 	}{
-		"a primary that is low on space":             {free: 1, looks: "cccccccc", want: true},
+		"a primary that is low on space":             {free: 1, looks: "cccccc", want: true},
 		"a nearly idle primary that is low on space": {free: 1, looks: "c---c--c--c", want: true},
 		"a primary with enough space":                {free: 3, looks: "cccccccccccc"},
 		"a backup that is low on space":              {free: 1, view: 1, looks: "cccccccccccc"},
