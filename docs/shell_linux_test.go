@@ -155,7 +155,7 @@ func (s *shell) interrupt() {
 		if err := syscall.Kill(-j.group, syscall.SIGINT); err != nil {
 			s.t.Errorf("a command has ended by itself:\n%s", j.output())
 		}
-		<-j.ended
+		s.t.Log("Ctrl-C:", <-j.ended)
 	}
 	s.jobs = nil
 }
