@@ -31,6 +31,8 @@ var update = flag.Bool("update", false, "write the metrics' names, types and hel
 
 var (
 	metricName = regexp.MustCompile(`\bpbft_[a-z0-9_]+`)
+	// seriesSuffix matches what a scrape adds to the name of a histogram.
+	seriesSuffix = regexp.MustCompile(`_(bucket|sum|count)$`)
 	// metricRow matches a row of metrics.md, and captures the metric's name and the notes in the last cell.
 	metricRow = regexp.MustCompile("(?m)^\\| `(pbft_\\w+)`.*\\|([^|\n]*)\\|\n")
 	// formerRow matches a row of the table of renamed metrics in upgrade.md, and captures the former name.
@@ -57,8 +59,8 @@ func TestTheManualMatchesAScrape(t *testing.T) {
 	maps.Copy(metrics, ofProxy)
 	for _, page := range markdownFiles(t, ".") {
 		for _, name := range metricName.FindAllString(read(t, page), -1) {
-			// Queries add _bucket to the name of a histogram, and pbft_client is the Python package.
-			if metrics[strings.TrimSuffix(name, "_bucket")] == nil && name != "pbft_client" {
+			ofHistogram := metrics[seriesSuffix.ReplaceAllString(name, "")].GetType() == dto.MetricType_HISTOGRAM
+			if metrics[name] == nil && !ofHistogram && name != "pbft_client" { // That is the Python package.
 				t.Errorf("docs/%s mentions %s, which no replica or proxy exports", page, name)
 			}
 		}
