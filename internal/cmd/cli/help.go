@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// closingNotes matches the paragraph of a command's description from which on the text is printed after the flags.
+// closingNotes matches the start of the part of a command's description that is printed after the flags.
 var closingNotes = regexp.MustCompile(`\n\n(Examples|Exit codes)`)
 
 // printHelp prints a command's help. Readers look for the commands and the flags first, so the examples and the exit

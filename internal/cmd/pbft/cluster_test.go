@@ -119,7 +119,7 @@ func TestSubmitOutcomeAndStatus(t *testing.T) {
 		}
 		if out := r.want(t, exitReused, "submit", "--client", "me", "--number", "7", "other"); !strings.Contains(out,
 			"used by another request, and this one was not executed\nclient: \"client -c "+r.file+" outcome me 7\" shows") {
-			t.Errorf("reusing a number printed %q, want an error that says how to retry", out)
+			t.Errorf("reusing a number printed %q, want an error that suggests outcome", out)
 		}
 		if out := r.want(t, exitOK, "submit", "--client", "me", "--number", "9000", "x"); out != "2" {
 			t.Errorf("got the result %q, want 2", out)
@@ -230,7 +230,7 @@ func TestDeadReplicasAreShown(t *testing.T) {
 		r.StopReplica(1)
 		if out := r.want(t, exitUnknown, "submit", "--client", "me", "--number", "3", "--timeout", "200ms",
 			"x"); !strings.Contains(out, "--client me --number 3") {
-			t.Errorf("a timeout printed %q, want an error that suggests outcome", out)
+			t.Errorf("a timeout printed %q, want an error that says how to retry", out)
 		}
 		if out := r.want(t, exitFailed, "status"); !strings.Contains(out, "2 of 4 replicas answered, and a quorum") {
 			t.Errorf("want an error about the missing quorum, got:\n%s", out)

@@ -23,7 +23,7 @@ its result. The result is shown as result_base64 unless it is one line of printa
 text. It takes a quorum to confirm that a request has not been executed.
 
 If several commands or programs share the client id, the request with that number may
-be another than yours. To be sure, repeat the submit command with --number.
+not be yours. To be sure, repeat the submit command with --number.
 
 The command orders nothing. If clients have keys, it needs the client's own key or
 the history right.

@@ -10,8 +10,8 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// oldestAllowed is a context key. Its value is the lowest revision from which a serializable read may be answered. Like
-// a deadline, this limit applies to every read that a call makes, so the context carries it.
+// oldestAllowed is the context key for the minimum revision of a serializable read. The minimum is stored in the
+// context because, like a deadline, it applies to every read that the call makes.
 type oldestAllowed struct{}
 
 // staleIf returns a context in which reads are serializable if allowed is true, and otherwise returns ctx. As in etcd,
