@@ -35,6 +35,7 @@ type foundedSample struct {
 	app     statemachine.StateMachine // app is nil for a built-in application.
 	resume  time.Time                 // resume is the time at which the tests start the cluster again.
 	bases   []string                  // bases names the earlier backups of the series, if backup.pbft is an increment.
+	void    int                       // void counts the void proposals, which are listed before the open one.
 }
 
 // A foundedCluster is an unpacked foundedSample.
@@ -85,14 +86,17 @@ func (c *foundedCluster) load(name string) *config.Config {
 	return cfg
 }
 
+func (c *foundedCluster) keyFiles() (files []string) {
+	for i := range 4 {
+		files = append(files, filepath.Join(c.dir, fmt.Sprintf("replica-%d.pem", i)))
+	}
+	return files
+}
+
 // start starts the replicas on the release's data, with the file that they were founded with. It checks that each of
 // them arrives at the state that the release certified last, which is the one in the backup.
 func (c *foundedCluster) start() *pbftclient.Status {
-	var keyFiles []string
-	for i := range 4 {
-		keyFiles = append(keyFiles, filepath.Join(c.dir, fmt.Sprintf("replica-%d.pem", i)))
-	}
-	c.serve(c.load("pbft.yaml"), keyFiles)
+	c.serve(c.load("pbft.yaml"), c.keyFiles())
 	status, err := c.client("admin-0").WaitHealthy(c.ctx)
 	c.must(err)
 	for _, r := range status.Replicas {
@@ -140,14 +144,19 @@ func (c *foundedCluster) restore() {
 	c.serve(&next, files)
 }
 
-// serve runs all replicas of a configuration until the test ends.
-func (c *foundedCluster) serve(cfg *config.Config, keyFiles []string) {
+// serve runs the replicas of a configuration, except for those that are down, until the test ends.
+func (c *foundedCluster) serve(cfg *config.Config, keyFiles []string, down ...int) {
 	c.cfg = cfg
 	listeners := c.listen()
 	var running sync.WaitGroup
 	c.t.Cleanup(running.Wait)
 	logger := slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	for i, node := range cfg.Nodes {
+		if slices.Contains(down, i) {
+			c.must(listeners[node.Addr()].Close())
+			c.must(listeners[node.PeerAddr()].Close())
+			continue
+		}
 		r, err := replica.New(replica.Options{
 			Config: cfg, Index: i, KeyFile: keyFiles[i], StateMachine: c.app, Logger: logger.With("replica", i),
 			PublicListener: listeners[node.Addr()], PeerListener: listeners[node.PeerAddr()],
@@ -202,6 +211,12 @@ func (c *foundedCluster) enactProposal() *pbftclient.Client {
 	admin := c.client("admin-3")
 	open, err := admin.ReviewProposals(c.ctx, false)
 	c.must(err)
+	for range c.void {
+		if len(open) == 0 || fmt.Sprint(open[0].State) != "void" {
+			c.t.Fatalf("the proposals are %+v, want a void one first", open)
+		}
+		open = open[1:]
+	}
 	if len(open) != 1 || open[0].ID != id || len(open[0].Approvals) != 2 || open[0].Needed != 3 {
 		c.t.Fatalf("the proposals are %+v, want only %v, with 2 of 3 approvals", open, id)
 	}

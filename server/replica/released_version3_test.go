@@ -30,7 +30,11 @@ func (c *foundedCluster) checkAdministration() {
 	if got, want := strings.Join(owners, ", "), "alice of north, carol of south"; got != want {
 		c.t.Errorf("the clients are %s, want %s", got, want)
 	}
+	c.checkRecords(admin)
+}
 
+// checkRecords compares the spaces and the audit trail with those that the release printed.
+func (c *foundedCluster) checkRecords(admin *pbftclient.Client) {
 	var recorded []pbftclient.SpaceInfo
 	c.must(json.Unmarshal(c.read("spaces.json"), &recorded))
 	spaces, err := admin.Spaces(c.ctx)
