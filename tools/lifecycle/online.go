@@ -218,6 +218,10 @@ func (r *run) upgrade(ctx context.Context, s *step) error {
 
 // raise switches to the newest rules. In odd-numbered steps, it first switches from version 0 to 1.
 func (r *run) raise(ctx context.Context, s *step) error {
+	if r.oldest == r.newest && s.after.partners == nil {
+		return r.publish(ctx, s) // The old release already had the newest rules.
+	}
+
 	var force []string
 	if len(s.down) > 0 {
 		force = []string{"--force"} // A replica that is down cannot confirm that it supports the new rules.
