@@ -39,9 +39,13 @@ func describeGrant(g *Grant, now GrantInfo) []string {
 	case now.Key != key:
 		lines = append(lines, fmt.Sprintf("replace the name's current key %s: the holder of the new one could act as that "+
 			"client", now.Key))
+	}
+	switch {
+	case now.Rights == 0 || g.Rights == 0:
+	case now.Rights == g.Rights && now.IDs == g.IDs:
+		lines = append(lines, "keep its current rights and number of client ids")
 	default:
-		lines = append(lines, fmt.Sprintf("replace its current rights %s and %d client ids",
-			now.Rights, now.IDs))
+		lines = append(lines, fmt.Sprintf("replace its current rights %s and %d client ids", now.Rights, now.IDs))
 	}
 	if now.Manager != "" {
 		lines = append(lines, "take the name away from "+quoteName(now.Manager)+", which has managed it so far")

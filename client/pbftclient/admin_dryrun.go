@@ -31,6 +31,10 @@ func (adm *admin) dryRun(ctx context.Context, p *Plan) (Effect, error) {
 	if done, err := adm.checkPlan(p); done {
 		return Effect{}, err
 	}
+	if err := adm.checkPremise(ctx, p.premise); err != nil {
+		return Effect{}, err
+	}
+
 	f, err := withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (forecast, error) {
 		return rehearse(ctx, v, p.note.Wrap(p.op))
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -163,9 +164,10 @@ func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (
 			open, _ = adm.proposals(ctx, false) // If this fails, the other approvers still see the proposed spaces.
 		}
 		p.Changes = slices.Concat(p.Changes, describeAccess(&g, spacesOf(ctx, v), grantsOf(ctx, v), open),
-			nameWarnings(&g, wanted.Organisation, owners))
+			nameWarnings(&g, wanted.Organisation, owners), adviseUpdate(compareGrants(now, &g)))
 		if witnesses == 0 && g.Rights != 0 {
-			p.Changes = append(p.Changes, unknownGrant)
+			p.Changes = append(p.Changes, fmt.Sprintf("warning: the rights %s and %d client ids %s",
+				g.Rights, g.IDs, unknownGrant))
 		}
 		return p, nil
 	})

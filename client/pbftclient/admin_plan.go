@@ -69,6 +69,7 @@ type Plan struct {
 
 	note          request.Note // note precedes op in the request.
 	removesCaller bool
+	premise       *premise // premise is nil unless the plan updates a grant or a space.
 
 	op    []byte // op is the encoded operation.
 	epoch uint64 // epoch is the latest epoch that had been ordered when a change was planned.
@@ -214,6 +215,14 @@ func (adm *admin) apply(ctx context.Context, p *Plan) (Effect, error) {
 	if done, err := adm.checkPlan(p); done {
 		return Effect{}, err
 	}
+	if p.premise != nil {
+		return adm.applyUpdate(ctx, p)
+	}
+	return adm.sendPlan(ctx, p)
+}
+
+// sendPlan submits the plan's request, and interprets the result.
+func (adm *admin) sendPlan(ctx context.Context, p *Plan) (Effect, error) {
 	r, err := adm.submit(ctx, p.note.Wrap(p.op), request.KindConfig)
 	if err != nil {
 		return Effect{}, err

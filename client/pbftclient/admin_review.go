@@ -141,7 +141,8 @@ func reviewGrant(r *Review, grants grantSource) {
 				now.Organisation, r.Organisation)...)
 		}
 	}
-	r.Changes = slices.Concat(describeGrant(r.Grant, now), describeOwner(r.Grant, r.Organisation, now), doubts)
+	r.Changes = slices.Concat(describeGrant(r.Grant, now), describeOwner(r.Grant, r.Organisation, now), doubts,
+		compareGrants(now, r.Grant))
 }
 
 // A grantSource returns the cluster's grants, which it fetches when they are first needed.

@@ -107,7 +107,7 @@ func (adm *admin) planSpace(ctx context.Context, s Space) (*Plan, error) {
 				return nil, &RejectedError{rules.NoSpacesYet.With(m.Config.RulesVersion)}
 			}
 			a := &agenda{members: m, view: v}
-			return &Plan{Replica: -1, op: op, Changes: a.describeSpace(ctx, (*Space)(canonical), true)}, nil
+			return &Plan{Replica: -1, op: op, Changes: adviseUpdate(a.describeSpace(ctx, (*Space)(canonical), true))}, nil
 		})
 	})
 }
@@ -143,6 +143,7 @@ func (a *agenda) describeSpace(ctx context.Context, s *Space, pending bool) []st
 		lines = append(lines, "make those keys read-only, or open all keys to all clients if no other space is left by then")
 	case i >= 0:
 		lines = append(lines, fmt.Sprintf("replace %s; %d bytes are in use", now[i].describe(), now[i].Used))
+		lines = append(lines, compareSpaces(&now[i].Space, s)...)
 	case outside == 1:
 		lines = append(lines, "make the one key outside this first space read-only")
 	case outside >= 0:

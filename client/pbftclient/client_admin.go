@@ -81,7 +81,8 @@ func (c *Client) PlanEdit(ctx context.Context, edit Edit, force bool) (*Plan, er
 }
 
 // PlanGrant prepares a grant or, if g.Rights is 0, the revocation of g.Name. If g.IDs is 0, the name gets 16 client
-// ids, or 256 if it is granted [RightAdmin] while admin_quorum is above 1.
+// ids, or 256 if it is granted [RightAdmin] while admin_quorum is above 1. The grant replaces everything that the name
+// has; to change only a part, use [Client.PlanGrantUpdate].
 //
 // While admin_quorum is above 1, the plan is unneeded if the administrators have already made exactly this grant.
 func (c *Client) PlanGrant(ctx context.Context, g Grant) (*Plan, error) {
@@ -92,6 +93,22 @@ func (c *Client) PlanGrant(ctx context.Context, g Grant) (*Plan, error) {
 // keeps its organisation, or else gets that of the caller. Only an administrator can choose another.
 func (c *Client) PlanGrantFor(ctx context.Context, g Grant, organisation string) (*Plan, error) {
 	return c.admin.planGrant(ctx, g, organisation)
+}
+
+// PlanGrantUpdate prepares to change the named parts of an existing grant, and to keep the others. The caller must be
+// able to read the grants. A name that has a [GrantInfo.Manager] can be updated only by that manager.
+//
+// If the grant changes before the plan is applied, [Client.Apply] returns a [RejectedError]. If it is replaced while
+// the proposal waits for approvals, the proposal becomes void. An update that needs no approval can still undo a change
+// that is ordered while its own request is on its way. From rules_version 3 on, Apply reports that with an error.
+func (c *Client) PlanGrantUpdate(ctx context.Context, u GrantUpdate) (*Plan, error) {
+	return c.admin.planGrantUpdate(ctx, u)
+}
+
+// PlanSpaceUpdate prepares to change the named settings of an existing space, and to keep the others. It treats other
+// changes to the space as [Client.PlanGrantUpdate] treats those to a grant.
+func (c *Client) PlanSpaceUpdate(ctx context.Context, u SpaceUpdate) (*Plan, error) {
+	return c.admin.planSpaceUpdate(ctx, u)
 }
 
 // PlanSpace prepares to create or replace the space with the prefix of s or, if s has no writers, to remove it. Only a

@@ -51,7 +51,7 @@ func (s *Server) checkID(ctx context.Context, g *request.GroupView) error {
 
 // tooManyIDs returns the error for a new client id whose owner has used up its quota.
 func tooManyIDs(id string, most int) error {
-	remedy := "give one back (pbft ids, pbft retire), or ask an administrator for more (pbft grant --ids)"
+	remedy := "give one back (pbft ids, pbft retire), or ask an administrator for more (pbft grant NAME --update --ids N)"
 	if request.NameOf(id) == request.AdminClient {
 		remedy = "reuse one of them, or grant the program a name of its own (pbft grant)"
 	}

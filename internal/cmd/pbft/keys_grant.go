@@ -26,13 +26,17 @@ import (
 const grantTimeout = 10 * time.Second
 
 func (p *program) grantCommand() *cobra.Command {
+	o := &grantOptions{}
 	cmd := &cobra.Command{
-		Use:   "grant NAME (KEY | --key-file FILE)",
+		Use:   "grant NAME [KEY | --key-file FILE] [--update]",
 		Short: "Give rights to the holder of a key",
 		Long: `grant lets the holder of the public key KEY use the client id NAME, and all ids that
-begin with NAME and a slash. KEY is what "` + p.names.Self + ` key FILE" prints. If the name already
-has a key, the new key replaces it. The command needs an administrator's key, or the
-admin right.
+begin with NAME and a slash. KEY is what "` + p.names.Self + ` key FILE" prints. The command needs an
+administrator's key, or the admin right.
+
+To change an existing client, add --update, and name only what is to change: its key,
+--rights, --ids or --org. Without --update, a key is required, and the grant replaces
+the whole of the old one, so --rights and --ids return to their defaults.
 
 For a program of your own, such as a proxy, --key-file creates the key and grants it in
 one step. It keeps a file that exists, so the command can be repeated.
@@ -46,45 +50,111 @@ its id, and exits with code 10. A holder of the admin right needs no approval, b
 only grant the other rights to new names, and change the names that it has granted.
 The holder's own --ids, which defaults to 256, limits the total number of client ids
 that it may hand out.`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if cmd.Flags().Changed("key-file") {
-				return cli.Args(1, 1, "only a name with --key-file")(cmd, args)
-			}
-			return cli.Args(2, 2, "a name and a key")(cmd, args)
-		},
+		Args: o.checkArgs,
 	}
-	file := cmd.Flags().String("key-file", "", "grant the key in `FILE`, and first create it if it does not exist")
-	list := cmd.Flags().String("rights", "submit,read", "what the client may do, as a `LIST` of the rights above")
-	ids := cmd.Flags().Uint32("ids", 16,
-		"the `NUMBER` of client ids that it may use")
-	owner := cmd.Flags().String("org", "", "the `NAME` of the organisation that the client belongs to, or none "+
+
+	fs := cmd.Flags()
+	fs.BoolVar(&o.update, "update", false, "change only what is named, and keep the rest of the name's grant")
+	fs.StringVar(&o.keyFile, "key-file", "", "grant the key in `FILE`, and first create it if it does not exist")
+	fs.StringVar(&o.rights, "rights", "submit,read", "what the client may do, as a `LIST` of the rights above")
+	fs.Uint32Var(&o.ids, "ids", 16, "the `NUMBER` of client ids that it may use")
+	fs.StringVar(&o.owner, "org", "", "the `NAME` of the organisation that the client belongs to, or none "+
 		"(default: its current one, or else yours)")
-	o := defineChange(cmd).withReason(cmd)
+	o.changeOptions = defineChange(cmd).withReason(cmd)
+	o.given = fs.Changed
+
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-		rights, err := request.ParseRights(*list)
-		if err != nil {
-			return cli.Misused(fmt.Errorf("--rights: %w", err))
-		}
-		if len(args) == 1 {
-			key, err := p.keyToGrant(c, *file, args[0], *o.dryRun)
-			if err != nil {
-				return err
-			}
-			args = append(args, key)
-		}
-		g, err := pbftclient.NewGrant(args[0], args[1], rights)
+		named, err := p.namedGrant(c, o, args)
 		if err != nil {
 			return err
 		}
-		if cmd.Flags().Changed("ids") {
-			g.IDs = *ids
-			if _, err := request.ParseGrant(g.AppendOp(nil)); err != nil { // PlanGrant would take 0 to mean the default.
-				return cli.Misused(err)
-			}
+		if o.update {
+			return p.updateGrant(ctx, c, named, o.changeOptions)
 		}
-		return p.grant(ctx, c, g, *owner, o)
+
+		g, err := pbftclient.NewGrant(named.Name, named.Key, named.Rights)
+		if err != nil {
+			return err
+		}
+		g.IDs = named.IDs
+		return p.grant(ctx, c, g, o.owner, o.changeOptions)
 	})
 	return cmd
+}
+
+// grantOptions are the flags of grant.
+type grantOptions struct {
+	*changeOptions
+	update                 bool
+	keyFile, rights, owner string
+	ids                    uint32
+	given                  func(flag string) bool
+}
+
+func (o *grantOptions) checkArgs(cmd *cobra.Command, args []string) error {
+	switch {
+	case o.given("key-file"):
+		return cli.Args(1, 1, "only a name with --key-file")(cmd, args)
+	case !o.update:
+		return cli.Args(2, 2, "a name and a key, or a name and --update")(cmd, args)
+	case len(args) == 1 && !o.given("rights") && !o.given("ids") && o.owner == "":
+		return cli.Misused(errors.New("--update needs something to change: a key, --key-file, --rights, --ids or --org"))
+	case len(args) == 2 && args[1] == "": // A script's "$(pbft key …)" has failed, and the old key would stay valid.
+		return cli.Misused(errors.New("the key is empty; leave it out to keep the current one"))
+	}
+	return cli.Args(1, 2, "a name and at most one key")(cmd, args)
+}
+
+// namedGrant returns the values on the command line. Without --update, they include the default rights.
+func (p *program) namedGrant(c *cluster, o *grantOptions, args []string) (named pbftclient.GrantUpdate, err error) {
+	named = pbftclient.GrantUpdate{Name: args[0], Organisation: o.owner}
+
+	if o.given("rights") || !o.update {
+		named.Rights, err = request.ParseRights(o.rights)
+		if err != nil {
+			return named, cli.Misused(fmt.Errorf("--rights: %w", err))
+		}
+	}
+
+	if o.given("ids") {
+		if o.ids < 1 || o.ids > request.MaxIDs { // The client would take 0 to mean that no number was given.
+			return named, cli.Misused(fmt.Errorf("cannot grant %d client ids: the number must be between 1 and %d",
+				o.ids, request.MaxIDs))
+		}
+		named.IDs = o.ids
+	}
+
+	if len(args) == 2 {
+		named.Key = args[1]
+	} else if o.given("key-file") {
+		named.Key, err = p.keyToGrant(c, o.keyFile, named.Name, *o.dryRun)
+	}
+	return named, err
+}
+
+// updateGrant changes the named parts of a grant.
+func (p *program) updateGrant(ctx context.Context, c *cluster, u pbftclient.GrantUpdate, o *changeOptions) error {
+	client, err := c.keyedAdmin()
+	if err != nil {
+		return err
+	}
+
+	planning, cancel := c.withTimeout(ctx, changeTimeout)
+	defer cancel()
+	plan, err := client.PlanGrantUpdate(planning, u)
+	if err != nil {
+		return err
+	}
+
+	text := func(pbftclient.Effect) string {
+		outcome := "updated"
+		if plan.Unneeded {
+			outcome = "nothing to change"
+		}
+		return fmt.Sprintf("%s: %s; it has the rights %s and %d client ids",
+			escape.Printable(u.Name), outcome, plan.Grant.Rights, plan.Grant.IDs)
+	}
+	return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: changeTimeout, text: text})
 }
 
 // keyToGrant returns the public key in file, and first creates a key for name there if necessary. A dry run creates

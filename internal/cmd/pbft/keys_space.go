@@ -34,37 +34,74 @@ proposes its change: it prints the id of the proposal, and exits with code 10.`,
 	remove := &cobra.Command{
 		Use: "remove PREFIX", Short: "Remove a space, but keep its keys", Args: cli.Args(1, 1, "a prefix"),
 	}
-	p.changesSpace(remove, &pbftclient.Space{})
+	p.changesSpace(remove, func(ctx context.Context, client *pbftclient.Client, prefix string) (*pbftclient.Plan, error) {
+		return client.PlanSpace(ctx, pbftclient.Space{Prefix: prefix})
+	})
 	cmd.AddCommand(p.spaceListCommand(), p.spaceSetCommand(), remove)
 	return cmd
 }
 
 func (p *program) spaceSetCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "set PREFIX", Short: "Create a space, or replace all its settings", Args: cli.Args(1, 1, "a prefix"),
+		Use:   "set PREFIX [--update]",
+		Short: "Create a space, or change its settings",
+		Long: `set creates the space PREFIX, for which it needs --write and --quota.
+
+To change an existing space, add --update, and name only the settings that are to change.
+Without --update, the command replaces all the settings.`,
+		Args: cli.Args(1, 1, "a prefix"),
 	}
+
 	var s pbftclient.Space
-	cmd.Flags().StringSliceVar(&s.Writers, "write", nil, "the `LIST` of granted names that may change the keys")
-	quota := cmd.Flags().String("quota", "", "the `SIZE` that the keys and values may take up, such as 100MiB")
-	cmd.Flags().BoolVar(&s.Compact, "compact", false, "let the writers compact etcd's history and raise its revision")
+	fs := cmd.Flags()
+	update := fs.Bool("update", false, "change only what is named, and keep the space's other settings")
+	fs.StringSliceVar(&s.Writers, "write", nil, "the `LIST` of granted names that may change the keys")
+	quota := fs.String("quota", "", "the `SIZE` that the keys and values may take up, such as 100MiB")
+	fs.BoolVar(&s.Compact, "compact", false, "let the writers compact etcd's history and raise its revision")
+
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		var ok bool
-		if s.Quota, ok = rules.ParseQuota(*quota); !ok {
-			return cli.Misused(fmt.Errorf("--quota must be a positive size such as 100MiB, got %q", *quota))
+		if *update && !slices.ContainsFunc([]string{"write", "quota", "compact"}, fs.Changed) {
+			return cli.Misused(errors.New("--update needs something to change: --write, --quota or --compact"))
 		}
+		if !*update && (!fs.Changed("write") || !fs.Changed("quota")) {
+			return cli.Misused(errors.New("give both --write and --quota, or add --update to change an existing space"))
+		}
+
+		if fs.Changed("quota") {
+			var ok bool
+			if s.Quota, ok = rules.ParseQuota(*quota); !ok {
+				return cli.Misused(fmt.Errorf("--quota must be a positive size such as 100MiB, got %q", *quota))
+			}
+		}
+
 		padded := func(name string) bool { return name != strings.TrimSpace(name) }
-		if len(s.Writers) == 0 || slices.ContainsFunc(s.Writers, padded) {
+		if fs.Changed("write") && (len(s.Writers) == 0 || slices.ContainsFunc(s.Writers, padded)) {
 			return cli.Misused(fmt.Errorf("--write must list names without blanks around them, as in north,south; got %q",
 				strings.Join(s.Writers, ",")))
 		}
 		return nil
 	}
-	p.changesSpace(cmd, &s)
+
+	p.changesSpace(cmd, func(ctx context.Context, client *pbftclient.Client, prefix string) (*pbftclient.Plan, error) {
+		if !*update {
+			s.Prefix = prefix
+			return client.PlanSpace(ctx, s)
+		}
+
+		u := pbftclient.SpaceUpdate{Prefix: prefix, Writers: s.Writers, Quota: s.Quota}
+		if fs.Changed("compact") {
+			u.Compact = &s.Compact
+		}
+		return client.PlanSpaceUpdate(ctx, u)
+	})
 	return cmd
 }
 
-// changesSpace makes cmd apply s to the prefix that is its argument.
-func (p *program) changesSpace(cmd *cobra.Command, s *pbftclient.Space) {
+// A spacePlanner prepares a change to the space with the given prefix.
+type spacePlanner func(ctx context.Context, client *pbftclient.Client, prefix string) (*pbftclient.Plan, error)
+
+// changesSpace makes cmd change the space whose prefix is its argument.
+func (p *program) changesSpace(cmd *cobra.Command, prepare spacePlanner) {
 	o := defineChange(cmd).withReason(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		client, err := c.keyedAdmin()
@@ -73,13 +110,19 @@ func (p *program) changesSpace(cmd *cobra.Command, s *pbftclient.Space) {
 		}
 		planning, cancel := c.withTimeout(ctx, changeTimeout)
 		defer cancel()
-		s.Prefix = args[0]
-		plan, err := client.PlanSpace(planning, *s)
+		plan, err := prepare(planning, client, args[0])
 		if err != nil {
 			return refusedIfDenied(err)
 		}
-		text := func(e pbftclient.Effect) string { return e.Message + ": " + strings.Join(plan.Changes, "; ") }
-		return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: grantTimeout, text: text})
+
+		text := func(e pbftclient.Effect) string {
+			if plan.Unneeded {
+				return "the space already has these settings"
+			}
+			alreadyShown := func(line string) bool { return strings.HasPrefix(line, "warning: ") }
+			return e.Message + ": " + strings.Join(slices.DeleteFunc(slices.Clone(plan.Changes), alreadyShown), "; ")
+		}
+		return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: changeTimeout, text: text})
 	})
 }
 

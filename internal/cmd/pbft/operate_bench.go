@@ -99,7 +99,8 @@ func (c benchCluster) checkIDs(ctx context.Context, points []*bench.Options) err
 	for _, g := range grants {
 		if g.Name == c.name && needed > int(g.IDs) {
 			return coded{fmt.Errorf("with this load, %q would use %d client ids, but its grant has %d: "+
-				"lower --clients or --outstanding, or ask for a grant with more --ids", c.name, needed, g.IDs), exitRefused}
+				"lower --clients or --outstanding, or ask for more (pbft grant NAME --update --ids N)",
+				c.name, needed, g.IDs), exitRefused}
 		}
 	}
 	return nil

@@ -1,0 +1,91 @@
+package pbftclient
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+// A grant or a space replaces all the values of its predecessor, even those that its author has not thought of. This
+// file points out what that changes.
+
+const comparisonPrefix = "warning: compared with now, "
+
+// compareGrants returns a warning if g gives an existing name other rights or limits than it has now.
+func compareGrants(now GrantInfo, g *Grant) []string {
+	if now.Name == "" || g.Rights == 0 {
+		return nil
+	}
+	if now.Rights == 0 {
+		return []string{fmt.Sprintf("warning: %s gains the rights %s, whichever it had before it was revoked",
+			quoteName(g.Name), g.Rights)}
+	}
+
+	var parts []string
+	if gained := rightsBeyond(g.Rights, now.Rights); gained != 0 {
+		parts = append(parts, fmt.Sprintf("gains the rights %s (it had %s)", gained, now.Rights))
+	}
+	if lost := rightsBeyond(now.Rights, g.Rights); lost != 0 {
+		parts = append(parts, fmt.Sprintf("loses the rights %s", lost))
+	}
+	if g.IDs != now.IDs {
+		parts = append(parts, fmt.Sprintf("may use %d client ids instead of %d", g.IDs, now.IDs))
+	}
+	return comparison(quoteName(g.Name), parts)
+}
+
+// rightsBeyond returns those of the rights that others neither list nor imply.
+func rightsBeyond(rights, others Rights) Rights {
+	for right := Rights(1); right != 0; right <<= 1 {
+		if request.Allows(others, right) {
+			rights &^= right
+		}
+	}
+	return rights
+}
+
+// compareSpaces returns a warning if next has other settings than the space has now.
+func compareSpaces(now, next *Space) []string {
+	var parts []string
+	if gained := writersBeyond(next, now); len(gained) > 0 {
+		parts = append(parts, fmt.Sprintf("gains the writers %+q", gained))
+	}
+	if lost := writersBeyond(now, next); len(lost) > 0 {
+		parts = append(parts, fmt.Sprintf("loses the writers %+q", lost))
+	}
+	if next.Quota != now.Quota {
+		parts = append(parts, fmt.Sprintf("gets a quota of %d bytes instead of %d", next.Quota, now.Quota))
+	}
+	if next.Compact && !now.Compact {
+		parts = append(parts, "gains the right to compact")
+	}
+	if now.Compact && !next.Compact {
+		parts = append(parts, "loses the right to compact")
+	}
+	return comparison("the space "+quoteName(now.Prefix), parts)
+}
+
+func writersBeyond(s, other *Space) []string {
+	return slices.DeleteFunc(slices.Clone(s.Writers), func(name string) bool {
+		return slices.Contains(other.Writers, name)
+	})
+}
+
+func comparison(subject string, parts []string) []string {
+	if len(parts) == 0 {
+		return nil
+	}
+	return []string{comparisonPrefix + subject + " " + strings.Join(parts, ", and ")}
+}
+
+func isComparison(line string) bool { return strings.HasPrefix(line, comparisonPrefix) }
+
+// adviseUpdate adds the remedy to a comparison among the lines. It is of use only to the author.
+func adviseUpdate(lines []string) []string {
+	if i := slices.IndexFunc(lines, isComparison); i >= 0 {
+		lines[i] += "; with --update, the command changes only what you name"
+	}
+	return lines
+}
