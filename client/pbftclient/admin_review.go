@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
@@ -57,6 +59,7 @@ type agenda struct {
 	view      *clusterview.View
 	formerIDs []crypto.ClusterID
 	proposals []Proposal
+	fetched   membership.SettingsIndex // fetched holds the settings that fetchBases has found.
 }
 
 // agenda asks the replicas for their proposals. If enacted is set, it includes those that have already taken effect.
@@ -65,7 +68,7 @@ func (adm *admin) agenda(ctx context.Context, v *clusterview.View, enacted bool)
 	if err != nil {
 		return nil, err
 	}
-	a := &agenda{members: m, view: v, formerIDs: adm.o.FormerIDs}
+	a := &agenda{members: m, view: v, formerIDs: adm.o.FormerIDs, fetched: membership.SettingsIndex{}}
 	if m.Config.RulesVersion == 0 { // Version 0 has no proposals.
 		return a, nil
 	}
@@ -84,6 +87,7 @@ func (adm *admin) agenda(ctx context.Context, v *clusterview.View, enacted bool)
 // review describes the chosen proposals.
 func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
 	grants, spaces := grantsOf(ctx, a.view), spacesOf(ctx, a.view)
+	a.fetchBases(ctx, chosen)
 	history := a.history()
 	all := make([]Review, len(chosen))
 	for i, x := range chosen {
@@ -159,7 +163,14 @@ func (adm *admin) planApproval(ctx context.Context, id ProposalID, force bool) (
 			if err != nil {
 				return nil, err
 			}
-			return a.planApproval(ctx, id, force)
+
+			p, err := a.planApproval(ctx, id, force)
+			if err == nil && a.Config.RulesVersion >= rules.AuditSince {
+				described := []Review{*p.Proposal}
+				adm.describeFromTrail(ctx, a, described)
+				p.Proposal = &described[0]
+			}
+			return p, err
 		})
 	})
 }
@@ -243,6 +254,7 @@ func (a *agenda) parse(settings []byte) (*config.Config, error) {
 // from a backup.
 func (a *agenda) history() membership.SettingsIndex {
 	index := a.view.Known.History()
+	maps.Copy(index, a.fetched)
 	for _, x := range a.proposals {
 		if x.Change == nil || x.State != ProposalEnacted {
 			continue
@@ -252,6 +264,36 @@ func (a *agenda) history() membership.SettingsIndex {
 		}
 	}
 	return index
+}
+
+// fetchBases looks in the replicas' proofs for the configurations that the given proposals are based on, unless they
+// are known. No proposal holds the cluster's first configuration, and a client does not always need its proof.
+func (a *agenda) fetchBases(ctx context.Context, chosen []Proposal) {
+	history := a.history()
+	isKnown := func(x Proposal) bool {
+		return x.Change == nil || a.base(x.Change, history) != nil || a.fetched[x.Change.From] != nil
+	}
+	missing := slices.DeleteFunc(slices.Clone(chosen), isKnown)
+	if len(missing) == 0 {
+		return
+	}
+
+	var answered quorum.Set
+	for answer := range clusterview.Poll(ctx, a.view, fetchChain) {
+		offered := membership.SettingsIndex{}
+		offered.AddProofs(a.Config.ClusterID, answer.Value)
+		for _, x := range missing {
+			if a.base(x.Change, offered) != nil {
+				a.fetched[x.Change.From] = offered[x.Change.From]
+			}
+		}
+
+		missing = slices.DeleteFunc(missing, isKnown)
+		answered = answered.With(answer.Replica)
+		if len(missing) == 0 || a.view.Voters().Decide(answered) {
+			return
+		}
+	}
 }
 
 // base returns the configuration that a change is based on, or nil if it is no longer known.

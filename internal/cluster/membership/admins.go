@@ -3,6 +3,7 @@ package membership
 import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
@@ -51,15 +52,20 @@ type SettingsIndex map[crypto.Digest][]byte
 //
 // The cluster's original addresses were never signed. They are taken from one replica's configuration file.
 func (c *Cluster) History() SettingsIndex {
-	id, index := c.anchor.Cluster, make(SettingsIndex)
-	for _, m := range c.chain {
-		if m.NeedsFile() {
-			_, agreed, _ := readSettings(m.File) // This was parsed when the proof was verified.
-			index[config.DigestOf(id, agreed)] = m.File
-		}
-		index.Add(id, m.Epoch.Settings)
-	}
+	index := make(SettingsIndex)
+	index.AddProofs(c.anchor.Cluster, c.chain)
 	return index
+}
+
+// AddProofs adds the settings in a chain of proofs. The chain need not be verified, because settings can be found only
+// under their own digest.
+func (x SettingsIndex) AddProofs(id crypto.ClusterID, chain epochproof.Chain) {
+	for _, m := range chain {
+		if _, agreed, err := readSettings(m.File); err == nil {
+			x[config.DigestOf(id, agreed)] = m.File
+		}
+		x.Add(id, m.Epoch.Settings)
+	}
 }
 
 // Add adds the settings of a change that was made in the cluster with the given id.
