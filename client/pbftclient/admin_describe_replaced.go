@@ -13,10 +13,14 @@ import (
 
 const comparisonPrefix = "warning: compared with now, "
 
-// compareGrants returns a warning if g gives an existing name other rights or limits than it has now.
-func compareGrants(now GrantInfo, g *Grant) []string {
+// compareGrants returns warnings if g gives an existing name other rights or limits than it has now.
+func compareGrants(now GrantInfo, g *Grant) (lines []string) {
+	if now.Rights&RightAdmin != 0 && g.Rights&RightAdmin == 0 {
+		lines = append(lines, "warning: any clients that "+quoteName(g.Name)+` has granted keep their rights; `+
+			`review them with "pbft grants"`)
+	}
 	if now.Name == "" || g.Rights == 0 {
-		return nil
+		return lines
 	}
 	if now.Rights == 0 {
 		return []string{fmt.Sprintf("warning: %s gains the rights %s, whichever it had before it was revoked",
@@ -33,7 +37,7 @@ func compareGrants(now GrantInfo, g *Grant) []string {
 	if g.IDs != now.IDs {
 		parts = append(parts, fmt.Sprintf("may use %d client ids instead of %d", g.IDs, now.IDs))
 	}
-	return comparison(quoteName(g.Name), parts)
+	return append(lines, comparison(quoteName(g.Name), parts)...)
 }
 
 // rightsBeyond returns those of the rights that others neither list nor imply.
