@@ -11,6 +11,8 @@ import (
 	"strconv"
 
 	"gopkg.in/yaml.v3"
+
+	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
 // maxFile is the maximum size of the file, in bytes. A file with 64 replicas needs about one percent of it.
@@ -45,7 +47,7 @@ func LoadForClient(path string) (c *Config, ignored []string, err error) {
 func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the configuration: %w", err)
+		return nil, fmt.Errorf("cannot read the configuration: %w", redact.Error(err))
 	}
 	defer func() { _ = f.Close() }()
 	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))

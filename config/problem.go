@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
+
+	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
 // A requirement is the reason why a value was rejected. The code that checks a value knows what is required of it,
@@ -76,13 +79,19 @@ func (p *parser) fail(line int, format string, args ...any) {
 		p.omitted++
 		return
 	}
-	p.errs = append(p.errs, errors.New(p.place(line)+fmt.Sprintf(format, args...)))
+	p.errs = append(p.errs, errors.New(redact.Text(p.place(line)+fmt.Sprintf(format, args...))))
 }
 
 // reject reports that the value n of a key is invalid. An empty path stands for the whole file.
 func (p *parser) reject(path string, n *yaml.Node, err error) {
 	if path == "" {
 		path = "the file"
+
+		// Text that does not even mention the nodes is the wrong file, and may be a key or a passphrase.
+		if n.Kind == yaml.ScalarNode && utf8.RuneCountInString(n.Value) > 1 && !strings.Contains(n.Value, keyNodes) {
+			p.fail(n.Line, "%s", describeRejection(path, "plain text, which is not shown because it may be a secret", err))
+			return
+		}
 	}
 	// If the value has an invisible or look-alike character, that is the likely cause, so report it instead of the
 	// requirement.
@@ -132,7 +141,7 @@ func describe(n *yaml.Node) string {
 	case isNull(n):
 		return n.Value + ", which YAML reads as null unless it is quoted"
 	}
-	text := n.Value
+	text := redact.Text(n.Value) // A secret may be unrecognisable once it has been cut short.
 	if len(text) > maxShown {
 		text = strings.ToValidUTF8(text[:maxShown], "") + "..."
 	}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/localhttp"
+	"github.com/pbft-go/pbft/internal/base/redact"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -79,15 +81,17 @@ func (h hosts) parse(field, raw string) (*url.URL, error) {
 		return nil, invalid(field, "has %d bytes, but the limit is %d", len(raw), request.MaxReplyURL)
 	}
 	u, err := url.Parse(raw)
+	shown := func() string { return redact.Text(strconv.Quote(raw)) }
 	switch {
 	case err != nil || u.Opaque != "":
-		return nil, invalid(field, "%q is not a valid URL; use one such as http://localhost:20001/reply", raw)
+		return nil, invalid(field, "%s is not a valid URL; use one such as http://localhost:20001/reply", shown())
 	case u.Scheme != "http" && u.Scheme != "https":
-		return nil, invalid(field, "%q has the scheme %q, but only http and https are supported", raw, u.Scheme)
+		return nil, invalid(field, "%s has the scheme %q, but only http and https are supported", shown(), u.Scheme)
 	case u.User != nil:
-		return nil, invalid(field, "%q contains a user name, which is not allowed", u.Redacted())
+		// A user name without a password is usually a token.
+		return nil, invalid(field, "the URL for %q contains a user name, which is not allowed", u.Host)
 	case u.Hostname() == "":
-		return nil, invalid(field, "%q has no host; use a URL such as http://localhost:20001/reply", raw)
+		return nil, invalid(field, "%s has no host; use a URL such as http://localhost:20001/reply", shown())
 	case !h.allows(u.Hostname()):
 		text := fmt.Sprintf("host %q is not allowed; it must be listed under clients or allow_reply_hosts in the "+
 			"replicas' configuration, or be a loopback address if reply_policy is loopback", u.Hostname())

@@ -219,6 +219,9 @@ func (p *poster) forget(h *postHost) {
 
 func (p *poster) work(h *postHost, x post) {
 	err := p.deliver(x)
+	if withURL, ok := errors.AsType[*url.Error](err); ok {
+		err = withURL.Err // The path or the query of a webhook is often its secret.
+	}
 	if err != nil {
 		p.log.Debug("reply not delivered", "host", h.name, "error", err)
 	}

@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
 // mostLines is the maximum number of queued lines. Once it is reached, new lines are dropped and counted until
@@ -116,7 +118,7 @@ func (q *Queue) writeLine(l *line) {
 			q.mu.Unlock()
 		}
 	}
-	if l.to.Handle(ctx, l.record) != nil {
+	if l.to.Handle(ctx, redact.Record(l.record)) != nil {
 		q.mu.Lock()
 		q.lost++
 		q.dropped++

@@ -27,6 +27,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
 const (
@@ -67,9 +68,13 @@ func ReadKey(name string) (ed25519.PrivateKey, error) {
 
 // readSecret reads a file, and refuses it if it holds only a public key, or if other users have access to it.
 func readSecret(name string) ([]byte, error) {
+	if err := redact.CheckPath(name); err != nil {
+		return nil, fmt.Errorf("key file: %w", err)
+	}
+
 	f, err := os.Open(name)
 	if err != nil {
-		return nil, fmt.Errorf("key file: %w", err)
+		return nil, fmt.Errorf("key file: %w", redact.Error(err))
 	}
 	defer func() { _ = f.Close() }()
 	info, err := f.Stat()
@@ -161,6 +166,10 @@ func pemOfKey(key ed25519.PrivateKey) ([]byte, error) {
 // WriteNew writes text to a file that must not exist yet, and syncs it. The file must survive a power failure, because
 // something derived from it, such as a public key, may already be in use elsewhere.
 func WriteNew(name string, text []byte, mode os.FileMode) error {
+	if err := redact.CheckPath(name); err != nil {
+		return err
+	}
+
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err

@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
+
+	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
 // A Block is the text between a BEGIN line and its END line, as in PEM.
@@ -113,6 +115,10 @@ const maxPEM = 1 << 20
 
 // readPEM returns the blocks of a file in the strict form that crypto/tls needs.
 func readPEM(name string) ([]byte, error) {
+	if err := redact.CheckPath(name); err != nil {
+		return nil, err
+	}
+
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err

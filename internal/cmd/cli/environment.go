@@ -31,6 +31,11 @@ func ReadEnv(fs *pflag.FlagSet, flags ...string) error {
 		if err := fs.Set(name, value); err != nil {
 			return Misused(fmt.Errorf("%s must be a valid value for --%s, got %q", EnvName(name), name, value))
 		}
+
+		// The flag is set first, so that a caller that ignores the error does not fall back to a default key.
+		if err := RefuseSecret(EnvName(name), fs.Lookup(name), value); err != nil {
+			return err
+		}
 	}
 	return nil
 }

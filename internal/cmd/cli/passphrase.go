@@ -39,6 +39,11 @@ func readPassphrase(keyFile string) (secret, undecoded []byte, err error) {
 	var input []byte
 	if file := os.Getenv(passphraseEnv); file != "" {
 		input, err = ReadInput(file, os.Stdin, 4*maxPassphrase) // This leaves room for UTF-16.
+
+		// The path is left out, because the variable may hold the passphrase itself.
+		if cause, ok := errors.AsType[*os.PathError](err); ok {
+			err = fmt.Errorf("%s must name a file that holds the passphrase: %w", passphraseEnv, cause.Err)
+		}
 	} else {
 		input, err = askSecret("Passphrase for " + keyFile + ": ")
 	}

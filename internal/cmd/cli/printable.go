@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
 // IsTerminal reports whether w writes to a terminal.
@@ -61,7 +62,7 @@ func (e jsonEscaper) Write(line []byte) (int, error) {
 // Notef writes a warning or remark to w as exactly one line, which begins with the program's name.
 // The arguments may be untrusted.
 func (n Names) Notef(w io.Writer, format string, args ...any) {
-	fmt.Fprintf(w, "%s: %s\n", n.Short, escape.Printable(fmt.Sprintf(format, args...)))
+	fmt.Fprintf(w, "%s: %s\n", n.Short, escape.Printable(redact.Text(fmt.Sprintf(format, args...))))
 }
 
 // errorLines returns the printable lines of an error. Our own errors use line breaks to separate causes and advice. The
@@ -76,7 +77,7 @@ func errorLines(err error) []string {
 		text = strings.ReplaceAll(text, message, escape.Printable(message))
 	}
 	var lines []string
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(redact.Text(text)) {
 		lines = append(lines, escape.Printable(strings.TrimSuffix(line, "\n")))
 	}
 	return lines
