@@ -89,7 +89,13 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 func (f *Flags) ReadEnv() (err error) {
 	f.set.VisitAll(func(flag *pflag.Flag) {
 		name := variable(flag.Name)
-		if value := os.Getenv(name); value != "" && !flag.Changed && f.set.Set(flag.Name, value) != nil {
+		value := os.Getenv(name)
+		if err != nil || value == "" || flag.Changed {
+			return
+		}
+
+		err = cli.RefuseSecret(name, flag, value)
+		if err == nil && f.set.Set(flag.Name, value) != nil {
 			err = cli.Misused(fmt.Errorf("%s must be a valid value for --%s, got %q", name, flag.Name, value))
 		}
 	})
@@ -106,7 +112,8 @@ func (f *Flags) WarnOfIgnoredEnv(log *slog.Logger) {
 	var ignored []string
 	for _, flag := range []string{
 		ListenFlag, "cert-file", "trusted-ca-file", "config-file", "initial-cluster", "quota-backend-bytes",
-		"auto-compaction-retention",
+		"auto-compaction-retention", "client-cert-auth", "client-crl-file", "client-cert-allowed-hostname", "auto-tls",
+		"tls-min-version", "cipher-suites", "auth-token", "host-whitelist", "read-only",
 	} {
 		if os.Getenv(variable(flag)) != "" && !f.set.Changed(flag) {
 			ignored = append(ignored, variable(flag))
@@ -152,17 +159,28 @@ func (f *Flags) Check(log *slog.Logger) (err error) {
 			return cli.BadConfig(err)
 		}
 	}
+
+	for _, a := range f.api {
+		if f.isOpenSocket(a) {
+			log.Warn("as in etcd, the callers of a unix:// socket need no certificate; write unixs:// to require one",
+				"socket", a.Addr)
+		}
+	}
 	return nil
 }
 
 func (f *Flags) checkLimits() error {
 	o := &f.options
-	if o.Strict && !f.set.Changed(notifyFlag) {
-		o.NotifyInterval = 10 * time.Minute // This is etcd's default.
+	if !f.set.Changed(notifyFlag) || o.NotifyInterval == 0 { // As in etcd, 0 stands for the default.
+		o.NotifyInterval = etcdproxy.NotifyInterval
+		if o.Strict {
+			o.NotifyInterval = 10 * time.Minute // This is etcd's default.
+		}
 	}
+
 	switch {
 	case o.NotifyInterval < 100*time.Millisecond:
-		return fmt.Errorf("--%s must be at least 100ms, got %v", notifyFlag, o.NotifyInterval)
+		return fmt.Errorf("--%s must be at least 100ms, or 0 for the default, got %v", notifyFlag, o.NotifyInterval)
 	case min(o.MaxTxnOps, o.MaxRequestBytes) < 1:
 		return fmt.Errorf("--max-txn-ops and --max-request-bytes must be positive, got %d and %d",
 			o.MaxTxnOps, o.MaxRequestBytes)

@@ -28,14 +28,39 @@ func parseAll(
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, a)
+		if !isRepeated(a, all) {
+			all = append(all, a)
+		}
 	}
 	return all, nil
 }
 
+// isRepeated reports whether an address is among the others. Port 0 stands for a new port each time.
+func isRepeated(a etcdproxy.Address, others []etcdproxy.Address) bool {
+	return slices.Contains(others, a) && (a.Network == "unix" || !strings.HasSuffix(a.Addr, ":0"))
+}
+
+// parseAPI parses the addresses of etcd's API. Certificates normally apply to sockets too. But if some URL asks for TLS
+// by its scheme, then the list is written as for etcd, where unix:// means plaintext.
+func parseAPI(texts []string, certified bool) ([]etcdproxy.Address, error) {
+	explicit := slices.ContainsFunc(texts, func(text string) bool {
+		scheme, _, _ := strings.Cut(strings.TrimSpace(text), ":")
+		return scheme == "https" || scheme == "unixs"
+	})
+	return parseAll(texts, certified, func(text string, certified bool) (etcdproxy.Address, error) {
+		plain := explicit && strings.HasPrefix(text, "unix://")
+		return etcdproxy.ParseAddress(text, certified && !plain)
+	})
+}
+
+// isOpenSocket reports whether an address is a socket that does not require the proxy's TLS.
+func (f *Flags) isOpenSocket(a etcdproxy.Address) bool {
+	return f.tls != nil && a.Network == "unix" && !a.Secure
+}
+
 func (f *Flags) checkAddresses() (err error) {
 	certified := f.certificates.CertFile != ""
-	f.api, err = parseAll(slices.Concat(f.Listen, f.listenHTTP), certified, etcdproxy.ParseAddress)
+	f.api, err = parseAPI(slices.Concat(f.Listen, f.listenHTTP), certified)
 	switch {
 	case err != nil:
 		return err
@@ -47,6 +72,9 @@ func (f *Flags) checkAddresses() (err error) {
 	if f.probes, err = parseAll(f.listenProbes, certified, etcdproxy.ParseProbeAddress); err != nil {
 		return fmt.Errorf("--%s: %w", probesFlag, err)
 	}
+	// The ports of the API serve the probes anyway.
+	f.probes = slices.DeleteFunc(f.probes, func(a etcdproxy.Address) bool { return isRepeated(a, f.api) })
+
 	var distinct []string
 	for _, text := range f.options.Advertised {
 		text = strings.TrimSuffix(strings.TrimSpace(text), "/")
@@ -100,7 +128,7 @@ func (f *Flags) Open(listen func(network, addr string) (net.Listener, error)) (p
 		p.guessed = slices.ContainsFunc(p.Advertised, isUnspecified)
 	} else {
 		p.URL = p.Endpoints[0]
-		p.guessed = len(f.Listen) > 1 || isUnspecified("//"+p.ports[0].Addr().String())
+		p.guessed = (len(f.Listen) > 1 && len(f.api) > 1) || isUnspecified("//"+p.ports[0].Addr().String())
 	}
 	return p, nil
 }
@@ -121,6 +149,8 @@ func (f *Flags) open(
 		}
 		if a.Secure {
 			port.TLS = f.tls
+		} else if f.isOpenSocket(a) {
+			port.Listener = optionalTLS{Listener: port.Listener, config: f.tls}
 		}
 		ports = append(ports, port)
 	}

@@ -23,11 +23,15 @@ func (p *program) importCommand(app apps.App) *cobra.Command {
 		Short: "Create a new cluster from a snapshot of etcd",
 		Long: `import is like init, but the cluster begins with the keys, revisions and leases in FILE,
 from "etcdctl snapshot save". With --hosts, also copy DIR/data/INDEX to each host. If no
-key may leave its host, use -c and -i instead of DIR (docs/etcd-migration.md).`,
+key may leave its host, use -c and -i instead of DIR (docs/etcd-migration.md).
+
+etcd's users and roles are not imported. If it had authentication enabled, import warns
+that the store will be open to every caller, and on a terminal asks whether to go on.`,
 		Args: cli.Args(1, 2, "a snapshot, and a directory for the new cluster"),
 	}
 	r.defineFlags(cmd)
 	set := cmd.Flags().StringArray("set", nil, "a `KEY=VALUE` of the configuration in DIR; may be repeated")
+	yes := cmd.Flags().Bool("yes", false, "accept the loss of etcd's authentication without being asked")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		r.fill = func(st statemachine.State) error {
 			done, err := snapshot.Read(args[0], st, p.warnAll)
@@ -37,11 +41,17 @@ key may leave its host, use -c and -i instead of DIR (docs/etcd-migration.md).`,
 			return err
 		}
 		b, given := &openBackup{args: r, name: args[0]}, cmd.Flags().Changed
-		switch {
-		case len(args) == 1 && given("index") && !given("hosts") && !given("set"):
-			return p.importReplica(r, b)
-		case len(args) == 1 || given("index") || given("config") || given("key") || given("data-dir"):
+		oneReplica := len(args) == 1 && given("index") && !given("hosts") && !given("set")
+		wholeCluster := len(args) == 2 && !given("index") && !given("config") && !given("key") && !given("data-dir")
+		if !oneReplica && !wholeCluster {
 			return cli.Misused(errors.New("import needs either DIR, or -c and -i; --hosts and --set apply only to DIR"))
+		}
+
+		if err := p.acceptOpenStore(args[0], *yes); err != nil {
+			return err
+		}
+		if oneReplica {
+			return p.importReplica(r, b)
 		}
 		return p.importCluster(b, args[1], app, *set)
 	}

@@ -1,5 +1,5 @@
 // Package snapshot reads the files of "etcdctl snapshot save": a bbolt database, followed by its SHA-256.
-// It decodes etcd's two messages by hand, because a server program must not register etcd's protobuf files.
+// It decodes etcd's few messages by hand, because a server program must not register etcd's protobuf files.
 package snapshot
 
 import (
@@ -27,13 +27,51 @@ var errForeign = errors.New(`the file is damaged, or was not written by "etcdctl
 
 // Read verifies a snapshot and imports it into an empty state.
 func Read(path string, st statemachine.State, warn func([]string)) (app.Imported, error) {
+	var done app.Imported
+	err := view(path, func(tx *bbolt.Tx) error { return read(tx, st, warn, &done) })
+	return done, err
+}
+
+// HasAuthentication reports whether the etcd of a snapshot required its callers to authenticate. Read drops that
+// protection, so its caller must tell the user first.
+func HasAuthentication(path string) (enabled bool, err error) {
+	err = view(path, func(tx *bbolt.Tx) error {
+		enabled = hasAuthentication(tx)
+		return nil
+	})
+	return enabled, err
+}
+
+func hasAuthentication(tx *bbolt.Tx) bool {
+	auth := tx.Bucket([]byte("auth"))
+	return auth != nil && bytes.Equal(auth.Get([]byte("authEnabled")), []byte{1})
+}
+
+// isCorrupt reports whether etcd had raised its alarm CORRUPT. Each key of the bucket is an AlarmMember.
+func isCorrupt(tx *bbolt.Tx) bool {
+	const typeField, corrupt = 2, 2
+	alarms := tx.Bucket([]byte("alarm"))
+	if alarms == nil {
+		return false
+	}
+
+	cursor := alarms.Cursor()
+	for k, _ := cursor.First(); k != nil; k, _ = cursor.Next() {
+		if numbers, _, err := decode(k); err == nil && numbers[typeField] == corrupt {
+			return true
+		}
+	}
+	return false
+}
+
+// view verifies a snapshot, and calls f with its database.
+func view(path string, f func(*bbolt.Tx) error) error {
 	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, OpenFile: openVerified})
 	if err != nil {
-		return app.Imported{}, err
+		return err
 	}
-	var done app.Imported
-	err = db.View(func(tx *bbolt.Tx) error { return read(tx, st, warn, &done) })
-	return done, errors.Join(err, db.Close())
+	err = db.View(f)
+	return errors.Join(err, db.Close())
 }
 
 // openVerified checks the digest first, because bbolt does not notice damaged pages.
@@ -56,9 +94,14 @@ func read(tx *bbolt.Tx, st statemachine.State, warn func([]string), done *app.Im
 	if meta == nil || leases == nil || keys == nil {
 		return errForeign
 	}
-	if users := tx.Bucket([]byte("authUsers")); users != nil && users.Stats().KeyN > 0 {
+	if users := tx.Bucket([]byte("authUsers")); users != nil && users.Stats().KeyN > 0 && !hasAuthentication(tx) {
 		warn([]string{"etcd's users and roles are not imported; see docs/etcd-migration.md#users-and-roles"})
 	}
+	if isCorrupt(tx) {
+		warn([]string{"etcd had raised the alarm CORRUPT, so its members' data differed; the new cluster will serve " +
+			"this snapshot without an alarm, so make sure that it comes from a sound member"})
+	}
+
 	compacted, ttls := revisionOf(meta.Get([]byte("scheduledCompactRev"))), make(map[int64]int64)
 	cursor, last, changes := keys.Cursor(), int64(0), 0
 	for k, _ := cursor.First(); k != nil; k, _ = cursor.Next() {
@@ -93,7 +136,7 @@ func read(tx *bbolt.Tx, st statemachine.State, warn func([]string), done *app.Im
 
 func revisionOf(key []byte) int64 { return int64(new(crypto.NewReader(key)).U64()) }
 
-// decode returns the fields of a KeyValue or a Lease by their numbers. It refuses fields that it would have to drop.
+// decode returns the fields of one of etcd's messages by their numbers. It refuses fields that it would have to drop.
 func decode(b []byte) (numbers [7]int64, data [7][]byte, err error) {
 	for len(b) > 0 {
 		field, kind, size := protowire.ConsumeField(b)

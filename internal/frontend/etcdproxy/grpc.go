@@ -87,6 +87,7 @@ func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 	calls := limit{max: maxCalls}
 	return func(srv any, ctx context.Context, recv func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
 		p.countRequest(ctx, "unary")
+		p.noticeCredentials(ctx)
 		if !calls.take(1) {
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
@@ -109,6 +110,7 @@ func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 	streams := limit{max: maxCalls}
 	return func(srv any, stream grpc.ServerStream) error {
 		p.countRequest(stream.Context(), "stream")
+		p.noticeCredentials(stream.Context())
 		if !streams.take(1) {
 			return rpctypes.ErrGRPCRequestTooManyRequests
 		}

@@ -11,6 +11,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
 // healthTimeout is the least time for which a health check waits for the cluster.
@@ -37,30 +39,40 @@ func (p *proxy) newProbeMux() *http.ServeMux {
 	return mux
 }
 
-// checkHealth returns nil if the cluster answers a read of the given kind.
-func (p *proxy) checkHealth(ctx context.Context, serializable bool) error {
+// checkHealth returns the store's status if the cluster answers a read of the given kind.
+func (p *proxy) checkHealth(ctx context.Context, serializable bool) (*op.Result, error) {
 	if err := p.store.quorum.problem(); err != nil && !serializable {
-		return err
+		return nil, err
 	}
 	// A serializable read first waits view_change_timeout for a quorum.
 	timeout := max(healthTimeout, 2*p.o.Config.ViewChangeTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, rpctypes.ErrGRPCTimeout)
 	defer cancel()
-	_, err := p.store.status(p.store.staleIf(ctx, serializable))
-	return err
+	return p.store.status(p.store.staleIf(ctx, serializable))
 }
 
 // serveHealth gives the same reasons as etcd.
 func (p *proxy) serveHealth(w http.ResponseWriter, r *http.Request) {
-	code, reason := http.StatusServiceUnavailable, "RAFT NO LEADER"
-	if err := p.checkHealth(r.Context(), r.URL.Query().Get("serializable") == "true"); err == nil {
-		code, reason = http.StatusOK, ""
-	} else if !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+	query := r.URL.Query()
+	store, err := p.checkHealth(r.Context(), query.Get("serializable") == "true")
+
+	code := http.StatusServiceUnavailable
+	var reason string
+	switch {
+	case errors.Is(err, rpctypes.ErrGRPCNoLeader):
+		reason = "RAFT NO LEADER"
+	case err != nil:
 		reason = "RANGE ERROR:" + status.Convert(err).Message()
+	case store.Full && !slices.Contains(query["exclude"], "NOSPACE"):
+		reason = "ALARM NOSPACE"
+	default:
+		code = http.StatusOK
 	}
 	writeJSON(w, code, map[string]string{"health": fmt.Sprint(code == http.StatusOK), "reason": reason})
 }
 
+// serveChecks serves /livez and /readyz. As in etcd, a full store stays ready, because a load balancer would otherwise
+// cut off the deletions that make room.
 func (p *proxy) serveChecks(names ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		report, query := "", r.URL.Query()
@@ -71,7 +83,7 @@ func (p *proxy) serveChecks(names ...string) http.HandlerFunc {
 			// Only the reads apply to a proxy. If /livez failed, the proxy would be restarted, which does not help the cluster.
 			var err error
 			if strings.HasSuffix(name, "_read") && r.URL.Path != "/livez" {
-				err = p.checkHealth(r.Context(), name == "serializable_read")
+				_, err = p.checkHealth(r.Context(), name == "serializable_read")
 			}
 			if err != nil {
 				http.Error(w, report+"[-]"+name+" failed: "+status.Convert(err).Message(), http.StatusServiceUnavailable)

@@ -105,5 +105,6 @@ func (p *proxy) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStat
 // Authenticate implements pb.AuthServer. Clients that have a password take this error to mean that they can continue
 // without authenticating.
 func (p *proxy) Authenticate(context.Context, *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	p.warnOfPassword()
 	return nil, rpctypes.ErrGRPCAuthNotEnabled
 }

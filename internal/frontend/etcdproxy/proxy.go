@@ -27,6 +27,7 @@ import (
 	grpcprom "github.com/grpc-ecosystem/go-grpc-middleware/providers/prometheus"
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
@@ -94,6 +95,8 @@ type proxy struct {
 	requests *prometheus.CounterVec
 	monitor  *service.Monitor
 
+	passwordWarning rate.Sometimes
+
 	clusterID, memberID uint64
 	stopping            context.Context //nolint:containedctx // it ends the streams, which have contexts of their own
 
@@ -118,6 +121,7 @@ func Serve(ctx context.Context, ports []service.Port, o Options) error {
 		if refused = s.connect(ctx, o.ReadOnly); refused != nil || ctx.Err() != nil {
 			return
 		}
+		p.checkRequestLimit(ctx)
 		if o.Ready != nil {
 			o.Ready()
 		}
@@ -141,6 +145,7 @@ func newProxy(stopping context.Context, s *store, o Options) *proxy {
 		decoded: limit{max: maxDecodedBytes}, json: limit{max: maxJSONBytes},
 		guard: grpclimit.NewGuard(o.Logger, maxUnfinishedBytes, maxUnreadBytes),
 	}
+	p.passwordWarning.Interval = passwordInterval
 	p.feed = newFeed(s, p.header)
 	p.monitor = service.NewMonitor(o.Client, s.quorum.problem, o.Logger)
 	return p
