@@ -39,24 +39,34 @@ func Fingerprint(c *config.Config) (string, error) {
 	return strings.Join(groups, "-"), nil
 }
 
-// CheckCertificates returns nil if file, the text of a cluster.crt, holds the certificates of c's replicas and
+// CheckCertificates returns nil if file, the text of a cluster.crt, holds certificates of c's replicas and
 // nothing else. Anyone who manages to add a certificate to that file can pose as any replica.
 func CheckCertificates(c *config.Config, file []byte) error {
 	blocks := keys.Blocks(file)
-	if n := c.NumReplicas(); len(blocks) != 2*n {
+	if n := c.NumReplicas(); len(blocks) == 0 || len(blocks) > 2*n || len(blocks)%2 != 0 {
 		return fmt.Errorf("it has %d certificates, but %d replicas need %d", len(blocks), n, 2*n)
 	}
+
+	// A newcomer's certificates can be fetched only once it runs. Their absence gives nobody any authority.
+	absent := c.NumReplicas() - len(blocks)/2
 	var checked []byte
 	for i, n := range c.Nodes {
-		if n.Removed {
+		if n.Removed || len(blocks) == 0 {
 			continue
 		}
+
 		stored, err := checkPair(n, blocks[:2])
-		if err != nil {
+		switch {
+		case err == nil:
+			checked = append(checked, stored.PEM()...)
+			blocks = blocks[2:]
+		case absent > 0:
+			absent--
+		default:
 			return fmt.Errorf("replica %d: %w", i, err)
 		}
-		checked, blocks = append(checked, stored.PEM()...), blocks[2:]
 	}
+
 	// Other programs may find a certificate in text that Blocks has skipped.
 	if !slices.Equal(strings.Fields(string(checked)), strings.Fields(strings.TrimPrefix(string(file), "\ufeff"))) {
 		return errors.New("it contains text other than the certificates")

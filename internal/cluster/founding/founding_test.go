@@ -239,7 +239,18 @@ func TestAReceivedClusterCrtHasNoFurtherAuthority(t *testing.T) {
 	if err := CheckCertificates(c.Config, []byte("\ufeff"+strings.ReplaceAll(text, "\n", "\r\n"))); err != nil {
 		t.Errorf("saved on Windows: %v", err)
 	}
+
+	// A newcomer may take any index, and its certificates are missing until it runs.
+	for i, newcomer := range all {
+		others := strings.Replace(text, string(newcomer.Certificates.PEM()), "", 1)
+		if err := CheckCertificates(c.Config, []byte(others)); err != nil || others == text {
+			t.Errorf("without the certificates of founder %d: %v", i, err)
+		}
+	}
+
 	for name, forged := range map[string]string{
+		"only a stranger's":   string(stranger.PEM()),
+		"a stranger's last":   string(all[0].Certificates.PEM()) + string(stranger.PEM()),
 		"added":               text + string(stranger.PEM()),
 		"replaced":            strings.Replace(text, string(all[0].Certificates[1:].PEM()), string(stranger[1:].PEM()), 1),
 		"added in lower case": text + strings.ToLower(string(stranger.PEM())),

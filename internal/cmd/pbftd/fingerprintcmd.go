@@ -22,6 +22,7 @@ import (
 
 func (p *program) fingerprintCommand() *cobra.Command {
 	var dir string
+	var noKeys bool
 	cmd := &cobra.Command{
 		Use:   "fingerprint [FILE]",
 		Short: "Check a configuration that another organisation has assembled, and print its fingerprint",
@@ -29,7 +30,9 @@ func (p *program) fingerprintCommand() *cobra.Command {
 organisation's keys, ` + founderKey + ` and ` + adminKey + `. It prints the members, every setting
 that differs from its default, and the fingerprint that "` + p.names.Self + ` assemble" prints.
 The fingerprint covers everything except ` + strings.Join(founding.OfOneHost, " and ") + `. If there is a
-` + certificates + ` beside FILE, it must contain the replicas' certificates and no others.
+` + certificates + ` beside FILE, it must contain no certificates but the replicas'.
+
+Auditors and clients, who have no key in the configuration, add --no-keys.
 
 Exit codes: 0 all checks passed, 1 a check failed or no key was found, 2 FILE is invalid.`,
 		Args: cli.Args(0, 1, "one file"),
@@ -38,15 +41,16 @@ Exit codes: 0 all checks passed, 1 a check failed or no key was found, 2 FILE is
 			if len(args) > 0 {
 				file = args[0]
 			}
-			return p.fingerprint(dir, file)
+			return p.fingerprint(dir, file, noKeys)
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", "",
 		"the `DIR` that holds this organisation's keys (default: FILE's directory, or else the current one)")
+	cmd.Flags().BoolVar(&noKeys, "no-keys", false, "do not look for your keys, because you are not a member")
 	return cmd
 }
 
-func (p *program) fingerprint(dir, file string) error {
+func (p *program) fingerprint(dir, file string, noKeys bool) error {
 	cfg, err := config.Load(file)
 	if err != nil {
 		return cli.BadConfig(err)
@@ -57,18 +61,23 @@ func (p *program) fingerprint(dir, file string) error {
 			dir = "."
 		}
 	}
-	own, err := findOwnKeys(dir, cfg)
-	if err != nil {
-		return err
+
+	own := ownKeys{replica: -1, admin: -1, outsider: true}
+	if !noKeys {
+		if own, err = findOwnKeys(dir, cfg); err != nil {
+			return err
+		}
 	}
+
 	if err := p.printFingerprint(file, cfg, own); err != nil {
 		return err
 	}
 	if err := p.checkCertificates(filepath.Join(filepath.Dir(file), certificates), cfg); err != nil {
 		return err
 	}
-	if own.replica < 0 && own.admin < 0 {
-		return errors.New("none of your keys was found, so the file may lack them: name their directory with --dir")
+	if own.replica < 0 && own.admin < 0 && !own.outsider {
+		return errors.New("none of your keys was found, so the file may lack them: name their directory with --dir. " +
+			"If you are not a member, add --no-keys")
 	}
 	return nil
 }
@@ -92,13 +101,21 @@ func (p *program) checkCertificates(file string, c *config.Config) error {
 			"goes out of date when keys or hosts change. Delete it, unless you are checking an old configuration: "+
 			"\"pbft certs\" writes it once the cluster runs", file, err)
 	}
+
+	for i, n := range c.Nodes {
+		if !n.Removed && founding.FindCertificates(n, text) == nil {
+			p.names.Notef(p.stderr, "%s has no certificates for replica %d; \"%s certs\" adds them once that replica runs",
+				file, i, p.names.Other)
+		}
+	}
 	return nil
 }
 
 // ownKeys records where this organisation's keys appear in a configuration.
 type ownKeys struct {
 	dir            string
-	replica, admin int // replica and admin index Nodes and Admins, or are -1 if the key file is not in dir.
+	replica, admin int  // replica and admin index Nodes and Admins, or are -1 if the key file is not in dir.
+	outsider       bool // outsider is set if the user expects no key in the configuration.
 }
 
 // findOwnKeys reads the keys in dir and looks them up in a configuration. It fails if the configuration lacks one of
@@ -202,10 +219,10 @@ func (p *program) warningsOf(c *config.Config, own ownKeys) (warnings []string) 
 		}
 	}
 	const unchecked = "there is no %s, so it was not checked that your %s's key is in the configuration"
-	warn(own.replica < 0, unchecked, filepath.Join(own.dir, founderKey), "replica")
-	warn(own.admin < 0, unchecked, filepath.Join(own.dir, adminKey), "administrator")
+	warn(own.replica < 0 && !own.outsider, unchecked, filepath.Join(own.dir, founderKey), "replica")
+	warn(own.admin < 0 && !own.outsider, unchecked, filepath.Join(own.dir, adminKey), "administrator")
 	_, err := p.apps.Find(c.StateMachine)
-	warn(err != nil, "this program cannot run the cluster: %v", err)
+	warn(err != nil && !own.outsider, "this program cannot run the cluster: %v", err)
 	warn(len(c.Joining) > 0, "the comment \"# no vote yet\" marks %s, whose signatures would not count on receipts; "+
 		"a new cluster has no such comments", strings.Join(c.Joining, " and "))
 	return append(warnings, founding.Warnings(c)...)

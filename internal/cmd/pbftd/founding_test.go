@@ -94,6 +94,7 @@ func TestAnOrganisationNoticesThatItWasCheated(t *testing.T) {
 	runs(t, exitOK, "Fingerprint", append([]string{"assemble", "--dir", "a"}, withoutD...)...)
 	runs(t, exitFailed, "does not belong to any replica", "fingerprint", "--dir", "d", "a/pbft.yaml")
 	runs(t, exitFailed, "none of your keys was found", "fingerprint", "--dir", "nowhere", "a/pbft.yaml")
+	runs(t, exitOK, "Fingerprint: ", "fingerprint", "--no-keys", "--dir", "nowhere", "a/pbft.yaml")
 
 	runs(t, exitOK, "warning: admin_quorum is 1",
 		append([]string{"assemble", "--dir", "b", "--set", "admin_quorum=1"}, files...)...)
