@@ -397,7 +397,7 @@ func TestSealCountsTheBatchesThatItLacks(t *testing.T) {
 }
 
 // After a crash, the log may hold nothing of an answered batch but the record of its acceptance.
-func TestSealKeepsAnAcceptedBatchIfItWasAnsweredAndReportsItOtherwise(t *testing.T) {
+func TestSealKeepsAnAcceptedBatchUnlessToldToDropIt(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
 		l.count(0, 1)
@@ -408,7 +408,13 @@ func TestSealKeepsAnAcceptedBatchIfItWasAnsweredAndReportsItOtherwise(t *testing
 		l.count(1, 2)
 		l.crash(everyone...)
 		before := l.file
-		if s := l.seal(1, map[int]int{3: 3}, nil); s.Executed != 1 || s.Undecided != 1 {
+		if s := l.seal(1, map[int]int{3: 3}, nil); s.Executed != 2 || s.Undecided != 0 {
+			t.Errorf("seal reported %+v, want Executed = 2 and nothing undecided", s)
+		}
+
+		l.file = before
+		upToFirst := func(o *replica.SealOptions) { o.UpTo = new(uint64(1)) }
+		if s := l.seal(1, map[int]int{3: 3}, upToFirst); s.Executed != 1 || s.Undecided != 1 {
 			t.Errorf("seal reported %+v, want Executed = 1 and Undecided = 1", s)
 		}
 		l.file = before
@@ -418,7 +424,7 @@ func TestSealKeepsAnAcceptedBatchIfItWasAnsweredAndReportsItOtherwise(t *testing
 				t.Fatal(err)
 			}
 		}
-		if s := l.seal(1, map[int]int{3: 3}, nil); s.Executed != 2 || s.Undecided != 0 {
+		if s := l.seal(1, map[int]int{3: 3}, upToFirst); s.Executed != 2 || s.Undecided != 0 {
 			t.Errorf("seal reported %+v, want Executed = 2 and nothing undecided", s)
 		}
 	})

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -63,7 +65,8 @@ error. It changes nothing.`,
 
 func (p *program) sealCommand() *cobra.Command {
 	var o options
-	var replay, borrowed, acceptLoss bool
+	var how offline.SealOptions
+	var acceptLoss bool
 	var dryRun *bool
 	cmd := &cobra.Command{
 		Use:    "seal DIR -i INDEX -c FILE",
@@ -84,7 +87,7 @@ describes, and prints a vote to list under "sealed" in FILE (docs/upgrade.md).`,
 			if _, err := o.indices(len(cfg.Nodes)); err != nil {
 				return err
 			}
-			dir, err := sealSource(args[0], borrowed)
+			dir, err := sealSource(args[0], how.Borrowed)
 			if err != nil {
 				return err
 			}
@@ -94,8 +97,8 @@ describes, and prints a vote to list under "sealed" in FILE (docs/upgrade.md).`,
 			}
 			current := currentConfig(cfg)
 			s, err := seal(offline.SealOptions{
-				Dir: dir, Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile,
-				StateMachine: p.appOrStandIn(cfg.StateMachine), Replay: replay, Borrowed: borrowed, Current: current,
+				Dir: dir, Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile, Current: current,
+				StateMachine: p.appOrStandIn(cfg.StateMachine), Replay: how.Replay, Borrowed: how.Borrowed, UpTo: how.UpTo,
 			})
 			if err != nil {
 				return err
@@ -109,7 +112,7 @@ describes, and prints a vote to list under "sealed" in FILE (docs/upgrade.md).`,
 			} else {
 				s.Settings += local
 			}
-			if s.Lacks > 0 && !acceptLoss && !*dryRun {
+			if dropsBatches(s) && !acceptLoss && !*dryRun {
 				p.reportSeal(s)
 				return refuseLoss(s)
 			}
@@ -125,15 +128,25 @@ describes, and prints a vote to list under "sealed" in FILE (docs/upgrade.md).`,
 		"`FILE` with the replica's private key in that epoch (default: replica-INDEX.pem beside the configuration)")
 	o.host.defineDataDir(fs)
 	dryRun = cli.DryRunFlag(cmd)
-	defineSealFlags(cmd, &replay, &borrowed)
+	defineSealFlags(cmd, &how)
 	defineAcceptLoss(cmd, &acceptLoss)
 	return cmd
 }
 
-func defineSealFlags(cmd *cobra.Command, replay, borrowed *bool) {
-	cmd.Flags().BoolVar(replay, "replay", false,
+func defineSealFlags(cmd *cobra.Command, o *offline.SealOptions) {
+	cmd.Flags().BoolVar(&o.Replay, "replay", false,
 		"execute the batches after the last stable checkpoint again, even if a graceful stop saved them")
-	cmd.Flags().BoolVar(borrowed, "borrowed", false, "the data comes from another replica, which you trust")
+	cmd.Flags().BoolVar(&o.Borrowed, "borrowed", false, "the data comes from another replica, which you trust")
+
+	const upTo = "drop the batches after `BATCH`, unless they are known to be committed"
+	cmd.Flags().Func("up-to", upTo, func(arg string) error {
+		n, err := strconv.ParseUint(strings.TrimSpace(arg), 10, 64)
+		if err != nil {
+			return errors.New("it must be the number of a batch")
+		}
+		o.UpTo = &n
+		return nil
+	})
 }
 
 // sealSource returns the directory to seal, which dir may be a link to. A borrowed directory must contain only plain
@@ -236,9 +249,5 @@ func (p *program) reportSeal(s *offline.Sealed) {
 			"and their answered requests would be lost. But if this replica stopped with \"The cluster has two histories\", "+
 			"those batches belong to the other history, and this is the state to keep "+
 			"(see \"Two histories\" in docs/recovery.md)\n", s.Lacks)
-	}
-	if s.Undecided > 0 {
-		fmt.Fprintf(p.stderr, "warning: the batches that were still being ordered (%d) are dropped; "+
-			"other replicas may have answered them\n", s.Undecided)
 	}
 }

@@ -102,8 +102,8 @@ func TestWhichVotesShowALoss(t *testing.T) {
 		"a voter knows of more":   {[3]reach{{ownData, 5, 7, 7}, good, good}, at(ownData, 4), "replica 0 says"},
 		"a survivor confirms":     {[3]reach{good, fetched, fetched}, at(fetchedData, 0), ""},
 		"nobody has survived":     {[3]reach{fetched, fetched, fetched}, at(fetchedData, 0), "no survivor"},
-		"a few accepted more":     {[3]reach{undecided, undecided, good}, at(ownData, 4), ""},
-		"a quorum accepted more":  {[3]reach{undecided, undecided, undecided}, at(ownData, 4), "a quorum had accepted"},
+		"a few accepted more":     {[3]reach{undecided, undecided, good}, at(ownData, 4), "had accepted"},
+		"a quorum accepted more":  {[3]reach{undecided, undecided, undecided}, at(ownData, 4), "had accepted"},
 		"the quorum has no reach": {[3]reach{}, good, "do not tell"},
 		"the other has no reach":  {[3]reach{good, good, good}, reach{}, "do not tell"},
 	} {

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,8 +32,9 @@ type recovery struct {
 	here         string         // here repeats, for a shell, the flags that have located the replica.
 	acceptLoss   bool
 
-	held    offline.Examination // held describes the live directory, as far as it is readable.
-	damaged error               // damaged is nil if that directory exists and is intact.
+	held     offline.Examination // held describes the live directory, as far as it is readable.
+	heldTail *offline.Tail       // heldTail is the end of its log, or nil.
+	damaged  error               // damaged is nil if that directory exists and is intact.
 }
 
 func (p *program) recoverCommand() *cobra.Command {
@@ -52,63 +52,87 @@ to "recover finish". Local settings are kept. See docs/recovery.md.`,
 	return cmd
 }
 
-// bind gives cmd the root command's flags that locate a replica, and makes it call run once it has found this host's.
+// locatingFlags are the root command's flags that locate a replica.
+var locatingFlags = []string{"config", "index", "key", "data-dir"}
+
+// bind gives cmd the flags that locate a replica, and makes it call run once it has found this host's.
 func (r *recovery) bind(cmd *cobra.Command, run func(args []string) error) *cobra.Command {
 	root := pflag.NewFlagSet("", pflag.ContinueOnError)
 	r.options.define(root)
-	flags := []string{"config", "index", "key", "data-dir"}
-	for _, name := range flags {
+	for _, name := range locatingFlags {
 		cmd.Flags().AddFlag(root.Lookup(name))
 	}
-	cmd.RunE = func(_ *cobra.Command, args []string) (err error) {
-		if err := r.readEnv(root); err != nil {
+
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		if err := r.locate(root); err != nil {
 			return err
-		}
-		for _, name := range flags {
-			if root.Changed(name) {
-				r.here += " --" + name + " " + escape.ShellWord(root.Lookup(name).Value.String())
-			}
-		}
-		if r.own, err = r.loadConfig(); err != nil {
-			return err
-		}
-		if !r.indexGiven && r.findIndex(r.own) != nil {
-			return cli.Misused(errors.New("the keys on this host do not tell which replica it runs: add -i INDEX"))
-		}
-		r.live, _ = r.own.LocateData(r.Index) // loadConfig has checked the path.
-		r.staged = filepath.Join(filepath.Dir(r.live), "recovering", filepath.Base(r.live))
-		r.held, r.damaged = offline.Examine(r.live, io.Discard)
-		if errors.Is(r.damaged, file.ErrLocked) {
-			return fmt.Errorf("the replica must be stopped first: %w", r.damaged)
 		}
 		return run(args)
 	}
 	return cmd
 }
 
+// locate reads this host's configuration, and examines its replica's data.
+func (r *recovery) locate(flags *pflag.FlagSet) (err error) {
+	if err := r.readEnv(flags); err != nil {
+		return err
+	}
+	for _, name := range locatingFlags {
+		if flags.Changed(name) {
+			r.here += " --" + name + " " + escape.ShellWord(flags.Lookup(name).Value.String())
+		}
+	}
+
+	if r.own, err = r.loadConfig(); err != nil {
+		return err
+	}
+	if !r.indexGiven && r.findIndex(r.own) != nil {
+		return cli.Misused(errors.New("the keys on this host do not tell which replica it runs: add -i INDEX"))
+	}
+
+	r.live, _ = r.own.LocateData(r.Index) // loadConfig has checked the path.
+	r.staged = filepath.Join(filepath.Dir(r.live), "recovering", filepath.Base(r.live))
+	r.held, r.heldTail, r.damaged = offline.ExamineWithTail(r.live)
+	if errors.Is(r.damaged, file.ErrLocked) {
+		return fmt.Errorf("the replica must be stopped first: %w", r.damaged)
+	}
+	return nil
+}
+
 // bindVoting is like bind, for the commands that vote.
 func (r *recovery) bindVoting(cmd *cobra.Command, run func(args []string) error) *cobra.Command {
 	r.define(cmd.Flags())
-	again := cmd.Flags().Bool("again", false, "discard this host's earlier attempt")
+	again := defineAgain(cmd)
 	return r.bind(cmd, func(args []string) error {
-		mine, voted := r.pendingVote()
-		begun := mine != nil && slices.Contains(r.own.Sealed, mine.vote)
-		if begun && r.hasReached(mine.plan) && r.held.Committed >= mine.state.N && r.held.Committed != voted.Committed {
-			mine, begun = nil, false // The replica has fetched the state that an interrupted finish did not put in place.
-		}
-		if begun || mine != nil && !*again {
-			fmt.Fprint(r.stdout, voted.text()) // The shell may just have emptied the file with this vote.
-			if begun {
-				return errors.New(`"recover finish" was interrupted on this host: run it again`)
-			}
-			return fmt.Errorf("this host has voted already (%v), so it has ignored these arguments, and printed that vote "+
-				"again. To replace the vote, add --again, provided that no organisation has finished with it", mine.reach)
-		}
-		if err := r.discard(); err != nil {
-			return err
-		}
-		return createFor(serviceUser(r.live), filepath.Dir(r.staged), func() error { return run(args) })
+		return r.prepare(*again, func() error { return run(args) })
 	})
+}
+
+func defineAgain(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("again", false, "discard this host's earlier attempt")
+}
+
+// prepare calls vote with an empty staging directory. It replaces an earlier vote only if again is set.
+func (r *recovery) prepare(again bool, vote func() error) error {
+	mine, voted := r.pendingVote()
+	begun := mine != nil && slices.Contains(r.own.Sealed, mine.vote)
+	if begun && r.hasReached(mine.plan) && r.held.Committed >= mine.state.N && r.held.Committed != voted.Committed {
+		mine, begun = nil, false // The replica has fetched the state that an interrupted finish did not put in place.
+	}
+
+	if begun || (mine != nil && !again) {
+		fmt.Fprint(r.stdout, voted.text()) // The shell may just have emptied the file with this vote.
+		if begun {
+			return errors.New(`"recover finish" was interrupted on this host: run it again`)
+		}
+		return fmt.Errorf("this host has voted already (%v), so it has ignored these arguments, and printed that vote "+
+			"again. To replace the vote, add --again, provided that no organisation has finished with it", mine.reach)
+	}
+
+	if err := r.discard(); err != nil {
+		return err
+	}
+	return createFor(serviceUser(r.live), filepath.Dir(r.staged), vote)
 }
 
 // hasReached reports whether this host's data is in the epoch that a plan begins, or in a later one.
@@ -220,7 +244,7 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 	}
 	fmt.Fprintf(r.stderr, "The new cluster begins with %s.\n%s\n", done.Backup, laterAnswersDropped)
 	r.warnAll(slices.Concat(done.Differences, done.Warnings))
-	line := "restore BACKUP --id " + hex.EncodeToString(next.ClusterID[:])
+	line := "recover restore BACKUP --id " + hex.EncodeToString(next.ClusterID[:])
 	if r.from != r.config {
 		line += " --from OLD-CONFIG"
 	}

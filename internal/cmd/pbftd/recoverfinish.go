@@ -94,10 +94,17 @@ func (r *recovery) finish(files []string, fetch bool) error {
 	if err := r.checkLoss(all, won, mine); err != nil {
 		return err
 	}
-	if err := r.install(next, mine != nil && mine.matches(won)); errors.Is(err, fs.ErrPermission) {
+	hasState := mine != nil && mine.matches(won)
+	if err := r.install(next, hasState); errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w; repeat the command as a user who may replace %s and the data, such as root", err, r.config)
 	} else if err != nil {
 		return err
+	}
+
+	if hasState {
+		r.names.Notef(r.stderr, "put the new state in %s", r.live)
+	} else {
+		r.names.Notef(r.stderr, "the replica will fetch the new state into %s", r.live)
 	}
 	fmt.Fprintf(r.stdout, "Replica %d is ready to start in epoch %d. Send %s to your administrator and clients.\n"+
 		"If a replica's key or host has changed, run \"%s certs\" once the cluster is up.\n",
@@ -183,9 +190,8 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 			"or vote on this host too. If no vote is missing, that file lacks the voters' current keys; see "+
 			"\"If you missed a recovery\" in docs/recovery.md", protocol.Quorum(r.own.NumReplicas()), r.config)
 	}
-	return nil, fmt.Errorf("fewer than %d votes match this host's, including its own (%v): ask for the missing ones. "+
-		"If the states differ, start the replicas without clients, let them catch up, and vote with --again "+
-		"(see \"If the votes differ\" in docs/recovery.md)", protocol.Quorum(mine.next.NumReplicas()), mine.reach)
+	return nil, fmt.Errorf("fewer than %d votes match this host's, including its own (%v).\n%s",
+		protocol.Quorum(mine.next.NumReplicas()), mine.reach, r.adviseSplit(all, mine))
 }
 
 func (b *ballot) matches(o *ballot) bool { return b.plan == o.plan && b.state == o.state }

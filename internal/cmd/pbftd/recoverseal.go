@@ -26,10 +26,13 @@ It checks that the result opens, reports what would change or be lost, and print
 for the other organisations. The replica's data and configuration stay as they are until
 "recover finish", so the disk needs room for a second copy of the data.
 
+The state includes the batches that the replica has only accepted, because they may have
+been answered. If it cannot, seal names their requests, and needs --accept-loss.
+
 A host that has lost its data names a copy of a survivor's as DIR, and adds --borrowed.`,
 		Args: cli.Args(0, 1, "at most one directory"),
 	}
-	defineSealFlags(cmd, &o.Replay, &o.Borrowed)
+	defineSealFlags(cmd, &o)
 	defineAcceptLoss(cmd, &r.acceptLoss)
 	return r.bindVoting(cmd, func(args []string) (err error) {
 		o.Dir = append(args, r.live)[0]
@@ -62,26 +65,32 @@ func (r *recovery) seal(o offline.SealOptions) error {
 		}
 		return b.next, r.of(b.next, r.Index).KeyFile, nil
 	})
-	s, err := offline.Seal(o)
+	s, tail, err := offline.SealWithTail(o)
 	if err != nil {
 		return err
 	}
-	b.reach = reach{ownData, s.Executed, s.Executed + s.Lacks, s.Executed + s.Lacks + s.Undecided}
-	commands := []string{"seal", "seal COPY --borrowed"}
+
+	b.tail = tail
+	b.reach = reach{origin: ownData, executed: s.Executed, committed: s.Executed + s.Lacks}
+	b.reach.accepted = max(b.reach.committed, tail.Last())
+
+	limit := ""
+	if o.UpTo != nil {
+		limit = fmt.Sprintf(" --up-to %d --accept-loss", *o.UpTo)
+	}
+	commands := []string{"recover seal" + limit, "recover seal COPY --borrowed" + limit}
 	if s.Fetched {
 		b.reach.origin = fetchedData
 	} else if !offline.SameDirectory(o.Dir, r.live) {
 		b.reach.origin, commands = copiedData, commands[1:]
 	}
-	if r.held.Cluster == b.plan.Of && r.held.Committed > b.reach.committed {
-		b.reach.committed = r.held.Committed
-		s.Warnings += fmt.Sprintf("warning: this host's own data goes on to batch %d, and those requests would be lost; "+
-			"seal that data instead, unless the cluster has two histories (docs/recovery.md)\n", r.held.Committed)
-	}
+
+	dropsOwn := r.compareWithHeld(b, s)
 	r.reportSeal(s)
-	if b.reach.committed > s.Executed && !r.acceptLoss {
+	if (dropsBatches(s) || dropsOwn) && !r.acceptLoss {
 		return refuseLoss(s)
 	}
+
 	if o.Replay {
 		r.words = " --replay" + r.words
 	}
@@ -93,13 +102,44 @@ func (r *recovery) seal(o offline.SealOptions) error {
 	return r.emitSealed(s, false)
 }
 
+// compareWithHeld reports whether this host's own data has batches that the sealed log lacks. If so, it adds them to
+// the report s and to the reach of b.
+func (r *recovery) compareWithHeld(b *ballot, s *offline.Sealed) (drops bool) {
+	if r.held.Cluster != b.plan.Of {
+		return false
+	}
+
+	if r.held.Committed > b.reach.committed {
+		b.reach.committed = r.held.Committed
+		s.Warnings += fmt.Sprintf("warning: this host's own data goes on to batch %d, and those requests would be lost; "+
+			"seal that data instead, unless the cluster has two histories (docs/recovery.md)\n", r.held.Committed)
+		return true
+	}
+	if r.heldTail == nil {
+		return false
+	}
+
+	lacking := b.tail.Lacks(r.heldTail)
+	for _, batch := range lacking {
+		b.reach.accepted = max(b.reach.accepted, batch.N)
+	}
+	lines := offline.NameRequests(lacking)
+	for _, line := range lines {
+		s.Warnings += "warning: the copy lacks this host's own " + line + "\n"
+	}
+	return len(lines) > 0
+}
+
+// dropsBatches reports whether a sealed state lacks batches that may have been answered.
+func dropsBatches(s *offline.Sealed) bool { return s.Lacks > 0 || s.Undecided > 0 }
+
 func defineAcceptLoss(cmd *cobra.Command, accept *bool) {
 	cmd.Flags().BoolVar(accept, "accept-loss", false, "continue even if answered requests would be lost")
 }
 
-// refuseLoss deletes a sealed state that lacks committed batches, and returns the error for it.
+// refuseLoss deletes a sealed state that lacks batches, and returns the error for it.
 func refuseLoss(s *offline.Sealed) error {
-	return errors.Join(fmt.Errorf("this host has not voted, because the requests that were answered after batch %d would "+
-		"be lost. Only --accept-loss drops them. To keep them, start the replica and let it catch up; if it cannot, %s",
-		s.Executed, offline.BorrowData), os.RemoveAll(s.Dir))
+	refusal := fmt.Errorf("this host has not voted, because requests that may have been answered would be lost. Only "+
+		"--accept-loss drops them. To keep them, start the replica and let it catch up; if it cannot, %s", offline.BorrowData)
+	return errors.Join(refusal, os.RemoveAll(s.Dir))
 }

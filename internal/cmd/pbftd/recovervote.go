@@ -33,6 +33,7 @@ type ballot struct {
 	plan  plan
 	vote  string // vote is the line for "sealed" in the configuration.
 	reach reach
+	tail  *offline.Tail // tail is nil unless the vote is for a seal, and from a release after 0.5.
 
 	// The remaining fields are not sent.
 	next    *config.Config
@@ -40,6 +41,10 @@ type ballot struct {
 	key     crypto.PublicKey
 	source  string // source names the file that the ballot came in.
 	state   offline.Sealed
+
+	// These repeat the fields of pending, and are set only in this host's own ballot.
+	heldTail []byte
+	words    string
 }
 
 // pending is what a host remembers between its vote and the end of the recovery.
@@ -48,6 +53,11 @@ type pending struct {
 	Reach     []byte        // Reach is nil if release 0.4 cast the vote.
 	Nodes     []config.Node // Nodes includes this host's own routes, such as tunnels.
 	Committed uint64        // Committed is how far the replica had got when it voted.
+
+	// Releases up to 0.5 do not write the remaining fields.
+	Tail     []byte
+	HeldTail []byte // HeldTail is the encoded tail that the replica's own log had when it voted.
+	Words    string // Words repeats, for a shell, the flags with the changes.
 }
 
 // pendingVote returns the vote with which this host has yet to finish. The ballot is nil if there is none.
@@ -56,6 +66,9 @@ func (r *recovery) pendingVote() (_ *ballot, voted pending) {
 	_ = json.Unmarshal(text, &voted) // A missing or damaged file has no valid ballot.
 	if mine, err := readBallot(voted.Ballot, r.own); err == nil && exists(r.staged) {
 		_ = mine.readReach(voted.Reach) // Without it, the reach stays unknown.
+		_ = mine.readTail(voted.Tail)
+		mine.heldTail = voted.HeldTail
+		mine.words = voted.Words
 		return mine, voted
 	}
 	return nil, voted
@@ -67,10 +80,13 @@ func (p pending) text() string {
 	if p.Reach != nil {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: reachType, Bytes: p.Reach})...)
 	}
+	if p.Tail != nil {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: tailType, Bytes: p.Tail})...)
+	}
 	return string(text)
 }
 
-// readVote decodes the ballot in the first block, and its reach if the next block has it.
+// readVote decodes the ballot in the first block, and its reach and tail if the next blocks have them.
 func readVote(blocks []keys.Block, own *config.Config) (*ballot, error) {
 	data, err := blocks[0].Bytes()
 	if err != nil {
@@ -83,7 +99,14 @@ func readVote(blocks []keys.Block, own *config.Config) (*ballot, error) {
 	if data, err = blocks[1].Bytes(); err != nil {
 		return nil, err
 	}
-	return b, b.readReach(data)
+	if err := b.readReach(data); err != nil || len(blocks) == 2 || blocks[2].Type != tailType {
+		return b, err
+	}
+
+	if data, err = blocks[2].Bytes(); err != nil {
+		return nil, err
+	}
+	return b, b.readTail(data)
 }
 
 // isFromMemberOf reports whether c has the key that signed the ballot, at the same index.
@@ -153,20 +176,33 @@ func (r *recovery) vote(b *ballot, s *offline.Sealed, chain epochproof.Chain, co
 		}
 	}
 	r.compareWithFile(next, s)
-	voted := pending{p.sign(signer, s.Vote), b.reach.sign(signer, p.Cluster, s.Vote), next.Nodes, r.held.Committed}
+
+	voted := pending{
+		Ballot:    p.sign(signer, s.Vote),
+		Reach:     b.reach.sign(signer, p.Cluster, s.Vote),
+		Nodes:     next.Nodes,
+		Committed: r.held.Committed,
+		Tail:      b.signTail(signer, s.Vote),
+		Words:     r.words,
+	}
+	if r.heldTail != nil && b.tail != nil {
+		voted.HeldTail = r.heldTail.Append(nil)
+	}
 	text, _ := json.Marshal(voted) // These types can always be encoded.
 	if err := file.WriteFileAtomic(r.staged+pendingSuffix, text); err != nil {
 		return err
 	}
+
+	fmt.Fprintf(r.stderr, "the new state is in %s, and \"recover finish\" will move it to %s\n", r.staged, r.live)
 	fmt.Fprintf(r.stderr, `replica %d votes to begin epoch %d at batch %d with state %s
 
 If you agree with all of the above, send the vote on standard output to every other organisation.
 `, r.Index, p.Epoch, s.N, s.State.Hex())
 	for i, who := range []string{"Those that have not voted yet run:", "Those that lost their data run:"}[:len(commands)] {
-		fmt.Fprintf(r.stderr, "%-35s %s recover %s%s >NAME.vote\n", who, r.names.Self, commands[i], r.words)
+		fmt.Fprintf(r.stderr, "%-35s %s %s%s >NAME.vote\n", who, r.names.Self, commands[i], r.words)
 	}
 	fmt.Fprintf(r.stderr, "Once you have their votes, run:     %s recover finish%s *.vote\n", r.names.Self, r.here)
-	if !p.restores() {
+	if b.tail != nil {
 		fmt.Fprintln(r.stderr, "COPY is a copy of the data directory of the survivor that got furthest.")
 	}
 	s.Vote = voted.text()

@@ -30,7 +30,24 @@ type Examination struct {
 // Examine verifies the data directory of a stopped replica, prints a summary of its contents, and returns the main
 // figures. It does not modify the directory. If anything is damaged, the error says what, and the figures may be
 // incomplete.
-func Examine(dir string, out io.Writer) (found Examination, err error) {
+func Examine(dir string, out io.Writer) (Examination, error) {
+	found, err := examine(dir, out)
+	return found.Examination, err
+}
+
+// ExamineWithTail is like Examine, but prints nothing, and also returns the tail of the log. That is nil if there is no
+// readable log.
+func ExamineWithTail(dir string) (Examination, *Tail, error) {
+	found, err := examine(dir, io.Discard)
+	return found.Examination, found.tail, err
+}
+
+type findings struct {
+	Examination
+	tail *Tail
+}
+
+func examine(dir string, out io.Writer) (found findings, err error) {
 	i, err := storage.Inspect(dir, execution.Expendable)
 	if err != nil {
 		return found, err
@@ -94,7 +111,7 @@ func checkEffects(i *storage.Inspection, out io.Writer) error {
 // checkContent verifies the state and the log. It returns the proof of the epoch in which the log ends, or nil if that
 // is the epoch that the data began with.
 func checkContent(
-	dir string, i *storage.Inspection, out io.Writer, found *Examination,
+	dir string, i *storage.Inspection, out io.Writer, found *findings,
 ) (start *message.EpochStart, err error) {
 	c := setup.Engine(i.Config, i.Replica)
 	c.Bodies = i.Bodies
@@ -116,7 +133,7 @@ func checkContent(
 		fmt.Fprintf(out, "log: none yet, epoch %d begins with this state\n", i.Config.Epoch)
 		return nil, errors.Join(err, historyErr)
 	}
-	y, err := consensus.NewRecovery(setup.Core(i.Config, i.Replica), noSignature, consensus.Restored{N: sum.N})
+	y, err := newLogReader(setup.Core(i.Config, i.Replica), consensus.Restored{N: sum.N})
 	if err != nil {
 		return nil, err
 	}
@@ -132,11 +149,16 @@ func checkContent(
 	if stats.Clean {
 		clean = "it ends with an orderly stop"
 	}
-	if err := storage.CheckContinuity(dir, y); err != nil {
+	if err := storage.CheckContinuity(dir, y.Recovery); err != nil {
 		return nil, err
 	}
 	fmt.Fprintf(out, "log: %s, %d bytes, %d records in frames %d to %d; %s\n",
 		countSegments(stats.Segments), stats.Bytes, records, stats.First, stats.Last, clean)
+
+	answers, _ := i.ReadAnswers() // A replica can do without them.
+	y.takeAnswers(answers)
+	found.tail = y.tail()
+
 	start = y.Replica().EpochStart()
 	p := y.Position()
 	found.View, found.Committed = p.View, max(p.LastCommitted, sum.N, lastAnswered(i))

@@ -35,6 +35,8 @@ type SealOptions struct {
 	// Borrowed allows Dir to hold the data of another replica, which the caller then trusts. That includes whatever a
 	// replica has fetched after losing its own data.
 	Borrowed bool
+	// UpTo, if it is not nil, drops the batches after this one, unless they are known to be committed.
+	UpTo *uint64
 
 	// Current is the configuration that this host has used so far, if it is known. It supplies the previous addresses of
 	// a cluster that has never recorded any.
@@ -56,11 +58,11 @@ type Sealed struct {
 
 	Executed  uint64 // Executed is the last batch of the old epoch that the state contains.
 	Lacks     uint64 // Lacks counts the later batches that are known to be committed but are dropped.
-	Undecided uint64 // Undecided counts further batches that were only accepted, but that others may have answered.
+	Undecided uint64 // Undecided counts further dropped batches, which may have been answered too.
 	ChangedAt uint64 // ChangedAt is the first batch at which the replay differed from the earlier run, or 0.
 	Changed   string // Changed describes that difference.
 	Settings  string // Settings has a line for each shared value that differs from the cluster's latest one.
-	Warnings  string // Warnings has a line for each weakness of the new configuration.
+	Warnings  string // Warnings has a line for each weakness of the new configuration, and names dropped requests.
 	Fetched   bool   // Fetched is set if the replica had lost its data, so that the state may lack more than Lacks says.
 }
 
@@ -71,15 +73,29 @@ const BorrowData = `get a copy of the data directory of the survivor that got fu
 // Seal creates the data directory with which a replica begins the next epoch. It leaves the old directory unchanged, so
 // the old epoch can continue until a quorum has sealed the same state.
 //
-// Seal succeeds even if this program gives different answers from the previous one, or if batches are missing. The
-// result reports both cases.
-func Seal(o SealOptions) (s *Sealed, err error) {
+// The state includes the batches that the replica has only accepted, because they may have been answered. Seal succeeds
+// even if this program gives different answers from the previous one, or if batches are missing. The result reports
+// both cases.
+func Seal(o SealOptions) (*Sealed, error) {
+	s, _, err := SealWithTail(o)
+	return s, err
+}
+
+// SealWithTail is like Seal, but also returns the tail of the log, including any batches that the state lacks.
+func SealWithTail(o SealOptions) (*Sealed, *Tail, error) {
+	f := &finisher{o: &o}
+	s, err := f.seal()
+	return s, f.tail, err
+}
+
+func (f *finisher) seal() (s *Sealed, err error) {
+	o := f.o
 	old, err := storage.Inspect(o.Dir, execution.Expendable)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, old.Close()) }()
-	if err := checkNextEpoch(old, &o); err != nil {
+	if err := checkNextEpoch(old, o); err != nil {
 		return nil, err
 	}
 	if o.StateMachine, err = apps.Choose(o.StateMachine, old.Config.StateMachine); err != nil {
@@ -98,7 +114,8 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
 	s = &Sealed{Dir: dir}
-	f := &finisher{o: &o, old: old, report: s}
+	f.old = old
+	f.report = s
 	if err := f.run(work); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}

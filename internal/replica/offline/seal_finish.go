@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -35,6 +34,7 @@ type finisher struct {
 	engine  *execution.Engine
 	founder *founder
 	earlier map[uint64]storage.Answers
+	tail    *Tail
 	epoch   uint64 // epoch is the epoch in which the log ends.
 	timeUS  int64  // timeUS is the agreed time of the last batch that the engine has executed.
 }
@@ -53,7 +53,7 @@ func (f *finisher) run(dir string) (err error) {
 	}
 	defer func() {
 		if v := recover(); v != nil { // the application has panicked, or does not support a version
-			err = fmt.Errorf("cannot replay the log: %v", v)
+			err = fmt.Errorf("cannot replay the log: %v%s", v, f.adviseUpTo())
 		}
 		err = errors.Join(err, store.Close(), failed)
 	}()
@@ -67,6 +67,7 @@ func (f *finisher) run(dir string) (err error) {
 		return err
 	}
 	f.epoch, f.timeUS, f.report.Executed = first.Epoch, loaded.LastTimeUS, loaded.N
+	f.tail = &Tail{Epoch: first.Epoch, Committed: loaded.N}
 	sealed, err := store.Sealed()
 	if err == nil && !sealed { // A directory that has not been started since its last seal has no log.
 		err = f.catchUp(dir, store, app, loaded)
@@ -85,12 +86,31 @@ func (f *finisher) run(dir string) (err error) {
 	return f.endEpoch()
 }
 
-// catchUp executes the committed batches in the log, and reports how far they reach.
+// adviseUpTo returns the way around a batch that cannot be executed, if that batch was only accepted.
+func (f *finisher) adviseUpTo() string {
+	last := f.report.Executed
+	if f.tail == nil || last < f.tail.Committed || last >= f.tail.Last() {
+		return ""
+	}
+	return fmt.Sprintf("; use a program that can execute batch %d, or drop it with --up-to %d --accept-loss", last+1, last)
+}
+
+// catchUp executes the committed and the accepted batches in the log, and reports how far they reach.
 func (f *finisher) catchUp(dir string, store *storage.Storage, app *replay.Recorder, loaded *execution.Loaded) error {
 	y, err := f.readLog(dir, store, loaded)
 	if err != nil {
 		return err
 	}
+
+	f.tail = y.tail()
+	last := f.tail.Last()
+	if f.o.UpTo != nil {
+		last = *f.o.UpTo
+	}
+	if err := y.keepAccepted(f.tail, last); err != nil {
+		return err
+	}
+
 	core := y.Replica()
 	at := y.Position()
 	alone := f.old.Config.NumReplicas() == 1 && at.Epoch == 0 // Such a replica never records that it has joined.
@@ -105,32 +125,37 @@ func (f *finisher) catchUp(dir string, store *storage.Storage, app *replay.Recor
 		app.Load(app.UpTo(at.LowWatermark), loaded.N)
 	}
 	f.replay(core)
-	known := max(at.LastCommitted, f.report.Executed)
-	for n := range f.earlier {
-		known = max(known, n)
-	}
-	f.epoch, f.report.Lacks, f.report.Undecided = at.Epoch, known-f.report.Executed, max(at.Highest, known)-known
+	f.epoch = at.Epoch
+	f.reportDropped()
 	return nil
 }
 
-// readLog restores the core from the log. After a crash, the log may not record the last batches as committed. But any
-// batch in the answer log was executed, and must therefore have been committed.
-func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution.Loaded) (*consensus.Recovery, error) {
-	y, err := consensus.NewRecovery(setup.Core(f.old.Config, f.old.Replica), noSignature, loaded.Restored())
+// reportDropped counts the batches that the state lacks, and names their requests.
+func (f *finisher) reportDropped() {
+	s := f.report
+	committed := max(f.tail.Committed, s.Executed)
+	for n := range f.earlier {
+		committed = max(committed, n)
+	}
+	s.Lacks = committed - s.Executed
+	s.Undecided = uint64(len(f.tail.after(committed)))
+
+	for _, line := range NameRequests(f.tail.after(s.Executed)) {
+		s.Warnings += "warning: the state lacks " + line + "\n"
+	}
+}
+
+// readLog reads the log and the answer log.
+func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution.Loaded) (*logReader, error) {
+	y, err := newLogReader(setup.Core(f.old.Config, f.old.Replica), loaded.Restored())
 	if err != nil {
 		return nil, err
 	}
-	committed := make(map[uint64]bool)
-	log, err := store.Replay(func(rec *consensus.Record) error {
-		if rec.Kind == consensus.RecCommitted {
-			committed[rec.N] = true
-		}
-		return y.Take(rec)
-	})
+	log, err := store.Replay(y.Take)
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(storage.CheckContinuity(dir, y), log.Close()); err != nil {
+	if err := errors.Join(storage.CheckContinuity(dir, y.Recovery), log.Close()); err != nil {
 		return nil, err
 	}
 	answers, earlier, err := store.OpenAnswers()
@@ -138,13 +163,7 @@ func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution
 		return nil, err
 	}
 	f.earlier = earlier
-	for _, n := range slices.Sorted(maps.Keys(earlier)) {
-		a := earlier[n]
-		if n > loaded.N && !committed[n] &&
-			y.Take(&consensus.Record{Kind: consensus.RecCommitted, N: n, View: a.View, Digest: a.Batch}) != nil {
-			break // The log has lost its end, and the remaining batches lie beyond its window. Sealed.Lacks counts them.
-		}
-	}
+	y.takeAnswers(earlier)
 	return y, answers.Close()
 }
 

@@ -1,0 +1,64 @@
+package pbftd
+
+import (
+	"fmt"
+	"path/filepath"
+
+	"github.com/spf13/pflag"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+)
+
+// importHere prepares this host's replica of a newly founded cluster from a snapshot of etcd, and prints its vote for
+// "recover finish". A cluster in epoch 0 always starts empty, so the vote is for epoch 1.
+func (p *program) importHere(flags *pflag.FlagSet, in *openBackup, again bool) error {
+	// Scripts for release 0.5 raise the epoch in the file themselves, and paste the votes into it.
+	if c, err := config.Load(in.args.config); err == nil && c.Epoch > 0 && flags.Changed("index") {
+		return p.importReplica(in.args, in)
+	}
+
+	r := &recovery{program: p}
+	root := pflag.NewFlagSet("", pflag.ContinueOnError)
+	r.options.define(root)
+	for _, name := range locatingFlags {
+		if flags.Changed(name) {
+			_ = root.Set(name, flags.Lookup(name).Value.String()) // The value has been parsed once already.
+		}
+	}
+	if err := r.locate(root); err != nil {
+		return fmt.Errorf("without DIR, import prepares this host's replica of a founded cluster: %w", err)
+	}
+
+	own := r.own
+	if own.StateMachine != "etcd" || own.RulesVersion < 3 || own.Durability == config.Memory {
+		return cli.BadConfig(fmt.Errorf("for an import, every copy of %s needs state_machine: etcd, durability: disk, "+
+			"and rules_version: 3 or higher", r.config))
+	}
+	if own.Epoch > 0 || r.held.Committed > 0 {
+		return fmt.Errorf("the cluster in %s has run before or is beyond epoch 0, so an import could replace its data: "+
+			"found a new cluster, or name a new directory after the snapshot", r.config)
+	}
+
+	return r.prepare(again, func() error { return r.voteForImport(in) })
+}
+
+func (r *recovery) voteForImport(in *openBackup) (err error) {
+	b := &ballot{plan: plan{Cluster: r.own.ClusterID, Of: r.own.ClusterID}, reach: reach{origin: importedData}}
+	b.next, err = r.derive(&b.plan, r.own, 1, config.EncodeValues(r.own.Agreed()))
+	if err != nil {
+		return err
+	}
+
+	b.next.DataDir = filepath.Dir(r.staged)
+	done, err := in.restore(b.next, map[int]string{r.Index: r.of(b.next, r.Index).KeyFile}, false)
+	if err != nil {
+		return err
+	}
+
+	state := done.Replicas[0]
+	if err := r.vote(b, state, nil, "import SNAPSHOT"); err != nil {
+		return err
+	}
+	return r.emit(stateAsJSON(state, false))
+}

@@ -1,0 +1,106 @@
+package offline
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/storage"
+)
+
+// tailOverlap is the number of committed batches in a Tail. They are compared with the logs that have only accepted
+// them. If those lag further, the comparison reports a possible loss.
+const tailOverlap = 16
+
+// A logReader restores a core from a log, and finds the tail of that log.
+type logReader struct {
+	*consensus.Recovery
+	cluster   crypto.ClusterID
+	saved     uint64                   // saved is the last batch in the saved state.
+	committed map[uint64]crypto.Digest // committed includes the batches that the core has already discarded.
+}
+
+func newLogReader(c consensus.Config, at consensus.Restored) (*logReader, error) {
+	recovery, err := consensus.NewRecovery(c, noSignature, at)
+	if err != nil {
+		return nil, err
+	}
+	return &logReader{Recovery: recovery, cluster: c.Cluster, saved: at.N, committed: map[uint64]crypto.Digest{}}, nil
+}
+
+// Take applies the next record.
+func (l *logReader) Take(record *consensus.Record) error {
+	if record.Kind == consensus.RecCommitted {
+		l.committed[record.N] = record.Digest
+	}
+	return l.Recovery.Take(record)
+}
+
+// commit makes the core treat a batch as committed.
+func (l *logReader) commit(n, view uint64, digest crypto.Digest) error {
+	return l.Take(&consensus.Record{Kind: consensus.RecCommitted, N: n, View: view, Digest: digest})
+}
+
+// takeAnswers adds the commits that a crash has kept out of the log. Any batch in the answer log was executed, and must
+// therefore have been committed.
+func (l *logReader) takeAnswers(answers map[uint64]storage.Answers) {
+	for _, n := range slices.Sorted(maps.Keys(answers)) {
+		if _, known := l.committed[n]; known || n <= l.saved {
+			continue
+		}
+		if l.commit(n, answers[n].View, answers[n].Batch) != nil {
+			return // The log has lost its end, and the remaining batches lie beyond its window. Sealed.Lacks counts them.
+		}
+	}
+}
+
+// tail returns the tail of the records that have been taken.
+func (l *logReader) tail() *Tail {
+	at := l.Position()
+	t := &Tail{Epoch: at.Epoch, View: at.View, Committed: max(at.LowWatermark, l.saved)}
+
+	batches := map[uint64]TailBatch{}
+	for n, digest := range l.committed {
+		batches[n] = TailBatch{N: n, Digest: digest}
+	}
+	for _, record := range l.Window() {
+		committed := record.Kind == consensus.RecCommitted
+		if !committed && record.N <= t.Committed {
+			continue // The saved state may contain another batch.
+		}
+		if committed && record.N == t.Committed+1 {
+			t.Committed++
+		}
+
+		null := record.Digest == l.cluster.NullDigest(at.Epoch, record.N)
+		batches[record.N] = TailBatch{N: record.N, Digest: record.Digest, body: record.Batch, null: null}
+	}
+
+	for _, n := range slices.Sorted(maps.Keys(batches)) {
+		if n+tailOverlap > t.Committed {
+			t.Batches = append(t.Batches, batches[n])
+		}
+	}
+
+	// Replicas without a quorum still propose empty batches and requests to rejoin. At the end of a log, these have
+	// answered no client, and would only make the survivors' states differ.
+	for t.Last() > t.Committed && t.Batches[len(t.Batches)-1].isIdle() {
+		t.Batches = t.Batches[:len(t.Batches)-1]
+	}
+	return t
+}
+
+// keepAccepted makes the core execute the accepted batches of t, up to batch last. Like any execution, that stops at
+// the first gap or missing body.
+func (l *logReader) keepAccepted(t *Tail, last uint64) error {
+	for _, b := range t.UpTo(last).after(t.Committed) {
+		if _, known := l.committed[b.N]; known {
+			continue
+		}
+		if err := l.commit(b.N, t.View, b.Digest); err != nil {
+			return err
+		}
+	}
+	return nil
+}
