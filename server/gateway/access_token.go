@@ -59,6 +59,9 @@ func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens)
 		if err != nil {
 			return ctx, err
 		}
+		if handshake := handshakeOf(ctx); handshake.Charged() && !s.holderOf(key).stranger() {
+			handshake.Refund()
+		}
 		if !key.Equal(callerOf(ctx)) {
 			ctx = context.WithValue(ctx, byTokenKey{}, true)
 		}

@@ -20,6 +20,7 @@ type tlsPort struct {
 	own          atomic.Pointer[keys.Certificates] // own holds the replica's certificates, or nil for plaintext.
 	asksForKeys  bool                              // asksForKeys is set if clients have keys.
 	done, failed atomic.Uint64                     // done and failed count the handshakes by their outcome.
+	redeemed     redeemed                          // redeemed holds the requests that have paid for a handshake.
 }
 
 // setUp prepares the handshake, unless the replicas have no keys.
@@ -65,6 +66,11 @@ func (p *tlsPort) setUp(o *Options, log *slog.Logger) error {
 			return nil, err
 		}
 		p.done.Add(1)
+
+		// Programs may open many connections before they use any, so this cannot wait for the first call.
+		if p.showsKnownKey(c, o.Auth) {
+			waits.Refund()
+		}
 		return c, nil
 	}
 	return nil

@@ -113,6 +113,14 @@ func (c *conn) PeerCertificates() []*x509.Certificate {
 	return nil
 }
 
+// UnderTLS returns the connection that Options.Secure has given to crypto/tls, or nil if there is no TLS.
+func (c *conn) UnderTLS() net.Conn {
+	if secure, ok := c.Conn.(*again).Conn.(*tls.Conn); ok {
+		return secure.NetConn()
+	}
+	return nil
+}
+
 // again is a connection that first replays the bytes that were read in order to classify it.
 type again struct {
 	net.Conn

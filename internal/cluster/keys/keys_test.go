@@ -303,7 +303,7 @@ func TestARenewedCertificateIsReadAgain(t *testing.T) {
 }
 
 // TestOneAddressMakesFewConnectionsPerSecond also checks that other addresses are not affected, and that a handshake
-// that would have to wait too long is refused at once.
+// that would have to wait too long is refused.
 func TestOneAddressMakesFewConnectionsPerSecond(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
 		s := NewThrottle().BySource().sources

@@ -3,16 +3,12 @@ package keys
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
 	"net"
 	"net/netip"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"golang.org/x/time/rate"
-
-	"github.com/pbft-go/pbft/internal/base/evict"
 )
 
 // Throttle limits the number of concurrent TLS handshakes, so that half of the cores stay free for other work. Each
@@ -30,7 +26,7 @@ func NewThrottle() Throttle {
 // BySource returns a Throttle that also limits the rate of handshakes per source address. It must not be used between
 // replicas, because an attacker who shares a replica's address could lock that replica out.
 func (t Throttle) BySource() Throttle {
-	t.sources = &sources{of: make(map[netip.Prefix]*rate.Limiter)}
+	t.sources = &sources{of: make(map[netip.Prefix]*allowance)}
 	return t
 }
 
@@ -54,6 +50,7 @@ type Conn struct {
 	throttle Throttle
 	holds    bool // holds is set once the connection has taken a slot, and stays set after End.
 	once     sync.Once
+	charged  atomic.Bool // charged is set while the handshake counts against its source.
 }
 
 // Conn wraps c so that its handshake is throttled.
@@ -64,6 +61,7 @@ func (c *Conn) begin(ctx context.Context) error {
 		if err := s.wait(ctx, c.RemoteAddr()); err != nil {
 			return err
 		}
+		c.charged.Store(true)
 	}
 	select {
 	case c.throttle.places <- struct{}{}:
@@ -83,51 +81,21 @@ func (c *Conn) End() {
 	}
 }
 
+// Charged reports whether the handshake counts against the limit of its address. c may be nil.
+func (c *Conn) Charged() bool { return c != nil && c.charged.Load() }
+
+// Refund stops counting the handshake against its address, because the caller has turned out to be no stranger. Only
+// the first call has an effect.
+func (c *Conn) Refund() {
+	if c.charged.Swap(false) {
+		c.throttle.sources.refund(c.RemoteAddr())
+	}
+}
+
 // Write implements net.Conn.
 func (c *Conn) Write(b []byte) (int, error) {
 	c.End()
 	return c.Conn.Write(b)
-}
-
-// sources limits the rate of TLS handshakes with one token bucket for each source address.
-type sources struct {
-	mu sync.Mutex
-	of map[netip.Prefix]*rate.Limiter
-}
-
-const (
-	perCore    = 50  // perCore is the number of handshakes per second and core that one source may start.
-	atOnce     = 100 // atOnce is the number of handshakes that one source may start in a burst.
-	maxSources = 4096
-	maxWait    = 5 * time.Second // maxWait equals the time that a new connection has to send its first bytes.
-)
-
-// wait waits for a token. If that would take too long, it fails at once, so that
-// clients that have given up do not delay others.
-func (s *sources) wait(ctx context.Context, from net.Addr) error {
-	ctx, cancel := context.WithTimeout(ctx, maxWait)
-	defer cancel()
-	source := evict.Source(from)
-	if err := s.limiter(source).Wait(ctx); err != nil {
-		return fmt.Errorf("too many connections from %s at once: %w", source, err)
-	}
-	return nil
-}
-
-func (s *sources) limiter(source netip.Prefix) *rate.Limiter {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l := s.of[source]
-	if l == nil {
-		// Start afresh when the table is full. This many hosts, each within its limit, cannot be distinguished from real
-		// clients anyway.
-		if len(s.of) >= maxSources {
-			clear(s.of)
-		}
-		l = rate.NewLimiter(rate.Limit(perCore*cores()), atOnce)
-		s.of[source] = l
-	}
-	return l
 }
 
 // cores returns the number of cores that may perform handshakes.
