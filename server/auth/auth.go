@@ -244,7 +244,11 @@ func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (kno
 		return a.known, fmt.Errorf("client %q is registered with a key other than %s", id, crypto.FormatPublicKey(k))
 	case granted:
 		return a.known, fmt.Errorf("client %q was revoked, so its key is not known here any more: "+
-			"an administrator can grant the name to a new one (pbft grant)", id)
+			"an administrator can grant the name to a new one (pbft grant NAME KEY --rights LIST)", id)
+	case a.admins[key(k)]:
+		// A key file keeps the name under which it was created, which need not be "admin".
+		return a.known, fmt.Errorf("client %q is not known here, but your key is an administrator's: "+
+			"use the client id %q (--client %[2]s)", id, request.AdminClient)
 	}
 	return a.known, fmt.Errorf("client %q is not known here: an administrator can admit it with: %s",
 		id, grantCommand(name, k))

@@ -102,7 +102,7 @@ func actText(a *pbftclient.Act) string {
 		if name := owners[request.Difference(d).Member()]; name != "" {
 			d.Name += " (" + name + ")"
 		}
-		lines = append(lines, d.String())
+		lines = append(lines, actChangeText(d))
 	}
 	if a.Reason != "" {
 		lines = append(lines, fmt.Sprintf("the author's reason: %q", a.Reason))
@@ -125,4 +125,14 @@ func actText(a *pbftclient.Act) string {
 		lines[i] = escape.Printable(lines[i])
 	}
 	return strings.Join(lines, "\n  ") + "\n\n"
+}
+
+// actChangeText returns one line of an act. It draws no arrow from an unknown value, because the value may well have
+// stayed the same, as the addresses usually do in the first change after a founding.
+func actChangeText(d pbftclient.ActChange) string {
+	if d.Before == request.Unknown && d.After != "" {
+		return d.Name + ": " + d.After + " (no earlier value is on record)"
+	}
+
+	return d.String()
 }

@@ -56,3 +56,17 @@ func TestAuditMarksAnAddedAdministrator(t *testing.T) {
 		wantAll(t, actText(&pbftclient.Act{Kind: kind, Changes: []pbftclient.ActChange{{Name: "admin", After: "K"}}}), want)
 	}
 }
+
+func TestTheFirstChangeDoesNotLookLikeAMoveOfEveryReplica(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 4")
+		r.want(t, exitOK, "member", "set", "max_clients=20000")
+
+		trail := r.want(t, exitOK, "audit")
+		if strings.Count(trail, "->") != 1 || strings.Count(trail, "(no earlier value is on record)") != 4 {
+			t.Errorf("the trail should show one changed value and four newly recorded addresses:\n%s", trail)
+		}
+
+		r.wants(t, exitOK, `"before":"(unknown)"`, "audit", "--json")
+	})
+}

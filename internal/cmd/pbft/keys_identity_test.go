@@ -88,6 +88,17 @@ func TestAPlainKeyWithoutANameStillNeedsOne(t *testing.T) {
 	})
 }
 
+func TestAnAdministratorWhoseKeyHasAnotherNameIsToldWhichIDToUse(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 4")
+		north := r.newActor(t, "north")
+		r.want(t, exitOK, "member", "set", setAdmins(north)+","+r.Config.Admins[0], "admin_quorum=2")
+
+		north.wants(t, exitRefused, "--client admin", "submit", "op")
+		north.wants(t, exitOK, "0", "submit", "op", "--client", "admin")
+	})
+}
+
 type countingAgent struct {
 	agent.Agent
 	signatures atomic.Int64
