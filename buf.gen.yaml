@@ -15,7 +15,7 @@ plugins:
     opt:
       - paths=source_relative
       - grpc_api_configuration=proto/pbft/v1/gateway.yaml
-  - local: ["go", "tool", "protoc-gen-openapiv2"]
+  - local: ["go", "-C", "tools", "run", "./openapi"]
     out: docs/api
     strategy: all
     opt:

@@ -48,10 +48,19 @@ func TestOpenAPISaysWhatTheServiceDoes(t *testing.T) {
 	}
 }
 
-func TestBrokenDocumentIsReported(t *testing.T) {
-	for _, bad := range []string{"", "[]", "{}"} {
-		if _, err := correct([]byte(bad)); err == nil {
-			t.Errorf("%q: no error", bad)
-		}
+func TestOpenAPIDeclaresAnOptionalToken(t *testing.T) {
+	var d struct {
+		SecurityDefinitions map[string]struct{ In, Name string }
+		Security            []map[string]any
+	}
+	if err := json.Unmarshal(OpenAPI(), &d); err != nil {
+		t.Fatal(err)
+	}
+
+	if token := d.SecurityDefinitions["token"]; token.In != "header" || token.Name != "Authorization" {
+		t.Errorf("the token is described as %+v, want the header Authorization", token)
+	}
+	if len(d.Security) != 2 || d.Security[0]["token"] == nil || len(d.Security[1]) != 0 {
+		t.Errorf("calls are said to need %v, want either the token or nothing", d.Security)
 	}
 }

@@ -29,7 +29,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// BackupService serves the state at a checkpoint to clients that have the read right.
+// BackupService serves the state at a checkpoint to clients that have the backup right.
 type BackupServiceClient interface {
 	// PrepareBackup asks for a checkpoint that includes every request answered so far. If the cluster
 	// is idle, the primary orders empty batches to reach that checkpoint. Call PrepareBackup on all
@@ -81,7 +81,7 @@ type BackupService_ReadBackupClient = grpc.ServerStreamingClient[ReadBackupRespo
 // All implementations must embed UnimplementedBackupServiceServer
 // for forward compatibility.
 //
-// BackupService serves the state at a checkpoint to clients that have the read right.
+// BackupService serves the state at a checkpoint to clients that have the backup right.
 type BackupServiceServer interface {
 	// PrepareBackup asks for a checkpoint that includes every request answered so far. If the cluster
 	// is idle, the primary orders empty batches to reach that checkpoint. Call PrepareBackup on all

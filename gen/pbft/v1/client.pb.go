@@ -282,7 +282,7 @@ type SubmitResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	// Session of the request.
+	// The session that the request named or, if it named none, a derived one below 2^53.
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
 	// Number of the request.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
@@ -297,7 +297,7 @@ type SubmitResponse struct {
 	Result []byte `protobuf:"bytes,7,opt,name=result,proto3" json:"result,omitempty"`
 	// Set instead of result if the replicas no longer keep the result.
 	Tombstone *Tombstone `protobuf:"bytes,8,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
-	// The indexes of the replicas that agreed.
+	// The indexes of the replicas that agreed. A proxy leaves this empty.
 	Replicas []uint32 `protobuf:"varint,9,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
 	// The receipt, if the request asked for it.
 	Receipt *Receipt `protobuf:"bytes,10,opt,name=receipt,proto3" json:"receipt,omitempty"`
@@ -2107,11 +2107,11 @@ type GetOutcomeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	// If the query named a session, this field repeats it. Otherwise it holds the session id under
-	// which the replicas store the executed request. For a request that was sent with Submit, the
-	// stored id is derived from both the session and the operation, so it differs from the session
-	// that was sent. GetOutcome accepts either id, but a retry of Submit must use the original
-	// session.
+	// If the query named a session, this field repeats it. Otherwise it holds the low 53 bits of the
+	// session id under which the replicas store the executed request. For a request that was sent
+	// with Submit, the stored id is derived from both the session and the operation, so it differs
+	// from the session that was sent. GetOutcome accepts either id, but a retry of Submit must use
+	// the original session.
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
 	// Number of the request.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
@@ -2124,7 +2124,7 @@ type GetOutcomeResponse struct {
 	Result []byte `protobuf:"bytes,6,opt,name=result,proto3" json:"result,omitempty"`
 	// Set instead of result if the replicas no longer keep the result.
 	Tombstone *Tombstone `protobuf:"bytes,7,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
-	// The indexes of the replicas that agreed.
+	// The indexes of the replicas that agreed. A proxy leaves this empty.
 	Replicas      []uint32 `protobuf:"varint,8,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -29,9 +29,9 @@ type Feed int32
 const (
 	// Not set. It is treated as FEED_LOG.
 	Feed_FEED_UNSPECIFIED Feed = 0
-	// The executed operations with their results. The caller needs the read right.
+	// The executed operations with their results. The caller needs the history right.
 	Feed_FEED_LOG Feed = 1
-	// The events that the application has emitted. The caller needs the read right.
+	// The events that the application has emitted. The caller needs the events right.
 	Feed_FEED_EVENTS Feed = 2
 	// A feed without entries, which only reports progress: the "next" field of each response names
 	// the first batch that has not been executed. The caller may have any right.
