@@ -180,6 +180,8 @@ type errorBody struct {
 	Code    string            `json:"code"`
 	Message string            `json:"message"`
 	Details []json.RawMessage `json:"details,omitempty"`
+	// Example is a valid body for the route. Unlike one in the message, it can be copied without unescaping its quotes.
+	Example json.RawMessage `json:"example,omitempty"`
 }
 
 // writeError responds with the error of a service.
@@ -194,13 +196,18 @@ func writeError(w http.ResponseWriter, err error) {
 
 // refuse responds with an error and the given HTTP status.
 func refuse(w http.ResponseWriter, httpCode int, s *status.Status) {
+	refuseWithExample(w, httpCode, s, nil)
+}
+
+// refuseWithExample is like refuse, and also shows a valid body unless example is nil.
+func refuseWithExample(w http.ResponseWriter, httpCode int, s *status.Status, example json.RawMessage) {
 	for _, d := range s.Details() {
 		if info, ok := d.(*errdetails.RetryInfo); ok { // Temporary errors carry this detail.
 			seconds := math.Ceil(info.GetRetryDelay().AsDuration().Seconds())
 			w.Header().Set("Retry-After", strconv.Itoa(int(seconds)))
 		}
 	}
-	body := errorBody{Code: rpccode.Code(s.Code()).String(), Message: s.Message()}
+	body := errorBody{Code: rpccode.Code(s.Code()).String(), Message: s.Message(), Example: example}
 	for _, d := range s.Proto().GetDetails() {
 		j, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(d)
 		if err == nil { // Details of unknown types are left out.

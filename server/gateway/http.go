@@ -84,6 +84,7 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 			map[string]uint64{"client": anyText, "number": request.MaxNumber, "session": math.MaxUint64}),
 		"/v1/clients/{client}/receipts/{number}": get(map[string]uint64{"client": anyText, "number": request.MaxNumber}),
 
+		"/":             plain(s.serveIndex),
 		"/healthz":      plain(s.serveHealth),
 		"/readyz":       plain(s.serveReady),
 		"/metrics":      plain(s.serveMetrics),
@@ -104,7 +105,7 @@ func (s *Server) newCalls() (*runtime.ServeMux, error) {
 		runtime.WithDisableHTTPMethodOverride(),
 		runtime.WithDisableChunkedEncoding(),
 		runtime.WithWriteContentLength(),
-		runtime.WithErrorHandler(writeCallError),
+		runtime.WithErrorHandler(s.writeCallError),
 	)
 	ctx, a := context.Background(), api{Server: s, json: true} // Registration does not use ctx.
 	return mux, errors.Join(
@@ -166,13 +167,12 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	rt, ok, params, escaped := h.find(r.URL)
 	if !ok {
-		writeError(w, status.Errorf(codes.NotFound, "there is no route %q; GET /openapi.json lists the paths",
-			clip(r.URL.Path, maxErrorText)))
+		writeError(w, errNoRoute(r.URL.Path))
 		return
 	}
 	// HEAD is allowed wherever GET is, and net/http omits the body.
 	if r.Method != rt.method && (r.Method != http.MethodHead || rt.method != http.MethodGet) {
-		wrongMethod(w, r, rt.method)
+		h.s.wrongMethod(w, r, rt.method)
 		return
 	}
 	if headers := r.Header["Authorization"]; len(headers) > 0 {
@@ -280,13 +280,22 @@ func (q *quiet) Write(b []byte) (int, error) {
 
 // writeCallError responds with a call's error. The generated code keeps only the text of a decoding error, so the field
 // is taken from the wire.Body.
-func writeCallError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler,
+func (s *Server) writeCallError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler,
 	w http.ResponseWriter, r *http.Request, err error) {
 	if b, ok := r.Body.(*wire.Body); ok && b.Err != nil {
 		err = status.Error(codes.InvalidArgument, b.Err.Error())
 		if b.Err.Field != "" {
 			err = invalid(b.Err.Field, "%s", b.Err.Description)
 		}
+
+		advised := status.Convert(err).Proto()
+		advised.Message += "; " + s.adviseBody(r.URL.Path)
+		err = status.ErrorProto(advised)
+	}
+
+	if failure := status.Convert(err); failure.Code() == codes.InvalidArgument {
+		refuseWithExample(w, http.StatusBadRequest, failure, s.validBody(r.URL.Path))
+		return
 	}
 	writeError(w, err)
 }
@@ -319,7 +328,7 @@ func (rt *route) checkParams(u *url.URL, params url.Values) error {
 	return nil
 }
 
-func wrongMethod(w http.ResponseWriter, r *http.Request, method string) {
+func (s *Server) wrongMethod(w http.ResponseWriter, r *http.Request, method string) {
 	allowed := "GET, HEAD, OPTIONS"
 	if method == http.MethodPost {
 		allowed = "POST, OPTIONS"
@@ -330,8 +339,10 @@ func wrongMethod(w http.ResponseWriter, r *http.Request, method string) {
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	refuse(w, http.StatusMethodNotAllowed,
-		status.Newf(codes.Unimplemented, "method %q is not allowed at %s; use %s", clip(r.Method, 64), r.URL.Path, allowed))
+
+	failure := status.Newf(codes.Unimplemented, "method %q is not allowed at %s; use %s",
+		clip(r.Method, 64), r.URL.Path, allowed)
+	refuseWithExample(w, http.StatusMethodNotAllowed, failure, s.validBody(r.URL.Path))
 }
 
 // isJSON reports whether a body of this type may be JSON: curl --data declares a form,

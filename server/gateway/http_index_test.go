@@ -1,0 +1,90 @@
+package gateway
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/docs"
+)
+
+func TestTheRoutesOfTheIndexWorkAsShown(t *testing.T) {
+	p := start(t)
+	var page indexPage
+	index := p.send(t, "GET", "/", nil)
+	if err := json.Unmarshal([]byte(index.body), &page); err != nil || len(page.Routes) == 0 {
+		t.Fatalf("got %d %s, want a list of routes", index.status, index.body)
+	}
+
+	for _, entry := range page.Routes {
+		method, path, _ := strings.Cut(strings.Replace(entry.Route, "{client}", "me", 1), " ")
+		if method == "GET" { // A feed would never end.
+			method = "HEAD"
+		}
+		if a := p.send(t, method, path, strings.NewReader(string(entry.Example))); a.status != http.StatusOK {
+			t.Errorf("%s: got %d %s, want 200", entry.Route, a.status, a.body)
+		}
+	}
+}
+
+func TestAWrongBodyIsAnsweredWithAValidOne(t *testing.T) {
+	p := start(t)
+	for path, rt := range routesOf(t, p) {
+		if rt.method != http.MethodPost {
+			continue
+		}
+		for _, wrong := range []string{`{'id':(0,0),'data':'x'}`, "", "data=hello", `{"key":"colour"}`, "[]"} {
+			var refusal errorBody
+			a := p.curl(t, path, wrong)
+			if err := json.Unmarshal([]byte(a.body), &refusal); err != nil || refusal.Example == nil {
+				t.Fatalf("%s with %q: got %s, want an example", path, wrong, a.body)
+			}
+			if !strings.HasSuffix(refusal.Message, string(refusal.Example)) {
+				t.Errorf("%s with %q: the message %q lacks the example", path, wrong, refusal.Message)
+			}
+
+			// Prove gets as far as finding that this replica has no key.
+			again := p.curl(t, path, string(refusal.Example))
+			if again.status != http.StatusOK && (path != "/v1/prove" || again.field(t, "code") == "INVALID_ARGUMENT") {
+				t.Errorf("%s refuses its own example: %s", path, again.body)
+			}
+		}
+	}
+
+	for _, a := range []answered{p.curl(t, "/request", "{}"), p.send(t, "GET", "/request", nil)} {
+		if a.field(t, "example") == nil {
+			t.Errorf("got %s, want an example", a.body)
+		}
+	}
+}
+
+func TestOpenAPIDescribesEveryRoute(t *testing.T) {
+	var document struct{ Paths map[string]map[string]any }
+	if err := json.Unmarshal(docs.OpenAPI(), &document); err != nil {
+		t.Fatal(err)
+	}
+	for path, rt := range routesOf(t, start(t)) {
+		if document.Paths[path][strings.ToLower(rt.method)] == nil {
+			t.Errorf("%s %s is not described; add it to tools/openapi/additions.json", rt.method, path)
+		}
+	}
+}
+
+func routesOf(t *testing.T, p *port) map[string]route {
+	t.Helper()
+	h, err := p.server.newHTTPHandler()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return h.routes
+}
+
+func TestAReplicaWithKeysShowsNoBodyThatItWouldRefuse(t *testing.T) {
+	p := startGuarded(t)
+	for _, a := range []answered{p.send(t, "GET", "/", nil), p.curl(t, "/v1/submit", "{'op':1}")} {
+		if !strings.Contains(a.body, "pbft sign") || strings.Contains(a.body, "aGVsbG8=") {
+			t.Errorf("got %s, want advice to sign, and no unsigned write", a.body)
+		}
+	}
+}
