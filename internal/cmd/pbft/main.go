@@ -81,6 +81,7 @@ func (p *program) main(args []string) int {
 	cmd.SetOut(p.stdout)
 	cmd.SetErr(p.stderr)
 	cmd, err := cmd.ExecuteContextC(ctx)
+	err = cli.Suggest(cmd, err)
 	if errors.Is(err, pbftclient.ErrInvalid) {
 		err = cli.Misused(err)
 	}
@@ -123,7 +124,7 @@ const exitCodesHelp = `Exit codes:
   4    the outcome is unknown: the request may have been executed, or may still be
   5    expired: the number is below the client's window, and the request may
        have been executed earlier
-  6    the number was used by another request, and this one was not executed
+  6    another request used or closed the number, and this one was not executed
   7    the request that was asked about has not been executed so far
   8    the request was executed, and the application or the cluster's rules
        answered with an error
@@ -135,12 +136,12 @@ func (p *program) command() *cobra.Command {
 	var id, count int // flags of the original client
 	p.options.warn = func(text string) { p.names.Notef(p.stderr, "warning: %s", text) }
 	cmd := &cobra.Command{
-		Use:   "(COMMAND | -id ID [-nm COUNT]) [-c FILE]",
+		Use:   "COMMAND [-c FILE] [--key FILE]",
 		Short: "Order operations on a PBFT cluster",
 		Long:  p.help(),
-		Args: func(cmd *cobra.Command, args []string) error {
+		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return cli.Misused(fmt.Errorf("unknown command %q; the commands are %s", args[0], commandNames(cmd)))
+				return cli.Misused(fmt.Errorf("unknown command %q", args[0]))
 			}
 			return nil
 		},
@@ -157,11 +158,14 @@ func (p *program) command() *cobra.Command {
 			return p.sendMessages(ctx, c, id, count)
 		}),
 	}
+
+	// The help lists the flags in this order, so the shared ones come before those of the original client.
 	cmd.Flags().SortFlags = false
-	cmd.Flags().IntVar(&id, "client_id", 0, "act as the entry with this `ID` under clients in the configuration, "+
-		"counting from 0 (also -id)")
-	cmd.Flags().IntVar(&count, "num_messages", 10, "send `COUNT` messages (also -nm)")
 	p.options.define(cmd.PersistentFlags())
+	cmd.Flags().AddFlagSet(cmd.PersistentFlags())
+	cmd.Flags().IntVar(&id, "client_id", 0, "without a command, act as the original client with this `ID` (also -id)")
+	cmd.Flags().IntVar(&count, "num_messages", 10, "with -id, send `COUNT` messages (also -nm)")
+
 	p.names.Root(cmd, programName)
 	cli.Group(cmd, "Requests", p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(),
 		p.idsCommand(), p.retireCommand())

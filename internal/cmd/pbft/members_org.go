@@ -24,11 +24,11 @@ func (p *program) orgCommand() *cobra.Command {
 	}, editor{parse: func(args []string) (pbftclient.Edit, error) { return pbftclient.NameOrganisations(args...), nil }})
 	return withCommands(&cobra.Command{
 		Use:   "org",
-		Short: "Add, remove and name organisations",
+		Short: "List, add, remove and name organisations",
 		Long: `org changes everything that an organisation holds in a single proposal, and keeps
-admin_quorum at a quorum of the administrators. "` + p.names.Self + ` member list" shows the
-organisations, and "` + p.names.Self + ` grants" their clients.`,
-	}, p.orgAddCommand(), remove, name)
+admin_quorum at a quorum of the administrators. "` + p.names.Self + ` grants" shows the
+organisations' clients.`,
+	}, p.orgListCommand(), p.orgAddCommand(), remove, name)
 }
 
 func (p *program) orgAddCommand() *cobra.Command {

@@ -73,8 +73,9 @@ func keepRulesOfData(cfg *config.Config) {
 }
 
 func (p *program) configCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "config [FILE]",
+	var file string
+	cmd := &cobra.Command{
+		Use:   "config [FILE | -c FILE]",
 		Short: "Check a configuration and print its effective values",
 		Long: `config checks FILE (default: $PBFT_CONFIG, or ` + defaultConfig + `) and prints the effective
 configuration as YAML. That includes most defaults, the cluster id, the number
@@ -84,14 +85,23 @@ in docs/configuration.md. The output is itself a valid configuration file.
 
 Exit codes: 0 the file is valid; 2 it is not.`,
 		Args: cli.Args(0, 1, "one file"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			file := cmp.Or(os.Getenv(cli.EnvName("config")), defaultConfig)
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 && cmd.Flags().Changed("config") {
+				return cli.Misused(fmt.Errorf("config takes one file, but got both %q and -c %q", args[0], file))
+			}
 			if len(args) > 0 {
-				file = args[0]
+				return p.printConfig(args[0])
+			}
+
+			if err := cli.ReadEnv(cmd.Flags(), "config"); err != nil {
+				return err
 			}
 			return p.printConfig(file)
 		},
 	}
+	cmd.Flags().StringVarP(&file, "config", "c", defaultConfig, "configuration `FILE`")
+	cli.MentionEnv(cmd.Flags(), "config")
+	return cmd
 }
 
 func (p *program) printConfig(file string) error {

@@ -75,6 +75,8 @@ func (p *program) main(args []string) int {
 	if err == nil {
 		return exitOK
 	}
+
+	err = cli.Suggest(cmd, err)
 	briefly(func() { fmt.Fprint(p.stderr, p.names.Within(cmd).Describe(err)) })
 	if errors.As(err, &cli.Invalid{}) {
 		return exitUsage
@@ -108,7 +110,7 @@ SIGTERM. The commands create, examine and recover clusters.
 Examples, to be run in this order in an empty directory, while no other cluster
 runs on this machine:` + p.names.Examples([][2]string{
 		{create, "create a cluster with keys in the directory demo"},
-		{"config demo/pbft.yaml", "check the file, and print the values in effect"},
+		{"config -c demo/pbft.yaml", "check the file, and print the values in effect"},
 		{"--all -c demo/pbft.yaml", "run all its replicas, until Ctrl-C"},
 		{"-i 0 -c demo/pbft.yaml", "run only one of them, until Ctrl-C"},
 		{"check demo/data/0", "examine the data of a stopped replica"},
