@@ -425,6 +425,13 @@ func TestEveryPathOfOpenAPIIsServed(t *testing.T) {
 	}
 	for path, methods := range api.Paths { //maporder: each for itself
 		for method := range methods { //maporder: likewise
+			if strings.HasPrefix(path, "/v1/follow/") { // A feed never ends, so ask only for its header.
+				if a := p.send(t, "HEAD", path, nil); a.status != http.StatusOK {
+					t.Errorf("HEAD %s: got %d, want 200", path, a.status)
+				}
+				continue
+			}
+
 			real := strings.NewReplacer("{client}", "me", "{number}", "1").Replace(path)
 			a := p.send(t, strings.ToUpper(method), real, strings.NewReader("{}"))
 			if strings.Contains(a.body, "there is no route") || a.status == http.StatusMethodNotAllowed {
