@@ -38,6 +38,7 @@ func (n Names) Root(cmd *cobra.Command, program string) {
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return Misused(err) })
 	cmd.SetHelpFunc(printHelp)
+	cmd.PersistentPreRunE = refuseSecrets
 }
 
 // Group adds commands to root, under a heading of its help.

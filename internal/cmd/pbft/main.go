@@ -76,7 +76,7 @@ func (p *program) main(args []string) int {
 		}
 	}()
 	cmd := p.command()
-	cmd.SetArgs(cli.ReplaceFlags(args, oldFlags))
+	cmd.SetArgs(cli.DoubleDashes(cmd, cli.ReplaceFlags(args, oldFlags)))
 	cmd.SetIn(p.stdin)
 	cmd.SetOut(p.stdout)
 	cmd.SetErr(p.stderr)

@@ -68,7 +68,7 @@ func newProgram(names cli.Names) *program {
 // main runs a command line and returns the exit code.
 func (p *program) main(args []string) int {
 	cmd := p.command()
-	cmd.SetArgs(cli.ReplaceFlags(args, oldFlags))
+	cmd.SetArgs(cli.DoubleDashes(cmd, cli.ReplaceFlags(args, oldFlags)))
 	cmd.SetOut(p.stdout)
 	cmd.SetErr(p.stderr)
 	cmd, err := cmd.ExecuteC()
