@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,11 +20,12 @@ import (
 func (p *program) importCommand(app apps.App) *cobra.Command {
 	r := &restoration{}
 	cmd := &cobra.Command{
-		Use:   "import FILE DIR",
+		Use:   "import FILE [DIR]",
 		Short: "Create a new cluster from a snapshot of etcd",
 		Long: `import is like init, but the cluster begins with the keys, revisions and leases in FILE,
 from "etcdctl snapshot save". With --hosts, also copy DIR/data/INDEX to each host. If no
-key may leave its host, use -c and -i instead of DIR (docs/etcd-migration.md).
+key may leave its host, found the cluster first, and omit DIR: import then prepares this
+host's replica, and prints a vote for "recover finish" (docs/etcd-migration.md).
 
 etcd's users and roles are not imported. If it had authentication enabled, import warns
 that the store will be open to every caller, and on a terminal asks whether to go on.`,
@@ -32,6 +34,7 @@ that the store will be open to every caller, and on a terminal asks whether to g
 	r.defineFlags(cmd)
 	set := cmd.Flags().StringArray("set", nil, "a `KEY=VALUE` of the configuration in DIR; may be repeated")
 	yes := cmd.Flags().Bool("yes", false, "accept the loss of etcd's authentication without being asked")
+	again := defineAgain(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		r.fill = func(st statemachine.State) error {
 			done, err := snapshot.Read(args[0], st, p.warnAll)
@@ -41,17 +44,17 @@ that the store will be open to every caller, and on a terminal asks whether to g
 			return err
 		}
 		b, given := &openBackup{args: r, name: args[0]}, cmd.Flags().Changed
-		oneReplica := len(args) == 1 && given("index") && !given("hosts") && !given("set")
-		wholeCluster := len(args) == 2 && !given("index") && !given("config") && !given("key") && !given("data-dir")
+		oneReplica := len(args) == 1 && !given("hosts") && !given("set")
+		wholeCluster := len(args) == 2 && !slices.ContainsFunc(locatingFlags, given) && !*again
 		if !oneReplica && !wholeCluster {
-			return cli.Misused(errors.New("import needs either DIR, or -c and -i; --hosts and --set apply only to DIR"))
+			return cli.Misused(errors.New("--hosts and --set need DIR; -c, -i, --key, --data-dir and --again exclude it"))
 		}
 
 		if err := p.acceptOpenStore(args[0], *yes); err != nil {
 			return err
 		}
 		if oneReplica {
-			return p.importReplica(r, b)
+			return p.importHere(cmd.Flags(), b, *again)
 		}
 		return p.importCluster(b, args[1], app, *set)
 	}
@@ -84,6 +87,7 @@ func (p *program) importCluster(b *openBackup, dir string, app apps.App, set []s
 	return p.emitCluster(filepath.Join(dir, defaultConfig))
 }
 
+// importReplica serves scripts that raise the epoch in the configuration, and paste the votes into it.
 func (p *program) importReplica(r *restoration, b *openBackup) error {
 	next, err := r.loadConfig()
 	if err != nil {
