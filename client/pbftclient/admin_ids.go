@@ -39,7 +39,8 @@ func (adm *admin) idFor(kind request.Kind) string {
 // submit orders an operation under the name "admin", and waits for its result.
 func (adm *admin) submit(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
 	if s := adm.revocationSession(ctx, op, kind); s != nil {
-		return s.submitAlone(ctx, uint64(time.Now().UnixMicro()), op, random(), kind)
+		a := s.attemptAlone(ctx, uint64(time.Now().UnixMicro()), op, kind)
+		return a.result, a.err
 	}
 	id, number, err := adm.chooseNumber(ctx, kind)
 	switch {
@@ -62,11 +63,7 @@ func (adm *admin) submit(ctx context.Context, op []byte, kind request.Kind) (Res
 	if err != nil {
 		return Result{}, err
 	}
-	r, err := s.submitAlone(ctx, number, op, random(), kind)
-	if errors.Is(err, ErrNumberReused) {
-		return s.submitShared(ctx, op, kind)
-	}
-	return r, err
+	return s.submitFrom(ctx, number, op, kind)
 }
 
 // revocationSession returns the session for a request with which the key revokes its own name. It returns nil for any

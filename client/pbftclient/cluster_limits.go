@@ -128,10 +128,7 @@ func (c *Client) wakeTarget() {
 }
 
 // state describes the connections for error messages.
-func (c *Client) state() string { return c.stateFor(c.voters.Witnesses()) }
-
-// stateFor is like state, for a call that needs the given number of replicas.
-func (c *Client) stateFor(needed int) string {
+func (c *Client) state() string {
 	up := 0
 	var errs []string
 	for _, k := range c.conns {
@@ -142,7 +139,11 @@ func (c *Client) stateFor(needed int) string {
 			errs = append(errs, fmt.Sprintf("replica %d at %s: %v", k.index, k.addr, k.err))
 		}
 	}
-	s := fmt.Sprintf("%d of %d replicas connected, %d needed", up, c.n, needed)
+	s := fmt.Sprintf("%d of %d replicas connected, %d needed", up, c.n, c.quorum())
+	if up >= c.quorum() {
+		s = fmt.Sprintf("%d of %d replicas connected, but too few have answered; the cluster may be overloaded, "+
+			"replacing its primary or short of voters", up, c.n)
+	}
 	if c.holdsStreams() {
 		s = fmt.Sprintf("%d of %d replicas connected, %d needed to confirm the cluster's members", up, c.n, c.quorum())
 	}

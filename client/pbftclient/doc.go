@@ -11,18 +11,17 @@
 //
 // The client retries a request until it is answered or its context ends, and the operation is executed at most
 // once. If the context ends first, the error says whether the request was sent. [ErrNotSent] means that the
-// operation will never be executed. An [*UnknownError] means that it may have been, and [Session.Outcome] can
-// find out later.
+// operation will never be executed. An [*UnknownError] means that it may have been, and [Session.Send] retries the
+// same request.
 //
 // # Client ids and request numbers
 //
-// A request is identified by a client id and a number. A Client that is not given a client id uses a random
-// one. Submit takes a session's first number from the clock and counts upwards, so only one program at a time
-// should use a client id: a program that takes over an id causes its predecessor's numbers to expire
-// ([ErrExpired]).
+// A request is identified by a [RequestID]: a client id, a number and a session. A Client that is not given a client id
+// uses a random one. Submit takes a session's first number from the clock and counts upwards. If clients have keys,
+// several programs may share a client id, and short programs should then use [Session.SubmitShared].
 //
-// Programs that share a client id use [Session.SubmitShared]. Programs that choose their own numbers, so that
-// they can retry after a crash, use [Session.SubmitNumber].
+// To retry after a crash, store the id from [Session.Prepare] before you call [Session.Send], or choose your own
+// numbers with [Session.SubmitNumber].
 //
 // # Keys
 //

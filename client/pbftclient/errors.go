@@ -28,9 +28,9 @@ var (
 	// ErrNotExecuted means that there is no receipt because the request has not been executed so far.
 	ErrNotExecuted = errors.New("has not been executed yet")
 
-	// ErrNumberReused means that the request's number was already used for another operation. The request was not
-	// executed.
-	ErrNumberReused = errors.New("pbftclient: number was used by another request")
+	// ErrNumberReused means that another request has used the request's number, or has closed it by moving the client's
+	// window past it. The request was not executed, and never will be.
+	ErrNumberReused = errors.New("pbftclient: number was closed or used by another request")
 
 	// errUnsent is the error for a request that had not been sent when the client was closed.
 	errUnsent = fmt.Errorf("%w: %w", ErrClosed, ErrNotSent)
@@ -38,17 +38,27 @@ var (
 
 // An UnknownError means that a call ended before f+1 replicas agreed on its outcome, because the context ended,
 // the client was closed or its key lost its rights. The operation may have been executed, or may still be, and
-// its number remains in use. Pass the number to [Session.Outcome] to find out what happened.
+// its number remains in use. Pass its ID to [Session.Send] to retry the request, or to [Session.OutcomeOf] to ask
+// about it.
 type UnknownError struct {
 	Client string // Client is the request's client id.
 	Number uint64 // Number is the request's number.
 	Cause  error  // Cause is the context's error, ErrClosed, or an error that describes the loss of rights.
-	state  string
+
+	Session uint64 // Session is the request's session; see RequestID.
+	Since   uint64 // Since is a batch that precedes the request; see RequestID.
+
+	state string
+}
+
+// ID returns the id of the request.
+func (e *UnknownError) ID() RequestID {
+	return RequestID{Client: e.Client, Number: e.Number, Session: e.Session, Since: e.Since}
 }
 
 // Error implements error.
 func (e *UnknownError) Error() string {
-	return fmt.Sprintf("%v: %v before enough replicas agreed on number %d of client %q (%s): ask for its outcome later",
+	return fmt.Sprintf("%v: %v before enough replicas agreed on number %d of client %q (%s)",
 		ErrOutcomeUnknown, e.Cause, e.Number, e.Client, e.state)
 }
 

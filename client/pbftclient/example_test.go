@@ -56,7 +56,7 @@ func ExampleSession_Submit() {
 	case errors.Is(err, pbftclient.ErrNotSent):
 		fmt.Println("not executed, and never will be")
 	case errors.As(err, &unknown):
-		fmt.Println("the operation may have been executed: ask for the outcome of number", unknown.Number)
+		fmt.Println("the operation may have been executed: retry it with Send, under the id", unknown.ID())
 	default: // ErrExpired or ErrNumberReused: another program is using the client id
 		fmt.Println(err)
 	}

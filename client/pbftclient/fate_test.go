@@ -206,6 +206,10 @@ func TestAnAbandonedRequestIsSentAgain(t *testing.T) {
 				f.forgets = true
 			}
 		})
+		if r, err := s.Send(deadline(t), unknown.ID(), []byte("pay 5")); err != nil || string(r.Value) != "done pay 5" {
+			t.Errorf("the request's id after the operation was forgotten: got %q, %v; want the original result", r.Value, err)
+		}
+		s = session(t, c.client(nil), k.ID()) // Another program has only the number to go by.
 		if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 5")); !errors.Is(err, pbftclient.ErrExpired) {
 			t.Errorf("after the operation was forgotten: got %q, %v; want ErrExpired", r.Value, err)
 		}

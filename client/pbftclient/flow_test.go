@@ -425,7 +425,7 @@ func TestNothingIsSentWithoutMoreThanFReplicas(t *testing.T) {
 			}
 		}()
 		_, err := k.Submit(ctx, []byte("x"))
-		if !errors.Is(err, pbftclient.ErrNotSent) || !strings.Contains(err.Error(), "of 4 replicas connected, 2 needed") {
+		if !errors.Is(err, pbftclient.ErrNotSent) || !strings.Contains(err.Error(), "of 4 replicas connected, 3 needed") {
 			t.Errorf("got %v, want ErrNotSent with the explanation that 2 replicas are needed", err)
 		}
 		if c.executed() != 0 {

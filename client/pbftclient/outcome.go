@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -14,8 +15,12 @@ type Outcome struct {
 	// Executed is set if the request was definitely executed. The fields after Status are valid only in that case.
 	Executed bool
 
+	// Lost is set if the request was not executed and never will be, because other requests have used or closed its
+	// number.
+	Lost bool
+
 	// Status is "OK" if the request was executed, and "EXPIRED" if it may have been. "NOT_EXECUTED" means that it
-	// has not been executed so far, but still may be if it was sent.
+	// has not been executed so far, but still may be if it was sent, unless Lost is set.
 	Status string
 
 	Session uint64 // Session is the session number under which the request was submitted.
@@ -27,7 +32,17 @@ type Outcome struct {
 	Size   uint64        // Size is the size of the result in bytes. It is set only if Gone is true.
 }
 
-// A query is a pending call of Session.Outcome. It accepts an outcome under any session.
+// outcomeOf converts a replica's result to the exported type.
+func outcomeOf(session uint64, r *request.Result) Outcome {
+	return Outcome{
+		Executed: r.Status == request.StatusOK, Status: r.Status.String(), Session: session, N: r.N,
+		Value: r.Value, Gone: r.Tombstone, Digest: r.Digest, Size: r.Size,
+	}
+}
+
+func lostOutcome() Outcome { return Outcome{Lost: true, Status: request.StatusNotExecuted.String()} }
+
+// A query is a pending call of Session.lookUp. It accepts an outcome under any session.
 type query struct {
 	number uint64
 	first  uint64 // first is the serial of its first question; see owedAnswers.
@@ -47,16 +62,32 @@ func (q *query) fail(err error) {
 // sent it. It does not order anything. A key with [RightRead] may call it on a session for any client id.
 //
 // An execution is confirmed by f+1 replicas, and NOT_EXECUTED by a quorum. A request that is still in flight
-// may be executed after Outcome has reported NOT_EXECUTED. To settle the matter, call [Session.SubmitNumber]
-// with the same number and operation.
+// may be executed after Outcome has reported NOT_EXECUTED. To settle the matter, send it again with
+// [Session.Send].
 //
 // Outcome returns [ErrExpired] if the request may have been executed but the replicas no longer know, and a
 // [*RefusedError] if the number is out of range or the key lacks the necessary rights. If ctx ends or the
 // client is closed first, it returns an [*UnknownError], which in the latter case matches [ErrClosed].
 func (s *Session) Outcome(ctx context.Context, number uint64) (Outcome, error) {
-	if number > request.MaxNumber {
-		return Outcome{}, invalid("request number %d exceeds the maximum of %d", number, uint64(request.MaxNumber))
+	return s.OutcomeOf(ctx, RequestID{Client: s.id, Number: number})
+}
+
+// OutcomeOf is like [Session.Outcome], but reports on one particular request. If another has used its number, the
+// request was not executed, and [Outcome.Lost] is set.
+func (s *Session) OutcomeOf(ctx context.Context, id RequestID) (Outcome, error) {
+	if err := s.checkID(id); err != nil {
+		return Outcome{}, err
 	}
+
+	use, err := s.findUse(ctx, id)
+	if use.Executed && !identity.Belongs(use.Session, id.Session) {
+		return lostOutcome(), nil
+	}
+	return use.Outcome, withID(err, id)
+}
+
+// lookUp asks the replicas' client tables about a number. It returns ErrExpired if the number is closed.
+func (s *Session) lookUp(ctx context.Context, number uint64) (Outcome, error) {
 	c := s.c
 	q := &query{number: number, done: make(chan struct{})}
 	c.mu.Lock()
@@ -133,10 +164,7 @@ func (s *Session) answerQueries(k *conn, x *wire.Single) {
 		if !c.voters.Vouch(equal) || unexecuted && !c.voters.Decide(equal) {
 			continue
 		}
-		q.answer = Outcome{
-			Executed: r.Status == request.StatusOK, Status: r.Status.String(), Session: session, N: r.N,
-			Value: r.Value, Gone: r.Tombstone, Digest: r.Digest, Size: r.Size,
-		}
+		q.answer = outcomeOf(session, &r)
 		if r.Status == request.StatusExpired {
 			q.err = ErrExpired
 		}

@@ -40,7 +40,10 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 	if s.c.o.Keys == nil {
 		return nil, invalid("a receipt needs replicas with keys: set Options.Keys")
 	}
-	switch o, err := s.Outcome(ctx, number); {
+	if err := s.checkID(RequestID{Client: s.id, Number: number}); err != nil {
+		return nil, err
+	}
+	switch o, err := s.lookUp(ctx, number); {
 	case errors.Is(err, ErrExpired): // The history may still have the request.
 	case err != nil:
 		return nil, err

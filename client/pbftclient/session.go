@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -43,12 +44,14 @@ type Session struct {
 	queries []*query
 	owed    owedAnswers
 
+	abandoned []RequestID // the latest requests whose outcomes are unknown; see noteAbandoned
+
 	progress progress
 }
 
 func newSession(c *Client, id string, handle uint32) *Session {
 	s := &Session{
-		c: c, id: id, session: random(), handle: handle, kind: request.KindOperation,
+		c: c, id: id, session: identity.Short(random()), handle: handle, kind: request.KindOperation,
 		next:    uint64(time.Now().UnixMicro()),
 		source:  int((c.spread + uint64(handle)) % uint64(len(c.conns))),
 		opening: make([]bool, len(c.conns)), first: make(chan struct{}),
@@ -129,6 +132,7 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 	call.Number = x
 	r := s.out.add(x)
 	r.call, r.ctx, r.begun = call, ctx, c.clock
+	r.since = c.executed.Load()
 	s.next = max(s.next, x+1)
 	s.enqueue(r)
 	c.outstanding++
@@ -217,6 +221,9 @@ func (s *Session) end(r *slot, result Result, err error) *Call {
 	if err == nil && !r.elsewhere { // A placeholder ends without an error, whatever became of its request.
 		s.c.gaveUp = 0
 		s.c.executed.Store(result.N)
+	}
+	if err != nil && !r.elsewhere {
+		s.noteAbandoned(withID(err, s.ownID(r.number, r.since)))
 	}
 	if r.votes != nil {
 		s.asked--

@@ -5,13 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -20,17 +23,15 @@ const (
 	// maxAsking is the maximum number of concurrent queries for a client id's next number.
 	maxAsking = 64
 
-	// minSpread is the initial size of the range of free numbers from which a program picks at random, so that concurrent
-	// programs rarely pick the same number.
+	// minSpread is the size of the range of free numbers from which a program first picks at random, if the replicas have
+	// reserved none for it.
 	minSpread = 16
 
 	// maxDoubts is the maximum number of times that a query is repeated because one replica is far ahead.
 	maxDoubts = 2
 
-	// firstSpan is the unit to which the first number of a new client id is rounded down, in microseconds (about
-	// an hour), so that programs that share the id start at about the same number. The first number comes from the
-	// clock, so that no number is reused after the replicas have forgotten the client.
-	firstSpan = 1 << 32
+	// unreserved is the purpose of a query that reserves no number.
+	unreserved identity.Purpose = ""
 )
 
 // begin waits until the session's first number has been chosen, or ctx ends. Choosing it involves the replicas,
@@ -57,13 +58,13 @@ func (s *Session) takeOver() {
 	defer close(s.first)
 	ctx, cancel := s.c.withPatience()
 	defer cancel()
-	next, busy, err := s.c.survey(ctx, s.id)
+	found, err := s.c.survey(ctx, s.id, unreserved)
 	if err != nil {
 		return
 	}
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	if busy && next > 0 && s.renumbers() {
+	if next := found.next; found.busy && next > 0 && s.renumbers() {
 		s.next = next + s.c.limits.window/4
 	} else if next > s.next {
 		s.next = next + 2*s.c.limits.window
@@ -74,70 +75,98 @@ func (s *Session) takeOver() {
 // client id, or 0 if the replicas do not know the id. It needs answers from a quorum.
 func (s *Session) NextNumber(ctx context.Context) (uint64, error) { return s.c.nextNumber(ctx, s.id) }
 
-// freeNumber returns an unused number for a client id, picked at random from a range of at most spread numbers.
+// freeNumber is like reserveNumber, for a request that is sent at once.
 func (c *Client) freeNumber(ctx context.Context, id string, spread uint64) (uint64, error) {
-	next, err := c.nextNumber(ctx, id)
+	return c.reserveNumber(ctx, id, identity.ToSend, spread)
+}
+
+// reserveNumber returns an unused number for a client id. If the replicas reserve none, it picks one at random from a
+// range of at most spread numbers.
+func (c *Client) reserveNumber(
+	ctx context.Context, id string, purpose identity.Purpose, spread uint64,
+) (uint64, error) {
+	found, err := c.survey(ctx, id, purpose)
 	if err != nil {
 		return 0, err
 	}
-	if next == 0 {
-		next = uint64(time.Now().UnixMicro()) / firstSpan * firstSpan
+	if found.reserved > 0 && found.reserved >= found.next {
+		return found.reserved, nil
 	}
-	c.mu.Lock()
+
+	number := found.next
+	if number == 0 {
+		number = identity.FirstNumber(purpose, c.o.Signer != nil)
+	}
+
 	// A larger step could move the window past numbers that other programs have in flight.
-	spread = max(1, min(spread, c.limits.window/8))
+	c.mu.Lock()
+	number += rand.N(max(1, min(spread, c.limits.window/8)))
 	c.mu.Unlock()
-	next += rand.N(spread)
-	if next > request.MaxNumber {
+
+	if number > request.MaxNumber {
 		return 0, invalid("client %q has used up its numbers or has been retired: use another client id", id)
 	}
-	return next, nil
+	return number, nil
 }
 
 // nextNumber returns one more than the highest number that a client id has used, or 0 if the replicas do not
 // know the id.
 func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
-	next, _, err := c.survey(ctx, id)
-	return next, err
+	found, err := c.survey(ctx, id, unreserved)
+	return found.next, err
 }
 
-// survey returns the next number of a client id, and whether f+1 replicas have single calls of that id waiting.
+// An idSurvey is what a quorum knows about a client id.
+type idSurvey struct {
+	next     uint64
+	reserved uint64 // reserved is a number that a replica has reserved for this query, or 0.
+	busy     bool   // busy is set if f+1 replicas have single calls of the id waiting.
+}
+
+// survey asks the replicas about the numbers of a client id.
 //
 // It waits for a quorum, and takes the highest number that f+1 replicas have reached, so faulty
 // replicas cannot raise it. If one answer is so much higher that this number may already have expired, then
 // either that replica is faulty or the others are lagging. survey asks again a few times to let them catch up.
-func (c *Client) survey(ctx context.Context, id string) (next uint64, busy bool, err error) {
+func (c *Client) survey(ctx context.Context, id string, purpose identity.Purpose) (idSurvey, error) {
 	select {
 	case c.asking <- struct{}{}:
 		defer func() { <-c.asking }()
 	case <-ctx.Done():
-		return 0, false, c.notAsked(ctx)
+		return idSurvey{}, c.notAsked(ctx)
 	}
+
+	asking := ctx
+	if purpose != unreserved {
+		asking = metadata.AppendToOutgoingContext(ctx, identity.ReserveHeader, string(purpose))
+	}
+
 	backoff := wait.Backoff{First: redialFirst, Max: redialMost}
 	for doubts := 0; ; {
-		numbers, voters, err := c.askNext(ctx, id)
+		numbers, voters, err := c.askNext(asking, id)
 		// A refusal means nothing if it comes from another cluster.
 		if unconfirmed := c.awaitLimits(ctx); err == nil || errors.Is(unconfirmed, ErrOutdatedConfig) {
 			err = unconfirmed
 		}
 		if err != nil {
-			return 0, false, err
+			return idSurvey{}, err
 		}
 		if highest, ok := voters.Covering(numbers.next.Of); ok {
 			next, _ := voters.Reached(numbers.next.Of)
 			if doubts == maxDoubts || !c.closes(highest, next) {
 				last, _ := voters.Reached(numbers.executed.Of)
 				c.executed.Store(last)
-				return next, voters.Vouch(numbers.busy), nil
+				reserved, _ := voters.Reached(numbers.reserved.Of)
+				return idSurvey{next: next, reserved: reserved, busy: voters.Vouch(numbers.busy)}, nil
 			}
 			doubts++
 		}
 		select {
 		case <-time.After(backoff.Next()):
 		case <-ctx.Done():
-			return 0, false, c.notAsked(ctx)
+			return idSurvey{}, c.notAsked(ctx)
 		case <-c.ctx.Done():
-			return 0, false, errUnsent
+			return idSurvey{}, errUnsent
 		}
 	}
 }
@@ -146,15 +175,27 @@ func (c *Client) survey(ctx context.Context, id string) (next uint64, busy bool,
 // limits. It returns immediately if the members cannot change.
 func (c *Client) awaitLimits(ctx context.Context) error {
 	c.mu.Lock()
+	fixed := !c.membersCanChange()
+	c.mu.Unlock()
+
+	if fixed {
+		return nil
+	}
+	return c.awaitSettled(ctx)
+}
+
+// awaitSettled waits until the client knows the cluster's id and limits.
+func (c *Client) awaitSettled(ctx context.Context) error {
+	c.mu.Lock()
 	var err error
-	for err == nil && c.membersCanChange() && !c.settled && !c.closed && ctx.Err() == nil {
+	for err == nil && !c.settled && !c.closed && ctx.Err() == nil {
 		if c.confirm.refusal != nil {
 			err = c.checkRefusal(ctx)
 		} else {
 			c.awaitNews(ctx)
 		}
 	}
-	settled, closed := c.settled || !c.membersCanChange(), c.closed
+	settled, closed := c.settled, c.closed
 	c.mu.Unlock()
 	switch {
 	case err != nil || settled:
@@ -179,14 +220,36 @@ func (c *Client) notAsked(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return fmt.Errorf("%w: %w before enough replicas answered (%s)",
-		ErrNotSent, ctx.Err(), c.stateFor(c.quorum()))
+		ErrNotSent, ctx.Err(), c.state())
 }
 
 // idReports holds what the replicas have said about a client id.
 type idReports struct {
 	next     quorum.Tally[uint64]
 	executed quorum.Tally[uint64] // executed holds each replica's last batch.
+	reserved quorum.Tally[uint64]
 	busy     quorum.Set
+}
+
+// An idReport is one replica's answer about a client id.
+type idReport struct {
+	*pbftv1.GetClientInfoResponse
+	reserved uint64
+}
+
+// askAboutID asks one replica about a client id.
+func askAboutID(ctx context.Context, g grpc.ClientConnInterface, id string) (idReport, error) {
+	var trailer metadata.MD
+	in := &pbftv1.GetClientInfoRequest{Client: id}
+	info, err := pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, in, grpc.Trailer(&trailer))
+
+	report := idReport{GetClientInfoResponse: info}
+	for _, text := range trailer.Get(identity.ReservedTrailer) {
+		if number, err := strconv.ParseUint(text, 10, 64); err == nil {
+			report.reserved = number
+		}
+	}
+	return report, err
 }
 
 // askNext asks the voters once for a client's next number, and returns as soon as a quorum has answered.
@@ -195,15 +258,14 @@ func (c *Client) askNext(ctx context.Context, id string) (*idReports, quorum.Vot
 	if err != nil {
 		return nil, quorum.Voters{}, err
 	}
-	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
-		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id})
-	}
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (idReport, error) { return askAboutID(ctx, g, id) }
 	var numbers idReports
 	var denials quorum.Tally[string]
 	for a := range clusterview.Poll(ctx, v, ask) {
 		if a.Err == nil {
 			numbers.next.Add(a.Replica, a.Value.GetNext())
 			numbers.executed.Add(a.Replica, a.Value.GetLastExecuted())
+			numbers.reserved.Add(a.Replica, a.Value.reserved)
 			if a.Value.GetBusy() {
 				numbers.busy = numbers.busy.With(a.Replica)
 			}

@@ -19,7 +19,7 @@ import (
 // ErrStillCounted means that [Client.RetireID] has retired a client id, but that the id still counts towards the limit
 // of its name. The cluster remembers every retired id, so it counts one in every 1024 of them towards that limit.
 var ErrStillCounted = errors.New("the id is closed, but still counts towards its name's limit, as one retired id in " +
-	"every 1024 does: retire another one, or ask an administrator for more (pbft grant --ids)")
+	"every 1024 does: retire another one, or ask an administrator for more (pbft grant NAME --update --ids N)")
 
 // IDs returns the client ids that count towards the limit of a name, in ascending order, as f+1 replicas report them.
 // If clients have keys, the client needs the name's own key or [RightRead].

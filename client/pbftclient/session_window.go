@@ -18,6 +18,7 @@ type window struct {
 type slot struct {
 	call   *Call // nil if the slot is unused
 	number uint64
+	since  uint64 // see RequestID.Since
 	ctx    context.Context
 
 	// Times are in nanoseconds of the client's clock.

@@ -52,7 +52,7 @@ func (c *Client) resultOf(r *request.Result) Result {
 }
 
 // Submit orders an operation and waits for its result. The client retries the request as often as necessary,
-// and the operation is executed at most once. Each call of Submit is a new request; use [Session.SubmitNumber]
+// and the operation is executed at most once. Each call of Submit is a new request; use [Session.Send]
 // to repeat an earlier one.
 //
 // If clients have keys, other programs may use the same client id. If one of them takes or closes the request's number,
@@ -61,22 +61,25 @@ func (c *Client) resultOf(r *request.Result) Result {
 // A non-nil error matches [ErrNotSent], [ErrExpired] or [ErrNumberReused], or is an [*UnknownError] or a
 // [*RefusedError]. If the call ends because the client is closed, the error also matches [ErrClosed].
 func (s *Session) Submit(ctx context.Context, op []byte) (Result, error) {
-	a := s.newAttempt(ctx)
-	number, r, err := s.wait(ctx, op, nil)
-	if s.mustRenumber(err) {
-		a.number = number
-		return s.renumber(ctx, op, a, err)
+	a := s.attemptNext(ctx, op)
+	if s.mustRenumber(a.err) {
+		return s.rejoin(ctx, op, a)
 	}
-	return r, err
+	return a.result, a.err
 }
 
 // Go orders an operation without waiting for its result. It calls done exactly once, with the values that
 // [Session.Submit] would return; done must not block. Go itself blocks in the same cases as [Session.Start].
 func (s *Session) Go(ctx context.Context, op []byte, done func(Result, error)) {
-	a := s.newAttempt(ctx)
+	since := s.since(ctx)
 	s.Start(ctx, &Call{Op: op, Done: func(call *Call) {
-		a := attempt{call.Number, a.session, a.since}
-		if !s.mustRenumber(call.Err) || !s.c.spawn(func() { done(s.renumber(ctx, op, a, call.Err)) }) {
+		if !s.mustRenumber(call.Err) {
+			done(call.Result, call.Err)
+			return
+		}
+
+		rejoin := func() { done(s.rejoin(ctx, op, attempt{id: s.ownID(call.Number, since), err: call.Err})) }
+		if !s.c.spawn(rejoin) {
 			done(call.Result, call.Err)
 		}
 	}})

@@ -2,9 +2,9 @@ package pbftclient
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -25,34 +25,46 @@ type singleKey struct {
 
 // SubmitNumber is like [Session.Submit], but the caller chooses the request's number, which must be below 2^53.
 // It is idempotent: repeating the call with the same number and operation returns the stored result, even in
-// another program. If the number was used for a different operation, SubmitNumber returns [ErrNumberReused].
+// another program. If the number was used for a different operation, or was closed without being used, SubmitNumber
+// returns [ErrNumberReused].
 //
 // Do not use Submit and SubmitNumber with the same client id. Submit takes its numbers from the clock, which
-// causes all smaller numbers to expire.
+// causes all smaller numbers to expire. To retry a call of Submit, use [Session.Send].
 func (s *Session) SubmitNumber(ctx context.Context, number uint64, op []byte) (Result, error) {
-	return s.SubmitUnder(ctx, number, 0, op)
+	return s.submitAs(ctx, s.idOf(number), 0, op)
 }
 
 // SubmitUnder is like [Session.SubmitNumber], but the caller also chooses the request's session number. It is
-// meant for programs that submit requests on behalf of others. If session is 0, it is derived from the
-// operation.
+// meant for programs that submit requests on behalf of others. Requests with different sessions are different
+// requests, even if their operations are equal. If session is 0, it is derived from the operation.
 func (s *Session) SubmitUnder(ctx context.Context, number, session uint64, op []byte) (Result, error) {
-	if number > request.MaxNumber {
-		return Result{}, invalid("request number %d exceeds the maximum of %d", number, uint64(request.MaxNumber))
-	}
-	place, err := s.reserve(ctx, number)
-	if err != nil {
+	return s.submitAs(ctx, RequestID{Client: s.id, Number: number, Session: session}, session, op)
+}
+
+// submitAs orders op under an id that may have been sent before. If the signed session is 0, it follows from the id.
+func (s *Session) submitAs(ctx context.Context, id RequestID, signed uint64, op []byte) (Result, error) {
+	if err := s.checkID(id); err != nil {
 		return Result{}, err
 	}
+	place, err := s.reserve(ctx, id.Number)
+	if err != nil {
+		return Result{}, withID(err, id)
+	}
 	defer s.free(place)
-	if session == 0 {
-		session = request.SessionOfData(s.c.clusterID(), op)
+
+	cluster := s.c.clusterID()
+	if signed == 0 {
+		signed = identity.Signed(cluster, id.Session, op)
 	}
-	r, err := s.submitAlone(ctx, number, op, session, request.KindOperation)
-	if errors.Is(err, ErrNumberReused) {
-		return s.resultOfReusedNumber(ctx, number, op)
+	r, err := s.submitAlone(ctx, id.Number, op, signed, request.KindOperation)
+	if !lostNumber(err) {
+		return r, withID(err, id)
 	}
-	return r, err
+
+	if signed == identity.Signed(cluster, 0, op) { // This is how a proxy passes on a request without a session.
+		id.Session = 0
+	}
+	return s.settleRequest(ctx, id, op, err)
 }
 
 // reserve waits until a number fits into the window, and reserves its slot for a request that is sent in a

@@ -1,55 +1,75 @@
 package pbftclient
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"math"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // Programs that share a client id use and close each other's numbers. A request gets another number only once f+1
 // replicas have confirmed that its old one can never execute it.
 
-// outcomeAttempts is how often the client asks for the outcome of a closed number while it is unavailable.
-const outcomeAttempts = 5
-
-// An attempt is the submission of an operation under one number.
+// An attempt is the submission of an operation under one automatic number, and how it has ended.
 type attempt struct {
-	number, session uint64
-	since           uint64 // since is a batch that was executed before the request was signed.
+	id     RequestID
+	result Result
+	err    error
+}
+
+// renumber returns the final outcome of op, whose first attempt has ended. Whenever an attempt has certainly lost its
+// number, renumber calls again for the next one, and tells it how many numbers have expired so far.
+func (s *Session) renumber(
+	ctx context.Context, op []byte, a attempt, again func(expiries int) attempt,
+) (Result, error) {
+	for expiries := 0; ; a = again(expiries) {
+		if errors.Is(a.err, ErrExpired) {
+			expiries++
+			a.result, a.err = s.settleRequest(ctx, a.id, op, a.err)
+		}
+		if !errors.Is(a.err, ErrNumberReused) {
+			break
+		}
+	}
+
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	s.noteAbandoned(a.err)
+	return a.result, a.err
 }
 
 // SubmitShared is like [Session.Submit], but asks the replicas for a free number before each operation. It suits
 // short programs that share a client id, because it rarely closes the numbers that the others have in flight.
 func (s *Session) SubmitShared(ctx context.Context, op []byte) (Result, error) {
-	return s.submitShared(ctx, op, request.KindOperation)
+	number, err := s.c.freeNumber(ctx, s.id, minSpread)
+	if err != nil {
+		return Result{}, err
+	}
+	return s.submitFrom(ctx, number, op, request.KindOperation)
 }
 
-func (s *Session) submitShared(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
-	expiries := 0
-	for spread := uint64(minSpread); ; spread = min(2*spread, math.MaxUint32) {
-		number, err := s.c.freeNumber(ctx, s.id, spread)
+// submitFrom orders op under a number that was free a moment ago or, if it loses that one, under a later number.
+func (s *Session) submitFrom(ctx context.Context, number uint64, op []byte, kind request.Kind) (Result, error) {
+	return s.renumber(ctx, op, s.attemptAlone(ctx, number, op, kind), func(expiries int) attempt {
+		free, err := s.c.freeNumber(ctx, s.id, math.MaxUint32)
 		if err != nil {
-			return Result{}, err
+			return attempt{err: err}
 		}
-		a := attempt{s.c.aimAhead(number, expiries), random(), s.c.executed.Load()}
-		r, err := s.submitAlone(ctx, a.number, op, a.session, kind)
-		if errors.Is(err, ErrExpired) {
-			expiries++
-			r, err = s.resolveExpired(ctx, a)
-		}
-		if !errors.Is(err, ErrNumberReused) {
-			return r, err
-		}
+		return s.attemptAlone(ctx, s.c.aimAhead(free, expiries), op, kind)
+	})
+}
+
+// attemptAlone sends op as a new request, in a temporary session.
+func (s *Session) attemptAlone(ctx context.Context, number uint64, op []byte, kind request.Kind) attempt {
+	if err := s.c.awaitSettled(ctx); err != nil { // The signed session depends on the cluster's id.
+		return attempt{err: err}
 	}
+
+	id := s.newID(number)
+	result, err := s.submitAlone(ctx, number, op, identity.Signed(s.c.clusterID(), id.Session, op), kind)
+	return attempt{id: id, result: result, err: withID(err, id)}
 }
 
 // aimAhead returns a number beyond a free one, for an operation whose numbers keep expiring on their way. A distant
@@ -68,87 +88,57 @@ func (c *Client) aimAhead(free uint64, expiries int) uint64 {
 // must fail instead, so that its program notices that it has lost the id.
 func (s *Session) renumbers() bool { return s.c.o.Signer != nil && !s.isSingle() }
 
-// mustRenumber reports whether an attempt that ended with err is a case for renumber.
-func (s *Session) mustRenumber(err error) bool {
-	return s.renumbers() && (errors.Is(err, ErrNumberReused) || errors.Is(err, ErrExpired))
-}
+// mustRenumber reports whether an attempt that ended with err is a case for rejoin.
+func (s *Session) mustRenumber(err error) bool { return s.renumbers() && lostNumber(err) }
 
-// newAttempt prepares an attempt under the session's next number.
-func (s *Session) newAttempt(ctx context.Context) attempt {
+// lostNumber reports whether err says that a request's number is used or closed.
+func lostNumber(err error) bool { return errors.Is(err, ErrNumberReused) || errors.Is(err, ErrExpired) }
+
+// since returns a batch that was executed before the session's next request.
+func (s *Session) since(ctx context.Context) uint64 {
 	if s.renumbers() {
 		s.begin(ctx)
 	}
-	return attempt{session: s.session, since: s.c.executed.Load()}
+	return s.c.executed.Load()
+}
+
+// ownID returns the id of a request that was sent in the session itself.
+func (s *Session) ownID(number, since uint64) RequestID {
+	return RequestID{Client: s.id, Number: number, Session: s.session, Since: since}
+}
+
+// attemptNext sends op as a new request, under the session's next number.
+func (s *Session) attemptNext(ctx context.Context, op []byte) attempt {
+	since := s.since(ctx)
+	number, result, err := s.wait(ctx, op, nil)
+	return attempt{id: s.ownID(number, since), result: result, err: err}
+}
+
+// rejoin takes over after other programs have overtaken the session's own numbers, and returns the final outcome of op.
+func (s *Session) rejoin(ctx context.Context, op []byte, lost attempt) (Result, error) {
+	r, err := s.renumber(ctx, op, lost, func(expiries int) attempt {
+		if err := s.catchUp(ctx, expiries); err != nil {
+			return attempt{err: err}
+		}
+		return s.attemptNext(ctx, op)
+	})
+
+	if errors.Is(err, ErrExpired) {
+		_ = s.catchUp(ctx, 0) // This only keeps the next call from failing too.
+	}
+	return r, err
 }
 
 // catchUp skips the numbers that other programs have used, and a random number of further ones.
 func (s *Session) catchUp(ctx context.Context, expiries int) error {
-	number, err := s.c.freeNumber(ctx, s.id, math.MaxUint32)
+	number, err := s.c.reserveNumber(ctx, s.id, unreserved, math.MaxUint32)
 	if err != nil {
 		return err
 	}
 	number = s.c.aimAhead(number, expiries)
+
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	s.next = max(s.next, number)
-	return nil
-}
-
-// renumber takes over after an attempt has lost its number with the given error, and returns the final outcome.
-func (s *Session) renumber(ctx context.Context, op []byte, a attempt, err error) (r Result, _ error) {
-	for expiries := 0; ; {
-		if errors.Is(err, ErrExpired) {
-			expiries++
-			r, err = s.resolveExpired(ctx, a)
-		}
-		if !errors.Is(err, ErrNumberReused) {
-			if errors.Is(err, ErrExpired) {
-				_ = s.catchUp(ctx, 0) // This only keeps the next call from failing too.
-			}
-			return r, err
-		}
-		if s.catchUp(ctx, expiries) != nil {
-			return Result{}, err
-		}
-		a.since = s.c.executed.Load()
-		a.number, r, err = s.wait(ctx, op, nil)
-	}
-}
-
-// resolveExpired finds out what became of an attempt whose number is closed. It returns ErrNumberReused if the attempt
-// was never executed, and ErrExpired if the replicas cannot tell.
-func (s *Session) resolveExpired(ctx context.Context, a attempt) (Result, error) {
-	outcome := s.provenOutcome(ctx, a)
-	if outcome == nil {
-		return Result{}, ErrExpired
-	}
-	if !bytes.Equal(outcome.GetResult(), signedanswer.ExecutedUnder(a.session)) {
-		return Result{}, ErrNumberReused
-	}
-	x, err := s.Receipt(ctx, a.number)
-	if err != nil {
-		return Result{}, ErrExpired
-	}
-	gone := x.GetTombstone()
-	r := request.Result{Number: a.number, N: x.GetN(), Value: x.GetResult(), Tombstone: gone != nil, Size: gone.GetSize()}
-	copy(r.Digest[:], gone.GetDigest())
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	return s.c.resultOf(&r), nil
-}
-
-// provenOutcome returns the verified outcome of an attempt, or nil. An outcome never changes, so any nonce will do.
-func (s *Session) provenOutcome(ctx context.Context, a attempt) *pbftv1.Answer {
-	q := &pbftv1.ProveRequest{
-		Subject: pbftv1.Subject_SUBJECT_OUTCOME, Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: math.MaxUint64,
-		Op: signedanswer.OutcomeQuery{Client: s.id, Number: a.number, Since: a.since}.Op(),
-	}
-	for i := 0; i < outcomeAttempts && s.c.o.Signer != nil; i++ {
-		x, err := s.c.relay(ctx, request.NameOf(s.id), proto.CloneOf(q), nil)
-		passes := status.Code(err) == codes.Unavailable || status.Code(err) == codes.NotFound
-		if !passes || s.c.pause(ctx, receiptPause<<i) != nil {
-			return x.GetAnswer()
-		}
-	}
 	return nil
 }

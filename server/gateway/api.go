@@ -11,6 +11,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -34,13 +35,18 @@ type api struct {
 // Submit orders one request and waits until f+1 replicas agree on its outcome. The code of an error says what became of
 // the request:
 //   - It was not executed after INVALID_ARGUMENT, PERMISSION_DENIED (the reply host is not allowed), ALREADY_EXISTS
-//     (another request used the number), RESOURCE_EXHAUSTED or UNAVAILABLE. The last two carry RetryInfo.
-//   - It may have been executed after OUT_OF_RANGE (the number is closed).
+//     (another request used or closed the number), RESOURCE_EXHAUSTED or UNAVAILABLE. The last two carry RetryInfo.
+//   - It may have been executed after OUT_OF_RANGE (the number is closed, and the replicas cannot tell).
 //   - It may have been executed, or may still be, after DEADLINE_EXCEEDED (the outcome is unknown).
 func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
 	if in.GetProve() {
 		return a.submitProved(ctx, in)
 	}
+	return a.submitPlain(ctx, in)
+}
+
+// submitPlain is like Submit, but never adds a receipt.
+func (a api) submitPlain(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
 	o, err := a.newOrder(ctx, in, fieldNames{"number", "op", "reply_url", "client_time"})
 	if err != nil {
 		return nil, err
@@ -55,9 +61,9 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 		return nil, err
 	}
 	out := &pbftv1.SubmitResponse{
-		Client: o.client, Session: cmp.Or(o.named, a.shown(o.group.Session)), Number: o.number,
+		Client: o.client, Session: cmp.Or(o.named, identity.Short(o.group.Session)), Number: o.number,
 		Status: pbftv1.ReplyStatus(got.result.Status), N: got.result.N,
-		View: a.backend.Info().View, Replicas: got.replicas,
+		View: a.backend.Info().View, Replicas: a.witnesses(&got),
 	}
 	out.Result, out.Tombstone = outcomeOf(&got.result)
 	return out, nil
@@ -94,6 +100,7 @@ func (a api) GetClientInfo(ctx context.Context,
 	if err := a.listIDs(ctx, in, out); err != nil {
 		return nil, err
 	}
+	a.reserveNumber(ctx, in.GetClient(), next)
 	return out, nil
 }
 
@@ -115,8 +122,8 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 		return nil, err
 	}
 	out := &pbftv1.GetOutcomeResponse{
-		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), a.shown(got.session)), Number: in.GetNumber(),
-		Status: pbftv1.ReplyStatus(got.result.Status), N: got.result.N, Replicas: got.replicas,
+		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), identity.Short(got.session)), Number: in.GetNumber(),
+		Status: pbftv1.ReplyStatus(got.result.Status), N: got.result.N, Replicas: a.witnesses(&got),
 	}
 	out.Result, out.Tombstone = outcomeOf(&got.result)
 	return out, nil
@@ -178,7 +185,7 @@ func (a api) ListLog(ctx context.Context, in *pbftv1.ListLogRequest) (*pbftv1.Li
 			break
 		}
 		for _, r := range e.GetRequests() {
-			r.Client, r.Session = a.listedAs(r.GetClient(), limit), a.shown(r.GetSession())
+			r.Client, r.Session = a.listedAs(r.GetClient(), limit), a.loggedSession(r.GetSession())
 		}
 	}
 	return out, nil
@@ -290,6 +297,11 @@ func (a api) accept(ctx context.Context, in *pbftv1.OrderRequest, o *order) (*pb
 	_, _, r, err := a.backend.Lookup(ctx, o.client, o.group.Session, o.number)
 	if err != nil {
 		return nil, errUnavailable(ctx, err)
+	}
+	if r.Status == request.StatusExpired {
+		if found, _ := a.closedOutcome(ctx, o.client, o.number); found.result.Status == request.StatusNotExecuted {
+			return nil, a.outcomeError(ctx, &found.result, o.client)
+		}
 	}
 	if r.Status == request.StatusRejected || r.Status == request.StatusExpired {
 		return nil, a.outcomeError(ctx, &r, o.client)

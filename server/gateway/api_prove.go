@@ -187,8 +187,7 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 			N: r.GetN(), Result: r.GetResult(), Tombstone: r.GetTombstone(), Receipt: r, Outcome: proof.GetAnswer(),
 		}, err
 	}
-	in.Prove = nil
-	out, err := a.Submit(ctx, in)
+	out, err := a.submitPlain(ctx, in)
 	if err != nil {
 		return nil, err
 	}

@@ -50,10 +50,11 @@ func TestOutcomeIsAskedWithTheWholeSessionToo(t *testing.T) {
 	p := start(t)
 	c := pbftv1.NewClientServiceClient(p.dial(t))
 	out, err := c.Submit(t.Context(), &pbftv1.SubmitRequest{Client: "a", Number: 1, Op: []byte("x")})
-	if err != nil || out.GetSession() != request.SessionOfData(p.server.cluster, []byte("x")) {
+	whole := request.SessionOfData(p.server.cluster, []byte("x"))
+	if err != nil || out.GetSession() != whole&request.MaxNumber {
 		t.Fatalf("got %v, %v; want the session that is derived from the operation", out, err)
 	}
-	a := p.send(t, "GET", fmt.Sprintf("/v1/clients/a/outcomes/1?session=%d", out.GetSession()), nil)
+	a := p.send(t, "GET", fmt.Sprintf("/v1/clients/a/outcomes/1?session=%d", whole), nil)
 	if a.field(t, "status") != "REPLY_STATUS_OK" {
 		t.Error(a.body)
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -47,6 +49,10 @@ type order struct {
 	number uint64
 	op     []byte
 	known  uint64 // known is the batch as of which the client's rights were checked.
+
+	// settlesItself is set if the caller verifies proofs, and will ask for the signed outcome if its number is closed. It
+	// knows when it signed the request, so that takes a shorter search of the history.
+	settlesItself bool
 }
 
 // fieldNames holds the names that an API uses for the fields of a request, for use in errors.
@@ -60,7 +66,7 @@ func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names f
 		return nil, err
 	}
 	g := request.Group{
-		Client: in.GetClient(), Session: sessionOfCall(in.GetSession(), request.SessionOfData(s.cluster, r.Op)),
+		Client: in.GetClient(), Session: identity.Signed(s.cluster, in.GetSession(), r.Op),
 		Requests: []request.Request{r}, Signature: in.GetSignature(), Origin: uint16(s.index + 1),
 	}
 	view, err := request.ParseGroup(g.Append(nil))
@@ -68,6 +74,7 @@ func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names f
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	o := &order{group: view, client: in.GetClient(), named: in.GetSession(), number: r.Number, op: r.Op}
+	o.settlesItself = in.GetProve() && o.named != 0 && s.auth != nil
 	o.known, err = s.checkSigner(ctx, &view)
 	if err != nil {
 		return nil, err
@@ -80,6 +87,9 @@ func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names f
 	}
 	if err := s.backend.Accepts(); err != nil {
 		return nil, errNotReady(err)
+	}
+	if err := s.checkEncoding(names.op, &r); err != nil { // A proxy that is not ready may have another cluster's file.
+		return nil, err
 	}
 	return o, nil
 }
@@ -148,6 +158,16 @@ func (s *Server) checkOp(field string, size int) error {
 	return nil
 }
 
+// checkEncoding refuses text in a cluster that runs etcd. That application would ignore it, and say so only in a binary
+// result, which the sender would take for success.
+func (s *Server) checkEncoding(field string, r *request.Request) error {
+	if s.config().StateMachine != "etcd" || r.Kind != request.KindOperation || r.Retires() || op.KindOf(r.Op) != 0 {
+		return nil
+	}
+	return invalid(field, `is not an operation of the application etcd, which this cluster runs; `+
+		`use "pbft put", or etcdctl (see docs/etcd.md)`)
+}
+
 // admit submits an order to the core and waits for its decision.
 func (s *Server) admit(ctx context.Context, o *order) error {
 	if err := s.checkLeap(ctx, o.client, o.number, o.op); err != nil {
@@ -175,16 +195,16 @@ func (s *Server) admit(ctx context.Context, o *order) error {
 func (s *Server) submit(ctx context.Context, o *order) (agreement, error) {
 	waiting, cancel := withWait(ctx)
 	defer cancel()
+	refund := s.offerRefund(waiting, o)
 	begin := func() error { return s.admit(waiting, o) }
 	a, err := s.collect(waiting, waitKey{o.client, o.number}, o.group.Session, begin, func() {
 		s.backend.RelayAll(o.group)
 		s.backend.FetchReplies(o.client, o.group.Session, o.number)
 	})
-	if err == nil {
-		err = s.outcomeError(waiting, &a.result, o.client)
-	}
-	if status.Code(err) == codes.AlreadyExists {
-		return s.asOnStream(ctx, o, err)
+	refund(&a.result)
+
+	if err == nil && a.result.Status != request.StatusOK {
+		return s.settle(ctx, o, &a.result)
 	}
 	return a, err
 }

@@ -256,7 +256,7 @@ func TestSubmitByStub(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := &pbftv1.SubmitResponse{
-		Client: "alice", Session: request.SessionOfData(p.server.cluster, in.Op), Number: 3,
+		Client: "alice", Session: request.SessionOfData(p.server.cluster, in.Op) & request.MaxNumber, Number: 3,
 		Status: pbftv1.ReplyStatus_REPLY_STATUS_OK, N: 1, Result: []byte("1:x\xff"), Replicas: out.GetReplicas(),
 	}
 	if !proto.Equal(out, want) || len(out.GetReplicas()) != 2 {

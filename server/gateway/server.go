@@ -100,6 +100,7 @@ type Server struct {
 	signing       *signing
 	following     *followService
 	readNumbers   readNumbers
+	reservations  reservations
 
 	memory // The limits on memory are embedded, because most of the package charges something to them.
 

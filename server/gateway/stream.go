@@ -342,6 +342,9 @@ func (t *stream) checkRequest(r *request.Request, signed bool) error {
 			return err
 		}
 	}
+	if err := t.s.checkEncoding("op", r); err != nil {
+		return err
+	}
 	if err := t.s.checkOp("op", len(r.Op)); err != nil || len(r.ReplyURL) == 0 {
 		return err
 	}

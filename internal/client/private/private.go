@@ -57,6 +57,10 @@ type Client interface {
 	// Unusable returns why the client cannot work without a new configuration, or nil. It does not ask the cluster.
 	Unusable() error
 
+	// CheckOrdering asks the replicas whether the cluster can order requests, and returns nil if so. It orders nothing,
+	// and needs no right.
+	CheckOrdering(ctx context.Context) error
+
 	// Feeds returns the hub that serves the client's followers, for callers that pass on whole pages.
 	Feeds() *feed.Hub
 

@@ -49,6 +49,8 @@ const (
 	reconnectTime = 2 * time.Second
 	// keyInterval is the time between two checks that the cluster still accepts the proxy's key.
 	keyInterval = 5 * time.Second
+	// readyInterval is the time between two checks that the cluster can order requests.
+	readyInterval = time.Second
 )
 
 // Options configure a proxy.
@@ -87,6 +89,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	d.orders.Go(func() { d.watchKey(watching) })
+	d.orders.Go(func() { d.watchOrdering(watching) })
 	d.orders.Go(func() { monitor.ServeProbes(watching, o.Probes, d.probeHandler(monitor)) })
 	// Even without callers, the proxy must know when an outage began.
 	d.orders.Go(func() { wait.Every(watching, reconnectTime/10, func() { _ = d.Accepts() }) })
@@ -140,6 +143,7 @@ type proxy struct {
 	view         atomic.Uint64 // view is the cluster's view as of the latest answer.
 
 	refusal  atomic.Pointer[pbftclient.RefusedError] // refusal is set while the cluster refuses the proxy's key.
+	ordering atomic.Pointer[error]                   // ordering is the result of the latest check of the cluster.
 	warnings rate.Sometimes                          // warnings limits the log lines about refused requests.
 }
 
@@ -152,6 +156,23 @@ func (d *proxy) watchKey(ctx context.Context) {
 			d.refusal.Store(refused)
 		}
 		if !wait.Sleep(ctx, keyInterval) {
+			return
+		}
+	}
+}
+
+// watchOrdering keeps d.ordering current until ctx ends. Connections alone say little, because a connected replica may
+// hang or have no vote.
+func (d *proxy) watchOrdering(ctx context.Context) {
+	for {
+		err := private.Of(d.o.Client).CheckOrdering(ctx)
+		d.ordering.Store(&err)
+
+		pause := readyInterval
+		if err != nil { // Callers are waiting for the proxy to become ready.
+			pause /= 5
+		}
+		if !wait.Sleep(ctx, pause) {
 			return
 		}
 	}
@@ -214,7 +235,13 @@ func (d *proxy) Ready() error {
 	if refused := d.refusal.Load(); refused != nil {
 		return fmt.Errorf("the cluster refuses this proxy's key: %s", refused.Message)
 	}
-	return d.connected()
+	if err := d.connected(); err != nil {
+		return err
+	}
+	if checked := d.ordering.Load(); checked != nil {
+		return *checked
+	}
+	return errors.New("the replicas have not said yet whether they are ready")
 }
 
 // voters has the size of the cluster, from which the thresholds follow. The indexes of its members may differ.
@@ -312,6 +339,9 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	case errors.Is(err, pbftclient.ErrNumberReused):
 		used, _ := s.Outcome(ctx, r.Number) // The session does not matter, since only the batch number is needed.
 		result = request.Result{N: used.N, Number: r.Number, Status: request.StatusRejected}
+		if used.Lost { // A reply has no other way to say that a number is closed.
+			result.Status = request.StatusExpired
+		}
 	case errors.Is(err, pbftclient.ErrExpired):
 		result = request.Result{Number: r.Number, Status: request.StatusExpired}
 	case errors.As(err, new(*pbftclient.RefusedError)):
@@ -356,7 +386,7 @@ func (d *proxy) Lookup(ctx context.Context, client string,
 	defer release()
 	o, err := s.Outcome(ctx, number)
 	switch {
-	case errors.Is(err, pbftclient.ErrExpired):
+	case errors.Is(err, pbftclient.ErrExpired), o.Lost:
 		return 0, session, request.Result{Number: number, Status: request.StatusExpired}, nil
 	case err != nil:
 		return 0, 0, r, explain(err)

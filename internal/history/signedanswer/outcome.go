@@ -1,6 +1,10 @@
 package signedanswer
 
-import "github.com/pbft-go/pbft/crypto"
+import (
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
 
 // OutcomesSince is the rules version from which replicas sign SUBJECT_OUTCOME and SUBJECT_PROGRESS. Neither affects the
 // state, but a peer of release 0.4 would close its link if it were asked.
@@ -30,3 +34,23 @@ func ExecutedUnder(session uint64) []byte { return crypto.AppendU64([]byte{1}, s
 
 // ClosedUnused returns the result for a number that is closed, and that no batch after Since has executed.
 func ClosedUnused() []byte { return []byte{0} }
+
+// ParseOutcome decodes a verified result of ExecutedUnder or ClosedUnused.
+func ParseOutcome(result []byte) (session uint64, executed bool) {
+	r := crypto.NewReader(result)
+	if r.U8() == 0 {
+		return 0, false
+	}
+	return r.U64(), true
+}
+
+// ResultIn returns the result that a verified receipt proves.
+func ResultIn(x *pbftv1.Receipt) request.Result {
+	r := request.Result{Number: x.GetNumber(), N: x.GetN(), Status: request.StatusOK, Value: x.GetResult()}
+	if gone := x.GetTombstone(); gone != nil {
+		r.Tombstone = true
+		r.Size = gone.GetSize()
+		copy(r.Digest[:], gone.GetDigest())
+	}
+	return r
+}
