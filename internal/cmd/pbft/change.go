@@ -16,7 +16,6 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
@@ -74,6 +73,7 @@ type changeJSON struct {
 	Replica   *int     `json:"replica,omitempty"`
 	Client    string   `json:"client,omitempty"`
 	Number    *uint64  `json:"number,omitempty"`
+	retryJSON
 }
 
 // A change is a plan that a command carries out.
@@ -124,7 +124,7 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 	}
 	switch {
 	case err != nil:
-		err = p.whatToDo(err, request.AdminClient, 0)
+		err = p.howToFindOut(err)
 	case *x.dryRun:
 		err = p.showDryRun(x, e)
 	case e.Waiting != nil:
@@ -154,6 +154,7 @@ func (x *change) report(e pbftclient.Effect, err error) changeJSON {
 		r.Status, r.Reason = "rejected", rejected.Reason
 	case errors.As(err, &unknown):
 		r.Status, r.Client, r.Number = "unknown", unknown.Client, &unknown.Number
+		r.retryJSON = retryJSON{Session: unknown.Session, Since: unknown.Since}
 	case err != nil:
 	case x.Unneeded:
 		r.Status = "unchanged"

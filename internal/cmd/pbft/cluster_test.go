@@ -126,13 +126,13 @@ func TestSubmitOutcomeAndStatus(t *testing.T) {
 		}
 		if out := r.want(t, exitExpired, "submit", "--client", "me", "--number", "6", "x"); !strings.Contains(out,
 			"expired, so the operation may have been executed") ||
-			!strings.Contains(out, "dump\" shows whether it was executed;") {
-			t.Errorf("an expired number printed %q, want an error that suggests dump", out)
+			!strings.Contains(out, "only if clients have keys") {
+			t.Errorf("an expired number printed %q, want an error that says why", out)
 		}
 		if out := r.want(t, exitExpired, "outcome", "me", "7"); !strings.HasPrefix(out, "status: EXPIRED\n") ||
 			!strings.Contains(out, "may have been executed") ||
-			!strings.Contains(out, "dump\" shows") {
-			t.Errorf("the outcome of a forgotten request is %q, want EXPIRED and advice to use dump", out)
+			!strings.Contains(out, "only if clients have keys") {
+			t.Errorf("the outcome of a forgotten request is %q, want EXPIRED and the reason", out)
 		}
 		if out := r.want(t, exitOK, "outcome", "me", "9000"); !strings.HasPrefix(out, "status: OK\nn: ") ||
 			!strings.HasSuffix(out, "\nresult: 2\n") {

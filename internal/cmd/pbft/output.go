@@ -56,5 +56,7 @@ type requestJSON struct {
 	Client string  `json:"client"`
 	Number *uint64 `json:"number,omitempty"`
 	N      uint64  `json:"n,omitempty"`
+	Lost   bool    `json:"lost,omitempty"` // Lost is set if the request can never be executed.
+	retryJSON
 	resultJSON
 }

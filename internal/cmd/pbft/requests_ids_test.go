@@ -31,7 +31,8 @@ func TestANameGetsARetiredIDBack(t *testing.T) {
 			alice(exitOK, "retired alice/old", "retire", "alice/old")
 		}
 		alice(exitOK, "", "submit", "--client", "alice/new", "--number", "1", "y")
-		alice(exitExpired, "", "submit", "--client", "alice/old", "--number", "1", "x")
+		alice(exitOK, "", "submit", "--client", "alice/old", "--number", "1", "x") // The history has its result.
+		alice(exitExpired, "", "submit", "--client", "alice/old", "--number", "2", "x")
 		alice(exitRefused, "retired", "submit", "--client", "alice/old", "z")
 		r.wants(t, exitOK, "alice\nalice/new\n", "ids", "alice")
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 func (p *program) outcomeCommand() *cobra.Command {
@@ -22,58 +23,78 @@ f+1 of them agree on: its status, the number n of the batch that executed it, an
 its result. The result is shown as result_base64 unless it is one line of printable
 text. It takes a quorum to confirm that a request has not been executed.
 
-If several commands or programs share the client id, the request with that number may
-not be yours. To be sure, repeat the submit command with --number.
+If several programs share the client id, the request with that number may not be
+yours. Add the --session that was printed for it, to ask about yours alone.
 
 The command orders nothing. If clients have keys, it needs the client's own key or
 the history right.
 
 Exit codes: 0 executed; 3 refused; 4 too few replicas agree within the timeout;
-5 expired, so the replicas no longer know whether it was executed; 7 not executed so
-far. "` + p.names.Self + ` --help" lists the others.`,
+5 expired, so the replicas no longer know whether it was executed; 6 the request
+with that --session will never be executed; 7 not executed.
+"` + p.names.Self + ` --help" lists the others.`,
 		Args: cli.Args(2, 2, "a client id and a number"),
 	}
+	var id pbftclient.RequestID
+	defineRetryFlags(cmd.Flags(), &id.Session, &id.Since)
 	asJSON := cli.JSONFlag(cmd)
+
 	p.runWithTimeout(cmd, 10*time.Second, "the replicas", func(ctx context.Context, c *cluster, args []string) error {
-		id, number, err := parseRequestID(args)
-		if err != nil {
+		var err error
+		if id.Client, id.Number, err = parseRequestID(args); err != nil {
 			return err
 		}
-		return p.outcome(ctx, c, id, number, *asJSON)
+		if err := checkSince(id.Session, id.Since); err != nil {
+			return err
+		}
+		return p.outcome(ctx, c, id, *asJSON)
 	})
 	return cmd
 }
 
-func (p *program) outcome(ctx context.Context, c *cluster, id string, number uint64, asJSON bool) error {
-	s, err := c.session(id)
+func (p *program) outcome(ctx context.Context, c *cluster, id pbftclient.RequestID, asJSON bool) error {
+	s, err := c.session(id.Client)
 	if err != nil {
 		return err
 	}
-	o, err := s.Outcome(ctx, number)
+	o, err := s.OutcomeOf(ctx, id)
 	expired := errors.Is(err, pbftclient.ErrExpired)
 	if err != nil && !expired {
 		return err
 	}
-	out := requestJSON{Status: "not_executed", Client: id, Number: &number}
+
+	out := requestJSON{Status: "not_executed", Client: id.Client, Number: &id.Number, Lost: o.Lost}
 	if expired {
 		out.Status = "expired"
 	} else if o.Executed {
-		out.Status, out.N, out.resultJSON = "executed", o.N, resultAsJSON(o.Value, o.Gone, o.Digest[:])
+		out.Status = "executed"
+		out.N = o.N
+		out.resultJSON = resultAsJSON(o.Value, o.Gone, o.Digest[:])
 	}
 	if err := p.report(asJSON, out, describeOutcome(&o)); err != nil {
 		return err
 	}
+
+	name := fmt.Sprintf("request %d of client %q", id.Number, id.Client)
 	switch {
 	case expired:
-		return fmt.Errorf("request %d of client %q: %w\n\"%s\" shows whether it was executed, unless its batch is missing "+
-			"there; sending it again can execute it twice",
-			number, id, err, p.line("dump"))
-	case !o.Executed:
-		return coded{fmt.Errorf("request %d of client %q has not been executed so far; if it was sent, it may still "+
-			"be\n\"%s\" with the same operation settles the matter, because only one of the two can be executed",
-			number, id, p.line("submit", "--client", id, "--number", number)), exitNotExecuted}
+		return p.howToFindOut(fmt.Errorf("%s: %w", name, err))
+	case o.Executed:
+		return nil
+	case o.Lost && id.Session != 0:
+		return coded{fmt.Errorf("%s was not executed, and never will be: its number is used or closed", name), exitReused}
+	case o.Lost:
+		return coded{fmt.Errorf("%s was not executed, and never will be: its number is closed", name), exitNotExecuted}
 	}
-	return nil
+
+	advice := "to settle the matter, repeat the command that sent it with: " + retryFlags(id)
+	if request.NameOf(id.Client) == request.AdminClient {
+		advice = "if it was an administrative change, run its command again, which starts from the current state\n" +
+			"otherwise, " + advice
+	}
+	return coded{
+		fmt.Errorf("%s has not been executed so far; if it was sent, it may still be\n%s", name, advice), exitNotExecuted,
+	}
 }
 
 func describeOutcome(o *pbftclient.Outcome) []byte {

@@ -69,7 +69,7 @@ func TestAReadFromTheCommandLineLeavesTheNumbersOfItsKeyOpen(t *testing.T) {
 		r.want(t, exitOK, till, "submit", "--number", "1", "pay")
 
 		single := r.keyWith(t, "single", "submit", "--ids", "1")
-		r.wants(t, exitRefused, "pbft grant --ids", single, "submit", "--read", "look")
+		r.wants(t, exitRefused, "--update --ids", single, "submit", "--read", "look")
 		r.want(t, exitOK, single, "submit", "takes a number from the clock")
 		r.want(t, exitOK, single, "submit", "--read", "look")
 	})

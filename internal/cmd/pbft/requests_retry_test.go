@@ -5,6 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -29,9 +32,17 @@ func TestTheAdviceAfterATimeoutExecutesTheOperationOnce(t *testing.T) {
 	})
 }
 
-func TestTextForAnEtcdClusterGetsAWarning(t *testing.T) {
+func TestTextForAnEtcdClusterIsRefusedAtEveryEntrance(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		wantAll(t, startSigned(t, "state_machine: etcd").want(t, exitOK, "submit", "put colour green"), "use etcdctl")
+		r := startSigned(t, "state_machine: etcd")
+		r.wants(t, exitRefused, "pbft put", "submit", "put colour green")
+		wantAll(t, r.startProxy(t)("/request", `{"id":[7,0],"data":"put colour green"}`), "400 ", "pbft put")
+
+		_, err := r.postSigned(t, r.want(t, exitOK, "sign", "put colour green"))
+		wantCode(t, err, codes.InvalidArgument)
+
+		truncated := []byte{op.Version, byte(op.KindRequest)}
+		r.wants(t, exitApplication, "has ignored", "submit", string(truncated))
 	})
 }

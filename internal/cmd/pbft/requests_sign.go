@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -23,10 +24,13 @@ func (p *program) signCommand() *cobra.Command {
 		Long: `sign signs the operation OP, and prints a body that any replica accepts at
 POST /v1/submit. If OP is - or missing, the operation is all of standard input.
 
-Anybody who has that body can have the operation executed, but only once and only
-unchanged. With --number, sign contacts no replica, so the key may be kept on a
-machine without a network. Note that curl trusts the one replica that answers,
-whereas submit waits for f+1.
+Each run signs a new request, so keep the body and post it again in order to retry.
+Anybody who has it can have the operation executed, but only once and only unchanged.
+After a change of key, sign it again with the body's --client, --number and --session.
+
+With --number, sign contacts no replica, so the key may be kept on a machine without
+a network. Note that curl trusts the one replica that answers, whereas submit waits
+for f+1.
 
 For example, in the directory of a cluster with keys and a replica at localhost:30000:
   ` + p.names.Self + ` sign 'put colour green' |
@@ -44,6 +48,7 @@ For example, in the directory of a cluster with keys and a replica at localhost:
 type signedRequest struct {
 	Client    string `json:"client"`
 	Number    uint64 `json:"number"`
+	Session   uint64 `json:"session,omitempty"`
 	Op        []byte `json:"op"`
 	Signature []byte `json:"signature"`
 }
@@ -62,8 +67,7 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 		return err
 	}
 	if !o.numberGiven {
-		o.number, err = c.freeNumber(ctx, o)
-		if err != nil {
+		if err := o.prepare(ctx, c); err != nil {
 			return err
 		}
 		// The file derives the cluster's id from the addresses, which may have changed since the cluster was created, so ask
@@ -75,7 +79,7 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 		}
 	}
 	g := request.Group{
-		Client: o.client, Session: request.SessionOfData(c.cfg.ClusterID, op), // as for any sessionless request
+		Client: o.client, Session: identity.Signed(c.cfg.ClusterID, o.session, op),
 		Requests: []request.Request{
 			{Number: o.number, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime},
 		},
@@ -84,24 +88,30 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 	if err != nil {
 		return err
 	}
-	line, err := json.Marshal(signedRequest{o.client, o.number, op, slices.Concat(keys.Public(c.key), sig)})
+	line, err := json.Marshal(signedRequest{
+		Client: o.client, Number: o.number, Session: o.session, Op: op, Signature: slices.Concat(keys.Public(c.key), sig),
+	})
 	if err != nil {
 		return err
 	}
 	return p.print(append(line, '\n'))
 }
 
-// freeNumber returns a number that the client has not used.
-func (c *cluster) freeNumber(ctx context.Context, o *submitOptions) (uint64, error) {
+// prepare chooses the number and the session of a new request.
+func (o *submitOptions) prepare(ctx context.Context, c *cluster) error {
 	s, err := c.session(o.client)
 	if err != nil {
-		return 0, err
+		return err
 	}
+
 	ctx, cancel := c.withTimeout(ctx, o.timeout)
 	defer cancel()
-	next, err := s.NextNumber(ctx)
+	id, err := s.Prepare(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("cannot find a free number for client %q, so specify one with --number: %w", o.client, err)
+		return fmt.Errorf("cannot find a free number for client %q, so specify one with --number: %w", o.client, err)
 	}
-	return next, nil
+
+	o.number = id.Number
+	o.session = id.Session
+	return nil
 }

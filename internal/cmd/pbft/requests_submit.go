@@ -15,7 +15,6 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -29,11 +28,14 @@ type submitOptions struct {
 	client      string
 	number      uint64
 	numberGiven bool
+	session     uint64
+	since       uint64
 	read        bool
 	json        *bool
 	timeout     time.Duration
 	proofFile   string
 	proof       *pbftv1.ProveResponse // proof is the proof of the last read, if proofFile is set.
+	opened      *pbftclient.Session   // opened is the session that all operations of the command use.
 }
 
 func (p *program) submitCommand() *cobra.Command {
@@ -45,11 +47,12 @@ func (p *program) submitCommand() *cobra.Command {
 If OP is - or missing, the operation is all of standard input, including newlines.
 The result is printed byte for byte, and followed by a newline only on a terminal.
 
-Several programs may use one client ID at the same time. With --number, repeating
-an operation returns its first result, and does not execute it twice.
+Several programs may use one client ID at the same time, and each command is a new
+request. After a timeout, submit prints the flags that retry the same request. With
+--number alone, repeating an operation returns its first result.
 
 Exit codes: 0 executed; 3 refused; 4 the outcome is unknown; 5 expired, and may
-have been executed; 6 not executed, because another request has used the number;
+have been executed; 6 never executed, because its number is used or closed;
 8 executed, but the result begins with ERROR. "` + p.names.Self + ` --help" lists the others.`,
 		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
 		PreRunE: o.check,
@@ -77,6 +80,7 @@ func (o *submitOptions) define(fs *pflag.FlagSet) {
 		"is no key)")
 	fs.Uint64Var(&o.number, "number", 0, "the request's `NUMBER`, which this client may use only once (default: "+
 		"a free one)")
+	defineRetryFlags(fs, &o.session, &o.since)
 	fs.DurationVar(&o.timeout, "timeout", 10*time.Second, "wait this `DURATION` for the replicas")
 }
 
@@ -94,6 +98,12 @@ func (o *submitOptions) check(cmd *cobra.Command, _ []string) error {
 	if o.read && o.numberGiven {
 		return cli.Misused(errors.New("--read orders nothing, so it takes no --number"))
 	}
+	if o.session != 0 && !o.numberGiven {
+		return cli.Misused(errors.New("--session identifies an earlier request, so it needs that request's --number"))
+	}
+	if err := checkSince(o.session, o.since); err != nil {
+		return err
+	}
 	return checkTimeout(o.timeout)
 }
 
@@ -105,9 +115,6 @@ func checkTimeout(d time.Duration) error {
 }
 
 func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op []byte) error {
-	if c.cfg.StateMachine == "etcd" && len(op) > 0 && op[0] >= ' ' { // Its operations begin with a small version number.
-		p.options.warn("this cluster runs the application etcd, which ignores text; use etcdctl (see docs/etcd.md)")
-	}
 	client, r, err := o.order(ctx, c, op)
 	if *o.json {
 		if err := p.printSubmitted(client, o.read, &r, err); err != nil {
@@ -143,7 +150,7 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 		}
 		return coded{errors.New("the operation was executed, and the application answered with an error"), exitApplication}
 	}
-	return nil
+	return c.etcdFailure(r.Value)
 }
 
 // printSubmitted prints the outcome of a submission as JSON. It prints nothing if the request was certainly not
@@ -154,6 +161,7 @@ func (p *program) printSubmitted(client string, read bool, r *pbftclient.Result,
 	switch {
 	case errors.As(err, &unknown):
 		out.Status, out.Client, out.Number = "unknown", unknown.Client, &unknown.Number
+		out.retryJSON = retryJSON{Session: unknown.Session, Since: unknown.Since}
 	case errors.Is(err, pbftclient.ErrExpired):
 		out.Status = "expired"
 	case err != nil:
@@ -179,15 +187,20 @@ func (o *submitOptions) order(
 		r, err = c.submitAsAdmin(ctx, op)
 		return c.name, r, err
 	}
-	s, err := c.session(o.client)
-	if err != nil {
-		return "", r, err
+	if o.opened == nil {
+		if o.opened, err = c.session(o.client); err != nil {
+			return "", r, err
+		}
 	}
+
+	s := o.opened
 	switch {
 	case o.read && o.proofFile != "":
 		r, o.proof, err = s.ReadProved(ctx, op)
 	case o.read:
 		r, err = s.Read(ctx, op)
+	case o.session != 0:
+		r, err = s.Send(ctx, pbftclient.RequestID{Client: s.ID(), Number: o.number, Session: o.session, Since: o.since}, op)
 	case o.numberGiven:
 		r, err = s.SubmitNumber(ctx, o.number, op)
 	case o.client != "" || c.key != nil: // Other programs may be using the same id at the same time.
@@ -198,39 +211,16 @@ func (o *submitOptions) order(
 	return s.ID(), r, err
 }
 
-// howToRetry is like whatToDo, for the commands that accept --number. Asking for an outcome is not enough, because
-// another command may have taken the same free number. Only a retry compares the operations.
-func (p *program) howToRetry(err error, client string, o *submitOptions) error {
-	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok && !o.read {
-		return fmt.Errorf("%w\nto retry without executing it twice, repeat the command with: --client %s --number %d",
-			err, escape.ShellWord(unknown.Client), unknown.Number)
-	}
-	return p.whatToDo(err, client, o.number)
-}
-
-// whatToDo extends an error with advice on how to find out the request's outcome.
-func (p *program) whatToDo(err error, client string, number uint64) error {
-	var unknown *pbftclient.UnknownError
-	switch {
-	case errors.As(err, &unknown):
-		return fmt.Errorf("%w\n\"%s\" shows what became of it, unless another request has taken that number",
-			err, p.line("outcome", unknown.Client, unknown.Number))
-	case errors.Is(err, pbftclient.ErrExpired):
-		return fmt.Errorf("%w\n\"%s\" shows whether it was executed; if not, send it without --number to use a free "+
-			"number\nif the dump lacks batches, it may be in those, and sending it again can execute it twice",
-			err, p.line("dump"))
-	case errors.Is(err, pbftclient.ErrNumberReused):
-		return fmt.Errorf("%w, and this one was not executed\n\"%s\" shows the result of the other request",
-			err, p.line("outcome", client, number))
-	}
-	return err
-}
-
 // operation returns the operation given as an argument, or reads it from standard input.
 func (p *program) operation(ctx context.Context, args []string) ([]byte, error) {
 	if len(args) == 1 && args[0] != "-" {
 		return []byte(args[0]), nil
 	}
+	return p.readStdin(ctx)
+}
+
+// readStdin returns all of standard input.
+func (p *program) readStdin(ctx context.Context) ([]byte, error) {
 	op, err := unlessStopped(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(p.stdin, maxStdin+1)) })
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)

@@ -102,8 +102,8 @@ func explainFailure(err error) error {
 		return failure{http.StatusServiceUnavailable, "The request was not sent, because too few replicas answer."}
 	case errors.As(err, &unknown):
 		return failure{http.StatusGatewayTimeout, fmt.Sprintf("There is no result yet, and the request may still be "+
-			"executed. Before you send it again, check the log or run “pbft outcome %s %d”.",
-			quote(escape.ShellWord(unknown.Client)), unknown.Number)}
+			"executed. Before you send it again, run “pbft outcome %s %d --session %d --since %d”.",
+			quote(escape.ShellWord(unknown.Client)), unknown.Number, unknown.Session, unknown.Since)}
 	}
 	return err
 }

@@ -1,0 +1,91 @@
+package pbft
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+)
+
+// storeWriteHelp ends the help of put and delete.
+const storeWriteHelp = `
+
+The cluster must run the application kv or etcd. Write -- before the arguments if one
+of them begins with a dash. Retries and exit codes are as for submit.`
+
+func (p *program) putCommand() *cobra.Command {
+	var o submitOptions
+	cmd := &cobra.Command{
+		Use:   "put KEY [VALUE]",
+		Short: "Store a value under a key",
+		Long: `put stores VALUE under KEY, byte for byte, and prints OK. If VALUE is missing, the
+value is all of standard input.` + storeWriteHelp,
+		Args:    cli.Args(1, 2, "a key and a value, quoted if it has spaces"),
+		PreRunE: o.check,
+		RunE:    p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.put(ctx, c, &o, args) }),
+	}
+	o.define(cmd.Flags())
+	o.json = cli.JSONFlag(cmd)
+	return cmd
+}
+
+func (p *program) put(ctx context.Context, c *cluster, o *submitOptions, args []string) error {
+	if err := checkKey(args[0]); err != nil {
+		return err
+	}
+	s, err := p.openStore(ctx, c, o, "put")
+	if err != nil {
+		return err
+	}
+
+	var value []byte
+	if len(args) == 2 {
+		value = []byte(args[1])
+	} else if value, err = p.readStdin(ctx); err != nil {
+		return err
+	}
+
+	if err := s.put(ctx, args[0], value); err != nil {
+		return err
+	}
+	return p.report(*o.json, map[string]any{"status": "executed"}, []byte("OK\n"))
+}
+
+func (p *program) deleteCommand() *cobra.Command {
+	var o submitOptions
+	var isPrefix bool
+	cmd := &cobra.Command{
+		Use:     "delete KEY",
+		Aliases: []string{"del"},
+		Short:   "Delete a key",
+		Long: `delete removes KEY, and prints the number of keys that it has removed. That is 0 if
+the key did not exist.` + storeWriteHelp,
+		Args:    cli.Args(1, 1, "a key"),
+		PreRunE: o.check,
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+			return p.delete(ctx, c, &o, args[0], isPrefix)
+		}),
+	}
+	cmd.Flags().BoolVar(&isPrefix, "prefix", false, "delete all keys that begin with KEY (only in the application etcd)")
+	o.define(cmd.Flags())
+	o.json = cli.JSONFlag(cmd)
+	return cmd
+}
+
+func (p *program) delete(ctx context.Context, c *cluster, o *submitOptions, key string, isPrefix bool) error {
+	if err := checkKey(key); err != nil { // An empty prefix is more often an unset variable than a wish to delete all.
+		return err
+	}
+	s, err := p.openStore(ctx, c, o, "delete")
+	if err != nil {
+		return err
+	}
+
+	deleted, err := s.delete(ctx, key, isPrefix)
+	if err != nil {
+		return err
+	}
+	return p.report(*o.json, map[string]any{"status": "executed", "deleted": deleted}, fmt.Appendln(nil, deleted))
+}

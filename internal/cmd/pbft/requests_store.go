@@ -1,0 +1,94 @@
+package pbft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+)
+
+// A store translates get, put, delete and list into the operations of one application.
+type store interface {
+	get(ctx context.Context, key string) (value []byte, found bool, err error)
+	put(ctx context.Context, key string, value []byte) error
+	delete(ctx context.Context, key string, isPrefix bool) (deleted int64, err error)
+
+	// list passes the keys with a prefix to each, a page at a time and in ascending order.
+	list(ctx context.Context, prefix string, each func(keys [][]byte) error) error
+}
+
+// A storeAccess sends the operations of a store as the command's flags say.
+type storeAccess struct {
+	p *program
+	c *cluster
+	o *submitOptions
+}
+
+// openStore returns the store of a cluster. Any other application could misread the command's operations.
+func (p *program) openStore(ctx context.Context, c *cluster, o *submitOptions, command string) (store, error) {
+	ctx, cancel := c.withTimeout(ctx, o.timeout)
+	defer cancel()
+	application, err := c.application(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	access := storeAccess{p: p, c: c, o: o}
+	switch application {
+	case "kv":
+		return kvStore{storeAccess: access}, nil
+	case "etcd":
+		return etcdStore{storeAccess: access}, nil
+	default:
+		return nil, notKV(application, command, fmt.Sprintf(`, or send this application's own operations with "%s"`,
+			p.line("submit")))
+	}
+}
+
+// application returns the name of the cluster's application.
+func (c *cluster) application(ctx context.Context) (string, error) {
+	// A key may lack the right to read the status, so rely on the configuration, which all replicas share.
+	if c.key != nil {
+		return c.cfg.StateMachine, nil
+	}
+
+	machineOf := (*pbftv1.GetStatusResponse).GetStateMachine
+	status, err := clusterview.AskAgreedOn(ctx, &c.View, clusterview.GetStatus, machineOf)
+	if err != nil {
+		return "", fmt.Errorf("asking for the cluster's application: %w", err)
+	}
+	return status.GetStateMachine(), nil
+}
+
+// result returns the result of one operation, for which it waits as long as --timeout says.
+func (a storeAccess) result(ctx context.Context, op []byte) ([]byte, error) {
+	ctx, cancel := a.c.withTimeout(ctx, a.o.timeout)
+	defer cancel()
+
+	client, r, err := a.o.order(ctx, a.c, op)
+	if r.Gone {
+		return nil, fmt.Errorf("the request was executed, but the replicas have not kept its result of %d bytes (see "+
+			"max_cached_result and reply_bytes)", r.Size)
+	}
+	if err == nil || a.o.read {
+		return r.Value, err
+	}
+
+	if *a.o.json { // A script needs the request's id in order to retry.
+		if err := a.p.printSubmitted(client, false, &r, err); err != nil {
+			return nil, err
+		}
+	}
+	return nil, a.p.howToRetry(err, client, a.o)
+}
+
+// checkKey refuses the one key that no store has.
+func checkKey(key string) error {
+	if key == "" {
+		return cli.Misused(errors.New("a key must not be empty"))
+	}
+	return nil
+}

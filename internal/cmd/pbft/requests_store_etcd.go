@@ -1,0 +1,113 @@
+package pbft
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// etcdStore is the store of the application etcd.
+type etcdStore struct{ storeAccess }
+
+// execute returns the response to an operation.
+func (s etcdStore) execute(ctx context.Context, o *op.Op) (*op.Response, error) {
+	for {
+		encoded, err := s.result(ctx, o.Encode())
+		if err != nil {
+			return nil, err
+		}
+		r, err := op.DecodeResult(encoded)
+		if err != nil {
+			return nil, err
+		}
+
+		switch {
+		case r.Error == op.OK:
+			return &r.Response, nil
+		case r.Error == op.ErrAgain && !s.o.numberGiven: // The batch had no time left, so nothing has changed.
+		default:
+			return nil, coded{r.Error, exitApplication}
+		}
+	}
+}
+
+// scan passes the pairs of a range to each, a page at a time. All pages are as of one revision.
+func (s etcdStore) scan(ctx context.Context, q op.Request, each func([]op.Pair) error) error {
+	for page := (&op.Op{Kind: op.KindRequest, Request: q}); page != nil; {
+		r, err := s.execute(ctx, page)
+		if err != nil {
+			return err
+		}
+		if err := each(r.Pairs); err != nil {
+			return err
+		}
+		page = r.NextPage(&page.Request)
+	}
+	return nil
+}
+
+func (s etcdStore) get(ctx context.Context, key string) (value []byte, found bool, err error) {
+	err = s.scan(ctx, op.Request{Kind: op.Range, Span: op.Span{Key: []byte(key)}}, func(pairs []op.Pair) error {
+		if len(pairs) > 0 {
+			value = pairs[0].Value
+			found = true
+		}
+		return nil
+	})
+	return value, found, err
+}
+
+func (s etcdStore) put(ctx context.Context, key string, value []byte) error {
+	q := op.Request{Kind: op.Put, Span: op.Span{Key: []byte(key)}, Value: value}
+	_, err := s.execute(ctx, &op.Op{Kind: op.KindRequest, Request: q})
+	return err
+}
+
+func (s etcdStore) delete(ctx context.Context, key string, isPrefix bool) (int64, error) {
+	q := op.Request{Kind: op.Delete, Span: op.Span{Key: []byte(key)}}
+	if isPrefix {
+		q.Span = prefixSpan(key)
+	}
+
+	r, err := s.execute(ctx, &op.Op{Kind: op.KindRequest, Request: q})
+	if err != nil {
+		return 0, err
+	}
+	return r.Deleted, nil
+}
+
+func (s etcdStore) list(ctx context.Context, prefix string, each func([][]byte) error) error {
+	return s.scan(ctx, op.Request{Kind: op.Range, Span: prefixSpan(prefix), KeysOnly: true}, func(pairs []op.Pair) error {
+		keys := make([][]byte, len(pairs))
+		for i := range pairs {
+			keys[i] = pairs[i].Key
+		}
+		return each(keys)
+	})
+}
+
+// prefixSpan returns the keys that begin with prefix. In etcd's notation, a zero byte stands for a missing bound.
+func prefixSpan(prefix string) op.Span {
+	span := op.Span{Key: []byte(prefix), End: statemachine.PrefixEnd([]byte(prefix))}
+	if prefix == "" {
+		span.Key = []byte{0}
+	}
+	if span.End == nil {
+		span.End = []byte{0}
+	}
+	return span
+}
+
+// etcdFailure returns the error in the result of a raw operation, or nil if there is none or the cluster does not run
+// etcd. Replicas up to release 0.5 also order text, which ends in such an error.
+func (c *cluster) etcdFailure(result []byte) error {
+	if c.cfg == nil || c.cfg.StateMachine != "etcd" {
+		return nil
+	}
+	if r, err := op.DecodeResult(result); err == nil && r.Error != op.OK {
+		return coded{fmt.Errorf("the application etcd has ignored the operation: %w", r.Error), exitApplication}
+	}
+	return nil
+}
