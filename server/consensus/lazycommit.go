@@ -19,11 +19,11 @@ const (
 	// would make this replica late for the next batch.
 	holdTicks = 2
 	maxHoldUS = holdTicks * TickUS
-	// maxLossUS is the loss at which a replica stops being patient. It becomes patient again once the loss is made up.
+	// maxLossUS is the loss at which a replica stops being patient.
 	maxLossUS = 2 * maxHoldUS
-	// trialWeight divides the gains and losses that are only hypothetical, because no Commits are being held back. A voter
-	// that answers promptly just long enough to be trusted again can therefore waste only a small share of the time.
-	trialWeight = 8
+	// impatienceTicks is the minimum time for which it then stays impatient. A voter that is late only while it is
+	// trusted can therefore waste only a small share of the time.
+	impatienceTicks = 16 * maxLossUS / TickUS
 )
 
 // lazyCommit holds the batches whose commit phase is postponed, and the account that decides whether that pays off.
@@ -34,6 +34,7 @@ type lazyCommit struct {
 	open      []timing // open has an entry for each proposal of this view that is accepted but not committed.
 	lossUS    int64    // lossUS is the time lost by waiting for the last Prepare, less the time that this has saved.
 	impatient bool
+	retryAt   uint64 // retryAt is the tick from which an early commit ends the impatience.
 }
 
 // timing holds the wall-clock times at which a batch was accepted and had a quorum of Prepares, or 0 until then.
@@ -105,17 +106,29 @@ func (r *Replica) timeBatches() {
 // estimate would be too generous for a large batch, which spends most of the time in transit.
 func (r *Replica) weighPatience(s *slot, t timing) {
 	l := &r.lazy
+	unanimous := r.isUnanimous(s, vote{r.gen(), s.digest})
+
+	// Whether patience pays can be measured only by trying it, so impatience simply expires.
+	if l.impatient && unanimous && r.tick >= l.retryAt {
+		l.impatient = false
+		r.sendStatus(false)
+		return
+	}
+	if !r.areAllPatient() {
+		return // No Commit was postponed for this batch.
+	}
+
 	loss := r.wallUS - t.quorumUS
-	if r.isUnanimous(s, vote{r.gen(), s.digest}) && s.freshSize <= smallBytes {
+	if unanimous && s.freshSize <= smallBytes {
 		loss -= (t.quorumUS - t.acceptedUS) / 2
 	}
 	loss = min(max(loss, -maxHoldUS), maxHoldUS)
-	if l.impatient || loss < 0 && !r.areAllPatient() {
-		loss /= trialWeight
-	}
-	l.lossUS = min(max(l.lossUS+loss, 0), maxLossUS)
-	if l.impatient && l.lossUS == 0 || !l.impatient && l.lossUS == maxLossUS {
-		l.impatient = !l.impatient
+	l.lossUS = max(l.lossUS+loss, 0)
+
+	if l.lossUS >= maxLossUS {
+		l.impatient = true
+		l.lossUS = 0
+		l.retryAt = r.tick + impatienceTicks
 		r.sendStatus(false)
 	}
 }

@@ -32,7 +32,7 @@ func (d *disk) newQueue(saved uint64, at consensus.Position) {
 				d.h.enqueueInput(consensus.Input{Kind: consensus.InDurable, K: k})
 			}
 		},
-		Synced: func(time.Duration) {},
+		Synced: func(time.Duration) { d.h.w.cover.add("log syncs") },
 	})
 }
 

@@ -162,3 +162,29 @@ func TestWritesTakeOneSyncAgainAfterAnOutage(t *testing.T) {
 		t.Errorf("two seconds after a restart, a write takes %s, want about one sync of 5 ms", us(took))
 	}
 }
+
+// Real disks and schedulers jitter, which must not keep a replica impatient once a disturbance is over.
+func TestABatchCostsOneSyncAgainAfterABurstDespiteJitter(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	for _, jitter := range []int64{400, 1200, 2000} {
+		w := oneWriter(50, 300, func(p *Plan) {
+			p.Disk = jitter
+			p.End = 4 * oneSecond
+			p.Faults = []Fault{{Kind: Pause, Nodes: []int{2}, At: 200 * millisecond, Until: 300 * millisecond}}
+		})
+		var syncs int
+		var batches uint64
+		w.at(1300*millisecond, func() {
+			syncs = w.cover["log syncs"]
+			batches = w.hosts[0].engine.LastExecuted()
+		})
+
+		w.runUntil(t, 3*oneSecond)
+		perBatch := float64(w.cover["log syncs"]-syncs) / float64(4*(w.hosts[0].engine.LastExecuted()-batches))
+		t.Logf("jitter of %s: %.2f syncs per batch", us(jitter), perBatch)
+		if perBatch < 0.9 || perBatch > 1.2 {
+			t.Errorf("with a jitter of %s, a replica syncs %.2f times per batch, want about once", us(jitter), perBatch)
+		}
+	}
+}
