@@ -29,6 +29,7 @@ type measurements struct {
 	served   flow.Meter // served counts the groups of this replica's own clients that were executed.
 	bodySize int        // bodySize is the size of the largest recent body, or 0 before the first one.
 	linkRate int        // linkRate is the highest rate that a large message has recently reached, in bytes per tick.
+	lastSync uint64     // lastSync is the number of ticks that the latest record took to become durable.
 	flight   flight
 }
 

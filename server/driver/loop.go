@@ -143,7 +143,8 @@ func (l *Loop) Perform() {
 		out := &l.out
 		var durable consensus.PersistID
 		if out.K != 0 && l.Env.Persist(out.K, out.Records) {
-			durable, l.durable = out.K, out.K
+			// The votes stay held until the next round, in which the core raises its read floor for them.
+			durable = out.K
 		}
 		if out.Epoch != nil {
 			clear(l.held)

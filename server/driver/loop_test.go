@@ -53,9 +53,14 @@ func (r *recorder) Dead() bool                     { return slices.Contains(r.di
 
 func newLoop(t *testing.T, r *recorder) *Loop {
 	t.Helper()
+	return newLoopUnder(t, r, 0)
+}
+
+func newLoopUnder(t *testing.T, r Env, rulesVersion uint64) *Loop {
+	t.Helper()
 	c := consensus.Config{
 		Params: message.Params{
-			Cluster: crypto.ClusterID{1}, N: 4, Interval: 8, Window: 16,
+			Cluster: crypto.ClusterID{1}, N: 4, Interval: 8, Window: 16, RulesVersion: rulesVersion,
 			Limits: message.Limits{MaxBatch: 10, MaxBatchBytes: 1 << 20}, WindowBytes: 1 << 24, ClientWindow: 64,
 		},
 		Self: 1, Pipeline: 4, Depth: 2, MaxPending: 100, MaxPendingBytes: 1 << 20, ClientPendingBytes: 1 << 16,

@@ -6,8 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/server/message"
 )
 
 // reader is a client that reads one key after another without ordering. It uses its own random stream, so
@@ -211,4 +213,17 @@ func (k *checker) read(key, value string, after uint64) {
 	}
 	k.fail("I18", "a read of %s returned %q, a value that it never had after batch %d: %v",
 		key, value, after>>20, all[max(0, len(all)-8):])
+}
+
+// checkFloor checks that a backup's reads wait for a batch by the time that its Prepare leaves, because that vote may
+// complete an early commit. A real replica answers reads concurrently with its event loop, so even a floor that rises
+// later in the same iteration is too late.
+func (k *checker) checkFloor(h *host, m *message.Prepare) {
+	floor := h.readFrom
+	if !h.correct() || !floor.OK || floor.N >= m.N || k.w.plan.rulesVersion() < rules.EarlyCommitSince {
+		return
+	}
+	if info := h.core.Info(); info.View == m.View && info.Primary != h.id {
+		k.fail("I18", "replica %d sent a Prepare for batch %d while its read floor was %d", h.id, m.N, floor.N)
+	}
 }
