@@ -164,10 +164,12 @@ func (s *Session) checkDeadlines(t *timeouts, ended []*Call) []*Call {
 	return ended
 }
 
-// redirect queues an overdue request again if it was sent to a different replica from the current target. It skips
-// requests that were sent to all replicas, because the backups forward them.
+// redirect queues a request again if it was sent to a different replica from the current target, and is overdue or
+// older than the current primary's view. It skips requests that were sent to all replicas, because the backups forward
+// them.
 func (s *Session) redirect(r *slot, target *conn) {
-	if r.overdue && r.inFlight > 0 && !r.sentToAll() && target != nil && r.to != target.index {
+	stale := r.overdue || r.sentAt < s.c.pace.primaryAt
+	if stale && r.inFlight > 0 && !r.sentToAll() && target != nil && r.to != target.index {
 		r.lost = false
 		s.requeue(r)
 	}
