@@ -3,9 +3,10 @@
 // Command compare puts the same load on a cluster of this repository's replicas and on etcd or CometBFT, in turn, and
 // prints how they compare:
 //
-//	go -C tools/compare run .                              five rounds, about 23 minutes
+//	go -C tools/compare run .                              five rounds, about half an hour
 //	go -C tools/compare run . --only clientv3              only the loads through etcd's API
 //	go -C tools/compare run . --only CometBFT              only the comparison with CometBFT
+//	go -C tools/compare run . --only failover              only the pause after the leader is killed or frozen
 //	go -C tools/compare run . --rounds 1 --duration 1s     a quick check that it works
 //	go -C tools/compare run . --json /tmp/figures.json --plot /tmp/plot.svg
 //
@@ -85,7 +86,9 @@ func (o *options) check(args []string) error {
 			o.duration)
 	case o.warmup < 0:
 		return fmt.Errorf("--warmup must not be negative, got %v", o.warmup)
-	case len(shapesNamed(o.only)) == 0:
+	case len(shapesNamed(o.only)) == 0 && len(failoversNamed(o.only)) > 0 && o.plot != "":
+		return fmt.Errorf("--plot draws throughput, which --only %q does not measure; omit one of them", o.only)
+	case len(shapesNamed(o.only))+len(failoversNamed(o.only)) == 0:
 		return fmt.Errorf("--only must be part of a load's name, such as %q; got %q", shapes[0].Name, o.only)
 	}
 	return nil

@@ -60,18 +60,26 @@ func (r *result) ratio(value func(*figures) float64) ratio {
 	for i, f := range r.Rounds[0] {
 		all = append(all, value(f)/value(r.Rounds[1][i]))
 	}
-	return ratio{cluster.Median(all), slices.Min(all), slices.Max(all)}
+	return spreadOf(all)
+}
+
+func spreadOf(values []float64) ratio {
+	return ratio{Median: cluster.Median(values), Least: slices.Min(values), Greatest: slices.Max(values)}
 }
 
 func (r ratio) String() string { return fmt.Sprintf("%.2f (%.2f-%.2f)", r.Median, r.Least, r.Greatest) }
 
 // write prints the table, and writes the files that were asked for.
-func write(o *options, results []*result) error {
-	if _, err := os.Stdout.Write(table(o, results)); err != nil {
-		return err
+func write(o *options, results []*result, failovers []failover) error {
+	if len(results) > 0 {
+		if _, err := os.Stdout.Write(table(o, results)); err != nil {
+			return err
+		}
 	}
+	printFailovers(os.Stdout, failovers)
+
 	if o.json != "" {
-		text, err := report(o, results)
+		text, err := report(o, results, failovers...)
 		if err != nil {
 			return err
 		}
@@ -126,7 +134,7 @@ func writeFile(name string, text []byte) error {
 }
 
 // report returns all figures as JSON.
-func report(o *options, results []*result) ([]byte, error) {
+func report(o *options, results []*result, failovers ...failover) ([]byte, error) {
 	type system struct {
 		Medians medians    `json:"medians"`
 		Rounds  []*figures `json:"rounds"`
@@ -138,15 +146,16 @@ func report(o *options, results []*result) ([]byte, error) {
 		P50        *ratio             `json:"p50_ratio,omitempty"`
 	}
 	all := struct {
-		Etcd     string  `json:"etcd_version"`
-		Rounds   int     `json:"rounds"`
-		Duration float64 `json:"duration_s"`
-		Warmup   float64 `json:"warmup_s"`
-		Keys     int     `json:"keys"`
-		TLS      bool    `json:"tls"`
-		Tuned    bool    `json:"one_thread_each"`
-		Shapes   []row   `json:"loads"`
-	}{version.Version, o.rounds, o.duration.Seconds(), o.warmup.Seconds(), keyCount, o.tls, o.tune, nil}
+		Etcd      string     `json:"etcd_version"`
+		Rounds    int        `json:"rounds"`
+		Duration  float64    `json:"duration_s"`
+		Warmup    float64    `json:"warmup_s"`
+		Keys      int        `json:"keys"`
+		TLS       bool       `json:"tls"`
+		Tuned     bool       `json:"one_thread_each"`
+		Shapes    []row      `json:"loads"`
+		Failovers []failover `json:"failovers,omitempty"`
+	}{version.Version, o.rounds, o.duration.Seconds(), o.warmup.Seconds(), keyCount, o.tls, o.tune, nil, failovers}
 	for _, r := range results {
 		t, p := r.ratio(throughput), r.ratio(p50)
 		x := row{shape: r.shape, Throughput: &t, P50: &p, Systems: map[string]*system{}}

@@ -30,6 +30,9 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 	}
 	warnOfMemory(dir)
 	programs := []string{"pbftd", "pbft"}
+	if len(failoversNamed(o.only)) > 0 {
+		programs = append(programs, "etcd")
+	}
 	for _, s := range shapesNamed(o.only) {
 		programs = slices.Compact(append(programs, s.names()[1]))
 	}
@@ -50,7 +53,19 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 		}
 		all = append(all, results...)
 	}
-	return write(o, all)
+
+	failovers, err := o.measureFailovers(ctx, dir)
+	if err != nil {
+		return err
+	}
+	return write(o, all, failovers)
+}
+
+func (o *options) newCluster(ctx context.Context, dir, app string) (*cluster.Cluster, error) {
+	return cluster.New(ctx, cluster.Options{
+		Dir: dir, Programs: o.programs, Replicas: replicas, App: app, NoKeys: !o.tls, Env: threads(),
+		StartLimit: 30 * time.Second,
+	})
 }
 
 // with starts a system in the given directory, fills it if kind needs that, calls use, and stops the system.
@@ -58,10 +73,7 @@ func (o *options) with(ctx context.Context, dir, app string, kind shape,
 	start func(context.Context, *cluster.Cluster) (system, error), use func(system) error) error {
 	name := filepath.Base(dir)
 	progress("%s: starting", name)
-	c, err := cluster.New(ctx, cluster.Options{
-		Dir: dir, Programs: o.programs, Replicas: replicas, App: app, NoKeys: !o.tls, Env: threads(),
-		StartLimit: 30 * time.Second,
-	})
+	c, err := o.newCluster(ctx, dir, app)
 	if err != nil {
 		return err
 	}

@@ -48,6 +48,7 @@ var shapes = []shape{
 	{Name: "1 put", InFlight: 1, Connections: 1},
 	{Name: "200 puts, 200 connections", InFlight: 200, Connections: 200},
 	{Name: "1,000 puts, 1 connection", InFlight: 1000, Connections: 1},
+	{Name: "1 put, after that burst", InFlight: 1, Connections: 1},
 	{Name: "1 read", InFlight: 1, Connections: 1, Reads: true},
 	{Name: "200 reads, 200 connections", InFlight: 200, Connections: 200, Reads: true},
 
