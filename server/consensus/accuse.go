@@ -122,18 +122,19 @@ func (r *Replica) leniency() int { return max(r.pace.deposed.Count-r.f, 0) }
 
 // isShunned reports whether the primary should be passed over at the start of an epoch. The epoch number determines
 // the first primary, and any replica can start an epoch by asking to rejoin. To keep a replica from taking the lead
-// that way, a primary is replaced at once if it is among the last f that rejoined or were deposed. So is a dead one.
+// that way, a primary is replaced at once if it is among the last f that rejoined or were deposed.
 // This does not keep a faulty replica from rejoining until another faulty one leads.
 func (r *Replica) isShunned() bool {
 	since := r.peers[r.primary()].pace.shunnedAt
-	down := !r.isPrimary() && r.views.installed > r.peers[r.primary()].heardAt+r.c.SyncInterval+r.c.Timeout
-	if !r.pace.sawStart || !down && (since == 0 || r.tick > since+shunFor*r.timers.second) ||
-		r.tick-r.views.installed > fairFactor*r.c.Timeout ||
-		r.view >= protocol.FirstView(r.c.Epoch, r.c.N, len(r.members))+uint64(r.f) {
+	recent := since != 0 && r.tick <= since+shunFor*r.timers.second
+	justBegun := r.pace.sawStart && r.tick-r.views.installed <= fairFactor*r.c.Timeout &&
+		r.view < protocol.FirstView(r.c.Epoch, r.c.N, len(r.members))+uint64(r.f)
+	if !recent || !justBegun {
 		return false
 	}
+
 	later := slices.DeleteFunc(slices.Clone(r.members), func(i int) bool { return r.peers[i].pace.shunnedAt <= since })
-	return down || len(later) < r.f
+	return len(later) < r.f
 }
 
 // inheritPace carries the measurements of the peers over from the previous epoch, and notes which peers rejoined.

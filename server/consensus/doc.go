@@ -69,7 +69,7 @@
 //	Garbage collection (4.3)             checkpoint.go, fill.go
 //	View changes (4.4)                   viewchange.go, newview.go, views.go
 //	Deciding a new view (TOCS figure 4)  decide.go
-//	Timers and suspicion                 timer.go, suspicion.go, accuse.go, complaint.go
+//	Timers and suspicion                 timer.go, timeout.go, suspicion.go, presence.go, accuse.go, complaint.go
 //	Retransmission                       status.go, fetch.go, bodies.go
 //	State transfer                       catchup.go; the transfer itself is in server/execution
 //	Quorums, f and M                     internal/protocol

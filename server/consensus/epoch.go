@@ -206,6 +206,8 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	r.timers.servingSince = r.serviceTime()
 	r.views.backoff, r.views.executed, r.views.installed = old.views.backoff, r.lastExec, r.tick
 	r.views.noSuspicionSince = r.lastExec
+	r.views.calm = old.views.calm
+	r.timers.cutOff = old.timers.cutOff
 	for i := range min(len(r.peers), len(old.peers)) {
 		p, was := &r.peers[i], &old.peers[i]
 		p.load, p.watched, p.heardAt, p.hasVoted = was.load, was.watched, was.heardAt, was.hasVoted

@@ -166,6 +166,7 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 			case h.m == nil || h.m.NewView < w || h.at > seen:
 			case !own && h.at+wait <= seen:
 				set = append(set, h.m)
+			case h.at+1 == m.Echo: // The Status that the peer has echoed may have left earlier in the same tick.
 			case own && m.HighestViewChange < w && p.ownResends.Allow(r.tick, min(r.timers.statusEvery/2, r.busyInterval())):
 				r.send(int(to), h.m) // It bypasses the budget, which a faulty replica's large view change could use up.
 				p.viewResendAt = r.tick + r.ticksTo(int(to))

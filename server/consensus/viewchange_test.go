@@ -3,6 +3,7 @@ package consensus
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -343,15 +344,21 @@ func TestAnEpochPassesOverAFirstPrimaryThatIsDown(t *testing.T) {
 	for want, down := range []bool{false, true} {
 		s := newSpread(t, 4, 2)
 		config := &s.nodes[1].Replica.c
-		s.nodes[0].stopped = down
+		first := protocol.FirstView(1, 4, 4)
+		s.nodes[protocol.Primary(first, 4)].stopped = down
 		s.run(int(2*config.SyncInterval+config.Timeout), false)
-		s.wantView(0)
+		s.wantView(0) // The replica that is down is only a backup so far.
+
 		for _, nd := range s.nodes {
-			nd.pace.sawStart, nd.views.installed = true, nd.tick // This is what the start of an epoch does.
+			voters := slices.Repeat([]message.Incarnation{{Number: message.FirstIncarnation}}, 4)
+			start := &message.EpochStart{Epoch: message.Epoch{Number: 1, Replicas: voters}}
+			if err := nd.resetForEpoch(start); err != nil {
+				t.Fatal(err)
+			}
 		}
 		s.run(int(config.Timeout/4), false)
-		if got := s.nodes[2].view; got != uint64(want) {
-			t.Errorf("down=%t: the view is %d, want %d", down, got, want)
+		if got := s.nodes[2].view - first; got != uint64(want) {
+			t.Errorf("down=%t: the epoch has had %d view changes, want %d", down, got, want)
 		}
 	}
 }

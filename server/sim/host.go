@@ -80,6 +80,7 @@ type process struct {
 	witness      *dissentwatch.Witness
 	relaysFrom   []int64 // relaysFrom holds, for each peer, the time until which its relays are dropped.
 	epochToldAt  []int64 // epochToldAt holds when each peer was last told about a later epoch.
+	unlinked     uint64  // unlinked has a bit for each peer whose link the core believes to be down.
 	recordsSeen  int     // recordsSeen is how many of this iteration's records the coverage has counted.
 
 	exec          *driver.Executor
@@ -296,14 +297,18 @@ func (h *host) resume() {
 func (h *host) reconnect() {
 	for _, o := range h.w.hosts {
 		if o != h && !o.down && !h.w.net.cut(h.id, o.id) {
-			h.enqueueInput(consensus.Input{Kind: consensus.InConnected, From: message.ReplicaID(o.id)})
-			o.enqueueInput(consensus.Input{Kind: consensus.InConnected, From: message.ReplicaID(h.id)})
+			h.noteLink(o.id)
+			o.noteLink(h.id)
 		}
 	}
 }
 
 // receive verifies a message as package transport does, so that invalid messages do not reach the core.
 func (h *host) receive(from int, sent message.Message) {
+	if h.unlinked&(1<<from) != 0 && !h.w.hosts[from].down { // The peer restarted while the two were cut off.
+		h.noteLink(from)
+	}
+
 	m, err := h.w.open(sent, h.core.Epoch())
 	if err != nil {
 		h.w.check.refused(h, from, err)

@@ -3,6 +3,7 @@ package sim
 import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -63,4 +64,20 @@ func (h *host) hearHello(peer *host, m *message.EpochStart) {
 	if !h.down && !peer.withholdsProofs() {
 		h.hear(peer.publicKey(), m.Number(), epochproof.Chain{m})
 	}
+}
+
+// resetLinks tells the peers that their links to this replica are down, as the kernel does when a process dies.
+func (h *host) resetLinks() {
+	for _, peer := range h.w.hosts {
+		if peer != h && !peer.down && !h.w.net.cut(h.id, peer.id) {
+			peer.unlinked |= 1 << h.id
+			peer.enqueueInput(consensus.Input{Kind: consensus.InDisconnected, From: message.ReplicaID(h.id)})
+		}
+	}
+}
+
+// noteLink tells the core that its link to a peer is up.
+func (h *host) noteLink(peer int) {
+	h.unlinked &^= 1 << peer
+	h.enqueueInput(consensus.Input{Kind: consensus.InConnected, From: message.ReplicaID(peer)})
 }

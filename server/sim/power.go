@@ -90,6 +90,11 @@ func (h *host) powerOff() {
 		panic(fmt.Sprintf("sim: replica %d was stopped twice", h.id))
 	}
 	h.down, h.power.effectsLeft, h.power.inSave = true, 0, false
+
+	// Peers notice at once if only the process dies, but not if its host does. The two cases take turns.
+	if (h.id+h.boot)%2 == 0 {
+		h.resetLinks()
+	}
 }
 
 // applyLosses damages the data of a replica that has lost power, as its pending faults specify.

@@ -6,17 +6,21 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestFPlusOneViewChangesMoveEverybody stops the primary of four replicas. Only two of the backups receive
-// requests, so the third never times out. It must still ask for the next view, because f+1 others do.
+// TestFPlusOneViewChangesMoveEverybody leaves the primary of four replicas able to send only its Status, and only to one
+// backup. That backup receives no requests, so it has no grounds of its own. It must still ask for the next view,
+// because f+1 others do.
 func TestFPlusOneViewChangesMoveEverybody(t *testing.T) {
 	t.Parallel()
 	p := draw(1)
 	plain(p)
 	p.MaxTimeout = 400
-	p.Faults = []Fault{{Kind: Stop, Nodes: []int{0}}}
+	p.Liars = []LiarPlan{{Replica: 0}}
 	w := newWorld(p, &Options{})
-	w.net.changeCuts(+1, func(from, to int) bool { return from >= p.N && to == 3 })
-	w.net.drop = func(_, to int, m message.Message) bool {
+	w.net.changeCuts(+1, func(from, to int) bool { return from >= p.N && (to == 3 || to == 0) })
+	w.net.drop = func(from, to int, m message.Message) bool {
+		if _, status := m.(*message.Status); from == 0 {
+			return !status || to != 3
+		}
 		_, relay := m.(*message.Relay)
 		return relay && to == 3
 	}

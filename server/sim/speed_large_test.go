@@ -85,7 +85,10 @@ func TestTheTrafficOfAFailoverGrowsAtMostQuadratically(t *testing.T) {
 	small, large := failoverBytes(t, few), failoverBytes(t, many)
 	t.Logf("%d replicas sent %d bytes, and %d sent %d", few, small, many, large)
 	links := func(n int) int { return (n - 1) * (n - 2) } // These are the links between the survivors.
-	if limit := small * links(many) / links(few); large > limit {
+
+	// The two runs can differ by one batch in their logs, and by one round of relays. Cubic growth would add 138 %.
+	const marginPercent = 10
+	if limit := small * links(many) / links(few) * (100 + marginPercent) / 100; large > limit {
 		t.Errorf("%d replicas sent %d bytes, want at most %d", many, large, limit)
 	}
 }
