@@ -7,6 +7,7 @@ import { calls } from "./scenarios/calls.js";
 import { kv } from "./scenarios/kv.js";
 import { lies } from "./scenarios/lies.js";
 import { manual } from "./scenarios/manual.js";
+import { released } from "./scenarios/released.js";
 import { seals } from "./scenarios/seals.js";
 import { forking, sharing } from "./scenarios/sharing.js";
 import { afterChanges, survival } from "./scenarios/survival.js";
@@ -45,6 +46,7 @@ try {
   for (const name of ["north", "web"])
     await cluster.pbft("space", "set", `${name}/`, "--write", name, "--quota", "10MiB");
   await inBothLanguages(kv);
+  await test("the requests that the releases have stored are executed once", limit, (t) => released(t, cluster));
   await test("the manual's programs for kv print what it says", limit, () => manual(cluster, "north/colour"));
   if (!process.env.QUICK) await test("a follower survives a seal, or says what to do", limit, (t) => seals(t, cluster));
 } finally {

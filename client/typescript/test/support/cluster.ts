@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { appendFile, copyFile, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { copyFile, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
@@ -16,6 +16,9 @@ export const PROXY = `http://127.0.0.1:${PORT + 50}`;
 /** The directory in which both packages are installed. */
 export const APP = process.env.APP ?? "";
 export const PYTHON = join(APP, "venv/bin/python");
+
+/** The requests in tools/libraries/released are signed for this cluster id. */
+const CLUSTER_ID = "ab".repeat(32);
 
 const program = (name: string) => join(process.env.BIN ?? "", name);
 
@@ -63,7 +66,9 @@ export class TestCluster {
       "--hosts",
       indexes.map((i) => `127.0.0.1:${PORT + i}`).join(),
     );
-    await appendFile(this.path("pbft.yaml"), "client_window: 64\nckpt_interval: 16\n");
+    const generated = await readFile(this.path("pbft.yaml"), "utf8");
+    const file = generated.replace(/^cluster_id:.*/m, `cluster_id: ${CLUSTER_ID}`);
+    await writeFile(this.path("pbft.yaml"), `${file}client_window: 64\nckpt_interval: 16\n`);
     await copyFile(this.path("pbft.yaml"), this.path("founding.yaml"));
     for (const i of indexes) this.startReplica(i);
     await this.healthy();
