@@ -23,6 +23,8 @@ def execute(client: Client, method: str, argument: Any, options: dict[str, Any])
     options.pop("signal", None)
     if "timeout" in options:
         options["timeout"] /= 1000
+    if "signAgain" in options:
+        options["sign_again"] = options.pop("signAgain")
     match method:
         case "sign" | "delete" | "list":
             return getattr(client, method)(argument, **options)

@@ -28,6 +28,8 @@ def show_default(value: ast.expr) -> str:
 
 
 def has_default(field: ast.AnnAssign) -> bool:
+    if ast.unparse(field.annotation).startswith("NotRequired["):
+        return True
     match field.value:
         case ast.Call(ast.Name("field"), _, options):
             return any(option.arg in ("default", "default_factory") for option in options)

@@ -13,9 +13,10 @@ from pbft_client._answer import SUBJECTS, Question, Subject
 from pbft_client._cluster import Cluster
 from pbft_client._crypto import format_key
 from pbft_client._encoding import from_base64
-from pbft_client._key import sign_request, sign_token
+from pbft_client._key import sign_token
 from pbft_client._members import Members
 from pbft_client._message import Message
+from pbft_client._request import sign_request
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 

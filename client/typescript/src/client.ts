@@ -1,7 +1,7 @@
 import { newQuestion, Subject } from "./answer.js";
 import { Cluster, PATIENCE } from "./cluster.js";
 import type { Config } from "./config.js";
-import { toBytes, toText } from "./encoding.js";
+import { printable, toBytes, toText } from "./encoding.js";
 import { ConfigError, isRefusal, PbftError, UnavailableError, UnknownOutcomeError } from "./errors.js";
 import {
   type FeedEvent,
@@ -14,13 +14,13 @@ import {
   toLogEntry,
 } from "./feed.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
-import { clientOf } from "./key.js";
 import { checkResult, command, firstWord, getValue, listKeys } from "./kv.js";
-import type { CallOptions, ClientOptions, FollowOptions, SubmitOptions } from "./options.js";
+import type { CallOptions, ClientOptions, FollowOptions, SendOptions, SubmitOptions } from "./options.js";
 import { fullestReceipt, isLostNumber } from "./outcome.js";
+import { clientOf } from "./request.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
 import { type Endpoint, fetchTransport, type Transport } from "./transport.js";
-import { checkNumber, Writer } from "./writer.js";
+import { checkClientId, checkNumber, Writer } from "./writer.js";
 
 const DEFAULT_TIMEOUT = 30_000;
 const MAX_TIMER = 2 ** 31 - 1;
@@ -36,16 +36,26 @@ export class Client {
   readonly #reading = new Gate(() => MAX_IN_FLIGHT);
   #closed = false;
 
+  static {
+    // Vue wraps objects in proxies, which lack their private fields, but it leaves those with a tag of their own alone.
+    Object.defineProperty(this.prototype, Symbol.toStringTag, { value: "Client" });
+  }
+
   /** Creates a client that calls relays. To call the replicas directly, use `connect` from "pbft-client/node". */
   constructor(options: ClientOptions, transport: Transport = fetchTransport) {
     if (!("subtle" in crypto)) throw new ConfigError("WebCrypto is not available: serve the page over HTTPS");
-    const urls = options.urls?.map((url) => url.replace(/\/+$/, ""));
-    if (transport === fetchTransport && !(urls?.length && urls.every((url) => /^https?:\/\//.test(url)))) {
+    if (transport === fetchTransport && !(Array.isArray(options.urls) && options.urls.length > 0)) {
       throw new ConfigError("urls must list at least one relay, and each must begin with http:// or https://");
     }
+    if (options.key && typeof options.key.sign !== "function") {
+      throw new ConfigError("key must be a Key: pass the text of a key to parseKey");
+    }
+
     this.clientId = options.clientId ?? options.key?.name ?? "";
     if (options.key && !this.clientId) throw new ConfigError("set clientId to the name to which the key was granted");
-    this.#cluster = new Cluster({ ...options, urls }, this.clientId.replace(/\/.*/s, ""), transport);
+    checkClientId(this.clientId);
+
+    this.#cluster = new Cluster({ ...options }, this.clientId.replace(/\/.*/s, ""), transport);
   }
 
   /** The latest members that the client has verified. A later client can start from them. */
@@ -56,7 +66,7 @@ export class Client {
   /**
    * Has an operation executed exactly once, and returns its receipt.
    *
-   * @throws ApplicationError if `check` is set, and the result begins with ERROR.
+   * @throws ApplicationError if the application has ignored it, or if `check` is set and the result begins with ERROR.
    * @throws UnknownOutcomeError if it may have been executed. After any other error, this call has not executed it.
    */
   submit(op: string | Uint8Array, options: SubmitOptions = {}): Promise<Receipt> {
@@ -72,8 +82,9 @@ export class Client {
    * Sends a signed request, which may have been sent before, and returns its receipt. It throws the same errors as
    * `submit`, or a NumberTakenError if the request can never be executed.
    */
-  send(request: SignedRequest, options: CallOptions = {}): Promise<Receipt> {
-    return this.#call(options, (signal) => this.#writer(clientOf(request)).send(request, !!options.check, signal));
+  send(request: SignedRequest, options: SendOptions = {}): Promise<Receipt> {
+    const manner = { check: !!options.check, signAgain: !!options.signAgain };
+    return this.#call(options, (signal) => this.#writer(clientOf(request)).send(request, manner, signal));
   }
 
   /**
@@ -117,6 +128,7 @@ export class Client {
   receipt(number: number, options: CallOptions & { clientId?: string } = {}): Promise<Receipt> {
     const [cluster, id] = [this.#cluster, { client: options.clientId ?? this.clientId, number }];
     return this.#call(options, async (signal) => {
+      checkClientId(id.client);
       checkNumber(number);
       const attempt = (endpoint: Endpoint, signal: AbortSignal) => cluster.receiptAt(endpoint, id, signal);
       return this.#reading.enter(signal, () => fullestReceipt(cluster, signal, attempt));
@@ -162,7 +174,7 @@ export class Client {
       if (!isRefusal(error, "FAILED_PRECONDITION")) throw error;
       answer = await this.#orderRead(op, signal);
     }
-    if (check) checkResult(op, answer);
+    checkResult(cluster.config.stateMachine, answer, check);
     return answer;
   }
 
@@ -189,7 +201,9 @@ export class Client {
     options: FollowOptions,
   ): AsyncGenerator<T | Gap, void> {
     let position = options.from ?? "1.0";
-    if (!/^\d+(\.\d+)?$/.test(position)) throw new ConfigError(`a position must look like "12.3", got "${position}"`);
+    if (!/^\d+(\.\d+)?$/.test(position)) {
+      throw new ConfigError(`a position must look like "12.3", got "${printable(String(position))}"`);
+    }
     const limits = { signal: options.signal, timeout: (options.timeout ?? Infinity) + LONG_POLL };
     const ended = () => this.#closed || options.signal?.aborted;
     const attempt = async (endpoint: Endpoint, signal: AbortSignal) => {

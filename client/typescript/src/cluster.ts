@@ -10,9 +10,10 @@ import type { ClientOptions } from "./options.js";
 import { parseChain, withChain } from "./proof.js";
 import { Ranking } from "./ranking.js";
 import { checkReceipt } from "./receipt.js";
+import { parseRelays } from "./relays.js";
 import { Reports } from "./reports.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
-import { type Endpoint, idOf, type Transport, UnexpectedKeyError } from "./transport.js";
+import { type Endpoint, fetchTransport, idOf, type Transport, UnexpectedKeyError } from "./transport.js";
 
 /** For how many milliseconds a quorum's answer counts as confirming the members. */
 const CONFIRMATION_LIFETIME = 5000;
@@ -23,7 +24,7 @@ const PROBE_TIMEOUT = 5000;
 const PARALLEL = 4;
 
 /** The codes that asking again will not change. */
-const FINAL = [
+export const FINAL = [
   "INVALID_ARGUMENT",
   "UNAUTHENTICATED",
   "PERMISSION_DENIED",
@@ -79,7 +80,7 @@ export class Cluster {
   ) {
     this.members = Members.of(options.config);
     this.config = options.config;
-    const relays = Array.from(new Set(options.urls), (url) => ({ url }));
+    const relays = parseRelays(options.urls ?? [], transport === fetchTransport);
     this.#relays = relays.length;
     this.#endpoints = this.direct ? this.#replicaEndpoints() : relays;
     this.#lineage = new Lineage(this.members, relays.length);

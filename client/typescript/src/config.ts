@@ -1,5 +1,6 @@
 import { isPublicKey } from "./crypto.js";
-import { ConfigError, describe } from "./errors.js";
+import { ConfigError } from "./errors.js";
+import { hasSecret } from "./secrets.js";
 
 export const MAX_REPLICAS = 64;
 
@@ -22,6 +23,8 @@ export interface Config {
   readonly clientWindow: number;
   /** The cluster has reached at least this version of the rules. */
   readonly rulesVersion?: number;
+  /** The name of the cluster's application, if it is known. */
+  readonly stateMachine?: string;
   /** The replicas by index, with null for those that have been removed. */
   readonly replicas: readonly (Replica | null)[];
 }
@@ -44,11 +47,13 @@ export function parseConfig(text: string): Config {
     if (node.get("removed") === "true") return null;
     return { key, host: node.get("host") ?? "", port: Number(node.get("port")), votes: !joining.includes(key) };
   });
+  const stateMachine = /^\s*["']?([\w.-]+)/.exec(section("state_machine") ?? "")?.[1];
   return checkConfig({
     clusterId: unquote(section("cluster_id") ?? ""),
     epoch: Number(unquote(section("epoch") ?? "0")),
     clientWindow: Number(unquote(section("client_window") ?? "1024")),
     rulesVersion: Number(unquote(section("rules_version") ?? "0")),
+    ...(stateMachine && { stateMachine }),
     replicas,
   });
 }
@@ -57,8 +62,10 @@ export function parseConfig(text: string): Config {
 function parseStored(json: string): Config {
   try {
     return checkConfig(JSON.parse(json.trim()) as Config);
-  } catch (cause) {
-    throw new ConfigError(`cannot parse the stored configuration: ${describe(cause)}`, { cause });
+  } catch (error) {
+    // The parser's error quotes the text, which may be from the wrong file.
+    const problem = error instanceof ConfigError ? error.message : "it is not the JSON of a Config";
+    throw new ConfigError(`cannot parse the stored configuration: ${problem}`);
   }
 }
 
@@ -104,7 +111,8 @@ export function checkConfig(config: Config): Config {
   for (const [i, replica] of config.replicas.entries()) {
     if (!replica) continue;
     demand(isPublicKey(replica.key) && !keys.has(replica.key), `nodes[${i}] needs a public key of its own`);
-    demand(replica.host !== "" && replica.port > 0 && replica.port < 65536, `nodes[${i}] needs a host and a port`);
+    const hasHost = replica.host !== "" && !hasSecret(`https://${replica.host}`);
+    demand(hasHost && replica.port > 0 && replica.port < 65536, `nodes[${i}] needs a host and a port`);
     keys.add(replica.key);
   }
   return config;

@@ -1,7 +1,7 @@
 // Digests and signatures.
 
 import { isSafeKey, verifyCofactored } from "./curve.js";
-import { concat, fromBase64, toBytes } from "./encoding.js";
+import { concat, fromBase64, toBase64, toBytes } from "./encoding.js";
 import { type Platform, platform } from "./platform.js";
 
 /** Returns the bytes that are hashed or signed for some fields. */
@@ -21,6 +21,10 @@ export function isPublicKey(text: string): boolean {
 /** Returns the 32 bytes of a public key. */
 export function rawKey(key: string): Uint8Array<ArrayBuffer> {
   return fromBase64(key).slice(-32);
+}
+
+export function keyFromRaw(raw: Uint8Array): string {
+  return `MCowBQYDK2VwAyEA${toBase64(raw)}`;
 }
 
 const MAX_IMPORTED = 256;

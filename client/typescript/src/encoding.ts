@@ -1,6 +1,7 @@
 // The canonical encoding of docs/encoding.md, and conversions between bytes and text.
 
 import { check, ConfigError, VerificationError } from "./errors.js";
+import { hasSecret } from "./secrets.js";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -20,9 +21,11 @@ export function toText(data: Uint8Array): string {
   return decoder.decode(data);
 }
 
-/** Makes a server's text safe for a log or a terminal. */
+/** Makes a text from a server or from the caller safe for a log or a terminal. */
 export function printable(text: string): string {
-  return text.slice(0, 500).replace(/\p{C}/gu, " ");
+  const shown = text.slice(0, 500);
+  if (hasSecret(shown)) return "[not shown, because it may hold a key or a password]";
+  return shown.replace(/\p{C}/gu, " ");
 }
 
 export function toHex(data: Uint8Array): string {

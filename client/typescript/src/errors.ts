@@ -73,10 +73,18 @@ export class UnknownOutcomeError extends PbftError {
   constructor(
     readonly request: SignedRequest,
     cause: unknown,
+    /** Whether the replicas have proven that it was executed, so that only its result is unknown. */
+    readonly executed = false,
   ) {
-    super(`the outcome of request ${request.number} of ${request.client} is unknown: ${describe(cause)}`, { cause });
+    super(`${summarise(request, executed)}: ${describe(cause)}`, { cause });
     this.retryable = !(cause instanceof PbftError) || cause.retryable;
   }
+}
+
+function summarise(request: SignedRequest, executed: boolean): string {
+  const name = `request ${request.number} of ${request.client}`;
+  if (executed) return `${name} was executed, so do not repeat it, but its result is not available`;
+  return `the outcome of ${name} is unknown`;
 }
 
 /** Returns the error for a call whose signal has been aborted. */

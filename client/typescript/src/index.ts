@@ -21,6 +21,6 @@ export {
 } from "./errors.js";
 export type { FeedEvent, Gap, LogEntry } from "./feed.js";
 export { type Key, parseKey } from "./key.js";
-export type { CallOptions, ClientOptions, FollowOptions, SubmitOptions } from "./options.js";
+export type { CallOptions, ClientOptions, FollowOptions, SendOptions, SubmitOptions } from "./options.js";
 export { verifyReceipt } from "./receipt.js";
 export type { Answer, Receipt, SignedRequest } from "./results.js";

@@ -5,14 +5,38 @@ import { ApplicationError, ConfigError } from "./errors.js";
 import type { Answer, Receipt } from "./results.js";
 
 const MAX_KEY = 1024;
+/** This is ErrMalformed in internal/etcd/op. */
+const ETCD_MALFORMED = 65;
+const ETCD_IGNORES = "this cluster runs the application etcd, which ignores such operations: use a client for etcd";
 const SPACE = 0x20;
 /** As in Python, a byte of a key that is not UTF-8 appears in text as this surrogate plus the byte. */
 const ESCAPE = 0xdc00;
 
 type Read = (op: Uint8Array, check: boolean) => Promise<Answer>;
 
-/** Throws an error if the application has refused an operation, by the same rule as `pbft submit`. */
-export function checkResult(op: Uint8Array, outcome: Receipt | Answer): void {
+/** Refuses an operation that the application would ignore. Once it is signed, a refusal would prove nothing. */
+export function checkOperation(application: string | undefined, op: Uint8Array): void {
+  // The operations of etcd begin with a small version number.
+  if (application === "etcd" && (op[0] ?? 0) >= SPACE) throw new ConfigError(ETCD_IGNORES);
+}
+
+/** Throws an error if the application has ignored an operation or, with `check`, if it has refused it. */
+export function checkResult(application: string | undefined, outcome: Receipt | Answer, check: boolean): void {
+  if (application === "etcd") checkEtcdResult(outcome, check);
+  else if (check) checkTextResult(outcome.op ?? new Uint8Array(), outcome);
+}
+
+function checkEtcdResult(outcome: Receipt | Answer, check: boolean): void {
+  // A result begins with one byte each for the version, the kind of operation and the error.
+  const code = outcome.result?.[2];
+  if (code === ETCD_MALFORMED) throw new ApplicationError(ETCD_IGNORES, outcome);
+  if (code && check) {
+    throw new ApplicationError(`the application etcd has refused the operation with its error ${code}`, outcome);
+  }
+}
+
+/** Applies the same rule as `pbft submit`. */
+function checkTextResult(op: Uint8Array, outcome: Receipt | Answer): void {
   if (!outcome.text?.startsWith("ERROR ")) return;
   // The result of a get is a stored value, which may itself begin with ERROR.
   if (/^get [^ ]+$/.test(toText(op)) && !outcome.text.startsWith("ERROR the values of this batch have ")) return;

@@ -9,11 +9,13 @@ import { readFile } from "node:fs/promises";
 
 import { Client } from "./client.js";
 import { type Config, parseConfig } from "./config.js";
+import { ConfigError } from "./errors.js";
 import { type Key, parseKey, unquote } from "./key.js";
 import { native } from "./native.js";
 import type { ClientOptions } from "./options.js";
 import { platform } from "./platform.js";
 import { decodeText } from "./saved.js";
+import { isContent } from "./secrets.js";
 import { PinnedTransport } from "./tls.js";
 
 export * from "./index.js";
@@ -27,14 +29,24 @@ export interface ConnectOptions extends Omit<ClientOptions, "config" | "key"> {
   key?: Key | string | undefined;
 }
 
+async function readText(path: string, remedy: string): Promise<string> {
+  try {
+    return decodeText(await readFile(path));
+  } catch (error) {
+    // The system's error quotes the path, which may be a key's text by mistake.
+    if (!isContent(String(path))) throw error;
+    throw new ConfigError(`expected the path of a file, but got what looks like its text or a secret: ${remedy}`);
+  }
+}
+
 /** Reads pbft.yaml. */
 export async function loadConfig(path: string): Promise<Config> {
-  return parseConfig(decodeText(await readFile(path)));
+  return parseConfig(await readText(path, "pass the text of pbft.yaml to parseConfig"));
 }
 
 /** Reads a key file, including the name that `pbft key` has put into it. */
 export async function loadKey(path: string): Promise<Key> {
-  const pem = unquote(decodeText(await readFile(path)));
+  const pem = unquote(await readText(path, "pass the text of a key to parseKey"));
   const subject = pem.includes("BEGIN CERTIFICATE") ? new X509Certificate(pem).toLegacyObject().subject : undefined;
   return { ...(await parseKey(pem)), name: subject?.CN?.toString() };
 }

@@ -4,7 +4,10 @@ import type { Key } from "./key.js";
 export interface ClientOptions {
   /** The replicas to trust at first. It must not come from a relay. */
   config: Config;
-  /** The base URLs of relays, such as `pbft serve`. They see all operations and results, but cannot alter them. */
+  /**
+   * The base URLs of relays, such as `pbft serve`. They see all operations and results, but cannot alter them. A user
+   * and a password in a URL are sent with HTTP's basic authentication.
+   */
   urls?: readonly string[] | undefined;
   /** The client's key. Without one, the client cannot submit, and reads with the rights of the relay. */
   key?: Key | undefined;
@@ -31,6 +34,14 @@ export interface CallOptions {
 export interface SubmitOptions extends CallOptions {
   /** The request's number. For each client id, either choose all numbers yourself or none. */
   number?: number | undefined;
+}
+
+export interface SendOptions extends CallOptions {
+  /**
+   * Gives a request that another key has signed this client's signature instead. It is still executed at most once.
+   * Use this after a change of key, and only for requests from a store that you trust.
+   */
+  signAgain?: boolean | undefined;
 }
 
 export interface FollowOptions {

@@ -1,25 +1,28 @@
 // Finds out what has become of a request.
 
 import { newQuestion, Subject } from "./answer.js";
-import type { Cluster } from "./cluster.js";
-import { concat, equal, fromBase64, toBase64, toBytes, u64, u8 } from "./encoding.js";
+import { type Cluster, FINAL } from "./cluster.js";
+import { concat, equal, fromBase64, toBytes, u64, u8 } from "./encoding.js";
 import { isRefusal, RefusedError } from "./errors.js";
 import type { Plan } from "./failover.js";
-import { OPERATION, signedSession } from "./key.js";
+import { type Key, OPERATION } from "./key.js";
 import type { Message } from "./message.js";
+import { hasOtherSigner, type Session, signedSession, signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
 import type { Endpoint } from "./transport.js";
 
 /** A write takes about as long as this many probes. */
 const WRITE_COST = 3;
 const [NEVER, EXECUTED] = [u8(0), u8(1)];
+/** An endpoint that says so is not asked further questions. */
+const BUSY = ["RESOURCE_EXHAUSTED", "UNAVAILABLE"];
+/** When a question about a number fails with these codes, the reason for refusing the request is the better error. */
+const NO_NEWS = FINAL.filter((code) => code !== "OUT_OF_RANGE");
 
 /** The proven reason why a request has not been executed, and never will be. */
 export type Loss = "taken" | "closed";
 
 interface Circumstances {
-  /** A batch that was executed before the request was signed. */
-  since: number;
   /** Whether the replicas are known to sign outcomes, which needs version 4 of the rules. */
   strict: boolean;
   /** Whether, without an outcome, the receipt for a closed number may well be another process's. */
@@ -38,76 +41,125 @@ export function isLostNumber(error: unknown): error is RefusedError {
 export class Delivery {
   /** The id's next number, according to the endpoint. */
   hint = 0;
+  /** Whether the execution is proven, which is possible even if no receipt is to be had. */
+  executed = false;
+  readonly #op: Uint8Array;
+  /** It is set by `run`, because a constructor cannot wait for a digest. */
+  #session!: Session;
 
   constructor(
     readonly cluster: Cluster,
-    readonly request: SignedRequest,
+    readonly key: Key,
+    public request: SignedRequest,
     readonly known: Circumstances,
-  ) {}
+  ) {
+    this.#op = fromBase64(request.op);
+  }
+
+  /** Replaces the signature of another key with ours. */
+  async signAgain(): Promise<void> {
+    if (await this.#hasOtherSigner()) {
+      this.request = await signRequest(this.key, this.cluster.members.cluster, this.request, this.#op);
+    }
+  }
 
   async run(signal: AbortSignal): Promise<Receipt | Loss> {
+    this.#session = await signedSession(this.cluster.members.cluster, this.request, this.#op);
     try {
       return await fullestReceipt(this.cluster, signal, (to, signal) => this.#attempt(to, signal), WRITE_COST);
     } catch (error) {
+      if (!(error instanceof RefusedError)) throw error;
+
       // A quorum has said so, over connections that are pinned to its keys.
-      if (isRefusal(error, "ALREADY_EXISTS") && this.cluster.direct) return "taken";
+      if (error.code === "ALREADY_EXISTS" && this.cluster.direct) return "taken";
+
+      if (["UNAUTHENTICATED", "PERMISSION_DENIED"].includes(error.code) && (await this.#hasOtherSigner())) {
+        const advice = "another key has signed it; if that key was yours, send it with { signAgain: true }";
+        throw new RefusedError(error.code, `${advice}; ${error.message}`);
+      }
       throw error;
     }
   }
 
-  /** Requests without a session are meant to merge, and larger sessions come from other signers. */
-  get #unique(): boolean {
-    return this.request.session > 0 && this.request.session < 2 ** 32;
-  }
-
   async #attempt(endpoint: Endpoint, signal: AbortSignal): Promise<Receipt | Loss> {
+    const body = { ...this.request, since: undefined, prove: true }; // Replicas refuse fields that they do not know.
     let response;
     try {
-      response = await this.cluster.post(endpoint, "/v1/submit", { ...this.request, prove: true }, signal);
+      response = await this.cluster.post(endpoint, "/v1/submit", body, signal);
     } catch (error) {
-      if (!isLostNumber(error)) throw error;
+      if (!(error instanceof RefusedError)) throw error;
       return this.#investigate(endpoint, error, signal);
     }
+
     const receipt = await this.cluster.receiptIn(response, this.request);
     this.hint = response.uint("next");
-    if (this.#unique && (this.known.strict || response.has("outcome"))) {
+    if (this.#session.unique && (this.known.strict || response.has("outcome"))) {
       const loss = await this.#loss(endpoint, signal, response);
       if (loss) return loss;
     }
     return this.#hasOurOp(receipt) ? receipt : "taken";
   }
 
-  /** Checks the claim that the number is used or closed, which may be the work of an earlier attempt. */
+  /** Looks behind a refusal. Whatever its reason, an earlier attempt may have been executed. */
   async #investigate(endpoint: Endpoint, refusal: RefusedError, signal: AbortSignal): Promise<Receipt | Loss> {
+    if (BUSY.includes(refusal.code)) throw refusal;
+
+    try {
+      return await this.#settle(endpoint, refusal, signal);
+    } catch (error) {
+      throw NO_NEWS.some((code) => isRefusal(error, code)) ? refusal : error;
+    }
+  }
+
+  async #settle(endpoint: Endpoint, refusal: RefusedError, signal: AbortSignal): Promise<Receipt | Loss> {
+    const { unique } = this.#session;
     let ambiguous = false;
     try {
-      const loss = this.#unique && (await this.#loss(endpoint, signal));
+      const loss = await this.#loss(endpoint, signal);
       if (loss) return loss;
     } catch (error) {
-      if (this.known.strict || !isRefusal(error, "INVALID_ARGUMENT")) throw error;
-      ambiguous = this.known.contested || refusal.code === "ALREADY_EXISTS";
+      // Replicas that sign no outcomes leave only the receipt to go by.
+      if (!isRefusal(error, "INVALID_ARGUMENT") || (this.known.strict && unique)) throw error;
+      ambiguous = unique && (this.known.contested || refusal.code === "ALREADY_EXISTS");
     }
+
     const receipt = await this.cluster.receiptAt(endpoint, this.request, signal);
     if (!this.#hasOurOp(receipt)) return "taken";
     if (ambiguous) throw refusal;
     return receipt;
   }
 
-  /** Returns nothing if the number has executed this very request. It asks, unless the response has the outcome. */
+  /** Returns the loss that the number's outcome proves. If there is none, the operation in the receipt decides. */
   async #loss(endpoint: Endpoint, signal: AbortSignal, response?: Message): Promise<Loss | undefined> {
+    const { bytes, unique } = this.#session;
+    const outcome = await this.#outcome(endpoint, signal, response);
+    if (equal(outcome, NEVER)) return "closed";
+    if (equal(outcome, concat([EXECUTED, bytes]))) this.executed = true;
+
+    // Only the first half of a session is the caller's. The other changes with the cluster id, in a restore.
+    const ours = concat([EXECUTED, bytes.subarray(0, 4)]);
+    return unique && !equal(outcome.subarray(0, ours.length), ours) ? "taken" : undefined;
+  }
+
+  /** Returns the verified outcome of the number. It asks for it, unless the response has it. */
+  async #outcome(endpoint: Endpoint, signal: AbortSignal, response?: Message): Promise<Uint8Array> {
     const { cluster, request } = this;
     const op = (since: number) => concat([u64(request.number), u64(since), toBytes(request.client)]);
-    const implied = { subject: Subject.OUTCOME, op: op(0), number: 0, nonce: new Uint8Array(16) };
-    const { result } = await (response?.has("outcome")
-      ? cluster.answerIn(response, implied, "outcome")
-      : cluster.askAt(endpoint, newQuestion(Subject.OUTCOME, op(this.known.since)), signal));
-    if (equal(result, NEVER)) return "closed";
-    const ours = await signedSession(cluster.members.cluster, request.session, fromBase64(request.op));
-    return equal(result, concat([EXECUTED, ours])) ? undefined : "taken";
+    if (response?.has("outcome")) {
+      const implied = { subject: Subject.OUTCOME, op: op(0), number: 0, nonce: new Uint8Array(16) };
+      return (await cluster.answerIn(response, implied, "outcome")).result;
+    }
+
+    const since = this.#session.unique ? (request.since ?? 0) : 0;
+    return (await cluster.askAt(endpoint, newQuestion(Subject.OUTCOME, op(since)), signal)).result;
   }
 
   #hasOurOp(receipt: Receipt): boolean {
-    return receipt.kind === OPERATION && toBase64(receipt.op) === this.request.op;
+    return receipt.kind === OPERATION && equal(receipt.op, this.#op);
+  }
+
+  #hasOtherSigner(): Promise<boolean> {
+    return hasOtherSigner(this.key, this.cluster.members.cluster, this.request);
   }
 }
 

@@ -8,6 +8,8 @@ export interface SignedRequest {
   /** The operation, in base64. */
   readonly op: string;
   readonly signature: string;
+  /** A batch that preceded the request, so that its outcome can be proven without any older history. */
+  readonly since?: number;
 }
 
 /** The verified statement of f+1 voters that a request was executed. */

@@ -137,8 +137,9 @@ export function parseSaved(data: string | Uint8Array, kind: "receipt" | "answer"
   let value: Json;
   try {
     value = parseJson(text);
-  } catch (cause) {
-    throw new VerificationError(`the ${kind} is not valid JSON`, { cause });
+  } catch {
+    // The parser's error quotes the text, which may be from the wrong file.
+    throw new VerificationError(`the ${kind} is not valid JSON`);
   }
   const response = new Map(value.fields?.map(([key, item]) => [key.toLowerCase(), item]));
   const inner = [response.get("answer"), response.get("receipt")].find((item) => item && item.literal !== "null");

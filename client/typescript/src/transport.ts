@@ -4,12 +4,15 @@ import { Message } from "./message.js";
 
 const MAX_RESPONSE = 96 << 20;
 const TOO_LARGE = 413;
+const DENIALS: Record<number, string> = { 401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED" };
 
 /** A replica, or a relay such as `pbft serve`. */
 export interface Endpoint {
   readonly url: string;
   /** The key that a replica must present. This keeps operations private; answers are verified in any case. */
   readonly key?: string;
+  /** This header carries a relay's password. */
+  readonly authorization?: string;
 }
 
 export const idOf = ({ url, key = "" }: Endpoint) => key + url;
@@ -27,8 +30,8 @@ export class UnexpectedKeyError extends PbftError {}
 
 /** Calls relays with fetch, which verifies their certificates in the usual way. */
 export const fetchTransport: Transport = {
-  async post({ url }, path, body, signal) {
-    const headers = { "Content-Type": "application/json" };
+  async post({ url, authorization }, path, body, signal) {
+    const headers = { "Content-Type": "application/json", ...(authorization && { authorization }) };
     const response = await fetch(url + path, { method: "POST", headers, body, signal, redirect: "error" });
     return readResponse(response.status, chunksOf(response));
   },
@@ -60,6 +63,13 @@ export async function readResponse(status: number, body: AsyncIterable<Uint8Arra
       "the call is too large: an operation must be smaller than max_batch_bytes in pbft.yaml",
     );
   }
+
+  // A web server in front of a relay refuses callers in a format of its own.
+  const denial = DENIALS[status];
+  if (denial && !text.includes(`"${denial}"`)) {
+    throw new RefusedError(denial, `the response has the HTTP status ${status}: check the URL's user and password`);
+  }
+
   check(text.startsWith("{"), `the response has the HTTP status ${status}`);
   const error = Message.parse(text);
   const code = printable(error.string("code"));

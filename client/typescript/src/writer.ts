@@ -1,18 +1,26 @@
 import { newQuestion, Subject } from "./answer.js";
 import type { Cluster } from "./cluster.js";
+import { printable } from "./encoding.js";
 import { ConfigError, isRefusal, NumberTakenError, RefusedError, unavailable, UnknownOutcomeError } from "./errors.js";
 import { Gate, MAX_IN_FLIGHT, Waves } from "./gate.js";
-import { type Key, signRequest } from "./key.js";
-import { checkResult } from "./kv.js";
+import type { Key } from "./key.js";
+import { checkOperation, checkResult } from "./kv.js";
 import { Numbers } from "./numbers.js";
 import { Delivery, isLostNumber } from "./outcome.js";
+import { signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
+import { hasSecret } from "./secrets.js";
 import type { Endpoint } from "./transport.js";
 
 /** Replicas sign outcomes from this version of the rules onwards. */
 const OUTCOMES_SINCE = 4;
-/** Beyond this, the oldest is forgotten, and the replicas may have to search longer for it. */
-const MAX_UNSETTLED = 4096;
+
+interface Manner {
+  check: boolean;
+  /** Whether the request has never been sent before. */
+  isNew?: boolean;
+  signAgain?: boolean;
+}
 
 /** Signs and submits the requests of one client id. The argument `chosen` is the caller's own number, if any. */
 export class Writer {
@@ -22,8 +30,6 @@ export class Writer {
   readonly #connections = new Gate(() => MAX_IN_FLIGHT);
   readonly #waves = new Waves();
   #signsOutcomes = false;
-  /** For each request's signature, a batch that preceded it. */
-  readonly #unsettled = new Map<string, number>();
 
   constructor(
     readonly cluster: Cluster,
@@ -42,7 +48,9 @@ export class Writer {
   async submit(op: Uint8Array, chosen: number | undefined, check: boolean, signal: AbortSignal): Promise<Receipt> {
     checkNumber(chosen);
     const under = (number: number) =>
-      this.numbers.hold(number, async () => this.send(await this.#sign(op, number, chosen), check, signal, true));
+      this.numbers.hold(number, async () =>
+        this.send(await this.#sign(op, number, chosen), { check, isNew: true }, signal),
+      );
     if (chosen !== undefined) {
       return this.numbers.hold(chosen, () => this.#prepare(false, signal).then(() => under(chosen)));
     }
@@ -61,14 +69,16 @@ export class Writer {
     }
   }
 
-  async send(request: SignedRequest, check: boolean, signal: AbortSignal, isNew = false): Promise<Receipt> {
-    const [{ number }, { numbers }] = [request, this];
-    const delivery = new Delivery(this.cluster, request, {
-      since: this.#unsettled.get(request.signature) ?? 0,
-      strict: this.#signsOutcomes || this.#mustSignOutcomes,
+  async send(request: SignedRequest, { check, isNew, signAgain }: Manner, signal: AbortSignal): Promise<Receipt> {
+    const { number } = request;
+    const { numbers } = this;
+    const delivery = new Delivery(this.cluster, this.key, request, {
+      strict: this.#signsOutcomes || this.#mustSignOutcomes || (request.since ?? null) !== null,
       contested: isNew || numbers.shared,
     });
+
     const deliver = async () => {
+      if (signAgain) await delivery.signAgain();
       await numbers.awaitTurn(number, signal);
       return this.#connections.enter(signal, async () => {
         await this.#waves.join(this.#connections.inside);
@@ -77,23 +87,25 @@ export class Writer {
     };
     const outcome = await numbers.hold(number, deliver).catch((cause: unknown) => {
       if (isLostNumber(cause)) numbers.lose(false);
-      throw new UnknownOutcomeError(request, cause); // Errors are not signed, so they prove nothing.
+      // Errors are not signed, so they prove nothing.
+      throw new UnknownOutcomeError(delivery.request, cause, delivery.executed);
     });
-    this.#unsettled.delete(request.signature);
+
     if (typeof outcome === "string") {
       numbers.lose(outcome === "taken");
       const reason =
         outcome === "taken"
-          ? `has used the number ${number} for another operation`
+          ? `has used the number ${number} for another request`
           : `has closed the number ${number} without using it`;
       throw new NumberTakenError(`${this.client} ${reason}, so this request will never be executed: make a new one`);
     }
+
     numbers.succeed(number, delivery.hint);
     if (check && !outcome.result) {
-      const cause = new RefusedError("DATA_LOSS", "it was executed, but no endpoint has returned its result");
-      throw new UnknownOutcomeError(request, cause);
+      const cause = new RefusedError("DATA_LOSS", "every endpoint has returned only a digest");
+      throw new UnknownOutcomeError(delivery.request, cause, true);
     }
-    if (check) checkResult(outcome.op, outcome);
+    checkResult(this.cluster.config.stateMachine, outcome, check);
     return outcome;
   }
 
@@ -135,18 +147,30 @@ export class Writer {
   }
 
   async #sign(op: Uint8Array, number: number, chosen: number | undefined): Promise<SignedRequest> {
-    // Without a session, a program that restarts and chooses the same number signs the same request.
-    const session = chosen === undefined ? crypto.getRandomValues(new Uint32Array(1))[0] || 1 : 0;
+    checkOperation(this.cluster.config.stateMachine, op);
+    const { client, key } = this;
     const { executed, members } = this.cluster;
-    const request = await signRequest(this.key, members.cluster, { client: this.client, number, session }, op);
-    const [oldest = ""] = this.#unsettled.set(request.signature, executed).keys();
-    if (this.#unsettled.size > MAX_UNSETTLED) this.#unsettled.delete(oldest);
-    return request;
+
+    // A program that restarts and chooses the same number must sign the same request, so it gets no session. Nor can
+    // any batch be said to precede it, because an earlier run may have had it executed.
+    if (chosen !== undefined) return signRequest(key, members.cluster, { client, number, session: 0 }, op);
+
+    const session = crypto.getRandomValues(new Uint32Array(1))[0] || 1;
+    const request = await signRequest(key, members.cluster, { client, number, session }, op);
+    // The field also tells a later process that it can insist on a signed outcome.
+    return this.#signsOutcomes ? { ...request, since: executed } : request;
+  }
+}
+
+/** Refuses a secret, because a client id is sent to the replicas and appears in errors. */
+export function checkClientId(client: string): void {
+  if (hasSecret(client)) {
+    throw new ConfigError("clientId must be the name to which the key was granted, but it looks like a secret");
   }
 }
 
 export function checkNumber(number: number | undefined): void {
   if (number !== undefined && !(Number.isSafeInteger(number) && number >= 0)) {
-    throw new ConfigError(`a request number must be a whole number below 2^53, got ${number}`);
+    throw new ConfigError(`a request number must be a whole number below 2^53, got ${printable(String(number))}`);
   }
 }

@@ -7,6 +7,7 @@ import { calls } from "./scenarios/calls.js";
 import { kv } from "./scenarios/kv.js";
 import { lies } from "./scenarios/lies.js";
 import { manual } from "./scenarios/manual.js";
+import { outcomes, trimmedHistory } from "./scenarios/outcomes.js";
 import { released } from "./scenarios/released.js";
 import { seals } from "./scenarios/seals.js";
 import { forking, sharing } from "./scenarios/sharing.js";
@@ -29,7 +30,7 @@ async function inBothLanguages(scenarios: Scenarios): Promise<void> {
 try {
   await cluster.start();
   await test("the programs in the manual print what it says", limit, () => manual(cluster, "north/anna|north/ben"));
-  await inBothLanguages({ ...lies, ...sharing });
+  await inBothLanguages({ ...lies, ...sharing, ...outcomes });
   await test("forked workers share Python's clients", limit, (t) => forking(opener(t, cluster, "node"), cluster));
   if (!process.env.QUICK) {
     await test("programs in both languages survive", limit, (t) => survival(t, cluster));
@@ -51,4 +52,14 @@ try {
   if (!process.env.QUICK) await test("a follower survives a seal, or says what to do", limit, (t) => seals(t, cluster));
 } finally {
   await cluster.stop();
+}
+
+if (!process.env.QUICK) {
+  cluster = new TestCluster("pbftd");
+  try {
+    await cluster.start("history_keep: 1MiB\nhistory_bytes: 1MiB\n");
+    await inBothLanguages(trimmedHistory);
+  } finally {
+    await cluster.stop();
+  }
 }

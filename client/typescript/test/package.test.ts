@@ -55,3 +55,7 @@ await test("a CommonJS project finds the types, and runs", () => {
     assert.equal(execFileSync(process.execPath, [...flags, "common.js"], { cwd: APP, encoding: "utf8" }), "true\n");
   }
 });
+
+await test("a client does not look like a plain object, which Vue would wrap in a proxy", () => {
+  assert.equal(Object.prototype.toString.call(library.Client.prototype), "[object Client]");
+});

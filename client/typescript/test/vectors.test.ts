@@ -8,8 +8,9 @@ import { Subject, SUBJECTS } from "../src/answer.js";
 import { Cluster } from "../src/cluster.js";
 import { fromBase64, fromHex, toBase64, toBytes, toHex, toText } from "../src/encoding.js";
 import { parseConfig, parseKey, VerificationError } from "../src/index.js";
-import { signRequest, signToken } from "../src/key.js";
+import { signToken } from "../src/key.js";
 import { Message } from "../src/message.js";
+import { signRequest } from "../src/request.js";
 
 function verify(vector: Message): Promise<unknown> {
   const transport = { post: () => Promise.resolve(vector.message("response")), close: () => undefined };

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from ._answer import Question, Subject
 from ._cluster import PATIENCE, Cluster
+from ._encoding import printable
 from ._errors import ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
 from ._feed import Gap, Page, PageState, parse_page
 from ._gate import MAX_IN_FLIGHT, Gate
@@ -13,7 +14,7 @@ from ._kv import check_result, encode_key, split_result
 from ._outcome import fullest_receipt, is_lost_number
 from ._results import Answer, Receipt
 from ._transport import Endpoint
-from ._writer import Writer, check_number
+from ._writer import Writer, check_client_id, check_number
 
 _LONG_POLL = 5  # How long a replica holds the question for a page while there is nothing new.
 
@@ -45,11 +46,11 @@ class Calls:
             if error.code != "FAILED_PRECONDITION":
                 raise
             answer = await self._order_read(op, deadline)
-        if check:
-            check_result(op, answer)
+        check_result(cluster.config.state_machine, answer, check)
         return answer
 
     async def receipt(self, client: str, number: int, deadline: float) -> Receipt:
+        check_client_id(client)
         check_number(number)
 
         async def attempt(endpoint: Endpoint) -> Receipt:
@@ -65,7 +66,7 @@ class Calls:
     async def page(self, subject: Subject, position: str, timeout: float) -> Page | None:
         """Return the next items of a feed and the position after them, or None once the client is closed."""
         if not isinstance(position, str) or not re.fullmatch(r"[0-9]+(\.[0-9]+)?", position):
-            raise ConfigError(f'a position must look like "12.3", got {position!r}')
+            raise ConfigError(f'a position must look like "12.3", got {printable(repr(position))}')
         cluster, executed = self.cluster, self.cluster.executed
 
         async def attempt(endpoint: Endpoint) -> Page:

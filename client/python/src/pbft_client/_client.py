@@ -14,13 +14,16 @@ from ._answer import Subject
 from ._calls import Calls
 from ._cluster import Cluster
 from ._config import Config, as_config
-from ._encoding import to_bytes
+from ._encoding import printable, to_bytes
 from ._errors import ConfigError
 from ._feed import AsyncFeed, Event, Gap, LogEntry, RawEntry
-from ._key import Key, client_of
+from ._key import Key
 from ._members import Members
+from ._relays import parse_relays
+from ._request import client_of
 from ._results import Answer, Receipt, SignedRequest
 from ._runtime import Runtime, runtime
+from ._writer import check_client_id
 
 _DEFAULT_TIMEOUT = 30.0
 
@@ -41,7 +44,7 @@ def _schedule(call: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
 
 def _seconds(timeout: object) -> float:
     if not isinstance(timeout, int | float) or math.isnan(timeout):
-        raise ConfigError(f"timeout must be a number of seconds, got {timeout!r}")
+        raise ConfigError(f"timeout must be a number of seconds, got {printable(repr(timeout))}")
     return timeout
 
 
@@ -67,9 +70,12 @@ class _Base:
         self.client_id = client_id or (key.name if key else None) or ""
         if key and not self.client_id:
             raise ConfigError("set client_id to the name to which the key was granted")
-        if not all(url.startswith(("http://", "https://")) for url in urls):
-            raise ConfigError("urls must be a list of URLs that begin with http:// or https://")
-        self._file, self._key, self._urls, self._timeout = config, key, tuple(urls), timeout
+        check_client_id(self.client_id)
+
+        self._file = config
+        self._key = key
+        self._relays = parse_relays(urls)
+        self._timeout = timeout
         self._by_process: dict[Runtime, Calls] = {}
         self._start(Members.of(config), closed=False)
         weakref.finalize(self, _close, self._by_process).atexit = False
@@ -88,7 +94,7 @@ class _Base:
         return self._start(inherited.members, inherited.closed)
 
     def _start(self, members: Members, closed: bool) -> Calls:
-        cluster = Cluster(self._file, members, self._key, self.client_id.partition("/")[0], self._urls)
+        cluster = Cluster(self._file, members, self._key, self.client_id.partition("/")[0], self._relays)
         cluster.closed = closed
         calls = self._by_process.setdefault(runtime(), Calls(cluster, self.client_id))
         if calls.cluster is cluster:  # Otherwise another thread was faster.
@@ -108,7 +114,8 @@ class Client(_Base):
             rights of the relay.
         client_id: The key's name, or an id below it such as "alice/billing". Any number of processes may share
             an id. The default is the name in the key. Without a key, it is the name of the relay's key.
-        urls: The base URLs of relays, such as `pbft serve`, to call instead of the replicas.
+        urls: The base URLs of relays, such as `pbft serve`, to call instead of the replicas. A user and a password in
+            a URL are sent with HTTP's basic authentication.
         timeout: How long a call may take, in seconds. Each call can override it.
     """
 
@@ -130,7 +137,7 @@ class Client(_Base):
         For each client id, either choose all numbers yourself or none.
 
         Raises:
-            ApplicationError: `check` is set, and the result begins with ERROR.
+            ApplicationError: The application has ignored it, or `check` is set and the result begins with ERROR.
             UnknownOutcomeError: It may have been executed. After any other PbftError, this call has not executed it.
         """
         return _block(self._calls.writer(self.client_id).submit(to_bytes(op), number, check, self._deadline(timeout)))
@@ -139,12 +146,18 @@ class Client(_Base):
         """Number and sign an operation without sending it, so that a program can store the request first."""
         return _block(self._calls.writer(self.client_id).sign(to_bytes(op), number, self._deadline(timeout)))
 
-    def send(self, request: SignedRequest, *, check: bool = False, timeout: float | None = None) -> Receipt:
+    def send(
+        self, request: SignedRequest, *, check: bool = False, sign_again: bool = False, timeout: float | None = None
+    ) -> Receipt:
         """Send a signed request, which may have been sent before, and return its receipt.
 
         It raises the same errors as `submit`, or a NumberTakenError if the request can never be executed.
+
+        With `sign_again`, a request that another key has signed gets this client's signature instead, and is still
+        executed at most once. Use it after a change of key, and only for requests from a store that you trust.
         """
-        return _block(self._calls.writer(client_of(request)).send(request, check, self._deadline(timeout)))
+        writer = self._calls.writer(client_of(request))
+        return _block(writer.send(request, check, self._deadline(timeout), sign_again=sign_again))
 
     def read(self, op: str | bytes, *, check: bool = False, timeout: float | None = None) -> Answer:
         """Return the current result of a read-only operation.
@@ -228,9 +241,12 @@ class AsyncClient(_Base):
         """See `Client.sign`."""
         return await _schedule(self._calls.writer(self.client_id).sign(to_bytes(op), number, self._deadline(timeout)))
 
-    async def send(self, request: SignedRequest, *, check: bool = False, timeout: float | None = None) -> Receipt:
+    async def send(
+        self, request: SignedRequest, *, check: bool = False, sign_again: bool = False, timeout: float | None = None
+    ) -> Receipt:
         """See `Client.send`."""
-        return await _schedule(self._calls.writer(client_of(request)).send(request, check, self._deadline(timeout)))
+        writer = self._calls.writer(client_of(request))
+        return await _schedule(writer.send(request, check, self._deadline(timeout), sign_again=sign_again))
 
     async def read(self, op: str | bytes, *, check: bool = False, timeout: float | None = None) -> Answer:
         """See `Client.read`."""

@@ -31,7 +31,7 @@ _PROBE_TIMEOUT = 5
 _PARALLEL = 4  # This many calls at once should take no longer than one.
 
 # The codes that asking again will not change.
-_FINAL = {
+FINAL = {
     "INVALID_ARGUMENT",
     "UNAUTHENTICATED",
     "PERMISSION_DENIED",
@@ -55,13 +55,13 @@ class _Confirmation(NamedTuple):
 class Cluster:
     """The members and the ways to reach them. Deadlines are values of time.monotonic."""
 
-    def __init__(self, file: Config, members: Members, key: Key | None, name: str, urls: Sequence[str]) -> None:
-        self.key, self.name, self.direct = key, name, not urls
+    def __init__(self, file: Config, members: Members, key: Key | None, name: str, relays: Sequence[Endpoint]) -> None:
+        self.key, self.name, self.direct = key, name, not relays
         self.executed = 0  # The highest batch that is known to have been executed.
         self.closed = False
         self._calls = 0  # How many reads and writes are in flight.
         self._file = self.config = file
-        self._relays = list(dict.fromkeys(Endpoint(url.rstrip("/")) for url in urls))
+        self._relays = list(relays)
         self._transport = Transport(self.direct)
         self._confirmation = _Confirmation()
         self._hedges, self._ranking = HedgeBudget(), Ranking()
@@ -111,7 +111,7 @@ class Cluster:
         def refusals_needed(code: str) -> float:
             if code == "FAILED_PRECONDITION" and can_order:
                 return witnesses
-            return (len(self._relays) or quorum(len(self.members.voters))) if code in _FINAL else math.inf
+            return (len(self._relays) or quorum(len(self.members.voters))) if code in FINAL else math.inf
 
         async def observed(endpoint: Endpoint) -> T:
             # Calls also wait for each other, which is not the endpoint's fault.

@@ -14,6 +14,7 @@ from ._crypto import is_public_key
 from ._errors import ConfigError, VerificationError
 from ._message import Message
 from ._saved import decode_text
+from ._secrets import has_secret, with_path
 
 MAX_REPLICAS = 64
 
@@ -43,6 +44,8 @@ class Config:
     client_window: int = 1024
     rules_version: int = 0
     """The cluster has reached at least this version of the rules."""
+    state_machine: str = ""
+    """The name of the cluster's application, if it is known."""
 
     def __post_init__(self) -> None:
         if not re.fullmatch("[0-9a-fA-F]{64}", self.cluster_id):
@@ -57,14 +60,15 @@ class Config:
                 continue
             if not is_public_key(replica.key) or replica.key in keys:
                 raise ConfigError(f"nodes[{i}] needs a public key of its own")
-            if not replica.host or not 0 < replica.port < 65536:
+            if not replica.host or has_secret(f"https://{replica.host}") or not 0 < replica.port < 65536:
                 raise ConfigError(f"nodes[{i}] needs a host and a port")
             keys.add(replica.key)
 
     @classmethod
     def load(cls, path: str | os.PathLike[str]) -> Config:
         """Read pbft.yaml, or a file that `save` has written."""
-        return cls.parse(decode_text(Path(path).read_bytes()))
+        data = with_path(path, "pass the text of pbft.yaml to Config.parse", lambda: Path(path).read_bytes())
+        return cls.parse(decode_text(data))
 
     @classmethod
     def parse(cls, text: str) -> Config:
@@ -78,18 +82,28 @@ class Config:
             return Replica(key, node.string("host"), node.uint("port"), key not in joining)
 
         try:
-            # BaseLoader leaves all values as strings, even a cluster id that looks like a number.
-            file = Message(yaml.load(text, yaml.BaseLoader))
-            replicas = tuple(replica(node) for node in file.messages("nodes"))
-            window = file.uint("client_window") if file.has("client_window") else cls.client_window
-            return cls(file.string("cluster_id"), replicas, file.uint("epoch"), window, file.uint("rules_version"))
-        except (yaml.YAMLError, VerificationError) as error:
+            file = Message(_parse_yaml(text))
+            return cls(
+                cluster_id=file.string("cluster_id"),
+                replicas=tuple(replica(node) for node in file.messages("nodes")),
+                epoch=file.uint("epoch"),
+                client_window=file.uint("client_window") if file.has("client_window") else cls.client_window,
+                rules_version=file.uint("rules_version"),
+                state_machine=file.string("state_machine"),
+            )
+        except VerificationError as error:
             raise ConfigError(f"cannot parse the configuration: {error}") from error
 
     def save(self, path: str | os.PathLike[str]) -> None:
         """Write a file for `load`, atomically. It lacks the replicas' settings, so do not overwrite pbft.yaml."""
+        with_path(path, "name the file to write", lambda: self._save(path))
+
+    def _save(self, path: str | os.PathLike[str]) -> None:
         nodes = [{"host": r.host, "port": r.port, "key": r.key} if r else {"removed": True} for r in self.replicas]
         values = {"cluster_id": self.cluster_id, "epoch": self.epoch, "client_window": self.client_window}
+        if self.state_machine:
+            values["state_machine"] = self.state_machine
+
         temporary = Path(f"{os.fspath(path)}.{secrets.token_hex(8)}")
         try:
             with temporary.open("x", encoding="utf-8") as file:
@@ -100,6 +114,18 @@ class Config:
             os.replace(temporary, path)
         finally:
             temporary.unlink(missing_ok=True)
+
+
+def _parse_yaml(text: str) -> object:
+    try:
+        # BaseLoader leaves all values as strings, even a cluster id that looks like a number.
+        return yaml.load(text, yaml.BaseLoader)
+    except yaml.YAMLError as error:
+        mark = getattr(error, "problem_mark", None)
+
+    # The parser's error quotes the text, which may be from the wrong file, so it must not even become the context.
+    place = f" at line {mark.line + 1}, column {mark.column + 1}" if mark else ""
+    raise ConfigError(f"cannot parse the configuration: it is not valid YAML{place}")
 
 
 def as_config(config: Config | str | os.PathLike[str]) -> Config:

@@ -35,6 +35,10 @@ def raw_key(key: str) -> bytes:
     return from_base64(key)[-32:]
 
 
+def key_from_raw(raw: bytes) -> str:
+    return "MCowBQYDK2VwAyEA" + to_base64(raw)
+
+
 @functools.lru_cache(maxsize=256)
 def _import_key(key: str) -> Ed25519PublicKey | None:
     raw = raw_key(key)

@@ -3,6 +3,7 @@
 import base64
 
 from ._errors import ConfigError, VerificationError, check
+from ._secrets import has_secret
 
 
 def to_bytes(data: str | bytes, errors: str = "strict") -> bytes:
@@ -85,5 +86,8 @@ class Reader:
 
 
 def printable(text: str) -> str:
-    """Make a server's text safe for a log or a terminal."""
-    return "".join(c if c.isprintable() else " " for c in text[:500])
+    """Make a text from a server or from the caller safe for a log or a terminal."""
+    shown = text[:500]
+    if has_secret(shown):
+        return "[not shown, because it may hold a key or a password]"
+    return "".join(c if c.isprintable() else " " for c in shown)

@@ -70,12 +70,21 @@ class NumberTakenError(PbftError):
 class UnknownOutcomeError(PbftError):
     """A request may or may not have been executed. It is safe to pass `request` to `Client.send` again.
 
-    If `retryable` is false, as it is when a quorum has refused the request, fix the cause first.
+    If `retryable` is false, as it is when a quorum has refused the request, fix the cause first. If `executed` is
+    true, the replicas have proven that it was executed, and only its result is unknown.
     """
 
-    def __init__(self, request: SignedRequest, cause: Exception) -> None:
-        super().__init__(f"the outcome of request {request['number']} of {request['client']} is unknown: {cause}")
+    executed = False
+
+    def __init__(self, request: SignedRequest, cause: Exception, *, executed: bool = False) -> None:
+        name = f"request {request['number']} of {request['client']}"
+        if executed:
+            super().__init__(f"{name} was executed, so do not repeat it, but its result is not available: {cause}")
+        else:
+            super().__init__(f"the outcome of {name} is unknown: {cause}")
+
         self.request = request
+        self.executed = executed
         self.retryable = not isinstance(cause, PbftError) or cause.retryable
 
 

@@ -16,10 +16,10 @@ class Response(NamedTuple):
     reusable: bool  # Whether the connection can carry another call.
 
 
-def encode_request(method: str, url: str, header: str, body: bytes = b"") -> bytes:
+def encode_request(method: str, url: str, headers: str, body: bytes = b"") -> bytes:
     parts = urlsplit(url)
-    host, path = parts.netloc.rpartition("@")[2], quote(parts.path, "/%")
-    head = f"{method} {path} HTTP/1.1\r\nHost: {host}\r\n{header}\r\nContent-Length: {len(body)}"
+    path = quote(parts.path, "/%")
+    head = f"{method} {path} HTTP/1.1\r\nHost: {parts.netloc}\r\n{headers}\r\nContent-Length: {len(body)}"
     return head.encode() + b"\r\n\r\n" + body
 
 

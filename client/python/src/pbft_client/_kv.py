@@ -7,12 +7,37 @@ from ._errors import ApplicationError, ConfigError
 from ._results import Answer, Receipt
 
 _MAX_KEY = 1024
+_ETCD_MALFORMED = 65  # This is ErrMalformed in internal/etcd/op.
+_ETCD_IGNORES = "this cluster runs the application etcd, which ignores such operations: use a client for etcd"
 
 
-def check_result(op: bytes, outcome: Receipt | Answer) -> None:
-    """Raise an error if the application has refused an operation, by the same rule as `pbft submit`."""
+def check_operation(application: str, op: bytes) -> None:
+    """Refuse an operation that the application would ignore. Once it is signed, a refusal would prove nothing."""
+    if application == "etcd" and op[:1] >= b" ":  # Its operations begin with a small version number.
+        raise ConfigError(_ETCD_IGNORES)
+
+
+def check_result(application: str, outcome: Receipt | Answer, check: bool) -> None:
+    """Raise an error if the application has ignored an operation or, with `check`, if it has refused it."""
+    if application == "etcd":
+        _check_etcd_result(outcome, check)
+    elif check:
+        _check_text_result(outcome)
+
+
+def _check_etcd_result(outcome: Receipt | Answer, check: bool) -> None:
+    # A result begins with one byte each for the version, the kind of operation and the error.
+    code = int.from_bytes((outcome.result or b"")[2:3], "big")
+    if code == _ETCD_MALFORMED:
+        raise ApplicationError(_ETCD_IGNORES, outcome)
+    if code and check:
+        raise ApplicationError(f"the application etcd has refused the operation with its error {code}", outcome)
+
+
+def _check_text_result(outcome: Receipt | Answer) -> None:
+    """Apply the same rule as `pbft submit`."""
     # The result of a get is a stored value, which may itself begin with ERROR.
-    prefix = b"ERROR the values of this batch have " if re.fullmatch(b"get [^ ]+", op) else b"ERROR "
+    prefix = b"ERROR the values of this batch have " if re.fullmatch(b"get [^ ]+", outcome.op) else b"ERROR "
     if outcome.result and outcome.result.startswith(prefix):
         raise ApplicationError(f"the application has refused the operation: {printable(outcome.text or '')}", outcome)
 
@@ -22,7 +47,7 @@ def encode_key(key: str | bytes, least: int = 1) -> bytes:
     if not least <= len(encoded) <= _MAX_KEY:
         raise ConfigError(f"a key must have between {least} and {_MAX_KEY} bytes, got {len(encoded)}")
     if b" " in encoded:
-        raise ConfigError(f"a key must not contain a space, got {key!r}")
+        raise ConfigError(f"a key must not contain a space, got {printable(repr(key))}")
     return encoded
 
 

@@ -5,17 +5,21 @@ from dataclasses import replace
 from typing import TypeVar
 
 from ._answer import Question, Subject
-from ._cluster import Cluster
-from ._encoding import from_base64, to_base64, u8, u64
+from ._cluster import FINAL, Cluster
+from ._encoding import from_base64, u8, u64
 from ._errors import PbftError, RefusedError
 from ._failover import Attempt
-from ._key import OPERATION, signed_session
+from ._key import OPERATION, Key
 from ._message import Message
+from ._request import has_other_signer, signed_session, with_signature
 from ._results import Receipt, SignedRequest
 from ._transport import Endpoint
 
 _WRITE_COST = 3  # A write takes about as long as this many probes.
 _NEVER, _EXECUTED = u8(0), u8(1)
+_BUSY = {"RESOURCE_EXHAUSTED", "UNAVAILABLE"}  # An endpoint that says so is not asked further questions.
+# When a question about a number fails with these codes, the reason for refusing the request is the better error.
+_NO_NEWS = FINAL - {"OUT_OF_RANGE"}
 
 T = TypeVar("T")
 
@@ -23,7 +27,7 @@ T = TypeVar("T")
 class Loss(enum.Enum):
     """The proven reason why a request has not been executed, and never will be."""
 
-    TAKEN = "has used the number {} for another operation"
+    TAKEN = "has used the number {} for another request"
     CLOSED = "has closed the number {} without using it"
 
 
@@ -39,17 +43,24 @@ class Delivery:
     of the number tells the two apart.
 
     Args:
-        since: A batch that was executed before the request was signed.
         strict: Whether the replicas are known to sign outcomes, which needs version 4 of the rules.
         contested: Whether, without an outcome, the receipt for a closed number may well be another process's.
     """
 
-    def __init__(self, cluster: Cluster, request: SignedRequest, since: int, strict: bool, contested: bool) -> None:
-        self._cluster, self._request, self._since, self._strict = cluster, request, since, strict
+    def __init__(self, cluster: Cluster, key: Key, request: SignedRequest, strict: bool, contested: bool) -> None:
+        self._cluster = cluster
+        self._key = key
+        self._strict = strict
         self._contested = contested
-        # Requests without a session are meant to merge, and larger sessions come from other signers.
-        self._unique = 0 < int(request.get("session", 0)) < 1 << 32
+        self._session, self._unique = signed_session(cluster.members.cluster, request)
+        self.request = request
+        self.executed = False  # Whether the execution is proven, which is possible even if no receipt is to be had.
         self.hint = 0  # The id's next number, according to the endpoint.
+
+    async def sign_again(self) -> None:
+        """Replace the signature of another key with ours."""
+        if self._has_other_signer():
+            self.request = await with_signature(self._key, self._cluster.members.cluster, self.request)
 
     async def run(self, deadline: float) -> Receipt | Loss:
         try:
@@ -57,16 +68,20 @@ class Delivery:
         except RefusedError as error:
             if error.code == "ALREADY_EXISTS" and self._cluster.direct:
                 return Loss.TAKEN  # A quorum has said so, over connections that are pinned to its keys.
+            if error.code in ("UNAUTHENTICATED", "PERMISSION_DENIED") and self._has_other_signer():
+                advice = "another key has signed it; if that key was yours, send it with sign_again=True"
+                raise RefusedError(error.code, f"{advice}; {error}") from None
             raise
 
     async def _attempt(self, endpoint: Endpoint) -> Receipt | Loss:
+        body = dict(self.request, prove=True)
+        body.pop("since", None)  # Replicas refuse fields that they do not know.
         try:
-            response = await self._cluster.post(endpoint, "/v1/submit", dict(self._request, prove=True))
-        except RefusedError as error:
-            if not is_lost_number(error):
-                raise
-            return await self._investigate(endpoint, error)
-        receipt = self._cluster.receipt_in(response, self._request["client"], self._request["number"])
+            response = await self._cluster.post(endpoint, "/v1/submit", body)
+        except RefusedError as refusal:
+            return await self._investigate(endpoint, refusal)
+
+        receipt = self._cluster.receipt_in(response, self.request["client"], self.request["number"])
         self.hint = response.uint("next")
         if self._unique and (self._strict or response.has("outcome")):
             if loss := await self._loss(endpoint, response):
@@ -74,16 +89,29 @@ class Delivery:
         return receipt if self._has_our_op(receipt) else Loss.TAKEN
 
     async def _investigate(self, endpoint: Endpoint, refusal: RefusedError) -> Receipt | Loss:
-        """Check the claim that the number is used or closed, which may be the work of an earlier attempt."""
+        """Look behind a refusal. Whatever its reason, an earlier attempt may have been executed."""
+        if refusal.code in _BUSY:
+            raise refusal
+
+        try:
+            return await self._settle(endpoint, refusal)
+        except RefusedError as error:
+            if error.code not in _NO_NEWS:
+                raise
+        raise refusal
+
+    async def _settle(self, endpoint: Endpoint, refusal: RefusedError) -> Receipt | Loss:
         ambiguous = False
         try:
-            if self._unique and (loss := await self._loss(endpoint, Message({}))):
+            if loss := await self._loss(endpoint, Message({})):
                 return loss
         except RefusedError as error:
-            if self._strict or error.code != "INVALID_ARGUMENT":
+            # Replicas that sign no outcomes leave only the receipt to go by.
+            if error.code != "INVALID_ARGUMENT" or (self._strict and self._unique):
                 raise
-            ambiguous = self._contested or refusal.code == "ALREADY_EXISTS"
-        receipt = await self._cluster.receipt_at(endpoint, self._request["client"], self._request["number"])
+            ambiguous = self._unique and (self._contested or refusal.code == "ALREADY_EXISTS")
+
+        receipt = await self._cluster.receipt_at(endpoint, self.request["client"], self.request["number"])
         if not self._has_our_op(receipt):
             return Loss.TAKEN
         if ambiguous:
@@ -91,21 +119,35 @@ class Delivery:
         return receipt
 
     async def _loss(self, endpoint: Endpoint, response: Message) -> Loss | None:
-        """Return None if the number has executed this very request. Ask, unless the response has the outcome."""
-        cluster, request = self._cluster, self._request
-        number, client = u64(request["number"]), request["client"].encode()
+        """Return the loss that the number's outcome proves. If there is none, the operation in the receipt decides."""
+        outcome = await self._outcome(endpoint, response)
+        if outcome == _NEVER:
+            return Loss.CLOSED
+        if outcome == _EXECUTED + self._session:
+            self.executed = True
+
+        # Only the first half of a session is the caller's. The other changes with the cluster id, in a restore.
+        if self._unique and not outcome.startswith(_EXECUTED + self._session[:4]):
+            return Loss.TAKEN
+        return None
+
+    async def _outcome(self, endpoint: Endpoint, response: Message) -> bytes:
+        """Return the verified outcome of the number. Ask for it, unless the response has it."""
+        number = u64(self.request["number"])
+        client = self.request["client"].encode()
         if response.has("outcome"):
             question = Question(Subject.OUTCOME, number + u64(0) + client, nonce=bytes(16))
-            answer = cluster.answer_in(response, question, "outcome")
-        else:
-            answer = await cluster.ask_at(endpoint, Question(Subject.OUTCOME, number + u64(self._since) + client))
-        if answer.result == _NEVER:
-            return Loss.CLOSED
-        ours = signed_session(cluster.members.cluster, int(request["session"]), from_base64(request["op"]))
-        return None if answer.result == _EXECUTED + ours else Loss.TAKEN
+            return self._cluster.answer_in(response, question, "outcome").result
+
+        since = int(self.request.get("since") or 0) if self._unique else 0
+        answer = await self._cluster.ask_at(endpoint, Question(Subject.OUTCOME, number + u64(since) + client))
+        return answer.result
 
     def _has_our_op(self, receipt: Receipt) -> bool:
-        return receipt.kind == OPERATION and to_base64(receipt.op) == self._request["op"]
+        return receipt.kind == OPERATION and receipt.op == from_base64(self.request["op"])
+
+    def _has_other_signer(self) -> bool:
+        return has_other_signer(self._key, self._cluster.members.cluster, self.request)
 
 
 async def fullest_receipt(cluster: Cluster, deadline: float, attempt: Attempt[T], cost: int = 0) -> Receipt | T:

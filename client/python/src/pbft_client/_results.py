@@ -1,7 +1,7 @@
 """The records that calls return, and that errors carry."""
 
 from dataclasses import dataclass, field
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 
 class SignedRequest(TypedDict):
@@ -13,6 +13,8 @@ class SignedRequest(TypedDict):
     op: str
     """The operation, in base64."""
     signature: str
+    since: NotRequired[int]
+    """A batch that preceded the request, so that its outcome can be proven without any older history."""
 
 
 @dataclass(frozen=True)

@@ -26,6 +26,7 @@ _MAX_DIALING = 4  # A handshake costs more than a call, so a burst of calls most
 # An abandoned call gets this many seconds to finish. Breaking its connection would add a handshake to an overload.
 _LINGER = 10
 _TOO_LARGE = 413
+_DENIALS = {401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED"}
 
 _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -35,6 +36,10 @@ class Endpoint(NamedTuple):
 
     url: str
     key: str | None = None  # Pinning a replica's key keeps operations private. Answers are verified in any case.
+    authorization: str | None = None  # This header carries a relay's password.
+
+    def __repr__(self) -> str:
+        return f"Endpoint({self.url!r})"
 
 
 class UnexpectedKeyError(PbftError):
@@ -52,7 +57,11 @@ class Transport:
         self._closed = False
 
     async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
-        call = encode_request("POST", endpoint.url + path, "Content-Type: application/json", to_json(body).encode())
+        headers = "Content-Type: application/json"
+        if endpoint.authorization:
+            headers += f"\r\nAuthorization: {endpoint.authorization}"
+
+        call = encode_request("POST", endpoint.url + path, headers, to_json(body).encode())
         return await self._exchange(endpoint, call)
 
     async def get(self, endpoint: Endpoint, path: str, token: str) -> Message:
@@ -189,6 +198,12 @@ def _refusal(status: int, data: bytes) -> RefusedError:
         return RefusedError(
             "INVALID_ARGUMENT", "the call is too large: an operation must be smaller than max_batch_bytes in pbft.yaml"
         )
+
+    # A web server in front of a relay refuses callers in a format of its own.
+    denial = _DENIALS.get(status)
+    if denial and f'"{denial}"'.encode() not in data:
+        return RefusedError(denial, f"the response has the HTTP status {status}: check the URL's user and password")
+
     check(data.startswith(b"{"), f"the response has the HTTP status {status}")
     error = Message.parse(data)
     code = printable(error.string("code"))

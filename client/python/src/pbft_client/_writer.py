@@ -6,24 +6,31 @@ import time
 
 from ._answer import Question, Subject
 from ._cluster import Cluster
-from ._encoding import Reader
+from ._encoding import Reader, printable
 from ._errors import ConfigError, NumberTakenError, PbftError, RefusedError, UnknownOutcomeError
 from ._gate import MAX_IN_FLIGHT, Gate, Waves
-from ._key import Key, sign_request
-from ._kv import check_result
+from ._key import Key
+from ._kv import check_operation, check_result
 from ._numbers import Numbers
 from ._outcome import Delivery, Loss, is_lost_number
+from ._request import sign_request
 from ._results import Receipt, SignedRequest
+from ._secrets import has_secret
 from ._transport import Endpoint
 
 _NUMBER_LIMIT = 1 << 53
 _OUTCOMES_SINCE = 4  # Replicas sign outcomes from this version of the rules onwards.
-_MAX_UNSETTLED = 4096  # Beyond this, the oldest is forgotten, and the replicas may have to search longer for it.
 
 
 def check_number(number: int) -> None:
     if not isinstance(number, int) or not 0 <= number < _NUMBER_LIMIT:
-        raise ConfigError(f"a request number must be a whole number below 2^53, got {number!r}")
+        raise ConfigError(f"a request number must be a whole number below 2^53, got {printable(repr(number))}")
+
+
+def check_client_id(client: str) -> None:
+    """Refuse a secret, because a client id is sent to the replicas and appears in errors."""
+    if has_secret(client):
+        raise ConfigError("client_id must be the name to which the key was granted, but it looks like a secret")
 
 
 class Writer:
@@ -37,7 +44,6 @@ class Writer:
         self._connections = Gate(lambda: MAX_IN_FLIGHT)
         self._waves = Waves()
         self._signs_outcomes = False
-        self._unsettled: dict[str, int] = {}  # For each request's signature, a batch that preceded it.
 
     async def sign(self, op: bytes, chosen: int | None, deadline: float) -> SignedRequest:
         if chosen is None:
@@ -64,31 +70,36 @@ class Writer:
                 pause = secrets.randbelow(2 ** min(losses, 9)) / 1000
                 await asyncio.sleep(min(pause, deadline - time.monotonic()))
 
-    async def send(self, request: SignedRequest, check: bool, deadline: float, new: bool = False) -> Receipt:
-        number, since = request["number"], self._unsettled.get(request["signature"], 0)
-        strict = self._signs_outcomes or self._must_sign_outcomes
-        delivery = Delivery(self._cluster, request, since, strict, contested=new or self.numbers.shared)
+    async def send(
+        self, request: SignedRequest, check: bool, deadline: float, *, new: bool = False, sign_again: bool = False
+    ) -> Receipt:
+        number = request["number"]
+        strict = self._signs_outcomes or self._must_sign_outcomes or request.get("since") is not None
+        delivery = Delivery(self._cluster, self._key, request, strict, contested=new or self.numbers.shared)
+
         try:
             with self.numbers.hold(number):
+                if sign_again:
+                    await delivery.sign_again()
                 await self.numbers.await_turn(number, deadline)
                 async with self._connections.enter(deadline):
                     await self._waves.join(self._connections.inside)
                     outcome = await delivery.run(deadline)
-        except PbftError as error:  # Errors are not signed, so they leave the outcome unknown.
+        except PbftError as error:  # Errors are not signed, so they prove nothing.
             if is_lost_number(error):
                 self.numbers.lose(collided=False)
-            raise UnknownOutcomeError(request, error) from error
-        self._unsettled.pop(request["signature"], None)
+            raise UnknownOutcomeError(delivery.request, error, executed=delivery.executed) from error
+
         if isinstance(outcome, Loss):
             self.numbers.lose(collided=outcome is Loss.TAKEN)
             reason = outcome.value.format(number)
             raise NumberTakenError(f"{self._client} {reason}, so this request will never be executed: make a new one")
+
         self.numbers.succeed(number, delivery.hint)
         if check and outcome.result is None:
-            cause = RefusedError("DATA_LOSS", "it was executed, but no endpoint has returned its result")
-            raise UnknownOutcomeError(request, cause) from cause
-        if check:
-            check_result(outcome.op, outcome)
+            cause = RefusedError("DATA_LOSS", "every endpoint has returned only a digest")
+            raise UnknownOutcomeError(delivery.request, cause, executed=True) from cause
+        check_result(self._cluster.config.state_machine, outcome, check)
         return outcome
 
     async def learn_numbers(self, deadline: float) -> None:
@@ -126,11 +137,16 @@ class Writer:
 
     async def _sign(self, op: bytes, number: int, chosen: int | None) -> SignedRequest:
         check_number(number)
-        # Without a session, a program that restarts and chooses the same number signs the same request.
-        session = 1 + secrets.randbelow((1 << 32) - 1) if chosen is None else 0
-        since = self._cluster.executed
-        request = await sign_request(self._key, self._cluster.members.cluster, self._client, number, session, op)
-        self._unsettled[request["signature"]] = since
-        if len(self._unsettled) > _MAX_UNSETTLED:
-            del self._unsettled[next(iter(self._unsettled))]
+        check_operation(self._cluster.config.state_machine, op)
+        cluster = self._cluster.members.cluster
+
+        # A program that restarts and chooses the same number must sign the same request, so it gets no session. Nor
+        # can any batch be said to precede it, because an earlier run may have had it executed.
+        if chosen is not None:
+            return await sign_request(self._key, cluster, self._client, number, 0, op)
+
+        session = 1 + secrets.randbelow((1 << 32) - 1)
+        request = await sign_request(self._key, cluster, self._client, number, session, op)
+        if self._signs_outcomes:  # The field also tells a later process that it can insist on a signed outcome.
+            request["since"] = self._cluster.executed
         return request

@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
+import { readFile, writeFile } from "node:fs/promises";
 
 import { PORT } from "../support/cluster.js";
+import { forge } from "../support/forge.js";
 import { unique } from "../support/programs.js";
+import { Relay } from "../support/relay.js";
 import type { Scenarios } from "../support/scenario.js";
 
 export const kv: Scenarios = {
@@ -49,6 +52,21 @@ export const kv: Scenarios = {
     assert.match((await program.submit("put web/a x")).text ?? "", /^ERROR /);
   },
 
+  async "an operation that the application etcd ignores is an error, even without check"(open, cluster, t) {
+    const config = cluster.path("etcd.yaml");
+    const file = await readFile(cluster.path("pbft.yaml"), "utf8");
+    await writeFile(config, file.replace("state_machine: kv", "state_machine: etcd"));
+    const relay = await Relay.start(t);
+    const program = await open({ config, urls: [relay.url] });
+
+    await assert.rejects(program.submit("put colour red"), { name: "ConfigError", message: /a client for etcd/ });
+    assert.ok(relay.calls.every((call) => call.subject));
+
+    const malformed = Uint8Array.of(1, 0, 65, 1, 0);
+    relay.otherwise = forge(cluster, [0, 1, 2], malformed);
+    await assert.rejects(program.read("get colour"), { name: "ApplicationError", message: /a client for etcd/ });
+  },
+
   async "a request that a quorum refuses is not worth sending again"(open) {
     const [program, name] = [await open(), "UnknownOutcomeError"];
     for (const size of [2 << 20, 5 << 20]) {
@@ -59,6 +77,16 @@ export const kv: Scenarios = {
       await open({ urls: [`http://127.0.0.1:${PORT + 99}`] }),
     ];
     await assert.rejects(unreachable.send(request, { timeout: 100 }), { name, retryable: true });
+  },
+
+  async "a relay gets the password in its URL, and a wrong one is refused at once"(open, _cluster, t) {
+    const relay = await Relay.start(t);
+    relay.credentials = "north:grün/@:100%";
+    const via = (password: string) => open({ urls: [relay.url.replace("//", `//north:${password}@`)] });
+
+    await (await via("gr%C3%BCn%2F@:100%")).submit("get a");
+    const refused = { name: "RefusedError", code: "UNAUTHENTICATED", message: /^(?!.*hunter2).*password/ };
+    await assert.rejects((await via("hunter2")).submit("get a"), refused);
   },
 
   async "a list has the keys of all pages"(open) {

@@ -54,7 +54,7 @@ export class TestCluster {
     return join(this.#homes[index] ?? ".", `replica-${index}.pem`);
   }
 
-  async start(): Promise<void> {
+  async start(settings = ""): Promise<void> {
     this.#dir = await mkdtemp(join(tmpdir(), "pbft-libraries-"));
     const indexes = [0, 1, 2, 3];
     const app = this.server === "pbftd" ? ["--app", "kv"] : [];
@@ -68,7 +68,7 @@ export class TestCluster {
     );
     const generated = await readFile(this.path("pbft.yaml"), "utf8");
     const file = generated.replace(/^cluster_id:.*/m, `cluster_id: ${CLUSTER_ID}`);
-    await writeFile(this.path("pbft.yaml"), `${file}client_window: 64\nckpt_interval: 16\n`);
+    await writeFile(this.path("pbft.yaml"), `${file}client_window: 64\nckpt_interval: 16\n${settings}`);
     await copyFile(this.path("pbft.yaml"), this.path("founding.yaml"));
     for (const i of indexes) this.startReplica(i);
     await this.healthy();

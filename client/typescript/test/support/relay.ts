@@ -65,6 +65,8 @@ export class Relay {
   otherwise = honest;
   readonly calls: Call[] = [];
   port = 0;
+  /** If this is set, as USER:PASSWORD, the relay refuses other callers as a web server would. */
+  credentials = "";
   readonly #earlier = new Map<string | undefined, Reply>();
 
   static async start(t: TestContext, tls?: https.ServerOptions): Promise<Relay> {
@@ -86,6 +88,11 @@ export class Relay {
   async #serve(request: http.IncomingMessage, response: http.ServerResponse): Promise<void> {
     response.setHeader("Access-Control-Allow-Origin", "*").setHeader("Access-Control-Allow-Headers", "*");
     if (request.method === "OPTIONS") return void response.end();
+    const expected = `Basic ${Buffer.from(this.credentials).toString("base64")}`;
+    if (this.credentials && request.headers.authorization !== expected) {
+      return void response.writeHead(401).end("<h1>Unauthorized</h1>");
+    }
+
     const call = (await json(request)) as Call;
     this.calls.push(call);
     const forward = async (call: Call) => {

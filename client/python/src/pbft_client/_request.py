@@ -1,0 +1,68 @@
+"""Signs requests, as docs/signing.md defines it, and examines those that a program has stored."""
+
+import re
+from collections.abc import Mapping
+from typing import cast
+
+from ._crypto import digest, key_from_raw, raw_key, tagged, verify
+from ._encoding import from_base64, sized, to_base64, u8, u32, u64
+from ._errors import ConfigError
+from ._key import OPERATION, Key, sign_bytes
+from ._results import SignedRequest
+
+_NO_CLIENT_TIME = 0x7FF8000000000001
+_KEY_SIZE = 32  # A request's signature begins with the signer's public key.
+
+
+def client_of(request: SignedRequest) -> str:
+    """Return the client id of a request that the caller has supplied, after checking its fields."""
+    for name, kind in ("client", str), ("number", int), ("op", str), ("signature", str):
+        if not isinstance(request, Mapping) or not isinstance(request.get(name), kind):
+            raise ConfigError(f'a request must be a dict with the field "{name}", as sign returns it')
+
+    for name in "session", "since":
+        if not re.fullmatch("[0-9]{1,20}", str(request.get(name) or 0)):
+            raise ConfigError(f'the field "{name}" of a request must be a whole number, as sign returns it')
+    return request["client"]
+
+
+def signed_session(cluster: bytes, request: SignedRequest) -> tuple[bytes, bool]:
+    """Return the session under which a request is executed, and whether it tells equal operations apart."""
+    hashed = digest("value", cluster, from_base64(request["op"]))
+    derived = int.from_bytes(hashed[:8], "big") | 1 << 63
+    named = int(request.get("session") or 0)
+
+    # Other signers may name the derived session, in full or as JSON shows it, or one of more than 32 bits.
+    if named in (0, derived, derived % (1 << 53)):
+        return u64(derived), False
+    return u32((named ^ (named >> 32)) % (1 << 32)) + hashed[4:8], True
+
+
+async def sign_request(key: Key, cluster: bytes, client: str, number: int, session: int, op: bytes) -> SignedRequest:
+    unsigned = SignedRequest(client=client, number=number, session=session, op=to_base64(op), signature="")
+    return await with_signature(key, cluster, unsigned)
+
+
+async def with_signature(key: Key, cluster: bytes, request: SignedRequest) -> SignedRequest:
+    """Return a copy that the key has signed. It is the same request, because the key is no part of its identity."""
+    signature = await sign_bytes(key, _statement(cluster, request))
+    signed = cast(SignedRequest, dict(request))  # The caller may have supplied any mapping.
+    signed["signature"] = to_base64(raw_key(key.public_key) + signature)
+    return signed
+
+
+def has_other_signer(key: Key, cluster: bytes, request: SignedRequest) -> bool:
+    """Report whether another key has signed a request. That is false if it is damaged, or is for another cluster."""
+    if not re.fullmatch("[A-Za-z0-9+/]{128}", request["signature"]):
+        return False
+
+    signature = from_base64(request["signature"])
+    signer = key_from_raw(signature[:_KEY_SIZE])
+    return signer != key.public_key and verify(signer, _statement(cluster, request), signature[_KEY_SIZE:])
+
+
+def _statement(cluster: bytes, request: SignedRequest) -> bytes:
+    session, _ = signed_session(cluster, request)
+    op = from_base64(request["op"])
+    fields = u64(request["number"]) + u8(OPERATION) + sized(op) + u64(_NO_CLIENT_TIME) + sized("")
+    return tagged("group", cluster, sized(request["client"]), session, u32(1), fields)

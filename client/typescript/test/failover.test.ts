@@ -1,0 +1,70 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { once } from "node:events";
+import * as http from "node:http";
+import * as https from "node:https";
+import type { AddressInfo, Socket } from "node:net";
+import { test, type TestContext } from "node:test";
+
+import { Failover, HedgeBudget } from "../src/failover.js";
+import { Ranking } from "../src/ranking.js";
+import { PinnedTransport } from "../src/tls.js";
+import { type Endpoint, fetchTransport } from "../src/transport.js";
+import { PATIENCE, PORT } from "./support/cluster.js";
+
+type Behaviour = (response: http.ServerResponse, connection: Socket) => void;
+
+const BEHAVIOURS: Behaviour[] = [
+  (_response, connection) => connection.resetAndDestroy(),
+  (response) => response.destroy(),
+  (response) => response.write("{", () => response.destroy()),
+  (response) => response.end('{"alive": true}'),
+];
+
+const pem = execFileSync("openssl", "req -x509 -newkey ed25519 -nodes -keyout - -subj /CN=pbft".split(" "), {
+  stdio: "pipe",
+});
+
+async function serve(t: TestContext, scheme: string, behave: Behaviour): Promise<Endpoint> {
+  const server = scheme === "https" ? https.createServer({ key: pem, cert: pem }) : http.createServer();
+  let latest: Socket;
+  server.on("connection", (connection: Socket) => (latest = connection));
+  server.on("request", (_request, response: http.ServerResponse) => behave(response, latest));
+
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  return { url: `${scheme}://127.0.0.1:${(server.address() as AddressInfo).port}` };
+}
+
+for (const [scheme, transport] of Object.entries({ http: fetchTransport, https: new PinnedTransport() })) {
+  await test(
+    `${scheme}: a refused or broken connection is replaced without a timer`,
+    { timeout: PATIENCE },
+    async (t) => {
+      const servers = await Promise.all(BEHAVIOURS.map((behave) => serve(t, scheme, behave)));
+      const endpoints = [{ url: `${scheme}://127.0.0.1:${PORT + 99}` }, ...servers];
+      t.after(() => transport.close());
+
+      // With the clock stopped, any wait would last for ever.
+      t.mock.method(performance, "now", () => 1);
+      t.mock.method(globalThis, "setInterval", () => undefined);
+      const tried: Endpoint[] = [];
+      const failover = new Failover({
+        endpoints: () => endpoints,
+        attempt(endpoint, signal) {
+          tried.push(endpoint);
+          return transport.post(endpoint, "/", "{}", signal);
+        },
+        refusalsNeeded: () => Infinity,
+        patience: 1000,
+        hedges: new HedgeBudget(),
+        witnesses: 1,
+        ranking: new Ranking(),
+        warn: (message) => assert.fail(message),
+      });
+
+      assert.ok((await failover.run(t.signal)).flag("alive"));
+      assert.deepEqual(tried, endpoints);
+    },
+  );
+}
