@@ -118,7 +118,9 @@ export const trimmedHistory: Scenarios = {
     await before.submit("get a", { number: closed.number + 1000 });
     for (const after of programs) {
       await assert.rejects(after.send(closed), NEVER);
-      await assert.rejects(after.send(old), UNKNOWN); // Its number is closed too, so no trace of it is left.
+
+      // No trace of the old request is left, so it must get no verdict, whether or not the search ends in time.
+      await assert.rejects(after.send(old, { timeout: 5000 }), { name: "UnknownOutcomeError", executed: false });
     }
   },
 };
