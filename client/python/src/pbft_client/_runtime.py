@@ -1,6 +1,7 @@
 """The event loop on which all clients of a process do their work, so that their state needs no locks."""
 
 import asyncio
+import atexit
 import os
 import selectors
 import socket
@@ -81,19 +82,37 @@ def _abandon_inherited() -> None:
                     os.dup2(placeholder.fileno(), sock.fileno(), inheritable=False)
 
 
-def _before_fork() -> None:
-    """Wait until the loop is idle, or the child could inherit one of OpenSSL's locks in the locked state."""
+def _pause() -> Runtime | None:
+    """Wait until this process's loop is idle, and keep it so. Return its runtime if that has succeeded."""
     current = _runtimes.get(os.getpid())
-    _forking.held = current.busy if current and current.busy.acquire(timeout=5) else None
+    return current if current and current.busy.acquire(timeout=5) else None
+
+
+def _before_fork() -> None:
+    """Pause the loop, or the child could inherit one of OpenSSL's locks in the locked state."""
+    _forking.paused = _pause()
 
 
 def _after_fork() -> None:
-    if _forking.held:
-        _forking.held.release()
+    if _forking.paused:
+        _forking.paused.busy.release()
 
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_abandon_inherited)
+
+
+class _PauseAtExit:
+    """Pauses the loop for good, because OpenSSL frees its tables at exit, which crashes a thread that is inside it."""
+
+    def __del__(self) -> None:
+        if not threading.main_thread().is_alive():  # The handlers may also be cleared in a process that goes on.
+            _pause()
+
+
+# The program's own handlers may still use a client, and may run after ours. Python drops the arguments of the handlers
+# only when all of them have run.
+atexit.register(lambda _: None, _PauseAtExit())
 
 
 async def in_thread(work: Callable[[], T]) -> T:
