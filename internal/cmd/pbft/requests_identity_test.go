@@ -15,7 +15,9 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -180,5 +182,37 @@ func TestTheAdviceAfterAChangeHasTimedOutNamesThatRequest(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		r.wants(t, exitOK, "status: OK", strings.Fields(strings.ReplaceAll(advice, "'", ""))...)
+	})
+}
+
+func TestAStoredRequestNeedsNoHistoryFromBeforeIt(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 4", "ckpt_interval: 4", "history_bytes: 1 MiB", "history_keep: 1 MiB")
+		for range 24 {
+			sure(r.AdminClient().SubmitAsAdmin(t.Context(), make([]byte, 200<<10)))
+		}
+
+		alice := r.grantAlice(t)
+		options := pbftclient.FromConfig(r.Config)
+		options.ClientID = "alice"
+		options.Key = sure(keys.ReadKey(strings.TrimPrefix(alice, "--key=")))
+		crashed := sure(pbftclient.New(options))
+		id := sure(sure(crashed.Session("alice")).Prepare(t.Context()))
+		crashed.Close()
+
+		r.want(t, exitOK, alice, "submit", "--number", "5000", "closes the number")
+		r.want(t, exitReused, append([]string{alice, "submit", "deposit"}, strings.Fields(retryFlags(id))...)...)
+		r.want(t, exitExpired, alice, "submit", "deposit", "--number", fmt.Sprint(id.Number))
+	})
+}
+
+func TestSubmitNeedsNoConfigurationFile(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "")
+		replicas := strings.Join(addrsOf(r.Config), ",")
+		newTestbed("").want(t, exitOK, "--replicas", replicas, "submit", "--client", "me", "deposit")
+		r.wantDeposits(t, 1)
 	})
 }

@@ -72,9 +72,18 @@ type Finding struct {
 func (f *Finder) Search(ctx context.Context, caller string, q Query) (Finding, error) {
 	s := &search{Query: q, known: &f.summary}
 	err := f.run(ctx, caller, s)
-	if err == nil && s.Batch == 0 && len(s.Missing) > 0 && q.Window > 0 {
-		s.known = &summary{} // The summary may have skipped the very requests that rule out the missing batches.
-		err = f.run(ctx, caller, s)
+	if err != nil || s.Batch > 0 || len(s.Missing) == 0 || q.Window == 0 {
+		return s.Finding, err
+	}
+
+	// The summary may have skipped the very requests that rule out the missing batches, so search again without it. That
+	// is quick for a client that has such requests. For a quiet one it reads everything, and a later search could not
+	// resume it, so the first finding stands if the time runs out.
+	first := s.Finding
+	s.known = &summary{}
+	err = f.run(ctx, caller, s)
+	if err != nil && ctx.Err() != nil {
+		return first, nil
 	}
 	return s.Finding, err
 }

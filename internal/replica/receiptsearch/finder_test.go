@@ -195,3 +195,19 @@ func TestTheWindowRulesOutBatchesThatTheHistoryLacks(t *testing.T) {
 		}
 	}
 }
+
+func TestAQuietClientLearnsThatALongHistoryIsIncomplete(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		l := newLab(t, 5000, evenNumbers)
+		l.held = archive.Span(100, 5000)
+		l.want("bob", 1, 0, 5000)
+
+		l.delay = time.Second
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		found, err := l.Search(ctx, "", Query{Client: "bob", Number: 1, In: archive.Span(1, 5000), Window: 64})
+		if err != nil || !slices.Equal(found.Missing, archive.Span(1, 99)) {
+			t.Errorf("got %+v (%v), want the first 99 batches missing", found, err)
+		}
+	})
+}
