@@ -24,12 +24,17 @@ groups:
             The cluster has probably lost its quorum, and cannot order requests. Run "pbft status", and start any
             stopped replicas.
 
+      # Replicas of release 0.5 and earlier lack pbft_connected_voters, so their links are counted instead.
       - alert: PBFTNoFaultTolerance
         expr: |
-          count by (job) (sum by (job, instance) (pbft_peer_connected) + 1 == max by (job, instance) (pbft_quorum))
+          count by (job) (
+            (max by (job, instance) (pbft_connected_voters) or sum by (job, instance) (pbft_peer_connected) + 1)
+              == max by (job, instance) (pbft_quorum)
+          )
             unless on (job) (
               3 * count by (job) (group by (job, instance) (
-                sum by (job, instance) (pbft_peer_connected) + 1 == max by (job, instance) (pbft_quorum)
+                (max by (job, instance) (pbft_connected_voters) or sum by (job, instance) (pbft_peer_connected) + 1)
+                  == max by (job, instance) (pbft_quorum)
               ))
                 <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
             )
@@ -39,8 +44,8 @@ groups:
         annotations:
           summary: The next failure will stop {{ $labels.job }}.
           description: >-
-            Only just enough replicas are connected to form a quorum. Postpone any maintenance, and bring the
-            missing replicas back.
+            Only just enough replicas are voting to form a quorum. Postpone any maintenance, and run "pbft status"
+            to see which replicas are down or are still learners.
 
       - alert: PBFTCheckpointDisagreement
         expr: |
@@ -347,7 +352,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} accuses the primary, but too few replicas agree."
           description: >-
-            Check the link between the two and the load on both hosts, or run "pbft handover".
+            Check the link between the two and the load on both hosts, or run "pbft handover". A lying primary can
+            also cause this, by sending one backup a proposal that it never completes. Keys that may only read then
+            get no answers. If so, remove the primary with "pbft accuse".
 
       - alert: PBFTHistoryScarce
         expr: topk by (job, instance) (1, pbft_history_scarce_batches > 0)

@@ -64,6 +64,29 @@ tests:
         eval_time: 7m
         exp_samples: [{labels: '{job="pbft"}', value: 1}]
 
+  - name: PBFTNoFaultTolerance does not take a learner for a voter
+    interval: 1m
+    input_series:
+      - {series: 'pbft_quorum{job="pbft-one-learner", instance="a"}', values: '3x30'}
+      - {series: 'pbft_connected_voters{job="pbft-one-learner", instance="a"}', values: '3x30'}
+      - {series: 'pbft_peer_connected{job="pbft-one-learner", instance="a", peer="1"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft-one-learner", instance="a", peer="2"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft-one-learner", instance="a", peer="3"}', values: '1x30'}
+      - {series: 'pbft_quorum{job="pbft-stopped", instance="a"}', values: '3x30'}
+      - {series: 'pbft_connected_voters{job="pbft-stopped", instance="a"}', values: '2x30'}
+      - {series: 'pbft_peer_connected{job="pbft-stopped", instance="a", peer="1"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft-stopped", instance="a", peer="2"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft-stopped", instance="a", peer="3"}', values: '0x30'}
+      - {series: 'pbft_quorum{job="pbft-healthy", instance="a"}', values: '3x30'}
+      - {series: 'pbft_connected_voters{job="pbft-healthy", instance="a"}', values: '4x30'}
+      - {series: 'pbft_peer_connected{job="pbft-healthy", instance="a", peer="1"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft-healthy", instance="a", peer="2"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft-healthy", instance="a", peer="3"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="PBFTNoFaultTolerance"})
+        eval_time: 7m
+        exp_samples: [{labels: '{job="pbft-one-learner"}', value: 1}]
+
   - name: PBFTStateMismatch
     interval: 1m
     input_series:

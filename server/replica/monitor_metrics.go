@@ -109,6 +109,8 @@ func (r *Replica) collectStatus(to scrape) {
 		"version", r.o.Version, "goversion", runtime.Version())
 	gauge(to, "pbft_replicas", "Number of replicas that vote in the current epoch.", len(r.members()))
 	gauge(to, "pbft_quorum", "Number of replicas that must take part for requests to be ordered.", r.quorum())
+	gauge(to, "pbft_connected_voters", "Number of voting replicas among this one and the peers that it is connected to.",
+		r.connectedVoters())
 	gauge(to, "pbft_ready", "Whether the replica is ready to order requests, as reported by /readyz.",
 		truth(served{r}.Ready() == nil))
 	gauge(to, "pbft_epoch", "Current epoch of the replica.", r.epochNumber())
@@ -345,4 +347,12 @@ func snapshot(h prometheus.Histogram) *dto.Histogram {
 	var m dto.Metric
 	_ = h.Write(&m) // it never fails
 	return m.GetHistogram()
+}
+
+// connectedVoters is like voters, but counts this replica only if it votes too.
+func (r *Replica) connectedVoters() int {
+	if s := message.ReplicaStatus(r.status.Load()); s != message.Normal && s != message.Changing {
+		return r.voters() - 1
+	}
+	return r.voters()
 }

@@ -133,6 +133,13 @@ func TestALearnerShowsInAScrape(t *testing.T) {
 		f.want(t, 1, "pbft_status", "status", "learner")
 		f.want(t, 0, "pbft_ready")
 		f.want(t, 0, "pbft_status", "status", "normal")
+
+		for _, i := range []int{0, 3} {
+			until(t, "the connected learner is not counted as a voter", func() bool {
+				f := scrape(t, c.URL(i, "/metrics"))
+				return c.Status(0).GetPeers()[2].GetConnected() && f.value(t, "pbft_connected_voters") == 3
+			})
+		}
 	})
 }
 
