@@ -267,6 +267,9 @@ func TestPodsStartTogetherBecauseNoneIsReadyAlone(t *testing.T) {
 func TestTheRecoveryPodHasTheReplicasUserKeyAndData(t *testing.T) {
 	for _, key := range []string{"runAsUser", "fsGroup", "secretName", "defaultMode", "mountPath", "value"} {
 		want := valuesOf(t, "kubernetes/single/replica.yaml", key)
+		if key == "value" { // The image supplies this part of the replica's environment.
+			want = append(want, regexp.MustCompile(`PBFT_DATA_DIR_FALLBACK=(\S+)`).FindStringSubmatch(read(t, "Dockerfile"))[1])
+		}
 		for _, got := range valuesOf(t, "kubernetes/recovery/pod.yaml", key) {
 			if !slices.Contains(want, got) {
 				t.Errorf("%s is %q, but the replica has %q", key, got, want)

@@ -16,7 +16,8 @@ import (
 )
 
 // An empty data directory looks the same on a cluster's first day as after a lost disk. A replica therefore leaves a
-// founding record outside that directory when it first takes part (docs/founding.md). Only the file's name matters.
+// founding record outside that directory when it first takes part (docs/founding.md). Its name says that the replica
+// has run, and its text may say on which disk (disk_mount.go).
 
 const foundingText = "This replica has taken part in its cluster. If it loses its data, this file keeps it from\n" +
 	"founding the cluster a second time. Delete it only in order to start over; see docs/founding.md.\n"
@@ -63,12 +64,7 @@ func (r *Replica) recordFounding() {
 	var failed error
 	paths := r.foundingPaths()
 	for i, path := range paths {
-		_, err := os.Stat(path)
-		if err != nil {
-			if err = file.OS().MkdirAll(filepath.Dir(path)); err == nil {
-				err = file.WriteFileAtomic(path, []byte(foundingText))
-			}
-		}
+		err := r.writeFounding(path)
 		if err == nil && i < len(paths)-1 { // The last place is probably on the same disk as the data.
 			return
 		}
@@ -78,6 +74,25 @@ func (r *Replica) recordFounding() {
 		r.log.Warn("cannot keep a founding record away from the data, so this replica could found its cluster again "+
 			"after losing its disk; add \"cluster_state: existing\" to its configuration (docs/founding.md)", "err", failed)
 	}
+}
+
+// writeFounding creates a founding record, or renews its note about the disk.
+func (r *Replica) writeFounding(path string) error {
+	_, missing := os.Stat(path)
+	if missing != nil {
+		if err := file.OS().MkdirAll(filepath.Dir(path)); err != nil {
+			return err
+		}
+	}
+
+	text := r.foundingRecord(path)
+	if old, _ := os.ReadFile(path); string(old) == text {
+		return nil
+	}
+	if err := file.WriteFileAtomic(path, []byte(text)); missing != nil {
+		return err
+	}
+	return nil // Even if the record is read-only, it prevents a second founding.
 }
 
 // noteRecords looks for the first sign that the replica takes part. Only the event loop calls it.

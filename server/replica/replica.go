@@ -88,6 +88,10 @@ type Options struct {
 	TLSCert string
 	// TLSKey names the file with the private key for TLSCert.
 	TLSKey string
+	// Await lets New wait for what a host may still lack while it boots: the replica's address, its name, or the disk
+	// with its data. New calls it with a description of what is missing. It should pause, and return true to try again,
+	// or false to make New fail. If it is nil, New never waits.
+	Await func(missing error) bool
 
 	// PublicListener and PeerListener are the listeners for the two ports. If one is nil, New opens the port that Config
 	// names. PeerAddrs, if set, replaces the addresses of all peer ports in Config; the members cannot change in that
@@ -253,6 +257,9 @@ func New(o Options) (*Replica, error) {
 }
 
 func (r *Replica) build() error {
+	if err := r.awaitDisk(); err != nil {
+		return err
+	}
 	hasData, err := r.resolveCluster()
 	if err != nil {
 		return err

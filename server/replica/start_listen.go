@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/late"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
@@ -58,6 +59,17 @@ func (r *Replica) listen() error {
 	if err != nil || r.o.PublicListener != nil && r.o.PeerListener != nil {
 		return err
 	}
+
+	for {
+		err := r.openPorts(node)
+		if !late.IsAddress(err) || r.o.Await == nil || !r.o.Await(err) {
+			return err
+		}
+	}
+}
+
+// openPorts makes one attempt to open the ports that are not open yet.
+func (r *Replica) openPorts(node config.Node) error {
 	addrs, err := listenAddresses(r.cfg.Listen, node.Host, lookup, r.log)
 	if err != nil {
 		return err
@@ -81,9 +93,10 @@ func (r *Replica) listen() error {
 
 // hint returns advice about a port that could not be opened. taken is the advice for a port that is in use.
 func hint(err error, taken string) string {
-	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+	if late.IsAddress(err) {
 		return " (the configured host is not an address of this machine: " +
-			"check the replica's index; in a container or behind address translation, set listen: 0.0.0.0)"
+			"unless the address is only late, check the replica's index; " +
+			"in a container or behind address translation, set listen: 0.0.0.0)"
 	}
 	return " (" + taken + ")"
 }
@@ -157,7 +170,7 @@ func listenOn(
 		}
 		addr := net.JoinHostPort(host, strconv.Itoa(port))
 		ln, err := open("tcp", addr)
-		absent := errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EAFNOSUPPORT)
+		absent := late.IsAddress(err) || errors.Is(err, syscall.EAFNOSUPPORT)
 		switch {
 		case err == nil:
 			all = append(all, ln)

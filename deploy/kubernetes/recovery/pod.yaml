@@ -22,6 +22,8 @@ spec:
       workingDir: /var/lib/pbft
       env:
         - {name: PBFT_KEY, value: /etc/pbft-key/replica.pem}
+        # The replica's image sets this too, so that both find the same data.
+        - {name: PBFT_DATA_DIR_FALLBACK, value: /var/lib/pbft/data}
       resources:
         requests: {cpu: 250m, memory: 3Gi}
       securityContext:

@@ -82,7 +82,7 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 	if err != nil {
 		return err
 	}
-	proxy, err := o.Open(p.listen)
+	proxy, err := o.Open(p.patientListen(ctx))
 	if err != nil {
 		return fmt.Errorf("%w (choose another address)", err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/late"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/frontend/proxy"
@@ -55,7 +56,7 @@ etcd's environment variables can set them too. See docs/etcd.md.`,
 			if etcd.given {
 				return p.serveEtcd(ctx, c, &etcd, name)
 			}
-			probes, err := etcd.OpenProbes(p.listen)
+			probes, err := etcd.OpenProbes(p.patientListen(ctx))
 			if err != nil {
 				return fmt.Errorf("%w (choose another address with --listen-metrics-urls)", err)
 			}
@@ -69,6 +70,11 @@ etcd's environment variables can set them too. See docs/etcd.md.`,
 	etcd.define(cmd.Flags())
 	cmd.SetFlagErrorFunc(etcdflags.FlagError)
 	return cmd
+}
+
+// patientListen returns the function with which a proxy opens its ports. It waits for an address that is late at boot.
+func (p *program) patientListen(ctx context.Context) late.ListenFunc {
+	return late.Listen(ctx, slog.New(slog.NewTextHandler(p.stderr, nil)), p.listen)
 }
 
 var webOrigin = regexp.MustCompile(`^https?://[a-z0-9_.:\[\]-]+$`)
@@ -99,7 +105,7 @@ func (p *program) serve(
 		return err
 	}
 	p.warnIfPublic(listen, name)
-	ln, err := p.listen("tcp", listen)
+	ln, err := p.patientListen(ctx)("tcp", listen)
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --listen)", err)
 	}

@@ -25,10 +25,15 @@ import (
 // All hosts of a cluster can share one configuration file. This file applies what differs between them: the data
 // directory, the listen address, and which replica a host runs.
 
-// hostOptions holds the flags that override values of the configuration file. An empty flag overrides nothing.
+// hostOptions says how this host runs its replica. An empty string overrides nothing in the configuration file.
 type hostOptions struct {
 	dataDir string
 	listen  string
+	hold    bool
+
+	service      *options // service holds the options of the package's service, if the command concerns its replica.
+	dataDirGiven bool     // dataDirGiven is set if a flag or a variable has named dataDir.
+	signalled    bool     // signalled is set once a signal has stopped the replicas.
 }
 
 // define adds the flags to the root command's flag set, which must already include config, index and key.
@@ -36,6 +41,8 @@ func (h *hostOptions) define(fs *pflag.FlagSet) {
 	h.defineDataDir(fs)
 	fs.StringVar(&h.listen, "listen", "",
 		"listen on this `ADDRESS`, such as 0.0.0.0 for all of them (default: listen in the configuration)")
+	fs.BoolVar(&h.hold, "hold", false,
+		"if the replica ends by itself, exit only after a signal, so that a container does not restart in a loop")
 	cli.MentionEnv(fs, "config", "index", "key", "data-dir", "listen")
 }
 
@@ -43,15 +50,20 @@ func (h *hostOptions) defineDataDir(fs *pflag.FlagSet) {
 	fs.StringVar(&h.dataDir, "data-dir", "", "keep the data in `DIR`/INDEX (default: data_dir in the configuration)")
 }
 
-// readEnv sets the root command's flags from the environment, unless the command line has set them.
+// readEnv sets the root command's flags from the environment, unless the command line has set them. It also
+// looks for the package's service, whose settings loadConfig applies.
 func (o *options) readEnv(fs *pflag.FlagSet) error {
 	flags := []string{"config", "data-dir", "listen"}
 	if !o.all { // --all takes precedence over the variables that select a single replica.
 		flags = append(flags, "index", "key")
 	}
-	err := cli.ReadEnv(fs, flags...)
+	if err := cli.ReadEnv(fs, flags...); err != nil {
+		return err
+	}
+
 	o.indexGiven = fs.Changed("index")
-	return err
+	o.host.dataDirGiven = fs.Changed("data-dir")
+	return o.findService(fs.Changed("config"))
 }
 
 // loadConfig reads the configuration file, applies the data directory of this host, and checks the directory's name.
@@ -60,6 +72,12 @@ func (o *options) loadConfig() (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	o.followService(cfg)
+	if o.host.dataDir == "" {
+		o.host.dataDir = fallbackDataDir(cfg)
+	}
+
 	source := o.config
 	if o.host.dataDir != "" {
 		source = "--data-dir or PBFT_DATA_DIR"

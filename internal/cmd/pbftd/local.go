@@ -16,6 +16,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/server/replica"
 )
 
 // A Local is a cluster with keys that lives in one directory, and runs in one process together with a server that uses
@@ -62,7 +63,22 @@ func (l *Local) Run(cmd *cobra.Command, names cli.Names) error {
 	if o.host.dataDir, err = l.movedData(cfg, data); err != nil {
 		return err
 	}
+	if err := l.checkKeys(o, cfg); err != nil {
+		return err
+	}
 	return p.serveBeside(o, l.Beside)
+}
+
+// checkKeys explains how to continue if a replica has taken its key to another host.
+func (l *Local) checkKeys(o *options, cfg *config.Config) error {
+	for i, node := range cfg.Nodes {
+		key := o.of(cfg, i).KeyFile
+		if key != "" && !node.Removed && !exists(key) && !exists(key+replica.NextKey) {
+			return fmt.Errorf("this command runs all replicas of %s, but %s is missing; put it back or, if replica %d has "+
+				"another host now, see \"From one machine to several\" in docs/network.md", l.Dir, key, i)
+		}
+	}
+	return nil
 }
 
 func (l *Local) create(p *program, data string) error {

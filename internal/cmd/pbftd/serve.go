@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/late"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/replica"
@@ -25,7 +26,12 @@ type runner interface {
 }
 
 // serve runs the root command.
-func (p *program) serve(o *options) error { return p.serveBeside(o, nil) }
+func (p *program) serve(o *options) error {
+	if o.host.hold {
+		return p.serveAndHold(o)
+	}
+	return p.serveBeside(o, nil)
+}
 
 // serveBeside runs the replicas, and also a server unless that is nil. See Local.Beside.
 func (p *program) serveBeside(o *options, server func(context.Context, *config.Config, *slog.Logger) error) error {
@@ -38,6 +44,9 @@ func (p *program) serveBeside(o *options, server func(context.Context, *config.C
 	}
 	cfg, err := o.loadConfig()
 	if err != nil {
+		return err
+	}
+	if err := o.host.checkUser(); err != nil {
 		return err
 	}
 	keepRulesOfData(cfg)
@@ -61,7 +70,10 @@ func (p *program) serveBeside(o *options, server func(context.Context, *config.C
 	stopTuning := tuneMemory(cfg, len(indices), logs.process)
 	defer stopTuning()
 	proc := p.begin(logs)
-	defer proc.end()
+	defer func() {
+		o.host.signalled = proc.ctx.Err() != nil
+		proc.end()
+	}()
 	if o.pprof != "" {
 		stop, err := servePprof(o.pprof, logs.process)
 		if err != nil {
@@ -142,7 +154,9 @@ func (p *program) open(o *options, cfg *config.Config, app apps.App, indices []i
 	var runners []runner
 	for k, i := range indices {
 		options := o.of(cfg, i)
-		options.Logger, options.Version = logs.replicas[k], cli.Version(p.title)
+		options.Logger = logs.replicas[k]
+		options.Version = cli.Version(p.title)
+		options.Await = late.Awaiter(context.Background(), options.Logger) // Here a signal ends the whole process.
 		options.StateMachine, options.ReplicasInProcess = app.New(), len(indices)
 		dir, _ := cfg.LocateData(i) // loadConfig has checked the path.
 		agreed, _ := storage.Agreed(dir)
@@ -156,6 +170,7 @@ func (p *program) open(o *options, cfg *config.Config, app apps.App, indices []i
 		if agreed == nil && cfg.Listen == "" {
 			r = movable{r, func() (runner, error) {
 				options.StateMachine = app.New()
+				options.Await = nil // The host is up, so an address that it lacks belongs to another.
 				return p.start(options)
 			}}
 		}

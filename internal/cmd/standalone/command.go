@@ -16,6 +16,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/late"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/cmd/pbftd"
@@ -38,6 +39,9 @@ such as ETCD_LISTEN_CLIENT_URLS. See docs/etcd.md.`,
 		Args: cli.Args(0, 1, "at most one directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := chooseDir(cmd, args, &local.Dir); err != nil {
+				return err
+			}
+			if err := checkEtcdData(cmd, names, local); err != nil {
 				return err
 			}
 			if err := flags.ReadEnv(); err != nil {
@@ -82,7 +86,8 @@ func chooseDir(cmd *cobra.Command, args []string, dir *string) error {
 }
 
 func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdflags.Flags) error {
-	proxy, err := flags.Open(net.Listen)
+	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
+	proxy, err := flags.Open(late.Listen(cmd.Context(), log, net.Listen))
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --%s)", err, etcdflags.ListenFlag)
 	}
