@@ -29,6 +29,10 @@ func Difference(from, first *config.Config) []string {
 		}
 	}
 	if OfOneParty(from) && OfOneParty(to) {
+		// The balance of power does not concern a single party, but its replicas must still reach each other.
+		if MixesAddresses(to) {
+			lines = append(lines, "warning: "+MixedAddresses)
+		}
 		return lines
 	}
 	if len(was) == 0 && len(is) > 0 {

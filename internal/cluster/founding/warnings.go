@@ -27,6 +27,17 @@ func (w *warnings) add(applies bool, format string, args ...any) {
 	}
 }
 
+// MixedAddresses is the warning for a configuration of which MixesAddresses holds.
+const MixedAddresses = "some replicas have a loopback address, at which the others cannot reach them; " +
+	"give them all addresses that work between hosts (see \"From one machine to several\" in docs/network.md)"
+
+// MixesAddresses reports whether some replicas have a loopback address, while others do not.
+func MixesAddresses(c *config.Config) bool {
+	local := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return !n.Removed && config.IsLoopback(n.Host) })
+	remote := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return !n.Removed && !config.IsLoopback(n.Host) })
+	return local && remote
+}
+
 // Warnings lists whatever gives some party more power than a founder should have, or makes an address unusable.
 func Warnings(c *config.Config) []string {
 	if !c.Signed() {
@@ -41,9 +52,7 @@ func Warnings(c *config.Config) []string {
 		"replace all the others", approvals, quorum)
 	w.add(approvals > admins-c.F(), "admin_quorum is %d of %d, so the faulty organisations that the cluster "+
 		"tolerates can block every change", approvals, admins)
-	local := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return config.IsLoopback(n.Host) })
-	remote := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return !n.Removed && !config.IsLoopback(n.Host) })
-	w.add(local && remote, "some replicas have a loopback address, at which the others cannot reach them")
+	w.add(MixesAddresses(c), MixedAddresses)
 	for i, n := range c.Nodes {
 		first := slices.IndexFunc(c.Nodes, func(other config.Node) bool { return other.Host == n.Host })
 		w.add(first < i && !n.Removed && !config.IsLoopback(n.Host),

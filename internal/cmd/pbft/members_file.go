@@ -3,6 +3,7 @@ package pbft
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -32,6 +33,12 @@ func (c *cluster) fileForNewHost(shared *config.Config) ([]byte, error) {
 		return nil, err
 	}
 	next.ClusterState, next.Sealed = config.Existing, nil
+
+	// A cluster that was created for one machine has the full path of the data beside its file. No other host has that.
+	beside, err := filepath.Abs(filepath.Join(filepath.Dir(c.file.File), "data"))
+	if err == nil && next.DataDir == beside {
+		next.DataDir = "data"
+	}
 	return next.YAML()
 }
 
