@@ -103,12 +103,12 @@ func (j *job) stableStates(ctx context.Context) (at sources, err error) {
 	if err != nil {
 		return at, err
 	}
-	var errs []error
+	var reasons quorum.Reasons
 	for i, a := range answers {
 		switch {
 		case j.Addrs[i] == "":
 		case a.Err != nil:
-			errs = append(errs, fmt.Errorf("replica %d at %s: %w", i, j.Addrs[i], a.Err))
+			reasons.AddError(i, j.Addrs[i], a.Err)
 		// Hold the replica to the checkpoint that it claims. Otherwise it could claim a high sequence number in order to be
 		// asked first, and then send an old state.
 		case a.Value.GetStable() > 0:
@@ -116,9 +116,9 @@ func (j *job) stableStates(ctx context.Context) (at sources, err error) {
 		}
 	}
 	if len(at.replicas) == 0 {
-		return at, errors.Join(append(errs,
+		return at, errors.Join(reasons.Err(),
 			errors.New(`no replica that answers has a stable checkpoint; `+
-				`"pbftd recover seal" recovers a cluster from its data directories: see docs/recovery.md`))...)
+				`"pbftd recover seal" recovers a cluster from its data directories: see docs/recovery.md`))
 	}
 	slices.SortStableFunc(at.replicas, func(a, b source) int { return cmp.Compare(b.n, a.n) })
 	statuses := askAnswering(ctx, j.View, answers, clusterview.GetStatus)
@@ -224,7 +224,8 @@ func (j *job) stableAt(answers []prepared, n uint64) []source {
 
 // checkQuorum returns an error unless a quorum of the voters answer and are able to vote for a checkpoint.
 func (j *job) checkQuorum(ctx context.Context, answers []prepared) error {
-	var errs []error
+	var reasons quorum.Reasons
+	up := 0
 	voters, statuses, verb := j.Known.Anchor().Voters, askAnswering(ctx, j.View, answers, clusterview.GetStatus), "answer"
 	for _, i := range voters {
 		err := answers[i].Err
@@ -235,15 +236,18 @@ func (j *job) checkQuorum(ctx context.Context, answers []prepared) error {
 			}
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("replica %d at %s: %w", i, j.Addrs[i], err))
+			reasons.AddError(i, j.Addrs[i], err)
+		} else {
+			up++
 		}
 	}
-	up, quorum := len(voters)-len(errs), j.Voters().Quorum()
-	if up >= quorum {
+
+	needed := j.Voters().Quorum()
+	if up >= needed {
 		return nil
 	}
-	return errors.Join(append(errs,
-		fmt.Errorf("%d of %d voters %s, and a backup needs %d. %s", up, len(voters), verb, quorum, withoutQuorum))...)
+	return errors.Join(reasons.Err(),
+		fmt.Errorf("%d of %d voters %s, and a backup needs %d. %s", up, len(voters), verb, needed, withoutQuorum))
 }
 
 // whyIdle returns why a replica with this status cannot vote for a checkpoint, or nil if nothing prevents it.

@@ -148,7 +148,7 @@ func (t *Transport) exchangeWith(index int) {
 				wantAll = false
 			}
 			switch {
-			case errors.Is(err, errGap) && pause == redialMost: // More witnesses may yet answer.
+			case errors.Is(err, errGap) && pause == redialMost && !t.linkedToQuorum(): // More witnesses may yet answer.
 				t.gaps.warnIfLasting(t.log, gapWarning, "peer", index, "addr", addr, "epoch", t.o.Cluster.Cluster().Epoch())
 			case err != nil && t.ctx.Err() == nil:
 				t.log.Debug("could not exchange proofs", "peer", index, "addr", addr, "err", err)
@@ -170,6 +170,13 @@ func (o *Options) contacts(i int) (addrs []string) {
 
 func (t *Transport) linked(index int) bool {
 	return index < len(t.peers) && t.peers[index] != nil && t.peers[index].link.Load() != nil
+}
+
+// linkedToQuorum reports whether a quorum works with this replica. If so, it is the peer with the strange proofs that
+// has been left behind, for example by a restore.
+func (t *Transport) linkedToQuorum() bool {
+	voters := t.o.Cluster.Cluster().Voters()
+	return voters.Decide(voters.Where(func(i int) bool { return i == int(t.self) || t.linked(i) }))
 }
 
 // exchange fetches the proofs that this replica lacks from whoever answers at an address, and

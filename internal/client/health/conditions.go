@@ -17,7 +17,7 @@ var (
 	clusterConditions = []func(*Cluster) Problem{
 		noQuorum, unconfirmed, noPrimary,
 		stateLimit, clientLimit, idLimit, mixedVersions, scarceHistory, lostHistory, timeAhead,
-		quotaNearlyFull, mixedHistoryKeep, unsharedHistory,
+		quotaNearlyFull, mixedHistoryKeep, unsharedHistory, mixedAddresses,
 	}
 	replicaConditions = []func(*Cluster, *Replica) Problem{
 		unfit, diverged, equivocated, dissented, accuses, clockBehind, staleFile,
@@ -82,7 +82,7 @@ func unfit(c *Cluster, r *Replica) Problem {
 	if c.Claim(r.Index) == nil {
 		return unheard(c, r)
 	}
-	return cmp.Or(unready(c, r), elsewhere(c, r), adrift(c, r), disconnected(c, r), refilling(c, r))
+	return cmp.Or(missedRecovery(c, r), unready(c, r), elsewhere(c, r), adrift(c, r), disconnected(c, r), refilling(c, r))
 }
 
 func unheard(c *Cluster, r *Replica) Problem {
@@ -101,7 +101,8 @@ func unheard(c *Cluster, r *Replica) Problem {
 	case int(r.Claim.GetIndex()) != r.Index:
 		return problem("misconfigured", "says that it is replica %d", r.Claim.GetIndex())
 	}
-	return problem("misconfigured", "belongs to cluster %.8x…, not %.8x…", r.Claim.GetClusterId(), id[:])
+	return problem("misconfigured", "belongs to cluster %.8x…, not %.8x…; if a backup was restored without it, %s",
+		r.Claim.GetClusterId(), id[:], missedAdvice)
 }
 
 func unready(c *Cluster, r *Replica) (p Problem) {
@@ -121,7 +122,7 @@ func unready(c *Cluster, r *Replica) (p Problem) {
 	case r.Claim.GetStatusReason() != "":
 		p = problem("not_ready", "says that it is not ready")
 	}
-	p.Quote = r.Claim.GetStatusReason() // It is empty unless one of the cases applies.
+	p.Quote = c.Reason(r.Index) // It is empty unless one of the cases applies.
 	return p
 }
 

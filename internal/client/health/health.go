@@ -16,6 +16,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
@@ -68,6 +69,7 @@ type Cluster struct {
 	Position *Position // Position is nil unless f+1 voters report the same one.
 
 	view   *clusterview.View
+	shared *config.Config // shared holds the cluster's shared values, or is nil unless they are confirmed.
 	claims map[int]*Claim // claims holds the answers that count, which excludes those of strangers.
 }
 
@@ -92,6 +94,12 @@ func Examine(v *clusterview.View, replicas []Replica) *Cluster {
 	}
 	if at, ok := Agreed(c, PositionOf); ok {
 		c.Position = &at
+	}
+
+	if v.Found.Cluster != nil && v.Unconfirmed == nil {
+		if latest, err := v.Found.Latest(); err == nil {
+			c.shared = latest.Config
+		}
 	}
 	return c
 }
@@ -151,6 +159,8 @@ type Problem struct {
 	// Text is the diagnosis. Quote holds any words that may come from a replica, so that a faulty one cannot pass off its
 	// advice as part of the diagnosis. Both are printable lines.
 	Text, Quote string
+
+	predicate string // predicate is Text without the name and address of the replica.
 }
 
 // String returns the text, followed by the quotation if there is one.
@@ -165,7 +175,9 @@ func (p Problem) String() string {
 func (c *Cluster) Problems() (all []Problem) {
 	add := func(p Problem, replica int, subject string) {
 		if p.Kind != "" {
-			p.Replica, p.Text = replica, escape.Printable(subject+p.Text)
+			p.Replica = replica
+			p.predicate = escape.Printable(p.Text)
+			p.Text = escape.Printable(subject + p.Text)
 			p.Quote = escape.Printable(fmt.Sprintf("%.500s", p.Quote))
 			all = append(all, p)
 		}

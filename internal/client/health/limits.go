@@ -62,7 +62,8 @@ func idLimit(c *Cluster) Problem {
 	}
 	slices.Sort(list)
 	return warning("id_limit", "client ids are running out (%s), and further ones are refused; "+
-		"retire unused ids, or grant more with --ids (see docs/clients.md)", strings.Join(list, ", "))
+		`retire unused ids, or grant more with "pbft grant NAME --update --ids N" (see docs/clients.md)`,
+		strings.Join(list, ", "))
 }
 
 // mixedVersions ignores the version of Go, because organisations may build the same source with different ones.

@@ -25,5 +25,5 @@ func quotaNearlyFull(c *Cluster) Problem {
 	}
 	slices.Sort(full)
 	return warning("quota_nearly_full", "the spaces %+q use more than 80%% of their quotas; delete keys, or raise the "+
-		`quotas with "pbft space set"`, slices.Compact(full))
+		`quotas with "pbft space set PREFIX --update --quota SIZE"`, slices.Compact(full))
 }

@@ -102,11 +102,17 @@ func (s *search) verdict() error {
 			return fmt.Errorf("%w%s", ErrDenied, &b)
 		}
 	}
+
+	var objections quorum.Reasons
 	for _, i := range c.anchor.Voters {
 		if why := s.objection(s.current[i]); why != "" {
-			fmt.Fprintf(&b, "; replica %d at %s: %s", i, strings.Join(s.current[i].Addrs, " or "), why)
+			objections.Add(i, strings.Join(s.current[i].Addrs, " or "), why)
 		}
 	}
+	for _, line := range objections.Lines() {
+		b.WriteString("; " + line)
+	}
+
 	if answering := s.count(c.answered); answering < needed {
 		// needed may be smaller than the cluster's quorum (see epochproof.NewAnchor), which is the figure that users know.
 		return fmt.Errorf("%w: %d of %d voters answer, and a quorum is %d%s",

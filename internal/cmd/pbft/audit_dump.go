@@ -198,13 +198,18 @@ func (d *dumper) pointTo(claimants quorum.Set) {
 func (d *dumper) cutShort(next uint64) error {
 	var errs []error
 	var denials quorum.Tally[string]
+	var reasons quorum.Reasons
 	for _, f := range d.failures {
 		if errors.Is(f.Err, clusterview.ErrDenied) && d.c.voters().Vouch(denials.Add(f.Replica, f.Err.Error())) {
 			errs = []error{f.Err}
 			break
 		}
-		errs = append(errs, fmt.Errorf("replica %d at %s: %w", f.Replica, d.c.addrs[f.Replica], f.Err))
+		reasons.AddError(f.Replica, d.c.addrs[f.Replica], f.Err)
 	}
+	if errs == nil && len(d.failures) > 0 {
+		errs = []error{reasons.Err()}
+	}
+
 	if next > 1 || len(errs) == 0 {
 		errs = append(errs, fmt.Errorf("batches from %d on are missing", next))
 	}

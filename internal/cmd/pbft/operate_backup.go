@@ -71,10 +71,10 @@ func (p *program) backup(ctx context.Context, c *cluster, name, since string, o 
 		}
 	}
 	info, streamed, err := p.writeBackup(ctx, c, name, o)
-	p.warnUnconfirmed(c)
 	if err != nil {
 		return err
 	}
+	p.warnUnconfirmed(c)
 	for _, err := range info.Failures { // The operator needs to know about a replica that lies.
 		p.names.Notef(p.stderr, "%v", err)
 	}

@@ -69,7 +69,7 @@ func TestStatusReportsHowManyReplicasAnswered(t *testing.T) {
 	table := statusTable(&pbftclient.Status{Replicas: []pbftclient.ReplicaStatus{
 		{Index: 0, Addr: "a:1", State: "normal", Claim: up.Value},
 		{Index: 1, Addr: "b:1", State: "unreachable", Err: down.Err},
-	}}, nil)
+	}}, nil, func(int) string { return up.Value.GetStatusReason() })
 	if bytes.Count(table, []byte("\n")) != 3 || bytes.ContainsRune(table, '\x1b') ||
 		!bytes.Contains(table, []byte("unreachable")) {
 		t.Errorf("want three lines without control characters and an unreachable replica, got:\n%s", table)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,11 +28,13 @@ func (p *program) statusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of every replica",
-		Long: `status asks every replica for its state, prints a table, and describes any problems
-on standard error. H is the last stable checkpoint, EXECUTED and COMMITTED count
-batches, and PENDING counts the requests that are waiting to be ordered. RULES and
-APP show the version in force and, after the slash, the newest one that the replica
-supports. Each row is one replica's own claim, which may be false.
+		Long: `status asks every replica for its state, and prints a table. On standard error, it
+describes any problems, and ends with a line that says whether the cluster is healthy.
+
+H is the last stable checkpoint, EXECUTED and COMMITTED count batches, and PENDING
+counts the requests that are waiting to be ordered. RULES and APP show the version in
+force and, after the slash, the newest one that the replica supports. Each row is
+one replica's own claim, which may be false.
 
 With --watch, status repeats this every second until it is interrupted. With a
 replica's key (--key), which needs no grant, it shows only that replica.
@@ -74,18 +75,20 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 	if err != nil {
 		return err
 	}
-	show := statusView(func(s, before *pbftclient.Status) ([]byte, error) { return statusTable(s, before), nil })
+	show := statusView(func(s, before *pbftclient.Status) ([]byte, error) {
+		return statusTable(s, before, c.diagnose(s).Reason), nil
+	})
 	if o.json {
 		show = statusJSON
 	}
 	switch {
 	case o.wait:
-		return p.waitHealthy(ctx, client, o, show)
+		return p.waitHealthy(ctx, c, o, show)
 	case o.watch:
 		p.noteClaims(o)
 		second := time.NewTicker(time.Second)
 		defer second.Stop()
-		return p.watchStatus(ctx, c, second.C, show)
+		return p.watchStatus(ctx, c, second.C, show, !o.json)
 	}
 	s, err := client.Status(ctx)
 	if err != nil {
@@ -98,28 +101,20 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 		if latest, err := c.Found.Latest(); err == nil && s.Unconfirmed == nil && !o.json {
 			_ = p.refreshFile(c, latest.Config, latest.Config, false) // This only prints a note.
 		}
+		if c.diagnose(s).LeftBehind(c.ownReplica()) && !o.json {
+			defer p.noteOwnProblems(s)
+		}
 		return cmp.Or(p.printStatus(s, show), checkOwn(&s.Replicas[0]))
 	}
-	p.warnUnconfirmed(c)
+
 	p.noteClaims(o)
 	if err := p.printStatus(s, show); err != nil {
 		return err
 	}
-	p.noteProblems(s, o)
-	return c.checkVoters(s)
-}
-
-// noteProblems describes the problems on standard error, unless the JSON or another message already has them.
-func (p *program) noteProblems(s *pbftclient.Status, o *statusOptions) {
-	for _, problem := range s.Problems {
-		switch {
-		case o.json:
-		case problem.Warning:
-			p.names.Notef(p.stderr, "warning: %s", problem.Text)
-		case !o.wait:
-			p.names.Notef(p.stderr, "problem: %s", problem.Text)
-		}
+	if o.json { // The JSON has the problems and the verdict.
+		return c.checkVoters(s)
 	}
+	return p.conclude(c, s)
 }
 
 // noteClaims reminds the user that the replicas' answers have not been checked.
@@ -138,20 +133,32 @@ func (p *program) printStatus(s *pbftclient.Status, show statusView) error {
 }
 
 // waitHealthy waits until every replica is healthy, and prints the last status even if that does not happen.
-func (p *program) waitHealthy(ctx context.Context, client *pbftclient.Client, o *statusOptions, show statusView) error {
+func (p *program) waitHealthy(ctx context.Context, c *cluster, o *statusOptions, show statusView) error {
+	client, err := c.admin()
+	if err != nil {
+		return err
+	}
+
 	limited, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 	s, err := client.WaitHealthy(limited)
 	if errors.Is(err, pbftclient.ErrOutdatedConfig) {
 		return cmp.Or(p.printStatus(s, show), err)
 	}
-	if errors.Is(err, pbftclient.ErrUnhealthy) {
-		err = fmt.Errorf("after %v, %w", o.timeout, err)
-	} else if err != nil {
+	if err != nil && !errors.Is(err, pbftclient.ErrUnhealthy) {
 		return refusedIfDenied(err)
 	}
-	defer p.noteProblems(s, o)
-	return cmp.Or(p.printStatus(s, show), err)
+
+	if err := p.printStatus(s, show); err != nil {
+		return err
+	}
+	if err != nil {
+		return c.stillUnhealthy(s, o)
+	}
+	if !o.json {
+		p.noteAll(c.summarise(s))
+	}
+	return nil
 }
 
 // checkVoters fails unless a quorum of the voters has answered.

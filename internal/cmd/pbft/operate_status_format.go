@@ -12,21 +12,28 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/client/health"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/wire"
 )
 
-func statusTable(s, before *pbftclient.Status) []byte {
+func statusTable(s, before *pbftclient.Status, reasonOf func(replica int) string) []byte {
 	var b bytes.Buffer
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	owner := ownerColumn(s.Replicas)
 	fmt.Fprintln(w, "INDEX\tADDRESS"+owner("ORGANISATION")+"\tSTATUS\tVIEW\tPRIMARY\tH\tEXECUTED\tCOMMITTED\tPENDING\t"+
 		"PEERS\tCLIENTS\tRULES\tAPP\tREASON")
+	said := firstSayers{}
 	for _, r := range s.Replicas {
 		r.Addr += owner(r.Organisation)
-		remark := statusRemark(s, before, r.Index)
+		reason := reasonOf(r.Index)
 		if r.Err != nil {
-			remark = strings.TrimSuffix(printable(r.Err.Error())+"; "+remark, "; ")
+			reason = r.Err.Error()
+		}
+		remark := statusRemark(s, before, r.Index, said.once(&r, reason))
+
+		if r.Err != nil {
 			fmt.Fprintf(w, "%d\t%s\t%s\t-\t-\t-\t-\t-\t-\t-\t-\t-\t-\t%s\n", r.Index, r.Addr, r.State, remark)
 			continue
 		}
@@ -45,6 +52,32 @@ func statusTable(s, before *pbftclient.Status) []byte {
 	return trailing.ReplaceAll(b.Bytes(), []byte("\n"))
 }
 
+// firstSayers maps each reason in the table to the first replica that has given it.
+type firstSayers map[string]int
+
+// once returns a replica's reason, or a reference to an earlier row that has the same one. Errors of connections are
+// short, so each row keeps its own.
+func (said firstSayers) once(r *pbftclient.ReplicaStatus, reason string) string {
+	if reason == "" || r.State == health.Unreachable {
+		return reason
+	}
+
+	gist := quorum.Impersonal(r.Index, reason)
+	if dir := r.Claim.GetDataDir(); dir != "" {
+		gist = strings.ReplaceAll(gist, dir, "")
+	}
+	gist = leastCount.ReplaceAllString(gist, "")
+
+	if first, ok := said[gist]; ok {
+		return fmt.Sprintf("the same as replica %d", first)
+	}
+	said[gist] = r.Index
+	return reason
+}
+
+// leastCount matches a lower bound, which differs between replicas that noticed the same trouble at different moments.
+var leastCount = regexp.MustCompile(`at least \d+`)
+
 // ownerColumn returns a function that formats a cell of the column of organisations, which an unnamed cluster lacks.
 func ownerColumn(all []pbftclient.ReplicaStatus) func(string) string {
 	if slices.ContainsFunc(all, func(r pbftclient.ReplicaStatus) bool { return r.Organisation != "" }) {
@@ -59,17 +92,17 @@ var trailing = regexp.MustCompile(` +\n`)
 // remarkable holds the kinds of problems that the other columns of the table do not reveal.
 var remarkable = []string{"misconfigured", "diverged", "equivocation", "dissent", "accuses"}
 
-// statusRemark returns the last column of replica i's row: what the other columns do not reveal, the replica's own
+// statusRemark returns the last column of replica i's row: the kinds of its remarkable problems, the
 // reason for its status, and the progress of any state transfer.
-func statusRemark(s, before *pbftclient.Status, i int) string {
+func statusRemark(s, before *pbftclient.Status, i int, reason string) string {
 	var parts []string
 	for _, problem := range s.Problems {
 		if problem.Replica == i && slices.Contains(remarkable, problem.Kind) {
-			parts = append(parts, problem.Text)
+			parts = append(parts, problem.Kind)
 		}
 	}
 	claim := claimOf(s, i)
-	parts = append(parts, claim.GetStatusReason(), transferText(claim, claimOf(before, i)))
+	parts = append(parts, reason, transferText(claim, claimOf(before, i)))
 	return printable(strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; "))
 }
 

@@ -41,3 +41,12 @@ func checkOwn(r *pbftclient.ReplicaStatus) error {
 	}
 	return nil
 }
+
+// noteOwnProblems describes the problems of the only replica that restrictToOwn has left in s.
+func (p *program) noteOwnProblems(s *pbftclient.Status) {
+	for _, problem := range s.Problems {
+		if problem.Replica == s.Replicas[0].Index {
+			p.names.Notef(p.stderr, "problem: %s", problem.Text)
+		}
+	}
+}

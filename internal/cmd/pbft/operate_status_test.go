@@ -31,8 +31,9 @@ func TestStatusShowsEquivocationsAndDigestsButWaitsOnlyForDigests(t *testing.T) 
 		const accusation = "has sent contradictory messages, according to replicas 1, 2 and 3"
 		for _, args := range [][]string{{"status", accused}, {"status", "--wait", accused}} {
 			out := r.want(t, exitOK, args...)
-			if strings.Count(out, accusation) != 2 || !strings.Contains(out, "warning: replica 0 ") {
-				t.Errorf("%q printed\n%s\nwant the equivocation in the table and as a warning", args, out)
+			wantAll(t, out, "  equivocation\n")
+			if strings.Count(out, accusation) != 1 || !strings.Contains(out, "warning: replica 0 ") {
+				t.Errorf("%q printed\n%s\nwant the equivocation described once, as a warning", args, out)
 			}
 		}
 		wantAll(t, r.want(t, exitOK, "status", "--json", accused),

@@ -3,6 +3,7 @@ package pbft
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
@@ -14,13 +15,16 @@ import (
 const clearScreen = "\x1b[H\x1b[2J"
 
 // watchStatus prints the status immediately and then after each tick, until ctx ends. It carries on if replicas do not
-// answer, since the table shows that.
-func (p *program) watchStatus(ctx context.Context, c *cluster, ticks <-chan time.Time, show statusView) error {
+// answer, since the table shows that. If summarise is set, the summary follows whenever it has changed or been erased.
+func (p *program) watchStatus(
+	ctx context.Context, c *cluster, ticks <-chan time.Time, show statusView, summarise bool,
+) error {
 	client, err := c.admin()
 	if err != nil {
 		return err
 	}
 	var before *pbftclient.Status
+	var shown []string
 	for {
 		s, err := client.Status(ctx)
 		if ctx.Err() != nil {
@@ -32,19 +36,27 @@ func (p *program) watchStatus(ctx context.Context, c *cluster, ticks <-chan time
 		if c.outdated() {
 			return c.Unconfirmed
 		}
-		if !c.restrictToOwn(s) && (before == nil || before.Unconfirmed == nil) {
-			p.warnUnconfirmed(c)
-		}
+
+		own := c.restrictToOwn(s)
 		out, err := show(s, before)
 		if err != nil {
 			return err
 		}
 		if cli.IsTerminal(p.stdout) {
 			out = append([]byte(clearScreen), out...)
+			shown = nil
 		}
 		if err := p.print(out); err != nil {
 			return err
 		}
+
+		if summarise && !own {
+			if summary := c.summarise(s); !slices.Equal(summary, shown) {
+				p.noteAll(summary)
+				shown = summary
+			}
+		}
+
 		before = s
 		select {
 		case <-ticks:

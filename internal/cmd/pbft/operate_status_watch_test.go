@@ -39,7 +39,7 @@ func TestStatusReportsTheProgressOfAStateTransfer(t *testing.T) {
 	s := said(128, 400, 0, 2e6, 100)
 	s.StatusReason = "it is late"
 	whole := &pbftclient.Status{Replicas: []pbftclient.ReplicaStatus{{Claim: s}}}
-	if got := statusRemark(whole, nil, 0); got != "it is late; fetching the state at 128: 0 %, 2.0 MB" {
+	if got := statusRemark(whole, nil, 0, claimOf(whole, 0).GetStatusReason()); got != "it is late; fetching the state at 128: 0 %, 2.0 MB" {
 		t.Errorf("the remark is %q, want the reason followed by the progress", got)
 	}
 }
@@ -65,8 +65,8 @@ func TestWatchRepeatsTheTableUntilItIsInterrupted(t *testing.T) {
 		var withLast []bool
 		err = b.watchStatus(ctx, c, ticks, func(s, before *pbftclient.Status) ([]byte, error) {
 			withLast = append(withLast, before != nil)
-			return statusTable(s, before), nil
-		})
+			return statusTable(s, before, c.diagnose(s).Reason), nil
+		}, true)
 		if tables := strings.Count(b.stdout.String(), "INDEX"); err != nil || tables < 2 || withLast[0] || !withLast[1] {
 			t.Errorf("got %d tables and error %v, want at least 2, with a previous status from the second on", tables, err)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -53,7 +54,13 @@ func (p *program) withCluster(run clusterCommand) func(*cobra.Command, []string)
 			if err != nil && (cmd.Name() != "serve" || !c.outdated()) {
 				return err
 			}
-			p.warnUnconfirmed(c)
+			if c.Unconfirmed != nil { // The command itself says why each replica fails, if that matters to it.
+				headline, _, _ := strings.Cut(c.Unconfirmed.Error(), "; ")
+				if c.denied() {
+					headline = membership.ErrDenied.Error()
+				}
+				p.warnOfMembers(c, headline)
+			}
 			return run(ctx, c, args)
 		})(cmd, args)
 	}
@@ -66,7 +73,13 @@ func (c *cluster) outdated() bool { return errors.Is(c.Unconfirmed, membership.E
 func (c *cluster) denied() bool { return errors.Is(c.Unconfirmed, membership.ErrDenied) }
 
 func (p *program) warnUnconfirmed(c *cluster) {
-	if c.Unconfirmed == nil || !c.CanChange() || c.outdated() {
+	if c.Unconfirmed != nil {
+		p.warnOfMembers(c, c.Unconfirmed.Error())
+	}
+}
+
+func (p *program) warnOfMembers(c *cluster, why string) {
+	if !c.CanChange() || c.outdated() {
 		return
 	}
 	source := "in " + p.options.config
@@ -74,7 +87,7 @@ func (p *program) warnUnconfirmed(c *cluster) {
 		source = fmt.Sprintf("of epoch %d", c.Known.Epoch())
 	}
 	fmt.Fprintf(p.stderr, "%s: warning: using the members %s, which may be out of date: %s\n",
-		p.names.Short, source, printable(c.Unconfirmed.Error()))
+		p.names.Short, source, printable(why))
 }
 
 // confirm finds the cluster's current members, and fails unless a quorum confirms them.

@@ -10,22 +10,13 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
-func namesLiar(p health.Problem) bool { return p.Kind == "dissent" || p.Kind == "equivocation" }
-
 // liars returns the replicas that the diagnosis names as liars.
-func (s *snapshot) liars() (set quorum.Set) {
-	for _, p := range s.Problems() {
-		if namesLiar(p) {
-			set = set.With(p.Replica)
-		}
-	}
-	return set
-}
+func (s *snapshot) liars() quorum.Set { return s.Liars() }
 
 // updateLiars adds an entry for each replica that has just been named.
 func (j *journal) updateLiars(s *snapshot) {
 	for _, p := range s.Problems() {
-		if namesLiar(p) && !j.caught.Has(p.Replica) {
+		if p.NamesLiar() && !j.caught.Has(p.Replica) {
 			j.add(entry{Time: s.at, Level: levelBad, Text: problemOf(p).Text, about: quorum.SetOf(p.Replica)})
 		}
 	}

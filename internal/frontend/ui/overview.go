@@ -90,7 +90,7 @@ func summarise(s *snapshot) *overview {
 	for _, p := range s.Problems() {
 		o.Problems = append(o.Problems, problemOf(p))
 	}
-	o.Verdict = verdict(s, o.Problems)
+	o.Verdict = verdict(s)
 	if id, known := s.view.Known.ID(); known {
 		o.Cluster = hex.EncodeToString(id[:4])
 	}

@@ -83,13 +83,14 @@ func (d *Disagreement) Error() string {
 			headline, named = fmt.Sprintf("%v (replicas %v)", f.Err, slices.Collect(alike.All())), alike
 		}
 	}
-	lines := []string{headline}
+
+	var others Reasons
 	for _, f := range d.Failures {
 		if !named.Has(f.Replica) {
-			lines = append(lines, fmt.Sprintf("replica %d: %v", f.Replica, f.Err))
+			others.Add(f.Replica, "", f.Err.Error())
 		}
 	}
-	return strings.Join(lines, "\n")
+	return strings.Join(append([]string{headline}, others.Lines()...), "\n")
 }
 
 // Failed returns the replicas whose errors satisfy a condition.
