@@ -96,8 +96,11 @@ func (p *program) help() string {
 
 Examples, to be run in the directory of a running cluster with the application kv,
 such as the one that "` + p.names.Other + ` init demo --app kv" creates:` + p.names.Examples([][2]string{
-		{"submit 'put colour green'", "order one operation and print its result"},
+		{"put colour green", "store a value under a key"},
 		{"get colour", "print the value of a key"},
+		{"submit 'put size 3'", "order any operation, and print its result"},
+		{"list", "print the keys"},
+		{"delete size", "delete a key"},
 		{"status", "show the state of every replica"},
 		{"dump", "print the executed requests as JSON"},
 		{"backup state.pbft", "save the state to a file"},
@@ -167,8 +170,8 @@ func (p *program) command() *cobra.Command {
 	cmd.Flags().IntVar(&count, "num_messages", 10, "with -id, send `COUNT` messages (also -nm)")
 
 	p.names.Root(cmd, programName)
-	cli.Group(cmd, "Requests", p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(),
-		p.idsCommand(), p.retireCommand())
+	cli.Group(cmd, "Requests", p.putCommand(), p.getCommand(), p.deleteCommand(), p.listCommand(),
+		p.submitCommand(), p.signCommand(), p.outcomeCommand(), p.idsCommand(), p.retireCommand())
 	cli.Group(cmd, "Keys and rights", p.keyCommand(), p.tokenCommand(), p.certsCommand(),
 		p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.spaceCommand())
 	cli.Group(cmd, "Members and proposals", p.orgCommand(),
