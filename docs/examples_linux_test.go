@@ -2,10 +2,10 @@ package docs_test
 
 import (
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
@@ -31,6 +31,7 @@ func TestTheExamplesRunAsPrinted(t *testing.T) {
 	t.Setenv("GOBIN", bin)
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	if t.Run("README", followTheREADME) {
+		t.Run("API", followTheAPIGuide)
 		t.Run("tutorial", followTheTutorial)
 		t.Run("help", followTheHelp)
 	}
@@ -56,13 +57,66 @@ func (s *shell) follow(page string, enter func(heading string)) {
 }
 
 func followTheREADME(t *testing.T) {
-	s := newShell(t)
-	clone := s.dir
-	check(t, os.WriteFile(filepath.Join(clone, "pbft.yaml"), []byte(read(t, "../pbft.yaml")), 0o600))
-	s.follow("../README.md", func(string) {
+	s := newClone(t)
+	s.follow("../README.md", func(heading string) {
+		switch heading {
+		case "With keys":
+			s.expectReplies(4)
+		case "In place of etcd":
+			s.repeatThroughTheProxy("../README.md")
+			s.run("pbft -c demo/pbft.yaml get colour # prints blue")
+		}
 		s.interrupt()
-		s.dir = clone
 	})
+}
+
+func followTheAPIGuide(t *testing.T) {
+	s := newClone(t)
+	s.follow("api.md", func(heading string) {
+		switch heading {
+		case "With keys":
+			s.expectReplies(4)
+			s.interrupt()
+		case "Directly to a replica":
+			s.repeatThroughTheProxy("api.md")
+			s.expect(s.run("curl localhost:8080"), "This is a proxy")
+		}
+	})
+	s.interrupt()
+
+	// The linter needs the stubs, which the guide has just generated.
+	s.run("npm --prefix examples/stubs/typescript run check")
+}
+
+// repeatThroughTheProxy sends the calls that a page shows for a cluster without keys to the proxy instead.
+func (s *shell) repeatThroughTheProxy(page string) {
+	s.run("go run ./examples/replies")
+
+	keyless, _, _ := strings.Cut(read(s.t, page), "# With keys\n")
+	for _, part := range pagePart.FindAllStringSubmatch(keyless, -1) {
+		var output string
+		for _, command := range shellCommand.FindAllString(part[2], -1) {
+			if strings.Contains(command, ":30000") {
+				output = s.run(strings.ReplaceAll(command, ":30000", ":8080"))
+			}
+		}
+		s.expect(output, part[3])
+	}
+	s.expectReplies(1)
+}
+
+// expectReplies waits until the listener, which must be the latest job, has printed the given number of replies.
+func (s *shell) expectReplies(want int) {
+	listener := s.jobs[len(s.jobs)-1]
+	replies := func() int { return strings.Count(listener.output(), `"status":"OK"`) }
+
+	deadline := time.Now().Add(time.Minute)
+	for replies() < want && time.Now().Before(deadline) {
+		time.Sleep(50 * time.Millisecond)
+	}
+	if replies() != want {
+		s.t.Errorf("got %d replies, want %d:\n%s", replies(), want, listener.output())
+	}
 }
 
 func followTheTutorial(t *testing.T) {

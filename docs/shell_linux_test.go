@@ -16,11 +16,17 @@ import (
 
 var (
 	// longRunning matches the commands that run until they are interrupted.
-	longRunning = regexp.MustCompile(`^(go run \S+/)?pbftd (demo|etcd|--all|-i)|^pbft .*\bui$`)
-	promised    = regexp.MustCompile(`#.* prints (\w+)$`)
+	longRunning = regexp.MustCompile(`^(go run \S+/)?pbftd (demo|etcd|--all|-i)|^pbft .*\b(ui|serve)( +#.*)?$|` +
+		`^go run ./examples/replies`)
+	// optional matches the programs whose examples are skipped on a machine that lacks them.
+	optional = regexp.MustCompile(`(?m)^ *(etcdctl|grpcurl) `)
+	promised = regexp.MustCompile(`#.* prints (\w+)$`)
 	// varying matches the parts of a page's output that differ from run to run: ports, temporary paths and omissions.
 	varying = regexp.MustCompile(`\d{4,}|/tmp/\S+|…`)
 )
+
+// skipped stands for the output of a command whose program is missing.
+const skipped = "(skipped)"
 
 // isolated reports whether the test has a network of its own, in which the examples' fixed ports are free. If it has
 // none, isolated runs the test again in new namespaces. The kernel ends all their processes when that run ends.
@@ -30,10 +36,13 @@ func isolated(t *testing.T) bool {
 		enableLoopback(t)
 		return true
 	}
-	// Modules cannot be downloaded from inside.
-	if out, err := exec.Command("go", "list", "-deps", "../cmd/...").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+
+	// Nothing can be downloaded from inside, so fill the caches first.
+	outside := newClone(t)
+	outside.run("go list -deps ./cmd/... ./examples/...")
+	outside.run("npm --prefix examples/stubs/typescript ci --prefer-offline --ignore-scripts")
+	t.Setenv("npm_config_offline", "true")
+
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.timeout=25m", "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), marker+"=1", "PBFT_CONFIG=", "PBFT_KEY=", "no_proxy=*", "TMPDIR="+t.TempDir())
 	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
@@ -83,6 +92,17 @@ func newShell(t *testing.T) *shell {
 	return s
 }
 
+// newClone returns a shell in a copy of the files that the examples use, so that they leave nothing in the repository.
+func newClone(t *testing.T) *shell {
+	source, err := filepath.Abs("..")
+	check(t, err)
+
+	s := newShell(t)
+	s.run(fmt.Sprintf("tar -c -C %q --exclude={node_modules,build,gen} pbft.yaml buf.yaml proto examples docs/api | "+
+		"tar -x --no-same-owner", source))
+	return s
+}
+
 // run runs a command, which must succeed and print what its comment promises, and returns its output.
 func (s *shell) run(command string) string {
 	command = s.adapt.Replace(strings.TrimSpace(command))
@@ -94,10 +114,11 @@ func (s *shell) run(command string) string {
 		}
 		s.dir = rest
 		return ""
-	case program == "etcdctl" || program == "grpcurl":
+	case optional.MatchString(command):
+		program = optional.FindStringSubmatch(command)[1]
 		if _, err := exec.LookPath(program); err != nil {
 			s.t.Run(program, func(t *testing.T) { t.Skip(err) })
-			return ""
+			return skipped
 		}
 	case strings.HasSuffix(command, "& done"):
 		s.jobs = append(s.jobs, s.start(command+"; wait"))
@@ -162,6 +183,9 @@ func (s *shell) interrupt() {
 
 // expect checks that the output contains each line that a page shows.
 func (s *shell) expect(output, shown string) {
+	if output == skipped {
+		return
+	}
 	for line := range strings.Lines(shown) {
 		pattern := varying.ReplaceAllLiteralString(regexp.QuoteMeta(strings.TrimSpace(line)), `\S+`)
 		if !regexp.MustCompile(pattern).MatchString(output) {
