@@ -37,6 +37,10 @@ func (g *Staged) Put(i int, leaf crypto.Digest, piece []byte) error {
 	if got := t.bucket(i, &chunk{data: data}); got != leaf {
 		return fmt.Errorf("bucket %d hashes to %s, but the certified state has %s", i, got, leaf)
 	}
+
+	if len(large) > 0 {
+		data = slices.Clone(data) // The bucket would otherwise keep room for the long values, which are stored apart.
+	}
 	g.Drop(i)
 	g.list[i] = &Bucket{index: i, Entries: data, large: g.store.values.addAll(large), leaf: leaf}
 	return nil
