@@ -47,8 +47,8 @@ func (r *recovery) adviseSplit(all []*ballot, mine *ballot) string {
 
 // adviseKeeping says how to seal a state with all the requests that the voters hold. mine may be nil.
 func (r *recovery) adviseKeeping(all []*ballot, won, mine *ballot) string {
-	advice := "If a quorum can still run, start the replicas without clients, let them catch up, and stop them. " +
-		"Everybody then runs:\n  " + r.sealAgain("", mine)
+	advice := "If a quorum still has its latest data, and nobody has finished, start the replicas without clients, " +
+		"let them catch up, and stop them. Everybody then runs:\n  " + r.sealAgain("", mine)
 
 	seals := r.sealsIn(all, won)
 	source := "the survivor that got furthest"
@@ -63,6 +63,10 @@ func (r *recovery) adviseKeeping(all []*ballot, won, mine *ballot) string {
 			advice += fmt.Sprintf("\nReplica %d has voted with release 0.5, which drops accepted batches. "+
 				"It may be enough to repeat its vote with this release and --again.", b.replica)
 		}
+	}
+
+	if r.here != "" {
+		advice += "\nOn this host, each command also needs" + r.here
 	}
 	return advice
 }

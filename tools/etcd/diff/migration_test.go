@@ -176,6 +176,37 @@ func TestAnEmptyStoreKeepsItsBumpedRevision(t *testing.T) {
 }
 
 func TestOrganisationsImportWithTheirOwnKeys(t *testing.T) {
+	s := newSite(t)
+	old := startEtcd(t)
+	outdated := newSite(t).save(old)
+	compacted := s.populate(old)
+	file := s.save(old)
+
+	sites := []site{s, newSite(t), newSite(t), newSite(t)}
+	var descriptions, votes string
+	for i, o := range sites {
+		descriptions = s.appendTo("all.txt", o.run("pbftd describe", host(i)))
+	}
+	for _, o := range sites {
+		o.run("pbftd assemble --set state_machine=etcd", descriptions)
+	}
+	for _, o := range sites[1:] {
+		votes = s.appendTo("all.vote", o.run("pbftd import", file))
+	}
+
+	s.run("pbftd import", outdated)
+	s.refuses("the same snapshot", "pbftd recover finish", votes)
+	s.appendTo("all.vote", s.run("pbftd import --again", file))
+
+	for _, o := range sites {
+		o.run("pbftd recover finish", votes)
+		o.refuses("could replace its data", "pbftd import", file)
+		cluster.Background(t, o.command("pbftd"))
+	}
+	s.same(s.contents(s.serve(), compacted), s.contents(old, compacted))
+}
+
+func TestTheVotesOfAnImportCanBePastedIntoTheConfiguration(t *testing.T) {
 	s, old := newSite(t), startEtcd(t)
 	compacted, file := s.populate(old), s.save(old)
 	sites, descriptions, votes := []site{s, newSite(t), newSite(t), newSite(t)}, "", "sealed:\n"
@@ -184,7 +215,6 @@ func TestOrganisationsImportWithTheirOwnKeys(t *testing.T) {
 	}
 	for i, o := range sites {
 		o.run("pbftd assemble --set state_machine=etcd", descriptions)
-		o.refuses("epoch: 1", "pbftd import", file, "-c pbft.yaml -i", fmt.Sprint(i))
 		o.appendTo("pbft.yaml", "epoch: 1\n")
 		o.run("pbftd fingerprint")
 		o.refuses("9", "pbftd import", file, "-c pbft.yaml -i 9")
