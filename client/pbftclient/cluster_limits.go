@@ -2,9 +2,9 @@ package pbftclient
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -130,13 +130,13 @@ func (c *Client) wakeTarget() {
 // state describes the connections for error messages.
 func (c *Client) state() string {
 	up := 0
-	var errs []string
+	var reasons quorum.Reasons
 	for _, k := range c.conns {
 		switch {
 		case k.connected():
 			up++
 		case k.err != nil:
-			errs = append(errs, fmt.Sprintf("replica %d at %s: %v", k.index, k.addr, k.err))
+			reasons.Add(k.index, k.addr, k.err.Error())
 		}
 	}
 	s := fmt.Sprintf("%d of %d replicas connected, %d needed", up, c.n, c.quorum())
@@ -154,8 +154,8 @@ func (c *Client) state() string {
 	} else if c.holdsStreams() && c.voters.Vouch(c.ahead()) {
 		s += "; if the cluster was sealed after the configuration file was written, get the current file from an operator"
 	}
-	if len(errs) > 0 {
-		s += "; " + strings.Join(errs, "; ")
+	for _, line := range reasons.Lines() {
+		s += "; " + line
 	}
 	return s
 }
