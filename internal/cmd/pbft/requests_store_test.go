@@ -1,0 +1,101 @@
+package pbft
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/testing/testport"
+)
+
+// inBothStores runs a test against kv and etcd.
+func inBothStores(t *testing.T, test func(t *testing.T, application string)) {
+	for _, application := range []string{"kv", "etcd"} {
+		t.Run(application, func(t *testing.T) {
+			t.Parallel()
+			testport.Simulate(t, func(t *testing.T) { test(t, application) })
+		})
+	}
+}
+
+func TestKeysAndValuesStayAsTheyWereWritten(t *testing.T) {
+	inBothStores(t, func(t *testing.T, application string) {
+		r := startSigned(t, "rules_version: 4", "state_machine: "+application)
+		prints := func(want string, args ...string) {
+			t.Helper()
+			if got := r.want(t, exitOK, args...); got != want {
+				t.Errorf("%q printed %q, want %q", args, got, want)
+			}
+		}
+
+		prints("", "list")
+		for _, value := range []string{"", "-", " two  words\n", "NOT_FOUND", "ERROR no", "\xff\x00"} {
+			prints("OK\n", "put", "a/é", value)
+			prints(value, "get", "a/é")
+		}
+		prints("OK\n", "put", "b\nc", "x")
+		prints("a/é\n\"b\\nc\"\n", "list")
+		prints(`{"key":"a/é","key_base64":"YS/DqQ=="}`+"\n", "list", "a/", "--json")
+
+		for range 2 {
+			prints("1\n", "del", "a/é", "--client", "admin/job", "--number", "1", "--session", "7")
+		}
+		prints("0\n", "delete", "a/é")
+		r.want(t, exitAbsent, "get", "a/é")
+		r.want(t, exitUsage, "delete", "", "--prefix")
+
+		if application == "kv" {
+			r.wants(t, exitUsage, "space", "put", "b c", "x")
+			r.wants(t, exitUsage, "one key at a time", "delete", "b", "--prefix")
+		} else {
+			prints("OK\n", "put", "b c", "x")
+			prints("2\n", "delete", "b", "--prefix")
+		}
+
+		alice := r.grantAlice(t)
+		r.keyWith(t, "bob", "submit")
+		r.want(t, exitOK, "space", "set", "bob/", "--write", "bob", "--quota", "1MiB")
+		r.want(t, exitApplication, alice, "put", "bob/x", "1")
+		r.want(t, exitApplication, alice, "delete", "bob/x")
+	})
+}
+
+func TestListReadsAllPages(t *testing.T) {
+	inBothStores(t, func(t *testing.T, application string) {
+		r := startCluster(t, "rules_version: 4\nstate_machine: "+application)
+		client := r.Client("writer")
+
+		var want strings.Builder
+		var writes sync.WaitGroup
+		for i := range 2100 {
+			key := fmt.Sprintf("%01000d", i)
+			fmt.Fprintln(&want, key)
+
+			put := []byte("put " + key + " x")
+			if application == "etcd" {
+				put = (&op.Op{Kind: op.KindRequest, Request: op.Request{Kind: op.Put, Span: op.Span{Key: []byte(key)}}}).Encode()
+			}
+			writes.Add(1)
+			client.Go(t.Context(), put, func(pbftclient.Result, error) { writes.Done() })
+		}
+		writes.Wait()
+
+		if got := r.want(t, exitOK, "list"); got != want.String() {
+			t.Errorf("the list has %d lines, want 2100 in order", strings.Count(got, "\n"))
+		}
+	})
+}
+
+func TestOtherApplicationsAreNotTakenForStores(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		for _, line := range []string{"put deposit 1", "get deposit", "del deposit", "list deposit"} {
+			r.wants(t, exitUsage, `the cluster runs "log"`, strings.Fields(line)...)
+		}
+		r.wantDeposits(t, 0)
+	})
+}
