@@ -19,7 +19,12 @@ func printHelp(cmd *cobra.Command, _ []string) {
 	if at := closingNotes.FindStringIndex(intro); at != nil {
 		intro, notes = intro[:at[0]], intro[at[0]:]
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s%s\n", intro, strings.TrimSpace(cmd.UsageString()), notes)
+
+	usage := strings.TrimSpace(cmd.UsageString())
+	if strings.Contains(cmd.Use, "COMMAND") { // Cobra adds a line that would only say the same again.
+		usage = strings.Replace(usage, "\n  "+cmd.CommandPath()+" [command]", "", 1)
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s%s\n", intro, usage, notes)
 }
 
 // Examples formats lines for the help that can be pasted into a shell. Each example consists of a command line without

@@ -170,7 +170,7 @@ func (o *options) printBanner(w io.Writer, names cli.Names, c *cluster, url stri
 	fmt.Fprintf(w, "  %s status\n", client)
 	switch o.app {
 	case "kv":
-		fmt.Fprintf(w, "  %[1]s submit 'put colour green'\n  %[1]s get colour\n", client)
+		fmt.Fprintf(w, "  %[1]s put colour green\n  %[1]s get colour\n", client)
 	case "log":
 		fmt.Fprintf(w, "  %s submit hello\n", client)
 	}

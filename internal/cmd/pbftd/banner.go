@@ -36,7 +36,11 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 		return
 	}
 	if cfg.Signed() {
-		fmt.Fprintf(w, "  %s submit '%s'\n  %s status\n", client, write, client)
+		command := "submit '" + write + "'"
+		if cfg.StateMachine == "kv" { // This application's operations have commands of their own.
+			command = write
+		}
+		fmt.Fprintf(w, "  %s %s\n  %s status\n", client, command, client)
 		fmt.Fprintf(w, "  %s serve\n\nThe last one starts a proxy at http://127.0.0.1:8080 "+
 			"for curl and other programs without keys.\nPress Ctrl-C to stop.\n", client)
 		return
@@ -51,7 +55,7 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 		plain, base64.StdEncoding.EncodeToString([]byte(read)), addr)
 	switch {
 	case cfg.StateMachine == "kv":
-		fmt.Fprintf(w, "  %s submit '%s'\n", client, read)
+		fmt.Fprintf(w, "  %s %s\n", client, read)
 	case len(cfg.Clients) > 0:
 		fmt.Fprintf(w, "  %s -id 0 -nm 5\n", client)
 	}

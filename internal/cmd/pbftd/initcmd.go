@@ -229,7 +229,7 @@ func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts
 // firstCommand returns the arguments of a pbft command that suits the application.
 func firstCommand(app string) string {
 	if app == "kv" {
-		return "submit 'put colour green'"
+		return "put colour green"
 	}
 	return "submit hello"
 }

@@ -68,7 +68,7 @@ func TestHintsFitTheConfiguration(t *testing.T) {
 		{"kv suggests a put", one("state_machine: kv"), "pbft.yaml",
 			`"data":"put greeting hello"}' http://[::1]:30000/request`, "-id"},
 		{"kv suggests a get",
-			one("state_machine: kv"), "my file.yaml", "pbft -c 'my file.yaml' submit 'get greeting'", "-id"},
+			one("state_machine: kv"), "my file.yaml", "pbft -c 'my file.yaml' get greeting", "-id"},
 		{"no clients, no client line", one(""), "pbft.yaml", "1 replica runs in this process; 0 may be faulty", "pbft "},
 		{"default file is not named", one("clients: [{host: localhost, port: 1}]"), "pbft.yaml", "pbft -id 0 -nm 5", " -c "},
 	} {
