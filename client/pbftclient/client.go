@@ -15,6 +15,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/redact"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
@@ -195,7 +196,7 @@ type Client struct {
 func New(o Options) (*Client, error) {
 	drawn := o.ClientID == ""
 	if err := o.check(); err != nil {
-		return nil, err
+		return nil, redact.Error(err)
 	}
 	known, err := o.cluster()
 	if err != nil {
@@ -243,6 +244,9 @@ func (o *Options) check() error {
 	for i, addr := range o.Replicas {
 		if addr == "" { // the replica was removed
 			continue
+		}
+		if redact.Text(addr) != addr { // Every later error about the replica would quote its address.
+			return fmt.Errorf("pbftclient: the address of replica %d must be HOST:PORT, without a password or a key", i)
 		}
 		if first, twice := index[addr]; twice {
 			return fmt.Errorf("pbftclient: replicas %d and %d have the same address %s", first, i, addr)

@@ -38,6 +38,7 @@ func TestAnUpdateOfAGrantChangesOnlyWhatItNames(t *testing.T) {
 		r.wants(t, exitUsage, "between 1 and", "grant", "monitor", "--update", "--ids", "0")
 		r.wants(t, exitUsage, "the key is empty", "grant", "monitor", "", "--update")
 		r.wants(t, exitApplication, "no grant to update", "grant", "stranger", old.key, "--update")
+		r.wants(t, exitUsage, "got a private key", "revoke", "MC4CAQAwBQYDK2VwBCIEI"+strings.Repeat("A", 43))
 		r.want(t, exitOK, "revoke", "monitor")
 		r.wants(t, exitApplication, "no grant to update", "grant", "monitor", old.key, "--update")
 		r.wants(t, exitOK, "gains the rights submit,read", "grant", "monitor", old.key)

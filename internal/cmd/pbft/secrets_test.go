@@ -45,6 +45,10 @@ func TestNoErrorShowsAMisplacedSecret(t *testing.T) {
 		"Load of a key":   func() error { _, err := config.Load(key); return err },
 		"Load of a file":  func() error { _, err := config.Load("shop.pem"); return err },
 		"Parse of admins": func() error { _, err := config.Parse("", []byte("admins: ["+body+"]")); return err },
+		"New": func() error {
+			_, err := pbftclient.New(pbftclient.Options{Replicas: []string{"root:hunter2@127.0.0.1:1"}})
+			return err
+		},
 	} {
 		if err := call(); err == nil || shows(err.Error()) {
 			t.Errorf("%s returns %v", name, err)
