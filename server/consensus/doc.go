@@ -78,7 +78,7 @@
 //
 //	Syncing records before votes         durable.go
 //	The early commit                     commit.go, lazycommit.go
-//	Restarting from the records          restore.go, restart.go
+//	Restarting from the records          restore.go, restore_window.go, restart.go
 //	Lost votes and rejoining             amnesia.go, rejoin.go
 //	Detecting a wrong state              audit.go, survivor.go
 //	Epochs and members                   epoch.go, members.go

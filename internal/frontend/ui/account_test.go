@@ -88,3 +88,16 @@ func TestOneReplicaCanNeitherInventACarriedBatchNorBrandThePrimary(t *testing.T)
 		}
 	}
 }
+
+func TestThePageExplainsWhyAnIdleClusterReplacedItsPrimary(t *testing.T) {
+	gone := part(1, "gone")
+	lastHeard := &pbftv1.TraceEvent{Kind: kindLastHeard, TimeUs: epochStart + 750_000, View: 4}
+	gone.Events = append([]*pbftv1.TraceEvent{lastHeard}, gone.Events...)
+
+	page, _ := json.Marshal(findChange(remembering(t, 2, nil, gone, gone, gone), false).draw())
+	for _, want := range []string{"say that the link to the primary broke", "without any request", "to connect again"} {
+		if !strings.Contains(string(page), want) {
+			t.Errorf("the page does not say %q:\n%s", want, page)
+		}
+	}
+}
