@@ -299,7 +299,7 @@ func (a api) accept(ctx context.Context, in *pbftv1.OrderRequest, o *order) (*pb
 		return nil, errUnavailable(ctx, err)
 	}
 	if r.Status == request.StatusExpired {
-		if found, _ := a.closedOutcome(ctx, o.client, o.number); found.result.Status == request.StatusNotExecuted {
+		if found, _ := a.closedOutcome(ctx, o.client, o.number, o.since); found.result.Status == request.StatusNotExecuted {
 			return nil, a.outcomeError(ctx, &found.result, o.client)
 		}
 	}

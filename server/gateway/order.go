@@ -48,6 +48,7 @@ type order struct {
 	named  uint64 // named is the session that the caller named, or 0.
 	number uint64
 	op     []byte
+	since  uint64 // since is a batch that precedes the request, or 0.
 	known  uint64 // known is the batch as of which the client's rights were checked.
 
 	// settlesItself is set if the caller verifies proofs, and will ask for the signed outcome if its number is closed. It
@@ -74,6 +75,9 @@ func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names f
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	o := &order{group: view, client: in.GetClient(), named: in.GetSession(), number: r.Number, op: r.Op}
+	if o.named != 0 { // Without a session, an earlier program may have sent the same request at any time.
+		o.since = in.GetSince()
+	}
 	o.settlesItself = in.GetProve() && o.named != 0 && s.auth != nil
 	o.known, err = s.checkSigner(ctx, &view)
 	if err != nil {

@@ -37,7 +37,7 @@ func (s *Server) settle(ctx context.Context, o *order, refusal *request.Result) 
 
 	var receipt *pbftv1.Receipt
 	if used.result.Status == request.StatusExpired && !o.settlesItself {
-		used, receipt = s.closedOutcome(ctx, o.client, o.number)
+		used, receipt = s.closedOutcome(ctx, o.client, o.number, o.since)
 	}
 	if used.result.Status != request.StatusOK {
 		return agreement{}, s.outcomeError(ctx, &used.result, o.client)
@@ -92,7 +92,7 @@ func (s *Server) outcome(ctx context.Context, client string, named, number uint6
 
 	closed := a.result.Status == request.StatusExpired
 	if closed {
-		if found, _ := s.closedOutcome(ctx, client, number); found.result.Status != request.StatusExpired {
+		if found, _ := s.closedOutcome(ctx, client, number, 0); found.result.Status != request.StatusExpired {
 			a = found
 		}
 	}
@@ -121,8 +121,8 @@ func (s *Server) anyOutcome(ctx context.Context, client string, number uint64) (
 }
 
 // closedOutcome returns the signed outcome of a closed number. Its status is OK, in which case there is a receipt too,
-// NOT_EXECUTED if the number was never used, or EXPIRED if the replicas cannot tell.
-func (s *Server) closedOutcome(ctx context.Context, client string, number uint64) (agreement, *pbftv1.Receipt) {
+// NOT_EXECUTED if the number was not used after batch since, or EXPIRED if the replicas cannot tell.
+func (s *Server) closedOutcome(ctx context.Context, client string, number, since uint64) (agreement, *pbftv1.Receipt) {
 	a := agreement{result: request.Result{Number: number, Status: request.StatusExpired}}
 	client = s.idInCluster(client)
 	ask := func(q *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error) {
@@ -131,7 +131,7 @@ func (s *Server) closedOutcome(ctx context.Context, client string, number uint64
 		return api{Server: s}.Prove(ctx, q)
 	}
 
-	query := signedanswer.OutcomeQuery{Client: client, Number: number}
+	query := signedanswer.OutcomeQuery{Client: client, Number: number, Since: since}
 	outcome, err := ask(&pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_OUTCOME, Op: query.Op()})
 	if err != nil {
 		return a, nil

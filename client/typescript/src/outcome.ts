@@ -82,7 +82,7 @@ export class Delivery {
   }
 
   async #attempt(endpoint: Endpoint, signal: AbortSignal): Promise<Receipt | Loss> {
-    const body = { ...this.request, since: undefined, prove: true }; // Replicas refuse fields that they do not know.
+    const body = { ...this.request, since: undefined, prove: true }; // Replicas up to 0.5 refuse since.
     let response;
     try {
       response = await this.cluster.post(endpoint, "/v1/submit", body, signal);

@@ -172,7 +172,10 @@ type SubmitRequest struct {
 	// Asks for a receipt that f+1 replicas have signed.
 	Prove *bool `protobuf:"varint,9,opt,name=prove,proto3,oneof" json:"prove,omitempty"`
 	// The latest epoch that the caller has verified. The receipt's chain begins after it.
-	ProofsAfter   *uint64 `protobuf:"varint,10,opt,name=proofs_after,json=proofsAfter,proto3,oneof" json:"proofs_after,omitempty"`
+	ProofsAfter *uint64 `protobuf:"varint,10,opt,name=proofs_after,json=proofsAfter,proto3,oneof" json:"proofs_after,omitempty"`
+	// A batch that was executed before this request was first sent. It lets the replicas settle a late
+	// retry without any older history. It is not signed, and counts only together with a session.
+	Since         *uint64 `protobuf:"varint,11,opt,name=since,proto3,oneof" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -273,6 +276,13 @@ func (x *SubmitRequest) GetProve() bool {
 func (x *SubmitRequest) GetProofsAfter() uint64 {
 	if x != nil && x.ProofsAfter != nil {
 		return *x.ProofsAfter
+	}
+	return 0
+}
+
+func (x *SubmitRequest) GetSince() uint64 {
+	if x != nil && x.Since != nil {
+		return *x.Since
 	}
 	return 0
 }
@@ -2220,7 +2230,7 @@ var File_pbft_v1_client_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_client_proto_rawDesc = "" +
 	"\n" +
-	"\x14pbft/v1/client.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x15pbft/v1/receipt.proto\x1a\x13pbft/v1/types.proto\"\xe2\x02\n" +
+	"\x14pbft/v1/client.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x15pbft/v1/receipt.proto\x1a\x13pbft/v1/types.proto\"\x87\x03\n" +
 	"\rSubmitRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +
@@ -2233,10 +2243,12 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\tsignature\x18\b \x01(\fR\tsignature\x12\x19\n" +
 	"\x05prove\x18\t \x01(\bH\x01R\x05prove\x88\x01\x01\x12&\n" +
 	"\fproofs_after\x18\n" +
-	" \x01(\x04H\x02R\vproofsAfter\x88\x01\x01B\x0e\n" +
+	" \x01(\x04H\x02R\vproofsAfter\x88\x01\x01\x12\x19\n" +
+	"\x05since\x18\v \x01(\x04H\x03R\x05since\x88\x01\x01B\x0e\n" +
 	"\f_client_timeB\b\n" +
 	"\x06_proveB\x0f\n" +
-	"\r_proofs_after\"\x89\x03\n" +
+	"\r_proofs_afterB\b\n" +
+	"\x06_since\"\x89\x03\n" +
 	"\x0eSubmitResponse\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +

@@ -112,6 +112,7 @@ func TestTheProxyTellsSessionsApartEvenUnderAClosedNumber(t *testing.T) {
 
 		for range 2 {
 			wantAll(t, deposit(10, 7), "200 {", `"replicas":[]`)
+			wantAll(t, ask("/v1/submit", `{"client":"7","number":10,"session":7,"since":1,"op":"ZGVwb3NpdA=="}`), "200 {")
 			wantAll(t, deposit(10, 8), "409 {")
 			wantAll(t, deposit(10, 0), "200 {")
 			wantAll(t, ask("/request", `{"id":[7,10],"data":"another"}`), "409 {")

@@ -75,7 +75,7 @@ class Delivery:
 
     async def _attempt(self, endpoint: Endpoint) -> Receipt | Loss:
         body = dict(self.request, prove=True)
-        body.pop("since", None)  # Replicas refuse fields that they do not know.
+        body.pop("since", None)  # Replicas up to release 0.5 refuse this field.
         try:
             response = await self._cluster.post(endpoint, "/v1/submit", body)
         except RefusedError as refusal:
