@@ -17,8 +17,8 @@ const (
 	maxSources = 4096
 	maxWait    = 5 * time.Second // maxWait equals the time that a new connection has to send its first bytes.
 
-	// A source may always queue as many handshakes as its rate allows within maxWait. Further ones can succeed only through
-	// refunds, and are refused at once if maxWaiting handshakes of all sources together are waiting.
+	// A source may always queue as many handshakes as its rate allows within maxWait. Further ones can succeed only
+	// through refunds, and are refused at once if maxWaiting handshakes of all sources together are waiting.
 	maxWaiting = 1024
 )
 

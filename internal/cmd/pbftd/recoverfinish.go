@@ -46,6 +46,10 @@ seal would drop answered requests, finish changes nothing without --accept-loss.
 		if err := r.finish(files, *fetch); err != nil || !*start {
 			return err
 		}
+
+		if err := r.host.checkUser(); err != nil {
+			return err
+		}
 		if user := serviceUser(r.live); user != nil {
 			r.names.Notef(r.stderr, "warning: the replica now runs as root, and writes files that user %d cannot read; "+
 				"give %s back to that user before you start it as a service", user.Uid, r.live)
@@ -109,6 +113,9 @@ func (r *recovery) finish(files []string, fetch bool) error {
 	fmt.Fprintf(r.stdout, "Replica %d is ready to start in epoch %d. Send %s to your administrator and clients.\n"+
 		"If a replica's key or host has changed, run \"%s certs\" once the cluster is up.\n",
 		r.Index, next.Epoch, r.config, r.names.Other)
+	if r.host.service != nil {
+		fmt.Fprintln(r.stdout, "Start the replica with: systemctl start pbftd")
+	}
 	return r.emit(clusterAsJSON(r.config, next))
 }
 
