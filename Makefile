@@ -6,7 +6,7 @@ FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
 .PHONY: help build release test long race lint generate api breaking vuln fuzz sim mutations faults
-.PHONY: browser pictures platforms lifecycle wan libraries etcd-diff etcd-faults etcd-compat compare ci ci-all run
+.PHONY: browser pictures platforms lifecycle wan libraries contract etcd-diff etcd-faults etcd-compat compare ci ci-all run
 
 help: ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -74,6 +74,9 @@ pictures: ## redraw the screenshot and the diagrams in docs from a running demo 
 
 libraries: ## lint, type-check and test the client libraries for TypeScript and Python
 	bash .ci/run all libraries
+
+contract: ## check that every way of sending a request tells the truth, also beside the latest release (needs Linux)
+	bash .ci/run all contract
 
 etcd-diff: ## compare this service's answers through etcd's API with those of etcd itself, for SEEDS=10 new seeds (needs Linux)
 	go -C tools/etcd test -count=1 -v -timeout 0 ./diff -run Proxy -seed 0 -seeds $(or $(SEEDS),10) -ops 4000

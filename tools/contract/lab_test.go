@@ -1,0 +1,228 @@
+//go:build linux
+
+package contract
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
+)
+
+const (
+	// All jobs and the proxy share this key.
+	keyName = "shop"
+	keyFile = keyName + ".pem"
+
+	proxyHost = 9
+	noReplica = -1
+
+	// patience only turns a situation that hangs into a failure.
+	patience = 10 * time.Minute
+)
+
+// A lab is a cluster with the application "log", a proxy, and the jobs of one situation.
+type lab struct {
+	*cluster.Cluster
+	mix
+	t   *testing.T
+	ctx context.Context
+
+	jobs       [][]*job // jobs holds the jobs of each entrance.
+	proxy      *cluster.Process
+	tls        *tls.Config   // tls is nil in a cluster without keys.
+	lastNumber atomic.Uint64 // lastNumber is the counter of the jobs that choose their own numbers.
+
+	avoided   int            // avoided is a replica that plain calls do not go to.
+	suspended cluster.Status // suspended describes the cluster just before its primary was suspended.
+}
+
+func newLab(t *testing.T, m mix, noKeys bool, settings string) *lab {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	t.Cleanup(cancel)
+	l := &lab{mix: m, t: t, ctx: ctx, avoided: noReplica}
+	l.lastNumber.Store(contestedNumber)
+
+	var err error
+	l.Cluster, err = cluster.New(ctx, cluster.Options{
+		Dir:        t.TempDir(),
+		NoKeys:     noKeys,
+		Settings:   []string{settings},
+		StartLimit: patience,
+		Env:        []string{"PYTHONFAULTHANDLER=1", "PYTHONPATH=" + filepath.Join(m.clients, "client/python/src")},
+		Programs: cluster.Programs{
+			"pbftd":      filepath.Join(m.replicas, "bin/pbftd"),
+			"pbft":       filepath.Join(m.clients, "bin/pbft"),
+			"go":         filepath.Join(m.clients, "bin/caller"),
+			"python":     *python,
+			"typescript": "node",
+		},
+	})
+	l.must(err)
+	t.Cleanup(l.close)
+	l.must(l.Start(ctx))
+	if noKeys {
+		return l
+	}
+
+	certificates, err := os.ReadFile(l.Path("cluster.crt"))
+	l.must(err)
+	l.tls = &tls.Config{RootCAs: x509.NewCertPool()}
+	l.tls.RootCAs.AppendCertsFromPEM(certificates)
+
+	l.grantNewKey()
+	l.startProxy()
+	return l
+}
+
+func (l *lab) close() {
+	l.Close()
+	if !l.t.Failed() {
+		return
+	}
+	for _, p := range append(l.Procs, l.proxy) {
+		if p != nil {
+			l.t.Logf("the log of %s ends with:\n%s", p, cluster.Tail(p.Log()))
+		}
+	}
+}
+
+func (l *lab) must(err error) {
+	l.t.Helper()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// pbft runs a command that must succeed, and returns its output.
+func (l *lab) pbft(args ...string) string {
+	l.t.Helper()
+	p, err := l.Run(l.ctx, "pbft", args...)
+	l.must(err)
+	return p.Stdout.String()
+}
+
+// run runs a job's program, and kills it if ctx ends. The caller judges how the program has ended.
+func (l *lab) run(ctx context.Context, program string, args ...string) (*cluster.Process, error) {
+	p, err := l.Spawn(cluster.Clients, "", l.Command(program, args...))
+	if err != nil {
+		return nil, err
+	}
+	if err := p.Wait(ctx, patience); err != nil && ctx.Err() != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+func (l *lab) addJobs(e entrance, count int) {
+	jobs := make([]*job, count)
+	for i := range jobs {
+		id := len(l.jobs) * count
+		if l.ownIDs {
+			id += i
+		}
+		jobs[i] = &job{lab: l, entrance: e, index: i, id: uint64(id), op: "deposit " + e.name, timeout: callTimeout}
+	}
+	l.jobs = append(l.jobs, jobs)
+}
+
+// each runs a step of all jobs at once.
+func (l *lab) each(step func(*job)) { together(slices.Concat(l.jobs...), step) }
+
+func together(jobs []*job, step func(*job)) {
+	var running sync.WaitGroup
+	for _, j := range jobs {
+		running.Go(func() { step(j) })
+	}
+	running.Wait()
+}
+
+// grantNewKey replaces the key file, and waits until every replica knows the new key.
+func (l *lab) grantNewKey() {
+	l.must(os.RemoveAll(l.Path(keyFile)))
+	l.must(l.Await(l.ctx, func() error { return l.Grant(l.ctx, keyName, "--ids", "256") }))
+	l.pbft("status", "--wait", "--timeout=1m")
+}
+
+func (l *lab) startProxy() {
+	if l.NoKeys {
+		return
+	}
+
+	var err error
+	l.proxy, err = l.Spawn(proxyHost, "proxy", l.AsClient("serve", "--listen", l.Endpoint(proxyHost)))
+	l.must(err)
+
+	l.must(l.Await(l.ctx, func() error {
+		l.must(l.proxy.Check())
+		return l.Call(l.ctx, cluster.Caller{Endpoint: l.Endpoint(proxyHost)}, "/readyz", nil, new(string))
+	}))
+}
+
+func (l *lab) killProxy() {
+	if !l.NoKeys {
+		l.proxy.Kill()
+	}
+}
+
+func (l *lab) status(replica int) (s cluster.Status) {
+	l.must(l.Await(l.ctx, func() error { return l.Get(l.ctx, replica, "/v1/status", &s) }))
+	return s
+}
+
+// suspendPrimary makes the primary hang. The backups still accept requests and answer queries.
+func (l *lab) suspendPrimary() *cluster.Process {
+	l.suspended = l.status(0)
+	l.avoided = l.suspended.Primary
+
+	primary := l.Procs[l.suspended.Primary]
+	l.must(primary.Signal(syscall.SIGSTOP))
+	return primary
+}
+
+// awaitPending waits until some requests are waiting for the suspended primary. On a slow machine, the backups may
+// replace the primary first, which ends the wait too.
+func (l *lab) awaitPending(count int) {
+	backup := (l.suspended.Primary + 1) % len(l.Procs)
+	l.must(l.Await(l.ctx, func() error {
+		pending, err := l.Metric(l.ctx, backup, "pbft_pending_requests")
+		if err != nil || int(pending) >= count {
+			return err
+		}
+		if l.status(backup).View > l.suspended.View {
+			l.t.Logf("the primary was replaced before %d requests were waiting", count)
+			return nil
+		}
+		return fmt.Errorf("%v of %d requests are waiting", pending, count)
+	}))
+}
+
+// loggedResults returns the results that the log holds for each operation.
+func (l *lab) loggedResults() map[string][]string {
+	// This write queues behind any request that a job has abandoned, and shows that the dump is complete.
+	const last = "the end"
+	l.pbft("submit", "--timeout=1m", last)
+
+	results := map[string][]string{}
+	for len(results[last]) == 0 {
+		clear(results)
+		for line := range strings.Lines(l.pbft("dump", "--json")) {
+			var entry struct{ Op, Result string }
+			l.must(json.Unmarshal([]byte(line), &entry))
+			results[entry.Op] = append(results[entry.Op], entry.Result)
+		}
+	}
+	return results
+}

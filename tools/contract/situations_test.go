@@ -1,0 +1,174 @@
+//go:build linux
+
+package contract
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// keepPrimary lets an outage of the primary last until the situation ends it.
+const keepPrimary = "view_change_timeout: 60"
+
+var situations = []situation{
+	{name: "equal-operations", run: equalOperations},
+	{name: "timeout", run: timeout, settings: keepPrimary},
+	{name: "crashed-caller", run: crashedCaller, settings: keepPrimary},
+	{name: "killed-primary", run: killedPrimary},
+	{name: "changed-key", run: changedKey, needsKeys: true},
+
+	// Only clusters with keys can prove what became of a closed number.
+	{name: "closed-numbers", run: closedNumbers, needsKeys: true, slow: true},
+	{name: "restarted-cluster", run: restartedCluster, slow: true},
+	{name: "killed-under-load", run: killedUnderLoad, slow: true},
+	// Among this many jobs, some pick the same number even if they pick at random.
+	{name: "crowd-times-out", run: crowdTimesOut, settings: keepPrimary, jobs: 20, slow: true},
+}
+
+// A situation is something that happens to the jobs. Afterwards, those that have no outcome yet must get one.
+type situation struct {
+	name      string
+	run       func(*lab)
+	settings  string // settings is added to pbft.yaml.
+	jobs      int    // jobs overrides the number of jobs at each entrance.
+	needsKeys bool
+	slow      bool // slow keeps the situation out of the gate.
+}
+
+func (s situation) jobCount() int {
+	switch {
+	case s.jobs > 0:
+		return s.jobs
+	case *full:
+		return 6
+	default:
+		return 3
+	}
+}
+
+func equalOperations(l *lab) {
+	l.each((*job).finish)
+
+	// Those calls overlapped only by luck. These certainly do, because all requests exist before the first is sent.
+	l.each(func(j *job) {
+		j.done = false
+		j.prepare()
+	})
+}
+
+func timeout(l *lab) {
+	primary := l.suspendPrimary()
+	l.each((*job).timeOut)
+	l.must(primary.Signal(syscall.SIGCONT))
+}
+
+// crowdTimesOut takes the entrances in turn, to limit the number of processes.
+func crowdTimesOut(l *lab) {
+	for _, jobs := range l.jobs {
+		primary := l.suspendPrimary()
+		together(jobs, (*job).timeOut)
+		l.must(primary.Signal(syscall.SIGCONT))
+		together(jobs, (*job).finish)
+	}
+}
+
+// crashedCaller kills the first job of each entrance, and the proxy, while the cluster holds their requests. The other
+// jobs crash just before or just after their calls.
+func crashedCaller(l *lab) {
+	l.each((*job).prepare)
+	primary := l.suspendPrimary()
+
+	alive, crash := context.WithCancel(l.ctx)
+	defer crash()
+	var calls sync.WaitGroup
+	for _, jobs := range l.jobs {
+		calls.Go(func() { jobs[0].call(alive) })
+	}
+	l.awaitPending(len(l.jobs))
+
+	l.killProxy()
+	crash()
+	calls.Wait()
+
+	l.must(primary.Signal(syscall.SIGCONT))
+	l.startProxy()
+	l.each(loseAnswer)
+}
+
+// loseAnswer has every other job send its stored request, and crash before it can record the answer.
+func loseAnswer(j *job) {
+	if j.index%2 == 1 {
+		j.call(j.lab.ctx)
+	}
+}
+
+// killedPrimary kills the primary while requests are waiting for it.
+func killedPrimary(l *lab) {
+	primary := l.suspendPrimary()
+	l.avoided = noReplica
+
+	var calls sync.WaitGroup
+	calls.Go(func() { l.each((*job).finish) })
+	l.awaitPending(len(l.jobs))
+
+	primary.Kill()
+	calls.Wait()
+}
+
+// killedUnderLoad kills a working primary, which leaves batches at any stage of the protocol.
+func killedUnderLoad(l *lab) {
+	const rounds = 3
+	primary := l.Procs[l.status(0).Primary]
+	half := int64(len(l.jobs) * len(l.jobs[0]) * rounds / 2)
+
+	var writes atomic.Int64
+	l.each(func(j *job) {
+		for range rounds {
+			j.done = false
+			j.finish()
+			if writes.Add(1) == half {
+				primary.Kill()
+			}
+		}
+	})
+}
+
+// changedKey replaces the clients' key, when some of the stored requests have been executed and others have not.
+func changedKey(l *lab) {
+	l.each((*job).prepare)
+	l.each(loseAnswer)
+
+	l.killProxy()
+	l.grantNewKey()
+	l.startProxy()
+}
+
+// closedNumbers lets another program use a far higher number under each client id, before the jobs retry.
+func closedNumbers(l *lab) {
+	l.each((*job).prepare)
+	l.each(loseAnswer)
+
+	// Automatic numbers may come from the clock.
+	l.lastNumber.Store(uint64(time.Now().Add(time.Hour).UnixMicro()))
+	number := fmt.Sprint(l.lastNumber.Load())
+	for _, jobs := range l.jobs {
+		l.pbft("--key", keyFile, "submit", "--client", jobs[0].client(), "--number", number, "--timeout=1m", "leap")
+	}
+}
+
+func restartedCluster(l *lab) {
+	l.each((*job).prepare)
+	l.each(loseAnswer)
+
+	for _, replica := range l.Procs {
+		replica.Kill()
+	}
+	for i := range l.Procs {
+		l.must(l.StartReplica(i))
+	}
+	l.must(l.AwaitReady(l.ctx))
+}
