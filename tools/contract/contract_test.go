@@ -13,7 +13,8 @@ var (
 	headTree    = flag.String("head", "", "the `directory` with the version under test")
 	releaseTree = flag.String("release", "", "the `directory` with the latest release")
 	python      = flag.String("python", "/usr/bin/python3", "the `interpreter` for the Python library")
-	full        = flag.Bool("full", false, "use more jobs, and include the slow situations")
+	full        = flag.Bool("full", false, "include the slow situations")
+	jobCount    = flag.Int("jobs", 3, "the `number` of jobs at each entrance, at least 2")
 )
 
 // A mix says where the two sides come from. The proxy counts as a client.
@@ -68,7 +69,7 @@ func (m mix) testSituation(t *testing.T, s situation, noKeys bool) {
 	l := newLab(t, m, noKeys, s.settings)
 	for _, e := range entrances {
 		if e.noKeys == noKeys {
-			l.addJobs(e, s.jobCount())
+			l.addJobs(e, max(*jobCount, s.jobs, 2))
 		}
 	}
 

@@ -34,20 +34,9 @@ type situation struct {
 	name      string
 	run       func(*lab)
 	settings  string // settings is added to pbft.yaml.
-	jobs      int    // jobs overrides the number of jobs at each entrance.
+	jobs      int    // jobs is the least number of jobs at each entrance.
 	needsKeys bool
 	slow      bool // slow keeps the situation out of the gate.
-}
-
-func (s situation) jobCount() int {
-	switch {
-	case s.jobs > 0:
-		return s.jobs
-	case *full:
-		return 6
-	default:
-		return 3
-	}
 }
 
 func equalOperations(l *lab) {
