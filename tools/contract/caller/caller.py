@@ -16,7 +16,7 @@ def send(client: Client, request: SignedRequest) -> Receipt:
         return client.send(request, sign_again=True)
 
 
-def call(client: Client, action: str, op: str, stored: str) -> dict[str, str]:
+def call(client: Client, action: str, op: str, stored: str) -> dict[str, str | None]:
     if action == "prepare":
         return {"verdict": "unknown", "request": json.dumps(client.sign(op))}
 

@@ -16,7 +16,7 @@ async function send(request: SignedRequest): Promise<Receipt> {
   }
 }
 
-async function call(): Promise<Record<string, string>> {
+async function call(): Promise<Record<string, string | undefined>> {
   if (action === "prepare") return { verdict: "unknown", request: JSON.stringify(await client.sign(op)) };
 
   try {
