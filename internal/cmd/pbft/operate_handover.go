@@ -2,7 +2,6 @@ package pbft
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -53,7 +52,7 @@ over; 3 it refuses this key or was asked too recently; 4 no new view began in ti
 			return err
 		}
 		report, text, err := handOver(ctx, client, *o.dryRun)
-		if c.ownReplica() < 0 && !errors.Is(err, pbftclient.ErrRefused) { // An operator relies on their own replica alone.
+		if err == nil && c.ownReplica() < 0 { // An operator relies on their own replica alone.
 			p.warnUnconfirmed(c)
 		}
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"unicode"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -63,7 +64,9 @@ func (said firstSayers) once(r *pbftclient.ReplicaStatus, reason string) string 
 	}
 
 	gist := quorum.Impersonal(r.Index, reason)
-	if dir := r.Claim.GetDataDir(); dir != "" {
+
+	// A liar must not pass off words of its own as a directory, which the other rows would then seem to confirm.
+	if dir := r.Claim.GetDataDir(); dir != "" && !strings.ContainsFunc(dir, unicode.IsSpace) {
 		gist = strings.ReplaceAll(gist, dir, "")
 	}
 	gist = leastCount.ReplaceAllString(gist, "")

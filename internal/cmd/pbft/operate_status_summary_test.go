@@ -42,7 +42,9 @@ func TestCommandsGiveEachReasonOnce(t *testing.T) {
 		for i := range 4 {
 			r.StopReplica(i)
 		}
-		for line, most := range map[string]int{"status": 4, "status --wait": 4, "dump": 1, "grants": 1, "backup -": 1} {
+		for line, most := range map[string]int{
+			"status": 4, "status --wait": 4, "dump": 1, "grants": 1, "backup -": 1, "handover": 1,
+		} {
 			out := r.want(t, exitFailed, strings.Fields(line)...)
 			if n := strings.Count(out, "connection refused"); n == 0 || n > most {
 				t.Errorf("%s gives the reason %d times, want 1 to %d:\n%s", line, n, most, out)

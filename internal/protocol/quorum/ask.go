@@ -54,7 +54,7 @@ func Ask[T any, S comparable](
 			return a.Value, nil
 		}
 	}
-	slices.SortFunc(d.Failures, func(a, b Failure) int { return a.Replica - b.Replica })
+	slices.SortFunc(d.Failures, byReplica)
 	var none T
 	return none, d
 }
@@ -64,6 +64,8 @@ type Failure struct {
 	Replica int
 	Err     error
 }
+
+func byReplica(a, b Failure) int { return a.Replica - b.Replica }
 
 // A Disagreement is the error for a question to which too few voters have given the same answer. It does not
 // wrap the failures, because none of them can be believed on its own.
@@ -85,7 +87,7 @@ func (d *Disagreement) Error() string {
 	}
 
 	var others Reasons
-	for _, f := range d.Failures {
+	for _, f := range slices.SortedFunc(slices.Values(d.Failures), byReplica) {
 		if !named.Has(f.Replica) {
 			others.Add(f.Replica, "", f.Err.Error())
 		}
