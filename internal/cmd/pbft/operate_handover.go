@@ -31,9 +31,8 @@ and prints the new primary. Requests are delayed by a few round trips, and none 
 lost. Use it before working on the primary's host, or to move the lead nearer to the
 clients. If the primary will not give way, use "accuse" instead.
 
-The lead passes in the order of the indexes, even to a replica that is down. Requests
-then wait for view_change_timeout (2 s by default) before the following replica takes
-over, so check the replicas' status first.
+The lead passes in the order of the indexes. A replica that is down is skipped, which
+takes at most about view_change_timeout (2 s by default).
 
 handover needs a key that is listed under admins or, with --key, the primary's own.
 In a cluster of n replicas, each replica accepts a handover from administrators at
