@@ -15,7 +15,7 @@ var (
 	// pinnedInternals would be in the folder internals if released programs did not name their paths.
 	pinnedInternals = []string{"encoding.md", "log-format.md", "signing.md"}
 	// pointerPages only lead to another page. They exist because released programs name their paths.
-	pointerPages = []string{"answers.md", "history.md", "proxy-service.md", "rights.md"}
+	pointerPages = []string{"answers.md", "history.md", "proxy-service.md"}
 
 	earlierRelease = regexp.MustCompile(`(?i)releases?\s+0\.\d+|(earlier|older)\s+releases?`)
 )

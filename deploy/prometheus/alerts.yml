@@ -363,7 +363,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} lacks a part of the history that has too few copies."
-          description: Replace no disk. "pbft status" names the replicas that hold it; see docs/history.md.
+          description: Replace no disk. "pbft status" names the replicas that hold it; see docs/disks.md.
 
       - alert: PBFTHistoryLost
         expr: topk by (job, instance) (1, pbft_history_lost_batches > 0)
@@ -372,7 +372,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} lacks a part of the history that no other replica holds."
-          description: Keep the backups that have it. "pbft status" names the batches; see docs/history.md.
+          description: Keep the backups that have it. "pbft status" names the batches; see docs/disks.md.
 
       - alert: PBFTHistoryIncomplete
         expr: topk by (job, instance) (1, pbft_history_missing_batches > 0)

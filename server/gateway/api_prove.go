@@ -72,7 +72,7 @@ func (s *Server) withQuestionToken(ctx context.Context, in *pbftv1.ProveRequest)
 	}
 	t, err := keys.ParseToken(in.GetToken())
 	if err == nil && string(t.Replica) != string(signedanswer.QuestionDigest(s.cluster, in)) {
-		err = errors.New("the token was made for another question or another cluster: see docs/answers.md")
+		err = errors.New("the token was made for another question or another cluster: see docs/receipts.md")
 	}
 	if err == nil {
 		err = errors.Join(t.Check(t.Replica, time.Now()), t.Verify(s.cluster))
@@ -101,7 +101,7 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 	case pbftv1.Subject_SUBJECT_LOG, pbftv1.Subject_SUBJECT_EVENTS:
 		return s.may(ctx, rightToFollow(signedanswer.Feeds[in.GetSubject()]))
 	default:
-		return invalid("subject", "is %v, but must be one of those in docs/answers.md, such as SUBJECT_READ", in.GetSubject())
+		return invalid("subject", "is %v, but must be listed in docs/receipts.md, such as SUBJECT_READ", in.GetSubject())
 	}
 }
 

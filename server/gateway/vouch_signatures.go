@@ -26,7 +26,7 @@ import (
 // only a faulty one runs out.
 const maxProofs = 4000
 
-// signing signs this replica's answers, and gathers the signatures of its peers (docs/answers.md).
+// signing signs this replica's answers, and gathers the signatures of its peers (docs/receipts.md).
 type signing struct {
 	s       *Server
 	drafter backend.Drafter // drafter is nil unless the backend is a replica.

@@ -2,7 +2,7 @@ package message
 
 import "github.com/pbft-go/pbft/crypto"
 
-// FetchSignature asks a replica to work out the answer to a client's question, and to sign it (docs/answers.md). Like
+// FetchSignature asks a replica to work out the answer to a client's question, and to sign it (docs/receipts.md). Like
 // its reply, it travels from gateway to gateway.
 type FetchSignature struct {
 	ID      uint64 // ID is chosen by the sender.

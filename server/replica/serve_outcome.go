@@ -59,7 +59,7 @@ func (b served) searchOutcome(asker int, d *backend.Draft, q *message.FetchSigna
 		b.setAnswer(d, q, "", signedanswer.ExecutedUnder(found.Session))
 	case len(found.Missing) > 0:
 		return status.Errorf(codes.OutOfRange, "this replica cannot tell whether request %d of client %q was executed, "+
-			"because batch %d is not in its history (see docs/history.md)", x.Number, x.Client, found.Missing[0].First)
+			"because batch %d is not in its history (see docs/disks.md)", x.Number, x.Client, found.Missing[0].First)
 	default:
 		b.setAnswer(d, q, "", signedanswer.ClosedUnused())
 	}

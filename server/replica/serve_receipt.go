@@ -41,7 +41,7 @@ func (x *executor) findReceipt(ctx context.Context, caller, client string, numbe
 	}
 	if n == 0 {
 		return a, status.Errorf(codes.OutOfRange, "request %d of client %q is not in this replica's history: "+
-			"either it was never executed, or the replica lacks its batch (see docs/history.md)", number, client)
+			"either it was never executed, or the replica lacks its batch (see docs/disks.md)", number, client)
 	}
 	return askExecutor(ctx, x, func(e *execution.Engine) (a unsignedReceipt) {
 		a.receipt, a.result, a.err = e.ReceiptIn(n, client, number)

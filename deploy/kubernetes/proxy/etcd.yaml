@@ -1,4 +1,4 @@
-# Two proxies for etcd's API behind one service. docs/proxy-service.md explains how to create the ConfigMap
+# Two proxies for etcd's API behind one service. docs/proxy.md explains how to create the ConfigMap
 # pbft-config and the Secrets pbft-proxy-key and pbft-etcd-tls.
 apiVersion: v1
 kind: Service

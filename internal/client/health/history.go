@@ -104,7 +104,7 @@ func scarceHistory(c *Cluster) Problem {
 	case len(scarce) == 0 || !c.historyIsKnown():
 		return none
 	default:
-		return warning("scarce_history", text+"the others cannot verify it (docs/history.md)", scarce, need, Names(holders))
+		return warning("scarce_history", text+"the others cannot verify it (docs/disks.md)", scarce, need, Names(holders))
 	}
 }
 
@@ -151,7 +151,7 @@ func mixedHistoryKeep(c *Cluster) Problem {
 		list = append(list, size+" on "+Names(groups[keep]))
 	}
 	return warning("mixed_history_keep", "the replicas report different values of history_keep (%s), and clients can "+
-		"read only what %d of them keep; agree on one value (docs/history.md)", strings.Join(list, "; "),
+		"read only what %d of them keep; agree on one value (docs/disks.md)", strings.Join(list, "; "),
 		c.Voters.Witnesses())
 }
 
@@ -173,5 +173,5 @@ func unsharedHistory(c *Cluster) Problem {
 	}
 	holders := c.saying(func(x *Claim) bool { return len(batches.of(x).Intersect(few)) > 0 })
 	return warning("scarce_history", "batches %s are kept only by %s, so replacing a disk there can lose the only copy; "+
-		"first raise history_keep on the others (docs/history.md)", few, Names(holders))
+		"first raise history_keep on the others (docs/disks.md)", few, Names(holders))
 }

@@ -62,7 +62,7 @@ func post(t *testing.T, c *http.Client, url, body string) string {
 	return fmt.Sprint(answer.StatusCode, " ", string(text))
 }
 
-// TestAClientWithAKeyFromGrantToRevocation follows the commands in docs/rights.md. It runs in real time, because the
+// TestAClientWithAKeyFromGrantToRevocation follows the commands in docs/keys.md. It runs in real time, because the
 // certs command opens real sockets.
 func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 	t.Parallel()

@@ -35,7 +35,7 @@ func (p *program) serveCommand() *cobra.Command {
 		Long: `serve runs a proxy that offers the JSON and gRPC API of a replica, and signs requests
 with this client's key. It passes on only results that f+1 replicas agree on. A
 caller with client id 7 appears in the cluster as NAME/7, where NAME is the key's name.
-A caller that asks for signed answers need not trust the proxy; see docs/answers.md.
+A caller that asks for signed answers need not trust the proxy; see docs/receipts.md.
 
 Anyone who can reach the proxy acts with this key, without TLS or a password, so keep
 it on a loopback address. serve prints a warning for any other address.

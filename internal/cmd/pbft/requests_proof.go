@@ -89,7 +89,7 @@ func (p *program) verifyAnswer(cfg *config.Config, name string, text []byte, asJ
 	valid, err := pbftclient.VerifyAnswer(cfg, a)
 	if err != nil {
 		return p.reportInvalid(asJSON, fmt.Errorf("%s is not valid under %s: %w\n"+
-			"unless it is forged or damaged, it needs another file: see docs/receipts.md", name, p.options.config, err))
+			"unless it is forged or damaged, it needs another file: see docs/configuration.md", name, p.options.config, err))
 	}
 	out := answerJSON{
 		Valid: true, Epoch: a.GetEpoch(), Subject: strings.ToLower(strings.TrimPrefix(a.GetSubject().String(), "SUBJECT_")),

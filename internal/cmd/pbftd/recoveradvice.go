@@ -77,7 +77,7 @@ func (r *recovery) sealAgain(arguments string, mine *ballot) string {
 	if mine != nil {
 		changes = mine.words
 	}
-	return fmt.Sprintf("%s recover seal%s --again%s >NAME.vote", r.names.Self, arguments, changes)
+	return fmt.Sprintf("%s recover seal --again%s%s >NAME.vote", r.names.Self, arguments, changes)
 }
 
 // sealsIn returns each member's last ballot for a seal of the same outage as won, in the order of their indexes.

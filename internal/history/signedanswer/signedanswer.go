@@ -1,4 +1,4 @@
-// Package signedanswer defines the bytes that replicas sign for an answer, and when to believe them (docs/answers.md).
+// Package signedanswer defines the bytes that replicas sign for an answer, and when to believe them (docs/receipts.md).
 package signedanswer
 
 import (

@@ -1,5 +1,5 @@
 // Package refill is the protocol by which replicas copy missing parts of the history from each other; see
-// docs/history.md. Like the consensus core, it has no goroutines, clocks or I/O. Time is measured in ticks of 10 ms.
+// docs/disks.md. Like the consensus core, it has no goroutines, clocks or I/O. Time is measured in ticks of 10 ms.
 //
 // A replica that lacks something asks all voters what they hold, and then fetches one page at a time, newest first. It
 // keeps the parts that the history tree proves. For any others, it asks the remaining voters to confirm the page.
