@@ -35,8 +35,11 @@ func (r *Replica) increaseTimeout(why Cause) {
 		return
 	}
 
+	// A primary that is gone from an idle cluster had nothing to execute. Its successor is asked for a batch.
+	idle := (why == Gone || why == Joined) && !r.isAwaiting()
+	fruitless := r.status == message.Changing || (r.lastExec == r.views.executed && !idle)
+
 	// Doublings beyond the maximum would have no effect, except to delay the return to normal.
-	fruitless := r.status == message.Changing || r.lastExec == r.views.executed
 	if (fruitless || tooShort) && r.timeout() < r.c.MaxTimeout {
 		r.views.backoff = min(r.views.backoff+1, maxBackoff)
 	}
