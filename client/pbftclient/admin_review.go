@@ -280,8 +280,7 @@ func (a *agenda) fetchBases(ctx context.Context, chosen []Proposal) {
 
 	var answered quorum.Set
 	for answer := range clusterview.Poll(ctx, a.view, fetchChain) {
-		offered := membership.SettingsIndex{}
-		offered.AddProofs(a.Config.ClusterID, answer.Value)
+		offered := membership.IndexSettings(a.Config.ClusterID, answer.Value)
 		for _, x := range missing {
 			if a.base(x.Change, offered) != nil {
 				a.fetched[x.Change.From] = offered[x.Change.From]

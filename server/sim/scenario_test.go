@@ -6,9 +6,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestFPlusOneViewChangesMoveEverybody leaves the primary of four replicas able to send only its Status, and only to one
-// backup. That backup receives no requests, so it has no grounds of its own. It must still ask for the next view,
-// because f+1 others do.
+// In TestFPlusOneViewChangesMoveEverybody, the primary sends only its Status, and only to one backup. That backup
+// receives no requests, so it has no grounds of its own. It must still ask for the next view, because f+1 others do.
 func TestFPlusOneViewChangesMoveEverybody(t *testing.T) {
 	t.Parallel()
 	p := draw(1)

@@ -52,20 +52,20 @@ type SettingsIndex map[crypto.Digest][]byte
 //
 // The cluster's original addresses were never signed. They are taken from one replica's configuration file.
 func (c *Cluster) History() SettingsIndex {
-	index := make(SettingsIndex)
-	index.AddProofs(c.anchor.Cluster, c.chain)
-	return index
+	return IndexSettings(c.anchor.Cluster, c.chain)
 }
 
-// AddProofs adds the settings in a chain of proofs. The chain need not be verified, because settings can be found only
-// under their own digest.
-func (x SettingsIndex) AddProofs(id crypto.ClusterID, chain epochproof.Chain) {
+// IndexSettings returns the settings in a chain of proofs. The chain need not be verified, because settings can be
+// found only under their own digest.
+func IndexSettings(id crypto.ClusterID, chain epochproof.Chain) SettingsIndex {
+	x := make(SettingsIndex)
 	for _, m := range chain {
 		if _, agreed, err := readSettings(m.File); err == nil {
 			x[config.DigestOf(id, agreed)] = m.File
 		}
 		x.Add(id, m.Epoch.Settings)
 	}
+	return x
 }
 
 // Add adds the settings of a change that was made in the cluster with the given id.

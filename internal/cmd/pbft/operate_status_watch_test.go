@@ -39,7 +39,8 @@ func TestStatusReportsTheProgressOfAStateTransfer(t *testing.T) {
 	s := said(128, 400, 0, 2e6, 100)
 	s.StatusReason = "it is late"
 	whole := &pbftclient.Status{Replicas: []pbftclient.ReplicaStatus{{Claim: s}}}
-	if got := statusRemark(whole, nil, 0, claimOf(whole, 0).GetStatusReason()); got != "it is late; fetching the state at 128: 0 %, 2.0 MB" {
+	reason := claimOf(whole, 0).GetStatusReason()
+	if got := statusRemark(whole, nil, 0, reason); got != "it is late; fetching the state at 128: 0 %, 2.0 MB" {
 		t.Errorf("the remark is %q, want the reason followed by the progress", got)
 	}
 }

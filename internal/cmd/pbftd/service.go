@@ -142,8 +142,8 @@ var (
 	settingQuoted = regexp.MustCompile(`"([^"]*)"|'([^']*)'`)
 )
 
-// parseEnvironment reads systemd's format for an EnvironmentFile. Unlike a shell's, it allows spaces in a bare value, and
-// expands no variables.
+// parseEnvironment reads systemd's format for an EnvironmentFile. Unlike a shell's, it allows spaces in a bare
+// value, and expands no variables.
 func parseEnvironment(text string) map[string]string {
 	settings := map[string]string{}
 	for _, m := range settingLine.FindAllStringSubmatch(text, -1) {
