@@ -241,7 +241,9 @@ func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (kno
 		return a.known, fmt.Errorf("client %q is not yours: your key may use only the client id %q, and ids that begin "+
 			"with it followed by a slash", id, own)
 	case g.Rights != 0:
-		return a.known, fmt.Errorf("client %q is registered with a key other than %s", id, crypto.FormatPublicKey(k))
+		return a.known, fmt.Errorf("client %q is registered with a key other than %s: if its key has been changed, "+
+			"use the new one, and sign any earlier request again with the same number and session",
+			id, crypto.FormatPublicKey(k))
 	case granted:
 		return a.known, fmt.Errorf("client %q was revoked, so its key is not known here any more: "+
 			"an administrator can grant the name to a new one (pbft grant NAME KEY --rights LIST)", id)

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
@@ -48,6 +49,8 @@ func (c *Cluster) Verdict() (level, text string) {
 		return Warning, fmt.Sprintf("The cluster is working with %d of %d replicas.", working, v.Len())
 	case liars != 0:
 		return c.verdictOnLiars(liars)
+	case len(c.Problems()) > 0 && working == v.Len():
+		return Warning, "Every voting replica is working, but something needs attention."
 	case len(c.Problems()) > 0:
 		return Warning, "A quorum is voting, but something needs attention."
 	case v.Len() == 1:
@@ -99,10 +102,19 @@ func (c *Cluster) Distinct() (distinct []Problem) {
 
 		merged := &distinct[i]
 		sharers[i] = sharers[i].With(merged.Replica).With(p.Replica)
-		merged.Text = "each of " + Names(sharers[i]) + " " + p.predicate
+		merged.Text = sharedText(sharers[i], p.predicate)
 		if merged.Quote != p.Quote {
 			merged.Quote = ""
 		}
 	}
 	return distinct
+}
+
+// sharedText applies a predicate in the singular to several replicas. "Each of" reads badly before a negation.
+func sharedText(replicas quorum.Set, predicate string) string {
+	if rest, silent := strings.CutPrefix(predicate, "does not answer"); silent {
+		plural := strings.NewReplacer("but is ", "but are ", "so it ", "so they ")
+		return Names(replicas) + " do not answer" + plural.Replace(rest)
+	}
+	return "each of " + Names(replicas) + " " + predicate
 }

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"fmt"
 	"path/filepath"
 	"strings"
 
@@ -36,9 +37,17 @@ func (n Names) Root(cmd *cobra.Command, program string) {
 	cmd.Version = Version(program)
 	cmd.SetVersionTemplate("{{.Version}}\n")
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
-	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return Misused(err) })
+	cmd.SetFlagErrorFunc(explainFlagError)
 	cmd.SetHelpFunc(printHelp)
 	cmd.PersistentPreRunE = refuseSecrets
+}
+
+// explainFlagError marks err as a misuse. An unknown short flag may be meant as an argument, such as a negative number.
+func explainFlagError(_ *cobra.Command, err error) error {
+	if strings.HasPrefix(err.Error(), "unknown shorthand flag") {
+		err = fmt.Errorf(`%w (if this is an argument, put "--" before it, after all flags)`, err)
+	}
+	return Misused(err)
 }
 
 // Group adds commands to root, under a heading of its help.

@@ -110,6 +110,7 @@ func TestWrongCommandLinesSayWhatIsAllowed(t *testing.T) {
 		{"submit --replicas a:1,b:1,c:1,d:70000 x", `between 1 and 65535, got "d:70000"`},
 		{"submit --replicas a:1,b:1,c:1,a:1 x", "--replicas: a:1 is listed for both replica 0 and replica 3"},
 		{"submit --replicas " + four + " -c " + lonely + " x", "lists 4 addresses, but " + lonely + " has 1 nodes"},
+		{"put neg -1", `if this is an argument, put "--" before it`},
 		{"get a b", "get takes a key, but got 2 arguments"},
 		{"outcome a", "outcome takes a client id and a number, but got 1 argument"},
 		{"outcome a -c " + sample + " x", `must be between 0 and 9007199254740991, got "x"`},

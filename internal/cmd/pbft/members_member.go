@@ -163,10 +163,22 @@ the same KEY.`,
 	}
 	peerPort := cmd.Flags().Uint16("peer-port", 0, "the `PORT` at which the other replicas connect "+
 		"(default: the old one if the port stays the same, otherwise the port plus 100)")
-	return p.editCommand(cmd, editor{advise: p.howToStart, parse: func(args []string) (pbftclient.Edit, error) {
+	return p.editCommand(cmd, editor{advise: p.howToReplace, parse: func(args []string) (pbftclient.Edit, error) {
 		i, err := parseIndex(args[0])
 		return pbftclient.ReplaceReplica(i, args[1], args[2], int(*peerPort)), err
 	}})
+}
+
+// howToReplace is like howToStart, but allows for a replica that has moved before the cluster records its address.
+func (p *program) howToReplace(x *pbftclient.Plan, args []string) string {
+	i := x.Replica
+	start := p.howToStart(x, args)
+	if x.Before.Nodes[i].Key != x.After.Nodes[i].Key {
+		return start
+	}
+
+	return fmt.Sprintf("If replica %d is already running at its new address, skip the steps for starting it.\n%s",
+		i, start)
 }
 
 func (p *program) memberKeyCommand() *cobra.Command {

@@ -108,7 +108,8 @@ func (o *submitOptions) prepare(ctx context.Context, c *cluster) error {
 	defer cancel()
 	id, err := s.Prepare(ctx)
 	if err != nil {
-		return fmt.Errorf("cannot find a free number for client %q, so specify one with --number: %w", o.client, err)
+		return fmt.Errorf("cannot find a free number for client %q: %w\n"+
+			"try again, or use --number under a client id whose numbers you always choose yourself", o.client, err)
 	}
 
 	o.number = id.Number
