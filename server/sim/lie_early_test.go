@@ -72,3 +72,26 @@ func TestALogThatSpansTheRiseToEarlyCommitsIsReplayed(t *testing.T) {
 		t.Error("the first epoch already allowed the early commit")
 	}
 }
+
+// The second new view must arrive while the first is being synced, which happens only with some seeds.
+func TestALiarCannotHaveTwoNewViewsRecordedForOneView(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	o := options()
+	o.Edit = func(p *Plan) {
+		earlyLiars(p, 4, displacesNewView)
+		p.Disk = 20 * millisecond
+	}
+
+	total := Coverage{}
+	for seed := range uint64(12) {
+		r := Run(seed, o)
+		if len(r.Violations) > 0 {
+			t.Fatal(r)
+		}
+		total.Add(r.Coverage)
+	}
+	if total["lie: B73 displaced new view"] == 0 {
+		t.Error("the liar never tried to displace a new view")
+	}
+}
