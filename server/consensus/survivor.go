@@ -51,9 +51,11 @@ func (r *Replica) extendPast(batch message.NDigest) {
 	}
 }
 
-// doubtPeer requires peer i to confirm the last executed batch.
+// doubtPeer requires peer i to confirm the last executed batch. If the peer is in doubt already, the queries so far
+// still count. Otherwise a faulty replica that begins epoch after epoch could keep this one from catching up.
 func (r *Replica) doubtPeer(i int) {
-	if r.ckpt.past.last.N > 0 && i != int(r.c.Self) {
+	inDoubt := r.ckpt.past.unchecked&(1<<i) != 0
+	if r.ckpt.past.last.N > 0 && i != int(r.c.Self) && !inDoubt {
 		r.ckpt.past.unchecked |= 1 << i
 		r.ckpt.queried[i].unanswered = 0
 	}
@@ -118,6 +120,9 @@ func (r *Replica) screen(from message.ReplicaID, m message.Message) bool {
 		q.link = p.linkedAt
 		if !s.SeenYou || s.LastCommitted < a.last.N {
 			r.doubtPeer(int(from))
+		}
+		if s.LastCommitted < a.last.N { // The peer may have begun again since it left those queries unanswered.
+			q.unanswered = 0
 		}
 	}
 	if a.unchecked == 0 {

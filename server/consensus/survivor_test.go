@@ -12,6 +12,7 @@ func TestARestartedReplicaFollowsOnlyPeersWithItsPast(t *testing.T) {
 	for name, tt := range map[string]struct {
 		answers        []message.NDigest // answers are those of replicas 0, 2 and 3.
 		committed      uint64            // committed is how far the peers claim to be.
+		relinks        bool              // relinks renews the links all the time, as frequent epochs do.
 		follows, halts bool
 	}{
 		"a liar contradicts it":         {answers: []message.NDigest{other, own, own}, follows: true},
@@ -19,6 +20,7 @@ func TestARestartedReplicaFollowsOnlyPeersWithItsPast(t *testing.T) {
 		"f+1 contradict it":             {answers: []message.NDigest{other, own, other}, halts: true},
 		"nobody has reached the batch":  {committed: 3},
 		"nobody has the batch any more": {committed: 64, follows: true},
+		"the same, and links change":    {committed: 64, relinks: true, follows: true},
 	} {
 		s := startWith(t, nil, Restored{N: 4}, Record{Kind: RecJoined})
 		s.GuardPast([]message.NDigest{own})
@@ -28,6 +30,11 @@ func TestARestartedReplicaFollowsOnlyPeersWithItsPast(t *testing.T) {
 			s.step(Input{Kind: InMessage, From: peers[i], Msg: &message.Committed{Entries: []message.NDigest{e}}})
 		}
 		for range strangerQueries + 1 {
+			for _, peer := range peers {
+				if tt.relinks {
+					s.step(Input{Kind: InConnected, From: peer})
+				}
+			}
 			s.hear(message.Status{Status: message.Normal, LastCommitted: tt.committed}, peers...)
 			s.step(Input{Kind: InTick, Tick: s.tick + s.retryAfter()})
 		}
