@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -43,7 +44,7 @@ func (c *caller) sync() error {
 	c.in.Reads = nil
 	m := wire.SessionRequest{Reads: []wire.ReadQuery{{Handle: 1 << 30, ID: 1}}}
 	_ = c.SendMsg(&wire.Segments{Parts: [][]byte{m.Append(nil)}}) // tryReceive reports the error.
-	for len(c.in.Reads) == 0 {
+	for !slices.ContainsFunc(c.in.Reads, func(a wire.ReadAnswer) bool { return a.ID == 1 }) {
 		if err := c.tryReceive(); err != nil {
 			return err
 		}
