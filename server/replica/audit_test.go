@@ -127,7 +127,7 @@ func TestAPastChangeIsDescribedWhenNoFileHasTheFirstKeys(t *testing.T) {
 		c := l.client()
 		defer func() { _ = c.Close() }()
 		all, err := c.ReviewProposals(t.Context(), true)
-		if want := first + " -> "; err != nil || !strings.Contains(fmt.Sprint(all[0].Changes), want) {
+		if want := "in place of " + first; err != nil || !strings.Contains(fmt.Sprint(all[0].Changes), want) {
 			t.Errorf("got %+v (%v), want the first change to show %s", all, err, want)
 		}
 	})
