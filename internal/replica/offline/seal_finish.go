@@ -106,6 +106,10 @@ func (f *finisher) catchUp(dir string, store *storage.Storage, app *replay.Recor
 	last := f.tail.Last()
 	if f.o.UpTo != nil {
 		last = *f.o.UpTo
+	} else if last > f.tail.Committed && endsInHalt(f.o.Dir, f.tail.Committed) {
+		f.report.Warnings += fmt.Sprintf("warning: this replica has halted, so the batches that it had only accepted may "+
+			"belong to another history, and are left out; to execute them anyway, add --up-to %d\n", last)
+		last = f.tail.Committed
 	}
 	if err := y.keepAccepted(f.tail, last); err != nil {
 		return err
