@@ -59,34 +59,45 @@
 //
 // # Files
 //
-// Start with replica.go, input.go and effect.go, which define the interface to the host, and with the message
-// traces in testdata. The following files implement the papers; the numbers are sections of OSDI '99.
+// The files without a prefix hold what all the others share. Start with replica.go, input.go and effect.go, which
+// define the interface to the host, and with the message traces in testdata. The configuration is in config.go, the
+// checks are in assert.go and invariants.go, and describe.go writes the traces.
 //
-//	Requests and clients (4.1)           request.go, pending.go, clients.go, clientwindow.go, numbers.go
-//	Pre-prepare, prepare, commit (4.2)   batch.go, preprepare.go, prepare.go, commit.go, log.go
-//	Execution and agreed time (4.6)      execute.go, proposaltime.go, wake.go; replies are built in server/execution
-//	Clocks that were set back (4.6)      correction.go
-//	Garbage collection (4.3)             checkpoint.go, fill.go
-//	View changes (4.4)                   viewchange.go, newview.go, views.go
-//	Deciding a new view (TOCS figure 4)  decide.go
-//	Timers and suspicion                 timer.go, timeout.go, suspicion.go, presence.go, accuse.go, complaint.go
-//	Retransmission                       status.go, fetch.go, bodies.go
-//	State transfer                       catchup.go; the transfer itself is in server/execution
+// The prefix "paper" marks classic PBFT. The numbers are sections of OSDI '99.
+//
+//	Requests and clients (4.1)           paper_request.go, paper_pending.go, paper_clients.go, paper_clientwindow.go
+//	Pre-prepare, prepare, commit (4.2)   paper_preprepare.go, paper_prepare.go, paper_commit.go, paper_log.go
+//	Batches                              paper_batch.go
+//	Execution and agreed time (4.6)      paper_execute.go, paper_proposaltime.go; server/execution builds the replies
+//	Garbage collection (4.3)             paper_checkpoint.go
+//	View changes (4.4)                   paper_viewchange.go, paper_newview.go, paper_views.go
+//	Deciding a new view (TOCS figure 4)  paper_decide.go
+//	Timers (4.5.2)                       paper_timer.go, paper_timeout.go
+//	Read-only requests (5.1)             paper_read.go
+//	Retransmission                       paper_status.go, paper_fetch.go, paper_bodies.go
+//	State transfer                       paper_catchup.go; the transfer itself is in server/execution
 //	Quorums, f and M                     internal/protocol
 //
-// The remaining files implement this protocol's additions, and support the host and the tests.
+// The prefix "ext" marks this protocol's extensions.
 //
-//	Syncing records before votes         durable.go
-//	The early commit                     commit.go, lazycommit.go
-//	Restarting from the records          restore.go, restore_window.go, restart.go
-//	Lost votes and rejoining             amnesia.go, rejoin.go
-//	Detecting a wrong state              audit.go, survivor.go
-//	Epochs and members                   epoch.go, members.go
-//	Reads                                read.go
-//	Flow control                         admission.go, cost.go, flight.go, relay.go
-//	Measurements                         measure.go, roundtrip.go; the estimators are in internal/replica/flow
-//	The pace check                       pace.go, allowance.go
-//	Configuration, checks and traces     config.go, assert.go, invariants.go, describe.go
+//	Syncing records before votes         ext_durable.go
+//	The early commit                     ext_lazycommit.go; the rule itself is in paper_commit.go
+//	Restarting from the records          ext_restore.go, ext_restore_window.go, ext_restart.go
+//	Lost votes and rejoining             ext_amnesia.go, ext_rejoin.go
+//	Detecting a wrong state              ext_audit.go, ext_survivor.go
+//	Epochs and members                   ext_epoch.go, ext_members.go
+//	Suspecting and accusing the primary  ext_suspicion.go, ext_presence.go, ext_accuse.go, ext_complaint.go
+//	The pace check                       ext_pace.go, ext_allowance.go
+//	Sets of request numbers              ext_numbers.go
+//	The application's timers             ext_wake.go
+//	Clocks that were set back            ext_correction.go
+//	Checkpoints on demand                ext_fill.go
+//
+// The prefix "flow" marks flow control.
+//
+//	Admitting and relaying requests      flow_admission.go, flow_relay.go
+//	Limiting the primary's batches       flow_cost.go, flow_flight.go
+//	Measurements                         flow_measure.go, flow_roundtrip.go; internal/replica/flow has the estimators
 //
 // Section 14 lists the differences from the papers.
 package consensus

@@ -69,7 +69,7 @@ func (r *Replica) owesCommit(s *slot) bool {
 	return !s.prepared && r.normal() && r.inWindow(s.n) && r.isPrepared(s)
 }
 
-// tryPrepared begins the commit phase if the batch at s is prepared, unless that phase can wait (lazycommit.go).
+// tryPrepared begins the commit phase if the batch at s is prepared, unless that phase can wait (ext_lazycommit.go).
 func (r *Replica) tryPrepared(s *slot) {
 	if !r.owesCommit(s) {
 		return

@@ -8,7 +8,7 @@ import (
 )
 
 // This file holds what a replica knows about view changes, and the functions that look them up. The protocol itself
-// is in viewchange.go and newview.go.
+// is in paper_viewchange.go and paper_newview.go.
 
 // views is the state of the view-change protocol.
 type views struct {

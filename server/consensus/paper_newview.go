@@ -10,7 +10,7 @@ import (
 )
 
 // This file implements how the next primary creates a new view, and how the other replicas verify and install it
-// (OSDI '99 section 4.4; protocol.md section 7.6). decide.go determines the content of a new view.
+// (OSDI '99 section 4.4; protocol.md section 7.6). paper_decide.go determines the content of a new view.
 
 // pendingNewView is a new view that has not been installed yet, because its view changes are being fetched or its
 // record is being synced.

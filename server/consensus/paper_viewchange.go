@@ -9,7 +9,7 @@ import (
 )
 
 // This file decides when a replica asks for a view change, and builds the request (OSDI '99 section 4.4;
-// protocol.md section 7). newview.go and decide.go handle what follows from a quorum of view changes.
+// protocol.md section 7). paper_newview.go and paper_decide.go handle what follows from a quorum of view changes.
 
 // suspect abandons the current view and asks for the next one. Only an acting primary may do that on its own.
 func (r *Replica) suspect(why Cause) { r.changeView(r.view+1, why) }

@@ -9,13 +9,13 @@ import (
 
 // This file implements the pace check, in which the backups time the primary (flow-control.md section 8.2). While
 // the cluster has work, each backup sends probes to the primary and to the other backups. The backups' answers
-// determine how long the primary may take (allowance.go).
+// determine how long the primary may take (ext_allowance.go).
 //
 // The time from one probe to the next is a lap. A late lap adds to the primary's debt in proportion to its length, and
 // any other lap pays the debt off. The debt thus grows if the primary is late for more than a third of the time.
 //
 // The check finds a primary that is slow by accident. A malicious one can answer probes promptly and still let requests
-// wait, up to the deadlines in suspicion.go.
+// wait, up to the deadlines in ext_suspicion.go.
 
 const lateWeight = 2
 

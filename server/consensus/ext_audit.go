@@ -31,7 +31,7 @@ type audit struct {
 	own    stateAt               // own is the last checkpoint that execution has reported.
 	proofs [recentProofs]stateAt // proofs holds the latest certified digests, newest first.
 
-	past    past // past guards the state against peers with a different history (survivor.go).
+	past    past // past guards the state against peers with a different history (ext_survivor.go).
 	queried [protocol.MaxReplicas]peerPast
 }
 
