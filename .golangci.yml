@@ -52,10 +52,9 @@ linters:
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
-    funlen:
-      lines: 70
-      statements: -1
-      ignore-comments: false
+    funlen: # A limit on lines would count blank ones.
+      lines: -1
+      statements: 70
     lll:
       line-length: 120
     nolintlint:
@@ -65,7 +64,7 @@ linters:
       rules:
         - name: exported
         - name: file-length-limit
-          arguments: [{max: 500}]
+          arguments: [{max: 500, skipComments: true, skipBlankLines: true}]
         - name: package-comments
   exclusions:
     generated: strict
