@@ -63,7 +63,7 @@ func (p *parser) checkPorts() {
 			line = p.lines[entry]
 			key += " (the default)"
 		}
-		u := use{entry + "." + key, line}
+		u := use{key: entry + "." + key, line: line}
 		addr := net.JoinHostPort(host, strconv.Itoa(port))
 		if first, ok := taken[addr]; ok {
 			p.fail(u.line, "%s is %d, but %s is already used by %s%s",
@@ -91,7 +91,8 @@ func (p *parser) checkPorts() {
 // encoding and protobuf.
 func (p *parser) checkViewChange() {
 	const entry, vote, fixed = 64, 192, 256
-	c, n := p.config, len(p.config.Nodes)
+	c := p.config
+	n := len(p.config.Nodes)
 	most := (maxViewChangeBytes - fixed - n*vote) / (entry * (n*protocol.M + 2))
 	if c.Window() <= most {
 		return
@@ -133,7 +134,8 @@ func (p *parser) checkBytes() {
 // checkPending ensures that the largest group and the largest request fit into the queue of pending requests. Each of
 // the n replicas is given only 1/n of that queue.
 func (p *parser) checkPending() {
-	c, n := p.config, len(p.config.Nodes)
+	c := p.config
+	n := len(p.config.Nodes)
 	if least := n * request.MaxGroup; c.MaxPending < least {
 		p.rejectKey("max_pending", must("be at least %d", least).
 			withAdvice("each of the %d replicas needs room for a group of %d requests", n, request.MaxGroup))

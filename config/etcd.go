@@ -20,7 +20,7 @@ func (p *parser) applyEtcdDefaults() {
 	for _, k := range keysOf(p.config) {
 		value, ok := etcdDefaults[k.name]
 		if ok && p.lines[k.name] == 0 {
-			_ = k.kind.read(scalar{value, value}) // A test checks that these defaults are valid.
+			_ = k.kind.read(scalar{text: value, raw: value}) // A test checks that these defaults are valid.
 		}
 	}
 }

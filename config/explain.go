@@ -58,7 +58,8 @@ func explainRefusal(values map[string]string, refusal error) error {
 // asFile arranges the shared values of a cluster of n replicas as they would appear in a configuration file.
 func asFile(values map[string]string, n int) *yaml.Node {
 	root := &yaml.Node{Kind: yaml.MappingNode}
-	nodes, admins := &yaml.Node{Kind: yaml.SequenceNode}, &yaml.Node{Kind: yaml.SequenceNode}
+	nodes := &yaml.Node{Kind: yaml.SequenceNode}
+	admins := &yaml.Node{Kind: yaml.SequenceNode}
 	for i := range n {
 		nodes.Content = append(nodes.Content, asNode(values, i))
 	}

@@ -175,7 +175,7 @@ func (k name) read(v scalar) error {
 
 func isName(s string) bool {
 	for i, r := range s {
-		letter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z'
+		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
 		if !letter && (i == 0 || !strings.ContainsRune("0123456789_-.", r)) {
 			return false
 		}

@@ -142,13 +142,15 @@ var yamlError = regexp.MustCompile(`(?s)^yaml: (?:line (\d+): )?(.*)$`)
 
 // syntax reports an error of the YAML library in the usual format.
 func (p *parser) syntax(text []byte, err error) {
-	line, problem := 0, err.Error()
+	line := 0
+	problem := err.Error()
 	if m := yamlError.FindStringSubmatch(problem); m != nil {
 		line, _ = strconv.Atoi(m[1]) // The line is 0 if the library does not report one.
 		problem = m[2]
 	}
 	if at, cause := blame(text, line); at > 0 {
-		line, problem = at, cause
+		line = at
+		problem = cause
 	}
 	p.fail(line, "invalid YAML: %s", problem)
 }

@@ -26,13 +26,13 @@ const (
 // node returns the reader for one entry of the list "nodes".
 func (p *parser) node(to *Node) reader {
 	return func(path string, n *yaml.Node) {
-		removed := field{"removed", p.value(yes(&to.Removed))}
+		removed := field{name: "removed", read: p.value(yes(&to.Removed))}
 		if n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Value == removed.name {
 			p.mapping(path, n, []field{removed})
 			return
 		}
-		p.entry(&to.Host, &to.Port, field{"peer_port", p.value(port(&to.PeerPort))},
-			field{"key", p.value(publicKey(&to.Key))})(path, n)
+		p.entry(&to.Host, &to.Port, field{name: "peer_port", read: p.value(port(&to.PeerPort))},
+			field{name: "key", read: p.value(publicKey(&to.Key))})(path, n)
 		if to.Port > 0 && p.lines[path+".peer_port"] == 0 {
 			to.PeerPort = to.Port + peerPortOffset
 			if to.PeerPort > maxPort {
@@ -48,7 +48,13 @@ func (p *parser) client(to *Endpoint) reader { return p.entry(&to.Host, &to.Port
 // entry returns the reader for a mapping that must have a host and a port, and may have the fields in more.
 func (p *parser) entry(toHost *string, toPort *int, more ...field) reader {
 	return func(path string, n *yaml.Node) {
-		p.mapping(path, n, append(more, field{"host", p.host(toHost)}, field{"port", p.value(port(toPort))}))
+		p.mapping(path, n, append(more, field{
+			name: "host",
+			read: p.host(toHost),
+		}, field{
+			name: "port",
+			read: p.value(port(toPort)),
+		}))
 		for _, name := range []string{"host", "port"} {
 			if n.Kind == yaml.MappingNode && p.lines[path+"."+name] == 0 {
 				p.fail(n.Line, "%s.%s is missing; every entry needs a host and a port", path, name)
@@ -114,7 +120,7 @@ func yes(to *bool) func(scalar) error {
 	}
 }
 
-func port(to *int) func(scalar) error { return integer{1, maxPort, 1, to}.read }
+func port(to *int) func(scalar) error { return integer{low: 1, high: maxPort, step: 1, field: to}.read }
 
 // A privateKeyError reports that a setting contains a private key. Unlike other errors, it does not quote the value.
 type privateKeyError struct{ setting string }
@@ -202,5 +208,5 @@ func (c *Config) CheckAddresses(insecure bool) error {
 // IsLoopback reports whether a host always refers to the local machine.
 func IsLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
+	return host == "localhost" || (err == nil && ip.IsLoopback())
 }

@@ -58,7 +58,7 @@ func (c *Config) YAML() ([]byte, error) {
 				continue // Earlier releases do not know the key, and must be able to read the file.
 			}
 		}
-		if k.name == rules.AdminQuorumName && c.AdminQuorum <= 1 || k.name == keyReplyPolicy && v.Value != ReplyListed {
+		if (k.name == rules.AdminQuorumName && c.AdminQuorum <= 1) || (k.name == keyReplyPolicy && v.Value != ReplyListed) {
 			continue // Earlier releases do not know these keys either.
 		}
 		v.LineComment = k.note

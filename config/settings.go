@@ -46,8 +46,10 @@ func (c *Config) adopt(s *rules.Settings) {
 	for i, n := range s.Nodes {
 		c.Nodes[i] = Node(n)
 	}
-	c.Admins, c.AdminQuorum = s.Admins, max(s.AdminQuorum, 1)
-	c.RulesVersion, c.AppVersion = s.Versions.Rules, s.Versions.App
+	c.Admins = s.Admins
+	c.AdminQuorum = max(s.AdminQuorum, 1)
+	c.RulesVersion = s.Versions.Rules
+	c.AppVersion = s.Versions.App
 	c.Organisations = s.Organisations
 	c.StateMachine = s.StateMachine
 	c.ClientAuth = s.ClientAuth
@@ -68,7 +70,8 @@ func (c *Config) adopt(s *rules.Settings) {
 func configOf(id crypto.ClusterID, s *rules.Settings) *Config {
 	c := defaults()
 	c.adopt(s)
-	c.ClusterID, c.Epoch = id, s.Epoch
+	c.ClusterID = id
+	c.Epoch = s.Epoch
 	c.liftLocalLimits()
 	(&parser{config: c}).lowerPipeline()
 	return c
@@ -77,7 +80,9 @@ func configOf(id crypto.ClusterID, s *rules.Settings) *Config {
 // liftLocalLimits makes the local queues large enough for any shared values.
 func (c *Config) liftLocalLimits() {
 	const plenty = min(64*gib, math.MaxInt)
-	c.StatusBudget, c.MaxPendingBytes, c.ClientPendingBytes = gib, plenty, plenty
+	c.StatusBudget = gib
+	c.MaxPendingBytes = plenty
+	c.ClientPendingBytes = plenty
 }
 
 func valuesOf(from []rules.Value) []Value {

@@ -32,7 +32,7 @@ func EncodeValues(values []Value) []byte {
 func DecodeValues(b []byte) (values []Value, err error) {
 	r := crypto.NewReader(b)
 	for n := r.U32(); n > 0 && r.Err() == nil; n-- {
-		values = append(values, Value{string(r.Bytes()), string(r.Bytes())})
+		values = append(values, Value{Name: string(r.Bytes()), Value: string(r.Bytes())})
 	}
 	if err := r.Done(); err != nil {
 		return nil, fmt.Errorf("cannot decode the settings: %w", err)
@@ -142,7 +142,7 @@ func (c *Config) SetAgreed(name, value string) error {
 
 // setKey passes a value that does not come from a file to the function that reads the named key.
 func setKey(name string, read func(scalar) error, value string) error {
-	err := read(scalar{strings.TrimSpace(value), value})
+	err := read(scalar{text: strings.TrimSpace(value), raw: value})
 	switch {
 	case errors.Is(err, crypto.ErrPrivateKey):
 		return privateKeyError{name}

@@ -40,21 +40,28 @@ func oddity(r rune) string {
 		if r >= ' ' || r == '\t' || r == '\r' {
 			return ""
 		}
-		name, remedy = "a control character", "delete it"
+		name = "a control character"
+		remedy = "delete it"
 	case r == utf8.RuneError:
 		return "bytes that are not valid UTF-8; save the file as UTF-8"
 	case r == '\u00a0':
-		name, remedy = "a no-break space", "replace it with a plain space"
+		name = "a no-break space"
+		remedy = "replace it with a plain space"
 	case unicode.Is(unicode.Zs, r):
-		name, remedy = "a special space", "replace it with a plain space"
+		name = "a special space"
+		remedy = "replace it with a plain space"
 	case unicode.Is(unicode.Cf, r):
-		name, remedy = "an invisible character", "delete it"
+		name = "an invisible character"
+		remedy = "delete it"
 	case unicode.In(r, unicode.Pi, unicode.Pf) || r == '„' || r == '‚':
-		name, remedy = "the typographic quote "+string(r), `replace it with " or '`
+		name = "the typographic quote " + string(r)
+		remedy = `replace it with " or '`
 	case unicode.Is(unicode.Pd, r):
-		name, remedy = "the dash "+string(r), "replace it with -"
+		name = "the dash " + string(r)
+		remedy = "replace it with -"
 	case r >= '！' && r <= '～': // full-width variants of ASCII
-		name, remedy = "the full-width character "+string(r), "replace it with "+string(r-'！'+'!')
+		name = "the full-width character " + string(r)
+		remedy = "replace it with " + string(r-'！'+'!')
 	default:
 		return ""
 	}
@@ -112,7 +119,8 @@ func blameLine(line string) string {
 		return "an IPv6 address must be written without brackets"
 	}
 	var quote rune
-	column, before := 0, ' '
+	column := 0
+	before := ' '
 	for _, r := range line {
 		column++
 		switch {

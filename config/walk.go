@@ -42,9 +42,9 @@ func (p *parser) root(n *yaml.Node) {
 	}
 	for _, k := range keysOf(c) {
 		if rest, ok := strings.CutPrefix(k.name, keyMisc+"."); ok {
-			misc = append(misc, field{rest, p.value(k.kind.read)})
+			misc = append(misc, field{name: rest, read: p.value(k.kind.read)})
 		} else {
-			top = append(top, field{k.name, p.value(k.kind.read)})
+			top = append(top, field{name: k.name, read: p.value(k.kind.read)})
 		}
 	}
 	p.mapping("", n, top)
@@ -63,7 +63,8 @@ func (p *parser) mapping(path string, n *yaml.Node, fields []field) {
 		return
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		k, v := n.Content[i], n.Content[i+1]
+		k := n.Content[i]
+		v := n.Content[i+1]
 		at := slices.IndexFunc(fields, func(f field) bool {
 			return k.Kind == yaml.ScalarNode && k.ShortTag() == "!!str" && f.name == k.Value
 		})
@@ -153,7 +154,7 @@ func (p *parser) scalar(path string, n *yaml.Node) (scalar, bool) {
 		p.reject(path, n, must("be valid UTF-8"))
 		return scalar{}, false
 	}
-	return scalar{strings.TrimSpace(n.Value), n.Value}, true
+	return scalar{text: strings.TrimSpace(n.Value), raw: n.Value}, true
 }
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }

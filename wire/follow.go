@@ -88,7 +88,8 @@ func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 		return fmt.Appendf(b, `{"gap":{"first":%d,"last":%d},"next":"%v"}`+"\n", p.From.Batch, p.Next.Batch-1, p.Next)
 	}
 	for i := range p.Entries {
-		e, name := &p.Entries[i], "data"
+		e := &p.Entries[i]
+		name := "data"
 		b = fmt.Appendf(b, `{"position":"%v","next":"%v","time":"`, e.Position, e.Next())
 		b = time.UnixMicro(e.TimeUS).UTC().AppendFormat(b, "2006-01-02T15:04:05.000000Z")
 		if kind == feed.Events {
@@ -96,7 +97,8 @@ func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 		} else {
 			b = appendASCII(append(b, `","client":`...), e.Client)
 			b = strconv.AppendUint(append(b, `,"number":`...), e.Number, 10)
-			b, name = appendBytesFields(b, "op", e.Op), "result"
+			b = appendBytesFields(b, "op", e.Op)
+			name = "result"
 		}
 		switch {
 		case e.NoResult:

@@ -26,7 +26,8 @@ func (w *jsonWriter) add(parts ...string) {
 
 // message appends m as an object, with its fields in the order of the proto file.
 func (w *jsonWriter) message(m protoreflect.Message) {
-	fds, comma := m.Descriptor().Fields(), ""
+	fds := m.Descriptor().Fields()
+	comma := ""
 	w.add("{")
 	for i := range fds.Len() {
 		fd := fds.Get(i)

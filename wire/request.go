@@ -102,7 +102,9 @@ func (m *SessionRequest) Parse(b []byte) error {
 	if err == nil && n.others > 0 {
 		other := new(SessionRequest) // Decoding into m would make it escape to the heap.
 		err = cmp.Or(protobuf.Decode(b, other, requestOpens), protobuf.Decode(b, other, requestRest))
-		m.Opens, m.Outcomes, m.Closes = other.Opens, other.Outcomes, other.Closes
+		m.Opens = other.Opens
+		m.Outcomes = other.Outcomes
+		m.Closes = other.Closes
 	}
 	if err == nil {
 		m.Reads, err = parseItems(m.Reads, b, fieldReads, "reads", n.reads, (*ReadQuery).parse)
@@ -119,7 +121,8 @@ func (m *SessionRequest) Parse(b []byte) error {
 // parse decodes a group. It appends the group's requests to slab, which must have enough capacity, and returns the
 // extended slab.
 func (g *Group) parse(b []byte, slab []request.Request) ([]request.Request, error) {
-	f, start := protobuf.Read(b), len(slab)
+	f := protobuf.Read(b)
+	start := len(slab)
 	for f.Next() {
 		switch f.Key {
 		case 1<<3 | protobuf.Varint:
@@ -144,7 +147,8 @@ func (g *Group) parse(b []byte, slab []request.Request) ([]request.Request, erro
 }
 
 func parseRequest(r *request.Request, b []byte) error {
-	f, kind := protobuf.Read(b), uint64(0)
+	f := protobuf.Read(b)
+	kind := uint64(0)
 	r.ClientTime = request.NoClientTime
 	for f.Next() {
 		switch f.Key {
@@ -186,7 +190,8 @@ func count(b []byte, list, elements string, inner, most int) (n counts, err erro
 	for f.Next() {
 		switch f.Key {
 		case 2<<3 | protobuf.Bytes:
-			in, before := protobuf.Read(f.Data()), n.elements
+			in := protobuf.Read(f.Data())
+			before := n.elements
 			for in.Next() {
 				if in.Key == inner<<3|protobuf.Bytes {
 					n.elements++

@@ -161,7 +161,9 @@ func (m *SessionResponse) Parse(b []byte) error {
 	if err == nil && n.others > 0 {
 		other := new(SessionResponse) // Decoding into m would make it escape to the heap.
 		err = cmp.Or(protobuf.Decode(b, other, responseInfo), protobuf.Decode(b, other, responseRest))
-		m.Info, m.Singles, m.Refusals = other.Info, other.Singles, other.Refusals
+		m.Info = other.Info
+		m.Singles = other.Singles
+		m.Refusals = other.Refusals
 	}
 	if err == nil {
 		m.Reads, err = parseItems(m.Reads, b, fieldReads, "reads", n.reads, (*ReadAnswer).parse)
@@ -181,7 +183,8 @@ func (m *SessionResponse) Parse(b []byte) error {
 // parse decodes a block. It appends the block's results to slab, which must have enough capacity, and returns the
 // extended slab.
 func (k *Block) parse(b []byte, slab []request.Result) ([]request.Result, error) {
-	f, start := protobuf.Read(b), len(slab)
+	f := protobuf.Read(b)
+	start := len(slab)
 	var digest []byte
 	for f.Next() {
 		switch f.Key {

@@ -152,7 +152,7 @@ func (j *job) read(ctx context.Context, from source, to io.Writer, bounded bool)
 	if j.history && h.Format == 1 && h.State.NextConfigDigest.IsZero() {
 		h.Format = 2 // Nothing but the chain is missing, which checkFile adds.
 	}
-	if h.Format > backup.LatestFormat() || j.history && h.Format == 1 {
+	if h.Format > backup.LatestFormat() || (j.history && h.Format == 1) {
 		return fmt.Errorf("it sends format %d instead of format %d", h.Format, backup.LatestFormat())
 	}
 	h.Reached = j.at.reached
@@ -162,7 +162,9 @@ func (j *job) read(ctx context.Context, from source, to io.Writer, bounded bool)
 			fmt.Sprintf("batch %d is claimed only by replicas %v, which are too few to prove it",
 				h.Reached, slices.Collect(j.at.claimants.All())))
 	}
-	out, room, info := bufio.NewWriterSize(to, 1<<18), roomOf(h), &Info{Warnings: warnings, Failures: j.problems}
+	out := bufio.NewWriterSize(to, 1<<18)
+	room := roomOf(h)
+	info := &Info{Warnings: warnings, Failures: j.problems}
 	written := *h
 	if j.history {
 		written.Format = backup.HistoryFormat
@@ -184,7 +186,8 @@ func (j *job) read(ctx context.Context, from source, to io.Writer, bounded bool)
 		}
 	}
 	_, _ = out.Write(r.Raw()) // Flush returns any error.
-	j.info, j.state = info, r
+	j.info = info
+	j.state = r
 	return out.Flush()
 }
 

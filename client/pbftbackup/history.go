@@ -57,7 +57,12 @@ func describeHistory(h *backup.History) *History {
 		return list
 	}
 	missing, partial := h.Gaps()
-	return &History{h.Since, h.Header.State.N - missing.Count(), export(missing), export(partial)}
+	return &History{
+		Since:   h.Since,
+		Batches: h.Header.State.N - missing.Count(),
+		Missing: export(missing),
+		Partial: export(partial),
+	}
 }
 
 const uncheckedBases = "the backup is an increment, and the earlier backups of its series have not been checked"
@@ -77,7 +82,7 @@ func (i *Info) CheckBases(bases ...*Info) error {
 }
 
 func (j *job) wantsHistory() bool {
-	return j.o.History == WithHistory || j.o.History == DefaultHistory && (j.o.Since != nil || j.cfg.StateMachine == "log")
+	return j.o.History == WithHistory || (j.o.History == DefaultHistory && (j.o.Since != nil || j.cfg.StateMachine == "log"))
 }
 
 // canAttest reports false if the backup has to do without the history. Unless the caller expects replicas to be down,
@@ -104,7 +109,8 @@ func (j *job) base(h *backup.Header) (*backup.History, error) {
 	if j.o.Since == nil {
 		return nil, nil
 	}
-	base, why := j.o.Since.history, "the earlier backup has no history"
+	base := j.o.Since.history
+	why := "the earlier backup has no history"
 	if base != nil {
 		if base.Header.Cluster != h.Cluster || base.Header.State.N > h.State.N {
 			return nil, errForeignBase
@@ -134,7 +140,8 @@ func (j *job) appendHistory(ctx context.Context, r *backup.Reader, to io.Writer)
 	if err != nil {
 		return err
 	}
-	out, w := bufio.NewWriterSize(to, partBytes), newWitnesses(j.View, r.Header)
+	out := bufio.NewWriterSize(to, partBytes)
+	w := newWitnesses(j.View, r.Header)
 	file := r.AppendHistory(out, base)
 	if err := w.copyHistory(ctx, file, base); err != nil {
 		return err

@@ -16,9 +16,9 @@ type room struct{ bytes, clients int }
 func roomOf(h *backup.Header) *room {
 	limits, err := config.ParseShared(h.Cluster, config.EncodeValues(h.Agreed))
 	if err != nil { // The header comes from a release with different settings.
-		return &room{math.MaxInt, math.MaxInt}
+		return &room{bytes: math.MaxInt, clients: math.MaxInt}
 	}
-	return &room{limits.MaxStateBytes, limits.MaxClients}
+	return &room{bytes: limits.MaxStateBytes, clients: limits.MaxClients}
 }
 
 // take counts a piece, and reports whether it fits.

@@ -74,7 +74,7 @@ func (j *job) prepareAll(ctx context.Context) ([]prepared, error) {
 		}
 	}
 	served := slices.ContainsFunc(answers, func(a prepared) bool { return a.Err == nil })
-	if voters := j.Voters(); voters.Decide(refusals.Heard()) || voters.Vouch(refusals.Heard()) && !served {
+	if voters := j.Voters(); voters.Decide(refusals.Heard()) || (voters.Vouch(refusals.Heard()) && !served) {
 		return nil, refusal(quorum.Explain(&refusals, voters))
 	}
 	return answers, nil
@@ -112,7 +112,7 @@ func (j *job) stableStates(ctx context.Context) (at sources, err error) {
 		// Hold the replica to the checkpoint that it claims. Otherwise it could claim a high sequence number in order to be
 		// asked first, and then send an old state.
 		case a.Value.GetStable() > 0:
-			at.replicas = append(at.replicas, source{i, a.Value.GetStable()})
+			at.replicas = append(at.replicas, source{index: i, n: a.Value.GetStable()})
 		}
 	}
 	if len(at.replicas) == 0 {
@@ -214,9 +214,9 @@ func (j *job) stableAt(answers []prepared, n uint64) []source {
 		switch a := answers[i]; {
 		case a.Err != nil || a.Value.GetStable() < n:
 		case a.Value.GetPrimary():
-			primaries = append(primaries, source{i, n})
+			primaries = append(primaries, source{index: i, n: n})
 		default:
-			backups = append(backups, source{i, n})
+			backups = append(backups, source{index: i, n: n})
 		}
 	}
 	return append(backups, primaries...)

@@ -82,7 +82,8 @@ func (w *witnesses) collect(ctx context.Context, found *archive.Finding, last ui
 				w.fail(i, err)
 				continue
 			}
-			all, lacks = combine(all, r), lacks&^r.Parts
+			all = combine(all, r)
+			lacks = lacks &^ r.Parts
 		}
 		if holdersOf(found, lacks).Has(i) {
 			// The voter has trimmed its history since it made the attestation, or is withholding the record.
@@ -108,7 +109,8 @@ func combine(all, r *archive.Record) *archive.Record {
 
 // readPage asks a voter for the records at the start of a range, and reports whether the call succeeded.
 func (w *witnesses) readPage(ctx context.Context, i int, span archive.Range) bool {
-	s, began := &w.suppliers[i], time.Now()
+	s := &w.suppliers[i]
+	began := time.Now()
 	timeout := partTimeout + s.extra
 	page, err := insist(ctx, timeout, func(ctx context.Context) (page []byte, err error) {
 		stream, err := pbftv1.NewClusterServiceClient(w.view.Conns[i]).ReadHistory(ctx,

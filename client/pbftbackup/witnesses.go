@@ -70,7 +70,8 @@ func (w *witnesses) fail(i int, err error) {
 	}
 	w.failed = w.failed.With(i)
 	if status.Code(err) == codes.Unimplemented {
-		w.old, err = w.old.With(i), errors.New("it runs a release that cannot supply it")
+		w.old = w.old.With(i)
+		err = errors.New("it runs a release that cannot supply it")
 	}
 	w.problems = append(w.problems,
 		fmt.Errorf("history of replica %d at %s: %s", i, w.view.Addrs[i], clusterview.Describe(err)))
@@ -94,9 +95,10 @@ func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error)
 	for ctx.Err() == nil {
 		heard := w.Voters.Where(func(i int) bool { return w.Latest[i].Covers(n) })
 		pending := w.Voters.Where(func(i int) bool { return !(heard | w.failed).Has(i) })
-		found, decided := w.Find(n, pending), w.Voters.Decide(heard)
+		found := w.Find(n, pending)
+		decided := w.Voters.Decide(heard)
 		switch {
-		case found.Open || !decided && pending != 0:
+		case found.Open || (!decided && pending != 0):
 			for i := range (pending &^ w.busy).All() {
 				asked, w.busy = asked.With(i), w.busy.With(i)
 				w.calls.Go(func() {
@@ -167,7 +169,7 @@ func insist(ctx context.Context, timeout time.Duration, call func(context.Contex
 	defer cancel()
 	for began := time.Now(); ; {
 		data, err := call(ctx)
-		if code := status.Code(err); code != codes.Unavailable && code != codes.ResourceExhausted ||
+		if code := status.Code(err); (code != codes.Unavailable && code != codes.ResourceExhausted) ||
 			time.Since(began) > retryFor {
 			return data, err
 		}

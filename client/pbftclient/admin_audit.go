@@ -94,7 +94,8 @@ func (adm *admin) askActs(ctx context.Context, t *trailReader, last bool) ([]*pb
 	ask := func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListActsResponse, error) {
 		return pbftv1.NewClusterServiceClient(conn).ListActs(ctx, in, grpc.MaxCallRecvMsgSize(maxActPageBytes))
 	}
-	l, p := newListing(), &actPage{}
+	l := newListing()
+	p := &actPage{}
 	for a := range clusterview.Poll(ctx, v, ask) {
 		if status.Code(a.Err) == codes.Unimplemented {
 			a.Err = errNoTrail
@@ -164,7 +165,7 @@ func (t *trailReader) add(voters quorum.Voters, p *actPage, replica int, x *pbft
 		total, ok := t.totals[i]
 		return ok && total <= t.after
 	}))
-	return t.done || len(p.confirmed) > 0 && voters.Vouch(p.lengths.Saying(len(p.confirmed)))
+	return t.done || (len(p.confirmed) > 0 && voters.Vouch(p.lengths.Saying(len(p.confirmed))))
 }
 
 func actOf(x *pbftv1.Act) Act {
@@ -183,7 +184,7 @@ func actOf(x *pbftv1.Act) Act {
 		a.Time = time.UnixMicro(x.GetTimeUs()).UTC()
 	}
 	for _, d := range x.GetChanges() {
-		a.Changes = append(a.Changes, ActChange{d.GetName(), d.GetBefore(), d.GetAfter()})
+		a.Changes = append(a.Changes, ActChange{Name: d.GetName(), Before: d.GetBefore(), After: d.GetAfter()})
 	}
 	return a
 }
@@ -191,7 +192,8 @@ func actOf(x *pbftv1.Act) Act {
 // describeFromTrail describes those enacted changes whose previous settings are known only to the audit trail. If the
 // trail cannot be read, they keep their descriptions, which list all the new settings.
 func (adm *admin) describeFromTrail(ctx context.Context, a *agenda, all []Review) {
-	history, missing := a.history(), make(map[string]*Review)
+	history := a.history()
+	missing := make(map[string]*Review)
 	for i := range all {
 		if r := &all[i]; r.State == ProposalEnacted && r.Change != nil && a.base(r.Change, history) == nil {
 			missing[r.ID.String()] = r

@@ -76,7 +76,8 @@ func (m *members) checkSupport(next *config.Config, force bool) error {
 
 // lacksSupport returns why a voter may be unable to execute a change, or "" if it can.
 func (m *members) lacksSupport(i int, next *config.Config) string {
-	newRules, newApp := next.RulesVersion > m.Config.RulesVersion, next.AppVersion > m.Config.AppVersion
+	newRules := next.RulesVersion > m.Config.RulesVersion
+	newApp := next.AppVersion > m.Config.AppVersion
 	switch s := m.status[i]; {
 	case next.Nodes[i].Key != m.Config.Nodes[i].Key: // A faulty replica must not be able to block its own removal.
 		return ""
@@ -104,7 +105,8 @@ func (m *members) checkRemaining(next *config.Config) error {
 		return err
 	}
 	for i, old := range m.Config.Nodes {
-		n, s := next.Nodes[i], m.status[i].Claim
+		n := next.Nodes[i]
+		s := m.status[i].Claim
 		staysUp := n.Addr() == old.Addr() && n.PeerPort == old.PeerPort && n.Key == s.GetNextKey() && m.status[i].takesPart()
 		if old.Removed || n == old || staysUp {
 			continue
@@ -125,7 +127,8 @@ func (m *members) checkRemaining(next *config.Config) error {
 // reason to refuse the change, because a replica in the wrong hands could then keep its key for ever.
 func (m *members) keyWarnings(next *config.Config) (lines []string) {
 	for i, old := range m.Config.Nodes[:min(len(m.Config.Nodes), len(next.Nodes))] {
-		n, s := next.Nodes[i], m.status[i].Claim
+		n := next.Nodes[i]
+		s := m.status[i].Claim
 		if n.Removed || old.Removed || n.Key == old.Key || n.Addr() != old.Addr() || n.Key == s.GetNextKey() {
 			continue
 		}

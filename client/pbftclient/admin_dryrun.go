@@ -111,7 +111,10 @@ func (adm *admin) dryRunHandOver(ctx context.Context) (Handover, error) {
 			return Handover{}, err
 		}
 		voters := slices.Collect(v.Voters().All())
-		h := Handover{From: old, To: Lead{old.View + 1, voters[(slices.Index(voters, old.Primary)+1)%len(voters)]}}
+		h := Handover{From: old, To: Lead{
+			View:    old.View + 1,
+			Primary: voters[(slices.Index(voters, old.Primary)+1)%len(voters)],
+		}}
 		primary := pbftv1.NewRehearsalServiceClient(v.Conns[old.Primary])
 		_, err = primary.RehearseHandOver(ctx, &pbftv1.RehearseHandOverRequest{View: old.View})
 		switch status.Code(err) {

@@ -49,7 +49,9 @@ func AddReplica(addr, key string, peerPort int) Edit {
 			i = len(next.Nodes)
 			next.Nodes = append(next.Nodes, config.Node{})
 		}
-		next.Nodes[i], p.Replica, p.NeedsStart = node, i, true
+		next.Nodes[i] = node
+		p.Replica = i
+		p.NeedsStart = true
 		return nil
 	}}
 }
@@ -77,7 +79,8 @@ func ReplaceReplica(index int, addr, key string, peerPort int) Edit {
 		if peerPort == 0 && node.Port == old.Port {
 			node.PeerPort = old.PeerPort
 		}
-		next.Nodes[index], p.NeedsStart = node, true
+		next.Nodes[index] = node
+		p.NeedsStart = true
 		return m.checkWithout(index, false)
 	})
 }
@@ -105,7 +108,8 @@ func ChangeKey(index int, key string) Edit {
 		if err != nil {
 			return err
 		}
-		p.After.Nodes[index].Key, p.NeedsStart = next, reported != next
+		p.After.Nodes[index].Key = next
+		p.NeedsStart = reported != next
 		if !p.NeedsStart && s.takesPart() && keepsProofs(s.Claim) {
 			return nil
 		}
@@ -123,7 +127,7 @@ func SetValues(values ...config.Value) Edit {
 	return Edit{apply: func(m *members, p *Plan) error {
 		for _, v := range values {
 			if err := p.After.SetAgreed(v.Name, v.Value); err != nil {
-				return markedError{err, ErrInvalid}
+				return markedError{error: err, mark: ErrInvalid}
 			}
 		}
 		return m.checkAdmins(p.After)

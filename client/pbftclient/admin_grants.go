@@ -68,10 +68,10 @@ func NewGrant(name, key string, rights Rights) (Grant, error) {
 // the public key, which an administrator needs for [NewGrant]. It never overwrites a file.
 func NewKey(file, name string) (public string, err error) {
 	if err := redact.CheckPath(file); err != nil {
-		return "", markedError{err, ErrInvalid}
+		return "", markedError{error: err, mark: ErrInvalid}
 	}
 	if err := request.CheckClient(name); err != nil {
-		return "", markedError{err, ErrInvalid}
+		return "", markedError{error: err, mark: ErrInvalid}
 	}
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return "", err
@@ -97,7 +97,7 @@ func askGrants(ctx context.Context, v *clusterview.View) (all []GrantInfo, err e
 		page, err := clusterview.AskAgreed(ctx, v, listGrants(after))
 		d, disagreed := errors.AsType[*quorum.Disagreement](err)
 		if disagreed && v.Voters().Decide(d.Failed(func(err error) bool { return errors.Is(err, clusterview.ErrDenied) })) {
-			err = markedError{err, ErrRefused}
+			err = markedError{error: err, mark: ErrRefused}
 		}
 		if err != nil {
 			return nil, err
@@ -121,7 +121,14 @@ func listGrants(after string) clusterview.Query[*pbftv1.ListGrantsResponse] {
 func grantInfo(x *pbftv1.Grant) GrantInfo {
 	names := slices.Concat(x.GetRights(), x.GetNarrowRights())
 	rights, _ := request.ParseRights(strings.Join(names, ",")) // An empty or invalid list gives no rights.
-	return GrantInfo{x.GetName(), x.GetKey(), rights, x.GetClientIds(), x.GetManager(), x.GetOrganisation()}
+	return GrantInfo{
+		Name:         x.GetName(),
+		Key:          x.GetKey(),
+		Rights:       rights,
+		IDs:          x.GetClientIds(),
+		Manager:      x.GetManager(),
+		Organisation: x.GetOrganisation(),
+	}
 }
 
 // planGrant implements Client.PlanGrantFor.
@@ -134,10 +141,10 @@ func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (
 		g.IDs = defaultIDs
 	}
 	if _, err := request.ParseGrant(g.AppendOp(nil)); err != nil {
-		return nil, markedError{err, ErrInvalid}
+		return nil, markedError{error: err, mark: ErrInvalid}
 	}
 	if err := rules.CheckNames(organisation); err != nil && organisation != "" && organisation != rules.Nobody {
-		return nil, markedError{err, ErrInvalid}
+		return nil, markedError{error: err, mark: ErrInvalid}
 	}
 	if err := adm.cluster.awaitLimits(ctx); err != nil {
 		return nil, err
@@ -209,7 +216,9 @@ func lookUpGrant(ctx context.Context, v *clusterview.View, wanted GrantInfo) (no
 			continue
 		}
 		if same := tally.Add(a.Replica, a.Value); v.Voters().Vouch(same) {
-			now, witnesses, wanted.Organisation = a.Value, same, a.Value.Organisation
+			now = a.Value
+			witnesses = same
+			wanted.Organisation = a.Value.Organisation
 		}
 		if witnesses != 0 && (now != wanted || v.Voters().Decide(witnesses)) {
 			break

@@ -49,7 +49,7 @@ func (adm *admin) handOver(ctx context.Context) (Lead, error) {
 		case agreed:
 			return awaitViewAfter(ctx, v, old) // The old primary may have lied.
 		}
-		return Lead{r.GetView(), int(r.GetPrimary())}, nil
+		return Lead{View: r.GetView(), Primary: int(r.GetPrimary())}, nil
 	})
 }
 
@@ -65,7 +65,7 @@ func handoverError(old Lead, err error) error {
 	case codes.Unimplemented:
 		return because(errNoHandover.Error())
 	case codes.Unauthenticated, codes.PermissionDenied, codes.ResourceExhausted:
-		return markedError{because(why), ErrRefused}
+		return markedError{error: because(why), mark: ErrRefused}
 	case codes.Unavailable:
 		return because(why + "; if it is down, the others replace it as soon as a request waits")
 	default:
@@ -80,7 +80,7 @@ func getPrimary(ctx context.Context, g grpc.ClientConnInterface) (Lead, error) {
 	if status.Code(err) == codes.Unimplemented {
 		err = errNoHandover
 	}
-	return Lead{r.GetView(), int(r.GetPrimary())}, err
+	return Lead{View: r.GetView(), Primary: int(r.GetPrimary())}, err
 }
 
 // agreedLead returns the view and primary that f+1 replicas report.
@@ -135,7 +135,7 @@ func findOwnPrimary(ctx context.Context, v *clusterview.View, disagreement error
 		}
 	}
 	err := fmt.Errorf("handover needs an administrator's key or the primary's own: %w", denied)
-	return Lead{}, markedError{err, ErrRefused}
+	return Lead{}, markedError{error: err, mark: ErrRefused}
 }
 
 // awaitViewAfter waits until f+1 replicas report a later view.
@@ -152,7 +152,10 @@ func awaitViewAfter(ctx context.Context, v *clusterview.View, old Lead) (Lead, e
 }
 
 func errNoNewView(old Lead) error {
-	return markedError{fmt.Errorf("replica %d was asked to give up view %d, but no later view began in time: "+
-		"check the status of the replicas; if it is unwilling, see \"pbft accuse --help\"",
-		old.Primary, old.View), ErrOutcomeUnknown}
+	return markedError{
+		error: fmt.Errorf("replica %d was asked to give up view %d, but no later view began in time: "+
+			"check the status of the replicas; if it is unwilling, see \"pbft accuse --help\"",
+			old.Primary, old.View),
+		mark: ErrOutcomeUnknown,
+	}
 }

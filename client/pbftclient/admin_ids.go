@@ -30,7 +30,7 @@ func (adm *admin) operationID(ctx context.Context) (string, error) {
 // idFor returns the preferred client id for a kind of request, according to what the client already knows.
 func (adm *admin) idFor(kind request.Kind) string {
 	x := adm.ids.standing()
-	if adm.o.Signer != nil && (x.several || adm.spent.Load() || kind == request.KindConfig && !x.unowned) {
+	if adm.o.Signer != nil && (x.several || adm.spent.Load() || (kind == request.KindConfig && !x.unowned)) {
 		return request.AdminID(adm.o.ownKey())
 	}
 	return request.AdminClient
@@ -52,7 +52,7 @@ func (adm *admin) submit(ctx context.Context, op []byte, kind request.Kind) (Res
 		number, err = adm.ids.freeNumber(ctx, id, minSpread)
 	}
 	x := adm.ids.standing() // A key without any rights cannot learn the version.
-	tooEarly := x.unowned || x.version > 0 && x.version < rules.RightsSince
+	tooEarly := x.unowned || (x.version > 0 && x.version < rules.RightsSince)
 	if request.Lacks(err, request.RightAdmin) && kind == request.KindConfig && tooEarly {
 		err = fmt.Errorf("%w; a client can revoke its own name only from rules_version %d on", err, rules.RightsSince)
 	}
@@ -117,8 +117,9 @@ func (adm *admin) chooseNumber(ctx context.Context, kind request.Kind) (id strin
 
 // hasRoomFor reports whether the cluster is known to have an entry, or room for one, for an id under the name "admin".
 func (adm *admin) hasRoomFor(ctx context.Context, id string) bool {
-	x, most := adm.ids.standing(), request.MaxHolderPool-1
-	if id == request.AdminClient || x.several || x.listed && x.version >= rules.RightsSince {
+	x := adm.ids.standing()
+	most := request.MaxHolderPool - 1
+	if id == request.AdminClient || x.several || (x.listed && x.version >= rules.RightsSince) {
 		return true
 	}
 	if x.listed {

@@ -129,7 +129,7 @@ var errNoKey = invalidf("a cluster has administrators only if its clients have k
 func needQuorum(v *clusterview.View) error {
 	err := v.NeedQuorum()
 	if err != nil && v.Found.Refused {
-		return markedError{err, ErrRefused}
+		return markedError{error: err, mark: ErrRefused}
 	}
 	return err
 }
@@ -164,7 +164,7 @@ func (adm *admin) awaitEpoch(ctx context.Context, epoch uint64) error {
 	for {
 		err := v.Resolve(ctx, clusterview.AskTimeout)
 		// If the epoch removes this key, a refusal by f+1 voters is the only sign of it that the client will get.
-		if err == nil && (hasEntered(v, epoch) || v.Found.Refused && epoch <= adm.removedIn.Load()) {
+		if err == nil && (hasEntered(v, epoch) || (v.Found.Refused && epoch <= adm.removedIn.Load())) {
 			return nil
 		}
 		if err != nil && ctx.Err() == nil {

@@ -56,7 +56,7 @@ func AddReplicaTo(organisation, addr, key string, peerPort int) Edit {
 func readNewcomer(text []byte, name string, c *config.Config) (*founding.Description, error) {
 	all, err := founding.Read("the file", text)
 	if err != nil {
-		return nil, markedError{err, ErrInvalid}
+		return nil, markedError{error: err, mark: ErrInvalid}
 	}
 	all = founding.Merge(all)
 	d, owners, keys := all[0], founding.Owners(c), slices.Clone(c.Admins)
@@ -77,7 +77,7 @@ func readNewcomer(text []byte, name string, c *config.Config) (*founding.Descrip
 		return nil, invalidf("a key in the description already belongs to a member, but a newcomer needs its own")
 	}
 	if err := rules.CheckNames(d.Name); err != nil {
-		return nil, markedError{err, ErrInvalid}
+		return nil, markedError{error: err, mark: ErrInvalid}
 	}
 	return d, nil
 }
@@ -121,7 +121,7 @@ func (p *Plan) expel(m *members, name string) error {
 			continue
 		}
 		// A voter goes first, because it may have to be replaced. One that is down is the easiest to do without.
-		if p.Replica < 0 || m.votes(i) && (!m.votes(p.Replica) || !m.status[i].takesPart()) {
+		if p.Replica < 0 || (m.votes(i) && (!m.votes(p.Replica) || !m.status[i].takesPart())) {
 			p.Replica, i = i, p.Replica
 		}
 		if i >= 0 {
@@ -140,7 +140,7 @@ func NameOrganisations(entries ...string) Edit {
 	return Edit{apply: func(_ *members, p *Plan) error {
 		var given config.Config
 		if err := given.SetAgreed(rules.OrganisationsName, strings.Join(entries, " ")); err != nil {
-			return markedError{err, ErrInvalid}
+			return markedError{error: err, mark: ErrInvalid}
 		}
 		return assign(p.After, rules.ParseOwners(given.Organisations))
 	}}
@@ -162,7 +162,9 @@ func assign(c *config.Config, some rules.Owners) error {
 
 // describeClients says what a change means for the current clients. leaves is the organisation that it revokes, if any.
 func describeClients(grants grantSource, from, to *config.Config, leaves string) []string {
-	lines, added, owners := founding.Revocation(leaves), rules.Without(to.Admins, from.Admins), founding.Owners(to)
+	lines := founding.Revocation(leaves)
+	added := rules.Without(to.Admins, from.Admins)
+	owners := founding.Owners(to)
 	renamed := founding.Renamed(from, to)
 	stays := func(name string) bool { return owners.Has(name) || renamed[name] != "" }
 	gone := slices.DeleteFunc(founding.Owners(from).Names(), stays)

@@ -33,7 +33,7 @@ var ErrInvalid = errors.New("pbftclient: invalid argument")
 
 // invalidf returns an error that matches ErrInvalid.
 func invalidf(format string, args ...any) error {
-	return markedError{redact.Error(fmt.Errorf(format, args...)), ErrInvalid}
+	return markedError{error: redact.Error(fmt.Errorf(format, args...)), mark: ErrInvalid}
 }
 
 // A RejectedError means that the cluster's rules do not allow an administrator's request, which therefore has no
@@ -81,7 +81,7 @@ type Plan struct {
 // rules, so it goes without its reason, and Changes gains a warning.
 func (p *Plan) SetReason(reason string) error {
 	if err := (request.Note{Reason: reason}).Check(); err != nil {
-		return markedError{err, ErrInvalid}
+		return markedError{error: err, mark: ErrInvalid}
 	}
 	if reason != "" && p.After != nil &&
 		p.Before.RulesVersion < rules.OrganisationsSince && p.After.RulesVersion >= rules.OrganisationsSince {
@@ -130,14 +130,15 @@ func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (
 	case v.Known.Changed() && len(founding.Owners(m.Config).Leavers()) > 0: // The next removal would void a proposal.
 		return nil, errPending
 	case m.Pending && v.Found.InForce(m.Digest) &&
-		(m.Config.AdminQuorum > 1 || edit.ofReplica && m.Config.RulesVersion > 0):
+		(m.Config.AdminQuorum > 1 || (edit.ofReplica && m.Config.RulesVersion > 0)):
 		// The pending change is only a rejoin. A faulty replica can request one rejoin after another, so neither a
 		// proposal nor a change to that replica may wait for them.
 	case m.Pending:
 		return nil, errPending
 	}
 	next := *m.Config
-	next.Nodes, next.Admins = slices.Clone(next.Nodes), slices.Clone(next.Admins)
+	next.Nodes = slices.Clone(next.Nodes)
+	next.Admins = slices.Clone(next.Admins)
 	p := &Plan{Before: m.Config, After: &next, Replica: -1, epoch: m.Epoch}
 	if err := edit.apply(m, p); err != nil {
 		return nil, err
@@ -148,7 +149,7 @@ func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (
 	}
 	settings, err := membership.Settings(&next)
 	if err != nil {
-		return nil, markedError{err, ErrInvalid}
+		return nil, markedError{error: err, mark: ErrInvalid}
 	}
 	if slices.Equal(next.Shared(), m.Config.Shared()) {
 		p.Unneeded = true

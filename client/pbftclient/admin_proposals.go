@@ -78,7 +78,7 @@ func (r Result) Waiting() (w Waiting, ok bool) {
 	if !ok || err != nil {
 		return Waiting{}, false
 	}
-	return Waiting{parsed, approvals, needed}, true
+	return Waiting{ID: parsed, Approvals: approvals, Needed: needed}, true
 }
 
 const (

@@ -86,7 +86,8 @@ func (adm *admin) agenda(ctx context.Context, v *clusterview.View, enacted bool)
 
 // review describes the chosen proposals.
 func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
-	grants, spaces := grantsOf(ctx, a.view), spacesOf(ctx, a.view)
+	grants := grantsOf(ctx, a.view)
+	spaces := spacesOf(ctx, a.view)
 	a.fetchBases(ctx, chosen)
 	history := a.history()
 	all := make([]Review, len(chosen))

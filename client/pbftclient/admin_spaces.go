@@ -51,7 +51,8 @@ func askSpaces(ctx context.Context, v *clusterview.View, firstPrefix string) ([]
 	}
 	for round := 1; ; round++ {
 		var tally quorum.Tally[string]
-		l, answers := newListing(), make(map[int]*pbftv1.ListSpacesResponse)
+		l := newListing()
+		answers := make(map[int]*pbftv1.ListSpacesResponse)
 		for a := range clusterview.Poll(ctx, v, ask) {
 			if a.Err != nil {
 				if err := l.fail(v.Voters(), a.Replica, a.Err); err != nil {
@@ -62,7 +63,12 @@ func askSpaces(ctx context.Context, v *clusterview.View, firstPrefix string) ([]
 			answers[a.Replica] = a.Value
 			all := make([]SpaceInfo, min(len(a.Value.GetSpaces()), rules.MaxSpaces))
 			for k, s := range a.Value.GetSpaces()[:len(all)] {
-				all[k].Space = Space{s.GetPrefix(), s.GetWriters(), int(s.GetQuotaBytes()), s.GetCompact()}
+				all[k].Space = Space{
+					Prefix:  s.GetPrefix(),
+					Writers: s.GetWriters(),
+					Quota:   int(s.GetQuotaBytes()),
+					Compact: s.GetCompact(),
+				}
 			}
 			same := tally.Add(a.Replica, fmt.Sprintf("%#v", all))
 			if !v.Voters().Decide(same) {
@@ -95,7 +101,7 @@ func (adm *admin) planSpace(ctx context.Context, s Space) (*Plan, error) {
 	op := (*request.Space)(&s).AppendOp(nil)
 	canonical, err := request.ParseSpace(op)
 	if err != nil {
-		return nil, markedError{err, ErrInvalid}
+		return nil, markedError{error: err, mark: ErrInvalid}
 	}
 	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
 		return patiently(ctx, func() (*Plan, error) {
@@ -122,7 +128,8 @@ func (s *Space) describe() string {
 
 // describeSpace describes the setting or removal of a space. If that has yet to happen, it adds the consequences.
 func (a *agenda) describeSpace(ctx context.Context, s *Space, pending bool) []string {
-	lines, removes := []string{"give the space " + quoteName(s.Prefix) + " " + s.describe()}, len(s.Writers) == 0
+	lines := []string{"give the space " + quoteName(s.Prefix) + " " + s.describe()}
+	removes := len(s.Writers) == 0
 	if removes {
 		lines[0] = "remove the space " + quoteName(s.Prefix) + ", but keep its keys"
 	}

@@ -123,7 +123,8 @@ func askStatus(ctx context.Context, v *clusterview.View) (*Status, error) {
 // askReplicas returns the status of each replica by index, including those that were removed.
 func askReplicas(ctx context.Context, v *clusterview.View) []ReplicaStatus {
 	answers := clusterview.AskAll(ctx, v, clusterview.GetStatus)
-	all, owners := make([]ReplicaStatus, len(answers)), v.Found.Owners()
+	all := make([]ReplicaStatus, len(answers))
+	owners := v.Found.Owners()
 	for i, a := range answers {
 		all[i] = ReplicaStatus{
 			Index: i, Addr: v.Addrs[i], Key: v.Known.Endpoint(i).Key, Votes: v.Voters().Has(i),
@@ -147,7 +148,8 @@ func agreedStatus(c *health.Cluster) *AgreedStatus {
 	}
 	a := &AgreedStatus{View: view, Primary: -1, Executed: c.Executed()}
 	if at := c.Position; at != nil {
-		a.View, a.Primary = at.View, at.Primary
+		a.View = at.View
+		a.Primary = at.Primary
 	}
 	a.Checkpoint, _ = c.Reached((*health.Claim).GetLowWatermark)
 	a.RulesVersion, _ = c.Reached((*health.Claim).GetRulesVersion)
@@ -194,11 +196,11 @@ func (adm *admin) waitHealthy(ctx context.Context) (*Status, error) {
 			return s, err
 		}
 		if errors.Is(s.Unconfirmed, ErrOutdatedConfig) {
-			return s, markedError{s.Unconfirmed, ErrUnhealthy}
+			return s, markedError{error: s.Unconfirmed, mark: ErrUnhealthy}
 		}
 		if s.refused() {
 			err := errors.New("the cluster refuses this key: the status of all replicas needs the metrics or the read right")
-			return s, markedError{err, ErrRefused}
+			return s, markedError{error: err, mark: ErrRefused}
 		}
 		// A round that the deadline has cut short may blame replicas that merely had no time to answer.
 		if last == nil || !limited || time.Now().Before(deadline) {

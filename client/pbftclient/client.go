@@ -225,7 +225,7 @@ func New(o Options) (*Client, error) {
 	}
 	c.first = c.session(o.ClientID)
 	c.first.drawn = drawn
-	private.Set[private.Client](c, privateClient{privateSession{c.first}, c})
+	private.Set[private.Client](c, privateClient{privateSession: privateSession{c.first}, c: c})
 	for _, k := range c.conns {
 		k.start()
 	}
@@ -253,7 +253,7 @@ func (o *Options) check() error {
 		}
 		index[addr] = i
 	}
-	if present := len(index); present != 1 && present < 4 || n > config.MaxNodes {
+	if present := len(index); (present != 1 && present < 4) || n > config.MaxNodes {
 		return fmt.Errorf("pbftclient: got %d replicas, but a cluster must have 1, or between 4 and %d",
 			present, config.MaxNodes)
 	}

@@ -94,11 +94,13 @@ type signedGroup struct{ message, signature []byte }
 // signExternally signs every group with Options.Signer, and drops the groups that it fails to sign. It remembers the
 // last signature, so that retransmitting a lone request to all replicas needs no further ones.
 func (c *Client) signExternally(f *frame) {
-	groups, errs := slices.Clone(f.out.Groups), make([]error, len(f.owners))
+	groups := slices.Clone(f.out.Groups)
+	errs := make([]error, len(f.owners))
 	f.out.Groups = f.out.Groups[:0]
 	for i, s := range f.owners {
 		g := request.Group{Client: s.id, Session: s.session, Requests: groups[i].Requests}
-		message, x := crypto.SignedBytes(f.cluster, crypto.TagGroup, g.AppendSigned(nil)), c.lastSigned.Load()
+		message := crypto.SignedBytes(f.cluster, crypto.TagGroup, g.AppendSigned(nil))
+		x := c.lastSigned.Load()
 		if x == nil || !bytes.Equal(x.message, message) {
 			x = &signedGroup{message: message}
 			if x.signature, errs[i] = keys.Sign(c.ctx, c.o.Signer, message); errs[i] != nil {

@@ -78,7 +78,7 @@ func (c *Client) noticeOutdated() {
 // asked for the proof. Cutting short the pause between two rounds takes f+1 claims, so that faulty replicas
 // cannot do it alone.
 func (c *Client) noticeEpoch() {
-	if ahead := c.ahead(); c.voters.Vouch(ahead) || ahead != 0 && !c.confirm.resting {
+	if ahead := c.ahead(); c.voters.Vouch(ahead) || (ahead != 0 && !c.confirm.resting) {
 		c.confirmSoon()
 	}
 }
@@ -97,7 +97,9 @@ func (c *Client) trackMembers() {
 		urgent := x.wanted || c.holdsStreams()
 		needed := urgent || c.ahead() != 0 || c.amongStrangers() || c.leftBehind()
 		known, patience := c.known, c.patience()
-		x.resting, x.wanted, again = false, false, nil
+		x.resting = false
+		x.wanted = false
+		again = nil
 		if needed {
 			x.rounds++
 		}
@@ -196,13 +198,14 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 		if !c.leftBehind() {
 			c.log.Error("the client cannot use the cluster", "err", err)
 		}
-		ended = c.refuseAll(markedError{err, ErrNotSent})
+		ended = c.refuseAll(markedError{error: err, mark: ErrNotSent})
 		c.each(func(s *Session) { ended = s.endUnanswerable(err, ended) })
 	case !c.membersCanChange():
 		c.log.Warn("the cluster's epoch is not confirmed", "err", err)
 	case errors.Is(err, membership.ErrConflict):
 		c.log.Error("the client no longer trusts the cluster", "err", err)
-		ended, stop = c.refuseAll(fmt.Errorf("%w: %w", ErrNotSent, err)), true
+		ended = c.refuseAll(fmt.Errorf("%w: %w", ErrNotSent, err))
+		stop = true
 		x.refusedIn = math.MaxUint64
 		c.useAllStreams("the cluster has two histories")
 		for _, k := range c.conns {
@@ -213,7 +216,9 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 	case x.refusal == nil:
 		// The key may have been granted its rights after this round began, but before one of the pending calls began. Run one
 		// more round before failing any call.
-		x.refusal, x.refusedIn, x.wanted = err, x.rounds, true
+		x.refusal = err
+		x.refusedIn = x.rounds
+		x.wanted = true
 		c.each((*Session).moved)
 		c.confirmSoon()
 	default:
@@ -243,7 +248,8 @@ func (c *Client) admitStreams() {
 // A request that has been sent may have been executed. It is ended only if the replicas refuse the client's
 // key, because no answer can arrive in that case.
 func (c *Client) refuseAll(err error) (ended []*Call) {
-	c.confirm.refusal, c.confirm.refusedIn = err, c.confirm.rounds
+	c.confirm.refusal = err
+	c.confirm.refusedIn = c.confirm.rounds
 	refusal, shutOut := errors.AsType[*RefusedError](err)
 	c.each(func(s *Session) {
 		s.out.each(func(r *slot) {

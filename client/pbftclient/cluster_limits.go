@@ -25,7 +25,13 @@ const maxWindow = 1 << 20
 // replica or the cluster that the client expects. It returns zero limits if the replica is in a later epoch with
 // a different number of members.
 func (k *conn) limitsOf(info *wire.ServerInfo) (clusterLimits, error) {
-	t := clusterLimits{info.Cluster, info.ClientWindow, info.MaxGroup, info.MaxGroupBytes, info.MaxOperationBytes}
+	t := clusterLimits{
+		cluster:    info.Cluster,
+		window:     info.ClientWindow,
+		group:      info.MaxGroup,
+		groupBytes: info.MaxGroupBytes,
+		operation:  info.MaxOperationBytes,
+	}
 	switch n := len(k.c.members); {
 	case info.Replicas != n && info.Epoch == k.c.epoch: // The cluster may have had another size in an earlier epoch.
 		return t, fmt.Errorf("it says that its cluster has %d replicas, not %d", info.Replicas, n)
@@ -61,7 +67,8 @@ func (c *Client) onServerInfo(k *conn, info *wire.ServerInfo) error {
 		k.limits = clusterLimits{}
 		return err
 	}
-	k.limits, k.normal = t, info.Normal
+	k.limits = t
+	k.normal = info.Normal
 	if t == (clusterLimits{}) {
 		return nil
 	}
@@ -76,7 +83,9 @@ func (c *Client) onServerInfo(k *conn, info *wire.ServerInfo) error {
 
 // settle adopts the limits that f+1 replicas agree on, and wakes everything that was waiting for them.
 func (c *Client) settle(t clusterLimits) {
-	c.settled, c.limits, c.cluster = true, t, t.cluster
+	c.settled = true
+	c.limits = t
+	c.cluster = t.cluster
 	c.each((*Session).moved)
 	c.announce()
 	for _, k := range c.conns {
@@ -111,7 +120,8 @@ func (c *Client) target() (k *conn, isPrimary bool) {
 		case next.up && next.normal:
 			return next, i == 0
 		case next.up && k == nil:
-			k, isPrimary = next, i == 0
+			k = next
+			isPrimary = i == 0
 		}
 	}
 	return k, isPrimary

@@ -30,7 +30,7 @@ func (c *Client) amongStrangers() bool {
 func (s *Session) endUnanswerable(cause error, ended []*Call) []*Call {
 	s.out.each(func(r *slot) {
 		if r.sent && !r.elsewhere {
-			brief := markedError{errors.New("the cluster was replaced"), ErrOutdatedConfig}
+			brief := markedError{error: errors.New("the cluster was replaced"), mark: ErrOutdatedConfig}
 			err := &UnknownError{Client: s.id, Number: r.number, Cause: brief, state: cause.Error()}
 			ended = append(ended, s.end(r, Result{}, err))
 		}

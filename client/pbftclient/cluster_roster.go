@@ -108,7 +108,8 @@ func (c *Client) adopt(known *membership.Cluster) {
 // replace installs a new conn for a replica that has a new key, or has gained or lost its vote. Everything that
 // the previous conn received is discarded.
 func (c *Client) replace(e membership.Endpoint) {
-	i, old := e.Index, c.conns[e.Index]
+	i := e.Index
+	old := c.conns[e.Index]
 	k, err := newConn(c, e)
 	if err != nil { // the old key must be dropped even so
 		c.log.Warn("no stream to replica", "replica", i, "err", err)

@@ -17,7 +17,8 @@ import (
 // done when it has finished.
 func (c *Client) openView(ctx context.Context) (_ context.Context, v *clusterview.View, done func(), err error) {
 	c.mu.Lock()
-	known, closed := c.known, c.closed
+	known := c.known
+	closed := c.closed
 	c.mu.Unlock()
 	if closed {
 		return nil, nil, nil, ErrClosed
@@ -92,7 +93,9 @@ func (c *Client) pause(ctx context.Context, d time.Duration) error {
 // replaced. It need not be closed.
 //
 // Any response on the connection is the unverified claim of one replica, which may be faulty.
-func (c *Client) ReplicaConn(index int) grpc.ClientConnInterface { return replicaConn{c, index} }
+func (c *Client) ReplicaConn(index int) grpc.ClientConnInterface {
+	return replicaConn{c: c, index: index}
+}
 
 // A replicaConn looks up its replica anew for each call.
 type replicaConn struct {
@@ -102,7 +105,8 @@ type replicaConn struct {
 
 func (r replicaConn) dial() (*membership.Link, error) {
 	r.c.mu.Lock()
-	known, closed := r.c.known, r.c.closed
+	known := r.c.known
+	closed := r.c.closed
 	r.c.mu.Unlock()
 	if closed {
 		return nil, ErrClosed

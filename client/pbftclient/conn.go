@@ -253,10 +253,11 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmat
 	}
 	k.cancel = cancel
 	defer k.measured(trip) // deferred, because only connected replicas count towards the client's round trip
-	if !c.membersCanChange() || c.confirm.confirmed > confirmations && c.confirm.refusal == nil {
+	if !c.membersCanChange() || (c.confirm.confirmed > confirmations && c.confirm.refusal == nil) {
 		return k.admit(info)
 	}
-	k.unconfirmed, k.info = true, info
+	k.unconfirmed = true
+	k.info = info
 	c.confirmSoon()
 	return nil
 }
@@ -273,12 +274,15 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 		c.pace.reachedAt = c.now()
 	}
 	if err := c.onServerInfo(k, info); err != nil {
-		return markedError{err, errUnexpected}
+		return markedError{error: err, mark: errUnexpected}
 	}
 	if k.wasUp {
 		k.reopenedAt = c.now()
 	}
-	k.up, k.wasUp, k.err, k.unexpected = true, true, nil, false
+	k.up = true
+	k.wasUp = true
+	k.err = nil
+	k.unexpected = false
 	c.announce()
 	c.each(func(s *Session) {
 		if !c.conns[s.source].up {
@@ -292,7 +296,7 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 		s.out.each(func(r *slot) {
 			switch {
 			case r.sent && r.sentToAll():
-				k.resend = append(k.resend, outstanding{s, r.number})
+				k.resend = append(k.resend, outstanding{s: s, number: r.number})
 			case r.inFlight > 0 && r.to == k.index: // the request was sent on this replica's previous stream
 				r.lost = false
 				s.requeue(r)
@@ -318,8 +322,14 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 	if k.replaced() || c.closed {
 		return nil
 	}
-	k.opens, k.closes, k.asks, k.resend, k.reads = nil, nil, nil, nil, nil
-	err, k.rejected, k.unconfirmed = cmp.Or(k.rejected, err), nil, false
+	k.opens = nil
+	k.closes = nil
+	k.asks = nil
+	k.resend = nil
+	k.reads = nil
+	err = cmp.Or(k.rejected, err)
+	k.rejected = nil
+	k.unconfirmed = false
 	if k.dismissed {
 		k.dismissed = false
 		return k.resume
@@ -330,7 +340,8 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 		c.confirmSoon()
 	}
 	wasUp := k.up
-	k.up, k.err = false, err
+	k.up = false
+	k.err = err
 	if !wasUp {
 		return nil
 	}

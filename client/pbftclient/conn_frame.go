@@ -40,14 +40,17 @@ func (f *frame) reset(t *clusterLimits) {
 
 // begin closes the last group, and sets the flags for the groups that follow.
 func (f *frame) begin(alone, retry bool) {
-	f.alone, f.retry, f.last = alone, retry, nil
+	f.alone = alone
+	f.retry = retry
+	f.last = nil
 }
 
 // add appends a request to the last group or to a new one. It returns false if the
 // message is full.
 func (f *frame) add(s *Session, r *slot) bool {
-	need, n := r.size(), len(f.requests)
-	if n > 0 && f.size+need > maxFrame || n >= wire.MaxRequests {
+	need := r.size()
+	n := len(f.requests)
+	if (n > 0 && f.size+need > maxFrame) || n >= wire.MaxRequests {
 		return false
 	}
 	if f.last != s || len(f.group().Requests) >= f.limits.group || f.bytes+need > f.limits.groupBytes ||
@@ -57,7 +60,8 @@ func (f *frame) add(s *Session, r *slot) bool {
 		}
 		f.out.Groups = append(f.out.Groups, wire.Group{Handle: s.handle, Alone: f.alone, Retry: f.retry})
 		f.owners = append(f.owners, s)
-		f.last, f.bytes = s, groupBytes+len(s.id)
+		f.last = s
+		f.bytes = groupBytes + len(s.id)
 		f.size += 16 + request.GroupSignatureSize
 	}
 	f.requests = append(f.requests, request.Request{

@@ -76,7 +76,8 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 
 // digest hashes the results of every block in a message, and stores the digests in k.digests.
 func (k *conn) digest(in *wire.SessionResponse) {
-	k.owners, k.digests = k.owners[:0], k.digests[:0]
+	k.owners = k.owners[:0]
+	k.digests = k.digests[:0]
 	k.c.mu.Lock()
 	cluster := k.limits.cluster
 	for i := range in.Blocks {
@@ -93,7 +94,7 @@ func (k *conn) digest(in *wire.SessionResponse) {
 				k.hasher.Add(s.session, &b.Results[j])
 				size += resultBytes + len(b.Results[j].Value)
 			}
-			d = blockDigest{k.hasher.Sum(), size}
+			d = blockDigest{digest: k.hasher.Sum(), size: size}
 		}
 		k.digests = append(k.digests, d)
 	}

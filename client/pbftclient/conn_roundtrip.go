@@ -87,7 +87,7 @@ func (t *roundTrips) isDistant() bool { return t.count > 2*startSamples && !t.ma
 func (c *Client) isNear(primary *conn) bool {
 	near := 0
 	for _, i := range c.members {
-		if k := c.conns[i]; k.up && (k.trips.hop > 0 && k.trips.hop <= nearby || k.trips.mayBeNear(possible)) {
+		if k := c.conns[i]; k.up && ((k.trips.hop > 0 && k.trips.hop <= nearby) || k.trips.mayBeNear(possible)) {
 			near++
 		}
 	}
@@ -185,7 +185,8 @@ func (k *conn) probe() {
 	began := time.Now()
 	_, err := healthv1.NewHealthClient(k.grpc).Check(ctx, &healthv1.HealthCheckRequest{})
 	took := time.Since(began)
-	c, t := k.c, &k.trips
+	c := k.c
+	t := &k.trips
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t.pause = min(max(2*t.pause, firstProbe), lastProbe)

@@ -83,7 +83,8 @@ func (k *conn) sendMessage() (more bool, err error) {
 // have read all of those, because it has answered all earlier calls.
 func (c *Client) sendAndUnlock() {
 	c.retryLoop.wake()
-	s, k := &c.streams, c.streams.through
+	s := &c.streams
+	k := c.streams.through
 	alone := s.phase == vouched && s.served && s.lost == 0 && c.outstanding+len(c.reads) == 1
 	if target, _ := c.target(); alone && k == target && !c.o.external() { // A slow signer would block the caller.
 		c.mu.Unlock()
@@ -126,7 +127,8 @@ func (c *Client) wakeOther(k *conn) {
 // operation as soon as its call has ended, so operations are copied while the client's mutex is held. Signing
 // is slower, and happens after the mutex is released.
 func (k *conn) gather() (b []byte, more bool) {
-	c, f := k.c, &k.frame
+	c := k.c
+	f := &k.frame
 	c.mu.Lock()
 	more, ok := k.fill(f)
 	if !ok {
@@ -199,7 +201,8 @@ func (k *conn) gatherOpens(f *frame) {
 		s.placeSource()
 		open := wire.Open{Handle: s.handle, Client: s.id, Session: s.session, Digests: s.source != k.index}
 		if k == k.c.streams.through {
-			open.Digests, open.Tickets = false, k.c.streams.tickets
+			open.Digests = false
+			open.Tickets = k.c.streams.tickets
 		}
 		f.out.Opens = append(f.out.Opens, open)
 		f.size += 32 + len(s.id) + 24*len(open.Tickets)

@@ -81,7 +81,8 @@ type streams struct {
 
 // chooseStreams moves to the next phase if it is time to. oldest is when the oldest call in flight began.
 func (c *Client) chooseStreams(now, oldest int64) {
-	s, load := &c.streams, c.outstanding+len(c.reads)
+	s := &c.streams
+	load := c.outstanding + len(c.reads)
 	late := time.Duration(now-oldest) > c.lateAfter()
 	switch {
 	case s.phase == direct:
@@ -91,7 +92,10 @@ func (c *Client) chooseStreams(now, oldest int64) {
 	case s.phase == returning:
 		if c.upMembers() >= c.quorum() || !s.through.up || late {
 			c.reopen(s.through)
-			s.phase, s.since, s.through, s.tickets = direct, now, nil, nil
+			s.phase = direct
+			s.since = now
+			s.through = nil
+			s.tickets = nil
 		}
 	case late:
 		c.useAllStreams("an answer is late")
@@ -124,7 +128,7 @@ func (c *Client) wantsOneStream(load int) bool {
 	light := k.info.ManyClients && load <= lightLoad
 	// Over a long distance, routing vouchers through the primary would add one network delay to a write, and two
 	// to a read.
-	return c.o.Streams == OneStream || c.o.Streams == AutoStreams && complete && light && c.isNear(k)
+	return c.o.Streams == OneStream || (c.o.Streams == AutoStreams && complete && light && c.isNear(k))
 }
 
 // lateAfter returns how long a call may take before the client stops relying on one stream.
@@ -180,7 +184,8 @@ func (c *Client) useAllStreams(why string) {
 	if time.Duration(c.now()-s.since) > maxHold {
 		s.hold = 0
 	}
-	s.phase, s.hold = returning, min(2*max(s.hold, firstHold), maxHold)
+	s.phase = returning
+	s.hold = min(2*max(s.hold, firstHold), maxHold)
 	for _, k := range c.conns {
 		if k.suspended {
 			k.suspended = false
@@ -194,7 +199,10 @@ func (c *Client) useAllStreams(why string) {
 // suspend closes the replica's stream until the next call of useAllStreams.
 func (k *conn) suspend() {
 	if k.up {
-		k.up, k.suspended, k.dismissed, k.resume = false, true, true, make(chan struct{})
+		k.up = false
+		k.suspended = true
+		k.dismissed = true
+		k.resume = make(chan struct{})
 		k.c.each(func(s *Session) { s.opening[k.index] = false })
 		k.cancel()
 	}

@@ -72,7 +72,7 @@ func omitted(e *feed.Entry) *Omitted {
 	if e.Size == 0 {
 		return nil
 	}
-	return &Omitted{e.Size, e.Digest}
+	return &Omitted{Size: e.Size, Digest: e.Digest}
 }
 
 // FollowLog returns an iterator over the executed operations and their results, in order, from the given position

@@ -69,16 +69,21 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 		},
 		Batch: func(requests []*pbftv1.DumpEntry) error {
 			for _, e := range requests {
-				if err := emit(Executed{e.GetN(), e.GetClient(), e.GetNumber(), e.GetOp()}, nil); err != nil {
+				if err := emit(Executed{
+					N:      e.GetN(),
+					Client: e.GetClient(),
+					Number: e.GetNumber(),
+					Op:     e.GetOp(),
+				}, nil); err != nil {
 					return err
 				}
 			}
 			return nil
 		},
-		Gap: func(gap dump.Gap) error { return emit(Executed{}, &GapError{gap.First, gap.Last}) },
+		Gap: func(gap dump.Gap) error { return emit(Executed{}, &GapError{First: gap.First, Last: gap.Last}) },
 	}
 	report, err := r.Read(ctx, from)
-	if report.Complete || err != nil && !errors.Is(err, dump.ErrCutShort) {
+	if report.Complete || (err != nil && !errors.Is(err, dump.ErrCutShort)) {
 		return err
 	}
 	var denials quorum.Tally[string]

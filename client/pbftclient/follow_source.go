@@ -37,7 +37,7 @@ func (s feedSource) Members(ctx context.Context) (feed.Members, error) {
 		return feed.Members{}, err
 	}
 	if c.outdated {
-		return feed.Members{}, markedError{invalid("%v", errOtherMembers), ErrOutdatedConfig}
+		return feed.Members{}, markedError{error: invalid("%v", errOtherMembers), mark: ErrOutdatedConfig}
 	}
 	return feed.Members{Voters: c.voters, Epoch: c.epoch, Recheck: c.arrived}, nil
 }
@@ -76,7 +76,7 @@ func (s feedSource) link(epoch uint64, replica int) (grpc.ClientConnInterface, e
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k := c.conns[replica]
-	if epoch != c.epoch || k.absent() || !k.up && !k.suspended {
+	if epoch != c.epoch || k.absent() || (!k.up && !k.suspended) {
 		return nil, errNotConfirmed
 	}
 	return k.grpc, nil

@@ -161,7 +161,7 @@ func (s *Session) answerQueries(k *conn, x *wire.Single) {
 			session = 0
 		}
 		equal, r := c.addVote(&q.votes, k.index, session, &x.Result)
-		if !c.voters.Vouch(equal) || unexecuted && !c.voters.Decide(equal) {
+		if !c.voters.Vouch(equal) || (unexecuted && !c.voters.Decide(equal)) {
 			continue
 		}
 		q.answer = outcomeOf(session, &r)

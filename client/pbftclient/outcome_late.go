@@ -36,7 +36,7 @@ func (s *Session) askOutcome(k *conn, number uint64) {
 	if len(o.list) == maxOwed {
 		o.list = o.list[1:]
 	}
-	o.list = append(o.list, owedAnswer{k, k.reopenedAt, number, o.next})
+	o.list = append(o.list, owedAnswer{k: k, stream: k.reopenedAt, number: number, serial: o.next})
 	o.next++
 	k.ask(wire.OutcomeQuery{Handle: s.handle, Number: number})
 }

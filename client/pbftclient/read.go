@@ -87,7 +87,10 @@ func (s *Session) Read(ctx context.Context, op []byte) (Result, error) {
 
 func (s *Session) read(ctx context.Context, op []byte, hint private.Hint) (Result, error) {
 	w := s.c.newWaiter()
-	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
+	w.Op = op
+	w.Read = true
+	w.Result = Result{}
+	w.Err = nil
 	finished(s.start(ctx, []*Call{&w.Call}, hint))
 	return s.await(ctx, w)
 }
@@ -109,7 +112,10 @@ func (s *Session) readUnordered(ctx context.Context, op []byte, hint private.Hin
 	}
 	c.awaitReplicas(ctx)
 	w := c.newWaiter()
-	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
+	w.Op = op
+	w.Read = true
+	w.Result = Result{}
+	w.Err = nil
 	c.mu.Lock()
 	c.clock = c.now()
 	if !s.tryRead(ctx, &w.Call, readGoal{kind: orFail, hint: hint}) {
@@ -138,7 +144,7 @@ func (c *Client) awaitReplicas(ctx context.Context) {
 	for !c.waited.Load() {
 		c.mu.Lock()
 		arrived := c.arrived
-		ready := c.settled && !c.voters.Vouch(c.ahead()) && c.upMembers() >= c.quorum() ||
+		ready := (c.settled && !c.voters.Vouch(c.ahead()) && c.upMembers() >= c.quorum()) ||
 			c.confirm.refusal != nil || c.streams.phase != direct || c.closed
 		var late <-chan time.Time
 		if c.settled {
@@ -177,13 +183,22 @@ func (s *Session) tryRead(ctx context.Context, call *Call, goal readGoal) bool {
 		return false
 	}
 	r := readings.Get().(*reading)
-	r.id, r.epoch, r.s, r.call, r.ctx, r.op, r.begun, r.goal =
-		random(), c.epoch, s, call, ctx, bytes.Clone(call.Op), c.clock, goal
-	call.Result, call.Err, call.Number = Result{}, nil, 0
+	r.id = random()
+	r.epoch = c.epoch
+	r.s = s
+	r.call = call
+	r.ctx = ctx
+	r.op = bytes.Clone(call.Op)
+	r.begun = c.clock
+	r.goal = goal
+	call.Result = Result{}
+	call.Err = nil
+	call.Number = 0
 	var asked bool
 	switch goal.kind {
 	case givenBatch:
-		r.hedged, r.pinning = true, new(pinning)
+		r.hedged = true
+		r.pinning = new(pinning)
 		asked = c.pin(r, goal.at)
 	case latestBatch:
 		asked = c.askReplicas(r, c.quorum())
@@ -203,7 +218,9 @@ func (c *Client) askThrough(r *reading) bool {
 	if k == nil || !k.up || !k.info.Reads {
 		return false
 	}
-	r.through, r.hedged, r.asked = k, true, 1<<k.index
+	r.through = k
+	r.hedged = true
+	r.asked = 1 << k.index
 	for _, t := range c.streams.tickets {
 		r.asked |= 1 << t.Replica
 	}
@@ -273,7 +290,8 @@ func (c *Client) onRead(k *conn, x *wire.ReadAnswer, ended []*Call) []*Call {
 	}
 	a := readAnswer{replica: k.index, digest: x.Digest, result: x.Result, order: x.Order || x.Epoch != r.epoch}
 	a.full = x.Digest.IsZero() && !a.order
-	a.n, a.hasN = x.N, !a.order && r.through == nil && k.info.ReadsAt
+	a.n = x.N
+	a.hasN = !a.order && r.through == nil && k.info.ReadsAt
 	if a.full {
 		a.digest = c.cluster.ValueDigest(a.result)
 	}
@@ -294,7 +312,7 @@ func (c *Client) onRead(k *conn, x *wire.ReadAnswer, ended []*Call) []*Call {
 		c.askOthers(r)
 		fallthrough
 	default:
-		if most+c.unanswered(r) < need || full == nil && c.unanswered(r) == 0 {
+		if most+c.unanswered(r) < need || (full == nil && c.unanswered(r) == 0) {
 			ended = c.order(r, ended)
 		}
 	}
@@ -322,7 +340,9 @@ func (r *reading) answered(replica int) bool {
 // includes the result, or nil if there is none.
 func (r *reading) agreed() (most int, full *readAnswer) {
 	for i := range r.answers {
-		a, equal, with := &r.answers[i], 0, (*readAnswer)(nil)
+		a := &r.answers[i]
+		equal := 0
+		with := (*readAnswer)(nil)
 		for j := range r.answers {
 			if o := &r.answers[j]; !a.order && !o.order && o.digest == a.digest {
 				equal++
@@ -332,7 +352,8 @@ func (r *reading) agreed() (most int, full *readAnswer) {
 			}
 		}
 		if equal > most {
-			most, full = equal, with
+			most = equal
+			full = with
 		}
 	}
 	return most, full
@@ -350,7 +371,7 @@ func (c *Client) unanswered(r *reading) (count int) {
 
 // isOwedAnswer reports whether a connected replica has yet to answer a read, or the read's latest pinned query.
 func (c *Client) isOwedAnswer(r *reading) bool {
-	return c.unanswered(r) > 0 || r.pinning != nil && c.awaited(r.pinning, false) != 0
+	return c.unanswered(r) > 0 || (r.pinning != nil && c.awaited(r.pinning, false) != 0)
 }
 
 // order falls back on ordering a read, or ends it if its goal forbids that. Ordering happens on a new goroutine,
@@ -378,7 +399,8 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 		c.oldest = min(c.oldest, r.begun)
 		if r.isLong() && len(r.answers) < c.voters.Witnesses() && len(r.answers)+c.unanswered(r) >= c.quorum() {
 			// No replica is late until a correct one has answered. Any that are asked after that need as long again.
-			r.begun, r.goal.slack = now, r.goal.slack+2*age
+			r.begun = now
+			r.goal.slack += 2*age
 			continue
 		}
 		beforeHedging, beforeOrdering := c.extraWaits(r)
@@ -391,7 +413,7 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 		if busy && r.through == nil {
 			c.allowForTransfers(r)
 		}
-		if age > c.lateAfter()+r.goal.slack+r.transferWait+beforeOrdering || r.through != nil && !r.through.up {
+		if age > c.lateAfter()+r.goal.slack+r.transferWait+beforeOrdering || (r.through != nil && !r.through.up) {
 			ended = c.order(r, ended)
 		}
 	}

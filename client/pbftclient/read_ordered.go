@@ -39,7 +39,7 @@ func (s *Session) setReadsAside(ctx context.Context, calls []*Call, hint private
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	writes := slices.DeleteFunc(slices.Clone(calls), isRead)
-	if c.closed || !s.chosen && !c.confirm.standing.readOnly && (s.counted || len(writes) > 0) {
+	if c.closed || (!s.chosen && !c.confirm.standing.readOnly && (s.counted || len(writes) > 0)) {
 		return calls
 	}
 	for _, call := range calls {
@@ -47,7 +47,8 @@ func (s *Session) setReadsAside(ctx context.Context, calls []*Call, hint private
 			c.wg.Go(func() {
 				r, err := s.readAside(ctx, call.Op, hint)
 				r.Number = 0 // the number belongs to another client id
-				call.Result, call.Err = r, err
+				call.Result = r
+				call.Err = err
 				call.Done(call)
 			})
 		}

@@ -71,8 +71,12 @@ func (c *Client) canPin(r *reading) bool {
 // least one correct replica sends it, and asks the others for its digest. It reports whether it asked any replica.
 func (c *Client) pin(r *reading, n uint64) bool {
 	p := r.pinning
-	p.pinned, p.at, p.inFull, p.unknown = true, n, 0, 0
-	before, answered := len(p.pending), p.count.Answered(n)
+	p.pinned = true
+	p.at = n
+	p.inFull = 0
+	p.unknown = 0
+	before := len(p.pending)
+	answered := p.count.Answered(n)
 	for rank := range slowRank + 1 {
 		for i := range c.members {
 			k := c.conns[c.members[(int(c.spread%64)+i)%len(c.members)]]
@@ -90,7 +94,7 @@ func (c *Client) askPinned(r *reading, k *conn, n uint64, inFull bool) {
 		return
 	}
 	p := r.pinning
-	p.pending = append(p.pending, pinnedQuery{k.index, n, inFull})
+	p.pending = append(p.pending, pinnedQuery{replica: k.index, at: n, inFull: inFull})
 	if inFull {
 		p.inFull = p.inFull.With(k.index)
 	}
@@ -174,7 +178,10 @@ func (r *reading) withDigest(d crypto.Digest) *readAnswer {
 func (c *Client) fetchResult(r *reading, n uint64) {
 	p := r.pinning
 	if !p.pinned || n != p.at {
-		p.pinned, p.at, p.inFull, p.unknown = true, n, 0, 0
+		p.pinned = true
+		p.at = n
+		p.inFull = 0
+		p.unknown = 0
 	}
 	for i := range (p.count.Answered(n) &^ p.inFull).All() {
 		if !c.voters.Vouch(c.awaited(p, true)) {

@@ -48,7 +48,10 @@ func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
 		}
 	}
 	w := s.c.newWaiter()
-	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
+	w.Op = op
+	w.Read = true
+	w.Result = Result{}
+	w.Err = nil
 	finished(s.orderReads(ctx, []*Call{&w.Call}, private.Ordinary))
 	ordered, err := s.await(ctx, w)
 	if err != nil {
@@ -136,7 +139,10 @@ func (s *Session) readOnce(ctx context.Context, op []byte, goal readGoal) (Snaps
 		return Snapshot{}, err
 	}
 	w := c.newWaiter()
-	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
+	w.Op = op
+	w.Read = true
+	w.Result = Result{}
+	w.Err = nil
 	c.clock = c.now()
 	if !s.tryRead(ctx, &w.Call, goal) {
 		w.Err = errOrder

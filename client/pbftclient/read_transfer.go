@@ -40,7 +40,8 @@ func (c *Client) checkTransfers(now int64) (busy bool) {
 		if received > t.received && received-t.start.Load() >= largeMessage {
 			t.busyUntil = now + int64(transferGap)
 		}
-		t.received, busy = received, busy || now < t.busyUntil
+		t.received = received
+		busy = busy || now < t.busyUntil
 	}
 	return busy
 }
@@ -49,7 +50,7 @@ func (c *Client) checkTransfers(now int64) (busy bool) {
 // busy downlink. More than f answers must be missing, so faulty replicas cannot prolong a read that all correct ones
 // have answered.
 func (c *Client) allowForTransfers(r *reading) {
-	missing := c.voters.Where(func(i int) bool { return !c.conns[i].up || r.goal.kind != givenBatch && !r.answered(i) })
+	missing := c.voters.Where(func(i int) bool { return !c.conns[i].up || (r.goal.kind != givenBatch && !r.answered(i)) })
 	if r.pinning != nil {
 		missing |= c.awaited(r.pinning, false)
 	}

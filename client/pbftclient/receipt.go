@@ -113,7 +113,8 @@ func (s *Session) collectReceipt(ctx context.Context, v *clusterview.View, numbe
 	}
 	var tally quorum.Tally[statement]
 	var signers, withoutResult quorum.Set
-	receipts, d := map[int]*pbftv1.Receipt{}, &quorum.Disagreement{Needed: v.Voters().Witnesses()}
+	receipts := map[int]*pbftv1.Receipt{}
+	d := &quorum.Disagreement{Needed: v.Voters().Witnesses()}
 	for a := range quorum.Poll(ctx, v.Voters(), ask) {
 		if a.Err != nil {
 			d.Failures = append(d.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})
@@ -125,7 +126,10 @@ func (s *Session) collectReceipt(ctx context.Context, v *clusterview.View, numbe
 		}
 		r := a.Value
 		receipts[a.Replica] = r.Receipt
-		equal := tally.Add(a.Replica, statement{r.signed, uint64(len(r.GetResult())) + r.GetTombstone().GetSize()})
+		equal := tally.Add(a.Replica, statement{
+			signed: r.signed,
+			size:   uint64(len(r.GetResult())) + r.GetTombstone().GetSize(),
+		})
 		if !v.Voters().Vouch(equal) {
 			continue
 		}
@@ -160,7 +164,8 @@ func mergeReceipts(receipts map[int]*pbftv1.Receipt, signers quorum.Set) (merged
 			}
 		}
 		if x.GetTombstone() == nil {
-			merged.Result, merged.Tombstone = x.GetResult(), nil
+			merged.Result = x.GetResult()
+			merged.Tombstone = nil
 		}
 		signature := &pbftv1.ReceiptSignature{Replica: uint32(i), Signature: x.GetSignatures()[0].GetSignature()}
 		merged.Signatures = append(merged.Signatures, signature)
@@ -182,5 +187,5 @@ func checkSignature(
 	}
 	signed := r.Append(nil, cluster)
 	err = crypto.Verify(key, cluster, crypto.TagReply, signed, list[0].GetSignature())
-	return signedReceipt{x, cluster.ValueDigest(signed)}, err
+	return signedReceipt{Receipt: x, signed: cluster.ValueDigest(signed)}, err
 }

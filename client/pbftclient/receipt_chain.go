@@ -35,13 +35,15 @@ func attachChain(ctx context.Context, v *clusterview.View, x *pbftv1.Receipt) er
 // kept them. The client cannot verify the proofs that are older than its configuration, and a faulty replica could
 // invent some in order to spoil the receipt. Each of them must therefore come from f+1 voters.
 func collectChain(ctx context.Context, v *clusterview.View, epoch uint64) (epochproof.Chain, error) {
-	anchor, chain := v.Known.Anchor(), v.Known.Chain()
-	complete := func() bool { return epoch == 0 || len(chain.After(epoch-1)) > 0 && chain.Complete() }
+	anchor := v.Known.Anchor()
+	chain := v.Known.Chain()
+	complete := func() bool { return epoch == 0 || (len(chain.After(epoch-1)) > 0 && chain.Complete()) }
 	if complete() {
 		return chain, nil
 	}
 	var answered, without quorum.Set
-	senders, d := epochproof.Senders{}, &quorum.Disagreement{Needed: v.Voters().Quorum()}
+	senders := epochproof.Senders{}
+	d := &quorum.Disagreement{Needed: v.Voters().Quorum()}
 	for a := range clusterview.Poll(ctx, v, fetchChain) {
 		if a.Err != nil {
 			d.Failures = append(d.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})

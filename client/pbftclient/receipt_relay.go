@@ -47,7 +47,8 @@ func (c *Client) relay(
 			return x, cmp.Or(err, checkProof(v.Known.Anchor(), name, q, x))
 		}
 		out, err := pbftv1.NewClientServiceClient(g).Submit(ctx, submit)
-		r, kind := out.GetReceipt(), cmp.Or(submit.GetKind(), pbftv1.RequestKind_REQUEST_KIND_OPERATION)
+		r := out.GetReceipt()
+		kind := cmp.Or(submit.GetKind(), pbftv1.RequestKind_REQUEST_KIND_OPERATION)
 		if err == nil && (r.GetKind() != kind || !bytes.Equal(r.GetOp(), submit.GetOp())) {
 			err = errWrongProof
 		}
@@ -72,7 +73,8 @@ func (c *Client) relay(
 
 // outcomeIn returns the valid outcome that accompanies the receipt in a response, or nil.
 func outcomeIn(trusted epochproof.Anchor, out *pbftv1.SubmitResponse) *pbftv1.Answer {
-	a, r := out.GetOutcome(), out.GetReceipt()
+	a := out.GetOutcome()
+	r := out.GetReceipt()
 	q := &pbftv1.ProveRequest{
 		Subject: pbftv1.Subject_SUBJECT_OUTCOME, Nonce: make([]byte, signedanswer.NonceSize),
 		Op: signedanswer.OutcomeQuery{Client: r.GetClient(), Number: r.GetNumber()}.Op(),
@@ -88,7 +90,8 @@ var errWrongProof = errors.New("its response is not a current proof of what was 
 
 // checkProof checks that x proves the answer to q, and holds nothing else.
 func checkProof(trusted epochproof.Anchor, name string, q *pbftv1.ProveRequest, x *pbftv1.ProveResponse) error {
-	a, r := x.GetAnswer(), x.GetReceipt()
+	a := x.GetAnswer()
+	r := x.GetReceipt()
 	if q.GetToken() != "" { // Only the signer of the token knows its name, and can check it.
 		name = a.GetCaller()
 	}
@@ -113,7 +116,8 @@ func firstProof(
 	ctx context.Context, v *clusterview.View, ask clusterview.Query[*pbftv1.ProveResponse],
 ) (last *pbftv1.ProveResponse, err error) {
 	voters := v.Known.Anchor().Voters
-	first, turn := voters[rand.N(len(voters))], make(chan struct{}, len(voters))
+	first := voters[rand.N(len(voters))]
+	turn := make(chan struct{}, len(voters))
 	hedge := time.NewTicker(proofHedge)
 	defer hedge.Stop()
 	inTurn := func(ctx context.Context, i int) (*pbftv1.ProveResponse, error) {

@@ -26,7 +26,7 @@ func (c *Client) Dissent() (all []Dissent) {
 	for _, k := range c.conns {
 		for _, kind := range evidence.Kinds {
 			if n := c.dissent.book.Count(k.member(), kind); n > 0 {
-				all = append(all, Dissent{k.index, kind, n})
+				all = append(all, Dissent{Replica: k.index, Kind: kind, Count: n})
 			}
 		}
 	}

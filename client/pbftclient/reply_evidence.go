@@ -38,7 +38,9 @@ type signedQuery = clusterview.Query[*pbftv1.SignedStatement]
 
 // falseResult counts a false reply. Replies are not signed, so it also asks for receipts.
 func (s *Session) falseResult(replica int, number uint64) {
-	c, cluster, in := s.c, s.c.cluster, &pbftv1.GetReceiptRequest{Client: s.id, Number: number}
+	c := s.c
+	cluster := s.c.cluster
+	in := &pbftv1.GetReceiptRequest{Client: s.id, Number: number}
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.SignedStatement, error) {
 		x, err := pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, in)
 		for try := 1; err != nil && try < proofTries && c.pause(ctx, receiptPause) == nil; try++ {
@@ -54,12 +56,13 @@ func (s *Session) falseResult(replica int, number uint64) {
 		}
 		return &pbftv1.SignedStatement{Signed: r.Append(nil, cluster), Signature: all[0].GetSignature()}, nil
 	}
-	c.inquire(inquiry{replica, evidence.Receipt}, 1, ask)
+	c.inquire(inquiry{replica: replica, subject: evidence.Receipt}, 1, ask)
 }
 
 // falseRead counts a false answer to a read, and asks for signed answers to the same operation. It retains op.
 func (c *Client) falseRead(replica int, op []byte) {
-	cluster, nonce := c.cluster, make([]byte, signedanswer.NonceSize)
+	cluster := c.cluster
+	nonce := make([]byte, signedanswer.NonceSize)
 	rand.Read(nonce)
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.SignedStatement, error) {
 		x, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, &pbftv1.ProveRequest{
@@ -72,7 +75,7 @@ func (c *Client) falseRead(replica int, op []byte) {
 		signed := signedanswer.Dated(signedanswer.Statement(cluster, x.GetAnswer()), all[0].GetN(), all[0].GetTimeUs())
 		return &pbftv1.SignedStatement{Signed: signed, Signature: all[0].GetSignature()}, nil
 	}
-	c.inquire(inquiry{replica, evidence.Read}, proofTries, ask)
+	c.inquire(inquiry{replica: replica, subject: evidence.Read}, proofTries, ask)
 }
 
 // inquire counts a false result. Unless it has done so lately, it also collects evidence in the background, in at most
@@ -86,7 +89,8 @@ func (c *Client) inquire(q inquiry, rounds int, ask signedQuery) {
 	if d.resting == nil {
 		d.resting = make(map[inquiry]bool)
 	}
-	d.proving, d.resting[q] = d.proving+1, true
+	d.proving++
+	d.resting[q] = true
 	c.wg.Go(func() {
 		for rounds > 0 && !c.proveFalse(m, q.subject, ask) {
 			rounds--

@@ -85,7 +85,8 @@ func (s *Session) refuse(k *conn, r *slot, x *wire.Refusal, ended []*Call) []*Ca
 // judgeRefusals ends a request if its refusals are conclusive. It is called whenever replica k has refused the
 // request or answered NOT_EXECUTED.
 func (s *Session) judgeRefusals(k *conn, r *slot, ended []*Call) []*Call {
-	c, v := s.c, &r.votes.refusals
+	c := s.c
+	v := &r.votes.refusals
 	refusers := v.reasons.Heard()
 	if refusers.Has(k.index) && s.hasNotReported(k, r) {
 		v.proving = v.proving.With(k.index)
@@ -99,7 +100,7 @@ func (s *Session) judgeRefusals(k *conn, r *slot, ended []*Call) []*Call {
 	undecided := c.voters.Where(func(i int) bool {
 		return c.conns[i].connected() && c.conns[i].normal && !refusers.Has(i)
 	})
-	if undecided == 0 && c.voters.Decide(v.proving) || c.voters.Decide(v.repeated) {
+	if (undecided == 0 && c.voters.Decide(v.proving)) || c.voters.Decide(v.repeated) {
 		return append(ended, s.endRefused(r, v.err(c.voters)))
 	}
 	return ended
@@ -109,7 +110,7 @@ func (s *Session) judgeRefusals(k *conn, r *slot, ended []*Call) []*Call {
 // executed. It cannot be sure if a reply may have been lost with an earlier stream, or if the replica has sent
 // a block that is not confirmed yet, since a mere digest may cover the request.
 func (s *Session) hasNotReported(k *conn, r *slot) bool {
-	if k.reopenedAt > r.begun && !r.votes.refusals.unexecuted.Has(k.index) || r.votes.outcomes.Heard().Has(k.index) {
+	if (k.reopenedAt > r.begun && !r.votes.refusals.unexecuted.Has(k.index)) || r.votes.outcomes.Heard().Has(k.index) {
 		return false
 	}
 	pending := func(b blockVote) bool { return b.n != 0 && !b.done && b.at >= r.begun }

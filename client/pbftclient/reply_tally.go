@@ -93,7 +93,8 @@ func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal quorum.Se
 	s.c.release(k, mine)
 	*mine = blockVote{n: b.N, digest: d.digest, at: s.c.clock}
 	if len(b.Results) > 0 && k.held+d.size <= maxHeld {
-		mine.results, mine.size = b.Results, d.size
+		mine.results = b.Results
+		mine.size = d.size
 		k.held += d.size
 	}
 	for replica := range t.rings {
@@ -121,8 +122,12 @@ func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal quorum.Se
 
 // settle marks a batch as accepted, judges the votes for it, and frees their results.
 func (s *Session) settle(accepted *blockVote) {
-	t, n, d := &s.tally, accepted.n, &s.c.dissent
-	d.last, d.session, d.heard = *accepted, s, 0
+	t := &s.tally
+	n := accepted.n
+	d := &s.c.dissent
+	d.last = *accepted
+	d.session = s
+	d.heard = 0
 	for replica := range t.rings {
 		if t.rings[replica] == nil {
 			continue
@@ -141,7 +146,8 @@ func (s *Session) settle(accepted *blockVote) {
 // release frees the results of a vote.
 func (c *Client) release(k *conn, b *blockVote) {
 	k.held -= b.size
-	b.results, b.size = nil, 0
+	b.results = nil
+	b.size = 0
 }
 
 // accept ends a request with the outcome that f+1 replicas have confirmed, and returns its call. It returns nil

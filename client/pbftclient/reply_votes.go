@@ -27,7 +27,7 @@ func (c *Client) addVote(v *votes, replica int, session uint64, r *request.Resul
 		v.results = make(map[int]request.Result)
 	}
 	v.results[replica] = *r
-	equal := v.outcomes.Add(replica, outcome{request.OutcomeOf(c.cluster, r), session})
+	equal := v.outcomes.Add(replica, outcome{Outcome: request.OutcomeOf(c.cluster, r), session: session})
 	for i := range equal.All() {
 		if result := v.results[i]; !result.Tombstone {
 			return equal, result

@@ -148,12 +148,12 @@ func (s *Session) checkDeadlines(t *timeouts, ended []*Call) []*Call {
 		lost := s.isLost(r, t)
 		if r.sentToAll() {
 			// The backoff ends with the primary that caused it.
-			lost = t.now >= r.due || r.sentAt < c.pace.primaryAt && t.now >= c.pace.primaryAt+t.patience/2
+			lost = t.now >= r.due || (r.sentAt < c.pace.primaryAt && t.now >= c.pace.primaryAt+t.patience/2)
 		}
 		r.overdue = r.overdue || lost
 		old := !r.sentToAll() && t.now-r.begun >= maxAge*t.patience
 		if (lost || old) && c.pace.budget.allows(lost) {
-			c.pace.lost = append(c.pace.lost, outstanding{s, r.number})
+			c.pace.lost = append(c.pace.lost, outstanding{s: s, number: r.number})
 		} else {
 			s.redirect(r, target)
 		}
@@ -180,7 +180,8 @@ func (s *Session) redirect(r *slot, target *conn) {
 func (c *Client) retryLost(t *timeouts) {
 	p := &c.pace
 	slices.SortStableFunc(p.lost, func(a, b outstanding) int {
-		x, y := a.s.out.at(a.number), b.s.out.at(b.number)
+		x := a.s.out.at(a.number)
+		y := b.s.out.at(b.number)
 		return cmp.Compare(max(x.begun, x.due), max(y.begun, y.due))
 	})
 	for _, q := range p.lost {
@@ -205,7 +206,7 @@ func (s *Session) retry(r *slot, t *timeouts) {
 	r.sentAt, r.due, r.lost = t.now, t.now+max(int64(r.wait), s.c.transit(r, t.now)), false
 	for _, k := range s.c.conns {
 		if !k.behind {
-			k.resend = append(k.resend, outstanding{s, r.number})
+			k.resend = append(k.resend, outstanding{s: s, number: r.number})
 		}
 		// Other programs may have the same session open, and a replica sends its replies to only a limited number of
 		// streams, so ask for the outcome explicitly.

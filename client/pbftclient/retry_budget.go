@@ -42,6 +42,9 @@ func (c *Client) renewBudget(now int64) {
 // allows reports whether another request may be sent to all replicas. A request that is known to be lost is always
 // allowed if it is the first in the period, so that an overdrawn budget cannot keep the backups from noticing a faulty
 // primary.
-func (b *budget) allows(lost bool) bool { return b.left > 0 || lost && !b.used }
+func (b *budget) allows(lost bool) bool { return b.left > 0 || (lost && !b.used) }
 
-func (b *budget) spend(size int) { b.left, b.used = max(b.left-size, -maxRetryBytes), true }
+func (b *budget) spend(size int) {
+	b.left = max(b.left-size, -maxRetryBytes)
+	b.used = true
+}

@@ -82,8 +82,11 @@ func (p *peak) timeout(patience time.Duration) time.Duration {
 func (c *Client) refreshWaits(now int64) {
 	p := &c.pace
 	if p.view != c.view || p.epoch != c.epoch {
-		p.view, p.epoch, p.primaryAt = c.view, c.epoch, now
-		p.clientWait, p.sessionWait = peak{}, peak{}
+		p.view = c.view
+		p.epoch = c.epoch
+		p.primaryAt = now
+		p.clientWait = peak{}
+		p.sessionWait = peak{}
 	}
 	period := maxAge * c.patience()
 	p.clientWait.advance(now, period)
@@ -93,9 +96,11 @@ func (c *Client) refreshWaits(now int64) {
 // observe updates the client's measurements when a request ends with err. Only answers that f+1 replicas agree
 // on count as progress.
 func (s *Session) observe(r *slot, err error) {
-	c, p, now := s.c, &s.c.pace, s.c.clock
+	c := s.c
+	p := &s.c.pace
+	now := s.c.clock
 	size := c.landed(r)
-	if !r.sent || err != nil && r.ctx.Err() != nil {
+	if !r.sent || (err != nil && r.ctx.Err() != nil) {
 		return
 	}
 	if s.progress.answeredAt != now { // one sample per batch is enough
@@ -119,7 +124,8 @@ func (s *Session) observe(r *slot, err error) {
 		p.budget.rescued += r.size()
 		return
 	}
-	p.servedAt, s.progress.overtaker = now, max(s.progress.overtaker, r.serial)
+	p.servedAt = now
+	s.progress.overtaker = max(s.progress.overtaker, r.serial)
 	p.throttle.served(size)
 }
 
@@ -167,7 +173,7 @@ func (c *Client) inTransit(r *slot, t *timeouts, target *conn) bool {
 		return false
 	}
 	_, timed := r.ctx.Deadline() // Without a deadline, there is no telling when this caller will give up too.
-	return (timed || !t.ignored) && (!r.sent || r.sentAt >= c.pace.primaryAt || target != nil && r.to == target.index)
+	return (timed || !t.ignored) && (!r.sent || r.sentAt >= c.pace.primaryAt || (target != nil && r.to == target.index))
 }
 
 // isLost reports whether there is evidence that the primary will not answer a request.

@@ -49,12 +49,15 @@ type throttle struct {
 // admits reports whether a request of the given size may be sent now. The limit does not apply while nothing is
 // in flight, so that a large request cannot get stuck.
 func (t *throttle) admits(size int, now int64) bool {
-	t.blocked = now < t.pausedUntil || t.limit > 0 && t.inFlight > 0 && t.inFlight+size > t.limit
+	t.blocked = now < t.pausedUntil || (t.limit > 0 && t.inFlight > 0 && t.inFlight+size > t.limit)
 	return !t.blocked
 }
 
 // resume ends a pause.
-func (t *throttle) resume() { t.pausedUntil, t.pauses = 0, 0 }
+func (t *throttle) resume() {
+	t.pausedUntil = 0
+	t.pauses = 0
+}
 
 // aim records which replica gets the requests. A change ends the pause, because one replica's hint says nothing
 // about another replica.
@@ -84,15 +87,21 @@ func (t *throttle) served(size int) {
 func (c *Client) launched(r *slot, to int, now int64) {
 	p := &c.pace
 	p.sends++
-	r.queued, r.sent, r.to, r.serial, r.sentAt = false, true, to, p.sends, now
-	r.inFlight, r.overdue = r.size(), false
+	r.queued = false
+	r.sent = true
+	r.to = to
+	r.serial = p.sends
+	r.sentAt = now
+	r.inFlight = r.size()
+	r.overdue = false
 	p.throttle.inFlight += r.inFlight
 	r.ahead = p.throttle.inFlight
 }
 
 // landed records that a request is no longer in flight, and returns the bytes that this frees.
 func (c *Client) landed(r *slot) int {
-	t, size := &c.pace.throttle, r.inFlight
+	t := &c.pace.throttle
+	size := r.inFlight
 	t.inFlight, r.inFlight = t.inFlight-size, 0
 	if t.blocked && size > 0 {
 		t.blocked = false
@@ -112,7 +121,8 @@ func (s *Session) requeue(r *slot) {
 // relies on to order the request, so no other replica can slow the client down. Even that replica cannot do so
 // for long; see maxAge.
 func (s *Session) postpone(k *conn, r *slot, x *wire.Refusal) {
-	c, t := s.c, &s.c.pace.throttle
+	c := s.c
+	t := &s.c.pace.throttle
 	if x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY {
 		if why := x.Message[:min(len(x.Message), maxReason)]; why != k.notReady {
 			k.notReady = strings.Clone(why)
@@ -135,7 +145,8 @@ func (s *Session) postpone(k *conn, r *slot, x *wire.Refusal) {
 	}
 	if k.index == t.replica && r.serial > t.pausedAfter { // the requests that were sent together share one pause
 		t.pausedUntil = c.now() + int64(c.pauseFor(x.RetryAfter))
-		t.pauses, t.pausedAfter = t.pauses+1, c.pace.sends
+		t.pauses++
+		t.pausedAfter = c.pace.sends
 	}
 }
 

@@ -95,7 +95,8 @@ func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (end
 	c := s.c
 	c.mu.Lock()
 	defer c.sendAndUnlock()
-	c.clock, s.counted = c.now(), s.counted || number == nil
+	c.clock = c.now()
+	s.counted = s.counted || number == nil
 	for i, call := range calls {
 		if err := s.place(ctx, number, call); err != nil {
 			call.Err = err
@@ -115,7 +116,8 @@ func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (end
 // place waits until the window has room, and then assigns the call its number and queues it.
 func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 	c := s.c
-	call.Result, call.Err = Result{}, nil
+	call.Result = Result{}
+	call.Err = nil
 	if number != nil && *number > request.MaxNumber {
 		return invalid("request number %d exceeds the maximum of %d", *number, uint64(request.MaxNumber))
 	}
@@ -131,7 +133,9 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 	}
 	call.Number = x
 	r := s.out.add(x)
-	r.call, r.ctx, r.begun = call, ctx, c.clock
+	r.call = call
+	r.ctx = ctx
+	r.begun = c.clock
 	r.since = c.executed.Load()
 	s.next = max(s.next, x+1)
 	s.enqueue(r)
@@ -149,7 +153,8 @@ func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, erro
 	for waited := false; ; {
 		x := s.next
 		if number != nil {
-			x, s.chosen = *number, true
+			x = *number
+			s.chosen = true
 		}
 		busy := number != nil && s.out.at(x) != nil
 		switch {
@@ -217,7 +222,8 @@ func (s *Session) enqueue(r *slot) {
 // end removes a request from the window and returns its call. The caller must invoke Done after releasing the mutex.
 func (s *Session) end(r *slot, result Result, err error) *Call {
 	call := r.call
-	call.Result, call.Err = result, err
+	call.Result = result
+	call.Err = err
 	if err == nil && !r.elsewhere { // A placeholder ends without an error, whatever became of its request.
 		s.c.gaveUp = 0
 		s.c.executed.Store(result.N)
@@ -281,6 +287,7 @@ func (s *Session) endAll(ended []*Call) []*Call {
 	for _, q := range s.queries {
 		q.fail(unknown(q.number))
 	}
-	s.queue, s.queries = nil, nil
+	s.queue = nil
+	s.queries = nil
 	return ended
 }

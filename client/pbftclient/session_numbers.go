@@ -195,7 +195,8 @@ func (c *Client) awaitSettled(ctx context.Context) error {
 			c.awaitNews(ctx)
 		}
 	}
-	settled, closed := c.settled, c.closed
+	settled := c.settled
+	closed := c.closed
 	c.mu.Unlock()
 	switch {
 	case err != nil || settled:

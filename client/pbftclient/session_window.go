@@ -53,7 +53,10 @@ func (r *slot) load() int { return max(r.size(), min(r.ahead, maxAhead)) }
 func (r *slot) sentToAll() bool { return r.wait > 0 }
 
 // markLost causes the request to be sent again without waiting for a timeout.
-func (r *slot) markLost() { r.lost, r.due = true, 0 }
+func (r *slot) markLost() {
+	r.lost = true
+	r.due = 0
+}
 
 // minSlots is the initial size of a window's ring.
 const minSlots = 16
@@ -77,9 +80,11 @@ func (w *window) fits(x, span uint64) bool {
 // add makes x outstanding and returns its slot. x must fit, and must not be outstanding already.
 func (w *window) add(x uint64) *slot {
 	if w.count == 0 {
-		w.low, w.high = x, x
+		w.low = x
+		w.high = x
 	}
-	w.low, w.high = min(w.low, x), max(w.high, x+1)
+	w.low = min(w.low, x)
+	w.high = max(w.high, x+1)
 	if span := w.high - w.low; span > uint64(len(w.slots)) {
 		w.grow(span)
 	}

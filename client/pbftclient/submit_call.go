@@ -131,7 +131,10 @@ func (c *Client) newWaiter() *waiter {
 // wait orders op and returns its number and result. If number is nil, the request gets the session's next number.
 func (s *Session) wait(ctx context.Context, op []byte, number *uint64) (uint64, Result, error) {
 	w := s.c.newWaiter()
-	w.Op, w.Read, w.Result, w.Err = op, false, Result{}, nil
+	w.Op = op
+	w.Read = false
+	w.Result = Result{}
+	w.Err = nil
 	finished(s.order(ctx, number, []*Call{&w.Call}))
 	used := w.Number
 	r, err := s.await(ctx, w)
@@ -146,8 +149,11 @@ func (s *Session) await(ctx context.Context, w *waiter) (Result, error) {
 		finished(s.abandon(&w.Call, ctx.Err()))
 		<-w.done // signalled by abandon, or by a reply that arrived first
 	}
-	r, err := w.Result, w.Err
-	w.Op, w.Result, w.Err = nil, Result{}, nil
+	r := w.Result
+	err := w.Err
+	w.Op = nil
+	w.Result = Result{}
+	w.Err = nil
 	s.c.waiters.Put(w)
 	return r, err
 }

@@ -126,7 +126,7 @@ func (s *Session) isSingle() bool { return s.handle >= maxSessions }
 func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key := singleKey{id, session}
+	key := singleKey{client: id, session: session}
 	s := c.singleOf[key]
 	switch {
 	case c.closed:
@@ -140,8 +140,11 @@ func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Sess
 			ErrNotSent, maxSingles)
 	}
 	s = newSession(c, id, c.nextSingleHandle())
-	s.session, s.kind, s.users = session, kind, 1
-	c.singles[s.handle], c.singleOf[key] = s, s
+	s.session = session
+	s.kind = kind
+	s.users = 1
+	c.singles[s.handle] = s
+	c.singleOf[key] = s
 	c.open(s)
 	return s, nil
 }
@@ -154,7 +157,7 @@ func (c *Client) closeSingle(s *Session) {
 		return
 	}
 	delete(c.singles, s.handle)
-	delete(c.singleOf, singleKey{s.id, s.session})
+	delete(c.singleOf, singleKey{client: s.id, session: s.session})
 	for _, k := range c.conns {
 		s.release(k)
 		if k.up {

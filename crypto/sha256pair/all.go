@@ -10,7 +10,7 @@ type digest interface{ ~[sha256.Size]byte }
 // SumAll sets each sums[i] to SHA-256(prefix || heads[i] || bodies[i]). heads may be nil. The prefix and any
 // one head must not exceed 64 bytes in total. SumAll does not allocate, and is safe for concurrent use.
 func SumAll[D digest](sums []D, prefix []byte, heads, bodies [][]byte) {
-	sumAll(sums[:len(bodies)], &messages{prefix, heads, bodies})
+	sumAll(sums[:len(bodies)], &messages{prefix: prefix, heads: heads, bodies: bodies})
 }
 
 // messages holds the arguments of SumAll.

@@ -48,7 +48,8 @@ func sumEights[D digest](sums []D, m *messages) {
 		buf     [blockSize]byte
 	)
 	for waiting := 0; ; {
-		n, some := maxBlocks, (*byte)(nil)
+		n := maxBlocks
+		some := (*byte)(nil)
 		for i := range all {
 			l := &all[i]
 			if l.done == l.total && waiting < len(sums) {
@@ -60,7 +61,9 @@ func sumEights[D digest](sums []D, m *messages) {
 			at[i] = nil
 			if l.done < l.total {
 				p, blocks := l.next(m.bodies[message[i]])
-				at[i], some, n = p, p, min(n, blocks)
+				at[i] = p
+				some = p
+				n = min(n, blocks)
 			}
 		}
 		if some == nil {

@@ -97,7 +97,8 @@ func (t teller) book(name string, amount int64, reason string) error {
 	if err != nil {
 		return err
 	}
-	a.Balance, a.Lines = a.Balance+amount, a.Lines+1
+	a.Balance += amount
+	a.Lines++
 	switch {
 	case a.Balance < a.Reserved:
 		return fmt.Errorf("account %s does not have enough money", name)

@@ -55,7 +55,8 @@ func (t teller) hold(from, to, amountText, durationText string) (id string, err 
 		return "", fmt.Errorf("the duration must be positive and at most %v, got %+q", maxHold, durationText)
 	}
 	a, _ := findAccount(t.st, from)
-	a.Reserved, a.Holds = a.Reserved+p.Amount+p.Fee, a.Holds+1
+	a.Reserved = a.Reserved + p.Amount + p.Fee
+	a.Holds++
 	if a.Reserved > a.Balance {
 		return "", fmt.Errorf("account %s does not have enough money", from)
 	}

@@ -35,6 +35,7 @@ func Primary(view uint64, n int) int { return int(view % uint64(n)) }
 // a client would be back in charge at the start of every epoch. Views also keep increasing across epochs, so that
 // clients can follow them, provided that an epoch uses fewer than 100 views per replica.
 func FirstView(epoch uint64, replicas, members int) uint64 {
-	v, n := epoch*uint64(100*replicas+1), uint64(members)
+	v := epoch * uint64(100*replicas+1)
+	n := uint64(members)
 	return v + (epoch%n+n-v%n)%n
 }

@@ -95,7 +95,9 @@ func (a *Auth) SetAdministration(x request.Administration) {
 	a.SetAdmins(x.Admins)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.version, a.adminRules, a.adminQuotas = x.InForce, x.AdminRules, x.Quotas
+	a.version = x.InForce
+	a.adminRules = x.AdminRules
+	a.adminQuotas = x.Quotas
 }
 
 // Change applies the grants and revocations of batch n. come lists a name once for each new client id that it used in
@@ -297,7 +299,7 @@ func (a *Auth) Grants(after string, limit int) (list []request.Grant) {
 	defer a.mu.RUnlock()
 	for name, g := range a.grants {
 		full := len(list) == limit
-		if name <= after || full && name > list[limit-1].Name {
+		if name <= after || (full && name > list[limit-1].Name) {
 			continue
 		}
 		if full {
@@ -362,7 +364,8 @@ func (a *Auth) Verify(groups []request.GroupView) error {
 			a.verified.known.Add(1)
 			continue
 		}
-		fresh, digests = append(fresh, groups[i]), append(digests, d)
+		fresh = append(fresh, groups[i])
+		digests = append(digests, d)
 	}
 	if err := request.VerifyGroups(a.cluster, fresh); err != nil {
 		a.verified.invalid.Add(1)

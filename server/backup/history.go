@@ -88,7 +88,8 @@ func (w *HistoryWriter) write(kind message.Component, data []byte) {
 func (w *HistoryWriter) Attest(a *archive.Attestation) {
 	if w.panel.Latest[a.Replica] != a {
 		w.write(kindAttestation, a.Append(nil, w.previous))
-		w.panel.Latest[a.Replica], w.previous = a, a
+		w.panel.Latest[a.Replica] = a
+		w.previous = a
 	}
 }
 

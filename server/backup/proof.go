@@ -71,7 +71,8 @@ func (h *Header) Verify(trusted *config.Config) (*Proof, error) {
 	}
 	file := *trusted
 	// Ignore the epoch, because a file written after a seal may still have the keys from before it.
-	file.ClusterID, file.Epoch = h.Cluster, 0
+	file.ClusterID = h.Cluster
+	file.Epoch = 0
 	cluster, err := membership.FromFile(&file)
 	if err != nil {
 		return nil, err
@@ -111,7 +112,7 @@ const minVoters = 4
 // does not establish trust, because anyone can build a consistent header with their own keys.
 func (h *Header) checkCertificate() ([]crypto.PublicKey, error) {
 	agreed := config.DigestOf(h.Cluster, h.Agreed)
-	if e := h.Epoch; e.ConfigDigest(h.Cluster, agreed) != h.State.ConfigDigest || e != nil && e.Config != agreed {
+	if e := h.Epoch; e.ConfigDigest(h.Cluster, agreed) != h.State.ConfigDigest || (e != nil && e.Config != agreed) {
 		return nil, errors.New("its settings do not match its state")
 	}
 	if h.Format >= 2 && h.Next.ConfigDigest(h.Cluster, crypto.Digest{}) != h.State.NextConfigDigest {
@@ -141,7 +142,8 @@ func (h *Header) keys() ([]crypto.PublicKey, error) {
 		return nil, fmt.Errorf("its number of replicas must be between 1 and %d, got %q",
 			config.MaxNodes, h.Setting("replicas"))
 	}
-	keys, keyed := make([]crypto.PublicKey, n), h.keyed()
+	keys := make([]crypto.PublicKey, n)
+	keyed := h.keyed()
 	for i := range keys {
 		switch line := h.Setting(keyName(i)); {
 		case !keyed:
@@ -187,7 +189,7 @@ func (h *Header) passedThrough(c *config.Config) bool {
 	digest := config.DigestOf(h.Cluster, c.Agreed())
 	return digest == config.DigestOf(h.Cluster, h.Agreed) ||
 		slices.ContainsFunc(h.Chain, func(m *message.EpochStart) bool {
-			return m.State.ConfigDigest == digest || m.Before != nil && m.Before.Config == digest
+			return m.State.ConfigDigest == digest || (m.Before != nil && m.Before.Config == digest)
 		})
 }
 

@@ -160,7 +160,7 @@ func (d *DamageError) Error() string { return fmt.Sprintf("at byte %d: %v", d.At
 func (d *DamageError) Unwrap() error { return d.cause }
 
 // fail wraps err in a DamageError for the current offset.
-func (r *Reader) fail(err error) error { return &DamageError{r.at, err} }
+func (r *Reader) fail(err error) error { return &DamageError{At: r.at, cause: err} }
 
 // next reads the next record and appends it to r.record. The buffer grows with the data that is actually read, so a
 // record that claims to be huge cannot force a large allocation.
@@ -181,14 +181,15 @@ func (r *Reader) next() (kind message.Component, index uint32, data []byte, err 
 	}
 	head := crypto.NewReader(r.record.Bytes()[begin:])
 	kind, index = message.Component(head.U8()), head.U32()
-	size, most := head.U32(), uint32(maxPiece)
+	size := head.U32()
+	most := uint32(maxPiece)
 	switch kind {
 	case kindHeader:
 		most = maxHeader
 	case kindBatch:
 		most = archive.MaxRecord
 	}
-	if kind > message.History && kind < kindBase || kind > kindBatch && kind != kindEnd || size > most {
+	if (kind > message.History && kind < kindBase) || (kind > kindBatch && kind != kindEnd) || size > most {
 		return 0, 0, nil, r.fail(fmt.Errorf("a record of kind %d cannot have %d bytes: it was changed or damaged",
 			kind, size))
 	}

@@ -79,10 +79,11 @@ func (h *History) CheckBases(bases []*History) error {
 			!slices.EqualFunc(held[:], h.inherited[:], slices.Equal) {
 			return fmt.Errorf("the increment at batch %d does not match its base: one of them was changed", h.Header.State.N)
 		}
-		h, used[i] = bases[i], true
+		h = bases[i]
+		used[i] = true
 	}
 	if i := slices.Index(used, false); i >= 0 {
-		return surplusBaseError{i, fmt.Sprint("base number ", i+1)}
+		return surplusBaseError{index: i, name: fmt.Sprint("base number ", i+1)}
 	}
 	return nil
 }
@@ -101,7 +102,7 @@ func (e surplusBaseError) Error() string {
 // NameBase makes a result of CheckBases refer to a base by its name. The names are in the order of the bases.
 func NameBase(err error, names []string) error {
 	if e, ok := errors.AsType[surplusBaseError](err); ok {
-		return surplusBaseError{e.index, names[e.index]}
+		return surplusBaseError{index: e.index, name: names[e.index]}
 	}
 	return err
 }

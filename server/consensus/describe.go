@@ -81,7 +81,8 @@ func (e *Effects) Describe() []string {
 	}
 	for i := range e.Sends {
 		s := &e.Sends[i]
-		to, after := "all", ""
+		to := "all"
+		after := ""
 		if s.To != Everyone {
 			to = fmt.Sprint(s.To)
 		}

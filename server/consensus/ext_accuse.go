@@ -60,8 +60,9 @@ func (r *Replica) onAccuse(primary message.ReplicaID) {
 // countAccusers counts the replicas that have asked for a later view, or have made an accusation that satisfies ok.
 func (r *Replica) countAccusers(ok func(accusation) bool) (count int) {
 	for _, i := range r.members {
-		a, left := r.peers[i].accusation, r.views.held[i].m
-		if a.gen == r.views.asked+1 && ok(a) || left != nil && left.NewView > r.views.asked {
+		a := r.peers[i].accusation
+		left := r.views.held[i].m
+		if (a.gen == r.views.asked+1 && ok(a)) || (left != nil && left.NewView > r.views.asked) {
 			count++
 		}
 	}
@@ -76,13 +77,15 @@ func (r *Replica) weighAccusations() {
 	if !r.takesPart() {
 		return
 	}
-	view, own := r.views.asked, &r.peers[r.c.Self].accusation
+	view := r.views.asked
+	own := &r.peers[r.c.Self].accusation
 	recent := r.countAccusers(func(a accusation) bool { return r.tick <= a.at+r.timeout() })
-	was, is := r.accuses(), r.grounds != grounds{} || recent > r.f
+	was := r.accuses()
+	is := r.grounds != grounds{} || recent > r.f
 	if is && !was {
 		r.event(Event{Kind: EvAccused, Replica: message.ReplicaID(r.primaryOf(view)), N: view, Cause: r.causeOfJoining()})
 	}
-	if is != was || is && r.tick >= own.at+r.retransmitAfter() {
+	if is != was || (is && r.tick >= own.at+r.retransmitAfter()) {
 		*own = accusation{gen: view + 1, at: r.tick, stands: is}
 		r.broadcastPace(message.Pace{})
 	}
@@ -139,12 +142,15 @@ func (r *Replica) isShunned() bool {
 
 // inheritPace carries the measurements of the peers over from the previous epoch, and notes which peers rejoined.
 func (r *Replica) inheritPace(old *Replica) {
-	r.pace.trials, r.pace.deposed, r.pace.sawStart = old.pace.trials, old.pace.deposed, true
+	r.pace.trials = old.pace.trials
+	r.pace.deposed = old.pace.deposed
+	r.pace.sawStart = true
 	for i := range r.peers {
 		p := &r.peers[i]
 		if i < len(old.peers) {
 			was := &old.peers[i]
-			p.trip, p.originUS = was.trip, was.originUS
+			p.trip = was.trip
+			p.originUS = was.originUS
 			p.pace = peerPace{
 				answers: was.pace.answers, trial: was.pace.trial, padding: was.pace.padding, shunnedAt: was.pace.shunnedAt,
 			}

@@ -66,10 +66,11 @@ func (r *Replica) checkForgottenVotes(p *peer, m *message.Status) {
 // that is still asking whether it is new has not voted since it started, so it records nothing and asks again at
 // its next start.
 func (r *Replica) becomeLearner(why string) {
-	if r.status != message.Starting && !r.restart.undecided || r.restart.restored {
+	if (r.status != message.Starting && !r.restart.undecided) || r.restart.restored {
 		r.record(Record{Kind: RecLost})
 	}
-	r.restart.undecided, r.rejoin.lost = false, true
+	r.restart.undecided = false
+	r.rejoin.lost = true
 	r.out.LiveGen = max(r.view, r.views.asked) + 2 // Discard all votes that are still held back.
 	r.setStatus(message.Learner, why+": it must not vote until it has rejoined")
 }

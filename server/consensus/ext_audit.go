@@ -65,7 +65,8 @@ func (r *Replica) Verdict() Verdict {
 // Distrust tells the core that batch n produced different results than it did before a restart. The core treats the
 // state as wrong until it has been replaced by a certified state that includes batch n.
 func (r *Replica) Distrust(n uint64) {
-	r.ckpt.diverged, r.ckpt.floor = true, max(r.ckpt.floor, n)
+	r.ckpt.diverged = true
+	r.ckpt.floor = max(r.ckpt.floor, n)
 }
 
 // disputedAt returns the first checkpoint above the stable one for which f+1 other voters signed a different digest
@@ -73,7 +74,7 @@ func (r *Replica) Distrust(n uint64) {
 func (r *Replica) disputedAt() (n uint64) {
 	for i := range r.ckpt.votes {
 		v := &r.ckpt.votes[i]
-		if v.own == nil || v.n <= r.ckpt.stable.N() || n != 0 && v.n >= n {
+		if v.own == nil || v.n <= r.ckpt.stable.N() || (n != 0 && v.n >= n) {
 			continue
 		}
 		others := 0
@@ -92,12 +93,13 @@ func (r *Replica) disputedAt() (n uint64) {
 // noteCertificate remembers the digest of the stable checkpoint if it is new, and checks this replica's last
 // checkpoint against the remembered digests.
 func (r *Replica) noteCertificate() {
-	a, c := &r.ckpt.audit, r.ckpt.stable
+	a := &r.ckpt.audit
+	c := r.ckpt.stable
 	if c.N() <= a.proofs[0].n {
 		return
 	}
 	copy(a.proofs[1:], a.proofs[:])
-	a.proofs[0] = stateAt{c.N(), c.Votes[0].Digest}
+	a.proofs[0] = stateAt{n: c.N(), digest: c.Votes[0].Digest}
 	r.compareWithCertificate(a.own.n, a.own.digest)
 }
 
@@ -138,9 +140,12 @@ func (r *Replica) discardWrongState() {
 			r.freeSlot(t)
 		}
 	}
-	a.floor, a.own = floor, stateAt{}
+	a.floor = floor
+	a.own = stateAt{}
 	r.extendPast(message.NDigest{})
-	r.execSent, r.lastExec, r.catchUp.askAt = 0, 0, 0
+	r.execSent = 0
+	r.lastExec = 0
+	r.catchUp.askAt = 0
 	r.epoch.state = nil
 	r.startCatchUp()
 }

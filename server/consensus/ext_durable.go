@@ -105,7 +105,7 @@ func (r *Replica) countOwnVote(d deferred) {
 	if s == nil || d.gen != r.gen() || !r.normal() {
 		return // The number is already stable, or the view has been abandoned.
 	}
-	v := vote{r.gen(), s.digest}
+	v := vote{gen: r.gen(), digest: s.digest}
 	if d.action == countPrepare {
 		s.prepareOK = true
 		s.prepares[r.c.Self] = v

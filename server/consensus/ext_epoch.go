@@ -85,7 +85,8 @@ func (r *Replica) reachedBoundary(s *message.State) {
 // has that state. Its callers continue to work in the current epoch and may write more records for it, so Step
 // begins the next epoch only after they have returned.
 func (r *Replica) tryNextEpoch() {
-	e, proof := &r.epoch, r.ckpt.stable
+	e := &r.epoch
+	proof := r.ckpt.stable
 	if e.state == nil || e.next == nil || proof.N() != e.boundary || r.ckpt.diverged {
 		return
 	}
@@ -101,7 +102,7 @@ func (r *Replica) tryNextEpoch() {
 func (r *Replica) beginEpoch(m *message.EpochStart) {
 	r.epoch.proven = nil
 	if r.status == message.Halted || m.Number() <= r.c.Epoch ||
-		r.epoch.start != nil && r.epoch.start.Number() >= m.Number() || !r.admitEpoch(m) {
+		(r.epoch.start != nil && r.epoch.start.Number() >= m.Number()) || !r.admitEpoch(m) {
 		return
 	}
 	if r.epoch.start == nil {
@@ -110,7 +111,8 @@ func (r *Replica) beginEpoch(m *message.EpochStart) {
 	k := r.record(Record{
 		Kind: RecEpoch, N: m.State.N, View: m.Number(), Replica: r.c.Self, Selected: r.votesIn(&m.Epoch), Msg: m,
 	})
-	r.epoch.start, r.epoch.durable = m, false
+	r.epoch.start = m
+	r.epoch.durable = false
 	r.whenDurable(k, enterEpoch, m.Number())
 	if r.takesPart() { // As in a view change, requests are still accepted and wait.
 		r.setStatus(message.Changing, fmt.Sprintf("epoch %d begins after batch %d", m.Number(), m.State.N))
@@ -130,7 +132,7 @@ func (r *Replica) votesIn(next *message.Epoch) bool {
 	if r.rejoin.nonce != 0 && now.Nonce == r.rejoin.nonce {
 		return true
 	}
-	hasVotes := r.takesPart() || r.status == message.Starting && r.restart.restored
+	hasVotes := r.takesPart() || (r.status == message.Starting && r.restart.restored)
 	return hasVotes && now.Nonce == r.c.Current.Incarnation(int(r.c.Self)).Nonce
 }
 
@@ -141,15 +143,19 @@ func (r *Replica) enterNextEpoch() {
 	if m == nil || !r.epoch.durable || r.execSent != r.lastExec {
 		return
 	}
-	votes, wasVoting := r.votesIn(&m.Epoch), r.takesPart()
+	votes := r.votesIn(&m.Epoch)
+	wasVoting := r.takesPart()
 	if err := r.resetForEpoch(m); err != nil {
 		r.halt(fmt.Sprintf("epoch %d cannot begin here: %v", m.Number(), err))
 		return
 	}
 	clear(r.out.Sends)
-	r.out.Sends, r.out.LiveGen, r.out.Epoch = r.out.Sends[:0], 0, m
+	r.out.Sends = r.out.Sends[:0]
+	r.out.LiveGen = 0
+	r.out.Epoch = m
 	r.event(Event{Kind: EvEpoch, N: m.Number()})
-	r.restart.startedAt, r.restart.restored = r.tick, r.restart.restored && votes
+	r.restart.startedAt = r.tick
+	r.restart.restored = r.restart.restored && votes
 	r.rejoin.lost = r.rejoin.lost && !votes
 	r.spendNonce()
 	switch {
@@ -194,22 +200,35 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 		return err
 	}
 	*r = *fresh
-	r.out, r.recorded, r.durable = old.out, old.recorded, old.durable
+	r.out = old.out
+	r.recorded = old.recorded
+	r.durable = old.durable
 	r.pend, r.pend.c, r.ckpt.audit = old.pend, &r.c, old.ckpt.audit
-	r.execSent, r.lastExec, r.lastTimeUS, r.revoked = old.execSent, old.lastExec, old.lastTimeUS, old.revoked
-	r.tick, r.wallUS, r.outage, r.rejoin = old.tick, old.wallUS, old.outage, old.rejoin
+	r.execSent = old.execSent
+	r.lastExec = old.lastExec
+	r.lastTimeUS = old.lastTimeUS
+	r.revoked = old.revoked
+	r.tick = old.tick
+	r.wallUS = old.wallUS
+	r.outage = old.outage
+	r.rejoin = old.rejoin
 	r.restart.restored, r.measurements, r.wake = old.restart.restored, old.measurements, old.wake
 	r.catchUp = old.catchUp // The gap remains, and the host keeps fetching any state that it was asked for.
-	r.catchUp.target, r.catchUp.nextTarget = nil, nil
-	r.timers.paused, r.timers.latency = old.timers.paused, old.timers.latency
+	r.catchUp.target = nil
+	r.catchUp.nextTarget = nil
+	r.timers.paused = old.timers.paused
+	r.timers.latency = old.timers.latency
 	r.timers.progressed(r.tick)
 	r.timers.servingSince = r.serviceTime()
-	r.views.backoff, r.views.executed, r.views.installed = old.views.backoff, r.lastExec, r.tick
+	r.views.backoff = old.views.backoff
+	r.views.executed = r.lastExec
+	r.views.installed = r.tick
 	r.views.noSuspicionSince = r.lastExec
 	r.views.calm = old.views.calm
 	r.timers.cutOff = old.timers.cutOff
 	for i := range min(len(r.peers), len(old.peers)) {
-		p, was := &r.peers[i], &old.peers[i]
+		p := &r.peers[i]
+		was := &old.peers[i]
 		p.load, p.watched, p.heardAt, p.hasVoted = was.load, was.watched, was.heardAt, was.hasVoted
 	}
 	r.inheritPace(&old)
@@ -231,13 +250,18 @@ func newForEpoch(c *Config, sign SignFunc, m *message.EpochStart) (*Replica, err
 		if next, err = c.Reconfigure(settings); err != nil {
 			return nil, err
 		}
-		next.Nonce, next.File, next.Invited, next.SetAside = c.Nonce, c.File, c.Invited, c.SetAside
+		next.Nonce = c.Nonce
+		next.File = c.File
+		next.Invited = c.Invited
+		next.SetAside = c.SetAside
 		if next.Sign != nil {
 			sign = next.Sign
 		}
 	}
 	next.Epoch, next.Current, next.First, next.Fresh = m.Number(), &m.Epoch, m.State.N, false
-	next.Incarnation, next.Cheap, next.Overtakes = m.Epoch.Incarnation(int(c.Self)).Number, c.Cheap, c.Overtakes
+	next.Incarnation = m.Epoch.Incarnation(int(c.Self)).Number
+	next.Cheap = c.Cheap
+	next.Overtakes = c.Overtakes
 	return New(next, sign)
 }
 
@@ -246,8 +270,10 @@ func (r *Replica) adoptStart(m *message.EpochStart) {
 	r.epoch.began = m
 	r.view = protocol.FirstView(m.Number(), r.c.N, len(r.members))
 	r.views.asked = r.view
-	r.ckpt.stable, r.ckpt.highestVote = &m.Certificate, m.State.N
+	r.ckpt.stable = &m.Certificate
+	r.ckpt.highestVote = m.State.N
 	r.h = m.State.N
 	r.lastCommitted = max(r.h, r.execSent)
-	r.highest, r.awaited = r.lastCommitted, r.lastCommitted
+	r.highest = r.lastCommitted
+	r.awaited = r.lastCommitted
 }

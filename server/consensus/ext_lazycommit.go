@@ -106,7 +106,7 @@ func (r *Replica) timeBatches() {
 // estimate would be too generous for a large batch, which spends most of the time in transit.
 func (r *Replica) weighPatience(s *slot, t timing) {
 	l := &r.lazy
-	unanimous := r.isUnanimous(s, vote{r.gen(), s.digest})
+	unanimous := r.isUnanimous(s, vote{gen: r.gen(), digest: s.digest})
 
 	// Whether patience pays can be measured only by trying it, so impatience simply expires.
 	if l.impatient && unanimous && r.tick >= l.retryAt {

@@ -18,7 +18,8 @@ func (r *Replica) Quorum() int { return r.q }
 // Rank returns the number of view changes until the given replica becomes the primary. It returns 0 for the current
 // primary, and -1 for a replica without a vote.
 func (r *Replica) Rank(replica int) int {
-	at, n := slices.Index(r.members, replica), len(r.members)
+	at := slices.Index(r.members, replica)
+	n := len(r.members)
 	if at < 0 {
 		return -1
 	}

@@ -56,7 +56,7 @@ func (t *numberTable) put(x uint64, g *group, spare *spareTables) {
 		}
 		t.grow()
 	}
-	*t.at(x) = numbered{x, g}
+	*t.at(x) = numbered{number: x, group: g}
 }
 
 // grow doubles the table. Numbers that did not collide before do not collide after.

@@ -83,7 +83,8 @@ func (r *Replica) checkPace() {
 	r.startPace()
 	p := &r.pace
 	if r.isAwaiting() || r.lastExec != p.executed {
-		p.activeUntil, p.executed = r.tick+r.c.Timeout, r.lastExec
+		p.activeUntil = r.tick + r.c.Timeout
+		p.executed = r.lastExec
 	}
 	stalled := r.timers.elapsed > max(r.c.RetryFirst, leastAllowance)
 	switch {
@@ -151,7 +152,7 @@ func (r *Replica) understandsPace(i int) bool {
 func (r *Replica) sendProbes() {
 	for _, i := range r.members {
 		p := &r.peers[i].pace
-		if !r.understandsPace(i) || r.tick < p.nextAt && (p.probe.Nonce != 0 || !r.isDueInDoubt(i)) {
+		if !r.understandsPace(i) || (r.tick < p.nextAt && (p.probe.Nonce != 0 || !r.isDueInDoubt(i))) {
 			continue
 		}
 		if p.probe.Nonce == 0 {
@@ -193,7 +194,8 @@ func (r *Replica) broadcastPace(m message.Pace) {
 // onPace handles a Pace, which may carry a probe to answer, an answer to this replica's probe, and the peer's
 // opinion of the primary.
 func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
-	i, p := int(from), &r.peers[from].pace
+	i := int(from)
+	p := &r.peers[from].pace
 	switch {
 	case m.Ask == 0 || !r.hasVote(r.c.Self):
 	case m.Trial > 0:
@@ -202,7 +204,8 @@ func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
 		r.sendPace(i, message.Pace{Echo: m.Ask})
 	}
 	if len(m.Padding) == 0 { // An answer with padding may have been overtaken by a newer opinion.
-		p.gen, p.reach = m.View+1, min(m.Reach, unknown)
+		p.gen = m.View + 1
+		p.reach = min(m.Reach, unknown)
 		r.peers[i].accusation.stands = false
 		if m.Slow {
 			r.peers[i].accusation = accusation{gen: m.View + 1, at: r.tick, stands: true}
@@ -217,18 +220,20 @@ func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
 		r.bodySize = max(r.bodySize, int(min(m.Sending, uint32(r.c.Limits.MaxBatchBytes))))
 	}
 	switch {
-	case m.Echo == 0 || m.Echo != p.trial.Nonce && m.Echo != p.probe.Nonce:
+	case m.Echo == 0 || (m.Echo != p.trial.Nonce && m.Echo != p.probe.Nonce):
 	case m.Echo == p.trial.Nonce:
 		r.onTrialAnswer(i, m)
 	case i != r.primary():
 		if !p.answers.Known || r.tick > p.trial.SentAt+r.c.Timeout/4 { // A trial's own traffic must not excuse the primary.
 			p.answers.Add(r.tick - p.probe.SentAt)
 		}
-		p.probe.Nonce, p.nextAt = 0, r.tick+r.timers.second
+		p.probe.Nonce = 0
+		p.nextAt = r.tick + r.timers.second
 	case !r.pace.answered:
 		// The answer counts only once everything that the primary had proposed before it has arrived. Otherwise the
 		// primary could answer promptly while holding back some or all of its proposals.
-		r.pace.answered, r.pace.awaits = true, max(r.awaited, m.Proposed)
+		r.pace.answered = true
+		r.pace.awaits = max(r.awaited, m.Proposed)
 		r.timePrimary()
 	}
 }
@@ -253,7 +258,8 @@ func (r *Replica) timePrimary() {
 		return
 	}
 	// Half of the allowance is for the distance, and half for what the processor and the link add.
-	w, length := p.delivered, peer.nextAt-peer.probe.SentAt
+	w := p.delivered
+	length := peer.nextAt - peer.probe.SentAt
 	w.time = allowed/2 + min(w.time, r.c.Timeout*fine/4)
 	allowed += allowed/8 + fine // Probes are timed in whole ticks.
 	p.deposed.Answer(r.tick, leniencyFor*r.timers.second, took*fine <= max(allowed, w.time+r.deliveryTime(w.bytes)))

@@ -93,7 +93,7 @@ func (r *Replica) resumeFromRecords() {
 	r.processEarlyVotes()
 	r.eachSlot(func(s *slot) {
 		if s.commitOK {
-			r.tryCommitted(s, vote{r.gen(), s.digest})
+			r.tryCommitted(s, vote{gen: r.gen(), digest: s.digest})
 		}
 	})
 	r.sendStatus(true)
@@ -107,7 +107,8 @@ func (r *Replica) resumeFromRecords() {
 // missing replicas answer, because one faulty replica must not keep a new replica out for good. Every Status counts
 // as an answer, so the replica need not ask again.
 func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
-	p.answered, p.sawOwnVote = true, p.sawOwnVote || m.SeenYou
+	p.answered = true
+	p.sawOwnVote = p.sawOwnVote || m.SeenYou
 	seen := r.countPeers(func(p *peer) bool { return p.answered && p.sawOwnVote })
 	fresh := r.countUnseen()
 	switch {
@@ -143,7 +144,7 @@ func (r *Replica) LostData() { r.rejoin.emptied = true }
 // mayHaveSeen reports whether this replica may have seen a vote from peer i. While it knows that it has lost its data,
 // it does not testify that anybody is new.
 func (r *Replica) mayHaveSeen(i int) bool {
-	return r.peers[i].hasVoted || r.rejoin.emptied && !r.takesPart() && !r.restart.restored
+	return r.peers[i].hasVoted || (r.rejoin.emptied && !r.takesPart() && !r.restart.restored)
 }
 
 // isInvited reports whether this replica knows that its cluster has run before, but has no proof of an epoch. Such

@@ -51,15 +51,21 @@ func NewRecovery(c Config, sign SignFunc, at Restored) (*Recovery, error) {
 // begin continues the recovery with r, a replica at the start of an epoch whose log is empty.
 func (y *Recovery) begin(r *Replica) {
 	c := &r.c
-	y.r, y.prepares, y.chosen = r, make([]vote, c.Window), nil
+	y.r = r
+	y.prepares = make([]vote, c.Window)
+	y.chosen = nil
 	r.restart.restored = true
-	r.lastExec, r.execSent, r.lastTimeUS = y.at.N, y.at.N, y.at.LastTimeUS
-	r.wake.atUS, r.wake.clock = y.at.WakeUS, y.at.Clock
+	r.lastExec = y.at.N
+	r.execSent = y.at.N
+	r.lastTimeUS = y.at.LastTimeUS
+	r.wake.atUS = y.at.WakeUS
+	r.wake.clock = y.at.Clock
 	for i := range y.at.Windows {
 		r.pend.setWindow(&y.at.Windows[i])
 	}
 	if next := y.at.Next; next != nil && next.Number == c.Epoch+1 {
-		r.epoch.next, r.epoch.boundary = next, next.Boundary
+		r.epoch.next = next
+		r.epoch.boundary = next.Boundary
 	}
 }
 
@@ -121,7 +127,8 @@ func (y *Recovery) Take(rec *Record) error {
 			return foreign(m.Replica)
 		}
 		if rec.View > y.r.views.asked && !y.isOver(m.Epoch) {
-			y.r.views.asked, y.r.views.own = rec.View, m
+			y.r.views.asked = rec.View
+			y.r.views.own = m
 		}
 	case RecNewView:
 		return y.takeNewView(rec)
@@ -191,12 +198,14 @@ func (y *Recovery) takeNumbered(rec *Record) error {
 			return fmt.Errorf("batch %d is recorded as committed with both digest %s and digest %s",
 				rec.N, s.committedDigest.Hex(), rec.Digest.Hex())
 		}
-		s.committed, s.committedDigest, s.committedView = true, rec.Digest, rec.View
+		s.committed = true
+		s.committedDigest = rec.Digest
+		s.committedView = rec.View
 	case !r.inWindow(rec.N):
 	case rec.Kind == RecAccept:
 		s.addToQ(rec.Digest, rec.View, !rec.Selected)
 		if v := &y.prepares[rec.N%r.c.Window]; rec.View+1 > v.gen {
-			*v = vote{rec.View + 1, rec.Digest}
+			*v = vote{gen: rec.View + 1, digest: rec.Digest}
 		}
 	case rec.Kind == RecPrepared && (s.p.N == 0 || rec.View >= s.p.View):
 		s.p = message.PQ{N: rec.N, Digest: rec.Digest, View: rec.View}
@@ -218,7 +227,9 @@ func (y *Recovery) keepForReplay(rec *Record) {
 		s.addBody(rec.Batch)
 	}
 	if rec.Kind == RecCommitted {
-		s.committed, s.committedDigest, s.committedView = true, rec.Digest, rec.View
+		s.committed = true
+		s.committedDigest = rec.Digest
+		s.committedView = rec.View
 	}
 }
 
@@ -234,7 +245,7 @@ func (y *Recovery) batchesUpTo(last uint64) (list []logged) {
 		if !ok {
 			break
 		}
-		list = append(list, logged{s, epoch})
+		list = append(list, logged{slot: s, epoch: epoch})
 	}
 	return list
 }
@@ -272,8 +283,11 @@ func (y *Recovery) takeNewView(rec *Record) error {
 	if rec.View < r.view {
 		return fmt.Errorf("the record of new view %d comes after that of view %d", rec.View, r.view)
 	}
-	r.view, r.views.asked, r.maxS = rec.View, max(r.views.asked, rec.View), x.maxS
-	r.views.last, r.views.lastSet = m, rec.Set
+	r.view = rec.View
+	r.views.asked = max(r.views.asked, rec.View)
+	r.maxS = x.maxS
+	r.views.last = m
+	r.views.lastSet = rec.Set
 	y.chosen = x.chosen
 	for _, c := range x.chosen {
 		if r.inWindow(c.n) {
@@ -300,7 +314,9 @@ func (y *Recovery) takeCheckpoint(rec *Record) error {
 	}
 	if r.inWindow(m.N) {
 		v := r.ckpt.at(m.N)
-		v.own, v.sent, v.votes[r.c.Self] = m, true, m
+		v.own = m
+		v.sent = true
+		v.votes[r.c.Self] = m
 	}
 	y.ckpt = max(y.ckpt, m.N)
 	return nil
@@ -312,7 +328,8 @@ func (y *Recovery) Replica() *Replica {
 	r.recorded, r.durable = 1, 1 // All restored records are durable.
 	r.ckpt.highestVote = max(y.ckpt, r.h)
 	r.lastCommitted = max(r.h, r.lastExec)
-	r.highest, r.awaited = r.lastCommitted, r.lastCommitted
+	r.highest = r.lastCommitted
+	r.awaited = r.lastCommitted
 	r.advanceCommitted()
 	r.restart.answeredUpTo = r.lastCommitted
 	r.restart.batches = y.batchesUpTo(r.h)
@@ -335,17 +352,20 @@ func (y *Recovery) Replica() *Replica {
 // restoreStatus decides what the replica must find out before it votes.
 func (y *Recovery) restoreStatus() {
 	r := y.r
-	y.lost = y.lost || !y.joined && r.epoch.began != nil && !r.mayBeNew()
+	y.lost = y.lost || (!y.joined && r.epoch.began != nil && !r.mayBeNew())
 	switch {
 	case y.lost:
-		r.status, r.rejoin.lost = message.Learner, true
+		r.status = message.Learner
+		r.rejoin.lost = true
 	case r.c.N == 1:
 	case r.isInvited() && !y.joined:
-		r.status, r.restart.restored = message.Learner, false
+		r.status = message.Learner
+		r.restart.restored = false
 	case y.joined:
 		r.status = message.Starting
 	default: // The replica has never voted, so it asks whether it is new.
-		r.status, r.restart.restored = message.Starting, false
+		r.status = message.Starting
+		r.restart.restored = false
 	}
 }
 
@@ -379,7 +399,9 @@ func (y *Recovery) restoreVotes(s *slot) {
 	if !r.inWindow(s.n) || v.gen != r.gen() {
 		return
 	}
-	s.accepted, s.digest, s.prepareOK = true, v.digest, true
+	s.accepted = true
+	s.digest = v.digest
+	s.prepareOK = true
 	s.prepares[r.c.Self] = v
 	r.acceptedUpTo = max(r.acceptedUpTo, s.n)
 	if b := s.body(v.digest); b != nil && s.n > r.maxS {
@@ -388,7 +410,8 @@ func (y *Recovery) restoreVotes(s *slot) {
 		r.lastProposed = max(r.lastProposed, s.n)
 	}
 	if s.p.N != 0 && s.p.View == r.view {
-		s.prepared, s.commitOK = true, true
+		s.prepared = true
+		s.commitOK = true
 		r.preparedUpTo = max(r.preparedUpTo, s.n)
 		s.commits[r.c.Self] = v
 	}

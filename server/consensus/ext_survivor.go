@@ -94,12 +94,13 @@ func (r *Replica) mayBeSurvivor() bool {
 func (r *Replica) askAboutPast() {
 	a := &r.ckpt.past
 	for _, i := range r.members {
-		p, q := &r.peers[i], &r.ckpt.queried[i]
-		due := q.askedAt == 0 || r.tick >= q.askedAt+r.retryAfter() && p.heardAt >= q.askedAt
+		p := &r.peers[i]
+		q := &r.ckpt.queried[i]
+		due := q.askedAt == 0 || (r.tick >= q.askedAt+r.retryAfter() && p.heardAt >= q.askedAt)
 		if a.unchecked>>i&1 == 0 || !due || !p.takesPart() {
 			continue
 		}
-		if q.unanswered >= strangerQueries || q.unanswered >= pastQueries && p.status.SeenYou {
+		if q.unanswered >= strangerQueries || (q.unanswered >= pastQueries && p.status.SeenYou) {
 			r.believePeer(i)
 			continue
 		}
@@ -115,7 +116,9 @@ func (r *Replica) askAboutPast() {
 
 // screen looks at a message for signs of the sender's past, and reports whether the replica may act on it.
 func (r *Replica) screen(from message.ReplicaID, m message.Message) bool {
-	a, p, q := &r.ckpt.past, &r.peers[from], &r.ckpt.queried[from]
+	a := &r.ckpt.past
+	p := &r.peers[from]
+	q := &r.ckpt.queried[from]
 	if s, ok := m.(*message.Status); ok && q.link != p.linkedAt { // A peer that has restarted needs a new link.
 		q.link = p.linkedAt
 		if !s.SeenYou || s.LastCommitted < a.last.N {
@@ -172,7 +175,7 @@ func (r *Replica) comparePast(from message.ReplicaID, committed []message.NDiges
 			r.believePeer(int(from))
 			return
 		}
-		if s := r.peek(e.N); e.N == a.last.N || s != nil && s.committed && s.committedDigest != e.Digest {
+		if s := r.peek(e.N); e.N == a.last.N || (s != nil && s.committed && s.committedDigest != e.Digest) {
 			a.differing |= 1 << from
 			r.ckpt.queried[from].unanswered = 0
 		}

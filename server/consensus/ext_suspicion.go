@@ -97,7 +97,7 @@ func (r *Replica) patience() uint64 {
 // correct replicas hold that body, so neither depends on the primary.
 func (r *Replica) isBusy() bool {
 	s := r.peek(r.execSent + 1)
-	return r.execSent > r.lastExec || s != nil && s.committed && !s.missingBody.IsZero()
+	return r.execSent > r.lastExec || (s != nil && s.committed && !s.missingBody.IsZero())
 }
 
 // checkFairness suspects the primary if the oldest watched group is overdue. The group may be in a committed batch
@@ -114,7 +114,7 @@ func (r *Replica) checkFairness() {
 			return
 		}
 		if since >= e.next+t.paused {
-			*e = expiry{since - t.paused + 1, r.lastCommitted}
+			*e = expiry{next: since - t.paused + 1, committed: r.lastCommitted}
 		}
 		if r.lastExec >= e.committed {
 			r.grounds.timer = Starved

@@ -43,7 +43,7 @@ func (r *Replica) isWakeDue() bool {
 	if r.lastUnderWay() > r.lastExec {
 		return false
 	}
-	return r.wake.atUS != 0 && r.wallUS >= r.wake.atUS && r.proposalClock() >= r.wake.atUS || r.wake.correction.needed
+	return (r.wake.atUS != 0 && r.wallUS >= r.wake.atUS && r.proposalClock() >= r.wake.atUS) || r.wake.correction.needed
 }
 
 // lastUnderWay returns the highest sequence number that this replica, as the primary, knows to be in use.

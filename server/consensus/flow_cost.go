@@ -61,9 +61,9 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 	}
 	full = full || expected >= int64(sliceTicks+2*r.ticksToQuorum())*TickUS
 	rests := now < o.account.RestsUntil() && r.tick >= o.lateUntil
-	if rests || full && r.c.RulesVersion >= costRules && r.tick >= o.dueUntil {
+	if rests || (full && r.c.RulesVersion >= costRules && r.tick >= o.dueUntil) {
 		// The backups must see progress even if every owner is resting, so propose an empty batch from time to time.
-		r.probe.due = r.probe.due || r.lastProposed <= r.lastExec && r.tick >= r.timers.executed+r.timeout()/4
+		r.probe.due = r.probe.due || (r.lastProposed <= r.lastExec && r.tick >= r.timers.executed+r.timeout()/4)
 		return false
 	}
 	var cost int64
@@ -143,7 +143,8 @@ func (r *Replica) reviewHeld() {
 			!r.mayOvertake(o, &g.view):
 			r.dropIf(g.client, func(_ uint64, of *group) bool { return of == g })
 		case r.serviceTime() >= g.arrived+excuseFactor*r.timeout():
-			o.lateUntil, o.dueUntil = r.tick+1, r.tick+1
+			o.lateUntil = r.tick + 1
+			o.dueUntil = r.tick + 1
 		case r.serviceTime() >= g.arrived+restFactor*r.timeout():
 			o.lateUntil = r.tick + 1 // Others can still get in between its slices.
 		}

@@ -55,7 +55,8 @@ func (r *Replica) isDueAtDistance() bool {
 	if !r.c.AutoDepth || r.tick == r.flight.proposedAt {
 		return false
 	}
-	rtt, f := r.ticksToQuorum(), &r.flight
+	rtt := r.ticksToQuorum()
+	f := &r.flight
 	interval := (rtt + batchesPerRoundTrip - 1) / batchesPerRoundTrip
 	return rtt > 1 && r.tick >= f.proposedAt+interval && f.Latency <= 2*f.Unloaded+rtt
 }

@@ -87,7 +87,8 @@ func (r *Replica) slowestBroadcast(bytes int) uint64 {
 // lossTimeout returns how many ticks a message of the given size may be in transit to a peer before it counts as
 // lost, given that it has already been resent tries times.
 func (r *Replica) lossTimeout(to, bytes int, tries uint) uint64 {
-	rtt, tries := r.ticksTo(to), min(tries, maxDoublings)
+	rtt := r.ticksTo(to)
+	tries = min(tries, maxDoublings)
 	forDistance := max(rtt, min(max(rtt, 1)<<tries, r.busyInterval()/2))
 	forBytes := min(r.transferTime(bytes)<<tries, max(r.timeout()/2, r.slowestBroadcast(bytes))<<min(tries/2, 2))
 	return forDistance + forBytes

@@ -72,17 +72,20 @@ func (r *Replica) isOverdue(g *group) bool {
 // isQueuedBehindOthers reports whether g is large, and other requests of its owner are being executed or a large
 // batch is under way. Such a group is more likely to be waiting at the primary than to be lost.
 func (r *Replica) isQueuedBehindOthers(g *group) bool {
-	size, servedAt := len(g.view.Raw), g.client.owner.servedAt
+	size := len(g.view.Raw)
+	servedAt := g.client.owner.servedAt
 	turn := min(r.transferTime(r.pend.bytes+r.bodySize), r.timeout()/2)
 	underWay := r.highest > r.lastExec && r.bytesUnderWay() > size/2
-	return size > smallBytes && (underWay || servedAt > 0 && r.tick < servedAt+turn)
+	return size > smallBytes && (underWay || (servedAt > 0 && r.tick < servedAt+turn))
 }
 
 // forward relays a group to the primary, unless the current primary has already been sent it. The primary must not
 // be suspected over a group that it never received.
 func (r *Replica) forward(g *group) {
 	if !g.forwarded && !r.isPrimary() {
-		g.forwarded, g.relayedAt, g.tries = true, r.tick, 0
+		g.forwarded = true
+		g.relayedAt = r.tick
+		g.tries = 0
 		r.send(r.primary(), &message.Relay{Group: g.view})
 	}
 }
@@ -96,7 +99,8 @@ func (r *Replica) makeUrgent(g *group) {
 		}
 		return
 	}
-	g.urgent, g.urgentAt = true, r.tick
+	g.urgent = true
+	g.urgentAt = r.tick
 	if r.mayRelay() && r.isOverdue(g) {
 		r.announce(g)
 	} else {
@@ -113,7 +117,9 @@ func (r *Replica) announce(g *group) {
 	if size > smallBytes && r.isPrimary() && r.normal() {
 		return // The primary's bandwidth is the scarcest, and its proposal will carry the group anyway.
 	}
-	g.forwarded, g.relayedAt, g.broadcastAt = true, r.tick, r.tick
+	g.forwarded = true
+	g.relayedAt = r.tick
+	g.broadcastAt = r.tick
 	r.send(Everyone, &message.Relay{Group: g.view, Watch: true})
 	r.chargeRelay(size, 2*(r.c.N-1)) // Each receiver also forwards it.
 }
@@ -165,7 +171,9 @@ func (r *Replica) relayAgain(g *group) {
 		r.send(r.primary(), &message.Relay{Group: g.view, Watch: g.urgent})
 		r.chargeRelay(size, 1)
 	}
-	g.forwarded, g.relayedAt, g.tries = true, r.tick, g.tries+1
+	g.forwarded = true
+	g.relayedAt = r.tick
+	g.tries++
 }
 
 // relayPending resends the oldest watched groups, as far as the budget allows. The parameter anyway is the

@@ -46,7 +46,9 @@ func (r *Replica) QuorumRoundTrip() (RoundTrip, bool) {
 	count := 0
 	for _, i := range r.members {
 		if t, ok := r.RoundTrip(i); ok {
-			least[count], mean[count], timeout[count] = t.Least, t.Mean, t.Timeout
+			least[count] = t.Least
+			mean[count] = t.Mean
+			timeout[count] = t.Timeout
 			count++
 		}
 	}

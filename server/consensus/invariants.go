@@ -21,9 +21,11 @@ func (r *Replica) CheckInvariants() error {
 	case r.durable > r.recorded:
 		return fmt.Errorf("I7: records are durable up to k%d, but were written only up to k%d", r.durable, r.recorded)
 	}
-	fresh, wants := 0, 0
+	fresh := 0
+	wants := 0
 	for i := range r.slots {
-		s, old := &r.slots[i], &r.tail[i]
+		s := &r.slots[i]
+		old := &r.tail[i]
 		if old.n != 0 && (!r.inTail(old.n) || int(old.n%L) != i || old.accepted || old.p.N != 0 || len(old.q) > 0) {
 			return fmt.Errorf("I15: tail slot %d holds n%d, h=%d lastExec=%d", i, old.n, r.h, r.lastExec)
 		}
@@ -49,7 +51,7 @@ func (r *Replica) CheckInvariants() error {
 			}
 			fresh += s.freshSize
 		}
-		if s.prepared && !s.accepted || s.commitOK && !s.prepared {
+		if (s.prepared && !s.accepted) || (s.commitOK && !s.prepared) {
 			return fmt.Errorf("I7: n%d accepted=%t prepared=%t commitOK=%t", s.n, s.accepted, s.prepared, s.commitOK)
 		}
 		if !s.missingBody.IsZero() {
@@ -65,7 +67,10 @@ func (r *Replica) CheckInvariants() error {
 
 // checkInvariants recounts the pending requests.
 func (p *pending) checkInvariants() error {
-	requests, bytes, watched, ready := 0, 0, 0, 0
+	requests := 0
+	bytes := 0
+	watched := 0
+	ready := 0
 	for e := p.all.Front(); e != nil; e = e.Next() {
 		g := e.Value.(*group)
 		if g.open <= 0 {

@@ -16,7 +16,8 @@ const quantum = 4 << 10
 // add latency without raising throughput. At the end of an epoch, the primary fills all remaining sequence numbers,
 // with empty batches if there are no requests.
 func (r *Replica) proposeBatches() {
-	ready, lim := &r.pend.ready, &r.c.Limits
+	ready := &r.pend.ready
+	lim := &r.c.Limits
 	for r.normal() && r.isPrimary() && (ready.requests > 0 || r.needsEmptyBatch()) {
 		r.lastProposed = r.lastUnderWay()
 		inFlight := int(r.lastProposed - r.lastCommitted)
@@ -27,7 +28,7 @@ func (r *Replica) proposeBatches() {
 		full := len(r.pend.held) == 0 && (ready.requests >= lim.MaxBatch || ready.bytes >= r.batchLimit())
 		// Every batch carries a share of a checkpoint's hashing, so many small ones would build a queue for execution.
 		lags := r.execSent > r.lastExec+1 && r.tick < r.flight.proposedAt+leastAllowance/2
-		if !full && !r.isFilling() && (lags || inFlight >= r.depth() && !r.isDueAtDistance()) {
+		if !full && !r.isFilling() && (lags || (inFlight >= r.depth() && !r.isDueAtDistance())) {
 			return
 		}
 		ahead := r.bytesInFlight()
@@ -74,9 +75,12 @@ func (r *Replica) depth() int {
 //
 // The result is valid until the next call.
 func (r *Replica) selectGroups() []request.GroupView {
-	p, lim := &r.pend, &r.c.Limits
+	p := &r.pend
+	lim := &r.c.Limits
 	p.selected = p.selected[:0]
-	count, size, most := 0, 4, r.batchLimit()
+	count := 0
+	size := 4
+	most := r.batchLimit()
 	p.held = p.held[:0]
 	defer func() {
 		for _, o := range p.held {
@@ -99,10 +103,11 @@ func (r *Replica) selectGroups() []request.GroupView {
 			}
 			passing := r.overtaker(o)
 			if passing != nil {
-				c, g = passing.client, passing
+				c = passing.client
+				g = passing
 			}
 			if count > 0 && (count+g.view.Count > lim.MaxBatch || size+4+len(g.view.Raw) > most ||
-				lim.Signed && len(p.selected) == message.MaxSignedGroups) {
+				(lim.Signed && len(p.selected) == message.MaxSignedGroups)) {
 				return p.selected // The batch is full. This owner goes first in the next one.
 			}
 			if lim.Signed && passing == nil && !r.takeTurn(o, g) {
@@ -110,7 +115,8 @@ func (r *Replica) selectGroups() []request.GroupView {
 				p.held = append(p.held, o)
 				break
 			}
-			o.credit, o.selectedAt = o.credit-len(g.view.Raw), r.tick
+			o.credit -= len(g.view.Raw)
+			o.selectedAt = r.tick
 			p.dequeue(g)
 			g.proposed = r.lastProposed + 1
 			count += g.view.Count

@@ -59,7 +59,8 @@ func (r *Replica) requireBody(s *slot, d crypto.Digest) bool {
 	if s.missingBody.IsZero() {
 		r.missingBodies++
 	}
-	s.missingBody, s.fetch = d, bodyFetch{since: r.tick, at: r.tick, next: s.fetch.next}
+	s.missingBody = d
+	s.fetch = bodyFetch{since: r.tick, at: r.tick, next: s.fetch.next}
 	if leftOut := r.fetching.fetched > r.fetching.proposal; s.n > r.h && s.rejected != d && !leftOut {
 		s.fetch.at += r.c.RetryFirst
 	}
@@ -170,17 +171,20 @@ func (r *Replica) askForBody(s *slot, sources []sourceLoad) {
 	for next := f.next; next < max(f.next, r.c.N)+r.c.N; next++ {
 		i := (int(r.c.Self) + 1 + next) % r.c.N
 		p := &r.peers[i]
-		if i == int(r.c.Self) || !p.votes || next < r.c.N && !s.hasVouched(i) {
+		if i == int(r.c.Self) || !p.votes || (next < r.c.N && !s.hasVouched(i)) {
 			continue
 		}
 		if next < r.c.N && sparePrimary && i == r.primary() {
 			continue
 		}
-		if sources[i].open >= max(window>>(2*p.silences), 1) || f.tries > 0 && i == f.source {
+		if sources[i].open >= max(window>>(2*p.silences), 1) || (f.tries > 0 && i == f.source) {
 			continue
 		}
 		r.fetching.turns++
-		f.next, f.source, f.turn, f.overtaken = next+1, i, r.fetching.turns, false
+		f.next = next + 1
+		f.source = i
+		f.turn = r.fetching.turns
+		f.overtaken = false
 		f.tries++
 		f.askedAt, f.at = r.tick, r.tick+r.bodyTimeout(f)
 		if sources[i].open == 0 {
@@ -238,16 +242,20 @@ func (r *Replica) noteDuplicate(from message.ReplicaID) {
 // behind this one, and marks earlier queries as overtaken.
 func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 	r.noteBodySize(size)
-	p, x, f := &r.peers[from], &r.fetching, s.fetch
+	p := &r.peers[from]
+	x := &r.fetching
+	f := s.fetch
 	if f.tries == 0 {
 		return
 	}
-	p.silences, x.fetched = 0, s.n
+	p.silences = 0
+	x.fetched = s.n
 	if f.tries == 1 && f.source == int(from) { // Only then do we know which query this body answers.
 		r.noteTransfer(size, r.tick-f.askedAt)
 	}
 	if gap := min(r.tick-max(p.owesSince, f.since), r.timeout()); size > smallBytes && gap >= r.recentGap() {
-		x.gap, x.gapAt = gap, r.tick
+		x.gap = gap
+		x.gapAt = r.tick
 	}
 	p.owesSince = r.tick
 	if f.source != int(from) {

@@ -64,7 +64,7 @@ func (r *Replica) startCatchUp() {
 // isBehind reports whether a certified checkpoint is above the last executed batch. A replica that has just started
 // without data has no certificate yet, so it takes the word of f+1 peers.
 func (r *Replica) isBehind() bool {
-	return r.lastExec < r.h || r.h == 0 && r.countPeers(func(p *peer) bool { return p.status.H > r.lastExec }) > r.f
+	return r.lastExec < r.h || (r.h == 0 && r.countPeers(func(p *peer) bool { return p.status.H > r.lastExec }) > r.f)
 }
 
 // trackCertificate holds on to a certificate until h has reached it. Under load a newer certificate is always being
@@ -72,7 +72,8 @@ func (r *Replica) isBehind() bool {
 func (r *Replica) trackCertificate() {
 	c := &r.catchUp
 	if c.nextTarget == nil || c.nextTarget.N() <= r.h {
-		c.target, c.nextTarget = c.nextTarget, r.ckpt.stable
+		c.target = c.nextTarget
+		c.nextTarget = r.ckpt.stable
 	}
 	if c.nextTarget.N() <= r.h {
 		c.target = c.nextTarget
@@ -82,8 +83,10 @@ func (r *Replica) trackCertificate() {
 // restartCatchUpClock restarts the deadlines by which a batch must be executed and the gap must shrink.
 func (r *Replica) restartCatchUpClock() {
 	c := &r.catchUp
-	c.since, c.executed = c.clock, r.lastExec
-	c.gap, c.gapAt = r.h-r.lastExec, c.clock
+	c.since = c.clock
+	c.executed = r.lastExec
+	c.gap = r.h - r.lastExec
+	c.gapAt = c.clock
 }
 
 // continueCatchUp asks for the committed batches up to h. It asks for the state instead if no batch arrives, or if
@@ -97,7 +100,9 @@ func (r *Replica) continueCatchUp() {
 	r.discardWrongState()
 	c := &r.catchUp
 	if r.h <= r.execSent {
-		c.askAt, c.installing, c.replay = 0, 0, replayCost{}
+		c.askAt = 0
+		c.installing = 0
+		c.replay = replayCost{}
 		return
 	}
 	if c.askAt == 0 {
@@ -111,7 +116,8 @@ func (r *Replica) continueCatchUp() {
 		return
 	}
 	if r.lastExec != c.executed {
-		c.since, c.executed = c.clock, r.lastExec
+		c.since = c.clock
+		c.executed = r.lastExec
 		c.askEvery = r.retryAfter()
 		if s := r.peek(r.execSent + 1); (s == nil || !s.committed) && r.tick > c.askedAt+1 {
 			c.askAt = r.tick // All batches of the last answer have been executed.
@@ -132,7 +138,8 @@ func (r *Replica) continueCatchUp() {
 		return
 	}
 	c.askEvery = min(2*c.askEvery, r.busyInterval())
-	c.askedAt, c.askAt = r.tick, r.tick+c.askEvery
+	c.askedAt = r.tick
+	c.askAt = r.tick + c.askEvery
 	r.fetchUnknown()
 }
 
@@ -167,7 +174,8 @@ func (r *Replica) replayWindow() int {
 // fetchUnknown asks which batches are committed, for as many numbers as the log has room for. It skips leading
 // entries that are known to be committed and only lack their bodies.
 func (r *Replica) fetchUnknown() {
-	first, last := r.execSent+1, r.execSent+min(r.c.Window, message.MaxCommitted)
+	first := r.execSent + 1
+	last := r.execSent + min(r.c.Window, message.MaxCommitted)
 	for s := r.peek(first); s != nil && s.committed; s = r.peek(first) {
 		first++
 	}
@@ -193,7 +201,8 @@ func (r *Replica) measureGap() bool {
 		return false
 	}
 	old := c.gap
-	c.gap, c.gapAt = r.h-r.lastExec, c.clock
+	c.gap = r.h - r.lastExec
+	c.gapAt = c.clock
 	return c.gap > old-old/8
 }
 
@@ -208,7 +217,8 @@ func (r *Replica) requestState() {
 	if c.installing == 0 {
 		r.event(Event{Kind: EvBehind, N: c.target.N()})
 	}
-	c.installing, r.out.Install = c.target.N(), c.target
+	c.installing = c.target.N()
+	r.out.Install = c.target
 }
 
 // onStateInstalled continues from the state that the host installed.
@@ -226,10 +236,12 @@ func (r *Replica) onStateInstalled(s *message.State, e *Executed) {
 	}
 	r.lastExec = s.N
 	if s.N > r.execSent {
-		r.execSent, r.lastTimeUS = s.N, s.LastTimeUS
+		r.execSent = s.N
+		r.lastTimeUS = s.LastTimeUS
 	}
 	r.lastCommitted = max(r.lastCommitted, s.N)
-	r.highest, r.awaited = max(r.highest, s.N), max(r.awaited, s.N)
+	r.highest = max(r.highest, s.N)
+	r.awaited = max(r.awaited, s.N)
 	r.advanceCommitted()
 	r.ckpt.replaced(s.N)
 	r.orderedEpoch(e.Next)
@@ -246,7 +258,8 @@ func (r *Replica) onStateInstalled(s *message.State, e *Executed) {
 	r.startCatchUp()
 	if r.h > r.execSent { // The batches above the state come from the peers' logs.
 		r.restartCatchUpClock()
-		r.catchUp.askEvery, r.catchUp.askAt = r.retryAfter(), r.tick
+		r.catchUp.askEvery = r.retryAfter()
+		r.catchUp.askAt = r.tick
 	}
 	r.enterNextEpoch()
 }

@@ -32,7 +32,8 @@ type ckptVotes struct {
 }
 
 func (k *checkpoints) init(c *Config) {
-	k.interval, k.stable = c.Interval, &message.Certificate{}
+	k.interval = c.Interval
+	k.stable = &message.Certificate{}
 	k.votes = make([]ckptVotes, c.Window/c.Interval+1)
 	for i := range k.votes {
 		k.votes[i].votes = make([]*message.Checkpoint, c.N)
@@ -53,7 +54,7 @@ func (k *checkpoints) at(n uint64) *ckptVotes {
 func (r *Replica) onCheckpointReady(s *message.State) {
 	digest := message.CheckpointDigest(r.c.Cluster, s)
 	r.noteCertificate()
-	r.ckpt.own = stateAt{s.N, digest}
+	r.ckpt.own = stateAt{n: s.N, digest: digest}
 	r.compareWithCertificate(s.N, digest)
 	if r.ckpt.diverged {
 		return
@@ -184,7 +185,7 @@ func (v *ckptVotes) mostEqual(voters int) (most []message.Checkpoint, missing in
 func (r *Replica) splitAt() (n uint64) {
 	for i := range r.ckpt.votes {
 		v := &r.ckpt.votes[i]
-		if !v.split || v.n <= r.ckpt.stable.N() || n != 0 && v.n >= n {
+		if !v.split || v.n <= r.ckpt.stable.N() || (n != 0 && v.n >= n) {
 			continue
 		}
 		if equal, missing := v.mostEqual(len(r.members)); len(equal)+missing < r.q {
@@ -242,7 +243,8 @@ func (r *Replica) advanceWatermark(n uint64) {
 		return
 	}
 	r.truncate(n)
-	r.highest, r.awaited = max(r.highest, n), max(r.awaited, n)
+	r.highest = max(r.highest, n)
+	r.awaited = max(r.awaited, n)
 	r.lastCommitted = max(r.lastCommitted, n)
 	r.advanceCommitted()
 	r.tryExecute()

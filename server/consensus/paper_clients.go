@@ -115,7 +115,8 @@ func (c *client) exceedsWindow(number, window, committed uint64) bool {
 	if number < c.minUnordered+window {
 		return false
 	}
-	c.minPending, c.minUnordered = number, number
+	c.minPending = number
+	c.minUnordered = number
 	c.pending.each(func(x uint64) {
 		c.minPending = min(c.minPending, x)
 		if n := c.pending.get(x).proposed; n == 0 || n > committed {

@@ -14,7 +14,9 @@ type clientWindow struct {
 
 // set copies the client's entry. There must be W bits.
 func (w *clientWindow) set(low uint64, bits []uint64) {
-	w.known, w.low, w.bits = true, low, append(w.bits[:0], bits...)
+	w.known = true
+	w.low = low
+	w.bits = append(w.bits[:0], bits...)
 }
 
 // closed reports whether a request number has been executed or lies below the window.
@@ -38,7 +40,8 @@ func (w *clientWindow) advances(g *request.GroupView, n uint64) bool {
 			if w.countedIn == n && req.Number <= w.counted {
 				return false
 			}
-			w.countedIn, w.counted = n, req.Number
+			w.countedIn = n
+			w.counted = req.Number
 			return true
 		}
 	}

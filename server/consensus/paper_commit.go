@@ -12,7 +12,7 @@ import (
 // restricted.
 
 func (r *Replica) onCommit(from message.ReplicaID, m *message.Commit) {
-	v := vote{m.View + 1, m.Digest}
+	v := vote{gen: m.View + 1, digest: m.Digest}
 	if s := r.addVote(from, m.N, v, func(s *slot) []vote { return s.commits }); s != nil {
 		r.tryCommitted(s, v)
 	}
@@ -72,9 +72,12 @@ func (r *Replica) markCommitted(s *slot, d crypto.Digest, view uint64) {
 		}
 		return
 	}
-	s.committed, s.committedDigest, s.committedView = true, d, view
+	s.committed = true
+	s.committedDigest = d
+	s.committedView = view
 	s.dropOthers()
-	r.highest, r.awaited = max(r.highest, s.n), max(r.awaited, s.n)
+	r.highest = max(r.highest, s.n)
+	r.awaited = max(r.awaited, s.n)
 	r.record(Record{Kind: RecCommitted, N: s.n, View: view, Digest: d})
 	r.requireBody(s, d)
 	r.advanceCommitted()

@@ -76,7 +76,7 @@ func (d *decider) decide() (*decision, error) {
 	d.entries = make([]entries, len(d.set))
 	for n := out.h + 1; n <= out.h+d.c.Window; n++ {
 		for i, m := range d.set {
-			d.entries[i] = entries{m.H < n, entriesAt(m.P, n), entriesAt(m.Q, n)}
+			d.entries[i] = entries{aboveH: m.H < n, prepared: entriesAt(m.P, n), accepted: entriesAt(m.Q, n)}
 		}
 		x, raisesMaxS, ok := d.decideNumber(n)
 		if !ok {
@@ -212,7 +212,7 @@ func (d *decider) conditionB() bool {
 func (d *decider) needsNullBatch() bool {
 	proposed := d.count(func(w *entries) bool { return w.aboveH && len(w.accepted) > 0 })
 	full := d.count(func(w *entries) bool { return w.aboveH && len(w.accepted) >= protocol.M })
-	return proposed > d.f || full > 0 && !d.firstVersion
+	return proposed > d.f || (full > 0 && !d.firstVersion)
 }
 
 // digest returns the digest of the decision, which a new view signs. It covers h, the certified state at h, and the

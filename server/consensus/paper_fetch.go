@@ -57,13 +57,16 @@ const discount = 32
 //   - Committed bodies while a checkpoint is overdue. A backup that a faulty primary left out needs them before it
 //     can vote for the checkpoint, and meanwhile the window fills up.
 func (r *Replica) sendBody(to message.ReplicaID, s *slot, b *message.Batch) {
-	p, size := &r.peers[to], len(b.Body)
-	price, given := size, 0
+	p := &r.peers[to]
+	size := len(b.Body)
+	price := size
+	given := 0
 	switch {
 	case s.committed && s.committedDigest == b.Digest && r.lastExec >= r.h+2*r.c.Interval:
 		price = size / discount
 	case s.accepted && s.digest == b.Digest && s.n <= r.maxS && p.discounted+size <= 2*r.c.WindowBytes:
-		price, given = size/discount, size
+		price = size / discount
+		given = size
 	}
 	if r.budget(to).Spend(price) {
 		p.discounted += given

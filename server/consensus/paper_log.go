@@ -158,16 +158,25 @@ func (r *Replica) truncate(h uint64) {
 			continue
 		}
 		s.resetView()
-		s.freshSize, s.p, s.q = 0, message.PQ{}, s.q[:0]
+		s.freshSize = 0
+		s.p = message.PQ{}
+		s.q = s.q[:0]
 		r.tail[i], *s = *s, r.tail[i]
 	}
 }
 
 // resetView clears what belongs to the previous view.
 func (s *slot) resetView() {
-	s.accepted, s.acceptedAt, s.digest, s.freshSize, s.rejected = false, 0, crypto.Digest{}, 0, crypto.Digest{}
-	s.prepared, s.prepareOK, s.commitOK = false, false, false
-	s.resent, s.announcedAt = nil, 0
+	s.accepted = false
+	s.acceptedAt = 0
+	s.digest = crypto.Digest{}
+	s.freshSize = 0
+	s.rejected = crypto.Digest{}
+	s.prepared = false
+	s.prepareOK = false
+	s.commitOK = false
+	s.resent = nil
+	s.announcedAt = 0
 }
 
 // body returns the batch with digest d, or nil.

@@ -235,12 +235,19 @@ func (r *Replica) installNewView(view uint64) {
 		return // A higher view has been requested or is about to be installed, or this replica is now a learner.
 	}
 	x := a.chosen
-	r.view, r.views.asked, r.maxS, r.grounds = view, view, x.maxS, grounds{}
-	r.views.last, r.views.lastSet = a.m, a.set
+	r.view = view
+	r.views.asked = view
+	r.maxS = x.maxS
+	r.grounds = grounds{}
+	r.views.last = a.m
+	r.views.lastSet = a.set
 	r.dropPendingNewViews(view + 1)
 	r.views.executed, r.views.installed, r.timers.servingSince = r.lastExec, r.tick, r.serviceTime()
-	r.freshBytes, r.acceptedUpTo, r.preparedUpTo = 0, 0, 0
-	r.lazy.held, r.lazy.open = nil, nil
+	r.freshBytes = 0
+	r.acceptedUpTo = 0
+	r.preparedUpTo = 0
+	r.lazy.held = nil
+	r.lazy.open = nil
 	for i := range r.slots {
 		r.slots[i].resetView()
 	}
@@ -300,9 +307,11 @@ func (r *Replica) acceptSelected(n uint64, d crypto.Digest) {
 		r.event(Event{Kind: EvEquivocation, Replica: message.ReplicaID(r.primary()), N: n})
 		return
 	}
-	s.accepted, s.digest = true, d
+	s.accepted = true
+	s.digest = d
 	s.addToQ(d, r.view, false)
-	r.highest, r.awaited = max(r.highest, n), max(r.awaited, n)
+	r.highest = max(r.highest, n)
+	r.awaited = max(r.awaited, n)
 	if r.requireBody(s, d) {
 		r.sendPrepare(s, true)
 	}

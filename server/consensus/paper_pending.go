@@ -85,11 +85,13 @@ func (p *pending) oldest() *group {
 func (p *pending) addGroup(c *client, view request.GroupView, open []uint64, from int) *group {
 	g := &group{view: view, client: c, open: len(open), from: from, watchedFor: -1}
 	if c.pending.count == 0 {
-		c.minPending, c.minUnordered = open[0], open[0]
+		c.minPending = open[0]
+		c.minUnordered = open[0]
 	}
 	for _, x := range open {
 		c.pending.put(x, g, &p.spareSlots)
-		c.minPending, c.minUnordered = min(c.minPending, x), min(c.minUnordered, x)
+		c.minPending = min(c.minPending, x)
+		c.minUnordered = min(c.minUnordered, x)
 	}
 	p.requests += len(open)
 	p.bytes += len(view.Raw)
@@ -116,7 +118,8 @@ func (p *pending) enqueue(g *group) {
 	p.ready.bytes += len(g.view.Raw) + 4
 	c := g.client
 	if g.proposed != 0 { // The view has changed since the group was proposed.
-		g.proposed, c.minUnordered = 0, c.minPending
+		g.proposed = 0
+		c.minUnordered = c.minPending
 		c.owner.flying.add(g, -1)
 	}
 	g.place = c.queue.PushBack(g)
@@ -154,7 +157,8 @@ func (p *pending) dequeue(g *group) {
 // removeTurn removes an owner from the round robin.
 func (p *pending) removeTurn(o *owner) {
 	p.active.Remove(o.turn)
-	o.turn, o.credit = nil, min(o.credit, 0)
+	o.turn = nil
+	o.credit = min(o.credit, 0)
 }
 
 // removePending removes one request of a client, and its group if that was the last one.

@@ -4,11 +4,12 @@ import "github.com/pbft-go/pbft/server/message"
 
 // onPrepare stores a Prepare for any view. Only votes for the current view take effect immediately.
 func (r *Replica) onPrepare(from message.ReplicaID, m *message.Prepare) {
-	v := vote{m.View + 1, m.Digest}
+	v := vote{gen: m.View + 1, digest: m.Digest}
 	if s := r.addVote(from, m.N, v, func(s *slot) []vote { return s.prepares }); s != nil {
 		if m.View == r.view {
 			p := &r.peers[from]
-			p.ackedAt, p.acked = r.tick, m.N
+			p.ackedAt = r.tick
+			p.acked = m.N
 		}
 		if int(from) == r.primary() {
 			s.announcedAt = r.tick
@@ -61,7 +62,7 @@ func (r *Replica) sendPrepare(s *slot, selected bool) {
 // isPrepared is the paper's predicate prepared(m, v, n, i). It reports whether this replica accepted the digest at
 // s in the current view and holds a quorum of Prepares for it, including its own durable one.
 func (r *Replica) isPrepared(s *slot) bool {
-	return s.accepted && s.prepareOK && countEqual(s.prepares, vote{r.gen(), s.digest}) >= r.q
+	return s.accepted && s.prepareOK && countEqual(s.prepares, vote{gen: r.gen(), digest: s.digest}) >= r.q
 }
 
 // owesCommit reports whether the batch at s is prepared, and this replica may say so but has not yet.

@@ -53,7 +53,7 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 // batches can explain it.
 func (r *Replica) wasTimely(s *slot, b *message.Batch) bool {
 	delay := min(r.tick-s.announcedAt, r.grace(fairFactor*max(r.bodySize, len(b.Body))))
-	return s.announcedAt != 0 && s.prepares[r.primary()] == vote{r.gen(), b.Digest} &&
+	return s.announcedAt != 0 && s.prepares[r.primary()] == vote{gen: r.gen(), digest: b.Digest} &&
 		b.Header.WallUS > 0 && r.acceptsTime(b.Header.WallUS+int64(delay)*TickUS)
 }
 
@@ -75,7 +75,8 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 	case int(from) != r.primary():
 		why = NotPrimary
 	default:
-		r.fetching.proposal, r.fetching.proposalAt = max(r.fetching.proposal, m.Batch.Header.N), r.tick
+		r.fetching.proposal = max(r.fetching.proposal, m.Batch.Header.N)
+		r.fetching.proposalAt = r.tick
 		r.noteBodySize(len(m.Batch.Body))
 		why = r.admitBatch(m.Batch, false)
 	}
@@ -112,12 +113,15 @@ func (r *Replica) acceptBatch(b *message.Batch, fresh bool) {
 	n := b.Header.N
 	s := r.slot(n)
 	assertf(!s.accepted, "a second batch was accepted at sequence number %d in view %d", n, r.view)
-	s.accepted, s.acceptedAt, s.digest = true, r.tick+1, b.Digest
+	s.accepted = true
+	s.acceptedAt = r.tick + 1
+	s.digest = b.Digest
 	s.addToQ(b.Digest, r.view, fresh)
 	s.addBody(b)
 	s.freshSize = len(b.Body)
 	r.freshBytes += s.freshSize
-	r.highest, r.awaited = max(r.highest, n), max(r.awaited, n)
+	r.highest = max(r.highest, n)
+	r.awaited = max(r.awaited, n)
 	if s.missingBody == b.Digest {
 		r.clearBodyMissing(s)
 	}

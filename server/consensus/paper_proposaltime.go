@@ -55,7 +55,7 @@ func (r *Replica) acceptsTime(us int64) bool {
 // correct replica.
 func (r *Replica) isPremature(b *message.Batch) bool {
 	return b.Header.WallUS > r.wallUS+clockErrorUS &&
-		countEqual(r.slot(b.Header.N).prepares, vote{r.gen(), b.Digest}) <= r.f
+		countEqual(r.slot(b.Header.N).prepares, vote{gen: r.gen(), digest: b.Digest}) <= r.f
 }
 
 // postpone keeps a premature proposal if there is room. Otherwise it will be resent, like one that was lost.
@@ -85,7 +85,8 @@ func (r *Replica) acceptPostponed() {
 // quorum of replicas is correct, so the faulty ones cannot set it back beyond the slowest correct clock.
 func (r *Replica) proposalClock() int64 {
 	var room [protocol.MaxReplicas]int64
-	clocks, sinceUS := room[:0], int64(r.tick)*TickUS
+	clocks := room[:0]
+	sinceUS := int64(r.tick) * TickUS
 	for _, i := range r.members {
 		origin := cmp.Or(slices.Max(r.peers[i].originUS[:]), r.wallUS)
 		clocks = append(clocks, min(origin, r.wallUS)+sinceUS+clockErrorUS/2)

@@ -80,7 +80,8 @@ func (r *Replica) sortRequests(c *client, resend Resend) (open []uint64, known [
 	for cur := resend.Group.Cursor(); cur.Next(&req); {
 		if c.closed(req.Number) {
 			again := resend
-			again.Request, again.URL = req, resend.URL && len(req.ReplyURL) > 0
+			again.Request = req
+			again.URL = resend.URL && len(req.ReplyURL) > 0
 			r.out.Resends = append(r.out.Resends, again)
 		} else if g := c.pending.get(req.Number); g == nil {
 			p.open = append(p.open, req.Number)
@@ -95,7 +96,8 @@ func (r *Replica) sortRequests(c *client, resend Resend) (open []uint64, known [
 // listening to all of them.
 func (r *Replica) relayForAnswers(in *Input, c *client) {
 	if r.tick-c.answersAt >= r.timers.second {
-		c.answers, c.answersAt = 0, r.tick
+		c.answers = 0
+		c.answersAt = r.tick
 	}
 	size := len(in.Group.Raw)
 	c.answers++
@@ -109,11 +111,13 @@ func (r *Replica) relayForAnswers(in *Input, c *client) {
 // (protocol.md section 4.1). A backup admits only 1/N of the total, including what it watches for peers, so
 // that the primary has room for everything that the backups watch.
 func (r *Replica) checkQuota(c *client, open []uint64, g *request.GroupView) Reason {
-	p, size := &r.pend, len(g.Raw)
+	p := &r.pend
+	size := len(g.Raw)
 	if c.exceedsWindow(slices.Max(open), uint64(r.c.ClientWindow), r.lastCommitted) {
 		return WindowExceeded
 	}
-	share, used := 1, p.own
+	share := 1
+	used := p.own
 	if !r.isPrimary() {
 		share = r.c.N
 		used.requests += p.others.requests
@@ -141,7 +145,7 @@ func (r *Replica) isModest(c *client, size int) bool {
 // already taken. The first group always fits.
 func (r *Replica) hasRoom(used load, requests, size, share int) bool {
 	return used.requests == 0 ||
-		used.requests+requests <= r.c.MaxPending/share && used.bytes+size <= r.c.MaxPendingBytes/share
+		(used.requests+requests <= r.c.MaxPending/share && used.bytes+size <= r.c.MaxPendingBytes/share)
 }
 
 // watch forwards a group and starts waiting for it to be executed. The primary is accused if that takes too long.
@@ -188,8 +192,8 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 	p := &r.peers[from]
 	size := len(m.Group.Raw)
 	watch := m.Watch && r.hasWatchQuota(from, &m.Group)
-	if !r.isModest(c, size) && (!r.hasRoom(p.load, len(open), size, r.c.N) || r.exceedsBacklog(p)) ||
-		m.Watch && !watch && !r.isPrimary() { // The primary queues the group even if it cannot watch it.
+	if (!r.isModest(c, size) && (!r.hasRoom(p.load, len(open), size, r.c.N) || r.exceedsBacklog(p))) ||
+		(m.Watch && !watch && !r.isPrimary()) { // The primary queues the group even if it cannot watch it.
 		r.reject(from, PeerQuota, 0)
 		return
 	}
@@ -228,6 +232,7 @@ func (r *Replica) requeuePending() {
 		r.pend.enqueue(e.Value.(*group))
 	}
 	r.resetAccounts()
-	r.fetching.proposal, r.fetching.fetched = 0, 0
+	r.fetching.proposal = 0
+	r.fetching.fetched = 0
 	r.forwardAgain()
 }

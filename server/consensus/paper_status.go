@@ -15,7 +15,7 @@ func (r *Replica) notePeerVote(from message.ReplicaID, v message.PQ) {
 		p.hasVoted = true
 		r.record(Record{Kind: RecSeen, Replica: from})
 	}
-	if v.View > p.highestVote.View || v.View == p.highestVote.View && v.N > p.highestVote.N {
+	if v.View > p.highestVote.View || (v.View == p.highestVote.View && v.N > p.highestVote.N) {
 		p.highestVote = v
 	}
 }
@@ -51,7 +51,7 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		if e.accepted {
 			s.Accepted[i] = binary.BigEndian.Uint64(e.digest[:])
 		}
-		hasBody := e.committed && e.missingBody.IsZero() || !e.committed && e.accepted && e.body(e.digest) != nil
+		hasBody := (e.committed && e.missingBody.IsZero()) || (!e.committed && e.accepted && e.body(e.digest) != nil)
 		s.HasBody |= bit(hasBody, i)
 		s.Prepared |= bit(e.prepared, i)
 		s.Committed |= bit(e.committed, i)
@@ -146,11 +146,13 @@ const forwardsPerStatus = 42
 // because duplicates would delay a busy peer further, and so cause more duplicates.
 func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 	// seen is the last tick whose messages the Status can reflect. An Echo of 0 wraps around, and so gives this tick.
-	p, seen := &r.peers[to], min(m.Echo-1, r.tick)
+	p := &r.peers[to]
+	seen := min(m.Echo-1, r.tick)
 	if r.tick < p.viewResendAt || seen < r.views.installed {
 		return
 	}
-	w, set := r.view, r.views.lastSet
+	w := r.view
+	set := r.views.lastSet
 	switch {
 	case r.normal() && m.View < r.view && m.VCView <= r.view && r.views.last != nil:
 		if m.HasNewView && m.VCView == r.view {
@@ -158,7 +160,8 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 		}
 		r.answer(to, 256+64*len(r.views.last.ViewChanges), r.views.last)
 	case r.status == message.Changing && m.View < r.views.asked:
-		w, set = r.views.asked, nil
+		w = r.views.asked
+		set = nil
 		// Each signer gets time to resend its own view change, which takes longer in a large cluster.
 		wait := min(uint64(max(r.f, 1)-1)*r.c.RetryFirst, r.timeout()/2)
 		for _, h := range r.views.held {
@@ -176,12 +179,13 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 		return
 	}
 	set = slices.DeleteFunc(slices.Clone(set), func(vc *message.ViewChange) bool {
-		return vc.Replica == to || m.VCView == w && m.ViewChanges&(1<<vc.Replica) != 0
+		return vc.Replica == to || (m.VCView == w && m.ViewChanges&(1<<vc.Replica) != 0)
 	})
 	most := max(1, forwardsPerStatus/r.c.N)
 	for i := range min(len(set), most) {
 		if len(set) > most {
-			i, p.viewsResent = (most*int(r.c.Self)+p.viewsResent)%len(set), p.viewsResent+1
+			i = (most*int(r.c.Self) + p.viewsResent) % len(set)
+			p.viewsResent++
 		}
 		r.answer(to, viewChangeSize(set[i]), set[i])
 		p.viewResendAt = r.tick + r.ticksTo(int(to))
@@ -222,7 +226,8 @@ func (r *Replica) resendProposal(to message.ReplicaID, s *slot, b *message.Batch
 	if s.resent != nil && s.resent[to].tries > 0 {
 		last = s.resent[to]
 	}
-	p, since := &r.peers[to], last.at
+	p := &r.peers[to]
+	since := last.at
 	switch {
 	case last.tries == 0 && (p.linkedAt > last.at || hasAcceptedAbove(m, s.n)):
 		size = 0 // It was lost when the link went down, or a later proposal has arrived.
@@ -235,7 +240,7 @@ func (r *Replica) resendProposal(to message.ReplicaID, s *slot, b *message.Batch
 	if s.resent == nil {
 		s.resent = make([]resent, r.c.N)
 	}
-	s.resent[to] = resent{r.tick, last.tries + 1}
+	s.resent[to] = resent{at: r.tick, tries: last.tries + 1}
 	r.send(int(to), &message.PrePrepare{View: r.view, Batch: b})
 }
 

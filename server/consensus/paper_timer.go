@@ -28,7 +28,11 @@ type timers struct {
 type expiry struct{ next, committed uint64 }
 
 // progressed restarts the progress timer.
-func (t *timers) progressed(now uint64) { t.progress, t.resend, t.stalled = now, 0, false }
+func (t *timers) progressed(now uint64) {
+	t.progress = now
+	t.resend = 0
+	t.stalled = false
+}
 
 // isAwaiting reports whether this replica is waiting for a batch to be executed.
 func (r *Replica) isAwaiting() bool {
@@ -38,7 +42,9 @@ func (r *Replica) isAwaiting() bool {
 
 func (r *Replica) onTick(tick uint64, wallUS int64) {
 	tick = max(tick, r.tick)
-	r.timers.elapsed, r.tick, r.wallUS = tick-r.tick, tick, wallUS
+	r.timers.elapsed = tick - r.tick
+	r.tick = tick
+	r.wallUS = wallUS
 	if r.epoch.start != nil {
 		return // The epoch has ended, so nothing needs to be resent.
 	}

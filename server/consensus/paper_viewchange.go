@@ -32,7 +32,8 @@ func (r *Replica) changeView(w uint64, why Cause) {
 		r.probe.open = true
 	}
 
-	r.views.asked, r.grounds = w, grounds{}
+	r.views.asked = w
+	r.grounds = grounds{}
 	r.setStatus(message.Changing, fmt.Sprintf("asked for view %d: %s", w, why))
 	r.event(Event{Kind: EvViewChange, N: w, Cause: why})
 	r.out.LiveGen = w + 1
@@ -98,7 +99,7 @@ func (r *Replica) onViewChange(from message.ReplicaID, m *message.ViewChange) {
 
 // storeViewChange stores a view change and acts on it.
 func (r *Replica) storeViewChange(m *message.ViewChange, digest crypto.Digest) {
-	r.views.held[m.Replica] = heldViewChange{m, digest, r.tick}
+	r.views.held[m.Replica] = heldViewChange{m: m, digest: digest, at: r.tick}
 	if m.Replica != r.c.Self {
 		r.followAbdication(m)
 		r.joinViewChange()

@@ -107,7 +107,7 @@ func (r *Replica) findViewChange(ref message.ViewChangeRef) *message.ViewChange 
 // onFetchViewChange answers with a view change that a new view names. A learner does not send its own view change,
 // which lacks the votes that it has forgotten.
 func (r *Replica) onFetchViewChange(from message.ReplicaID, m *message.FetchViewChange) {
-	if !r.budget(from).Query() || m.Ref.Replica == r.c.Self && r.status == message.Learner {
+	if !r.budget(from).Query() || (m.Ref.Replica == r.c.Self && r.status == message.Learner) {
 		return
 	}
 	if vc := r.findViewChange(m.Ref); vc != nil {

@@ -176,7 +176,9 @@ func (x *Executor) Resend(s *consensus.Resend) (from, bytes int, answer func()) 
 	if from < 0 {
 		from = x.Self
 	}
-	client, session, number := string(s.Group.Client), s.Group.Session, s.Request.Number
+	client := string(s.Group.Client)
+	session := s.Group.Session
+	number := s.Request.Number
 	if !s.URL { // This query retains nothing of the group.
 		return from, 0, func() { x.Reply(from, client, session, number) }
 	}
@@ -206,7 +208,7 @@ func (x *Executor) Serve(s *consensus.Serve) {
 		*sent = served{interval: s.Interval}
 	}
 	for _, d := range s.Digests {
-		if x.Out.Dead() || sent.bytes > 0 && sent.bytes >= s.Budget {
+		if x.Out.Dead() || (sent.bytes > 0 && sent.bytes >= s.Budget) {
 			return
 		}
 		if b := x.Engine.Body(d); b != nil {

@@ -129,10 +129,12 @@ func (b *Inbox) Empty() bool { return len(b.next) == 0 }
 func (b *Inbox) Take(spare []Item) []Item {
 	items := b.next
 	b.next = spare[:0]
-	b.clients, b.own = Load{}, 0
+	b.clients = Load{}
+	b.own = 0
 	for i := range b.peers {
 		if p := &b.peers[i]; p.next.Items > 0 {
-			p.next, p.work = Load{}, 0
+			p.next = Load{}
+			p.work = 0
 			b.refill(p)
 		}
 	}

@@ -82,7 +82,8 @@ func (q *Queue) ask(from int, name string, x query) bool {
 
 // count adds x to the totals if sign is 1, and subtracts it if sign is -1.
 func (q *Queue) count(a *asker, l *lane, x query, sign int) {
-	q.waiting, a.count = q.waiting+sign, a.count+sign
+	q.waiting += sign
+	a.count += sign
 	a.bytes, l.bytes = a.bytes+sign*x.bytes, l.bytes+sign*x.bytes
 	if x.state {
 		a.state += sign

@@ -86,7 +86,8 @@ func (q *Queue) Put(t Task) {
 	if q.first > 0 && len(q.tasks) == cap(q.tasks) { // Compact the slice rather than let it grow.
 		n := copy(q.tasks, q.tasks[q.first:])
 		clear(q.tasks[n:])
-		q.tasks, q.first = q.tasks[:n], 0
+		q.tasks = q.tasks[:n]
+		q.first = 0
 	}
 	q.tasks = append(q.tasks, t)
 	q.put++
@@ -120,11 +121,13 @@ func (q *Queue) Next() (t Task, ok bool) {
 	if ok || idle {
 		return t, ok
 	}
-	t, q.tasks[q.first] = q.tasks[q.first], Task{}
+	t = q.tasks[q.first]
+	q.tasks[q.first] = Task{}
 	q.done++
 	q.first++
 	if q.first == len(q.tasks) {
-		q.tasks, q.first = q.tasks[:0], 0
+		q.tasks = q.tasks[:0]
+		q.first = 0
 	}
 	return t, true
 }

@@ -38,7 +38,8 @@ type Read struct {
 // Read answers a read as soon as this replica has executed the batch that it needs.
 func (x *Executor) Read(r *Read) {
 	if r.Pinned {
-		r.From.N, r.From.OK = r.At, true
+		r.From.N = r.At
+		r.From.OK = true
 	}
 	switch {
 	case r.From.OK && r.From.N <= x.Engine.LastExecuted():

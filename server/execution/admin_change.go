@@ -83,7 +83,9 @@ func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.E
 			replicas[i] = message.Incarnation{}
 		}
 	}
-	next.Config, next.Settings, next.Replicas = p.ConfigDigest, slices.Clone(settings), replicas
+	next.Config = p.ConfigDigest
+	next.Settings = slices.Clone(settings)
+	next.Replicas = replicas
 	return next, nil
 }
 

@@ -29,7 +29,8 @@ func (s *epochs) endAt(n uint64) (ended bool) {
 	if s.next == nil || n < s.next.Boundary {
 		return false
 	}
-	s.now, s.next = s.next, nil
+	s.now = s.next
+	s.next = nil
 	return true
 }
 
@@ -140,7 +141,8 @@ func (e *Engine) nextEpoch(x *consensus.Exec) (message.Params, *message.Epoch) {
 		next.Replicas = slices.Clone(next.Replicas)
 		return e.paramsOf(&next), &next
 	}
-	k, now := e.cfg.Interval, e.epochs.now
+	k := e.cfg.Interval
+	now := e.epochs.now
 	next := &message.Epoch{
 		Number: e.epochs.number(&e.cfg) + 1, Boundary: (x.N+k-1)/k*k + e.cfg.Window,
 		Config: e.cfg.ConfigDigest, Replicas: make([]message.Incarnation, e.cfg.N),
@@ -162,8 +164,11 @@ func (e *Engine) paramsOf(x *message.Epoch) message.Params {
 	p, err := e.cfg.Settle(x.Settings)
 	if v := rules.VersionsOf(x.Settings); err != nil && v.Rules > rules.Latest {
 		// The settings use a feature that this program does not know. CheckVersions stops it from executing that epoch.
-		p, err = e.cfg.Params, nil
-		p.RulesVersion, p.AppVersion, p.ConfigDigest = v.Rules, v.App, x.Config
+		p = e.cfg.Params
+		err = nil
+		p.RulesVersion = v.Rules
+		p.AppVersion = v.App
+		p.ConfigDigest = x.Config
 	}
 	if err != nil {
 		panic(fmt.Sprintf("execution: cannot read the settings of epoch %d: %v: run the same release as the other replicas",
@@ -175,7 +180,9 @@ func (e *Engine) paramsOf(x *message.Epoch) message.Params {
 // LeaveEpochs discards the epochs in the state, and puts the state into the given epoch, which begins with the
 // configuration file that has the given digest.
 func (e *Engine) LeaveEpochs(epoch uint64, config crypto.Digest) {
-	e.epochs, e.cfg.Epoch, e.cfg.ConfigDigest = epochs{}, epoch, config
+	e.epochs = epochs{}
+	e.cfg.Epoch = epoch
+	e.cfg.ConfigDigest = config
 }
 
 // takeRejoins executes the requests to rejoin in a batch. It returns the indexes of their groups, which the rest of
@@ -198,7 +205,7 @@ func (e *Engine) endEpoch(n uint64) {
 		// No primary would order a former administrator's pending requests, so the replicas must stop waiting for them.
 		// New rules or a new quorum also change what may be submitted under that name.
 		e.adoptParams()
-		if !slices.Equal(admins, e.cfg.Admins) || before != clienttable.AdminRulesOf(&e.cfg.Params) && e.cfg.Limits.Signed {
+		if !slices.Equal(admins, e.cfg.Admins) || (before != clienttable.AdminRulesOf(&e.cfg.Params) && e.cfg.Limits.Signed) {
 			e.out.Executed.Revoked = append(e.out.Executed.Revoked, request.AdminClient)
 		}
 		e.SaveSoon()

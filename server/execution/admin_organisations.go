@@ -88,7 +88,8 @@ func (e *Engine) voidGrantsFor(leaving []string, renamed map[string]string) {
 			continue
 		}
 		if _, isRenamed := renamed[owner]; isRenamed || slices.Contains(leaving, owner) {
-			p.State, r.Changed = request.ProposalVoid, true
+			p.State = request.ProposalVoid
+			r.Changed = true
 		}
 	}
 }
@@ -113,7 +114,9 @@ func (e *Engine) reassignClients(
 	leaving []string, renamed map[string]string, a request.Act, n uint64, out *Output,
 ) (acts []request.Act) {
 	e.voidGrantsFor(leaving, renamed)
-	all, owners, limit := e.Grants(), map[string]string{}, e.grantableIDs(&request.Grant{})
+	all := e.Grants()
+	owners := map[string]string{}
+	limit := e.grantableIDs(&request.Grant{})
 	for _, g := range all { // Revoking a name cuts the link to its manager, so look them all up first.
 		owners[g.Name] = OrganisationOf(e, g.Name)
 	}
@@ -149,14 +152,17 @@ func (e *Engine) retireLeaver(x *consensus.Exec) {
 		panic(fmt.Sprintf("execution: cannot remove replica %d: %v (a bug: please report it)", e.leavers[0], err))
 	}
 	e.recordAct(request.Act{Kind: request.ActChange, Changes: compareSettings(next.Settings, settings)})
-	next.Config, next.Settings, next.Replicas[e.leavers[0]] = p.ConfigDigest, settings, message.Incarnation{}
+	next.Config = p.ConfigDigest
+	next.Settings = settings
+	next.Replicas[e.leavers[0]] = message.Incarnation{}
 	e.epochs.next = next
 }
 
 // nameMembers adds to an act the organisations of the replicas and administrators that it mentions. The names are
 // stored, because they may be gone or belong to somebody else by the time that the act is read.
 func nameMembers(a *request.Act, owners rules.Owners) {
-	members, names := append([]string{a.By}, a.Approvals...), rules.ParseOwners(a.Organisations)
+	members := append([]string{a.By}, a.Approvals...)
+	names := rules.ParseOwners(a.Organisations)
 	for _, d := range a.Changes {
 		members = append(members, d.Member())
 	}

@@ -122,7 +122,8 @@ func (e *Engine) propose(op *request.ConfigOp, author publicKey, x *consensus.Ex
 			return "", err
 		}
 	}
-	r.Serial, r.Proposals = p.Serial, append(r.Proposals, p)
+	r.Serial = p.Serial
+	r.Proposals = append(r.Proposals, p)
 	return e.approve(p, author, x, out)
 }
 
@@ -137,13 +138,15 @@ func (e *Engine) vote(op *request.ConfigOp, admin publicKey, x *consensus.Exec, 
 	case err != nil:
 		return "", err
 	case op.Vote.Withdraw:
-		p.State, r.Changed = request.ProposalWithdrawn, true
+		p.State = request.ProposalWithdrawn
+		r.Changed = true
 		e.reportAct(actOn(p, request.ActWithdraw, admin, p.Approvals)).Reason = op.Reason
 		return rules.Withdrawn.With(), nil
 	case !op.Vote.Reject:
 		return e.approve(p, admin, x, out)
 	case !slices.Contains(p.Rejections, admin):
-		p.Rejections, r.Changed = append(slices.Clip(p.Rejections), admin), true
+		p.Rejections = append(slices.Clip(p.Rejections), admin)
+		r.Changed = true
 		e.reportAct(actOn(p, request.ActReject, admin, p.Approvals)).Reason = op.Reason
 	}
 	distinct := map[publicKey]bool{}
@@ -152,7 +155,8 @@ func (e *Engine) vote(op *request.ConfigOp, admin publicKey, x *consensus.Exec, 
 	}
 	needed := len(distinct) - e.adminRules().Quorum + 1
 	if len(p.Rejections) >= needed {
-		p.State, r.Changed = request.ProposalRejected, true
+		p.State = request.ProposalRejected
+		r.Changed = true
 	}
 	return rules.Rejected.With(len(p.Rejections), needed), nil
 }
@@ -162,7 +166,8 @@ func (e *Engine) vote(op *request.ConfigOp, admin publicKey, x *consensus.Exec, 
 // If the proposal cannot be carried out at this moment, it stays open and the approval is not recorded. An
 // administrator therefore cannot destroy a proposal by approving it at a bad time.
 func (e *Engine) approve(p *register.Proposal, admin publicKey, x *consensus.Exec, out *Output) (string, error) {
-	r, approvals := e.clients.Register(), p.Approvals
+	r := e.clients.Register()
+	approvals := p.Approvals
 	if !slices.Contains(approvals, admin) {
 		approvals = append(slices.Clip(approvals), admin)
 	}
@@ -174,7 +179,8 @@ func (e *Engine) approve(p *register.Proposal, admin publicKey, x *consensus.Exe
 		} else if len(approvals) > len(p.Approvals) {
 			e.reportAct(actOn(p, request.ActApprove, admin, approvals))
 		}
-		p.Approvals, p.Rejections = approvals, rejections
+		p.Approvals = approvals
+		p.Rejections = rejections
 		return "", rules.Waiting.Err(p.ID.String(), len(approvals), quorum)
 	}
 	result, err := e.enact(&p.Decoded, actOn(p, kindOf(&p.Decoded), p.Author, approvals), x, out)
@@ -196,7 +202,8 @@ func (e *Engine) basis(timeUS int64) *register.Basis {
 // Proposals returns the proposals as of the last batch, sorted by serial number. Those that have taken effect are
 // included only if enacted is set. Later batches do not modify the result, and neither may the caller.
 func (e *Engine) Proposals(enacted bool) (all []request.Proposal) {
-	r, b := e.clients.Register(), e.basis(e.lastTimeUS)
+	r := e.clients.Register()
+	b := e.basis(e.lastTimeUS)
 	list := r.Proposals
 	if enacted {
 		list = slices.Concat(list, r.Record)

@@ -29,7 +29,7 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 	}
 	holder := t.Holder(signer)
 	isGrant := op.Change == nil && op.Vote == nil && op.Space == nil
-	if !slices.Contains(e.cfg.Admins, signer) && (holder == nil || latest.RulesVersion > 0 && !isGrant) {
+	if !slices.Contains(e.cfg.Admins, signer) && (holder == nil || (latest.RulesVersion > 0 && !isGrant)) {
 		return Rehearsal{Unauthorized: true, Rejection: rules.NotAnAdmin.Err()}
 	}
 	x := &consensus.Exec{N: e.lastN + 1, TimeUS: max(nowUS+e.leadUS(), e.lastTimeUS)}
@@ -68,7 +68,7 @@ func (e *Engine) rehearseAsAdmin(
 	} else {
 		p, err = e.rehearseProposal(e.withOwner(*op, admin), admin, r, x)
 	}
-	if err != nil || op.Vote != nil && (op.Vote.Withdraw || op.Vote.Reject) {
+	if err != nil || (op.Vote != nil && (op.Vote.Withdraw || op.Vote.Reject)) {
 		return Rehearsal{Rejection: err}
 	}
 	approvals := len(p.Approvals)

@@ -23,7 +23,7 @@ func (e *Engine) latestParams() *message.Params {
 		return &e.cfg.Params
 	}
 	if e.latest.epoch != next {
-		e.latest = cachedParams{next, e.paramsOf(next)}
+		e.latest = cachedParams{epoch: next, params: e.paramsOf(next)}
 	}
 	return &e.latest.params
 }
@@ -59,11 +59,13 @@ func (e *Engine) changeGrant(
 // grantAsHolder executes an administrative request whose signer is not listed under admins. Such a signer is
 // normally a holder: a key that has been granted the admin right.
 func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consensus.Exec, out *Output) (string, error) {
-	t, g := e.clients, op.Grant
+	t := e.clients
+	g := op.Grant
 	if t.RevokesItself(&g, signer, e.latestParams()) {
 		return e.revokeOwnName(g, signer, x.N, out)
 	}
-	holder, r := t.Holder(signer), e.adminRules()
+	holder := t.Holder(signer)
+	r := e.adminRules()
 	if op.Change != nil || op.Vote != nil || op.Space != nil || op.Organisation != "" || holder == nil {
 		return "", rules.NotAnAdmin.Err()
 	}
@@ -86,7 +88,8 @@ func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consen
 	if err != nil {
 		return "", err
 	}
-	before, owner := e.standingOf(g.Name), OrganisationOf(e, holder.Name)
+	before := e.standingOf(g.Name)
+	owner := OrganisationOf(e, holder.Name)
 	result, err := e.changeGrant(g, manager, x.N, e.grantableIDs(&g), out)
 	if err == nil && g.Rights != 0 {
 		e.setOwner(g.Name, owner)
@@ -115,7 +118,8 @@ func (e *Engine) Manager(name string) string {
 // revokeOwnName executes a self-revocation. The name keeps its manager, who can then give it a new key. Open
 // proposals to grant the key become void, because their authors did not know that it was stolen.
 func (e *Engine) revokeOwnName(g request.Grant, signer publicKey, n uint64, out *Output) (string, error) {
-	a, before := actBy(request.ActRevoke, signer), e.standingOf(g.Name)
+	a := actBy(request.ActRevoke, signer)
+	before := e.standingOf(g.Name)
 	result, err := e.changeGrant(g, e.clients.Register().Managers[g.Name], n, e.grantableIDs(&g), out)
 	if err == nil {
 		a.Client, a.Changes = g.Name, before.compare(e.standingOf(g.Name))
@@ -124,7 +128,8 @@ func (e *Engine) revokeOwnName(g request.Grant, signer publicKey, n uint64, out 
 		r := e.clients.Register()
 		for _, p := range r.Proposals {
 			if p.State == request.ProposalOpen && p.Decoded.Grant.Key == signer {
-				p.State, r.Changed = request.ProposalVoid, true
+				p.State = request.ProposalVoid
+				r.Changed = true
 			}
 		}
 	}

@@ -134,7 +134,8 @@ func (e *Engine) spaceEffect(s *request.Space) (all []request.Difference) {
 // because its author must not be able to block a holder. The name of a writer's manager is protected too, because it
 // carries the power to revoke the writer.
 func (e *Engine) checkWriterName(holder string, g *request.Grant, timeUS int64) error {
-	list, t := slices.Clip(e.spaces()), e.clients
+	list := slices.Clip(e.spaces())
+	t := e.clients
 	for _, p := range t.Register().Proposals {
 		if p.Decoded.Space == nil || t.GrantOf(g.Name).IDs > 0 {
 			continue

@@ -23,7 +23,9 @@ func actBy(kind string, signer publicKey) request.Act {
 // actOn returns an act that concerns proposal p.
 func actOn(p *register.Proposal, kind string, signer publicKey, approvals []publicKey) request.Act {
 	a := actBy(kind, signer)
-	a.Proposal, a.Client, a.Reason = p.ID.String(), p.Decoded.Grant.Name, p.Decoded.Reason
+	a.Proposal = p.ID.String()
+	a.Client = p.Decoded.Grant.Name
+	a.Reason = p.Decoded.Reason
 	for _, key := range approvals {
 		a.Approvals = append(a.Approvals, crypto.FormatPublicKey(key[:]))
 	}
@@ -107,7 +109,8 @@ func (s standing) compare(after standing) (all []request.Difference) {
 // Addresses become agreed values only with the first change after a founding, a seal or a restore. Until then, each
 // replica's file may have different ones, so they are unknown to the trail.
 func compareSettings(before, after []byte) (all []request.Difference) {
-	old, next := auditedValues(before), auditedValues(after)
+	old := auditedValues(before)
+	next := auditedValues(after)
 	names := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(next))
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {

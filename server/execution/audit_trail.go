@@ -52,7 +52,8 @@ func (e *Engine) appendAct(a *request.Act) {
 
 // reportAct dates an act of the current batch, and passes it to the host for its log.
 func (e *Engine) reportAct(a request.Act) *request.Act {
-	a.Batch, a.TimeUS = e.lastN, e.run.wallUS
+	a.Batch = e.lastN
+	a.TimeUS = e.run.wallUS
 	nameMembers(&a, e.owners())
 	e.out.Acts = append(e.out.Acts, a)
 	return &e.out.Acts[len(e.out.Acts)-1]
@@ -69,7 +70,7 @@ func (e *Engine) recordAct(a request.Act) {
 // openTrail runs at the start of each batch. It begins the trail, and dates the acts that happened outside any batch.
 // Every operator seals or restores at a different moment, so the next batch has the first date that all agree on.
 func (e *Engine) openTrail() {
-	if count, dated := e.pair(trailKey); !e.keepsTrail() || count > 0 && dated == count {
+	if count, dated := e.pair(trailKey); !e.keepsTrail() || (count > 0 && dated == count) {
 		return
 	}
 	e.beginTrail(e.firstKind(), e.latestSettings())
@@ -144,7 +145,8 @@ func (e *Engine) RecordSeal(next []byte) {
 // been adopted, with the id and the latest settings of the cluster that was backed up.
 func (e *Engine) RecordRestore(of crypto.ClusterID, settings []byte) {
 	if e.keepsTrail() {
-		from, to := crypto.Digest(of).Hex(), crypto.Digest(e.cfg.Cluster).Hex()
+		from := crypto.Digest(of).Hex()
+		to := crypto.Digest(e.cfg.Cluster).Hex()
 		e.recordBreak(request.ActRestore, settings, e.cfg.Agreed,
 			request.Difference{Name: "cluster_id", Before: from, After: to},
 			request.Difference{Name: "backup_batch", After: strconv.FormatUint(e.lastN, 10)})

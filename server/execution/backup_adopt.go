@@ -68,7 +68,9 @@ func (a *Adoption) Done(s *message.State) {
 	e := a.e
 	e.clients.Replace(a.clients)
 	e.frontier = a.frontier
-	e.lastN, e.lastTimeUS, e.checkpointN = s.N, s.LastTimeUS, s.N
+	e.lastN = s.N
+	e.lastTimeUS = s.LastTimeUS
+	e.checkpointN = s.N
 	e.history.unsavedFrom = s.N + 1
 }
 

@@ -69,11 +69,14 @@ func (k *PieceChecker) Add(p *Piece) error {
 
 // complete verifies the pieces of the current component against the certified root, and moves on to the next component.
 func (k *PieceChecker) complete() error {
-	c, what := k.cluster, "keys and values"
-	got, want := crypto.Digest{}, crypto.Digest{}
+	c := k.cluster
+	what := "keys and values"
+	got := crypto.Digest{}
+	want := crypto.Digest{}
 	switch k.next.Component {
 	case message.Application:
-		got, want = merkle.RootOf(c, k.buckets), k.state.AppRoot
+		got = merkle.RootOf(c, k.buckets)
+		want = k.state.AppRoot
 	case message.Clients:
 		what, got, want = "clients", c.MerkleRoot(k.leaves), k.state.ClientsRoot
 	default:

@@ -80,22 +80,26 @@ func (e *Engine) beginCheckpoint(x *consensus.Exec) {
 		LastTimeUS: e.lastTimeUS,
 	}
 	e.epochs.describe(h.state, &e.cfg)
-	h.frontier, h.epochs = e.frontier.Clone(), e.epochs
+	h.frontier = e.frontier.Clone()
+	h.epochs = e.epochs
 }
 
 // beginDigest starts to digest the current state into h, spreading the work over the next pieces batches.
 func (e *Engine) beginDigest(h *checkpoint, pieces int) {
 	clients, leaves := e.clients.BeginDigest()
 	work := e.store.Changed() + leaves*bucketsPerClient
-	e.hashing, e.hashPiece = h, max(minPiece, work/max(1, pieces))
-	h.snapshot, h.clients = e.store.Checkpoint(), clients
+	e.hashing = h
+	e.hashPiece = max(minPiece, work/max(1, pieces))
+	h.snapshot = e.store.Checkpoint()
+	h.clients = clients
 }
 
 // Advance does a little background work: a step of the digest in progress or, if there is none, of the save
 // in progress. It returns the state of a checkpoint that is now ready to be voted for, or nil. Each checkpoint is
 // reported at most once, either here or by Execute.
 func (e *Engine) Advance() *message.State {
-	s, digesting := e.saver, e.hashing != nil
+	s := e.saver
+	digesting := e.hashing != nil
 	state := e.advanceDigest(4 * minPiece)
 	if s == nil {
 		return state
@@ -116,8 +120,8 @@ func (e *Engine) Digesting() bool { return e.hashing != nil }
 func (e *Engine) HasWork() bool {
 	s := e.saver
 	return e.hashing != nil ||
-		s != nil && (s.gathering != nil && !s.mustWait(s.gathering) ||
-			len(s.deferred) > 0 && !s.lacksRequired() || s.progressDue())
+		(s != nil && ((s.gathering != nil && !s.mustWait(s.gathering)) ||
+			(len(s.deferred) > 0 && !s.lacksRequired()) || s.progressDue()))
 }
 
 // advanceDigest hashes up to the given number of buckets and, once the store is done, as many clients as take the

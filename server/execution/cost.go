@@ -24,7 +24,9 @@ func (e *Engine) MeasureCosts(clock func() int64) {
 
 func (w *stopwatch) start() {
 	if w.clock != nil {
-		w.began, w.ops, w.size = w.clock(), 0, 0
+		w.began = w.clock()
+		w.ops = 0
+		w.size = 0
 	}
 }
 
@@ -34,7 +36,7 @@ func (e *Engine) timeOperations() {
 	if n == 1 && len(e.run.batch.Timers) > 0 {
 		w.start() // The first client must not pay for the timers.
 	}
-	if n > len(ops) || n < len(ops) && ops[n].Client == ops[n-1].Client {
+	if n > len(ops) || (n < len(ops) && ops[n].Client == ops[n-1].Client) {
 		return
 	}
 	bytes := 0
@@ -48,7 +50,8 @@ func (e *Engine) timeOperations() {
 
 // charge attributes the time since the last reading of the clock to a client's owner.
 func (e *Engine) charge(client string, requests, bytes int) {
-	w, costs := &e.watch, &e.out.Executed.Costs
+	w := &e.watch
+	costs := &e.out.Executed.Costs
 	if w.clock == nil {
 		return
 	}
@@ -56,6 +59,8 @@ func (e *Engine) charge(client string, requests, bytes int) {
 		*costs = append(*costs, cputime.Cost{Owner: owner})
 	}
 	c, now := &(*costs)[len(*costs)-1], w.clock()
-	c.Requests, c.Bytes, c.Took = c.Requests+requests, c.Bytes+bytes, c.Took+now-w.began
+	c.Requests += requests
+	c.Bytes += bytes
+	c.Took = c.Took + now - w.began
 	w.began = now
 }

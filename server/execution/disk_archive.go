@@ -53,7 +53,8 @@ func appendEntry(b []byte, x *LogEntry, in logPlace) []byte {
 	b = crypto.AppendU64(b, uint64(x.TimeUS))
 	b = append(b, x.Digest[:]...)
 	b = x.Header.Append(b)
-	at, kind := len(b), byte(outcomesAllOK)
+	at := len(b)
+	kind := byte(outcomesAllOK)
 	if x.null {
 		kind = outcomesNone
 	} else if slices.ContainsFunc(x.outcomes, func(o byte) bool { return o != executedOK }) {
@@ -115,25 +116,27 @@ func (s *saver) scan(from, to uint64, bodies bool, f func(x *LogEntry) bool) err
 
 // parseEntry decodes an entry of the history on disk. After an error, the entry has only its number.
 func parseEntry(c *Config, key, value []byte) (*LogEntry, error) {
-	k, r := crypto.NewReader(key[1:]), crypto.NewReader(value)
+	k := crypto.NewReader(key[1:])
+	r := crypto.NewReader(value)
 	n := k.U64()
 	x := &LogEntry{View: r.U64(), TimeUS: int64(r.U64()), Digest: r.Digest(), Header: message.ReadHeader(&r)}
 	kind := r.U8()
 	if kind&inLog != 0 {
-		x.place = logPlace{r.U64(), int64(r.U64())}
+		x.place = logPlace{segment: r.U64(), offset: int64(r.U64())}
 	}
 	if kind&ofFormer != 0 {
 		x.former = new(crypto.ClusterID(r.Digest()))
 	}
 	kind &^= inLog | ofFormer
 	x.null = kind == outcomesNone
-	rest, listed := value[len(value)-r.Len():], 0
+	rest := value[len(value)-r.Len():]
+	listed := 0
 	if kind == outcomesEach {
 		listed = int(x.Header.Count)
 	}
 	switch {
 	case k.Done() != nil || r.Err() != nil || x.Header.N != n || kind > outcomesEach || len(rest) != listed ||
-		!x.null && x.Digest != x.Header.Digest(x.cluster(c)):
+		(!x.null && x.Digest != x.Header.Digest(x.cluster(c))):
 		return &LogEntry{Header: message.Header{N: n}}, damagedHistory("the entry of batch %d is malformed", n)
 	case kind == outcomesEach:
 		x.outcomes = bytes.Clone(rest)
@@ -144,7 +147,8 @@ func parseEntry(c *Config, key, value []byte) (*LogEntry, error) {
 }
 
 func (s *saver) readBody(x *LogEntry) ([]byte, error) {
-	n, log := x.Header.N, s.e.cfg.Bodies
+	n := x.Header.N
+	log := s.e.cfg.Bodies
 	switch {
 	case x.place.segment != 0 && log == nil:
 		return nil, damagedHistory("the body of batch %d is in the write-ahead log, which is missing", n)
@@ -203,7 +207,8 @@ func (e *Engine) CopyBodies() error {
 			return err
 		}
 		var failed error
-		bytes, next := 0, uint64(0)
+		bytes := 0
+		next := uint64(0)
 		err = s.scan(from, s.disk.state.N+1, true, func(x *LogEntry) bool {
 			if bytes > copySaveBytes {
 				next = x.Header.N

@@ -28,7 +28,8 @@ const (
 
 func (in *intake) grow(bytes int) {
 	if in.bytes == 0 {
-		in.records, in.links = make(map[uint64]*archive.Record), make(map[uint64][]byte)
+		in.records = make(map[uint64]*archive.Record)
+		in.links = make(map[uint64][]byte)
 	}
 	in.bytes += batchOverhead + bytes
 }
@@ -45,8 +46,10 @@ func (in *intake) addLink(x *LogEntry, kind byte, l *archive.Link) {
 
 // saveIntake empties the intake into a save. It leaves out the batches for which a history of limit bytes has no room.
 func (s *saver) saveIntake(limit int64) *PendingSave {
-	in, p := s.intake, &PendingSave{disk: s.disk, aside: true, links: len(s.intake.links) > 0}
-	s.intake, p.disk.history = intake{}, slices.Clone(s.disk.history)
+	in := s.intake
+	p := &PendingSave{disk: s.disk, aside: true, links: len(s.intake.links) > 0}
+	s.intake = intake{}
+	p.disk.history = slices.Clone(s.disk.history)
 	numbers := slices.AppendSeq(slices.Collect(maps.Keys(in.records)), maps.Keys(in.links))
 	slices.Sort(numbers)
 	numbers = slices.Compact(numbers)

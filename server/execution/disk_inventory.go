@@ -50,7 +50,8 @@ func (s *saver) putPosition(p *PendingSave) error {
 
 // loadInventory reads the inventory, and adds any batches that an older program has saved since it was written.
 func (s *saver) loadInventory() error {
-	d, listed := &s.disk, uint64(0)
+	d := &s.disk
+	listed := uint64(0)
 	b, _, err := s.db.Get(inventoryKey)
 	if err != nil {
 		return err
@@ -114,9 +115,10 @@ func (p *position) count(n uint64, size, limit, spanBytes int64) bool {
 	case newer > limit:
 		return false
 	case i < len(p.history) && (p.history[i].first <= n || p.history[i].bytes+size <= spanBytes):
-		p.history[i].first, p.history[i].bytes = min(p.history[i].first, n), p.history[i].bytes+size
+		p.history[i].first = min(p.history[i].first, n)
+		p.history[i].bytes += size
 	default:
-		p.history = slices.Insert(p.history, i, span{n, n, size})
+		p.history = slices.Insert(p.history, i, span{first: n, last: n, bytes: size})
 	}
 	p.counted = p.counted.Union(archive.Span(n, n))
 	return true
@@ -125,12 +127,13 @@ func (p *position) count(n uint64, size, limit, spanBytes int64) bool {
 // split divides span i at the gap that contains n, and returns the number of spans that this adds.
 func (p *position) split(i int, n uint64) int {
 	h := p.history[i]
-	older, newer := p.counted.Intersect(archive.Span(h.first, n)), p.counted.Intersect(archive.Span(n, h.last))
+	older := p.counted.Intersect(archive.Span(h.first, n))
+	newer := p.counted.Intersect(archive.Span(n, h.last))
 	if len(older) == 0 || len(newer) == 0 {
 		return 0
 	}
 	bytes := int64(float64(h.bytes) * float64(older.Count()) / float64(older.Count()+newer.Count()))
 	p.history = slices.Replace(p.history, i, i+1,
-		span{h.first, older.Bounds().Last, bytes}, span{newer[0].First, h.last, h.bytes - bytes})
+		span{first: h.first, last: older.Bounds().Last, bytes: bytes}, span{first: newer[0].First, last: h.last, bytes: h.bytes - bytes})
 	return 1
 }

@@ -176,11 +176,11 @@ func readPosition(cfg *Config, db StateStore) (*position, error) {
 	var window uint64
 	p.executed, window, p.nextID = r.U64(), r.U64(), r.U64()
 	for n := r.U32(); n > 0 && r.Err() == nil; n-- {
-		p.history = append(p.history, span{r.U64(), r.U64(), int64(r.U64())})
+		p.history = append(p.history, span{first: r.U64(), last: r.U64(), bytes: int64(r.U64())})
 	}
 	if version > 1 {
 		for n := r.U32(); n > 0 && r.Err() == nil; n-- {
-			p.segments = append(p.segments, segment{r.U64(), r.U64()})
+			p.segments = append(p.segments, segment{number: r.U64(), last: r.U64()})
 		}
 	}
 	if version > layoutPlain {

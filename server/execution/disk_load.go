@@ -122,7 +122,10 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	}
 	e.replaceState(at, clients)
 	e.executed = p.executed
-	s.disk, s.startedAt, s.executed, s.swept = *p, p.state.N, p.executed, p.swept
+	s.disk = *p
+	s.startedAt = p.state.N
+	s.executed = p.executed
+	s.swept = p.swept
 	return e, nil
 }
 
@@ -223,14 +226,15 @@ func Inspect(c Config, db StateStore) (s Summary, err error) {
 	reported := make(map[uint64]bool)
 	e.saver.lost = func(segment uint64, err error) {
 		if !reported[segment] {
-			damage, reported[segment] = append(damage, err), true
+			damage = append(damage, err)
+			reported[segment] = true
 		}
 	}
 	err = e.saver.scan(0, e.lastN+1, true, func(x *LogEntry) bool {
 		if k := len(s.History) - 1; k >= 0 && s.History[k].Last+1 == x.Header.N {
 			s.History[k].Last++
 		} else {
-			s.History = append(s.History, Range{x.Header.N, x.Header.N})
+			s.History = append(s.History, Range{First: x.Header.N, Last: x.Header.N})
 		}
 		e.record(x) // This call reports any damage to the outputs and the link.
 		s.HistoryBatches++
@@ -246,10 +250,10 @@ func Inspect(c Config, db StateStore) (s Summary, err error) {
 	}
 	var got, want Range
 	if k := len(s.History); k > 0 {
-		got = Range{s.History[0].First, s.History[k-1].Last}
+		got = Range{First: s.History[0].First, Last: s.History[k-1].Last}
 	}
 	if saved := e.saver.disk.history; len(saved) > 0 {
-		want = Range{saved[0].first, saved[len(saved)-1].last}
+		want = Range{First: saved[0].first, Last: saved[len(saved)-1].last}
 	}
 	if got != want {
 		return s, damagedHistory("it holds batches %d to %d, but batches %d to %d were saved",

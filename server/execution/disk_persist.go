@@ -152,7 +152,7 @@ func (e *Engine) TakeSave() *PendingSave {
 		p.taken = true
 		return p.saving
 	}
-	if s.taken || s.pending == nil && s.readErr == nil {
+	if s.taken || (s.pending == nil && s.readErr == nil) {
 		return nil
 	}
 	s.taken = true
@@ -166,13 +166,15 @@ func (e *Engine) TakeSave() *PendingSave {
 func (e *Engine) Saved(p *PendingSave) {
 	s := e.saver
 	if p == s.progress.saving {
-		s.progress.saving, s.progress.taken = nil, false
+		s.progress.saving = nil
+		s.progress.taken = false
 		return
 	}
 	if p != s.pending {
 		panic(fmt.Sprintf("execution: state %d is durable, but it was not pending (a bug: please report it)", p.N()))
 	}
-	s.pending, s.taken = nil, false
+	s.pending = nil
+	s.taken = false
 	s.disk, s.held = p.disk, s.heldAfter(p)
 	if p.aside {
 		s.refilled = s.refilled.Union(p.gained[archive.Batch])
@@ -184,7 +186,7 @@ func (e *Engine) Saved(p *PendingSave) {
 	e.history.dropSpilled()
 	e.history.trim()
 	s.keepLogSegments()
-	due := s.requiredN > p.N() && s.requiredN <= e.lastN || s.wanted && e.lastN > p.N()
+	due := (s.requiredN > p.N() && s.requiredN <= e.lastN) || (s.wanted && e.lastN > p.N())
 	if due && s.gathering == nil && e.lastN == e.checkpointN && !e.Discarded() {
 		// Start now rather than at the next checkpoint: there may be no more batches, or the next one may be waiting for
 		// the deferred vote.
@@ -234,7 +236,8 @@ func (s *saver) afterBatch(x *consensus.Exec, state *message.State) *message.Sta
 
 // due reports whether the checkpoint at n should be saved.
 func (s *saver) due(n uint64) bool {
-	bytes, batches := s.e.cfg.SaveBytes, saveBatches
+	bytes := s.e.cfg.SaveBytes
+	batches := saveBatches
 	bytes -= bytes * s.headStart / saveTurns
 	batches -= batches * s.headStart / saveTurns
 	return s.wanted || s.bytes >= bytes || n-s.startedAt >= uint64(batches) || s.requiredN > s.disk.state.N
@@ -245,7 +248,7 @@ func (s *saver) due(n uint64) bool {
 // when a sufficiently recent save is durable. A checkpoint vote promises that this replica's disk alone can restore
 // the state, so checkpoints are deferred in the meantime.
 func (s *saver) lacksRequired() bool {
-	return s.gathering != nil && s.gathering.full || s.pending != nil && s.pending.full || s.requiredN > s.disk.state.N
+	return (s.gathering != nil && s.gathering.full) || (s.pending != nil && s.pending.full) || s.requiredN > s.disk.state.N
 }
 
 // RequireSave tells the engine that the log may be deleted up to n although the state on disk is older, because a
@@ -287,7 +290,8 @@ func (s *saver) abortSave(n uint64) {
 	s.unsaved = slices.DeleteFunc(s.unsaved, func(x *LogEntry) bool { return x.Header.N > n })
 	if s.e.Discarded() { // The results and events came from a wrong state, so the right ones have to be fetched.
 		for _, x := range s.unsaved {
-			x.outputs, x.link = nil, nil
+			x.outputs = nil
+			x.link = nil
 		}
 	}
 	if s.gathering != nil {

@@ -70,7 +70,7 @@ func (s *saver) saveRefill() {
 	if history := s.newestSpans(keep); len(history) > 0 && !slices.Equal(history, s.disk.history) {
 		s.pending = s.trimTo(history)
 	} else if in.bytes >= intakeBytes || in.steps >= intakeSteps ||
-		in.bytes > 0 && s.e.refiller.Idle() && s.scrub.guesser == nil {
+		(in.bytes > 0 && s.e.refiller.Idle() && s.scrub.guesser == nil) {
 		s.pending = s.saveIntake(keep)
 	}
 }
@@ -80,7 +80,12 @@ func (s *saver) endRefill() {
 	status := s.e.refiller.Status()
 	report := func(batches archive.Ranges, found bool) {
 		if tell := s.e.cfg.Refilled; tell != nil && len(batches) > 0 {
-			tell(Refilled{Range(batches.Bounds()), int(batches.Count()), found, int(status.Missing.Count())})
+			tell(Refilled{
+				Range:   Range(batches.Bounds()),
+				Batches: int(batches.Count()),
+				Found:   found,
+				Left:    int(status.Missing.Count()),
+			})
 		}
 	}
 	report(s.refilled, true)
@@ -146,7 +151,8 @@ func (h historyStore) Guessing() bool {
 
 func (h historyStore) Wanted() archive.Ranges {
 	s := h.saver
-	floor, saving := s.disk.floor, s.intake.batches
+	floor := s.disk.floor
+	saving := s.intake.batches
 	if p := s.pending; p != nil {
 		floor, saving = p.disk.floor, saving.Union(p.gained[archive.Batch])
 	}

@@ -38,7 +38,8 @@ func (s *saver) dropSwept(w *save) (err error) {
 func (s *saver) loadRows(loader *merkle.Loader, swept uint64) error {
 	return scanTable(s.db, tableRows, func(key, row []byte) error {
 		r := crypto.NewReader(key[1:])
-		then, bucket := r.U64(), r.U16()
+		then := r.U64()
+		bucket := r.U16()
 		if uint64(bucket-uint16(then)) < swept-then { // The sweep has passed the bucket since then.
 			return nil
 		}

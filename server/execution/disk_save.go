@@ -51,7 +51,9 @@ func (s *saver) begin(c *checkpoint, full bool) {
 	w.bytes, w.full, w.disk = s.bytes, full, position{executed: e.executed, nextID: e.clients.LastID()}
 	if s.swept > 0 || e.cfg.RulesVersion >= rowsSince {
 		s.swept += uint64(delta.Swept) // If this save is dropped, a full one follows, so no bucket is passed over.
-		w.delta, w.buckets, w.disk.swept = delta, delta.Buckets, s.swept
+		w.delta = delta
+		w.buckets = delta.Buckets
+		w.disk.swept = s.swept
 	}
 	pieces := min(int(c.state.N-s.startedAt)/2, maxPieces)
 	if full || s.lacksRequired() {
@@ -59,11 +61,17 @@ func (s *saver) begin(c *checkpoint, full bool) {
 	}
 	work := len(w.buckets) + clientUnits*len(w.clients) + w.bytes/unitBytes
 	w.piece = max(minUnits, work/max(1, pieces))
-	s.gathering, s.bytes, s.startedAt, s.headStart, s.wanted = w, 0, c.state.N, 0, false
+	s.gathering = w
+	s.bytes = 0
+	s.startedAt = c.state.N
+	s.headStart = 0
+	s.wanted = false
 }
 
 // mustWait reports whether w has to wait because it depends on data on disk that another save is about to change.
-func (s *saver) mustWait(w *save) bool { return s.pending != nil || w.full && s.progress.saving != nil }
+func (s *saver) mustWait(w *save) bool {
+	return s.pending != nil || (w.full && s.progress.saving != nil)
+}
 
 // gather does the given number of units of work. Once everything has been gathered, the save becomes pending.
 func (s *saver) gather(units int) {
@@ -89,11 +97,13 @@ func (s *saver) gather(units int) {
 		units -= did
 		w.err = err
 	}
-	if w.err == nil && (units <= 0 || s.e.hashing != nil && s.e.hashing.state == w.checkpoint.state) {
+	if w.err == nil && (units <= 0 || (s.e.hashing != nil && s.e.hashing.state == w.checkpoint.state)) {
 		return // There is more to write, or the checkpoint's digest is not complete yet.
 	}
 	if w.err == nil {
-		w.disk.state, w.disk.frontier, w.disk.epochs = *w.checkpoint.state, w.checkpoint.frontier, w.checkpoint.epochs
+		w.disk.state = *w.checkpoint.state
+		w.disk.frontier = w.checkpoint.frontier
+		w.disk.epochs = w.checkpoint.epochs
 		w.err = s.putPosition(&w.PendingSave)
 	}
 	if w.err != nil {
@@ -131,14 +141,18 @@ func (s *saver) open(w *save) (err error) {
 		err = cmp.Or(err, s.deleteFetched(w.save))
 		clear(s.large)
 	}
-	w.disk.history, w.disk.segments = slices.Clone(s.disk.history), slices.Clone(s.disk.segments)
-	w.disk.counted, w.disk.floor = s.disk.counted, max(w.disk.floor, s.disk.floor)
+	w.disk.history = slices.Clone(s.disk.history)
+	w.disk.segments = slices.Clone(s.disk.segments)
+	w.disk.counted = s.disk.counted
+	w.disk.floor = max(w.disk.floor, s.disk.floor)
 	if last := len(w.entries) - 1; last >= 0 {
-		added := span{w.entries[0].Header.N, w.entries[last].Header.N, w.added}
-		list, keep := w.disk.history, s.e.cfg.HistoryKeep
+		added := span{first: w.entries[0].Header.N, last: w.entries[last].Header.N, bytes: w.added}
+		list := w.disk.history
+		keep := s.e.cfg.HistoryKeep
 		// Merge with the last span if the result is still small.
 		if k := len(list) - 1; k >= 0 && (keep < 0 || list[k].bytes+added.bytes <= keep/spans) {
-			added.first, added.bytes = list[k].first, list[k].bytes+added.bytes
+			added.first = list[k].first
+			added.bytes = list[k].bytes + added.bytes
 			list = list[:k]
 		}
 		w.disk.history = append(list, added)

@@ -14,7 +14,8 @@ const clientUnits = 4
 // saveBucket writes bucket i as it was at the checkpoint. Before layout 4, long values have their own keys, so that
 // they are not rewritten when another entry in the bucket changes.
 func (s *saver) saveBucket(w *save, i int) (units int, err error) {
-	m, old := w.checkpoint.snapshot.Bucket(i, &s.bucket), s.large[i]
+	m := w.checkpoint.snapshot.Bucket(i, &s.bucket)
+	old := s.large[i]
 	delete(s.large, i)
 	if w.delta != nil {
 		s.key = crypto.AppendU16(keyOf(s.key, tableRows, w.disk.swept), uint16(i))
@@ -25,7 +26,7 @@ func (s *saver) saveBucket(w *save, i int) (units int, err error) {
 	s.values = m.LongValues(s.values[:0])
 	for values := s.values; err == nil && len(values)+len(old) > 0; units++ {
 		s.key = bucketKey(s.key, tableValues, i)
-		if len(values) == 0 || len(old) > 0 && bytes.Compare(values[0].Digest[:], old[0][:]) > 0 {
+		if len(values) == 0 || (len(old) > 0 && bytes.Compare(values[0].Digest[:], old[0][:]) > 0) {
 			err = w.save.Delete(append(s.key, old[0][:]...))
 			old = old[1:]
 			continue
@@ -51,7 +52,8 @@ func (s *saver) saveBucket(w *save, i int) (units int, err error) {
 func (s *saver) saveClient(w *save, c clienttable.Unsaved) (units int, err error) {
 	s.key = keyOf(s.key, tableClients, c.ID)
 	if c.Client == nil {
-		from, to := keyOf(nil, tablePages, c.ID), keyOf(nil, tablePages, c.ID+1)
+		from := keyOf(nil, tablePages, c.ID)
+		to := keyOf(nil, tablePages, c.ID+1)
 		return 2, cmp.Or(w.save.Delete(s.key), w.save.DeleteRange(from, to))
 	}
 	s.value = w.checkpoint.clients.AppendEntry(s.value[:0], c.Client)
@@ -77,7 +79,7 @@ func (s *saver) saveEntry(w *save, x *LogEntry) (units int, err error) {
 	in := x.place
 	if s.e.cfg.Bodies != nil && x.batch != nil && !x.isSpilled() {
 		if segment, offset, ok := s.e.cfg.Bodies.Find(x.Digest); ok {
-			in = logPlace{segment, offset}
+			in = logPlace{segment: segment, offset: offset}
 		}
 	}
 	if in.segment != 0 {

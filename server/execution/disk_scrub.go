@@ -32,7 +32,8 @@ const (
 // CheckHistory makes Refill check the whole history on disk. Call it when part of the history may be damaged.
 func (e *Engine) CheckHistory() {
 	if s := e.saver; s != nil {
-		s.scrub.dueAt, s.scrub.suspect = 0, true
+		s.scrub.dueAt = 0
+		s.scrub.suspect = true
 	}
 }
 
@@ -50,9 +51,12 @@ func (s *saver) noteDamage(n uint64, part archive.Part) {
 
 // scrubStep begins a scrub if one is due, and reads the next few batches.
 func (s *saver) scrubStep(busy bool) {
-	c, e := &s.scrub, s.e
+	c := &s.scrub
+	e := s.e
 	if c.next == 0 && e.tick >= c.dueAt && !s.savesLinks() {
-		c.next, c.last, c.dueAt = 1, s.disk.state.N, e.tick+scrubTicks
+		c.next = 1
+		c.last = s.disk.state.N
+		c.dueAt = e.tick + scrubTicks
 		if s.lacksLinks() {
 			c.guesser = &archive.Guesser{Lookup: e.Lookup, MaxCached: e.cfg.MaxCachedResult}
 		}
@@ -89,7 +93,8 @@ func (s *saver) reread(first, last uint64, budget int) uint64 {
 		r := s.e.record(x)
 		found.Add(x.Header.N, r.Parts)
 		if s.scrub.guesser != nil {
-			entries, records = append(entries, x), append(records, r)
+			entries = append(entries, x)
+			records = append(records, r)
 		}
 		budget -= scrubOverhead + r.Size()
 		if budget <= 0 {
@@ -131,5 +136,5 @@ func (s *saver) relink(entries []*LogEntry, records []*archive.Record) {
 
 // savesLinks reports whether reconstructed links may be on their way to the disk.
 func (s *saver) savesLinks() bool {
-	return len(s.intake.links) > 0 || s.pending != nil && s.pending.links
+	return len(s.intake.links) > 0 || (s.pending != nil && s.pending.links)
 }

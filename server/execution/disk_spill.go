@@ -15,7 +15,8 @@ func (x *LogEntry) isSpilled() bool { return x.place.segment != 0 }
 
 // spill spills the oldest unsaved bodies until the in-memory history is within its limit.
 func (s *saver) spill() {
-	h, log := &s.e.history, s.e.cfg.Bodies
+	h := &s.e.history
+	log := s.e.cfg.Bodies
 	if log == nil || h.bytes <= h.limit || h.entries[0].Header.N < h.unsavedFrom {
 		return
 	}
@@ -27,7 +28,8 @@ func (s *saver) spill() {
 		}
 		if segment, offset, ok := log.Find(x.Digest); ok {
 			h.bytes -= x.size()
-			x.batch, x.place = &message.Batch{Header: x.Header, Digest: x.Digest}, logPlace{segment, offset}
+			x.batch = &message.Batch{Header: x.Header, Digest: x.Digest}
+			x.place = logPlace{segment: segment, offset: offset}
 			h.bytes += x.size()
 		}
 	}

@@ -44,7 +44,8 @@ func (s *saver) chooseEntries(w *save) {
 		later = s.e.history.from(s.disk.state.N + 1)
 		later = later[:min(int(w.checkpoint.state.N-s.disk.state.N), len(later))]
 	}
-	w.entries, w.added = slices.Concat(s.unsaved, later), int64(w.bytes)
+	w.entries = slices.Concat(s.unsaved, later)
+	w.added = int64(w.bytes)
 	if keep := s.e.cfg.HistoryKeep; keep >= 0 && w.added > keep {
 		all := w.entries
 		if last := len(all) - 1; last >= 0 {
@@ -75,7 +76,8 @@ func (s *saver) trimBefore(w *save) bool {
 // trimTo returns a save that only deletes the part of the history on disk that precedes the given spans.
 func (s *saver) trimTo(history []span) *PendingSave {
 	p := &PendingSave{disk: s.disk, aside: true}
-	from, to := s.disk.history[0].first, s.disk.state.N+1
+	from := s.disk.history[0].first
+	to := s.disk.state.N + 1
 	if len(history) > 0 {
 		to = history[0].first
 	}
@@ -103,7 +105,8 @@ func (s *saver) trimTo(history []span) *PendingSave {
 // the first batch, so that a replica that starts on a full disk frees space before it needs any. It blocks until
 // the trim is durable.
 func (e *Engine) TrimHistory() error {
-	s, keep := e.saver, e.cfg.HistoryKeep
+	s := e.saver
+	keep := e.cfg.HistoryKeep
 	if s == nil || keep < 0 || len(s.disk.history) == 0 {
 		return nil
 	}

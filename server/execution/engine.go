@@ -157,9 +157,12 @@ func limitOf(c *Config) int { return cmp.Or(c.MaxStateBytes, math.MaxInt) }
 // replaceState switches the engine to the verified state of checkpoint c. The caller has already replaced the
 // application's keys and values.
 func (e *Engine) replaceState(c *checkpoint, clients []*clienttable.Client) {
-	e.leased, e.offer, e.discardedTo = nil, nil, 0
+	e.leased = nil
+	e.offer = nil
+	e.discardedTo = 0
 	e.frontier = c.frontier.Clone()
-	e.lastN, e.lastTimeUS = c.state.N, c.state.LastTimeUS
+	e.lastN = c.state.N
+	e.lastTimeUS = c.state.LastTimeUS
 	e.epochs = c.epochs
 	e.epochs.endAt(e.lastN)
 	e.adoptParams()

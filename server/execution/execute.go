@@ -61,7 +61,8 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 	entry := &LogEntry{Digest: x.Digest, View: x.View, TimeUS: x.TimeUS, Header: message.Header{Epoch: x.Epoch, N: x.N}}
 	entry.null = x.Batch == nil
 	if !entry.null {
-		entry.Header, entry.batch = x.Batch.Header, x.Batch
+		entry.Header = x.Batch.Header
+		entry.batch = x.Batch
 		e.executeBatch(x, out, entry)
 	}
 	if advances {
@@ -79,7 +80,8 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 		out.State = e.advanceDigest(e.hashPiece)
 	}
 	e.endEpoch(x.N)
-	out.Executed.WakeUS, out.Executed.Fired = e.wakeUS(), len(out.Fired) > 0
+	out.Executed.WakeUS = e.wakeUS()
+	out.Executed.Fired = len(out.Fired) > 0
 	out.Executed.Clock = e.clock()
 	if e.saver != nil {
 		e.saver.bytes += int(entry.diskSize())
@@ -190,7 +192,7 @@ func (e *Engine) makeBlocks(b *message.Batch, out *Output) {
 			continue
 		}
 		c := e.clients.Find(g.Client)
-		at, ok := r.blocks[blockKey{string(g.Client), g.Session}]
+		at, ok := r.blocks[blockKey{client: string(g.Client), session: g.Session}]
 		if !ok {
 			at = len(out.Blocks)
 			var name string
@@ -200,10 +202,10 @@ func (e *Engine) makeBlocks(b *message.Batch, out *Output) {
 				name = string(g.Client)
 			}
 			out.Blocks = append(out.Blocks, Block{Client: name, Session: g.Session})
-			r.blocks[blockKey{name, g.Session}] = at
+			r.blocks[blockKey{client: name, session: g.Session}] = at
 			r.counts = append(r.counts, 0)
 		}
-		r.groups = append(r.groups, batchGroup{at, c})
+		r.groups = append(r.groups, batchGroup{block: at, client: c})
 		r.counts[at] += g.Count
 	}
 	count := int(b.Header.Count)
@@ -234,8 +236,11 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 		c := e.clients.Open(g, at.client, n)
 		block := &out.Blocks[at.block]
 		for cur := g.Cursor(); cur.Next(&req); {
-			k, result := extend(&r.requests), extend(&block.Results)
-			k.client, k.result, k.original = c, result, -1
+			k := extend(&r.requests)
+			result := extend(&block.Results)
+			k.client = c
+			k.result = result
+			k.original = -1
 			fresh := c.Admit(req.Number, g.Session, n, result)
 			switch {
 			case fresh && req.Retires() && e.clients.MayRetire(c):
@@ -275,7 +280,10 @@ func (e *Engine) applyOperations(x *consensus.Exec, out *Output) {
 		return
 	}
 	r.batch.Timers = out.Fired
-	r.batch.N, r.batch.TimeUS, r.batch.Seed, r.batch.Version = x.N, x.TimeUS, x.Digest, e.cfg.AppVersion
+	r.batch.N = x.N
+	r.batch.TimeUS = x.TimeUS
+	r.batch.Seed = x.Digest
+	r.batch.Version = e.cfg.AppVersion
 	st := e.appState()
 	st.applying, st.events, r.events.cluster = true, &r.events, e.cfg.Cluster
 	e.watch.start()

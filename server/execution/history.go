@@ -119,7 +119,8 @@ func (e *Engine) batches(from uint64, bodies bool) iter.Seq[*LogEntry] {
 // batchesIn is like batches, but ends with batch last.
 func (e *Engine) batchesIn(from, last uint64, bodies bool) iter.Seq[*LogEntry] {
 	return func(yield func(*LogEntry) bool) {
-		held, more := e.history.from(from), true
+		held := e.history.from(from)
+		more := true
 		if s := e.saver; s != nil && s.readErr == nil {
 			to := min(s.disk.state.N, last) + 1
 			if len(held) > 0 {
@@ -282,7 +283,8 @@ type DumpPage struct {
 func (e *Engine) Dump(from uint64, limitBytes int) (d DumpPage) {
 	bytes := 0
 	for x := range e.batches(from, true) {
-		n, before := x.Header.N, len(d.Entries)
+		n := x.Header.N
+		before := len(d.Entries)
 		if d.End == 0 {
 			d.Begin = n
 		} else if n != d.End {

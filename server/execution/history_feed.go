@@ -30,7 +30,8 @@ func (e *Engine) Page(kind feed.Kind, from feed.Position) (feed.Page, bool) {
 		}
 	}
 	if b.Next == from { // The history lacks the first batch, so report a gap up to the next available batch.
-		b.Gap, b.Next = true, end
+		b.Gap = true
+		b.Next = end
 	}
 	return b.Page, true
 }
@@ -75,7 +76,8 @@ func (b *pageBuilder) add(e *Engine, kind feed.Kind, x *LogEntry) bool {
 // addOperations adds the operations that a batch has executed. It reports false if the page is complete.
 func (b *pageBuilder) addOperations(x *LogEntry, results *archive.Values) bool {
 	var r request.Request
-	outcomes, index := x.outcomes, uint32(0)
+	outcomes := x.outcomes
+	index := uint32(0)
 	for i := 0; x.batch != nil && i < len(x.batch.Groups); i++ {
 		g := &x.batch.Groups[i]
 		client := string(g.Client)

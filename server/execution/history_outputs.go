@@ -61,7 +61,8 @@ func (s *appState) Atomically(f func() error) error {
 	if b == nil {
 		return s.Store.Atomically(f)
 	}
-	end, keep := len(b.data), false
+	end := len(b.data)
+	keep := false
 	defer func() {
 		if !keep {
 			b.data = b.data[:end]
@@ -84,7 +85,8 @@ func appendOutput(b []byte, cluster *crypto.ClusterID, value []byte) []byte {
 
 // recordOutputs adds the outputs of the batch that has just been executed to its entry.
 func (e *Engine) recordOutputs(x *LogEntry, out *Output) {
-	results, events := &e.run.results, &e.run.events
+	results := &e.run.results
+	events := &e.run.events
 	e.unchanged.extend(x.Header.N, e.Epoch(), results.Len() > 0 || len(out.Fired) > 0)
 	if x.batch == nil {
 		return
@@ -102,7 +104,8 @@ func (e *Engine) recordOutputs(x *LogEntry, out *Output) {
 			b = appendOutput(b, &e.cfg.Cluster, result)
 		}
 	}
-	x.outputs, events.data = withChecksum(&x.Digest, b), events.data[:0]
+	x.outputs = withChecksum(&x.Digest, b)
+	events.data = events.data[:0]
 	if cap(events.data) > maxEventsBuffer {
 		events.data = nil
 	}
@@ -161,7 +164,8 @@ func (e *Engine) outputsOf(x *LogEntry) []byte { return e.attachment(x, tableOut
 
 // attachment returns inMemory if that is not nil, and otherwise the batch's value in a table, or nil if it has none.
 func (e *Engine) attachment(x *LogEntry, table byte, inMemory []byte) []byte {
-	s, n := e.saver, x.Header.N
+	s := e.saver
+	n := x.Header.N
 	if inMemory != nil || s == nil {
 		return inMemory
 	}

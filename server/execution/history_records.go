@@ -26,7 +26,8 @@ const (
 
 // appendHistory adds the leaf of the batch that has just been executed to the history tree, and records its link.
 func (e *Engine) appendHistory(x *consensus.Exec, entry *LogEntry, blocks []Block) {
-	c, peaks := e.cfg.Cluster, e.frontier.Peaks
+	c := e.cfg.Cluster
+	peaks := e.frontier.Peaks
 	leaves := make([]crypto.Digest, len(blocks))
 	for i := range blocks {
 		leaves[i] = request.ResultLeaf(c, []byte(blocks[i].Client), blocks[i].Session, blocks[i].Digest)
@@ -50,7 +51,7 @@ func (r *batchRun) answers(all bool) (b []byte) {
 	}
 	for i := range r.requests {
 		k := &r.requests[i]
-		if k.config != nil || all && k.client != nil && !k.operation && len(b)+len(k.result.Value) <= maxRepeated {
+		if k.config != nil || (all && k.client != nil && !k.operation && len(b)+len(k.result.Value) <= maxRepeated) {
 			b = archive.AppendAnswer(b, i, k.result)
 		}
 	}
@@ -70,9 +71,12 @@ func (e *Engine) record(x *LogEntry) *archive.Record {
 	if x.batch != nil {
 		r.Body = x.batch.Body
 	}
-	outputs, link := e.outputsOf(x), e.attachment(x, tableLinks, x.link)
+	outputs := e.outputsOf(x)
+	link := e.attachment(x, tableLinks, x.link)
 	events, results := splitOutputs(outputs)
-	r.Parts, r.Results, r.Events = partsOf(x, outputs, link), results.Rest, events.Rest
+	r.Parts = partsOf(x, outputs, link)
+	r.Results = results.Rest
+	r.Events = events.Rest
 	r.Keep(r.Parts)
 	if link != nil {
 		r.Link = archive.ReadLink(new(crypto.NewReader(link[checksumBytes+1:])), x.Header.N)
@@ -131,9 +135,11 @@ func (e *Engine) Records(first, last uint64, bodies bool) iter.Seq[*archive.Reco
 
 // Holdings returns the parts of the history that the engine holds. If it has a disk, they all survive a restart.
 func (e *Engine) Holdings() (held archive.Holdings) {
-	h, first := &e.history, uint64(1)
+	h := &e.history
+	first := uint64(1)
 	if s := e.saver; s != nil {
-		held, first = s.held, s.disk.state.N+1
+		held = s.held
+		first = s.disk.state.N + 1
 	}
 	if rest := h.from(first); len(rest) > 0 {
 		all := archive.Span(rest[0].Header.N, e.lastN)

@@ -60,7 +60,8 @@ func (r *quietRange) extend(n, epoch uint64, applied bool) {
 	if applied || n != r.last+1 || epoch != r.epoch {
 		r.first = n
 	}
-	r.last, r.epoch = n, epoch
+	r.last = n
+	r.epoch = epoch
 }
 
 // covers reports whether the application's state after batch n was the same as it is now, after batch last.

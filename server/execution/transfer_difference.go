@@ -49,7 +49,8 @@ func addSame(m *message.Nodes, own []crypto.Digest) (all []crypto.Digest, ok boo
 	if len(m.Same) != (len(own)+7)/8 {
 		return nil, false
 	}
-	all, rest := make([]crypto.Digest, len(own)), m.Digests
+	all = make([]crypto.Digest, len(own))
+	rest := m.Digests
 	for i := range all {
 		switch {
 		case m.Same[i/8]&(1<<(i%8)) != 0:
@@ -57,7 +58,8 @@ func addSame(m *message.Nodes, own []crypto.Digest) (all []crypto.Digest, ok boo
 		case len(rest) == 0:
 			return nil, false
 		default:
-			all[i], rest = rest[0], rest[1:]
+			all[i] = rest[0]
+			rest = rest[1:]
 		}
 	}
 	return all, len(rest) == 0

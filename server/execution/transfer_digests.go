@@ -26,7 +26,8 @@ func (t *transfer) compare() {
 	staged := false
 	for i := range t.leaves {
 		if leaf, ok := t.staged.buckets.Leaf(i); ok {
-			t.leaves[i], staged = leaf, true
+			t.leaves[i] = leaf
+			staged = true
 		}
 	}
 	if staged {
@@ -38,8 +39,8 @@ func (t *transfer) compare() {
 
 // onNodes handles an answer that carries digests.
 func (t *transfer) onNodes(from int, m *message.Nodes) {
-	w := want{m.Component, m.Level, m.First}
-	if m.N != t.e.Transferring() || w.level == 0 || !t.isAskedOf(w, from) || len(m.Same) > 0 && !t.waiting[w].differences {
+	w := want{component: m.Component, level: m.Level, index: m.First}
+	if m.N != t.e.Transferring() || w.level == 0 || !t.isAskedOf(w, from) || (len(m.Same) > 0 && !t.waiting[w].differences) {
 		return
 	}
 	var err error
@@ -65,7 +66,7 @@ func (t *transfer) addClients(w want, m *message.Nodes) error {
 	}
 	t.clientLeaves = append(t.clientLeaves, m.Digests...)
 	if len(m.Digests) == clientChunk { // A full chunk may be followed by another.
-		t.todo = append(t.todo, want{message.Clients, w.level, w.index + 1})
+		t.todo = append(t.todo, want{component: message.Clients, level: w.level, index: w.index + 1})
 		t.digestsLeft++
 	}
 	t.complete(w)
@@ -86,7 +87,7 @@ func (t *transfer) addNodes(from int, w want, m *message.Nodes) error {
 	t.complete(w)
 	for i := len(all) - 1; i >= 0; i-- {
 		if all[i] != t.ownNodes[i] {
-			t.todo = append(t.todo, want{message.Application, merkle.BucketLevel, uint32(i)})
+			t.todo = append(t.todo, want{component: message.Application, level: merkle.BucketLevel, index: uint32(i)})
 			t.digestsLeft++
 		}
 	}
@@ -133,7 +134,7 @@ func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
 // verifyDigests checks the digests against the certified roots, and then queues wants for the missing pieces.
 func (t *transfer) verifyDigests() error {
 	c := t.e.cfg.Cluster
-	if t.nodes == nil && merkle.RootOf(c, t.leaves) != t.state.AppRoot ||
+	if (t.nodes == nil && merkle.RootOf(c, t.leaves) != t.state.AppRoot) ||
 		c.MerkleRoot(slices.Clone(t.clientLeaves)) != t.state.ClientsRoot {
 		t.digestsLeft++ // Otherwise the transfer would appear to be complete.
 		return errors.New("its digests do not hash to the certified roots")

@@ -36,13 +36,13 @@ func (t *transfer) stage() {
 		case t.leaves[i].IsZero():
 			_ = s.buckets.Put(i, t.leaves[i], nil) // An empty bucket needs no fetch and always verifies.
 		default:
-			t.todo = append(t.todo, want{message.Application, 0, uint32(i)})
+			t.todo = append(t.todo, want{component: message.Application, level: 0, index: uint32(i)})
 		}
 	}
 	s.clients = t.own.clients.Match(t.clientLeaves, s.clients)
 	for i := len(s.clients) - 1; i >= 0; i-- {
 		if s.clients[i] == nil {
-			t.todo = append(t.todo, want{message.Clients, 0, uint32(i)})
+			t.todo = append(t.todo, want{component: message.Clients, level: 0, index: uint32(i)})
 		}
 	}
 	t.pieces = len(t.todo) + len(t.waiting)
@@ -67,7 +67,8 @@ func (t *transfer) stagePiece(w want, data []byte, difference bool) (size int, e
 		}
 		err = t.staged.buckets.Put(i, t.leaves[i], data)
 	case message.Clients:
-		c, leaf := &t.staged.clients[w.index], t.clientLeaves[w.index]
+		c := &t.staged.clients[w.index]
+		leaf := t.clientLeaves[w.index]
 		if difference {
 			*c, err = t.own.clients.ParseDifference(leaf, data)
 		} else {

@@ -42,7 +42,7 @@ func (l *lender) renewLease(from message.ReplicaID, c *checkpoint, now uint64) {
 	for len(l.leases) <= int(from) {
 		l.leases = append(l.leases, lease{})
 	}
-	l.leases[from] = lease{c.state.N, now}
+	l.leases[from] = lease{n: c.state.N, tick: now}
 }
 
 // isLeased reports whether a peer is fetching, or may be about to fetch, a checkpoint that is older than the stable

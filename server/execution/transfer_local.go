@@ -29,7 +29,8 @@ func (t *transfer) digestOwn() {
 		c := e.checkpoints[last]
 		t.own = &checkpoint{state: c.state, snapshot: c.snapshot.Share(), clients: c.clients.Share()}
 	case e.lastN != t.lastN && t.busy < busyCalls:
-		t.lastN, t.busy = e.lastN, t.busy+1
+		t.lastN = e.lastN
+		t.busy++
 	default:
 		t.own = &checkpoint{state: &message.State{N: e.lastN}, private: true}
 		e.beginDigest(t.own, ownPieces)
@@ -126,7 +127,8 @@ func (q *query) add(t *transfer, w want) bool {
 		}
 		prints = nil
 	}
-	q.prints, q.indexes = prints, append(q.indexes, w.index)
+	q.prints = prints
+	q.indexes = append(q.indexes, w.index)
 	return true
 }
 

@@ -33,11 +33,11 @@ func (e *Engine) Receive(from message.ReplicaID, m message.Message, post Post) *
 		t.onManifest(int(from), m)
 	case *message.Nodes:
 		size = len(m.Digests)*len(crypto.Digest{}) + len(m.Same)
-		t.noteAnswer(int(from), want{m.Component, m.Level, m.First})
+		t.noteAnswer(int(from), want{component: m.Component, level: m.Level, index: m.First})
 		t.onNodes(int(from), m)
 	case *message.Piece:
 		size = len(m.Data)
-		t.noteAnswer(int(from), want{m.Component, 0, m.Index})
+		t.noteAnswer(int(from), want{component: m.Component, level: 0, index: m.Index})
 		t.onPiece(int(from), m)
 	default:
 		return nil
@@ -79,15 +79,16 @@ func (t *transfer) isAskedOf(w want, from int) bool {
 
 // onPiece handles one fragment of a piece, and verifies the piece once it is complete.
 func (t *transfer) onPiece(from int, m *message.Piece) {
-	w := want{m.Component, 0, m.Index}
+	w := want{component: m.Component, level: 0, index: m.Index}
 	if m.N != t.e.Transferring() || !t.isAskedOf(w, from) {
 		return
 	}
-	f, have := t.waiting[w], t.partial[w].data
+	f := t.waiting[w]
+	have := t.partial[w].data
 	switch {
-	case m.Offset != uint64(len(have)) || m.Difference && !f.differences:
+	case m.Offset != uint64(len(have)) || (m.Difference && !f.differences):
 		return // The fragment is a duplicate, or an earlier one was lost.
-	case m.Size > maxPiece || m.Difference && m.Size > fragment || t.sources[from].bytes+len(m.Data) > maxParts ||
+	case m.Size > maxPiece || (m.Difference && m.Size > fragment) || t.sources[from].bytes+len(m.Data) > maxParts ||
 		m.Offset > m.Size || uint64(len(m.Data)) != min(fragment, m.Size-m.Offset):
 		t.ban(from, errors.New("a piece has an impossible size"))
 		return

@@ -144,7 +144,8 @@ func (t *transfer) setSources(members []int) {
 
 // SourceErrors returns the problems found in the sources' messages since the last call.
 func (e *Engine) SourceErrors() (errs []error) {
-	errs, e.sourceErrors = e.sourceErrors, nil
+	errs = e.sourceErrors
+	e.sourceErrors = nil
 	return errs
 }
 
@@ -186,7 +187,8 @@ func (e *Engine) Tick(tick uint64, post Post) {
 // start begins fetching state s. Pieces that are already staged are kept, because most are usually still valid.
 func (t *transfer) start(s *message.State, shared bool) {
 	for i := range t.sources {
-		t.sources[i].fetches, t.sources[i].bytes = 0, 0
+		t.sources[i].fetches = 0
+		t.sources[i].bytes = 0
 	}
 	t.download = download{
 		state: s, shared: shared, waiting: make(map[want]*fetch), partial: make(map[want]part), whole: make(map[want]bool),
@@ -194,15 +196,16 @@ func (t *transfer) start(s *message.State, shared bool) {
 	t.leafSource, _ = t.nextUsable(true)
 	t.todo = []want{{message.History, 0, 0}, {message.Clients, merkle.BucketLevel, 0}}
 	if t.sources[t.leafSource].sendsDifferences() {
-		t.todo = append(t.todo, want{message.Application, nodeLevel, 0})
+		t.todo = append(t.todo, want{component: message.Application, level: nodeLevel, index: 0})
 	} else {
 		for i := merkle.NumBuckets/merkle.Fanout - 1; i >= 0; i-- {
-			t.todo = append(t.todo, want{message.Application, merkle.BucketLevel, uint32(i)})
+			t.todo = append(t.todo, want{component: message.Application, level: merkle.BucketLevel, index: uint32(i)})
 		}
 	}
-	t.leaves, t.digestsLeft = make([]crypto.Digest, merkle.NumBuckets), len(t.todo)-1
+	t.leaves = make([]crypto.Digest, merkle.NumBuckets)
+	t.digestsLeft = len(t.todo) - 1
 	if t.e.needsEpochs(s) {
-		t.todo = append(t.todo, want{message.Configuration, 0, 0})
+		t.todo = append(t.todo, want{component: message.Configuration, level: 0, index: 0})
 	}
 }
 
@@ -302,7 +305,8 @@ func (t *transfer) expireFetches() {
 			continue
 		}
 		if s := &t.sources[f.to]; s.lateAt != t.e.tick {
-			s.late, s.lateAt = s.late+1, t.e.tick
+			s.late++
+			s.lateAt = t.e.tick
 		}
 		t.endFetch(f)
 		if t.needsLeafSource() && t.sources[t.leafSource].late >= maxLate {
@@ -344,7 +348,7 @@ func (t *transfer) needsLeafSource() bool {
 // keepPart keeps the beginning of a piece.
 func (t *transfer) keepPart(w want, from int, data []byte) {
 	t.dropPart(w)
-	t.partial[w] = part{from, data}
+	t.partial[w] = part{from: from, data: data}
 	t.sources[from].bytes += len(data)
 }
 

@@ -59,7 +59,9 @@ func (s *saver) addFetched(n uint64, x fetchedPiece, size int) {
 	if len(p.waiting) == 0 {
 		p.since = s.e.tick
 	}
-	p.n, p.waiting, p.bytes = max(p.n, n), append(p.waiting, x), p.bytes+size
+	p.n = max(p.n, n)
+	p.waiting = append(p.waiting, x)
+	p.bytes += size
 }
 
 // keepFetched arranges for the staged pieces to be rewritten if most of the pieces on disk belong to earlier states.
@@ -96,8 +98,8 @@ func (s *saver) progressDue() bool {
 
 func (s *saver) writeDue() bool {
 	p := &s.progress
-	return (p.bytes >= s.progressBytes() || len(p.waiting) > 0 && s.e.tick-p.since >= progressTicks) &&
-		(p.open == nil || p.open.err == nil && !p.open.save.Behind())
+	return (p.bytes >= s.progressBytes() || (len(p.waiting) > 0 && s.e.tick-p.since >= progressTicks)) &&
+		(p.open == nil || (p.open.err == nil && !p.open.save.Behind()))
 }
 
 func (s *saver) commitDue() bool {
@@ -117,7 +119,8 @@ func (s *saver) saveProgress() {
 		s.openProgress(s.writeFetched)
 	}
 	if s.e.transfer == nil || s.commitDue() {
-		p.saving, p.open = p.open, nil
+		p.saving = p.open
+		p.open = nil
 	}
 }
 
@@ -125,7 +128,9 @@ func (s *saver) saveProgress() {
 func (s *saver) openProgress(write func(out Save) error) {
 	p := &s.progress
 	if p.open == nil {
-		p.open, p.opened, p.written = &PendingSave{disk: s.disk, aside: true}, s.e.tick, 0
+		p.open = &PendingSave{disk: s.disk, aside: true}
+		p.opened = s.e.tick
+		p.written = 0
 		p.open.save, p.open.err = s.db.NewSave()
 	}
 	if p.open.err == nil {
@@ -146,7 +151,8 @@ func (s *saver) endProgress() {
 		p.saving.abort()
 		p.saving = nil
 	}
-	p.open, p.waiting = nil, nil
+	p.open = nil
+	p.waiting = nil
 }
 
 func (p *PendingSave) abort() {
@@ -162,9 +168,12 @@ func (s *saver) deleteFetched(out Save) error {
 		s.e.fetched = nil
 	}
 	p := &s.progress
-	p.deleted, p.first, p.size = p.next, p.next, 0
+	p.deleted = p.next
+	p.first = p.next
+	p.size = 0
 	if s.e.transfer == nil {
-		p.n, p.waiting = 0, nil
+		p.n = 0
+		p.waiting = nil
 	}
 	return out.DeleteRange([]byte{tableFetched}, []byte{tableFetched + 1})
 }
@@ -177,7 +186,8 @@ func (s *saver) writeFetched(out Save) error {
 		}
 		p.deleted = p.first
 	}
-	left, staged := s.room(), s.e.transfer.staged.buckets
+	left := s.room()
+	staged := s.e.transfer.staged.buckets
 	for ; len(p.waiting) > 0 && left > 0; p.waiting = p.waiting[1:] {
 		x := p.waiting[0]
 		b := crypto.AppendU64(s.value[:0], p.n)
@@ -195,7 +205,10 @@ func (s *saver) writeFetched(out Save) error {
 		if err := out.Put(s.key, b); err != nil {
 			return err
 		}
-		p.next, p.size, p.written, left = p.next+1, p.size+int64(len(b)), p.written+len(b), left-len(b)
+		p.next++
+		p.size += int64(len(b))
+		p.written += len(b)
+		left -= len(b)
 	}
 	p.bytes = 0
 	if len(p.waiting) > 0 {
@@ -228,16 +241,21 @@ func (s *saver) room() int {
 
 // loadFetched stages the pieces on disk, and returns the number of usable ones.
 func (s *saver) loadFetched() (count int, err error) {
-	e, p := s.e, &s.progress
+	e := s.e
+	p := &s.progress
 	found := newStaged(e)
 	err = scanTable(s.db, tableFetched, func(key, value []byte) error {
-		k, r := crypto.NewReader(key[1:]), crypto.NewReader(value)
+		k := crypto.NewReader(key[1:])
+		r := crypto.NewReader(value)
 		number := k.U64()
 		n, component, index, leaf := r.U64(), message.Component(r.U8()), int(r.U32()), r.Digest()
 		if p.next == 0 {
-			p.deleted, p.first = number, number
+			p.deleted = number
+			p.first = number
 		}
-		p.n, p.next, p.size = max(p.n, n), number+1, p.size+int64(len(value))
+		p.n = max(p.n, n)
+		p.next = number + 1
+		p.size += int64(len(value))
 		if k.Done() != nil || r.Err() != nil || n <= e.lastN {
 			return nil // The piece is malformed or obsolete.
 		}

@@ -64,17 +64,20 @@ func (t *transfer) askForOffers(post Post) {
 		case s.askedAt != 0:
 			s.retries++
 		}
-		s.askedAt, asked = t.e.tick+1, true
+		s.askedAt = t.e.tick + 1
+		asked = true
 		post(message.ReplicaID(i), q)
 	}
 	if round && asked {
-		t.roundAt, t.rounds = t.e.tick+1, t.rounds+1
+		t.roundAt = t.e.tick + 1
+		t.rounds++
 	}
 }
 
 // onManifest handles a source's offer.
 func (t *transfer) onManifest(from int, m *message.Manifest) {
-	s, src := &m.State, &t.sources[from]
+	s := &m.State
+	src := &t.sources[from]
 	if src.askedAt != 0 {
 		src.noteRoundTrip(t.e.tick - (src.askedAt - 1))
 	}
@@ -88,7 +91,9 @@ func (t *transfer) onManifest(from int, m *message.Manifest) {
 		return
 	}
 	withdrawn := src.has(t.state)
-	src.state, src.certified, src.differences = s, certified, m.Differences
+	src.state = s
+	src.certified = certified
+	src.differences = m.Differences
 	if withdrawn { // Ban the source, or a faulty one could keep switching the transfer between states for ever.
 		src.banned = true
 		t.reassign(from)
@@ -117,8 +122,9 @@ func (t *transfer) chooseState() {
 		if !shared && (t.state != nil || !s.certified || t.e.tick-t.since < preferSharedTicks) {
 			continue
 		}
-		if best == nil || shared && !bestShared || shared == bestShared && s.state.N > best.N {
-			best, bestShared = s.state, shared
+		if best == nil || (shared && !bestShared) || (shared == bestShared && s.state.N > best.N) {
+			best = s.state
+			bestShared = shared
 		}
 	}
 	switch {
@@ -136,7 +142,8 @@ func (t *transfer) chooseState() {
 // the first change do not carry their settings. Such a replica therefore accepts a state only if it was produced
 // under the replica's own file, or is no older than the epoch that the certificate leads to.
 func (t *transfer) canContinueFrom(s *message.State) bool {
-	e, v := t.e, &t.cert.Votes[0]
+	e := t.e
+	v := &t.cert.Votes[0]
 	switch {
 	case e.lastN > 0 || s.ConfigDigest == e.cfg.ConfigDigest:
 		return s.N > e.reached()
@@ -182,7 +189,9 @@ func (t *transfer) abandonState() {
 	t.search = search{cert: t.cert, since: t.e.tick}
 	for i := range t.sources {
 		s := &t.sources[i]
-		s.fetches, s.bytes, s.offer = 0, 0, offer{retries: s.retries}
+		s.fetches = 0
+		s.bytes = 0
+		s.offer = offer{retries: s.retries}
 	}
 }
 
@@ -209,6 +218,7 @@ func (t *transfer) retrySources() {
 	}
 	t.retryAt = t.e.tick + answerTicks
 	for i := range t.sources {
-		t.sources[i].banned, t.sources[i].late = false, 0
+		t.sources[i].banned = false
+		t.sources[i].late = 0
 	}
 }

@@ -119,7 +119,7 @@ func (e *Engine) serveNodes(from message.ReplicaID, c *checkpoint, m *message.Fe
 func (e *Engine) appendChildren(list []crypto.Digest, c *checkpoint, level uint32, i int) []crypto.Digest {
 	first := i * merkle.Fanout
 	switch {
-	case first >= merkle.NumBuckets || level == nodeLevel && first >= merkle.NumBuckets/merkle.Fanout:
+	case first >= merkle.NumBuckets || (level == nodeLevel && first >= merkle.NumBuckets/merkle.Fanout):
 		return nil
 	case level != nodeLevel:
 		for i := range merkle.Fanout {
@@ -136,7 +136,9 @@ func (e *Engine) appendChildren(list []crypto.Digest, c *checkpoint, level uint3
 // servePieces sends the requested pieces in fragments, until it has sent answerBytes. If the peer already has part of
 // a piece, it sends only the difference.
 func (e *Engine) servePieces(from message.ReplicaID, c *checkpoint, m *message.FetchPieces, post Post) {
-	sent, offset, prints := 0, m.Offset, m.Prints
+	sent := 0
+	offset := m.Offset
+	prints := m.Prints
 	for _, i := range m.Indexes {
 		if sent >= answerBytes {
 			return
@@ -150,7 +152,7 @@ func (e *Engine) servePieces(from message.ReplicaID, c *checkpoint, m *message.F
 		}
 		data := e.piece(c, m.Component, i)
 		if len(data) > answerBytes {
-			e.cachedPiece = cachedPiece{m.N, m.Component, i, data, e.tick}
+			e.cachedPiece = cachedPiece{n: m.N, component: m.Component, index: i, data: data, tick: e.tick}
 		}
 		for first := true; first || offset < uint64(len(data)); first = false {
 			if sent >= answerBytes || offset > uint64(len(data)) {

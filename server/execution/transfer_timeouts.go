@@ -23,7 +23,8 @@ type pace struct {
 
 // measurePace ends the current period if it has lasted long enough.
 func (t *transfer) measurePace() {
-	p, now := &t.pace, t.e.tick-t.began
+	p := &t.pace
+	now := t.e.tick - t.began
 	if took := now - p.since; took >= answerTicks/2 {
 		*p = pace{since: now, received: t.received, peak: max(p.peak, (t.received-p.received)/took)}
 	}
@@ -50,6 +51,7 @@ func (t *transfer) noteAnswer(from int, w want) {
 		}
 	} else if s := &t.sources[from]; s.excused != s.lateAt {
 		// The answer came after its request had timed out, so the source is merely slow. Allow it more time.
-		s.excused, s.delay = s.lateAt, min(s.delay+answerTicks/2, maxSourceDelay)
+		s.excused = s.lateAt
+		s.delay = min(s.delay+answerTicks/2, maxSourceDelay)
 	}
 }

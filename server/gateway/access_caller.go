@@ -140,7 +140,8 @@ func (s *Server) may(ctx context.Context, right request.Rights) error {
 
 // mayNow is like may, but uses the replica's current state, which may lag, without catching up first.
 func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
-	c, missing := s.caller(ctx), "a grant is missing"
+	c := s.caller(ctx)
+	missing := "a grant is missing"
 	if request.Allows(c.rights, right) {
 		return nil
 	}
@@ -185,7 +186,7 @@ func (s *Server) maySeeNow(ctx context.Context, client string) error {
 		return nil
 	}
 	name, r := s.auth.Rights(key)
-	if key != nil && (r == 0 || name == request.NameOf(client) && !request.Allows(r, request.RightHistory)) {
+	if key != nil && (r == 0 || (name == request.NameOf(client) && !request.Allows(r, request.RightHistory))) {
 		return status.Error(codes.Unauthenticated, err.Error())
 	}
 	return s.mayNow(ctx, request.RightHistory)

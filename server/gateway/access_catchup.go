@@ -89,7 +89,8 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 // authorize is like recheck for a stream, whose client compares the refusals of a quorum. It catches up at most once
 // per message. If it returns an error, it also returns the refusal reason to send.
 func (t *stream) authorize(check func() error) (pbftv1.RefusalReason, error) {
-	ctx, err := t.g.Context(), check()
+	ctx := t.g.Context()
+	err := check()
 	if err != nil && callerOf(ctx) != nil {
 		if !t.caughtUp {
 			t.caughtUp, t.lag = true, t.s.catchUp(ctx, false)

@@ -122,7 +122,8 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 	}
 	p := policyOf(method)
 	err = s.permit(ctx, p)
-	who, conn := s.caller(ctx), connOf(ctx)
+	who := s.caller(ctx)
+	conn := connOf(ctx)
 	s.claim(conn, who)
 	if err != nil {
 		return nil, nil, err
@@ -214,7 +215,8 @@ type guardedServer struct {
 // RegisterService implements grpc.ServiceRegistrar.
 func (g guardedServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	guarded := *desc
-	guarded.Methods, guarded.Streams = nil, nil
+	guarded.Methods = nil
+	guarded.Streams = nil
 	for _, m := range desc.Methods {
 		m.Handler = g.s.guardUnary("/"+desc.ServiceName+"/"+m.MethodName, m.Handler)
 		guarded.Methods = append(guarded.Methods, m)

@@ -35,7 +35,7 @@ func (s *Server) checkID(ctx context.Context, g *request.GroupView) error {
 	most, full := s.auth.Full(id)
 	full = full && id != request.OwnerOf(id)
 	byHolder := request.NameOf(id) == request.AdminClient && !s.holderOf(g.Signer()).listed()
-	if _, _, revokesItself := g.SelfRevocation(); revokesItself || !full && !byHolder {
+	if _, _, revokesItself := g.SelfRevocation(); revokesItself || (!full && !byHolder) {
 		return nil
 	}
 	switch _, next, _, err := s.backend.ClientInfo(ctx, id); {

@@ -47,7 +47,12 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 
 // submitPlain is like Submit, but never adds a receipt.
 func (a api) submitPlain(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
-	o, err := a.newOrder(ctx, in, fieldNames{"number", "op", "reply_url", "client_time"})
+	o, err := a.newOrder(ctx, in, fieldNames{
+		number:     "number",
+		op:         "op",
+		replyURL:   "reply_url",
+		clientTime: "client_time",
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -91,8 +96,9 @@ func (a api) GetClientInfo(ctx context.Context,
 	}
 	out := &pbftv1.GetClientInfoResponse{Client: in.GetClient(), Low: low, Next: next, LastExecuted: last}
 	if in.GetSession() != 0 {
-		own, others := a.sessions.areOpen(sessionKey{in.GetClient(), in.GetSession()})
-		out.SessionOpen, out.OthersOpen = &own, &others
+		own, others := a.sessions.areOpen(sessionKey{client: in.GetClient(), session: in.GetSession()})
+		out.SessionOpen = &own
+		out.OthersOpen = &others
 	}
 	if a.collector.busy(in.GetClient()) {
 		out.Busy = new(true)
@@ -329,7 +335,7 @@ func (a api) order(ctx context.Context, in *pbftv1.OrderRequest) (*order, error)
 	return a.newOrder(ctx, &pbftv1.SubmitRequest{
 		Client: strconv.FormatUint(in.GetId()[0], 10), Number: in.GetId()[1], Op: []byte(in.GetData()),
 		ClientTime: in.Timestamp, ReplyUrl: in.GetClientUrl(),
-	}, fieldNames{"id[1]", "data", "client_url", "timestamp"})
+	}, fieldNames{number: "id[1]", op: "data", replyURL: "client_url", clientTime: "timestamp"})
 }
 
 // RequestViewChange passes a client's complaint about the primary on to the core.

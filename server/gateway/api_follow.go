@@ -52,7 +52,8 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 	if err := f.s.may(out.Context(), rightToFollow(kind)); err != nil {
 		return err
 	}
-	sent, limit := 0, int(in.GetLimitBytes())
+	sent := 0
+	limit := int(in.GetLimitBytes())
 	// There is no way to interrupt Send, except by returning from this method.
 	err := f.serve(out.Context(), kind, wire.PositionOf(in.GetFrom()), nil, func(p *feed.Page) error {
 		if err := out.Send(wire.FollowResponse(p)); err != nil {

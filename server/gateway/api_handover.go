@@ -95,7 +95,8 @@ func (h *handoverService) admit(view uint64) error {
 		return err
 	}
 	if h.lastAt.IsZero() || view != h.lastView {
-		h.lastAt, h.lastView = time.Now(), view
+		h.lastAt = time.Now()
+		h.lastView = view
 	}
 	return nil
 }

@@ -25,7 +25,8 @@ func (a api) ReadHistory(
 	if err := a.mayReadRange(ctx, in.GetFirst(), in.GetLast()); err != nil {
 		return err
 	}
-	late, ended := time.NewTimer(historyWait), make(chan error, 1)
+	late := time.NewTimer(historyWait)
+	ended := make(chan error, 1)
 	defer late.Stop()
 	a.streams.Go(func() { // There is no way to interrupt Send, except by returning from this method.
 		ended <- a.backend.ReadHistory(ctx, turnOwner(ctx, ""), in.GetFirst(), in.GetLast(), func(part []byte) error {

@@ -22,6 +22,7 @@ func (a api) listIDs(ctx context.Context, in *pbftv1.GetClientInfoRequest, out *
 	if len(ids) > maxListedIDs {
 		ids, out.MoreIdsFrom = ids[:maxListedIDs], ids[maxListedIDs]
 	}
-	out.Ids, out.RulesVersion = ids, &version
+	out.Ids = ids
+	out.RulesVersion = &version
 	return nil
 }

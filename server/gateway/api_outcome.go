@@ -39,6 +39,7 @@ func (s *Server) addOutcome(ctx context.Context, out *pbftv1.SubmitResponse) {
 	}
 	ctx = context.WithValue(ctx, loadKey{}, nil) // The call's load is not safe for concurrent use, and this adds little.
 	if d, err := s.signing.gather(ctx, q, false, readTimeout+readTrips*s.backend.RoundTrip()); err == nil {
-		out.Outcome, out.Next = d.Answer, new(d.Next)
+		out.Outcome = d.Answer
+		out.Next = new(d.Next)
 	}
 }

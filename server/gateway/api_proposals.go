@@ -20,7 +20,7 @@ func (a api) ListProposals(ctx context.Context,
 		out := &pbftv1.ListProposalsResponse{}
 		for i := range all {
 			op, _ := request.ParseConfigOp(all[i].Op)
-			if in.GetSpaces() || op.Space == nil && op.Grant.Rights&request.NarrowRights == 0 && !op.NotesOrRejects() {
+			if in.GetSpaces() || (op.Space == nil && op.Grant.Rights&request.NarrowRights == 0 && !op.NotesOrRejects()) {
 				out.Proposals = append(out.Proposals, proposalOf(&all[i]))
 			}
 		}
@@ -54,7 +54,8 @@ func (a api) withManagers(ctx context.Context, page *pbftv1.ListGrantsResponse) 
 	return answer(ctx, func(ctx context.Context) (*pbftv1.ListGrantsResponse, error) {
 		managers, err := a.backend.Managers(ctx, names)
 		for i, manager := range managers {
-			page.Grants[i].Manager, page.Grants[i].Organisation = manager[0], manager[1]
+			page.Grants[i].Manager = manager[0]
+			page.Grants[i].Organisation = manager[1]
 		}
 		return page, err
 	})

@@ -62,7 +62,7 @@ func (a api) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveR
 }
 
 func (s *Server) canProve() bool {
-	return s.standIn != nil || s.signing.drafter != nil && s.config().Keyed()
+	return s.standIn != nil || (s.signing.drafter != nil && s.config().Keyed())
 }
 
 // withQuestionToken returns a context whose caller is the signer of a question's token, if it has one.
@@ -162,7 +162,8 @@ func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, wai
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	_ = s.backend.Follow(ctx, kind, from.Start(), func(p *feed.Page) error { // Any real failure recurs in the draft.
-		q.Batch, q.Index = p.Next.Batch, p.Next.Index
+		q.Batch = p.Next.Batch
+		q.Index = p.Next.Index
 		return errEnoughSent
 	})
 	return nil

@@ -52,7 +52,8 @@ func (t *stream) read(q *wire.ReadQuery) {
 // sendRead queues the answer to a read, with the digest in place of the result if that is all the client needs.
 func (t *stream) sendRead(a wire.ReadAnswer, digestOnly bool) {
 	if digestOnly && !a.Order && (!a.Pinned || len(a.Result) > smallResult) {
-		a.Digest, a.Result = t.s.cluster.ValueDigest(a.Result), nil
+		a.Digest = t.s.cluster.ValueDigest(a.Result)
+		a.Result = nil
 	}
 	t.out.addRead(a)
 }
@@ -65,9 +66,12 @@ func (t *stream) readVouched(q *wire.ReadQuery, tickets []wire.Ticket) {
 			t.out.addRead(out)
 			return
 		}
-		out.Epoch, out.Result, out.Order = r.epoch, r.result, false
+		out.Epoch = r.epoch
+		out.Result = r.result
+		out.Order = false
 		for i := range r.vouchers {
-			r.vouchers[i].Handle, r.vouchers[i].Read = out.Handle, out.ID
+			r.vouchers[i].Handle = out.Handle
+			r.vouchers[i].Read = out.ID
 		}
 		t.out.addRead(out, r.vouchers...)
 	})
@@ -133,7 +137,8 @@ func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 	for _, i := range *s.members.Load() {
 		all = append(all, wire.Ticket{Replica: i})
 	}
-	agreed, failure := make(chan []byte, 1), errNoAgreement
+	agreed := make(chan []byte, 1)
+	failure := errNoAgreement
 	s.reads.begin(s.caller(ctx).name, op, 0, all, func(r *quorumRead, ok bool) {
 		if ok {
 			agreed <- r.result

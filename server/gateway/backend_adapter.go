@@ -56,12 +56,14 @@ func (a adapter) AnswerReadsOf(asker int, _ string, ops [][]byte, answer func(in
 func (a adapter) AnswerQuery(_ string, q wire.ReadQuery, answer func(wire.ReadAnswer)) {
 	out := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true}
 	if q.Pinned {
-		out.N, out.Pinned = q.At, true
+		out.N = q.At
+		out.Pinned = true
 		answer(out)
 		return
 	}
 	a.AnswerReads(a.index, [][]byte{q.Op}, func(_ int, epoch uint64, result []byte, ok bool) {
-		out.Epoch, out.Order = epoch, !ok
+		out.Epoch = epoch
+		out.Order = !ok
 		if ok {
 			out.Result = result
 		}

@@ -76,30 +76,57 @@ const aBatch = 10 * time.Millisecond
 func (s *Server) refusalFor(r consensus.Reason) coreRefusal {
 	switch r {
 	case consensus.NotReady:
-		return coreRefusal{codes.Unavailable, pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY,
-			"the replica is not taking part in ordering at the moment", time.Second}
+		return coreRefusal{
+			code:   codes.Unavailable,
+			reason: pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY,
+			text:   "the replica is not taking part in ordering at the moment",
+			retry:  time.Second,
+		}
 	case consensus.WindowExceeded:
-		return coreRefusal{codes.ResourceExhausted, pbftv1.RefusalReason_REFUSAL_REASON_WINDOW,
-			fmt.Sprintf("the client's outstanding request numbers must span less than %d; wait for the oldest request to finish",
-				s.config().ClientWindow), aBatch}
+		return coreRefusal{
+			code:   codes.ResourceExhausted,
+			reason: pbftv1.RefusalReason_REFUSAL_REASON_WINDOW,
+			text: fmt.Sprintf("the client's outstanding request numbers must span less than %d; wait for the oldest request to finish",
+				s.config().ClientWindow),
+			retry: aBatch,
+		}
 	case consensus.ClientQuota:
-		return coreRefusal{codes.ResourceExhausted, pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA,
-			"the client has too many requests or bytes waiting (client_window, client_pending_bytes); wait for some of them " +
-				"to finish", aBatch}
+		return coreRefusal{
+			code:   codes.ResourceExhausted,
+			reason: pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA,
+			text: "the client has too many requests or bytes waiting (client_window, client_pending_bytes); wait for some of them " +
+				"to finish",
+			retry: aBatch,
+		}
 	case consensus.Overloaded, consensus.PeerQuota:
-		return coreRefusal{codes.ResourceExhausted, pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED,
-			"more requests are waiting than the cluster can order in good time, " +
+		return coreRefusal{
+			code:   codes.ResourceExhausted,
+			reason: pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED,
+			text: "more requests are waiting than the cluster can order in good time, " +
 				"or than max_pending and max_pending_bytes allow: try again later",
-			s.overloadPause()}
+			retry: s.overloadPause(),
+		}
 	case consensus.BadSignature:
-		return coreRefusal{codes.Unauthenticated, pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED,
-			"the signature does not verify, or the client lacks the right to make this request", 0}
+		return coreRefusal{
+			code:   codes.Unauthenticated,
+			reason: pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED,
+			text:   "the signature does not verify, or the client lacks the right to make this request",
+			retry:  0,
+		}
 	case consensus.NotSupported:
-		return coreRefusal{codes.Unimplemented, pbftv1.RefusalReason_REFUSAL_REASON_INVALID,
-			"requests of this kind are not supported", 0}
+		return coreRefusal{
+			code:   codes.Unimplemented,
+			reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID,
+			text:   "requests of this kind are not supported",
+			retry:  0,
+		}
 	default:
-		return coreRefusal{codes.InvalidArgument, pbftv1.RefusalReason_REFUSAL_REASON_INVALID,
-			"the request is invalid: " + r.String(), 0}
+		return coreRefusal{
+			code:   codes.InvalidArgument,
+			reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID,
+			text:   "the request is invalid: " + r.String(),
+			retry:  0,
+		}
 	}
 }
 
@@ -111,7 +138,8 @@ func forwardedRefusal(err error) coreRefusal {
 	case codes.Unauthenticated:
 		d.reason = pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
 	case codes.Unavailable:
-		d.reason, d.retry = pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY, time.Second
+		d.reason = pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY
+		d.retry = time.Second
 	}
 	return d
 }
@@ -150,12 +178,14 @@ func errUnavailable(ctx context.Context, err error) error {
 // errUnknown returns the error for a request whose outcome is unknown. Its code is never UNAVAILABLE, which would mean
 // that the request was not ordered.
 func errUnknown(cause error, client string, number uint64) error {
-	code, what := codes.DeadlineExceeded, "the deadline passed"
+	code := codes.DeadlineExceeded
+	what := "the deadline passed"
 	switch {
 	case errors.Is(cause, errStopping):
 		what = errStopping.Error()
 	case errors.Is(cause, context.Canceled):
-		code, what = codes.Canceled, "the caller cancelled the call"
+		code = codes.Canceled
+		what = "the caller cancelled the call"
 	}
 	return status.Errorf(code, "request %d of client %q: %s, so the outcome is unknown; call GetOutcome (GET "+
 		"/v1/clients/CLIENT/outcomes/NUMBER) or send the same request again", number, client, what)

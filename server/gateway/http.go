@@ -201,7 +201,8 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	u := *r.URL
 	u.RawPath = escaped
 	call := r.WithContext(r.Context()) // Modify a copy, because net/http still uses the original.
-	call.URL, call.Method = &u, rt.method
+	call.URL = &u
+	call.Method = rt.method
 	h.serveCall(w, call, &rt)
 }
 
@@ -365,7 +366,7 @@ func (s *Server) serveHealth(w http.ResponseWriter, _ *http.Request) {
 		Status  string `json:"status"`
 		Index   int    `json:"index"`
 		Version string `json:"version,omitempty"`
-	}{"alive", s.index, s.o.Version})
+	}{Status: "alive", Index: s.index, Version: s.o.Version})
 }
 
 // serveReady reports whether the replica orders requests now.
@@ -377,5 +378,5 @@ func (s *Server) serveReady(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, struct {
 		Status string `json:"status"`
 		View   uint64 `json:"view"`
-	}{"ready", s.backend.Info().View})
+	}{Status: "ready", View: s.backend.Info().View})
 }

@@ -24,7 +24,8 @@ func readBody(w http.ResponseWriter, r *http.Request, l *load, limit int) ([]byt
 				clip(encoding, maxErrorText)))
 		return nil, false
 	}
-	data, err := []byte(nil), error(grpclimit.TooLargeError{})
+	data := []byte(nil)
+	err := error(grpclimit.TooLargeError{})
 	if r.ContentLength <= int64(limit) {
 		data, err = grpclimit.ReadAll(r.Body, limit, l.add)
 	}

@@ -35,7 +35,8 @@ func (f *followService) route(kind feed.Kind) route {
 
 // serveLines streams a feed as one JSON object per line.
 func (f *followService) serveLines(w http.ResponseWriter, r *http.Request, kind feed.Kind) {
-	query, from := r.URL.Query(), feed.First
+	query := r.URL.Query()
+	from := feed.First
 	if query.Has("from") {
 		var err error
 		from, err = feed.ParsePosition(query.Get("from"))

@@ -71,7 +71,7 @@ func hostKey(host string) string {
 func (h hosts) allows(host string) bool {
 	key := hostKey(host)
 	a, err := netip.ParseAddr(key)
-	return h[key] || h[anyLoopback] && err == nil && a.IsLoopback()
+	return h[key] || (h[anyLoopback] && err == nil && a.IsLoopback())
 }
 
 // parse parses and validates a reply URL. Its error is a gRPC status that names the field, the

@@ -8,7 +8,8 @@ import (
 // admitOrigin lets a request pass the check for other sites, and lets its page read the response (CORS), if it comes
 // from one of Options.WebOrigins. The check of the Host header still applies.
 func (s *Server) admitOrigin(w http.ResponseWriter, r *http.Request) {
-	origin, h := r.Header.Get("Origin"), w.Header()
+	origin := r.Header.Get("Origin")
+	h := w.Header()
 	if !slices.Contains(s.o.WebOrigins, origin) {
 		return
 	}

@@ -123,7 +123,8 @@ func (p *poster) add(x post) {
 			return
 		}
 		h.share.queues++
-		p.hosts[name], p.shares[owner] = h, h.share
+		p.hosts[name] = h
+		p.shares[owner] = h.share
 	}
 	h.queue = append(h.queue, x)
 	h.bytes += len(x.body)

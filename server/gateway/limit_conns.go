@@ -78,7 +78,7 @@ func (c principal) asOwner() grpclimit.Owner {
 // key, so it goes back to the strangers only if its owner has become a stranger.
 func (s *Server) claim(c *grpcConn, who principal) {
 	c.mu.Lock()
-	if who.asOwner() == c.owner.asOwner() || who.stranger() && !s.holderOf(c.owner.key).stranger() {
+	if who.asOwner() == c.owner.asOwner() || (who.stranger() && !s.holderOf(c.owner.key).stranger()) {
 		c.mu.Unlock()
 		return
 	}

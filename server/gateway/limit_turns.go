@@ -20,7 +20,10 @@ type callRate struct {
 func newCallRate(perSecond int) callRate {
 	price := time.Second / time.Duration(perSecond)
 	burst := time.Second - price // The last call overdraws the budget.
-	return callRate{cputime.NewScheduler(cputime.Limits{Share: 1, Burst: burst, MaxWaiting: perSecond}), price}
+	return callRate{
+		turns: cputime.NewScheduler(cputime.Limits{Share: 1, Burst: burst, MaxWaiting: perSecond}),
+		price: price,
+	}
 }
 
 // take waits for the caller's turn, and reports whether it got one.

@@ -201,7 +201,7 @@ func (s *Server) submit(ctx context.Context, o *order) (agreement, error) {
 	defer cancel()
 	refund := s.offerRefund(waiting, o)
 	begin := func() error { return s.admit(waiting, o) }
-	a, err := s.collect(waiting, waitKey{o.client, o.number}, o.group.Session, begin, func() {
+	a, err := s.collect(waiting, waitKey{client: o.client, number: o.number}, o.group.Session, begin, func() {
 		s.backend.RelayAll(o.group)
 		s.backend.FetchReplies(o.client, o.group.Session, o.number)
 	})
@@ -229,7 +229,8 @@ func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 		return agreement{}, err
 	}
 	delay := s.firstRetry()
-	retry, pauses := time.NewTimer(delay), wait.Backoff{First: 2 * delay, Max: maxRetry}
+	retry := time.NewTimer(delay)
+	pauses := wait.Backoff{First: 2 * delay, Max: maxRetry}
 	defer retry.Stop()
 	for {
 		select {

@@ -84,13 +84,19 @@ func (c *collector) resize(replicas, voters int) {
 			w.votes = nil
 		}
 	}
-	c.replicas, c.voters, c.values, c.held = replicas, voters, 0, make([]int, replicas)
+	c.replicas = replicas
+	c.voters = voters
+	c.values = 0
+	c.held = make([]int, replicas)
 }
 
 // wait registers a caller, or returns false if too many are waiting. The caller receives from done at most once, and
 // must call leave.
 func (c *collector) wait(client string, session, number uint64, query bool) (*waiter, bool) {
-	w := &waiter{key: waitKey{client, number}, session: session, query: query, done: make(chan agreement, 1)}
+	w := &waiter{key: waitKey{
+		client: client,
+		number: number,
+	}, session: session, query: query, done: make(chan agreement, 1)}
 	w.taken = wait.NewBell()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -154,7 +160,7 @@ func (c *collector) alertLosers(client string, session uint64, results []request
 		return
 	}
 	for i := range results {
-		for _, w := range c.waiters[waitKey{client, results[i].Number}] {
+		for _, w := range c.waiters[waitKey{client: client, number: results[i].Number}] {
 			if w.session != session && results[i].Status == request.StatusOK {
 				w.taken.Ring()
 			}
@@ -167,7 +173,7 @@ func (c *collector) deliver(m *message.Reply) {
 	if s := m.Result.Status; s < request.StatusOK || s > request.StatusNotExecuted {
 		return
 	}
-	key := waitKey{m.Client, m.Result.Number}
+	key := waitKey{client: m.Client, number: m.Result.Number}
 	c.mu.Lock()
 	wanted := len(c.waiters[key]) > 0
 	c.mu.Unlock()
@@ -221,12 +227,14 @@ func (c *collector) keep(w *waiter, v vote) vote {
 	known := false
 	for i := range w.votes {
 		o := &w.votes[i]
-		known = known || o.replica != v.replica && o.equal(&v) && !o.result.Tombstone
+		known = known || (o.replica != v.replica && o.equal(&v) && !o.result.Tombstone)
 	}
 	size := len(v.result.Value)
-	if known || c.values+size > maxWaitingValues && c.held[v.replica]+size > maxWaitingValues/c.replicas {
-		v.result.Value, v.result.Tombstone = nil, true
-		v.result.Digest, v.result.Size = v.outcome.Digest, uint64(size)
+	if known || (c.values+size > maxWaitingValues && c.held[v.replica]+size > maxWaitingValues/c.replicas) {
+		v.result.Value = nil
+		v.result.Tombstone = true
+		v.result.Digest = v.outcome.Digest
+		v.result.Size = uint64(size)
 		return v
 	}
 	v.result.Value = bytes.Clone(v.result.Value)
@@ -251,7 +259,7 @@ func (c *collector) agreed(w *waiter, v *vote) (agreement, bool) {
 		if !o.equal(v) {
 			continue
 		}
-		if len(a.replicas) == 0 || a.result.Tombstone && !o.result.Tombstone {
+		if len(a.replicas) == 0 || (a.result.Tombstone && !o.result.Tombstone) {
 			a.result = o.result
 		}
 		a.replicas = append(a.replicas, uint32(o.replica))

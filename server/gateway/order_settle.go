@@ -117,7 +117,7 @@ func (s *Server) anyOutcome(ctx context.Context, client string, number uint64) (
 	}
 
 	ask := func() { s.backend.FetchReplies(client, 0, number) }
-	return s.collect(ctx, waitKey{client, number}, 0, func() error { ask(); return nil }, ask)
+	return s.collect(ctx, waitKey{client: client, number: number}, 0, func() error { ask(); return nil }, ask)
 }
 
 // closedOutcome returns the signed outcome of a closed number. Its status is OK, in which case there is a receipt too,

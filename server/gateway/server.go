@@ -199,7 +199,7 @@ func (s *Server) newGRPC() error {
 	// operation with its result.
 	options = append(options, grpc.MaxSendMsgSize(max(outboxBytes+responseBytes, s.maxMessage)))
 	options = append(options, grpclimit.ServerOptions()...)
-	s.grpc = guardedServer{grpc.NewServer(options...), s}
+	s.grpc = guardedServer{Server: grpc.NewServer(options...), s: s}
 	pbftv1.RegisterCompatServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterClientServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterAdminServiceServer(s.grpc, api{Server: s})
@@ -235,7 +235,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	wg.Go(s.watch)
 	wg.Go(s.reads.watch)
 	failed := make(chan error, 3)
-	wg.Go(func() { failed <- s.grpc.Serve(grpcListener{mux.GRPC, s}) })
+	wg.Go(func() { failed <- s.grpc.Serve(grpcListener{Listener: mux.GRPC, s: s}) })
 	wg.Go(func() { failed <- s.http.Serve(mux.HTTP) })
 	wg.Go(func() { failed <- mux.Serve() })
 	var err error

@@ -83,7 +83,8 @@ func (s *Server) newStream(g grpc.ServerStream) *stream {
 		s: s, g: g, out: newOutbox(&s.strangerReplies), handles: map[uint32]*handle{},
 		key: callerOf(g.Context()), stranger: true, account: new(account), load: g.Context().Value(loadKey{}).(*load),
 	}
-	t.out.quota.most, t.out.quota.mostEach = maxStrangerOutboxes, strangerOutboxBytes
+	t.out.quota.most = maxStrangerOutboxes
+	t.out.quota.mostEach = strangerOutboxBytes
 	t.recognise()
 	return t
 }
@@ -232,7 +233,8 @@ func (t *stream) submit(groups []wire.Group) error {
 func (t *stream) check(in *wire.Group) {
 	refusal := wire.Refusal{Handle: in.Handle, Reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID}
 	if n := len(in.Requests); n > 0 {
-		refusal.First, refusal.Last = in.Requests[0].Number, in.Requests[n-1].Number
+		refusal.First = in.Requests[0].Number
+		refusal.Last = in.Requests[n-1].Number
 	}
 	refuse := func(reason pbftv1.RefusalReason, err error) {
 		refusal.Reason, refusal.Message = reason, err.Error()
@@ -265,14 +267,20 @@ func (t *stream) check(in *wire.Group) {
 		refuse(reason, plain(err))
 		return
 	}
-	t.offers = append(t.offers, offer{view, consensus.Source{Alone: in.Alone, Retry: in.Retry, Known: known}, refusal})
+	t.offers = append(t.offers, offer{
+		view:    view,
+		source:  consensus.Source{Alone: in.Alone, Retry: in.Retry, Known: known},
+		refusal: refusal,
+	})
 }
 
 // offer submits a group to the core.
 func (t *stream) offer(o *offer) {
 	refusal := o.refusal
 	refuse := func(d coreRefusal) {
-		refusal.Reason, refusal.Message, refusal.RetryAfter = d.reason, d.text, d.retry
+		refusal.Reason = d.reason
+		refusal.Message = d.text
+		refusal.RetryAfter = d.retry
 		t.out.addRefusal(refusal)
 	}
 	var r consensus.Reason

@@ -26,15 +26,16 @@ type handle struct {
 // open opens a session on the stream. If the session cannot be opened, the client gets a refusal, and later another for
 // each group of that session. If open returns an error, the stream ends.
 func (t *stream) open(in *wire.Open) error {
-	key, closed := sessionKey{in.Client, in.Session}, t.mayListen(in.Client) != nil
+	key, closed := sessionKey{client: in.Client, session: in.Session}, t.mayListen(in.Client) != nil
 	if !closed {
 		t.recognise()
 	}
-	if h := t.handles[in.Handle]; h != nil && (h.key != key || h.closed || closed && t.out.pass.Load().valid()) {
+	if h := t.handles[in.Handle]; h != nil && (h.key != key || h.closed || (closed && t.out.pass.Load().valid())) {
 		t.close(in.Handle)
 	}
 	isNew := t.handles[in.Handle] == nil
-	reason, text := pbftv1.RefusalReason_REFUSAL_REASON_INVALID, ""
+	reason := pbftv1.RefusalReason_REFUSAL_REASON_INVALID
+	text := ""
 	err := request.CheckClient(in.Client)
 	switch n := len(in.Signature); {
 	case err != nil:

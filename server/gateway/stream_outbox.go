@@ -88,7 +88,8 @@ func (o *outbox) addInfo(info *wire.ServerInfo) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	own := *info
-	own.Ticket, own.VoucherKey = o.ticket, o.key
+	own.Ticket = o.ticket
+	own.VoucherKey = o.key
 	o.info = &own // This replaces any older one that is still queued.
 	o.wake.Ring()
 }
@@ -121,7 +122,10 @@ func (o *outbox) addSingle(x wire.Single) {
 
 func (o *outbox) addRead(a wire.ReadAnswer, vouchers ...wire.Voucher) {
 	if !o.pass.Load().valid() { // The result may stem from a batch after the revocation.
-		a.Result, a.Digest, a.Order, vouchers = nil, crypto.Digest{}, true, nil
+		a.Result = nil
+		a.Digest = crypto.Digest{}
+		a.Order = true
+		vouchers = nil
 	}
 	o.add(readSize+len(a.Result)+len(vouchers)*voucherSize,
 		&wire.SessionResponse{Reads: []wire.ReadAnswer{a}, Vouchers: vouchers})
@@ -210,7 +214,8 @@ func (o *outbox) cause() error {
 func (o *outbox) end(err error) {
 	o.err = err
 	close(o.over)
-	o.info, o.waiting = nil, nil
+	o.info = nil
+	o.waiting = nil
 	o.wake.Ring()
 }
 
@@ -231,7 +236,8 @@ func (o *outbox) take() (messages [][][]byte, err error) {
 		o.hold(len(first))
 		messages[0] = append([][]byte{first}, messages[0]...)
 	}
-	o.info, o.waiting = nil, o.waiting[:0]
+	o.info = nil
+	o.waiting = o.waiting[:0]
 	clear(o.waiting[:cap(o.waiting)])
 	return messages, o.err
 }

@@ -126,7 +126,7 @@ func (s *sessions) areOpen(key sessionKey) (own, others bool) {
 	defer s.mu.RUnlock()
 	all := s.byID[key.client]
 	own = len(s.byKey[key]) > 0
-	return own, all > 1 || all == 1 && !own
+	return own, all > 1 || (all == 1 && !own)
 }
 
 // close unsubscribes a stream from a session.
@@ -185,7 +185,7 @@ func (s *sessions) size() (streams, open int) {
 func (s *Server) DeliverBlock(n, view uint64, b *execution.Block) {
 	s.vouching.block(n, b)
 	s.collector.alertLosers(b.Client, b.Session, b.Results)
-	s.sessions.each(sessionKey{b.Client, b.Session}, func(sub subscriber) {
+	s.sessions.each(sessionKey{client: b.Client, session: b.Session}, func(sub subscriber) {
 		out := wire.Block{Handle: sub.handle, N: n, View: view}
 		if sub.digests && !isSmall(b.Results) {
 			out.Digest = b.Digest
@@ -224,7 +224,7 @@ func (s *Server) DeliverReply(m *message.Reply) {
 	if int(m.Replica) != s.index {
 		return
 	}
-	s.sessions.each(sessionKey{m.Client, m.Session}, func(sub subscriber) {
+	s.sessions.each(sessionKey{client: m.Client, session: m.Session}, func(sub subscriber) {
 		sub.out.addSingle(wire.Single{
 			Handle: sub.handle, View: m.View, Client: m.Client, Session: m.Session,
 			Replica: s.index, Result: m.Result,

@@ -70,14 +70,15 @@ type clientRoute struct {
 }
 
 func (v *vouching) subscribe(peer int, m *message.Subscribe) {
-	key, ends := sessionKey{m.Client, m.Session}, m.Ticket == voucher.Ticket{}
+	key := sessionKey{client: m.Client, session: m.Session}
+	ends := m.Ticket == voucher.Ticket{}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	// A client that reconnects may open its session before the old stream has ended.
 	v.remove(key, func(r clientRoute) bool { return r.peer == peer && (!ends || r.id == m.ID) })
 	if !ends && v.count[peer] < maxSubscriptions {
 		v.count[peer]++
-		v.routes[key] = append(v.routes[key], clientRoute{peer, m.ID, v.issuer.Key(m.Ticket)})
+		v.routes[key] = append(v.routes[key], clientRoute{peer: peer, id: m.ID, key: v.issuer.Key(m.Ticket)})
 	}
 }
 
@@ -108,7 +109,7 @@ func (v *vouching) remove(key sessionKey, match func(clientRoute) bool) {
 func (v *vouching) block(n uint64, b *execution.Block) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for _, r := range v.routes[sessionKey{b.Client, b.Session}] {
+	for _, r := range v.routes[sessionKey{client: b.Client, session: b.Session}] {
 		epoch := v.s.backend.Info().Epoch
 		mac := r.key.Block(epoch, n, b.Client, b.Session, b.Digest)
 		v.s.send(r.peer, &message.Voucher{ID: r.id, N: n, Epoch: epoch, Digest: b.Digest, MAC: mac})
@@ -117,13 +118,15 @@ func (v *vouching) block(n uint64, b *execution.Block) {
 
 // read vouches for the results of reads. It waits until it has all of them, because MACs are cheaper in a batch.
 func (v *vouching) read(peer int, reads []*message.Read) {
-	ops, out := make([][]byte, len(reads)), make([]message.Voucher, len(reads))
+	ops := make([][]byte, len(reads))
+	out := make([]message.Voucher, len(reads))
 	for i, m := range reads {
 		ops[i] = m.Op
 	}
 	var answered atomic.Int32
 	v.s.backend.AnswerReadsOf(peer, reads[0].Owner, ops, func(i int, epoch uint64, result []byte, ok bool) {
-		out[i].ID, out[i].Epoch = reads[i].ID, epoch
+		out[i].ID = reads[i].ID
+		out[i].Epoch = epoch
 		if ok {
 			out[i].Digest = v.s.cluster.ValueDigest(result)
 		}

@@ -37,7 +37,7 @@ func (g *signing) keepFalse(p *poll, subject string, d *backend.Draft) {
 		return &pbftv1.SignedStatement{Replica: uint32(m.peer), Signed: signed, Signature: m.Bytes[:]}
 	}
 	alike := slices.DeleteFunc(p.heard, func(m peerSignature) bool {
-		return m.Result.IsZero() || subject == evidence.Read && m.N != d.N
+		return m.Result.IsZero() || (subject == evidence.Read && m.N != d.N)
 	})
 	for _, accused := range alike {
 		nodes := g.s.config().Nodes

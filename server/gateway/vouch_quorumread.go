@@ -181,7 +181,8 @@ func (q *quorumReads) take(from int, m *message.Voucher) {
 func (q *quorumReads) measure(r *quorumRead) {
 	switch took := time.Since(r.began); {
 	case !q.measured, took < q.roundTrip:
-		q.roundTrip, q.measured = took, true
+		q.roundTrip = took
+		q.measured = true
 	case r.probes:
 		q.roundTrip = (q.roundTrip + took) / 2
 	}

@@ -91,8 +91,8 @@ func (g *signing) serve(peer int, q *message.FetchSignature) {
 
 // take passes on the first signature that a peer sends for an open question.
 func (g *signing) take(peer int, m *message.Signature) {
-	if to, ok := g.awaited.LoadAndDelete(peerQuestion{peer, m.ID}); ok {
-		to.(chan peerSignature) <- peerSignature{peer, m}
+	if to, ok := g.awaited.LoadAndDelete(peerQuestion{peer: peer, id: m.ID}); ok {
+		to.(chan peerSignature) <- peerSignature{peer: peer, Signature: m}
 	}
 }
 
@@ -107,9 +107,10 @@ type poll struct {
 // ask opens a question and, unless own is set, sends it to the peers.
 func (g *signing) ask(q *message.FetchSignature, own bool) *poll {
 	p := &poll{members: *g.s.members.Load(), asked: 1}
-	q.ID, p.arriving = rand.Uint64(), make(chan peerSignature, len(p.members)+1)
+	q.ID = rand.Uint64()
+	p.arriving = make(chan peerSignature, len(p.members)+1)
 	for _, peer := range p.members {
-		g.awaited.Store(peerQuestion{peer, q.ID}, p.arriving)
+		g.awaited.Store(peerQuestion{peer: peer, id: q.ID}, p.arriving)
 		if !own && peer != g.s.index && g.s.send(peer, q) {
 			p.asked++
 		}
@@ -128,7 +129,7 @@ func (g *signing) finish(p *poll, q *message.FetchSignature, d *backend.Draft) {
 			g.keepFalse(p, subject, &ours)
 		}
 		for _, peer := range p.members {
-			g.awaited.Delete(peerQuestion{peer, q.ID})
+			g.awaited.Delete(peerQuestion{peer: peer, id: q.ID})
 		}
 	}()
 }
@@ -157,15 +158,17 @@ func (g *signing) gather(
 			return nil, err
 		}
 	}
-	p.arriving <- peerSignature{s.index, g.sign(q.ID, d)}
-	voters, needed := quorum.NewVoters(d.Anchor.Voters...), signedanswer.Needed(d.Anchor, d.Answer)
+	p.arriving <- peerSignature{peer: s.index, Signature: g.sign(q.ID, d)}
+	voters := quorum.NewVoters(d.Anchor.Voters...)
+	needed := signedanswer.Needed(d.Anchor, d.Answer)
 	if own {
 		needed = 1
 	} else if d.Receipt != nil { // The verifier's file may list newcomers as if they had a vote.
 		needed = min(voters.Quorum(), request.KeyHolders(d.Anchor.Keys).WitnessesWithNewcomer())
 	}
 	// The round trip may be longer than measured, so there is no hurry unless a second attempt could end differently.
-	late, failure := time.After(patience+time.Second), errFewSigners
+	late := time.After(patience + time.Second)
+	failure := errFewSigners
 	for open := p.asked; needed > 0 && open >= needed; open-- {
 		select {
 		case m := <-p.arriving:
@@ -175,7 +178,8 @@ func (g *signing) gather(
 			case g.addSignature(d, m):
 				needed--
 			default:
-				late, failure = time.After(patience), errNoAgreement
+				late = time.After(patience)
+				failure = errNoAgreement
 			}
 		case <-late:
 			open = 0

@@ -46,7 +46,7 @@ func New(l *slog.Logger) (*slog.Logger, *Queue) {
 		return l, h.queue
 	}
 	q := &Queue{}
-	return slog.New(&handler{l.Handler(), q}), q
+	return slog.New(&handler{Handler: l.Handler(), queue: q}), q
 }
 
 // Dropped returns the number of lines that were never written, because the queue was full or the write failed.
@@ -73,13 +73,13 @@ func (q *Queue) Flush(most time.Duration) {
 func (q *Queue) put(to slog.Handler, r slog.Record) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.full = len(q.waiting) >= mostLines || q.full && len(q.waiting) > mostLines/2
+	q.full = len(q.waiting) >= mostLines || (q.full && len(q.waiting) > mostLines/2)
 	if q.full {
 		q.lost++
 		q.dropped++
 		return
 	}
-	q.waiting = append(q.waiting, line{to, r, q.lost})
+	q.waiting = append(q.waiting, line{to: to, record: r, lost: q.lost})
 	q.lost = 0
 	if q.written == nil {
 		q.written = make(chan struct{})
@@ -138,9 +138,9 @@ func (h *handler) Handle(_ context.Context, r slog.Record) error {
 }
 
 func (h *handler) WithAttrs(a []slog.Attr) slog.Handler {
-	return &handler{h.Handler.WithAttrs(a), h.queue}
+	return &handler{Handler: h.Handler.WithAttrs(a), queue: h.queue}
 }
 
 func (h *handler) WithGroup(name string) slog.Handler {
-	return &handler{h.Handler.WithGroup(name), h.queue}
+	return &handler{Handler: h.Handler.WithGroup(name), queue: h.queue}
 }

@@ -125,7 +125,7 @@ func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
 	case first.N != s.N || first.Boundary != s.N || first.Digest != CheckpointDigest(v.Cluster, s):
 		return fail("its certificate is not for the boundary, batch %d", s.N)
 	case s.ConfigDigest != m.Before.ConfigDigest(v.Cluster, before.Config) ||
-		m.Before != nil && m.Before.Config != before.Config:
+		(m.Before != nil && m.Before.Config != before.Config):
 		return fail("the state at %d does not have the configuration of the previous epoch", s.N)
 	case s.NextConfigDigest != m.Epoch.ConfigDigest(v.Cluster, next.Config):
 		return fail("the state at %d names a different next epoch", s.N)
@@ -145,7 +145,9 @@ func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
 // not nil, and otherwise from v.
 func (v *Verifier) of(number uint64, e *Epoch, file []byte) (*Verifier, error) {
 	other := *v
-	other.Epoch, other.before, other.first = number, nil, Checkpoint{}
+	other.Epoch = number
+	other.before = nil
+	other.first = Checkpoint{}
 	if settings := e.settings(); settings != nil {
 		file = settings
 	}
@@ -162,7 +164,8 @@ func (v *Verifier) of(number uint64, e *Epoch, file []byte) (*Verifier, error) {
 	if e != nil && len(e.Replicas) != len(other.Members) {
 		return nil, fmt.Errorf("it has %d replicas, but its settings list %d", len(e.Replicas), len(other.Members))
 	}
-	members, votes := make([]Member, len(other.Members)), 0
+	members := make([]Member, len(other.Members))
+	votes := 0
 	for i := range members {
 		members[i] = Member{Key: other.Members[i].Key, Incarnation: e.Incarnation(i).Number}
 		members[i].Mute = members[i].Incarnation == 0 || members[i].Key == nil
@@ -176,7 +179,9 @@ func (v *Verifier) of(number uint64, e *Epoch, file []byte) (*Verifier, error) {
 
 // adopt copies the agreed values and the members' keys from p.
 func (v *Verifier) adopt(p *Params) {
-	v.Config, v.Window, v.PerNumber = p.ConfigDigest, p.Window, protocol.M*p.N+1
+	v.Config = p.ConfigDigest
+	v.Window = p.Window
+	v.PerNumber = protocol.M*p.N + 1
 	v.Members = make([]Member, p.N)
 	for i := range v.Members {
 		v.Members[i] = Member{Key: p.Keys[i], Incarnation: FirstIncarnation, Mute: p.Keys[i] == nil}

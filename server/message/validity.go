@@ -11,7 +11,7 @@ import (
 // otherwise any client could use up its request numbers.
 func Reserved(id string) bool {
 	name := request.NameOf(id)
-	return id == request.AdminClient || name == request.MemberClient && id != name
+	return id == request.AdminClient || (name == request.MemberClient && id != name)
 }
 
 // CheckGroup checks that a well-formed group is valid, but does not verify its signature. The signed argument says

@@ -50,7 +50,8 @@ type hosted interface {
 func (g *guardedReader) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	defer func() {
 		if g.report(recover()) {
-			result, ok = append(b, failedRead...), true
+			result = append(b, failedRead...)
+			ok = true
 		}
 	}()
 	return g.hosted.Read(op, st, b)
@@ -60,7 +61,8 @@ func (g *guardedReader) Read(op []byte, st statemachine.View, b []byte) (result 
 func (g *guardedReader) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	defer func() {
 		if g.report(recover()) {
-			result, ok = append(b, failedRead...), true
+			result = append(b, failedRead...)
+			ok = true
 		}
 	}()
 	return g.hosted.ReadAt(n, op, st, b)

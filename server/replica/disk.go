@@ -100,7 +100,9 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 		return nil, err
 	}
 	of := setup.Engine(r.cfg, r.o.Index)
-	of.Lost, of.Refilled, of.Bodies = r.batchLost, r.historyRefilled, d.store.Bodies
+	of.Lost = r.batchLost
+	of.Refilled = r.historyRefilled
+	of.Bodies = d.store.Bodies
 	of.Remembers = storage.Remembers(dir, r.cfg.Digest())
 	engine, loaded, err := execution.Open(of, &guardedReader{hosted: d.past.app, log: r.log}, d.store.State)
 	if err != nil {
@@ -132,7 +134,8 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	if err := storage.CheckContinuity(dir, y); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
-	r.core, r.loaded = y.Replica(), loaded.State
+	r.core = y.Replica()
+	r.loaded = loaded.State
 	at := y.Position()
 	if err := r.checkData(at, loaded.N); err != nil {
 		return nil, errors.Join(err, log.Close())
@@ -224,9 +227,11 @@ func (r *Replica) batchLost(err error) {
 
 // historyRefilled logs the outcome of an attempt to fetch lost batches from the other replicas.
 func (r *Replica) historyRefilled(x execution.Refilled) {
-	level, text := slog.LevelInfo, "old batches were fetched from other replicas"
+	level := slog.LevelInfo
+	text := "old batches were fetched from other replicas"
 	if !x.Found {
-		level, text = slog.LevelWarn, "some old batches have too few copies to be verified; this replica will keep trying"
+		level = slog.LevelWarn
+		text = "some old batches have too few copies to be verified; this replica will keep trying"
 	}
 	r.log.Log(context.Background(), level, text, "first", x.First, "last", x.Last, "batches", x.Batches, "left", x.Left)
 	if x.Found && x.Left == 0 {
@@ -275,7 +280,8 @@ func (d *disk) close() {
 	d.closed = true
 	var err error
 	if answers := d.past.answers; answers != nil {
-		err, d.past.answers = answers.Close(), nil
+		err = answers.Close()
+		d.past.answers = nil
 	}
 	if err := errors.Join(err, d.store.Close()); err != nil {
 		d.r.log.Error("cannot close the data directory", "err", err)
@@ -287,7 +293,9 @@ func (r *Replica) coreConfig(sm statemachine.StateMachine) consensus.Config {
 	c := setup.Core(r.cfg, r.o.Index)
 	r.useKey(&c, r.key)
 	c.Cheap, c.Overtakes = apps.Cheap(sm), apps.Overtakes(sm)
-	c.Nonce, c.Reconfigure = rand.Uint64()|1, r.reconfigure
-	c.File, c.Invited = config.EncodeValues(r.cfg.Shared()), r.file.ClusterState == config.Existing
+	c.Nonce = rand.Uint64() | 1
+	c.Reconfigure = r.reconfigure
+	c.File = config.EncodeValues(r.cfg.Shared())
+	c.Invited = r.file.ClusterState == config.Existing
 	return c
 }

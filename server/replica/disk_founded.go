@@ -99,7 +99,7 @@ func (r *Replica) writeFounding(path string) error {
 func (f *founding) noteRecords(k consensus.PersistID, records []consensus.Record) {
 	if f.joined.Load() == 0 && slices.ContainsFunc(records, func(rec consensus.Record) bool {
 		return rec.Kind == consensus.RecJoined || rec.Kind == consensus.RecAccept ||
-			rec.Kind == consensus.RecEpoch && rec.Selected
+			(rec.Kind == consensus.RecEpoch && rec.Selected)
 	}) {
 		f.joined.Store(uint64(k))
 	}
@@ -116,7 +116,7 @@ func (d *disk) noteDurable(k consensus.PersistID) {
 // checkFounding compares the founding record with the data, whose log stands at the given position.
 func (r *Replica) checkFounding(at consensus.Position) error {
 	alone := r.cfg.NumReplicas() == 1
-	if at.Joined || at.Lost || alone && at.Highest > 0 {
+	if at.Joined || at.Lost || (alone && at.Highest > 0) {
 		r.disk.founding.once.Do(r.recordFounding) // The data may come from an earlier release or another host.
 		return nil
 	}

@@ -83,7 +83,7 @@ func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
 		return d
 	}
 	if i >= len(c.Nodes) || c.Nodes[i].Removed {
-		return depart(true, &RemovedError{i, epoch})
+		return depart(true, &RemovedError{Index: i, Epoch: epoch})
 	}
 	if key, err := r.keyFor(c); err != nil && r.isRetired(key) {
 		return depart(true, fmt.Errorf("%s holds a retired key, and replica %d uses %s as of epoch %d: "+
@@ -126,7 +126,8 @@ func (r *Replica) finishLeaving(ctx context.Context) error {
 	handedOver := r.transport.Load().HandedOver
 	poll(leaveTimeout, func() bool { return ctx.Err() != nil || handedOver() })
 	// The departure may be out of date: a replica with a new configuration file cannot tell an old proof from the latest.
-	known, i := r.known.Cluster(), r.o.Index
+	known := r.known.Cluster()
+	i := r.o.Index
 	if now := known.Replicas(); r.departure.final && r.departure.key != "" &&
 		i < len(now) && now[i].Key == r.departure.key {
 		return fmt.Errorf("replica %d was not a member in epoch %d, but is a member again in epoch %d: start it again",

@@ -77,7 +77,8 @@ func (r *Replica) reconfigure(settings []byte) (consensus.Config, error) {
 // that epoch, it returns a departure instead. m is nil for the epoch that the data began with. Only New and the event
 // loop call it.
 func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
-	next, epoch := r.first(), r.cfg.Epoch
+	next := r.first()
+	epoch := r.cfg.Epoch
 	if m != nil {
 		if err := r.known.Add(m); err != nil {
 			return nil, err

@@ -32,5 +32,6 @@ func (r *Replica) limitFileVersions() {
 		"the replica halts if the cluster uses it",
 		"rules_version", r.file.RulesVersion, "max_rules_version", rules.Latest,
 		"app_version", r.file.AppVersion, "max_app_version", r.maxAppVersion())
-	r.cfg, r.file = &c, &c
+	r.cfg = &c
+	r.file = &c
 }

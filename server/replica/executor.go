@@ -99,7 +99,11 @@ func (x *executor) grow(n int, members []int) {
 	x.queue.Grow(n, x.Self)
 	x.mu.Unlock()
 	most := x.r.config().MaxBatchBytes
-	x.do(func() { x.Replicas, x.Members, x.MaxReply = n, members, most })
+	x.do(func() {
+		x.Replicas = n
+		x.Members = members
+		x.MaxReply = most
+	})
 }
 
 func (x *executor) execute(e *consensus.Exec) { x.put(driver.Task{Exec: *e}) }
@@ -194,7 +198,8 @@ func (x *executor) start() {
 func (x *executor) run() {
 	defer x.close() // also after a panic, so that no caller waits forever
 	defer x.r.reportPanic()
-	pause, answered := digestPause, 0
+	pause := digestPause
+	answered := 0
 	worked := time.Now() // when the last task other than a query ended
 	x.feeds.advance(x.Engine.LastExecuted())
 	for now := worked; ; {
@@ -220,7 +225,9 @@ func (x *executor) run() {
 			x.queue.Took(&t, int64(now.Sub(began)))
 			x.mu.Unlock()
 			if !t.Query {
-				worked, pause, answered = now, digestDelay, 0
+				worked = now
+				pause = digestDelay
+				answered = 0
 				continue
 			}
 			answered++

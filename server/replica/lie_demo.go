@@ -71,7 +71,8 @@ func (l *demoLiar) split(s consensus.Send) bool {
 		h.WallUS++
 		twin := message.NewBatch(r.cluster, h, m.Batch.Groups)
 		l.twins[message.Prepare{View: m.View, N: h.N, Digest: m.Batch.Digest}] = twin.Digest
-		usual, odd = append(usual, m), append(odd, &message.PrePrepare{View: m.View, Batch: twin})
+		usual = append(usual, m)
+		odd = append(odd, &message.PrePrepare{View: m.View, Batch: twin})
 	case *message.Prepare:
 		digest, ok := l.twins[*m]
 		if !ok {

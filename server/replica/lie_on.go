@@ -52,7 +52,7 @@ func (l *liar) init(r *Replica) {
 // postLies sends a message, letting the liar alter or drop it for each recipient.
 func (r *Replica) postLies(s consensus.Send) {
 	for to := range r.lies.n {
-		if to == r.o.Index || s.To != consensus.Everyone && s.To != to {
+		if to == r.o.Index || (s.To != consensus.Everyone && s.To != to) {
 			continue
 		}
 		m, changed := r.lies.send(to, s.Msg)
@@ -74,7 +74,7 @@ func (l *liar) send(to int, m message.Message) (message.Message, bool) {
 	case "equivocate":
 		return l.equivocate(to, m)
 	case "silent":
-		return nil, to == 0 && l.self != 0 || l.self == 0 && to == l.n-1
+		return nil, (to == 0 && l.self != 0) || (l.self == 0 && to == l.n-1)
 	case "votes":
 		return l.votes(m)
 	case "victim":
@@ -150,7 +150,7 @@ func (l *liar) ignores(in *consensus.Input) bool {
 		return isVictims(in)
 	case "victim":
 		l.proposeToOne(in)
-		return in.Kind == consensus.InRequest || in.Kind == consensus.InMessage && orders(in.Msg)
+		return in.Kind == consensus.InRequest || (in.Kind == consensus.InMessage && orders(in.Msg))
 	case "far":
 		l.proposeToOne(in)
 	}

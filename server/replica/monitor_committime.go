@@ -31,7 +31,8 @@ func (c *commitClock) note(records []consensus.Record) {
 		}
 		switch e := &c.accepted[rec.N%uint64(len(c.accepted))]; {
 		case rec.Kind == consensus.RecAccept && e.n != rec.N: // a new view does not restart the clock
-			e.n, e.at = rec.N, now
+			e.n = rec.N
+			e.at = now
 		case rec.Kind == consensus.RecCommitted && e.n == rec.N:
 			c.observe(now.Sub(e.at))
 		}

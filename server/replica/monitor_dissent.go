@@ -109,7 +109,8 @@ func (r *Replica) storeEvidence(ctx context.Context) {
 	if r.disk == nil {
 		return
 	}
-	name, stored := filepath.Join(r.disk.dir, "log", "evidence"), &pbftv1.Evidence{}
+	name := filepath.Join(r.disk.dir, "log", "evidence")
+	stored := &pbftv1.Evidence{}
 	data, err := os.ReadFile(name)
 	if err := errors.Join(err, proto.Unmarshal(data, stored)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		r.log.Warn("the evidence cannot be read", "file", name, "err", err)

@@ -50,7 +50,7 @@ func (l *eventLog) refuse(why consensus.Reason) {
 func (l *eventLog) take(e *consensus.Event) {
 	l.r.traceEvent(e)
 	l.mu.Lock()
-	k := eventKey{e.Kind, e.Replica, e.Reason, e.Cause}
+	k := eventKey{kind: e.Kind, replica: e.Replica, reason: e.Reason, cause: e.Cause}
 	c := l.seen[k]
 	if c == nil {
 		c = &eventCount{}
@@ -61,7 +61,8 @@ func (l *eventLog) take(e *consensus.Event) {
 	l.mu.Unlock()
 	level := l.level(e)
 	if e.Kind == consensus.EvViewChange {
-		l.turn.view, l.turn.met = e.N, time.Time{}
+		l.turn.view = e.N
+		l.turn.met = time.Time{}
 	}
 	if e.Kind == consensus.EvStatus {
 		if e.Status == message.Learner && l.r.disk != nil {
@@ -84,7 +85,9 @@ func (l *eventLog) take(e *consensus.Event) {
 		return
 	}
 	l.r.log.Log(nil, level, e.Describe(), eventAttrs(e, c.unlogged)...) //nolint:staticcheck // as above
-	c.logged, c.level, c.unlogged = now, level, 0
+	c.logged = now
+	c.level = level
+	c.unlogged = 0
 }
 
 // eventAttrs returns the attributes of an event's log line. They name a peer only if the event concerns one.
@@ -110,7 +113,9 @@ var counterNames = map[consensus.EventKind]string{
 
 // counters returns the totals by name and, for each peer, the numbers of rejected messages and of equivocations.
 func (l *eventLog) counters() (totals map[string]uint64, rejected, equivocations map[int]uint64) {
-	totals, rejected, equivocations = make(map[string]uint64), make(map[int]uint64), make(map[int]uint64)
+	totals = make(map[string]uint64)
+	rejected = make(map[int]uint64)
+	equivocations = make(map[int]uint64)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for why, count := range l.refused {

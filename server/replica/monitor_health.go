@@ -40,7 +40,9 @@ func (r *Replica) publish(now time.Time, info *consensus.Info) {
 	r.trace.Tick(r.tracePosition(info))
 	p := &loopState{at: now, info: *info}
 	if last := r.loopState.Load(); last != nil {
-		p.changing, p.full, p.pursuit = last.changing, last.full, last.pursuit
+		p.changing = last.changing
+		p.full = last.full
+		p.pursuit = last.pursuit
 	}
 	p.pursuit.update(now, r.stallTimeout(), info, r.lagBehindMembers(*info))
 	since(&p.changing, now, info.Status == message.Changing)
@@ -95,12 +97,15 @@ func (r *Replica) incarnation() uint32 {
 
 // stalled returns an error if some part of the replica has made no progress for too long.
 func (r *Replica) stalled() error {
-	now, limit := time.Now(), r.stallTimeout()
+	now := time.Now()
+	limit := r.stallTimeout()
 	p := r.loopState.Load()
 	if p == nil {
 		return nil // the event loop has not started yet
 	}
-	idle, writing, applying := now.Sub(p.at), r.writing.age(), r.applying.age()
+	idle := now.Sub(p.at)
+	writing := r.writing.age()
+	applying := r.applying.age()
 	if idle > limit {
 		return fmt.Errorf("the event loop of replica %d has made no progress for %s (the limit is %s); if this continues, "+
 			"send the process SIGUSR2 to log its stack traces, and then restart it",
@@ -186,12 +191,15 @@ func (r *Replica) logReadiness(ctx context.Context) {
 	var grace wait.Grace
 	was := false
 	for wait.Sleep(ctx, checkInterval) {
-		err, now := served{r}.Ready(), time.Now()
+		err := served{r}.Ready()
+		now := time.Now()
 		if err == nil {
 			if !lost.IsZero() {
 				r.log.Info("ready again", "after", round(now.Sub(lost)))
 			}
-			was, lost, warned = true, time.Time{}, time.Time{}
+			was = true
+			lost = time.Time{}
+			warned = time.Time{}
 			continue
 		}
 		// A start may take any time, but a learner cannot get its vote unless the others form a quorum.
@@ -231,7 +239,8 @@ func lag(info *consensus.Info, self, f int) uint64 {
 
 // lagBehindMembers is like lag, but ignores replicas that have yet to join, since any number of them may be faulty.
 func (r *Replica) lagBehindMembers(info consensus.Info) uint64 {
-	members, peers := r.members(), make([]message.Status, len(info.Peers))
+	members := r.members()
+	peers := make([]message.Status, len(info.Peers))
 	for i := range peers {
 		if slices.Contains(members, i) {
 			peers[i] = info.Peers[i]

@@ -279,8 +279,18 @@ func (m *metrics) collectExecutor(to scrape) bool {
 	}
 	x := m.r.exec
 	a, err := inspectExecutor(ctx, x, func(e *execution.Engine) answer {
-		return answer{e.ExecutedRequests(), e.HistoryFirst(), e.SavedN(), e.Received(), e.Clients(),
-			e.StateBytes(), snapshot(x.sizes), e.HistoryStatus(), m.r.timeAhead(e), e.Capacity()}
+		return answer{
+			requests: e.ExecutedRequests(),
+			first:    e.HistoryFirst(),
+			saved:    e.SavedN(),
+			received: e.Received(),
+			clients:  e.Clients(),
+			bytes:    e.StateBytes(),
+			sizes:    snapshot(x.sizes),
+			history:  e.HistoryStatus(),
+			ahead:    m.r.timeAhead(e),
+			capacity: e.Capacity(),
+		}
 	})
 	if err != nil {
 		return false
@@ -327,7 +337,8 @@ func (h *durations) observe(d time.Duration) {
 
 // status returns the histogram as GetStatus reports it, with a count per bucket rather than cumulative counts.
 func (h *durations) status() *pbftv1.Durations {
-	now, below := snapshot(h.Histogram), uint64(0)
+	now := snapshot(h.Histogram)
+	below := uint64(0)
 	d := &pbftv1.Durations{LongestUs: uint64(h.longest.Load()) / 1e3}
 	for _, b := range now.GetBucket() {
 		d.Counts = append(d.Counts, b.GetCumulativeCount()-below)

@@ -95,7 +95,7 @@ func (r *Replica) position(ctx context.Context) (consensus.Info, message.Certifi
 	}
 	in, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	a, err := askLoop(in, r, func() answer { return answer{r.core.Info(), *r.core.Certificate()} })
+	a, err := askLoop(in, r, func() answer { return answer{info: r.core.Info(), cert: *r.core.Certificate()} })
 	if err == nil {
 		return a.info, a.cert, nil
 	}
@@ -126,13 +126,15 @@ func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse,
 		if len(cert.Votes) == 0 {
 			return s
 		}
-		s.Checkpoint.N, s.Checkpoint.Digest = cert.N(), cert.Votes[0].Digest[:]
+		s.Checkpoint.N = cert.N()
+		s.Checkpoint.Digest = cert.Votes[0].Digest[:]
 		for i := range cert.Votes {
 			s.Checkpoint.Signers = append(s.Checkpoint.Signers, uint32(cert.Votes[i].Replica))
 		}
 		if st := e.CheckpointState(cert.N()); st != nil {
-			s.Checkpoint.AppRoot, s.Checkpoint.ClientsRoot, s.Checkpoint.HistoryRoot =
-				st.AppRoot[:], st.ClientsRoot[:], st.HistoryRoot[:]
+			s.Checkpoint.AppRoot = st.AppRoot[:]
+			s.Checkpoint.ClientsRoot = st.ClientsRoot[:]
+			s.Checkpoint.HistoryRoot = st.HistoryRoot[:]
 		}
 		return s
 	})

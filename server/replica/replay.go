@@ -104,7 +104,8 @@ func (x *executor) replay() {
 // executed compares the results of a batch with those of an earlier run, or records them if the batch has not been
 // executed before.
 func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
-	p, r := &d.past, d.r
+	p := &d.past
+	r := d.r
 	earlier, known := p.earlier[e.N]
 	delete(p.earlier, e.N)
 	if known && earlier.Batch != e.Digest {
@@ -148,7 +149,7 @@ func (d *disk) proceed() {
 	if p.held == nil {
 		return
 	}
-	if e := d.r.exec.Engine; p.held.N() <= d.r.confirmed.Load() || e.VoteAwaitsSave() && e.Transferring() == 0 {
+	if e := d.r.exec.Engine; p.held.N() <= d.r.confirmed.Load() || (e.VoteAwaitsSave() && e.Transferring() == 0) {
 		d.commit(p.held)
 		p.held = nil
 	}
@@ -221,8 +222,10 @@ func (d *disk) saveEffects() error {
 	if d == nil || !d.past.checked || d.r.hasHalted() {
 		return nil
 	}
-	v, last := d.r.core.Verdict(), uint64(math.MaxUint64)
-	wrong, disputed := v.Diverged || d.r.changed.Load() != nil, v.Disputed > 0 || v.Split > 0
+	v := d.r.core.Verdict()
+	last := uint64(math.MaxUint64)
+	wrong := v.Diverged || d.r.changed.Load() != nil
+	disputed := v.Disputed > 0 || v.Split > 0
 	d.saveEvidence(wrong || disputed)
 	switch {
 	case wrong:

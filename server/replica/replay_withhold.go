@@ -32,7 +32,8 @@ func (r *Replica) distrust() string {
 			"Otherwise start the previous program " +
 			"and shut it down cleanly before you replace it; or, to accept the change, " + sealRemedy
 	}
-	p, disputed := r.loopState.Load(), r.disputed.Load()
+	p := r.loopState.Load()
+	disputed := r.disputed.Load()
 	switch {
 	case p == nil:
 	case p.info.Diverged:
@@ -58,7 +59,8 @@ func (r *Replica) hasHalted() bool { return r.status.Load() == uint32(message.Ha
 // judge publishes the core's verdict on the state. The event loop calls it before it performs the
 // effects of an iteration, so that none of them is served under an outdated verdict.
 func (r *Replica) judge() {
-	v, old := r.core.Verdict(), r.verdict
+	v := r.core.Verdict()
+	old := r.verdict
 	if v == old {
 		return
 	}

@@ -239,7 +239,9 @@ func New(o Options) (*Replica, error) {
 			"if this continues, its log explains why links are missing, for example because it missed a recovery",
 	}
 	r.log, r.logs = logqueue.New(o.Logger)
-	r.events.r, r.events.seen, r.events.refused = r, make(map[eventKey]*eventCount), make(map[consensus.Reason]uint64)
+	r.events.r = r
+	r.events.seen = make(map[eventKey]*eventCount)
+	r.events.refused = make(map[consensus.Reason]uint64)
 	r.dissent.unsaved = wait.NewBell()
 	r.trace = trace.New()
 	r.lies.init(r)

@@ -38,7 +38,8 @@ type actLog struct {
 func (l *actLog) write(log *slog.Logger, acts []request.Act, replayed bool) {
 	for i := range acts {
 		if time.Since(l.since) >= time.Minute {
-			l.since, l.lines = time.Now(), make(map[string]int)
+			l.since = time.Now()
+			l.lines = make(map[string]int)
 		}
 		a := &acts[i]
 		l.lines[a.By]++

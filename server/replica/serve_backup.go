@@ -41,7 +41,8 @@ type backupService struct {
 // produce it. The primary starts at most one such checkpoint per second.
 func (s *backupService) isOverdue(n uint64, now time.Time) bool {
 	if s.wanted != n {
-		s.wanted, s.since = n, now
+		s.wanted = n
+		s.since = now
 	}
 	return now.Sub(s.since) > 2*time.Second
 }
@@ -118,7 +119,7 @@ func (b served) ReadBackupAs(ctx context.Context, n uint64, format uint32, send 
 			buf = backup.AppendEnd(buf)
 		}
 		rest := buf
-		for len(rest) >= partBytes || done && len(rest) > 0 {
+		for len(rest) >= partBytes || (done && len(rest) > 0) {
 			late.Reset(readerWait)
 			part := rest[:min(partBytes, len(rest))]
 			if err := send(part); err != nil {
@@ -134,7 +135,8 @@ func (b served) ReadBackupAs(ctx context.Context, n uint64, format uint32, send 
 // backupHeader returns the header for a backup of checkpoint c. The checkpoint may belong to an earlier epoch, so its
 // settings are not necessarily the current ones.
 func (b served) backupHeader(c certified, format uint32) (*backup.Header, error) {
-	state, chain := c.read.State(), b.known.Cluster().Chain()
+	state := c.read.State()
+	chain := b.known.Cluster().Chain()
 	h := &backup.Header{
 		Format: min(format, backup.LatestFormat()), Cluster: b.cluster, State: *state, Certificate: *c.proof,
 		Epoch: c.read.Epoch(), Next: c.read.NextEpoch(), Chain: chain.Until(state.Epoch),
@@ -142,7 +144,8 @@ func (b served) backupHeader(c certified, format uint32) (*backup.Header, error)
 	want := state.ConfigDigest
 	var candidates [][]byte
 	if h.Epoch != nil {
-		want, candidates = h.Epoch.Config, append(candidates, h.Epoch.Settings)
+		want = h.Epoch.Config
+		candidates = append(candidates, h.Epoch.Settings)
 	}
 	if b.cfg.Digest() == want {
 		h.Agreed = b.cfg.Agreed()

@@ -36,9 +36,11 @@ func (r *Replica) configuration(e *message.Epoch) *pbftv1.Configuration {
 		}
 	}
 	out := membership.ConfigurationOf(cfg)
-	out.Epoch, out.Digest = r.cfg.Epoch, digest[:]
+	out.Epoch = r.cfg.Epoch
+	out.Digest = digest[:]
 	if e != nil {
-		out.Epoch, out.BeginsAfter = e.Number, e.Boundary
+		out.Epoch = e.Number
+		out.BeginsAfter = e.Boundary
 	}
 	for _, i := range setup.Members(cfg, e) {
 		out.Members = append(out.Members, uint32(i))

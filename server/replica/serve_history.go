@@ -64,7 +64,9 @@ func (b served) scanHistory(
 		// The query is the replica's own. The caller must not escape the charge by cancelling its call, nor keep the
 		// other readers waiting while its name rests.
 		a, err := askExecutor(context.Background(), b.exec, func(e *execution.Engine) answer {
-			a, began, size := answer{last: span.Last}, time.Now(), 0
+			a := answer{last: span.Last}
+			began := time.Now()
+			size := 0
 			for r := range e.Records(span.First, span.Last, bodies) {
 				a.records = append(a.records, r)
 				size += weight(r)
@@ -114,7 +116,8 @@ func (b served) AttestHistory(
 	ctx context.Context, caller string, first, last uint64, state crypto.Digest,
 ) ([]byte, error) {
 	rest := archive.Range{First: first, Last: last}
-	a, hashed := archive.Attestation{Replica: b.o.Index, Range: rest}, 0
+	a := archive.Attestation{Replica: b.o.Index, Range: rest}
+	hashed := 0
 	add := func(r *archive.Record) {
 		a.Held, hashed = append(a.Held, archive.Attested{N: r.Header.N, Marks: r.Marks()}), hashed+weight(r)
 	}

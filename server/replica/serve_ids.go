@@ -15,7 +15,7 @@ func (b served) IDsFrom(ctx context.Context, first string, limit int) ([]string,
 	}
 	a, err := inspectExecutor(ctx, b.exec, func(e *execution.Engine) answer {
 		version, _ := e.Versions()
-		return answer{e.IDsFrom(first, limit), version}
+		return answer{ids: e.IDsFrom(first, limit), version: version}
 	})
 	return a.ids, a.version, err
 }

@@ -45,7 +45,8 @@ func (b served) draftOutcome(asker int, d *backend.Draft, q *message.FetchSignat
 func (b served) searchOutcome(asker int, d *backend.Draft, q *message.FetchSignature) error {
 	ctx, cancel := context.WithTimeout(context.Background(), outcomeSearch)
 	defer cancel()
-	x, caller := signedanswer.ParseOutcomeQuery(q.Op), q.Caller
+	x := signedanswer.ParseOutcomeQuery(q.Op)
+	caller := q.Caller
 	if asker != b.o.Index { // A peer could invent callers in order to get more turns.
 		caller = fmt.Sprint("/replica ", asker)
 	}

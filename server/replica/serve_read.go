@@ -26,7 +26,8 @@ const maxReadTicks = 200
 
 // queueReads queues reads of one owner as a single query. It calls refuse for those that find no room or no time.
 func (x *executor) queueReads(asker int, owner string, refuse func(i int), reads ...*driver.Read) {
-	bytes, deadline := 0, x.now.Load()+maxReadTicks
+	bytes := 0
+	deadline := x.now.Load() + maxReadTicks
 	for i, r := range reads {
 		bytes += readCost + len(r.Op)
 		if x.keyed {
@@ -95,14 +96,16 @@ func (b served) AnswerReads(asker int, ops [][]byte, answer func(i int, epoch ui
 
 // AnswerReadsOf queues reads for the executor, where they count against the owner's part of the asker's share.
 func (b served) AnswerReadsOf(asker int, owner string, ops [][]byte, answer func(int, uint64, []byte, bool)) {
-	from, reads := b.readFrom.Load(), make([]*driver.Read, len(ops))
+	from := b.readFrom.Load()
+	reads := make([]*driver.Read, len(ops))
 	if from == nil {
 		from = new(consensus.ReadFloor) // This floor refuses every read.
 	}
 	for i, op := range ops {
 		reads[i] = &driver.Read{From: *from, Op: op, Answer: func(result []byte, ok bool) {
 			if b.withheld() != nil {
-				result, ok = nil, false
+				result = nil
+				ok = false
 			} else if ok {
 				result = b.told(result)
 			}
@@ -144,7 +147,8 @@ func (b served) withResult(out wire.ReadAnswer, result []byte, ok bool) wire.Rea
 	switch {
 	case b.withheld() != nil:
 	case ok:
-		out.Result, out.Order = b.told(result), false
+		out.Result = b.told(result)
+		out.Order = false
 	default:
 		out.Unknown = out.Pinned && out.N <= b.exec.Engine.LastExecuted()
 	}

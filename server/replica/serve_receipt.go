@@ -79,7 +79,8 @@ func (b served) ReceiptFor(
 
 // draftReceipt returns a receipt without signatures, and the bytes to sign.
 func (b served) draftReceipt(a *unsignedReceipt) (out *pbftv1.Receipt, statement []byte) {
-	r, result := &a.receipt, &a.result
+	r := &a.receipt
+	result := &a.result
 	out = &pbftv1.Receipt{
 		ClusterId: b.cluster[:], Epoch: r.Epoch, Client: r.Client, Number: r.Number,
 		Kind: pbftv1.RequestKind(r.Kind), Op: r.Op, N: r.N,

@@ -19,7 +19,8 @@ const (
 // Spaces implements backend.SpaceLister.
 func (b served) Spaces(ctx context.Context, firstPrefix string) (*pbftv1.ListSpacesResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.ListSpacesResponse {
-		out, began := &pbftv1.ListSpacesResponse{Spaces: spacesOf(e)}, time.Now()
+		out := &pbftv1.ListSpacesResponse{Spaces: spacesOf(e)}
+		began := time.Now()
 		if debt := max(b.exec.countedUntil.Sub(began), 0); firstPrefix != "" && out.Spaces == nil && debt < countBurst {
 			st, meter := e.Meter()
 			out.Counted, out.KeysOutside = true, uint64(meter.KeysOutside(st, firstPrefix))

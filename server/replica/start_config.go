@@ -44,7 +44,8 @@ func (r *Replica) resolveCluster() (hasData bool, err error) {
 		if r.o.Index >= len(r.cfg.Nodes) {
 			return false, fmt.Errorf("%s holds the data of another replica: start this one with an empty directory", r.dir)
 		}
-		chain, store = r.loadChain(), r.storeChain
+		chain = r.loadChain()
+		store = r.storeChain
 	}
 	c, err := membership.FromData(r.file, r.cfg, chain)
 	if err != nil && chain != nil {
@@ -100,7 +101,9 @@ func firstConfig(file *config.Config, agreed []config.Value) *config.Config {
 	}
 	for i := range min(len(first.Nodes), len(file.Nodes)) { // the data directory does not record addresses
 		if n, own := &first.Nodes[i], file.Nodes[i]; !n.Removed && !own.Removed {
-			n.Host, n.Port, n.PeerPort = own.Host, own.Port, own.PeerPort
+			n.Host = own.Host
+			n.Port = own.Port
+			n.PeerPort = own.PeerPort
 		}
 	}
 	return first
@@ -180,6 +183,8 @@ func (r *Replica) adoptClusterID() error {
 		"cluster_id", crypto.Digest(id).Hex())
 	c := *r.file
 	c.ClusterID = id
-	r.cfg, r.file, r.cluster = &c, &c, id
+	r.cfg = &c
+	r.file = &c
+	r.cluster = id
 	return nil
 }

@@ -42,7 +42,7 @@ func (r *Replica) ownNode() (config.Node, error) {
 // movedTo returns the address at which the cluster expects this replica, if that is not r.place.
 func (r *Replica) movedTo(known *membership.Cluster) (to membership.Replica, moved bool) {
 	routes := known.Routes(r.o.Index)
-	if len(routes) == 0 || routes[0].Addr == r.place.Addr && routes[0].PeerAddr == r.place.PeerAddr {
+	if len(routes) == 0 || (routes[0].Addr == r.place.Addr && routes[0].PeerAddr == r.place.PeerAddr) {
 		return to, false
 	}
 	// If the replica holds the key that the file lists, and that key appears nowhere in the chain of proofs, then the file
@@ -56,7 +56,7 @@ func (r *Replica) movedTo(known *membership.Cluster) (to membership.Replica, mov
 // listen opens the public port and the peer port, except where Options supplies a listener.
 func (r *Replica) listen() error {
 	node, err := r.ownNode()
-	if err != nil || r.o.PublicListener != nil && r.o.PeerListener != nil {
+	if err != nil || (r.o.PublicListener != nil && r.o.PeerListener != nil) {
 		return err
 	}
 
@@ -219,7 +219,7 @@ func (l *multiListener) acceptFrom(ln net.Listener) {
 	for {
 		c, err := ln.Accept()
 		select {
-		case l.accepted <- accepted{c, err}:
+		case l.accepted <- accepted{conn: c, err: err}:
 		case <-l.closed:
 			if c != nil {
 				_ = c.Close()

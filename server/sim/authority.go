@@ -54,7 +54,7 @@ func (a *authority) finished() bool {
 	if a.board != nil {
 		return a.board.finished()
 	}
-	return a.w.check.history.answers[requestKey{request.AdminClient, a.number}] != nil
+	return a.w.check.history.answers[requestKey{client: request.AdminClient, number: a.number}] != nil
 }
 
 func (a *authority) sendNext() {
@@ -87,7 +87,10 @@ func (a *authority) sendNext() {
 		return
 	}
 	op := a.queue[0]
-	w.check.history.issued[requestKey{request.AdminClient, a.number}] = issuedRequest{string(op), 1}
+	w.check.history.issued[requestKey{
+		client: request.AdminClient,
+		number: a.number,
+	}] = issuedRequest{op: string(op), session: 1}
 	v := w.keys.signGroup(&request.Group{Client: request.AdminClient, Session: 1, Requests: []request.Request{
 		{Number: a.number, Kind: request.KindConfig, Op: op, ClientTime: request.NoClientTime},
 	}})
@@ -177,12 +180,15 @@ func (r *rights) apply(req adminRequest, o *outcome) {
 	op, _ := request.ParseConfigOp(req.op) // The batch is valid.
 	switch {
 	case r.board: // checkApprovals takes over.
-		o.free, r.requests = true, append(r.requests, req)
+		o.free = true
+		r.requests = append(r.requests, req)
 	case op.Change != nil:
 		o.free = true
 	case op.Grant.Rights == 0:
-		r.grants[op.Grant.Name], o.value = op.Grant, []byte("revoked")
+		r.grants[op.Grant.Name] = op.Grant
+		o.value = []byte("revoked")
 	default:
-		r.grants[op.Grant.Name], o.value = op.Grant, []byte("granted")
+		r.grants[op.Grant.Name] = op.Grant
+		o.value = []byte("granted")
 	}
 }

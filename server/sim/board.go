@@ -49,7 +49,7 @@ func (p *Plan) allowsEarlyCommit() bool { return p.rulesVersion() >= rules.Early
 
 // isClassic reports whether a replica has early_commit turned off. In one run out of seven, every other replica does.
 func (p *Plan) isClassic(replica int) bool {
-	return p.classic>>replica&1 == 1 || p.Seed%7 == 6 && replica%2 == 1
+	return p.classic>>replica&1 == 1 || (p.Seed%7 == 6 && replica%2 == 1)
 }
 
 // admins returns the administrators' keys, and how many of them must approve a request.
@@ -91,10 +91,10 @@ func (b *board) idOf(admin string) string { return request.AdminID(b.w.keys.publ
 // call signs a request under a client id. The request is recorded as issued, unless the id belongs to another
 // administrator.
 func (b *board) call(admin, client string, op []byte) *adminCall {
-	c := &adminCall{key: requestKey{client, b.numbers[client] + 1}}
+	c := &adminCall{key: requestKey{client: client, number: b.numbers[client] + 1}}
 	if client == b.idOf(admin) || client == request.AdminClient {
 		b.numbers[client]++
-		b.w.check.history.issued[c.key] = issuedRequest{string(op), 1}
+		b.w.check.history.issued[c.key] = issuedRequest{op: string(op), session: 1}
 	}
 	c.group = b.w.keys.signGroupAs(&request.Group{Client: client, Session: 1, Requests: []request.Request{
 		{Number: c.key.number, Kind: request.KindConfig, Op: op, ClientTime: request.NoClientTime},
@@ -144,7 +144,8 @@ func (b *board) finished() bool {
 			return false
 		}
 	}
-	b.proposal, b.approvals = nil, nil
+	b.proposal = nil
+	b.approvals = nil
 	b.turn++
 	return true
 }

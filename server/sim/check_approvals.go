@@ -46,7 +46,8 @@ func (k *checker) checkApprovals(x *consensus.Exec, out *execution.Output) {
 			r.settings = p.op.Change.Settings
 			k.w.cover.add("changes approved by a board")
 		default:
-			grants, r.grants[p.op.Grant.Name] = append(grants, p.op.Grant), p.op.Grant
+			grants = append(grants, p.op.Grant)
+			r.grants[p.op.Grant.Name] = p.op.Grant
 			k.w.cover.add("grants approved by a board")
 		}
 	}
@@ -63,7 +64,8 @@ func (k *checker) checkApprovals(x *consensus.Exec, out *execution.Output) {
 // countApproval applies a request to the model. It returns the proposal that should take effect as a result,
 // or nil.
 func (k *checker) countApproval(x *consensus.Exec, req adminRequest) *modelProposal {
-	all, result := k.history.rights.proposals, k.history.answers[req.key].value
+	all := k.history.rights.proposals
+	result := k.history.answers[req.key].value
 	op, _ := request.ParseConfigOp(req.op) // The batch is valid.
 	id, waiting := waitingFor(result)
 	refused := !waiting && strings.HasPrefix(string(result), "ERROR ")

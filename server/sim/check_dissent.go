@@ -9,16 +9,17 @@ import (
 // blame checks that a replica reports only faulty peers, and that a third party would accept its exhibits (I60). Losing
 // data is no excuse for blaming a peer, unless the peer failed to notice the loss and voted again.
 func (h *host) blame(peer int, kind string, x *pbftv1.Exhibit) {
-	if h.liar != nil || h.votedAfterLoss && kind == evidence.Votes { // It may have forgotten what it proposed.
+	if h.liar != nil || (h.votedAfterLoss && kind == evidence.Votes) { // It may have forgotten what it proposed.
 		return
 	}
-	w, accused := h.w, h.w.hosts[peer]
+	w := h.w
+	accused := h.w.hosts[peer]
 	if accused.liar == nil && !accused.votedAfterLoss && !w.plan.Exceeds() {
 		w.check.fail("I60", "replica %d blames the correct replica %d for false %s", h.id, peer, kind)
 	}
 	w.cover.add("dissent: " + kind)
 	accused.blamedBy = accused.blamedBy.With(h.id)
-	if x != nil && evidence.Conclusive(x, true) || accused.blamedBy.Len() > w.plan.maxF() {
+	if (x != nil && evidence.Conclusive(x, true)) || accused.blamedBy.Len() > w.plan.maxF() {
 		w.cover.add("dissent that names a replica")
 	}
 	if x == nil {

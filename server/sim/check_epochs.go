@@ -9,11 +9,15 @@ import (
 
 // enterEpoch forgets what a replica promised in the previous epoch, since those promises no longer bind it.
 func (s *replicaState) enterEpoch(m *message.EpochStart) {
-	s.epoch, s.boundary = m.Number(), m.State.N
-	s.sentViewChange, s.currentView = 0, 0
-	s.status.View, s.status.VCView = 0, 0
+	s.epoch = m.Number()
+	s.boundary = m.State.N
+	s.sentViewChange = 0
+	s.currentView = 0
+	s.status.View = 0
+	s.status.VCView = 0
 	s.certified = max(s.certified, m.State.N)
-	s.proposed, s.newViews = map[[2]uint64]crypto.Digest{}, map[uint64]*message.NewView{}
+	s.proposed = map[[2]uint64]crypto.Digest{}
+	s.newViews = map[uint64]*message.NewView{}
 }
 
 // beganEpoch checks an epoch that a replica enters (I21): it must be later than the replica's previous epoch,
@@ -49,8 +53,12 @@ func (k *checker) rejoined(h *host, m *message.EpochStart) {
 	s.nonce = nonce
 	k.w.cover.add("replicas rejoined")
 	k.faulty &^= 1 << h.id
-	h.lostAll, h.lostPart = false, false
-	s.voteSeenBy, s.barred, s.barredAtStart, s.mustNotVote = 0, false, false, false
+	h.lostAll = false
+	h.lostPart = false
+	s.voteSeenBy = 0
+	s.barred = false
+	s.barredAtStart = false
+	s.mustNotVote = false
 	for n, votes := range k.votes { //maporder: each entry is updated independently
 		if n > s.boundary {
 			continue
@@ -79,7 +87,8 @@ func (k *checker) joined(h *host) {
 			"replica %d considers itself new in epoch %d (signed the proof: %t, recorded a loss: %t, nonce: %d)",
 			h.id, m.Number(), signed, s.lostVotes, x.Nonce)
 	}
-	s.barred, s.barredAtStart = s.barred && s.mustNotVote, s.barredAtStart && s.mustNotVote
+	s.barred = s.barred && s.mustNotVote
+	s.barredAtStart = s.barredAtStart && s.mustNotVote
 }
 
 // isOver reports whether a message belongs to an epoch whose end the replica has recorded.
@@ -118,7 +127,7 @@ func (k *checker) ordered(h *host, next *message.Epoch) {
 // checkEpoch checks that a replica votes only for numbers of its epoch (I21).
 func (k *checker) checkEpoch(h *host, n uint64, m message.Message) {
 	s := &k.replicas[h.id]
-	if n <= s.boundary || s.epoch < uint64(len(k.boundaries)) && n > k.boundaries[s.epoch] {
+	if n <= s.boundary || (s.epoch < uint64(len(k.boundaries)) && n > k.boundaries[s.epoch]) {
 		k.fail("I21", "replica %d is in epoch %d, which began after batch %d, but sent: %s",
 			h.id, s.epoch, s.boundary, describe(m))
 	}

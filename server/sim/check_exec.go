@@ -157,7 +157,8 @@ func (k *checker) installed(h *host, st *message.State) {
 		k.fail("I12", "replica %d installed state %s at batch %d, but other replicas have %s", h.id, d, st.N, k.states[st.N])
 	}
 	if st.N > s.executed {
-		s.executed, s.complete = st.N, false
+		s.executed = st.N
+		s.complete = false
 	}
 	if err := h.checkPieces(st.N); err != nil {
 		k.fail("I12", "replica %d installed a state at batch %d that does not match its digest: %v", h.id, st.N, err)
@@ -187,7 +188,7 @@ func (h *host) checkPieces(n uint64) error {
 
 // issued records a request of a client (I4).
 func (k *checker) issued(c *client, r *operation, session uint64) {
-	k.history.issued[requestKey{c.name, r.number}] = issuedRequest{string(r.op), session}
+	k.history.issued[requestKey{client: c.name, number: r.number}] = issuedRequest{op: string(r.op), session: session}
 }
 
 // answered checks an outcome that a client has accepted. If gateway is negative, senders is the number of
@@ -205,7 +206,7 @@ func (k *checker) answered(c *client, r *operation, res *request.Result, senders
 	if res.Tombstone {
 		k.w.cover.add("answers without a result")
 	}
-	o := k.history.answers[requestKey{c.name, r.number}]
+	o := k.history.answers[requestKey{client: c.name, number: r.number}]
 	if res.Status != request.StatusOK || o == nil {
 		k.fail("I16", "client %d accepted that #%d is %s at batch %d, but the history does not contain it",
 			c.index, r.number, res.Status, res.N)

@@ -21,7 +21,8 @@ func (h *host) noteRecord(n uint64) {
 
 // refilled checks that the batches that a correct replica has fetched are those that were executed (I50).
 func (d *disk) refilled(report execution.Refilled) {
-	h, w := d.h, d.h.w
+	h := d.h
+	w := d.h.w
 	if !report.Found || h.liar != nil {
 		return
 	}

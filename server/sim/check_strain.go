@@ -19,7 +19,8 @@ const (
 
 // start schedules the checks.
 func (s *strain) start() {
-	w, p := s.w, s.w.plan
+	w := s.w
+	p := s.w.plan
 	if p.Strain == NoStrain {
 		return
 	}
@@ -33,7 +34,8 @@ func (s *strain) start() {
 	}
 	w.at(stop, func() {
 		for _, c := range w.clients {
-			c.remaining, c.plan.OpBytes = 0, 0
+			c.remaining = 0
+			c.plan.OpBytes = 0
 		}
 	})
 }
@@ -49,8 +51,10 @@ func (s *strain) noteAnswer(c *client, r *operation) {
 // measureOverload checks L10: an overloaded cluster keeps its primary, uses most of its bandwidth for
 // requests that it answers, and answers a client with one small request within two timeouts.
 func (s *strain) measureOverload() {
-	w, p := s.w, s.w.plan
-	before, began := s.answered, w.now
+	w := s.w
+	p := s.w.plan
+	before := s.answered
+	began := w.now
 	w.at(p.End, func() {
 		limit := p.Net.Rate / int64(p.N-1) * (w.now - began) / 1_000_000
 		share := 100 * (s.answered - before) / limit
@@ -75,9 +79,13 @@ func (s *strain) measureOverload() {
 // measureCatchUp checks L11: a replica that catches up receives little more data than it missed, and takes at
 // most three times as long as its link needs to carry that data, plus two timeouts.
 func (s *strain) measureCatchUp() {
-	w, p := s.w, s.w.plan
-	late, link := w.hosts[p.N-1], &w.net.down[p.N-1]
-	before, missed, last := link.passed, s.answered, uint64(len(w.check.history.entries))
+	w := s.w
+	p := s.w.plan
+	late := w.hosts[p.N-1]
+	link := &w.net.down[p.N-1]
+	before := link.passed
+	missed := s.answered
+	last := uint64(len(w.check.history.entries))
 	// A state transfer begins with digests whose size does not depend on the size of the state.
 	limit := missed*mostTraffic/100 + message.MaxNodes*32
 	deadline := w.now + 3*missed*1_000_000/p.Net.Rate + 2*int64(p.Timeout)*tick
@@ -94,7 +102,7 @@ func (s *strain) measureCatchUp() {
 		case doneAt == 0 && w.now > deadline:
 			w.check.fail("L11", "replica %d missed %d bytes, and has not caught up in %s", late.id, missed, us(w.now-p.End))
 			w.done = true
-		case doneAt == 0 || w.now < doneAt+int64(p.Timeout)*tick && link.busy: // Duplicates may still be in transit.
+		case doneAt == 0 || (w.now < doneAt+int64(p.Timeout)*tick && link.busy): // Duplicates may still be in transit.
 			w.after(livenessInterval, check)
 		default:
 			w.trace.line(w, "strain: %d %% of %d bytes in %s", 100*got/missed, missed, us(doneAt-p.End))

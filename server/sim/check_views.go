@@ -83,12 +83,14 @@ func (k *checker) coverEarlyCommits(epoch uint64, set []*message.ViewChange, d *
 	for i, x := range d.chosen {
 		n := d.h + 1 + uint64(i)
 		isChosen := func(e message.PQ) bool { return e.Digest == x.digest }
-		prepared, rival, accepted := false, false, map[crypto.Digest]int{}
+		prepared := false
+		rival := false
+		accepted := map[crypto.Digest]int{}
 		for _, m := range set {
 			prepared = prepared || slices.ContainsFunc(entriesAt(m.P, n), isChosen)
 			for _, e := range entriesAt(m.Q, n) {
 				accepted[e.Digest]++
-				rival = rival || e.Digest != x.digest && accepted[e.Digest] > k.w.tolerated(epoch)
+				rival = rival || (e.Digest != x.digest && accepted[e.Digest] > k.w.tolerated(epoch))
 			}
 		}
 		if !prepared && !x.null && k.committed[n] == x.digest {

@@ -67,7 +67,7 @@ func (c *client) start() {
 
 // idle reports whether all requests are answered.
 func (c *client) idle() bool {
-	return c.remaining == 0 && len(c.outstanding) == 0 || c.plan.Mode == ModeFlood
+	return (c.remaining == 0 && len(c.outstanding) == 0) || c.plan.Mode == ModeFlood
 }
 
 // issueLoop issues a group, and schedules itself to run again after a random pause.

@@ -33,7 +33,7 @@ func (t tally) add(r reply) (_ tally, equal []reply) {
 // addResult records a replica's reply about one request. It returns the updated tally, the number of replicas
 // that sent the same outcome, and the result. The result is a tombstone only if none of them sent the value.
 func (t tally) addResult(from int, r request.Result) (_ tally, senders int, result *request.Result) {
-	t, equal := t.add(reply{from, request.OutcomeOf(clusterID, &r), []request.Result{r}})
+	t, equal := t.add(reply{from: from, outcome: request.OutcomeOf(clusterID, &r), results: []request.Result{r}})
 	complete := slices.IndexFunc(equal, func(o reply) bool { return !o.results[0].Tombstone })
 	return t, len(equal), &equal[max(complete, 0)].results[0]
 }
@@ -76,11 +76,15 @@ func (c *client) refused(a *Answer) {
 
 // onBlock accepts a block once f+1 replicas have sent its digest, and one of them has sent matching results.
 func (c *client) onBlock(from int, a *Answer) {
-	if c.plan.Mode != ModeStream && c.plan.Mode != ModeFlood || a.Session != c.session {
+	if (c.plan.Mode != ModeStream && c.plan.Mode != ModeFlood) || a.Session != c.session {
 		return
 	}
 	var equal []reply
-	c.blocks[a.N], equal = c.blocks[a.N].add(reply{from, request.Outcome{Digest: a.Digest}, a.Results})
+	c.blocks[a.N], equal = c.blocks[a.N].add(reply{
+		from:    from,
+		outcome: request.Outcome{Digest: a.Digest},
+		results: a.Results,
+	})
 	complete := slices.IndexFunc(equal, func(r reply) bool { return blockDigest(a.Session, r.results) == a.Digest })
 	if len(equal) <= c.w.plan.maxF() || complete < 0 {
 		return

@@ -14,10 +14,11 @@ func (d *disk) loseBodies() error {
 	if err != nil {
 		return err
 	}
-	bodies, pieces := execution.Expendable[1], execution.Expendable[2]
+	bodies := execution.Expendable[1]
+	pieces := execution.Expendable[2]
 	for _, table := range slices.DeleteFunc(bytes.Clone(execution.Expendable), func(t byte) bool { return t == pieces }) {
 		if err := d.db.Scan([]byte{table}, []byte{table + 1}, func(key, _ []byte) error {
-			if k := (int(key[len(key)-1])/4 + d.h.id) % 8; k == 0 || k == 1 && table == bodies {
+			if k := (int(key[len(key)-1])/4 + d.h.id) % 8; k == 0 || (k == 1 && table == bodies) {
 				return s.Delete(key)
 			}
 			return nil

@@ -63,7 +63,8 @@ func (d *disk) clear() {
 		d.files.Undo = maxLostWrites
 	}
 	d.state.fs = vfs.NewCrashableMem()
-	d.corrupted, d.proofs = false, nil
+	d.corrupted = false
+	d.proofs = nil
 }
 
 // crashed makes CrashClone drop all unsynced data when it copies the database's files.
@@ -92,7 +93,9 @@ func (d *disk) open() (c contents, err error) {
 // reopen restores a replica from what a power failure would leave of its log. If the database is open, it
 // stays open, because its commits are synchronous and opening it is expensive.
 func (d *disk) reopen() (contents, error) {
-	d.files, d.opsLeft, d.h.diskError = d.files.Crash(crashfs.Power{}), 0, nil
+	d.files = d.files.Crash(crashfs.Power{})
+	d.opsLeft = 0
+	d.h.diskError = nil
 	if d.db == nil {
 		return d.open()
 	}
@@ -101,7 +104,8 @@ func (d *disk) reopen() (contents, error) {
 
 // restore restores a replica from the open database and the log.
 func (d *disk) restore() (c contents, err error) {
-	h, p := d.h, d.h.w.plan
+	h := d.h
+	p := d.h.w.plan
 	d.files.OnOp = d.beforeOp
 	of := h.w.engineConfig(h.id)
 	of.Refilled = d.refilled
@@ -149,7 +153,7 @@ func (d *disk) beforeOp(op crashfs.Op) error {
 		}
 	}
 	err := d.h.diskError
-	if err != nil && (op.Kind == crashfs.Create || op.Kind == crashfs.Write && !errors.Is(err, syscall.ENOSPC)) {
+	if err != nil && (op.Kind == crashfs.Create || (op.Kind == crashfs.Write && !errors.Is(err, syscall.ENOSPC))) {
 		d.failed = true
 		return err
 	}
@@ -166,7 +170,8 @@ func (d *disk) powerFails() {
 		d.opsLeft = 1
 		d.newSegment.Make()
 	case d.busy:
-		d.opsLeft, d.immediate = 1+w.rnd.IntN(3), true
+		d.opsLeft = 1 + w.rnd.IntN(3)
+		d.immediate = true
 		_, _ = d.queue.Finish() // The outcome is lost with the process.
 	}
 	d.opsLeft = 0
@@ -270,7 +275,7 @@ func (d *disk) frames() (list []frame) {
 			}
 			size := header + int(binary.BigEndian.Uint32(b[at+56:]))
 			size = (size + file.Block - 1) / file.Block * file.Block
-			list = append(list, frame{name, int64(at), int64(size)})
+			list = append(list, frame{file: name, at: int64(at), size: int64(size)})
 			next = counter + 1
 			at += size
 		}
@@ -299,7 +304,7 @@ func (s *stateFiles) wrap(d *disk) vfs.FS {
 		link := op.Kind == errorfs.OpLink // A commit links its files into the database's directory.
 		sync := op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData
 		manifest := sync && strings.HasPrefix(path.Base(op.Path), "MANIFEST") // The manifest lists the files.
-		if link && len(s.cut) == 1 || manifest && len(s.cut) == 2 {
+		if (link && len(s.cut) == 1) || (manifest && len(s.cut) == 2) {
 			s.cut = append(s.cut, fs.CrashClone(crashed))
 		}
 		if link {
@@ -311,7 +316,8 @@ func (s *stateFiles) wrap(d *disk) vfs.FS {
 
 // cutCommit makes power fail before, during or after the commit of a save, and returns the files that survive.
 func (d *disk) cutCommit() *vfs.MemFS {
-	s, p := &d.state, d.saving
+	s := &d.state
+	p := d.saving
 	before := s.fs.CrashClone(crashed)
 	s.mu.Lock()
 	s.cut = []*vfs.MemFS{nil}
@@ -324,7 +330,8 @@ func (d *disk) cutCommit() *vfs.MemFS {
 	s.cut[0] = s.fs.CrashClone(crashed)
 	cut := append(s.cut, before)
 	s.cut = nil
-	i, when := d.h.w.rnd.IntN(len(cut)), "during"
+	i := d.h.w.rnd.IntN(len(cut))
+	when := "during"
 	switch i {
 	case 0:
 		when = "after"

@@ -191,7 +191,8 @@ func drawDistance(r *rand.Rand, p *Plan) {
 	p.Net.Delay = between(r, first*11/10, farthest)
 	p.Net.Jitter = between(r, 0, p.Net.Delay/8)
 	p.MaxDrift = p.Net.Delay * 3 / 4
-	p.MaxTimeout, p.RetryFirst = 16*p.Timeout, p.Timeout/4
+	p.MaxTimeout = 16 * p.Timeout
+	p.RetryFirst = p.Timeout / 4
 	p.Retry = 6 * p.Net.Delay
 	p.End = 50 * first
 }

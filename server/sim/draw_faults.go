@@ -79,7 +79,8 @@ func drawLoss(r *rand.Rand, p *Plan, id int) Fault {
 	f := Fault{Kind: Crash, At: between(r, p.End/10, p.End*9/10), Nodes: []int{id}, Effects: r.IntN(2 * p.N)}
 	f.Until = f.At + between(r, 1, p.End/4)
 	if r.IntN(6) == 0 {
-		f.Kind, f.Until = Stop, f.At
+		f.Kind = Stop
+		f.Until = f.At
 		return f
 	}
 	if !p.Durable {
@@ -102,7 +103,8 @@ func drawReboots(r *rand.Rand, p *Plan) {
 	}
 	for range r.IntN(4) {
 		at := between(r, 0, p.End*9/10)
-		k, spread := 1, int64(0)
+		k := 1
+		spread := int64(0)
 		switch r.IntN(4) {
 		case 0:
 			k = 1 + r.IntN(p.N)
@@ -128,7 +130,8 @@ func drawReboot(r *rand.Rand, p *Plan, id int, at int64) Fault {
 	case 1:
 		f.DiskOps = 1 + r.IntN(12)
 	case 2:
-		f.InSave, f.Until = true, min(f.At+p.End/3, p.End)
+		f.InSave = true
+		f.Until = min(f.At+p.End/3, p.End)
 	}
 	if r.IntN(3) == 0 {
 		f.Amount = between(r, 1, 4)

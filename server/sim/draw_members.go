@@ -14,9 +14,11 @@ func drawResize(p *Plan) {
 	r := rand.New(rand.NewPCG(p.Seed, resizeStream))
 	switch r.IntN(24) {
 	case 0:
-		p.N, p.Members = 6, MembersPlan{Resize: Grow, Spare: true}
+		p.N = 6
+		p.Members = MembersPlan{Resize: Grow, Spare: true}
 	case 1:
-		p.N, p.Members = 7, MembersPlan{Resize: Shrink}
+		p.N = 7
+		p.Members = MembersPlan{Resize: Shrink}
 	}
 }
 
@@ -50,7 +52,7 @@ func drawMembers(p *Plan) {
 // depend on them.
 func drawLateStarts(p *Plan) {
 	r := rand.New(rand.NewPCG(p.Seed, lateStream))
-	if p.Members.Changes == 0 && !p.beginsEpochs() || r.IntN(3) > 0 {
+	if (p.Members.Changes == 0 && !p.beginsEpochs()) || r.IntN(3) > 0 {
 		return
 	}
 	correct := slices.DeleteFunc(r.Perm(p.N), func(i int) bool { return p.lies(i) || p.losesData(i) })

@@ -64,17 +64,32 @@ func drawRace(p *Plan) {
 
 // planRace replaces the faults, clients and durations of a plan with those of a race.
 func planRace(r *rand.Rand, p *Plan, n int, kind RaceKind) {
-	p.N, p.Liars, p.Faults, p.Losses, p.Members = n, nil, nil, LossesPlan{}, MembersPlan{}
+	p.N = n
+	p.Liars = nil
+	p.Faults = nil
+	p.Losses = LossesPlan{}
+	p.Members = MembersPlan{}
 	p.Strain = NoStrain
-	p.Clocks, p.Fresh, p.Durable, p.StateBytes = make([]ClockPlan, n), false, false, 0
+	p.Clocks = make([]ClockPlan, n)
+	p.Fresh = false
+	p.Durable = false
+	p.StateBytes = 0
 	p.Interval, p.Window, p.Pipeline, p.Depth = 16, 64, 16, pick(r, 1, 2)
 	p.Limits = message.Limits{MaxBatch: 64, MaxBatchBytes: 8 << 10}
-	p.WindowBytes, p.MaxPending, p.StatusBudget = 1<<20, 20_000, 1<<20
-	p.Timeout, p.MaxTimeout, p.SyncInterval, p.RetryFirst = 200, 400, 100, 10
+	p.WindowBytes = 1 << 20
+	p.MaxPending = 20_000
+	p.StatusBudget = 1 << 20
+	p.Timeout = 200
+	p.MaxTimeout = 400
+	p.SyncInterval = 100
+	p.RetryFirst = 10
 	timeout := int64(p.Timeout) * tick
 	delay := between(r, 20_000, 50_000)
 	p.Net = NetPlan{Delay: delay, Jitter: between(r, 0, delay/8), FIFO: true}
-	p.Disk, p.Exec, p.LoopDelay, p.MaxDrift = between(r, 1, 3000), 500, 0, 2*timeout
+	p.Disk = between(r, 1, 3000)
+	p.Exec = 500
+	p.LoopDelay = 0
+	p.MaxDrift = 2 * timeout
 	p.Retry = timeout / 2
 
 	race := RacePlan{Kind: kind, From: 2 * timeout, Lags: make([]int64, n)}
@@ -96,20 +111,24 @@ func planRace(r *rand.Rand, p *Plan, n int, kind RaceKind) {
 			race.Lags[i] = between(r, 0, delay*3/4)
 		}
 	}
-	p.Race, p.Clients, p.End = race, []ClientPlan{client, client}, race.From+race.Ramp+10*timeout
+	p.Race = race
+	p.Clients = []ClientPlan{client, client}
+	p.End = race.From + race.Ramp + 10*timeout
 	planRaceLiars(r, p)
 }
 
 // planRaceLiars makes as many replicas faulty as the cluster tolerates. Lying backups try to depose a correct
 // primary, and to protect a slow one.
 func planRaceLiars(r *rand.Rand, p *Plan) {
-	left, lie := p.F(), slanders
+	left := p.F()
+	lie := slanders
 	switch p.Race.Kind {
 	case LateProposals, LateRequests:
 		p.Liars = []LiarPlan{{Replica: 0, Behaviours: []string{dawdles}}}
 		fallthrough
 	case LatePackets, Stutter:
-		left, lie = left-1, shields
+		left--
+		lie = shields
 	case SlowBackup:
 		left--
 	}

@@ -42,15 +42,39 @@ func drawStrain(p *Plan) {
 
 // planStrain replaces the configuration, faults and clients of a plan with those of a strain.
 func planStrain(r *rand.Rand, p *Plan, n int, kind Strain) {
-	p.N, p.Liars, p.Faults, p.Losses, p.Members, p.Race = n, nil, nil, LossesPlan{}, MembersPlan{}, RacePlan{}
-	p.Clocks, p.Fresh, p.Durable, p.StateBytes = make([]ClockPlan, n), false, false, 0
-	p.Interval, p.Window, p.Pipeline, p.Depth, p.AutoDepth = 32, 128, 32, 2, true
-	p.Limits, p.Application = message.Limits{MaxBatch: 8192, MaxBatchBytes: 1 << 20}, "kv"
-	p.WindowBytes, p.MaxPending, p.StatusBudget, p.ClientWindow, p.HistoryKB = 256<<20, 256<<10, 1<<20, 1024, 64<<10
-	p.Timeout, p.MaxTimeout, p.SyncInterval, p.RetryFirst = 200, 400, 50, 10
-	p.Disk, p.Exec, p.LoopDelay, p.MaxDrift = between(r, 1, 3000), 500, 0, 5_000_000
+	p.N = n
+	p.Liars = nil
+	p.Faults = nil
+	p.Losses = LossesPlan{}
+	p.Members = MembersPlan{}
+	p.Race = RacePlan{}
+	p.Clocks = make([]ClockPlan, n)
+	p.Fresh = false
+	p.Durable = false
+	p.StateBytes = 0
+	p.Interval = 32
+	p.Window = 128
+	p.Pipeline = 32
+	p.Depth = 2
+	p.AutoDepth = true
+	p.Limits = message.Limits{MaxBatch: 8192, MaxBatchBytes: 1 << 20}
+	p.Application = "kv"
+	p.WindowBytes = 256 << 20
+	p.MaxPending = 256 << 10
+	p.StatusBudget = 1 << 20
+	p.ClientWindow = 1024
+	p.HistoryKB = 64 << 10
+	p.Timeout = 200
+	p.MaxTimeout = 400
+	p.SyncInterval = 50
+	p.RetryFirst = 10
+	p.Disk = between(r, 1, 3000)
+	p.Exec = 500
+	p.LoopDelay = 0
+	p.MaxDrift = 5_000_000
 	timeout := int64(p.Timeout) * tick
-	p.Strain, p.Retry = kind, timeout/2
+	p.Strain = kind
+	p.Retry = timeout / 2
 
 	drain := between(r, 200<<10, 400<<10) // drain is the primary's rate to each backup, in bytes per second.
 	p.Net = NetPlan{Delay: between(r, 2000, 75_000), Jitter: 1000, FIFO: true, Rate: drain * int64(n-1)}
@@ -59,15 +83,19 @@ func planStrain(r *rand.Rand, p *Plan, n int, kind Strain) {
 	if kind == Overload {
 		// One heavy client's window takes longer to drain than its retry interval, and both windows together take
 		// up to four timeouts.
-		heavy.Window, heavy.Pause = int(drain*between(r, 2, 4))/size, 1_000_000*int64(size)/drain/4
+		heavy.Window = int(drain*between(r, 2, 4)) / size
+		heavy.Pause = 1_000_000 * int64(size) / drain / 4
 		other := heavy
 		other.Mode = pick(r, ModeStream, ModeUnary)
 		light := ClientPlan{Mode: ModeStream, Window: 1, Group: 1, Requests: 1 << 20, Pause: 10 * tick}
-		p.Clients, p.End = []ClientPlan{light, heavy, other}, 6*timeout
+		p.Clients = []ClientPlan{light, heavy, other}
+		p.End = 6 * timeout
 		return
 	}
-	heavy.Window, heavy.Pause = int(drain)/2/size+1, 1_000_000*int64(size)/drain
-	p.Clients, p.End = []ClientPlan{heavy}, 10*timeout
+	heavy.Window = int(drain)/2/size + 1
+	heavy.Pause = 1_000_000 * int64(size) / drain
+	p.Clients = []ClientPlan{heavy}
+	p.End = 10 * timeout
 	p.Faults = []Fault{{Kind: Cut, Nodes: []int{n - 1}, Until: p.End}}
 	if kind == MissedState {
 		p.HistoryKB = 4

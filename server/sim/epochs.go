@@ -56,7 +56,8 @@ func (w *world) verifyEpoch(m *message.EpochStart) error {
 	}
 	v, err := by.EpochStart(m)
 	if err == nil && m.Number() == uint64(len(w.epochs.starts))+1 {
-		w.epochs.starts, w.epochs.verifiers = append(w.epochs.starts, m), append(w.epochs.verifiers, v)
+		w.epochs.starts = append(w.epochs.starts, m)
+		w.epochs.verifiers = append(w.epochs.verifiers, v)
 	}
 	return err
 }

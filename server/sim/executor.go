@@ -32,7 +32,7 @@ func (h *host) enqueueQuery(from, bytes int, f func()) {
 
 // scheduleStep schedules the executor's next step, if there is work and none is scheduled.
 func (h *host) scheduleStep() {
-	if all, _ := h.queue.Waiting(); h.stepDue || h.down || h.pauses > 0 || all == 0 && !h.engine.HasWork() {
+	if all, _ := h.queue.Waiting(); h.stepDue || h.down || h.pauses > 0 || (all == 0 && !h.engine.HasWork()) {
 		return
 	}
 	h.stepDue = true

@@ -32,7 +32,9 @@ func (w *world) scheduleFaults() {
 	}
 	w.at(w.plan.End, func() {
 		w.trace.line(w, "faults end")
-		w.net.plan.Loss, w.net.plan.Duplicate, w.net.plan.Reorder = 0, 0, 0
+		w.net.plan.Loss = 0
+		w.net.plan.Duplicate = 0
+		w.net.plan.Reorder = 0
 		for _, h := range w.hosts {
 			h.stopPowerFailures()
 		}
@@ -168,7 +170,8 @@ func (h *host) endFault(f *Fault) {
 
 // cuts reports whether a fault cuts a link.
 func (f *Fault) cuts(from, to int) bool {
-	out, in := slices.Contains(f.Nodes, from), slices.Contains(f.Nodes, to)
+	out := slices.Contains(f.Nodes, from)
+	in := slices.Contains(f.Nodes, to)
 	switch f.Kind {
 	case Cut:
 		return out || in

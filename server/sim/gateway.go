@@ -155,7 +155,8 @@ func (h *host) deliverReply(from int, m *message.Reply) {
 	if senders > h.w.plan.maxF() {
 		h.removeCaller(c)
 		agreed := *a
-		agreed.Results, agreed.Agreed = []request.Result{*result}, true
+		agreed.Results = []request.Result{*result}
+		agreed.Agreed = true
 		h.sendAnswer(&agreed)
 	}
 }

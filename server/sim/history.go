@@ -61,7 +61,8 @@ type outcome struct {
 // value's digest and size.
 func (o *outcome) is(r *request.Result) bool {
 	if o.free && !r.Tombstone {
-		o.value, o.free = bytes.Clone(r.Value), false
+		o.value = bytes.Clone(r.Value)
+		o.free = false
 	}
 	if r.Tombstone {
 		return r.N == o.n && r.Digest == clusterID.ValueDigest(o.value) && r.Size == uint64(len(o.value))
@@ -123,7 +124,7 @@ func newHistory(w *world) history {
 	return history{
 		issued: map[requestKey]issuedRequest{}, answers: map[requestKey]*outcome{}, clients: map[string]*modelClient{},
 		app: p.application(), window: uint64(p.ClientWindow),
-		state:  modelState{map[string][]byte{}, map[string]int64{}, p.StateBytes},
+		state:  modelState{entries: map[string][]byte{}, timers: map[string]int64{}, limit: p.StateBytes},
 		values: firstValues(), rights: newRights(w),
 	}
 }
@@ -154,8 +155,11 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 			continue
 		}
 		for cur := g.Cursor(); cur.Next(&r); {
-			key := requestKey{string(g.Client), r.Number}
-			if h.issued[key] != (issuedRequest{string(r.Op), g.Session}) && problem == "" && key.client != puppet {
+			key := requestKey{client: string(g.Client), number: r.Number}
+			if h.issued[key] != (issuedRequest{
+				op:      string(r.Op),
+				session: g.Session,
+			}) && problem == "" && key.client != puppet {
 				problem = key.client
 			}
 			m := modelResult{client: key.client, session: g.Session, number: r.Number, status: request.StatusOK}
@@ -173,7 +177,7 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 				m.outcome = &outcome{position: x.N<<20 | uint64(len(out)), n: x.N, session: g.Session}
 				h.answers[key] = m.outcome
 				if r.Kind == request.KindConfig {
-					changes = append(changes, adminRequest{key, request.Key(g.Signer()), r.Op})
+					changes = append(changes, adminRequest{key: key, signer: request.Key(g.Signer()), op: r.Op})
 					break
 				}
 				h.total++

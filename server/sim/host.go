@@ -109,7 +109,8 @@ func (h *host) correct() bool { return h.liar == nil && !h.lostAll && !h.lostPar
 func (h *host) start(fresh bool) {
 	w := h.w
 	h.boot++
-	h.down, h.leaving = false, false
+	h.down = false
+	h.leaving = false
 	h.process = process{
 		startedAt: w.now, inbox: driver.NewInbox(w.plan.slots()),
 		relaysFrom: make([]int64, w.plan.slots()), epochToldAt: make([]int64, w.plan.slots()),
@@ -161,7 +162,8 @@ func (h *host) startEmpty(fresh bool) {
 
 // startFrom starts the replica from the contents of its disk, and returns the saved state.
 func (h *host) startFrom(c *contents) *message.State {
-	h.core, h.engine = c.core, c.engine
+	h.core = c.core
+	h.engine = c.engine
 	if h.disk.corrupted && h.liar == nil {
 		h.w.check.fail("I17", "replica %d starts from a damaged log", h.id)
 	}
@@ -237,7 +239,7 @@ func (p *Plan) application() statemachine.StateMachine {
 		return log.New()
 	}
 	if p.hasTimers() {
-		return timedKV{new(kv.WithPast), p.Timers}
+		return timedKV{WithPast: new(kv.WithPast), plan: p.Timers}
 	}
 	return new(kv.WithPast)
 }
@@ -287,7 +289,8 @@ func (h *host) resume() {
 	if h.down {
 		return
 	}
-	h.iterationDue, h.stepDue = false, false
+	h.iterationDue = false
+	h.stepDue = false
 	h.tick()
 	h.scheduleIteration()
 	h.scheduleStep()

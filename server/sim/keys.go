@@ -97,7 +97,8 @@ func newRequest(number uint64, op []byte) request.Request {
 // groupSigned reports whether a group has a valid signature. If groups name their key, the signature must be
 // by that key. Otherwise it must be by the client that the group names.
 func (k *keys) groupSigned(g *request.GroupView) bool {
-	signer, signature := string(g.Client), g.Signature
+	signer := string(g.Client)
+	signature := g.Signature
 	if k.signed {
 		var known bool
 		signer, known = k.owner[[32]byte(signature[:32])]

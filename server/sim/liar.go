@@ -106,7 +106,10 @@ func (l *Liar) send(h *host, to int, m message.Message) {
 		l.addVersion(vc)
 	}
 	l.FromTwin = h.twin
-	out := chain(l, Outgoing{to, m}, func(b Behaviour, o Outgoing) []Outgoing { return b.Send(l, o.To, o.Msg) })
+	out := chain(l, Outgoing{
+		To:  to,
+		Msg: m,
+	}, func(b Behaviour, o Outgoing) []Outgoing { return b.Send(l, o.To, o.Msg) })
 	l.FromTwin = false
 	for _, o := range out {
 		l.Send(o.To, o.Msg)

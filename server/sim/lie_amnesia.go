@@ -27,7 +27,9 @@ func (a *amnesia) Receive(_ *Liar, _ int, m message.Message) []message.Message {
 		return []message.Message{m}
 	}
 	x := *s
-	x.SeenYou, x.HighestVote, x.HighestViewChange = false, message.PQ{}, 0
+	x.SeenYou = false
+	x.HighestVote = message.PQ{}
+	x.HighestViewChange = 0
 	return []message.Message{&x}
 }
 

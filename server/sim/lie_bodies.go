@@ -32,7 +32,7 @@ func (e *equivocating) Send(l *Liar, to int, m message.Message) []Outgoing {
 			}
 		}
 	} else if v, ok := voteIn(m); ok && e.votes {
-		if t := l.twins[slot{v.View, v.N}]; t != nil && t.receivers&(1<<to) != 0 {
+		if t := l.twins[slot{view: v.View, n: v.N}]; t != nil && t.receivers&(1<<to) != 0 {
 			v.Digest = t.second.Digest
 			out[0].Msg = v.message()
 		}
@@ -42,7 +42,7 @@ func (e *equivocating) Send(l *Liar, to int, m message.Message) []Outgoing {
 
 func (l *Liar) twinsOf(m *message.PrePrepare) *twins {
 	h := &m.Batch.Header
-	return cached(&l.twins, slot{m.View, h.N}, func() *twins {
+	return cached(&l.twins, slot{view: m.View, n: h.N}, func() *twins {
 		t := &twins{second: l.Batch(h.N, h.WallUS+1, m.Batch.Groups...)}
 		for i, k := range l.Rand.Perm(l.N) {
 			if i%2 == 0 {
@@ -174,13 +174,13 @@ func (q *lessThanQuorum) Send(l *Liar, to int, m message.Message) []Outgoing {
 		x := cached(&q.sent, proposalOf(pp), func() partialProposal {
 			l.countLie("B05 proposal to q-1")
 			set := l.replicas | l.someCorrect(l.Q-1)
-			return partialProposal{set, pick(l.Rand, 0, set, ^uint64(0))}
+			return partialProposal{proposed: set, voted: pick(l.Rand, 0, set, ^uint64(0))}
 		})
 		if x.proposed&(1<<to) == 0 {
 			return nil
 		}
 	} else if v, ok := voteIn(m); ok {
-		if x, ok := q.sent[proposal{v.View, v.Digest}]; ok && x.voted&(1<<to) == 0 {
+		if x, ok := q.sent[proposal{view: v.View, digest: v.Digest}]; ok && x.voted&(1<<to) == 0 {
 			return nil
 		}
 	}

@@ -71,9 +71,10 @@ func sendConflict(l *Liar) {
 // expire. Sometimes the jump is within one group, and occasionally it goes to the highest possible number.
 func skipNumbers(l *Liar) {
 	w := uint64(l.Plan.ClientWindow)
-	held, holder := l.puppetGroup(l.number+1, 2, 1), l.Rand.IntN(2*l.N)
+	held := l.puppetGroup(l.number+1, 2, 1)
+	holder := l.Rand.IntN(2 * l.N)
 	for to := range l.N {
-		if to == holder || holder >= l.N && to != l.primary(l.view()) {
+		if to == holder || (holder >= l.N && to != l.primary(l.view())) {
 			l.Submit(to, held, consensus.Source{}) // Avoid the primary, which would propose the group at once.
 		}
 	}
@@ -150,14 +151,20 @@ func (f *falseReplies) Answer(l *Liar, a *Answer) []*Answer {
 	case 1:
 		x.Results, x.Digest, what = a.Results, l.invented(a.N), "digest without its results"
 	case 2:
-		x.Results, x.N, what = a.Results, a.N+1<<20, "answer of another batch"
+		x.Results = a.Results
+		x.N = a.N + 1<<20
+		what = "answer of another batch"
 	case 3:
-		x.Results, x.View, what = a.Results, a.View+1<<40, "answer of a far view"
+		x.Results = a.Results
+		x.View = a.View + 1<<40
+		what = "answer of a far view"
 	case 4:
 		x = Answer{Client: a.Client, Session: a.Session, View: a.View, Refused: consensus.Overloaded}
-		x.Numbers, what = []uint64{a.Results[0].Number}, "refusal of an executed request"
+		x.Numbers = []uint64{a.Results[0].Number}
+		what = "refusal of an executed request"
 	case 5:
-		x.Digest, what = blockDigest(a.Session, x.Results), "false block"
+		x.Digest = blockDigest(a.Session, x.Results)
+		what = "false block"
 	}
 	l.countLie("B33 " + what)
 	return []*Answer{&x}
@@ -215,7 +222,8 @@ func (f *falseReplies) Tick(l *Liar) {
 		l.h.transmitAnswer(c, &block)
 		for _, posted := range []bool{false, true} {
 			single := a
-			single.Results, single.Posted = results[:1], posted
+			single.Results = results[:1]
+			single.Posted = posted
 			l.h.transmitAnswer(c, &single)
 		}
 	}

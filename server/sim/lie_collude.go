@@ -89,7 +89,7 @@ func (f *filling) Tick(l *Liar) {
 	if !l.leads() || info.Status != message.Normal {
 		return
 	}
-	if f.proposals == nil || f.view != info.View || f.far && f.low != info.LowWatermark {
+	if f.proposals == nil || f.view != info.View || (f.far && f.low != info.LowWatermark) {
 		f.make(l, &info)
 	}
 	if f.left == 0 || l.w.now < f.next {
@@ -122,17 +122,22 @@ func (f *filling) choose(l *Liar) {
 
 // make creates the proposals for the current view or, if far is set, for the current window.
 func (f *filling) make(l *Liar, info *consensus.Info) {
-	f.view, f.low, f.left, f.next = info.View, info.LowWatermark, 4, l.w.now
+	f.view = info.View
+	f.low = info.LowWatermark
+	f.left = 4
+	f.next = l.w.now
 	f.proposals = nil
-	first, last := f.low+1, f.low+l.Plan.Window
+	first := f.low + 1
+	last := f.low + l.Plan.Window
 	what := "B41 replica filled with proposals"
 	if f.far {
-		first, what = last, "B42 one proposal at the end of the window"
+		first = last
+		what = "B42 one proposal at the end of the window"
 	}
 	for _, v := range f.victims {
 		for n := first; n <= last; n++ {
 			m := &message.PrePrepare{View: f.view, Batch: l.Batch(n, l.h.clock(), l.Group("get k0"))}
-			f.proposals = append(f.proposals, Outgoing{v, m})
+			f.proposals = append(f.proposals, Outgoing{To: v, Msg: m})
 		}
 		l.countLie(what)
 	}

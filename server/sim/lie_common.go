@@ -92,7 +92,8 @@ func (r *resigning) Tick(l *Liar) {
 	l.forceViewChanges()
 	switch {
 	case !l.leads():
-		r.at, r.leaving = 0, false
+		r.at = 0
+		r.leaving = false
 	case r.at == 0:
 		r.at, r.receivers = l.w.now+between(l.Rand, l.timeout()/4, 2*l.timeout()), l.Rand.Uint64()
 	case l.w.now >= r.at+l.timeout(): // There has been nothing to propose.

@@ -71,7 +71,7 @@ func (a *ambush) drops(from, to int, m message.Message) bool {
 		return false
 	}
 	if x, ok := m.(*message.PrePrepare); ok && x.Batch != nil &&
-		(a.target.n == 0 || a.planting && x.View > a.target.view) {
+		(a.target.n == 0 || (a.planting && x.View > a.target.view)) {
 		a.spring(from, x)
 	}
 	if a.target.n == 0 {
@@ -94,9 +94,10 @@ func (a *ambush) nextPrimary() int { return a.w.primaryOf(a.w.latestEpoch(), a.t
 
 // spring targets a proposal, and chooses its holder or its witness.
 func (a *ambush) spring(primary int, m *message.PrePrepare) {
-	w, p := a.w, a.w.plan
+	w := a.w
+	p := a.w.plan
 	a.planting = a.planting && a.target.n == 0
-	a.target = slot{m.View, m.Batch.Header.N}
+	a.target = slot{view: m.View, n: m.Batch.Header.N}
 	other := pick(a.rnd, slices.DeleteFunc(w.members(w.latestEpoch()), func(i int) bool {
 		return p.lies(i) || i == a.holder || i == a.nextPrimary()
 	})...)
@@ -104,9 +105,11 @@ func (a *ambush) spring(primary int, m *message.PrePrepare) {
 	case !a.planting:
 		a.witness = other
 	case p.lies(primary):
-		a.holder, a.rival = other, m.Batch.Digest
+		a.holder = other
+		a.rival = m.Batch.Digest
 	default:
-		a.holder, a.rival = primary, m.Batch.Digest
+		a.holder = primary
+		a.rival = m.Batch.Digest
 	}
 	w.trace.line(w, "ambush at batch %d in view %d: holder %d, witness %d", a.target.n, m.View, a.holder, a.witness)
 	a.endView(w.hosts[primary])
@@ -141,7 +144,10 @@ func (b *ambushing) Tick(l *Liar) {
 }
 
 // denyAll claims to have accepted nothing.
-func denyAll(_ *Liar, m *message.ViewChange) { m.P, m.Q = nil, nil }
+func denyAll(_ *Liar, m *message.ViewChange) {
+	m.P = nil
+	m.Q = nil
+}
 
 // promoteRival claims to have accepted the ambush's rival batch in place of the committed one. Together with the
 // holder, f liars make it satisfy condition A2. In half of the views they also claim to have prepared it, in the view
@@ -195,7 +201,7 @@ func (d *displacedNewViews) Send(l *Liar, to int, m message.Message) []Outgoing 
 	out := []Outgoing{{to, m}}
 	if first, ok := m.(*message.NewView); ok && l.own(m) && l.primary(first.View) == l.Index {
 		for _, x := range cached(&d.sequels, first, func() []message.Message { return l.displace(first) }) {
-			out = append(out, Outgoing{to, x})
+			out = append(out, Outgoing{To: to, Msg: x})
 		}
 	}
 	return out

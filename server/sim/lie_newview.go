@@ -40,7 +40,7 @@ func (b *badNewViews) twist(l *Liar, m *message.NewView) *message.NewView {
 		}
 		for {
 			b.lastTwist = (b.lastTwist + 1) % len(twists)
-			v := &draft{slices.Clone(set), decide(l.Plan, set)}
+			v := &draft{set: slices.Clone(set), decision: decide(l.Plan, set)}
 			if x := &twists[b.lastTwist]; x.change(l, v) {
 				l.wasted.add(m.View)
 				l.countLie("B27 new view with " + x.what)
@@ -184,7 +184,7 @@ func (t *twoNewViews) Send(l *Liar, to int, m message.Message) []Outgoing {
 		return []Outgoing{{to, m}}
 	}
 	x := cached(&t.sent, nv, func() *newViewPair {
-		x := &newViewPair{[2]*message.NewView{nv}, l.Rand.Uint64()}
+		x := &newViewPair{views: [2]*message.NewView{nv}, which: l.Rand.Uint64()}
 		l.w.after(int64(l.Plan.Timeout)/4*tick, func() { x.release(l) })
 		return x
 	})

@@ -39,7 +39,8 @@ type slandering struct{ Honest }
 func (slandering) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if p, ok := m.(*message.Pace); ok {
 		lie := *p
-		lie.Slow, lie.Reach = true, 1
+		lie.Slow = true
+		lie.Reach = 1
 		l.countLie("B48 accusation")
 		m = &lie
 	}
@@ -55,7 +56,8 @@ func (shielding) Send(l *Liar, to int, m message.Message) []Outgoing {
 		return []Outgoing{{to, m}}
 	}
 	lie := *p
-	lie.Slow, lie.Reach = false, math.MaxUint64
+	lie.Slow = false
+	lie.Reach = math.MaxUint64
 	l.countLie("B49 late answer")
 	l.w.after(l.timeout()/2, func() { l.Send(to, &lie) })
 	return nil

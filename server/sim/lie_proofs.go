@@ -26,7 +26,8 @@ func (w *world) forgeProofs() {
 		if h.down || h.liar != nil {
 			continue
 		}
-		trusted, current := h.settingsIn(h.follower.Chain.Latest()), h.settingsIn(latest)
+		trusted := h.settingsIn(h.follower.Chain.Latest())
+		current := h.settingsIn(latest)
 		held := slices.DeleteFunc(slices.Clone(h.follower.Anchor.Voters), func(i int) bool {
 			return !w.plan.lies(i) && trusted[i] == current[i]
 		})
@@ -46,7 +47,8 @@ func (w *world) forgeProofs() {
 // forgeProof returns an internally consistent proof that leads to the given settings. It is signed with the
 // real keys of the replicas in held, and with made-up keys for the others.
 func (w *world) forgeProof(to settings, held []int) *message.EpochStart {
-	from, voters := slices.Clone(to), make([]message.Incarnation, to.replicas())
+	from := slices.Clone(to)
+	voters := make([]message.Incarnation, to.replicas())
 	for i := range voters {
 		if to[i] == 0 {
 			continue

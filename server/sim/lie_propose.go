@@ -14,7 +14,9 @@ type proposal struct {
 	digest crypto.Digest
 }
 
-func proposalOf(m *message.PrePrepare) proposal { return proposal{m.View, m.Batch.Digest} }
+func proposalOf(m *message.PrePrepare) proposal {
+	return proposal{view: m.View, digest: m.Batch.Digest}
+}
 
 // slot is a sequence number in a view.
 type slot struct{ view, n uint64 }
@@ -40,7 +42,7 @@ func (s *swapping) other(l *Liar, m *message.PrePrepare, choose chooser) *messag
 			return nil
 		}
 		if b.Header.N > m.Batch.Header.N {
-			s.moved.add(slot{m.View, b.Header.N})
+			s.moved.add(slot{view: m.View, n: b.Header.N})
 		}
 		return &message.PrePrepare{View: m.View, Batch: b}
 	})
@@ -56,7 +58,7 @@ func (s *swapping) swap(l *Liar, to int, m message.Message, choose chooser) []Ou
 			return []Outgoing{{to, x}}
 		}
 	case *message.Prepare:
-		if x := s.others[proposal{m.View, m.Digest}]; x != nil && x.Batch.Digest != m.Digest {
+		if x := s.others[proposal{view: m.View, digest: m.Digest}]; x != nil && x.Batch.Digest != m.Digest {
 			return bothVotes(to, x) // The core never becomes prepared, so send the Commit too.
 		}
 	}
@@ -68,7 +70,7 @@ func (s *swapping) double(l *Liar, to int, m message.Message, choose chooser) []
 	out := []Outgoing{{to, m}}
 	if pp, ok := m.(*message.PrePrepare); ok {
 		if x := s.other(l, pp, choose); x != nil {
-			out = append(append(out, Outgoing{to, x}), bothVotes(to, x)...)
+			out = append(append(out, Outgoing{To: to, Msg: x}), bothVotes(to, x)...)
 		}
 	}
 	return out
@@ -77,7 +79,7 @@ func (s *swapping) double(l *Liar, to int, m message.Message, choose chooser) []
 // Receive serves the bodies that the core does not have. It also hides votes for the slots in s.moved,
 // because the core will later propose in those slots too.
 func (s *swapping) Receive(l *Liar, from int, m message.Message) []message.Message {
-	if v, ok := voteIn(m); ok && s.moved[slot{v.View, v.N}] {
+	if v, ok := voteIn(m); ok && s.moved[slot{view: v.View, n: v.N}] {
 		return nil
 	}
 	l.serveBodies(from, m, s.bodies)
@@ -97,7 +99,8 @@ func (l *Liar) serveBodies(from int, m message.Message, bodies map[crypto.Digest
 
 // bothVotes returns a Prepare and a Commit for a proposal.
 func bothVotes(to int, m *message.PrePrepare) []Outgoing {
-	n, d := m.Batch.Header.N, m.Batch.Digest
+	n := m.Batch.Header.N
+	d := m.Batch.Digest
 	return []Outgoing{
 		{to, &message.Prepare{View: m.View, N: n, Digest: d}},
 		{to, &message.Commit{View: m.View, N: n, Digest: d}},
@@ -136,17 +139,21 @@ type outside struct{ swapping }
 func (o *outside) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return o.double(l, to, m, func(l *Liar, m *message.PrePrepare) *message.Batch {
 		top := l.h.core.Info().LowWatermark + l.Plan.Window
-		n, what := top+1, "above the window"
+		n := top + 1
+		what := "above the window"
 		switch l.Rand.IntN(8) {
 		case 0:
-			n, what = math.MaxUint64, "above all windows"
+			n = math.MaxUint64
+			what = "above all windows"
 		case 1:
-			n, what = 1<<40, "above all windows"
+			n = 1 << 40
+			what = "above all windows"
 		case 2:
 			n = top + l.Plan.Window
 		case 3, 4:
 		case 5:
-			n, what = top, "at the end of the window"
+			n = top
+			what = "at the end of the window"
 		default:
 			return nil
 		}
@@ -167,7 +174,7 @@ func (r *reusing) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if nv, ok := m.(*message.NewView); ok && l.own(m) {
 		out := []Outgoing{{to, m}}
 		for _, x := range cached(&r.after, nv.View, func() []*message.PrePrepare { return l.decided(nv) }) {
-			out = append(append(out, Outgoing{to, x}), bothVotes(to, x)...)
+			out = append(append(out, Outgoing{To: to, Msg: x}), bothVotes(to, x)...)
 		}
 		return out
 	}

@@ -31,7 +31,8 @@ func (s *swapping) someGroup(l *Liar) *request.GroupView {
 
 // fitting returns the longest prefix of groups that fits in a batch.
 func (l *Liar) fitting(groups []request.GroupView) []request.GroupView {
-	count, size := 0, 4
+	count := 0
+	size := 4
 	for i := range groups {
 		count += groups[i].Count
 		size += 4 + len(groups[i].Raw)
@@ -94,7 +95,8 @@ func forgeGroup(l *Liar, genuine *request.GroupView) request.GroupView {
 		l.w.keys.signGroup(&other)
 		g.Signature = other.Signature
 	case 4: // Change the content, and omit the signature.
-		last.Op, g.Signature = []byte("delete k4"), nil
+		last.Op = []byte("delete k4")
+		g.Signature = nil
 	case 5: // Use an unknown client's name.
 		g.Client = pick(l.Rand, "nobody", "admin", "member/0")
 	case 6:

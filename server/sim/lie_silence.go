@@ -107,7 +107,7 @@ func (s *slowProposals) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if l.w.now >= due {
 		return []Outgoing{{to, m}}
 	}
-	if s.held.add(delayed{at, to}) {
+	if s.held.add(delayed{proposal: at, to: to}) {
 		l.w.at(due, func() { l.Send(to, m) })
 	}
 	return nil

@@ -53,7 +53,8 @@ func (l *Liar) falseManifest(m *message.Manifest) *message.Manifest {
 	case 0:
 		s.AppRoot = l.invented(s.N)
 	case 1: // Claim a different configuration.
-		s.ConfigDigest, s.Epoch = l.invented(s.N), 7
+		s.ConfigDigest = l.invented(s.N)
+		s.Epoch = 7
 	case 2:
 		s.HistorySize++
 	case 3:
@@ -98,7 +99,8 @@ func (l *Liar) falseSame(m *message.Nodes) {
 	case 0: // Omit one digest too many or too few.
 		m.Same[l.Rand.IntN(k)] ^= 1 << l.Rand.IntN(8)
 	case 1: // Omit all digests.
-		m.Same, m.Digests = bytes.Repeat([]byte{0xff}, k), nil
+		m.Same = bytes.Repeat([]byte{0xff}, k)
+		m.Digests = nil
 	case 2:
 		m.Same = m.Same[:l.Rand.IntN(k)]
 	case 3: // Refer to other nodes.
@@ -117,7 +119,8 @@ func (l *Liar) falsePiece(m *message.Piece) *message.Piece {
 	case 0: // Truncate the data.
 		x.Data = m.Data[:half]
 	case 1: // Truncate the data, and adjust the size to match.
-		x.Data, x.Size = m.Data[:half], m.Offset+uint64(half)
+		x.Data = m.Data[:half]
+		x.Size = m.Offset + uint64(half)
 	case 2: // Claim a size that is smaller than the data.
 		x.Size = m.Offset + uint64(half)
 	case 3:
@@ -141,7 +144,8 @@ func (l *Liar) falsePiece(m *message.Piece) *message.Piece {
 
 func (f *falseState) Tick(l *Liar) {
 	l.pause(1, 2*l.timeout())
-	to, n := l.Rand.IntN(l.N), l.h.core.Certificate().N()
+	to := l.Rand.IntN(l.N)
+	n := l.h.core.Certificate().N()
 	n += l.Rand.Uint64N(2) * l.Plan.Interval
 	l.countLie("B31 unsolicited part of a state")
 	switch l.Rand.IntN(3) {
@@ -174,7 +178,9 @@ func (e *endlessState) Send(l *Liar, to int, m message.Message) []Outgoing {
 			if e.endless[to] != x.N { // One endless piece per receiver is enough.
 				e.endless[to] = x.N
 				endless := *x
-				endless.Offset, endless.Size, endless.Data = 0, 200<<20, make([]byte, message.MaxFragment)
+				endless.Offset = 0
+				endless.Size = 200 << 20
+				endless.Data = make([]byte, message.MaxFragment)
 				e.sendParts(l, to, &endless)
 			}
 			return nil
@@ -198,11 +204,12 @@ const (
 // firstNode returns the part of an answer that concerns its first node. It returns nil unless the answer
 // covers several nodes of the application's tree at leafLevel.
 func firstNode(m *message.Nodes) *message.Nodes {
-	if m.Component != message.Application || m.Level != leafLevel || len(m.Digests) <= fanout && len(m.Same) <= 2 {
+	if m.Component != message.Application || m.Level != leafLevel || (len(m.Digests) <= fanout && len(m.Same) <= 2) {
 		return nil
 	}
 	few := *m
-	few.Indexes, few.Digests = nil, m.Digests[:min(fanout, len(m.Digests))]
+	few.Indexes = nil
+	few.Digests = m.Digests[:min(fanout, len(m.Digests))]
 	if len(m.Same) > 0 {
 		few.Same = m.Same[:2]
 		few.Digests = m.Digests[:fanout-bits.OnesCount8(few.Same[0])-bits.OnesCount8(few.Same[1])]

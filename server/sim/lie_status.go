@@ -36,14 +36,21 @@ func (f *falseStatus) Send(l *Liar, to int, m message.Message) []Outgoing {
 		x = message.Status{View: s.View, VCView: s.VCView, Status: message.Normal, WantStatus: true, Probe: true}
 		x.H, x.LastExecuted, x.LastCommitted = s.H, s.H, s.H
 	case 2:
-		x.View, x.VCView, what = s.View+far, s.VCView+far, "status of a far view"
+		x.View = s.View + far
+		x.VCView = s.VCView + far
+		what = "status of a far view"
 	case 3:
-		x.H, x.LastExecuted, x.LastCommitted = s.H+far, s.LastExecuted+far, s.LastCommitted+far
+		x.H = s.H + far
+		x.LastExecuted = s.LastExecuted + far
+		x.LastCommitted = s.LastCommitted + far
 		what = "status of far numbers"
 	default:
 		x.Status = message.ReplicaStatus(l.Rand.IntN(7))
 		x.H, x.LastExecuted, x.LastCommitted = far, ^far, ^uint64(0)-uint64(l.Rand.IntN(2))
-		x.HasBody, x.Prepared, x.Committed, x.ViewChanges = far, ^far, far<<1, ^far
+		x.HasBody = far
+		x.Prepared = ^far
+		x.Committed = far << 1
+		x.ViewChanges = ^far
 		x.Accepted = make([]uint64, l.Rand.IntN(message.StatusSpan+2)) // Occasionally this is one entry too many.
 		x.HighestVote = message.PQ{N: far, View: ^far}
 		x.HighestViewChange = ^uint64(0)

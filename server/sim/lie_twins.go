@@ -14,7 +14,8 @@ type twice struct {
 func (s *twice) Tick(l *Liar) {
 	if s.second == nil {
 		s.second = newHost(l.w, l.Index)
-		s.second.liar, s.second.twin = l, true
+		s.second.liar = l
+		s.second.twin = true
 		s.second.name += "'"
 		s.second.start(false)
 	}

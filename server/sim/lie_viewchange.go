@@ -85,7 +85,8 @@ func forget(l *Liar, m *message.ViewChange) {
 		m.Q = nil
 	}
 	if k == 1 {
-		m.H, m.Certificate = 0, message.Certificate{}
+		m.H = 0
+		m.Certificate = message.Certificate{}
 	}
 }
 

@@ -16,7 +16,8 @@ func (c *Collusion) addVersion(m *message.ViewChange) { c.versions[m.Digest(clus
 // forge returns a changed and signed copy of a liar's view change.
 func (l *Liar) forge(m *message.ViewChange, change func(*Liar, *message.ViewChange)) *message.ViewChange {
 	x := *m
-	x.P, x.Q = slices.Clone(m.P), slices.Clone(m.Q)
+	x.P = slices.Clone(m.P)
+	x.Q = slices.Clone(m.Q)
 	x.Certificate.Votes = slices.Clone(m.Certificate.Votes)
 	change(l, &x)
 	l.Sign(&x)
@@ -170,7 +171,7 @@ func (a *abdicating) Tick(l *Liar) {
 
 func (a *abdicating) giveUp(l *Liar, view uint64) {
 	own := l.primary(view) == l.Index
-	if !a.all && !own || view < max(l.view(), a.asked) || view > l.view()+uint64(l.N) {
+	if (!a.all && !own) || view < max(l.view(), a.asked) || view > l.view()+uint64(l.N) {
 		return
 	}
 	a.asked = view + 1

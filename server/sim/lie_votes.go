@@ -59,7 +59,7 @@ func (inventedVotes) Send(l *Liar, to int, m message.Message) []Outgoing {
 		return out
 	}
 	l.countLie("B14 vote for an invented digest")
-	lie := Outgoing{to, v.message()}
+	lie := Outgoing{To: to, Msg: v.message()}
 	return [][]Outgoing{{lie}, {lie, out[0]}, {out[0], lie}}[k-1]
 }
 
@@ -94,7 +94,7 @@ func (flippingVotes) Send(l *Liar, to int, m message.Message) []Outgoing {
 		if x != v {
 			l.countLie("B15 vote that is not the core's")
 		}
-		out = append(out, Outgoing{to, x.message()})
+		out = append(out, Outgoing{To: to, Msg: x.message()})
 	}
 	return out
 }
@@ -114,13 +114,14 @@ func (farVotes) Send(l *Liar, to int, m message.Message) []Outgoing {
 	case 1:
 		v.N = pick[uint64](l.Rand, math.MaxUint64, 1<<40, v.N+l.Plan.Window, 0)
 	case 2:
-		v.N, v.View = pick[uint64](l.Rand, math.MaxUint64, l.h.core.Info().LowWatermark+l.Plan.Window), math.MaxUint64
+		v.N = pick[uint64](l.Rand, math.MaxUint64, l.h.core.Info().LowWatermark+l.Plan.Window)
+		v.View = math.MaxUint64
 	case 3:
 		v.Digest = crypto.Digest{}
 		v.View = math.MaxUint64 // A receiver that stores view+1 could mistake this for no vote.
 	}
 	l.countLie("B16 vote for a huge view or number")
-	return append(out, Outgoing{to, v.message()})
+	return append(out, Outgoing{To: to, Msg: v.message()})
 }
 
 // earlyVotes sends a Prepare and a Commit as soon as it hears of a batch, without being prepared or even
@@ -151,9 +152,10 @@ func (e *earlyVotes) Receive(l *Liar, _ int, m message.Message) []message.Messag
 	in := []message.Message{m}
 	v, ok := voteIn(m)
 	if pp, proposed := m.(*message.PrePrepare); proposed && pp.Batch != nil {
-		v, ok = Vote{View: pp.View, N: pp.Batch.Header.N, Digest: pp.Batch.Digest}, true
+		v = Vote{View: pp.View, N: pp.Batch.Header.N, Digest: pp.Batch.Digest}
+		ok = true
 	}
-	if !ok || v.Commit || !e.voted.add(proposal{v.View, v.Digest}) {
+	if !ok || v.Commit || !e.voted.add(proposal{view: v.View, digest: v.Digest}) {
 		return in
 	}
 	l.countLie("B17 votes without grounds")

@@ -44,7 +44,8 @@ func (h *host) hasLink(peer *host) bool {
 // the peer sent it. If the two can connect but are in different epochs, the one that is behind receives the
 // other's hello.
 func (h *host) admits(from int, theirs *message.EpochStart) bool {
-	own, peer := h.core.EpochStart(), h.w.hosts[from]
+	own := h.core.EpochStart()
+	peer := h.w.hosts[from]
 	switch {
 	case !h.canConnect(peer, theirs):
 		h.w.cover.add("messages lost for an unknown key")

@@ -103,7 +103,8 @@ func (l *liveness) check() {
 
 func (l *liveness) enter(p phase) {
 	l.w.trace.line(l.w, "phase %d", p)
-	l.phase, l.since = p, l.w.now
+	l.phase = p
+	l.since = l.w.now
 }
 
 // idle reports whether all requests are answered (L1).
@@ -118,7 +119,8 @@ func (l *liveness) caughtUp() bool {
 	for i, o := range l.followers() {
 		info := o.core.Info()
 		if i == 0 {
-			executed, h = info.LastExecuted, info.LowWatermark
+			executed = info.LastExecuted
+			h = info.LowWatermark
 		}
 		if info.LastExecuted != executed || info.LowWatermark != h || info.Status == message.Starting {
 			return false
@@ -168,7 +170,7 @@ const minDeliveries = 2000
 // Otherwise it starts the quiet phase, or ends the run if that phase has already passed.
 func (l *liveness) endCalm() {
 	switch {
-	case !l.viewsRest("with requests") || l.rested && l.w.deliveries < minDeliveries:
+	case !l.viewsRest("with requests") || (l.rested && l.w.deliveries < minDeliveries):
 		l.beginCalm()
 	case l.rested:
 		l.w.done = true

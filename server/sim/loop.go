@@ -77,7 +77,8 @@ func (h *host) iterate() {
 // reportPanic turns a panic in the core or the engine into a violation, since no input may cause a panic.
 func (h *host) reportPanic() {
 	if v := recover(); v != nil {
-		h.down, h.gone = true, true
+		h.down = true
+		h.gone = true
 		if h.liar != nil {
 			return // A liar gives its own core inputs that cannot occur otherwise.
 		}
@@ -209,7 +210,8 @@ func (h loopEnv) Note(e *consensus.Event) {
 // everybody agrees. Safety must not depend on replicas leaving together, and they would otherwise seldom do anything
 // else.
 func (h *host) leaveHastily(view uint64) {
-	w, p := h.w, h.w.plan
+	w := h.w
+	p := h.w.plan
 	if !w.hasty || w.now >= p.End || p.Race.Kind != NoRace || p.Strain != NoStrain {
 		return
 	}
@@ -235,7 +237,7 @@ func (h *host) Dead() bool { return h.down }
 func (h *host) Send(to int, m message.Message) {
 	checked := false
 	for _, o := range h.w.hosts {
-		if o.id == h.id || to != consensus.Everyone && to != o.id || h.failpoint() {
+		if o.id == h.id || (to != consensus.Everyone && to != o.id) || h.failpoint() {
 			continue
 		}
 		if !checked {

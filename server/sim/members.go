@@ -75,7 +75,8 @@ func (w *world) settle(b []byte) (message.Params, error) {
 	}
 	p := w.plan
 	params := w.params()
-	params.N, params.Keys = s.replicas(), nil
+	params.N = s.replicas()
+	params.Keys = nil
 	for i := range params.N {
 		var key crypto.PublicKey
 		if s[i] > 0 {
@@ -265,7 +266,8 @@ func (h *host) enterMembers(m *message.EpochStart) {
 		return
 	}
 	if last := h.w.plan.slots() - 1; h.w.plan.Members.Spare && s[last] > 0 && h.w.hosts[last].core == nil {
-		h.w.hosts[last].gone, h.w.hosts[last].file = false, s
+		h.w.hosts[last].gone = false
+		h.w.hosts[last].file = s
 		h.w.hosts[last].adoptKey(m)
 		h.w.hosts[last].start(true)
 	}
@@ -284,7 +286,9 @@ func (h *host) stopIfRemoved(m *message.EpochStart) bool {
 		return false
 	}
 	h.trace("is removed")
-	h.gone, h.down, h.leaving = true, true, true
+	h.gone = true
+	h.down = true
+	h.leaving = true
 	return true
 }
 
@@ -292,9 +296,11 @@ func (h *host) stopIfRemoved(m *message.EpochStart) bool {
 func (w *world) planOf(epoch uint64) *Plan {
 	v := w.verifierOf(epoch)
 	p := *w.plan
-	p.N, p.Window = len(w.members(epoch)), v.Window
+	p.N = len(w.members(epoch))
+	p.Window = v.Window
 	if p.raisesRules && v.Config != w.verifierOf(0).Config {
-		p.raisesRules, p.latestRules = false, true
+		p.raisesRules = false
+		p.latestRules = true
 	}
 	return &p
 }

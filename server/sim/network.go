@@ -34,7 +34,7 @@ func (t *network) cut(from, to int) bool { return t.cuts[t.link(from, to)] > 0 }
 // send sends a message between replicas. A connection does not survive a restart, so the message is lost if
 // the receiver restarts before it arrives.
 func (t *network) send(from int, to *host, m message.Message) {
-	if t.drop != nil && t.drop(from, to.id, m) || t.w.liars.ambush.drops(from, to.id, m) {
+	if (t.drop != nil && t.drop(from, to.id, m)) || t.w.liars.ambush.drops(from, to.id, m) {
 		return
 	}
 	boot, epoch := to.boot, t.w.hosts[from].core.EpochStart()
@@ -52,7 +52,8 @@ func (t *network) send(from int, to *host, m message.Message) {
 // transmit sends a message between any two nodes, and calls f when it arrives. f is never called if the
 // message is lost, and is called twice if it is duplicated.
 func (t *network) transmit(from, to int, f func()) {
-	w, p := t.w, &t.plan
+	w := t.w
+	p := &t.plan
 	if t.cut(from, to) || w.chance(p.Loss) || w.chance(float64(t.lossPercent[from]+t.lossPercent[to])/100) {
 		w.cover.add("lost messages")
 		return
@@ -72,7 +73,8 @@ func (t *network) transmit(from, to int, f func()) {
 }
 
 func (t *network) arrival(from, to int) int64 {
-	w, p := t.w, &t.plan
+	w := t.w
+	p := &t.plan
 	at := w.now + p.Delay + w.randomDelay(p.Jitter) + t.lag[from]
 	if w.chance(p.Reorder) {
 		return at + w.randomDelay(8*(p.Delay+p.Jitter))

@@ -78,7 +78,8 @@ func (d *disk) latency() int64 {
 const slowDiskDelay = 500
 
 func (d *disk) beginAppend() {
-	d.busy, d.wanted = true, false
+	d.busy = true
+	d.wanted = false
 	d.queue.Begin()
 }
 

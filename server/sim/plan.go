@@ -227,7 +227,10 @@ func (p *Plan) faulty() int {
 func (p *Plan) String() string {
 	var b strings.Builder
 	short := *p
-	short.Clocks, short.Clients, short.Liars, short.Faults = nil, nil, nil, nil
+	short.Clocks = nil
+	short.Clients = nil
+	short.Liars = nil
+	short.Faults = nil
 	fmt.Fprintf(&b, "%+v, exceeds f: %t\n", short, p.Exceeds())
 	for i, c := range p.Clients {
 		fmt.Fprintf(&b, "  client %d: %+v\n", i, c)

@@ -30,7 +30,7 @@ func (h *host) cutPower(f *Fault) {
 			h.disk.powerFails()
 		}
 		h.applyLosses()
-	case f.Effects == 0 && (f.DiskOps == 0 && !f.InSave || h.disk == nil):
+	case f.Effects == 0 && ((f.DiskOps == 0 && !f.InSave) || h.disk == nil):
 		h.crash()
 	default:
 		if f.Effects > 0 && (h.power.effectsLeft == 0 || f.Effects < h.power.effectsLeft) {
@@ -89,7 +89,9 @@ func (h *host) powerOff() {
 	if h.down {
 		panic(fmt.Sprintf("sim: replica %d was stopped twice", h.id))
 	}
-	h.down, h.power.effectsLeft, h.power.inSave = true, 0, false
+	h.down = true
+	h.power.effectsLeft = 0
+	h.power.inSave = false
 
 	// Peers notice at once if only the process dies, but not if its host does. The two cases take turns.
 	if (h.id+h.boot)%2 == 0 {
@@ -168,7 +170,9 @@ func (h *host) stopPowerFailures() {
 	if len(h.power.losses) > 0 {
 		return // A loss of data counts towards f, and must still happen.
 	}
-	h.power.repeats, h.power.effectsLeft, h.power.inSave = 0, 0, false
+	h.power.repeats = 0
+	h.power.effectsLeft = 0
+	h.power.inSave = false
 	if h.disk != nil {
 		h.disk.opsLeft = 0
 	}
@@ -224,7 +228,8 @@ func (h *host) handleDiskError(err error) {
 func (h *host) Halt(why string) {
 	if h.lostPart {
 		h.w.cover.add("halts after a loss of data")
-		h.down, h.gone = true, true
+		h.down = true
+		h.gone = true
 		h.status = message.Halted
 		return
 	}

@@ -72,7 +72,7 @@ func (h *host) withholdsProofs() bool { return h.liar != nil && h.w.plan.Members
 
 // servesProofs reports whether the replica's process is running, if only to hand over its proof.
 func (h *host) servesProofs() bool {
-	return h.pauses == 0 && (!h.down || h.leaving && h.power.outages == 0)
+	return h.pauses == 0 && (!h.down || (h.leaving && h.power.outages == 0))
 }
 
 // exchangeProofs periodically makes every replica call the peers to which it has no link. If the
@@ -100,8 +100,9 @@ func (w *world) exchangeProofs() {
 func (h *host) callPeers() {
 	complete := h.follower.Chain.Complete()
 	for i, key := range h.follower.Anchor.Keys {
-		peer, wantAll := h.w.hosts[i], !complete && h.askedAll&(1<<i) == 0
-		if peer == h || key == nil || h.hasLink(peer) && !wantAll {
+		peer := h.w.hosts[i]
+		wantAll := !complete && h.askedAll&(1<<i) == 0
+		if peer == h || key == nil || (h.hasLink(peer) && !wantAll) {
 			continue
 		}
 		after := h.follower.Anchor.Epoch
@@ -122,7 +123,8 @@ func (h *host) callPeers() {
 // callProofs delivers proofs to a peer, and asks for the peer's proofs of the epochs that follow after. If the
 // answer arrives, it calls done with the epoch that the peer claims to know.
 func (h *host) callProofs(peer *host, after uint64, deliver epochproof.Chain, done func(theirs uint64)) {
-	w, boot := h.w, h.boot
+	w := h.w
+	boot := h.boot
 	number, key, epoch := h.key, h.publicKey(), h.claimedEpoch()
 	w.net.transmit(h.id, peer.id, func() {
 		if !peer.servesProofs() {
@@ -133,7 +135,8 @@ func (h *host) callProofs(peer *host, after uint64, deliver epochproof.Chain, do
 		if peer.knowsKey(h.id, number) && !peer.withholdsProofs() {
 			proofs = peer.follower.Chain.After(after)
 		}
-		theirKey, theirs := peer.publicKey(), peer.claimedEpoch()
+		theirKey := peer.publicKey()
+		theirs := peer.claimedEpoch()
 		w.net.transmit(peer.id, h.id, func() {
 			if h.boot == boot && h.servesProofs() {
 				w.cover["proofs fetched"] += len(proofs)
@@ -157,6 +160,6 @@ func (h *host) claimedEpoch() uint64 {
 func (h *host) knowsKey(peer int, number byte) bool {
 	has := func(s settings) bool { return s != nil && s[peer] == number }
 	return has(h.file) || slices.ContainsFunc(h.follower.Chain, func(m *message.EpochStart) bool {
-		return has(m.File) || has(m.Epoch.Settings) || m.Before != nil && has(m.Before.Settings)
+		return has(m.File) || has(m.Epoch.Settings) || (m.Before != nil && has(m.Before.Settings))
 	})
 }

@@ -10,7 +10,8 @@ const classicPercent = 80
 
 // startRace schedules the slowness of a race, and the checks of L8 and L9.
 func (w *world) startRace() {
-	p, race := w.plan, &w.plan.Race
+	p := w.plan
+	race := &w.plan.Race
 	if race.Kind == NoRace {
 		return
 	}
@@ -46,7 +47,8 @@ func (w *world) countAnswers(from, until int64, count *int) {
 // judgeRace checks that a slow primary was replaced and the throughput recovered (L8), and that no other
 // primary was replaced (L9).
 func (w *world) judgeRace(healthy, regained int) {
-	kind, wanted := w.plan.Race.Kind, uint64(0)
+	kind := w.plan.Race.Kind
+	wanted := uint64(0)
 	if kind.slowPrimary() {
 		wanted = 1
 	}
@@ -58,7 +60,7 @@ func (w *world) judgeRace(healthy, regained int) {
 	switch {
 	case view > wanted:
 		w.check.fail("L9", "a correct primary was deposed in a race with %s; the view is now %d", kind, view)
-	case view < wanted || kind.slowPrimary() && 100*regained < leastThroughput*healthy:
+	case view < wanted || (kind.slowPrimary() && 100*regained < leastThroughput*healthy):
 		w.check.fail("L8", "a race with %s gave %d answers before it began, but only %d in an equal period at its end, in "+
 			"view %d",
 			kind, healthy, regained, view)

@@ -80,9 +80,13 @@ func (r *reader) delay() int64 {
 // issue abandons the current read and begins the next one.
 func (r *reader) issue() {
 	r.id++
-	r.key, r.after, r.answers, r.done = fmt.Sprintf("k%d", r.rnd.IntN(6)), r.w.check.answeredUpTo, nil, false
+	r.key = fmt.Sprintf("k%d", r.rnd.IntN(6))
+	r.after = r.w.check.answeredUpTo
+	r.answers = nil
+	r.done = false
 	for _, h := range r.w.hosts {
-		id, op := r.id, []byte("get "+r.key)
+		id := r.id
+		op := []byte("get " + r.key)
 		r.w.after(r.delay(), func() { h.read(r, id, op) })
 	}
 	r.w.after(4*r.delay()+4*r.w.plan.Exec, r.issue)
@@ -108,7 +112,7 @@ func (h *host) read(r *reader, id int, op []byte) {
 		return
 	}
 	answer := func(epoch uint64, value string) {
-		h.w.after(r.delay(), func() { r.receive(id, readAnswer{h.id, epoch, value}) })
+		h.w.after(r.delay(), func() { r.receive(id, readAnswer{from: h.id, epoch: epoch, value: value}) })
 	}
 	if h.liar != nil {
 		h.readStale(op, answer)
@@ -187,12 +191,13 @@ func firstValues() (values [6][]valueSince) {
 func (h *history) noteValues(n uint64) {
 	for i := range h.values {
 		value, ok := h.state.entries[fmt.Sprintf("k%d", i)]
-		now, all := string(value), h.values[i]
+		now := string(value)
+		all := h.values[i]
 		if !ok {
 			now = notFound
 		}
 		if all[len(all)-1].value != now {
-			h.values[i] = append(all, valueSince{n, now})
+			h.values[i] = append(all, valueSince{n: n, value: now})
 		}
 	}
 }
@@ -204,7 +209,7 @@ func (k *checker) read(key, value string, after uint64) {
 	k.w.cover.add("reads without ordering")
 	all := k.history.values[key[1]-'0']
 	for i, v := range all {
-		if i+1 < len(all) && all[i+1].n <= after>>20 || v.value != value {
+		if (i+1 < len(all) && all[i+1].n <= after>>20) || v.value != value {
 			continue
 		}
 		at := max(v.n, after>>20)

@@ -94,7 +94,8 @@ func (r *pinnedRead) ask(h *host, q driver.Read, receive func(epoch, n uint64, v
 // answerTruly answers a query as package replica does.
 func (r *pinnedRead) answerTruly(h *host, q *driver.Read, answer func(epoch, n uint64, value string)) {
 	engine := h.engine
-	q.From, q.Op = h.readFrom, []byte("get "+r.key)
+	q.From = h.readFrom
+	q.Op = []byte("get " + r.key)
 	q.Answer = func(result []byte, ok bool) {
 		switch {
 		case !ok:
@@ -149,10 +150,11 @@ func (r *pinnedRead) settle(epoch uint64) {
 		return
 	}
 	n, known := count.Batch(voters)
-	if !known || count.pinned && n >= count.at {
+	if !known || (count.pinned && n >= count.at) {
 		return
 	}
-	count.pinned, count.at = true, n
+	count.pinned = true
+	count.at = n
 	for _, h := range r.w.hosts {
 		r.ask(h, driver.Read{Pinned: true, At: n}, func(_, n uint64, value string) {
 			count.AddPast(h.id, n, value)

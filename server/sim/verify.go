@@ -45,7 +45,7 @@ func newVerifier(p *Plan, params *message.Params, k *keys, known func([]byte) bo
 // open verifies m for a receiver in the given epoch. It returns the message to pass to the core, or nil, and
 // an error if m is invalid. For a proposal with an invalid batch, it returns both a message and an error.
 func (w *world) open(m message.Message, epoch uint64) (message.Message, error) {
-	d := cached(&w.verifier.checked, checkedKey{m, epoch}, func() verdict {
+	d := cached(&w.verifier.checked, checkedKey{m: m, epoch: epoch}, func() verdict {
 		return w.verifier.check(m, w.verifierOf(epoch))
 	})
 	return d.m, d.err
@@ -57,7 +57,7 @@ func (v *verifier) check(m message.Message, signatures *message.Verifier) verdic
 	switch x := m.(type) {
 	case *message.PrePrepare:
 		b, err := v.batch(x.Batch)
-		return verdict{&message.PrePrepare{View: x.View, Batch: b}, err} // The core gets nil for an invalid batch.
+		return verdict{m: &message.PrePrepare{View: x.View, Batch: b}, err: err} // The core gets nil for an invalid batch.
 	case *message.Body:
 		body := &message.Body{}
 		body.Batch, err = v.batch(x.Batch)
@@ -95,9 +95,9 @@ func (v *verifier) check(m message.Message, signatures *message.Verifier) verdic
 		err = checkSize(len(x.Data), 0, message.MaxFragment)
 	}
 	if err != nil {
-		return verdict{nil, fmt.Errorf("%T: %w", m, err)}
+		return verdict{m: nil, err: fmt.Errorf("%T: %w", m, err)}
 	}
-	return verdict{m, nil}
+	return verdict{m: m, err: nil}
 }
 
 func checkSize(size, low, high int) error {

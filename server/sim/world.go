@@ -108,7 +108,7 @@ func (w *world) isClient(client []byte) bool {
 // at schedules f to run at time t, or at the current time if t is in the past.
 func (w *world) at(t int64, f func()) {
 	w.count++
-	heap.Push(&w.queue, &event{max(t, w.now), w.count, f})
+	heap.Push(&w.queue, &event{at: max(t, w.now), seq: w.count, run: f})
 }
 
 // after schedules f to run d microseconds from now.

@@ -46,7 +46,9 @@ type recorder struct {
 func (r *recorder) unwrap() View { return r.State }
 
 func (r *recorder) Atomically(f func() error) error {
-	mark, emitted, outer := len(r.undo), len(r.emits), r.refused
+	mark := len(r.undo)
+	emitted := len(r.emits)
+	outer := r.refused
 	r.refused = false
 	keep := false
 	defer func() {
@@ -54,7 +56,8 @@ func (r *recorder) Atomically(f func() error) error {
 			for _, undo := range slices.Backward(r.undo[mark:]) {
 				undo()
 			}
-			r.undo, r.emits = r.undo[:mark], r.emits[:emitted]
+			r.undo = r.undo[:mark]
+			r.emits = r.emits[:emitted]
 		}
 		r.refused = outer
 	}()
@@ -85,7 +88,8 @@ func (r *recorder) Delete(key []byte) {
 
 func (r *recorder) remember(key []byte) {
 	old, existed := r.Get(key)
-	key, old = bytes.Clone(key), bytes.Clone(old)
+	key = bytes.Clone(key)
+	old = bytes.Clone(old)
 	r.undo = append(r.undo, func() {
 		if !existed {
 			r.State.Delete(key)

@@ -34,7 +34,7 @@ func CallerOf(st View) string {
 }
 
 // WithCaller returns a view for which CallerOf reports the given name. It is meant for the tests of an application.
-func WithCaller(st View, name string) View { return callerView{st, name} }
+func WithCaller(st View, name string) View { return callerView{View: st, name: name} }
 
 type callerView struct {
 	View

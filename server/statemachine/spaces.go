@@ -53,7 +53,7 @@ func (s Spaces) Covers(caller string, start, end []byte) bool {
 		return true
 	}
 	for i := s.Find(start); s.lists(i, caller); i = s.Find(start) {
-		if start = PrefixEnd([]byte(s[i].Prefix)); start == nil || end != nil && string(end) <= string(start) {
+		if start = PrefixEnd([]byte(s[i].Prefix)); start == nil || (end != nil && string(end) <= string(start)) {
 			return true
 		}
 	}

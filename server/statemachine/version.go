@@ -32,7 +32,7 @@ func VersionOf(st View) uint64 {
 
 // AtVersion returns a state for which VersionOf reports the given version. It is meant for the
 // tests of an application.
-func AtVersion(st State, version uint64) State { return versionedState{st, version} }
+func AtVersion(st State, version uint64) State { return versionedState{State: st, version: version} }
 
 type versionedState struct {
 	State

@@ -80,7 +80,8 @@ func readAnswers(name string, take func(Answers) bool) (size int, last uint64, e
 		if r.Err() != nil || !take(a) {
 			break
 		}
-		size, last = len(b)-len(rest), max(last, a.N)
+		size = len(b) - len(rest)
+		last = max(last, a.N)
 	}
 	return size, last, err
 }
@@ -88,7 +89,9 @@ func readAnswers(name string, take func(Answers) bool) (size int, last uint64, e
 // OpenAnswers opens the directory's AnswerLog, and returns its records keyed by batch number. Replay must have been
 // called first. A record that was torn by a power failure is dropped, along with all later ones in its file.
 func (s *Storage) OpenAnswers() (*AnswerLog, map[uint64]Answers, error) {
-	l, all, dir := &AnswerLog{}, make(map[uint64]Answers), filepath.Join(s.o.Dir, logName)
+	l := &AnswerLog{}
+	all := make(map[uint64]Answers)
+	dir := filepath.Join(s.o.Dir, logName)
 	for i, name := range answersNames {
 		name = filepath.Join(dir, name)
 		size, last, err := readAnswers(name, func(a Answers) bool {
@@ -134,7 +137,8 @@ func (l *AnswerLog) Flush() error {
 		return nil
 	}
 	_, err := l.files[l.current].Write(l.buf)
-	l.buf, l.last[l.current] = l.buf[:0], max(l.last[l.current], l.added)
+	l.buf = l.buf[:0]
+	l.last[l.current] = max(l.last[l.current], l.added)
 	l.dirty[l.current].Store(true)
 	return err
 }
@@ -155,7 +159,8 @@ func (l *AnswerLog) Release(n uint64) error {
 	if l.last[other] > n {
 		return nil
 	}
-	l.current, l.last[other] = other, 0
+	l.current = other
+	l.last[other] = 0
 	return l.files[other].Truncate(0)
 }
 

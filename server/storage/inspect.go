@@ -61,7 +61,8 @@ func Inspect(dir string, expendable []byte) (i *Inspection, err error) {
 
 // identify fills in the identity and the configuration from the marker.
 func (i *Inspection) identify(m *marker) (err error) {
-	i.Replica, i.Incarnation = m.Replica, m.Incarnation
+	i.Replica = m.Replica
+	i.Incarnation = m.Incarnation
 	i.Cluster, err = m.cluster()
 	if err != nil {
 		return err

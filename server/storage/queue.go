@@ -108,7 +108,7 @@ func (q *Queue) Persist(k consensus.PersistID, records []consensus.Record) (urge
 // stable. If n is 0, f waits only for the records.
 func (q *Queue) After(n uint64, f func()) {
 	q.mu.Lock()
-	q.after = append(q.after, later{n, f})
+	q.after = append(q.after, later{n: n, f: f})
 	q.mu.Unlock()
 	q.wake()
 }
@@ -136,9 +136,12 @@ func (q *Queue) Begin() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.append, q.records = q.records, q.append[:0]
-	q.appendK, q.urgent = q.k, false
-	q.waiting, q.after = append(q.waiting, q.after...), nil
-	q.adopt, q.made = q.made, nil
+	q.appendK = q.k
+	q.urgent = false
+	q.waiting = append(q.waiting, q.after...)
+	q.after = nil
+	q.adopt = q.made
+	q.made = nil
 }
 
 // Finish writes the records that Begin took, and releases the part of the log that is no longer needed. It

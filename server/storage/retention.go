@@ -84,7 +84,7 @@ const maxWaiting = 256
 func anyUrgent(records []consensus.Record) bool {
 	for i := range records {
 		r := &records[i]
-		mayWait := r.Kind == consensus.RecCommitted || r.Kind == consensus.RecSeen && r.N > 0
+		mayWait := r.Kind == consensus.RecCommitted || (r.Kind == consensus.RecSeen && r.N > 0)
 		if !mayWait {
 			return true
 		}

@@ -201,7 +201,8 @@ func (s *Storage) Close() (err error) {
 	if s.lock != nil {
 		err = errors.Join(err, s.lock.Close())
 	}
-	s.State, s.lock = nil, nil
+	s.State = nil
+	s.lock = nil
 	return err
 }
 

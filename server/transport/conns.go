@@ -83,7 +83,9 @@ type conn struct {
 }
 
 func (s *conns) init(t *Transport, replicas int) {
-	s.t, s.limit, s.open = t, connsPerPeer*min(replicas, protocol.MaxReplicas)+strangerConns, make(map[string]*conn)
+	s.t = t
+	s.limit = connsPerPeer*min(replicas, protocol.MaxReplicas) + strangerConns
+	s.open = make(map[string]*conn)
 }
 
 // add starts tracking a new connection. If the limit has been reached, it closes a connection that has no link, so that
@@ -194,7 +196,8 @@ func (c *conn) Close() error {
 	s, remote := c.conns, c.RemoteAddr().String()
 	c.timer.Stop()
 	s.mu.Lock()
-	open, known := s.open[remote] == c, c.known
+	open := s.open[remote] == c
+	known := c.known
 	if open {
 		delete(s.open, remote)
 	}

@@ -63,7 +63,8 @@ func (d *decoder) frame(b []byte) ([]message.Message, error) {
 		return nil, d.broken(err)
 	}
 	var msgs []message.Message
-	epoch, begun := uint64(0), false
+	epoch := uint64(0)
+	begun := false
 	f := protobuf.Read(inner)
 	for f.Next() {
 		switch {
@@ -196,7 +197,7 @@ func kindOf(b []byte) (kind int, v []byte, err error) {
 	f := protobuf.Read(b)
 	for f.Next() {
 		switch num := f.Key >> 3; {
-		case f.Key&7 != protobuf.Bytes || num > kindLast && kind != 0:
+		case f.Key&7 != protobuf.Bytes || (num > kindLast && kind != 0):
 		case kind == 0 || kind > kindLast:
 			kind, v = num, f.Data()
 		default:
@@ -282,7 +283,9 @@ func (d *decoder) batch(b []byte, num batchFields) (view uint64, _ *message.Batc
 	// A body from an earlier epoch has already been executed, possibly under different limits. Its digest is enough to
 	// authenticate it.
 	if num == bodyFields && h.Epoch < d.verifier.Epoch {
-		limits.Past, limits.Signed, limits.MaxBatch = true, false, math.MaxInt
+		limits.Past = true
+		limits.Signed = false
+		limits.MaxBatch = math.MaxInt
 	}
 	batch, err := message.ParseBatch(d.cluster, limits, h, body)
 	if err == nil && !limits.Past {
@@ -334,7 +337,8 @@ func (d *decoder) relay(m *message.Relay) error {
 		if r.Replica >= len(d.verifier.Members) || !g.SignedBy(d.cluster, d.verifier.Members[r.Replica].Key) {
 			return reject(BadGroup, "relay: replica %d did not sign its request to rejoin", r.Replica)
 		}
-		m.Group, m.Known = g, math.MaxUint64
+		m.Group = g
+		m.Known = math.MaxUint64
 		return nil
 	}
 	if err == nil {
@@ -344,7 +348,8 @@ func (d *decoder) relay(m *message.Relay) error {
 				"this replica executed",
 				g.Client)
 		}
-		m.Group, m.Known = g, known
+		m.Group = g
+		m.Known = known
 		err = d.auth.Verify([]request.GroupView{g})
 	}
 	if err != nil {

@@ -57,7 +57,7 @@ func encode(m message.Message) (_ message.Message, size int) {
 	num := kindOfType[reflect.TypeOf(m)]
 	b, outer, inner := beginMessage(make([]byte, 0, sizeFew), num)
 	b = endMessage(protobuf.Append(b, m, kinds[num].describe), outer, inner, 0)
-	return &encoded{m, b}, max(sizeFew, len(b))
+	return &encoded{Message: m, field: b}, max(sizeFew, len(b))
 }
 
 // encoded is a message together with its encoding as a field of a frame.

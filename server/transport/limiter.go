@@ -34,7 +34,8 @@ func (l *limiter) allow(now time.Time) (hidden int, ok bool) {
 		l.hidden++
 		return 0, false
 	}
-	hidden, l.hidden = l.hidden, 0
+	hidden = l.hidden
+	l.hidden = 0
 	return hidden, true
 }
 

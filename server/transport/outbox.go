@@ -142,7 +142,8 @@ func (o *outbox) putUrgent(field []byte) {
 func (o *outbox) take(buf []entry) (urgent []byte, taken []entry) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	urgent, o.urgent = o.urgent, nil
+	urgent = o.urgent
+	o.urgent = nil
 	taken = buf[:0]
 	if o.shared {
 		return urgent, o.takeTurn(taken)
@@ -150,7 +151,7 @@ func (o *outbox) take(buf []entry) (urgent []byte, taken []entry) {
 	bytes := len(urgent)
 	for {
 		q := o.oldest()
-		if q == nil || len(taken) > 0 && bytes+q.first().size > maxFrame {
+		if q == nil || (len(taken) > 0 && bytes+q.first().size > maxFrame) {
 			return urgent, taken
 		}
 		e := q.pop()
@@ -212,7 +213,8 @@ func (q *fifo) push(e entry) {
 	if q.head > 0 && len(q.entries) == cap(q.entries) && q.head >= len(q.entries)/2 {
 		n := copy(q.entries, q.entries[q.head:])
 		clear(q.entries[n:])
-		q.entries, q.head = q.entries[:n], 0
+		q.entries = q.entries[:n]
+		q.head = 0
 	}
 	q.entries = append(q.entries, e)
 	q.bytes += e.size
@@ -224,7 +226,8 @@ func (q *fifo) pop() entry {
 	q.head++
 	q.bytes -= e.size
 	if q.empty() {
-		q.entries, q.head = q.entries[:0], 0
+		q.entries = q.entries[:0]
+		q.head = 0
 	}
 	return e
 }

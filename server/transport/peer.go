@@ -239,7 +239,8 @@ func (p *peer) count(reason Reason, text string, now time.Time) (ban time.Durati
 		return 0
 	}
 	if now.Sub(p.windowAt) > invalidWindow {
-		p.windowAt, p.invalid = now, 0
+		p.windowAt = now
+		p.invalid = 0
 	}
 	p.invalid++
 	if p.invalid <= maxInvalid && reason != WrongSender {
@@ -249,7 +250,8 @@ func (p *peer) count(reason Reason, text string, now time.Time) (ban time.Durati
 		p.penalty = 0
 	}
 	p.penalty = min(max(2*p.penalty, penaltyFirst), penaltyMost)
-	p.bannedTil, p.invalid = now.Add(p.penalty), 0
+	p.bannedTil = now.Add(p.penalty)
+	p.invalid = 0
 	return p.penalty
 }
 

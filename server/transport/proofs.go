@@ -65,7 +65,8 @@ type proofService struct {
 
 // serveProofs registers the ProofService. The generated handler would decode a request before its turn.
 func (t *Transport) serveProofs() {
-	s, desc := &proofService{t: t}, pbftv1.ProofService_ServiceDesc
+	s := &proofService{t: t}
+	desc := pbftv1.ProofService_ServiceDesc
 	for range len(t.peers) + 1 {
 		s.turns = append(s.turns, make(chan struct{}, 1))
 	}
@@ -183,7 +184,8 @@ func (t *Transport) linkedToQuorum() bool {
 // then delivers a page of those that the other end lacks.
 func (t *Transport) exchange(addr string, wantAll bool) error {
 	anyKey := keys.Config(func(crypto.PublicKey) error { return nil })
-	anyKey.ServerName, anyKey.Certificates = proofServerName, []tls.Certificate{t.own}
+	anyKey.ServerName = proofServerName
+	anyKey.Certificates = []tls.Certificate{t.own}
 	conn, err := grpc.NewClient(wire.Target(addr),
 		append(slices.Clip(t.dial), grpc.WithTransportCredentials(credentials.NewTLS(anyKey)))...)
 	if err != nil {

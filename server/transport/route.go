@@ -88,7 +88,7 @@ func (r *router) note(m message.Message, size int) {
 		r.bulk.dropOldest(proposals, func(queued *entry) bool {
 			if p, ok := queued.msg.(*message.PrePrepare); ok {
 				n := p.Batch.Header.N
-				return p.View < x.View || n <= x.H || n <= x.LastCommitted && time.Since(queued.at) > maxLag
+				return p.View < x.View || n <= x.H || (n <= x.LastCommitted && time.Since(queued.at) > maxLag)
 			}
 			v, ok := original(queued.msg).(*message.NewView)
 			return ok && v.View < x.View

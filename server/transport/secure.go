@@ -36,9 +36,12 @@ func (t *Transport) secure() error {
 		return err
 	}
 	accept := keys.Config(t.admitKey)
-	accept.Certificates, accept.ClientAuth = []tls.Certificate{own}, tls.RequireAnyClientCert
+	accept.Certificates = []tls.Certificate{own}
+	accept.ClientAuth = tls.RequireAnyClientCert
 	anyKey := keys.Config(func(crypto.PublicKey) error { return nil })
-	anyKey.Certificates, anyKey.ClientAuth, anyKey.NextProtos = accept.Certificates, accept.ClientAuth, []string{"h2"}
+	anyKey.Certificates = accept.Certificates
+	anyKey.ClientAuth = accept.ClientAuth
+	anyKey.NextProtos = []string{"h2"}
 	accept.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		if h.ServerName == proofServerName && t.o.Config.Signed() {
 			return anyKey, nil

@@ -42,7 +42,8 @@ type ring struct {
 }
 
 func (v *verified) init(replicas int) {
-	v.known, v.rings = make(map[crypto.Digest]struct{}), make([]ring, replicas)
+	v.known = make(map[crypto.Digest]struct{})
+	v.rings = make([]ring, replicas)
 }
 
 func (v *verified) has(d crypto.Digest) bool {

@@ -113,7 +113,8 @@ func (c *cometClient) receive(conn *websocket.Conn) (err error) {
 
 // put stores a value. It randomises the beginning, because CometBFT refuses a transaction that it has seen before.
 func (c *cometClient) put(ctx context.Context, conn int, key, value string) error {
-	tx, done := key+"="+(rand.Text() + value)[:len(value)], make(chan struct{})
+	tx := key + "=" + (rand.Text() + value)[:len(value)]
+	done := make(chan struct{})
 	c.waiting.Store(tx, done)
 	if err := call(c.conns[conn], "broadcast_tx_async", []byte(tx)); err != nil {
 		return err

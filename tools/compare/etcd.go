@@ -35,7 +35,9 @@ const etcdTLSFlags = ` --cert-file etcd.pem --key-file etcd.pem.key --trusted-ca
 
 // startEtcd starts the nodes, all on one host.
 func startEtcd(ctx context.Context, c *cluster.Cluster) (system, error) {
-	e, scheme, flags := &etcd{}, "http", etcdFlags
+	e := &etcd{}
+	scheme := "http"
+	flags := etcdFlags
 	if !c.NoKeys {
 		scheme, flags, e.Certificate = "https", etcdFlags+etcdTLSFlags, c.Path("etcd.pem")
 		if err := writeCertificate(e.Certificate, c.Address(0)); err != nil {

@@ -155,12 +155,13 @@ func report(o *options, results []*result, failovers ...failover) ([]byte, error
 		Tuned     bool       `json:"one_thread_each"`
 		Shapes    []row      `json:"loads"`
 		Failovers []failover `json:"failovers,omitempty"`
-	}{version.Version, o.rounds, o.duration.Seconds(), o.warmup.Seconds(), keyCount, o.tls, o.tune, nil, failovers}
+	}{Etcd: version.Version, Rounds: o.rounds, Duration: o.duration.Seconds(), Warmup: o.warmup.Seconds(), Keys: keyCount, TLS: o.tls, Tuned: o.tune, Shapes: nil, Failovers: failovers}
 	for _, r := range results {
-		t, p := r.ratio(throughput), r.ratio(p50)
+		t := r.ratio(throughput)
+		p := r.ratio(p50)
 		x := row{shape: r.shape, Throughput: &t, P50: &p, Systems: map[string]*system{}}
 		for i, name := range r.names() {
-			x.Systems[name] = &system{mediansOf(r.Rounds[i]), r.Rounds[i]}
+			x.Systems[name] = &system{Medians: mediansOf(r.Rounds[i]), Rounds: r.Rounds[i]}
 		}
 		all.Shapes = append(all.Shapes, x)
 	}

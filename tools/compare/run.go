@@ -95,9 +95,12 @@ func (o *options) compare(ctx context.Context, dir string, kind shape) (results 
 			results = append(results, &result{shape: s})
 		}
 	}
-	app, start, startOther := "kv", startReplicas, startEtcd
+	app := "kv"
+	start := startReplicas
+	startOther := startEtcd
 	if kind.Proxied {
-		app, start = "etcd", startProxied
+		app = "etcd"
+		start = startProxied
 	} else if kind.Comet {
 		startOther = startComet
 	}

@@ -47,7 +47,8 @@ type killing struct {
 }
 
 func testCrashes(ctx context.Context, c *trial) error {
-	o, r := c.o, c.result
+	o := c.o
+	r := c.result
 	k := &crash{c: c, random: rand.New(rand.NewPCG(o.seed, 0)), ledger: newLedger()}
 	for n := range o.rounds {
 		ctx, cancel := context.WithTimeout(ctx, crashLimit)
@@ -82,7 +83,13 @@ func (k *crash) report(rounds int) {
 // round kills replicas under load, and checks the result.
 func (k *crash) round(ctx context.Context) error {
 	think := thinkTimes[k.random.IntN(len(thinkTimes))]
-	rec, err := k.c.startRecording(workload{k.random.Uint64(), opsPerRound, crashKeys, think, abandonedShare})
+	rec, err := k.c.startRecording(workload{
+		seed:  k.random.Uint64(),
+		ops:   opsPerRound,
+		keys:  crashKeys,
+		think: think,
+		hasty: abandonedShare,
+	})
 	if err != nil {
 		return err
 	}
@@ -124,7 +131,7 @@ func (k *crash) killReplicas(ctx context.Context, rec *recording, think time.Dur
 				return nil, err
 			}
 		}
-		kills = append(kills, killing{all, time.Now()})
+		kills = append(kills, killing{replicas: all, started: time.Now()})
 		wait = k.upTo(killInterval) // The next kill comes before everything has recovered.
 		if k.random.IntN(2) == 0 {
 			wait = 2*killInterval + k.upTo(2*killInterval)
@@ -163,7 +170,7 @@ func (k *crash) count(ops []operation, kills []killing) {
 		k.allKilled++
 		started := s.started.UnixNano()
 		next, _ := slices.BinarySearch(at, started)
-		if next == len(at) || i+1 < len(kills) && at[next] > kills[i+1].started.UnixNano() {
+		if next == len(at) || (i+1 < len(kills) && at[next] > kills[i+1].started.UnixNano()) {
 			continue // The load had ended, or the replicas were killed again before they answered.
 		}
 		k.recoveries = append(k.recoveries, time.Duration(at[next]-started))
@@ -172,7 +179,8 @@ func (k *crash) count(ops []operation, kills []killing) {
 
 // checkStopped stops all replicas gracefully and checks their data directories.
 func (k *crash) checkStopped(ctx context.Context) {
-	c, r := k.c, k.c.result
+	c := k.c
+	r := k.c.result
 	for i := range c.Procs {
 		r.check(terminate(ctx, c, i))
 	}

@@ -103,7 +103,7 @@ func readDump(r io.Reader) ([]entry, error) {
 		if len(op) >= longOp {
 			op = fmt.Sprintf("%x", sha256.Sum256(e[1]))
 		}
-		entries = append(entries, entry{strings.Trim(string(e[0]), "[]"), op})
+		entries = append(entries, entry{id: strings.Trim(string(e[0]), "[]"), op: op})
 	}
 	_, err := dec.Token()
 	return entries, err

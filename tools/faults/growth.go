@@ -51,7 +51,9 @@ func testBounds(ctx context.Context, c *trial) error {
 	r.note = fmt.Sprintf("%d requests at %.0f/s; MiB on disk and in memory at 10, 50, 100 %%:",
 		c.o.requests, float64(c.o.requests)/took.Seconds())
 	for i := range c.Procs {
-		first, half, end := points[0][i], points[1][i], points[2][i]
+		first := points[0][i]
+		half := points[1][i]
+		end := points[2][i]
 		r.note += fmt.Sprintf(" [%d: disk %d %d %d, memory %d %d %d]", i,
 			first.disk>>20, half.disk>>20, end.disk>>20, first.memory>>20, half.memory>>20, end.memory>>20)
 		if float64(end.memory) > boundedMemory*float64(half.memory) {
@@ -68,7 +70,8 @@ func testBounds(ctx context.Context, c *trial) error {
 // waitForRequests waits until every replica has executed n requests.
 func (c *trial) waitForRequests(ctx context.Context, n uint64) error {
 	return cluster.Poll(ctx, pollEvery, boundedLimit, func() (string, error) {
-		least, busy := n, error(nil)
+		least := n
+		busy := error(nil)
 		for i, s := range c.statuses(ctx) {
 			if err := c.Procs[i].Check(); err != nil {
 				return "", err

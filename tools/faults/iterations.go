@@ -49,7 +49,7 @@ func testLoopLatency(ctx context.Context, c *trial) error {
 		low, high := now.Turns.since(&was.Turns)
 		r.note += fmt.Sprintf(" [%d: %s, %s; batches %d to %d]",
 			i, between(low, high), millis(now.Turns.longest()), was.LastExecuted, now.LastExecuted)
-		if low >= longestIteration || low != high && high > longestIteration {
+		if low >= longestIteration || (low != high && high > longestIteration) {
 			r.fail("replica %d had an iteration of %s ms, but the limit is %v", i, between(low, high), longestIteration)
 		}
 		if now.Saved == was.Saved {

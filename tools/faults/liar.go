@@ -79,7 +79,8 @@ func (l *oneLiar) runPhase(ctx context.Context, now phase) error {
 		return err
 	}
 	requests, slowest := l.finishBench(ctx, l.length)
-	l.benched, l.slowest = l.benched+requests, max(l.slowest, slowest)
+	l.benched += requests
+	l.slowest = max(l.slowest, slowest)
 	return nil
 }
 
@@ -135,7 +136,8 @@ func (l *oneLiar) slowestAnswer() (all, undisturbed time.Duration) {
 				since = t
 			}
 		}
-		all, undisturbed = max(all, time.Duration(op.Return-op.Call)), max(undisturbed, time.Duration(op.Return-since))
+		all = max(all, time.Duration(op.Return-op.Call))
+		undisturbed = max(undisturbed, time.Duration(op.Return-since))
 	}
 	return all, undisturbed
 }

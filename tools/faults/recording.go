@@ -67,7 +67,8 @@ func (r *recording) runClient(index int, id string) {
 	random := rand.New(rand.NewPCG(r.seed, uint64(index)))
 	seen := make([]value, r.keys) // seen holds the last value that the client saw for each key.
 	for r.left.Add(-1) >= 0 {
-		key, giveUp := random.IntN(r.keys), random.Float64() < r.hasty
+		key := random.IntN(r.keys)
+		giveUp := random.Float64() < r.hasty
 		// Each value is written only once, so a value identifies the operation that wrote it.
 		fresh := fmt.Sprintf("%d.%d.%d", index, r.seed%1_000_000, len(r.records[index]))
 		op := operation{Connection: index, Client: id, Op: draw(random, key, seen[key], fresh), Timeout: answerTimeout}
@@ -79,7 +80,7 @@ func (r *recording) runClient(index int, id string) {
 		if err != nil {
 			return // result reports why the loader has ended.
 		}
-		if op.Failed = op.Failed || !op.Known && !giveUp; op.Failed {
+		if op.Failed = op.Failed || (!op.Known && !giveUp); op.Failed {
 			r.left.Store(0)
 		} else if op.Known && !op.Gone {
 			seen[key] = valueAfter(op)
@@ -145,7 +146,8 @@ func longestGap(at []int64, from, to int64) (longest time.Duration) {
 	last := from
 	for _, t := range at {
 		if t > from && t < to {
-			longest, last = max(longest, time.Duration(t-last)), t
+			longest = max(longest, time.Duration(t-last))
+			last = t
 		}
 	}
 	return max(longest, time.Duration(to-last))
@@ -158,12 +160,14 @@ func longestWait(ops []operation) (longest time.Duration) {
 		byClient[o.Client] = append(byClient[o.Client], o)
 	}
 	for _, own := range byClient {
-		at, begin := answers(own), own[0].Call
+		at := answers(own)
+		begin := own[0].Call
 		for _, o := range own {
 			begin = min(begin, o.Call)
 		}
 		for _, t := range at {
-			longest, begin = max(longest, time.Duration(t-begin)), t
+			longest = max(longest, time.Duration(t-begin))
+			begin = t
 		}
 	}
 	return longest

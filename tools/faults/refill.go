@@ -51,7 +51,8 @@ func testRefill(ctx context.Context, c *trial) error {
 	if err := cmp.Or(err1, err2, err3); err != nil {
 		return err
 	}
-	r, share := c.result, 2*during/(before+after)
+	r := c.result
+	share := 2 * during / (before + after)
 	r.note = fmt.Sprintf("%.0f MiB in %.0f s, transfer %.2f, throughput %.2f (%.0f, %.0f and %.0f/s), "+
 		"peak memory %d MiB against %d", size/(1<<20), took.Seconds(), fetched/size, share, before, during, after,
 		own>>20, other>>20)
@@ -69,7 +70,8 @@ func testRefill(ctx context.Context, c *trial) error {
 
 // rateDuring returns the number of requests per second that replica 0 executes while wait runs.
 func (c *trial) rateDuring(ctx context.Context, wait func() error) (float64, error) {
-	first, began := c.status(ctx, 0), time.Now()
+	first := c.status(ctx, 0)
+	began := time.Now()
 	err := wait()
 	last := c.status(ctx, 0)
 	return float64(last.Requests-first.Requests) / time.Since(began).Seconds(), cmp.Or(err, first.err, last.err)

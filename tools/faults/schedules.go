@@ -60,7 +60,7 @@ func settle(ctx context.Context, _ *trial, _ int) error { return cluster.Sleep(c
 // testRollingRestarts restarts all replicas one after the other, as an operator does, and then goes on to testChanges.
 func testRollingRestarts(ctx context.Context, c *trial) error {
 	ops, times, err := c.record(ctx, workload{seed: c.o.seed, keys: 32, think: 10 * time.Millisecond},
-		stage{[]int{0}, []action{settle}}, stage{everyReplica, []action{terminate, restart, settle}})
+		stage{replicas: []int{0}, steps: []action{settle}}, stage{replicas: everyReplica, steps: []action{terminate, restart, settle}})
 	if err != nil {
 		return err
 	}
@@ -81,9 +81,15 @@ func testRollingRestarts(ctx context.Context, c *trial) error {
 // replica's key, and changes limits. before holds the values of the keys at the start.
 func testChanges(ctx context.Context, c *trial, before map[string]value) error {
 	ops, _, err := c.record(ctx, workload{seed: c.o.seed + 1, keys: 200, think: 2 * time.Millisecond},
-		stage{[]int{4, 5, 6}, []action{add, start, awaitVote}}, stage{[]int{1, 5, 0}, []action{remove}},
-		stage{[]int{3}, []action{replace, awaitVote}}, stage{[]int{2, 3, 4, 6}, []action{rotate}},
-		stage{[]int{2}, []action{setLimits}})
+		stage{
+			replicas: []int{4, 5, 6},
+			steps:    []action{add, start, awaitVote},
+		}, stage{
+			replicas: []int{1, 5, 0},
+			steps:    []action{remove},
+		},
+		stage{replicas: []int{3}, steps: []action{replace, awaitVote}}, stage{replicas: []int{2, 3, 4, 6}, steps: []action{rotate}},
+		stage{replicas: []int{2}, steps: []action{setLimits}})
 	r, wait := c.result, longestWait(ops)
 	r.limit("during a change, a client waited for", wait, changePause)
 	r.failures = slices.Concat(r.failures, failures(ops), checkLinear(before, ops))
@@ -95,11 +101,12 @@ func testChanges(ctx context.Context, c *trial, before map[string]value) error {
 // operation must be answered, and the history must be linearizable.
 func testLosses(ctx context.Context, c *trial) error {
 	ops, times, err := c.record(ctx, workload{seed: c.o.seed, keys: 200, think: 5 * time.Millisecond},
-		stage{slices.Repeat(everyReplica, lossRounds), []action{kill, removeData, restart}})
+		stage{replicas: slices.Repeat(everyReplica, lossRounds), steps: []action{kill, removeData, restart}})
 	if err != nil {
 		return err
 	}
-	r, losses := c.result, len(times)-1
+	r := c.result
+	losses := len(times) - 1
 	r.limit("a replica voted again only after", r.caughtUp, rejoinLimit)
 	r.failures = slices.Concat(r.failures, failures(ops), checkLinear(nil, ops))
 	r.note = fmt.Sprintf("%d losses, longest time until a vote %.1f s; %d operations, longest pause %.2f s, longest "+

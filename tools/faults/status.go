@@ -72,7 +72,8 @@ func (c *trial) waitForCatchUp(ctx context.Context, i int, began time.Time) erro
 		if own >= before {
 			return "", nil
 		}
-		first, before = cmp.Or(first, own), others
+		first = cmp.Or(first, own)
+		before = others
 		return fmt.Sprintf("replica %d executed batches %d to %d, but the others are at %d", i, first, own, others), nil
 	})
 	c.result.caughtUp = max(c.result.caughtUp, time.Since(began))
@@ -110,7 +111,8 @@ func (c *trial) waitForAgreement(ctx context.Context) error {
 	return cluster.Poll(ctx, pollEvery, catchUpTimeout, func() (string, error) {
 		var lines []string
 		var last *replicaStatus
-		same, ahead := true, false
+		same := true
+		ahead := false
 		for _, i := range c.included() {
 			s := c.status(ctx, i)
 			if s.err != nil {
@@ -128,7 +130,7 @@ func (c *trial) waitForAgreement(ctx context.Context) error {
 				continue
 			}
 			same = same && s.State == cluster.Normal &&
-				(last == nil || s.LastExecuted == last.LastExecuted && s.View == last.View)
+				(last == nil || (s.LastExecuted == last.LastExecuted && s.View == last.View))
 			last = &s
 		}
 		now := strings.Join(lines, "; ")

@@ -45,7 +45,7 @@ var timeoutText = regexp.MustCompile(`(?i)deadline ?exceeded|timed out|within \d
 // failure is a refusal or a wrong answer.
 func timedOut(err error) bool {
 	e, ok := errors.AsType[*commandError](err)
-	return ok && (e.code == exitUnknown || e.code == exitFailed && timeoutText.MatchString(e.stderr))
+	return ok && (e.code == exitUnknown || (e.code == exitFailed && timeoutText.MatchString(e.stderr)))
 }
 
 // execute runs a command line in a directory, and returns its standard output.
@@ -66,7 +66,7 @@ func (r *run) capture(ctx context.Context, dir string, line ...string) (stdout, 
 	err = p.Wait(ctx, 2*r.patience) // The command's own timeouts expire first.
 	r.logf("%s: %v\n%.300s%s", text, cmd.ProcessState, &p.Stdout, &p.Stderr)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return "", "", &commandError{text, p.Stderr.String(), exit.ExitCode()}
+		return "", "", &commandError{line: text, stderr: p.Stderr.String(), code: exit.ExitCode()}
 	}
 	return p.Stdout.String(), p.Stderr.String(), cmp.Or(err, checkLog(text, p.Stderr.Bytes()))
 }
@@ -121,7 +121,8 @@ func (r *run) clientKey(ctx context.Context, m *model, key int, name, existing s
 		return err
 	}
 	out, err := r.execute(ctx, r.dir, r.program(m, "pbft"), "key", file)
-	r.keys[key], r.keyFiles[key] = strings.TrimSpace(out), file
+	r.keys[key] = strings.TrimSpace(out)
+	r.keyFiles[key] = file
 	return err
 }
 

@@ -80,7 +80,8 @@ func (r *run) start(m *model, indexes ...int) error {
 		r.watch(hostName(host), p)
 		r.replicas[host] = p
 		l := r.logOf(hostName(host))
-		l.quiet, l.mayLose = !m.released && !r.released, false
+		l.quiet = !m.released && !r.released
+		l.mayLose = false
 	}
 	return nil
 }

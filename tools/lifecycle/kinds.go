@@ -96,7 +96,8 @@ func (p *planner) chooseTarget(s *step) *member {
 func planAdd(p *planner, s *step) {
 	s.target = slices.Index(s.after.members, member{})
 	if s.target < 0 {
-		s.target, s.after.members = len(s.after.members), append(s.after.members, member{})
+		s.target = len(s.after.members)
+		s.after.members = append(s.after.members, member{})
 	}
 	s.after.members[s.target] = p.newMember(s.number)
 }
@@ -112,7 +113,8 @@ func planOldDisk(p *planner, s *step) {
 
 func planMove(p *planner, s *step) {
 	r := p.chooseTarget(s)
-	r.host, r.file = p.newHost(), s.number
+	r.host = p.newHost()
+	r.file = s.number
 }
 
 func planRenumber(p *planner, s *step) {
@@ -175,17 +177,23 @@ func planGrant(p *planner, s *step) {
 	if old := s.before.grants[s.client].key; old != 0 {
 		s.after.shutOut = old
 	}
-	s.after.grants[s.client] = grant{p.newKey(), pick(p, "submit,read", "submit", "read"), pick(p, 4, 16)}
+	s.after.grants[s.client] = grant{
+		key:    p.newKey(),
+		rights: pick(p, "submit,read", "submit", "read"),
+		ids:    pick(p, 4, 16),
+	}
 }
 
 func planRevoke(p *planner, s *step) {
 	s.client = pick(p, grantedGuests(s.before)...)
 	old := s.before.grants[s.client]
-	s.after.grants[s.client], s.after.shutOut = grant{ids: old.ids}, old.key
+	s.after.grants[s.client] = grant{ids: old.ids}
+	s.after.shutOut = old.key
 }
 
 func planNewCluster(p *planner, s *step) {
-	s.after.members, s.after.firstFile = nil, s.number
+	s.after.members = nil
+	s.after.firstFile = s.number
 	for range minReplicas + p.IntN(2) {
 		s.after.members = append(s.after.members, p.newMember(s.number))
 	}
@@ -202,7 +210,9 @@ func planSeal(p *planner, s *step) {
 	s.after.firstFile = s.number
 	for _, i := range s.after.indexes() {
 		r := &s.after.members[i]
-		r.firstFile, r.file, r.oldDisk = s.number, s.number, false
+		r.firstFile = s.number
+		r.file = s.number
+		r.oldDisk = false
 	}
 	if p.chance(2) {
 		p.changeLimit(s, p.IntN(len(limits)))
@@ -225,13 +235,18 @@ func planSealBorrowed(p *planner, s *step) {
 	planSeal(p, s)
 }
 
-func planUpgrade(_ *planner, s *step) { s.after.released, s.after.firstFile = false, s.number }
-func planRaise(p *planner, s *step)   { p.raise(s.after) }
+func planUpgrade(_ *planner, s *step) {
+	s.after.released = false
+	s.after.firstFile = s.number
+}
+func planRaise(p *planner, s *step) { p.raise(s.after) }
 
 // raise switches a model to the newest rules, and adds the partners if the plan calls for several administrators.
 func (p *planner) raise(m *model) {
 	m.raised = true
 	if p.several {
-		m.partners, m.approvals, m.orgs = partnerKeys, adminQuorum, map[int]int{}
+		m.partners = partnerKeys
+		m.approvals = adminQuorum
+		m.orgs = map[int]int{}
 	}
 }

@@ -76,7 +76,8 @@ func (l *ledger) finish(q *request, result string) error {
 		return fmt.Errorf("a request was executed twice: %q got position %d, but only %d requests were sent",
 			q.Op, position, l.sent)
 	}
-	l.positions[position], l.next = q, max(l.next, position+1)
+	l.positions[position] = q
+	l.next = max(l.next, position+1)
 	return nil
 }
 

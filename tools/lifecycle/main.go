@@ -125,7 +125,8 @@ func (o *options) runAll(ctx context.Context, scratch string) error {
 	if err := o.prepare(ctx, scratch); err != nil {
 		return err
 	}
-	total, begin := newTally(), time.Now()
+	total := newTally()
+	begin := time.Now()
 	var started atomic.Uint64
 	var wg sync.WaitGroup
 	for range o.parallel {
@@ -151,7 +152,8 @@ func (o *options) runAll(ctx context.Context, scratch string) error {
 func runSeed(ctx context.Context, o *options, seed uint64, total *tally) {
 	first, steps := plan(seed, o.steps, !o.released)
 	dir, err := os.MkdirTemp("", fmt.Sprintf("lifecycle-%d-", seed))
-	r, begin := newRun(o, dir, first), time.Now()
+	r := newRun(o, dir, first)
+	begin := time.Now()
 	if err == nil {
 		err = r.carryOut(ctx, first, steps)
 	}

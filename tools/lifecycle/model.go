@@ -60,7 +60,8 @@ type grant struct {
 
 func (m *model) clone() *model {
 	c := *m
-	c.members, c.admins = slices.Clone(m.members), slices.Clone(m.admins)
+	c.members = slices.Clone(m.members)
+	c.admins = slices.Clone(m.admins)
 	c.grants, c.settings = maps.Clone(m.grants), maps.Clone(m.settings)
 	c.partners, c.orgs = slices.Clone(m.partners), maps.Clone(m.orgs)
 	return &c

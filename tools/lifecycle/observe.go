@@ -94,7 +94,8 @@ func (r *run) await(ctx context.Context, m *model,
 func unsettled(all []*observation, f, executed int) string {
 	ahead := 0
 	for _, o := range all {
-		present, changing := &o.configuration.Present, o.status.State == cluster.Changing
+		present := &o.configuration.Present
+		changing := o.status.State == cluster.Changing
 		if changing {
 			ahead++
 		}

@@ -20,7 +20,8 @@ func planOrganisations(s *step) {
 	whole := m.partners != nil && len(m.admins) == 1 // Any further administrators would count, but never approve.
 	if whole && s.kind.growth > 0 && s.number%3 != 2 {
 		key := 2000 + s.number
-		m.partners, m.orgs[key] = append(m.partners, key), s.target
+		m.partners = append(m.partners, key)
+		m.orgs[key] = s.target
 		m.approvals = max(m.approvals, quorumOf(1+len(m.partners)))
 	}
 	for key, i := range m.orgs {
@@ -30,7 +31,8 @@ func planOrganisations(s *step) {
 		}
 		if whole && s.kind.growth < 0 && i == s.target {
 			delete(m.orgs, key)
-			m.partners, m.shutOut = slices.DeleteFunc(m.partners, func(k int) bool { return k == key }), key
+			m.partners = slices.DeleteFunc(m.partners, func(k int) bool { return k == key })
+			m.shutOut = key
 			m.approvals = max(m.approvals-1, quorumOf(1+len(m.partners)))
 		} else if !m.member(i).present() {
 			m.orgs[key] = -1
@@ -49,8 +51,11 @@ func (n *names) organisations(m *model) string {
 
 // addOrganisation describes the newcomer on its host, and then takes its administrator's key away from there.
 func (r *run) addOrganisation(ctx context.Context, s *step) error {
-	key, host := s.after.partners[len(s.after.partners)-1], s.after.members[s.target].host
-	replica, admin, file := r.onHost(host, "replica.pem"), r.onHost(host, "admin.pem"), r.cluster.Path("description.txt")
+	key := s.after.partners[len(s.after.partners)-1]
+	host := s.after.members[s.target].host
+	replica := r.onHost(host, "replica.pem")
+	admin := r.onHost(host, "admin.pem")
+	file := r.cluster.Path("description.txt")
 	if err := os.Rename(r.targetKey(s), replica); err != nil {
 		return err
 	}

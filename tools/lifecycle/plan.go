@@ -50,7 +50,8 @@ func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
 		grants:   map[string]grant{libraryClient: {p.newKey(), "submit,read", 16}, commandClient: {p.newKey(), "submit", 16}},
 		released: upgrade && p.theme == upgrading,
 	}
-	p.several, p.names = (seed+seed/uint64(themes))%2 == 0, upgrade
+	p.several = (seed+seed/uint64(themes))%2 == 0
+	p.names = upgrade
 	if !m.released {
 		p.raise(m)
 	}
@@ -74,7 +75,8 @@ func (p *planner) next() *step {
 	}
 	if m.released {
 		// The old release has known bugs under all the harder circumstances, such as outages, so none is chosen.
-		s.file, s.checkFile = s.number-1, s.number
+		s.file = s.number - 1
+		s.checkFile = s.number
 	} else {
 		p.chooseOutage(s)
 		p.chooseClients(s)
@@ -83,7 +85,9 @@ func (p *planner) next() *step {
 	if !s.after.released {
 		p.chooseRestart(s)
 	}
-	p.history, p.last, p.used[s.kind] = append(p.history, s.after), s, true
+	p.history = append(p.history, s.after)
+	p.last = s
+	p.used[s.kind] = true
 	if size := s.after.size(); size == minReplicas || size == maxReplicas {
 		p.shrinks = size == maxReplicas
 	}
@@ -93,7 +97,7 @@ func (p *planner) next() *step {
 func (p *planner) chooseKind(m *model) *kind {
 	var lots []*kind
 	for _, k := range kinds {
-		if m.released && !k.onRelease || k.possible != nil && !k.possible(m) {
+		if (m.released && !k.onRelease) || (k.possible != nil && !k.possible(m)) {
 			continue
 		}
 		weight := 1
@@ -141,7 +145,8 @@ func (p *planner) chooseClients(s *step) {
 		s.load, s.file, s.checkFile = idle, p.usableFile(s, member{}), s.number
 		return
 	}
-	s.file, s.checkFile = p.usableFile(s, member{}), s.number
+	s.file = p.usableFile(s, member{})
+	s.checkFile = s.number
 	if p.chance(2) {
 		s.checkFile = p.usableFile(s, member{})
 	}
@@ -163,7 +168,8 @@ func (p *planner) usableFile(s *step, own member) int {
 	for n := s.before.firstFile; n < s.number; n++ {
 		then := p.history[n]
 		leads := slices.ContainsFunc(s.before.indexes(append([]int{s.target}, s.down...)...), func(i int) bool {
-			was, is := then.member(i), s.before.members[i]
+			was := then.member(i)
+			is := s.before.members[i]
 			return was.host == is.host && (was.key == is.key || !own.present())
 		})
 		if leads && (!own.present() || then.member(s.target).sameEntry(own)) {
@@ -190,7 +196,8 @@ func (p *planner) chooseRestart(s *step) {
 		}
 	}
 	if i := pick(p, s.restart...); !s.after.members[i].oldDisk {
-		s.copyDisk, s.after.members[i].oldDisk = i, true
+		s.copyDisk = i
+		s.after.members[i].oldDisk = true
 	}
 }
 

@@ -63,7 +63,8 @@ func (r *run) awaitPrinted(ctx context.Context, p *cluster.Process, intro string
 // rekey changes a replica's key. Its operator begins on the host, and every administrator runs, in a directory of their
 // own, the command that the previous party was told to pass on.
 func (r *run) rekey(ctx context.Context, s *step) error {
-	m, replica := s.before, s.before.members[s.target]
+	m := s.before
+	replica := s.before.members[s.target]
 	// Unlike the replica, the command needs a file that still has a current address.
 	hostFile := r.onHost(replica.host, "pbft.yaml")
 	if err := copyFile(r.file(max(replica.file, s.file)), hostFile); err != nil {
@@ -75,9 +76,11 @@ func (r *run) rekey(ctx context.Context, s *step) error {
 	}
 	waiting := []*cluster.Process{p}
 	for n, key := range append([]int{m.admin()}, m.partners...)[:max(1, m.approvals)] {
-		from, intro := waiting[0], "to propose it with"
+		from := waiting[0]
+		intro := "to propose it with"
 		if n > 0 {
-			from, intro = waiting[1], "the others approve with"
+			from = waiting[1]
+			intro = "the others approve with"
 		}
 		desk := filepath.Dir(r.keyFiles[key])
 		command, err := r.awaitPrinted(ctx, from, intro)

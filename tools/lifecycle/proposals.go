@@ -64,7 +64,8 @@ func (r *run) decidingLine(ctx context.Context, m *model, want facts, file strin
 		}
 		return r.missingProposals(ctx, m, p)
 	})
-	p.State, p.Approvals = "PROPOSAL_STATE_ENACTED", append(p.Approvals, r.keys[last])
+	p.State = "PROPOSAL_STATE_ENACTED"
+	p.Approvals = append(p.Approvals, r.keys[last])
 	r.proposals = append(r.proposals, p)
 	flags := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg != "--write" && arg != "--force" })
 	return r.asAdmin(last, file, p.approve+" "+strings.Join(flags, " ")), err

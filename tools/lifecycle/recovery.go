@@ -52,7 +52,8 @@ func (r *run) paste(ctx context.Context, s *step, i int, command string) (string
 // beginEpoch has all hosts vote and finish, and starts them. The first host that has not lost its data runs
 // "pbftd recover" with the given arguments.
 func (r *run) beginEpoch(ctx context.Context, s *step, args []string, lost ...int) error {
-	m, reports := s.after, map[int]string{}
+	m := s.after
+	reports := map[int]string{}
 	order := append(m.indexes(lost...), lost...)
 	command := fmt.Sprintf("'%s' recover %s >NAME.vote", r.program(m, "pbftd"), strings.Join(args, " "))
 	for _, i := range order {

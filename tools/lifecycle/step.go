@@ -53,7 +53,8 @@ const (
 // was written. It leaves out any replica that this step moves again.
 func (s *step) movedSinceFile() (moved []int) {
 	for _, i := range s.before.indexes() {
-		was, is := s.filed.member(i), s.before.members[i]
+		was := s.filed.member(i)
+		is := s.before.members[i]
 		if was.present() && was.firstFile == is.firstFile && was.host != is.host && s.after.member(i).host == is.host {
 			moved = append(moved, i)
 		}
@@ -83,7 +84,8 @@ func (s *step) circumstances() (names []string) {
 			names = append(names, name)
 		}
 	}
-	staleHost, newerHost := false, false
+	staleHost := false
+	newerHost := false
 	for _, i := range s.after.indexes() {
 		staleHost = staleHost || s.after.members[i].file < s.number-1
 	}

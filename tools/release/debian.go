@@ -106,7 +106,7 @@ func addLinked(list []string, pattern string) []string {
 // writeCompletions writes the shell completion scripts to dir, as PROGRAM.SHELL. The programs print these scripts
 // themselves, so they must be built for this machine too.
 func (r *release) writeCompletions(dir string) error {
-	host := target{runtime.GOOS, runtime.GOARCH}
+	host := target{os: runtime.GOOS, arch: runtime.GOARCH}
 	programs := filepath.Join(r.dir, host.String())
 	if _, err := os.Stat(programs); err != nil {
 		programs = dir

@@ -106,7 +106,7 @@ func parseTargets(list string) (targets []target, err error) {
 			return nil, fmt.Errorf("each target must be one of %s, got %q", strings.Join(known, ", "), name)
 		}
 		system, arch, _ := strings.Cut(name, "/")
-		targets = append(targets, target{system, arch})
+		targets = append(targets, target{os: system, arch: arch})
 	}
 	return targets, nil
 }

@@ -12,7 +12,8 @@ import (
 
 // catchUp measures what a replica receives after it was down while the state grew to 50 MB.
 func catchUp(ctx context.Context, c *trial, r *report) error {
-	lagging, d := c.Replicas-1, c.d
+	lagging := c.Replicas - 1
+	d := c.d
 	c.setDistance(time.Millisecond) // The state grows faster with a short delay.
 	if _, err := c.timeClient(ctx, "submit", "put a b"); err != nil {
 		return err
@@ -28,7 +29,8 @@ func catchUp(ctx context.Context, c *trial, r *report) error {
 	}
 	c.setDistance(d)
 	c.limitReplicas(100)
-	before, began := c.Received(lagging), time.Now()
+	before := c.Received(lagging)
+	began := time.Now()
 	if err := c.StartReplica(lagging); err != nil {
 		return err
 	}

@@ -99,7 +99,8 @@ func New(ln net.Listener, o Options) *Mux {
 		return ln.Close()
 	})
 	m.grpc, m.http = newHalf(m), newHalf(m)
-	m.GRPC, m.HTTP = m.grpc, m.http
+	m.GRPC = m.grpc
+	m.HTTP = m.http
 	return m
 }
 
@@ -174,7 +175,8 @@ func (m *Mux) classify(raw net.Conn, e *entry) (*conn, *half, error) {
 	if err := raw.SetDeadline(time.Now().Add(m.options.Timeout)); err != nil {
 		return nil, nil, err
 	}
-	c, first := raw, make([]byte, len(preface))
+	c := raw
+	first := make([]byte, len(preface))
 	if m.options.Secure != nil {
 		var err error
 		c, err = m.secure(raw, e)
@@ -195,7 +197,7 @@ func (m *Mux) classify(raw net.Conn, e *entry) (*conn, *half, error) {
 	if bytes.Equal(first, preface) {
 		to = m.grpc
 	}
-	return &conn{Conn: &again{c, first}, raw: raw, source: e.source, open: &m.open}, to, nil
+	return &conn{Conn: &again{Conn: c, first: first}, raw: raw, source: e.source, open: &m.open}, to, nil
 }
 
 // half is the listener for one of the two protocols.

@@ -31,7 +31,7 @@ func (m *Mux) secure(raw net.Conn, e *entry) (net.Conn, error) {
 		return nil, err
 	}
 	if first[0] == handshake {
-		c, err := m.options.Secure(&handshaking{Conn: &again{raw, first}, entry: e})
+		c, err := m.options.Secure(&handshaking{Conn: &again{Conn: raw, first: first}, entry: e})
 		m.report.handshakeEnded(raw, err)
 		return c, err
 	}

@@ -42,7 +42,7 @@ const stallTime = time.Second
 // stalled reports whether the connection is waiting for a client that should have sent more by now.
 func (e *entry) stalled() bool {
 	at := e.answered.Load()
-	return !e.served.Load() || at != nil && time.Since(*at) > stallTime
+	return !e.served.Load() || (at != nil && time.Since(*at) > stallTime)
 }
 
 func newWaiting(most, mostSource int) waiting {
@@ -77,7 +77,7 @@ func (w *waiting) makeRoom(source netip.Prefix) bool {
 	}
 	var victim *entry
 	for _, e := range w.order {
-		if e.settled || sourceFull && (e.source != source || !e.stalled()) {
+		if e.settled || (sourceFull && (e.source != source || !e.stalled())) {
 			continue
 		}
 		if victim == nil || w.sources[e.source] > w.sources[victim.source] {

@@ -38,7 +38,8 @@ func Append[M any](b []byte, m M, describe func(*Coder, M)) []byte {
 	defer coders.Put(c)
 	*c = Coder{b: b}
 	describe(c, m)
-	b, c.b = c.b, nil
+	b = c.b
+	c.b = nil
 	return b
 }
 
@@ -113,7 +114,10 @@ func (c *Coder) each(num, wireType int, do func(num uint64, data []byte)) {
 // last returns the value of the last occurrence of a field, which is the one that counts in protobuf. It
 // returns zero values if the field is absent.
 func (c *Coder) last(num, wireType int) (v uint64, data []byte) {
-	c.each(num, wireType, func(n uint64, d []byte) { v, data = n, d })
+	c.each(num, wireType, func(n uint64, d []byte) {
+		v = n
+		data = d
+	})
 	return v, data
 }
 
@@ -348,7 +352,8 @@ func OneOf[T any](
 // are more than most of them.
 func Numbers[T uint32 | uint64](c *Coder, num, wireType int, name string, list *[]T, most int) {
 	if c.decoding {
-		n, f := 0, Read(c.b)
+		n := 0
+		f := Read(c.b)
 		for f.Next() {
 			if f.Key == num<<3|wireType || f.Key == num<<3|Bytes {
 				f.numbers(wireType, func(v uint64) {

@@ -46,14 +46,15 @@ func Choose[T any, P comparable](items iter.Seq[T], claim func(T) Claim[P]) (cho
 		}
 		p, seen := parties[c.Party]
 		if !seen || c.Rank > p.rank {
-			p.rank, p.first = c.Rank, item
+			p.rank = c.Rank
+			p.first = item
 		}
 		p.weight += c.Weight
 		parties[c.Party] = p
 	}
 	var worst party
 	for _, p := range parties {
-		if p.weight > worst.weight || p.weight == worst.weight && p.rank > worst.rank {
+		if p.weight > worst.weight || (p.weight == worst.weight && p.rank > worst.rank) {
 			worst = p
 		}
 	}

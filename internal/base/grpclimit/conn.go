@@ -74,7 +74,8 @@ func (c *Conn) SetOwner(owner Owner) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.count(-1)
-	c.pool, c.owner = c.all.poolOf(owner), owner
+	c.pool = c.all.poolOf(owner)
+	c.owner = owner
 	c.count(1)
 }
 
@@ -118,7 +119,11 @@ func (c *Conn) addUnsent(n int) {
 	c.pool.unsent.Add(int64(n))
 }
 
-func (c *Conn) mark() { c.since, c.first, c.taken = time.Now(), c.held, 0 }
+func (c *Conn) mark() {
+	c.since = time.Now()
+	c.first = c.held
+	c.taken = 0
+}
 
 // age returns the age of the unread data in nanoseconds, or 0 if at most smallBytes are unread. The caller holds
 // c.mu.
@@ -161,7 +166,10 @@ func (c *Conn) forget() {
 	defer c.mu.Unlock()
 	c.count(-1)
 	c.gone = true
-	c.streams, c.discards, c.held, c.unsent = nil, nil, 0, 0
+	c.streams = nil
+	c.discards = nil
+	c.held = 0
+	c.unsent = 0
 }
 
 // count adds everything that the connection holds to its pool, or subtracts it if sign is -1.
@@ -173,7 +181,7 @@ func (c *Conn) count(sign int64) {
 }
 
 // RemoteAddr implements net.Conn. The address refers back to c, which is how ConnOf finds the connection.
-func (c *Conn) RemoteAddr() net.Addr { return connAddr{c.Conn.RemoteAddr(), c} }
+func (c *Conn) RemoteAddr() net.Addr { return connAddr{Addr: c.Conn.RemoteAddr(), conn: c} }
 
 type connAddr struct {
 	net.Addr

@@ -33,21 +33,25 @@ type frames struct {
 // scan consumes the next bytes of the connection, and calls found for each frame that ends in them.
 func (f *frames) scan(p []byte, found func(frame)) {
 	n := min(f.preface, len(p))
-	f.preface, p = f.preface-n, p[n:]
+	f.preface -= n
+	p = p[n:]
 	for len(p) > 0 {
 		n = copy(f.header[f.have:], p)
-		f.have, p = f.have+n, p[n:]
+		f.have += n
+		p = p[n:]
 		if f.have < len(f.header) {
 			return
 		}
 		h := f.header[:]
 		size := int(binary.BigEndian.Uint32(h) >> 8)
 		n = min(size-f.payload, len(p))
-		f.payload, p = f.payload+n, p[n:]
+		f.payload += n
+		p = p[n:]
 		if f.payload < size {
 			return
 		}
-		f.have, f.payload = 0, 0
+		f.have = 0
+		f.payload = 0
 		found(frame{size: size, kind: h[3], flags: h[4], stream: binary.BigEndian.Uint32(h[5:]) &^ (1 << 31)})
 	}
 }

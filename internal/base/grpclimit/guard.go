@@ -34,7 +34,9 @@ func NewGuard(log *slog.Logger, unfinished, unread int64) *Guard {
 }
 
 // Listener returns a listener whose connections count towards the limits.
-func (g *Guard) Listener(ln net.Listener) net.Listener { return listener{ln, g.limiter} }
+func (g *Guard) Listener(ln net.Listener) net.Listener {
+	return listener{Listener: ln, limiter: g.limiter}
+}
 
 type listener struct {
 	net.Listener

@@ -76,7 +76,9 @@ type resource struct {
 }
 
 func (r *resource) init(name string, most int64) {
-	r.name, r.most, r.warning.Interval = name, most, time.Minute
+	r.name = name
+	r.most = most
+	r.warning.Interval = time.Minute
 }
 
 // A pool holds the resources that a set of connections shares.

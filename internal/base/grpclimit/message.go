@@ -61,7 +61,7 @@ func Unpack(packed []byte, limit int, count func(n int) error) ([]byte, error) {
 // ReadAll reads r to its end, and returns a TooLargeError if it has more than limit bytes. It passes the size of each
 // piece to count as the piece arrives, and stops with the first error that count returns.
 func ReadAll(r io.Reader, limit int, count func(n int) error) ([]byte, error) {
-	data, err := io.ReadAll(metered{io.LimitReader(r, int64(limit)+1), count})
+	data, err := io.ReadAll(metered{r: io.LimitReader(r, int64(limit)+1), count: count})
 	switch {
 	case err != nil:
 		return nil, err

@@ -50,7 +50,8 @@ func countCall(ctx context.Context, _ *tap.Info) (context.Context, error) {
 // id, but it calls countCall before it reads the next frame.
 func (c *Conn) open(ctx context.Context) context.Context {
 	c.mu.Lock()
-	p, t := c.pool, &stream{conn: c, id: c.latest}
+	p := c.pool
+	t := &stream{conn: c, id: c.latest}
 	if !c.gone {
 		c.streams[t.id] = t
 		p.calls.Add(1)
@@ -65,7 +66,8 @@ func (c *Conn) open(ctx context.Context) context.Context {
 // received accounts for a frame from the client. gRPC drops the data of streams that are not open.
 func (c *Conn) received(f frame) {
 	c.mu.Lock()
-	p, t := c.pool, c.streams[f.stream]
+	p := c.pool
+	t := c.streams[f.stream]
 	switch {
 	case f.kind == frameHeaders:
 		c.latest = f.stream

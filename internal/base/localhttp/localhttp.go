@@ -32,7 +32,7 @@ func CheckReply(r *http.Request) error {
 // CheckPage returns an error if a web page has caused r. It is for ports that serve no scripts.
 func CheckPage(r *http.Request) error {
 	// The value "none" means that the user has typed the address.
-	if from := r.Header.Get("Sec-Fetch-Site"); r.Header.Get("Origin") != "" || from != "" && from != "none" {
+	if from := r.Header.Get("Sec-Fetch-Site"); r.Header.Get("Origin") != "" || (from != "" && from != "none") {
 		return errors.New("requests from web pages are not allowed, and this one has the header Origin or Sec-Fetch-Site")
 	}
 	return nil
@@ -68,7 +68,8 @@ const maxConns = 256
 
 // Serve is like s.Serve, but limits the connections. At the limit, the one that has been idle longest is closed.
 func Serve(s *http.Server, ln net.Listener) error {
-	port, failed := oneport.New(ln, oneport.Options{Max: maxConns / 2, MaxOpen: maxConns / 2}), make(chan error, 1)
+	port := oneport.New(ln, oneport.Options{Max: maxConns / 2, MaxOpen: maxConns / 2})
+	failed := make(chan error, 1)
 	port.GRPC.Close()
 	go func() { failed <- port.Serve() }()
 	err := s.Serve(port.HTTP)

@@ -26,7 +26,9 @@ func Quiet(c net.Conn) net.Conn {
 		return c
 	}
 	return &conn{
-		tcp, direction(c, "read", syscall.SYS_READ, raw.Read), direction(c, "write", syscall.SYS_WRITE, raw.Write),
+		TCPConn: tcp,
+		read:    direction(c, "read", syscall.SYS_READ, raw.Read),
+		write:   direction(c, "write", syscall.SYS_WRITE, raw.Write),
 	}
 }
 
@@ -58,7 +60,8 @@ func direction(c net.Conn, op string, trap uintptr, poll func(func(uintptr) bool
 			case n == 0:
 				failure = io.EOF
 			default:
-				rest, done = rest[n:], trap == syscall.SYS_READ
+				rest = rest[n:]
+				done = trap == syscall.SYS_READ
 			}
 		}
 		return true
@@ -73,7 +76,9 @@ func direction(c net.Conn, op string, trap uintptr, poll func(func(uintptr) bool
 		if e, ok := errors.AsType[*net.OpError](err); ok {
 			e.Op = op // net/http recognises a caller that has gone by this name.
 		}
-		n, rest, failure = len(p)-len(rest), nil, nil
+		n = len(p) - len(rest)
+		rest = nil
+		failure = nil
 		return n, err
 	}
 }

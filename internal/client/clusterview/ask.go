@@ -78,11 +78,11 @@ func AskOne[T any](ctx context.Context, v *View, i int, ask Query[T]) (T, error)
 		return value, err
 	case Denied(err):
 	case ctx.Err() != nil, status.Code(err) == codes.DeadlineExceeded && limited.Err() == nil:
-		return value, askError{"no answer in time", err}
+		return value, askError{text: "no answer in time", cause: err}
 	case limited.Err() != nil:
-		return value, askError{fmt.Sprintf("no answer within %v", v.Timeout()), err}
+		return value, askError{text: fmt.Sprintf("no answer within %v", v.Timeout()), cause: err}
 	}
-	return value, askError{Describe(err), err}
+	return value, askError{text: Describe(err), cause: err}
 }
 
 // Asking returns AskOne for one query, in the form that package quorum expects.

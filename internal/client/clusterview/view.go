@@ -129,7 +129,8 @@ func (v *View) ResolveWith(ctx context.Context, timeout, grace time.Duration) er
 	case errors.Is(err, membership.ErrConflict):
 		return err
 	}
-	v.Found, v.Unconfirmed = found, err
+	v.Found = found
+	v.Unconfirmed = err
 	if errors.Is(err, membership.ErrOutdated) {
 		return err
 	}
@@ -165,7 +166,8 @@ func (v *View) canReuse(e membership.Endpoint) bool {
 // Adopt replaces v.Known with known, and prepares a connection to each of its replicas.
 func (v *View) Adopt(known *membership.Cluster) error {
 	n := len(known.Replicas())
-	addrs, conns := make([]string, n), make([]*membership.Link, n)
+	addrs := make([]string, n)
+	conns := make([]*membership.Link, n)
 	for i := range n {
 		e := known.Endpoint(i)
 		if len(e.Addrs) == 0 {
@@ -185,7 +187,9 @@ func (v *View) Adopt(known *membership.Cluster) error {
 		conns[i] = link
 	}
 	closeExcept(v.Conns, conns)
-	v.Known, v.Addrs, v.Conns = known, addrs, conns
+	v.Known = known
+	v.Addrs = addrs
+	v.Conns = conns
 	return nil
 }
 

@@ -161,10 +161,11 @@ func (x *reading) sides() (ahead, behind quorum.Set) {
 // ask requests the next page from each replica whose current page is used up.
 func (x *reading) ask(ctx context.Context) {
 	due := x.where(func(s *source) bool {
-		return !s.busy && (s.page == nil || s.page.GetEnd() <= x.Next && (s.page.GetNext() != 0 || s.again))
+		return !s.busy && (s.page == nil || (s.page.GetEnd() <= x.Next && (s.page.GetNext() != 0 || s.again)))
 	})
 	for i := range due.All() {
-		x.sources[i].busy, x.sources[i].again = true, false
+		x.sources[i].busy = true
+		x.sources[i].again = false
 		from := x.Next
 		x.wg.Go(func() {
 			page, err := x.Fetch(ctx, i, from)
@@ -180,7 +181,8 @@ func (x *reading) take(a quorum.Answer[*pbftv1.DumpResponse]) {
 	s := x.sources[a.Replica]
 	s.busy = false
 	if a.Err != nil {
-		s.out, x.Failures = true, append(x.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})
+		s.out = true
+		x.Failures = append(x.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})
 		return
 	}
 	s.page = a.Value
@@ -221,7 +223,8 @@ func (x *reading) advance() error {
 		if err != nil {
 			return err
 		}
-		x.Next, x.rounds = x.Next+1, 0
+		x.Next++
+		x.rounds = 0
 	}
 	return nil
 }
@@ -259,7 +262,8 @@ func (x *reading) skip(ahead quorum.Set) {
 	slices.Sort(begins)
 	executed, _ := x.Voters.Reached(func(i int) (uint64, bool) { return x.sources[i].page.GetEnd(), ahead.Has(i) })
 	next := min(begins[x.Voters.Witnesses()-1], executed)
-	x.gap.First, x.gap.Last = cmp.Or(x.gap.First, x.Next), next-1
+	x.gap.First = cmp.Or(x.gap.First, x.Next)
+	x.gap.Last = next - 1
 	x.gap.Holders |= ahead & x.where(func(s *source) bool { return s.page.GetBegin() < min(next, s.page.GetEnd()) })
 	x.Next = next
 }
@@ -276,8 +280,10 @@ func (x *reading) reportGap() error {
 // checkPage rejects a page that contains batches that were not requested or are out of order, or that continues
 // without making progress.
 func checkPage(page *pbftv1.DumpResponse, from uint64) error {
-	begin, end, next := page.GetBegin(), page.GetEnd(), page.GetNext()
-	ok := from <= begin && begin <= end && (next == 0 || next == end && begin < end)
+	begin := page.GetBegin()
+	end := page.GetEnd()
+	next := page.GetNext()
+	ok := from <= begin && begin <= end && (next == 0 || (next == end && begin < end))
 	last := begin
 	for _, e := range page.GetEntries() {
 		ok = ok && last <= e.GetN() && e.GetN() < end

@@ -148,7 +148,7 @@ type Progress struct{ Own, Agreed uint64 }
 
 // Progress returns the progress of replica i.
 func (c *Cluster) Progress(i int) Progress {
-	return Progress{c.Claim(i).GetLastExecuted(), c.Executed()}
+	return Progress{Own: c.Claim(i).GetLastExecuted(), Agreed: c.Executed()}
 }
 
 // Lag returns the number of batches by which the replica trails the voters.
@@ -195,7 +195,8 @@ func staleFile(c *Cluster, r *Replica) Problem {
 
 func diverged(c *Cluster, r *Replica) Problem {
 	own := c.Claim(r.Index)
-	n, digest := own.GetCheckpoint().GetN(), string(own.GetCheckpoint().GetDigest())
+	n := own.GetCheckpoint().GetN()
+	digest := string(own.GetCheckpoint().GetDigest())
 	var others quorum.Tally[string]
 	for i := range c.Voters.All() {
 		x := c.Claim(i)

@@ -23,7 +23,8 @@ func hasDissented(p *pbftv1.PeerInfo) bool { return len(p.GetDissent()) > 0 || h
 
 // Dissent returns what is held against a replica.
 func (c *Cluster) Dissent(replica int) Dissent {
-	d, proven := Dissent{Witnesses: c.witnesses(replica, hasDissented)}, ""
+	d := Dissent{Witnesses: c.witnesses(replica, hasDissented)}
+	proven := ""
 	d.Proven = c.Voters.Vouch(c.witnesses(replica, func(p *pbftv1.PeerInfo) bool { return p.GetExhibit() != nil }))
 	durability, _ := Agreed(c, (*Claim).GetDurability)
 	for i := range d.Witnesses.All() {
@@ -41,7 +42,8 @@ func (c *Cluster) Dissent(replica int) Dissent {
 			return slices.ContainsFunc(p.GetDissent(), func(n *pbftv1.Counter) bool { return n.GetName() == kind })
 		})
 		if own > 0 || kind == proven || c.Voters.Vouch(who) {
-			d.Own, d.Kinds = d.Own+own, append(d.Kinds, kind)
+			d.Own += own
+			d.Kinds = append(d.Kinds, kind)
 		}
 	}
 	if d.Kinds == nil && c.Voters.Vouch(d.Witnesses) && !c.Voters.Vouch(c.witnesses(replica, hasEquivocated)) {

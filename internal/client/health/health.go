@@ -81,7 +81,13 @@ type Position struct {
 }
 
 // PositionOf returns the position that a replica claims.
-func PositionOf(x *Claim) Position { return Position{x.GetEpoch(), x.GetView(), int(x.GetPrimary())} }
+func PositionOf(x *Claim) Position {
+	return Position{
+		Epoch:   x.GetEpoch(),
+		View:    x.GetView(),
+		Primary: int(x.GetPrimary()),
+	}
+}
 
 // Examine collates the answers of the members of v, which must not change while the result is in use.
 func Examine(v *clusterview.View, replicas []Replica) *Cluster {

@@ -105,7 +105,8 @@ func (a Anchor) Follow(c Chain) (Anchor, Chain) {
 		next, err := a.Next(m)
 		switch {
 		case err == nil:
-			a, accepted = next, append(accepted, m)
+			a = next
+			accepted = append(accepted, m)
 		case !errors.Is(err, ErrUntrusted):
 			// Continuing would let a faulty source make us verify any number of signatures.
 			return a, accepted
@@ -144,7 +145,8 @@ func (a Anchor) advance(m *message.EpochStart, trusted func(before, next *Anchor
 
 // checkDigests checks that the certified state commits to everything else in a proof.
 func (a Anchor) checkDigests(m *message.EpochStart) error {
-	s, votes := &m.State, m.Certificate.Votes
+	s := &m.State
+	votes := m.Certificate.Votes
 	switch {
 	case m.Number() != s.Epoch+1 || m.Epoch.Boundary != s.N:
 		return fmt.Errorf("it does not follow the state after batch %d of epoch %d", s.N, s.Epoch)

@@ -76,7 +76,7 @@ func (c Chain) search(epoch uint64) (int, bool) {
 func (c Chain) With(m *message.EpochStart) Chain {
 	i, found := c.search(m.Number())
 	switch {
-	case found || i < len(c) && !Changes(m):
+	case found || (i < len(c) && !Changes(m)):
 		return c
 	case i == len(c) && i > 0 && !Changes(c[i-1]):
 		return append(slices.Clone(c[:i-1]), m)

@@ -77,7 +77,7 @@ func (f *Follower) Hear(from crypto.PublicKey, proofs Chain) {
 		// A cluster leaves its first settings only once, and checking them is expensive.
 		first := slices.IndexFunc(proofs, (*message.EpochStart).NeedsFile)
 		proofs = slices.DeleteFunc(slices.Clone(proofs), func(m *message.EpochStart) bool {
-			return m.NeedsFile() && m != proofs[first] || !f.Usable(m)
+			return (m.NeedsFile() && m != proofs[first]) || !f.Usable(m)
 		})
 	}
 	f.follow(proofs)

@@ -16,7 +16,8 @@ import (
 // AuthorWarnings warns about the replicas and administrators that the author of a change alters for other
 // organisations. leaves is the organisation whose clients the change revokes, if any.
 func AuthorWarnings(from, to *config.Config, author, leaves string) (lines []string) {
-	was, is := Owners(from), Owners(to)
+	was := Owners(from)
+	is := Owners(to)
 	warn := func(action string, members ...string) {
 		var names []string
 		for _, member := range members {

@@ -17,7 +17,9 @@ func Combine(file *config.Config, settings []byte) (*config.Config, error) {
 	values := rules.ValuesOf(settings)
 	for i, own := range file.Nodes[:min(len(file.Nodes), len(c.Nodes))] {
 		if n := &c.Nodes[i]; !n.Removed && !own.Removed && values[fmt.Sprintf("nodes[%d].host", i)] == "" {
-			n.Host, n.Port, n.PeerPort = own.Host, own.Port, own.PeerPort
+			n.Host = own.Host
+			n.Port = own.Port
+			n.PeerPort = own.PeerPort
 		}
 	}
 	return c, nil

@@ -205,7 +205,8 @@ func parse(b keys.Block) (*Description, error) {
 	if m == nil {
 		return nil, changed("it does not have the lines host, port, peer-port, replica, admin and proof, in this order")
 	}
-	name, m := m[1], m[1:]
+	name := m[1]
+	m = m[1:]
 	proof, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(m[6], "="))
 	if err != nil || len(proof) < 2*crypto.SignatureSize {
 		return nil, changed("its proof is incomplete")

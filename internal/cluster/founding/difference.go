@@ -19,7 +19,8 @@ const HolderPower = "give any name a new key and any rights, and so act as that 
 // count as removed.
 func Difference(from, first *config.Config) []string {
 	to := Final(first)
-	was, is := Owners(from), Owners(to)
+	was := Owners(from)
+	is := Owners(to)
 	lines := slices.Concat(describeOwners(from, to, was, is), describeNodes(from.Nodes, to.Nodes, was, is),
 		describeAdmins(from.Admins, to.Admins, was, is), describeValues(from, to))
 	for _, i := range Owners(first).Leavers() {
@@ -136,7 +137,8 @@ func describeValues(from, to *config.Config) (lines []string) {
 		byName = map[string]string{rules.AdminQuorumName: "1"}
 		for _, v := range c.Agreed() {
 			if v.Name != "replicas" && v.Name != rules.OrganisationsName && !strings.Contains(v.Name, "[") {
-				names, byName[v.Name] = append(names, v.Name), v.Value
+				names = append(names, v.Name)
+				byName[v.Name] = v.Value
 			}
 		}
 		return names, byName

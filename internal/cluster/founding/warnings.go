@@ -44,7 +44,9 @@ func Warnings(c *config.Config) []string {
 		return []string{"clients need no keys in this cluster, so anybody can submit and read"}
 	}
 	var w warnings
-	n, admins, approvals := c.NumReplicas(), rules.CountAdmins(c.Admins), max(c.AdminQuorum, 1)
+	n := c.NumReplicas()
+	admins := rules.CountAdmins(c.Admins)
+	approvals := max(c.AdminQuorum, 1)
 	quorum := protocol.Quorum(max(n, admins))
 	w.add(admins < len(c.Admins), "admins lists a key twice, but each key has only one vote")
 	w.add(admins != n, "there are %d administrators for %d replicas, so the organisations do not have one each", admins, n)
@@ -68,7 +70,9 @@ func Warnings(c *config.Config) []string {
 
 // checkShares counts by organisation, because all the keys of one organisation are faulty together.
 func (w *warnings) checkShares(c *config.Config, owners rules.Owners) {
-	replicas, admins, names := map[string]int{}, map[string]int{}, owners.Names()
+	replicas := map[string]int{}
+	admins := map[string]int{}
+	names := owners.Names()
 	for i, n := range c.Nodes {
 		replicas[owners[strconv.Itoa(i)]]++
 		w.add(!n.Removed && owners[strconv.Itoa(i)] == "", "replica %d belongs to no organisation", i)
@@ -82,12 +86,14 @@ func (w *warnings) checkShares(c *config.Config, owners rules.Owners) {
 			"administrators, rather than one of each", name, replicas[name], c.F(), admins[name])
 	}
 	slices.SortStableFunc(names, func(a, b string) int { return admins[b] - admins[a] })
-	largest, votes := names[:min(c.F(), len(names))], 0
+	largest := names[:min(c.F(), len(names))]
+	votes := 0
 	for _, name := range largest {
 		votes += admins[name]
 	}
 	const alone = "admin_quorum is %d, so %s can %s any change without the other organisations"
-	quorum, who := max(c.AdminQuorum, 1), strings.Join(largest, " and ")
+	quorum := max(c.AdminQuorum, 1)
+	who := strings.Join(largest, " and ")
 	w.add(votes >= quorum, alone, quorum, who, "make")
 	w.add(votes > c.F() && rules.CountAdmins(c.Admins)-votes < quorum, alone, quorum, who, "block")
 }

@@ -33,7 +33,7 @@ type agentKey struct {
 
 // findInAgent returns a Signer for a key that the user's ssh-agent holds.
 func findInAgent(public crypto.PublicKey) (Signer, error) {
-	k := agentKey{os.Getenv("SSH_AUTH_SOCK"), public}
+	k := agentKey{socket: os.Getenv("SSH_AUTH_SOCK"), public: public}
 	if k.socket == "" {
 		return nil, errors.New("SSH_AUTH_SOCK is not set: start ssh-agent, and add the private key with ssh-add")
 	}

@@ -71,8 +71,10 @@ func authority(key crypto.PublicKey, host string) *x509.Certificate {
 	t := template(key)
 	id := sha256.Sum256(key)
 	t.SubjectKeyId = id[:20] // This is Go's default, spelt out so that a new Go version cannot change it.
-	t.DNSNames, t.IPAddresses = names, ips
-	t.IsCA, t.MaxPathLenZero = true, true
+	t.DNSNames = names
+	t.IPAddresses = ips
+	t.IsCA = true
+	t.MaxPathLenZero = true
 	t.KeyUsage |= x509.KeyUsageCertSign
 	t.PermittedDNSDomainsCritical = true
 	t.PermittedDNSDomains = names

@@ -11,7 +11,8 @@ import (
 // if the file is private. A file that belongs to root may be readable by its group: that is how Kubernetes passes a key
 // to a process that does not run as root, and mode 0600 would lock such a process out.
 func exposure(info fs.FileInfo) (problem string, safe fs.FileMode) {
-	mode, safe := info.Mode().Perm(), fs.FileMode(0o600)
+	mode := info.Mode().Perm()
+	safe = fs.FileMode(0o600)
 	if owner, ok := info.Sys().(*syscall.Stat_t); ok && owner.Uid == 0 {
 		safe |= mode & 0o040
 	}

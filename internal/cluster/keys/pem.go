@@ -58,7 +58,8 @@ func Blocks(file []byte) []Block {
 		if i+1 < len(markers) {
 			end := markers[i+1]
 			if text[end[2]:end[3]] == "END" && typeOf(text[end[4]:end[5]]) == b.Type {
-				b.Text, b.Cut = content(text[m[1]:end[0]]), false
+				b.Text = content(text[m[1]:end[0]])
+				b.Cut = false
 			}
 		}
 		blocks = append(blocks, b)

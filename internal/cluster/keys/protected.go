@@ -39,7 +39,7 @@ func parseOpenSSH(der, passphrase []byte) (ed25519.PrivateKey, error) {
 		if err != nil {
 			return nil, fmt.Errorf("the key is %w", err)
 		}
-		return nil, &protectedKey{public, der}
+		return nil, &protectedKey{public: public, encrypted: der}
 	}
 	if k, ok := key.(*ed25519.PrivateKey); ok && err == nil {
 		return ed25519.NewKeyFromSeed(k.Seed()), nil

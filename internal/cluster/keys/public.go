@@ -134,7 +134,7 @@ func (c *Certificates) prefers(other *x509.Certificate, h *tls.ClientHelloInfo) 
 		}
 	}
 	browser := !slices.Contains(h.SignatureSchemes, tls.Ed25519) && slices.Contains(h.SupportedProtos, "http/1.1")
-	return slices.ContainsFunc(c.server.Leaf.IPAddresses, named) || browser && covers(other, h)
+	return slices.ContainsFunc(c.server.Leaf.IPAddresses, named) || (browser && covers(other, h))
 }
 
 // covers reports whether a certificate can be valid for the host that a client has dialled. A client that sends no name
@@ -174,7 +174,8 @@ func (s Stored) Check(key crypto.PublicKey, host string) error {
 		return errors.New("its certificate is for another key")
 	}
 	wrong := fmt.Errorf("its certificate is not restricted to the host %s", host)
-	anyKey, t := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), authority(key, host)
+	anyKey := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	t := authority(key, host)
 	if !matches(s[0], t, anyKey) {
 		t.ExcludedDNSDomains = nil
 		if len(s) == 1 && matches(s[0], t, anyKey) {

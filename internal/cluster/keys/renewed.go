@@ -63,7 +63,8 @@ func (r *Renewed) Get() *tls.Certificate {
 	r.mu.Unlock()
 	c, err := r.read()
 	r.mu.Lock()
-	r.busy, r.looked = false, time.Now()
+	r.busy = false
+	r.looked = time.Now()
 	if err != nil {
 		r.failed(err)
 	} else {

@@ -21,7 +21,8 @@ func Sign(ctx context.Context, key Signer, message []byte) ([]byte, error) {
 		return nil, err
 	}
 	var signature []byte
-	message, done := bytes.Clone(message), make(chan error, 1)
+	message = bytes.Clone(message)
+	done := make(chan error, 1)
 	go func() {
 		var err error
 		signature, err = key.Sign(rand.Reader, message, gocrypto.Hash(0))
@@ -50,7 +51,10 @@ func Present(c *tls.Config, key Signer, name string) error {
 		return err
 	}
 	c.GetClientCertificate = func(handshake *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		return &tls.Certificate{Certificate: own.Certificate, PrivateKey: handshakeSigner{key, handshake}}, nil
+		return &tls.Certificate{Certificate: own.Certificate, PrivateKey: handshakeSigner{
+			Signer:    key,
+			handshake: handshake,
+		}}, nil
 	}
 	return err
 }

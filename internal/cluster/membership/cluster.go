@@ -77,18 +77,22 @@ func FromFile(file *config.Config) (*Cluster, error) { return FromData(file, fil
 // FromData returns the cluster as a replica knows it from its data directory. first is the configuration with which the
 // directory was created, and chain holds the proofs of the changes since. The file only contributes addresses.
 func FromData(file, first *config.Config, chain epochproof.Chain) (*Cluster, error) {
-	own, replicas := replicasOf(file.Nodes), replicasOf(first.Nodes)
+	own := replicasOf(file.Nodes)
+	replicas := replicasOf(first.Nodes)
 	for i := range replicas { // The cluster records no addresses before its first change.
-		replicas[i].Addr, replicas[i].PeerAddr = "", ""
+		replicas[i].Addr = ""
+		replicas[i].PeerAddr = ""
 		if i < len(own) && !first.Nodes[i].Removed {
-			replicas[i].Addr, replicas[i].PeerAddr = own[i].Addr, own[i].PeerAddr
+			replicas[i].Addr = own[i].Addr
+			replicas[i].PeerAddr = own[i].PeerAddr
 		}
 	}
 	c, err := FromReplicas(first.ClusterID, replicas)
 	if err != nil {
 		return nil, err
 	}
-	c.file, c.anchor.Epoch = own, first.Epoch
+	c.file = own
+	c.anchor.Epoch = first.Epoch
 	if len(chain) == 0 {
 		return c, nil
 	}
@@ -176,13 +180,22 @@ func (c *Cluster) record(settings []byte) {
 	if err != nil {
 		return // This cannot happen, because the settings were parsed when the proof was verified.
 	}
-	c.settings, c.current = settings, replicas
+	c.settings = settings
+	c.current = replicas
 	if c.signed == nil {
 		c.signed = make(map[indexedAddr]bool)
 	}
 	for i, r := range replicas {
 		c.remember(i, r)
-		c.signed[indexedAddr{i, r.Addr, r.PeerAddr}], c.signed[indexedAddr{i, r.Addr, ""}] = true, true
+		c.signed[indexedAddr{
+			index:    i,
+			addr:     r.Addr,
+			peerAddr: r.PeerAddr,
+		}], c.signed[indexedAddr{
+			index:    i,
+			addr:     r.Addr,
+			peerAddr: "",
+		}] = true, true
 	}
 }
 

@@ -124,12 +124,16 @@ func (d Dialer) dialAnybody(addrs []string) (*Link, error) {
 func (d Dialer) dial(addrs []string, secure *tls.Config) (*channel, error) {
 	ch := &channel{resolver: manual.NewBuilderWithScheme("replica")}
 	ch.resolve(addrs)
-	options, transport := slices.Clone(d.Options), insecure.NewCredentials()
+	options := slices.Clone(d.Options)
+	transport := insecure.NewCredentials()
 	if secure != nil {
 		transport = credentials.NewTLS(secure)
 		options = append(options, grpc.WithReadBufferSize(0)) // TLS has a buffer of its own.
 	}
-	options = append(options, grpc.WithTransportCredentials(measuring{transport, ch}), grpc.WithResolvers(ch.resolver))
+	options = append(options, grpc.WithTransportCredentials(measuring{
+		TransportCredentials: transport,
+		channel:              ch,
+	}), grpc.WithResolvers(ch.resolver))
 	target := url.URL{Scheme: ch.resolver.Scheme(), Path: "/" + withoutZone(addrs[0])}
 	var err error
 	ch.conn, err = grpc.NewClient(target.String(), options...)

@@ -23,7 +23,8 @@ func (m measuring) ClientHandshake(
 	ctx context.Context, _ string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	m.channel.hop.Store(int64(hopOf(raw)))
-	began, counted := time.Now(), countingConn{rawconn.Quiet(raw), &m.channel.received}
+	began := time.Now()
+	counted := countingConn{Conn: rawconn.Quiet(raw), total: &m.channel.received}
 	// For any other server name, a replica may present the certificate that it keeps for browsers.
 	conn, info, err := m.TransportCredentials.ClientHandshake(ctx, keys.ServerName, counted)
 	if _, secure := info.(credentials.TLSInfo); err != nil || !secure {
@@ -34,7 +35,7 @@ func (m measuring) ClientHandshake(
 }
 
 func (m measuring) Clone() credentials.TransportCredentials {
-	return measuring{m.TransportCredentials.Clone(), m.channel}
+	return measuring{TransportCredentials: m.TransportCredentials.Clone(), channel: m.channel}
 }
 
 // A countingConn adds the bytes that it reads to a total.

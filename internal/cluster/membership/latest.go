@@ -41,7 +41,7 @@ func (r Resolution) Latest() (*Latest, error) {
 		for _, x := range []*pbftv1.Configuration{response.GetPresent(), response.GetNext()} {
 			cl, err := readClaim(response.GetClusterId(), x)
 			if err == nil && cl.id == c.anchor.Cluster && cl.epoch >= c.Epoch() {
-				all = append(all, statement{cl, i, x})
+				all = append(all, statement{claim: cl, from: i, x: x})
 			}
 		}
 	}
@@ -75,7 +75,14 @@ func (r Resolution) Latest() (*Latest, error) {
 				cfg.Joining = append(cfg.Joining, n.Key)
 			}
 		}
-		return &Latest{s.epoch, s.x.GetBeginsAfter(), s.epoch > c.Epoch(), s.voters, crypto.Digest(s.x.GetDigest()), cfg}, nil
+		return &Latest{
+			Epoch:       s.epoch,
+			BeginsAfter: s.x.GetBeginsAfter(),
+			Pending:     s.epoch > c.Epoch(),
+			Voters:      s.voters,
+			Digest:      crypto.Digest(s.x.GetDigest()),
+			Config:      cfg,
+		}, nil
 	}
 	return nil, fmt.Errorf("%w: fewer than %d voters report the same configuration for epoch %d",
 		ErrUnconfirmed, c.Voters().Witnesses(), c.Epoch())

@@ -51,7 +51,8 @@ func (p *Pool) link(e Endpoint, dial func() (*channel, error)) (*Link, error) {
 			return nil, err
 		}
 		ch.to = e
-		i, p.channels = len(p.channels), append(p.channels, ch)
+		i = len(p.channels)
+		p.channels = append(p.channels, ch)
 	}
 	ch := p.channels[i]
 	ch.links++
@@ -65,7 +66,7 @@ func (ch *channel) reaches(e Endpoint) bool {
 		return false
 	}
 	ready := ch.conn.GetState() == connectivity.Ready
-	return slices.Equal(ch.to.Addrs, e.Addrs) && (ready || !ch.redirected) || e.Key != "" && ready
+	return (slices.Equal(ch.to.Addrs, e.Addrs) && (ready || !ch.redirected)) || (e.Key != "" && ready)
 }
 
 // release drops one link's reference to a channel, and closes the channel if that was the last one.

@@ -58,7 +58,7 @@ func readClaim(clusterID []byte, x *pbftv1.Configuration) (*claim, error) {
 	}
 	b := crypto.AppendU64(nil, cl.epoch)
 	for k, i := range x.GetMembers() {
-		if i >= uint32(len(cl.keys)) || cl.keys[i] == nil || k > 0 && i <= x.GetMembers()[k-1] {
+		if i >= uint32(len(cl.keys)) || cl.keys[i] == nil || (k > 0 && i <= x.GetMembers()[k-1]) {
 			return nil, fmt.Errorf("its list of voters has an unknown, repeated or misplaced replica %d", i)
 		}
 		cl.voters, b = append(cl.voters, int(i)), crypto.AppendU32(b, i)
@@ -101,8 +101,12 @@ func (c *Cluster) believe(cl *claim) *Cluster {
 			replicas[i] = c.file[i]
 		}
 	}
-	next.first, next.current, next.settings, next.chain = replicas, replicas, nil, nil
-	next.recorded, next.signed = nil, nil
+	next.first = replicas
+	next.current = replicas
+	next.settings = nil
+	next.chain = nil
+	next.recorded = nil
+	next.signed = nil
 	return &next
 }
 

@@ -192,7 +192,8 @@ func (s *search) askAll(ctx context.Context) {
 		if src.heard {
 			after = s.cluster.Epoch()
 		}
-		src.busy, src.pause = true, min(max(2*pause, firstPause), longestPause)
+		src.busy = true
+		src.pause = min(max(2*pause, firstPause), longestPause)
 		if src.last.unreachable() {
 			pause = min(pause, redialPause)
 		}
@@ -201,7 +202,7 @@ func (s *search) askAll(ctx context.Context) {
 				return
 			}
 			select {
-			case s.reports <- delivery{src, s.ask(ctx, src, after)}:
+			case s.reports <- delivery{from: src, report: s.ask(ctx, src, after)}:
 			case <-ctx.Done():
 			}
 		})
@@ -264,12 +265,15 @@ func (s *search) ask(ctx context.Context, src *source, after uint64) report {
 
 // take records a report, and learns from it.
 func (s *search) take(d delivery) error {
-	before, src := s.cluster, d.from
+	before := s.cluster
+	src := d.from
 	took := time.Since(src.since)
 	if !src.heard && d.err == nil {
 		s.quickest = min(cmp.Or(s.quickest, took), took)
 	}
-	src.last, src.heard, src.busy = d.report, true, false
+	src.last = d.report
+	src.heard = true
+	src.busy = false
 	src.last.proofs = nil
 	if err := s.follow(d); err != nil {
 		return err

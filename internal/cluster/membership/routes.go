@@ -32,7 +32,11 @@ func (c *Cluster) Attempts(i int) []Replica {
 	}
 	own := c.file[i]
 	own.Key = routes[0].Key
-	if own.Addr == "" || c.signed[indexedAddr{i, own.Addr, own.PeerAddr}] || slices.Contains(routes, own) {
+	if own.Addr == "" || c.signed[indexedAddr{
+		index:    i,
+		addr:     own.Addr,
+		peerAddr: own.PeerAddr,
+	}] || slices.Contains(routes, own) {
 		return routes
 	}
 	return append(routes, own)
@@ -44,7 +48,8 @@ func (c *Cluster) hasOwnAddress(i int) bool {
 	if i >= len(c.file) || i >= len(c.recorded) || c.file[i].Addr == "" {
 		return false
 	}
-	own, now := c.file[i], c.current[i]
+	own := c.file[i]
+	now := c.current[i]
 	outdated := func(r Replica) bool { return r.Addr == own.Addr && (own.PeerAddr == "" || r.PeerAddr == own.PeerAddr) }
 	sameHost := func(r Replica) bool { return r.Key == own.Key && r.Addr == now.Addr }
 	return !slices.ContainsFunc(c.recorded[i], outdated) && slices.ContainsFunc(c.recorded[i], sameHost)

@@ -44,7 +44,9 @@ func readSettings(settings []byte) (replicas []Replica, agreed []config.Value, e
 	replicas = make([]Replica, n)
 	keyed := slices.ContainsFunc(values, func(v config.Value) bool { return strings.HasSuffix(v.Name, "].key") })
 	for i := range replicas {
-		host, port, peerPort := take(i, "host"), take(i, "port"), take(i, "peer_port")
+		host := take(i, "host")
+		port := take(i, "port")
+		peerPort := take(i, "peer_port")
 		replicas[i].Key = named[fmt.Sprintf("nodes[%d].key", i)]
 		if host != "" && (replicas[i].Key != "" || !keyed) {
 			replicas[i].Addr, replicas[i].PeerAddr = net.JoinHostPort(host, port), net.JoinHostPort(host, peerPort)

@@ -20,7 +20,7 @@ func (s *search) count(holds func(*report) bool) int { return s.where(holds).Len
 
 // answered reports whether r is an answer from a replica of this cluster.
 func (c *Cluster) answered(r *report) bool {
-	return r.present != nil && (c.unnamed || r.id == c.anchor.Cluster) || r.unchanging()
+	return (r.present != nil && (c.unnamed || r.id == c.anchor.Cluster)) || r.unchanging()
 }
 
 // agreed returns the cluster, updated with what enough voters report without a proof: f+1 for the cluster id,
@@ -71,7 +71,8 @@ func (c *Cluster) confirms(r *report) bool {
 // verdict returns nil if a quorum of the voters confirms the epoch, and otherwise explains why not.
 func (s *search) verdict() error {
 	c := s.cluster
-	needed, voters := c.anchor.Quorum, len(c.anchor.Voters)
+	needed := c.anchor.Quorum
+	voters := len(c.anchor.Voters)
 	confirming := s.count(c.confirms)
 	// Before the first change, some replicas may run a release that cannot report its configuration while others
 	// can, so count both kinds.
@@ -123,7 +124,8 @@ func (s *search) verdict() error {
 
 // objection returns why a source does not confirm the epoch, or "" if it has no objection.
 func (s *search) objection(src *source) string {
-	c, r := s.cluster, &src.last
+	c := s.cluster
+	r := &src.last
 	switch {
 	case !src.heard:
 		return "it has not answered"

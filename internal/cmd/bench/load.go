@@ -42,7 +42,7 @@ type figures struct {
 }
 
 func newFigures() figures {
-	return figures{hdrhistogram.New(1, maxLatency, 3), map[string]uint64{}}
+	return figures{latency: hdrhistogram.New(1, maxLatency, 3), errors: map[string]uint64{}}
 }
 
 // shard holds the measurements of a subset of the clients, so that they do not all contend for one lock.

@@ -150,7 +150,7 @@ func takeUsage(replicas []Replica) usage {
 		}
 		u.answered++
 		s := r.Status
-		p := process{r.Host, s.GetPid()}
+		p := process{host: r.Host, pid: s.GetPid()}
 		// Replicas that share a process report the same counters, sampled at slightly different times.
 		u.replicas[p] = processUsage{
 			cpuUS: max(u.replicas[p].cpuUS, s.GetCpuUserUs()+s.GetCpuSystemUs()),

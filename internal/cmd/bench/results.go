@@ -111,7 +111,8 @@ func (b *Benchmark) end() error {
 	if len(drawn) < 2 {
 		return nil // A curve needs two points. The reasons why the others are missing are reported elsewhere.
 	}
-	r, labels := b.reports[0], "requests in flight"
+	r := b.reports[0]
+	labels := "requests in flight"
 	if b.points[0].rates.series() {
 		labels = "requests/s requested"
 	}
@@ -138,7 +139,8 @@ func (b *Benchmark) writeJSON(v any) error {
 func (b *Benchmark) lastLine() []byte {
 	var text bytes.Buffer
 	last := len(b.reports) - 1
-	o, r := b.points[last], b.reports[last]
+	o := b.points[last]
+	r := b.reports[last]
 	if last == 0 {
 		fmt.Fprintf(&text, "%s, %d bytes, %s, %v per line; latency in ms, CPU in us per request\n",
 			r.Workload, r.OperationBytes, r.loop(), o.duration)

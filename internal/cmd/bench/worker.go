@@ -51,7 +51,8 @@ func share(total, parts, index int) int { return (total + parts - 1 - index) / p
 
 // answered records the outcome of a request and frees its place. The client library calls it, so it must not block.
 func (p *place) answered(*pbftclient.Call) {
-	x, err := p.worker, p.Err
+	x := p.worker
+	err := p.Err
 	if err == nil {
 		err = x.l.o.micro.check(&p.Result)
 	}

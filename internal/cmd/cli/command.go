@@ -24,10 +24,10 @@ type Invalid struct {
 func (i Invalid) Unwrap() error { return i.error }
 
 // Misused marks err as an error in the command line.
-func Misused(err error) error { return Invalid{err, true} }
+func Misused(err error) error { return Invalid{error: err, misused: true} }
 
 // BadConfig marks err as an error in the configuration.
-func BadConfig(err error) error { return Invalid{err, false} }
+func BadConfig(err error) error { return Invalid{error: err, misused: false} }
 
 // Args returns a validator that accepts between least and most arguments. what describes the expected arguments
 // in the error message.

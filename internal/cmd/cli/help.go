@@ -15,7 +15,8 @@ var closingNotes = regexp.MustCompile(`\n\n(Examples|Exit codes)`)
 // printHelp prints a command's help. Readers look for the commands and the flags first, so the examples and the exit
 // codes come last.
 func printHelp(cmd *cobra.Command, _ []string) {
-	intro, notes := strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short)), ""
+	intro := strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short))
+	notes := ""
 	if at := closingNotes.FindStringIndex(intro); at != nil {
 		intro, notes = intro[:at[0]], intro[at[0]:]
 	}

@@ -25,7 +25,8 @@ func As(arg0, self, other string) Names {
 	n := Names{Short: strings.TrimSuffix(file, ".exe"), Self: arg0, Other: dir + filepath.Base(other)}
 	// The go command runs programs from a temporary directory.
 	if strings.Contains(dir, string(filepath.Separator)+"go-build") {
-		n.Self, n.Other = "go run ./"+self, "go run ./"+other
+		n.Self = "go run ./" + self
+		n.Other = "go run ./" + other
 	}
 	return n
 }
@@ -36,7 +37,8 @@ func (n Names) Root(cmd *cobra.Command, program string) {
 	cmd.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: n.Self}
 	cmd.Version = Version(program)
 	cmd.SetVersionTemplate("{{.Version}}\n")
-	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SilenceErrors = true
+	cmd.SilenceUsage = true
 	cmd.SetFlagErrorFunc(explainFlagError)
 	cmd.SetHelpFunc(printHelp)
 	cmd.PersistentPreRunE = refuseSecrets

@@ -75,10 +75,12 @@ func NewPassphrase(keyFile string) ([]byte, error) {
 
 // askSecret reads a line without echo. It prefers the terminal to standard input, which may hold an operation.
 func askSecret(prompt string) ([]byte, error) {
-	fd, out := int(os.Stdin.Fd()), os.Stderr
+	fd := int(os.Stdin.Fd())
+	out := os.Stderr
 	if tty, err := os.OpenFile("/dev/tty", os.O_RDWR, 0); err == nil {
 		defer func() { _ = tty.Close() }()
-		fd, out = int(tty.Fd()), tty
+		fd = int(tty.Fd())
+		out = tty
 	}
 	state, err := term.GetState(fd)
 	if err != nil {

@@ -39,7 +39,7 @@ func indexOf(mapping *yaml.Node, key string) int {
 // lookUp returns the value of a key in a mapping, or nil if it is missing or an empty list.
 func lookUp(mapping *yaml.Node, key string) *yaml.Node {
 	i := indexOf(mapping, key)
-	if i < 0 || mapping.Content[i+1].Kind == yaml.SequenceNode && len(mapping.Content[i+1].Content) == 0 {
+	if i < 0 || (mapping.Content[i+1].Kind == yaml.SequenceNode && len(mapping.Content[i+1].Content) == 0) {
 		return nil
 	}
 	return mapping.Content[i+1]
@@ -150,11 +150,14 @@ func setKey(mapping *yaml.Node, key string, value *yaml.Node) {
 // merge returns a node with the data of next, and with the comments and the style of old.
 func merge(old, next *yaml.Node) *yaml.Node {
 	merged := *next
-	merged.HeadComment, merged.LineComment, merged.FootComment = old.HeadComment, old.LineComment, old.FootComment
+	merged.HeadComment = old.HeadComment
+	merged.LineComment = old.LineComment
+	merged.FootComment = old.FootComment
 	if old.Kind != next.Kind || next.Kind == yaml.ScalarNode {
 		return &merged
 	}
-	merged.Style, merged.Content = old.Style, slices.Clone(next.Content)
+	merged.Style = old.Style
+	merged.Content = slices.Clone(next.Content)
 	for i := range next.Content {
 		if next.Kind == yaml.SequenceNode && i < len(old.Content) {
 			merged.Content[i] = merge(old.Content[i], next.Content[i])

@@ -105,7 +105,8 @@ func (c *cluster) create(app apps.App) error {
 // is not empty, "admin/" followed by the suffix.
 func (c *cluster) clientOptions(suffix string) pbftclient.Options {
 	o := pbftclient.FromConfig(c.config)
-	o.Key, o.ClientID = c.admin, request.AdminClient
+	o.Key = c.admin
+	o.ClientID = request.AdminClient
 	if suffix != "" {
 		o.ClientID += "/" + suffix
 	}

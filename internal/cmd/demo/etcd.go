@@ -27,7 +27,8 @@ func (o *options) defineEtcd(cmd *cobra.Command) {
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		// Because the flag's value is optional, "--etcd ADDRESS" is parsed as the flag and an argument.
 		if o.etcd == defaultEtcdAddress && len(args) == 1 {
-			o.etcd, args = args[0], nil
+			o.etcd = args[0]
+			args = nil
 		}
 		return cli.Args(0, 0, "no arguments")(cmd, args)
 	}
@@ -62,7 +63,8 @@ func openEtcd(
 	if err != nil {
 		return nil, "", fmt.Errorf("%w; use --etcd to choose another address", err)
 	}
-	url, etcdctl := address.URL(ln), "etcdctl"
+	url := address.URL(ln)
+	etcdctl := "etcdctl"
 	if url != "http://"+defaultEtcdAddress {
 		etcdctl += " --endpoints " + url
 	}

@@ -33,7 +33,8 @@ var (
 
 // operation returns the i'th operation of the load for the given application.
 func operation(app string, i int) []byte {
-	city, report := cities[i%len(cities)], weather[i%len(weather)]
+	city := cities[i%len(cities)]
+	report := weather[i%len(weather)]
 	switch {
 	case app == "etcd":
 		return etcdPut("weather/"+city, report)

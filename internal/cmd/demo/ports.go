@@ -15,11 +15,11 @@ type portRange struct{ first, last int }
 func (r portRange) has(port int) bool { return r.first <= port && port <= r.last }
 
 var (
-	unprivileged = portRange{1024, 65535}
+	unprivileged = portRange{first: 1024, last: 65535}
 	// customary holds the ports that most other servers use by default.
-	customary = portRange{0, 9999}
+	customary = portRange{first: 0, last: 9999}
 	// ownDefaults holds the ports of a cluster that the user may start next, with "pbftd --all" or "pbftd init".
-	ownDefaults = portRange{30000, 30199}
+	ownDefaults = portRange{first: 30000, last: 30199}
 )
 
 // ephemeralPorts returns the ports that the system gives to outgoing connections. The demo avoids them, because such a
@@ -31,7 +31,7 @@ func ephemeralPorts() (r portRange) {
 		_, err = fmt.Sscan(string(text), &r.first, &r.last)
 	}
 	if err != nil {
-		return portRange{49152, 65535} // This is the standard range, which macOS uses.
+		return portRange{first: 49152, last: 65535} // This is the standard range, which macOS uses.
 	}
 	return r
 }

@@ -53,7 +53,9 @@ type Flags struct {
 
 // Define adds the flags to a command's flags.
 func (f *Flags) Define(all *pflag.FlagSet) {
-	fs, o, c := pflag.NewFlagSet("etcd", pflag.ContinueOnError), &f.options, &f.certificates
+	fs := pflag.NewFlagSet("etcd", pflag.ContinueOnError)
+	o := &f.options
+	c := &f.certificates
 	f.set, fs.SortFlags, all.SortFlags = fs, false, false
 	fs.StringSliceVar(&f.listenProbes, probesFlag, nil, "serve the health paths and metrics at these `URLS` too")
 	fs.StringSliceVar(&f.Listen, ListenFlag, f.Listen, "serve etcd's API at these `URLS`")
@@ -197,11 +199,12 @@ func (f *Flags) checkTLS() (err error) {
 	}
 	oldest, badMin := tlsutil.GetTLSVersion(f.minVersion)
 	newest, badMax := tlsutil.GetTLSVersion(f.maxVersion)
-	if badMin != nil || badMax != nil || newest != 0 && newest < oldest {
+	if badMin != nil || badMax != nil || (newest != 0 && newest < oldest) {
 		return fmt.Errorf("--tls-min-version and --tls-max-version must be TLS1.2 or TLS1.3, in ascending order, "+
 			"got %q and %q", f.minVersion, f.maxVersion)
 	}
-	c.MinVersion, c.MaxVersion = oldest, newest
+	c.MinVersion = oldest
+	c.MaxVersion = newest
 	if len(f.ciphers) > 0 {
 		if c.CipherSuites, err = tlsutil.GetCipherSuites(f.ciphers); err != nil {
 			return fmt.Errorf("--cipher-suites: %w; use names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", err)

@@ -51,7 +51,7 @@ func (c *cluster) publicKey() string { return crypto.FormatPublicKey(keys.Public
 // the first releases do not use it, because they have always exited with 1 in that case.
 func refusedIfDenied(err error) error {
 	if errors.Is(err, pbftclient.ErrRefused) {
-		return coded{err, exitRefused}
+		return coded{error: err, code: exitRefused}
 	}
 	return err
 }

@@ -128,7 +128,8 @@ func (p *program) printHistory(ctx context.Context, c *cluster, voters quorum.Vo
 func (d *dumper) readClaims(ctx context.Context, voters quorum.Voters, before *dump.Report) (dump.Report, error) {
 	d.p.names.Notef(d.p.stderr, "warning: too few replicas give the same answer to confirm the history, which takes %d",
 		voters.Witnesses())
-	next, reached := before.Next, before.Next
+	next := before.Next
+	reached := before.Next
 	for i := range before.Ahead.All() {
 		d.p.names.Notef(d.p.stderr, "warning: from batch %d on, this is the claim of replica %d alone", next, i)
 		report, err := d.read(ctx, quorum.NewVoters(i), next)
@@ -170,7 +171,8 @@ func (d *dumper) printBatch(requests []*pbftv1.DumpEntry) error {
 	for _, e := range requests {
 		separator := ", "
 		if !d.begun {
-			separator, d.begun = "[", true
+			separator = "["
+			d.begun = true
 		}
 		d.line = wire.AppendDumpEntry(append(d.line, separator...), e.GetClient(), e.GetNumber(), e.GetOp())
 	}

@@ -30,7 +30,8 @@ func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, fro
 		head := last
 		last, err = lastAnswered(ctx, client, head)
 		if kind == feed.Events && request.Lacks(err, request.RightHistory) && c.confirm(ctx) == nil {
-			last, err = max(head, c.lastReported(ctx)), nil
+			last = max(head, c.lastReported(ctx))
+			err = nil
 		}
 	}
 	if err != nil {
@@ -125,7 +126,8 @@ func (f *dumpFlags) printsLines() bool { return f.follow || f.events || *f.json 
 
 // feed returns the feed that the flags ask for, and the position at which to begin.
 func (f *dumpFlags) feed() (feed.Kind, feed.Position, error) {
-	kind, from := feed.Log, feed.First
+	kind := feed.Log
+	from := feed.First
 	if f.events {
 		kind = feed.Events
 	}

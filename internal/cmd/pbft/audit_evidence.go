@@ -99,7 +99,13 @@ func (p *program) verifyEvidence(cfg *config.Config, text []byte, asJSON bool) e
 			proves += "; an abandoned seal or restore, or a fresh start without disks, could also explain this"
 		}
 		m := evidence.Accused(exhibit)
-		findings = append(findings, findingJSON{m.Index, m.Key, evidence.KindOf(exhibit), proves, conclusive})
+		findings = append(findings, findingJSON{
+			Replica:    m.Index,
+			Key:        m.Key,
+			Kind:       evidence.KindOf(exhibit),
+			Text:       proves,
+			Conclusive: conclusive,
+		})
 		out = fmt.Appendf(out, "valid: %s\nkey: %s\n", proves, m.Key)
 	}
 	out = append(out, "This proves a fault, not intent: damaged data or a stolen key can cause it too.\n"...)

@@ -64,7 +64,7 @@ func (p *program) receipt(ctx context.Context, c *cluster, args []string) error 
 	}
 	r, err := s.Receipt(ctx, number)
 	if errors.Is(err, pbftclient.ErrNotExecuted) {
-		return coded{err, exitNotExecuted}
+		return coded{error: err, code: exitNotExecuted}
 	}
 	if err != nil {
 		return err

@@ -43,7 +43,7 @@ the end. It needs the read right.`,
 func (p *program) listActs(ctx context.Context, c *cluster, after, limit uint64, asJSON bool) error {
 	if err := c.confirm(ctx); err != nil {
 		if c.Found.Refused {
-			return coded{err, exitRefused}
+			return coded{error: err, code: exitRefused}
 		}
 		return err
 	}
@@ -93,7 +93,8 @@ func actText(a *pbftclient.Act) string {
 	if a.Client != "" {
 		heading += fmt.Sprintf(" %+q", a.Client) // Without escapes, a name that is not ASCII could imitate another.
 	}
-	lines, owners := []string{heading}, rules.Owners(a.Organisations)
+	lines := []string{heading}
+	owners := rules.Owners(a.Organisations)
 	alters := a.Kind == request.ActChange || a.Kind == request.ActSeal || a.Kind == request.ActRestore
 	for _, d := range a.Changes {
 		if alters && (d.Name == "admin" || strings.HasPrefix(d.Name, "nodes[")) {

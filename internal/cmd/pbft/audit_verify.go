@@ -104,11 +104,17 @@ type receiptJSON struct {
 
 func receiptAsJSON(r *pbftv1.Receipt, signers []int) receiptJSON {
 	return receiptJSON{
-		true, signers, r.GetClient(), r.GetNumber(), r.GetN(), r.GetEpoch(),
-		strings.ToLower(strings.TrimPrefix(r.GetKind().String(), "REQUEST_KIND_")),
-		cli.Text(r.GetOp()), base64.StdEncoding.EncodeToString(r.GetOp()),
-		request.LacksResult(r.GetTombstone().GetDigest()),
-		resultAsJSON(r.GetResult(), r.GetTombstone() != nil, r.GetTombstone().GetDigest()),
+		Valid:      true,
+		Signers:    signers,
+		Client:     r.GetClient(),
+		Number:     r.GetNumber(),
+		N:          r.GetN(),
+		Epoch:      r.GetEpoch(),
+		Kind:       strings.ToLower(strings.TrimPrefix(r.GetKind().String(), "REQUEST_KIND_")),
+		Operation:  cli.Text(r.GetOp()),
+		Base64:     base64.StdEncoding.EncodeToString(r.GetOp()),
+		NoResult:   request.LacksResult(r.GetTombstone().GetDigest()),
+		resultJSON: resultAsJSON(r.GetResult(), r.GetTombstone() != nil, r.GetTombstone().GetDigest()),
 	}
 }
 

@@ -109,7 +109,8 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 	e, err := send(limited, x.Plan)
 	if r, ok := errors.AsType[*pbftclient.RejectedError](err); ok && x.Proposal != nil &&
 		r.Reason == rules.AlreadyEnacted.With(x.Proposal.ID.String()) { // Another approval has overtaken this one.
-		x.Unneeded, err = true, nil
+		x.Unneeded = true
+		err = nil
 	}
 	if w := e.Waiting; w != nil && !*x.dryRun && x.Proposal == nil {
 		err = p.say(x.changeOptions, "%s", w.ID)
@@ -151,15 +152,20 @@ func (x *change) report(e pbftclient.Effect, err error) changeJSON {
 	var unknown *pbftclient.UnknownError
 	switch {
 	case errors.As(err, &rejected):
-		r.Status, r.Reason = "rejected", rejected.Reason
+		r.Status = "rejected"
+		r.Reason = rejected.Reason
 	case errors.As(err, &unknown):
-		r.Status, r.Client, r.Number = "unknown", unknown.Client, &unknown.Number
+		r.Status = "unknown"
+		r.Client = unknown.Client
+		r.Number = &unknown.Number
 		r.retryJSON = retryJSON{Session: unknown.Session, Since: unknown.Since}
 	case err != nil:
 	case x.Unneeded:
 		r.Status = "unchanged"
 	case e.Waiting != nil:
-		r.Status, r.Approvals, r.Needed = "waiting", e.Waiting.Approvals, e.Waiting.Needed
+		r.Status = "waiting"
+		r.Approvals = e.Waiting.Approvals
+		r.Needed = e.Waiting.Needed
 		if e.Waiting.ID != (pbftclient.ProposalID{}) {
 			r.Proposal = e.Waiting.ID.String()
 		}
@@ -216,7 +222,7 @@ func (p *program) showWaiting(c *cluster, x *change, w *pbftclient.Waiting) erro
 	err := fmt.Errorf("nothing has changed yet: this is proposal %s, "+
 		"which has %d of %d approvals\nthe other administrators can read it with \"%s proposals\", "+
 		"and approve it with \"%[4]s approve %[1]s\"", w.ID, w.Approvals, w.Needed, p.names.Self)
-	return coded{err, exitProposed}
+	return coded{error: err, code: exitProposed}
 }
 
 // complete reports a request that the cluster has accepted. For a change of members or settings, it then waits for the

@@ -80,7 +80,9 @@ func (c *cluster) separateOptions() pbftclient.Options {
 		return pbftclient.Options{Replicas: c.addrs}
 	}
 	o := pbftclient.FromConfig(c.file)
-	o.Replicas, o.Signer, o.ClientID = c.own, c.key, c.name
+	o.Replicas = c.own
+	o.Signer = c.key
+	o.ClientID = c.name
 	return o
 }
 
@@ -165,7 +167,8 @@ func (c *cluster) load(o *options) error {
 	if err != nil {
 		return cli.BadConfig(err)
 	}
-	c.file, c.cfg = cfg, cfg
+	c.file = cfg
+	c.cfg = cfg
 	if c.own == nil {
 		c.own = addrsOf(cfg)
 	}
@@ -194,7 +197,7 @@ func addrsOf(cfg *config.Config) []string {
 }
 
 func checkReplicas(addrs []string) error {
-	if n := len(addrs); n != 1 && n < 4 || n > config.MaxNodes {
+	if n := len(addrs); (n != 1 && n < 4) || n > config.MaxNodes {
 		return fmt.Errorf("--replicas must list all replicas in the order of their indexes, so either 1 address or between "+
 			"4 and %[2]d, got %[1]d",
 			n, config.MaxNodes)

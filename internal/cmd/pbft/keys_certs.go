@@ -54,7 +54,7 @@ answer, unless --partial or --replica is given.`,
 		if err := os.WriteFile(args[0], all, 0o644); err != nil {
 			return err
 		}
-		return p.report(*asJSON, certsJSON{string(all), args[0]}, nil)
+		return p.report(*asJSON, certsJSON{PEM: string(all), File: args[0]}, nil)
 	})
 	cmd.Flags().BoolVar(&partial, "partial", false,
 		"leave out the replicas that do not answer, or whose certificates are refused")
@@ -70,7 +70,8 @@ type certsJSON struct {
 
 // certificates returns the certificates of all replicas, in PEM format.
 func (p *program) certificates(ctx context.Context, c *cluster, partial bool) (all []byte, err error) {
-	shown, errs := make([]keys.Stored, c.n()), make([]error, c.n())
+	shown := make([]keys.Stored, c.n())
+	errs := make([]error, c.n())
 	var wg sync.WaitGroup
 	for i, addr := range c.addrs {
 		if addr != "" {

@@ -225,15 +225,18 @@ func (c *cluster) grantedName(ctx context.Context, arg string) (string, error) {
 	}
 	all, err := client.Grants(ctx)
 	if errors.Is(err, pbftclient.ErrRefused) { // Without the read right, a client knows only its own grant.
-		all, err = []pbftclient.GrantInfo{{Name: c.name, Key: c.publicKey()}}, nil
+		all = []pbftclient.GrantInfo{{Name: c.name, Key: c.publicKey()}}
+		err = nil
 	}
-	name, matches := arg, 0
+	name := arg
+	matches := 0
 	for _, g := range all {
 		if g.Key == crypto.FormatPublicKey(key) {
 			return g.Name, nil
 		}
 		if g.Key != "" && escape.Printable(g.Name) == arg {
-			name, matches = g.Name, matches+1
+			name = g.Name
+			matches++
 		}
 	}
 	if matches > 1 {
@@ -296,7 +299,14 @@ type grantJSON struct {
 func grantsAsJSON(all []pbftclient.GrantInfo) []grantJSON {
 	out := make([]grantJSON, len(all))
 	for i, g := range all {
-		out[i] = grantJSON{g.Name, g.Key, []string{}, g.IDs, g.Manager, g.Organisation}
+		out[i] = grantJSON{
+			Name:         g.Name,
+			Key:          g.Key,
+			Rights:       []string{},
+			ClientIDs:    g.IDs,
+			Manager:      g.Manager,
+			Organisation: g.Organisation,
+		}
 		if g.Rights != 0 {
 			out[i].Rights = strings.Split(g.Rights.String(), ",")
 		}

@@ -79,7 +79,11 @@ func (p *program) token(ctx context.Context, c *cluster, replica string, valid t
 	if err != nil {
 		return err
 	}
-	return p.report(asJSON, tokenJSON{token, i, expires.UTC().Truncate(time.Second)}, []byte(token+"\n"))
+	return p.report(asJSON, tokenJSON{
+		Token:   token,
+		Replica: i,
+		Expires: expires.UTC().Truncate(time.Second),
+	}, []byte(token+"\n"))
 }
 
 // indexOf returns the index of the replica that the user has named by index, address, host or URL.

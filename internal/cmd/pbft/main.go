@@ -224,7 +224,7 @@ func (c coded) Unwrap() error { return c.error }
 
 // signalled returns the error with which a signal cancels the command's context.
 func signalled(s os.Signal) error {
-	return coded{fmt.Errorf("stopped by %v", s), exitSignal + int(s.(syscall.Signal))}
+	return coded{error: fmt.Errorf("stopped by %v", s), code: exitSignal + int(s.(syscall.Signal))}
 }
 
 // exitCode returns the exit code for a command's error.

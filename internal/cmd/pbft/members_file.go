@@ -21,7 +21,8 @@ func withShared(file, shared *config.Config) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	next.Epoch, next.Joining = shared.Epoch, shared.Joining
+	next.Epoch = shared.Epoch
+	next.Joining = shared.Joining
 	return next, nil
 }
 
@@ -32,7 +33,8 @@ func (c *cluster) fileForNewHost(shared *config.Config) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	next.ClusterState, next.Sealed = config.Existing, nil
+	next.ClusterState = config.Existing
+	next.Sealed = nil
 
 	// A cluster that was created for one machine has the full path of the data beside its file. No other host has that.
 	beside, err := filepath.Abs(filepath.Join(filepath.Dir(c.file.File), "data"))
@@ -50,18 +52,22 @@ func (c *cluster) updatedFile(shared, before *config.Config) (*config.Config, er
 		return nil, err
 	}
 	for i, own := range c.file.Nodes[:min(len(c.file.Nodes), len(next.Nodes))] {
-		routes, n := c.Known.Routes(i), &next.Nodes[i]
+		routes := c.Known.Routes(i)
+		n := &next.Nodes[i]
 		wasShared := i < len(before.Nodes) && before.Nodes[i].Addr() == own.Addr() && before.Nodes[i].PeerPort == own.PeerPort
 		// If the replica has moved, the caller's own address, such as a tunnel, still leads to the old host.
 		moved := i < len(before.Nodes) && before.Nodes[i].Addr() != n.Addr()
 		if !n.Removed && !wasShared && !moved && len(routes) > 0 && routes[0].Addr == c.own[i] &&
 			routes[0].PeerAddr == own.PeerAddr() {
-			n.Host, n.Port, n.PeerPort = own.Host, own.Port, own.PeerPort
+			n.Host = own.Host
+			n.Port = own.Port
+			n.PeerPort = own.PeerPort
 		}
 	}
 	// The votes listed under sealed are valid only for the epoch and the keys that they were made for.
-	if next.Epoch != c.file.Epoch || len(next.Sealed) > 0 && !sameReplicaKeys(next, c.file) {
-		next.ClusterState, next.Sealed = config.Existing, nil
+	if next.Epoch != c.file.Epoch || (len(next.Sealed) > 0 && !sameReplicaKeys(next, c.file)) {
+		next.ClusterState = config.Existing
+		next.Sealed = nil
 	}
 	return next, nil
 }

@@ -84,7 +84,7 @@ func (p *program) listMembers(ctx context.Context, c *cluster, o *listOptions) e
 	default:
 		err = p.print(membersTable(m, c.ownReplica()))
 	}
-	if err != nil || m.Unconfirmed != nil || o.file && !o.write {
+	if err != nil || m.Unconfirmed != nil || (o.file && !o.write) {
 		return err
 	}
 	if !*o.json && !founding.OfOneParty(m.Config) {
@@ -105,10 +105,12 @@ func membersTable(m *pbftclient.Membership, own int) []byte {
 	fmt.Fprintf(&b, ": %d replicas vote, %d of them may be faulty\n", len(m.Voters), m.MaxFaulty)
 	fmt.Fprintf(&b, "rules_version %d, app_version %d\n\n", m.Config.RulesVersion, m.Config.AppVersion)
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	owner, owners := ownerColumn(m.Replicas), founding.Owners(m.Config)
+	owner := ownerColumn(m.Replicas)
+	owners := founding.Owners(m.Config)
 	fmt.Fprintln(w, "INDEX\tADDRESS"+owner("ORGANISATION")+"\tPEER PORT\tVOTES\tSTATUS\tKEY")
 	for _, r := range m.Replicas {
-		n, votes := m.Config.Nodes[r.Index], "no"
+		n := m.Config.Nodes[r.Index]
+		votes := "no"
 		if r.Votes {
 			votes = "yes"
 		}
@@ -166,7 +168,14 @@ func membersAsJSON(m *pbftclient.Membership, file []byte) membersJSON {
 	}
 	for _, r := range m.Replicas {
 		n := cfg.Nodes[r.Index]
-		out.Members = append(out.Members, memberJSON{r.Index, n.Addr(), n.PeerPort, n.Key, r.Votes, r.State})
+		out.Members = append(out.Members, memberJSON{
+			Index:    r.Index,
+			Address:  n.Addr(),
+			PeerPort: n.PeerPort,
+			Key:      n.Key,
+			Votes:    r.Votes,
+			State:    r.State,
+		})
 	}
 	return out
 }

@@ -53,7 +53,8 @@ func (p *program) listProposals(ctx context.Context, c *cluster, args []string, 
 	if err != nil {
 		return refusedIfDenied(err)
 	}
-	shown, texts := []*shownProposal{}, []string{}
+	shown := []*shownProposal{}
+	texts := []string{}
 	for i := range reviews {
 		if chosen(&reviews[i]) {
 			s := showProposal(&reviews[i])
@@ -65,7 +66,7 @@ func (p *program) listProposals(ctx context.Context, c *cluster, args []string, 
 	case len(shown) > 0:
 	case len(args) > 0:
 		err := fmt.Errorf("there is no proposal %s; \"%s\" lists the open ones", args[0], p.line("proposals"))
-		return coded{err, exitApplication}
+		return coded{error: err, code: exitApplication}
 	case all:
 		text = "no proposals\n"
 	default:

@@ -117,7 +117,7 @@ func awaitKey(ctx context.Context, old, next *cluster, i int) error {
 			return nil
 		}
 		// While the replicas switch, f+1 of them may refuse each key, but a quorum cannot refuse both.
-		if next.outdated() || old.denied() && next.denied() {
+		if next.outdated() || (old.denied() && next.denied()) {
 			return fmt.Errorf("replica %d has neither of this host's keys any more: %w", i, next.NeedQuorum())
 		}
 	}
@@ -135,15 +135,17 @@ func (c *cluster) confirmedReplica(ctx context.Context) int {
 // withNextKey returns the cluster as the holder of the next key sees it.
 func (o *options) withNextKey() (*cluster, error) {
 	next := *o
-	next.key, next.warn = o.key+keys.Next, nil
+	next.key = o.key + keys.Next
+	next.warn = nil
 	return next.cluster()
 }
 
 // followKey returns c, unless its key is that of a replica which has switched to its next key. In that case it closes
 // c, and returns a cluster with the next key.
 func (p *program) followKey(cmd *cobra.Command, c *cluster) *cluster {
-	ctx, file := cmd.Context(), p.options.key
-	if c.ownReplica() < 0 && c.name != keys.ReplicaName || !isFile(file+keys.Next) || c.confirmedReplica(ctx) >= 0 {
+	ctx := cmd.Context()
+	file := p.options.key
+	if (c.ownReplica() < 0 && c.name != keys.ReplicaName) || !isFile(file+keys.Next) || c.confirmedReplica(ctx) >= 0 {
 		return c
 	}
 	next, err := p.options.withNextKey()

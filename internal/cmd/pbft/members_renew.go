@@ -30,7 +30,8 @@ func pause(ctx context.Context, began time.Time) bool {
 // awaitDecision waits until a proposal has taken effect, and fails if it ends otherwise. It outlasts outages. The
 // result has no epoch if the proposal has removed the caller, who can then no longer ask.
 func (c *cluster) awaitDecision(ctx context.Context, x *change, id pbftclient.ProposalID) (pbftclient.Effect, error) {
-	e, closed := pbftclient.Effect{Message: "the proposal has taken effect"}, false
+	e := pbftclient.Effect{Message: "the proposal has taken effect"}
+	closed := false
 	for began, seen := time.Now(), time.Now(); pause(ctx, began); {
 		all, err := c.adminClient.ReviewProposals(ctx, closed) // The record of enacted proposals is large.
 		i := slices.IndexFunc(all, func(r pbftclient.Review) bool { return r.ID == id })
@@ -39,9 +40,10 @@ func (c *cluster) awaitDecision(ctx context.Context, x *change, id pbftclient.Pr
 			return pbftclient.Effect{Message: "the change has taken effect, and has retired this key as planned; " +
 				"if you have a new one, use it to run \"pbft member list --write\""}, nil
 		case refused:
-			return e, coded{err, exitRefused}
+			return e, coded{error: err, code: exitRefused}
 		case err != nil, i >= 0 && all[i].State == pbftclient.ProposalOpen:
-			closed, seen = false, time.Now()
+			closed = false
+			seen = time.Now()
 		case i < 0 && closed && time.Since(seen) > changeTimeout:
 			return e, &pbftclient.RejectedError{Reason: fmt.Sprintf("proposal %s is no longer listed", id)}
 		case i < 0:

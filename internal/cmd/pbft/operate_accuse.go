@@ -47,7 +47,8 @@ vote, or PRIMARY is not the primary; 3 the key is not a replica's.`,
 	}
 	withdraw := cmd.Flags().Bool("withdraw", false, "withdraw the accusation")
 	replica := cmd.Flags().Int("replica", 0, "the `INDEX` of your replica, if clients have no keys")
-	asJSON, dryRun := cli.JSONFlag(cmd), cli.DryRunFlag(cmd)
+	asJSON := cli.JSONFlag(cmd)
+	dryRun := cli.DryRunFlag(cmd)
 	p.runWithTimeout(cmd, handoverTimeout, "your replica", func(ctx context.Context, c *cluster, args []string) error {
 		primary, err := parseIndex(args[0])
 		if err != nil {
@@ -85,8 +86,11 @@ func (c *cluster) replicaOfKey() (int, error) {
 	}
 	own := slices.IndexFunc(c.cfg.Nodes, func(n config.Node) bool { return n.Key == c.publicKey() })
 	if own < 0 {
-		return 0, coded{errors.New("this is not the key of a current replica: " +
-			"specify your replica's own key file with --key"), exitRefused}
+		return 0, coded{
+			error: errors.New("this is not the key of a current replica: " +
+				"specify your replica's own key file with --key"),
+			code: exitRefused,
+		}
 	}
 	return own, nil
 }
@@ -100,8 +104,11 @@ func (c *cluster) accuse(ctx context.Context, own, primary int, withdraw bool) (
 	case status.Code(err) == codes.Unimplemented:
 		return out, "", fmt.Errorf("replica %d runs a release without this command: upgrade it first", own)
 	case clusterview.Denied(err):
-		return out, "", coded{fmt.Errorf("replica %d takes this order only from its own operator: %s",
-			own, clusterview.Describe(err)), exitRefused}
+		return out, "", coded{
+			error: fmt.Errorf("replica %d takes this order only from its own operator: %s",
+				own, clusterview.Describe(err)),
+			code: exitRefused,
+		}
 	case err != nil:
 		return out, "", fmt.Errorf("replica %d: %s", own, clusterview.Describe(err))
 	case out.Primary != primary:
@@ -122,7 +129,10 @@ func (c *cluster) rehearseAccusation(ctx context.Context, own, primary int, with
 	out := accuseJSON{Status: "accused", Replica: own, View: s.GetView(), Primary: int(s.GetPrimary()), DryRun: true}
 	switch holder, foreign := c.replicaOfKey(); {
 	case c.key != nil && (foreign != nil || holder != own):
-		return out, "", coded{fmt.Errorf("only the key of replica %d can give it this order", own), exitRefused}
+		return out, "", coded{
+			error: fmt.Errorf("only the key of replica %d can give it this order", own),
+			code:  exitRefused,
+		}
 	case err != nil:
 		return out, "", fmt.Errorf("replica %d: %s", own, clusterview.Describe(err))
 	case out.Primary != primary:

@@ -114,7 +114,20 @@ type backupJSON struct {
 
 func backupAsJSON(name string, i *pbftbackup.Info) backupJSON {
 	return backupJSON{
-		true, name, hex.EncodeToString(i.Cluster[:]), i.Epoch, i.N, i.Time, i.Format, i.Size, i.Signers, i.Keys, i.Clients,
-		cli.List(i.Admins), cli.Settings(i.Settings), cli.List(i.Warnings), i.History,
+		Valid:     true,
+		File:      name,
+		ClusterID: hex.EncodeToString(i.Cluster[:]),
+		Epoch:     i.Epoch,
+		N:         i.N,
+		Time:      i.Time,
+		Format:    i.Format,
+		Bytes:     i.Size,
+		Signers:   i.Signers,
+		Keys:      i.Keys,
+		Clients:   i.Clients,
+		Admins:    cli.List(i.Admins),
+		Settings:  cli.Settings(i.Settings),
+		Warnings:  cli.List(i.Warnings),
+		History:   i.History,
 	}
 }

@@ -46,7 +46,7 @@ func (p *program) writeBackup(
 		return nil, true, cli.Misused(errors.New("a backup is binary data, and is not written to a terminal: " +
 			"name a file, or use a pipe"))
 	}
-	info, err = pbftbackup.Write(ctx, client, c.file, pipeOutput{ctx, w}, o)
+	info, err = pbftbackup.Write(ctx, client, c.file, pipeOutput{ctx: ctx, w: w}, o)
 	return info, true, err
 }
 

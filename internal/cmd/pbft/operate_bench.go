@@ -98,9 +98,12 @@ func (c benchCluster) checkIDs(ctx context.Context, points []*bench.Options) err
 	needed := len(slices.Compact(slices.Sorted(slices.Values(append(ids, c.name)))))
 	for _, g := range grants {
 		if g.Name == c.name && needed > int(g.IDs) {
-			return coded{fmt.Errorf("with this load, %q would use %d client ids, but its grant has %d: "+
-				"lower --clients or --outstanding, or ask for more (pbft grant NAME --update --ids N)",
-				c.name, needed, g.IDs), exitRefused}
+			return coded{
+				error: fmt.Errorf("with this load, %q would use %d client ids, but its grant has %d: "+
+					"lower --clients or --outstanding, or ask for more (pbft grant NAME --update --ids N)",
+					c.name, needed, g.IDs),
+				code: exitRefused,
+			}
 		}
 	}
 	return nil

@@ -38,7 +38,8 @@ func statusTable(s, before *pbftclient.Status, reasonOf func(replica int) string
 			fmt.Fprintf(w, "%d\t%s\t%s\t-\t-\t-\t-\t-\t-\t-\t-\t-\t-\t%s\n", r.Index, r.Addr, r.State, remark)
 			continue
 		}
-		x, connected := r.Claim, 0
+		x := r.Claim
+		connected := 0
 		for _, peer := range x.GetPeers() {
 			if peer.GetConnected() {
 				connected++
@@ -164,7 +165,7 @@ func problemsOf(s *pbftclient.Status, replica int) []problemJSON {
 	list := []problemJSON{}
 	for _, problem := range s.Problems {
 		if problem.Replica == replica {
-			list = append(list, problemJSON{problem.Kind, problem.Text, problem.Warning})
+			list = append(list, problemJSON{Kind: problem.Kind, Text: problem.Text, Warning: problem.Warning})
 		}
 	}
 	return list
@@ -175,7 +176,7 @@ func statusJSON(s, _ *pbftclient.Status) ([]byte, error) {
 		Healthy: s.Healthy(), Epoch: s.Epoch, Confirmed: s.Unconfirmed == nil, Problems: problemsOf(s, -1),
 	}
 	if a := s.Agreed; a != nil {
-		whole.Agreed = &agreedJSON{a.View, a.Primary, a.Executed, a.Checkpoint}
+		whole.Agreed = &agreedJSON{View: a.View, Primary: a.Primary, Executed: a.Executed, Checkpoint: a.Checkpoint}
 	}
 	var b bytes.Buffer
 	for _, r := range s.Replicas {

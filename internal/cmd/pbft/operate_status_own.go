@@ -27,7 +27,7 @@ func (c *cluster) restrictToOwn(s *pbftclient.Status) bool {
 	own := c.ownReplica()
 	at := slices.IndexFunc(s.Replicas, func(r pbftclient.ReplicaStatus) bool { return r.Index == own })
 	others := c.voters().Where(func(i int) bool { return i != own && claimOf(s, i) != nil })
-	if at < 0 || s.Unconfirmed == nil && c.voters().Vouch(others) {
+	if at < 0 || (s.Unconfirmed == nil && c.voters().Vouch(others)) {
 		return false
 	}
 	s.Replicas = s.Replicas[at : at+1]

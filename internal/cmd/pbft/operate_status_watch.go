@@ -70,14 +70,17 @@ func (p *program) watchStatus(
 // replica's previous status, or nil. The rate is measured since that status if possible, and otherwise since the
 // transfer began.
 func transferText(s, before *pbftv1.GetStatusResponse) string {
-	n, x := s.GetInstalling(), s.GetStateTransfer()
+	n := s.GetInstalling()
+	x := s.GetStateTransfer()
 	if n == 0 || x == nil {
 		return ""
 	}
 	if x.GetPieces() == 0 {
 		return fmt.Sprintf("fetching the state at %d: comparing it with its own", n)
 	}
-	done, bytes, ms := x.GetPiecesDone(), x.GetBytes(), x.GetElapsedMs()
+	done := x.GetPiecesDone()
+	bytes := x.GetBytes()
+	ms := x.GetElapsedMs()
 	text := fmt.Sprintf("fetching the state at %d: %d %%, %s", n, 100*done/x.GetPieces(), megabytes(float64(bytes)))
 	if old := before.GetStateTransfer(); before.GetInstalling() == n && old.GetElapsedMs() < ms &&
 		old.GetBytes() < bytes && old.GetPiecesDone() < done {

@@ -109,7 +109,8 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 	data := strconv.FormatUint(number, 10)
 	agreed := m.tally.start(number, data)
 	var refusals quorum.Tally[int]
-	target, failures := 0, 0
+	target := 0
+	failures := 0
 	backoff := wait.Backoff{First: firstPause, Max: maxPause}
 	for {
 		word, err := m.try(ctx, target, number, data, agreed)
@@ -122,7 +123,7 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 		m.logf("message %d sent fail: %v", number, err)
 		if refusal, ok := errors.AsType[coded](err); ok {
 			same := refusals.Add(target, refusal.code)
-			if voters := m.c.voters(); voters.Decide(same) || refusal.code != exitRefused && voters.Vouch(same) {
+			if voters := m.c.voters(); voters.Decide(same) || (refusal.code != exitRefused && voters.Vouch(same)) {
 				return err
 			}
 			failures, target = 0, (target+1)%m.c.n()

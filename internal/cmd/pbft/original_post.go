@@ -81,7 +81,7 @@ func (m *messenger) post(ctx context.Context, replica int, path string, v any) e
 	err = fmt.Errorf("replica %d at %s answered %s: %s", replica, m.c.addrs[replica], answer.Status,
 		printable(cmp.Or(said.Message, strings.TrimSpace(string(text)))))
 	if code := refusals[answer.StatusCode]; code > 0 {
-		return coded{err, code}
+		return coded{error: err, code: code}
 	}
 	return err
 }

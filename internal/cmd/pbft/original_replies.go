@@ -82,8 +82,11 @@ func newTally(voters quorum.Voters, client uint64) *tally {
 func (t *tally) start(number uint64, data string) <-chan word {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.number, t.data, t.open = number, data, true
-	t.words, t.agreed = quorum.Tally[word]{}, make(chan word, 1)
+	t.number = number
+	t.data = data
+	t.open = true
+	t.words = quorum.Tally[word]{}
+	t.agreed = make(chan word, 1)
 	return t.agreed
 }
 
@@ -95,7 +98,7 @@ func (t *tally) add(r *reply) {
 	if !t.open || p.ID[0] != t.client || p.ID[1] != t.number || *p.Data != t.data || !t.voters.Has(*r.Index) {
 		return
 	}
-	said := word{*r.View, r.verdict}
+	said := word{view: *r.View, verdict: r.verdict}
 	if t.voters.Vouch(t.words.Add(*r.Index, said)) {
 		t.open = false
 		t.agreed <- said

@@ -41,7 +41,8 @@ func (o *etcdOptions) define(fs *pflag.FlagSet) {
 
 // check validates the flags without contacting the cluster, and loads the certificates.
 func (o *etcdOptions) check(cmd *cobra.Command, _ []string) error {
-	short, long := cmd.Flags().Changed("etcd"), cmd.Flags().Changed(etcdflags.ListenFlag)
+	short := cmd.Flags().Changed("etcd")
+	long := cmd.Flags().Changed(etcdflags.ListenFlag)
 	o.given = short || long
 	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 	switch {
@@ -77,7 +78,9 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 	}
 	log := slog.New(slog.NewTextHandler(p.stderr, nil))
 	options := c.clientOptions()
-	options.Logger, options.ClientID, options.Streams = log, name, pbftclient.AllStreams
+	options.Logger = log
+	options.ClientID = name
+	options.Streams = pbftclient.AllStreams
 	client, err := c.client(options)
 	if err != nil {
 		return err
@@ -86,7 +89,9 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 	if err != nil {
 		return fmt.Errorf("%w (choose another address)", err)
 	}
-	proxy.Client, proxy.Name, proxy.Logger = client, name, log
+	proxy.Client = client
+	proxy.Name = name
+	proxy.Logger = log
 	proxy.Config = cmp.Or(c.cfg, &config.Config{ViewChangeTimeout: usualViewChangeTimeout})
 	proxy.Ready = func() {
 		fmt.Fprintf(p.stdout, "Serving etcd's API at %s.\nPress Ctrl-C to stop.\n", strings.Join(proxy.Endpoints, " and "))
@@ -130,7 +135,8 @@ the backup, for example 1000000000.`,
 		PreRunE: o.check,
 	}
 	o.define(cmd.Flags())
-	asJSON, dryRun := cli.JSONFlag(cmd), cli.DryRunFlag(cmd)
+	asJSON := cli.JSONFlag(cmd)
+	dryRun := cli.DryRunFlag(cmd)
 	cmd.RunE = p.withCluster(func(ctx context.Context, c *cluster, args []string) error {
 		amount, err := strconv.ParseInt(args[0], 10, 64)
 		raise := op.Op{Kind: op.KindRaise, Revision: amount}
@@ -162,7 +168,10 @@ func (p *program) rehearseBump(ctx context.Context, c *cluster, o *submitOptions
 		return err
 	}
 	if most := op.MaxRaisedRevision - now; amount > most {
-		return coded{fmt.Errorf("the revision is %d, and can rise by at most %d", now, most), exitApplication}
+		return coded{
+			error: fmt.Errorf("the revision is %d, and can rise by at most %d", now, most),
+			code:  exitApplication,
+		}
 	}
 	text := fmt.Appendf(nil, "dry run: the revision would rise from %d to %d\n", now, now+amount)
 	return p.report(asJSON, map[string]any{"revision": now + amount, "dry_run": true}, text)
@@ -182,7 +191,7 @@ func (p *program) bump(ctx context.Context, c *cluster, o *submitOptions, raise 
 		return 0, err
 	}
 	if r.Error != op.OK {
-		return 0, coded{r.Error, exitApplication}
+		return 0, coded{error: r.Error, code: exitApplication}
 	}
 	return r.Revision, nil
 }

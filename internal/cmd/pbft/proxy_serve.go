@@ -99,7 +99,8 @@ func (p *program) serve(
 	}
 	log := slog.New(slog.NewTextHandler(p.stderr, nil))
 	o := c.clientOptions()
-	o.Logger, o.ClientID = log, name
+	o.Logger = log
+	o.ClientID = name
 	client, err := c.client(o)
 	if err != nil {
 		return err

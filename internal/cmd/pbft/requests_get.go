@@ -63,7 +63,7 @@ func (p *program) get(ctx context.Context, c *cluster, o *submitOptions, key str
 		if err := p.report(*o.json, valueJSON{}, nil); err != nil {
 			return err
 		}
-		return coded{fmt.Errorf("key %q does not exist", key), exitAbsent}
+		return coded{error: fmt.Errorf("key %q does not exist", key), code: exitAbsent}
 	}
 	if *o.json {
 		exact := base64.StdEncoding.EncodeToString(value)

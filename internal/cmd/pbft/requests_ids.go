@@ -59,9 +59,11 @@ uses the id first. "` + p.names.Self + ` ids" lists the ids that are in use.`,
 	}
 	o := defineChange(cmd)
 	return p.clientIDCommand(cmd, func(ctx context.Context, _ *cluster, client *pbftclient.Client, ids []string) error {
-		retire, verb := client.RetireID, "retired"
+		retire := client.RetireID
+		verb := "retired"
 		if *o.dryRun {
-			retire, verb = client.DryRunRetireID, "dry run: would retire"
+			retire = client.DryRunRetireID
+			verb = "dry run: would retire"
 		}
 		for _, id := range ids {
 			if err := retire(ctx, id); err != nil {

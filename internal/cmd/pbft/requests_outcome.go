@@ -82,9 +82,15 @@ func (p *program) outcome(ctx context.Context, c *cluster, id pbftclient.Request
 	case o.Executed:
 		return nil
 	case o.Lost && id.Session != 0:
-		return coded{fmt.Errorf("%s was not executed, and never will be: its number is used or closed", name), exitReused}
+		return coded{
+			error: fmt.Errorf("%s was not executed, and never will be: its number is used or closed", name),
+			code:  exitReused,
+		}
 	case o.Lost:
-		return coded{fmt.Errorf("%s was not executed, and never will be: its number is closed", name), exitNotExecuted}
+		return coded{
+			error: fmt.Errorf("%s was not executed, and never will be: its number is closed", name),
+			code:  exitNotExecuted,
+		}
 	}
 
 	advice := "to settle the matter, repeat the command that sent it with: " + retryFlags(id)
@@ -93,7 +99,8 @@ func (p *program) outcome(ctx context.Context, c *cluster, id pbftclient.Request
 			"otherwise, " + advice
 	}
 	return coded{
-		fmt.Errorf("%s has not been executed so far; if it was sent, it may still be\n%s", name, advice), exitNotExecuted,
+		error: fmt.Errorf("%s has not been executed so far; if it was sent, it may still be\n%s", name, advice),
+		code:  exitNotExecuted,
 	}
 }
 

@@ -28,7 +28,7 @@ func (s etcdStore) execute(ctx context.Context, o *op.Op) (*op.Response, error) 
 			return &r.Response, nil
 		case r.Error == op.ErrAgain && !s.o.numberGiven: // The batch had no time left, so nothing has changed.
 		default:
-			return nil, coded{r.Error, exitApplication}
+			return nil, coded{error: r.Error, code: exitApplication}
 		}
 	}
 }
@@ -107,7 +107,10 @@ func (c *cluster) etcdFailure(result []byte) error {
 		return nil
 	}
 	if r, err := op.DecodeResult(result); err == nil && r.Error != op.OK {
-		return coded{fmt.Errorf("the application etcd has ignored the operation: %w", r.Error), exitApplication}
+		return coded{
+			error: fmt.Errorf("the application etcd has ignored the operation: %w", r.Error),
+			code:  exitApplication,
+		}
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func (s kvStore) command(ctx context.Context, verb, key string, args ...string) 
 
 // kvFailure returns the error for a result that reports no success.
 func kvFailure(result []byte) error {
-	return coded{errors.New(escape.Printable(string(result))), exitApplication}
+	return coded{error: errors.New(escape.Printable(string(result))), code: exitApplication}
 }
 
 func (s kvStore) get(ctx context.Context, key string) ([]byte, bool, error) {

@@ -148,7 +148,10 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 		if !*o.json && !cli.IsTerminal(p.stdout) && !bytes.HasSuffix(r.Value, []byte("\n")) && sameFile(p.stdout, p.stderr) {
 			fmt.Fprintln(p.stderr) // Otherwise the message would continue the result's line.
 		}
-		return coded{errors.New("the operation was executed, and the application answered with an error"), exitApplication}
+		return coded{
+			error: errors.New("the operation was executed, and the application answered with an error"),
+			code:  exitApplication,
+		}
 	}
 	return c.etcdFailure(r.Value)
 }
@@ -160,7 +163,9 @@ func (p *program) printSubmitted(client string, read bool, r *pbftclient.Result,
 	var unknown *pbftclient.UnknownError
 	switch {
 	case errors.As(err, &unknown):
-		out.Status, out.Client, out.Number = "unknown", unknown.Client, &unknown.Number
+		out.Status = "unknown"
+		out.Client = unknown.Client
+		out.Number = &unknown.Number
 		out.retryJSON = retryJSON{Session: unknown.Session, Since: unknown.Since}
 	case errors.Is(err, pbftclient.ErrExpired):
 		out.Status = "expired"
@@ -169,7 +174,9 @@ func (p *program) printSubmitted(client string, read bool, r *pbftclient.Result,
 	case read:
 		out.Status, out.N, out.resultJSON = "read", r.N, resultAsJSON(r.Value, r.Gone, r.Digest[:])
 	default:
-		out.Status, out.Number, out.N = "executed", &r.Number, r.N
+		out.Status = "executed"
+		out.Number = &r.Number
+		out.N = r.N
 		out.resultJSON = resultAsJSON(r.Value, r.Gone, r.Digest[:])
 	}
 	return cli.WriteJSON(p.stdout, out)
@@ -230,7 +237,8 @@ func (p *program) readStdin(ctx context.Context) ([]byte, error) {
 	}
 	if len(op) > maxStdin {
 		return nil, coded{
-			fmt.Errorf("standard input has more than %d bytes, which is the limit for one operation", maxStdin), exitRefused,
+			error: fmt.Errorf("standard input has more than %d bytes, which is the limit for one operation", maxStdin),
+			code:  exitRefused,
 		}
 	}
 	return op, nil

@@ -56,7 +56,8 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	var errs []error
 	for _, file := range files {
 		some, err := p.readDescriptions(file)
-		all, errs = append(all, some...), append(errs, err)
+		all = append(all, some...)
+		errs = append(errs, err)
 	}
 	if err := errors.Join(errs...); err != nil {
 		return cli.BadConfig(err)
@@ -70,7 +71,13 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 		return err
 	}
 	file := filepath.Join(dir, defaultConfig)
-	if err := writeOnce(newFile{file, c.File}, newFile{filepath.Join(dir, certificates), c.Certificates}); err != nil {
+	if err := writeOnce(newFile{
+		name: file,
+		text: c.File,
+	}, newFile{
+		name: filepath.Join(dir, certificates),
+		text: c.Certificates,
+	}); err != nil {
 		return err
 	}
 	fmt.Fprintf(p.stdout, "Wrote %s and %s.\n\n",

@@ -14,9 +14,11 @@ import (
 // printBanner prints what is running and suggests commands to try next. made is the path of a newly created
 // configuration file, or "". client is the name of the client program.
 func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
-	write, read := "hello", "hello again"
+	write := "hello"
+	read := "hello again"
 	if cfg.StateMachine == "kv" {
-		write, read = "put greeting hello", "get greeting"
+		write = "put greeting hello"
+		read = "get greeting"
 	}
 	addr := cfg.Nodes[slices.IndexFunc(cfg.Nodes, func(n config.Node) bool { return !n.Removed })].Addr()
 	if file != defaultConfig {
@@ -45,10 +47,12 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 			"for curl and other programs without keys.\nPress Ctrl-C to stop.\n", client)
 		return
 	}
-	url, plain := "http://", "-plaintext"
+	url := "http://"
+	plain := "-plaintext"
 	if cfg.Keyed() {
 		file := escape.ShellWord(filepath.Join(filepath.Dir(file), certificates))
-		url, plain = "--cacert "+file+" https://", "-cacert "+file
+		url = "--cacert " + file + " https://"
+		plain = "-cacert " + file
 	}
 	fmt.Fprintf(w, "  curl --data '{\"id\":[7,0],\"data\":\"%s\"}' %s%s/request\n", write, url, addr)
 	fmt.Fprintf(w, "  grpcurl %s -d '{\"client\":\"me\",\"number\":0,\"op\":\"%s\"}' %s pbft.v1.ClientService/Submit\n",

@@ -52,13 +52,14 @@ var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", 
 // that can limit memory.
 func parseCgroupMount(line string) (m cgroupMount, ok bool) {
 	before, after, _ := strings.Cut(line, " - ")
-	mount, system := strings.Fields(before), strings.Fields(after)
+	mount := strings.Fields(before)
+	system := strings.Fields(after)
 	if len(mount) < 5 || len(system) < 2 {
 		return m, false
 	}
 	m = cgroupMount{root: mountEscapes.Replace(mount[3]), point: mountEscapes.Replace(mount[4]),
 		v2: system[0] == "cgroup2"}
-	return m, m.v2 || system[0] == "cgroup" && listsMemory(system[len(system)-1])
+	return m, m.v2 || (system[0] == "cgroup" && listsMemory(system[len(system)-1]))
 }
 
 func listsMemory(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
@@ -68,7 +69,7 @@ func listsMemory(list string) bool { return slices.Contains(strings.Split(list, 
 func (m cgroupMount) locate(groups string) (inside string, ok bool) {
 	for line := range strings.Lines(groups) {
 		f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3)
-		if len(f) < 3 || m.v2 && f[1] != "" || !m.v2 && !listsMemory(f[1]) {
+		if len(f) < 3 || (m.v2 && f[1] != "") || (!m.v2 && !listsMemory(f[1])) {
 			continue
 		}
 		inside, ok = strings.CutPrefix(f[2]+"/", strings.TrimSuffix(m.root, "/")+"/")

@@ -182,7 +182,8 @@ func currentConfig(next *config.Config) *config.Config {
 // describeLocal returns a line for each local setting that next changes. If current is nil, it lists everything that
 // may have changed: the addresses, and the local settings that differ from their defaults.
 func describeLocal(current, next *config.Config) (text string, err error) {
-	values, was := map[string][2]string{}, "its default"
+	values := map[string][2]string{}
+	was := "its default"
 	for i, c := range []*config.Config{next, current} {
 		if c == nil {
 			was = "(unknown)"

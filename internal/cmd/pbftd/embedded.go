@@ -17,7 +17,8 @@ import (
 // MainWith runs a user's program, which contains only the given application, and returns its exit code.
 func MainWith(app apps.App) int {
 	p := newProgram(embeddedNames(os.Args[0], mainPackage()))
-	p.title, p.apps = p.names.Short, apps.Table{app}
+	p.title = p.names.Short
+	p.apps = apps.Table{app}
 	if err := checkApp(app); err != nil {
 		fmt.Fprint(p.stderr, p.names.Describe(fmt.Errorf("pbftd.Main: %w", err)))
 		return exitUsage

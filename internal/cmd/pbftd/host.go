@@ -101,7 +101,8 @@ func (h *hostOptions) applyListen(cfg *config.Config, indices []int) error {
 	const source = "--listen or PBFT_LISTEN"
 	host, port, err := net.SplitHostPort(h.listen)
 	if err != nil { // There is no port.
-		host, port = h.listen, ""
+		host = h.listen
+		port = ""
 	}
 	for _, i := range indices {
 		node := cfg.Nodes[i]
@@ -200,7 +201,8 @@ func keyOwners(cfg *config.Config, files []string) (found map[int]string, unread
 // dataOwners is like keyOwners, but for the replicas that have a data directory on this host. If a key file is named
 // after one of those replicas, the replicas without such a file are ignored.
 func dataOwners(cfg *config.Config, files []string) map[int]string {
-	withData, named := map[int]string{}, map[int]string{}
+	withData := map[int]string{}
+	named := map[int]string{}
 	for i := range cfg.Nodes {
 		dir, err := cfg.LocateData(i)
 		if err != nil || !exists(dir) {

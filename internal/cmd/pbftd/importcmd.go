@@ -75,7 +75,8 @@ func (p *program) importCluster(b *openBackup, dir string, app apps.App, set []s
 	if err := cmp.Or(badHosts, badDir, err, badValue); err != nil {
 		return cli.Misused(err)
 	}
-	next.ClientAuth, next.ReplyPolicy = config.Signature, config.ReplyListed
+	next.ClientAuth = config.Signature
+	next.ReplyPolicy = config.ReplyListed
 	if _, err := b.args.createCluster(b, dir, next); err != nil {
 		return err
 	}

@@ -24,10 +24,12 @@ import (
 func (p *program) reporting(commands ...*cobra.Command) []*cobra.Command {
 	for _, cmd := range commands {
 		p.reporting(cmd.Commands()...)
-		asJSON, run := cli.JSONFlag(cmd), cmd.RunE
+		asJSON := cli.JSONFlag(cmd)
+		run := cmd.RunE
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
 			if *asJSON {
-				p.json, p.stdout = p.stdout, io.Discard
+				p.json = p.stdout
+				p.stdout = io.Discard
 				defer func() { p.json, p.stdout = nil, p.json }()
 			}
 			return run(cmd, args)
@@ -67,7 +69,7 @@ func clusterAsJSON(file string, c *config.Config) clusterJSON {
 	}
 	for i, n := range c.Nodes {
 		if !n.Removed {
-			out.Members = append(out.Members, memberJSON{i, n.Addr(), n.PeerPort, n.Key})
+			out.Members = append(out.Members, memberJSON{Index: i, Address: n.Addr(), PeerPort: n.PeerPort, Key: n.Key})
 		}
 	}
 	return out
@@ -96,7 +98,7 @@ func (p *program) emitFingerprint(
 		OwnReplica int               `json:"own_replica"`
 		OwnAdmin   int               `json:"own_admin"`
 		Warnings   []string          `json:"warnings"`
-	}{fingerprint, clusterAsJSON(file, c), cli.Settings(settings), own.replica, own.admin, cli.List(p.warningsOf(c, own))})
+	}{Fingerprint: fingerprint, clusterJSON: clusterAsJSON(file, c), Settings: cli.Settings(settings), OwnReplica: own.replica, OwnAdmin: own.admin, Warnings: cli.List(p.warningsOf(c, own))})
 }
 
 // emitDescription emits an organisation's description.
@@ -123,7 +125,7 @@ func (p *program) emitConfig(c *config.Config, text []byte) error {
 		MaxFaulty     int            `json:"max_faulty"`
 		NeedsInsecure bool           `json:"needs_insecure"`
 		Notes         []string       `json:"notes"`
-	}{values, c.F(), c.CheckAddresses(false) != nil, cli.List(c.Notes)})
+	}{Config: values, MaxFaulty: c.F(), NeedsInsecure: c.CheckAddresses(false) != nil, Notes: cli.List(c.Notes)})
 }
 
 // check examines a data directory, and reports the result whether or not it is damaged.
@@ -151,7 +153,15 @@ func (p *program) check(dir string) error {
 		out.Error = err.Error()
 	} else {
 		out.contents = &contents{
-			x.Replica, hex.EncodeToString(x.Cluster[:]), x.Epoch, x.Voters, x.Saved, x.Keys, x.Clients, x.View, x.Committed,
+			Replica:   x.Replica,
+			ClusterID: hex.EncodeToString(x.Cluster[:]),
+			Epoch:     x.Epoch,
+			Voters:    x.Voters,
+			Saved:     x.Saved,
+			Keys:      x.Keys,
+			Clients:   x.Clients,
+			View:      x.View,
+			Committed: x.Committed,
 		}
 	}
 	return cmp.Or(p.emit(out), err)
@@ -178,7 +188,7 @@ func (p *program) emitComparison(c *offline.Comparison) error {
 		Key        *string `json:"key,omitempty"`
 		KeyBase64  []byte  `json:"key_base64,omitempty"`
 		Difference string  `json:"difference,omitempty"`
-	}{c.Batch == 0 && c.Unchecked == 0, c.First, c.Last, c.Executed, c.Unchecked, c.Batch, nil, c.Key, c.Difference}
+	}{Same: c.Batch == 0 && c.Unchecked == 0, First: c.First, Last: c.Last, Executed: c.Executed, Unchecked: c.Unchecked, Batch: c.Batch, Key: nil, KeyBase64: c.Key, Difference: c.Difference}
 	if c.Key != nil {
 		out.Key = cli.Text(c.Key)
 	}
@@ -195,7 +205,7 @@ type stateJSON struct {
 }
 
 func stateAsJSON(s *offline.Sealed, dryRun bool) stateJSON {
-	return stateJSON{dryRun, s.N, s.State.Hex(), s.Dir, s.Vote}
+	return stateJSON{DryRun: dryRun, N: s.N, State: s.State.Hex(), Dir: s.Dir, Vote: s.Vote}
 }
 
 // emitSealed emits the result of seal.
@@ -208,7 +218,7 @@ func (p *program) emitSealed(s *offline.Sealed, dryRun bool) error {
 		ChangedAt   uint64   `json:"changed_at"`
 		Differences []string `json:"differences"`
 		Warnings    []string `json:"warnings"`
-	}{stateAsJSON(s, dryRun), s.Executed, s.Lacks, s.Undecided, s.ChangedAt, linesOf(s.Settings), linesOf(s.Warnings)})
+	}{stateJSON: stateAsJSON(s, dryRun), Executed: s.Executed, Lacks: s.Lacks, Undecided: s.Undecided, ChangedAt: s.ChangedAt, Differences: linesOf(s.Settings), Warnings: linesOf(s.Warnings)})
 }
 
 // emitRestored emits the result of restore, with its warnings. cluster is nil if only one replica was restored.
@@ -228,7 +238,11 @@ func (p *program) emitRestored(r *restoration, b *openBackup, done *offline.Rest
 		Differences []string          `json:"differences"`
 		Warnings    []string          `json:"warnings"`
 	}{
-		state, cluster, hex.EncodeToString(done.Of[:]), cli.Settings(backup.Limits(b.head.Header.Latest())),
-		cli.List(done.Differences), cli.List(append(b.head.Warnings(r.from), done.Warnings...)),
+		stateJSON:   state,
+		clusterJSON: cluster,
+		FormerID:    hex.EncodeToString(done.Of[:]),
+		Settings:    cli.Settings(backup.Limits(b.head.Header.Latest())),
+		Differences: cli.List(done.Differences),
+		Warnings:    cli.List(append(b.head.Warnings(r.from), done.Warnings...)),
 	})
 }

@@ -54,7 +54,8 @@ func keyFile(config string, index int) string {
 // of returns the options for the replica with the given index.
 func (o *options) of(cfg *config.Config, index int) replica.Options {
 	r := o.Options
-	r.Config, r.Index = cfg, index
+	r.Config = cfg
+	r.Index = index
 	if r.KeyFile == "" && cfg.Keyed() {
 		r.KeyFile = keyFile(o.config, index)
 		// A founder creates its key before it has an index, so the name of its key file contains no index.

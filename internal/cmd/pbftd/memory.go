@@ -65,7 +65,8 @@ func (l memoryLimit) fit(cfg *config.Config, replicas int, log *slog.Logger) {
 	}
 	log = log.With("limit_mib", l.bytes/mib, "limit_from", l.source)
 	log.Info("memory is limited", "history_mib", cfg.HistoryBytes/mib, "result_cache_mib", cfg.ResultCache/mib)
-	base, state := baseMemory(cfg), stateMemory(int64(cfg.MaxStateBytes))
+	base := baseMemory(cfg)
+	state := stateMemory(int64(cfg.MaxStateBytes))
 	needed := int64(replicas) * (base + state) / mib
 	switch {
 	case each < base:

@@ -28,7 +28,7 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 	guard := func(w http.ResponseWriter, r *http.Request) {
 		err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckHost(r, []string{host}))
 		// The index of the profiles is itself a page, and its links must work.
-		if err != nil || r.Header.Get("Sec-Fetch-Site") != "same-origin" && localhttp.CheckPage(r) != nil {
+		if err != nil || (r.Header.Get("Sec-Fetch-Site") != "same-origin" && localhttp.CheckPage(r) != nil) {
 			http.Error(w, "profiles are not served to other sites, or under an unknown host name: "+
 				"use localhost or an IP address", http.StatusForbidden)
 			return

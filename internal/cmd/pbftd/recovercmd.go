@@ -174,7 +174,7 @@ its series with --base.`,
 		var planned plan
 		_, _ = rand.Read(planned.Cluster[:]) // never fails
 		copy(planned.Cluster[:], *id)
-		if *id != nil && len(*id) != len(planned.Cluster) || planned.Cluster == r.own.ClusterID ||
+		if (*id != nil && len(*id) != len(planned.Cluster)) || planned.Cluster == r.own.ClusterID ||
 			slices.Contains(r.own.FormerIDs, planned.Cluster) {
 			return cli.Misused(fmt.Errorf("--id must be 64 hexadecimal digits that no cluster has used, got %x", *id))
 		}
@@ -229,7 +229,12 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 		return fmt.Errorf("this host's key would not be in the restored cluster; if it is newer than the backup, every "+
 			"organisation must vote with --again --replica-key %d=%s", r.Index, r.own.Nodes[r.Index].Key)
 	}
-	b := &ballot{plan: planned, next: next, reach: reach{backupData, h.State.N, h.State.N, h.State.N}}
+	b := &ballot{plan: planned, next: next, reach: reach{
+		origin:    backupData,
+		executed:  h.State.N,
+		committed: h.State.N,
+		accepted:  h.State.N,
+	}}
 	if r.damaged == nil && r.held.Cluster == h.Cluster {
 		b.reach.committed = max(h.State.N, r.held.Committed)
 		r.newer = append(r.newer, r.live)

@@ -165,7 +165,8 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 			r.ignore("the vote of replica %d in %s: %s; %v", b.replica, b.source, b.against(mine), b.reach)
 			continue
 		}
-		votes, known := map[int]string{}, map[int]bool{}
+		votes := map[int]string{}
+		known := map[int]bool{}
 		for _, o := range all {
 			if o.matches(b) {
 				i := o.replica

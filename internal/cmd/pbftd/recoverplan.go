@@ -32,7 +32,10 @@ func (p plan) restores() bool { return p.Of != p.Cluster }
 // apply returns the configuration that a host has under the plan.
 func (p plan) apply(own *config.Config) (*config.Config, error) {
 	c := *own
-	c.ClusterID, c.Epoch, c.Sealed, c.Joining = p.Cluster, p.Epoch, nil, nil
+	c.ClusterID = p.Cluster
+	c.Epoch = p.Epoch
+	c.Sealed = nil
+	c.Joining = nil
 	if p.restores() {
 		for _, id := range []crypto.ClusterID{p.Of, own.ClusterID} {
 			if id != p.Cluster && !slices.Contains(c.FormerIDs, id) {
@@ -69,7 +72,8 @@ func (e *edits) define(fs *pflag.FlagSet) {
 
 // derive completes a plan from a cluster's latest settings and the edits, and returns this host's configuration for it.
 func (e *edits) derive(p *plan, own *config.Config, epoch uint64, settings []byte) (*config.Config, error) {
-	p.Epoch, p.Settings = epoch, string(settings)
+	p.Epoch = epoch
+	p.Settings = string(settings)
 	next, err := p.apply(own)
 	if err != nil {
 		return nil, err
@@ -83,7 +87,8 @@ func (e *edits) derive(p *plan, own *config.Config, epoch uint64, settings []byt
 	for p.restores() && len(next.Nodes) > 1 && next.Nodes[len(next.Nodes)-1].Removed {
 		next.Nodes = next.Nodes[:len(next.Nodes)-1] // A new cluster need not reserve these indexes.
 	}
-	values, recorded := next.Shared(), rules.ValuesOf(settings)
+	values := next.Shared()
+	recorded := rules.ValuesOf(settings)
 	for i, n := range next.Nodes {
 		node := fmt.Sprintf("nodes[%d].", i)
 		if n.Removed || recorded[node+"host"] != "" || slices.Contains(e.moved, i) {
@@ -137,7 +142,8 @@ func (e *edits) edit(c *config.Config, flag, arg string) error {
 		if err != nil {
 			return fmt.Errorf("the key of replica %d is %w", i, err)
 		}
-		n.Key, n.Removed = crypto.FormatPublicKey(key), false
+		n.Key = crypto.FormatPublicKey(key)
+		n.Removed = false
 	default:
 		addr, peer, _ := strings.Cut(value, ",")
 		nodes, err := nodesOf([]string{addr})

@@ -17,7 +17,8 @@ import (
 )
 
 func (p *program) recoverSealCommand() *cobra.Command {
-	r, o := &recovery{program: p}, offline.SealOptions{}
+	r := &recovery{program: p}
+	o := offline.SealOptions{}
 	cmd := &cobra.Command{
 		Use:   "seal [DIR]",
 		Short: "Prepare the next epoch from a stopped replica's data, and print this host's vote",
@@ -82,7 +83,8 @@ func (r *recovery) seal(o offline.SealOptions) error {
 	if s.Fetched {
 		b.reach.origin = fetchedData
 	} else if !offline.SameDirectory(o.Dir, r.live) {
-		b.reach.origin, commands = copiedData, commands[1:]
+		b.reach.origin = copiedData
+		commands = commands[1:]
 	}
 
 	dropsOwn := r.compareWithHeld(b, s)

@@ -121,7 +121,12 @@ func readBallot(data []byte, own *config.Config) (_ *ballot, err error) {
 	signature := in.Bytes()
 	signed := data[len(data)-in.Len():]
 	b := &ballot{
-		plan: plan{crypto.ClusterID(in.Digest()), crypto.ClusterID(in.Digest()), in.U64(), string(in.Bytes())},
+		plan: plan{
+			Cluster:  crypto.ClusterID(in.Digest()),
+			Of:       crypto.ClusterID(in.Digest()),
+			Epoch:    in.U64(),
+			Settings: string(in.Bytes()),
+		},
 		vote: string(in.Bytes()),
 	}
 	if err := in.Done(); err != nil {
@@ -156,7 +161,8 @@ func (p plan) sign(signer crypto.Signer, vote string) []byte {
 // vote signs the plan and the reach in b and the state s, prints the vote, and puts it into s.Vote. chain holds the old
 // cluster's proofs. The other organisations have to run the first command, or the second if they have lost their data.
 func (r *recovery) vote(b *ballot, s *offline.Sealed, chain epochproof.Chain, commands ...string) error {
-	p, next := b.plan, b.next
+	p := b.plan
+	next := b.next
 	signer := crypto.DevelopmentSigner(p.Cluster, r.Index)
 	if next.Keyed() {
 		files, unreadable := keyOwners(next, r.keyFiles())

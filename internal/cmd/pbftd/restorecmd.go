@@ -57,7 +57,7 @@ have written, and prints its vote (docs/upgrade.md).`,
 					"backed up, whose keys verify the backup"))
 			}
 			one := cmd.Flags().Changed("index") && cmd.Flags().Changed("config")
-			if one == (len(args) == 2) || one && r.hosts != nil {
+			if one == (len(args) == 2) || (one && r.hosts != nil) {
 				return cli.Misused(errors.New("restore needs either a directory for the new cluster, " +
 					"or -c and -i for one replica of it"))
 			}
@@ -126,7 +126,8 @@ func (p *program) withBackup(r *restoration, restore func(*openBackup) error) (e
 			return err
 		}
 		defer func() { _ = f.Close() }()
-		in, b.name = f, r.file
+		in = f
+		b.name = r.file
 	}
 	var start bytes.Buffer // start keeps the header, because standard input cannot be read twice.
 	b.head, err = backup.NewReader(io.TeeReader(in, &start), b.from)
@@ -249,11 +250,13 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 // consultOldData adds the old cluster's furthest data directory on this machine to the newer records, if there is one
 // that is intact, not in use, and ahead of the backup.
 func (r *restoration) consultOldData(b *openBackup) {
-	furthest, last := "", b.head.Header.State.N
+	furthest := ""
+	last := b.head.Header.State.N
 	for i := range b.from.Nodes {
 		dir, _ := b.from.LocateData(i) // Examine fails for an invalid path.
 		if x, err := offline.Examine(dir, io.Discard); err == nil && x.Cluster == b.from.ClusterID && x.Committed > last {
-			furthest, last = dir, x.Committed
+			furthest = dir
+			last = x.Committed
 		}
 	}
 	if furthest != "" && !slices.Contains(r.newer, furthest) {
@@ -308,8 +311,13 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 		}
 	}
 	next.Organisations = owners.String()
-	next.ClusterID, next.Nodes, next.DataDir = fresh.ClusterID, fresh.Nodes, data
-	next.Epoch, next.Sealed, next.Durability, next.ClusterState = 1, nil, config.Disk, fresh.ClusterState
+	next.ClusterID = fresh.ClusterID
+	next.Nodes = fresh.Nodes
+	next.DataDir = data
+	next.Epoch = 1
+	next.Sealed = nil
+	next.Durability = config.Disk
+	next.ClusterState = fresh.ClusterState
 	next.FormerIDs = append([]crypto.ClusterID{b.head.Header.Cluster}, b.from.FormerIDs...)
 	return next, nil
 }

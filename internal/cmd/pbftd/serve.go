@@ -157,7 +157,8 @@ func (p *program) open(o *options, cfg *config.Config, app apps.App, indices []i
 		options.Logger = logs.replicas[k]
 		options.Version = cli.Version(p.title)
 		options.Await = late.Awaiter(context.Background(), options.Logger) // Here a signal ends the whole process.
-		options.StateMachine, options.ReplicasInProcess = app.New(), len(indices)
+		options.StateMachine = app.New()
+		options.ReplicasInProcess = len(indices)
 		dir, _ := cfg.LocateData(i) // loadConfig has checked the path.
 		agreed, _ := storage.Agreed(dir)
 		r, err := p.start(options)
@@ -168,7 +169,7 @@ func (p *program) open(o *options, cfg *config.Config, app apps.App, indices []i
 			return nil, err
 		}
 		if agreed == nil && cfg.Listen == "" {
-			r = movable{r, func() (runner, error) {
+			r = movable{runner: r, restart: func() (runner, error) {
 				options.StateMachine = app.New()
 				options.Await = nil // The host is up, so an address that it lacks belongs to another.
 				return p.start(options)

@@ -66,7 +66,8 @@ func newLogAxis(low, high int64) logAxis {
 
 // at returns the y coordinate of a value, in pixels.
 func (a *logAxis) at(v int64) float64 {
-	low, high := float64(a.ticks[0]), float64(a.ticks[len(a.ticks)-1])
+	low := float64(a.ticks[0])
+	high := float64(a.ticks[len(a.ticks)-1])
 	return plotBottom - (plotBottom-plotTop)*math.Log(float64(v)/low)/math.Log(high/low)
 }
 
@@ -89,7 +90,7 @@ func grouped(number string) string {
 // yTicks returns the positions and labels of the ticks.
 func (a *logAxis) yTicks() (marks []mark) {
 	for _, tick := range a.ticks {
-		marks = append(marks, mark{spot{y: a.at(tick)}, a.text(tick)})
+		marks = append(marks, mark{spot: spot{y: a.at(tick)}, Text: a.text(tick)})
 	}
 	return marks
 }

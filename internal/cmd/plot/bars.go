@@ -39,19 +39,25 @@ func Bars(title, subtitle string, names [2]string, groups []Group) []byte {
 		Captions        []caption
 	}{Title: title, Subtitle: subtitle, Names: names}
 	thousandths := func(v float64) int64 { return max(int64(v*1000), 2) }
-	low, high := math.Inf(1), 0.0
+	low := math.Inf(1)
+	high := 0.0
 	for _, g := range groups {
-		low, high = min(low, g.Values[0], g.Values[1]), max(high, g.Values[0], g.Values[1])
+		low = min(low, g.Values[0], g.Values[1])
+		high = max(high, g.Values[0], g.Values[1])
 	}
 	y := newLogAxis(thousandths(low)/2, thousandths(high)) // The axis starts below the smallest bar, to keep it visible.
 	p.YTicks = y.yTicks()
 	width := float64(plotRight-plotLeft) / float64(len(groups))
 	for i, g := range groups {
 		middle := plotLeft + (float64(i)+0.5)*width
-		p.Captions = append(p.Captions, caption{spot{x: middle}, strings.Split(g.Label, ", ")})
+		p.Captions = append(p.Captions, caption{spot: spot{x: middle}, Lines: strings.Split(g.Label, ", ")})
 		for side, v := range g.Values {
-			top := spot{middle + (float64(side)-0.5)*barWidth, y.at(thousandths(v))}
-			p.Bars = append(p.Bars, bar{mark{top, barText(v)}, fmt.Sprintf("%.1f", plotBottom-top.y), side == 1})
+			top := spot{x: middle + (float64(side)-0.5)*barWidth, y: y.at(thousandths(v))}
+			p.Bars = append(p.Bars, bar{
+				mark:   mark{spot: top, Text: barText(v)},
+				Height: fmt.Sprintf("%.1f", plotBottom-top.y),
+				Second: side == 1,
+			})
 		}
 	}
 	return render("bars.svg.tmpl", p)

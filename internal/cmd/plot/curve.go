@@ -21,27 +21,31 @@ func Curve(title, subtitle string, points []Point) []byte {
 	}{Title: title, Subtitle: subtitle}
 	x, y := curveAxes(points)
 	for _, tick := range x.ticks {
-		p.XTicks = append(p.XTicks, mark{spot{x: x.at(tick)}, x.text(tick)})
+		p.XTicks = append(p.XTicks, mark{spot: spot{x: x.at(tick)}, Text: x.text(tick)})
 	}
 	p.YTicks = y.yTicks()
 	var p50, p99 []spot
 	for i, v := range points {
-		p50 = append(p50, spot{x.at(v.Throughput), y.at(v.P50)})
-		p99 = append(p99, spot{x.at(v.Throughput), y.at(v.P99)})
-		p.P50 = append(p.P50, mark{p50[i], v.about("p50", v.P50)})
-		p.P99 = append(p.P99, mark{p99[i], v.about("p99", v.P99)})
+		p50 = append(p50, spot{x: x.at(v.Throughput), y: y.at(v.P50)})
+		p99 = append(p99, spot{x: x.at(v.Throughput), y: y.at(v.P99)})
+		p.P50 = append(p.P50, mark{spot: p50[i], Text: v.about("p50", v.P50)})
+		p.P99 = append(p.P99, mark{spot: p99[i], Text: v.about("p99", v.P99)})
 	}
 	for i, at := range placeLabels(points, p99, p50) {
-		p.Labels = append(p.Labels, mark{at, grouped(points[i].Label)})
+		p.Labels = append(p.Labels, mark{spot: at, Text: grouped(points[i].Label)})
 	}
 	return render("curve.svg.tmpl", p)
 }
 
 // curveAxes returns axes that cover all points.
 func curveAxes(points []Point) (linearAxis, logAxis) {
-	most, low, high := 0.0, points[0].P50, points[0].P99
+	most := 0.0
+	low := points[0].P50
+	high := points[0].P99
 	for _, p := range points {
-		most, low, high = max(most, p.Throughput), min(low, p.P50), max(high, p.P99)
+		most = max(most, p.Throughput)
+		low = min(low, p.P50)
+		high = max(high, p.P99)
 	}
 	return newLinearAxis(most), newLogAxis(low, high)
 }
@@ -63,18 +67,24 @@ func (a box) overlaps(b box) bool {
 func placeLabels(points []Point, upper, lower []spot) []spot {
 	var taken []box
 	for _, s := range slices.Concat(upper, lower) {
-		taken = append(taken, box{s.x - markerSize, s.y - markerSize, s.x + markerSize, s.y + markerSize})
+		taken = append(taken, box{
+			left:   s.x - markerSize,
+			top:    s.y - markerSize,
+			right:  s.x + markerSize,
+			bottom: s.y + markerSize,
+		})
 	}
 	places := make([]spot, len(points))
 	for i := range points {
 		width := 0.6 * plotFont * float64(len(grouped(points[i].Label))) // an estimate
-		u, l := upper[i], lower[i]
+		u := upper[i]
+		l := lower[i]
 		options := []spot{
 			{u.x - width/2, u.y - 8}, {u.x - width - 8, u.y + 4}, {u.x + 8, u.y + 4}, {l.x - width/2, l.y + 18},
 			{u.x - width/2, u.y - 24},
 		}
 		for j, at := range options {
-			covers := box{at.x, at.y - plotFont + 2, at.x + width, at.y + 2}
+			covers := box{left: at.x, top: at.y - plotFont + 2, right: at.x + width, bottom: at.y + 2}
 			free := covers.left > plotLeft && covers.right < plotWidth && covers.top > plotTop-10 && covers.bottom < plotBottom
 			free = free && !slices.ContainsFunc(taken, covers.overlaps)
 			if free || j == len(options)-1 { // The labels of very close points may overlap.

@@ -26,7 +26,7 @@ type spot struct{ x, y float64 }
 // X, Y and Move are for the template.
 func (s spot) X() string              { return fmt.Sprintf("%.1f", s.x) }
 func (s spot) Y() string              { return fmt.Sprintf("%.1f", s.y) }
-func (s spot) Move(x, y float64) spot { return spot{s.x + x, s.y + y} }
+func (s spot) Move(x, y float64) spot { return spot{x: s.x + x, y: s.y + y} }
 
 // mark is a position with a label or tooltip.
 type mark struct {

@@ -97,7 +97,8 @@ func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdfla
 			strings.Join(proxy.Endpoints, " and "), escape.ShellWord(local.Dir))
 	}
 	local.Beside = func(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
-		proxy.Config, proxy.Logger = cfg, log
+		proxy.Config = cfg
+		proxy.Logger = log
 		if err := serve(ctx, proxy, local.Dir); err != nil && ctx.Err() == nil {
 			return fmt.Errorf("%w; if the proxy's key was revoked, delete %s.pem to get a new one; to administer the "+
 				"cluster without its proxy, run \"%s --all -c %s\"",
@@ -111,12 +112,14 @@ func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdfla
 // serve connects the proxy to the cluster in dir, and runs it until ctx ends.
 func serve(ctx context.Context, proxy *etcdflags.Proxy, dir string) (err error) {
 	o := pbftclient.FromConfig(proxy.Config)
-	o.Logger, o.Streams = proxy.Logger, pbftclient.AllStreams
+	o.Logger = proxy.Logger
+	o.Streams = pbftclient.AllStreams
 	if proxy.Config.Signed() {
 		if o.Signer, err = proxyKey(ctx, proxy.Config, dir); err != nil {
 			return err
 		}
-		o.ClientID, proxy.Name = proxyName, proxyName
+		o.ClientID = proxyName
+		proxy.Name = proxyName
 	}
 	if proxy.Client, err = pbftclient.New(o); err != nil {
 		return err

@@ -87,7 +87,10 @@ func emptyApp() App {
 // then continues the sweep.
 func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	defer a.release()
-	a.work, a.written, a.keepAlives, a.simple = 0, 0, 0, simpleWrites{}
+	a.work = 0
+	a.written = 0
+	a.keepAlives = 0
+	a.simple = simpleWrites{}
 	a.leases.batch = b.N
 	if a.meta.timeUS == 0 {
 		a.saveMeta(st) // Reserve the space for this entry before the operations can use it up.
@@ -100,7 +103,8 @@ func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	for i := range b.Ops {
 		if a.generation > 0 && (i == 0 || b.Ops[i].Client != b.Ops[i-1].Client) {
 			a.workOf[a.caller] += a.work - a.turnBegan
-			a.caller, a.turnBegan = b.Ops[i].Caller(), a.work
+			a.caller = b.Ops[i].Caller()
+			a.turnBegan = a.work
 			a.writer = a.writers[a.caller]
 		}
 		a.serial++
@@ -117,7 +121,8 @@ func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 
 // release drops the references to the last operation and the state, which an application must not retain.
 func (a *App) release() {
-	a.op, a.reader = op.Op{}, reader{}
+	a.op = op.Op{}
+	a.reader = reader{}
 	a.page.reset()
 }
 
@@ -162,7 +167,7 @@ func (a *App) decode(data []byte, generation uint64) op.Error {
 		return op.ErrMalformed
 	}
 	err := a.op.Decode(data)
-	if generation > 0 || a.op.SentUS == 0 && !a.op.LookAhead {
+	if generation > 0 || (a.op.SentUS == 0 && !a.op.LookAhead) {
 		return err
 	}
 	return op.ErrMalformed
@@ -187,7 +192,7 @@ func (a *App) admit(kind op.Kind) bool {
 		return true
 	}
 	hasShare := a.mayExceedBudget() && a.work < maxBatchWork
-	return a.work < batchWork || hasShare && a.workOf[a.caller]+a.work-a.turnBegan < nameWork
+	return a.work < batchWork || (hasShare && a.workOf[a.caller]+a.work-a.turnBegan < nameWork)
 }
 
 // mayExceedBudget reports whether the caller is entitled to any work beyond batchWork.

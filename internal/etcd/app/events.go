@@ -57,7 +57,8 @@ func (r *reader) events(o *op.Op, result *op.Result) {
 		r.spend(getCost + matchCost(len(rec.Key)))
 		at.Index++
 	}
-	result.Encoded, result.Next = r.app.page.events, at
+	result.Encoded = r.app.page.events
+	result.Next = at
 	if o.LookAhead && result.More && at.Revision == o.At.Revision {
 		result.Ahead = r.countAhead(o.Spans, at, getCost+2*matchCost(runBytes))
 	}
@@ -97,7 +98,8 @@ func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, matchCost fun
 	}
 	page := &r.app.page
 	for _, key := range keys {
-		page.key, r.returned = append(page.key[:0], key...), false
+		page.key = append(page.key[:0], key...)
+		r.returned = false
 		r.takeEvent(o, &record{Pair: op.Pair{Key: page.key, Mod: at.Revision}}, at)
 		r.spend(visitCost + len(key)/bytesPerUnit + matchCost(len(key)))
 	}

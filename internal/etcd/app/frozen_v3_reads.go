@@ -41,7 +41,8 @@ func (r *reader) collectAllOrNone(q op.Request, at op.Position, response *op.Res
 	q.Limit = op.MaxRanked
 	count = r.collect(&q, at, response)
 	if response.Rest != nil || enough(&q, response) {
-		response.Pairs, response.Rest = nil, &op.Rest{At: at}
+		response.Pairs = nil
+		response.Rest = &op.Rest{At: at}
 		return 0
 	}
 	return count
@@ -52,7 +53,8 @@ func (r *reader) collectAllOrNone(q op.Request, at op.Position, response *op.Res
 func (r *reader) endSampling(q *op.Request, at op.Position, response *op.Response) {
 	switch wanted, _ := sampling(q); {
 	case q.Sampled() && len(r.best) == wanted:
-		response.Rest, r.best = &op.Rest{At: at}, r.best[wanted-1:]
+		response.Rest = &op.Rest{At: at}
+		r.best = r.best[wanted-1:]
 	case q.Sampled(), q.Limit == 0:
 		r.best = nil
 	}
@@ -72,7 +74,7 @@ func (r *reader) follows(q *op.Request, key string, pair op.Pair, c *candidate) 
 		r.spend(len(pair.Value) / (8 * bytesPerUnit))
 	}
 	order := q.Order.Compare(pair, c.Pair)
-	return order > 0 || order == 0 && key > string(c.Key)
+	return order > 0 || (order == 0 && key > string(c.Key))
 }
 
 // resumeAfterCursor is like resumeRanking, but the first of the encoded stamps is the cursor.
@@ -80,7 +82,8 @@ func (r *reader) resumeAfterCursor(o *op.Op, stamps []byte) bool {
 	switch {
 	case len(stamps) == 0:
 	case stamps[0] == 0: // This cursor comes before all pairs.
-		r.cursor, stamps = new(candidate), stamps[1:]
+		r.cursor = new(candidate)
+		stamps = stamps[1:]
 	default:
 		r.cursor, stamps = r.nextCandidate(stamps, o.At)
 	}
@@ -138,7 +141,9 @@ func (r *reader) contrast(o *op.Op, response *op.Response) op.Error {
 func (r *reader) contrastOf(value, pivot []byte) []byte {
 	var shared uint32
 	for len(value) > 0 && len(pivot) > 0 && value[0] == pivot[0] {
-		value, pivot, shared = value[1:], pivot[1:], shared+1
+		value = value[1:]
+		pivot = pivot[1:]
+		shared++
 	}
 	r.spend(int(shared) / bytesPerUnit)
 	switch bytes.Compare(value, pivot) {

@@ -23,8 +23,12 @@ type Imported struct {
 func Import(
 	st statemachine.State, compacted int64, ttls map[int64]int64, each func(func(op.Pair) error) error,
 ) (Imported, error) {
-	a, at, latest := &App{meta: initialMeta}, op.Position{}, make(map[string]op.Position)
-	a.meta.compacted, a.meta.swept.Revision, a.meta.revision = compacted, max(compacted, 1), max(compacted, 1)
+	a := &App{meta: initialMeta}
+	at := op.Position{}
+	latest := make(map[string]op.Position)
+	a.meta.compacted = compacted
+	a.meta.swept.Revision = max(compacted, 1)
+	a.meta.revision = max(compacted, 1)
 	fits := true
 	err := each(func(p op.Pair) error {
 		if p.Mod != at.Revision {
@@ -42,12 +46,14 @@ func Import(
 			r.kind = deleteRecord
 		}
 		if len(p.Key) > 0 && (r.kind == putRecord || p.Mod >= compacted) {
-			fits, latest[string(p.Key)] = fits && st.Put(a.key.at(at), r.append(nil)), at
+			fits = fits && st.Put(a.key.at(at), r.append(nil))
+			latest[string(p.Key)] = at
 			at.Index++
 		}
 		return nil
 	})
-	done, roots := Imported{Revision: a.meta.revision, Spanning: make(map[int64]bool)}, make(map[int64]string)
+	done := Imported{Revision: a.meta.revision, Spanning: make(map[int64]bool)}
+	roots := make(map[int64]string)
 	for key, at := range latest {
 		r, _ := a.record(st, at)
 		if r.Version > 0 {

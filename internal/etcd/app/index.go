@@ -52,7 +52,8 @@ func (s *summary) include(keys int, put stamp) {
 
 // search returns the index of the first item whose key is not below key, and reports whether they are equal.
 func (n *node) search(key []byte) (int, bool) {
-	low, high := 0, len(n.slots)
+	low := 0
+	high := len(n.slots)
 	for low < high {
 		if middle := (low + high) / 2; n.key(middle) < string(key) {
 			low = middle + 1
@@ -65,7 +66,8 @@ func (n *node) search(key []byte) (int, bool) {
 
 // route returns the index of the child that is responsible for key.
 func (n *node) route(key []byte) int {
-	low, high := 1, len(n.children)
+	low := 1
+	high := len(n.children)
 	for low < high {
 		if middle := (low + high) / 2; n.children[middle].first <= string(key) {
 			low = middle + 1
@@ -132,7 +134,9 @@ func (n *node) add(key []byte, s stamp, update func(item)) (previous stamp) {
 		if found {
 			n.overflow(i).older = it.versions()
 		}
-		previous, it.last, it.ended = it.last, s, 0
+		previous = it.last
+		it.last = s
+		it.ended = 0
 		update(it)
 		return previous
 	}
@@ -155,7 +159,8 @@ func (n *node) add(key []byte, s stamp, update func(item)) (previous stamp) {
 // split replaces child i with two of half the size.
 func (n *node) split(i int) {
 	half := fanout / 2
-	left, right := n.children[i], child{node: &node{}}
+	left := n.children[i]
+	right := child{node: &node{}}
 	if len(left.slots) > 0 {
 		left.moveItems(half, right.node)
 		right.first = strings.Clone(right.key(0)) // The separator outlives the buffer.

@@ -24,7 +24,7 @@ func (n *node) key(i int) string {
 	return n.packed.String()[s.keyStart:s.keyEnd]
 }
 
-func (n *node) item(i int) item { return item{&n.slots[i], n, i} }
+func (n *node) item(i int) item { return item{slot: &n.slots[i], leaf: n, i: i} }
 
 // overflow returns the overflow of item i, so that the caller can change it.
 func (n *node) overflow(i int) *overflow {

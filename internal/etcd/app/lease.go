@@ -21,7 +21,8 @@ func (a *App) grant(id, ttl, sentUS int64, st statemachine.State) op.Error {
 	if a.writer != nil {
 		owner = a.caller
 	}
-	store, size := a.snapshot(st).space, statemachine.EntryOverhead+leaseKeySize+leaseValueSize+len(owner)
+	store := a.snapshot(st).space
+	size := statemachine.EntryOverhead + leaseKeySize + leaseValueSize + len(owner)
 	if a.writer != nil && (a.leases.owned[owner]+1)*size > min(a.writer.quotas, store.limit/16/len(a.writers)) {
 		return op.ErrNoSpace
 	}
@@ -121,7 +122,8 @@ func (a *App) describeLease(id int64, withKeys bool, clockUS int64, result *op.R
 	if withKeys && (l.keys > op.MaxLeaseKeys || l.keyBytes > op.MaxLeaseKeyBytes) {
 		return op.ErrLeaseFull
 	}
-	result.TTL, result.GrantedTTL = min(max(l.deadlineUS-clockUS, 0)/secondUS, l.ttl), l.ttl
+	result.TTL = min(max(l.deadlineUS-clockUS, 0)/secondUS, l.ttl)
+	result.GrantedTTL = l.ttl
 	if withKeys {
 		for _, key := range a.sortedKeys(l) {
 			result.Keys = append(result.Keys, []byte(key))

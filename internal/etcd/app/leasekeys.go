@@ -44,7 +44,8 @@ func (a *App) setLease(it item, id int64, space int) {
 func (l *leaseKeys) attach(it item, space int) {
 	key := strings.Clone(it.key()) // The original would keep the leaf's whole buffer alive.
 	if last := len(l.free) - 1; last >= 0 {
-		it.place, l.free = l.free[last], l.free[:last]
+		it.place = l.free[last]
+		l.free = l.free[:last]
 		l.list[it.place] = key
 	} else {
 		it.place = int32(len(l.list))
@@ -84,7 +85,8 @@ func (a *App) shrink(l *lease) {
 	if len(l.free) <= 16*l.keys {
 		return
 	}
-	l.list, l.free = l.attached(), nil
+	l.list = l.attached()
+	l.free = nil
 	for i, key := range l.list {
 		a.index.find([]byte(key)).place = int32(i)
 	}

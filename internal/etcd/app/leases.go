@@ -28,7 +28,7 @@ type lease struct {
 // An expiry orders leases by their deadlines, and then by their ids.
 type expiry struct{ deadlineUS, id int64 }
 
-func (l *lease) expiry() expiry { return expiry{l.deadlineUS, l.id} }
+func (l *lease) expiry() expiry { return expiry{deadlineUS: l.deadlineUS, id: l.id} }
 
 // leases is the cache of all leases.
 type leases struct {
@@ -102,10 +102,12 @@ func (ls *leases) checkRoom(changes []change, limit int) op.Error {
 		if c.Lease == 0 || c.Lease == c.oldLease {
 			continue
 		}
-		l, s := ls.get(c.Lease), added[c.Lease]
-		s = size{s.keys + 1, s.keyBytes + len(c.Key)}
+		l := ls.get(c.Lease)
+		s := added[c.Lease]
+		s = size{keys: s.keys + 1, keyBytes: s.keyBytes + len(c.Key)}
 		added[c.Lease] = s
-		keys, keyBytes := l.keys+s.keys, l.keyBytes+s.keyBytes
+		keys := l.keys + s.keys
+		keyBytes := l.keyBytes + s.keyBytes
 		switch {
 		case keys > op.MaxLeaseKeys || keyBytes > op.MaxLeaseKeyBytes:
 			return op.ErrLeaseFull

@@ -31,7 +31,7 @@ func (p *past) add(n uint64, s snapshot) {
 	if len(*p) == pastBatches {
 		*p = (*p)[1:]
 	}
-	*p = append(*p, pastBatch{n, s})
+	*p = append(*p, pastBatch{n: n, snapshot: s})
 }
 
 // at returns the snapshot at the end of batch n, and reports whether it is known.

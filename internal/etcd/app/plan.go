@@ -113,7 +113,10 @@ func (p *plan) checkLimits() op.Error {
 // It records its progress in c.Checked. A large comparison takes several extended operations,
 // and is still atomic, because each of them first examines the keys that have been put since the previous one.
 func (p *plan) holds(c *op.Compare) bool {
-	at, done, examined, holds := op.After(p.at.revision), c.Checked, 0, true
+	at := op.After(p.at.revision)
+	done := c.Checked
+	examined := 0
+	holds := true
 	if p.app.op.Extended && c.Target == op.TargetMod && c.Relation == op.Less && c.Number > 0 {
 		done = op.Checked{Revision: c.Number - 1} // It holds for all older versions.
 	}
@@ -121,7 +124,10 @@ func (p *plan) holds(c *op.Compare) bool {
 	examine := func(it item, version stamp) bool {
 		pair, cost := p.inspect(it, version, p.app.op.Extended && c.Target != op.TargetValue && c.Target != op.TargetLease)
 		size := min(len(pair.Value), len(c.Value))
-		holds, examined, p.compared, p.work = satisfies(&pair, c), examined+1, p.compared+1, p.work+cost
+		holds = satisfies(&pair, c)
+		examined++
+		p.compared++
+		p.work += cost
 		p.touch(size)
 		// The first key is free, so that comparisons that have failed cannot keep later ones from making progress.
 		if p.app.op.Extended && examined > 1 {
@@ -133,11 +139,13 @@ func (p *plan) holds(c *op.Compare) bool {
 		}
 		return c.Checked.Below == nil && p.checkLimits() == op.OK
 	}
-	checked, partly := c.Span, len(done.Below) > 0
+	checked := c.Span
+	partly := len(done.Below) > 0
 	if partly && bytes.Compare(done.Below, c.Key) > 0 && c.Contains(done.Below) {
 		checked.End = done.Below
 	} else if partly {
-		done, partly = op.Checked{}, false
+		done = op.Checked{}
+		partly = false
 	}
 	known := stampAt(op.After(min(max(done.Revision, 0), p.at.revision)))
 	skipped := p.each(checked, at, walker{known: known}, examine)
@@ -209,7 +217,8 @@ func (p *plan) put(q *op.Request) op.Error {
 
 // delete plans a deletion, and returns the number of its keys. The result is meaningless if it exceeds a limit.
 func (p *plan) delete(span op.Span) (keys int64) {
-	a, first := p.app, len(p.changes)
+	a := p.app
+	first := len(p.changes)
 	inRuns := a.generation > 0 && !span.Single()
 	p.work += getCost
 	visit := func(it item) bool {

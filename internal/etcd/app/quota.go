@@ -41,9 +41,11 @@ func charge(p *op.Pair) int { return quotaOverhead + len(p.Key) + len(p.Value) }
 
 // add accounts for a change.
 func (u *usage) add(c *change) {
-	size, keys := c.size(), 1
+	size := c.size()
+	keys := 1
 	if c.kind == runRecord { // It counts as much as separate deletions would.
-		size, keys = int(c.Version)*quotaOverhead+c.keyBytes, int(c.Version)
+		size = int(c.Version)*quotaOverhead + c.keyBytes
+		keys = int(c.Version)
 	}
 	u.young += size
 	if c.oldSize > 0 {
@@ -77,7 +79,8 @@ func (a *App) loadSpaces(st statemachine.View) {
 				a.writers[name] = &writer{}
 			}
 			w := a.writers[name]
-			w.quotas, w.compacts = w.quotas+s.Quota, w.compacts || s.Compact
+			w.quotas += s.Quota
+			w.compacts = w.compacts || s.Compact
 		}
 	}
 }
@@ -117,8 +120,10 @@ func (a *App) checkQuotas(changes []change, store space) op.Error {
 	}
 	for i := range changes {
 		k := changes[i].space
-		u, quota := &a.planned[k], a.spaces[k].Quota
-		recent, share := u.young+u.aging, quota*max(store.limit/8*3/max(a.quotas, 1), 1)
+		u := &a.planned[k]
+		quota := a.spaces[k].Quota
+		recent := u.young + u.aging
+		share := quota * max(store.limit/8*3/max(a.quotas, 1), 1)
 		switch {
 		case changes[i].kind != putRecord:
 		case u.live > max(quota, a.usage[k].live), recent+min(u.deletions, quota) > share:

@@ -61,7 +61,7 @@ func (r *reader) nextCandidate(stamps []byte, at op.Position) (c *candidate, res
 		r.unknown = r.at.swept != r.app.meta.swept
 		return nil, nil
 	}
-	return &candidate{rec.Pair, stamp(version)}, stamps[n:]
+	return &candidate{Pair: rec.Pair, version: stamp(version)}, stamps[n:]
 }
 
 // endRanking returns as many candidates as fit, if all keys have been examined, and leaves the others to the next page.
@@ -82,5 +82,7 @@ func (r *reader) endRanking(q *op.Request, at op.Position, response *op.Response
 	if r.cursor != nil {
 		r.passCursorOn(q, at, response)
 	}
-	r.best, r.candidates, r.cursor = nil, nil, nil
+	r.best = nil
+	r.candidates = nil
+	r.cursor = nil
 }

@@ -102,7 +102,8 @@ func (r *reader) answer(o *op.Op) op.Result {
 		return result
 	case op.KindStatus:
 		result.Compacted, result.Full = r.at.compacted, r.at.alarmed()
-		result.Used, result.Limit = int64(r.at.used), int64(r.at.limit)
+		result.Used = int64(r.at.used)
+		result.Limit = int64(r.at.limit)
 	}
 	explain(&result, o, r.at.compacted)
 	return result
@@ -136,7 +137,8 @@ func (r *reader) page(o *op.Op, response *op.Response) op.Error {
 		return op.ErrMalformed
 	}
 	r.app.page.reset()
-	response.Kind, response.Pairs = op.Range, r.app.page.pairs
+	response.Kind = op.Range
+	response.Pairs = r.app.page.pairs
 	response.Count = r.collect(&o.Request, o.At, response)
 	r.app.page.pairs = response.Pairs
 	return op.OK
@@ -155,7 +157,8 @@ func (r *reader) respond(q *op.Request, response *op.Response, at op.Position) o
 	case op.Put:
 		next.Index++
 	case op.Delete:
-		next.Index, r.records = next.Index+r.records[0], r.records[1:]
+		next.Index += r.records[0]
+		r.records = r.records[1:]
 	case op.Txn:
 		branch := q.Branch(response.Succeeded)
 		for i := range branch {
@@ -201,7 +204,9 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 	})
 	r.endRanking(q, at, response)
 	if r.writes && response.Rest != nil {
-		response.Pairs, response.Rest, count = nil, &op.Rest{At: at}, 0
+		response.Pairs = nil
+		response.Rest = &op.Rest{At: at}
+		count = 0
 	}
 	return count
 }
@@ -220,7 +225,7 @@ func (r *reader) count(span op.Span, at op.Position) (count int64) {
 }
 
 func enough(q *op.Request, response *op.Response) bool {
-	return q.CountOnly || q.Limit > 0 && int64(len(response.Pairs)) >= q.Limit
+	return q.CountOnly || (q.Limit > 0 && int64(len(response.Pairs)) >= q.Limit)
 }
 
 // take adds a version of a key to the pairs of response if q asks for it. It reports false if there is no room.
@@ -230,7 +235,7 @@ func (r *reader) take(q *op.Request, it item, version stamp, response *op.Respon
 	}
 	pair, cost := r.inspect(it, version, q.Order.By != op.ByKey && q.Order.By != op.ByValue && q.Lease == 0)
 	r.spend(cost)
-	if !within(pair.Create, q.MinCreate, q.MaxCreate) || q.Lease != 0 && pair.Lease != q.Lease {
+	if !within(pair.Create, q.MinCreate, q.MaxCreate) || (q.Lease != 0 && pair.Lease != q.Lease) {
 		return true
 	}
 	switch {
@@ -238,7 +243,7 @@ func (r *reader) take(q *op.Request, it item, version stamp, response *op.Respon
 	case r.isOutOfBounds(q, it.key(), pair):
 		return true
 	case q.Limit > 0:
-		r.rank(q, candidate{pair, version})
+		r.rank(q, candidate{Pair: pair, version: version})
 		return true
 	case cost == numbersCost:
 		r.spend(getCost)
@@ -306,11 +311,13 @@ func (r *reader) each(span op.Span, at op.Position, w walker, visit func(it item
 		r.unknown = true
 		return 0
 	}
-	since, horizon := stampAt(at), stampAt(op.After(r.at.revision))
+	since := stampAt(at)
+	horizon := stampAt(op.After(r.at.revision))
 	known := w.known
-	w.since, w.visit = since, func(it item) bool {
+	w.since = since
+	w.visit = func(it item) bool {
 		version, next := it.around(since)
-		if version.exists() && version >= known || next < horizon {
+		if (version.exists() && version >= known) || next < horizon {
 			return visit(it, version)
 		}
 		r.laterKeys++

@@ -139,11 +139,14 @@ func parseRecord(b []byte, revision int64) (r record, ok bool) {
 	if len(b) < 2 {
 		return r, false
 	}
-	r.kind, r.Mod, b = recordKind(b[0]), revision, b[1:]
+	r.kind = recordKind(b[0])
+	r.Mod = revision
+	b = b[1:]
 	ok = true
 	number := func() int64 {
 		v, n := binary.Varint(b)
-		b, ok = b[max(n, 0):], ok && n > 0
+		b = b[max(n, 0):]
+		ok = ok && n > 0
 		return v
 	}
 	switch r.kind {
@@ -159,7 +162,8 @@ func parseRecord(b []byte, revision int64) (r record, ok bool) {
 		if n < 1 || n > int64(len(b)) {
 			return r, false
 		}
-		r.Key, r.Value = b[:n:n], b[n:]
+		r.Key = b[:n:n]
+		r.Value = b[n:]
 	default:
 		ok = false
 	}

@@ -42,7 +42,9 @@ func (a *App) raise(by int64, st statemachine.State) op.Error {
 	if by > 1 && a.putRecords([]change{gap}, op.After(a.meta.revision), st) != op.OK {
 		return op.ErrNoSpace
 	}
-	a.meta.revision, a.meta.compacted, a.meta.raised = to, to, to
+	a.meta.revision = to
+	a.meta.compacted = to
+	a.meta.raised = to
 	return op.OK
 }
 
@@ -64,14 +66,18 @@ func (a *App) canSweep(st statemachine.View) bool {
 // sweep removes some of the records that can no longer be read. To keep up with the writes, it does more after a batch
 // that wrote a lot, unless that batch has already taken long.
 func (a *App) sweep(st statemachine.State) {
-	m, keep := &a.meta, int64(keepUS)
+	m := &a.meta
+	keep := int64(keepUS)
 	if a.snapshot(st).tight() {
 		keep = keepWhenTightUS
 	}
 	if m.clockUS-m.agingSinceUS >= keep {
-		m.aged, m.aging, m.agingSinceUS = m.aging, m.revision, m.clockUS
+		m.aged = m.aging
+		m.aging = m.revision
+		m.agingSinceUS = m.clockUS
 		for i := range a.usage {
-			a.usage[i].aging, a.usage[i].young = a.usage[i].young, 0
+			a.usage[i].aging = a.usage[i].young
+			a.usage[i].young = 0
 		}
 	}
 	work := sweepWork + min(2*a.written*writeCost, max(0, 2*batchWork-a.work), batchWork)

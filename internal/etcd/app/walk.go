@@ -35,12 +35,14 @@ func (w *walker) item(it item) bool {
 		w.skipped++
 		return true
 	}
-	return !it.last.exists() && it.last < w.since || w.visit(it)
+	return (!it.last.exists() && it.last < w.since) || w.visit(it)
 }
 
 // subtree visits the keys from start up to end. A nil bound means that there is none within this subtree.
 func (w *walker) subtree(n *node, start, end []byte) bool {
-	from, to, more := 0, n.size()-1, true
+	from := 0
+	to := n.size() - 1
+	more := true
 	if start != nil {
 		from, _ = n.search(start)
 		from += n.route(start) // A node has either items or children, so one of the two terms is 0.
@@ -60,7 +62,9 @@ func (w *walker) subtree(n *node, start, end []byte) bool {
 			more = w.item(n.item(i))
 			continue
 		}
-		c, start, end := &n.children[i], start, end
+		c := &n.children[i]
+		start := start
+		end := end
 		if i > from {
 			start = nil
 		}
@@ -68,7 +72,7 @@ func (w *walker) subtree(n *node, start, end []byte) bool {
 			end = nil
 		}
 		inside := start == nil && end == nil
-		if c.deleted < w.since && (c.live == 0 || inside && c.put < w.known) {
+		if c.deleted < w.since && (c.live == 0 || (inside && c.put < w.known)) {
 			w.skipped += c.live
 			continue
 		}

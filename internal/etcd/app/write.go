@@ -81,9 +81,12 @@ func (a *App) indexChange(c *change, at op.Position, st statemachine.View) bool 
 		return a.indexRun(c, at, st)
 	}
 	a.index.add(c.Key, newStamp(at, c.kind == deleteRecord), func(it item) {
-		c.oldSize, it.size = int(it.size), 0
+		c.oldSize = int(it.size)
+		it.size = 0
 		if c.kind == putRecord {
-			it.size, it.create, it.version = int32(charge(&c.Pair)), c.Create, c.Version
+			it.size = int32(charge(&c.Pair))
+			it.create = c.Create
+			it.version = c.Version
 		}
 		a.setLease(it, c.Lease, c.space)
 	})

@@ -45,7 +45,8 @@ type decoder struct {
 
 func (d *decoder) fail(err Error) {
 	if d.err == OK {
-		d.b, d.err = nil, err
+		d.b = nil
+		d.err = err
 	}
 }
 
@@ -69,7 +70,7 @@ func (d *decoder) byte() byte {
 
 func (d *decoder) uint() uint64 {
 	v, n := binary.Uvarint(d.b)
-	if n <= 0 || n > 1 && d.b[n-1] == 0 {
+	if n <= 0 || (n > 1 && d.b[n-1] == 0) {
 		d.fail(ErrMalformed)
 		return 0
 	}
@@ -96,7 +97,7 @@ func (d *decoder) count(size int) int {
 func (d *decoder) entryCount() int {
 	n := d.count(1)
 	d.entries += n
-	if d.entries > MaxExtendedEntries || d.entries > MaxTxnEntries && !d.extended {
+	if d.entries > MaxExtendedEntries || (d.entries > MaxTxnEntries && !d.extended) {
 		d.fail(ErrTxnTooLarge)
 		return 0
 	}
@@ -116,7 +117,8 @@ func (d *decoder) bytes() []byte {
 func (d *decoder) span() Span { return Span{Key: d.bytes(), End: d.bytes()} }
 
 func (d *decoder) position() Position {
-	revision, index := d.int(), d.uint()
+	revision := d.int()
+	index := d.uint()
 	if index > 0xffff {
 		d.fail(ErrMalformed)
 	}

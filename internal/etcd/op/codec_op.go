@@ -63,9 +63,11 @@ func (o *Op) Decode(b []byte) Error {
 	*o = Op{Kind: kind &^ ExtendedBit, Extended: d.extended}
 	switch kind {
 	case KindRequest | longBits, KindPage | longBits:
-		o.Kind, o.Long = kind&^longBits, true
+		o.Kind = kind &^ longBits
+		o.Long = true
 	case KindPage | shortBits, KindEvents | shortBits:
-		o.Kind, o.Short = kind&^shortBits, true
+		o.Kind = kind &^ shortBits
+		o.Short = true
 	}
 	switch o.Kind {
 	case KindRequest:
@@ -194,7 +196,7 @@ func (c *Compare) append(b []byte, extended bool) []byte {
 func (d *decoder) compare(c *Compare) {
 	c.Span, c.Target, c.Relation = d.span(), Target(d.byte()), Relation(d.byte())
 	if d.extended && !c.Single() {
-		c.Checked = Checked{d.int(), d.bytes()}
+		c.Checked = Checked{Revision: d.int(), Below: d.bytes()}
 	}
 	if c.Target == TargetValue {
 		c.Value = d.bytes()

@@ -61,7 +61,7 @@ func DecodeResult(b []byte) (*Result, error) {
 	} else {
 		r.Compacted = d.int()
 		for r.Error == ErrUnfinished && len(d.b) > 0 && len(r.Checked) < MaxExtendedEntries {
-			r.Checked = append(r.Checked, Checked{d.int(), d.bytes()})
+			r.Checked = append(r.Checked, Checked{Revision: d.int(), Below: d.bytes()})
 		}
 	}
 	if d.finish() != OK {

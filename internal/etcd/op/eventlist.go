@@ -24,7 +24,8 @@ func (l *EventList) Add(e *Event) {
 
 // Reset empties l.
 func (l *EventList) Reset() {
-	l.n, l.data = 0, l.data[:0]
+	l.n = 0
+	l.data = l.data[:0]
 	if cap(l.data) > maxKeptBytes {
 		l.data = nil
 	}

@@ -16,7 +16,7 @@ func IsSimpleWrite(b []byte) bool {
 		return RequestKind(b[2]) != Range && d.simpleRequest() && d.finish() == OK
 	}
 	d.byte()
-	if n := d.uint(); n > 1 || n == 1 && !d.simpleCompare() {
+	if n := d.uint(); n > 1 || (n == 1 && !d.simpleCompare()) {
 		return false
 	}
 	var reads, writes bool
@@ -29,7 +29,8 @@ func IsSimpleWrite(b []byte) bool {
 		if n > 1 || !d.simpleRequest() {
 			return false
 		}
-		reads, writes = reads || isRead, writes || !isRead
+		reads = reads || isRead
+		writes = writes || !isRead
 	}
 	// The result of an operation that may write leaves out large values, but that of a pure read does not.
 	return (writes || !reads) && d.finish() == OK

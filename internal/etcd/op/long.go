@@ -25,11 +25,13 @@ func ContinueRead(step, joined, result []byte) (next, all []byte) {
 		last := &r.Response
 		if last.Rest != nil && len(last.Rest.From) > 0 && len(joined)+len(result) < longBytes {
 			page := last.NextPage(&o.Request)
-			page.Extended, page.Long = true, true
+			page.Extended = true
+			page.Long = true
 			next = page.Encode()
 		}
 		if before, err := DecodeResult(joined); err == nil {
-			last.Pairs, last.Count = append(before.Response.Pairs, last.Pairs...), before.Response.Count+last.Count
+			last.Pairs = append(before.Response.Pairs, last.Pairs...)
+			last.Count = before.Response.Count + last.Count
 		}
 		return next, r.Append(nil)
 	}

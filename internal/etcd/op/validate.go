@@ -39,9 +39,12 @@ func (o *Op) Validate() Error {
 }
 
 func (o *Op) validateRequest() Error {
-	q, maxOps, maxEntries := &o.Request, MaxTxnOps, MaxTxnEntries
+	q := &o.Request
+	maxOps := MaxTxnOps
+	maxEntries := MaxTxnEntries
 	if o.Extended {
-		maxOps, maxEntries = MaxExtendedEntries, MaxExtendedEntries
+		maxOps = MaxExtendedEntries
+		maxEntries = MaxExtendedEntries
 	}
 	err := q.CheckFields(maxOps)
 	if err != OK || q.Kind != Txn {
@@ -68,7 +71,8 @@ func (q *Request) Size() (entries, depth int) {
 	for _, branch := range [][]Request{q.Success, q.Failure} {
 		for i := range branch {
 			e, d := branch[i].Size()
-			entries, depth = entries+1+e, max(depth, d)
+			entries = entries + 1 + e
+			depth = max(depth, d)
 		}
 	}
 	return entries, depth + 1
@@ -138,7 +142,8 @@ func (q *Request) appendWrites(writes []write, extended bool) ([]write, bool) {
 	for _, branch := range [][]Request{q.Success, q.Failure} {
 		first := len(writes)
 		for step := range branch {
-			from, ok := len(writes), false
+			from := len(writes)
+			ok := false
 			writes, ok = branch[step].appendWrites(writes, extended)
 			if !ok {
 				return nil, false
@@ -164,7 +169,8 @@ func conflict(writes []write, branch []Request, extended bool) bool {
 	})
 	// These hold the deletions seen so far. The steps of later are numbered backwards.
 	n := len(branch)
-	earlier, later := make(reach, n+1), make(reach, n+1)
+	earlier := make(reach, n+1)
+	later := make(reach, n+1)
 	var lastPut write
 	for _, w := range writes {
 		nested := branch[w.step].Kind == Txn

@@ -80,7 +80,8 @@ func openVerified(path string, _ int, _ os.FileMode) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	hash, want := sha256.New(), make([]byte, sha256.Size)
+	hash := sha256.New()
+	want := make([]byte, sha256.Size)
 	size, _ := f.Seek(-sha256.Size, io.SeekEnd) // If the file is too short, the comparison fails.
 	_, _ = io.ReadFull(f, want)
 	if _, err := io.Copy(hash, io.NewSectionReader(f, 0, size)); err != nil || !bytes.Equal(hash.Sum(nil), want) {
@@ -90,7 +91,9 @@ func openVerified(path string, _ int, _ os.FileMode) (*os.File, error) {
 }
 
 func read(tx *bbolt.Tx, st statemachine.State, warn func([]string), done *app.Imported) (err error) {
-	meta, leases, keys := tx.Bucket([]byte("meta")), tx.Bucket([]byte("lease")), tx.Bucket([]byte("key"))
+	meta := tx.Bucket([]byte("meta"))
+	leases := tx.Bucket([]byte("lease"))
+	keys := tx.Bucket([]byte("key"))
 	if meta == nil || leases == nil || keys == nil {
 		return errForeign
 	}
@@ -102,13 +105,17 @@ func read(tx *bbolt.Tx, st statemachine.State, warn func([]string), done *app.Im
 			"this snapshot without an alarm, so make sure that it comes from a sound member"})
 	}
 
-	compacted, ttls := revisionOf(meta.Get([]byte("scheduledCompactRev"))), make(map[int64]int64)
-	cursor, last, changes := keys.Cursor(), int64(0), 0
+	compacted := revisionOf(meta.Get([]byte("scheduledCompactRev")))
+	ttls := make(map[int64]int64)
+	cursor := keys.Cursor()
+	last := int64(0)
+	changes := 0
 	for k, _ := cursor.First(); k != nil; k, _ = cursor.Next() {
 		gap := revisionOf(k) - max(last, compacted) // A watch would have to step through the unused revisions.
 		changes++
 		if revisionOf(k) != last {
-			last, changes = revisionOf(k), 1
+			last = revisionOf(k)
+			changes = 1
 		}
 		if last >= compacted && (changes > math.MaxUint16 || gap > 1000) {
 			compacted = last + 1

@@ -19,7 +19,12 @@ type bulkEncodings chan struct{}
 func newBulkEncodings() bulkEncodings { return make(bulkEncodings, max(1, runtime.GOMAXPROCS(0)/2)) }
 
 // codec returns a codec that is like base, except that huge watch responses wait for their turn.
-func (b bulkEncodings) codec(base encoding.CodecV2) encoding.CodecV2 { return bulkCodec{base, b} }
+func (b bulkEncodings) codec(base encoding.CodecV2) encoding.CodecV2 {
+	return bulkCodec{
+		CodecV2: base,
+		turns:   b,
+	}
+}
 
 type bulkCodec struct {
 	encoding.CodecV2

@@ -38,7 +38,8 @@ func (p *proxy) decode(ctx context.Context, recv func(any) error, m any, held *r
 	if err != nil {
 		return err
 	}
-	size, messages := len(data), 0
+	size := len(data)
+	messages := 0
 	switch m := m.(type) {
 	case *pb.TxnRequest:
 		err = p.countMessages(data, m.ProtoReflect().Descriptor(), 0, &messages)
@@ -130,7 +131,8 @@ func (b *body) Read(p []byte) (int, error) {
 // next prepares for the next message of a stream, for which there is no deadline yet.
 func (b *body) next() {
 	if b.stream != nil {
-		b.size, b.messages = 0, 0
+		b.size = 0
+		b.messages = 0
 		b.due.Store(nil)
 		_ = b.stream.SetReadDeadline(time.Time{}) // This fails only if the connection is closed.
 	}

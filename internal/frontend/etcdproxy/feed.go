@@ -109,7 +109,7 @@ func (f *feed) run(ctx context.Context) {
 	for await(ctx, f.due) {
 		joining, from := f.prepare()
 		head := f.head.Load()
-		if from == math.MaxInt64 || head != 0 && head == batch && from > revision { // There is nothing to fetch.
+		if from == math.MaxInt64 || (head != 0 && head == batch && from > revision) { // There is nothing to fetch.
 			f.publish(joining, &page{from: from, next: from, revision: revision})
 			continue
 		}
@@ -118,7 +118,8 @@ func (f *feed) run(ctx context.Context) {
 		case err != nil:
 			f.handleFailure(ctx, f.attached, err)
 		case !p.partial:
-			batch, revision = head, p.revision
+			batch = head
+			revision = p.revision
 			f.publish(joining, p)
 		}
 		if err != nil || p.more || p.compacted != 0 {
@@ -153,7 +154,8 @@ func (f *feed) prepare() (joining watchSet, from int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.removed > len(f.attached)/16 { // This keeps the cost of a removal constant on average.
-		f.filter, f.removed = filter{}, 0
+		f.filter = filter{}
+		f.removed = 0
 		f.filter.add(f.attached)
 	}
 	f.filter.add(f.joining)
@@ -275,7 +277,9 @@ func (f *feed) forget(w *watch) {
 	if w.attached {
 		delete(f.attached, w)
 		delete(f.joining, w)
-		w.attached, w.indexed, f.removed = false, false, f.removed+1
+		w.attached = false
+		w.indexed = false
+		f.removed++
 	}
 }
 
@@ -297,7 +301,8 @@ func (f *feed) setAside(p *page, joining, aside watchSet) int64 {
 		}
 	}
 	maps.DeleteFunc(joining, func(w *watch, _ struct{}) bool { return !w.attached })
-	f.filter, f.removed = filter{}, 0
+	f.filter = filter{}
+	f.removed = 0
 	f.filter.add(remaining)
 	return f.firstNeeded(joining)
 }
@@ -313,7 +318,8 @@ func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 	next := smallRead
 	for await(ctx, s.lagging) {
 		f.mu.Lock()
-		behind, full := maps.Clone(s.behind), s.isFull()
+		behind := maps.Clone(s.behind)
+		full := s.isFull()
 		f.mu.Unlock()
 		if len(behind) > 0 && !full { // The writer rings again when it has emptied the queue.
 			if f.servePage(ctx, 0, behind, next) {
@@ -335,7 +341,9 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, fi
 	if len(watches) == 0 {
 		return false
 	}
-	list, wanted, minBytes := slices.Collect(maps.Keys(watches)), filter{}, 0
+	list := slices.Collect(maps.Keys(watches))
+	wanted := filter{}
+	minBytes := 0
 	wanted.add(watches)
 	f.mu.Lock()
 	if len(list) == 1 && list[0].fragment && f.queued < maxAllQueuedBytes {

@@ -65,7 +65,8 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 // request is read, so a call beyond the limit takes no memory.
 func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, names ...string) {
 	some := all
-	some.Methods, some.Streams = nil, nil
+	some.Methods = nil
+	some.Streams = nil
 	for _, m := range all.Methods {
 		if slices.Contains(names, m.MethodName) {
 			if m.MethodName == "Lock" || m.MethodName == "Campaign" {
@@ -119,7 +120,7 @@ func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 			return err
 		}
 		return p.whileServing(stream.Context(), func(ctx context.Context) error {
-			s := &admittedStream{stream, p, reservation{of: &p.decoded}, ctx}
+			s := &admittedStream{ServerStream: stream, p: p, held: reservation{of: &p.decoded}, ctx: ctx}
 			defer s.held.end()
 			return cmp.Or(handle(srv, s), ctx.Err()) // Observe may return nil when it is interrupted.
 		})

@@ -75,7 +75,8 @@ func (p *proxy) serveHealth(w http.ResponseWriter, r *http.Request) {
 // cut off the deletions that make room.
 func (p *proxy) serveChecks(names ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		report, query := "", r.URL.Query()
+		report := ""
+		query := r.URL.Query()
 		for _, name := range names {
 			if slices.Contains(query["exclude"], name) {
 				continue

@@ -76,7 +76,9 @@ func (f *filter) add(watches watchSet) {
 		f.prevKV = f.prevKV || w.prevKV
 		for f.cover(w.Span); f.size > maxFilterBytes; {
 			narrow := f.spans
-			f.spans, f.size, f.cut = nil, 0, f.cut+1+(maxFilterBytes-f.cut)/16
+			f.spans = nil
+			f.size = 0
+			f.cut = f.cut + 1 + (maxFilterBytes-f.cut)/16
 			for _, s := range narrow {
 				f.cover(s)
 			}
@@ -102,7 +104,8 @@ func (f *filter) widen(s op.Span) op.Span {
 
 func (f *filter) cover(s op.Span) {
 	if s = f.widen(s); !hasSpan(f.spans, s) {
-		f.spans, f.size = append(f.spans, s), f.size+spanOverhead+len(s.Key)+len(s.End)
+		f.spans = append(f.spans, s)
+		f.size = f.size + spanOverhead + len(s.Key) + len(s.End)
 	}
 }
 

@@ -50,10 +50,12 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 	if err != nil {
 		return nil, err
 	}
-	mux, hosts := p.newProbeMux(), p.o.hosts()
+	mux := p.newProbeMux()
+	hosts := p.o.hosts()
 	for _, prefix := range []string{"/v3/", "/v3beta/", "/v3alpha/"} { // Older clients still use the last two.
 		mux.HandleFunc(prefix, func(w http.ResponseWriter, r *http.Request) {
-			r.URL.Path, r.URL.RawPath = "/v3/"+strings.TrimPrefix(r.URL.Path, prefix), ""
+			r.URL.Path = "/v3/" + strings.TrimPrefix(r.URL.Path, prefix)
+			r.URL.RawPath = ""
 			p.serveAPI(api, w, r)
 		})
 	}
@@ -110,7 +112,7 @@ func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Reques
 		w.Header().Set("Connection", "close") // The generated handler may still be reading the body when it returns.
 	}
 	r.Body = b
-	api.ServeHTTP(countedWriter{w, &p.joined}, r)
+	api.ServeHTTP(countedWriter{ResponseWriter: w, unread: &p.joined}, r)
 }
 
 // A countedWriter counts a response until its caller has read it, and closes the connection if there is no room.

@@ -58,7 +58,8 @@ func (p *proxy) firstPage(ctx context.Context, o *op.Op) (*op.Response, int64, e
 // replicas' answers differ while writes continue, so that several had to send the pairs. It returns neither a response
 // nor an error if only an ordinary read can tell what is wrong.
 func (p *proxy) readPast(ctx context.Context, q op.Request) (*op.Response, int64, error) {
-	page, answer := &op.Op{Kind: op.KindPage, Request: q, At: op.After(q.Revision)}, make(chan *op.Result, 1)
+	page := &op.Op{Kind: op.KindPage, Request: q, At: op.After(q.Revision)}
+	answer := make(chan *op.Result, 1)
 	page.Request.Revision = 0
 	go func() {
 		r, _ := p.store.do(ctx, page)
@@ -159,7 +160,8 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 	}
 	q.KeysOnly = in.GetKeysOnly()
 	const lastChunk = 10 // As in etcd, more pairs than this take at least two messages.
-	last, sent := new(pb.RangeResponse), int64(0)
+	last := new(pb.RangeResponse)
+	sent := int64(0)
 	for page := (&op.Op{Kind: op.KindRequest, Request: q}); page != nil; {
 		r, err := p.store.do(p.store.staleIf(stream.Context(), in.GetSerializable()), page)
 		if err != nil {
@@ -172,9 +174,11 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 		pairs := r.Response.Pairs
 		slices.SortStableFunc(pairs, orderOf(in).Compare) // Like etcd, this sorts each page on its own.
 		if limit := in.GetLimit(); limit > 0 && int64(len(pairs)) > limit-sent {
-			pairs, last.More = pairs[:limit-sent], true
+			pairs = pairs[:limit-sent]
+			last.More = true
 		}
-		sent, last.Count = sent+int64(len(pairs)), last.Count+r.Response.Count
+		sent += int64(len(pairs))
+		last.Count += r.Response.Count
 		page = r.Response.NextPage(&page.Request)
 		if page == nil {
 			early := max(len(pairs)-lastChunk, 0)

@@ -103,7 +103,7 @@ func (l *lane) addWaiters(connection net.Addr, n int) chan struct{} {
 func (l *lane) take(size int, atFront bool) (load int, stalled <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !atFront && len(l.front) > 0 || l.inFlight > 0 && l.inFlight+size > max(l.window, minWindow) {
+	if (!atFront && len(l.front) > 0) || (l.inFlight > 0 && l.inFlight+size > max(l.window, minWindow)) {
 		return 0, l.stalled
 	}
 	l.inFlight += size
@@ -125,7 +125,7 @@ func (l *lane) leave(size, load int, took time.Duration, answered, timedOut bool
 	}
 	// Growth is limited, because a link may let a short burst through at any speed.
 	factor := min(float64(l.fastest+l.delay)/float64(took+1), 1.5)
-	if fits := int(factor * float64(load)); factor < 1 || answered && fits > l.window {
+	if fits := int(factor * float64(load)); factor < 1 || (answered && fits > l.window) {
 		l.window = fits
 	}
 }

@@ -62,7 +62,8 @@ func (p *proxy) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.
 			return nil, err
 		}
 		for _, id := range r.Leases {
-			out.Leases, from = append(out.Leases, &pb.LeaseStatus{ID: id}), id+1
+			out.Leases = append(out.Leases, &pb.LeaseStatus{ID: id})
+			from = id + 1
 		}
 		if !r.More {
 			out.Header = p.header(r.Revision)

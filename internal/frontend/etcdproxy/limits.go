@@ -92,7 +92,7 @@ func (r *reservation) resize(n int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n = max(n-smallBytes, 0)
-	if r.ended || n > r.taken && !r.of.take(n-r.taken) {
+	if r.ended || (n > r.taken && !r.of.take(n-r.taken)) {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	r.of.release(max(r.taken-n, 0))
@@ -104,5 +104,6 @@ func (r *reservation) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.of.release(r.taken)
-	r.taken, r.ended = 0, true
+	r.taken = 0
+	r.ended = true
 }

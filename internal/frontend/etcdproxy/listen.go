@@ -52,7 +52,7 @@ func ParseProbeAddress(text string, certified bool) (Address, error) {
 		if rest == "" || rest[0] == '@' { // An abstract socket has no permissions to protect it.
 			return Address{}, fmt.Errorf("a socket's address must be unix:PATH with the path of a file, got %q", text)
 		}
-		return Address{"unix", rest, secure}, nil
+		return Address{Network: "unix", Addr: rest, Secure: secure}, nil
 	case "http", "https":
 		text = strings.TrimSuffix(rest, "/")
 	}
@@ -63,7 +63,7 @@ func ParseProbeAddress(text string, certified bool) (Address, error) {
 	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
 		return Address{}, fmt.Errorf("the port must be between 0 and 65535, got %q", port)
 	}
-	return Address{"tcp", text, secure}, nil
+	return Address{Network: "tcp", Addr: text, Secure: secure}, nil
 }
 
 // Listen listens at the address with the given function, which is usually net.Listen. It replaces a socket that a
@@ -102,7 +102,8 @@ func isAbandonedSocket(path string) bool {
 
 // URL returns the endpoint by which clients reach a listener that was opened at this address.
 func (a Address) URL(ln net.Listener) string {
-	scheme, where := "unix", a.Addr
+	scheme := "unix"
+	where := a.Addr
 	if tcp, ok := ln.Addr().(*net.TCPAddr); ok {
 		host, _, _ := net.SplitHostPort(a.Addr) // The name is kept, because the certificate may not list the IP address.
 		if name, err := os.Hostname(); err == nil && tcp.IP.IsUnspecified() {

@@ -70,9 +70,11 @@ type observer struct {
 func (o *observer) Context() context.Context { return o.ctx }
 
 func (o *observer) Send(m *v3electionpb.LeaderResponse) error {
-	began, lag := time.Now(), max(o.lag-time.Since(o.sent), 0)
+	began := time.Now()
+	lag := max(o.lag-time.Since(o.sent), 0)
 	defer time.AfterFunc(maxObserverLag-lag, o.cancel).Stop()
 	err := o.Election_ObserveServer.Send(m)
-	o.lag, o.sent = lag+time.Since(began), time.Now()
+	o.lag = lag + time.Since(began)
+	o.sent = time.Now()
 	return err
 }

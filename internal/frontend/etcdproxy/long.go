@@ -19,7 +19,8 @@ const (
 // readLong has the replicas take many steps of o in one round trip. It returns nil if they do not, and the caller must
 // then take the steps itself.
 func (s *store) readLong(ctx context.Context, o op.Op) *op.Result {
-	o.Extended, o.Long = true, true
+	o.Extended = true
+	o.Long = true
 	encoded := o.Encode()
 	if ctx.Err() != nil || !s.extended.Load() || s.quorum.lost() || len(encoded) > maxLongBytes || !s.long.take(1) {
 		return nil

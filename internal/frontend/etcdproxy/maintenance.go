@@ -64,7 +64,8 @@ func (p *proxy) HashKV(ctx context.Context, in *pb.HashKVRequest) (*pb.HashKVRes
 	if err != nil {
 		return nil, err
 	}
-	hash, revision := fnv.New32a(), cmp.Or(max(in.GetRevision(), 0), now.Revision)
+	hash := fnv.New32a()
+	revision := cmp.Or(max(in.GetRevision(), 0), now.Revision)
 	switch {
 	case revision > now.Revision:
 		return nil, rpctypes.ErrGRPCFutureRev
@@ -79,7 +80,8 @@ func (p *proxy) HashKV(ctx context.Context, in *pb.HashKVRequest) (*pb.HashKVRes
 	}
 	err = p.history(ctx, now.Compacted+1, revision, add)
 	if errors.Is(err, rpctypes.ErrGRPCCompacted) { // A crowded store never stops discarding its history.
-		hash, now.Compacted = fnv.New32a(), revision
+		hash = fnv.New32a()
+		now.Compacted = revision
 		err = p.history(ctx, revision+1, revision, add)
 	}
 	if err != nil {

@@ -42,7 +42,8 @@ func (p *proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
 // countStream adds metrics to a handler of m. An interceptor on the server would also see unknown methods, and
 // keep a series for each name.
 func (p *proxy) countStream(service string, m grpc.StreamDesc, handle grpc.StreamHandler) grpc.StreamHandler {
-	count, info := p.calls.StreamServerInterceptor(), &grpc.StreamServerInfo{
+	count := p.calls.StreamServerInterceptor()
+	info := &grpc.StreamServerInfo{
 		FullMethod: "/" + service + "/" + m.StreamName, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams,
 	}
 	return func(srv any, stream grpc.ServerStream) error { return count(srv, stream, info, handle) }
@@ -57,7 +58,8 @@ func newRequestCounter() *prometheus.CounterVec {
 }
 
 func (p *proxy) countRequest(ctx context.Context, kind string) {
-	label, given := "unknown", metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)
+	label := "unknown"
+	given := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)
 	if len(given) > 0 && apiVersion.MatchString(given[0]) {
 		label = given[0]
 	}

@@ -62,7 +62,8 @@ const (
 func (s *store) fetch(
 	ctx context.Context, batch uint64, at op.Position, f filter, minBytes int, first readKind,
 ) (*page, error) {
-	p, size := &page{from: at.Revision}, 0
+	p := &page{from: at.Revision}
+	size := 0
 	read := op.Op{Kind: op.KindEvents, At: at, Spans: f.spans, PrevKV: f.prevKV}
 	read.LookAhead = minBytes == partly && s.extended.Load()
 	hint := private.Ordinary
@@ -81,10 +82,11 @@ func (s *store) fetch(
 		case r.Error != op.OK:
 			return nil, statusOf(r.Error)
 		}
-		size, read.At = size+p.add(r.Events...), r.Next
+		size += p.add(r.Events...)
+		read.At = r.Next
 		p.partial = r.More && r.Next.Revision == p.from
 		isLarge := size >= responseBytes || len(p.events) >= op.RunKeys
-		if r.More && size < minBytes || p.partial && (minBytes != partly || !isLarge) {
+		if (r.More && size < minBytes) || (p.partial && (minBytes != partly || !isLarge)) {
 			// Reads at a fixed batch miss the revisions that are added meanwhile. Setting more keeps the watches from being
 			// attached before they have caught up, which would make all others wait while the feed read those again.
 			p.more = batch != 0
@@ -94,7 +96,10 @@ func (s *store) fetch(
 			whole := sort.Search(len(p.events), func(i int) bool { return p.events[i].Kv.ModRevision >= r.Next.Revision })
 			p.events = slices.Delete(p.events, whole, len(p.events))
 		}
-		p.next, p.rest, p.more, p.revision = r.Next.Revision, r.Next, p.more || r.More, r.Revision
+		p.next = r.Next.Revision
+		p.rest = r.Next
+		p.more = p.more || r.More
+		p.revision = r.Revision
 		p.dense = denseSpans(f.spans, r.Ahead)
 		p.index()
 		return p, nil
@@ -104,7 +109,8 @@ func (s *store) fetch(
 // denseSpans returns the spans with the highest counts of events, so that the others have fewer than op.RunKeys in
 // total.
 func denseSpans(spans []op.Span, counts []int64) (dense []op.Span) {
-	order, total := make([]int, min(len(spans), len(counts))), int64(0)
+	order := make([]int, min(len(spans), len(counts)))
+	total := int64(0)
 	for i := range order {
 		order[i] = i
 	}
@@ -131,7 +137,8 @@ func firstNeeded(watches watchSet) int64 {
 }
 
 func (p *page) index() {
-	p.byKey, p.bare = make([]int, len(p.events)), make([]*mvccpb.Event, len(p.events))
+	p.byKey = make([]int, len(p.events))
+	p.bare = make([]*mvccpb.Event, len(p.events))
 	for i := range p.byKey {
 		p.byKey[i] = i
 	}
@@ -156,8 +163,8 @@ func (p *page) eventsFor(w *watch) []*mvccpb.Event {
 	events := make([]*mvccpb.Event, 0, len(chosen))
 	for _, i := range chosen {
 		e := p.events[i]
-		if deleted := e.Type == mvccpb.Event_DELETE; e.Kv.ModRevision < w.next || deleted && w.noDelete ||
-			!deleted && w.noPut {
+		if deleted := e.Type == mvccpb.Event_DELETE; e.Kv.ModRevision < w.next || (deleted && w.noDelete) ||
+			(!deleted && w.noPut) {
 			continue
 		}
 		if e.Kv.ModRevision == w.compacted && w.stream.p.o.Strict && p.superseded(i) {
@@ -222,7 +229,8 @@ type sizedResponse struct {
 func (p *page) responsesFor(w *watch) (responses []sizedResponse) {
 	for events := p.eventsFor(w); len(events) > 0; {
 		r, size := firstResponse(w, events)
-		responses, events = append(responses, sizedResponse{r, size}), events[len(r.Events):]
+		responses = append(responses, sizedResponse{WatchResponse: r, size: size})
+		events = events[len(r.Events):]
 	}
 	return responses
 }
@@ -239,7 +247,8 @@ func firstResponse(w *watch, events []*mvccpb.Event) (r *pb.WatchResponse, size 
 		if count > 0 && size+more > responseBytes {
 			break
 		}
-		count, size = end, size+more
+		count = end
+		size += more
 	}
 	return &pb.WatchResponse{WatchId: w.id, Events: events[:count], Fragment: w.fragment && count < len(events)}, size
 }

@@ -163,7 +163,8 @@ func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) er
 	}
 	defer conn.Close()
 	// The pipe has a guard of its own, so that gRPC callers cannot get it closed.
-	rpc, pipeGuard := p.newGRPCServer(), grpclimit.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes)
+	rpc := p.newGRPCServer()
+	pipeGuard := grpclimit.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes)
 	defer rpc.Stop()
 	servers := []func() error{func() error { return rpc.Serve(pipeGuard.Listener(pipe)) }}
 	webs := make([]*http.Server, len(ports))

@@ -98,10 +98,12 @@ func isRejection(err error) bool {
 // record publishes the outcome of a check, and logs any change. It must not be called concurrently.
 func (s *store) record(ctx context.Context, r *op.Result, err error) {
 	q, wasLost := s.quorum, s.quorum.lost()
-	serving, problem := healthv1.HealthCheckResponse_NOT_SERVING, rpctypes.ErrGRPCNoLeader
+	serving := healthv1.HealthCheckResponse_NOT_SERVING
+	problem := rpctypes.ErrGRPCNoLeader
 	switch {
 	case err == nil:
-		serving, problem = healthv1.HealthCheckResponse_SERVING, nil
+		serving = healthv1.HealthCheckResponse_SERVING
+		problem = nil
 		s.probed.Store(r)
 	case isRejection(err):
 		problem = explain(ctx, err)

@@ -109,7 +109,8 @@ func comparison(c *pb.Compare) op.Compare {
 		Target: op.Target(c.GetTarget()), Relation: op.Relation(c.GetResult()),
 	}
 	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known {
-		out.Target, out.Relation = op.TargetVersion, op.Greater
+		out.Target = op.TargetVersion
+		out.Relation = op.Greater
 		if c.GetTarget() != pb.Compare_VALUE { // Only a comparison of values needs a key to exist.
 			out.Number = -1
 		}
@@ -127,7 +128,9 @@ func comparison(c *pb.Compare) op.Compare {
 	case pb.Compare_VALUE:
 		out.Value = c.GetValue()
 	default: // An undefined target equals every operand.
-		out.Target, out.Relation, out.Number = op.TargetVersion, op.Less, -1
+		out.Target = op.TargetVersion
+		out.Relation = op.Less
+		out.Number = -1
 		if c.GetResult() == pb.Compare_EQUAL {
 			out.Relation = op.Greater
 		}

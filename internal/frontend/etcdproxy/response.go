@@ -44,7 +44,9 @@ func (j *joiner) complete(ctx context.Context, q *op.Request, r *op.Response) er
 		if err := j.reserve(more.Pairs); err != nil {
 			return err
 		}
-		r.Pairs, r.Count, r.Rest = append(r.Pairs, more.Pairs...), r.Count+more.Count, more.Rest
+		r.Pairs = append(r.Pairs, more.Pairs...)
+		r.Count += more.Count
+		r.Rest = more.Rest
 		page = more.NextPage(&page.Request)
 	}
 	return nil
@@ -86,7 +88,8 @@ func rangeResponse(q *pb.RangeRequest, r *op.Response, h *pb.ResponseHeader) *pb
 		slices.SortStableFunc(pairs, orderOf(q).Compare)
 	}
 	if limit := q.GetLimit(); limit > 0 && int64(len(pairs)) > limit {
-		pairs, out.More = pairs[:limit], true
+		pairs = pairs[:limit]
+		out.More = true
 	}
 	out.Kvs = keyValues(pairs)
 	if q.GetKeysOnly() { // The values are present if the pairs were sorted by them.
@@ -104,7 +107,8 @@ func txnResponse(q *pb.TxnRequest, r *op.Response, h *pb.ResponseHeader) *pb.Txn
 	}
 	out := &pb.TxnResponse{Header: h, Succeeded: r.Succeeded, Responses: make([]*pb.ResponseOp, len(r.Responses))}
 	for i := range r.Responses {
-		inner, step := &r.Responses[i], new(pb.ResponseOp)
+		inner := &r.Responses[i]
+		step := new(pb.ResponseOp)
 		h := &pb.ResponseHeader{Revision: inner.Revision}
 		switch inner.Kind {
 		case op.Range:
@@ -124,11 +128,17 @@ func txnResponse(q *pb.TxnRequest, r *op.Response, h *pb.ResponseHeader) *pb.Txn
 
 // keyValues converts pairs. The result shares their keys and values.
 func keyValues(pairs []op.Pair) []*mvccpb.KeyValue {
-	messages, out := make([]mvccpb.KeyValue, len(pairs)), make([]*mvccpb.KeyValue, len(pairs))
+	messages := make([]mvccpb.KeyValue, len(pairs))
+	out := make([]*mvccpb.KeyValue, len(pairs))
 	for i := range pairs {
-		from, to := &pairs[i], &messages[i]
-		to.Key, to.Value, to.Lease = from.Key, from.Value, from.Lease
-		to.CreateRevision, to.ModRevision, to.Version = from.Create, from.Mod, from.Version
+		from := &pairs[i]
+		to := &messages[i]
+		to.Key = from.Key
+		to.Value = from.Value
+		to.Lease = from.Lease
+		to.CreateRevision = from.Create
+		to.ModRevision = from.Mod
+		to.Version = from.Version
 		out[i] = to
 	}
 	return out

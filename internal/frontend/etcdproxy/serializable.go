@@ -58,7 +58,8 @@ func (s *store) readSerializable(ctx context.Context, encoded []byte, hint priva
 	if !ok {
 		return nil
 	}
-	got, confirmed := private.Result{}, false
+	got := private.Result{}
+	confirmed := false
 	if !s.quorum.lost() {
 		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
 		defer cancel()
@@ -74,7 +75,7 @@ func (s *store) readSerializable(ctx context.Context, encoded []byte, hint priva
 		got.Value = snapshot.Value
 	}
 	// The later pages of a range have no revision, because they name their own. They fail if the state is too old.
-	if r, err := decode(got.Value); err == nil && (r.Revision >= max(oldest, 1) || r.Revision == 0 && r.Error == op.OK) {
+	if r, err := decode(got.Value); err == nil && (r.Revision >= max(oldest, 1) || (r.Revision == 0 && r.Error == op.OK)) {
 		return r
 	}
 	return nil

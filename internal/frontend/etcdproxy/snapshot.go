@@ -94,10 +94,12 @@ func (p *proxy) export(ctx context.Context, db *bbolt.DB, history bool) error {
 	if !history {
 		now.Compacted = now.Revision + 1 // A watch may start at the compacted revision, so that one must lack no event.
 	}
-	leaseOf, index := make(map[string]int64), uint64(0)
+	leaseOf := make(map[string]int64)
+	index := uint64(0)
 	if err := p.history(ctx, max(now.Compacted, 1), now.Revision, func(pairs []op.Pair) error {
 		return putAll(db, "key", pairs, func(_ int, pair op.Pair) ([]byte, []byte) {
-			leaseOf[string(pair.Key)], index = pair.Lease, index+1
+			leaseOf[string(pair.Key)] = pair.Lease
+			index++
 			value, _ := proto.Marshal(copyOf(&pair)) // Bytes and numbers are always valid.
 			if pair.Version == 0 {
 				return append(revisionKey(pair.Mod, index), 't'), value
@@ -115,7 +117,8 @@ func (p *proxy) export(ctx context.Context, db *bbolt.DB, history bool) error {
 // history calls visit with pages of the pairs as they were before the revision first, and then of the changes from
 // first to last.
 func (p *proxy) history(ctx context.Context, first, last int64, visit func([]op.Pair) error) error {
-	all, from := op.Span{Key: []byte{0}, End: []byte{0}}, op.Position{Revision: first}
+	all := op.Span{Key: []byte{0}, End: []byte{0}}
+	from := op.Position{Revision: first}
 	read := &op.Op{Kind: op.KindPage, At: from, Request: op.Request{Kind: op.Range, Span: all}}
 	for read.Kind == op.KindPage || read.At.Revision <= last {
 		r, err := p.store.do(ctx, read)

@@ -96,7 +96,8 @@ func readRevoked(file string, revoked map[string]bool) error {
 	}
 	block, rest := pem.Decode(text)
 	if block == nil {
-		block, rest = &pem.Block{Bytes: text}, nil
+		block = &pem.Block{Bytes: text}
+		rest = nil
 	}
 	for ; block != nil; block, rest = pem.Decode(rest) {
 		list, err := x509.ParseRevocationList(block.Bytes)

@@ -220,7 +220,8 @@ func (s *watchStream) create(ctx context.Context, q *pb.WatchCreateRequest) erro
 	}
 	created := &pb.WatchResponse{Header: s.p.header(now.Revision), Created: true, CancelReason: s.admit(w)}
 	if created.CancelReason != "" {
-		created.WatchId, created.Canceled = noWatch, true
+		created.WatchId = noWatch
+		created.Canceled = true
 		s.enqueue(created, controlSize)
 		return nil
 	}
@@ -254,7 +255,8 @@ func (s *watchStream) admit(w *watch) (reason string) {
 		for s.watches[s.nextID] != nil {
 			s.nextID++
 		}
-		w.id, s.nextID = s.nextID, s.nextID+1
+		w.id = s.nextID
+		s.nextID++
 	}
 	s.watches[w.id] = w
 	s.feed.watches.Add(1)
@@ -327,7 +329,7 @@ func (s *watchStream) reportProgress() {
 	next := int64(0)
 	for _, w := range s.watches {
 		w.sync()
-		if w.start >= w.next || w.next <= s.progressWanted || next != 0 && w.next != next {
+		if w.start >= w.next || w.next <= s.progressWanted || (next != 0 && w.next != next) {
 			return
 		}
 		next = w.next
@@ -359,7 +361,7 @@ func (s *watchStream) notifyQuiet() {
 
 // isFull reports whether the queue must shrink before more is added. An empty queue is never full.
 func (s *watchStream) isFull() bool {
-	return s.queued >= maxQueuedBytes || s.queued > 0 && s.feed.queued >= maxAllQueuedBytes
+	return s.queued >= maxQueuedBytes || (s.queued > 0 && s.feed.queued >= maxAllQueuedBytes)
 }
 
 func (s *watchStream) enqueue(r *pb.WatchResponse, size int) {
@@ -372,7 +374,8 @@ func (s *watchStream) enqueue(r *pb.WatchResponse, size int) {
 // flush sends the queued responses.
 func (s *watchStream) flush(stream pb.Watch_WatchServer) error {
 	s.feed.mu.Lock()
-	responses, size := s.queue, s.queued
+	responses := s.queue
+	size := s.queued
 	s.queue = nil
 	s.feed.mu.Unlock()
 	for _, r := range responses {
@@ -400,5 +403,7 @@ func (s *watchStream) close() {
 	delete(s.feed.asking, s)
 	s.feed.streams.Add(-1)
 	s.feed.queued -= s.queued
-	s.closed, s.queue, s.queued = true, nil, 0
+	s.closed = true
+	s.queue = nil
+	s.queued = 0
 }

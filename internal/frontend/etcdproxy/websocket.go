@@ -34,7 +34,7 @@ func upgrade(w http.ResponseWriter, r *http.Request, duplex bool, gone func()) (
 		}
 		body.CloseWithError(io.EOF)
 	}()
-	return &socket{conn, requests}, nil
+	return &socket{conn: conn, requests: requests}, nil
 }
 
 func (*socket) Header() http.Header { return http.Header{} }

@@ -80,7 +80,8 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
 	options.WebOrigins = o.Origins
 	monitor := service.NewMonitor(o.Client, d.Ready, o.Logger)
-	options.Metrics, d.warnings.Interval = monitor, service.WarnInterval
+	options.Metrics = monitor
+	d.warnings.Interval = service.WarnInterval
 	server, err := gateway.New(options, d)
 	if err != nil {
 		return err
@@ -113,7 +114,8 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 // alone returns the configuration of a cluster whose only replica is the proxy.
 func alone(c *config.Config, addr net.Addr) *config.Config {
 	one := *c
-	one.ClientAuth, one.Admins = config.NoAuth, nil
+	one.ClientAuth = config.NoAuth
+	one.Admins = nil
 	node := config.Node{Host: "localhost"}
 	if a, ok := addr.(*net.TCPAddr); ok {
 		node = config.Node{Host: a.IP.String(), Port: a.Port}
@@ -325,7 +327,8 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	got, err := s.SubmitUnder(ctx, r.Number, g.Session, r.Op)
 	if request.Lacks(err, request.RightSubmit) { // The operation may be a read that has raced with a write.
 		if read, ok, _ := s.TryRead(ctx, r.Op); ok {
-			got, err = read, nil
+			got = read
+			err = nil
 		}
 	}
 	result := request.Result{

@@ -22,7 +22,7 @@ func (j *journal) updateAccount(s *snapshot) {
 	case c.draw() == nil:
 	case a.change == nil || cmp.Or(cmp.Compare(c.epoch, a.epoch), cmp.Compare(c.newView, a.newView)) > 0:
 		j.closeAccount()
-		*a = account{c, s.at.Add(lateAfter * time.Microsecond)}
+		*a = account{change: c, until: s.at.Add(lateAfter * time.Microsecond)}
 	case !a.until.IsZero() && c.Title == a.Title && c.silent()&^a.silent() == 0 && len(c.Marks) >= len(a.Marks):
 		a.change = c
 	}

@@ -65,13 +65,16 @@ func (s *Server) postAction(r *http.Request) (any, error) {
 	action := Action(r.PathValue("action"))
 	index, err := strconv.Atoi(r.PathValue("index"))
 	if err != nil || deeds[action] == "" || s.o.Controls.Condition(index) == "" {
-		return nil, failure{http.StatusNotFound, "There is no such replica or action."}
+		return nil, failure{status: http.StatusNotFound, text: "There is no such replica or action."}
 	}
 	s.acting.Lock()
 	defer s.acting.Unlock()
 	if liar := s.o.Controls.Liar(); (action == Lie || action == Equivocate) && liar >= 0 && liar != index {
-		return nil, failure{http.StatusConflict, fmt.Sprintf("Tell replica %d to stop lying first. Four replicas tolerate "+
-			"one liar; two could confirm each other's lies.", liar)}
+		return nil, failure{
+			status: http.StatusConflict,
+			text: fmt.Sprintf("Tell replica %d to stop lying first. Four replicas tolerate "+
+				"one liar; two could confirm each other's lies.", liar),
+		}
 	}
 	do := func() error { return s.o.Controls.Do(index, action) }
 	if action == Wipe {
@@ -90,7 +93,10 @@ func (s *Server) postAction(r *http.Request) (any, error) {
 func (s *Server) postEarlyCommit(r *http.Request) (any, error) {
 	value := r.PathValue("value")
 	if value != "on" && value != "off" {
-		return nil, failure{http.StatusBadRequest, "The early commit must be on or off, got " + quote(value) + "."}
+		return nil, failure{
+			status: http.StatusBadRequest,
+			text:   "The early commit must be on or off, got " + quote(value) + ".",
+		}
 	}
 	s.acting.Lock()
 	defer s.acting.Unlock()
@@ -116,10 +122,14 @@ func (g *wipeGuard) allow(s *snapshot, replica int, wipe func() error) error {
 	last := s.polled[g.replica].last()
 	recovered := last.asked.After(g.at) && last.status.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL
 	if !g.at.IsZero() && replica != g.replica && !recovered && s.Voters.Has(g.replica) {
-		return failure{http.StatusConflict, fmt.Sprintf("Wait until replica %d votes again. If two replicas lose their "+
-			"disks at once, too few remember their votes, and the cluster cannot recover by itself.", g.replica)}
+		return failure{
+			status: http.StatusConflict,
+			text: fmt.Sprintf("Wait until replica %d votes again. If two replicas lose their "+
+				"disks at once, too few remember their votes, and the cluster cannot recover by itself.", g.replica),
+		}
 	}
 	err := wipe()
-	g.replica, g.at = replica, time.Now()
+	g.replica = replica
+	g.at = time.Now()
 	return err
 }

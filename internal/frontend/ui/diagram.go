@@ -160,7 +160,8 @@ func (k *sketch) first(id int, holds func(event) bool) (found event, ok bool) {
 	}
 	for _, e := range t.events {
 		if holds(e) && (!ok || e.at < found.at) {
-			found, ok = e, true
+			found = e
+			ok = true
 		}
 	}
 	found.at += t.offset
@@ -213,7 +214,7 @@ func (k *sketch) messages() []*message {
 	var all []*message
 	byKey := make(map[key]*message)
 	get := func(e *event, from, to int) *message {
-		id := key{e.kind, from, to, e.view}
+		id := key{kind: e.kind, from: from, to: to, view: e.view}
 		if e.kind == kindRequest || e.kind == kindReply { // The client does not know the view.
 			id.view = 0
 		}
@@ -230,7 +231,7 @@ func (k *sketch) messages() []*message {
 			for _, other := range k.Lanes {
 				switch {
 				case messageNames[e.kind] == "" || other.ID == own.ID:
-				case e.sent && (e.peer == other.ID || e.peer == everyone && other.ID != clientLane):
+				case e.sent && (e.peer == other.ID || (e.peer == everyone && other.ID != clientLane)):
 					m := get(e, own.ID, other.ID)
 					m.sent = cmp.Or(m.sent, e)
 				case !e.sent && e.peer == other.ID:
@@ -249,7 +250,12 @@ func (k *sketch) drawArrows() {
 	var timed []transit
 	for _, m := range messages {
 		if m.sent != nil && m.arrived != nil {
-			timed = append(timed, transit{k.tracks[m.from].clock, k.tracks[m.to].clock, m.sent.at, m.arrived.at})
+			timed = append(timed, transit{
+				from:    k.tracks[m.from].clock,
+				to:      k.tracks[m.to].clock,
+				sent:    m.sent.at,
+				arrived: m.arrived.at,
+			})
 		}
 	}
 	align(timed, len(k.tracks))
@@ -263,11 +269,14 @@ func (k *sketch) drawArrows() {
 		}
 		switch {
 		case m.sent == nil:
-			a.Start, a.Doubt = a.End, doubtUnsent
+			a.Start = a.End
+			a.Doubt = doubtUnsent
 		case m.arrived == nil:
-			a.End, a.Doubt = a.Start, doubtUnreceived
+			a.End = a.Start
+			a.Doubt = doubtUnreceived
 		case a.End < a.Start:
-			a.Start, a.Doubt = a.End, doubtBackwards
+			a.Start = a.End
+			a.Doubt = doubtBackwards
 		}
 		k.Arrows = append(k.Arrows, a)
 	}
@@ -288,7 +297,13 @@ func (k *sketch) addPhase(kind, name string, start, end int64, format string, ar
 	if n := len(k.Phases); n > 0 {
 		start = k.Phases[n-1].End
 	}
-	k.Phases = append(k.Phases, phase{kind, name, start, max(start, end), fmt.Sprintf(format, args...)})
+	k.Phases = append(k.Phases, phase{
+		Kind:  kind,
+		Name:  name,
+		Start: start,
+		End:   max(start, end),
+		Text:  fmt.Sprintf(format, args...),
+	})
 }
 
 // notableOffset is the smallest correction of a clock that the diagram mentions, in microseconds.
@@ -303,7 +318,8 @@ func (k *sketch) finish() *diagram {
 	backwards := 0
 	for i := range k.Arrows {
 		a := &k.Arrows[i]
-		a.Start, a.End = a.Start-origin, a.End-origin
+		a.Start -= origin
+		a.End -= origin
 		if a.Doubt == doubtBackwards {
 			backwards++
 		}
@@ -313,7 +329,8 @@ func (k *sketch) finish() *diagram {
 	}
 	for i := range k.Phases {
 		p := &k.Phases[i]
-		p.Start, p.End = p.Start-origin, p.End-origin
+		p.Start -= origin
+		p.End -= origin
 	}
 	for i := range k.Lanes {
 		l := &k.Lanes[i]

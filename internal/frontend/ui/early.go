@@ -23,7 +23,8 @@ func (b *batchSketch) findEarly(digest uint64) {
 		if !ok || done.value != digest {
 			continue
 		}
-		prepares, commits := b.votesAt(i, kindPrepare, done), b.votesAt(i, kindCommit, done)
+		prepares := b.votesAt(i, kindPrepare, done)
+		commits := b.votesAt(i, kindCommit, done)
 		held := b.voters.Where(func(from int) bool { _, ok := prepares(from); return ok })
 		heard |= held
 		if _, classic := b.voters.Covering(commits); classic || held.Len() < b.voters.Len() {
@@ -48,7 +49,7 @@ func (b *batchSketch) findEarly(digest uint64) {
 func (b *batchSketch) votesAt(i int, kind pbftv1.TraceKind, committed event) func(from int) (uint64, bool) {
 	return func(from int) (uint64, bool) {
 		e, ok := b.first(i, func(e event) bool {
-			theirs := e.sent && from == i || !e.sent && e.peer == from
+			theirs := (e.sent && from == i) || (!e.sent && e.peer == from)
 			return theirs && e.kind == kind && e.view == committed.view && e.value == committed.value
 		})
 		return uint64(e.at), ok && e.at <= committed.at

@@ -38,8 +38,11 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		}
 		host := (&url.URL{Host: r.Host}).Hostname()
 		if !s.isOwnHost(host) {
-			fail(w, failure{http.StatusForbidden, fmt.Sprintf("this page is not served under the name %q; "+
-				"use localhost, an IP address, or the name that was given to --listen", host)})
+			fail(w, failure{
+				status: http.StatusForbidden,
+				text: fmt.Sprintf("this page is not served under the name %q; "+
+					"use localhost, an IP address, or the name that was given to --listen", host),
+			})
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -50,22 +53,25 @@ func (s *Server) guard(next http.Handler) http.Handler {
 // works through a tunnel.
 func (s *Server) isOwnHost(host string) bool {
 	_, err := netip.ParseAddr(host)
-	return err == nil || strings.EqualFold(host, "localhost") || host != "" && strings.EqualFold(host, s.o.Host)
+	return err == nil || strings.EqualFold(host, "localhost") || (host != "" && strings.EqualFold(host, s.o.Host))
 }
 
 // requireSecret refuses requests that come from another origin or lack the secret.
 func (s *Server) requireSecret(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
+		origin := r.Header.Get("Origin")
+		site := r.Header.Get("Sec-Fetch-Site")
 		given, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 		switch {
 		case origin != "" && origin != "null" && origin != "http://"+r.Host,
 			origin == "null" && site != "same-origin", // Under no-referrer, some browsers hide even the page's own origin.
 			site != "" && site != "same-origin":
-			fail(w, failure{http.StatusForbidden, "requests from other sites are refused"})
+			fail(w, failure{status: http.StatusForbidden, text: "requests from other sites are refused"})
 		case subtle.ConstantTimeCompare([]byte(given), []byte(s.secret)) != 1:
-			fail(w, failure{http.StatusUnauthorized,
-				"Open the whole URL that the program printed, including the part after #. It changes with every start."})
+			fail(w, failure{
+				status: http.StatusUnauthorized,
+				text:   "Open the whole URL that the program printed, including the part after #. It changes with every start.",
+			})
 		default:
 			next.ServeHTTP(w, r)
 		}

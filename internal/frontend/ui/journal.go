@@ -80,7 +80,7 @@ func (j *journal) updateStates(s *snapshot) {
 			j.say(s, levelInfo, "Replica %d has become a member.", r.Index)
 		}
 		states[r.Index] = state
-		if state == old || state == health.Connecting || state == health.Normal && (!known || old == health.Connecting) {
+		if state == old || state == health.Connecting || (state == health.Normal && (!known || old == health.Connecting)) {
 			continue
 		}
 		j.addChange(s, r.Index, old, state)
@@ -94,7 +94,8 @@ func (j *journal) updateStates(s *snapshot) {
 			j.entries = slices.DeleteFunc(j.entries, func(e entry) bool { return e.about.Has(index) })
 		}
 	}
-	j.states, j.current = states, s.current
+	j.states = states
+	j.current = s.current
 }
 
 // addChange describes a replica's move from one state to another.
@@ -103,7 +104,7 @@ func (j *journal) addChange(s *snapshot, index int, old, state string) {
 		j.add(entry{Time: s.at, Level: level, Text: text, about: quorum.SetOf(index)})
 	}
 	wasJoining := old == health.Learner || old == health.Starting
-	if old == health.Unreachable && s.Claim(index) != nil || state == health.Normal && !wasJoining {
+	if (old == health.Unreachable && s.Claim(index) != nil) || (state == health.Normal && !wasJoining) {
 		add(levelGood, fmt.Sprintf("Replica %d answers again.", index))
 	}
 	problems := s.Problems()
@@ -132,7 +133,8 @@ func (j *journal) updateQuorum(s *snapshot) {
 }
 
 func (j *journal) updatePosition(s *snapshot) {
-	at, old := s.Position, j.position
+	at := s.Position
+	old := j.position
 	if at == nil {
 		return
 	}

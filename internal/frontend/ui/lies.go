@@ -31,7 +31,7 @@ type answer struct {
 }
 
 func answerOf(number uint64, result []byte) answer {
-	return answer{number, sha256.Sum256(result), escape.Clip(show(result), maxTitle)}
+	return answer{number: number, digest: sha256.Sum256(result), text: escape.Clip(show(result), maxTitle)}
 }
 
 // explainOutvoted marks the replies that differ from the accepted result, and returns a sentence about each of them.
@@ -73,7 +73,7 @@ func (c *change) findCarried(unfinished map[int]uint64) {
 	var committed quorum.Tally[carriedBatch]
 	for i := range c.tracks {
 		if e, ok := c.first(i, is(kindCommitted)); ok && e.view == c.newView {
-			committed.Add(i, carriedBatch{unfinished[i], e.value})
+			committed.Add(i, carriedBatch{n: unfinished[i], digest: e.value})
 		}
 	}
 	b, ok := committed.Agreed(c.voters)
@@ -84,7 +84,7 @@ func (c *change) findCarried(unfinished map[int]uint64) {
 	for i, t := range c.tracks {
 		other := c.carried.n == 0 || unfinished[i] != b.n
 		t.events = slices.DeleteFunc(t.events, func(e event) bool {
-			return e.kind == kindPrepared && !earlier(e) || other && kindPrePrepare <= e.kind && e.kind <= kindCommitted
+			return (e.kind == kindPrepared && !earlier(e)) || (other && kindPrePrepare <= e.kind && e.kind <= kindCommitted)
 		})
 	}
 }

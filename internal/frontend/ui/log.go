@@ -43,11 +43,12 @@ func (s *Server) streamLog(w http.ResponseWriter, r *http.Request) {
 	}
 	at, err := feed.ParsePosition(text)
 	if err != nil {
-		fail(w, failure{http.StatusBadRequest, capital(quote(err.Error())) + "."})
+		fail(w, failure{status: http.StatusBadRequest, text: capital(quote(err.Error())) + "."})
 		return
 	}
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	out, flusher := json.NewEncoder(w), http.NewResponseController(w)
+	out := json.NewEncoder(w)
+	flusher := http.NewResponseController(w)
 	lines := 0
 	_ = flusher.Flush() // If the browser has disconnected, the first write will fail too.
 	for line := range read(r.Context(), at) {
@@ -98,7 +99,8 @@ func (s *Server) linesBefore(ctx context.Context, end feed.Position) iter.Seq[lo
 		case err != nil:
 			found = []logLine{unreadable(err)}
 		}
-		lines, end = append(found, lines...), from
+		lines = append(found, lines...)
+		end = from
 		if !complete {
 			break
 		}

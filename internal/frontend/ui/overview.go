@@ -100,7 +100,8 @@ func summarise(s *snapshot) *overview {
 		n := r.last().report.trace.GetLatestBatch()
 		return n, n != 0
 	}))
-	liars, owners := s.liars(), s.view.Found.Owners()
+	liars := s.liars()
+	owners := s.view.Found.Owners()
 	for _, r := range s.Replicas {
 		v := replicaView{Index: r.Index, Address: quote(r.Addr), Votes: s.Voters.Has(r.Index), State: s.State(&r)}
 		v.Caught, v.Owner = liars.Has(r.Index), quote(owners[strconv.Itoa(r.Index)])

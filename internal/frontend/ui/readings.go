@@ -61,7 +61,13 @@ func newSnapshot(v *clusterview.View, polled map[int]replica, current bool) *sna
 			members = append(members, m)
 		}
 	}
-	return &snapshot{health.Examine(v, members), time.Now(), v, polled, current}
+	return &snapshot{
+		Cluster: health.Examine(v, members),
+		at:      time.Now(),
+		view:    v,
+		polled:  polled,
+		current: current,
+	}
 }
 
 // reached returns the highest value that f+1 of the answering voters have reached.
@@ -96,7 +102,8 @@ func throughput(r replica) (uint64, bool) {
 // latency returns the mean time that a replica claims its recent batches took, in microseconds.
 func latency(r replica) (uint64, bool) {
 	first, last, ok := r.window()
-	a, b := first.report.trace, last.report.trace
+	a := first.report.trace
+	b := last.report.trace
 	if !ok || a == nil || b.GetTimedBatches() <= a.GetTimedBatches() || b.GetTimedUs() < a.GetTimedUs() {
 		return 0, false
 	}

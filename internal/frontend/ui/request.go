@@ -35,9 +35,12 @@ func requestDiagram(s *snapshot, n uint64, reports map[int]report, own *ownReque
 	}
 	digest, ok := digests.Agreed(k.voters)
 	if !ok {
-		return nil, failure{http.StatusNotFound, fmt.Sprintf("Too few replicas have a trace of batch %d. "+
-			"A replica traces only its last few hundred batches, skips most of them while it orders more than "+
-			"1,000 a second, and forgets them when it restarts.", n)}
+		return nil, failure{
+			status: http.StatusNotFound,
+			text: fmt.Sprintf("Too few replicas have a trace of batch %d. "+
+				"A replica traces only its last few hundred batches, skips most of them while it orders more than "+
+				"1,000 a second, and forgets them when it restarts.", n),
+		}
 	}
 	b := batchSketch{sketch: k, n: n, own: own}
 	b.requests, _ = sizes.Agreed(k.voters)
@@ -107,7 +110,8 @@ func (b *batchSketch) explain() {
 	b.drawMarks(kindPrepared, "prepared", func(event) string { return "is prepared" })
 	b.drawMarks(kindCommitted, "committed", func(event) string { return "has committed the batch" })
 	b.drawMarks(kindExecuted, "executed", func(event) string { return "has executed the batch" })
-	start, early := b.explainProposal(), b.voters.Vouch(b.early)
+	start := b.explainProposal()
+	early := b.voters.Vouch(b.early)
 	if early {
 		b.explainEarlyCommit(start)
 	} else {
@@ -130,7 +134,8 @@ func (b *batchSketch) explain() {
 
 // explainVotes adds the two rounds of votes of classic PBFT.
 func (b *batchSketch) explainVotes(start int64) {
-	quorum, all := b.voters.Quorum(), b.voters.Len()
+	quorum := b.voters.Quorum()
+	all := b.voters.Len()
 	if at, ok := b.byQuorum(is(kindPrepared)); ok {
 		b.addPhase("prepare", "Prepare", min(start, at), at,
 			"Each replica records the batch and tells all the others that it accepts it. With %d of %d matching prepares, "+

@@ -99,7 +99,8 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		return err
 	}
 	defer done()
-	s.watcher.view, s.watcher.polled = new(*view), make(map[int]replica)
+	s.watcher.view = new(*view)
+	s.watcher.polled = make(map[int]replica)
 	ctx, cancel := context.WithCancel(ctx)
 	server := &http.Server{
 		Handler: s.handler(), BaseContext: func(net.Listener) context.Context { return ctx },
@@ -175,7 +176,7 @@ func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func fail(w http.ResponseWriter, err error) {
-	f := failure{http.StatusBadGateway, quote(err.Error())}
+	f := failure{status: http.StatusBadGateway, text: quote(err.Error())}
 	errors.As(err, &f)
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(f.status)

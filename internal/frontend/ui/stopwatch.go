@@ -65,7 +65,7 @@ func (w *stopwatch) find(batch uint64) *ownRequest {
 		}
 		for _, list := range w.events {
 			for _, e := range list {
-				if e.at >= r.began && (e.sent && e.value == r.number || !e.sent && e.value == batch) {
+				if e.at >= r.began && ((e.sent && e.value == r.number) || (!e.sent && e.value == batch)) {
 					r.events = append(r.events, e)
 				}
 			}
@@ -83,7 +83,7 @@ func (w *stopwatch) intercept(replica int) grpc.StreamClientInterceptor {
 		if err != nil || method != pbftv1.ClientService_Session_FullMethodName {
 			return stream, err
 		}
-		return timedStream{stream, w, replica}, nil
+		return timedStream{ClientStream: stream, watch: w, replica: replica}, nil
 	}
 }
 

@@ -36,9 +36,12 @@ func (s *Server) postSubmit(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if len(operation) > maxOperation {
-		return nil, failure{http.StatusRequestEntityTooLarge, fmt.Sprintf(
-			"The form accepts operations of up to %d bytes, but this one has %d. Use “pbft submit” for larger ones.",
-			maxOperation, max(r.ContentLength, int64(len(operation))))}
+		return nil, failure{
+			status: http.StatusRequestEntityTooLarge,
+			text: fmt.Sprintf(
+				"The form accepts operations of up to %d bytes, but this one has %d. Use “pbft submit” for larger ones.",
+				maxOperation, max(r.ContentLength, int64(len(operation)))),
+		}
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), submitTimeout)
 	defer cancel()
@@ -97,13 +100,22 @@ func explainFailure(err error) error {
 	var unknown *pbftclient.UnknownError
 	switch {
 	case errors.As(err, &refused):
-		return failure{http.StatusUnprocessableEntity, "The request was refused: " + quote(refused.Message)}
+		return failure{
+			status: http.StatusUnprocessableEntity,
+			text:   "The request was refused: " + quote(refused.Message),
+		}
 	case errors.Is(err, pbftclient.ErrNotSent):
-		return failure{http.StatusServiceUnavailable, "The request was not sent, because too few replicas answer."}
+		return failure{
+			status: http.StatusServiceUnavailable,
+			text:   "The request was not sent, because too few replicas answer.",
+		}
 	case errors.As(err, &unknown):
-		return failure{http.StatusGatewayTimeout, fmt.Sprintf("There is no result yet, and the request may still be "+
-			"executed. Before you send it again, run “pbft outcome %s %d --session %d --since %d”.",
-			quote(escape.ShellWord(unknown.Client)), unknown.Number, unknown.Session, unknown.Since)}
+		return failure{
+			status: http.StatusGatewayTimeout,
+			text: fmt.Sprintf("There is no result yet, and the request may still be "+
+				"executed. Before you send it again, run “pbft outcome %s %d --session %d --since %d”.",
+				quote(escape.ShellWord(unknown.Client)), unknown.Number, unknown.Session, unknown.Since),
+		}
 	}
 	return err
 }
@@ -114,7 +126,8 @@ func (s *Server) describe(operation, result []byte) (opText, resultText string) 
 	if application == "etcd" { // Its operations and results are binary.
 		a, b, ok := op.Describe(operation, result)
 		if ok {
-			operation, result = []byte(a), []byte(b)
+			operation = []byte(a)
+			result = []byte(b)
 		}
 	}
 	return show(operation), show(result)

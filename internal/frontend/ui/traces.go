@@ -31,7 +31,10 @@ func (s *Server) getRequest(r *http.Request) (any, error) {
 		var err error
 		n, err = strconv.ParseUint(text, 10, 64)
 		if err != nil || n == 0 {
-			return nil, failure{http.StatusBadRequest, "The batch must be a positive number, got " + quote(text) + "."}
+			return nil, failure{
+				status: http.StatusBadRequest,
+				text:   "The batch must be a positive number, got " + quote(text) + ".",
+			}
 		}
 	}
 	cluster := s.watcher.snapshot()
@@ -104,7 +107,7 @@ func (c *traceCache) merge(n uint64, reports map[int]report) map[int]report {
 	defer c.mu.Unlock()
 	i := slices.IndexFunc(c.batches, func(b cachedBatch) bool { return b.n == n })
 	if i < 0 {
-		c.batches = appendBounded(c.batches, cachedBatch{n, make(map[int]report)}, keptTraces)
+		c.batches = appendBounded(c.batches, cachedBatch{n: n, reports: make(map[int]report)}, keptTraces)
 		i = len(c.batches) - 1
 	}
 	for replica, r := range reports {

@@ -25,7 +25,7 @@ func problemOf(p health.Problem) problem {
 	if p.Warning {
 		level = levelWarning
 	}
-	return problem{level, capital(p.Text) + ".", p.Quote}
+	return problem{Level: level, Text: capital(p.Text) + ".", Quote: p.Quote}
 }
 
 // verdict is the headline above the problems.

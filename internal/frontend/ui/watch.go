@@ -64,7 +64,8 @@ func (w *watcher) adopt(v clusterview.View) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	maps.DeleteFunc(w.polled, func(i int, _ replica) bool { return i >= len(v.Conns) || v.Conns[i] != w.view.Conns[i] })
-	w.view, w.current = &v, w.current || v.Unconfirmed == nil
+	w.view = &v
+	w.current = w.current || v.Unconfirmed == nil
 }
 
 // poll asks a replica for its status and its trace.
@@ -85,7 +86,7 @@ func (w *watcher) poll(ctx context.Context, i int) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	r := replica{w.polled[i].readings, err}
+	r := replica{readings: w.polled[i].readings, err: err}
 	if err == nil {
 		r.readings = appendBounded(slices.Clone(r.readings), x, keptReadings)
 	}

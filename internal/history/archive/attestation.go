@@ -106,7 +106,8 @@ func (p *Panel) Parse(data []byte, previous *Attestation) (*Attestation, error) 
 	count := in.U32()
 	ok := count <= MaxAttested && 0 < a.First && a.First <= a.Last
 	for last := a.First - 1; ok && count > 0; count-- {
-		n, listed := in.U64(), Parts(in.U8())
+		n := in.U64()
+		listed := Parts(in.U8())
 		marks := previous.At(n)
 		for part := range NumParts {
 			if listed.Has(part) {
@@ -114,7 +115,8 @@ func (p *Panel) Parse(data []byte, previous *Attestation) (*Attestation, error) 
 			}
 		}
 		ok = last < n && n <= a.Last && listed <= Whole && !marks[Batch].IsZero()
-		a.Held, last = append(a.Held, Attested{n, marks}), n
+		a.Held = append(a.Held, Attested{N: n, Marks: marks})
+		last = n
 	}
 	a.Signature = slices.Clone(in.Bytes())
 	switch {
@@ -139,7 +141,8 @@ type Finding struct {
 
 // Find compares what the voters say about batch n. pending holds those that have yet to answer.
 func (p *Panel) Find(n uint64, pending quorum.Set) Finding {
-	f, said := Finding{N: n}, make([]Marks, len(p.Latest))
+	f := Finding{N: n}
+	said := make([]Marks, len(p.Latest))
 	for i, a := range p.Latest {
 		said[i] = a.At(n)
 	}
@@ -149,7 +152,10 @@ func (p *Panel) Find(n uint64, pending quorum.Set) Finding {
 			mark := said[i][part]
 			same := p.Voters.Where(func(k int) bool { return !mark.IsZero() && said[k][part] == mark })
 			if p.Voters.Vouch(same) {
-				f.Parts, f.Marks[part], f.Holders[part], open = f.Parts.With(part), mark, same, false
+				f.Parts = f.Parts.With(part)
+				f.Marks[part] = mark
+				f.Holders[part] = same
+				open = false
 				break
 			}
 			open = open || p.Voters.Vouch(same|pending)

@@ -45,7 +45,7 @@ func (g *Guesser) Next(r *Record, b *message.Batch) (guess *Link) {
 		g.bytes -= g.recent[0].size()
 		g.recent[0], g.recent = parsed{}, g.recent[1:]
 	}
-	g.recent, g.bytes = append(g.recent, parsed{r, b}), g.bytes+parsed{r, b}.size()
+	g.recent, g.bytes = append(g.recent, parsed{Record: r, batch: b}), g.bytes+parsed{Record: r, batch: b}.size()
 	height, linked := Height(r.Header.N), *r
 	if !r.Parts.Has(Proof) {
 		if !r.Parts.Has(Results) {
@@ -66,7 +66,8 @@ func (g *Guesser) answers(r *Record, b *message.Batch) (answers []byte) {
 		if it.Applied() {
 			continue
 		}
-		res, o := it.Result, originals[numbered{string(it.Group.Client), it.Number}]
+		res := it.Result
+		o := originals[numbered{client: string(it.Group.Client), number: it.Number}]
 		switch {
 		case res.Status == request.StatusExpired:
 		case res.Status == request.StatusRejected:
@@ -91,23 +92,24 @@ func (g *Guesser) answers(r *Record, b *message.Batch) (answers []byte) {
 
 // originals finds the first execution of each request of a batch that the application did not execute there.
 func (g *Guesser) originals(r *Record, b *message.Batch) map[numbered]original {
-	found, sought := make(map[numbered]original), make(map[numbered]bool)
+	found := make(map[numbered]original)
+	sought := make(map[numbered]bool)
 	for it := range r.Items(b) {
 		if it.Applied() || it.Result.Status == request.StatusExpired {
 			continue
 		}
-		id := numbered{string(it.Group.Client), it.Number}
+		id := numbered{client: string(it.Group.Client), number: it.Number}
 		res, session := g.Lookup(id.client, 0, id.number)
-		found[id] = original{res, session}
+		found[id] = original{Result: res, session: session}
 		if it.Kind == request.KindOperation && !it.Retires() {
 			sought[id] = true
 		}
 	}
 	for i := len(g.recent) - 1; i >= 0 && len(sought) > 0; i-- {
 		for it := range g.recent[i].Items(g.recent[i].batch) {
-			if it.Applied() && sought[numbered{string(it.Group.Client), it.Number}] {
-				id := numbered{string(it.Group.Client), it.Number}
-				found[id] = original{it.Result, it.Group.Session}
+			if it.Applied() && sought[numbered{client: string(it.Group.Client), number: it.Number}] {
+				id := numbered{client: string(it.Group.Client), number: it.Number}
+				found[id] = original{Result: it.Result, session: it.Group.Session}
 				delete(sought, id)
 			}
 		}

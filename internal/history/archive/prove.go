@@ -21,7 +21,12 @@ type Step struct {
 // Step returns the step of a record, which must have a link.
 func (r *Record) Step() Step {
 	h := &r.Header
-	return Step{r.Cluster, h.N, r.Link.Leaf(r.Cluster, h.Epoch, h.N, r.Digest(), r.TimeUS), r.Link.Merged}
+	return Step{
+		Cluster: r.Cluster,
+		N:       h.N,
+		Leaf:    r.Link.Leaf(r.Cluster, h.Epoch, h.N, r.Digest(), r.TimeUS),
+		Merged:  r.Link.Merged,
+	}
 }
 
 // Append appends the step's encoding.
@@ -52,7 +57,8 @@ type Prover map[uint64]crypto.Digest
 // have no effect. To prove the batches of a range, the steps must include theirs, and those of the last one's
 // ancestors. NewProver reorders the steps.
 func NewProver(f *crypto.Frontier, steps []Step) Prover {
-	p, n := make(Prover, len(steps)), f.Size
+	p := make(Prover, len(steps))
+	n := f.Size
 	for _, peak := range slices.Backward(f.Peaks) {
 		p[n] = peak
 		n &= n - 1
@@ -106,10 +112,13 @@ type (
 // only ones that lead to this root.
 func (r *Record) resultsRoot(b *message.Batch, answers []byte) (root crypto.Digest, ok bool) {
 	var order []session
-	blocks, skipped, used := make(map[session][]byte), make(map[session]bool), make(map[numbered]bool)
+	blocks := make(map[session][]byte)
+	skipped := make(map[session]bool)
+	used := make(map[numbered]bool)
 	ok = true
 	complete := r.walk(b, answers, func(it *Item) bool {
-		s, res := session{string(it.Group.Client), it.Group.Session}, &it.Result
+		s := session{client: string(it.Group.Client), id: it.Group.Session}
+		res := &it.Result
 		if !it.Known { // Only the requests of a skipped group have no result.
 			skipped[s] = true
 			return !it.Executed && res.Status == request.StatusRejected
@@ -118,7 +127,7 @@ func (r *Record) resultsRoot(b *message.Batch, answers []byte) (root crypto.Dige
 			order = append(order, s)
 		}
 		blocks[s] = request.AppendResult(blocks[s], s.id, res)
-		id := numbered{s.client, it.Number}
+		id := numbered{client: s.client, number: it.Number}
 		first := res.Status == request.StatusOK && res.N == r.Header.N && !used[id]
 		used[id] = used[id] || first
 		ok = ok && it.Executed == (first && !it.retired())

@@ -40,7 +40,7 @@ func (s *Ranges) Add(r Range) {
 // Union returns the batches that are in s or in t.
 func (s Ranges) Union(t Ranges) (out Ranges) {
 	for len(s)+len(t) > 0 {
-		if len(s) == 0 || len(t) > 0 && t[0].First < s[0].First {
+		if len(s) == 0 || (len(t) > 0 && t[0].First < s[0].First) {
 			s, t = t, s
 		}
 		out.Add(s[0])
@@ -66,7 +66,8 @@ func (s Ranges) Minus(t Ranges) Ranges {
 	var others Ranges
 	next := uint64(1)
 	for _, r := range t {
-		others, next = append(others, Span(next, r.First-1)...), r.Last+1
+		others = append(others, Span(next, r.First-1)...)
+		next = r.Last + 1
 	}
 	return s.Intersect(append(others, Span(next, MaxBatch)...))
 }
@@ -90,7 +91,7 @@ func (s Ranges) Bounds() Range {
 	if len(s) == 0 {
 		return Range{}
 	}
-	return Range{s[0].First, s[len(s)-1].Last}
+	return Range{First: s[0].First, Last: s[len(s)-1].Last}
 }
 
 // MaxRanges is the largest number of ranges in a set that is sent over the network.
@@ -147,7 +148,7 @@ func (s Ranges) Append(b []byte) []byte {
 // ReadRanges decodes a set that Append has encoded.
 func ReadRanges(in *crypto.Reader) (s Ranges, err error) {
 	for n := in.U32(); n > 0 && in.Err() == nil; n-- {
-		s = append(s, Range{in.U64(), in.U64()})
+		s = append(s, Range{First: in.U64(), Last: in.U64()})
 	}
 	if in.Err() != nil || !s.Valid() {
 		return nil, errors.New("a list of ranges of batches is malformed")
@@ -174,7 +175,7 @@ type Holdings [NumParts]Ranges
 func (h *Holdings) Add(n uint64, parts Parts) {
 	for p := range NumParts {
 		if parts.Has(p) {
-			h[p].Add(Range{n, n})
+			h[p].Add(Range{First: n, Last: n})
 		}
 	}
 }

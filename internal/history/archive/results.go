@@ -26,7 +26,7 @@ type Values struct {
 
 func (v *Values) length() uint64 {
 	n, size := binary.Uvarint(v.Rest)
-	if size <= 0 || size > 1 && v.Rest[size-1] == 0 { // Only the shortest encoding is valid.
+	if size <= 0 || (size > 1 && v.Rest[size-1] == 0) { // Only the shortest encoding is valid.
 		*v = Values{Failed: true}
 		return 0
 	}
@@ -119,11 +119,14 @@ func (r *Record) walk(b *message.Batch, answers []byte, yield func(*Item) bool) 
 	for i := 0; b != nil && i < len(b.Groups); i++ {
 		it.Group = &b.Groups[i]
 		for cur := it.Group.Cursor(); cur.Next(&it.Request); it.Index++ {
-			outcome, res := r.Outcomes[it.Index], &it.Result
+			outcome := r.Outcomes[it.Index]
+			res := &it.Result
 			it.Executed, *res = outcome&1 == 1, request.Result{Number: it.Number, Status: request.Status(outcome >> 1)}
 			if it.Applied() {
 				res.Value, res.Size, res.Digest = results.Value()
-				res.N, res.Tombstone, it.Known = r.Header.N, res.Size > 0, !results.Failed
+				res.N = r.Header.N
+				res.Tombstone = res.Size > 0
+				it.Known = !results.Failed
 			} else {
 				answers, it.Known = readAnswer(answers, it.Index, res)
 			}

@@ -62,8 +62,8 @@ func (b *Book) Note(m Member, kind string) (count uint64, log bool) {
 	if b.counts == nil {
 		b.counts = make(map[charge]uint64)
 	}
-	count = b.counts[charge{m, kind}] + 1
-	b.counts[charge{m, kind}] = count
+	count = b.counts[charge{Member: m, kind: kind}] + 1
+	b.counts[charge{Member: m, kind: kind}] = count
 	return count, count&(count-1) == 0
 }
 
@@ -74,14 +74,15 @@ func (b *Book) Count(m Member, kind string) uint64 {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.counts[charge{m, kind}]
+	return b.counts[charge{Member: m, kind: kind}]
 }
 
 // Keep adds an exhibit that the caller has verified. It reports false if the exhibit adds nothing or does not fit.
 func (b *Book) Keep(x *pbftv1.Exhibit) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	total, size := 0, proto.Size(x)
+	total := 0
+	size := proto.Size(x)
 	for i, o := range b.exhibits {
 		if Accused(o) == Accused(x) && o.GetSubject() == x.GetSubject() {
 			smaller := size <= SmallExhibit && proto.Size(o) > SmallExhibit
@@ -109,7 +110,7 @@ func (b *Book) Exhibits() []*pbftv1.Exhibit {
 
 // Describe adds what the book holds against a peer to a status.
 func (b *Book) Describe(p *pbftv1.PeerInfo) {
-	m := Member{int(p.GetIndex()), p.GetKey()}
+	m := Member{Index: int(p.GetIndex()), Key: p.GetKey()}
 	for _, kind := range Kinds {
 		if n := b.Count(m, kind); n > 0 {
 			p.Dissent = append(p.Dissent, &pbftv1.Counter{Name: kind, Value: n})

@@ -38,7 +38,12 @@ var subjects = map[string]struct {
 }
 
 // Accused returns the member against whom an exhibit is directed.
-func Accused(x *pbftv1.Exhibit) Member { return Member{int(x.GetAccused().GetReplica()), x.GetKey()} }
+func Accused(x *pbftv1.Exhibit) Member {
+	return Member{
+		Index: int(x.GetAccused().GetReplica()),
+		Key:   x.GetKey(),
+	}
+}
 
 // KindOf returns the kind of dissent that an exhibit shows.
 func KindOf(x *pbftv1.Exhibit) string { return subjects[x.GetSubject()].kind }
@@ -75,10 +80,11 @@ func Prove(a epochproof.Anchor, x *pbftv1.Exhibit) (string, error) {
 			return "", err
 		case q != question || bytes.Equal(says, claim):
 			return "", fmt.Errorf("the statement of replica %d does not contradict that of the accused", s.GetReplica())
-		case i > 0 && !bytes.Equal(says, other) || signers.Has(int(s.GetReplica())):
+		case (i > 0 && !bytes.Equal(says, other)) || signers.Has(int(s.GetReplica())):
 			return "", errors.New("the statements against the accused must be equal, and come from different replicas")
 		}
-		signers, other = signers.With(int(s.GetReplica())), says
+		signers = signers.With(int(s.GetReplica()))
+		other = says
 	}
 	accused, voters := Accused(x).Index, quorum.NewVoters(a.Voters...)
 	switch {
@@ -127,7 +133,10 @@ func open(a epochproof.Anchor, subject string, s *pbftv1.SignedStatement) (quest
 		}
 		ok = false
 	case Receipt:
-		epoch, client, number, n := r.U64(), r.Bytes(), r.U64(), r.U64()
+		epoch := r.U64()
+		client := r.Bytes()
+		number := r.U64()
+		n := r.U64()
 		question = fmt.Sprintf("%s %d of client %q in batch %d of epoch %d", about.noun, number, client, n, epoch)
 		ok = !request.LacksResult(signed[max(len(signed)-len(crypto.Digest{}), 0):])
 	default:

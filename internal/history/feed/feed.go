@@ -47,7 +47,7 @@ func (p Position) Start() Position {
 }
 
 // Next returns the position that follows an entry at p.
-func (p Position) Next() Position { return Position{p.Batch, p.Index + 1} }
+func (p Position) Next() Position { return Position{Batch: p.Batch, Index: p.Index + 1} }
 
 // Compare returns -1, 0 or 1, depending on whether p is before, at or after o.
 func (p Position) Compare(o Position) int {
@@ -72,7 +72,7 @@ func ParsePosition(text string) (Position, error) {
 		return Position{}, fmt.Errorf("a position must be a batch number such as 12, "+
 			"or a batch number and an index such as 12.3, got %.40q", text)
 	}
-	return Position{batch, uint32(index)}, nil
+	return Position{Batch: batch, Index: uint32(index)}, nil
 }
 
 // An Entry is an executed operation or an event.
@@ -166,7 +166,7 @@ func (p *Page) Check() error {
 	}
 	for i := range p.Entries {
 		at := p.Entries[i].Position
-		if at.Before(p.From) || !at.Before(p.Next) || i > 0 && !p.Entries[i-1].Before(at) {
+		if at.Before(p.From) || !at.Before(p.Next) || (i > 0 && !p.Entries[i-1].Before(at)) {
 			return fmt.Errorf("the entry at %v is out of order in the page from %v to %v", at, p.From, p.Next)
 		}
 	}

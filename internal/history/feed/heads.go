@@ -35,7 +35,10 @@ func (h *Hub) AwaitHead(ctx context.Context, n uint64) (uint64, error) {
 	}
 	w := h.heads
 	w.waiters++
-	defer func() { w.waiters, w.used = w.waiters-1, time.Now() }()
+	defer func() {
+		w.waiters--
+		w.used = time.Now()
+	}()
 	for {
 		switch {
 		case w.known && w.head >= n:
@@ -75,7 +78,9 @@ func (h *Hub) watchEpoch(w *headWatch) (again bool, err error) {
 	ctx, stop := context.WithCancel(h.ctx)
 	defer stop()
 	reports := h.streamHeads(ctx, members)
-	heads, failed, recheck := map[int]uint64{}, failures{}, members.Recheck
+	heads := map[int]uint64{}
+	failed := failures{}
+	recheck := members.Recheck
 	idle := time.NewTicker(headsLinger)
 	defer idle.Stop()
 	for {
@@ -127,7 +132,8 @@ func (h *Hub) publish(w *headWatch, m Members, heads map[int]uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if ok && (!w.known || head > w.head) {
-		w.head, w.known = head, true
+		w.head = head
+		w.known = true
 		close(w.changed)
 		w.changed = make(chan struct{})
 	}

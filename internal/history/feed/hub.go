@@ -193,7 +193,7 @@ func (f *follower) join(r *run) {
 // runAt returns the oldest run that has, or is about to get, the page at a position, or nil.
 func (h *Hub) runAt(kind Kind, at Position) *run {
 	for _, r := range h.runs {
-		if r.puller.kind == kind && (at == r.end || len(r.recent) > 0 && at.Before(r.end) && !at.Before(r.recent[0].From)) {
+		if r.puller.kind == kind && (at == r.end || (len(r.recent) > 0 && at.Before(r.end) && !at.Before(r.recent[0].From))) {
 			return r
 		}
 	}
@@ -245,7 +245,8 @@ func (h *Hub) pull(ctx context.Context, r *run) error {
 	page, err := r.puller.next(ctx)
 	h.mu.Lock()
 	close(r.busy)
-	r.busy, r.pulled = nil, time.Now()
+	r.busy = nil
+	r.pulled = time.Now()
 	if err != nil {
 		return err
 	}

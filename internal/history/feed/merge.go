@@ -95,7 +95,7 @@ func (m *Merger) judge(e *Entry, to Position) {
 		p, o := &m.pages[i], m.entry(i)
 		wrong := len(p.Entries) > 0 && p.Entries[0].Before(to)
 		if e != nil {
-			wrong = o == nil || !o.sameSubject(e) || !o.NoResult && o.Digest.IsZero() == e.Digest.IsZero() && !o.sameValue(e)
+			wrong = o == nil || !o.sameSubject(e) || (!o.NoResult && o.Digest.IsZero() == e.Digest.IsZero() && !o.sameValue(e))
 		}
 		if wrong && !p.Gap {
 			m.outvoted = m.outvoted.With(i)

@@ -49,7 +49,11 @@ func (p *puller) open(m Members) {
 	ctx, stop := context.WithCancel(p.hub.ctx)
 	reports := make(chan report, m.Voters.Len())
 	p.members, p.merger, p.stop, p.reports = m, NewMerger(m.Voters, *p.at.Load()), stop, reports
-	p.proceed, p.held, p.failures, p.debts, p.opened = map[int]chan struct{}{}, 0, failures{}, debts{}, time.Now()
+	p.proceed = map[int]chan struct{}{}
+	p.held = 0
+	p.failures = failures{}
+	p.debts = debts{}
+	p.opened = time.Now()
 	for replica := range m.Voters.All() {
 		proceed := make(chan struct{}, 1)
 		p.proceed[replica] = proceed
@@ -140,7 +144,7 @@ func (p *puller) take(r *report) error {
 	}
 	err := p.failures.note(p.hub.src, p.members.Voters, r)
 	// Closing the streams also discards their failures, so that a retry after a verdict is not refused for the same ones.
-	if err != nil || r.err != nil && p.mayHideVerdict(r.err) {
+	if err != nil || (r.err != nil && p.mayHideVerdict(r.err)) {
 		p.close()
 	}
 	return err

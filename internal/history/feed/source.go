@@ -66,7 +66,7 @@ func keepStreaming(
 		if next != from {
 			backoff.Reset()
 		}
-		if err == nil || errors.Is(err, io.EOF) && next != from {
+		if err == nil || (errors.Is(err, io.EOF) && next != from) {
 			continue
 		}
 		if !deliver(report{replica: replica, err: err}) {
@@ -94,7 +94,7 @@ func (f failures) note(src Source, voters quorum.Voters, r *report) error {
 		delete(f, r.replica)
 		return nil
 	}
-	f[r.replica] = failure{r.err, time.Now()}
+	f[r.replica] = failure{err: r.err, at: time.Now()}
 	return src.Verdict(voters, f.recent())
 }
 

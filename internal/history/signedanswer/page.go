@@ -29,7 +29,8 @@ func EncodePage(p feed.Page, until feed.Position) []byte {
 	}
 	b = crypto.AppendU32(crypto.AppendU32(crypto.AppendU64(b, p.Next.Batch), p.Next.Index), uint32(len(p.Entries)))
 	for i := range p.Entries {
-		e, noResult := &p.Entries[i], byte(0)
+		e := &p.Entries[i]
+		noResult := byte(0)
 		if e.NoResult {
 			noResult = 1
 		}

@@ -50,7 +50,8 @@ func VotersDigest(a epochproof.Anchor) []byte {
 func Statement(c crypto.ClusterID, a *pbftv1.Answer) []byte {
 	b := crypto.AppendU32(crypto.AppendU64(nil, a.GetEpoch()), a.GetVoters())
 	b = slices.Concat(b, a.GetVotersDigest(), []byte{byte(a.GetSubject())}, a.GetNonce())
-	op, result := c.ValueDigest(a.GetOp()), c.ValueDigest(a.GetResult())
+	op := c.ValueDigest(a.GetOp())
+	result := c.ValueDigest(a.GetResult())
 	return slices.Concat(crypto.AppendString(b, a.GetCaller()), op[:], result[:])
 }
 
@@ -78,7 +79,8 @@ func Needed(trusted epochproof.Anchor, a *pbftv1.Answer) int {
 
 // Matches reports whether x responds to the question q of the given caller, and holds nothing else.
 func Matches(x *pbftv1.ProveResponse, q *pbftv1.ProveRequest, caller string) bool {
-	a, r := x.GetAnswer(), x.GetReceipt()
+	a := x.GetAnswer()
+	r := x.GetReceipt()
 	if q.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT {
 		return a == nil && r.GetClient() == string(q.GetOp()) && r.GetNumber() == q.GetNumber()
 	}
@@ -99,7 +101,8 @@ func Verify(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbftv1.Answer
 		len(a.GetSignatures()) > protocol.MaxReplicas:
 		return nil, errors.New("it has an unknown subject, a nonce or digest of the wrong size, or too many signatures")
 	}
-	statement, voters := Statement(c, a), quorum.SetOf(trusted.Voters...)
+	statement := Statement(c, a)
+	voters := quorum.SetOf(trusted.Voters...)
 	for _, s := range a.GetSignatures() {
 		i, signed := int(s.GetReplica()), Dated(statement, s.GetN(), s.GetTimeUs())
 		if voters.Has(i) && FitsJSON(s.GetN(), s.GetTimeUs()) &&

@@ -28,7 +28,7 @@ func Poll[T any](ctx context.Context, v Voters, ask func(context.Context, int) (
 		for i := range v.All() {
 			wg.Go(func() {
 				value, err := ask(ctx, i)
-				answers <- Answer[T]{i, value, err}
+				answers <- Answer[T]{Replica: i, Value: value, Err: err}
 			})
 		}
 		for range v.Len() {
@@ -49,7 +49,7 @@ func Ask[T any, S comparable](
 	d := &Disagreement{Needed: v.Witnesses()}
 	for a := range Poll(ctx, v, ask) {
 		if a.Err != nil {
-			d.Failures = append(d.Failures, Failure{a.Replica, a.Err})
+			d.Failures = append(d.Failures, Failure{Replica: a.Replica, Err: a.Err})
 		} else if v.Vouch(t.Add(a.Replica, statement(a.Value))) {
 			return a.Value, nil
 		}
@@ -82,7 +82,8 @@ func (d *Disagreement) Error() string {
 	var named Set
 	for _, f := range d.Failures {
 		if alike := reasons.Add(f.Replica, f.Err.Error()); alike.Len() >= d.Needed {
-			headline, named = fmt.Sprintf("%v (replicas %v)", f.Err, slices.Collect(alike.All())), alike
+			headline = fmt.Sprintf("%v (replicas %v)", f.Err, slices.Collect(alike.All()))
+			named = alike
 		}
 	}
 

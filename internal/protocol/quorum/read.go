@@ -32,7 +32,7 @@ func (r *Read[S]) AddPast(replica int, n uint64, result S) {
 			return
 		}
 	}
-	r.answers = append(r.answers, pastAnswer[S]{n, result, SetOf(replica)})
+	r.answers = append(r.answers, pastAnswer[S]{n: n, result: result, from: SetOf(replica)})
 }
 
 // Batch returns the earliest batch that is known to include every request that was answered before the read began, or

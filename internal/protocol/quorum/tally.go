@@ -22,7 +22,7 @@ type vote[S comparable] struct {
 // say the same, including this one.
 func (t *Tally[S]) Add(replica int, statement S) Set {
 	t.Drop(replica)
-	t.votes = append(t.votes, vote[S]{replica, statement})
+	t.votes = append(t.votes, vote[S]{replica: replica, statement: statement})
 	return t.Saying(statement)
 }
 
@@ -65,7 +65,9 @@ func (t *Tally[S]) Agreed(voters Voters) (statement S, ok bool) {
 	var best Set
 	for _, v := range t.votes {
 		if s := t.Saying(v.statement); voters.Vouch(s) && voters.Count(s) > voters.Count(best) {
-			statement, best, ok = v.statement, s, true
+			statement = v.statement
+			best = s
+			ok = true
 		}
 	}
 	return statement, ok

@@ -103,7 +103,7 @@ func ReadAct(serial uint64, b []byte) Act {
 		if name := text(); name == "" {
 			a.Reason, a.Organisations = text(), text()
 		} else {
-			a.Changes = append(a.Changes, Difference{name, text(), text()})
+			a.Changes = append(a.Changes, Difference{Name: name, Before: text(), After: text()})
 		}
 	}
 	return a

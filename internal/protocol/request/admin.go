@@ -161,7 +161,7 @@ type Administration struct {
 // OnlyGrants reports whether a group consists solely of grants and revocations. That is all that a holder of
 // RightAdmin may submit under the name "admin".
 func (g *GroupView) OnlyGrants() bool {
-	return !g.hasOp(func(kind Kind, code byte) bool { return kind != KindConfig || code != opGrant && code != opRevoke })
+	return !g.hasOp(func(kind Kind, code byte) bool { return kind != KindConfig || (code != opGrant && code != opRevoke) })
 }
 
 // HasVote reports whether a group approves or withdraws a proposal.
@@ -177,7 +177,7 @@ func (g *GroupView) hasOp(matches func(kind Kind, code byte) bool) bool {
 	var r Request
 	for cur := g.Cursor(); cur.Next(&r); {
 		first := codeOf(r.Op)
-		if matches(r.Kind, first) || first == opRescue && len(r.Op) > 1 && matches(r.Kind, codeOf(r.Op[1:])) {
+		if matches(r.Kind, first) || (first == opRescue && len(r.Op) > 1 && matches(r.Kind, codeOf(r.Op[1:]))) {
 			return true
 		}
 	}

@@ -72,7 +72,7 @@ func ParseConfigOp(op []byte) (x ConfigOp, err error) {
 		x.Vote, err = parseVote(op)
 		return x, err
 	}
-	if len(op) == 0 || op[0] != opChange && op[0] != opVersionedChange {
+	if len(op) == 0 || (op[0] != opChange && op[0] != opVersionedChange) {
 		x.Grant, err = ParseGrant(op)
 		return x, err
 	}

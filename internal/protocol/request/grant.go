@@ -195,7 +195,7 @@ func ReadGrant(name string, b []byte) (g Grant, err error) {
 	g.Key = r.Digest()
 	g.Rights, g.IDs = Rights(r.U8()), r.U32()
 	if g.Rights&NarrowRights != 0 || g.IDs < 1 || g.IDs > MaxIDs ||
-		g.Rights != 0 && bytes.Equal(g.Key[:], make([]byte, len(g.Key))) {
+		(g.Rights != 0 && bytes.Equal(g.Key[:], make([]byte, len(g.Key)))) {
 		return g, errGrant
 	}
 	return g, nil

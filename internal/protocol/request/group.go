@@ -144,7 +144,8 @@ func checkRequests(b, client []byte, count int) (rest []byte, err error) {
 			return nil, fmt.Errorf("group of client %q: request %d: %w: only %d bytes are left",
 				client, i, crypto.ErrShort, len(b))
 		}
-		number, kind := binary.BigEndian.Uint64(b), Kind(b[8])
+		number := binary.BigEndian.Uint64(b)
+		kind := Kind(b[8])
 		switch {
 		case number > MaxNumber:
 			return nil, fmt.Errorf("the group of client %q has request number %d, which exceeds the limit of %d",
@@ -160,7 +161,8 @@ func checkRequests(b, client []byte, count int) (rest []byte, err error) {
 		case len(url) > 0 && !utf8.Valid(url):
 			return nil, fmt.Errorf("group of client %q: the reply_url of request %d is not valid UTF-8", client, number)
 		}
-		last, b = number, next
+		last = number
+		b = next
 	}
 	return b, nil
 }
@@ -233,11 +235,13 @@ func (c *Cursor) Next(r *Request) bool {
 	r.Kind = Kind(b[8])
 	n := binary.BigEndian.Uint32(b[9:])
 	b = b[13:]
-	r.Op, b = b[:n:n], b[n:]
+	r.Op = b[:n:n]
+	b = b[n:]
 	r.ClientTime = binary.BigEndian.Uint64(b)
 	n = binary.BigEndian.Uint32(b[8:])
 	b = b[12:]
-	r.ReplyURL, c.b = b[:n:n], b[n:]
+	r.ReplyURL = b[:n:n]
+	c.b = b[n:]
 	return true
 }
 

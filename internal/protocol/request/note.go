@@ -44,7 +44,10 @@ func (n Note) Check() error {
 func cutNote(op []byte) (Note, []byte) {
 	if len(op) > 0 && op[0] == opNote {
 		r := crypto.NewReader(op[1:])
-		if n := (Note{string(r.Bytes()), string(r.Bytes())}); r.Err() == nil && n != (Note{}) && n.Check() == nil {
+		if n := (Note{
+			Reason:       string(r.Bytes()),
+			Organisation: string(r.Bytes()),
+		}); r.Err() == nil && n != (Note{}) && n.Check() == nil {
 			return n, op[len(op)-r.Len():]
 		}
 	}
@@ -52,7 +55,7 @@ func cutNote(op []byte) (Note, []byte) {
 }
 
 // NotesOrRejects reports whether the operation has a note or is a rejection.
-func (x *ConfigOp) NotesOrRejects() bool { return x.Note != Note{} || x.Vote != nil && x.Vote.Reject }
+func (x *ConfigOp) NotesOrRejects() bool { return x.Note != Note{} || (x.Vote != nil && x.Vote.Reject) }
 
 // NotesOrRejects reports whether any operation of a group has a note or is a rejection.
 func NotesOrRejects(g *GroupView) bool { return g.hasConfigOp((*ConfigOp).NotesOrRejects) }

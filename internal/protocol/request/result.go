@@ -127,7 +127,8 @@ type Outcome struct {
 func OutcomeOf(c crypto.ClusterID, r *Result) Outcome {
 	o := Outcome{N: r.N, Status: r.Status, Digest: r.Digest, Size: r.Size}
 	if !r.Tombstone {
-		o.Digest, o.Size = c.ValueDigest(r.Value), uint64(len(r.Value))
+		o.Digest = c.ValueDigest(r.Value)
+		o.Size = uint64(len(r.Value))
 	}
 	return o
 }

@@ -36,5 +36,5 @@ func (v *Revocations) Add(n uint64, names []string) {
 func (v *Revocations) After(known uint64, g *GroupView) bool {
 	name := NameOf(g.Client)
 	return known < v.installed || known < v.byName[string(name)] ||
-		string(name) == AdminClient && known < v.byName[OwnerOf(string(g.Client))+"/"]
+		(string(name) == AdminClient && known < v.byName[OwnerOf(string(g.Client))+"/"])
 }

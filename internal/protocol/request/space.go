@@ -63,7 +63,8 @@ func NeedsRules3(g GroupView) bool {
 // see ParseConfigOp.
 func ParseSpace(op []byte) (*Space, error) {
 	r := crypto.NewReader(op)
-	code, s := r.U8(), &Space{Prefix: string(r.Bytes())}
+	code := r.U8()
+	s := &Space{Prefix: string(r.Bytes())}
 	if code == opSetSpace {
 		s.Quota, s.Compact = int(r.U64()), r.U8() == 1
 	}

@@ -21,7 +21,9 @@ type Batch struct {
 // Read arranges for *mac to be set to the result of k.Read, no later than the next call to Flush.
 func (b *Batch) Read(mac *MAC, k Key, epoch, nonce uint64, op []byte, result crypto.Digest) {
 	text := appendHead(make([]byte, 0, headSize+len(op)), crypto.TagReadVoucher, epoch, nonce, result)
-	b.keys[b.count], b.texts[b.count], b.macs[b.count] = k, append(text, op...), mac
+	b.keys[b.count] = k
+	b.texts[b.count] = append(text, op...)
+	b.macs[b.count] = mac
 	b.count++
 	if b.count == batchSize {
 		b.Flush()

@@ -65,7 +65,7 @@ func (i *Issuer) Key(t Ticket) Key {
 	defer i.mu.Unlock()
 	r := &i.recent[binary.BigEndian.Uint16(t[:])%recentKeys]
 	if r.ticket != t || r.key == (Key{}) {
-		*r = issued{t, i.secret.sum(t[:], nil)}
+		*r = issued{ticket: t, key: i.secret.sum(t[:], nil)}
 	}
 	return r.key
 }

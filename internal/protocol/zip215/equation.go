@@ -46,7 +46,8 @@ func unconfirmed(all []Signed, tables []*table) (rest []int) {
 		confirmed := false
 		if computed[i] {
 			r := points[i].encode(&inverses[0])
-			confirmed, inverses = bytes.Equal(r[:], all[i].Signature[:32]), inverses[1:]
+			confirmed = bytes.Equal(r[:], all[i].Signature[:32])
+			inverses = inverses[1:]
 		}
 		if !confirmed {
 			rest = append(rest, i)

@@ -28,7 +28,8 @@ type multiple struct {
 
 // newTable returns the table of p for digits of the given number of bits.
 func newTable(p *edwards25519.Point, window int) *table {
-	rows, width := (scalarBits+window-1)/window, 1<<(window-1)
+	rows := (scalarBits + window - 1) / window
+	width := 1 << (window - 1)
 	points := make([]edwards25519.Point, rows*width)
 	unit := new(edwards25519.Point).Set(p)
 	for i := range rows {
@@ -104,16 +105,20 @@ func (t *table) addMultiple(p *point, s *edwards25519.Scalar) {
 	// otherwise wait for its own load.
 	var terms [maxRows]multiple
 	var negative [maxRows]bool
-	count, base, carry := 0, 1<<t.window, 0
+	count := 0
+	base := 1 << t.window
+	carry := 0
 	for i, row := range t.rows {
 		at := i * t.window
 		digit := int(binary.LittleEndian.Uint16(bits[at/8:])>>(at%8))&(base-1) + carry
 		carry = 0
 		if digit > base/2 {
-			digit, carry = digit-base, 1
+			digit -= base
+			carry = 1
 		}
 		if digit != 0 {
-			terms[count], negative[count] = row[max(digit, -digit)-1], digit < 0
+			terms[count] = row[max(digit, -digit)-1]
+			negative[count] = digit < 0
 			count++
 		}
 	}
@@ -135,7 +140,10 @@ func (p *point) setIdentity() {
 // second point whose z is 1. They hold for all points, including equal ones and those of small order.
 func (p *point) add(m *multiple, negative bool) {
 	var a, b, c, d, e, f, g, h field.Element
-	sum, difference, dMinusC, dPlusC := &m.sum, &m.difference, &f, &g
+	sum := &m.sum
+	difference := &m.difference
+	dMinusC := &f
+	dPlusC := &g
 	if negative { // Negating x swaps y+x with y-x, and changes the sign of c.
 		sum, difference, dMinusC, dPlusC = difference, sum, dPlusC, dMinusC
 	}

@@ -107,7 +107,8 @@ func (v *Verifier) tablesFor(all []Signed) []*table {
 			continue
 		}
 		if k := v.keys[[ed25519.PublicKeySize]byte(all[i].Key)]; k != nil {
-			k.used, tables[i] = true, k.table
+			k.used = true
+			tables[i] = k.table
 		}
 	}
 	v.seen += len(all)

@@ -21,7 +21,7 @@ func NewHost(app statemachine.StateMachine, applying func(bool)) Host {
 	if applying == nil {
 		applying = func(bool) {}
 	}
-	return Host{app, applying}
+	return Host{app: app, applying: applying}
 }
 
 // Apply implements statemachine.StateMachine.

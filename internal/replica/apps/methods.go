@@ -25,9 +25,11 @@ func CheckMethods(app statemachine.StateMachine) error {
 	}
 	value := reflect.ValueOf(app)
 	for want := range reflect.TypeFor[optional]().Methods() {
-		method, onPointer := value.MethodByName(want.Name), false
+		method := value.MethodByName(want.Name)
+		onPointer := false
 		if !method.IsValid() {
-			method, onPointer = reflect.New(value.Type()).MethodByName(want.Name), true
+			method = reflect.New(value.Type()).MethodByName(want.Name)
+			onPointer = true
 		}
 		switch {
 		case !method.IsValid() || unrelated(want.Name, method.Type()):
@@ -49,8 +51,10 @@ func signature(f reflect.Type) string { return strings.ReplaceAll(f.String(), "[
 // unrelated reports whether a method merely shares its name with an optional one. Many types have a Read or a ReadAt,
 // such as files. One that answers operations takes the state, or at least takes and returns bytes.
 func unrelated(name string, f reflect.Type) bool {
-	ins, outs, bytes := slices.Collect(f.Ins()), slices.Collect(f.Outs()), reflect.TypeFor[[]byte]()
+	ins := slices.Collect(f.Ins())
+	outs := slices.Collect(f.Outs())
+	bytes := reflect.TypeFor[[]byte]()
 	isState := func(t reflect.Type) bool { return t.Implements(reflect.TypeFor[statemachine.View]()) }
-	answers := slices.ContainsFunc(ins, isState) || slices.Contains(ins, bytes) && slices.Contains(outs, bytes)
+	answers := slices.ContainsFunc(ins, isState) || (slices.Contains(ins, bytes) && slices.Contains(outs, bytes))
 	return (name == "Read" || name == "ReadAt") && !answers
 }

@@ -84,12 +84,12 @@ func (t *Table) takeAdminID(g *request.GroupView, added int, latest *message.Par
 	switch {
 	case !AdminRulesOf(latest).Separate():
 		room := a.ids[request.AdminClient]+added < AdminIDs ||
-			string(g.Client) == request.AdminClient && t.cfg.RulesVersion >= rules.RightsSince
+			(string(g.Client) == request.AdminClient && t.cfg.RulesVersion >= rules.RightsSince)
 		if !slices.Contains(t.cfg.Admins, key) {
 			return room && t.sparesAdmins(g, added, latest)
 		}
 		return room ||
-			string(g.Client) == request.AdminID(key) && (t.cfg.RulesVersion >= rules.RightsSince || g.HasRescue())
+			(string(g.Client) == request.AdminID(key) && (t.cfg.RulesVersion >= rules.RightsSince || g.HasRescue()))
 	case string(g.Client) == request.AdminClient:
 		return true
 	}

@@ -33,7 +33,8 @@ func (t *Table) StoreResult(c *Client, x uint64, value []byte) {
 	if x < c.low {
 		return
 	}
-	p, i := c.writablePage(x), x%PageSize
+	p := c.writablePage(x)
+	i := x % PageSize
 	if len(value) > min(t.cfg.MaxCachedResult, t.cfg.ReplyBytes) {
 		t.storeTombstone(c, p, i, value)
 		return

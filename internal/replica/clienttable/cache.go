@@ -29,7 +29,10 @@ func (r *resultCache) add(client string, number, session, n uint64, value []byte
 	if len(value)+resultOverhead > r.limit {
 		return
 	}
-	e := &recentResult{key: resultKey{client, number}, session: session, n: n, value: bytes.Clone(value)}
+	e := &recentResult{key: resultKey{
+		client: client,
+		number: number,
+	}, session: session, n: n, value: bytes.Clone(value)}
 	r.results[e.key] = e
 	r.order = append(r.order, e)
 	r.bytes += len(value) + resultOverhead
@@ -45,7 +48,7 @@ func (r *resultCache) add(client string, number, session, n uint64, value []byte
 
 // find returns the result of a request that was executed in batch n. The caller must not modify it.
 func (r *resultCache) find(client string, number, session, n uint64) ([]byte, bool) {
-	e := r.results[resultKey{client, number}]
+	e := r.results[resultKey{client: client, number: number}]
 	if e == nil || e.session != session || e.n != n {
 		return nil, false
 	}

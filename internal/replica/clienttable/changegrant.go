@@ -18,14 +18,15 @@ func (t *Table) LimitFor(g *request.Grant, latest *message.Params) Limit {
 	if g.Rights&request.RightAdmin != 0 && !t.grants.holders[g.Key] {
 		newHolders = 1
 	}
-	return Limit{min(t.cfg.MaxClients, latest.MaxClients), t.reservedForAdmins(latest, newHolders)}
+	return Limit{most: min(t.cfg.MaxClients, latest.MaxClients), admins: t.reservedForAdmins(latest, newHolders)}
 }
 
 // CheckGrant returns the number of additional entries that a grant or a revocation would reserve, or the reason for
 // refusing it. The refusal is replicated state, so its text and the order of the checks are frozen (see package
 // rules).
 func (t *Table) CheckGrant(g request.Grant, limit Limit) (more int, err error) {
-	old, version := t.GrantOf(g.Name), t.cfg.RulesVersion
+	old := t.GrantOf(g.Name)
+	version := t.cfg.RulesVersion
 	switch owner := t.grants.owners[g.Key]; {
 	case g.Rights&request.NarrowRights != 0 && version < rules.RightsSince:
 		return 0, rules.NarrowRightsTooEarly.Err()
@@ -85,7 +86,9 @@ func (t *Table) ChangeGrant(g request.Grant, manager string, n uint64, limit Lim
 		delete(t.grants.owners, old.Key)
 		delete(t.grants.holders, old.Key)
 	}
-	c.grant, c.clean, c.saved = &g, false, false
+	c.grant = &g
+	c.clean = false
+	c.saved = false
 	t.grants.index(c)
 	t.regranted = append(t.regranted, g)
 	if old.Rights != 0 && (old.Key != g.Key || old.Rights&^g.Rights != 0) {

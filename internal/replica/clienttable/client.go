@@ -72,7 +72,9 @@ func (c *Client) writablePage(x uint64) *page {
 		*p = &page{version: c.version}
 	case (*p).version != c.version: // A copy of the client shares the page, so it must not be modified.
 		q := **p
-		q.version, q.shared, q.bufShared = c.version, uint8(len(q.replies)), true
+		q.version = c.version
+		q.shared = uint8(len(q.replies))
+		q.bufShared = true
 		*p = &q
 	}
 	(*p).index, (*p).clean, (*p).saved = index, false, false
@@ -94,7 +96,8 @@ func (c *Client) reply(x uint64) *reply { return c.pages.find(x / PageSize).repl
 func (c *Client) Admit(x, session, n uint64, r *request.Result) (run bool) {
 	switch {
 	case x < c.low:
-		r.Number, r.Status = x, request.StatusExpired
+		r.Number = x
+		r.Status = request.StatusExpired
 		return false
 	case c.executed(x):
 		*r = c.outcome(x, session)
@@ -102,7 +105,9 @@ func (c *Client) Admit(x, session, n uint64, r *request.Result) (run bool) {
 	case x >= c.low+c.w:
 		c.slide(x - c.w + 1)
 	}
-	r.N, r.Number, r.Status = n, x, request.StatusOK
+	r.N = n
+	r.Number = x
+	r.Status = request.StatusOK
 	return true
 }
 
@@ -150,7 +155,9 @@ func (c *Client) addReply(x uint64, r reply) {
 // not executed again. index is the request's position in the batch.
 func (c *Client) MarkExecuted(x, n, session uint64, status request.Status, index int) {
 	c.addReply(x, reply{n: n, session: session, status: status, at: uint32(index)})
-	c.lastN, c.clean, c.saved = n, false, false
+	c.lastN = n
+	c.clean = false
+	c.saved = false
 }
 
 // IndexInBatch returns the index that was passed to MarkExecuted for x. It is valid until the result of x is stored.

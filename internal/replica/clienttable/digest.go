@@ -84,7 +84,9 @@ func (t *Table) updateTree() (moved int) {
 func (t *Table) updateLeaf(c *Client) {
 	m := c.unhashed
 	m.leaf = t.hashClient(m)
-	c.leaf, c.clean, c.unhashed = m.leaf, m == &c.clientState, nil
+	c.leaf = m.leaf
+	c.clean = m == &c.clientState
+	c.unhashed = nil
 	t.tree.Set(c.leafIndex, c.leaf)
 }
 

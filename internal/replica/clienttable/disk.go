@@ -30,7 +30,7 @@ func (t *Table) TakeUnsaved(all bool) (list []Unsaved) {
 			c.id = t.nextID
 		}
 		c.saved = true
-		list = append(list, Unsaved{c.id, c})
+		list = append(list, Unsaved{ID: c.id, Client: c})
 	}
 	if !all {
 		for _, id := range t.evictedIDs {
@@ -59,7 +59,8 @@ func (v *Version) AppendEntry(b []byte, c *Client) []byte {
 // page is nil if the page is to be deleted, and is valid only during the call.
 func (v *Version) SavePages(c *Client, all bool, write func(index uint64, page []byte)) {
 	t, m := v.table, v.stateOf(c)
-	first, pages := m.low/PageSize, uint64(len(m.pages))
+	first := m.low / PageSize
+	pages := uint64(len(m.pages))
 	if c.onDisk > 0 { // Delete the pages that have fallen below the window or become empty.
 		old := (c.onDisk - 1) / PageSize
 		for i := old; i < old+pages && i <= first; i++ {
@@ -71,7 +72,7 @@ func (v *Version) SavePages(c *Client, all bool, write func(index uint64, page [
 	}
 	for i := first; i < first+pages; i++ {
 		p := m.pages.find(i)
-		if p == nil || p.saved && !all {
+		if p == nil || (p.saved && !all) {
 			continue
 		}
 		t.scratch = p.append(t.scratch[:0])
@@ -110,7 +111,9 @@ func (l *Loader) AddEntry(id uint64, entry []byte) error {
 	if r.Err() != nil || c.low > request.MaxNumber || id > l.table.nextID {
 		return fmt.Errorf("entry %d of the client table is malformed", id)
 	}
-	c.age, c.onDisk, c.saved = c.lastN, c.low+1, true
+	c.age = c.lastN
+	c.onDisk = c.low + 1
+	c.saved = true
 	l.clients = append(l.clients, c)
 	return nil
 }
@@ -138,7 +141,8 @@ func (l *Loader) Done() ([]*Client, error) {
 		if i > 0 && c.name == l.clients[i-1].name {
 			return nil, fmt.Errorf("client %q appears twice in the client table", c.name)
 		}
-		c.leaf, c.clean = l.table.hashClient(&c.clientState), true
+		c.leaf = l.table.hashClient(&c.clientState)
+		c.clean = true
 	}
 	return l.clients, nil
 }

@@ -59,7 +59,7 @@ func (t *Table) mayHaveForgotten(id string) bool {
 	}
 	name := request.NameOf(id)
 	owner := t.byName[name]
-	neverEvicted := t.cfg.Limits.Signed && (name == request.AdminClient || owner != nil && owner.grant != nil)
+	neverEvicted := t.cfg.Limits.Signed && (name == request.AdminClient || (owner != nil && owner.grant != nil))
 	return t.forgotten.unknown && !neverEvicted
 }
 

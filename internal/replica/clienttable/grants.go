@@ -72,7 +72,7 @@ func (a *grants) replace(table []*Client) {
 // 0 of the rules evicts them. Later versions let the table grow to the size that was reserved, because eviction would
 // lose grants, proposals, and the request numbers that keep signed requests from being executed again.
 func (t *Table) mayEvict() bool {
-	return !t.byAge[0].granted || t.cfg.RulesVersion == 0 && t.grants.register.Serial == 0
+	return !t.byAge[0].granted || (t.cfg.RulesVersion == 0 && t.grants.register.Serial == 0)
 }
 
 // uncountEvicted removes the entries that a batch has evicted from the index, and returns their names.

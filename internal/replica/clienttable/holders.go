@@ -20,7 +20,7 @@ func (t *Table) Holder(key request.Key) *request.Grant {
 // room to record another managed name. A client id from before the cluster had keys counts as a use.
 func (t *Table) MayManage(holder, name string) bool {
 	managers := t.grants.register.Managers
-	return managers[name] == holder || t.grants.ids[name] == 0 && len(managers) < rules.MaxManagedNames
+	return managers[name] == holder || (t.grants.ids[name] == 0 && len(managers) < rules.MaxManagedNames)
 }
 
 // CheckHolder returns an error if a holder may not make grant g while admin_quorum is above 1. reviewed is the
@@ -39,7 +39,8 @@ func (t *Table) CheckHolder(holder, g *request.Grant, reviewed *register.Registe
 	case reviewed.Preempts(&old, g):
 		return rules.NameProposed.Err(g.Name)
 	}
-	before, after := t.grants.reservation(&old), t.grants.reservation(g)
+	before := t.grants.reservation(&old)
+	after := t.grants.reservation(g)
 	left := int(holder.IDs) - t.grants.managedIDs[holder.Name] + before
 	if after > before && after > left {
 		return rules.QuotaExceeded.Err(g.IDs, g.Name, holder.Name, holder.IDs, max(left, before))

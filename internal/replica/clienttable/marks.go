@@ -15,7 +15,8 @@ func narrowKey(name string) []byte { return append([]byte{'r'}, name...) }
 // saveNarrowRights stores the narrow rights of the grants and revocations that have been made since the last call.
 func (t *Table) saveNarrowRights() {
 	for _, g := range t.regranted {
-		key, narrow := narrowKey(g.Name), uint64(g.Rights&request.NarrowRights)
+		key := narrowKey(g.Name)
+		narrow := uint64(g.Rights & request.NarrowRights)
 		if t.number(key) != narrow {
 			t.setNumber(key, narrow)
 		}

@@ -20,7 +20,8 @@ func (h *pageHasher) add(c crypto.ClusterID, ring pageRing) {
 			continue
 		}
 		h.buf = p.append(h.buf)
-		h.pages, h.ends = append(h.pages, p), append(h.ends, len(h.buf))
+		h.pages = append(h.pages, p)
+		h.ends = append(h.ends, len(h.buf))
 		if len(h.pages) == crypto.HashesAtOnce || len(h.buf) >= maxPagesBytes {
 			h.flush(c)
 		}
@@ -35,11 +36,15 @@ func (h *pageHasher) flush(c crypto.ClusterID) {
 	var sums [crypto.HashesAtOnce]crypto.Digest
 	start := 0
 	for i, end := range h.ends {
-		bodies[i], start = h.buf[start:end], end
+		bodies[i] = h.buf[start:end]
+		start = end
 	}
 	c.HashAll(crypto.TagClientPage, sums[:], nil, bodies[:len(h.pages)])
 	for i, p := range h.pages {
-		p.digest, p.clean = sums[i], true
+		p.digest = sums[i]
+		p.clean = true
 	}
-	h.pages, h.ends, h.buf = emptied(h.pages), h.ends[:0], h.buf[:0]
+	h.pages = emptied(h.pages)
+	h.ends = h.ends[:0]
+	h.buf = h.buf[:0]
 }

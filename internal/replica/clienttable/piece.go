@@ -59,7 +59,8 @@ func (t *Table) verifyClient(leaf crypto.Digest, c *Client) (*Client, error) {
 	if got := t.hashClient(&c.clientState); got != leaf {
 		return nil, fmt.Errorf("client %q hashes to %s, but the certified state has %s", c.name, got, leaf)
 	}
-	c.leaf, c.clean = leaf, true
+	c.leaf = leaf
+	c.clean = true
 	return c, nil
 }
 
@@ -69,7 +70,8 @@ func (t *Table) DecodePiece(piece []byte) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.leaf, c.clean = t.hashClient(&c.clientState), true
+	c.leaf = t.hashClient(&c.clientState)
+	c.clean = true
 	return c, nil
 }
 

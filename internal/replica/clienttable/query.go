@@ -28,7 +28,7 @@ func (t *Table) ClientInfo(name string) (low, next uint64) {
 // can still be executed.
 func (t *Table) Lookup(name string, session, number uint64) (r request.Result, realSession uint64) {
 	c := t.known(name)
-	switch open := c == nil || number >= c.low && !c.executed(number); {
+	switch open := c == nil || (number >= c.low && !c.executed(number)); {
 	case open && session == 0 && t.mayHaveForgotten(name):
 		return request.Result{Number: number, Status: request.StatusExpired}, session
 	case open:
@@ -44,7 +44,10 @@ func (t *Table) Lookup(name string, session, number uint64) (r request.Result, r
 	if r.Tombstone {
 		// Check the digest, because the cached result may date from a wrong state that has since been replaced.
 		if v, ok := t.cache.find(name, number, session, r.N); ok && t.cfg.Cluster.ValueDigest(v) == r.Digest {
-			r.Tombstone, r.Value, r.Digest, r.Size = false, v, crypto.Digest{}, 0
+			r.Tombstone = false
+			r.Value = v
+			r.Digest = crypto.Digest{}
+			r.Size = 0
 		}
 	}
 	return r, realSession
@@ -62,7 +65,8 @@ func (t *Table) known(id string) *Client {
 // IDsFrom returns up to limit client ids that are in use and belong to the same name as first, in ascending order and
 // starting at first.
 func (t *Table) IDsFrom(first string, limit int) (ids []string) {
-	name, all := request.NameOf(first), t.sortedClients()
+	name := request.NameOf(first)
+	all := t.sortedClients()
 	if first == name && t.byName[name] != nil {
 		ids = append(ids, name)
 	}

@@ -46,7 +46,8 @@ func (t *Table) MayRetire(c *Client) bool {
 // Retire executes a client's request to retire, and returns its result. The entry stays in the table until the end of
 // the batch, when EndBatch removes it.
 func (t *Table) Retire(c *Client) string {
-	key, count := retiredCountKey(request.NameOf(c.name)), uint64(1)
+	key := retiredCountKey(request.NameOf(c.name))
+	count := uint64(1)
 	if before, ok := t.cfg.Marks.Mark(key); ok {
 		count += binary.BigEndian.Uint64(before)
 	}
@@ -61,7 +62,8 @@ func (t *Table) Retire(c *Client) string {
 
 // dropRetired removes the clients that the batch has retired from the table.
 func (t *Table) dropRetired() {
-	a, overQuota := &t.grants, false
+	a := &t.grants
+	overQuota := false
 	for _, c := range t.retired {
 		name := request.NameOf(c.name)
 		overQuota = overQuota || a.ids[name] > int(t.GrantOf(name).IDs)

@@ -102,7 +102,9 @@ func (t *Table) add(name string, n uint64) *Client {
 		t.evict()
 	}
 	c := newClient(name, uint64(t.cfg.ClientWindow))
-	c.lastN, c.age, c.version = n, n, t.version
+	c.lastN = n
+	c.age = n
+	c.version = t.version
 	t.byName[name] = c
 	t.added = append(t.added, c)
 	if len(t.added) > t.cfg.MaxClients {
@@ -122,13 +124,16 @@ func (t *Table) sortedClients() []*Client {
 		return t.sorted
 	}
 	slices.SortFunc(t.added, byID)
-	list, old := make([]*Client, 0, len(t.sorted)+len(t.added)), t.sorted
+	list := make([]*Client, 0, len(t.sorted)+len(t.added))
+	old := t.sorted
 	for _, c := range t.added {
 		i, _ := slices.BinarySearchFunc(old, c, byID)
-		list, old = append(append(list, old[:i]...), c), old[i:]
+		list = append(append(list, old[:i]...), c)
+		old = old[i:]
 	}
 	t.sorted = slices.DeleteFunc(append(list, old...), func(c *Client) bool { return c.evicted })
-	t.added, t.removed = emptied(t.added), false
+	t.added = emptied(t.added)
+	t.removed = false
 	return t.sorted
 }
 
@@ -154,7 +159,9 @@ func (t *Table) remove(c *Client) {
 		t.evictedIDs = append(t.evictedIDs, c.id)
 	}
 	delete(t.byName, c.name)
-	c.evicted, t.lastFound, t.removed = true, nil, true
+	c.evicted = true
+	t.lastFound = nil
+	t.removed = true
 }
 
 // ageHeap orders clients by their age field, and then by id. Clients with a grant come last, because the requests

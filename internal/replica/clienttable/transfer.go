@@ -37,12 +37,16 @@ func (v *Version) Rewind(list []*Client, leaves []crypto.Digest) {
 			if err != nil {
 				panic(fmt.Sprintf("execution: the checkpoint's copy of a client has changed (a bug: please report it): %v", err))
 			}
-			list[i], c = old, old
+			list[i] = old
+			c = old
 		}
 		if c.leaf != leaves[i] {
 			panic("execution: the leaf of a staged client differs from the verified one (a bug: please report it)")
 		}
-		c.changed, c.unhashed, c.saved, c.onDisk = false, nil, false, 0
+		c.changed = false
+		c.unhashed = nil
+		c.saved = false
+		c.onDisk = 0
 	}
 }
 
@@ -53,7 +57,8 @@ func (t *Table) Holds(c *Client) bool { return t.byName[c.name] == c }
 // with the lowest number among those outcomes whose result is still kept, which tells the peer that the results
 // below it have become tombstones.
 func (v *Version) Difference(i int, since uint64) []byte {
-	m, kept := v.stateOf(v.clients[i]), uint64(math.MaxUint64)
+	m := v.stateOf(v.clients[i])
+	kept := uint64(math.MaxUint64)
 	for i := range uint64(len(m.pages)) {
 		p := m.pages.find(m.low/PageSize + i)
 		if p == nil {

@@ -18,7 +18,7 @@ func (a *Activity) Notice(name string, now int64) {
 	if a.light[0].name != name {
 		a.light[1] = a.light[0]
 	}
-	a.light[0] = sighting{name, now + a.Linger}
+	a.light[0] = sighting{name: name, until: now + a.Linger}
 }
 
 // Rival returns a light name, other than the given one, that has been active since the given time, or else "".

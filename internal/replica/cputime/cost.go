@@ -80,7 +80,8 @@ func (g *Gauge) Add(now int64, c *Cost, occasional bool) (excess int64) {
 		if c.concentrated() {
 			waiver = min(excess, maxConcentratedWaiver)
 		}
-		g.waived, excess = max(g.waived, now)+waiver*gaugeShare, excess-waiver
+		g.waived = max(g.waived, now) + waiver*gaugeShare
+		excess -= waiver
 	}
 	if waiver == 0 || excess > 0 {
 		g.each = max(c.Took/int64(max(c.Requests, 1)), g.each*3/4)

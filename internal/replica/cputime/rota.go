@@ -78,7 +78,7 @@ func (r *Rota[T]) Waiting() int { return len(r.waiting) }
 func (r *Rota[T]) Next(ready func(*T) bool) (next *Caller[T]) {
 	for i := range r.waiting {
 		c := r.waiting[(r.first+i)%len(r.waiting)]
-		if next != nil && c.used >= next.used || !ready(&c.State) {
+		if (next != nil && c.used >= next.used) || !ready(&c.State) {
 			continue
 		}
 		if c.used <= r.level {

@@ -44,7 +44,7 @@ func Obey(r io.Reader) {
 		if _, err := fmt.Fscanf(r, "%64s %64s\n", &secret, &lie); err != nil {
 			return
 		}
-		current.Store(&order{ClusterID(secret), lie})
+		current.Store(&order{cluster: ClusterID(secret), lie: lie})
 	}
 }
 

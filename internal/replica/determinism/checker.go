@@ -89,7 +89,7 @@ func (c *Checker) Restored(n uint64, st statemachine.State) error {
 		if err != nil {
 			return err
 		}
-		c.instances = append(c.instances, instance{app, "another run of this program"})
+		c.instances = append(c.instances, instance{app: app, name: "another run of this program"})
 		c.instances[0].name = "this program"
 	}
 	return nil
@@ -134,8 +134,9 @@ func (c *Checker) replaceOne(n uint64, st statemachine.State) error {
 		return fmt.Errorf("the application cannot restore its own state after batch %d: %w", n, err)
 	}
 	at := 1 + 2*(c.restores%(len(c.instances)/2))
-	c.instances[at] = instance{app, fmt.Sprintf("this program, restored after batch %d", n)}
-	c.restores, c.credit = c.restores+1, 0
+	c.instances[at] = instance{app: app, name: fmt.Sprintf("this program, restored after batch %d", n)}
+	c.restores++
+	c.credit = 0
 	return nil
 }
 
@@ -160,7 +161,8 @@ func (c *Checker) check(b *statemachine.Batch, st statemachine.State, r *statema
 	for i := range c.Records {
 		record := &c.Records[i]
 		if o := try(record.Name, b, st, record.Repeat); o != nil {
-			recorded, final = append(recorded, o), record
+			recorded = append(recorded, o)
+			final = record
 		}
 	}
 	runs := c.run(b, st)

@@ -97,7 +97,9 @@ func (r *report) firstSlot() (first slot, found bool) {
 				return c.before
 			})
 			if differs && (!found || c.order < earliest) {
-				first, earliest, found = s, c.order, true
+				first = s
+				earliest = c.order
+				found = true
 			}
 		}
 	}
@@ -180,7 +182,7 @@ func at[T comparable](list []T, i int) optional[T] {
 	if i >= len(list) {
 		return optional[T]{}
 	}
-	return optional[T]{list[i], true}
+	return optional[T]{value: list[i], present: true}
 }
 
 func (r *report) request(i int) string {

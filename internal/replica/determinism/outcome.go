@@ -103,7 +103,8 @@ func describePanic(v any) string {
 // lend returns a copy of a batch, so that an instance that modifies it does not affect the others.
 func lend(b *statemachine.Batch) *statemachine.Batch {
 	lent := *b
-	lent.Ops, lent.Timers = slices.Clone(b.Ops), slices.Clone(b.Timers)
+	lent.Ops = slices.Clone(b.Ops)
+	lent.Timers = slices.Clone(b.Timers)
 	for i := range lent.Ops {
 		lent.Ops[i].Data = bytes.Clone(lent.Ops[i].Data)
 	}
@@ -138,10 +139,10 @@ func (w *watcher) read(s slot) content {
 		if !ok {
 			return content{}
 		}
-		return content{strconv.FormatInt(atUS, 10), true}
+		return content{value: strconv.FormatInt(atUS, 10), exists: true}
 	}
 	value, ok := w.Get([]byte(s.key))
-	return content{string(value), ok}
+	return content{value: string(value), exists: ok}
 }
 
 // touch must be called before a slot is written.
@@ -188,12 +189,13 @@ func (w *watcher) CancelTimer(key []byte) {
 }
 
 func (w *watcher) Emit(topic string, data []byte) {
-	w.outcome.events = append(w.outcome.events, event{topic, string(data)})
+	w.outcome.events = append(w.outcome.events, event{topic: topic, data: string(data)})
 }
 
 // Atomically also withdraws the events of a function that fails, as a replica does.
 func (w *watcher) Atomically(f func() error) error {
-	before, succeeded := len(w.outcome.events), false
+	before := len(w.outcome.events)
+	succeeded := false
 	defer func() {
 		if !succeeded {
 			w.outcome.events = w.outcome.events[:before]

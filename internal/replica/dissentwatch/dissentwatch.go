@@ -91,12 +91,12 @@ func (w *Witness) received(from int, m message.Message) {
 		if m.Batch == nil || from != w.primary(m.View) {
 			w.blame(quorum.SetOf(from), evidence.Proposals)
 		} else {
-			w.prepare(from, round{m.View, m.Batch.Header.N}, m.Batch.Digest)
+			w.prepare(from, round{view: m.View, n: m.Batch.Header.N}, m.Batch.Digest)
 		}
 	case *message.Prepare:
-		w.prepare(from, round{m.View, m.N}, m.Digest)
+		w.prepare(from, round{view: m.View, n: m.N}, m.Digest)
 	case *message.Commit: // Even a faulty primary can get only one batch prepared in each round.
-		w.blame(w.commits.vote(from, m.N, round{m.View, m.N}, m.Digest, w.certain), evidence.Votes)
+		w.blame(w.commits.vote(from, m.N, round{view: m.View, n: m.N}, m.Digest, w.certain), evidence.Votes)
 	case *message.Committed:
 		for _, e := range m.Entries {
 			w.blame(w.committed.vote(from, e.N, e.N, e.Digest, w.certain), evidence.Votes)
@@ -110,12 +110,22 @@ func (w *Witness) received(from int, m message.Message) {
 			w.checkpoint(m)
 		}
 	case *message.ViewChange:
-		w.compareSigned(evidence.ViewChange, signed{m, int(m.Replica), m.NewView, &m.Signature}, m.NewView%keptViews)
+		w.compareSigned(evidence.ViewChange, signed{
+			m:         m,
+			replica:   int(m.Replica),
+			number:    m.NewView,
+			signature: &m.Signature,
+		}, m.NewView%keptViews)
 		if int(m.Replica) == from {
 			w.viewChange(from, m)
 		}
 	case *message.NewView:
-		w.compareSigned(evidence.NewView, signed{m, int(m.Replica), m.View, &m.Signature}, m.View%keptViews)
+		w.compareSigned(evidence.NewView, signed{
+			m:         m,
+			replica:   int(m.Replica),
+			number:    m.View,
+			signature: &m.Signature,
+		}, m.View%keptViews)
 	}
 }
 
@@ -124,7 +134,7 @@ func (w *Witness) received(from int, m message.Message) {
 func (w *Witness) viewChange(from int, m *message.ViewChange) {
 	wrong := m.NewView >= unreachable
 	for _, p := range m.P {
-		_, _, refuted := w.commits.compare(p.N, round{p.View, p.N}, p.Digest)
+		_, _, refuted := w.commits.compare(p.N, round{view: p.View, n: p.N}, p.Digest)
 		wrong = wrong || refuted
 	}
 	for _, e := range w.commits.row(from) {
@@ -142,9 +152,9 @@ func (w *Witness) viewChange(from int, m *message.ViewChange) {
 func (w *Witness) recorded(r *consensus.Record) {
 	switch r.Kind {
 	case consensus.RecAccept:
-		w.prepare(w.self, round{r.View, r.N}, r.Digest)
+		w.prepare(w.self, round{view: r.View, n: r.N}, r.Digest)
 	case consensus.RecPrepared:
-		w.blame(w.commits.vote(w.self, r.N, round{r.View, r.N}, r.Digest, w.certain), evidence.Votes)
+		w.blame(w.commits.vote(w.self, r.N, round{view: r.View, n: r.N}, r.Digest, w.certain), evidence.Votes)
 	case consensus.RecCommitted:
 		w.blame(w.committed.vote(w.self, r.N, r.N, r.Digest, w.certain), evidence.Votes)
 	case consensus.RecStable:
@@ -159,7 +169,8 @@ func (w *Witness) recorded(r *consensus.Record) {
 // primary can blame it for that, and the others only for contradicting itself. The primary is also blamed if f+1
 // backups have prepared something other than what it told this replica, since one of them is correct.
 func (w *Witness) prepare(from int, r round, d crypto.Digest) {
-	primary, kind := w.primary(r.view), evidence.Votes
+	primary := w.primary(r.view)
+	kind := evidence.Votes
 	if from == primary {
 		kind = evidence.Proposals
 	}
@@ -185,7 +196,7 @@ func (w *Witness) Reply(from int, epoch uint64, m *message.Reply) {
 	slot, value := uint64(crc32.ChecksumIEEE([]byte(m.Client)))+r.Number, maphash.Bytes(w.seed, r.Value)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	q := executed{m.Client, m.Session, r.Number, r.N}
+	q := executed{client: m.Client, session: m.Session, number: r.Number, n: r.N}
 	w.blame(w.replies.vote(from, slot, q, value, w.voters.Vouch), evidence.Results)
 }
 

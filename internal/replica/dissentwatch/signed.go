@@ -44,7 +44,7 @@ func (s signed) statement() *pbftv1.SignedStatement {
 // compareSigned remembers a message. If its signer has already signed another version, it reports both and returns
 // false.
 func (w *Witness) compareSigned(subject string, s signed, slot uint64) bool {
-	at := place{subject, s.replica, slot}
+	at := place{subject: subject, replica: s.replica, slot: slot}
 	switch old, ok := w.signed[at]; {
 	case !ok || old.number != s.number:
 		w.signed[at] = s
@@ -58,11 +58,15 @@ func (w *Witness) compareSigned(subject string, s signed, slot uint64) bool {
 // checkpoint reports the votes that a quorum contradicts.
 func (w *Witness) checkpoint(m *message.Checkpoint) {
 	const prime = 251 // Checkpoints are evenly spaced, so a power of two would leave most slots unused.
-	s, slot := signed{m, int(m.Replica), m.N, &m.Signature}, m.N%prime
+	s := signed{m: m, replica: int(m.Replica), number: m.N, signature: &m.Signature}
+	slot := m.N % prime
 	if m.Epoch != w.epoch || !w.compareSigned(evidence.Checkpoint, s, slot) {
 		return
 	}
-	for wrong := range w.checkpoints.vote(s.replica, slot, m.N, state{m.Digest, m.Boundary}, w.voters.Decide).All() {
+	for wrong := range w.checkpoints.vote(s.replica, slot, m.N, state{
+		digest:   m.Digest,
+		boundary: m.Boundary,
+	}, w.voters.Decide).All() {
 		var all quorum.Tally[state]
 		for i := range w.voters.All() {
 			if e := w.checkpoints.find(i, slot, m.N); e != nil {
@@ -72,10 +76,14 @@ func (w *Witness) checkpoint(m *message.Checkpoint) {
 		var quorum []signed
 		agreed, _ := all.Agreed(w.voters)
 		for i := range all.Saying(agreed).All() {
-			quorum = append(quorum, w.signed[place{evidence.Checkpoint, i, slot}])
+			quorum = append(quorum, w.signed[place{subject: evidence.Checkpoint, replica: i, slot: slot}])
 		}
 		if len(quorum) >= w.voters.Quorum() { // Otherwise later votes have displaced some.
-			w.exhibit(evidence.Checkpoint, w.signed[place{evidence.Checkpoint, wrong, slot}], quorum...)
+			w.exhibit(evidence.Checkpoint, w.signed[place{
+				subject: evidence.Checkpoint,
+				replica: wrong,
+				slot:    slot,
+			}], quorum...)
 		}
 	}
 }

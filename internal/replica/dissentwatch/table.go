@@ -52,7 +52,8 @@ func (t *table[Q, A]) compare(slot uint64, q Q, a A) (equal, others quorum.Set, 
 		case e.answer == a:
 			equal = equal.With(i)
 		default:
-			others, refuted = others.With(i), refuted || e.agreed
+			others = others.With(i)
+			refuted = refuted || e.agreed
 		}
 	}
 	return equal, others, refuted
@@ -66,7 +67,8 @@ func (t *table[Q, A]) vote(replica int, slot uint64, q Q, a A, enough func(quoru
 	case refuted || e.answer != a:
 		wrong = wrong.With(replica)
 	case enough(equal):
-		e.agreed, wrong = true, others
+		e.agreed = true
+		wrong = others
 	}
 	return t.blame(wrong, slot, q)
 }

@@ -24,7 +24,8 @@ func (f *Failures) Answer(now, interval uint64, inTime bool) {
 	case f.punctual >= enoughPunctual:
 		f.Count = 0
 	case f.Count > 0 && now-f.at >= interval:
-		f.Count, f.at = f.Count-1, now
+		f.Count--
+		f.at = now
 	}
 }
 

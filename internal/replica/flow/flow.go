@@ -40,9 +40,12 @@ func (m *Meter) Wait(ticks uint64) { m.waited += ticks }
 
 // Add counts completed bytes, and scales the totals down so that they span at most memory ticks.
 func (m *Meter) Add(bytes int, memory uint64) {
-	m.bytes, m.ticks, m.waited = m.bytes+uint64(bytes), m.ticks+m.waited, 0
+	m.bytes += uint64(bytes)
+	m.ticks += m.waited
+	m.waited = 0
 	if m.ticks > memory {
-		m.bytes, m.ticks = m.bytes*memory/m.ticks, memory
+		m.bytes = m.bytes * memory / m.ticks
+		m.ticks = memory
 	}
 }
 

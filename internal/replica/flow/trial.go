@@ -41,7 +41,9 @@ type Trial struct {
 // Finish ends the outstanding transfer, given the round trip to the peer, and returns how long it took.
 func (t *Trial) Finish(now, roundTrip uint64) (took uint64) {
 	took = now - t.SentAt
-	t.Nonce, t.rate, t.measured = 0, max(t.Bytes/(took-min(took, roundTrip)+1), UntriedRate), now
+	t.Nonce = 0
+	t.rate = max(t.Bytes/(took-min(took, roundTrip)+1), UntriedRate)
+	t.measured = now
 	return took
 }
 

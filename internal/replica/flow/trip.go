@@ -22,7 +22,8 @@ func (t *Trip) Send(now uint64) (stamp, echo uint64) {
 // Receive takes a sample of at most longest ticks from the fields of the peer's message. The minimum is kept for one
 // to two times span.
 func (t *Trip) Receive(now, stamp, echo, longest, span uint64) {
-	t.stamp, t.stampAt = stamp, now
+	t.stamp = stamp
+	t.stampAt = now
 	// The ticks of two replicas are out of phase, so an echo can be one tick ahead. An echo that is further ahead dates
 	// from before this replica restarted.
 	if echo == 0 || echo > now+2 {
@@ -31,9 +32,11 @@ func (t *Trip) Receive(now, stamp, echo, longest, span uint64) {
 	sample := min(now+1-min(echo, now+1), longest)
 	switch {
 	case !t.Known:
-		t.least, t.spanAt = [2]uint64{sample, sample}, now
+		t.least = [2]uint64{sample, sample}
+		t.spanAt = now
 	case now-t.spanAt >= span:
-		t.least, t.spanAt = [2]uint64{sample, t.least[0]}, now
+		t.least = [2]uint64{sample, t.least[0]}
+		t.spanAt = now
 	default:
 		t.least[0] = min(t.least[0], sample)
 	}

@@ -25,7 +25,7 @@ func (w *Window) Adjust(d Delivery, queueing uint64, most int) {
 	switch {
 	case w.Unloaded == 0 || w.Latency < w.Unloaded:
 		w.Unloaded = w.Latency
-	case d.Ahead+d.Size <= MinWindow || w.Limit == MinWindow && d.Ahead == 0:
+	case d.Ahead+d.Size <= MinWindow || (w.Limit == MinWindow && d.Ahead == 0):
 		w.Unloaded += (w.Latency - w.Unloaded + 3) / 4 // A slow disk is no reason for small batches.
 	}
 	switch target := w.Unloaded + queueing; {

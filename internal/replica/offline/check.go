@@ -70,7 +70,10 @@ func examine(dir string, out io.Writer) (found findings, err error) {
 	fmt.Fprintf(out, "configuration: epoch %d, with the members %v\n", epoch, members)
 	err = errors.Join(err, checkProofs(dir, out), checkEffects(i, out))
 	_, _ = details.WriteTo(out)
-	found.Replica, found.Cluster, found.Epoch, found.Voters = i.Replica, i.Cluster, epoch, members
+	found.Replica = i.Replica
+	found.Cluster = i.Cluster
+	found.Epoch = epoch
+	found.Voters = members
 	return found, err
 }
 
@@ -121,7 +124,10 @@ func checkContent(
 	}
 	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are correct "+
 		"(this is the last save; any later batches are in the log)\n", sum.N, sum.Keys, sum.KeyBytes, sum.Clients)
-	found.Saved, found.Committed, found.Keys, found.Clients = sum.N, sum.N, sum.Keys, sum.Clients
+	found.Saved = sum.N
+	found.Committed = sum.N
+	found.Keys = sum.Keys
+	found.Clients = sum.Clients
 	if len(sum.History) > 0 {
 		fmt.Fprint(out, "history: batches ")
 		for _, r := range sum.History {

@@ -134,7 +134,8 @@ func SameDirectory(a, b string) bool {
 }
 
 func (w *testimony) read() (err error) {
-	w.effects, w.votes = make(map[uint64]*storage.Effects), make(map[uint64]crypto.Digest)
+	w.effects = make(map[uint64]*storage.Effects)
+	w.votes = make(map[uint64]crypto.Digest)
 	if sealed, err := w.data.Sealed(); sealed || err != nil {
 		return errors.Join(err, errors.New("it has been sealed and has no log yet; use the directory that was sealed"))
 	}
@@ -199,7 +200,7 @@ func (c *comparer) replay(w *testimony) (err error) {
 			return c.noteEnd(x.N, checker.Err())
 		}
 		c.noteChecked(x.N)
-		if c.answersDiffer(x, blocks) || x.Checkpoint && c.votesDiffer(engine, agreed, x.N) {
+		if c.answersDiffer(x, blocks) || (x.Checkpoint && c.votesDiffer(engine, agreed, x.N)) {
 			break
 		}
 		if x.Checkpoint {
@@ -213,7 +214,8 @@ func (c *comparer) replay(w *testimony) (err error) {
 func (w *testimony) load(app statemachine.StateMachine) (*execution.Engine, []consensus.Exec, error) {
 	data := w.data
 	cfg := setup.Engine(data.Config, data.Replica)
-	cfg.SaveBytes, cfg.Bodies = math.MaxInt, data.Bodies
+	cfg.SaveBytes = math.MaxInt
+	cfg.Bodies = data.Bodies
 	cfg.Remembers = storage.Remembers(w.dir, data.Config.Digest())
 	engine, loaded, err := execution.Open(cfg, app, data.State)
 	if err != nil {
@@ -258,7 +260,8 @@ func (c *comparer) answersDiffer(x *consensus.Exec, blocks []execution.Block) bo
 			continue
 		}
 		if what := replay.ChangedAnswer(&earlier, blocks); what != "" {
-			c.result.Batch, c.result.Key = x.N, nil
+			c.result.Batch = x.N
+			c.result.Key = nil
 			c.result.Difference = fmt.Sprintf("batch %d is the first that is known to differ\n"+
 				"compared with the answers that %s has recorded, %s\n%s", x.N, w.dir, what, noEffectsHint)
 			return true
@@ -275,7 +278,8 @@ func (c *comparer) votesDiffer(engine *execution.Engine, agreed, n uint64) bool 
 	for _, w := range c.witnesses {
 		vote, voted := w.votes[n]
 		if voted && vote != message.CheckpointDigest(w.data.Cluster, engine.CheckpointState(n)) {
-			c.result.Batch, c.result.Key = n, nil
+			c.result.Batch = n
+			c.result.Key = nil
 			c.result.Difference = fmt.Sprintf("one of the batches from %d to %d is the first that differs\n"+
 				"%s has signed a different state for checkpoint %d\n%s", agreed+1, n, w.dir, n, noEffectsHint)
 			return true

@@ -27,7 +27,8 @@ func RehearseSeal(o SealOptions) (s *Sealed, err error) {
 	if err := cmp.Or(err, checkAbsent(dir)); err != nil {
 		return nil, err
 	}
-	s.Dir, s.Vote = dir, ""
+	s.Dir = dir
+	s.Vote = ""
 	return s, nil
 }
 
@@ -54,7 +55,8 @@ func RehearseRestore(o RestoreOptions) (done *Restored, err error) {
 		return nil, err
 	}
 	for i, s := range done.Replicas {
-		s.Dir, s.Vote = dirs[i], ""
+		s.Dir = dirs[i]
+		s.Vote = ""
 	}
 	return done, nil
 }

@@ -30,7 +30,8 @@ func Dump(dir string, out io.Writer) (missing []execution.Range, err error) {
 	}
 	w := bufio.NewWriterSize(out, 64<<10)
 	_, _ = w.WriteString("[") // Flush returns the error
-	line, started := []byte(nil), false
+	line := []byte(nil)
+	started := false
 	for next := uint64(1); next > 0; {
 		page := e.Dump(next, dumpPage)
 		if page.Begin > next {
@@ -62,7 +63,8 @@ func Dump(dir string, out io.Writer) (missing []execution.Range, err error) {
 // because it has no influence on which requests are executed.
 func openHistory(i *storage.Inspection) (e *execution.Engine, lost execution.Range, err error) {
 	c := setup.Engine(i.Config, i.Replica)
-	c.SaveBytes, c.Bodies = math.MaxInt, i.Bodies
+	c.SaveBytes = math.MaxInt
+	c.Bodies = i.Bodies
 	e, loaded, err := execution.Open(c, noApplication{}, i.State)
 	if err != nil {
 		return nil, lost, err

@@ -110,7 +110,8 @@ func (o RestoreOptions) found(done *Restored, in *backup.Reader, old *config.Con
 		if err != nil {
 			return nil, err
 		}
-		founders, dirs = append(founders, f), append(dirs, dir)
+		founders = append(founders, f)
+		dirs = append(dirs, dir)
 	}
 	for i, f := range founders {
 		work := dirs[i].work()
@@ -138,7 +139,8 @@ func (o RestoreOptions) found(done *Restored, in *backup.Reader, old *config.Con
 
 // checkNewCluster checks that a cluster can begin with the state of a backup.
 func checkNewCluster(next *config.Config, of *backup.Header) error {
-	window, machine := of.Setting("client_window"), of.Setting("state_machine")
+	window := of.Setting("client_window")
+	machine := of.Setting("state_machine")
 	switch {
 	case next.ClusterID == of.Cluster || next.Derived():
 		return errors.New("the new cluster needs an id of its own, because votes from another cluster could otherwise " +
@@ -274,7 +276,8 @@ func (f *founder) writeState(
 	if done.Warnings, err = restoreHistory(e, in, o); err != nil {
 		return fmt.Errorf("cannot restore the history (--history=false restores the state alone): %w", err)
 	}
-	done.Backup, done.Warnings = in.Describe(), append(done.Warnings, undone...)
+	done.Backup = in.Describe()
+	done.Warnings = append(done.Warnings, undone...)
 	return nil
 }
 

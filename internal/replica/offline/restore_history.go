@@ -41,7 +41,8 @@ func restoreHistory(e *execution.Engine, in *backup.Reader, o RestoreOptions) (w
 	if in.History == nil && o.Config.StateMachine == "log" {
 		warnings = append(warnings, "the backup has no history, so the new cluster cannot list the entries of the old log")
 	}
-	size, keep := e.SavedHistoryBytes(), int64(o.Config.HistoryKeep)
+	size := e.SavedHistoryBytes()
+	keep := int64(o.Config.HistoryKeep)
 	if in.History != nil && keep != config.All && size > keep {
 		warnings = append(warnings, fmt.Sprintf("the restored history takes %d MiB, but history_keep is %d MiB, so a "+
 			"replica deletes the oldest batches as it starts. To keep them, write \"history_keep: all\" in the new "+
@@ -73,7 +74,8 @@ func importBase(e *execution.Engine, name string, from *config.Config, newest *b
 
 func importHistory(e *execution.Engine, in *backup.Reader) error {
 	var records []*archive.Record
-	size, held := 0, e.Holdings()
+	size := 0
+	held := e.Holdings()
 	err := in.ReadHistory(func(r *archive.Record) (err error) {
 		if held[archive.Events].Contains(r.Header.N) { // Results without events would replace the outputs from another file.
 			r.Keep(archive.Whole &^ (1<<archive.Results | 1<<archive.Events))
@@ -81,7 +83,8 @@ func importHistory(e *execution.Engine, in *backup.Reader) error {
 		records, size = append(records, r), size+recordOverhead+r.Size()
 		if size >= importBytes {
 			err = e.ImportHistory(records)
-			records, size = nil, 0
+			records = nil
+			size = 0
 		}
 		return err
 	})

@@ -85,7 +85,8 @@ func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings
 // powersAfter returns the values of each name's last grant in an audit trail, and the keys that administrators and
 // replicas have at its end.
 func powersAfter(acts []request.Act) (grants map[string]map[string]string, keys map[string]bool) {
-	grants, keys = map[string]map[string]string{}, map[string]bool{}
+	grants = map[string]map[string]string{}
+	keys = map[string]bool{}
 	for _, a := range acts {
 		if a.Kind == request.ActStart || a.Kind == request.ActPresent { // The acts before these are incomplete.
 			clear(grants)
@@ -109,7 +110,8 @@ const maxRecord, maxSavedAct = 256 << 20, 1 << 20
 // decode to hundreds.
 func readTrail(r io.Reader) (acts []request.Act, err error) {
 	in := &io.LimitedReader{R: io.LimitReader(r, maxRecord), N: maxSavedAct}
-	d, memory := json.NewDecoder(in), 0
+	d := json.NewDecoder(in)
+	memory := 0
 	first, err := d.Token()
 	for ; first == json.Delim('[') && d.More(); in.N = maxSavedAct {
 		var a struct {
@@ -122,7 +124,7 @@ func readTrail(r io.Reader) (acts []request.Act, err error) {
 		for _, c := range a.Changes {
 			memory += 4 * len(c.Name+c.Before+c.After)
 		}
-		if memory > maxRecord || err != nil && in.N == 0 {
+		if memory > maxRecord || (err != nil && in.N == 0) {
 			return nil, fmt.Errorf("it is too large at act %d: the limits are %d MiB for an act and %d MiB of memory in "+
 				"all; use a backup or a data directory instead", len(acts)+1, maxSavedAct>>20, maxRecord>>20)
 		}

@@ -42,7 +42,8 @@ type finisher struct {
 // run executes the batches in the data directory's log, followed by null batches up to the next checkpoint, and saves
 // the result as a state of the next epoch.
 func (f *finisher) run(dir string) (err error) {
-	first, sm := f.old.Config, f.o.StateMachine
+	first := f.old.Config
+	sm := f.o.StateMachine
 	var failed error
 	store, err := storage.Open(storage.Options{
 		Dir: dir, Identity: *setup.Identity(f.old.Cluster, f.old.Replica, first), Limits: setup.Limits(first),
@@ -58,7 +59,8 @@ func (f *finisher) run(dir string) (err error) {
 		err = errors.Join(err, store.Close(), failed)
 	}()
 	c := setup.Engine(first, f.old.Replica)
-	c.Bodies, c.SaveBytes = store.Bodies, math.MaxInt
+	c.Bodies = store.Bodies
+	c.SaveBytes = math.MaxInt
 	c.Remembers = storage.Remembers(dir, first.Digest())
 	app := replay.NewRecorder(apps.NewHost(sm, nil), 0)
 	var loaded *execution.Loaded
@@ -66,7 +68,9 @@ func (f *finisher) run(dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	f.epoch, f.timeUS, f.report.Executed = first.Epoch, loaded.LastTimeUS, loaded.N
+	f.epoch = first.Epoch
+	f.timeUS = loaded.LastTimeUS
+	f.report.Executed = loaded.N
 	f.tail = &Tail{Epoch: first.Epoch, Committed: loaded.N}
 	sealed, err := store.Sealed()
 	if err == nil && !sealed { // A directory that has not been started since its last seal has no log.
@@ -118,7 +122,7 @@ func (f *finisher) catchUp(dir string, store *storage.Storage, app *replay.Recor
 	core := y.Replica()
 	at := y.Position()
 	alone := f.old.Config.NumReplicas() == 1 && at.Epoch == 0 // Such a replica never records that it has joined.
-	f.report.Fetched = at.Lost || !at.Joined && !alone
+	f.report.Fetched = at.Lost || (!at.Joined && !alone)
 	if f.report.Fetched && !f.o.Borrowed {
 		return fmt.Errorf("replica %d has lost its data or has never voted, so %s may lack answered requests, "+
 			"and cannot vote for its own state. Instead, %s", f.old.Replica, f.o.Dir, BorrowData)
@@ -189,13 +193,15 @@ func (f *finisher) replay(core *consensus.Replica) {
 		if x.Checkpoint && message.CheckpointDigest(f.old.Cluster, e.CheckpointState(x.N)) != proof.Votes[0].Digest {
 			f.noteChange(x.N, fmt.Sprintf("the state after batch %d is not the one that a quorum certified", x.N))
 		}
-		f.report.Executed, f.timeUS = x.N, x.TimeUS
+		f.report.Executed = x.N
+		f.timeUS = x.TimeUS
 	}
 }
 
 func (f *finisher) noteChange(n uint64, what string) {
 	if what != "" && f.report.ChangedAt == 0 {
-		f.report.ChangedAt, f.report.Changed = n, what
+		f.report.ChangedAt = n
+		f.report.Changed = what
 	}
 }
 
@@ -260,7 +266,8 @@ func (f *finisher) describe(settings []byte) error {
 
 // endEpoch executes null batches up to a checkpoint of the next epoch, and saves the resulting state.
 func (f *finisher) endEpoch() error {
-	e, next := f.engine, f.o.Config
+	e := f.engine
+	next := f.o.Config
 	e.RecordSeal(config.EncodeValues(next.Agreed()))
 	e.LeaveEpochs(next.Epoch, next.Digest())
 	err := f.founder.executeNull(e, next.Epoch-1, f.report.Executed, f.timeUS)

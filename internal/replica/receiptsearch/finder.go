@@ -96,7 +96,9 @@ func (f *Finder) run(ctx context.Context, caller string, s *search) error {
 	}
 	s.left, s.Missing = s.In.Intersect(held), s.In.Minus(held)
 	if len(s.left) > 0 {
-		s.oldest, s.low, s.high = held[0].First, s.left[0].First, s.left[len(s.left)-1].Last
+		s.oldest = held[0].First
+		s.low = s.left[0].First
+		s.high = s.left[len(s.left)-1].Last
 	}
 	for err == nil && len(s.left) > 0 {
 		err = f.steps.Do(ctx, caller, func() (time.Duration, error) { return f.step(s) })

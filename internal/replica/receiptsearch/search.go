@@ -22,7 +22,8 @@ type search struct {
 func (s *search) next(known *summary) (archive.Range, bool) {
 	likely := known.matches(s.Client, s.Number).Intersect(s.left)
 	s.left = s.left.Minus(known.read).Union(likely)
-	upper, whole := archive.Span((s.low+s.high)/2, s.high), archive.Span(s.low, s.high)
+	upper := archive.Span((s.low+s.high)/2, s.high)
+	whole := archive.Span(s.low, s.high)
 	for _, batches := range []archive.Ranges{likely, s.left} {
 		for _, part := range []archive.Ranges{upper, whole, batches} {
 			if both := batches.Intersect(part); len(both) > 0 {
@@ -41,7 +42,8 @@ func (s *search) examine(r *archive.Record, known *summary) {
 	if err != nil {
 		return // The batch stays out of the summary, so it is read again once it has been repaired.
 	}
-	n, keys := r.Header.N, make([]key, 0, r.Header.Count)
+	n := r.Header.N
+	keys := make([]key, 0, r.Header.Count)
 	s.Missing = s.Missing.Minus(archive.Span(n, n))
 	var notBefore, notAfter bool
 	for it := range r.Items(batch) {
@@ -60,7 +62,9 @@ func (s *search) examine(r *archive.Record, known *summary) {
 			s.high = min(s.high, n)
 			notAfter = notAfter || it.Number-s.Number >= s.Window
 		case len(it.Group.Signature) == request.GroupSignatureSize:
-			s.Batch, s.Session, s.left = n, it.Group.Session, nil
+			s.Batch = n
+			s.Session = it.Group.Session
+			s.left = nil
 		default:
 			// A client without a key can be forgotten and use the number again. All replicas must name the same execution.
 			s.Batch, s.Session, s.left = n, it.Group.Session, s.left.Minus(archive.Span(1, n))

@@ -87,7 +87,11 @@ func (s *summary) add(n uint64, size int, keys []key) {
 		i--
 		s.spans[i].Last = n
 	default:
-		s.spans = slices.Insert(s.spans, i, span{archive.Range{First: n, Last: n}, 0, new([filterBits / 64]uint64)})
+		s.spans = slices.Insert(s.spans, i, span{
+			Range:  archive.Range{First: n, Last: n},
+			weight: 0,
+			filter: new([filterBits / 64]uint64),
+		})
 	}
 	s.spans[i].weight += size
 	for _, k := range keys {
@@ -104,7 +108,8 @@ func (s *summary) mergeLightest() {
 			best = i
 		}
 	}
-	a, b := &s.spans[best], &s.spans[best+1]
+	a := &s.spans[best]
+	b := &s.spans[best+1]
 	a.Last, a.weight = b.Last, weight(best)
 	for i, word := range b.filter {
 		a.filter[i] |= word
@@ -120,7 +125,8 @@ func (s *summary) trim(first uint64) {
 
 // matches returns the batches that have been read, and may have executed a request.
 func (s *summary) matches(client string, number uint64) (found archive.Ranges) {
-	alone, inBulk := keyOf([]byte(client), number, false), keyOf([]byte(client), number, true)
+	alone := keyOf([]byte(client), number, false)
+	inBulk := keyOf([]byte(client), number, true)
 	for i := range s.spans {
 		if x := &s.spans[i]; x.has(alone) || x.has(inBulk) {
 			found.Add(x.Range)

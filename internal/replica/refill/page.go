@@ -76,7 +76,8 @@ func (r *Refiller) receiveRecords(g *page, m *message.HistoryAnswer, post Post) 
 		return
 	}
 	// The time that the messages merely spent travelling has cost the clients nothing.
-	p, took := &r.peers[g.source], r.now-g.askedAt
+	p := &r.peers[g.source]
+	took := r.now - g.askedAt
 	cost := took - min(took, p.roundTrip*g.fragments)
 	if r.busy {
 		r.readyAt = max(r.readyAt, g.askedAt-min(g.askedAt, burstTicks)) + max(busyShare*min(cost, pageTicks), minPageTicks)
@@ -111,7 +112,8 @@ func (r *Refiller) Prover(last uint64, steps []archive.Step) archive.Prover {
 
 // decode turns the page's data into candidates, and returns all steps that came with them.
 func (r *Refiller) decode(g *page) (steps []archive.Step, err error) {
-	in, bodies := crypto.NewReader(g.data), 0
+	in := crypto.NewReader(g.data)
+	bodies := 0
 	for range in.U8() {
 		steps = append(steps, archive.ReadStep(&in))
 	}

@@ -103,7 +103,8 @@ type peer struct {
 
 // Tick advances the time. busy says whether the replica has executed requests since the last call.
 func (r *Refiller) Tick(now uint64, voters []int, busy bool, post Post) {
-	r.now, r.busy = max(r.now, now), busy
+	r.now = max(r.now, now)
+	r.busy = busy
 	if !slices.Equal(voters, r.voters) {
 		r.voters, r.page = voters, nil // Only the voters of one epoch may confirm a page together.
 	}
@@ -132,7 +133,8 @@ func (r *Refiller) isHeard(i int) bool {
 
 // lacking returns, for each part, the batches of which the store should hold that part but does not.
 func (r *Refiller) lacking() (lacks archive.Holdings, some bool) {
-	wanted, held := r.Store.Wanted(), r.Store.Holdings()
+	wanted := r.Store.Wanted()
+	held := r.Store.Holdings()
 	if r.Store.Guessing() {
 		held[archive.Proof] = wanted
 	}
@@ -174,7 +176,8 @@ func (r *Refiller) poll(post Post) {
 		}
 		p := &r.peers[i]
 		if p.tried != nil && r.now >= p.failedAt+min(p.pause, longest) {
-			p.tried, p.pause = nil, min(2*p.pause+pollTicks, longest)
+			p.tried = nil
+			p.pause = min(2*p.pause+pollTicks, longest)
 		}
 		p.polled = true
 		post(message.ReplicaID(i), &message.FetchHistory{Subject: message.HistoryHoldings})
@@ -196,7 +199,9 @@ func (r *Refiller) Receive(from int, m *message.HistoryAnswer, now uint64, post 
 	case m.Subject == message.HistoryHoldings && r.peers[from].polled:
 		p := &r.peers[from]
 		p.holds, p.guessing = readHoldings(m.Data)
-		p.polled, p.heardAt, p.roundTrip = false, r.now, r.now+pollTicks-r.pollAt
+		p.polled = false
+		p.heardAt = r.now
+		p.roundTrip = r.now + pollTicks - r.pollAt
 		if slices.ContainsFunc(r.voters, func(i int) bool { return r.peers[i].polled }) {
 			return // The others have until the next tick, so that the first page does not go without witnesses.
 		}
@@ -214,7 +219,7 @@ func (r *Refiller) Receive(from int, m *message.HistoryAnswer, now uint64, post 
 
 // fetch asks for the next page, if there is one and its time has come.
 func (r *Refiller) fetch(post Post) {
-	if r.page != nil || r.Store.Full() || r.busy && r.now < r.readyAt {
+	if r.page != nil || r.Store.Full() || (r.busy && r.now < r.readyAt) {
 		return
 	}
 	lacks, some := r.lacking()
@@ -229,12 +234,15 @@ func (r *Refiller) fetch(post Post) {
 			continue
 		}
 		if offer := p.offer(lacks, g.confirmable); len(offer) > 0 && (g.source < 0 || p.used < r.peers[g.source].used) {
-			g.source, g.Range = i, offer[len(offer)-1]
+			g.source = i
+			g.Range = offer[len(offer)-1]
 		}
 	}
 	if g.source >= 0 {
 		p := &r.peers[g.source]
-		r.page, r.turn, g.deadline = g, p.used, r.now+pageTicks<<p.doublings
+		r.page = g
+		r.turn = p.used
+		g.deadline = r.now + pageTicks<<p.doublings
 		g.noBodies = len(lacks[archive.Batch].Intersect(archive.Span(g.First, g.Last))) == 0
 		g.ask(post)
 	}
@@ -259,7 +267,8 @@ func (r *Refiller) end(failed archive.Ranges) {
 	p.used += r.now - r.page.askedAt + 1
 	p.restsUntil = r.now + uint64(max(len(r.page.data)-r.page.kept, 0)/wasteBytes)
 	if len(failed) > 0 {
-		p.tried, p.failedAt = p.tried.Union(failed).Coarse(), r.now
+		p.tried = p.tried.Union(failed).Coarse()
+		p.failedAt = r.now
 	} else if p.tried == nil {
 		p.pause = 0
 	}
@@ -278,7 +287,8 @@ type Status struct {
 // Status returns the state of the gaps.
 func (r *Refiller) Status() Status {
 	lacks, _ := r.lacking()
-	some, enough := r.claimed(lacks, 1), r.claimed(lacks, r.enough())
+	some := r.claimed(lacks, 1)
+	enough := r.claimed(lacks, r.enough())
 	s := Status{Missing: data(enough), Received: r.received}
 	if !slices.ContainsFunc(r.voters, func(i int) bool { return i != r.Self && !r.isHeard(i) }) {
 		s.Lost = lacks[archive.Batch].Minus(some[archive.Batch])

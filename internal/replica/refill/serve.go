@@ -32,7 +32,7 @@ func (r *Refiller) Serve(from int, m *message.FetchHistory, post Post) {
 	case message.HistoryRecords:
 		out := &r.peers[from].sending
 		if m.Offset == 0 {
-			*out = outgoing{m.Last, r.records(m), r.now}
+			*out = outgoing{last: m.Last, data: r.records(m), askedAt: r.now}
 		}
 		if out.last != m.Last || m.Offset >= uint64(len(out.data)) {
 			return
@@ -87,7 +87,8 @@ func (r *Refiller) records(m *message.FetchHistory) []byte {
 			break
 		}
 		if m.NoBodies {
-			record.Body, omitted = nil, omitted+int(record.Header.Bytes)
+			record.Body = nil
+			omitted += int(record.Header.Bytes)
 		}
 		b = record.Append(b, r.Cluster)
 	}

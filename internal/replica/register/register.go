@@ -39,7 +39,7 @@ func NewProposal(p request.Proposal) *Proposal {
 	if err != nil { // It was validated with its batch, or certified as part of a state.
 		panic(fmt.Sprintf("execution: proposal %d: %v (a bug: please report it)", p.Serial, err))
 	}
-	return &Proposal{p, p.ID(), op}
+	return &Proposal{Proposal: p, ID: p.ID(), Decoded: op}
 }
 
 // Encode returns the form in which the register is stored and hashed.
@@ -69,7 +69,8 @@ func New() Register {
 
 // Decode decodes the output of Encode.
 func Decode(b []byte) (Register, error) {
-	r, in := New(), crypto.NewReader(b)
+	r := New()
+	in := crypto.NewReader(b)
 	r.Serial = in.U64()
 	for _, list := range []*[]*Proposal{&r.Proposals, &r.Record} {
 		for n := in.U32(); n > 0 && in.Err() == nil; n-- {

@@ -43,9 +43,11 @@ func (r *Register) Review(b *Basis) {
 	for _, p := range r.Proposals {
 		state, approvals := b.Judge(p)
 		r.Changed = r.Changed || state != p.State || len(approvals) < len(p.Approvals)
-		p.State, p.Approvals = state, approvals
+		p.State = state
+		p.Approvals = approvals
 		if state == request.ProposalOpen && slices.ContainsFunc(p.Rejections, b.removed) {
-			p.Rejections, r.Changed = slices.DeleteFunc(slices.Clone(p.Rejections), b.removed), true
+			p.Rejections = slices.DeleteFunc(slices.Clone(p.Rejections), b.removed)
+			r.Changed = true
 		}
 	}
 }
@@ -55,7 +57,8 @@ func (r *Register) Review(b *Basis) {
 func (r *Register) Redate(nowUS int64) {
 	for _, p := range r.Proposals {
 		if p.CreatedUS > nowUS {
-			p.CreatedUS, r.Changed = nowUS, true
+			p.CreatedUS = nowUS
+			r.Changed = true
 		}
 	}
 }

@@ -45,10 +45,12 @@ func (r *Register) findOpen(id request.ProposalID) (*Proposal, error) {
 // proposals as necessary, oldest first.
 func (r *Register) MakeRoom(next *Proposal) error {
 	usage := func(counts func(*Proposal) bool) (n, size int, fits bool) {
-		n, size = 1, len(next.Op)
+		n = 1
+		size = len(next.Op)
 		for _, p := range r.Proposals {
 			if p.Author == next.Author && counts(p) {
-				n, size = n+1, size+len(p.Op)
+				n++
+				size += len(p.Op)
 			}
 		}
 		return n, size, n <= rules.MaxProposals && size <= rules.MaxProposalBytes
@@ -103,6 +105,6 @@ func (r *Register) Preempts(old, g *request.Grant) bool {
 	return slices.ContainsFunc(r.Proposals, func(p *Proposal) bool {
 		wanted := &p.Decoded.Grant
 		return p.State == request.ProposalOpen && wanted.Rights != 0 &&
-			(wanted.Name == g.Name && old.IDs == 0 || wanted.Name != g.Name && wanted.Key == g.Key && old.Key != g.Key)
+			((wanted.Name == g.Name && old.IDs == 0) || (wanted.Name != g.Name && wanted.Key == g.Key && old.Key != g.Key))
 	})
 }

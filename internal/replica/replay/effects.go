@@ -61,7 +61,8 @@ func appendSized(b, data []byte) []byte {
 
 // Put records the write before performing it, because key and value may alias the state.
 func (s *recordingState) Put(key, value []byte) bool {
-	end, dropped := len(s.buf), s.dropped
+	end := len(s.buf)
+	dropped := s.dropped
 	// An application that adds results as it goes is working on the first operation that has no result yet. If value is a
 	// slice of that operation, the comparison takes constant time.
 	op := s.results.Len()
@@ -75,7 +76,8 @@ func (s *recordingState) Put(key, value []byte) bool {
 	if s.State.Put(key, value) {
 		return true
 	}
-	s.buf, s.dropped = s.buf[:end], dropped
+	s.buf = s.buf[:end]
+	s.dropped = dropped
 	return false
 }
 
@@ -91,7 +93,8 @@ func (s *recordingState) AppVersion() uint64 { return statemachine.VersionOf(s.S
 // addResults records the results of the batch.
 func (s *recordingState) addResults() {
 	for i, n := 0, s.results.Len(); i < n; {
-		result, count := s.results.Get(i), 1
+		result := s.results.Get(i)
+		count := 1
 		for i+count < n && bytes.Equal(s.results.Get(i+count), result) {
 			count++
 		}
@@ -120,15 +123,18 @@ type effectsReader struct {
 
 // number reads a number that must not exceed limit.
 func (in *effectsReader) number(limit int) int {
-	v, size := uint64(0), 0
+	v := uint64(0)
+	size := 0
 	switch {
 	case !in.wide:
 		v, size = binary.Uvarint(in.rest)
 	case len(in.rest) >= 4:
-		v, size = uint64(binary.BigEndian.Uint32(in.rest)), 4
+		v = uint64(binary.BigEndian.Uint32(in.rest))
+		size = 4
 	}
 	if size <= 0 || limit < 0 || v > uint64(limit) {
-		in.rest, in.failed = nil, true
+		in.rest = nil
+		in.failed = true
 		return 0
 	}
 	in.rest = in.rest[size:]
@@ -138,7 +144,8 @@ func (in *effectsReader) number(limit int) int {
 func (in *effectsReader) bytes() []byte {
 	n := in.number(len(in.rest))
 	if n > len(in.rest) {
-		in.rest, in.failed = nil, true
+		in.rest = nil
+		in.failed = true
 		return nil
 	}
 	b := in.rest[:n]
@@ -150,7 +157,8 @@ func (in *effectsReader) bytes() []byte {
 // state.
 func (in *effectsReader) repeatEntry(ops []statemachine.Op, st statemachine.State, r *statemachine.Results) bool {
 	kind := in.rest[0]
-	in.rest, in.wide = in.rest[1:], kind <= effectWideResult
+	in.rest = in.rest[1:]
+	in.wide = kind <= effectWideResult
 	first := in.bytes()
 	var value []byte
 	if in.wide || kind == effectPut || kind == effectEmit {

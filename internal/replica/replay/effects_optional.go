@@ -36,11 +36,15 @@ func (s *recordingState) Limit() int {
 
 // Atomically implements statemachine.Undoer. If the changes that f made are undone, it discards their records too.
 func (s *recordingState) Atomically(f func() error) error {
-	outer, end, dropped, keep := s.State, len(s.buf), s.dropped, false
+	outer := s.State
+	end := len(s.buf)
+	dropped := s.dropped
+	keep := false
 	defer func() {
 		s.State = outer
 		if !keep {
-			s.buf, s.dropped = s.buf[:end], dropped
+			s.buf = s.buf[:end]
+			s.dropped = dropped
 		}
 	}()
 	err := statemachine.Atomically(outer, func(inner statemachine.State) error {
@@ -55,14 +59,16 @@ func (s *recordingState) TimerAt(key []byte) (int64, bool) { return statemachine
 
 // SetTimer records the timer before setting it, because key may alias the state.
 func (s *recordingState) SetTimer(key []byte, atUS int64) error {
-	end, dropped := len(s.buf), s.dropped
+	end := len(s.buf)
+	dropped := s.dropped
 	at := binary.BigEndian.AppendUint64(make([]byte, 0, 8), uint64(atUS))
 	if s.begin(effectSetTimer, key, len(at)) {
 		s.buf = appendSized(s.buf, at)
 	}
 	err := statemachine.SetTimer(s.State, key, atUS)
 	if err != nil {
-		s.buf, s.dropped = s.buf[:end], dropped
+		s.buf = s.buf[:end]
+		s.dropped = dropped
 	}
 	return err
 }

@@ -56,7 +56,8 @@ func (c *Recorder) ResetFresh() { c.fresh = 0 }
 
 // Load replaces the remembered effects with those in list that lie above the state at n.
 func (c *Recorder) Load(list []storage.Effects, n uint64) {
-	c.effects, c.size = list, 0
+	c.effects = list
+	c.size = 0
 	for i := range list {
 		c.size += len(list[i].Data)
 	}

@@ -107,13 +107,14 @@ func (b *batches) claim(n uint64) *slot {
 // add records an event of batch n. A view change repeats the votes for batches that were executed long ago, and those
 // are ignored.
 func (b *batches) add(n uint64, e event) {
-	if s := b.claim(n); s != nil && (e.view == s.view || e.view > s.view && !s.done) {
+	if s := b.claim(n); s != nil && (e.view == s.view || (e.view > s.view && !s.done)) {
 		s.add(e)
 	}
 }
 
 func (s *slot) add(e event) {
-	peers, direction := ^uint64(0), 0
+	peers := ^uint64(0)
+	direction := 0
 	if e.peer != nobody {
 		peers = 1 << (e.peer % 64)
 	}
@@ -161,7 +162,8 @@ func (s *slot) enter(view uint64) {
 		return
 	}
 	old := s.events
-	s.events, s.seen = s.events[:0], [len(s.seen)][2]uint64{}
+	s.events = s.events[:0]
+	s.seen = [len(s.seen)][2]uint64{}
 	for _, e := range old {
 		if e.view >= view {
 			s.add(e)
@@ -181,13 +183,15 @@ func (b *batches) executed(n uint64, at time.Duration) {
 	first := at
 	for i := range s.events {
 		// Votes are not used here, because a faulty peer can send one long before the batch exists.
-		if e := &s.events[i]; e.kind == kindRequest || e.kind == kindPrePrepare && e.view == s.view {
+		if e := &s.events[i]; e.kind == kindRequest || (e.kind == kindPrePrepare && e.view == s.view) {
 			first = min(first, e.at)
 		}
 	}
 	s.done = true
 	s.events = append(s.events, event{at: at, kind: kindExecuted, peer: nobody, view: s.view, value: n})
 	if s.requests > 0 {
-		b.latest, b.timed, b.took = n, b.timed+1, b.took+at-first
+		b.latest = n
+		b.timed++
+		b.took = b.took + at - first
 	}
 }

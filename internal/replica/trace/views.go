@@ -81,7 +81,9 @@ func (v *views) add(e event) {
 
 func (v *views) moveTo(p Position) {
 	if p.Epoch != v.position.Epoch {
-		v.open, v.resuming, v.lastHeard = change{}, false, 0
+		v.open = change{}
+		v.resuming = false
+		v.lastHeard = 0
 	} else if p.View != v.position.View && v.open.begun {
 		return // This tick came after the view started, but before installed was called.
 	}
@@ -96,7 +98,8 @@ func (v *views) requested(now time.Duration) {
 
 // executed notes that batch n has been executed. s is its slot, or nil.
 func (v *views) executed(n uint64, at time.Duration, s *slot) {
-	v.waiting, v.lastExecuted = 0, n
+	v.waiting = 0
+	v.lastExecuted = n
 	if n == v.last.batch && s != nil {
 		v.last.follow(s, v.last.to)
 	}
@@ -111,7 +114,8 @@ func (v *views) executed(n uint64, at time.Duration, s *slot) {
 func (v *views) asked(e event, next *slot) {
 	c := &v.open
 	if !c.begun {
-		c.begun, c.from = true, v.position
+		c.begun = true
+		c.from = v.position
 		if next != nil {
 			c.follow(next, c.from)
 		}
@@ -128,7 +132,8 @@ func (v *views) asked(e event, next *slot) {
 
 // installed completes the open change. Messages about still later views carry over to the next one.
 func (v *views) installed(p Position, now time.Duration) {
-	done, next := change{begun: true, from: v.position, to: p, batch: v.open.batch}, change{}
+	done := change{begun: true, from: v.position, to: p, batch: v.open.batch}
+	next := change{}
 	for _, e := range v.open.events {
 		if e.view <= p.View {
 			done.events = append(done.events, e)
@@ -137,5 +142,9 @@ func (v *views) installed(p Position, now time.Duration) {
 		}
 	}
 	done.add(event{at: now, kind: kindInstalled, peer: nobody, view: p.View})
-	v.last, v.open, v.position, v.resuming, v.lastHeard = done, next, p, true, 0
+	v.last = done
+	v.open = next
+	v.position = p
+	v.resuming = true
+	v.lastHeard = 0
 }

@@ -41,7 +41,8 @@ func (l *listener) connect(via *path) net.Conn {
 		return nil
 	}
 	l.clients++
-	client, server := loopback(lastMemoryPort+l.clients), loopback(l.port)
+	client := loopback(lastMemoryPort + l.clients)
+	server := loopback(l.port)
 	up, down := via.open()
 	l.backlog = append(l.backlog, &conn{in: up, out: down, local: server, remote: client})
 	l.changed.Broadcast()
@@ -68,7 +69,8 @@ func (l *listener) Close() error {
 	for _, c := range l.backlog {
 		_ = c.Close()
 	}
-	l.backlog, l.closed = nil, true
+	l.backlog = nil
+	l.closed = true
 	l.changed.Broadcast()
 	return nil
 }
@@ -126,7 +128,7 @@ func (p *pipe) send(data []byte) (err error) {
 		p.writeClosed = data == nil
 		now := time.Now()
 		if !p.readClosed {
-			p.queue = append(p.queue, segment{data, p.path.carry(p.lane, len(data))})
+			p.queue = append(p.queue, segment{data: data, arrives: p.path.carry(p.lane, len(data))})
 		} else if !now.Before(p.resetAt) {
 			err = syscall.EPIPE
 		}

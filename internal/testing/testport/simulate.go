@@ -83,7 +83,8 @@ func reserveInMemory(t testing.TB, port int) (int, error) {
 	if _, taken := memory.ports[port]; taken || port == 0 {
 		return 0, syscall.EADDRINUSE
 	}
-	memory.ports[port], memory.paths[port] = nil, &path{}
+	memory.ports[port] = nil
+	memory.paths[port] = &path{}
 	t.Cleanup(func() {
 		memory.Lock()
 		defer memory.Unlock()

@@ -50,7 +50,8 @@ func (s *Store) keep(i int, w write) {
 	if len(s.versions.list) == 0 {
 		return
 	}
-	last, b := len(s.versions.list)-1, &s.buckets[i]
+	last := len(s.versions.list) - 1
+	b := &s.buckets[i]
 	v := s.versions.list[last]
 	var c *change
 	if first {
@@ -58,7 +59,8 @@ func (s *Store) keep(i int, w write) {
 	} else {
 		c = v.find(i)
 	}
-	size, cost := b.bytes(), patchOverhead+w.at.size
+	size := b.bytes()
+	cost := patchOverhead + w.at.size
 	if size >= minPatched && c.patches < maxPatches && 2*(c.bytes+cost) <= size && !w.isLong && !b.hasLarge() {
 		v.addPatch(c, b, w)
 		s.patched.add(i)
@@ -76,7 +78,8 @@ func (s *Store) keep(i int, w write) {
 
 // addPatch records how to undo a write to bucket b.
 func (v *version) addPatch(c *change, b *chunk, w write) {
-	data, offset := b.data, w.at.offset
+	data := b.data
+	offset := w.at.offset
 	if parts := b.parts(); len(parts) > 0 {
 		data = parts[w.part].data
 		for i := range w.part {
@@ -85,7 +88,9 @@ func (v *version) addPatch(c *change, b *chunk, w write) {
 	}
 	old := append(v.room(w.at.size), data[w.at.offset:][:w.at.size]...)
 	v.patches = append(v.patches, patch{offset: uint32(offset), size: uint32(w.size), previous: c.last, old: old})
-	c.last, c.patches, c.bytes = int32(len(v.patches)), c.patches+1, c.bytes+patchOverhead+len(old)
+	c.last = int32(len(v.patches))
+	c.patches++
+	c.bytes = c.bytes + patchOverhead + len(old)
 }
 
 // setCopy turns c into a copy of its bucket. appendTo supplies the bucket's entries, which take size bytes.
@@ -115,7 +120,8 @@ func (b *Bucket) shrink() {
 // content returns the entries and long values that bucket i had at the checkpoint of v.list[at]. The result aliases
 // either a version's copy or scratch.
 func (v *versions) content(at, i int, scratch *Bucket) Bucket {
-	end, patched := at, false
+	end := at
+	patched := false
 	var copied *change
 	for ; end < len(v.list); end++ {
 		c := v.list[end].find(i)

@@ -88,7 +88,8 @@ func (c *chunk) find(key []byte) (at place) {
 		size, isLarge := entrySize(e)
 		switch bytes.Compare(entryKey(e), key) {
 		case 0:
-			at.size, at.isLarge = size, isLarge
+			at.size = size
+			at.isLarge = isLarge
 			return at
 		case 1:
 			return at
@@ -158,7 +159,8 @@ func (s *spares) swap(old []byte, size int) (buf []byte) {
 	if s != nil && max(size, cap(old)) <= chunkSize {
 		for i := (size + spareStep - 1) / spareStep; buf == nil && i < len(s) && i*spareStep <= size+size/5; i++ {
 			if n := len(s[i]); n > 0 {
-				buf, s[i] = s[i][n-1], s[i][:n-1]
+				buf = s[i][n-1]
+				s[i] = s[i][:n-1]
 			}
 		}
 		if list := &s[cap(old)/spareStep]; len(*list) < maxSpares {
@@ -174,7 +176,8 @@ func (b *chunk) split(c *chunk, i int) {
 	large := c.large()
 	var parts []chunk
 	for data := c.data; len(data) > 0; {
-		end, longs := 0, 0
+		end := 0
+		longs := 0
 		for end < len(data) {
 			size, isLarge := entrySize(data[end:])
 			if end > 0 && end+size > partSize {
@@ -189,7 +192,9 @@ func (b *chunk) split(c *chunk, i int) {
 		if longs > 0 {
 			part.more = &more{large: slices.Clone(large[:longs])}
 		}
-		parts, data, large = append(parts, part), data[end:], large[longs:]
+		parts = append(parts, part)
+		data = data[end:]
+		large = large[longs:]
 	}
 	switch {
 	case len(parts) == 1:
@@ -249,7 +254,7 @@ type unhashed struct{ entry, value []byte }
 func (c *chunk) unhashed(v *values, list []unhashed) []unhashed {
 	eachLong(c.data, c.large(), func(at int, r ref) {
 		if in := c.data[at : at+len(noDigest)]; bytes.Equal(in, noDigest[:]) {
-			list = append(list, unhashed{in, v.get(r)})
+			list = append(list, unhashed{entry: in, value: v.get(r)})
 		}
 	})
 	return list

@@ -59,7 +59,7 @@ func TakeDelta(s *Store, first uint16, all bool) *Delta {
 		budget -= s.buckets[first+uint16(d.Swept)].bytes()
 	}
 	for i := range s.buckets {
-		if d.sweeps(i) && !s.buckets[i].empty() || !d.sweeps(i) && s.unsaved.has(i) {
+		if (d.sweeps(i) && !s.buckets[i].empty()) || (!d.sweeps(i) && s.unsaved.has(i)) {
 			d.Buckets = append(d.Buckets, i)
 		}
 	}
@@ -74,18 +74,24 @@ func (d *Delta) AppendRow(row []byte, s *Store, b *Bucket) (_ []byte, work int) 
 	if d.sweeps(b.index) {
 		return s.appendPiece(crypto.AppendU32(row, 0), b), len(b.Entries)
 	}
-	listed, keys, deleted := d.keys[b.index/bucketsPerList], make([][]byte, 0, 32), []byte{}
+	listed := d.keys[b.index/bucketsPerList]
+	keys := make([][]byte, 0, 32)
+	deleted := []byte{}
 	for list := listed; len(list) > 0; list = list[5+len(entryKey(list[1:])):] {
 		if list[0] == byte(b.index) && (len(keys) == 0 || !bytes.Equal(keys[len(keys)-1], entryKey(list[1:]))) {
 			keys = append(keys, entryKey(list[1:]))
 		}
 	}
 	slices.SortFunc(keys, bytes.Compare)
-	changed, rest, large := &s.versions.scratch, chunk{data: b.Entries}, b.large
-	changed.Entries, changed.large = changed.Entries[:0], changed.large[:0]
+	changed := &s.versions.scratch
+	rest := chunk{data: b.Entries}
+	large := b.large
+	changed.Entries = changed.Entries[:0]
+	changed.large = changed.large[:0]
 	for _, key := range slices.CompactFunc(keys, bytes.Equal) {
 		at := rest.find(key)
-		rest.data, large = rest.data[at.offset:], large[at.large:]
+		rest.data = rest.data[at.offset:]
+		large = large[at.large:]
 		changed.Entries = append(changed.Entries, rest.data[:at.size]...)
 		if at.size == 0 {
 			deleted = crypto.AppendBytes(deleted, key)

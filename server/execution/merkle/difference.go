@@ -41,7 +41,8 @@ func nextEntry(piece []byte) (entry, rest []byte) {
 // AppendPrints appends the number of entries in a piece, as a u16, followed by their fingerprints. If there are
 // more than maxPrints entries, it appends only a count of zero.
 func AppendPrints(b []byte, seed uint64, piece []byte) []byte {
-	at, count := len(b), 0
+	at := len(b)
+	count := 0
 	b = append(b, 0, 0)
 	for rest := piece; len(rest) > 0; count++ {
 		_, rest = nextEntry(rest)
@@ -114,7 +115,9 @@ func (p Fingerprints) Difference(seed uint64, piece []byte, most int) (d []byte,
 	most = min(most, len(piece)-1)
 	// These are indexes into the peer's entries. Earlier steps cover the entries before done, and [first, next) is the
 	// current run of entries to keep.
-	done, first, next := 0, 0, 0
+	done := 0
+	first := 0
+	next := 0
 	// from is the offset in piece of the current run of entries that the peer lacks.
 	from := 0
 	for at := 0; at < len(piece) && len(d) <= most; {
@@ -126,9 +129,11 @@ func (p Fingerprints) Difference(seed uint64, piece []byte, most int) (d []byte,
 		if i, has := places[f]; has && i >= next {
 			if i != next || from < at {
 				d = appendStep(d, first-done, next-first, piece[from:at])
-				done, first = next, i
+				done = next
+				first = i
 			}
-			next, from = i+1, at+len(entry)
+			next = i + 1
+			from = at + len(entry)
 		}
 		at += len(entry)
 	}
@@ -159,7 +164,8 @@ func Apply(piece, difference []byte) ([]byte, error) {
 			if n <= 0 {
 				return nil, errDifference
 			}
-			step[i], difference = v, difference[n:]
+			step[i] = v
+			difference = difference[n:]
 		}
 		for ; step[0] > 0 && len(piece) > 0; step[0]-- {
 			_, piece = nextEntry(piece)
@@ -172,7 +178,8 @@ func Apply(piece, difference []byte) ([]byte, error) {
 			return nil, errDifference
 		}
 		out = append(out, from[:len(from)-len(piece)]...)
-		out, difference = append(out, difference[:step[2]]...), difference[step[2]:]
+		out = append(out, difference[:step[2]]...)
+		difference = difference[step[2]:]
 	}
 	return out, nil
 }

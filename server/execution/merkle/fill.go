@@ -12,7 +12,8 @@ import (
 // fillBucket fills bucket i, which must be empty, with the given entries and their long values.
 func (s *Store) fillBucket(i int, data []byte, large []ref) {
 	b := &s.buckets[i]
-	b.data, s.spaces = data, spaceIndex{}
+	b.data = data
+	s.spaces = spaceIndex{}
 	if len(large) > 0 {
 		b.more = &more{large: large}
 	}
@@ -57,7 +58,7 @@ func (l *Loader) AddValue(bucket int, digest crypto.Digest, value []byte) error 
 		return fmt.Errorf("a long value of bucket %d hashes to %s, but was saved with digest %s",
 			bucket, got.Hex(), digest.Hex())
 	}
-	l.values[bucket] = append(l.values[bucket], LongValue{digest, l.store.values.add(value)})
+	l.values[bucket] = append(l.values[bucket], LongValue{Digest: digest, ref: l.store.values.add(value)})
 	return nil
 }
 
@@ -67,14 +68,17 @@ func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("bucket %d: %w", i, err)
 	}
-	own, used, refs := l.values[i], map[int]bool{}, make([]ref, 0, len(digests))
+	own := l.values[i]
+	used := map[int]bool{}
+	refs := make([]ref, 0, len(digests))
 	delete(l.values, i)
 	for _, d := range digests {
 		at := slices.IndexFunc(own, func(v LongValue) bool { return v.Digest == d })
 		if used[at] { // Entries with equal values each get their own copy.
 			refs = append(refs, l.store.values.add(l.store.LongValue(own[at])))
 		} else if at >= 0 {
-			refs, used[at] = append(refs, own[at].ref), true
+			refs = append(refs, own[at].ref)
+			used[at] = true
 		}
 	}
 	if len(refs) < len(digests) || len(used) < len(own) {

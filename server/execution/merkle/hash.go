@@ -190,16 +190,19 @@ func (t *bucketTree) nodes(level, below []crypto.Digest, at []int) {
 		bodies [batchSize][]byte
 		sums   [batchSize]crypto.Digest
 	)
-	b, n := slices.Grow(t.buf[:0], len(at)*Fanout*sha256.Size), 0
+	b := slices.Grow(t.buf[:0], len(at)*Fanout*sha256.Size)
+	n := 0
 	for _, i := range at {
-		start, empty := len(b), true
+		start := len(b)
+		empty := true
 		for _, d := range Children(below, i, Fanout) {
 			empty = empty && d.IsZero()
 			b = append(b, d[:]...)
 		}
 		level[i] = crypto.Digest{}
 		if !empty {
-			filled[n], bodies[n] = i, b[start:]
+			filled[n] = i
+			bodies[n] = b[start:]
 			n++
 		}
 	}

@@ -66,18 +66,21 @@ func SetOrdered(s *Store, prefixes []string) {
 func (x *keyIndex) build(s *Store) {
 	x.runs = btreemap.New[[]byte, *run](16, bytes.Compare)
 	x.setRun(nil, nil)
-	list, count := []byte{}, 0
+	list := []byte{}
+	count := 0
 	for i := range s.buckets {
 		s.buckets[i].eachKey(func(key []byte) {
 			if x.wanted(key) && BucketOf(key) == i {
-				list, count = crypto.AppendBytes(list, key), count+1
+				list = crypto.AppendBytes(list, key)
+				count++
 			}
 		})
 		if len(list) > 4<<20 || i == NumBuckets-1 {
 			for _, key := range sortedKeys(list, count) {
 				x.change(BucketOf(key), key, +1)
 			}
-			list, count = list[:0], 0
+			list = list[:0]
+			count = 0
 		}
 	}
 }
@@ -101,7 +104,9 @@ func (x *keyIndex) change(i int, key []byte, by int) {
 		r = new(*r)
 		x.runs.ReplaceOrInsert(low, r)
 	}
-	r.list, r.listed, r.live = crypto.AppendBytes(r.list, key), r.listed+1, r.live+by
+	r.list = crypto.AppendBytes(r.list, key)
+	r.listed++
+	r.live += by
 	switch {
 	case r.live == 0 && len(low) > 0:
 		x.runs.Delete(low)

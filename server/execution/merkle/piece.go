@@ -10,7 +10,8 @@ import (
 func Entries(piece []byte, f func(key, value []byte) error) error {
 	r := crypto.NewReader(piece)
 	for r.Len() > 0 {
-		key, value := r.Bytes(), r.Bytes()
+		key := r.Bytes()
+		value := r.Bytes()
 		if err := r.Err(); err != nil {
 			return err
 		}

@@ -26,7 +26,8 @@ func (s *Store) KeysIn(start, end []byte) iter.Seq[[]byte] {
 		return bytes.HasPrefix(start, []byte(prefix)) && (after == nil || beyond(after))
 	}
 	return func(yield func([]byte) bool) {
-		x, changes := &s.order, s.order.changes
+		x := &s.order
+		changes := s.order.changes
 		if !slices.ContainsFunc(x.prefixes, covers) {
 			x = &keyIndex{wanted: within}
 			x.build(s)

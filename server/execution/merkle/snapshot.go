@@ -112,7 +112,8 @@ func (s *Store) appendPiece(b []byte, bucket *Bucket) []byte {
 	b = slices.Grow(b, wholeSize(bucket.Entries, bucket.large))
 	from := 0
 	eachLong(bucket.Entries, bucket.large, func(at int, r ref) {
-		b, from = append(append(b, bucket.Entries[from:at]...), s.values.get(r)...), at+len(noDigest)
+		b = append(append(b, bucket.Entries[from:at]...), s.values.get(r)...)
+		from = at + len(noDigest)
 	})
 	return append(b, bucket.Entries[from:]...)
 }
@@ -125,7 +126,12 @@ type LongValue struct {
 
 // LongValues appends the bucket's long values to list, and returns the list sorted by digest and without duplicates.
 func (b *Bucket) LongValues(list []LongValue) []LongValue {
-	eachLong(b.Entries, b.large, func(at int, r ref) { list = append(list, LongValue{crypto.Digest(b.Entries[at:]), r}) })
+	eachLong(b.Entries, b.large, func(at int, r ref) {
+		list = append(list, LongValue{
+			Digest: crypto.Digest(b.Entries[at:]),
+			ref:    r,
+		})
+	})
 	slices.SortFunc(list, func(a, b LongValue) int { return bytes.Compare(a.Digest[:], b.Digest[:]) })
 	return slices.CompactFunc(list, func(a, b LongValue) bool { return a.Digest == b.Digest })
 }

@@ -19,7 +19,8 @@ func (s *Store) SetSpaces(list statemachine.Spaces, generation uint64) {
 	if !slices.EqualFunc(list, s.spaces.list, func(a, b statemachine.Space) bool { return a.Prefix == b.Prefix }) {
 		s.spaces.used = nil
 	}
-	s.spaces.list, s.spaces.generation = list, generation
+	s.spaces.list = list
+	s.spaces.generation = generation
 }
 
 // Spaces implements statemachine.SpaceView.
@@ -71,7 +72,8 @@ func SetRationing(s *Store, on bool) { s.unrationed = !on }
 // exceedsRation reports whether an entry of the given wire size would take too much of bucket i. Outside the spaces,
 // keys share a ration if they are equal up to the first slash.
 func (s *Store) exceedsRation(i int, key []byte, size int) bool {
-	b, spaces := &s.buckets[i], s.spaces.list
+	b := &s.buckets[i]
+	spaces := s.spaces.list
 	if b.bytes()+size <= rationedFrom || s.unrationed {
 		return false
 	}

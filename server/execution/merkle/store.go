@@ -118,7 +118,8 @@ const MaxBucket = 64 << 20
 
 // New returns an empty store with no size limit.
 func New(c crypto.ClusterID) *Store {
-	v, buckets := &values{}, make([]chunk, NumBuckets)
+	v := &values{}
+	buckets := make([]chunk, NumBuckets)
 	return &Store{
 		buckets: buckets, dirty: newBitset(), patched: newBitset(),
 		tree: newBucketTree(c, v), versions: versions{values: v, buckets: buckets}, values: v, limit: math.MaxInt,
@@ -145,7 +146,8 @@ func (s *Store) Changed() int { return s.dirty.count() }
 
 // TrackUnsaved starts recording what changes, for TakeUnsaved and TakeDelta.
 func (s *Store) TrackUnsaved() {
-	s.unsaved, s.delta = newBitset(), Delta{keys: new(writes), size: s.size}
+	s.unsaved = newBitset()
+	s.delta = Delta{keys: new(writes), size: s.size}
 }
 
 // TakeUnsaved returns the buckets that changed, up to the last checkpoint, and that no earlier call has returned.

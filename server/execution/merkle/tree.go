@@ -40,13 +40,15 @@ const batchSize = crypto.HashesAtOnce
 // Resize changes the number of leaves by appending or removing at the end. The caller must then Set any new leaves.
 // Step must have completed the root before Resize is called.
 func (t *Tree) Resize(size int) {
-	old, k := 0, 0
+	old := 0
+	k := 0
 	if len(t.levels) > 0 {
 		old = len(t.levels[0])
 	}
 	for n := size; ; n = (n + t.fanout - 1) / t.fanout {
 		if k == len(t.levels) {
-			t.levels, t.stale = append(t.levels, nil), append(t.stale, nil)
+			t.levels = append(t.levels, nil)
+			t.stale = append(t.stale, nil)
 		}
 		t.levels[k] = slices.Grow(t.levels[k], max(n-len(t.levels[k]), 0))[:n]
 		for len(t.stale[k])*64 < n {
@@ -57,7 +59,8 @@ func (t *Tree) Resize(size int) {
 			break
 		}
 	}
-	t.levels, t.stale = t.levels[:k], t.stale[:k]
+	t.levels = t.levels[:k]
+	t.stale = t.stale[:k]
 	if size > 0 && size < old {
 		t.Set(size-1, t.levels[0][size-1]) // One of this leaf's ancestors has lost a child.
 	}
@@ -69,7 +72,8 @@ func (t *Tree) Set(i int, leaf crypto.Digest) {
 	if len(t.levels) > 1 {
 		t.stale[1].add(i / t.fanout)
 	}
-	t.level, t.next = 1, 0
+	t.level = 1
+	t.next = 0
 }
 
 // Step hashes at most limit nodes, and reports whether the root is complete.

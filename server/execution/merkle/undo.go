@@ -29,7 +29,9 @@ const maxJournal = 1 << 20
 // statemachine.Undoer.
 func (s *Store) Atomically(f func() error) error {
 	j := &s.journal
-	mark, outer, keep := len(j.list), j.refused, false
+	mark := len(j.list)
+	outer := j.refused
+	keep := false
 	j.depth++
 	j.refused = false
 	defer func() {
@@ -39,7 +41,8 @@ func (s *Store) Atomically(f func() error) error {
 		j.depth--
 		j.refused = outer
 		if j.depth == 0 {
-			j.list, j.bytes = j.list[:0], j.bytes[:0]
+			j.list = j.list[:0]
+			j.bytes = j.bytes[:0]
 			if cap(j.bytes) > maxJournal {
 				*j = journal{}
 			}
@@ -59,7 +62,13 @@ func (s *Store) remember(i int, key []byte) {
 	value, existed := s.get(i, key)
 	at := len(j.bytes)
 	j.bytes = append(append(j.bytes, key...), value...)
-	j.list = append(j.list, overwritten{i, at, at + len(key), len(j.bytes), existed})
+	j.list = append(j.list, overwritten{
+		bucket:  i,
+		key:     at,
+		value:   at + len(key),
+		end:     len(j.bytes),
+		existed: existed,
+	})
 }
 
 // undo reverts the writes from position mark of the journal onwards, newest first. It ignores the size limits,
@@ -67,7 +76,8 @@ func (s *Store) remember(i int, key []byte) {
 func (s *Store) undo(mark int) {
 	j := &s.journal
 	for _, old := range slices.Backward(j.list[mark:]) {
-		key, value := j.bytes[old.key:old.value], j.bytes[old.value:old.end]
+		key := j.bytes[old.key:old.value]
+		value := j.bytes[old.value:old.end]
 		if old.existed {
 			s.set(old.bucket, key, value)
 		} else {

@@ -87,7 +87,8 @@ func (v *values) close(i uint32) {
 	last := len(list) - 1
 	list[s.at] = list[last]
 	v.slabs[list[s.at]].at = s.at
-	v.open[s.class], s.at = list[:last], -1
+	v.open[s.class] = list[:last]
+	s.at = -1
 }
 
 // get returns a stored value. The caller must not modify it.

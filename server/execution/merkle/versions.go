@@ -72,7 +72,7 @@ func (v *version) add(bucket int, leaf crypto.Digest) *change {
 // to it.
 func (v *versions) replaced(bucket int, r ref, hashed bool) {
 	if last := len(v.list) - 1; hashed && last >= 0 {
-		v.list[last].replaced = append(v.list[last].replaced, oldRef{r, uint16(bucket)})
+		v.list[last].replaced = append(v.list[last].replaced, oldRef{ref: r, bucket: uint16(bucket)})
 	} else {
 		v.values.remove(r)
 	}
@@ -131,7 +131,8 @@ func (v *versions) beginMerge() {
 		return
 	}
 	if i := Surplus(len(v.list), func(i int) bool { return v.list[i].held > 0 }); i > 0 {
-		v.merging, v.merged = v.list[i-1], 0
+		v.merging = v.list[i-1]
+		v.merged = 0
 	}
 }
 
@@ -142,7 +143,8 @@ func (v *versions) clear() {
 			v.values.remove(r.ref)
 		}
 	}
-	v.list, v.merging = nil, nil
+	v.list = nil
+	v.merging = nil
 }
 
 // MaxIdle is the number of unused versions that may accumulate behind one that is still held. Merging copies much
@@ -155,7 +157,8 @@ func Surplus(n int, held func(i int) bool) (first int) {
 	idle := 0
 	for i := n - 2; i > 0; i-- {
 		if !held(i) {
-			idle, first = idle+1, i
+			idle++
+			first = i
 		}
 	}
 	if idle <= MaxIdle {
@@ -176,7 +179,8 @@ func (v *versions) merge(most int) {
 		return
 	}
 	i := slices.Index(v.list, v.merging) + 1
-	into, next := v.merging, v.list[i]
+	into := v.merging
+	next := v.list[i]
 	for ; most > 0 && v.merged < len(next.buckets); most-- {
 		b := &next.buckets[v.merged]
 		switch c := into.find(b.index); {

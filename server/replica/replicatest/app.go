@@ -148,7 +148,8 @@ func (c *Cluster) await(what string, done func() bool) {
 func (c *Cluster) Upgrade(i int, newApp func() statemachine.StateMachine) {
 	c.t.Helper()
 	c.StopReplica(i)
-	c.nodes[i].newApp, c.newestApp = newApp, newApp
+	c.nodes[i].newApp = newApp
+	c.newestApp = newApp
 	c.Restart(i)
 	c.WaitReady(i)
 }

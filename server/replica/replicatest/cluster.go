@@ -132,20 +132,24 @@ func startSigned(c *Cluster, n int, extra string) *Cluster {
 	check(t, err)
 	files, lines := MakeKeys(t, n)
 	extra += "\nclient_auth: signature\nadmins: [" + crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey)) + "]\n"
-	c.Keys, c.Admin = files, admin
+	c.Keys = files
+	c.Admin = admin
 	return start(c, t.TempDir(), lines, extra)
 }
 
 // start starts one replica for each element of keys, which is appended to that replica's entry under nodes.
 func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
-	t, n := c.t, len(keys)
+	t := c.t
+	n := len(keys)
 	t.Helper()
 	var public, peer []net.Listener
 	var nodes strings.Builder
 	nodes.WriteString("nodes:\n")
 	for i := range n {
-		a, b := testport.Listen(t), testport.Listen(t)
-		public, peer = append(public, a), append(peer, b)
+		a := testport.Listen(t)
+		b := testport.Listen(t)
+		public = append(public, a)
+		peer = append(peer, b)
 		fmt.Fprintf(&nodes, "  - {host: 127.0.0.1, port: %d, peer_port: %d%s}\n", port(a), port(b), keys[i])
 	}
 	var err error
@@ -220,7 +224,8 @@ func (c *Cluster) Restart(i int) {
 	if c.nodes[i].running() {
 		c.StopReplica(i)
 	}
-	public, peer := testport.ListenOn(c.t, c.Addr(i)), testport.ListenOn(c.t, c.Config.Nodes[i].PeerAddr())
+	public := testport.ListenOn(c.t, c.Addr(i))
+	peer := testport.ListenOn(c.t, c.Config.Nodes[i].PeerAddr())
 	if old := c.nodes[i].client; old != nil {
 		_ = old.Close()
 	}
@@ -231,10 +236,14 @@ func (c *Cluster) Restart(i int) {
 // c.Config.
 func (c *Cluster) Join(cfg *config.Config, keyFile string) {
 	i := len(c.nodes)
-	cfg.DataDir, cfg.Durability = c.Config.DataDir, c.Config.Durability
-	cfg.ViewChangeTimeout, cfg.MaxDrift = c.Config.ViewChangeTimeout, c.Config.MaxDrift
-	c.Config, c.Keys = cfg, append(c.Keys, keyFile)
-	public, peer := testport.ListenOn(c.t, c.Addr(i)), testport.ListenOn(c.t, cfg.Nodes[i].PeerAddr())
+	cfg.DataDir = c.Config.DataDir
+	cfg.Durability = c.Config.Durability
+	cfg.ViewChangeTimeout = c.Config.ViewChangeTimeout
+	cfg.MaxDrift = c.Config.MaxDrift
+	c.Config = cfg
+	c.Keys = append(c.Keys, keyFile)
+	public := testport.ListenOn(c.t, c.Addr(i))
+	peer := testport.ListenOn(c.t, cfg.Nodes[i].PeerAddr())
 	c.nodes = append(c.nodes, c.run(i, c.newestApp, public, peer))
 }
 

@@ -86,7 +86,8 @@ func explore(stop *atomic.Bool) <-chan result {
 	if *ignore != "" {
 		o.Ignore = strings.Split(*ignore, "|")
 	}
-	began, results := time.Now(), make(chan result)
+	began := time.Now()
+	results := make(chan result)
 	next := chooseSeeds(*first, *seeds, *reads)
 	var wg sync.WaitGroup
 	for range *workers {

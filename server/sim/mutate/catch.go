@@ -118,7 +118,8 @@ func confirm(sim simulator, id string, args ...string) (by string, err error) {
 func lowestFailedSeed(output string) (lowest uint64, found bool) {
 	for _, match := range failedSeed.FindAllStringSubmatch(output, -1) {
 		if seed, err := strconv.ParseUint(match[1], 10, 64); err == nil && (!found || seed < lowest) {
-			lowest, found = seed, true
+			lowest = seed
+			found = true
 		}
 	}
 	return lowest, found

@@ -61,7 +61,8 @@ func run(ids []string) error {
 		return err
 	}
 
-	missed, searched := 0, 0
+	missed := 0
+	searched := 0
 	for i, a := range catchAll(shareControlRuns(sim), chosen, seeds) {
 		m := chosen[i]
 		recorded, known := seeds[m.id]
@@ -102,7 +103,7 @@ func catchAll(sim simulator, chosen []mutation, seeds map[string]uint64) []attem
 			defer func() { <-cores }()
 			start := time.Now()
 			c, err := catch(sim, m, seeds[m.id], *searchLimit)
-			attempts[i] = attempt{c, err}
+			attempts[i] = attempt{capture: c, err: err}
 			outcome := c.String()
 			if err != nil {
 				outcome = "NOT CAUGHT: " + err.Error()

@@ -108,7 +108,7 @@ func (p *past) watch(key []byte) *watchedKey {
 // remember saves the current value of a watched key before a command in the latest batch can change it.
 func (p *past) remember(c *command, st statemachine.View) {
 	w := p.watched[string(c.key)]
-	if w == nil || string(c.name) == "get" || len(w.earlier) > 0 && w.earlier[len(w.earlier)-1].until == p.last {
+	if w == nil || string(c.name) == "get" || (len(w.earlier) > 0 && w.earlier[len(w.earlier)-1].until == p.last) {
 		return
 	}
 	value, exists := st.Get(c.key)
@@ -116,7 +116,7 @@ func (p *past) remember(c *command, st statemachine.View) {
 		p.forget(w, p.last)
 		return
 	}
-	w.earlier = append(w.earlier, version{p.last, bytes.Clone(value), exists})
+	w.earlier = append(w.earlier, version{until: p.last, value: bytes.Clone(value), exists: exists})
 	p.bytes += versionBytes + len(value)
 }
 

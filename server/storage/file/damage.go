@@ -21,5 +21,5 @@ func (e *DamageError) Unwrap() error { return e.Found }
 
 // Damaged returns a DamageError for path, with a description formatted as by fmt.Errorf.
 func Damaged(path, format string, args ...any) error {
-	return &DamageError{path, fmt.Errorf(format, args...)}
+	return &DamageError{Path: path, Found: fmt.Errorf(format, args...)}
 }

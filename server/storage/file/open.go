@@ -43,7 +43,8 @@ func (d *Disk) make(name string, size int64, zeros bool, pace func(int64)) (File
 func (o *osFile) allocate(zeros bool, pace func(int64)) error {
 	err := reserve(o.f, o.size)
 	if errors.Is(err, errors.ErrUnsupported) {
-		err, zeros = nil, true
+		err = nil
+		zeros = true
 	}
 	if err == nil {
 		err = o.openToWrite()

@@ -55,7 +55,8 @@ func (s *Stream) Write(b []byte) (n int, err error) {
 				return n, err
 			}
 			s.off += int64(len(s.buf))
-			s.buf, s.tail = s.buf[:0], 0
+			s.buf = s.buf[:0]
+			s.tail = 0
 		}
 	}
 	return n, nil
@@ -71,7 +72,8 @@ func (s *Stream) Flush() error {
 		return err
 	}
 	s.off += int64(whole)
-	s.buf, s.tail = s.buf[:copy(s.buf, s.buf[whole:])], 0
+	s.buf = s.buf[:copy(s.buf, s.buf[whole:])]
+	s.tail = 0
 	if len(s.buf) == 0 {
 		return nil
 	}

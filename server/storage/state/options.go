@@ -63,7 +63,8 @@ func (d *DB) options() *pebble.Options {
 		o.TargetFileSizes[i] = z.file
 	}
 	for i := range o.Levels {
-		o.Levels[i].BlockSize, o.Levels[i].IndexBlockSize = z.block, 256<<10
+		o.Levels[i].BlockSize = z.block
+		o.Levels[i].IndexBlockSize = 256 << 10
 		o.Levels[i].Compression = func() *sstable.CompressionProfile { return z.compression }
 	}
 	o.EnsureDefaults()

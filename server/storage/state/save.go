@@ -69,7 +69,7 @@ func (s *Save) Delete(key []byte) error { return s.add(opDelete, key, nil) }
 // existed before the save, so the save may go on to put new keys in the range. Ranges must be in increasing
 // order and must not overlap.
 func (s *Save) DeleteRange(from, to []byte) error {
-	if bytes.Compare(from, to) >= 0 || len(from) == 0 || from[0] != to[0] && (to[0] != from[0]+1 || len(to) > 1) {
+	if bytes.Compare(from, to) >= 0 || len(from) == 0 || (from[0] != to[0] && (to[0] != from[0]+1 || len(to) > 1)) {
 		return s.w.fail(fmt.Errorf("the range from %x to %x is empty or does not lie within one table", from, to))
 	}
 	return s.add(opDeleteRange, from, to)
@@ -148,7 +148,8 @@ func (s *Save) end() {
 	}
 	s.work <- s.buf
 	close(s.work)
-	s.work, s.buf = nil, nil
+	s.work = nil
+	s.buf = nil
 	<-s.w.ended
 }
 

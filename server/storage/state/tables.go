@@ -25,7 +25,7 @@ type tableFS struct {
 }
 
 // osFS returns the operating system's file system, wrapped in a tableFS.
-func osFS() vfs.FS { return tableFS{vfs.Default, file.OS()} }
+func osFS() vfs.FS { return tableFS{FS: vfs.Default, disk: file.OS()} }
 
 // lookFS is the file system of a read-only database.
 type lookFS struct{ vfs.FS }

@@ -118,7 +118,8 @@ func (w *writer) change(op byte, key, value []byte) error {
 		if t.to != nil {
 			return fmt.Errorf("the range from %x to %x overlaps the one from %x", t.from, t.to, key)
 		}
-		t.from, t.to = slices.Clone(key), slices.Clone(value)
+		t.from = slices.Clone(key)
+		t.to = slices.Clone(value)
 	}
 	return nil
 }
@@ -130,7 +131,7 @@ func (w *writer) at(key []byte) (*table, error) {
 		t = &table{}
 		w.tables[key[0]] = t
 	}
-	if order := bytes.Compare(key, t.last); t.last != nil && (order < 0 || order == 0 && !t.ranged) {
+	if order := bytes.Compare(key, t.last); t.last != nil && (order < 0 || (order == 0 && !t.ranged)) {
 		return nil, fmt.Errorf("key %x follows %x, but the keys of a table must be in ascending order", key, t.last)
 	}
 	// One file that both trimmed a table's start and added to its end would be merged with every file in between.
@@ -165,7 +166,8 @@ func (w *writer) closeRange(t *table, to []byte) error {
 		if !t.refilled {
 			w.emptied = append(w.emptied, pebble.KeyRange{Start: t.from, End: t.to})
 		}
-		t.from, t.to = nil, nil
+		t.from = nil
+		t.to = nil
 	} else {
 		t.from = slices.Clone(to)
 	}
@@ -184,7 +186,8 @@ func (w *writer) begin(t *table) error {
 	}
 	w.paths = append(w.paths, path)
 	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: syncEvery})
-	t.w, t.size = sstable.NewWriter(&saveFile{objstorageprovider.NewFileWritable(f), w}, w.d.tables), 0
+	t.w = sstable.NewWriter(&saveFile{Writable: objstorageprovider.NewFileWritable(f), w: w}, w.d.tables)
+	t.size = 0
 	return nil
 }
 

@@ -61,7 +61,7 @@ func (b *Bodies) Find(d crypto.Digest) (segment uint64, offset int64, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	x, ok := b.places[d]
-	if !ok || !b.kept[x.segment] && !b.shares[x.segment].dense() {
+	if !ok || (!b.kept[x.segment] && !b.shares[x.segment].dense()) {
 		return 0, 0, false
 	}
 	b.kept[x.segment] = true
@@ -163,7 +163,7 @@ func (b *Bodies) fills(segment uint64) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.shares[segment].dense() || segment > 0 && b.shares[segment-1].dense()
+	return b.shares[segment].dense() || (segment > 0 && b.shares[segment-1].dense())
 }
 
 // note indexes the bodies of a durable frame, which must be the latest frame of seg.
@@ -178,7 +178,7 @@ func (b *Bodies) note(seg *segment, bodies []bodyAt) {
 	for _, x := range bodies {
 		s.bodies += x.size
 		if x.n > b.above {
-			b.places[x.digest] = body{x.n, seg.number, x.offset}
+			b.places[x.digest] = body{n: x.n, segment: seg.number, offset: x.offset}
 		}
 	}
 	b.shares[seg.number] = s

@@ -22,7 +22,7 @@ func (e *CorruptError) Unwrap() error {
 
 // missing returns the error for a segment that should exist but does not.
 func (o *Options) missing(number uint64, format string, args ...any) error {
-	return &CorruptError{o.path(nameOf(number, suffixLog)), 0, fmt.Sprintf(format, args...)}
+	return &CorruptError{File: o.path(nameOf(number, suffixLog)), Offset: 0, Reason: fmt.Sprintf(format, args...)}
 }
 
 // errClosed is returned for an attempt to change a closed log.

@@ -121,7 +121,9 @@ type Stats struct {
 // Stats returns the current statistics.
 func (l *Log) Stats() Stats {
 	s := l.stats
-	s.Segments, s.Spares, s.Last = len(l.segs), len(l.spares), l.k
+	s.Segments = len(l.segs)
+	s.Spares = len(l.spares)
+	s.Last = l.k
 	for i := range l.segs {
 		s.Bytes += l.segs[i].size
 	}

@@ -196,7 +196,7 @@ func checkShape(r *consensus.Record) error {
 		return fmt.Errorf("unknown record kind %d", r.Kind)
 	}
 	has := flags(r) &^ flagSelected
-	ok := has == fieldsOf[r.Kind] || r.Kind == consensus.RecAccept && has == 0
+	ok := has == fieldsOf[r.Kind] || (r.Kind == consensus.RecAccept && has == 0)
 	switch r.Msg.(type) {
 	case nil:
 	case *message.ViewChange:

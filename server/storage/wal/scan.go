@@ -79,7 +79,8 @@ func (s *scan) run() error {
 		if seg.used == 0 {
 			break
 		}
-		l.segs, rest = append(l.segs, *seg), rest[1:]
+		l.segs = append(l.segs, *seg)
+		rest = rest[1:]
 	}
 	l.stats.Clean = l.clean
 	switch {
@@ -104,7 +105,9 @@ func (s *scan) segment(seg *segment) (why string, err error) {
 		h, frame, reason := s.frame(seg.used)
 		first := len(l.segs) == 0 && seg.used == 0
 		if first && reason == "" {
-			l.id, l.k, l.chain = h.id, h.counter-1, h.chain
+			l.id = h.id
+			l.k = h.counter - 1
+			l.chain = h.chain
 		}
 		if reason == "" {
 			reason = s.follows(&h, seg)
@@ -240,10 +243,16 @@ func (s *scan) oldest(n uint64, seg *segment) error {
 // what was found in place of the next frame.
 func (s *scan) end(rest []segment, why string) error {
 	l := s.l
-	first, last := &l.segs[0], &l.segs[len(l.segs)-1]
-	expected := &CorruptError{l.o.path(last.name()), last.used, fmt.Sprintf("frame %d is missing (%s)", l.k+1, why)}
+	first := &l.segs[0]
+	last := &l.segs[len(l.segs)-1]
+	expected := &CorruptError{
+		File:   l.o.path(last.name()),
+		Offset: last.used,
+		Reason: fmt.Sprintf("frame %d is missing (%s)", l.k+1, why),
+	}
 	if last.used == last.size && len(rest) > 0 {
-		expected.File, expected.Offset = l.o.path(rest[0].name()), 0
+		expected.File = l.o.path(rest[0].name())
+		expected.Offset = 0
 	}
 	if err := s.later(last, last.used, expected); err != nil {
 		return err
@@ -287,7 +296,7 @@ func (s *scan) later(seg *segment, from int64, expected *CorruptError) error {
 func (s *scan) nothing(rest []segment, why string) error {
 	l := s.l
 	name := l.o.path(rest[0].name())
-	damaged := &CorruptError{name, 0, "the log's first frame is missing (" + why + ")"}
+	damaged := &CorruptError{File: name, Offset: 0, Reason: "the log's first frame is missing (" + why + ")"}
 	if rest[0].number != 1 || len(rest) > 1 || len(l.spares) > 0 {
 		damaged.Reason += fmt.Sprintf(", but there are %d segments from %d on, and %d spares",
 			len(rest), rest[0].number, len(l.spares))
@@ -304,5 +313,5 @@ func (s *scan) nothing(rest []segment, why string) error {
 }
 
 func (s *scan) corrupt(off int64, format string, args ...any) error {
-	return &CorruptError{s.path, off, fmt.Sprintf(format, args...)}
+	return &CorruptError{File: s.path, Offset: off, Reason: fmt.Sprintf(format, args...)}
 }

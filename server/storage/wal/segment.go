@@ -111,7 +111,8 @@ func (l *Log) roll(need int64) error {
 			return l.fail(fmt.Errorf("close the predecessor of segment %d of the log: %w", number, err))
 		}
 	}
-	l.f, l.oldest = f, s.oldest
+	l.f = f
+	l.oldest = s.oldest
 	l.off.Store(0)
 	l.segs = append(l.segs, segment{number: number, size: size, first: s.first})
 	return l.put(kindSegment, l.begins.end(b), payload)

@@ -153,7 +153,8 @@ func (d *decoder) batch() *message.Batch {
 // checkCertificate checks that the votes are for the same checkpoint, and are sorted by replica without duplicates.
 func checkCertificate(c *message.Certificate) error {
 	for i := 1; i < len(c.Votes); i++ {
-		a, b := &c.Votes[i-1], &c.Votes[i]
+		a := &c.Votes[i-1]
+		b := &c.Votes[i]
 		if a.Epoch != b.Epoch || a.N != b.N || a.Digest != b.Digest || a.Replica >= b.Replica {
 			return fmt.Errorf("certificate of %d: the votes of replicas %d and %d do not agree, or are not in order",
 				a.N, a.Replica, b.Replica)

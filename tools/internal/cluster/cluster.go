@@ -158,7 +158,8 @@ func (c *Cluster) StartReplicaOn(host, i int) error {
 // administrator's key.
 func (c *Cluster) Command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(c.Programs[program], args...)
-	cmd.Dir, cmd.Env = c.Dir, c.Env
+	cmd.Dir = c.Dir
+	cmd.Env = c.Env
 	return cmd
 }
 

@@ -121,7 +121,7 @@ func (l *Loader) Do(op Operation) (Operation, error) {
 	l.mu.Lock()
 	l.sent++
 	l.waiting.Store(l.sent, done)
-	_ = l.requests.Encode(message{l.sent, op}) // This fails only if the process has ended.
+	_ = l.requests.Encode(message{ID: l.sent, Operation: op}) // This fails only if the process has ended.
 	l.mu.Unlock()
 	select {
 	case op = <-done:

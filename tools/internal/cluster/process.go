@@ -36,7 +36,8 @@ type Process struct {
 func StartProcess(cmd *exec.Cmd, log string) (*Process, error) {
 	p := &Process{Cmd: cmd, Done: make(chan struct{}), log: log}
 	if log == "" {
-		cmd.Stdout, cmd.Stderr = &p.Stdout, &p.Stderr
+		cmd.Stdout = &p.Stdout
+		cmd.Stderr = &p.Stderr
 	} else {
 		file, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 		if err != nil {
@@ -44,7 +45,8 @@ func StartProcess(cmd *exec.Cmd, log string) (*Process, error) {
 		}
 		defer func() { _ = file.Close() }() // The process has its own copy of the descriptor.
 		fmt.Fprintf(file, "=== %s: %s\n", time.Now().Format(time.StampMilli), p)
-		p.logged, cmd.Stderr = p.LogSize(), file
+		p.logged = p.LogSize()
+		cmd.Stderr = file
 		if cmd.Stdout == nil {
 			cmd.Stdout = file
 		}
@@ -53,7 +55,8 @@ func StartProcess(cmd *exec.Cmd, log string) (*Process, error) {
 	if cmd.SysProcAttr == nil { // The caller may have chosen a user.
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
-	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Pdeathsig = true, syscall.SIGKILL
+	cmd.SysProcAttr.Setpgid = true
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	cmd.WaitDelay = time.Minute // The children of a killed program may keep its pipes open.
 	if err := cmd.Start(); err != nil {
 		return nil, err

@@ -46,7 +46,7 @@ func (s Source) Programs(ctx context.Context, scratch string, names ...string) (
 	found := Programs{}
 	for _, name := range names {
 		path, err := s.prebuilt(name)
-		if s.Prebuilt == "" || err != nil && name == "loader" {
+		if s.Prebuilt == "" || (err != nil && name == "loader") {
 			path = filepath.Join(scratch, "bin"+s.Commit, name)
 			err = s.build(ctx, scratch, name, path)
 		}
@@ -72,7 +72,8 @@ func (s Source) build(ctx context.Context, scratch, name, path string) error {
 	if err != nil {
 		return err
 	}
-	dir, args := recipes[name][0], recipes[name][1:]
+	dir := recipes[name][0]
+	args := recipes[name][1:]
 	if name == "loader" {
 		args = []string{filepath.Join(root, "tools/internal/cluster/loader/main.go")}
 	}

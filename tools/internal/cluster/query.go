@@ -41,7 +41,8 @@ const callLimit = 20 * time.Second
 // Call sends a GET request, or a POST request if body is not nil. It decodes the JSON in the response into answer, or
 // stores the whole response if answer is a *string.
 func (c *Cluster) Call(ctx context.Context, from Caller, path string, body []byte, answer any) error {
-	method, scheme := http.MethodGet, "https://"
+	method := http.MethodGet
+	scheme := "https://"
 	if body != nil {
 		method = http.MethodPost
 	}
@@ -63,7 +64,10 @@ func (c *Cluster) Call(ctx context.Context, from Caller, path string, body []byt
 	case err != nil:
 		return err
 	case response.StatusCode != http.StatusOK:
-		return &HTTPError{response.StatusCode, fmt.Sprintf("%s: %s: %s", request.URL, response.Status, Tail(string(text)))}
+		return &HTTPError{
+			Code: response.StatusCode,
+			text: fmt.Sprintf("%s: %s: %s", request.URL, response.Status, Tail(string(text))),
+		}
 	case wanted:
 		*whole = string(text)
 		return nil
@@ -105,7 +109,12 @@ func (c *Cluster) Caller(i int) (Caller, error) {
 		return Caller{}, err
 	}
 	key, _ := f.Nodes()[i]["key"].(string)
-	return Caller{i, fmt.Sprintf("%v:%d", f.Nodes()[i]["host"], Port), key, c.Path("admin.pem")}, nil
+	return Caller{
+		From:       i,
+		Endpoint:   fmt.Sprintf("%v:%d", f.Nodes()[i]["host"], Port),
+		ReplicaKey: key,
+		KeyFile:    c.Path("admin.pem"),
+	}, nil
 }
 
 // Get fetches a path from replica i; see Call.

@@ -47,7 +47,8 @@ func Main(tool string, invalid error, run func(ctx context.Context, scratch stri
 // Parse parses a tool's command line, on which flags may come before, between or after the names of entries of the
 // tool's table. It returns the named entries. describe returns the name of an entry, and its line in the help text.
 func Parse[T any](fs *flag.FlagSet, args []string, table []T, describe func(T) (name, about string)) ([]T, error) {
-	byName, help := map[string]T{}, ""
+	byName := map[string]T{}
+	help := ""
 	for _, entry := range table {
 		name, about := describe(entry)
 		byName[name], help = entry, help+fmt.Sprintf("  %-17s %s\n", name, about)

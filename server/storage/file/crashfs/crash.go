@@ -75,7 +75,9 @@ func (d *Disk) Crash(p Power) *Disk {
 		in.changes = nil
 		in.now = maps.Clone(in.durable)
 	}
-	d.dirs, d.pending, d.undo = nil, nil, nil
+	d.dirs = nil
+	d.pending = nil
+	d.undo = nil
 	return after
 }
 
@@ -133,6 +135,8 @@ func (d *Disk) Kill(p Power) *Disk {
 			}
 		}
 	}
-	d.dirs, d.pending, d.undo = nil, nil, nil
+	d.dirs = nil
+	d.pending = nil
+	d.undo = nil
 	return after
 }

@@ -67,7 +67,8 @@ type node struct {
 
 func (n *node) own() []byte {
 	if n.shared {
-		n.data, n.shared = slices.Clone(n.data), false
+		n.data = slices.Clone(n.data)
+		n.shared = false
 	}
 	return n.data
 }
@@ -88,7 +89,8 @@ func New() *Disk { return &Disk{dirs: map[string]*dir{}} }
 // ask calls the OnOp hook, without holding the lock, and returns its verdict on op.
 func (d *Disk) ask(op Op) error {
 	d.mu.Lock()
-	hook, dead := d.OnOp, d.dead
+	hook := d.OnOp
+	dead := d.dead
 	d.mu.Unlock()
 	if dead {
 		return ErrCrash
@@ -142,7 +144,7 @@ func (d *Disk) Create(name string, size int64, _ func(int64)) (file.File, error)
 	defer d.mu.Unlock()
 	in, base := d.at(op.Name)
 	switch {
-	case d.dead || asked != nil && !errors.Is(asked, ErrCrash):
+	case d.dead || (asked != nil && !errors.Is(asked, ErrCrash)):
 		return nil, d.refused(op, asked)
 	case size < 0 || size%file.Block != 0:
 		return nil, fmt.Errorf("%s: the size is not a multiple of %d", op, file.Block)
@@ -158,7 +160,7 @@ func (d *Disk) Create(name string, size int64, _ func(int64)) (file.File, error)
 		return nil, d.refused(op, asked)
 	}
 	in.now[base] = n
-	return &handle{d, n, op.Name}, nil
+	return &handle{d: d, n: n, name: op.Name}, nil
 }
 
 // Reserve is the same as Create on this file system.
@@ -172,7 +174,7 @@ func (d *Disk) Open(name string) (file.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", name, err)
 	}
-	return &handle{d, n, filepath.Clean(name)}, nil
+	return &handle{d: d, n: n, name: filepath.Clean(name)}, nil
 }
 
 // Rename renames a file within its directory.
@@ -191,7 +193,7 @@ func (d *Disk) change(op Op) error {
 	defer d.mu.Unlock()
 	in, base := d.at(op.Name)
 	switch {
-	case d.dead || asked != nil && !errors.Is(asked, ErrCrash):
+	case d.dead || (asked != nil && !errors.Is(asked, ErrCrash)):
 		return d.refused(op, asked)
 	case in == nil || in.now[base] == nil:
 		return d.refused(op, fs.ErrNotExist)
@@ -200,7 +202,8 @@ func (d *Disk) change(op Op) error {
 	}
 	c := change{op: op, old: base, undone: asked != nil}
 	if op.To != "" {
-		c.new, c.node = filepath.Base(op.To), in.now[base]
+		c.new = filepath.Base(op.To)
+		c.node = in.now[base]
 	}
 	in.changes = append(in.changes, c)
 	if asked != nil {

@@ -84,7 +84,8 @@ func (d *Disk) write(op Op, n *node, b []byte) {
 
 // decide applies a durable write of b at off to the interrupted write w. It reports whether b covers all of w.
 func (w *written) decide(off int64, b []byte) bool {
-	from, to := max(off, w.op.Off), min(off+int64(len(b)), w.op.Off+int64(len(w.data)))
+	from := max(off, w.op.Off)
+	to := min(off+int64(len(b)), w.op.Off+int64(len(w.data)))
 	if w.op.Kind != Write || from >= to {
 		return false
 	}

@@ -39,7 +39,8 @@ func (d *Disk) Copy() *Disk {
 	}
 	for _, w := range d.pending {
 		w.node = copied(w.node)
-		w.data, w.below = slices.Clone(w.data), slices.Clone(w.below)
+		w.data = slices.Clone(w.data)
+		w.below = slices.Clone(w.below)
 		c.pending = append(c.pending, w)
 	}
 	for _, w := range d.undo {
@@ -73,7 +74,8 @@ func (d *Disk) Put(name string, content []byte) error {
 		return fmt.Errorf("put %s: there is no such directory", name)
 	}
 	n := &node{data: slices.Clone(content)}
-	in.now[base], in.durable[base] = n, n
+	in.now[base] = n
+	in.durable[base] = n
 	return nil
 }
 

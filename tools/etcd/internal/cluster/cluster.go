@@ -117,7 +117,8 @@ func (c *Cluster) Lead() (view, primary int) {
 		reports := map[[2]int]int{}
 		for i := range Replicas {
 			if s, err := c.c.Votes(c.t.Context(), i); err == nil {
-				view, primary = s.View, s.Primary
+				view = s.View
+				primary = s.Primary
 				if reports[[2]int{view, primary}]++; reports[[2]int{view, primary}] > (Replicas-1)/3 {
 					return nil
 				}

@@ -33,7 +33,8 @@ func Main(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	built.dir, built.programs = dir, harness.Programs{}
+	built.dir = dir
+	built.programs = harness.Programs{}
 	code := m.Run()
 	_ = os.RemoveAll(dir) // It is only a temporary directory.
 	os.Exit(code)
