@@ -65,7 +65,8 @@
 //
 // The prefix "paper" marks classic PBFT. The numbers are sections of OSDI '99.
 //
-//	Requests and clients (4.1)           paper_request.go, paper_pending.go, paper_clients.go, paper_clientwindow.go
+//	Requests (4.1)                       paper_request.go, paper_pending.go, paper_numbers.go
+//	Clients (4.1)                        paper_clients.go, paper_clientwindow.go
 //	Pre-prepare, prepare, commit (4.2)   paper_preprepare.go, paper_prepare.go, paper_commit.go, paper_log.go
 //	Batches                              paper_batch.go
 //	Execution and agreed time (4.6)      paper_execute.go, paper_proposaltime.go; server/execution builds the replies
@@ -88,7 +89,6 @@
 //	Epochs and members                   ext_epoch.go, ext_members.go
 //	Suspecting and accusing the primary  ext_suspicion.go, ext_presence.go, ext_accuse.go, ext_complaint.go
 //	The pace check                       ext_pace.go, ext_allowance.go
-//	Sets of request numbers              ext_numbers.go
 //	The application's timers             ext_wake.go
 //	Clocks that were set back            ext_correction.go
 //	Checkpoints on demand                ext_fill.go
