@@ -60,10 +60,12 @@ func (b *chunk) part(key []byte) (c *chunk, i int) {
 	if len(parts) == 0 {
 		return b, 0
 	}
+
 	i, found := slices.BinarySearchFunc(parts, key, func(c chunk, key []byte) int {
 		return bytes.Compare(entryKey(c.data), key)
 	})
-	if !found { // The key sorts before part i.
+	if !found {
+		// The key sorts before part i, so it belongs to the preceding part, if there is one.
 		i = max(i-1, 0)
 	}
 	return &parts[i], i
@@ -94,6 +96,7 @@ func (c *chunk) find(key []byte) (at place) {
 		case 1:
 			return at
 		}
+
 		if isLarge {
 			at.large++
 		}
@@ -128,12 +131,18 @@ func (c *chunk) bytesOf(at place) int {
 // put replaces whatever is at the given place with entry, which is nil for a deletion. large refers to the entry's
 // long value, if it has one.
 func (c *chunk) put(at place, entry []byte, large *ref, spare *spares) {
-	if size := len(c.data) + len(entry) - at.size; size > cap(c.data) || size < cap(c.data)/2-maxSlack {
-		data := append(spare.swap(c.data, size), c.data[:at.offset]...)
-		c.data = append(append(data, entry...), c.data[at.offset+at.size:]...)
+	size := len(c.data) + len(entry) - at.size
+	if size > cap(c.data) || size < cap(c.data)/2-maxSlack {
+		// The buffer is too small, or would be left mostly unused.
+		data := spare.swap(c.data, size)
+		data = append(data, c.data[:at.offset]...)
+		data = append(data, entry...)
+		c.data = append(data, c.data[at.offset+at.size:]...)
 	} else {
 		c.data = slices.Replace(c.data, at.offset, at.offset+at.size, entry...)
 	}
+
+	// An entry finds its long value by position alone, so the list must stay in step with the entries.
 	switch {
 	case large == nil && !at.isLarge:
 	case large == nil:
@@ -157,16 +166,20 @@ const spareStep, maxSpares = 128, 256
 // swap returns an empty buffer with room for size bytes. Unless s is nil, a later call may reuse old.
 func (s *spares) swap(old []byte, size int) (buf []byte) {
 	if s != nil && max(size, cap(old)) <= chunkSize {
+		// Take the smallest spare that fits, but none from a class that is more than a fifth too large, because the
+		// chunk may keep it long after loading.
 		for i := (size + spareStep - 1) / spareStep; buf == nil && i < len(s) && i*spareStep <= size+size/5; i++ {
 			if n := len(s[i]); n > 0 {
 				buf = s[i][n-1]
 				s[i] = s[i][:n-1]
 			}
 		}
+
 		if list := &s[cap(old)/spareStep]; len(*list) < maxSpares {
 			*list = append(*list, old[:0])
 		}
 	}
+
 	// Rounding up to the allocator's next size class leaves enough room to grow; append would leave far more.
 	return slices.Grow(buf, size)
 }
@@ -176,6 +189,7 @@ func (b *chunk) split(c *chunk, i int) {
 	large := c.large()
 	var parts []chunk
 	for data := c.data; len(data) > 0; {
+		// A part always takes its first entry, even if that alone exceeds partSize.
 		end := 0
 		longs := 0
 		for end < len(data) {
@@ -188,17 +202,22 @@ func (b *chunk) split(c *chunk, i int) {
 				longs++
 			}
 		}
+
 		part := chunk{data: bytes.Clone(data[:end])}
 		if longs > 0 {
 			part.more = &more{large: slices.Clone(large[:longs])}
 		}
+
 		parts = append(parts, part)
 		data = data[end:]
 		large = large[longs:]
 	}
+
 	switch {
 	case len(parts) == 1:
+	// A single entry cannot be split.
 	case c == b:
+		// The bucket is being split for the first time.
 		*b = chunk{more: &more{parts: parts}}
 	default:
 		b.more.parts = slices.Replace(b.more.parts, i, i+1, parts...)
@@ -236,7 +255,10 @@ func (b *chunk) each(f func(part *chunk)) {
 
 // appendTo appends the bucket's entries to data and its long values to large.
 func (b *chunk) appendTo(data []byte, large []ref) ([]byte, []ref) {
-	b.each(func(part *chunk) { data, large = append(data, part.data...), append(large, part.large()...) })
+	b.each(func(part *chunk) {
+		data = append(data, part.data...)
+		large = append(large, part.large()...)
+	})
 	return data, large
 }
 

@@ -40,7 +40,9 @@ func (s *Store) noteWrite(i int, key []byte, size int) {
 	if d.written/sweepRatio > s.size+size {
 		d.keys = nil
 	} else if d.keys != nil {
-		d.keys[i/bucketsPerList] = crypto.AppendBytes(append(d.keys[i/bucketsPerList], byte(i)), key)
+		list := &d.keys[i/bucketsPerList]
+		*list = append(*list, byte(i))
+		*list = crypto.AppendBytes(*list, key)
 	}
 }
 
@@ -49,15 +51,19 @@ func (s *Store) noteWrite(i int, key []byte, size int) {
 func TakeDelta(s *Store, first uint16, all bool) *Delta {
 	d := s.delta
 	s.delta = Delta{keys: new(writes), size: s.size}
+
 	d.first = first
 	if all || d.keys == nil {
 		d.Swept = NumBuckets
 	}
+
 	// A deletion is a small write, but may make much of the disk obsolete.
 	budget := d.written/sweepRatio + max(d.size-s.size, 0)
 	for ; d.Swept < NumBuckets && (budget > 0 || d.Swept < minSweep); d.Swept++ {
 		budget -= s.buckets[first+uint16(d.Swept)].bytes()
 	}
+
+	// The sweep makes a bucket's older rows obsolete, so a swept bucket that is empty needs no row at all.
 	for i := range s.buckets {
 		if (d.sweeps(i) && !s.buckets[i].empty()) || (!d.sweeps(i) && s.unsaved.has(i)) {
 			d.Buckets = append(d.Buckets, i)
@@ -66,6 +72,7 @@ func TakeDelta(s *Store, first uint16, all bool) *Delta {
 	return &d
 }
 
+// sweeps reports whether bucket i is part of the sweep. The subtraction wraps around, as the sweep does.
 func (d *Delta) sweeps(i int) bool { return int(uint16(i)-d.first) < d.Swept }
 
 // AppendRow appends the row for b, which is a bucket of s as of the save's checkpoint. A row consists of a key list of
@@ -74,20 +81,30 @@ func (d *Delta) AppendRow(row []byte, s *Store, b *Bucket) (_ []byte, work int) 
 	if d.sweeps(b.index) {
 		return s.appendPiece(crypto.AppendU32(row, 0), b), len(b.Entries)
 	}
+
+	// Pick this bucket's keys out of the list that it shares with its neighbours. Dropping immediate repetitions here
+	// leaves less to sort when one key is written over and over.
 	listed := d.keys[b.index/bucketsPerList]
 	keys := make([][]byte, 0, 32)
-	deleted := []byte{}
-	for list := listed; len(list) > 0; list = list[5+len(entryKey(list[1:])):] {
-		if list[0] == byte(b.index) && (len(keys) == 0 || !bytes.Equal(keys[len(keys)-1], entryKey(list[1:]))) {
-			keys = append(keys, entryKey(list[1:]))
+	for list := listed; len(list) > 0; {
+		key := entryKey(list[1:])
+		inBucket := list[0] == byte(b.index)
+		if inBucket && (len(keys) == 0 || !bytes.Equal(keys[len(keys)-1], key)) {
+			keys = append(keys, key)
 		}
+		list = list[1+4+len(key):] // the bucket, the key's length and the key
 	}
 	slices.SortFunc(keys, bytes.Compare)
+
+	deleted := []byte{}
 	changed := &s.versions.scratch
-	rest := chunk{data: b.Entries}
-	large := b.large
 	changed.Entries = changed.Entries[:0]
 	changed.large = changed.large[:0]
+
+	// The keys and the entries are both sorted, so each search resumes where the last one ended. A key that was
+	// written but has no entry must have been deleted.
+	rest := chunk{data: b.Entries}
+	large := b.large
 	for _, key := range slices.CompactFunc(keys, bytes.Equal) {
 		at := rest.find(key)
 		rest.data = rest.data[at.offset:]
@@ -99,27 +116,39 @@ func (d *Delta) AppendRow(row []byte, s *Store, b *Bucket) (_ []byte, work int) 
 			changed.large = append(changed.large, large[0])
 		}
 	}
+
 	return s.appendPiece(crypto.AppendBytes(row, deleted), changed), len(b.Entries) + len(listed)/8
 }
 
 // AddRow applies a row to bucket i. Add the rows after all buckets, oldest first. They need not have been verified.
 func (l *Loader) AddRow(i int, row []byte) error {
-	s, r := l.store, crypto.NewReader(row)
+	s := l.store
 	s.spares = &l.spares
 	defer func() { s.spares = nil }()
+
+	r := crypto.NewReader(row)
 	deleted := crypto.NewReader(r.Bytes())
 	for deleted.Len() > 0 && deleted.Err() == nil {
 		key := deleted.Bytes()
 		s.replace(i, key, nil, nil, 0)
 		s.indexTimer(i, key)
 	}
+	if err := cmp.Or(r.Err(), deleted.Err()); err != nil {
+		return err
+	}
+
+	// An empty bucket can take all the entries at once, which saves a search for each of them.
 	piece := row[len(row)-r.Len():]
 	if s.buckets[i].empty() {
 		data, large, err := entriesOf(s.tree.c, piece)
+		if err != nil {
+			return err
+		}
 		s.fillBucket(i, bytes.Clone(data), s.values.addAll(large)) // The clone drops the room for the long values.
-		return cmp.Or(r.Err(), deleted.Err(), err)
+		return nil
 	}
-	return cmp.Or(r.Err(), deleted.Err(), Entries(piece, func(key, value []byte) error {
+
+	return Entries(piece, func(key, value []byte) error {
 		if IsMark(i, key) {
 			s.ForceMark(key, value)
 		} else {
@@ -127,5 +156,5 @@ func (l *Loader) AddRow(i int, row []byte) error {
 			s.indexTimer(i, key)
 		}
 		return nil
-	}))
+	})
 }

@@ -26,6 +26,7 @@ func fingerprint(seed uint64, entry []byte) uint32 {
 	for ; len(entry) >= 8; entry = entry[8:] {
 		h = fold(h ^ binary.LittleEndian.Uint64(entry))
 	}
+
 	var last [8]byte
 	copy(last[:], entry)
 	return uint32(fold(fold(h^binary.LittleEndian.Uint64(last[:]))^seed) >> 32)
@@ -42,8 +43,9 @@ func nextEntry(piece []byte) (entry, rest []byte) {
 // more than maxPrints entries, it appends only a count of zero.
 func AppendPrints(b []byte, seed uint64, piece []byte) []byte {
 	at := len(b)
-	count := 0
 	b = append(b, 0, 0)
+
+	count := 0
 	for rest := piece; len(rest) > 0; count++ {
 		_, rest = nextEntry(rest)
 	}
@@ -51,6 +53,7 @@ func AppendPrints(b []byte, seed uint64, piece []byte) []byte {
 		return b
 	}
 	binary.BigEndian.PutUint16(b[at:], uint16(count))
+
 	for rest := piece; len(rest) > 0; {
 		var entry []byte
 		entry, rest = nextEntry(rest)
@@ -84,11 +87,13 @@ func NextPrints(b []byte) (p Fingerprints, rest []byte) {
 	if len(b) < 2 {
 		return p, nil
 	}
+
 	count := int(binary.BigEndian.Uint16(b))
 	p.size = 2
 	if count > shortPrints {
 		p.size = 4
 	}
+
 	b = b[2:]
 	if len(b) < count*p.size {
 		return Fingerprints{}, nil
@@ -104,6 +109,8 @@ func (p Fingerprints) Difference(seed uint64, piece []byte, most int) (d []byte,
 	if p.Empty() {
 		return nil, false
 	}
+
+	// Map each fingerprint to its position among the peer's entries.
 	places := make(map[uint32]int, len(p.list)/p.size)
 	for i := 0; i*p.size < len(p.list); i++ {
 		var f uint32
@@ -112,7 +119,9 @@ func (p Fingerprints) Difference(seed uint64, piece []byte, most int) (d []byte,
 		}
 		places[f] = i
 	}
+
 	most = min(most, len(piece)-1)
+
 	// These are indexes into the peer's entries. Earlier steps cover the entries before done, and [first, next) is the
 	// current run of entries to keep.
 	done := 0
@@ -120,13 +129,19 @@ func (p Fingerprints) Difference(seed uint64, piece []byte, most int) (d []byte,
 	next := 0
 	// from is the offset in piece of the current run of entries that the peer lacks.
 	from := 0
+
 	for at := 0; at < len(piece) && len(d) <= most; {
 		entry, _ := nextEntry(piece[at:])
 		f := fingerprint(seed, entry)
 		if p.size == 2 {
 			f = uint32(uint16(f))
 		}
+
+		// Steps only move forwards through the peer's entries. A match before next can only be a collision, so that
+		// entry is sent like any other that the peer lacks.
 		if i, has := places[f]; has && i >= next {
+			// A step keeps one unbroken run and then adds new entries. So a gap in the run, or a kept entry after new
+			// ones, begins the next step.
 			if i != next || from < at {
 				d = appendStep(d, first-done, next-first, piece[from:at])
 				done = next
@@ -137,16 +152,19 @@ func (p Fingerprints) Difference(seed uint64, piece []byte, most int) (d []byte,
 		}
 		at += len(entry)
 	}
+
 	d = appendStep(d, first-done, next-first, piece[from:])
 	return d, len(d) <= most
 }
 
-func appendStep(d []byte, leaveOut, takeOver int, entries []byte) []byte {
-	if takeOver == 0 && len(entries) == 0 {
+// appendStep appends a step to a difference, unless the step neither keeps nor adds anything.
+func appendStep(d []byte, skip, keep int, entries []byte) []byte {
+	if keep == 0 && len(entries) == 0 {
 		return d
 	}
-	d = binary.AppendUvarint(d, uint64(leaveOut))
-	d = binary.AppendUvarint(d, uint64(takeOver))
+
+	d = binary.AppendUvarint(d, uint64(skip))
+	d = binary.AppendUvarint(d, uint64(keep))
 	d = binary.AppendUvarint(d, uint64(len(entries)))
 	return append(d, entries...)
 }
@@ -167,19 +185,25 @@ func Apply(piece, difference []byte) ([]byte, error) {
 			step[i] = v
 			difference = difference[n:]
 		}
-		for ; step[0] > 0 && len(piece) > 0; step[0]-- {
+		skip := step[0]
+		keep := step[1]
+		newBytes := step[2]
+
+		// The counts are untrusted, so the loops also stop at the end of the piece.
+		for ; skip > 0 && len(piece) > 0; skip-- {
 			_, piece = nextEntry(piece)
 		}
 		from := piece
-		for ; step[1] > 0 && len(piece) > 0; step[1]-- {
+		for ; keep > 0 && len(piece) > 0; keep-- {
 			_, piece = nextEntry(piece)
 		}
-		if step[0]+step[1] > 0 || step[2] > uint64(len(difference)) {
+		if skip+keep > 0 || newBytes > uint64(len(difference)) {
 			return nil, errDifference
 		}
+
 		out = append(out, from[:len(from)-len(piece)]...)
-		out = append(out, difference[:step[2]]...)
-		difference = difference[step[2]:]
+		out = append(out, difference[:newBytes]...)
+		difference = difference[newBytes:]
 	}
 	return out, nil
 }

@@ -17,6 +17,7 @@ func (s *Store) fillBucket(i int, data []byte, large []ref) {
 	if len(large) > 0 {
 		b.more = &more{large: large}
 	}
+
 	size := wholeSize(data, large)
 	s.dirty.add(i)
 	if len(data) > chunkSize {
@@ -24,6 +25,8 @@ func (s *Store) fillBucket(i int, data []byte, large []ref) {
 	}
 	s.size += size
 	b.setBytes(size)
+
+	// Only timers and marks are stored outside the bucket that their key hashes to.
 	b.eachKey(func(key []byte) {
 		if BucketOf(key) != i {
 			s.indexTimer(i, key)
@@ -58,6 +61,7 @@ func (l *Loader) AddValue(bucket int, digest crypto.Digest, value []byte) error 
 		return fmt.Errorf("a long value of bucket %d hashes to %s, but was saved with digest %s",
 			bucket, got.Hex(), digest.Hex())
 	}
+
 	l.values[bucket] = append(l.values[bucket], LongValue{Digest: digest, ref: l.store.values.add(value)})
 	return nil
 }
@@ -68,22 +72,29 @@ func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("bucket %d: %w", i, err)
 	}
+
 	own := l.values[i]
+	delete(l.values, i)
+
 	used := map[int]bool{}
 	refs := make([]ref, 0, len(digests))
-	delete(l.values, i)
 	for _, d := range digests {
 		at := slices.IndexFunc(own, func(v LongValue) bool { return v.Digest == d })
-		if used[at] { // Entries with equal values each get their own copy.
+		if used[at] {
+			// Equal values are saved once per bucket. In memory each entry needs its own copy, because overwriting an
+			// entry frees its value.
 			refs = append(refs, l.store.values.add(l.store.LongValue(own[at])))
 		} else if at >= 0 {
 			refs = append(refs, own[at].ref)
 			used[at] = true
 		}
 	}
+
+	// Every entry must have found its value, and every value must belong to an entry.
 	if len(refs) < len(digests) || len(used) < len(own) {
 		return false, fmt.Errorf("bucket %d does not match its long values", i)
 	}
+
 	l.store.fillBucket(i, bytes.Clone(entries), refs)
 	return len(refs) > 0, nil
 }
@@ -101,16 +112,18 @@ func (l *Loader) Done() error {
 func ValueDigests(entries []byte) (list []crypto.Digest, err error) {
 	for data := entries; len(data) > 0; {
 		r := crypto.NewReader(data)
-		r.Bytes()
+		r.Bytes() // Skip the key.
 		size := int(r.U32())
 		isLarge := size > MaxInline
 		if isLarge {
 			size = len(noDigest)
 		}
+
 		end := len(data) - r.Len() + size
 		if r.Err() != nil || end > len(data) {
 			return nil, errors.New("its entries cannot be parsed")
 		}
+
 		if isLarge {
 			list = append(list, crypto.Digest(data[end-len(noDigest):end]))
 		}

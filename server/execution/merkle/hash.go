@@ -34,6 +34,7 @@ func newBucketTree(c crypto.ClusterID, v *values) *bucketTree {
 	return t
 }
 
+// leaf hashes b, and makes the result the digest of bucket i.
 func (t *bucketTree) leaf(i int, b *chunk) { t.setLeaf(i, t.bucket(i, b)) }
 
 func (t *bucketTree) setLeaf(i int, d crypto.Digest) {
@@ -49,28 +50,36 @@ func (t *bucketTree) step(
 	for limit > 0 {
 		t.at = t.pending.pop(t.from, min(batchSize, limit), t.at[:0])
 		if len(t.at) == 0 {
+			// All leaves are up to date, so only the inner nodes remain.
 			return t.Step(limit)
 		}
 		t.from = t.at[len(t.at)-1]
 		limit -= len(t.at)
-		list := t.unhashed[:0]
+
+		// The digest is that of the checkpoint, so a bucket that has been written since must be restored first.
 		work := t.work[:0]
 		for k, i := range t.at {
 			c, entries := changed(i, &t.restored[k])
 			work = append(work, hashing{index: i, data: entries, change: c})
 		}
 		t.prefetch(buckets, work)
+
+		// A bucket's digest covers those of its long values, so they come first. A restored bucket has no long values,
+		// or firstChange would already have hashed it.
+		longValues := t.unhashed[:0]
 		for k := range work {
 			w := &work[k]
 			if w.change != nil {
 				continue
 			}
 			b := &buckets[w.index]
-			b.each(func(part *chunk) { list = part.unhashed(t.values, list) })
+			b.each(func(part *chunk) { longValues = part.unhashed(t.values, longValues) })
 			w.data = b.data
 		}
-		t.fillIn(list)
+		t.fillIn(longValues)
 		t.leaves(buckets, work)
+
+		// Do not let the scratch space keep large buffers or old buckets alive.
 		for k := range work {
 			t.restored[k].shrink()
 		}
@@ -102,27 +111,35 @@ func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 	n := 0
 	for k := range work {
 		w := &work[k]
-		if b := &buckets[w.index]; w.change == nil && len(b.parts()) > 0 && len(b.parts()) <= maxJoinedParts {
+		bucket := &buckets[w.index]
+		joinable := w.change == nil && len(bucket.parts()) > 0 && len(bucket.parts()) <= maxJoinedParts
+		if joinable {
 			joined := &t.restored[k] // This scratch space is free, because the bucket has not changed.
-			joined.Entries, joined.large = b.appendTo(joined.Entries[:0], joined.large[:0])
+			joined.Entries, joined.large = bucket.appendTo(joined.Entries[:0], joined.large[:0])
 			w.data = joined.Entries
 		}
+
 		switch {
 		case len(w.data) == 0 && w.change != nil: // The bucket was empty at the checkpoint.
 			t.setHashed(w, crypto.Digest{})
 		case len(w.data) == 0: // The bucket is empty, or has too many parts.
-			t.leaf(w.index, &buckets[w.index])
+			t.leaf(w.index, bucket)
 		default:
-			whole[n], heads[n], bodies[n] = w, crypto.AppendU16(indices[n][:0], uint16(w.index)), w.data
+			whole[n] = w
+			heads[n] = crypto.AppendU16(indices[n][:0], uint16(w.index))
+			bodies[n] = w.data
 			n++
 		}
 	}
+
 	t.c.HashAll(crypto.TagBucket, sums[:], heads[:n], bodies[:n])
 	for i, w := range whole[:n] {
 		t.setHashed(w, sums[i])
 	}
 }
 
+// setHashed records the digest that a bucket had at the last checkpoint. If the bucket has changed since, its change
+// was created with an older digest, and is corrected too.
 func (t *bucketTree) setHashed(w *hashing, d crypto.Digest) {
 	t.setLeaf(w.index, d)
 	if w.change != nil {
@@ -139,6 +156,7 @@ func (t *bucketTree) prefetch(buckets []chunk, work []hashing) {
 			sum += touch(w.data)
 			continue
 		}
+
 		b := &buckets[w.index]
 		sum += touch(b.data)
 		for _, r := range b.large() {
@@ -159,11 +177,13 @@ func (t *bucketTree) fillIn(list []unhashed) {
 		for i := range part {
 			bodies[i] = part[i].value
 		}
+
 		t.c.HashAll(crypto.TagValue, sums[:], nil, bodies[:len(part)])
 		for i := range part {
 			copy(part[i].entry, sums[i][:])
 		}
 	}
+
 	clear(list)
 	t.unhashed = list
 }
@@ -171,13 +191,14 @@ func (t *bucketTree) fillIn(list []unhashed) {
 // bucket returns the digest of bucket i, which covers its index and its entries. It is zero for an empty bucket.
 func (t *bucketTree) bucket(i int, b *chunk) crypto.Digest {
 	buf := crypto.AppendU16(append(t.buf[:0], t.bucketPrefix...), uint16(i))
-	empty := len(buf)
+	headerSize := len(buf)
 	b.each(func(part *chunk) {
 		t.hashValues(part)
 		buf = append(buf, part.data...)
 	})
 	t.buf = buf
-	if len(buf) == empty {
+
+	if len(buf) == headerSize {
 		return crypto.Digest{}
 	}
 	return sha256.Sum256(buf)
@@ -190,23 +211,25 @@ func (t *bucketTree) nodes(level, below []crypto.Digest, at []int) {
 		bodies [batchSize][]byte
 		sums   [batchSize]crypto.Digest
 	)
-	b := slices.Grow(t.buf[:0], len(at)*Fanout*sha256.Size)
+	buf := slices.Grow(t.buf[:0], len(at)*Fanout*sha256.Size)
 	n := 0
 	for _, i := range at {
-		start := len(b)
+		start := len(buf)
 		empty := true
 		for _, d := range Children(below, i, Fanout) {
 			empty = empty && d.IsZero()
-			b = append(b, d[:]...)
+			buf = append(buf, d[:]...)
 		}
+
 		level[i] = crypto.Digest{}
 		if !empty {
 			filled[n] = i
-			bodies[n] = b[start:]
+			bodies[n] = buf[start:]
 			n++
 		}
 	}
-	t.buf = b
+	t.buf = buf
+
 	t.c.HashAll(crypto.TagNode, sums[:], nil, bodies[:n])
 	for k, i := range filled[:n] {
 		level[i] = sums[k]

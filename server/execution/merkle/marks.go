@@ -23,6 +23,7 @@ func (s *Store) SetMark(key, value []byte) bool {
 	if grow > MaxBucket-s.buckets[i].bytes() {
 		return false
 	}
+
 	s.ForceMark(key, value)
 	return true
 }

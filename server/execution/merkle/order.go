@@ -43,6 +43,8 @@ func sortedKeys(list []byte, count int) (keys [][]byte) {
 // keys returns the keys that exist, in order.
 func (r *run) keys() [][]byte {
 	all := sortedKeys(r.list, r.listed)
+
+	// Sorting has brought the occurrences of each key together, where they cancel out in pairs.
 	live := all[:0]
 	for _, key := range all {
 		if last := len(live) - 1; last >= 0 && bytes.Equal(live[last], key) {
@@ -66,6 +68,7 @@ func SetOrdered(s *Store, prefixes []string) {
 func (x *keyIndex) build(s *Store) {
 	x.runs = btreemap.New[[]byte, *run](16, bytes.Compare)
 	x.setRun(nil, nil)
+
 	list := []byte{}
 	count := 0
 	for i := range s.buckets {
@@ -75,6 +78,7 @@ func (x *keyIndex) build(s *Store) {
 				count++
 			}
 		})
+
 		if len(list) > 4<<20 || i == NumBuckets-1 {
 			for _, key := range sortedKeys(list, count) {
 				x.change(BucketOf(key), key, +1)
@@ -99,22 +103,28 @@ func (x *keyIndex) change(i int, key []byte, by int) {
 	if x.wanted == nil || !x.wanted(key) || BucketOf(key) != i {
 		return
 	}
+
 	low, r := x.find(key)
-	if x.readers > 0 { // The copy can share the list, which only grows.
+	if x.readers > 0 {
+		// A loop in KeysIn must go on seeing the run as it was. The copy can share the list, which only grows.
 		r = new(*r)
 		x.runs.ReplaceOrInsert(low, r)
 	}
+
 	r.list = crypto.AppendBytes(r.list, key)
 	r.listed++
 	r.live += by
+
 	switch {
 	case r.live == 0 && len(low) > 0:
+		// The preceding run takes over the range. The first run always stays, so that every key belongs to one.
 		x.runs.Delete(low)
 	case r.live == maxRun:
 		keys := r.keys()
 		x.setRun(low, keys[:maxRun/2])
 		x.setRun(bytes.Clone(keys[maxRun/2]), keys[maxRun/2:])
 	case r.listed > 2*r.live:
+		// Without compaction, a key that keeps appearing and disappearing would make the list grow for ever.
 		x.setRun(low, r.keys())
 	}
 }
@@ -130,10 +140,13 @@ func (x *keyIndex) setRun(low []byte, keys [][]byte) {
 // replaceBucket records that bucket b, whose index is i, is about to have the given entries instead of its own.
 func (x *keyIndex) replaceBucket(i int, b *chunk, entries []byte) {
 	add := func(key []byte) { x.change(i, key, +1) }
+
+	// Walk through the old and the new keys together, so that a key that is in both leaves the index untouched.
 	rest := chunk{data: entries}
 	b.eachKey(func(key []byte) {
 		at := rest.find(key)
-		(&chunk{data: rest.data[:at.offset]}).eachKey(add)
+		added := chunk{data: rest.data[:at.offset]}
+		added.eachKey(add)
 		rest.data = rest.data[at.offset+at.size:]
 		if at.size == 0 {
 			x.change(i, key, -1)

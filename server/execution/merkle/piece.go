@@ -46,6 +46,7 @@ func PieceDigest(c crypto.ClusterID, i int, piece []byte) (d crypto.Digest, err 
 	if err != nil {
 		return d, fmt.Errorf("bucket %d: %w", i, err)
 	}
+
 	if len(data) == 0 {
 		return d, nil
 	}

@@ -18,31 +18,43 @@ func (s *Store) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
 // KeysIn implements statemachine.Ranger. With or without the index, it considers the keys that exist when the loop
 // begins, so that writes during the loop cannot make the result depend on how this replica stores them.
 func (s *Store) KeysIn(start, end []byte) iter.Seq[[]byte] {
-	start, end = bytes.Clone(start), bytes.Clone(end) // They may alias values that the loop changes.
+	// The bounds may alias values that the loop changes.
+	start = bytes.Clone(start)
+	end = bytes.Clone(end)
+
 	beyond := func(key []byte) bool { return end != nil && bytes.Compare(key, end) >= 0 }
 	within := func(key []byte) bool { return bytes.Compare(key, start) >= 0 && !beyond(key) }
 	covers := func(prefix string) bool {
 		after := statemachine.PrefixEnd([]byte(prefix))
 		return bytes.HasPrefix(start, []byte(prefix)) && (after == nil || beyond(after))
 	}
+
 	return func(yield func([]byte) bool) {
-		x := &s.order
-		changes := s.order.changes
-		if !slices.ContainsFunc(x.prefixes, covers) {
-			x = &keyIndex{wanted: within}
-			x.build(s)
+		index := &s.order
+		changesAtStart := s.order.changes
+
+		// If the store's index does not cover the whole range, build a temporary one, at the cost of a full scan.
+		if !slices.ContainsFunc(index.prefixes, covers) {
+			index = &keyIndex{wanted: within}
+			index.build(s)
 		}
+
+		// stops yields a key if appropriate, and reports whether the caller has ended the loop. The loop's body may
+		// have deleted the key, so it is looked up again if any entry has appeared or disappeared.
 		stops := func(key []byte) bool {
 			exists := within(key)
-			if exists && s.order.changes != changes {
+			if exists && s.order.changes != changesAtStart {
 				_, exists = s.Get(key)
 			}
 			return exists && !yield(bytes.Clone(key))
 		}
-		x.readers++
-		defer func() { x.readers-- }()
-		first, _ := x.find(start)
-		for low, r := range x.runs.Clone().Ascend(btreemap.GE(first), btreemap.Max[[]byte]()) {
+
+		// The clone of the tree shares its runs with the index. While there are readers, a write replaces a run instead
+		// of modifying it, so the clone is unaffected.
+		index.readers++
+		defer func() { index.readers-- }()
+		first, _ := index.find(start)
+		for low, r := range index.runs.Clone().Ascend(btreemap.GE(first), btreemap.Max[[]byte]()) {
 			if beyond(low) || slices.ContainsFunc(r.keys(), stops) {
 				return
 			}

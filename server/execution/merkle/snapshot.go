@@ -27,6 +27,7 @@ func (s *Snapshot) Release() {
 			s.store.hashPending(s.version.buckets[i].index)
 		}
 	}
+
 	s.version.held--
 	s.store.versions.release()
 	*s = Snapshot{}
@@ -34,10 +35,14 @@ func (s *Snapshot) Release() {
 
 // Bucket returns bucket i. The result may alias scratch, and is valid until the store changes or scratch is reused.
 func (s *Snapshot) Bucket(i int, scratch *Bucket) Bucket {
+	// If the bucket is unchanged, the digest in progress may not have reached it, and the entries of its long values
+	// may still hold placeholders. firstChange has seen to those of a changed bucket.
 	if s.copied(i) == nil {
 		s.store.buckets[i].each(s.store.tree.hashValues)
 	}
-	return s.store.versions.content(slices.Index(s.store.versions.list, s.version), i, scratch)
+
+	at := slices.Index(s.store.versions.list, s.version)
+	return s.store.versions.content(at, i, scratch)
 }
 
 // copied returns the first change made to bucket i after the snapshot, or nil if there is none.
@@ -62,6 +67,7 @@ func (s *Snapshot) Leaf(i int) crypto.Digest {
 	if s.isLast() {
 		s.store.hashPending(i)
 	}
+
 	if old := s.copied(i); old != nil {
 		return old.leaf
 	}
@@ -74,6 +80,7 @@ func (s *Snapshot) Leaves() []crypto.Digest {
 		s.store.CheckpointRoot()
 	}
 	leaves := slices.Clone(s.store.tree.levels[0])
+
 	// Go from newest to oldest, so that the first change after the snapshot wins.
 	for _, v := range slices.Backward(s.store.versions.list) {
 		for i := range v.buckets {
@@ -88,9 +95,11 @@ func (s *Snapshot) Leaves() []crypto.Digest {
 
 // Nodes returns the digests of the buckets' parent nodes.
 func (s *Snapshot) Nodes() []crypto.Digest {
+	// Versions preserve only leaves, so the inner nodes of an older checkpoint have to be computed again.
 	if !s.isLast() {
 		return Parents(s.store.tree.c, s.Leaves())
 	}
+
 	s.store.CheckpointRoot()
 	return slices.Clone(s.store.tree.levels[1])
 }
@@ -108,6 +117,7 @@ func (s *Snapshot) View(i int, scratch *Bucket) []byte {
 	return s.store.appendPiece(nil, &bucket)
 }
 
+// appendPiece appends a bucket to b in wire format, replacing the digest of each long value with the value itself.
 func (s *Store) appendPiece(b []byte, bucket *Bucket) []byte {
 	b = slices.Grow(b, wholeSize(bucket.Entries, bucket.large))
 	from := 0
@@ -132,6 +142,7 @@ func (b *Bucket) LongValues(list []LongValue) []LongValue {
 			ref:    r,
 		})
 	})
+
 	slices.SortFunc(list, func(a, b LongValue) int { return bytes.Compare(a.Digest[:], b.Digest[:]) })
 	return slices.CompactFunc(list, func(a, b LongValue) bool { return a.Digest == b.Digest })
 }

@@ -16,9 +16,11 @@ type spaceIndex struct {
 
 // SetSpaces tells the store which spaces are in force. generation must differ from that of the previous spaces.
 func (s *Store) SetSpaces(list statemachine.Spaces, generation uint64) {
+	// The sizes depend only on the prefixes. Keeping them across other changes saves a scan of the whole store.
 	if !slices.EqualFunc(list, s.spaces.list, func(a, b statemachine.Space) bool { return a.Prefix == b.Prefix }) {
 		s.spaces.used = nil
 	}
+
 	s.spaces.list = list
 	s.spaces.generation = generation
 }
@@ -72,40 +74,50 @@ func SetRationing(s *Store, on bool) { s.unrationed = !on }
 // exceedsRation reports whether an entry of the given wire size would take too much of bucket i. Outside the spaces,
 // keys share a ration if they are equal up to the first slash.
 func (s *Store) exceedsRation(i int, key []byte, size int) bool {
-	b := &s.buckets[i]
+	bucket := &s.buckets[i]
 	spaces := s.spaces.list
-	if b.bytes()+size <= rationedFrom || s.unrationed {
+	if bucket.bytes()+size <= rationedFrom || s.unrationed {
 		return false
 	}
-	c, _ := b.part(key)
+
+	c, _ := bucket.part(key)
 	grow := size - c.bytesOf(c.find(key))
-	switch after := b.bytes() + grow; {
+	switch after := bucket.bytes() + grow; {
 	case grow <= 0, after <= rationedFrom:
 		return false
-	case len(spaces) == 0 && (after <= rationedFromNoSpaces || size > rationedFrom): // One value may fill a bucket.
+	case len(spaces) == 0 && (after <= rationedFromNoSpaces || size > rationedFrom):
+		// Without spaces, rationing begins later, and a single huge value may fill a bucket.
 		return false
-	case len(spaces) > 0 && after > MaxBucket-ration: // An application's timer may work for all spaces.
+	case len(spaces) > 0 && after > MaxBucket-ration:
+		// The last of the room is kept for timers, because one timer of the application may work for all spaces.
 		return !IsTimer(i, key)
 	}
+
+	// Find the prefix whose keys share a ration with this one. A key that has neither a space nor a slash has a ration
+	// to itself.
 	prefix := key[:bytes.IndexByte(key, '/')+1]
 	if space := spaces.Find(key); space >= 0 {
 		prefix = []byte(spaces[space].Prefix)
 	} else if len(prefix) == 0 {
 		return size > ration
 	}
+
 	top := sharedUpTo
 	if len(spaces) == 0 {
 		top = sharedUpToNoSpaces
 	}
-	held, most := grow, max(ration, (top-b.bytes()-grow)/4)
-	b.eachFrom(prefix, func(key []byte, size int) bool {
+	allowed := max(ration, (top-bucket.bytes()-grow)/4)
+
+	// The bucket is sorted, so the keys with the prefix are adjacent, and the scan can stop at the first other key.
+	held := grow
+	bucket.eachFrom(prefix, func(key []byte, size int) bool {
 		within := bytes.HasPrefix(key, prefix)
 		if within && !IsMark(i, key) {
 			held += size
 		}
-		return within && held <= most
+		return within && held <= allowed
 	})
-	return held > most
+	return held > allowed
 }
 
 // eachFrom calls f with the key and wire size of each entry of the bucket from start on, until f returns false.
@@ -120,6 +132,7 @@ func (b *chunk) eachFrom(start []byte, f func(key []byte, size int) bool) {
 				at.large++
 			}
 		}
+
 		part++
 		if part >= len(b.parts()) {
 			return

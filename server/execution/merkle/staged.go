@@ -38,9 +38,11 @@ func (g *Staged) Put(i int, leaf crypto.Digest, piece []byte) error {
 		return fmt.Errorf("bucket %d hashes to %s, but the certified state has %s", i, got, leaf)
 	}
 
+	// Without the clone, the bucket would keep room for the long values, which are stored apart.
 	if len(large) > 0 {
-		data = slices.Clone(data) // The bucket would otherwise keep room for the long values, which are stored apart.
+		data = slices.Clone(data)
 	}
+
 	g.Drop(i)
 	g.list[i] = &Bucket{index: i, Entries: data, large: g.store.values.addAll(large), leaf: leaf}
 	return nil
@@ -59,9 +61,10 @@ func (g *Staged) Drop(i int) {
 // Install replaces the store's content with that of base, overlaid with the staged buckets. It invalidates all
 // snapshots and leaves g empty.
 func (g *Staged) Install(base *Snapshot) {
-	s := g.store
-	list := s.versions.list
+	store := g.store
+	list := store.versions.list
 	at := slices.Index(list, base.version)
+
 	// Roll back the buckets that have changed since base. The oldest change to a bucket holds its digest as of base.
 	for _, v := range list[at:] {
 		for k := range v.buckets {
@@ -69,26 +72,34 @@ func (g *Staged) Install(base *Snapshot) {
 			if g.list[c.index] != nil {
 				continue
 			}
-			old := s.versions.content(at, c.index, &s.versions.scratch)
+
+			old := store.versions.content(at, c.index, &store.versions.scratch)
 			b := &Bucket{index: old.index, Entries: slices.Clone(old.Entries), leaf: c.leaf}
+
+			// The long values are duplicated, because clearing the versions and emptying the bucket will free the
+			// originals.
 			for _, r := range old.large {
-				b.large = append(b.large, s.values.add(s.values.get(r)))
+				b.large = append(b.large, store.values.add(store.values.get(r)))
 			}
 			g.list[old.index] = b
 		}
 	}
-	s.versions.clear()
+
+	store.versions.clear()
 	for i, b := range g.list {
 		if b != nil {
-			s.order.replaceBucket(i, &s.buckets[i], b.Entries)
-			s.empty(i)
-			s.fillBucket(i, b.Entries, b.large)
-			s.tree.setLeaf(i, b.leaf)
+			store.order.replaceBucket(i, &store.buckets[i], b.Entries)
+			store.empty(i)
+			store.fillBucket(i, b.Entries, b.large)
+			store.tree.setLeaf(i, b.leaf)
 		}
 	}
-	s.unsaved.join(s.dirty)
-	clear(s.dirty)
-	clear(s.patched)
+
+	// fillBucket has marked the buckets as dirty. They still have to be saved, but their digests are known, so the next
+	// checkpoint need not hash them.
+	store.unsaved.join(store.dirty)
+	clear(store.dirty)
+	clear(store.patched)
 	clear(g.list)
 }
 
@@ -96,6 +107,7 @@ func (g *Staged) Install(base *Snapshot) {
 func (s *Store) empty(i int) {
 	b := &s.buckets[i]
 	s.size -= b.bytes()
+
 	if len(s.timers.byKey) > 0 || s.HasMarks() {
 		b.eachKey(func(key []byte) {
 			s.markBytes -= s.markSize(i, key)
@@ -104,6 +116,7 @@ func (s *Store) empty(i int) {
 			}
 		})
 	}
+
 	b.each(func(part *chunk) {
 		for _, r := range part.large() {
 			s.values.remove(r)

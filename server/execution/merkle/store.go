@@ -54,6 +54,7 @@ func BucketOf(key []byte) int {
 	for ; len(key) >= 8; key = key[8:] {
 		h = fold(h ^ binary.LittleEndian.Uint64(key))
 	}
+
 	var last uint64
 	for i, c := range key {
 		last |= uint64(c) << (8 * i)
@@ -195,6 +196,9 @@ func (s *Store) Prefetch(keys [][]byte) {
 	for _, k := range keys {
 		at = append(at, BucketOf(k))
 	}
+
+	// The address of a bucket's data is known only once its header has arrived, so one pass loads all the headers and
+	// another loads the data.
 	var sum uint64
 	for _, i := range at {
 		// Touch the bucket's digest too, since copy-on-write reads it.
@@ -203,6 +207,7 @@ func (s *Store) Prefetch(keys [][]byte) {
 	for _, i := range at {
 		sum += touch(s.buckets[i].data)
 	}
+
 	s.touched = sum
 	s.ahead = at
 }
@@ -225,9 +230,11 @@ func (s *Store) get(i int, key []byte) ([]byte, bool) {
 	if at.size == 0 {
 		return nil, false
 	}
+
 	if at.isLarge {
 		return s.values.get(c.more.large[at.large]), true
 	}
+
 	v := c.data[at.offset+8+len(key) : at.offset+at.size]
 	return v[:len(v):len(v)], true
 }
@@ -238,9 +245,11 @@ func (s *Store) Put(key, value []byte) bool { return s.put(BucketOf(key), key, v
 
 func (s *Store) put(i int, key, value []byte) bool {
 	if !s.fits(&s.buckets[i], key, value) || s.exceedsRation(i, key, EntryOverhead+len(key)+len(value)) {
+		// The flag makes Atomically fail even if the application ignores the result.
 		s.journal.refused = true
 		return false
 	}
+
 	if s.journal.depth > 0 {
 		s.remember(i, key)
 	}
@@ -251,26 +260,32 @@ func (s *Store) put(i int, key, value []byte) bool {
 // set stores an entry in bucket i, whether or not there is room for it.
 func (s *Store) set(i int, key, value []byte) {
 	// Build the entry in a separate buffer, because value may alias the bucket.
-	e := crypto.AppendBytes(s.entry[:0], key)
+	entry := crypto.AppendBytes(s.entry[:0], key)
 	var large *ref
 	if len(value) > MaxInline {
+		// Hashing is put off until a digest is needed, by which time the value may have been overwritten.
 		r := s.values.add(value)
 		large = &r
-		e = append(crypto.AppendU32(e, uint32(len(value))), noDigest[:]...)
+		entry = append(crypto.AppendU32(entry, uint32(len(value))), noDigest[:]...)
 	} else {
-		e = crypto.AppendBytes(e, value)
+		entry = crypto.AppendBytes(entry, value)
 	}
-	s.entry = e
-	s.replace(i, key, e, large, 8+len(key)+len(value))
+	s.entry = entry
+
+	s.replace(i, key, entry, large, EntryOverhead+len(key)+len(value))
 }
 
 // fits reports whether there is room for an entry in bucket b. It looks up the entry being replaced only when space
 // is tight.
 func (s *Store) fits(b *chunk, key, value []byte) bool {
-	grow, room := 8+len(key)+len(value), min(MaxBucket-b.bytes(), s.limit-s.Size())
+	grow := EntryOverhead + len(key) + len(value)
+	room := min(MaxBucket-b.bytes(), s.limit-s.Size())
 	if grow <= room {
 		return true
 	}
+
+	// The room may be negative, for example after the limit has been lowered. A write that does not enlarge its entry
+	// is allowed even then.
 	c, _ := b.part(key)
 	return grow-c.bytesOf(c.find(key)) <= max(room, 0)
 }
@@ -286,38 +301,47 @@ func (s *Store) remove(i int, key []byte) {
 }
 
 // replace sets the entry for key in bucket i, or deletes it if entry is nil. large refers to the entry's long
-// value, if it has one, and whole is the entry's wire size.
-func (s *Store) replace(i int, key, entry []byte, large *ref, whole int) {
-	b := &s.buckets[i]
-	c, part := b.part(key)
-	at := c.find(key)
+// value, if it has one, and wireSize is the entry's wire size.
+func (s *Store) replace(i int, key, entry []byte, large *ref, wireSize int) {
+	bucket := &s.buckets[i]
+	part, partIndex := bucket.part(key)
+	at := part.find(key)
 	if at.size == 0 && entry == nil {
 		return
 	}
+
+	// A bucket that is dirty but not patched has already been copied, or is not needed by any snapshot.
 	if !s.dirty.has(i) || s.patched.has(i) {
-		s.keep(i, write{part: part, at: at, size: len(entry), isLong: large != nil})
+		s.keep(i, write{part: partIndex, at: at, size: len(entry), isLong: large != nil})
 	}
-	grow := whole - c.bytesOf(at)
-	size := b.bytes() + grow
+
+	grow := wireSize - part.bytesOf(at)
+	bucketSize := bucket.bytes() + grow
 	s.spaces.count(i, key, grow)
-	s.noteWrite(i, key, max(whole, EntryOverhead+len(key)))
+	s.noteWrite(i, key, max(wireSize, EntryOverhead+len(key)))
 	if at.size == 0 {
 		s.order.change(i, key, +1)
 	} else if entry == nil {
 		s.order.change(i, key, -1)
 	}
+
+	// The old long value cannot simply be freed, because a snapshot may still refer to it.
 	if at.isLarge {
-		digest := c.data[at.offset+at.size-len(noDigest) : at.offset+at.size]
-		s.versions.replaced(i, c.more.large[at.large], !bytes.Equal(digest, noDigest[:]))
+		digest := part.data[at.offset+at.size-len(noDigest) : at.offset+at.size]
+		hashed := !bytes.Equal(digest, noDigest[:])
+		s.versions.replaced(i, part.more.large[at.large], hashed)
 	}
-	c.put(at, entry, large, s.spares)
-	if len(c.data) == 0 {
-		b.drop(part)
-	} else if len(c.data) > chunkSize {
-		b.split(c, part)
+
+	part.put(at, entry, large, s.spares)
+	if len(part.data) == 0 {
+		bucket.drop(partIndex)
+	} else if len(part.data) > chunkSize {
+		bucket.split(part, partIndex)
 	}
+
+	// The size is recorded last, because splitting the bucket may reset it.
 	s.size += grow
-	b.setBytes(size)
+	bucket.setBytes(bucketSize)
 }
 
 // firstChange prepares bucket i for its first write since the last checkpoint. If the digest in progress still needs
@@ -325,6 +349,9 @@ func (s *Store) replace(i int, key, entry []byte, large *ref, whole int) {
 // current batch is not delayed. The bucket is hashed right away only if there is no version or it has long values.
 func (s *Store) firstChange(i int) {
 	s.versions.merge(mergeRate)
+
+	// Hashing fills in the digests of the long values. They must be there before the bucket is copied, and replace
+	// relies on them to recognise the values that existed at the checkpoint.
 	if s.tree.pending.has(i) && (len(s.versions.list) == 0 || s.buckets[i].hasLarge()) {
 		s.tree.leaf(i, &s.buckets[i])
 	}
@@ -333,9 +360,12 @@ func (s *Store) firstChange(i int) {
 
 // Checkpoint starts a digest of the current state and returns a snapshot of it. Later writes affect neither.
 func (s *Store) Checkpoint() *Snapshot {
-	s.CheckpointRoot() // Finish the previous digest, if it is still in progress.
+	// The tree holds one digest at a time, so finish the previous one if it is still in progress.
+	s.CheckpointRoot()
+
 	copy(s.tree.pending, s.dirty)
 	s.tree.from = 0
+
 	s.unsaved.join(s.dirty)
 	clear(s.dirty)
 	clear(s.patched)
@@ -352,6 +382,7 @@ func (s *Store) changed(i int, scratch *Bucket) (c *change, entries []byte) {
 	if !s.dirty.has(i) {
 		return nil, nil
 	}
+
 	last := len(s.versions.list) - 1
 	return s.versions.list[last].find(i), s.versions.content(last, i, scratch).Entries
 }
@@ -362,6 +393,7 @@ func (s *Store) hashPending(i int) {
 	if !t.pending.has(i) {
 		return
 	}
+
 	if c, entries := s.changed(i, &t.restored[0]); c != nil {
 		t.setHashed(&hashing{index: i, change: c}, t.bucket(i, &chunk{data: entries}))
 	} else {
@@ -383,6 +415,8 @@ func (s *Store) Root() crypto.Digest {
 	if s.dirty.count() == 0 {
 		return last
 	}
+
+	// Work on copies, because the snapshots rely on the tree to describe the last checkpoint.
 	level := slices.Clone(s.tree.levels[0])
 	for _, i := range slices.Clone(s.dirty).pop(0, NumBuckets, nil) {
 		level[i] = s.tree.bucket(i, &s.buckets[i])

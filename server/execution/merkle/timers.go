@@ -28,6 +28,7 @@ func (s *Store) SetTimer(key []byte, atUS int64) error {
 	if len(key) > statemachine.MaxTimerKey {
 		return statemachine.ErrTimerKey
 	}
+
 	var value [timerBytes]byte
 	binary.BigEndian.PutUint64(value[:], uint64(atUS))
 	if !s.PutIn(timerBucket(key), key, value[:]) {
@@ -41,7 +42,9 @@ func (s *Store) PutIn(i int, key, value []byte) bool {
 	if !IsTimer(i, key) {
 		return s.put(i, key, value)
 	}
-	key = slices.Clone(key) // The key may alias a value in the bucket that is about to change.
+
+	// The key may alias a value in the bucket that is about to change.
+	key = slices.Clone(key)
 	ok := s.put(i, key, value)
 	s.indexTimer(i, key)
 	return ok
@@ -73,8 +76,9 @@ func (s *Store) NextTimer() (atUS int64, ok bool) {
 
 // TakeTimers removes up to limit timers that are due at timeUS, and returns them ordered by time and then by key.
 func (s *Store) TakeTimers(timeUS int64, limit int) (due []statemachine.Timer) {
-	for x := &s.timers; len(due) < limit && len(x.byTime) > 0 && x.byTime[0].atUS <= timeUS; {
-		t := statemachine.Timer{Key: []byte(x.byTime[0].key), AtUS: x.byTime[0].atUS}
+	index := &s.timers
+	for len(due) < limit && len(index.byTime) > 0 && index.byTime[0].atUS <= timeUS {
+		t := statemachine.Timer{Key: []byte(index.byTime[0].key), AtUS: index.byTime[0].atUS}
 		s.CancelTimer(t.Key)
 		due = append(due, t)
 	}
@@ -97,8 +101,10 @@ func (s *Store) indexTimer(i int, key []byte) {
 	if !IsTimer(i, key) {
 		return
 	}
+
 	x := &s.timers
 	x.remove(x.byKey[string(key)])
+
 	// A damaged save may hold anything. Such a save is rejected later, when its root is checked.
 	if value, ok := s.get(i, key); ok && len(value) == timerBytes {
 		x.add(&timer{key: string(key), atUS: int64(binary.BigEndian.Uint64(value))})
@@ -145,7 +151,8 @@ func (h timerHeap) Less(i, j int) bool { return compareTimers(h[i], h[j]) < 0 }
 
 func (h timerHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].position, h[j].position = i, j
+	h[i].position = i
+	h[j].position = j
 }
 
 func (h *timerHeap) Push(x any) {
@@ -157,6 +164,7 @@ func (h *timerHeap) Push(x any) {
 func (h *timerHeap) Pop() any {
 	last := len(*h) - 1
 	t := (*h)[last]
-	(*h)[last], *h = nil, (*h)[:last]
+	(*h)[last] = nil
+	*h = (*h)[:last]
 	return t
 }

@@ -40,29 +40,35 @@ const batchSize = crypto.HashesAtOnce
 // Resize changes the number of leaves by appending or removing at the end. The caller must then Set any new leaves.
 // Step must have completed the root before Resize is called.
 func (t *Tree) Resize(size int) {
-	old := 0
-	k := 0
+	oldSize := 0
 	if len(t.levels) > 0 {
-		old = len(t.levels[0])
+		oldSize = len(t.levels[0])
 	}
+
+	// Resize each level, from the leaves up to the first level that has at most one node.
+	height := 0
 	for n := size; ; n = (n + t.fanout - 1) / t.fanout {
-		if k == len(t.levels) {
+		if height == len(t.levels) {
 			t.levels = append(t.levels, nil)
 			t.stale = append(t.stale, nil)
 		}
-		t.levels[k] = slices.Grow(t.levels[k], max(n-len(t.levels[k]), 0))[:n]
-		for len(t.stale[k])*64 < n {
-			t.stale[k] = append(t.stale[k], 0)
+		t.levels[height] = slices.Grow(t.levels[height], max(n-len(t.levels[height]), 0))[:n]
+		for len(t.stale[height])*64 < n {
+			t.stale[height] = append(t.stale[height], 0)
 		}
-		k++
+
+		height++
 		if n <= 1 {
 			break
 		}
 	}
-	t.levels = t.levels[:k]
-	t.stale = t.stale[:k]
-	if size > 0 && size < old {
-		t.Set(size-1, t.levels[0][size-1]) // One of this leaf's ancestors has lost a child.
+	t.levels = t.levels[:height]
+	t.stale = t.stale[:height]
+
+	// Removing leaves changes the nodes that lose children. They are all ancestors of the new last leaf, so setting it
+	// again has them rehashed.
+	if size > 0 && size < oldSize {
+		t.Set(size-1, t.levels[0][size-1])
 	}
 }
 
@@ -72,6 +78,8 @@ func (t *Tree) Set(i int, leaf crypto.Digest) {
 	if len(t.levels) > 1 {
 		t.stale[1].add(i / t.fanout)
 	}
+
+	// Step may already have passed the parent, so it has to start again from the bottom.
 	t.level = 1
 	t.next = 0
 }
@@ -84,12 +92,14 @@ func (t *Tree) Step(limit int) (done bool) {
 			if len(t.batch) == 0 {
 				break
 			}
+
 			t.hash(t.levels[t.level], t.levels[t.level-1], t.batch)
 			if t.level+1 < len(t.levels) {
 				for _, i := range t.batch {
 					t.stale[t.level+1].add(i / t.fanout)
 				}
 			}
+
 			t.next = t.batch[len(t.batch)-1]
 			limit -= len(t.batch)
 			if limit <= 0 {

@@ -28,18 +28,24 @@ const maxJournal = 1 << 20
 // Atomically calls f, and undoes its writes if it fails, panics or runs out of room. It implements
 // statemachine.Undoer.
 func (s *Store) Atomically(f func() error) error {
+	// Calls may be nested. Each undoes only the writes after its own mark, and running out of room in an inner call
+	// does not by itself fail the outer one.
 	j := &s.journal
 	mark := len(j.list)
-	outer := j.refused
-	keep := false
+	outerRefused := j.refused
 	j.depth++
 	j.refused = false
+
+	// The undo is deferred so that it also happens if f panics.
+	keep := false
 	defer func() {
 		if !keep {
 			s.undo(mark)
 		}
 		j.depth--
-		j.refused = outer
+		j.refused = outerRefused
+
+		// The records of an inner call that succeeded must stay, because an outer call may still fail.
 		if j.depth == 0 {
 			j.list = j.list[:0]
 			j.bytes = j.bytes[:0]
@@ -48,6 +54,7 @@ func (s *Store) Atomically(f func() error) error {
 			}
 		}
 	}()
+
 	err := f()
 	if err == nil && j.refused {
 		err = statemachine.ErrFull
@@ -60,6 +67,7 @@ func (s *Store) Atomically(f func() error) error {
 func (s *Store) remember(i int, key []byte) {
 	j := &s.journal
 	value, existed := s.get(i, key)
+
 	at := len(j.bytes)
 	j.bytes = append(append(j.bytes, key...), value...)
 	j.list = append(j.list, overwritten{

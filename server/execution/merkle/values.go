@@ -32,12 +32,14 @@ type ref struct {
 	size uint32
 }
 
+// add stores a copy of value, and returns its location.
 func (v *values) add(value []byte) ref {
 	class := (len(value) + slotStep - 1) / slotStep
 	if class > slotClasses {
 		i := v.slab(slab{data: append([]byte(nil), value...), slot: len(value), live: 1, at: -1})
 		return ref{slab: i, size: uint32(len(value))}
 	}
+
 	if len(v.open[class]) == 0 {
 		v.openSlab(class)
 	}
@@ -49,6 +51,7 @@ func (v *values) add(value []byte) ref {
 	if len(s.free) == 0 {
 		v.close(i)
 	}
+
 	copy(s.data[int(r.slot)*s.slot:], value)
 	return r
 }
@@ -68,10 +71,12 @@ func (v *values) slab(s slab) uint32 {
 		v.slabs[i] = s
 		return i
 	}
+
 	v.slabs = append(v.slabs, s)
 	return uint32(len(v.slabs) - 1)
 }
 
+// openSlab adds an empty slab to a size class.
 func (v *values) openSlab(class int) {
 	s := slab{data: make([]byte, slabSize), slot: class * slotStep, class: class, at: len(v.open[class])}
 	for i := slabSize/s.slot - 1; i >= 0; i-- {
@@ -85,6 +90,8 @@ func (v *values) close(i uint32) {
 	s := &v.slabs[i]
 	list := v.open[s.class]
 	last := len(list) - 1
+
+	// The list has no order, so its last slab can fill the gap.
 	list[s.at] = list[last]
 	v.slabs[list[s.at]].at = s.at
 	v.open[s.class] = list[:last]
@@ -108,11 +115,14 @@ func (v *values) remove(r ref) {
 			s.at = len(v.open[s.class])
 			v.open[s.class] = append(v.open[s.class], r.slab)
 		}
+
+		// If the last open slab were freed, adding and removing one value would allocate a slab every time.
 		if s.live > 0 || len(v.open[s.class]) == 1 {
 			return
 		}
 		v.close(r.slab)
 	}
+
 	*s = slab{}
 	v.gone = append(v.gone, r.slab)
 }

@@ -50,12 +50,14 @@ type oldRef struct {
 // segmentSize is the size, in bytes, of the blocks that are allocated for the entries of copies and patches.
 const segmentSize = 1 << 20
 
+// begin starts a new version, and returns the snapshot that holds it.
 func (v *versions) begin(s *Store) *Snapshot {
 	next := v.unused
 	v.unused = nil
 	if next == nil {
 		next = &version{}
 	}
+
 	next.held = 1
 	v.list = append(v.list, next)
 	return &Snapshot{store: s, version: next}
@@ -80,15 +82,18 @@ func (v *versions) replaced(bucket int, r ref, hashed bool) {
 
 // room returns an empty slice with a capacity of size bytes.
 func (v *version) room(size int) []byte {
+	// Large requests are allocated separately, so that at most a quarter of a full segment goes unused.
 	if size > segmentSize/4 {
 		return make([]byte, 0, size)
 	}
+
 	if v.used == 0 || cap(v.segments[v.used-1])-len(v.segments[v.used-1]) < size {
 		if v.used == len(v.segments) {
 			v.segments = append(v.segments, make([]byte, 0, segmentSize))
 		}
 		v.used++
 	}
+
 	s := &v.segments[v.used-1]
 	at := len(*s)
 	*s = (*s)[:at+size]
@@ -97,12 +102,14 @@ func (v *version) room(size int) []byte {
 
 // find returns the version's change for a bucket, or nil if the bucket did not change during this version.
 func (v *version) find(bucket int) *change {
+	// The index is brought up to date here rather than in add, so a version that is never searched does not pay for it.
 	if v.index == nil {
 		v.index = make([]uint32, NumBuckets)
 	}
 	for ; v.indexed < len(v.buckets); v.indexed++ {
 		v.index[v.buckets[v.indexed].index] = uint32(v.indexed) + 1
 	}
+
 	if i := v.index[bucket]; i > 0 {
 		return &v.buckets[i-1]
 	}
@@ -111,17 +118,20 @@ func (v *version) find(bucket int) *change {
 
 // release frees the oldest versions, up to the first one that a snapshot still holds.
 func (v *versions) release() {
+	// A version that nobody holds must stay as long as an older one does, whose snapshots read through it.
 	for len(v.list) > 0 && v.list[0].held == 0 {
 		old := v.list[0]
 		v.list = v.list[1:]
 		if old == v.merging {
 			v.merging = nil
 		}
+
 		for _, r := range old.replaced {
 			v.values.remove(r.ref)
 		}
 		v.recycle(old)
 	}
+
 	v.beginMerge()
 }
 
@@ -130,6 +140,7 @@ func (v *versions) beginMerge() {
 	if v.merging != nil {
 		return
 	}
+
 	if i := Surplus(len(v.list), func(i int) bool { return v.list[i].held > 0 }); i > 0 {
 		v.merging = v.list[i-1]
 		v.merged = 0
@@ -143,6 +154,7 @@ func (v *versions) clear() {
 			v.values.remove(r.ref)
 		}
 	}
+
 	v.list = nil
 	v.merging = nil
 }
@@ -154,6 +166,7 @@ const MaxIdle = 4
 // Surplus returns the index of the first of n versions that should be merged into its predecessor, or 0 if no merge
 // is needed. Without merging, a version that is held for a long time would retain every change made since.
 func Surplus(n int, held func(i int) bool) (first int) {
+	// The oldest version has no predecessor, and the newest is still recording changes, so neither is a candidate.
 	idle := 0
 	for i := n - 2; i > 0; i-- {
 		if !held(i) {
@@ -161,6 +174,7 @@ func Surplus(n int, held func(i int) bool) (first int) {
 			first = i
 		}
 	}
+
 	if idle <= MaxIdle {
 		return 0
 	}
@@ -178,20 +192,27 @@ func (v *versions) merge(most int) {
 	if v.merging == nil {
 		return
 	}
+
 	i := slices.Index(v.list, v.merging) + 1
 	into := v.merging
 	next := v.list[i]
+
+	// The older version needs its own copy of every bucket that next has changed. Patches would not do, because they
+	// apply to the bucket as of next's checkpoint, which cannot be restored once next is gone.
 	for ; most > 0 && v.merged < len(next.buckets); most-- {
-		b := &next.buckets[v.merged]
-		switch c := into.find(b.index); {
+		later := &next.buckets[v.merged]
+		switch c := into.find(later.index); {
 		case c == nil:
-			old := v.content(i, b.index, &v.scratch)
-			into.setCopy(into.add(b.index, b.leaf), len(old.Entries), old.appendTo)
+			old := v.content(i, later.index, &v.scratch)
+			into.setCopy(into.add(later.index, later.leaf), len(old.Entries), old.appendTo)
 		case !c.isCopy():
 			v.makeCopy(i-1, c)
 		}
 		v.merged++
 	}
+
+	// This loop runs only once all buckets have been merged. A replaced value to which the older version's copy does
+	// not refer was written after that checkpoint, so no remaining snapshot can see it.
 	for ; most > 0 && len(next.replaced) > 0; most-- {
 		last := len(next.replaced) - 1
 		r := next.replaced[last]
@@ -202,6 +223,8 @@ func (v *versions) merge(most int) {
 			v.values.remove(r.ref)
 		}
 	}
+
+	// If some of the allowance is left, both loops have run out of work.
 	if most > 0 {
 		v.list = slices.Delete(v.list, i, i+1)
 		v.merging = nil
@@ -224,6 +247,7 @@ func (v *versions) recycle(old *version) {
 	for i := range old.used {
 		old.segments[i] = old.segments[i][:0]
 	}
+
 	// Segments that this version did not use are left to the garbage collector.
 	*old = version{
 		buckets: old.buckets[:0], patches: old.patches[:0], large: old.large[:0], replaced: old.replaced[:0],
