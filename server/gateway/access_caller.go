@@ -25,6 +25,7 @@ func keyShown(c net.Conn) crypto.PublicKey {
 	if !ok {
 		return nil
 	}
+
 	key, err := keys.KeyOf(shown.PeerCertificates())
 	if err != nil {
 		return nil // The caller is treated as anonymous.
@@ -87,17 +88,20 @@ func (s *Server) caller(ctx context.Context) principal { return s.holderOf(calle
 
 // holderOf returns the principal for a proven key, which may be nil.
 func (s *Server) holderOf(key crypto.PublicKey) principal {
+	// If clients have no keys, callers cannot be told apart, and all of them have every right.
 	if s.auth == nil {
 		return principal{rights: anyRight}
 	}
-	c := principal{key: key, operator: s.tls.isOwnKey(key)}
-	c.name, c.rights = s.auth.Rights(key)
+
+	who := principal{key: key, operator: s.tls.isOwnKey(key)}
+	who.name, who.rights = s.auth.Rights(key)
+
 	// A key that has rights but no name belongs to an administrator who is listed in the configuration. Each administrator
 	// gets a name, and therefore separate limits, so that none can crowd out the others.
-	if c.name == "" && c.rights != 0 {
-		c.name = request.AdminID(request.Key(key))
+	if who.name == "" && who.rights != 0 {
+		who.name = request.AdminID(request.Key(key))
 	}
-	return c
+	return who
 }
 
 // mayRead returns nil if the caller has the right to read.
@@ -125,11 +129,15 @@ func (s *Server) mayFollow(ctx context.Context) error {
 }
 
 // isReplica reports whether a caller has the current key of this replica or of another one.
-func (s *Server) isReplica(c principal) bool {
-	if c.operator || c.key == nil {
-		return c.operator
+func (s *Server) isReplica(who principal) bool {
+	if who.operator {
+		return true
 	}
-	line := crypto.FormatPublicKey(c.key)
+	if who.key == nil {
+		return false
+	}
+
+	line := crypto.FormatPublicKey(who.key)
 	return slices.ContainsFunc(s.config().Nodes, func(n config.Node) bool { return !n.Removed && n.Key == line })
 }
 
@@ -140,30 +148,35 @@ func (s *Server) may(ctx context.Context, right request.Rights) error {
 
 // mayNow is like may, but uses the replica's current state, which may lag, without catching up first.
 func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
-	c := s.caller(ctx)
-	missing := "a grant is missing"
-	if request.Allows(c.rights, right) {
+	who := s.caller(ctx)
+	if request.Allows(who.rights, right) {
 		return nil
 	}
+
+	// The caller is refused. All that remains is to choose the error that names the right remedy.
+	missing := "a grant is missing"
 	if right != anyRight {
 		missing = request.Missing(right)
 	}
+
 	switch {
-	case c.key == nil:
+	case who.key == nil:
 		return status.Errorf(codes.Unauthenticated, "%s: "+
 			"show a key with \"curl --cert FILE\", or send a token from \"pbft token\"", missing)
-	case c.rights == 0 && s.isReplica(c):
+	case who.rights == 0 && s.isReplica(who):
 		return status.Errorf(codes.Unauthenticated, "%s: this needs a client's key; a replica's key "+
 			"reads only the configuration, and the status and metrics of that replica", missing)
-	case c.rights == 0:
+	case who.rights == 0:
 		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: it was revoked, removed or replaced, or "+
-			"was never granted; an administrator can admit a new key with \"pbft grant\"", crypto.FormatPublicKey(c.key))
+			"was never granted; an administrator can admit a new key with \"pbft grant\"", crypto.FormatPublicKey(who.key))
 	}
+
+	// The caller is a known client. The read right includes all the narrow ones, so it is offered as an alternative.
 	if right&request.NarrowRights != 0 {
 		right |= request.RightRead
 	}
 	return status.Errorf(codes.PermissionDenied, "%s: client %q has the rights %s, but this needs %s",
-		missing, c.name, c.rights, strings.ReplaceAll(right.String(), ",", " or "))
+		missing, who.name, who.rights, strings.ReplaceAll(right.String(), ",", " or "))
 }
 
 // maySee returns nil if a client id is valid and the caller may see its outcomes. A caller may see its own outcomes,
@@ -180,15 +193,23 @@ func (s *Server) maySeeNow(ctx context.Context, client string) error {
 	if s.auth == nil {
 		return nil
 	}
+
+	// A key that may open sessions under the id could receive these outcomes as replies anyway.
 	key := callerOf(ctx)
 	err := s.auth.Listens(key, client)
 	if err == nil {
 		return nil
 	}
-	name, r := s.auth.Rights(key)
-	if key != nil && (r == 0 || (name == request.NameOf(client) && !request.Allows(r, request.RightHistory))) {
+
+	// If the key is unknown, or was refused an id under its own name, the error above says what is wrong. Advice to
+	// obtain the history right would mislead such a caller.
+	name, rights := s.auth.Rights(key)
+	unknownKey := rights == 0
+	refusedOwnID := name == request.NameOf(client) && !request.Allows(rights, request.RightHistory)
+	if key != nil && (unknownKey || refusedOwnID) {
 		return status.Error(codes.Unauthenticated, err.Error())
 	}
+
 	return s.mayNow(ctx, request.RightHistory)
 }
 
@@ -196,20 +217,29 @@ func (s *Server) maySeeNow(ctx context.Context, client string) error {
 // submit, so a refusal says why the caller may not use the id. They also learn in this way whether a name is their own,
 // because only its key may ask about its request.RevocationID.
 func (s *Server) mayCount(ctx context.Context, client string) error {
+	// Neither case depends on rights: maySee refuses an invalid id, and admits everybody if there are no keys.
 	if s.auth == nil || request.CheckClient(client) != nil {
 		return s.maySee(ctx, client)
 	}
+
 	return s.recheckCaller(ctx, func() error {
-		c := s.caller(ctx)
-		switch _, err := s.auth.Speaks(c.key, client); {
-		case c.rights == 0:
+		who := s.caller(ctx)
+		_, err := s.auth.Speaks(who.key, client)
+		if who.rights == 0 {
 			return s.maySeeNow(ctx, client)
-		case err == nil, c.name == request.NameOf(client),
-			request.Allows(c.rights, request.RightHistory) && !strings.HasSuffix(client, request.RevocationSuffix):
-			return nil
-		default:
-			return status.Error(codes.PermissionDenied, err.Error())
 		}
+
+		// A client may see the numbers under its own name even if it lacks the right to submit.
+		if err == nil || who.name == request.NameOf(client) {
+			return nil
+		}
+
+		// The history right covers the ids of others, except those for revocations. An answer about one of those would
+		// make the caller believe that the name is its own.
+		if request.Allows(who.rights, request.RightHistory) && !strings.HasSuffix(client, request.RevocationSuffix) {
+			return nil
+		}
+		return status.Error(codes.PermissionDenied, err.Error())
 	})
 }
 
@@ -224,16 +254,19 @@ func (s *Server) owner(all int) func(net.Conn) (string, int) {
 
 // connQuota returns the name under which a caller's connections are counted, and how many connections the caller may
 // have. all is the limit for the whole port. Strangers share the empty name.
-func (s *Server) connQuota(c principal, all int) (name string, most int) {
+func (s *Server) connQuota(who principal, all int) (name string, most int) {
+	// However many client ids a name has, it must leave most of the port to the others.
 	share := max(all/4, 1)
 	switch {
-	case c.stranger():
+	case who.stranger():
 		return "", min(share, maxStrangerConns)
-	case c.name == "":
+	case who.name == "":
+		// Of the callers without a name, only the holder of this replica's own key is not a stranger.
 		return operatorName, min(share, operatorConns)
 	}
-	ids, _ := s.auth.Full(c.name)
-	return c.name, min(share, connsPerID*max(ids, 1))
+
+	ids, _ := s.auth.Full(who.name)
+	return who.name, min(share, connsPerID*max(ids, 1))
 }
 
 const (
@@ -249,8 +282,8 @@ const (
 
 // claimConn attributes an accepted connection to a caller. A connection is first attributed by its TLS certificate, but
 // that key may be granted or revoked later, or a call may prove a key with a token.
-func (s *Server) claimConn(conn net.Conn, c principal) {
+func (s *Server) claimConn(conn net.Conn, who principal) {
 	if owned, ok := conn.(interface{ SetOwner(string, int) }); ok && s.auth != nil {
-		owned.SetOwner(s.connQuota(c, s.maxOpen))
+		owned.SetOwner(s.connQuota(who, s.maxOpen))
 	}
 }

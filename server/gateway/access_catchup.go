@@ -47,6 +47,7 @@ func (s *Server) recheck(ctx context.Context, check func() error) error {
 	if err == nil {
 		return nil
 	}
+
 	if lag := s.catchUp(ctx, true); lag != nil {
 		return lag
 	}
@@ -68,17 +69,21 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 	if !s.hasReplica { // Nothing else has a state that can lag.
 		return nil
 	}
+
 	defer s.catchUps.waiting.Add(-1)
 	if s.catchUps.waiting.Add(1) > maxRechecks {
 		return later(codes.Unavailable, time.Second,
 			"%d callers without rights are already waiting at this replica; try again later", maxRechecks)
 	}
+
+	// The backend waits only for the batches that it has prepared, so the votes for the latest ones must arrive first.
 	if askPeers && s.backend.Accepts() == nil && s.catchUps.peerRounds.Allow() {
 		// Any query will do. A peer answers only after it has sent its votes for the batches that it has executed.
 		round, cancel := context.WithTimeout(ctx, peerRoundTimeout)
 		_, _ = s.anyOutcome(round, request.AdminClient, rand.N[uint64](request.MaxNumber))
 		cancel()
 	}
+
 	if err := s.backend.CatchUp(ctx); err != nil {
 		return later(codes.Unavailable, time.Second,
 			"the replica does not know of this right, but cannot tell whether it was granted recently: %v", err)
@@ -93,12 +98,16 @@ func (t *stream) authorize(check func() error) (pbftv1.RefusalReason, error) {
 	err := check()
 	if err != nil && callerOf(ctx) != nil {
 		if !t.caughtUp {
-			t.caughtUp, t.lag = true, t.s.catchUp(ctx, false)
+			t.lag = t.s.catchUp(ctx, false)
+			t.caughtUp = true
 		}
-		if err = t.lag; err == nil {
+		err = t.lag
+		if err == nil {
 			err = check()
 		}
 	}
+
+	// A replica that could not decide must not count among those that have refused the key.
 	if status.Code(err) == codes.Unavailable {
 		return pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY, plain(err)
 	}
@@ -111,11 +120,15 @@ func (t *stream) answerLater(ctx context.Context, q wire.OutcomeQuery, client st
 	if !t.s.hasReplica || q.Session != 0 {
 		return false
 	}
-	const someSession = 1 // A lookup under a specific session never waits.
-	_, _, r, err := t.s.backend.Lookup(ctx, client, someSession, q.Number)
-	if err != nil || r.Status != request.StatusNotExecuted {
+
+	// The replica catches up only before it says that a number was not executed. A lookup under a specific session never
+	// does so, and therefore shows whether the real one would have to wait.
+	const someSession = 1
+	_, _, result, err := t.s.backend.Lookup(ctx, client, someSession, q.Number)
+	if err != nil || result.Status != request.StatusNotExecuted {
 		return false
 	}
+
 	if t.waiting == nil {
 		t.waiting = make(chan struct{}, maxWaitingQueries)
 	}
@@ -124,6 +137,7 @@ func (t *stream) answerLater(ctx context.Context, q wire.OutcomeQuery, client st
 	default:
 		return false
 	}
+
 	t.s.streams.Go(func() {
 		t.answer(ctx, &q, client)
 		<-t.waiting

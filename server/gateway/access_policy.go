@@ -120,6 +120,9 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 	if err != nil {
 		return nil, nil, err
 	}
+
+	// The caller is looked up after the check, which may have caught up with its grant. The connection is claimed even
+	// if the call is refused, so that a revoked key's connection goes back to the strangers.
 	p := policyOf(method)
 	err = s.permit(ctx, p)
 	who := s.caller(ctx)
@@ -128,26 +131,31 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if who.stranger() {
 		// Compressing a response costs us far more than requesting it costs a stranger. The error can be ignored, because it
 		// occurs only once headers have been sent.
 		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	}
-	c := &call{account: s.accounts.of(who), limit: maxSmallMessage}
+
+	admitted := &call{account: s.accounts.of(who), limit: maxSmallMessage}
 	if p.large {
-		c.limit = s.maxMessage
+		admitted.limit = s.maxMessage
 	}
+
 	// Eviction from the lobby ends only this call, because other calls on the same connection may be signed.
 	ctx, cancel := context.WithCancel(ctx)
-	c.load = s.newLoad(who, conn.source, cancel)
+	admitted.load = s.newLoad(who, conn.source, cancel)
+
 	ids, _ := s.auth.Full(who.name)
 	most := min(max(callsPerID*int64(ids), minClientCalls), maxClientCalls)
-	if c.account.calls.Add(1) > most {
-		c.end()
+	if admitted.account.calls.Add(1) > most {
+		admitted.end()
 		return nil, nil, later(codes.ResourceExhausted, time.Second,
 			"client %q has reached its limit of %d open calls at this replica; wait for some of them to finish", who.name, most)
 	}
-	return withLoad(backend.WithCaller(ctx, who.name), c.load), c, nil
+
+	return withLoad(backend.WithCaller(ctx, who.name), admitted.load), admitted, nil
 }
 
 func (c *call) end() { c.account.calls.Add(-1) }
@@ -157,6 +165,7 @@ func (c *call) receive(ctx context.Context, recv func(any) error, raw *wire.Raw)
 	if err := recv(raw); err != nil {
 		return err
 	}
+
 	packed, err := grpclimit.Take(ctx, raw.Data, c.limit)
 	if err == nil {
 		err = c.load.add(len(raw.Data))
@@ -173,11 +182,13 @@ func (c *call) decode(ctx context.Context, recv func(any) error, m any) error {
 	if err := c.receive(ctx, recv, &raw); err != nil {
 		return err
 	}
+
 	if _, ok := m.(*pbftv1.OrderRequest); ok {
 		if err := checkOrderID(raw.Data); err != nil {
 			return err
 		}
 	}
+
 	if err := proto.Unmarshal(raw.Data, m.(proto.Message)); err != nil {
 		return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
 	}
@@ -194,6 +205,7 @@ func checkOrderID(message []byte) error {
 		if n < 0 {
 			return nil // Unmarshal will report the error.
 		}
+
 		if number == idField {
 			size += n
 		}
@@ -217,6 +229,7 @@ func (g guardedServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	guarded := *desc
 	guarded.Methods = nil
 	guarded.Streams = nil
+
 	for _, m := range desc.Methods {
 		m.Handler = g.s.guardUnary("/"+desc.ServiceName+"/"+m.MethodName, m.Handler)
 		guarded.Methods = append(guarded.Methods, m)
@@ -225,6 +238,7 @@ func (g guardedServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
 		m.Handler = g.s.guardStream("/"+desc.ServiceName+"/"+m.StreamName, m.Handler)
 		guarded.Streams = append(guarded.Streams, m)
 	}
+
 	g.Server.RegisterService(&guarded, impl)
 }
 
@@ -236,6 +250,7 @@ func (s *Server) guardUnary(method string, handler grpc.MethodHandler) grpc.Meth
 		}
 		defer c.end()
 		defer c.load.release()
+
 		return handler(impl, ctx, func(m any) error { return c.decode(ctx, recv, m) }, next)
 	}
 }
@@ -247,6 +262,7 @@ func (s *Server) guardStream(method string, handler grpc.StreamHandler) grpc.Str
 			return err
 		}
 		defer c.end()
+
 		return handler(impl, &guardedStream{ServerStream: ss, ctx: ctx, call: c})
 	}
 }

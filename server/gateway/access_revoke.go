@@ -35,6 +35,7 @@ type passes struct {
 // issuePass issues a pass for the stream of a client with a key. The stream must call handBack when it ends.
 func (s *Server) issuePass(who principal, out *outbox) *pass {
 	p := &pass{s: s, out: out, who: who}
+
 	s.passes.mu.Lock()
 	defer s.passes.mu.Unlock()
 	s.passes.all[p] = struct{}{}
@@ -59,11 +60,16 @@ func (p *pass) valid() bool {
 	if p.until.Load() != 0 {
 		return false
 	}
+
+	// The rights for reading are left out, because each query checks them.
 	now := p.s.holderOf(p.who.key)
-	lost := p.who.rights &^ now.rights & (request.RightSubmit | request.RightAdmin) // Each query checks the others.
+	lost := (p.who.rights &^ now.rights) & (request.RightSubmit | request.RightAdmin)
 	if now.name == p.who.name && lost == 0 {
 		return true
 	}
+
+	// Speaks is called only to learn which batch the rights reflect. Several goroutines may notice the loss, and the
+	// first one fixes the limit, so that it cannot move on to later batches.
 	changed, _ := p.s.auth.Speaks(p.who.key, p.who.name)
 	if p.until.CompareAndSwap(0, changed+1) {
 		time.AfterFunc(revokeGrace, func() { p.out.fail(p.revoked()) })

@@ -18,9 +18,11 @@ func (s *Server) checkSigned(ctx context.Context, g *request.GroupView) (known u
 	if s.auth == nil {
 		return 0, nil
 	}
+
 	if err := message.CheckGroup(g, true); err != nil {
 		return 0, err
 	}
+
 	known, err = s.auth.Admits(g)
 	if err != nil {
 		return known, err
@@ -35,13 +37,18 @@ func (s *Server) checkID(ctx context.Context, g *request.GroupView) error {
 	most, full := s.auth.Full(id)
 	full = full && id != request.OwnerOf(id)
 	byHolder := request.NameOf(id) == request.AdminClient && !s.holderOf(g.Signer()).listed()
-	if _, _, revokesItself := g.SelfRevocation(); revokesItself || (!full && !byHolder) {
+
+	// Most groups need no look at the client table. A key may revoke itself even if no ids are left.
+	_, _, revokesItself := g.SelfRevocation()
+	if revokesItself || (!full && !byHolder) {
 		return nil
 	}
+
 	switch _, next, _, err := s.backend.ClientInfo(ctx, id); {
 	case err != nil:
 		return later(codes.Unavailable, time.Second, "the replica cannot look up client %q now: %v", id, err)
 	case full && next == 0:
+		// Nothing has been executed under this id, so it would be a new one.
 		return tooManyIDs(id, most)
 	case byHolder:
 		return s.auth.CheckHolder(g, next, s.config().ClientWindow)

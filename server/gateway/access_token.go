@@ -46,6 +46,7 @@ func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens)
 	if s.auth == nil {
 		return ctx, nil
 	}
+
 	for _, header := range headers {
 		at := strings.Index(header, keys.TokenPrefix)
 		if at < 0 {
@@ -55,13 +56,18 @@ func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens)
 			return ctx, status.Errorf(codes.Unauthenticated, `the Authorization header must have the word "Bearer" before the `+
 				"token, without quotes, a colon or a byte-order mark, but it has %+.32q", before)
 		}
+
 		key, err := s.checkToken(strings.TrimSpace(header[at:]), shown)
 		if err != nil {
 			return ctx, err
 		}
+
+		// The limit on handshakes is meant for strangers, and this caller has turned out not to be one.
 		if handshake := handshakeOf(ctx); handshake.Charged() && !s.holderOf(key).stranger() {
 			handshake.Refund()
 		}
+
+		// Whoever has seen a token can use it too, so permit must know if no certificate proves the same key.
 		if !key.Equal(callerOf(ctx)) {
 			ctx = context.WithValue(ctx, byTokenKey{}, true)
 		}
@@ -72,25 +78,31 @@ func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens)
 
 // checkToken returns the key that a token proves. It checks the signature last, since only that check is expensive.
 func (s *Server) checkToken(text string, shown *tokens) (crypto.PublicKey, error) {
-	t, err := keys.ParseToken(text)
+	token, err := keys.ParseToken(text)
 	if err == nil {
-		err = t.Check(s.tls.own.Load().Key(), time.Now())
+		err = token.Check(s.tls.own.Load().Key(), time.Now())
 	}
 	if err != nil {
 		return nil, status.Error(codes.Unauthenticated, err.Error())
 	}
+
 	shown.mu.Lock()
 	defer shown.mu.Unlock()
+
+	// Only the signature check is remembered. The check above is repeated for each call, because a token expires.
 	if text == shown.valid {
-		return t.Client, nil
+		return token.Client, nil
 	}
+
 	if shown.futile != nil && shown.futile.Tokens() < 1 {
 		return nil, later(codes.ResourceExhausted, futileEvery,
 			"too many tokens on this connection had an invalid signature, or a key without rights")
 	}
-	err = t.Verify(s.cluster)
+
+	err = token.Verify(s.cluster)
+
 	// As in TLS, a key counts as proven even if it has no rights, because its grant may be on its way to this replica.
-	if err != nil || s.holderOf(t.Client).stranger() {
+	if err != nil || s.holderOf(token.Client).stranger() {
 		if shown.futile == nil {
 			shown.futile = rate.NewLimiter(rate.Every(futileEvery), futileBurst)
 		}
@@ -99,6 +111,7 @@ func (s *Server) checkToken(text string, shown *tokens) (crypto.PublicKey, error
 	if err != nil {
 		return nil, status.Error(codes.Unauthenticated, err.Error())
 	}
+
 	shown.valid = strings.Clone(text)
-	return t.Client, nil
+	return token.Client, nil
 }

@@ -47,7 +47,7 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 
 // submitPlain is like Submit, but never adds a receipt.
 func (a api) submitPlain(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
-	o, err := a.newOrder(ctx, in, fieldNames{
+	order, err := a.newOrder(ctx, in, fieldNames{
 		number:     "number",
 		op:         "op",
 		replyURL:   "reply_url",
@@ -56,21 +56,25 @@ func (a api) submitPlain(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1
 	if err != nil {
 		return nil, err
 	}
+
+	// The signature has been verified, so the request can now be charged to its signer, even if a stranger brought it.
 	if a.auth != nil {
-		if err := a.signedBy(ctx, a.holderOf(o.group.Signer())); err != nil {
+		if err := a.signedBy(ctx, a.holderOf(order.group.Signer())); err != nil {
 			return nil, err
 		}
 	}
-	got, err := a.submit(ctx, o)
+
+	agreed, err := a.submit(ctx, order)
 	if err != nil {
 		return nil, err
 	}
+
 	out := &pbftv1.SubmitResponse{
-		Client: o.client, Session: cmp.Or(o.named, identity.Short(o.group.Session)), Number: o.number,
-		Status: pbftv1.ReplyStatus(got.result.Status), N: got.result.N,
-		View: a.backend.Info().View, Replicas: a.witnesses(&got),
+		Client: order.client, Session: cmp.Or(order.named, identity.Short(order.group.Session)), Number: order.number,
+		Status: pbftv1.ReplyStatus(agreed.result.Status), N: agreed.result.N,
+		View: a.backend.Info().View, Replicas: a.witnesses(&agreed),
 	}
-	out.Result, out.Tombstone = outcomeOf(&got.result)
+	out.Result, out.Tombstone = outcomeOf(&agreed.result)
 	return out, nil
 }
 
@@ -88,12 +92,14 @@ func (a api) GetClientInfo(ctx context.Context,
 	if err := a.mayCount(ctx, in.GetClient()); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := withWait(ctx)
 	defer cancel()
 	low, next, last, err := a.backend.ClientInfo(ctx, in.GetClient())
 	if err != nil {
 		return nil, errUnavailable(ctx, err)
 	}
+
 	out := &pbftv1.GetClientInfoResponse{Client: in.GetClient(), Low: low, Next: next, LastExecuted: last}
 	if in.GetSession() != 0 {
 		own, others := a.sessions.areOpen(sessionKey{client: in.GetClient(), session: in.GetSession()})
@@ -106,6 +112,7 @@ func (a api) GetClientInfo(ctx context.Context,
 	if err := a.listIDs(ctx, in, out); err != nil {
 		return nil, err
 	}
+
 	a.reserveNumber(ctx, in.GetClient(), next)
 	return out, nil
 }
@@ -118,20 +125,24 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 	if err := a.maySee(ctx, in.GetClient()); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := withWait(ctx)
 	defer cancel()
-	got, err := a.outcome(ctx, in.GetClient(), in.GetSession(), in.GetNumber())
+	agreed, err := a.outcome(ctx, in.GetClient(), in.GetSession(), in.GetNumber())
 	if err != nil {
 		return nil, err
 	}
-	if err := a.maySeeNow(ctx, in.GetClient()); err != nil { // The key may have been revoked during the wait.
+
+	// The key may have been revoked during the wait.
+	if err := a.maySeeNow(ctx, in.GetClient()); err != nil {
 		return nil, err
 	}
+
 	out := &pbftv1.GetOutcomeResponse{
-		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), identity.Short(got.session)), Number: in.GetNumber(),
-		Status: pbftv1.ReplyStatus(got.result.Status), N: got.result.N, Replicas: a.witnesses(&got),
+		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), identity.Short(agreed.session)), Number: in.GetNumber(),
+		Status: pbftv1.ReplyStatus(agreed.result.Status), N: agreed.result.N, Replicas: a.witnesses(&agreed),
 	}
-	out.Result, out.Tombstone = outcomeOf(&got.result)
+	out.Result, out.Tombstone = outcomeOf(&agreed.result)
 	return out, nil
 }
 
@@ -142,6 +153,7 @@ func (a api) GetConfiguration(ctx context.Context,
 	if err := a.mayFollow(ctx); err != nil {
 		return nil, err
 	}
+
 	out, err := answer(ctx, a.backend.Configuration)
 	if err == nil && in.ProofsAfter != nil {
 		out.Proofs, out.MoreProofs = a.backend.Proofs(in.GetProofsAfter())
@@ -176,22 +188,26 @@ func (a api) ListLog(ctx context.Context, in *pbftv1.ListLogRequest) (*pbftv1.Li
 	if err != nil {
 		return nil, err
 	}
+
 	out, err := answer(ctx, func(ctx context.Context) (*pbftv1.ListLogResponse, error) {
 		return a.backend.Log(ctx, in.GetFrom(), limit)
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	// Truncate the response at maxLogBytes. The caller continues after the last entry that it gets.
 	size := 0
-	for i, e := range out.GetEntries() {
-		size += proto.Size(e)
+	for i, entry := range out.GetEntries() {
+		size += proto.Size(entry)
 		if size > maxLogBytes && i > 0 {
 			out.Entries = out.Entries[:i]
 			break
 		}
-		for _, r := range e.GetRequests() {
-			r.Client, r.Session = a.listedAs(r.GetClient(), limit), a.loggedSession(r.GetSession())
+
+		for _, r := range entry.GetRequests() {
+			r.Client = a.listedAs(r.GetClient(), limit)
+			r.Session = a.loggedSession(r.GetSession())
 		}
 	}
 	return out, nil
@@ -217,15 +233,17 @@ func (a api) ListGrants(ctx context.Context, in *pbftv1.ListGrantsRequest) (*pbf
 	if err := a.serves("grants"); err != nil {
 		return nil, err
 	}
+
 	a.refresh(ctx)
 	out := &pbftv1.ListGrantsResponse{}
 	for _, g := range a.auth.Grants(in.GetAfter(), limit) {
-		x := &pbftv1.Grant{Name: g.Name, ClientIds: g.IDs}
+		listed := &pbftv1.Grant{Name: g.Name, ClientIds: g.IDs}
 		if g.Rights != 0 {
-			x.Key, x.Rights = crypto.FormatPublicKey(g.Key[:]), rightNames(g.Rights&^request.NarrowRights)
-			x.NarrowRights = rightNames(g.Rights & request.NarrowRights)
+			listed.Key = crypto.FormatPublicKey(g.Key[:])
+			listed.Rights = rightNames(g.Rights &^ request.NarrowRights)
+			listed.NarrowRights = rightNames(g.Rights & request.NarrowRights)
 		}
-		out.Grants = append(out.Grants, x)
+		out.Grants = append(out.Grants, listed)
 	}
 	return a.withManagers(ctx, out)
 }
@@ -238,22 +256,26 @@ func rightNames(r request.Rights) []string {
 	return strings.Split(r.String(), ",")
 }
 
-// mayList checks that the caller has the given right, and returns the limit to apply to a list. v is the requested
-// limit, and must not exceed most. If v is 0, the limit is usual.
-func (a api) mayList(ctx context.Context, right request.Rights, field string, v uint32, usual, most int) (int, error) {
+// mayList checks that the caller has the given right, and returns the limit to apply to a list. The requested limit
+// must not exceed most. If it is 0, the limit is usual.
+func (a api) mayList(
+	ctx context.Context, right request.Rights, field string, requested uint32, usual, most int,
+) (int, error) {
 	if err := a.may(ctx, right); err != nil {
 		return 0, err
 	}
-	if v > uint32(most) {
-		return 0, invalid(field, "is %d, but must be between 1 and %d, or 0 for the default of %d", v, most, usual)
+
+	if requested > uint32(most) {
+		return 0, invalid(field, "is %d, but must be between 1 and %d, or 0 for the default of %d", requested, most, usual)
 	}
-	return cmp.Or(int(v), usual), nil
+	return cmp.Or(int(requested), usual), nil
 }
 
 // answer queries the backend within the call's deadline.
 func answer[T any](ctx context.Context, ask func(context.Context) (*T, error)) (*T, error) {
 	ctx, cancel := withWait(ctx)
 	defer cancel()
+
 	out, err := ask(ctx)
 	if err != nil {
 		return nil, errUnavailable(ctx, err)
@@ -276,19 +298,21 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 	if in.GetClientUrl() != "" {
 		return a.accept(ctx, in, o)
 	}
-	got, err := a.submit(ctx, o)
+
+	agreed, err := a.submit(ctx, o)
 	if err != nil {
 		return nil, err
 	}
+
 	out := &pbftv1.OrderResponse{
-		Id: in.GetId(), Status: got.result.Status.String(),
-		Seq: proto.Uint64(got.result.N), View: proto.Uint64(a.backend.Info().View),
+		Id: in.GetId(), Status: agreed.result.Status.String(),
+		Seq: proto.Uint64(agreed.result.N), View: proto.Uint64(a.backend.Info().View),
 	}
-	if !got.result.Tombstone { // A tombstone means that the result is no longer kept.
-		var other []byte
-		out.Result, other = textOrBytes(got.result.Value)
-		if other != nil {
-			out.ResultBase64 = proto.String(base64.StdEncoding.EncodeToString(other))
+	if !agreed.result.Tombstone { // A tombstone means that the result is no longer kept.
+		var binary []byte
+		out.Result, binary = textOrBytes(agreed.result.Value)
+		if binary != nil {
+			out.ResultBase64 = proto.String(base64.StdEncoding.EncodeToString(binary))
 		}
 	}
 	return out, nil
@@ -300,18 +324,22 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 func (a api) accept(ctx context.Context, in *pbftv1.OrderRequest, o *order) (*pbftv1.OrderResponse, error) {
 	ctx, cancel := withWait(ctx)
 	defer cancel()
-	_, _, r, err := a.backend.Lookup(ctx, o.client, o.group.Session, o.number)
+	_, _, result, err := a.backend.Lookup(ctx, o.client, o.group.Session, o.number)
 	if err != nil {
 		return nil, errUnavailable(ctx, err)
 	}
-	if r.Status == request.StatusExpired {
+
+	// The client table has forgotten an expired number. If the history shows that it was never used, the caller gets a
+	// definite refusal instead of "may have been executed".
+	if result.Status == request.StatusExpired {
 		if found, _ := a.closedOutcome(ctx, o.client, o.number, o.since); found.result.Status == request.StatusNotExecuted {
 			return nil, a.outcomeError(ctx, &found.result, o.client)
 		}
 	}
-	if r.Status == request.StatusRejected || r.Status == request.StatusExpired {
-		return nil, a.outcomeError(ctx, &r, o.client)
+	if result.Status == request.StatusRejected || result.Status == request.StatusExpired {
+		return nil, a.outcomeError(ctx, &result, o.client)
 	}
+
 	if err := a.admit(ctx, o); err != nil {
 		return nil, err
 	}
@@ -332,6 +360,7 @@ func (a api) order(ctx context.Context, in *pbftv1.OrderRequest) (*order, error)
 	if in.ClientUrl != nil && in.GetClientUrl() == "" {
 		return nil, invalid("client_url", "is empty; leave it out, or give a URL such as http://localhost:20001/reply")
 	}
+
 	return a.newOrder(ctx, &pbftv1.SubmitRequest{
 		Client: strconv.FormatUint(in.GetId()[0], 10), Number: in.GetId()[1], Op: []byte(in.GetData()),
 		ClientTime: in.Timestamp, ReplyUrl: in.GetClientUrl(),
@@ -348,6 +377,7 @@ func (a api) RequestViewChange(ctx context.Context,
 	if err := a.may(ctx, request.RightSubmit); err != nil {
 		return nil, err
 	}
+
 	a.backend.Complain()
 	return &pbftv1.RequestViewChangeResponse{Status: "ACCEPTED", View: a.backend.Info().View}, nil
 }

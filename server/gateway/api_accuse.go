@@ -23,6 +23,7 @@ func (a api) Accuse(ctx context.Context, in *pbftv1.AccuseRequest) (*pbftv1.Accu
 		return nil, status.Error(codes.PermissionDenied,
 			"clients have no keys in this cluster, so only a caller on this replica's host can make it accuse the primary")
 	}
+
 	ctx, cancel := withWait(ctx)
 	defer cancel()
 	return a.backend.Accuse(ctx, in)
@@ -34,6 +35,7 @@ func isFromThisHost(ctx context.Context) bool {
 	if !ok {
 		return false
 	}
+
 	from, err := netip.ParseAddrPort(p.Addr.String())
 	to, _ := netip.ParseAddrPort(p.LocalAddr.String()) // An invalid address matches no caller.
 	return err == nil && (from.Addr().IsLoopback() || from.Addr() == to.Addr())

@@ -15,6 +15,7 @@ func (a api) ListActs(ctx context.Context, in *pbftv1.ListActsRequest) (*pbftv1.
 	if err := a.mayRead(ctx); err != nil {
 		return nil, err
 	}
+
 	a.refresh(ctx)
 	return answer(ctx, func(ctx context.Context) (*pbftv1.ListActsResponse, error) {
 		page, total, err := a.backend.Acts(ctx, in.GetAfter())
@@ -27,19 +28,22 @@ func (a api) ListActs(ctx context.Context, in *pbftv1.ListActsRequest) (*pbftv1.
 }
 
 func actOf(a *request.Act) *pbftv1.Act {
-	x := &pbftv1.Act{
+	out := &pbftv1.Act{
 		Serial: a.Serial, Kind: a.Kind, Batch: a.Batch, TimeUs: a.TimeUS,
 		By: a.By, Holder: a.Holder, Approvals: a.Approvals, Proposal: a.Proposal, Client: a.Client,
 		Reason: a.Reason,
 	}
+
+	// Clients compare the replicas' answers, so the order must not depend on the map.
 	owners := rules.ParseOwners(a.Organisations)
-	for _, member := range slices.Sorted(maps.Keys(owners)) { // Clients compare the replicas' answers.
-		x.Organisations = append(x.Organisations, &pbftv1.ActOwner{Member: member, Organisation: owners[member]})
+	for _, member := range slices.Sorted(maps.Keys(owners)) {
+		out.Organisations = append(out.Organisations, &pbftv1.ActOwner{Member: member, Organisation: owners[member]})
 	}
+
 	for _, d := range a.Changes {
-		x.Changes = append(x.Changes, &pbftv1.ActChange{Name: d.Name, Before: d.Before, After: d.After})
+		out.Changes = append(out.Changes, &pbftv1.ActChange{Name: d.Name, Before: d.Before, After: d.After})
 	}
-	return x
+	return out
 }
 
 func (adapter) Acts(context.Context, uint64) ([]request.Act, uint64, error) {

@@ -26,6 +26,8 @@ func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingSe
 	if err := a.may(out.Context(), request.RightBackup); err != nil {
 		return err
 	}
+
+	// A graceful stop waits for all calls, and a download could take a long time.
 	ctx, cancel := context.WithCancel(out.Context())
 	defer cancel()
 	a.streams.Go(func() {
@@ -35,6 +37,8 @@ func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingSe
 		case <-ctx.Done():
 		}
 	})
+
+	// The right is checked before each part, so that a revoked key cannot finish its download.
 	var revoked error
 	send := func(part []byte) error {
 		revoked = a.mayNow(ctx, request.RightBackup)
@@ -43,6 +47,7 @@ func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingSe
 		}
 		return out.Send(&pbftv1.ReadBackupResponse{Data: part})
 	}
+
 	err := a.backend.ReadBackupAs(ctx, in.GetN(), in.GetFormat(), send)
 	if revoked != nil {
 		return revoked

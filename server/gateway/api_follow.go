@@ -49,9 +49,11 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 	default:
 		return invalid("feed", "must be FEED_LOG, FEED_EVENTS or FEED_HEADS, got %d", kind)
 	}
+
 	if err := f.s.may(out.Context(), rightToFollow(kind)); err != nil {
 		return err
 	}
+
 	sent := 0
 	limit := int(in.GetLimitBytes())
 	// There is no way to interrupt Send, except by returning from this method.
@@ -88,13 +90,17 @@ func rightToFollow(kind feed.Kind) request.Rights {
 func (f *followService) serve(
 	caller context.Context, kind feed.Kind, from feed.Position, interrupt func(), send func(*feed.Page) error,
 ) error {
-	s, right := f.s, rightToFollow(kind)
+	s := f.s
+	right := rightToFollow(kind)
 	account := s.accounts.of(s.caller(caller))
 	ctx, cancel := context.WithCancel(caller)
 	defer cancel()
-	if kind != feed.Heads { // Heads may start at batch 0, so that one is sent even before anything is executed.
+
+	// Heads may start at batch 0, so that one is sent even before anything is executed.
+	if kind != feed.Heads {
 		from = from.Start()
 	}
+
 	ended := make(chan error, 1)
 	s.streams.Go(func() {
 		ended <- s.backend.Follow(ctx, kind, from, func(p *feed.Page) error {
@@ -105,6 +111,9 @@ func (f *followService) serve(
 			return f.sendCounted(account, p, send)
 		})
 	})
+
+	// The sender checks the right only when it has a page. Without the ticker, a revoked follower would keep its call
+	// for as long as the feed is idle, or it does not read.
 	recheck := time.NewTicker(recheckFollowers)
 	defer recheck.Stop()
 	var err error
@@ -121,6 +130,7 @@ func (f *followService) serve(
 			err = status.Error(codes.Unavailable, errStopping.Error())
 		}
 	}
+
 	if interrupt != nil {
 		cancel()
 		interrupt()
@@ -135,6 +145,8 @@ func (f *followService) sendCounted(a *account, p *feed.Page, send func(*feed.Pa
 	if size <= smallBody {
 		return send(p)
 	}
+
+	// The client's own bytes count twice in the sum, which limits it to as much as remains free.
 	defer f.bytes.Add(-size)
 	defer a.pages.Add(-size)
 	if f.bytes.Add(size)+a.pages.Add(size) > maxFollowerBytes {

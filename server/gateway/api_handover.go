@@ -38,15 +38,15 @@ func (h *handoverService) permit(ctx context.Context) error {
 // mayAsk returns nil if the caller has this replica's key, or a key that is listed under admins. The "admin" right is
 // not enough, because its holders only manage clients, and could use up the administrators' allowance of handovers.
 func (h *handoverService) mayAsk(ctx context.Context) error {
-	c := h.s.caller(ctx)
+	who := h.s.caller(ctx)
 	switch {
-	case h.s.auth == nil, c.operator, c.listed():
+	case h.s.auth == nil, who.operator, who.listed():
 		return nil
-	case c.rights == 0:
+	case who.rights == 0:
 		return status.Error(codes.Unauthenticated, "this needs a key that is listed under admins, or this replica's own")
 	}
 	return status.Errorf(codes.PermissionDenied,
-		"the key of client %q is not listed under admins, and no right that can be granted allows a handover", c.name)
+		"the key of client %q is not listed under admins, and no right that can be granted allows a handover", who.name)
 }
 
 // GetPrimary returns the current view and its primary.
@@ -64,23 +64,29 @@ func (h *handoverService) GetPrimary(
 
 // HandOver gives up a view, and waits for a later one.
 func (h *handoverService) HandOver(ctx context.Context, in *pbftv1.HandOverRequest) (*pbftv1.HandOverResponse, error) {
+	// GetPrimary also checks that the caller may ask for a handover.
 	now, err := h.GetPrimary(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
+
+	// The view is already over, perhaps through an earlier attempt of this very call.
 	if now.GetView() > in.GetView() {
 		return &pbftv1.HandOverResponse{View: now.GetView(), Primary: now.GetPrimary()}, nil
 	}
+
+	// This check comes first, so that an impossible handover does not use up the administrators' allowance.
 	if err := h.s.backend.CanHandOver(in.GetView()); err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
-	c := h.s.caller(ctx)
-	if !c.operator {
+	who := h.s.caller(ctx)
+	if !who.operator {
 		if err := h.admit(in.GetView()); err != nil {
 			return nil, err
 		}
 	}
-	h.s.log.Info("asked to hand over", "view", in.GetView(), "client", c.name, "own_key", c.operator)
+
+	h.s.log.Info("asked to hand over", "view", in.GetView(), "client", who.name, "own_key", who.operator)
 	return answer(ctx, func(ctx context.Context) (*pbftv1.HandOverResponse, error) {
 		view, primary, err := h.s.backend.HandOver(ctx, in.GetView())
 		return &pbftv1.HandOverResponse{View: view, Primary: uint32(primary)}, err
@@ -91,6 +97,7 @@ func (h *handoverService) HandOver(ctx context.Context, in *pbftv1.HandOverReque
 func (h *handoverService) admit(view uint64) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if err := h.checkRate(view); err != nil {
 		return err
 	}
@@ -108,6 +115,8 @@ func (h *handoverService) checkRate(view uint64) error {
 	if h.lastAt.IsZero() || view == h.lastView || wait <= 0 {
 		return nil
 	}
+
+	// The wait is rounded up, so that a caller who follows the advice is not refused again.
 	wait = wait.Truncate(time.Second) + time.Second
 	return later(codes.ResourceExhausted, wait,
 		"administrators may make this replica hand over only once every %v; try again in %v, or use the replica's own key",

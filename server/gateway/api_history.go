@@ -25,10 +25,13 @@ func (a api) ReadHistory(
 	if err := a.mayReadRange(ctx, in.GetFirst(), in.GetLast()); err != nil {
 		return err
 	}
+
 	late := time.NewTimer(historyWait)
-	ended := make(chan error, 1)
 	defer late.Stop()
-	a.streams.Go(func() { // There is no way to interrupt Send, except by returning from this method.
+
+	// The sender needs a goroutine of its own, because only returning from this method can interrupt Send.
+	ended := make(chan error, 1)
+	a.streams.Go(func() {
 		ended <- a.backend.ReadHistory(ctx, turnOwner(ctx, ""), in.GetFirst(), in.GetLast(), func(part []byte) error {
 			if err := a.mayNow(ctx, request.RightHistory); err != nil {
 				return err
@@ -37,6 +40,7 @@ func (a api) ReadHistory(
 			return out.Send(&pbftv1.ReadHistoryResponse{Data: part})
 		})
 	})
+
 	select {
 	case err := <-ended:
 		if err != nil {
@@ -57,9 +61,11 @@ func (a api) AttestHistory(
 	if err := a.mayReadRange(ctx, in.GetFirst(), in.GetLast()); err != nil {
 		return nil, err
 	}
-	if got, want := len(in.GetState()), len(crypto.Digest{}); got != want {
+	const want = len(crypto.Digest{})
+	if got := len(in.GetState()); got != want {
 		return nil, invalid("state", "must have %d bytes, got %d", want, got)
 	}
+
 	return answer(ctx, func(ctx context.Context) (*pbftv1.AttestHistoryResponse, error) {
 		b, err := a.backend.AttestHistory(ctx, turnOwner(ctx, ""), in.GetFirst(), in.GetLast(), crypto.Digest(in.GetState()))
 		return &pbftv1.AttestHistoryResponse{Attestation: b}, err

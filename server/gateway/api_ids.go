@@ -14,13 +14,17 @@ func (a api) listIDs(ctx context.Context, in *pbftv1.GetClientInfoRequest, out *
 	if !a.hasReplica || !in.GetListIds() {
 		return nil
 	}
+
 	a.refresh(ctx)
 	ids, version, err := a.backend.IDsFrom(ctx, in.GetClient(), maxListedIDs+1)
 	if err != nil {
 		return errUnavailable(ctx, err)
 	}
+
+	// The one id more than a page holds shows that there is another page, and where it begins.
 	if len(ids) > maxListedIDs {
-		ids, out.MoreIdsFrom = ids[:maxListedIDs], ids[maxListedIDs]
+		out.MoreIdsFrom = ids[maxListedIDs]
+		ids = ids[:maxListedIDs]
 	}
 	out.Ids = ids
 	out.RulesVersion = &version

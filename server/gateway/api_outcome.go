@@ -33,13 +33,17 @@ func (s *Server) addOutcome(ctx context.Context, out *pbftv1.SubmitResponse) {
 	if !s.signing.callers.take(ctx, turnOwner(ctx, "")) {
 		return
 	}
+
 	q := message.FetchSignature{
 		Subject: int32(pbftv1.Subject_SUBJECT_OUTCOME), Caller: request.NameOf(out.GetClient()), Batch: out.GetN(),
 		Op: signedanswer.OutcomeQuery{Client: out.GetClient(), Number: out.GetNumber()}.Op(),
 	}
-	ctx = context.WithValue(ctx, loadKey{}, nil) // The call's load is not safe for concurrent use, and this adds little.
-	if d, err := s.signing.gather(ctx, q, false, readTimeout+readTrips*s.backend.RoundTrip()); err == nil {
-		out.Outcome = d.Answer
-		out.Next = new(d.Next)
+
+	// The receipt is being gathered at the same time, and the call's load is not safe for concurrent use. An outcome is
+	// small, so it is left uncounted.
+	ctx = context.WithValue(ctx, loadKey{}, nil)
+	if draft, err := s.signing.gather(ctx, q, false, readTimeout+readTrips*s.backend.RoundTrip()); err == nil {
+		out.Outcome = draft.Answer
+		out.Next = new(draft.Next)
 	}
 }

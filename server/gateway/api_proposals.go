@@ -14,13 +14,16 @@ func (a api) ListProposals(ctx context.Context,
 	if err := a.mayRead(ctx); err != nil {
 		return nil, err
 	}
+
 	a.refresh(ctx)
 	return answer(ctx, func(ctx context.Context) (*pbftv1.ListProposalsResponse, error) {
 		all, err := a.backend.Proposals(ctx, in.GetEnacted())
 		out := &pbftv1.ListProposalsResponse{}
 		for i := range all {
+			// Older programs cannot decode the newer kinds of proposal, so those are listed only on request.
 			op, _ := request.ParseConfigOp(all[i].Op)
-			if in.GetSpaces() || (op.Space == nil && op.Grant.Rights&request.NarrowRights == 0 && !op.NotesOrRejects()) {
+			isNewerKind := op.Space != nil || op.Grant.Rights&request.NarrowRights != 0 || op.NotesOrRejects()
+			if in.GetSpaces() || !isNewerKind {
 				out.Proposals = append(out.Proposals, proposalOf(&all[i]))
 			}
 		}
@@ -29,17 +32,17 @@ func (a api) ListProposals(ctx context.Context,
 }
 
 func proposalOf(p *request.Proposal) *pbftv1.AdminProposal {
-	x := &pbftv1.AdminProposal{
+	out := &pbftv1.AdminProposal{
 		Id: p.ID().String(), Serial: p.Serial, Author: crypto.FormatPublicKey(p.Author[:]), Operation: p.Op,
 		State: pbftv1.ProposalState(p.State), CreatedUs: p.CreatedUS, EnactedUs: p.EnactedUS,
 	}
 	for _, key := range p.Approvals {
-		x.Approvals = append(x.Approvals, crypto.FormatPublicKey(key[:]))
+		out.Approvals = append(out.Approvals, crypto.FormatPublicKey(key[:]))
 	}
 	for _, key := range p.Rejections {
-		x.Rejections = append(x.Rejections, crypto.FormatPublicKey(key[:]))
+		out.Rejections = append(out.Rejections, crypto.FormatPublicKey(key[:]))
 	}
-	return x
+	return out
 }
 
 // withManagers fills in the manager and the organisation of each name in a page of grants.
@@ -47,10 +50,12 @@ func (a api) withManagers(ctx context.Context, page *pbftv1.ListGrantsResponse) 
 	if a.config().AdminQuorum <= 1 && a.config().Organisations == "" {
 		return page, nil
 	}
+
 	names := make([]string, len(page.GetGrants()))
 	for i, g := range page.GetGrants() {
 		names[i] = g.GetName()
 	}
+
 	return answer(ctx, func(ctx context.Context) (*pbftv1.ListGrantsResponse, error) {
 		managers, err := a.backend.Managers(ctx, names)
 		for i, manager := range managers {

@@ -28,6 +28,7 @@ const (
 func (a api) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error) {
 	ctx, cancel := withWait(ctx)
 	defer cancel()
+
 	switch {
 	case len(in.GetNonce()) != signedanswer.NonceSize:
 		return nil, invalid("nonce", "has %d bytes, but must have %d random ones", len(in.GetNonce()), signedanswer.NonceSize)
@@ -39,6 +40,7 @@ func (a api) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveR
 	case !a.canProve():
 		return nil, errNoKeys
 	}
+
 	ctx, err := a.withQuestionToken(ctx, in)
 	if err == nil {
 		err = a.mayAsk(ctx, in)
@@ -46,6 +48,9 @@ func (a api) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveR
 	if err != nil {
 		return nil, err
 	}
+
+	// The signers of a receipt are told which batch executed the request, so this replica finds its own receipt first.
+	// It catches up, because the caller may have had its result from faster replicas.
 	var found *pbftv1.GetReceiptResponse
 	if in.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT {
 		a.refresh(ctx)
@@ -54,11 +59,14 @@ func (a api) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveR
 			return nil, err
 		}
 	}
+
 	out, err := a.prove(ctx, in, found.GetReceipt().GetN())
 	if err != nil {
 		return nil, errUnavailable(ctx, err)
 	}
-	return out, a.mayAsk(ctx, in) // The right may have been revoked during the wait.
+
+	// The right may have been revoked during the wait.
+	return out, a.mayAsk(ctx, in)
 }
 
 func (s *Server) canProve() bool {
@@ -70,20 +78,26 @@ func (s *Server) withQuestionToken(ctx context.Context, in *pbftv1.ProveRequest)
 	if s.auth == nil || in.GetToken() == "" {
 		return ctx, nil
 	}
-	t, err := keys.ParseToken(in.GetToken())
-	if err == nil && string(t.Replica) != string(signedanswer.QuestionDigest(s.cluster, in)) {
+
+	token, err := keys.ParseToken(in.GetToken())
+
+	// Such a token holds the question's digest in place of a replica's key. It thus works at every replica, but whoever
+	// relays it can ask nothing else with it.
+	if err == nil && string(token.Replica) != string(signedanswer.QuestionDigest(s.cluster, in)) {
 		err = errors.New("the token was made for another question or another cluster: see docs/receipts.md")
 	}
 	if err == nil {
-		err = errors.Join(t.Check(t.Replica, time.Now()), t.Verify(s.cluster))
+		err = errors.Join(token.Check(token.Replica, time.Now()), token.Verify(s.cluster))
 	}
-	if err != nil || s.holderOf(t.Client).stranger() {
+
+	// The delay slows down a stranger who sends tokens only to have their signatures checked.
+	if err != nil || s.holderOf(token.Client).stranger() {
 		time.Sleep(answerLate)
 	}
 	if err != nil {
 		return ctx, status.Error(codes.Unauthenticated, err.Error())
 	}
-	return withKey(ctx, t.Client), nil
+	return withKey(ctx, token.Client), nil
 }
 
 // mayAsk returns nil if the subject of a question is valid, and the caller may know the answer.
@@ -111,38 +125,50 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 	if err := s.signedBy(ctx, who); err != nil {
 		return nil, err
 	}
-	q := message.FetchSignature{
+
+	question := message.FetchSignature{
 		Subject: int32(in.GetSubject()), Op: in.GetOp(), Number: in.GetNumber(), Caller: request.NameOf(who.name), Batch: n,
 	}
-	copy(q.Nonce[:], in.GetNonce())
-	if in.GetSubject() == pbftv1.Subject_SUBJECT_PROGRESS { // Signers who are further ahead confirm the same number.
+	copy(question.Nonce[:], in.GetNonce())
+
+	// The next number keeps moving while programs write. The question names the one that this replica has reached, so
+	// that signers who are further ahead confirm the same number.
+	if in.GetSubject() == pbftv1.Subject_SUBJECT_PROGRESS {
 		s.refresh(ctx)
 		var err error
-		if _, q.Number, q.Batch, err = s.backend.ClientInfo(ctx, string(q.Op)); err != nil {
+		if _, question.Number, question.Batch, err = s.backend.ClientInfo(ctx, string(question.Op)); err != nil {
 			return nil, err
 		}
 	}
-	for attempt, wait := 1, pageWait; ; attempt, wait = attempt+1, readTimeout {
-		if err := s.findPageEnd(ctx, &q, wait); err != nil {
+
+	wait := pageWait
+	for attempt := 1; ; attempt++ {
+		// Only the first attempt waits long for a page, or the waits could add up to more than the deadline.
+		if err := s.findPageEnd(ctx, &question, wait); err != nil {
 			return nil, err
 		}
+		wait = readTimeout
+
 		if !s.signing.callers.take(ctx, turnOwner(ctx, "")) {
 			return nil, later(codes.ResourceExhausted, minOverloadPause,
 				"this replica proves at most %d answers per second; try again later, or ask another one", maxProofs)
 		}
+
 		patience := time.Duration(attempt) * readTimeout
-		d, err := s.signing.gather(ctx, q, in.GetOwn(), patience+readTrips*s.backend.RoundTrip())
+		draft, err := s.signing.gather(ctx, question, in.GetOwn(), patience+readTrips*s.backend.RoundTrip())
 		switch raced := errors.Is(err, errNoAgreement); {
 		case err == nil:
-			out := &pbftv1.ProveResponse{Answer: d.Answer, Receipt: d.Receipt}
-			signedanswer.SetChain(out, d.Chain.After(in.GetProofsAfter()))
+			out := &pbftv1.ProveResponse{Answer: draft.Answer, Receipt: draft.Receipt}
+			signedanswer.SetChain(out, draft.Chain.After(in.GetProofsAfter()))
 			return out, nil
 		case attempt == proofAttempts && raced && in.GetSubject() == pbftv1.Subject_SUBJECT_READ:
 			return nil, status.Errorf(codes.FailedPrecondition, "no quorum signed the same answer in %d attempts, "+
 				"probably because the value is being written: submit the read instead", proofAttempts)
 		case attempt == proofAttempts, status.Code(err) != codes.Unknown, ctx.Err() != nil:
+			// An error that already has a gRPC code is meant for the caller, and is not retried.
 			return nil, err
 		case !raced:
+			// A race with a write is retried at once, but replicas that are behind or changing epochs need some time.
 			time.Sleep(patience / 4)
 		}
 	}
@@ -155,10 +181,12 @@ func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, wai
 	if !isPage {
 		return nil
 	}
+
 	from, err := feed.ParsePosition(string(q.Op))
 	if err != nil {
 		return invalid("op", "%v", err)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	_ = s.backend.Follow(ctx, kind, from.Start(), func(p *feed.Page) error { // Any real failure recurs in the draft.
@@ -174,45 +202,59 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 	if !a.canProve() {
 		return nil, errNoKeys
 	}
+
 	ctx, cancel := withWait(ctx)
 	defer cancel()
-	q := &pbftv1.ProveRequest{
+	question := &pbftv1.ProveRequest{
 		Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(in.GetClient()), Number: in.GetNumber(),
 		Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: in.GetProofsAfter(),
 	}
+
+	// A proxy passes on a request that its caller has signed, instead of signing it with its own key.
 	if a.standIn != nil && len(in.GetSignature()) > 0 {
-		proof, err := a.standIn.Relay(ctx, q, in)
+		proof, err := a.standIn.Relay(ctx, question, in)
 		r := proof.GetReceipt()
 		return &pbftv1.SubmitResponse{
 			Client: r.GetClient(), Session: in.GetSession(), Number: r.GetNumber(), Status: pbftv1.ReplyStatus_REPLY_STATUS_OK,
 			N: r.GetN(), Result: r.GetResult(), Tombstone: r.GetTombstone(), Receipt: r, Outcome: proof.GetAnswer(),
 		}, err
 	}
+
 	out, err := a.submitPlain(ctx, in)
 	if err != nil {
 		return nil, err
 	}
+
+	// The caller may have proven no key but by the request's signature, which begins with the signer's key and has now
+	// been verified. The proof is requested in that signer's name.
 	if a.auth != nil {
 		ctx = withKey(ctx, in.GetSignature()[:len(request.Key{})])
 	}
+
 	var proof *pbftv1.ProveResponse
 	if a.standIn != nil {
-		q.Op = []byte(a.standIn.ClientID(in.GetClient()))
-		proof, err = a.standIn.Relay(ctx, q, nil)
+		question.Op = []byte(a.standIn.ClientID(in.GetClient()))
+		proof, err = a.standIn.Relay(ctx, question, nil)
 	} else {
+		// A receipt does not say which session used the number, so a caller that names one also gets the signed
+		// outcome.
 		var outcome sync.WaitGroup
 		if in.GetSession() != 0 && a.signsOutcomes() {
 			outcome.Go(func() { a.addOutcome(ctx, out) })
 		}
-		proof, err = a.prove(ctx, q, out.GetN())
+		proof, err = a.prove(ctx, question, out.GetN())
 		outcome.Wait()
 	}
-	if err != nil { // Any other code would tell the caller that the request was not executed.
+
+	// Any other code would tell the caller that the request was not executed.
+	if err != nil {
 		return nil, status.Errorf(codes.DeadlineExceeded, "request %d of client %q was executed, but has no proof yet, "+
 			"so send the same request again: %s", in.GetNumber(), in.GetClient(), status.Convert(err).Message())
 	}
+
+	// The outcome has no chain of proofs of its own, so it can be verified only if it has the receipt's epoch.
 	out.Receipt = proof.GetReceipt()
-	if out.GetOutcome().GetEpoch() != out.GetReceipt().GetEpoch() { // The receipt's chain must serve for both.
+	if out.GetOutcome().GetEpoch() != out.GetReceipt().GetEpoch() {
 		out.Outcome = nil
 	}
 	return out, nil

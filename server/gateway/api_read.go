@@ -29,13 +29,17 @@ func (t *stream) read(q *wire.ReadQuery) {
 		t.out.addRead(refusal) // The client learns the reason when it submits the operation for ordering.
 		return
 	}
+
 	// Check the right for each read, because no later execution would notice that it has been revoked.
 	err := t.mayQuery(h.key.client)
-	if err != nil && q.Pinned { // A pinned read is never ordered, so this is the client's only explanation.
+	if err != nil && q.Pinned {
+		// A pinned read is never ordered, so this is the client's only explanation.
 		var reason pbftv1.RefusalReason
 		reason, err = t.authorize(func() error { return t.mayQuery(h.key.client) })
 		refusal.Denied = err != nil && reason == pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
 	}
+
+	// The read may be answered after the stream has reused the buffer that holds the operation.
 	query := *q
 	query.Op = slices.Clone(q.Op)
 	switch {
@@ -50,12 +54,13 @@ func (t *stream) read(q *wire.ReadQuery) {
 }
 
 // sendRead queues the answer to a read, with the digest in place of the result if that is all the client needs.
-func (t *stream) sendRead(a wire.ReadAnswer, digestOnly bool) {
-	if digestOnly && !a.Order && (!a.Pinned || len(a.Result) > smallResult) {
-		a.Digest = t.s.cluster.ValueDigest(a.Result)
-		a.Result = nil
+func (t *stream) sendRead(answer wire.ReadAnswer, digestOnly bool) {
+	smallAndPinned := answer.Pinned && len(answer.Result) <= smallResult
+	if digestOnly && !answer.Order && !smallAndPinned {
+		answer.Digest = t.s.cluster.ValueDigest(answer.Result)
+		answer.Result = nil
 	}
-	t.out.addRead(a)
+	t.out.addRead(answer)
 }
 
 // readVouched answers a read together with the vouchers of the other replicas. It retains q.Op.
@@ -66,6 +71,7 @@ func (t *stream) readVouched(q *wire.ReadQuery, tickets []wire.Ticket) {
 			t.out.addRead(out)
 			return
 		}
+
 		out.Epoch = r.epoch
 		out.Result = r.result
 		out.Order = false
@@ -86,12 +92,14 @@ func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 	if err := a.checkOp("op", len(in.GetOp())); err != nil {
 		return nil, err
 	}
+
 	if in.GetProve() {
 		proof, err := a.Prove(ctx, &pbftv1.ProveRequest{
 			Subject: pbftv1.Subject_SUBJECT_READ, Op: in.GetOp(), Nonce: in.GetNonce(), ProofsAfter: in.GetProofsAfter(),
 		})
 		return &pbftv1.ReadResponse{Result: proof.GetAnswer().GetResult(), Answer: proof.GetAnswer()}, err
 	}
+
 	ctx, cancel := withWait(ctx)
 	defer cancel()
 	raced := false
@@ -133,10 +141,13 @@ var (
 
 // readQuorum returns the result that a quorum gives without ordering, if there is one.
 func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
+	// The tickets are blank, and only name the peers to ask. This replica compares the answers itself, so they need no
+	// MACs for the client.
 	var all []wire.Ticket
 	for _, i := range *s.members.Load() {
 		all = append(all, wire.Ticket{Replica: i})
 	}
+
 	agreed := make(chan []byte, 1)
 	failure := errNoAgreement
 	s.reads.begin(s.caller(ctx).name, op, 0, all, func(r *quorumRead, ok bool) {
@@ -147,6 +158,7 @@ func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 		}
 		close(agreed)
 	})
+
 	select {
 	case result, ok := <-agreed:
 		if !ok {
@@ -167,21 +179,23 @@ func (s *Server) orderRead(ctx context.Context, op []byte) (*pbftv1.ReadResponse
 	if err != nil {
 		return nil, errUnavailable(ctx, err)
 	}
+
 	// A fresh session ensures that the read is never answered with the stored result of an earlier one.
 	in := &pbftv1.SubmitRequest{Client: client, Session: rand.Uint64() | 1, Number: s.readNumbers.next(free), Op: op}
 	o, err := s.newOrder(ctx, in, fieldNames{number: "number", op: "op"})
 	if err != nil {
 		return nil, err
 	}
-	got, err := s.submit(ctx, o)
+
+	agreed, err := s.submit(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	if got.result.Tombstone {
+	if agreed.result.Tombstone {
 		return nil, status.Errorf(codes.Unavailable, "the result of %d bytes is no longer stored; repeat the read",
-			got.result.Size)
+			agreed.result.Size)
 	}
-	return &pbftv1.ReadResponse{Result: got.result.Value}, nil
+	return &pbftv1.ReadResponse{Result: agreed.result.Value}, nil
 }
 
 // readNumbers assigns the request numbers of the reads that this replica orders. It is safe for concurrent use.

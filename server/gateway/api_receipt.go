@@ -32,6 +32,7 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 	if !a.config().Keyed() {
 		return nil, errNoKeys
 	}
+
 	ctx, cancel := withWait(ctx)
 	defer cancel()
 	owner := turnOwner(ctx, in.GetClient())
@@ -39,7 +40,8 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 		return nil, later(codes.ResourceExhausted, time.Second/maxReceipts,
 			"this replica signs at most %d receipts per second", maxReceipts)
 	}
-	r, result, err := a.backend.ReceiptFor(ctx, owner, in.GetClient(), in.GetNumber())
+
+	receipt, result, err := a.backend.ReceiptFor(ctx, owner, in.GetClient(), in.GetNumber())
 	switch {
 	case err != nil:
 		return nil, errUnavailable(ctx, err)
@@ -49,7 +51,7 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 	case result.Status != request.StatusOK:
 		return nil, a.outcomeError(ctx, &result, in.GetClient())
 	}
-	return &pbftv1.GetReceiptResponse{Receipt: r}, nil
+	return &pbftv1.GetReceiptResponse{Receipt: receipt}, nil
 }
 
 func (a adapter) ReceiptFor(

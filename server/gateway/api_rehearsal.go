@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 	"strings"
 
@@ -29,29 +28,39 @@ func (r rehearsalService) Rehearse(ctx context.Context, in *pbftv1.RehearseReque
 	if key == nil {
 		return nil, status.Error(codes.FailedPrecondition, "this cluster has no administrators, because clients have no keys")
 	}
+
 	op, err := request.ParseConfigOp(in.GetOperation())
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	if own := r.s.caller(ctx).name; own == "" || op.Grant != (request.Grant{Name: own}) {
+
+	// A grant that has nothing but a name revokes that name. Any client may do that to itself.
+	own := r.s.caller(ctx).name
+	revokesItself := own != "" && op.Grant == (request.Grant{Name: own})
+	if !revokesItself {
 		if err := r.s.may(ctx, request.RightAdmin); err != nil {
 			return nil, err
 		}
 	}
+
 	r.s.refresh(ctx)
-	x, err := answer(ctx, func(ctx context.Context) (*execution.Rehearsal, error) {
+	rehearsal, err := answer(ctx, func(ctx context.Context) (*execution.Rehearsal, error) {
 		x, err := r.s.backend.Rehearse(ctx, &op, request.Key(key))
 		return &x, err
 	})
 	switch {
 	case err != nil:
 		return nil, err
-	case x.Unauthorized:
-		return nil, cmp.Or(r.s.mayNow(ctx, request.RightAdmin), status.Error(codes.PermissionDenied, x.Rejection.Error()))
-	case x.Rejection != nil: // The reason may quote the caller's settings, and protobuf strings must be UTF-8.
-		return &pbftv1.RehearseResponse{Rejection: strings.ToValidUTF8(x.Rejection.Error(), "\uFFFD")}, nil
+	case rehearsal.Unauthorized:
+		if err := r.s.mayNow(ctx, request.RightAdmin); err != nil {
+			return nil, err
+		}
+		return nil, status.Error(codes.PermissionDenied, rehearsal.Rejection.Error())
+	case rehearsal.Rejection != nil:
+		// The reason may quote the caller's settings, and protobuf strings must be UTF-8.
+		return &pbftv1.RehearseResponse{Rejection: strings.ToValidUTF8(rehearsal.Rejection.Error(), "\uFFFD")}, nil
 	}
-	return &pbftv1.RehearseResponse{Approvals: uint32(x.Approvals), Needed: uint32(x.Needed)}, nil
+	return &pbftv1.RehearseResponse{Approvals: uint32(rehearsal.Approvals), Needed: uint32(rehearsal.Needed)}, nil
 }
 
 // RehearseHandOver performs the same checks as HandOver, but does not hand over or use up the caller's allowance.
@@ -64,6 +73,7 @@ func (r rehearsalService) RehearseHandOver(
 	if err := r.s.backend.CanHandOver(in.GetView()); err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
+
 	if !r.s.caller(ctx).operator {
 		r.handover.mu.Lock()
 		defer r.handover.mu.Unlock()

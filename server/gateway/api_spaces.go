@@ -12,11 +12,15 @@ func (a api) ListSpaces(ctx context.Context, in *pbftv1.ListSpacesRequest) (*pbf
 	if err := a.mayRead(ctx); err != nil {
 		return nil, err
 	}
+
 	a.refresh(ctx)
+
+	// Counting the keys under a prefix is expensive, and reveals which keys exist, so it needs the admin right.
 	firstPrefix := in.GetFirstPrefix()
-	if a.caller(ctx).rights&request.RightAdmin == 0 { // The count is expensive, and reveals which keys exist.
+	if a.caller(ctx).rights&request.RightAdmin == 0 {
 		firstPrefix = ""
 	}
+
 	return answer(ctx, func(ctx context.Context) (*pbftv1.ListSpacesResponse, error) {
 		return a.backend.Spaces(ctx, firstPrefix)
 	})

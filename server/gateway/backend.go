@@ -122,6 +122,7 @@ func (s *Server) submitGroup(g request.GroupView, src consensus.Source, decided 
 	if s.standIn != nil {
 		return s.standIn.Forward(g, decided)
 	}
+
 	return s.backend.Submit(g, src, func(r consensus.Reason) {
 		if r == consensus.OK {
 			decided(nil)

@@ -27,6 +27,7 @@ func (s *Server) setBackend(b Backend) {
 	if s.hasReplica {
 		return
 	}
+
 	s.standIn, _ = b.(backend.StandIn)
 	source, _ := b.(backend.Feed)
 	s.backend = adapter{Backend: b, feed: source, index: s.index}
@@ -55,12 +56,15 @@ func (a adapter) AnswerReadsOf(asker int, _ string, ops [][]byte, answer func(in
 
 func (a adapter) AnswerQuery(_ string, q wire.ReadQuery, answer func(wire.ReadAnswer)) {
 	out := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true}
+
+	// A Backend has no way to answer as of a given batch.
 	if q.Pinned {
 		out.N = q.At
 		out.Pinned = true
 		answer(out)
 		return
 	}
+
 	a.AnswerReads(a.index, [][]byte{q.Op}, func(_ int, epoch uint64, result []byte, ok bool) {
 		out.Epoch = epoch
 		out.Order = !ok

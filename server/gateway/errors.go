@@ -86,16 +86,16 @@ func (s *Server) refusalFor(r consensus.Reason) coreRefusal {
 		return coreRefusal{
 			code:   codes.ResourceExhausted,
 			reason: pbftv1.RefusalReason_REFUSAL_REASON_WINDOW,
-			text: fmt.Sprintf("the client's outstanding request numbers must span less than %d; wait for the oldest request to finish",
-				s.config().ClientWindow),
+			text: fmt.Sprintf("the client's outstanding request numbers must span less than %d; "+
+				"wait for the oldest request to finish", s.config().ClientWindow),
 			retry: aBatch,
 		}
 	case consensus.ClientQuota:
 		return coreRefusal{
 			code:   codes.ResourceExhausted,
 			reason: pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA,
-			text: "the client has too many requests or bytes waiting (client_window, client_pending_bytes); wait for some of them " +
-				"to finish",
+			text: "the client has too many requests or bytes waiting (client_window, client_pending_bytes); " +
+				"wait for some of them to finish",
 			retry: aBatch,
 		}
 	case consensus.Overloaded, consensus.PeerQuota:
@@ -133,15 +133,15 @@ func (s *Server) refusalFor(r consensus.Reason) coreRefusal {
 // forwardedRefusal translates the status with which a standIn refuses a group.
 func forwardedRefusal(err error) coreRefusal {
 	s := status.Convert(err)
-	d := coreRefusal{code: s.Code(), reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID, text: s.Message()}
+	refusal := coreRefusal{code: s.Code(), reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID, text: s.Message()}
 	switch s.Code() {
 	case codes.Unauthenticated:
-		d.reason = pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
+		refusal.reason = pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
 	case codes.Unavailable:
-		d.reason = pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY
-		d.retry = time.Second
+		refusal.reason = pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY
+		refusal.retry = time.Second
 	}
-	return d
+	return refusal
 }
 
 // err returns the refusal as a gRPC status for unary and JSON callers.
@@ -163,7 +163,8 @@ func errNotReady(why error) error {
 // errUnavailable returns the error for a query that the backend could not answer. If the backend returned a gRPC status
 // of its own, that status is passed on.
 func errUnavailable(ctx context.Context, err error) error {
-	_, isStatus := err.(interface{ GRPCStatus() *status.Status }) // A wrapped status comes from another server.
+	// The error is not unwrapped, because a wrapped status comes from another server.
+	_, isStatus := err.(interface{ GRPCStatus() *status.Status })
 	switch {
 	case isStatus && ctx.Err() == nil:
 		return err
@@ -187,6 +188,7 @@ func errUnknown(cause error, client string, number uint64) error {
 		code = codes.Canceled
 		what = "the caller cancelled the call"
 	}
+
 	return status.Errorf(code, "request %d of client %q: %s, so the outcome is unknown; call GetOutcome (GET "+
 		"/v1/clients/CLIENT/outcomes/NUMBER) or send the same request again", number, client, what)
 }
@@ -237,6 +239,7 @@ func refuseWithExample(w http.ResponseWriter, httpCode int, s *status.Status, ex
 			w.Header().Set("Retry-After", strconv.Itoa(int(seconds)))
 		}
 	}
+
 	body := errorBody{Code: rpccode.Code(s.Code()).String(), Message: s.Message(), Example: example}
 	for _, d := range s.Proto().GetDetails() {
 		j, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(d)

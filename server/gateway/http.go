@@ -62,6 +62,7 @@ type httpHandler struct {
 func (s *Server) newHTTPHandler() (*httpHandler, error) {
 	get := func(params map[string]uint64) route { return route{method: http.MethodGet, params: params} }
 	plain := func(f http.HandlerFunc) route { return route{method: http.MethodGet, plain: f} }
+
 	calls, err := s.newCalls()
 	return &httpHandler{s: s, calls: calls, routes: map[string]route{
 		"/request": {method: http.MethodPost, rpc: pbftv1.CompatService_Order_FullMethodName, legacy: true},
@@ -107,7 +108,9 @@ func (s *Server) newCalls() (*runtime.ServeMux, error) {
 		runtime.WithWriteContentLength(),
 		runtime.WithErrorHandler(s.writeCallError),
 	)
-	ctx, a := context.Background(), api{Server: s, json: true} // Registration does not use ctx.
+
+	ctx := context.Background() // Registration does not use ctx.
+	a := api{Server: s, json: true}
 	return mux, errors.Join(
 		pbftv1.RegisterCompatServiceHandlerServer(ctx, mux, a),
 		pbftv1.RegisterClientServiceHandlerServer(ctx, mux, a),
@@ -138,6 +141,8 @@ func (h *httpHandler) find(u *url.URL) (rt route, ok bool, params url.Values, es
 		parts[i], _ = url.PathUnescape(parts[i]) // net/url has already validated the escapes.
 		escaped += "/" + url.PathEscape(parts[i])
 	}
+
+	// The table of routes has placeholders where a path has a client id or a number.
 	params = url.Values{}
 	if len(parts) > 3 && parts[1] == "v1" && parts[2] == "clients" {
 		params.Set("client", parts[3])
@@ -151,6 +156,7 @@ func (h *httpHandler) find(u *url.URL) (rt route, ok bool, params url.Values, es
 			parts[5] = "{number}"
 		}
 	}
+
 	rt, ok = h.routes[strings.Join(parts, "/")]
 	return rt, ok, params, escaped[1:]
 }
@@ -160,21 +166,26 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
 	h.s.admitOrigin(w, r)
+
 	if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
 		refuse(w, http.StatusHTTPVersionNotSupported, status.New(codes.Unimplemented,
 			"gRPC needs HTTP/2, but this connection uses HTTP/1.1: offer only h2 in TLS (ALPN), as gRPC's libraries do"))
 		return
 	}
+
 	rt, ok, params, escaped := h.find(r.URL)
 	if !ok {
 		writeError(w, errNoRoute(r.URL.Path))
 		return
 	}
+
 	// HEAD is allowed wherever GET is, and net/http omits the body.
-	if r.Method != rt.method && (r.Method != http.MethodHead || rt.method != http.MethodGet) {
+	headForGet := r.Method == http.MethodHead && rt.method == http.MethodGet
+	if r.Method != rt.method && !headForGet {
 		h.s.wrongMethod(w, r, rt.method)
 		return
 	}
+
 	if headers := r.Header["Authorization"]; len(headers) > 0 {
 		ctx, err := h.s.withToken(r.Context(), headers, r.Context().Value(tokensKey{}).(*tokens))
 		if err != nil {
@@ -183,10 +194,13 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		r = r.WithContext(ctx)
 	}
+
+	// The index, the probes and the API's description are open to all. The handler for metrics makes its own checks.
 	if rt.plain != nil {
 		rt.plain(w, r)
 		return
 	}
+
 	if h.s.refuseOtherSites(w, r) {
 		return
 	}
@@ -198,6 +212,7 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		rt.stream(w, r)
 		return
 	}
+
 	u := *r.URL
 	u.RawPath = escaped
 	call := r.WithContext(r.Context()) // Modify a copy, because net/http still uses the original.
@@ -210,6 +225,7 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // which would let clients fill the log. serveCall therefore always sets the type to application/json, and hides write
 // errors.
 func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *route) {
+	// A POST is checked before its body is read. A GET has none, so its check is left to the service method.
 	p := policyOf(rt.rpc)
 	if r.Method == http.MethodPost {
 		if err := h.s.permit(r.Context(), p); err != nil {
@@ -217,28 +233,33 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 			return
 		}
 	}
+
 	who := h.s.caller(r.Context())
 	conn := r.Context().Value(connKey{}).(net.Conn)
 	if !who.stranger() {
 		h.s.claimConn(conn, who)
 	}
+
+	// Cancelling the context does not interrupt the reading of a body, so an eviction also sets a deadline.
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	l := h.s.newLoad(who, evict.Source(conn.RemoteAddr()), func() {
+	load := h.s.newLoad(who, evict.Source(conn.RemoteAddr()), func() {
 		cancel()
 		_ = conn.SetReadDeadline(time.Now()) // This fails only if the connection is already closed.
 	})
-	defer l.release()
-	r = r.WithContext(withLoad(backend.WithCaller(ctx, who.name), l))
+	defer load.release()
+	r = r.WithContext(withLoad(backend.WithCaller(ctx, who.name), load))
+
 	if r.Method == http.MethodPost {
-		body, ok := h.admitBody(w, r, rt, p, l)
+		body, ok := h.admitBody(w, r, rt, p, load)
 		if !ok {
 			return
 		}
 		r.Body = &wire.Body{ReadCloser: io.NopCloser(bytes.NewReader(body))}
 	}
+
 	r.Header.Set("Content-Type", "application/json")
-	h.calls.ServeHTTP(&quiet{ResponseWriter: w, load: l, query: r.Method == http.MethodGet}, r)
+	h.calls.ServeHTTP(&quiet{ResponseWriter: w, load: load, query: r.Method == http.MethodGet}, r)
 }
 
 // admitBody reads the body of a POST, or responds with an error.
@@ -250,6 +271,7 @@ func (h *httpHandler) admitBody(w http.ResponseWriter, r *http.Request, rt *rout
 			clip(ct, maxErrorText)))
 		return nil, false
 	}
+
 	limit := maxSmallMessage
 	if p.large {
 		// This fits the largest operation in base64, or with every second byte escaped.
@@ -275,6 +297,7 @@ func (q *quiet) Write(b []byte) (int, error) {
 			return len(b), nil
 		}
 	}
+
 	_, _ = q.ResponseWriter.Write(b)
 	return len(b), nil
 }
@@ -306,13 +329,17 @@ func (rt *route) checkParams(u *url.URL, params url.Values) error {
 	if rt.legacy {
 		return nil
 	}
+
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
 		return status.Errorf(codes.InvalidArgument, "query: %v", err)
 	}
+
+	// Merging the query with the path's parameters exposes any name that occurs in both.
 	for name, values := range query {
 		params[name] = append(params[name], values...)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(params)) {
 		most, ok := rt.params[name]
 		if !ok {
@@ -321,8 +348,11 @@ func (rt *route) checkParams(u *url.URL, params url.Values) error {
 		if n := len(params[name]); n > 1 {
 			return invalid(name, "is given %d times, but may be given only once", n)
 		}
+
 		text := params[name][0]
-		if x, err := strconv.ParseUint(text, 10, 64); most != anyText && (err != nil || x > most) {
+		number, err := strconv.ParseUint(text, 10, 64)
+		outOfRange := err != nil || number > most
+		if most != anyText && outOfRange {
 			return invalid(name, "%q is not a whole number between 0 and %d", clip(text, maxErrorText/4), most)
 		}
 	}
@@ -352,6 +382,7 @@ func isJSON(contentType string) bool {
 	if contentType == "" {
 		return true
 	}
+
 	mt, _, err := mime.ParseMediaType(contentType)
 	switch mt {
 	case "application/json", "text/json", "text/plain", "application/x-www-form-urlencoded", "application/octet-stream":

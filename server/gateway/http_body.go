@@ -24,8 +24,10 @@ func readBody(w http.ResponseWriter, r *http.Request, l *load, limit int) ([]byt
 				clip(encoding, maxErrorText)))
 		return nil, false
 	}
-	data := []byte(nil)
-	err := error(grpclimit.TooLargeError{})
+
+	// A body that declares an excessive length is refused unread. One of unknown length is limited while it is read.
+	var data []byte
+	var err error = grpclimit.TooLargeError{}
 	if r.ContentLength <= int64(limit) {
 		data, err = grpclimit.ReadAll(r.Body, limit, l.add)
 	}
@@ -34,6 +36,7 @@ func readBody(w http.ResponseWriter, r *http.Request, l *load, limit int) ([]byt
 	} else if packed {
 		data, err = l.unpack(data, limit)
 	}
+
 	_, tooLarge := errors.AsType[grpclimit.TooLargeError](err)
 	_, isStatus := status.FromError(err)
 	switch {
@@ -59,12 +62,16 @@ const maxKept = 32 << 20
 
 // keep returns b if the stream may reuse it for its next message, or nil.
 func (t *stream) keep(b []byte) []byte {
+	// The total already includes the previous buffer, so only the difference is added. That makes it include all of b,
+	// which is subtracted again if there is no room.
 	grown := cap(b) - t.kept
-	if t.s.kept.Add(int64(grown)) > maxKept && cap(b) > 0 {
+	total := t.s.kept.Add(int64(grown))
+	if total > maxKept && cap(b) > 0 {
 		t.s.kept.Add(int64(-cap(b)))
 		t.kept = 0
 		return nil
 	}
+
 	t.kept = cap(b)
 	return b
 }

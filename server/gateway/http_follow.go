@@ -45,22 +45,27 @@ func (f *followService) serveLines(w http.ResponseWriter, r *http.Request, kind 
 			return
 		}
 	}
+
 	if err := f.s.may(r.Context(), rightToFollow(kind)); err != nil {
 		writeError(w, err)
 		return
 	}
 	f.s.claimConn(r.Context().Value(connKey{}).(net.Conn), f.s.caller(r.Context()))
+
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	if r.Method == http.MethodHead {
 		return
 	}
+
 	out := &lineWriter{w: w, control: http.NewResponseController(w), turn: make(chan struct{}, 1)}
 	header := time.AfterFunc(headerDelay, func() { _ = out.write(nil) }) // A failure also ends the next write.
 	defer header.Stop()
+
 	prefix := query.Get("topic")
-	out.end(f.serve(r.Context(), kind, from, out.interrupt, func(p *feed.Page) error {
+	cause := f.serve(r.Context(), kind, from, out.interrupt, func(p *feed.Page) error {
 		return out.write(wire.AppendFeedLines(nil, kind, withTopic(p, prefix)))
-	}))
+	})
+	out.end(cause)
 }
 
 // withTopic returns the page without the events whose topics do not begin with prefix.
@@ -68,6 +73,7 @@ func withTopic(p *feed.Page, prefix string) *feed.Page {
 	if prefix == "" {
 		return p
 	}
+
 	out := &feed.Page{From: p.From, Next: p.Next, Gap: p.Gap}
 	for i := range p.Entries {
 		if strings.HasPrefix(p.Entries[i].Topic, prefix) {
@@ -91,9 +97,12 @@ type lineWriter struct {
 func (l *lineWriter) write(lines []byte) error {
 	l.turn <- struct{}{}
 	defer func() { <-l.turn }()
+
+	// The timer for the header may fire after the handler has returned, when w must no longer be used.
 	if l.ended {
 		return http.ErrAbortHandler
 	}
+
 	l.begun = true
 	return l.flush(lines, answerTimeout)
 }
@@ -102,12 +111,14 @@ func (l *lineWriter) write(lines []byte) error {
 func (l *lineWriter) end(cause error) {
 	l.turn <- struct{}{}
 	defer func() { <-l.turn }()
+
 	l.ended = true
 	if !l.begun {
 		_ = l.control.SetWriteDeadline(time.Now().Add(lastLineTimeout)) // The caller may have gone.
 		writeError(l.w, cause)
 		return
 	}
+
 	failure := status.Convert(cause)
 	last, _ := json.Marshal(map[string]errorBody{ // This cannot fail.
 		"error": {Code: rpccode.Code(failure.Code()).String(), Message: failure.Message()},

@@ -55,6 +55,7 @@ func hostKey(host string) string {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return a.Unmap().String()
 	}
+
 	// Fold only ASCII letters. Unicode lower-cases some other letters, such as İ, to ASCII, even though a name that
 	// contains them resolves to a different host.
 	key := []byte(host)
@@ -80,6 +81,7 @@ func (h hosts) parse(field, raw string) (*url.URL, error) {
 	if len(raw) > request.MaxReplyURL {
 		return nil, invalid(field, "has %d bytes, but the limit is %d", len(raw), request.MaxReplyURL)
 	}
+
 	u, err := url.Parse(raw)
 	shown := func() string { return redact.Text(strconv.Quote(raw)) }
 	switch {
@@ -119,9 +121,13 @@ func (s *Server) checkSite(r *http.Request) error {
 	if released && r.Header["Origin"] == nil && r.Header["Sec-Fetch-Site"] == nil {
 		return nil
 	}
+
+	// After DNS rebinding, the browser believes that this port is the page's own origin. Only the Host header, which
+	// still has the other site's name, gives such a request away.
 	if err := localhttp.CheckHost(r, *s.ownHosts.Load()); err != nil {
 		return err
 	}
+
 	// The standard check lets every GET through. But even a GET causes work, and is served with the rights of the user's
 	// key or proxy, so check it as if it were a POST.
 	asPost := *r

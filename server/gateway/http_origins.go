@@ -9,11 +9,14 @@ import (
 // from one of Options.WebOrigins. The check of the Host header still applies.
 func (s *Server) admitOrigin(w http.ResponseWriter, r *http.Request) {
 	origin := r.Header.Get("Origin")
-	h := w.Header()
 	if !slices.Contains(s.o.WebOrigins, origin) {
 		return
 	}
+
+	// checkSite believes this header, so it will take the request for one from the port's own origin.
 	r.Header.Set("Sec-Fetch-Site", "same-origin")
+
+	h := w.Header()
 	h.Set("Vary", "Origin")
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Grpc-Timeout")

@@ -107,36 +107,44 @@ func newPoster(timeout time.Duration, log *slog.Logger) *poster {
 }
 
 // add queues one POST. It never blocks.
-func (p *poster) add(x post) {
+func (p *poster) add(item post) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ctx.Err() != nil {
 		return
 	}
-	name := x.owner + postKey(x.url)
-	h := p.hosts[name]
-	if h == nil {
-		owner := cmp.Or(x.owner, name)
-		h = &postHost{name: name, share: cmp.Or(p.shares[owner], &postShare{name: owner})}
-		if len(p.hosts)+h.share.queues >= maxPostHosts {
+
+	name := item.owner + postKey(item.url)
+	host := p.hosts[name]
+	if host == nil {
+		owner := cmp.Or(item.owner, name)
+		host = &postHost{name: name, share: cmp.Or(p.shares[owner], &postShare{name: owner})}
+
+		// The name's own queues count twice in the sum, which limits it to as many as remain free.
+		if len(p.hosts)+host.share.queues >= maxPostHosts {
 			p.dropped++
 			return
 		}
-		h.share.queues++
-		p.hosts[name] = h
-		p.shares[owner] = h.share
+		host.share.queues++
+		p.hosts[name] = host
+		p.shares[owner] = host.share
 	}
-	h.queue = append(h.queue, x)
-	h.bytes += len(x.body)
-	h.share.bytes += len(x.body)
-	p.bytes += len(x.body)
-	if len(h.queue) > maxHostQueued {
-		p.drop(h)
+
+	host.queue = append(host.queue, item)
+	host.bytes += len(item.body)
+	host.share.bytes += len(item.body)
+	p.bytes += len(item.body)
+
+	// Room is made at the expense of the name that holds the most, so that one client's dead host does not cost the
+	// others their replies.
+	if len(host.queue) > maxHostQueued {
+		p.drop(host)
 	}
 	for p.bytes > maxPostBytes {
 		p.drop(p.heaviest())
 	}
-	p.list(h)
+
+	p.list(host)
 	p.dispatch()
 }
 
@@ -188,23 +196,26 @@ func (p *poster) list(h *postHost) {
 // dispatch starts as many workers as it may, taking the ready hosts in turn.
 func (p *poster) dispatch() {
 	for p.active < maxPosts {
+		// A name that already has as many workers as remain free is passed over, but keeps its place in the line.
 		i := slices.IndexFunc(p.ready, func(h *postHost) bool { return p.active+h.share.active < maxPosts })
 		if i < 0 {
 			return
 		}
-		h := p.ready[i]
+
+		host := p.ready[i]
 		p.ready = slices.Delete(p.ready, i, i+1)
-		h.listed = false
-		if len(h.queue) == 0 {
-			p.forget(h) // Its queue was dropped in the meantime.
+		host.listed = false
+		if len(host.queue) == 0 {
+			p.forget(host) // Its queue was dropped in the meantime.
 			continue
 		}
-		x := p.pop(h)
-		h.active++
-		h.share.active++
+
+		item := p.pop(host)
+		host.active++
+		host.share.active++
 		p.active++
-		p.list(h)
-		p.wg.Go(func() { p.work(h, x) })
+		p.list(host)
+		p.wg.Go(func() { p.work(host, item) })
 	}
 }
 
@@ -212,20 +223,22 @@ func (p *poster) dispatch() {
 func (p *poster) forget(h *postHost) {
 	if len(h.queue) == 0 && h.active == 0 && !h.listed {
 		delete(p.hosts, h.name)
-		if h.share.queues--; h.share.queues == 0 {
+		h.share.queues--
+		if h.share.queues == 0 {
 			delete(p.shares, h.share.name)
 		}
 	}
 }
 
-func (p *poster) work(h *postHost, x post) {
-	err := p.deliver(x)
+func (p *poster) work(host *postHost, item post) {
+	err := p.deliver(item)
 	if withURL, ok := errors.AsType[*url.Error](err); ok {
 		err = withURL.Err // The path or the query of a webhook is often its secret.
 	}
 	if err != nil {
-		p.log.Debug("reply not delivered", "host", h.name, "error", err)
+		p.log.Debug("reply not delivered", "host", host.name, "error", err)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
@@ -233,31 +246,36 @@ func (p *poster) work(h *postHost, x post) {
 	} else {
 		p.failed++
 	}
-	h.active--
-	h.share.active--
+
+	host.active--
+	host.share.active--
 	p.active--
-	p.list(h)
-	p.forget(h)
+	p.list(host)
+	p.forget(host)
 	p.dispatch()
 }
 
 var errRevoked = errors.New("the client's key was revoked or replaced")
 
-func (p *poster) deliver(x post) error {
-	if x.void != nil && x.void() {
+func (p *poster) deliver(item post) error {
+	if item.void != nil && item.void() {
 		return errRevoked
 	}
-	r, err := http.NewRequestWithContext(p.ctx, http.MethodPost, x.url.String(), bytes.NewReader(x.body))
+
+	r, err := http.NewRequestWithContext(p.ctx, http.MethodPost, item.url.String(), bytes.NewReader(item.body))
 	if err != nil {
 		return err
 	}
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("User-Agent", localhttp.ReplyAgent)
+
 	resp, err := p.client.Do(r)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
+	// The connection can be reused only if the response has been read to its end.
 	if _, err := io.CopyN(io.Discard, resp.Body, maxAnswer); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
@@ -278,6 +296,7 @@ func (p *poster) counts() (sent, failed, dropped uint64) {
 func (p *poster) stop() {
 	p.mu.Lock()
 	p.cancel()
+
 	for _, h := range p.hosts {
 		for len(h.queue) > 0 {
 			p.drop(h)
@@ -285,6 +304,8 @@ func (p *poster) stop() {
 	}
 	p.ready = nil
 	p.mu.Unlock()
+
+	// The workers need the lock in order to finish.
 	p.wg.Wait()
 	p.client.CloseIdleConnections()
 }
@@ -309,15 +330,20 @@ func (s *Server) PostReply(p Posting) {
 	if err != nil {
 		return // The replica that admitted the request is faulty, or has a different allow-list.
 	}
-	x := post{url: u, body: p.body(s.index)}
+
+	item := post{url: u, body: p.body(s.index)}
 	if s.auth != nil {
-		x.owner = request.OwnerOf(p.Client) + "/"
+		item.owner = request.OwnerOf(p.Client) + "/"
 	}
+
+	// The POST may wait in its queue for a long time. It is tied to the key that holds the name now, so that it is not
+	// sent if that key has been revoked or replaced by then.
 	if name := request.NameOf(p.Client); s.auth != nil && name != request.AdminClient {
 		key := s.auth.Holder(name)
-		x.void = func() bool { return s.holderOf(key).rights&request.RightSubmit == 0 }
+		item.void = func() bool { return s.holderOf(key).rights&request.RightSubmit == 0 }
 	}
-	s.poster.add(x)
+
+	s.poster.add(item)
 }
 
 // postBody is the JSON body of a webhook. The fields of the original API come first, in their original order and with
@@ -341,23 +367,25 @@ type postBody struct {
 
 // body returns the JSON that the replica with the given index sends.
 func (p *Posting) body(index int) []byte {
-	x := postBody{Index: index, View: p.View, Type: "reply", N: p.N, Status: p.Result.Status.String()}
-	x.Proposal.ID = [2]any{p.Client, p.Number}
+	out := postBody{Index: index, View: p.View, Type: "reply", N: p.N, Status: p.Result.Status.String()}
+	out.Proposal.ID = [2]any{p.Client, p.Number}
 	if wire.IsNumber(p.Client) {
-		x.Proposal.ID[0] = json.Number(p.Client)
+		out.Proposal.ID[0] = json.Number(p.Client)
 	}
-	x.Proposal.URL = string(p.URL)
+	out.Proposal.URL = string(p.URL)
 	if t := math.Float64frombits(p.ClientTime); !math.IsNaN(t) && !math.IsInf(t, 0) {
-		x.Proposal.Timestamp = json.Number(wire.AppendFloat(nil, t))
+		out.Proposal.Timestamp = json.Number(wire.AppendFloat(nil, t))
 	}
-	x.Proposal.Data, x.Proposal.DataBase64 = textOrBytes(p.Op)
+
+	out.Proposal.Data, out.Proposal.DataBase64 = textOrBytes(p.Op)
 	if p.Result.Status == request.StatusOK && !p.Result.Tombstone {
-		x.Result, x.ResultBase64 = textOrBytes(p.Result.Value)
+		out.Result, out.ResultBase64 = textOrBytes(p.Result.Value)
 	}
+
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(x) // This cannot fail for these types.
+	_ = e.Encode(out) // This cannot fail for these types.
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
 

@@ -41,6 +41,7 @@ func (all *accounts) of(c principal) *account {
 	if c.name == "" {
 		return new(account)
 	}
+
 	a, ok := all.byName.Load(c.name)
 	if !ok {
 		a, _ = all.byName.LoadOrStore(c.name, new(account))

@@ -64,6 +64,7 @@ func (l grpcListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	key := keyShown(raw)
 	c := &grpcConn{Conn: raw, key: key, source: evict.Source(raw.RemoteAddr()), owner: l.s.holderOf(key)}
 	c.limited = l.s.limiter.Track(c, c.owner.asOwner())
@@ -78,12 +79,15 @@ func (c principal) asOwner() grpclimit.Owner {
 // key, so it goes back to the strangers only if its owner has become a stranger.
 func (s *Server) claim(c *grpcConn, who principal) {
 	c.mu.Lock()
-	if who.asOwner() == c.owner.asOwner() || (who.stranger() && !s.holderOf(c.owner.key).stranger()) {
+	sameOwner := who.asOwner() == c.owner.asOwner()
+	if sameOwner || (who.stranger() && !s.holderOf(c.owner.key).stranger()) {
 		c.mu.Unlock()
 		return
 	}
+
 	c.owner = who
 	c.limited.SetOwner(who.asOwner())
 	c.mu.Unlock()
+
 	s.claimConn(c.Conn, who)
 }

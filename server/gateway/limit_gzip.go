@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -28,12 +27,17 @@ func (l *load) unpack(packed []byte, limit int) ([]byte, error) {
 	if l.account != nil {
 		return grpclimit.Unpack(packed, limit, l.add)
 	}
+
 	free := smallBody + freeExpansion*len(packed)
 	return grpclimit.Unpack(packed, limit, func(n int) error {
 		extra := max(n-free, 0)
 		free -= n - extra
 		if extra > 0 && !l.s.unpacking.AllowN(time.Now(), extra) {
-			return cmp.Or(l.add(0), errBomb) // A request that has been evicted is told so instead.
+			// A request that has been evicted is told so instead.
+			if err := l.add(0); err != nil {
+				return err
+			}
+			return errBomb
 		}
 		return l.add(n)
 	})

@@ -59,8 +59,12 @@ func (l *load) add(n int) error {
 	if l.account == nil {
 		return l.s.lobby.add(l, int64(n), l.s.lobbyBytes())
 	}
+
+	// The bytes stay counted even if they exceed the limit, because release subtracts all of them.
 	l.bytes += int64(n)
-	if l.s.bodies.Add(int64(n))+l.account.bodies.Add(int64(n)) > maxBodies {
+	total := l.s.bodies.Add(int64(n))
+	own := l.account.bodies.Add(int64(n))
+	if own > maxBodies-total {
 		return errBusy
 	}
 	return nil
@@ -74,6 +78,7 @@ func (l *load) release() int {
 		l.s.bodies.Add(-l.bytes)
 		l.account.bodies.Add(-l.bytes)
 	}
+
 	n := l.bytes
 	l.bytes = 0
 	return int(n)
@@ -97,6 +102,8 @@ func (s *Server) signedBy(ctx context.Context, signer principal) error {
 	if !ok || l.account != nil {
 		return nil
 	}
+
+	// Once the load has left the lobby, nobody else can evict it, so the flag may be read without the lobby's mutex.
 	l.moveTo(s.accounts.of(signer))
 	if l.evicted {
 		return errCrowded
@@ -127,6 +134,8 @@ func (b *lobby) add(l *load, n, limit int64) error {
 	if l.evicted {
 		return errCrowded
 	}
+
+	// The load is taken out while it grows, and put back with its new size. It keeps the arrival of its first bytes.
 	b.remove(l)
 	if l.bytes == 0 {
 		b.arrivals++
@@ -138,6 +147,9 @@ func (b *lobby) add(l *load, n, limit int64) error {
 	}
 	b.loads[l] = struct{}{}
 	b.bytes += l.bytes
+
+	// Refusing the newcomer would let a few stalled uploads shut everybody else out. The address that holds the most
+	// pays instead, which may mean this very request.
 	for b.bytes > limit {
 		worst, _ := evict.Choose(maps.Keys(b.loads), func(x *load) evict.Claim[netip.Prefix] {
 			return evict.Claim[netip.Prefix]{Party: x.source, Weight: x.bytes, Rank: -x.arrival}

@@ -62,37 +62,46 @@ type fieldNames struct{ number, op, replyURL, clientTime string }
 // newOrder validates a request and encodes its group. The group's origin is this replica,
 // so that the others send their replies here.
 func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names fieldNames) (*order, error) {
-	r, err := s.checkSubmit(in, names)
+	req, err := s.checkSubmit(in, names)
 	if err != nil {
 		return nil, err
 	}
-	g := request.Group{
-		Client: in.GetClient(), Session: identity.Signed(s.cluster, in.GetSession(), r.Op),
-		Requests: []request.Request{r}, Signature: in.GetSignature(), Origin: uint16(s.index + 1),
+
+	group := request.Group{
+		Client: in.GetClient(), Session: identity.Signed(s.cluster, in.GetSession(), req.Op),
+		Requests: []request.Request{req}, Signature: in.GetSignature(), Origin: uint16(s.index + 1),
 	}
-	view, err := request.ParseGroup(g.Append(nil))
+	view, err := request.ParseGroup(group.Append(nil))
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	o := &order{group: view, client: in.GetClient(), named: in.GetSession(), number: r.Number, op: r.Op}
+
+	o := &order{group: view, client: in.GetClient(), named: in.GetSession(), number: req.Number, op: req.Op}
 	if o.named != 0 { // Without a session, an earlier program may have sent the same request at any time.
 		o.since = in.GetSince()
 	}
 	o.settlesItself = in.GetProve() && o.named != 0 && s.auth != nil
+
 	o.known, err = s.checkSigner(ctx, &view)
 	if err != nil {
 		return nil, err
 	}
+
+	// The signature is the expensive check, so it is made only for a key that may submit this request.
 	if err := s.verify(ctx, []request.GroupView{view}); err != nil {
 		return nil, status.Error(codes.Unauthenticated, err.Error())
 	}
+
+	// Nothing has been submitted yet, so a refusal still tells the caller for certain that this call had no effect.
 	if s.standIn != nil {
 		s.standIn.AwaitReplicas(ctx)
 	}
 	if err := s.backend.Accepts(); err != nil {
 		return nil, errNotReady(err)
 	}
-	if err := s.checkEncoding(names.op, &r); err != nil { // A proxy that is not ready may have another cluster's file.
+
+	// This check must follow the one above, because a proxy that is not ready may have another cluster's file.
+	if err := s.checkEncoding(names.op, &req); err != nil {
 		return nil, err
 	}
 	return o, nil
@@ -104,6 +113,7 @@ func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r requ
 		Number: in.GetNumber(), Kind: request.KindOperation, Op: in.GetOp(),
 		ClientTime: request.NoClientTime, ReplyURL: []byte(in.GetReplyUrl()),
 	}
+
 	if err := request.CheckClient(in.GetClient()); err != nil {
 		return r, invalid("client", "%v", err)
 	}
@@ -113,6 +123,7 @@ func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r requ
 	if err := checkNumber(names.number, r.Number); err != nil {
 		return r, err
 	}
+
 	if s.auth != nil && in.GetKind() == pbftv1.RequestKind_REQUEST_KIND_CONFIG {
 		r.Kind = request.KindConfig
 	} else if err := checkKind("kind", in.GetKind()); err != nil {
@@ -124,6 +135,7 @@ func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r requ
 	if n := len(in.GetSignature()); s.auth == nil && n != 0 && n != crypto.SignatureSize {
 		return r, invalid("signature", "has %d bytes, but must be absent or have %d", n, crypto.SignatureSize)
 	}
+
 	if in.ClientTime != nil {
 		t := in.GetClientTime()
 		if math.IsNaN(t) || math.IsInf(t, 0) { // A JSON reply could not echo such a value.
@@ -177,7 +189,10 @@ func (s *Server) admit(ctx context.Context, o *order) error {
 	if err := s.checkLeap(ctx, o.client, o.number, o.op); err != nil {
 		return err
 	}
+
+	// The decision is delivered on the replica's event loop, which must not block even if the caller has left.
 	decided := make(chan error, 1)
+
 	// The caller talks to this replica only. If the request was executed before, all
 	// replicas send their replies again.
 	src := consensus.Source{Alone: true, JSON: true, Known: o.known}
@@ -185,6 +200,8 @@ func (s *Server) admit(ctx context.Context, o *order) error {
 	if reason != consensus.OK {
 		return s.refusalFor(reason).err()
 	}
+
+	// The group is queued, and may be ordered even if the caller stops waiting. Giving up leaves its outcome unknown.
 	select {
 	case err := <-decided:
 		return err
@@ -200,17 +217,21 @@ func (s *Server) submit(ctx context.Context, o *order) (agreement, error) {
 	waiting, cancel := withWait(ctx)
 	defer cancel()
 	refund := s.offerRefund(waiting, o)
+
+	// If the replies are late, the primary may be ignoring the request, or they may have been lost. Relaying makes every
+	// replica start a timer for the request, and fetching makes those that have executed it reply again.
 	begin := func() error { return s.admit(waiting, o) }
-	a, err := s.collect(waiting, waitKey{client: o.client, number: o.number}, o.group.Session, begin, func() {
+	askAll := func() {
 		s.backend.RelayAll(o.group)
 		s.backend.FetchReplies(o.client, o.group.Session, o.number)
-	})
-	refund(&a.result)
-
-	if err == nil && a.result.Status != request.StatusOK {
-		return s.settle(ctx, o, &a.result)
 	}
-	return a, err
+	agreed, err := s.collect(waiting, waitKey{client: o.client, number: o.number}, o.group.Session, begin, askAll)
+	refund(&agreed.result)
+
+	if err == nil && agreed.result.Status != request.StatusOK {
+		return s.settle(ctx, o, &agreed.result)
+	}
+	return agreed, err
 }
 
 // collect calls begin and then waits for f+1 matching outcomes of a request. If they have not arrived after firstRetry,
@@ -218,25 +239,30 @@ func (s *Server) submit(ctx context.Context, o *order) (agreement, error) {
 // NOT_EXECUTED counts as an answer.
 func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 	begin func() error, ask func()) (agreement, error) {
-	w, ok := s.collector.wait(key.client, session, key.number, session == 0)
+	// The waiter is registered before begin, so that no fast reply is missed.
+	waiter, ok := s.collector.wait(key.client, session, key.number, session == 0)
 	if !ok {
 		return agreement{}, later(codes.ResourceExhausted, time.Second,
 			"too many callers are waiting for outcomes; the limits are %d in total and %d for one request",
 			maxWaiters, maxSameWaiters)
 	}
-	defer s.collector.leave(w) // The waiter is registered before begin, so that no fast reply is missed.
+	defer s.collector.leave(waiter)
+
 	if err := begin(); err != nil {
 		return agreement{}, err
 	}
+
 	delay := s.firstRetry()
 	retry := time.NewTimer(delay)
 	pauses := wait.Backoff{First: 2 * delay, Max: maxRetry}
 	defer retry.Stop()
 	for {
 		select {
-		case a := <-w.done:
+		case a := <-waiter.done:
 			return a, nil
-		case <-w.taken:
+		case <-waiter.taken:
+			// Another session has used the number, so no replica will reply unless it is asked. There is no point in
+			// waiting any longer than the others need to execute that batch.
 			pauses = wait.Backoff{First: takenRetry + s.backend.RoundTrip(), Max: maxRetry}
 			retry.Reset(takenRetry)
 		case <-retry.C:

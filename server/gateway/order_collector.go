@@ -79,11 +79,13 @@ func newCollector(c crypto.ClusterID, replicas, voters int) *collector {
 func (c *collector) resize(replicas, voters int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, all := range c.waiters { //maporder: each by itself
 		for _, w := range all {
 			w.votes = nil
 		}
 	}
+
 	c.replicas = replicas
 	c.voters = voters
 	c.values = 0
@@ -93,16 +95,20 @@ func (c *collector) resize(replicas, voters int) {
 // wait registers a caller, or returns false if too many are waiting. The caller receives from done at most once, and
 // must call leave.
 func (c *collector) wait(client string, session, number uint64, query bool) (*waiter, bool) {
-	w := &waiter{key: waitKey{
-		client: client,
-		number: number,
-	}, session: session, query: query, done: make(chan agreement, 1)}
-	w.taken = wait.NewBell()
+	w := &waiter{
+		key:     waitKey{client: client, number: number},
+		session: session,
+		query:   query,
+		done:    make(chan agreement, 1),
+		taken:   wait.NewBell(),
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.count >= maxWaiters || len(c.waiters[w.key]) >= maxSameWaiters {
 		return nil, false
 	}
+
 	c.count++
 	c.clients[client]++
 	c.waiters[w.key] = append(c.waiters[w.key], w)
@@ -122,6 +128,7 @@ func (c *collector) remove(w *waiter) {
 	if i < 0 {
 		return
 	}
+
 	for j := range w.votes {
 		c.hold(&w.votes[j], -1)
 	}
@@ -130,6 +137,7 @@ func (c *collector) remove(w *waiter) {
 	if c.clients[w.key.client] == 0 {
 		delete(c.clients, w.key.client)
 	}
+
 	if len(all) == 1 {
 		delete(c.waiters, w.key)
 		return
@@ -159,6 +167,7 @@ func (c *collector) alertLosers(client string, session uint64, results []request
 	if c.clients[client] == 0 {
 		return
 	}
+
 	for i := range results {
 		for _, w := range c.waiters[waitKey{client: client, number: results[i].Number}] {
 			if w.session != session && results[i].Status == request.StatusOK {
@@ -173,6 +182,7 @@ func (c *collector) deliver(m *message.Reply) {
 	if s := m.Result.Status; s < request.StatusOK || s > request.StatusNotExecuted {
 		return
 	}
+
 	key := waitKey{client: m.Client, number: m.Result.Number}
 	c.mu.Lock()
 	wanted := len(c.waiters[key]) > 0
@@ -180,7 +190,11 @@ func (c *collector) deliver(m *message.Reply) {
 	if !wanted {
 		return // This is the usual case: f+1 other replicas were faster.
 	}
+
+	// The result is hashed without the lock, because it may be large. The waiters may change in the meantime, so they
+	// are looked up again below.
 	v := vote{replica: m.Replica, session: m.Session, outcome: request.OutcomeOf(c.cluster, &m.Result), result: m.Result}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if int(m.Replica) >= c.replicas {
@@ -188,6 +202,7 @@ func (c *collector) deliver(m *message.Reply) {
 	}
 	// Iterate backwards, because removing an answered caller shifts the ones after it.
 	all := c.waiters[key]
+
 	for i := len(all) - 1; i >= 0; i-- {
 		w := all[i]
 		if w.session != 0 && w.session != v.session {
@@ -199,8 +214,11 @@ func (c *collector) deliver(m *message.Reply) {
 		if v.outcome.Status == request.StatusRejected && w.session == 0 {
 			continue // The rejection concerns another caller's request, and is not the outcome of the number.
 		}
+
 		c.cast(w, v)
 		if a, ok := c.agreed(w, &v); ok {
+			// This cannot block: the channel has room for one answer, and the waiter is removed before it could get
+			// another.
 			w.done <- a
 			c.remove(w)
 		}
@@ -214,6 +232,7 @@ func (c *collector) cast(w *waiter, v vote) {
 		w.votes = append(w.votes, c.keep(w, v))
 		return
 	}
+
 	c.hold(&w.votes[i], -1)
 	w.votes[i] = c.keep(w, v)
 }
@@ -224,22 +243,31 @@ func (c *collector) keep(w *waiter, v vote) vote {
 	if v.result.Tombstone {
 		return v
 	}
+
+	// The same replica's earlier vote does not count as a copy, because it is about to be replaced.
 	known := false
 	for i := range w.votes {
-		o := &w.votes[i]
-		known = known || (o.replica != v.replica && o.equal(&v) && !o.result.Tombstone)
+		other := &w.votes[i]
+		known = known || (other.replica != v.replica && other.equal(&v) && !other.result.Tombstone)
 	}
+
 	size := len(v.result.Value)
-	if known || (c.values+size > maxWaitingValues && c.held[v.replica]+size > maxWaitingValues/c.replicas) {
+	if known || c.lacksRoom(v.replica, size) {
 		v.result.Value = nil
 		v.result.Tombstone = true
 		v.result.Digest = v.outcome.Digest
 		v.result.Size = uint64(size)
 		return v
 	}
+
 	v.result.Value = bytes.Clone(v.result.Value)
 	c.hold(&v, 1)
 	return v
+}
+
+// lacksRoom reports whether a result of the given size would exceed both the total limit and the replica's share.
+func (c *collector) lacksRoom(replica message.ReplicaID, size int) bool {
+	return c.values+size > maxWaitingValues && c.held[replica]+size > maxWaitingValues/c.replicas
 }
 
 // hold adds (sign 1) or subtracts (sign -1) the size of a vote's result.
@@ -255,15 +283,18 @@ func (v *vote) equal(o *vote) bool { return v.session == o.session && v.outcome 
 func (c *collector) agreed(w *waiter, v *vote) (agreement, bool) {
 	a := agreement{session: v.session}
 	for i := range w.votes {
-		o := &w.votes[i]
-		if !o.equal(v) {
+		other := &w.votes[i]
+		if !other.equal(v) {
 			continue
 		}
-		if len(a.replicas) == 0 || (a.result.Tombstone && !o.result.Tombstone) {
-			a.result = o.result
+
+		// At most one of the matching votes holds the result itself, and it need not be the first.
+		if len(a.replicas) == 0 || (a.result.Tombstone && !other.result.Tombstone) {
+			a.result = other.result
 		}
-		a.replicas = append(a.replicas, uint32(o.replica))
+		a.replicas = append(a.replicas, uint32(other.replica))
 	}
+
 	if v.outcome.Status == request.StatusNotExecuted {
 		return a, len(a.replicas) >= protocol.Quorum(c.voters)
 	}

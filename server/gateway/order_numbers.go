@@ -29,10 +29,12 @@ func (s *Server) checkLeap(ctx context.Context, client string, number uint64, op
 	if number < leapsEnd {
 		return nil
 	}
+
 	r := request.Request{Number: number, Kind: request.KindOperation, Op: op}
 	if r.Retires() && s.auth != nil && request.CheckRetirable(client) == nil {
 		return nil
 	}
+
 	_, next, _, err := s.backend.ClientInfo(ctx, client)
 	if err != nil {
 		return errUnavailable(ctx, err)

@@ -22,13 +22,17 @@ import (
 func (s *Server) settle(ctx context.Context, o *order, refusal *request.Result) (agreement, error) {
 	ctx, cancel := withWait(ctx)
 	defer cancel()
+
+	// The questions below need rights, and the caller may have proven its key only by signing the request.
 	if s.auth != nil {
 		ctx = withKey(ctx, o.group.Signer())
 	}
 
+	// A rejection does not say which session has used the number, so the replicas are asked for that. This is needless
+	// at a proxy if the request has no session, because the proxy's client has already compared the operations.
 	used := agreement{result: *refusal}
-	// A proxy's client has already compared the operations of a request without a session.
-	if refusal.Status == request.StatusRejected && (s.standIn == nil || o.named != 0) {
+	comparedByProxy := s.standIn != nil && o.named == 0
+	if refusal.Status == request.StatusRejected && !comparedByProxy {
 		var err error
 		if used, err = s.anyOutcome(ctx, o.client, o.number); err != nil {
 			return agreement{}, err
@@ -43,6 +47,7 @@ func (s *Server) settle(ctx context.Context, o *order, refusal *request.Result) 
 		return agreement{}, s.outcomeError(ctx, &used.result, o.client)
 	}
 
+	// Some request was executed under this number. Its result is the caller's only if it was the same request.
 	same, err := s.isRetry(ctx, o, &used, receipt)
 	if err != nil {
 		return agreement{}, err
@@ -60,6 +65,8 @@ func (s *Server) isRetry(ctx context.Context, o *order, used *agreement, receipt
 	if match != identity.SameIfOp {
 		return match == identity.Same, nil
 	}
+
+	// The sessions leave the question open, so the operations decide. The executed one is in the receipt or in the log.
 	if receipt != nil {
 		return bytes.Equal(receipt.GetOp(), o.op), nil
 	}
@@ -68,14 +75,19 @@ func (s *Server) isRetry(ctx context.Context, o *order, used *agreement, receipt
 	if err != nil {
 		return false, errUnavailable(ctx, err)
 	}
+
 	logged := s.idInCluster(o.client)
-	for _, e := range batch.GetEntries() {
-		for _, r := range e.GetRequests() {
-			if e.GetHeader().GetN() == used.result.N && r.GetExecuted() && r.GetClient() == logged && r.GetNumber() == o.number {
+	for _, entry := range batch.GetEntries() {
+		if entry.GetHeader().GetN() != used.result.N {
+			continue
+		}
+		for _, r := range entry.GetRequests() {
+			if r.GetExecuted() && r.GetClient() == logged && r.GetNumber() == o.number {
 				return bytes.Equal(r.GetOp(), o.op), nil
 			}
 		}
 	}
+
 	return false, status.Errorf(codes.OutOfRange, "request %d of client %q may have been executed: the number was "+
 		"used at sequence number %d, and this replica no longer has the operation; GetOutcome (GET "+
 		"/v1/clients/CLIENT/outcomes/NUMBER) returns its result",
@@ -85,24 +97,24 @@ func (s *Server) isRetry(ctx context.Context, o *order, used *agreement, receipt
 // outcome returns what has become of a number. If the caller names a session, and the number can no longer execute a
 // request of that session, the outcome is REJECTED.
 func (s *Server) outcome(ctx context.Context, client string, named, number uint64) (agreement, error) {
-	a, err := s.anyOutcome(ctx, client, number)
+	agreed, err := s.anyOutcome(ctx, client, number)
 	if err != nil {
 		return agreement{}, err
 	}
 
-	closed := a.result.Status == request.StatusExpired
+	closed := agreed.result.Status == request.StatusExpired
 	if closed {
 		if found, _ := s.closedOutcome(ctx, client, number, 0); found.result.Status != request.StatusExpired {
-			a = found
+			agreed = found
 		}
 	}
 
-	taken := a.result.Status == request.StatusOK && !identity.Belongs(a.session, named)
-	missed := a.result.Status == request.StatusNotExecuted && closed && named != 0
+	taken := agreed.result.Status == request.StatusOK && !identity.Belongs(agreed.session, named)
+	missed := agreed.result.Status == request.StatusNotExecuted && closed && named != 0
 	if taken || missed {
-		a.result = request.Result{N: a.result.N, Number: number, Status: request.StatusRejected}
+		agreed.result = request.Result{N: agreed.result.N, Number: number, Status: request.StatusRejected}
 	}
-	return a, nil
+	return agreed, nil
 }
 
 // anyOutcome queries the client tables of all replicas for a number under any session, until enough of them agree.
@@ -117,13 +129,17 @@ func (s *Server) anyOutcome(ctx context.Context, client string, number uint64) (
 	}
 
 	ask := func() { s.backend.FetchReplies(client, 0, number) }
-	return s.collect(ctx, waitKey{client: client, number: number}, 0, func() error { ask(); return nil }, ask)
+	begin := func() error {
+		ask()
+		return nil
+	}
+	return s.collect(ctx, waitKey{client: client, number: number}, 0, begin, ask)
 }
 
 // closedOutcome returns the signed outcome of a closed number. Its status is OK, in which case there is a receipt too,
 // NOT_EXECUTED if the number was not used after batch since, or EXPIRED if the replicas cannot tell.
 func (s *Server) closedOutcome(ctx context.Context, client string, number, since uint64) (agreement, *pbftv1.Receipt) {
-	a := agreement{result: request.Result{Number: number, Status: request.StatusExpired}}
+	agreed := agreement{result: request.Result{Number: number, Status: request.StatusExpired}}
 	client = s.idInCluster(client)
 	ask := func(q *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error) {
 		q.Nonce = make([]byte, signedanswer.NonceSize) // An outcome never changes, so any nonce will do.
@@ -134,24 +150,26 @@ func (s *Server) closedOutcome(ctx context.Context, client string, number, since
 	query := signedanswer.OutcomeQuery{Client: client, Number: number, Since: since}
 	outcome, err := ask(&pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_OUTCOME, Op: query.Op()})
 	if err != nil {
-		return a, nil
+		return agreed, nil
 	}
+
 	for _, signature := range outcome.GetAnswer().GetSignatures() {
-		a.replicas = append(a.replicas, signature.GetReplica())
+		agreed.replicas = append(agreed.replicas, signature.GetReplica())
 	}
 	session, executed := signedanswer.ParseOutcome(outcome.GetAnswer().GetResult())
 	if !executed {
-		a.result.Status = request.StatusNotExecuted
-		return a, nil
+		agreed.result.Status = request.StatusNotExecuted
+		return agreed, nil
 	}
 
+	// The signed outcome names only the session. The result is in the receipt.
 	proof, err := ask(&pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(client), Number: number})
 	if err != nil {
-		return a, nil
+		return agreed, nil
 	}
-	a.session = session
-	a.result = signedanswer.ResultIn(proof.GetReceipt())
-	return a, proof.GetReceipt()
+	agreed.session = session
+	agreed.result = signedanswer.ResultIn(proof.GetReceipt())
+	return agreed, proof.GetReceipt()
 }
 
 // witnesses returns the replicas that have agreed on an outcome. A proxy lists none, because it would only name itself.

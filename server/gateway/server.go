@@ -136,21 +136,29 @@ func New(o Options, b Backend) (*Server, error) {
 	s.setBackend(b)
 	s.setConfig(o.Config)
 	s.members.Store(&[]int{o.Index})
+
 	s.vouching = &vouching{s: s, issuer: voucher.NewIssuer(), routes: map[sessionKey][]clientRoute{}}
-	s.subscriptions, s.reads = &subscriptions{s: s, byID: map[uint64]*subscription{}}, newQuorumReads(s)
-	s.following, s.signing = &followService{s: s}, newSigning(s)
+	s.subscriptions = &subscriptions{s: s, byID: map[uint64]*subscription{}}
+	s.reads = newQuorumReads(s)
+	s.following = &followService{s: s}
+	s.signing = newSigning(s)
+
+	// Starting from the clock keeps these numbers above those that the replica used before a restart.
 	s.readNumbers.last.Store(uint64(time.Now().UnixMicro()))
+
 	if err := s.newGRPC(); err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
 	if err := s.tls.setUp(&s.o, log); err != nil {
 		return nil, fmt.Errorf("public port: %w", err)
 	}
+
 	metrics, err := s.newMetrics(o.Metrics)
 	if err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
 	s.metrics = metrics
+
 	handler, err := s.newHTTPHandler()
 	if err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
@@ -177,6 +185,7 @@ func (s *Server) Reconfigure(c *config.Config, members []int, key ed25519.Privat
 	s.setConfig(c)
 	s.collector.resize(len(c.Nodes), len(members))
 	s.members.Store(&members)
+
 	if s.tls.own.Load() == nil {
 		return nil
 	}
@@ -194,12 +203,14 @@ func (s *Server) newGRPC() error {
 	s.maxMessage = max(messageBytes, 2*s.config().MaxBatchBytes)
 	s.unpacking = rate.NewLimiter(strangerUnpackRate, s.maxMessage)
 	s.limiter = grpclimit.New(s.limiterOptions())
+
 	options := wire.ServerOptions(s.maxMessage)
 	// A response holds at least one block, which may have many large results. A page of the log holds at least one
 	// operation with its result.
 	options = append(options, grpc.MaxSendMsgSize(max(outboxBytes+responseBytes, s.maxMessage)))
 	options = append(options, grpclimit.ServerOptions()...)
 	s.grpc = guardedServer{Server: grpc.NewServer(options...), s: s}
+
 	pbftv1.RegisterCompatServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterClientServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterAdminServiceServer(s.grpc, api{Server: s})
@@ -223,6 +234,7 @@ func (s *Server) newGRPC() error {
 func (s *Server) Serve(ln net.Listener) error {
 	open, silent := maxConns(openFiles(), max(cmp.Or(s.o.ReplicasInProcess, s.o.Together), 1))
 	s.maxOpen = open
+
 	// One address may take all of the slots for new connections, because a proxy or a busy program opens hundreds at once.
 	// Its connections are evicted as soon as another address needs a slot.
 	mux := oneport.New(ln, oneport.Options{
@@ -231,6 +243,7 @@ func (s *Server) Serve(ln net.Listener) error {
 			s.log.Warn("public port: a connection was not accepted", "addr", ln.Addr().String(), "error", err)
 		},
 	})
+
 	var wg sync.WaitGroup
 	wg.Go(s.watch)
 	wg.Go(s.reads.watch)
@@ -238,11 +251,14 @@ func (s *Server) Serve(ln net.Listener) error {
 	wg.Go(func() { failed <- s.grpc.Serve(grpcListener{Listener: mux.GRPC, s: s}) })
 	wg.Go(func() { failed <- s.http.Serve(mux.HTTP) })
 	wg.Go(func() { failed <- mux.Serve() })
+
 	var err error
 	select {
 	case err = <-failed:
 	case <-s.stopping:
 	}
+
+	// If a server has failed, nobody has called Stop yet, and the watchers would never return.
 	s.beginStop()
 	_ = mux.Close() // The first error is the one to report.
 	wg.Wait()
@@ -263,7 +279,10 @@ func (s *Server) beginStop() {
 // Stop shuts the port down gracefully. Calls that wait for an outcome end with an
 // error. When ctx ends, Stop closes the remaining connections and returns ctx's error.
 func (s *Server) Stop(ctx context.Context) error {
+	// This comes first, because both servers wait for their calls, and a stream would not end by itself.
 	s.beginStop()
+
+	// GracefulStop has no deadline, so it runs in the background, where grpc.Stop can cut it short.
 	graceful := make(chan struct{})
 	go func() {
 		s.grpc.GracefulStop()
@@ -280,6 +299,7 @@ func (s *Server) Stop(ctx context.Context) error {
 		s.grpc.Stop()
 		<-graceful
 	}
+
 	s.streams.Wait()
 	s.poster.stop()
 	return err

@@ -21,6 +21,7 @@ const watchInterval = 200 * time.Millisecond
 // which also return the comments of the proto files.
 func (s *Server) registerGeneric() error {
 	healthv1.RegisterHealthServer(s.grpc, s.health)
+
 	resolver, err := descriptor.Resolver()
 	if err != nil {
 		return err
@@ -28,6 +29,7 @@ func (s *Server) registerGeneric() error {
 	o := reflection.ServerOptions{Services: s.grpc, DescriptorResolver: resolver}
 	reflectionv1.RegisterServerReflectionServer(s.grpc, reflection.NewServerV1(o))
 	reflectionv1alpha.RegisterServerReflectionServer(s.grpc, reflection.NewServer(o))
+
 	for name := range s.grpc.GetServiceInfo() {
 		s.health.SetServingStatus(name, healthv1.HealthCheckResponse_SERVING)
 	}
@@ -43,6 +45,7 @@ func (s *Server) setReady(ready bool) {
 	if ready {
 		state = healthv1.HealthCheckResponse_SERVING
 	}
+
 	for _, name := range []string{"", pbftv1.ClientService_ServiceDesc.ServiceName,
 		pbftv1.CompatService_ServiceDesc.ServiceName} {
 		s.health.SetServingStatus(name, state)
@@ -58,7 +61,9 @@ func (s *Server) Changed() { s.changed.Ring() }
 func (s *Server) watch() {
 	t := time.NewTicker(watchInterval)
 	defer t.Stop()
-	for last := s.backend.Info(); ; {
+
+	last := s.backend.Info()
+	for {
 		s.setReady(s.backend.Ready() == nil)
 		select {
 		case <-t.C:
@@ -66,7 +71,9 @@ func (s *Server) watch() {
 		case <-s.stopping:
 			return
 		}
+
 		s.RightsChanged()
+
 		info := s.backend.Info()
 		streams, _ := s.sessions.size()
 		info.ManyClients = streams >= manyClients

@@ -21,13 +21,14 @@ const maxScrapes = 4
 // and those of the replica unless ofReplica is nil. Each server has its own registry, because several replicas may
 // share a process.
 func (s *Server) newMetrics(ofReplica prometheus.Collector) (http.Handler, error) {
-	r := prometheus.NewRegistry()
-	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	err := r.Register(portFigures{s})
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	err := registry.Register(portFigures{s})
 	if err == nil && ofReplica != nil {
-		err = r.Register(ofReplica)
+		err = registry.Register(ofReplica)
 	}
-	return promhttp.HandlerFor(r, promhttp.HandlerOpts{
+
+	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), ErrorHandling: promhttp.ContinueOnError,
 	}), err
 }
@@ -41,6 +42,7 @@ func (s *Server) serveMetrics(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	defer s.scrapes.Add(-1)
 	if s.scrapes.Add(1) > maxScrapes {
 		writeError(w, later(codes.ResourceExhausted, time.Second,
@@ -63,15 +65,18 @@ func (p portFigures) Collect(to chan<- prometheus.Metric) {
 	outcome := func(name, help, outcome string, v uint64) {
 		put(prometheus.CounterValue, name, help, float64(v), prometheus.Labels{"outcome": outcome})
 	}
+
 	s := p.s
 	const posts = "Replies POSTed to reply URLs, by outcome: sent, failed, or dropped from a full queue."
 	sent, failed, dropped := s.poster.counts()
 	outcome("pbft_reply_posts_total", posts, "sent", sent)
 	outcome("pbft_reply_posts_total", posts, "failed", failed)
 	outcome("pbft_reply_posts_total", posts, "dropped", dropped)
+
 	const handshakes = "TLS handshakes on the public port, by outcome."
 	outcome("pbft_client_handshakes_total", handshakes, "done", s.tls.done.Load())
 	outcome("pbft_client_handshakes_total", handshakes, "failed", s.tls.failed.Load())
+
 	streams, open := s.sessions.size()
 	gauge("pbft_sessions", "Open client sessions.", open)
 	gauge("pbft_client_streams", "Open client streams.", streams)

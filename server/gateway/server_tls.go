@@ -33,9 +33,12 @@ func (p *tlsPort) setUp(o *Options, log *slog.Logger) error {
 		}
 		return nil
 	}
+
 	if err := p.setKey(o.Key, o.Config.Nodes[o.Index].Host); err != nil {
 		return err
 	}
+
+	// The certificates are loaded for each handshake, because a new epoch may give the replica another key.
 	choose := func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return p.own.Load().For(h), nil }
 	if o.Certificate != "" {
 		others, err := keys.NewRenewed(o.Certificate, o.CertificateKey, func(err error) {
@@ -50,6 +53,7 @@ func (p *tlsPort) setUp(o *Options, log *slog.Logger) error {
 		}
 		choose = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return p.own.Load().Or(others.Get(), h), nil }
 	}
+
 	throttle := keys.NewThrottle().BySource()
 	config := throttle.Config(&tls.Config{GetConfigForClient: p.negotiate(&tls.Config{
 		MinVersion:                  tls.VersionTLS13,
@@ -57,9 +61,11 @@ func (p *tlsPort) setUp(o *Options, log *slog.Logger) error {
 		SessionTicketsDisabled:      true,
 		DynamicRecordSizingDisabled: true, // See keys.Config for the reason.
 	})})
+
 	p.handshake = func(raw net.Conn) (net.Conn, error) {
 		waits := throttle.Conn(raw)
 		defer waits.End()
+
 		c := tls.Server(waits, config)
 		if err := c.Handshake(); err != nil {
 			p.failed.Add(1)
@@ -90,6 +96,7 @@ func (p *tlsPort) negotiate(common *tls.Config) func(*tls.ClientHelloInfo) (*tls
 	return func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		c := common.Clone()
 		c.NextProtos = protocolsFor(h)
+
 		// Request a certificate only from clients that support Ed25519. The others could not present their key anyway, and a
 		// browser would prompt its user for one.
 		if p.asksForKeys && slices.Contains(h.SignatureSchemes, tls.Ed25519) {

@@ -57,6 +57,9 @@ func (a api) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.Se
 		t.out.ticket, t.out.key = s.vouching.issuer.Issue()
 	}
 	s.sessions.join(t.out, s.backend.Info)
+
+	// Only returning from this method interrupts a blocked RecvMsg or SendMsg, so both run on other goroutines. The
+	// reader cleans up, because it owns the handles.
 	s.streams.Go(func() {
 		err := t.receive()
 		for number := range t.handles {
@@ -67,6 +70,7 @@ func (a api) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.Se
 		t.out.fail(err)
 	})
 	s.streams.Go(func() { t.out.ended(t.send()) })
+
 	select {
 	case <-t.out.over:
 	case <-g.Context().Done():
@@ -98,10 +102,14 @@ func (t *stream) recognise() {
 	if who.rights == 0 {
 		return
 	}
-	t.stranger, t.account = false, t.s.accounts.of(who)
+
+	// Whatever the stream already holds moves to the client's account, from which it will later be subtracted.
+	t.stranger = false
+	t.account = t.s.accounts.of(who)
 	t.account.handles.Add(int64(len(t.handles)))
 	t.out.setQuota(outboxQuota{all: &t.s.replies, client: &t.account.replies, most: maxOutboxes, mostEach: outboxBytes})
 	t.load.moveTo(t.account)
+
 	if t.s.auth != nil {
 		t.s.claim(connOf(t.g.Context()), who)
 		t.out.pass.Store(t.s.issuePass(who, t.out))
@@ -116,6 +124,7 @@ func (t *stream) send() error {
 		if err != nil {
 			return err
 		}
+
 		for _, m := range messages {
 			if err := t.g.SendMsg(&wire.Segments{Parts: m}); err != nil {
 				return err
@@ -132,7 +141,9 @@ func (t *stream) receive() error {
 	var in wire.SessionRequest
 	defer func() { t.keep(nil) }()
 	defer t.load.release()
+
 	for {
+		// Strangers keep no buffers, or they could use up the room that known clients have for theirs.
 		if t.stranger {
 			raw.Data = nil
 		}
@@ -140,6 +151,7 @@ func (t *stream) receive() error {
 		if raw.Data == nil {
 			in = wire.SessionRequest{} // Drop the references to the old buffer.
 		}
+
 		err := t.g.RecvMsg(&raw)
 		if errors.Is(err, io.EOF) {
 			// The client has finished sending, but may still be waiting for replies.
@@ -149,9 +161,11 @@ func (t *stream) receive() error {
 		if err != nil {
 			return err
 		}
+
 		if err := t.handle(&in, raw.Data); err != nil {
 			return err
 		}
+
 		// An idle stream must not keep the lists of its last message.
 		in = wire.SessionRequest{Reads: in.Reads}
 		t.load.release()
@@ -165,9 +179,12 @@ const itemCost = 128
 func (t *stream) handle(in *wire.SessionRequest, message []byte) error {
 	t.recognise()
 	t.caughtUp = false
+
 	if err := in.Parse(message); err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
+
+	// An item can take a few bytes on the wire and far more once it is parsed, so the message's size is not enough.
 	items := len(in.Opens) + len(in.Groups) + len(in.Outcomes) + len(in.Reads)
 	for i := range in.Groups {
 		items += len(in.Groups[i].Requests)
@@ -175,6 +192,8 @@ func (t *stream) handle(in *wire.SessionRequest, message []byte) error {
 	if err := t.load.add(items * itemCost); err != nil {
 		return err
 	}
+
+	// Sessions are opened first and closed last, so that one message can open a session, use it and close it.
 	for i := range in.Opens {
 		if err := t.open(&in.Opens[i]); err != nil {
 			return err
@@ -207,12 +226,16 @@ func (t *stream) submit(groups []wire.Group) error {
 	for i := range groups {
 		t.check(&groups[i])
 	}
+
+	// The list is kept for the next message, but must not keep these groups in memory.
 	defer func() {
 		clear(t.offers)
 		if cap(t.offers) > maxKeptOffers {
 			t.offers = nil
 		}
 	}()
+
+	// The signatures are verified together, and only for the groups that have passed the cheaper checks.
 	if t.s.auth != nil {
 		views := make([]request.GroupView, len(t.offers))
 		for i := range t.offers {
@@ -222,6 +245,7 @@ func (t *stream) submit(groups []wire.Group) error {
 			return status.Error(codes.Unauthenticated, err.Error())
 		}
 	}
+
 	for i := range t.offers {
 		t.offer(&t.offers[i])
 	}
@@ -237,18 +261,22 @@ func (t *stream) check(in *wire.Group) {
 		refusal.Last = in.Requests[n-1].Number
 	}
 	refuse := func(reason pbftv1.RefusalReason, err error) {
-		refusal.Reason, refusal.Message = reason, err.Error()
+		refusal.Reason = reason
+		refusal.Message = err.Error()
 		t.out.addRefusal(refusal)
 	}
+
 	if reason, err := t.authorize(func() error { return t.reopen(in.Handle) }); err != nil {
 		refuse(reason, err)
 		return
 	}
+
 	view, err := t.group(in)
 	if err != nil {
 		refuse(pbftv1.RefusalReason_REFUSAL_REASON_INVALID, err)
 		return
 	}
+
 	var known uint64
 	reason, err := t.authorize(func() (err error) {
 		known, err = t.s.checkSigned(t.g.Context(), &view)
@@ -258,7 +286,9 @@ func (t *stream) check(in *wire.Group) {
 		refuse(reason, err)
 		return
 	}
-	last := &in.Requests[len(in.Requests)-1] // Numbers ascend, so only the last one needs checking.
+
+	// Numbers ascend, so only the last one needs checking.
+	last := &in.Requests[len(in.Requests)-1]
 	if err := t.s.checkLeap(t.g.Context(), t.handles[in.Handle].key.client, last.Number, last.Op); err != nil {
 		reason = pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY
 		if status.Code(err) == codes.InvalidArgument {
@@ -267,6 +297,7 @@ func (t *stream) check(in *wire.Group) {
 		refuse(reason, plain(err))
 		return
 	}
+
 	t.offers = append(t.offers, offer{
 		view:    view,
 		source:  consensus.Source{Alone: in.Alone, Retry: in.Retry, Known: known},
@@ -276,35 +307,39 @@ func (t *stream) check(in *wire.Group) {
 
 // offer submits a group to the core.
 func (t *stream) offer(o *offer) {
+	// The refusal is copied, because the core may decide after the list of offers has been cleared.
 	refusal := o.refusal
-	refuse := func(d coreRefusal) {
-		refusal.Reason = d.reason
-		refusal.Message = d.text
-		refusal.RetryAfter = d.retry
+	refuse := func(why coreRefusal) {
+		refusal.Reason = why.reason
+		refusal.Message = why.text
+		refusal.RetryAfter = why.retry
 		t.out.addRefusal(refusal)
 	}
-	var r consensus.Reason
+
+	var queued consensus.Reason
 	if t.s.standIn != nil {
-		r = t.s.standIn.Forward(o.view, func(err error) {
+		queued = t.s.standIn.Forward(o.view, func(err error) {
 			if err != nil {
 				refuse(forwardedRefusal(err))
 			}
 		})
 	} else {
-		r = t.s.backend.Submit(o.view, o.source, func(r consensus.Reason) {
+		queued = t.s.backend.Submit(o.view, o.source, func(r consensus.Reason) {
 			if r != consensus.OK {
 				refuse(t.s.refusalFor(r))
 			}
 		})
 	}
-	if r == consensus.OK {
+	if queued == consensus.OK {
 		return
 	}
-	d := t.s.refusalFor(r)
-	if err := t.s.backend.Accepts(); err != nil && r == consensus.NotReady {
-		d.text = err.Error() // The backend's explanation is more specific.
+
+	// The group was not even queued, so the callback will never run.
+	why := t.s.refusalFor(queued)
+	if err := t.s.backend.Accepts(); err != nil && queued == consensus.NotReady {
+		why.text = err.Error() // The backend's explanation is more specific.
 	}
-	refuse(d)
+	refuse(why)
 }
 
 // group encodes and validates a group.
@@ -313,7 +348,9 @@ func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 	if h == nil {
 		return request.GroupView{}, fmt.Errorf("handle %d is not open; open a session with it first", in.Handle)
 	}
-	signed := t.s.auth != nil // If so, checkSigned applies the rules for kinds and client ids.
+
+	// If clients sign their requests, checkSigned applies the rules for kinds and client ids.
+	signed := t.s.auth != nil
 	if !signed && len(in.Signature) > crypto.SignatureSize {
 		return request.GroupView{}, fmt.Errorf("the group has a signature of %d bytes, but clients have no keys in this "+
 			"cluster",
@@ -323,6 +360,7 @@ func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 		return request.GroupView{}, fmt.Errorf("client %q is reserved for the cluster's own requests; choose another "+
 			"client id", h.key.client)
 	}
+
 	size := groupOverhead + len(h.key.client) + len(in.Signature)
 	for i := range in.Requests {
 		r := &in.Requests[i]
@@ -331,9 +369,10 @@ func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 		}
 		size += requestOverhead + len(r.Op) + len(r.ReplyURL)
 	}
+
+	// Copy into a slice of exactly the right size: the group outlives the received message and must not keep it in
+	// memory.
 	g := request.Group{Client: h.key.client, Session: h.key.session, Requests: in.Requests, Signature: in.Signature}
-	// Copy into a slice of exactly the right size: the group outlives the received
-	// message and must not keep it in memory.
 	return request.ParseGroup(g.Append(make([]byte, 0, size)))
 }
 
@@ -350,11 +389,16 @@ func (t *stream) checkRequest(r *request.Request, signed bool) error {
 			return err
 		}
 	}
+
 	if err := t.s.checkEncoding("op", r); err != nil {
 		return err
 	}
-	if err := t.s.checkOp("op", len(r.Op)); err != nil || len(r.ReplyURL) == 0 {
+	if err := t.s.checkOp("op", len(r.Op)); err != nil {
 		return err
+	}
+
+	if len(r.ReplyURL) == 0 {
+		return nil
 	}
 	_, err := t.s.hosts.parse("reply_url", string(r.ReplyURL))
 	return err
@@ -368,12 +412,14 @@ func plain(err error) error { return errors.New(status.Convert(err).Message()) }
 func (t *stream) lookUp(ctx context.Context, q *wire.OutcomeQuery) error {
 	refusal := wire.Refusal{Handle: q.Handle, First: q.Number, Last: q.Number,
 		Reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID}
+
 	h := t.handles[q.Handle]
 	if h == nil {
 		refusal.Message = fmt.Sprintf("outcome of number %d: handle %d is not open; open a session with it first",
 			q.Number, q.Handle)
 	} else if reason, err := t.authorize(func() error { return t.mayAsk(q.Handle, h) }); err != nil {
-		refusal.Reason, refusal.Message = reason, err.Error()
+		refusal.Reason = reason
+		refusal.Message = err.Error()
 	} else if q.Number > request.MaxNumber {
 		refusal.Message = fmt.Sprintf("outcome of number %d: the number must be between 0 and %d",
 			q.Number, uint64(request.MaxNumber))
@@ -383,29 +429,32 @@ func (t *stream) lookUp(ctx context.Context, q *wire.OutcomeQuery) error {
 		}
 		return status.FromContextError(ctx.Err()).Err()
 	}
+
 	t.out.addRefusal(refusal)
 	return nil
 }
 
 // answer sends the outcome that a valid query asks for. It does not use the reader's state.
 func (t *stream) answer(ctx context.Context, q *wire.OutcomeQuery, client string) {
-	view, session, r, err := t.s.backend.Lookup(ctx, client, q.Session, q.Number)
+	view, session, result, err := t.s.backend.Lookup(ctx, client, q.Session, q.Number)
 	if err == nil {
 		err = t.s.maySeeNow(ctx, client) // The key may have been revoked during the wait.
 	}
 	if err == nil {
 		session = cmp.Or(q.Session, session) // REJECTED refers to the session that the query named.
 		t.out.addSingle(wire.Single{Handle: q.Handle, View: view, Client: client, Session: session,
-			Replica: t.s.index, Result: r})
+			Replica: t.s.index, Result: result})
 		return
 	}
-	d := t.s.refusalFor(consensus.NotReady)
+
+	why := t.s.refusalFor(consensus.NotReady)
 	// These codes come from a standIn, or from the check of rights above.
 	if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument {
-		d, err = forwardedRefusal(err), plain(err)
+		why = forwardedRefusal(err)
+		err = plain(err)
 	}
 	t.out.addRefusal(wire.Refusal{
-		Handle: q.Handle, First: q.Number, Last: q.Number, Reason: d.reason, RetryAfter: d.retry,
+		Handle: q.Handle, First: q.Number, Last: q.Number, Reason: why.reason, RetryAfter: why.retry,
 		Message: fmt.Sprintf("outcome of number %d: %v", q.Number, err),
 	})
 }

@@ -26,13 +26,23 @@ type handle struct {
 // open opens a session on the stream. If the session cannot be opened, the client gets a refusal, and later another for
 // each group of that session. If open returns an error, the stream ends.
 func (t *stream) open(in *wire.Open) error {
-	key, closed := sessionKey{client: in.Client, session: in.Session}, t.mayListen(in.Client) != nil
+	// A missing right does not refuse the session, because the grant may be on its way to this replica. The handle is
+	// marked as closed instead, and gets no replies until reopen finds that the right has arrived.
+	key := sessionKey{client: in.Client, session: in.Session}
+	closed := t.mayListen(in.Client) != nil
 	if !closed {
 		t.recognise()
 	}
-	if h := t.handles[in.Handle]; h != nil && (h.key != key || h.closed || (closed && t.out.pass.Load().valid())) {
-		t.close(in.Handle)
+
+	// A handle that is already subscribed to this session stays, so that no reply is lost while add replaces it. If its
+	// right has gone, it stays only on a stream that is about to end anyway.
+	if old := t.handles[in.Handle]; old != nil {
+		subscribed := old.key == key && !old.closed
+		if !subscribed || (closed && t.out.pass.Load().valid()) {
+			t.close(in.Handle)
+		}
 	}
+
 	isNew := t.handles[in.Handle] == nil
 	reason := pbftv1.RefusalReason_REFUSAL_REASON_INVALID
 	text := ""
@@ -57,13 +67,16 @@ func (t *stream) open(in *wire.Open) error {
 		reason = pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA
 		text = fmt.Sprintf("this key has reached its limit of %d open sessions at this replica; close some of them",
 			maxClientHandles)
-	case t.add(in.Handle, &handle{key: key, digests: in.Digests, tickets: t.s.ofMembers(in.Tickets), closed: closed}):
-		return nil
 	default:
+		h := &handle{key: key, digests: in.Digests, tickets: t.s.ofMembers(in.Tickets), closed: closed}
+		if t.add(in.Handle, h) {
+			return nil
+		}
 		reason = pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED
 		text = fmt.Sprintf("this replica has reached its limit of %d open sessions; try another replica",
 			maxSessions)
 	}
+
 	t.out.addRefusal(wire.Refusal{Handle: in.Handle, Reason: reason, Message: "open: " + text})
 	return nil
 }
@@ -71,6 +84,8 @@ func (t *stream) open(in *wire.Open) error {
 // add adds a handle, or replaces an open handle for the same session. It returns false if too many sessions are open at
 // this replica.
 func (t *stream) add(number uint32, h *handle) bool {
+	// A closed handle has no subscription, but takes memory all the same. Those of strangers are not counted here, so
+	// that they cannot use up the sessions of known clients.
 	h.counted = h.closed && !t.stranger
 	if h.counted && !t.s.sessions.reserve(int(t.account.handles.Load())) {
 		return false
@@ -78,6 +93,7 @@ func (t *stream) add(number uint32, h *handle) bool {
 	if !h.closed && !t.listen(number, h) {
 		return false
 	}
+
 	if old := t.handles[number]; old != nil {
 		t.s.subscriptions.close(old.vouched)
 	} else {
@@ -90,11 +106,12 @@ func (t *stream) add(number uint32, h *handle) bool {
 // listen subscribes the stream to a session's replies.
 func (t *stream) listen(number uint32, h *handle) bool {
 	vouched := t.s.subscriptions.open(h.key, t.out, number, h.tickets)
-	if !t.s.sessions.open(h.key, subscriber{out: t.out, handle: number, digests: h.digests, vouched: vouched},
-		int(t.account.handles.Load())) {
+	sub := subscriber{out: t.out, handle: number, digests: h.digests, vouched: vouched}
+	if !t.s.sessions.open(h.key, sub, int(t.account.handles.Load())) {
 		t.s.subscriptions.close(vouched)
 		return false
 	}
+
 	h.vouched = vouched
 	return true
 }
@@ -102,8 +119,8 @@ func (t *stream) listen(number uint32, h *handle) bool {
 // ofMembers filters tickets, keeping the first one for each member other than this replica.
 func (s *Server) ofMembers(tickets []wire.Ticket) (valid []wire.Ticket) {
 	for _, member := range *s.members.Load() {
-		if i := slices.IndexFunc(tickets, func(t wire.Ticket) bool { return t.Replica == member }); i >= 0 &&
-			member != s.index {
+		i := slices.IndexFunc(tickets, func(t wire.Ticket) bool { return t.Replica == member })
+		if i >= 0 && member != s.index {
 			valid = append(valid, tickets[i])
 		}
 	}
@@ -134,11 +151,15 @@ func (t *stream) reopen(number uint32) error {
 	if h == nil || !h.closed {
 		return nil
 	}
+
 	if err := t.mayListen(h.key.client); err != nil {
 		return err
 	}
+
 	t.recognise() // The grant may have been executed since this message arrived.
 	h.closed = !t.listen(number, h)
+
+	// The handle now counts as a subscription, and must not count twice.
 	if !h.closed && h.counted {
 		h.counted = false
 		t.s.sessions.unreserve()

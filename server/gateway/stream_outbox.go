@@ -78,6 +78,7 @@ func newOutbox(all *atomic.Int64) *outbox {
 func (o *outbox) setQuota(q outboxQuota) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	n := o.bytes
 	o.hold(-n)
 	o.quota = q
@@ -87,6 +88,7 @@ func (o *outbox) setQuota(q outboxQuota) {
 func (o *outbox) addInfo(info *wire.ServerInfo) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	own := *info
 	own.Ticket = o.ticket
 	own.VoucherKey = o.key
@@ -121,12 +123,14 @@ func (o *outbox) addSingle(x wire.Single) {
 }
 
 func (o *outbox) addRead(a wire.ReadAnswer, vouchers ...wire.Voucher) {
-	if !o.pass.Load().valid() { // The result may stem from a batch after the revocation.
+	// The result may stem from a batch after the revocation.
+	if !o.pass.Load().valid() {
 		a.Result = nil
 		a.Digest = crypto.Digest{}
 		a.Order = true
 		vouchers = nil
 	}
+
 	o.add(readSize+len(a.Result)+len(vouchers)*voucherSize,
 		&wire.SessionResponse{Reads: []wire.ReadAnswer{a}, Vouchers: vouchers})
 }
@@ -150,13 +154,18 @@ func (o *outbox) queue(size, results int, item *wire.SessionResponse) {
 	if o.err != nil {
 		return
 	}
-	q := &o.quota
-	onOtherStreams := int(q.client.Load()) - o.bytes
-	if most := min(q.mostEach, q.most-int(q.all.Load())-onOtherStreams); o.bytes+size > most {
+
+	// A client may hold no more than remains free, on all of its streams together. Waiting for room is not an option,
+	// because it would let a client that does not read hold up the replica.
+	quota := &o.quota
+	onOtherStreams := int(quota.client.Load()) - o.bytes
+	free := quota.most - int(quota.all.Load())
+	if most := min(quota.mostEach, free-onOtherStreams); o.bytes+size > most {
 		o.end(status.Errorf(codes.ResourceExhausted, "more than %d bytes of replies are queued because the client is not "+
 			"reading them; open another stream and ask again", max(most, 0)))
 		return
 	}
+
 	items := max(1, len(item.Vouchers)) // The answer to a read may carry several vouchers.
 	r := o.room(size, items, results)
 	before := len(r.data)
@@ -183,6 +192,7 @@ func (o *outbox) room(size, items, results int) *response {
 		}
 		o.usual = len(r.data)
 	}
+
 	o.waiting = append(o.waiting, response{data: make([]byte, 0, max(size, min(o.usual, maxSpareBytes)))})
 	return &o.waiting[len(o.waiting)-1]
 }
@@ -199,6 +209,7 @@ func (o *outbox) fail(err error) {
 // ended releases the queue after the sender has stopped.
 func (o *outbox) ended(err error) {
 	o.fail(err)
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.hold(-o.bytes)
@@ -224,10 +235,14 @@ func (o *outbox) end(err error) {
 func (o *outbox) take() (messages [][][]byte, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for i := range o.waiting {
 		messages = append(messages, [][]byte{o.waiting[i].data})
 		o.usual = len(o.waiting[i].data)
 	}
+
+	// Protobuf merges messages that are concatenated, so the info can go in front of the first response without that
+	// being encoded again.
 	if o.info != nil {
 		first := (&wire.SessionResponse{Info: o.info}).Append(nil)
 		if len(messages) == 0 {
@@ -236,6 +251,8 @@ func (o *outbox) take() (messages [][][]byte, err error) {
 		o.hold(len(first))
 		messages[0] = append([][]byte{first}, messages[0]...)
 	}
+
+	// The list is reused, and is cleared so that it does not keep the responses in memory once they have been sent.
 	o.info = nil
 	o.waiting = o.waiting[:0]
 	clear(o.waiting[:cap(o.waiting)])

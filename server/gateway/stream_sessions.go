@@ -55,6 +55,7 @@ type sessions struct {
 func (s *sessions) join(o *outbox, info func() wire.ServerInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.streams[o] = struct{}{}
 	now := info()
 	now.ManyClients = len(s.streams) >= manyClients
@@ -73,6 +74,7 @@ func (s *sessions) quit(o *outbox) {
 func (s *sessions) reserve(has int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.count+s.closed+has >= maxSessions {
 		return false
 	}
@@ -93,14 +95,18 @@ func (s *sessions) unreserve() {
 func (s *sessions) open(key sessionKey, sub subscriber, has int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	subs := s.byKey[key]
 	if i := find(subs, sub.out, sub.handle); i >= 0 {
 		subs[i] = sub // Replacing it in place ensures that no reply is lost.
 		return true
 	}
+
+	// The client's own sessions count twice in the sum, which limits it to as many as remain free.
 	if s.count+s.closed+has >= maxSessions {
 		return false
 	}
+
 	if len(subs) >= maxSubscribers {
 		subs[0].out.addRefusal(wire.Refusal{
 			Handle: subs[0].handle, Reason: pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA,
@@ -109,6 +115,7 @@ func (s *sessions) open(key sessionKey, sub subscriber, has int) bool {
 		subs = slices.Delete(subs, 0, 1)
 		s.count--
 	}
+
 	if len(subs) == 0 {
 		if s.byID == nil {
 			s.byID = make(map[string]int)
@@ -124,6 +131,7 @@ func (s *sessions) open(key sessionKey, sub subscriber, has int) bool {
 func (s *sessions) areOpen(key sessionKey) (own, others bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	all := s.byID[key.client]
 	own = len(s.byKey[key]) > 0
 	return own, all > 1 || (all == 1 && !own)
@@ -133,11 +141,13 @@ func (s *sessions) areOpen(key sessionKey) (own, others bool) {
 func (s *sessions) close(key sessionKey, o *outbox, number uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	subs := s.byKey[key]
 	i := find(subs, o, number)
 	if i < 0 {
 		return // Newer streams have displaced this one.
 	}
+
 	s.count--
 	if len(subs) == 1 {
 		delete(s.byKey, key)
@@ -182,16 +192,18 @@ func (s *sessions) size() (streams, open int) {
 // DeliverBlock sends the outcomes of one session in batch n to the subscribed streams.
 // view is the replica's current view. It does not block: a stream whose queue is full
 // is closed.
-func (s *Server) DeliverBlock(n, view uint64, b *execution.Block) {
-	s.vouching.block(n, b)
-	s.collector.alertLosers(b.Client, b.Session, b.Results)
-	s.sessions.each(sessionKey{client: b.Client, session: b.Session}, func(sub subscriber) {
+func (s *Server) DeliverBlock(n, view uint64, block *execution.Block) {
+	s.vouching.block(n, block)
+	s.collector.alertLosers(block.Client, block.Session, block.Results)
+
+	s.sessions.each(sessionKey{client: block.Client, session: block.Session}, func(sub subscriber) {
 		out := wire.Block{Handle: sub.handle, N: n, View: view}
-		if sub.digests && !isSmall(b.Results) {
-			out.Digest = b.Digest
+		if sub.digests && !isSmall(block.Results) {
+			out.Digest = block.Digest
 		} else {
-			out.Results = b.Results
+			out.Results = block.Results
 		}
+
 		if sub.vouched != nil {
 			s.subscriptions.block(sub.vouched, out)
 		} else {
@@ -221,6 +233,8 @@ func isSmall(results []request.Result) bool {
 // block and does not retain m.
 func (s *Server) DeliverReply(m *message.Reply) {
 	s.collector.deliver(m)
+
+	// A stream's client counts what arrives as this replica's own word, so the replies of peers must not be passed on.
 	if int(m.Replica) != s.index {
 		return
 	}

@@ -22,6 +22,7 @@ func (s *Server) Receive(from int, m message.Message) {
 	case *message.Signature:
 		s.signing.take(from, m)
 	case *message.Voucher:
+		// The voucher for a read names no batch.
 		if m.N == 0 {
 			s.reads.take(from, m)
 		} else {
@@ -33,6 +34,8 @@ func (s *Server) Receive(from int, m message.Message) {
 // ReceiveReads handles the reads in one frame from another replica. It retains them, and does not block.
 func (s *Server) ReceiveReads(from int, reads []*message.Read) {
 	for len(reads) > 0 {
+		// Consecutive reads are answered together, so that their MACs can be computed at once. They must have the same
+		// owner, because the backend is told only one.
 		n := 1
 		for n < min(len(reads), crypto.HashesAtOnce) && reads[n].Owner == reads[0].Owner {
 			n++
@@ -72,9 +75,12 @@ type clientRoute struct {
 func (v *vouching) subscribe(peer int, m *message.Subscribe) {
 	key := sessionKey{client: m.Client, session: m.Session}
 	ends := m.Ticket == voucher.Ticket{}
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	// A client that reconnects may open its session before the old stream has ended.
+
+	// A new subscription replaces the peer's previous one, but an ending removes only the subscription that it names: a
+	// client that reconnects may open its session before the old stream has ended.
 	v.remove(key, func(r clientRoute) bool { return r.peer == peer && (!ends || r.id == m.ID) })
 	if !ends && v.count[peer] < maxSubscriptions {
 		v.count[peer]++
@@ -97,6 +103,7 @@ func (v *vouching) remove(key sessionKey, match func(clientRoute) bool) {
 	if i < 0 {
 		return
 	}
+
 	v.count[routes[i].peer]--
 	if len(routes) == 1 {
 		delete(v.routes, key)
@@ -109,6 +116,7 @@ func (v *vouching) remove(key sessionKey, match func(clientRoute) bool) {
 func (v *vouching) block(n uint64, b *execution.Block) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	for _, r := range v.routes[sessionKey{client: b.Client, session: b.Session}] {
 		epoch := v.s.backend.Info().Epoch
 		mac := r.key.Block(epoch, n, b.Client, b.Session, b.Digest)
@@ -123,6 +131,7 @@ func (v *vouching) read(peer int, reads []*message.Read) {
 	for i, m := range reads {
 		ops[i] = m.Op
 	}
+
 	var answered atomic.Int32
 	v.s.backend.AnswerReadsOf(peer, reads[0].Owner, ops, func(i int, epoch uint64, result []byte, ok bool) {
 		out[i].ID = reads[i].ID
@@ -144,6 +153,7 @@ func (v *vouching) sendReads(peer int, reads []*message.Read, out []message.Vouc
 			batch.Read(&o.MAC, v.issuer.Key(m.Ticket), o.Epoch, m.Nonce, m.Op, o.Digest)
 		}
 	}
+
 	batch.Flush()
 	for i := range out {
 		v.s.send(peer, &out[i])

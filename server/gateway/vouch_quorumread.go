@@ -102,16 +102,20 @@ func (q *quorumReads) begin(
 		done(r, false)
 		return
 	}
+
 	q.s.backend.AnswerReadsOf(q.s.index, owner, [][]byte{op}, func(_ int, epoch uint64, result []byte, ok bool) {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		switch {
 		case q.byID[r.query.ID] == nil:
+			// The read has already timed out.
 		case !ok || q.bytes+len(result) > maxReadResults:
 			q.end(r, false)
 		default:
 			q.bytes += len(result)
-			r.epoch, r.result, r.digest = epoch, bytes.Clone(result), q.s.cluster.ValueDigest(result)
+			r.epoch = epoch
+			r.result = bytes.Clone(result)
+			r.digest = q.s.cluster.ValueDigest(result)
 			q.decide(r)
 		}
 	})
@@ -130,9 +134,14 @@ func (q *quorumReads) admit(r *quorumRead) bool {
 	if !cputime.Fits(q.byOwner[r.query.Owner], len(q.byID), maxQuorumReads) || len(r.query.Op) > message.MaxReadBytes {
 		return false
 	}
+
 	q.byOwner[r.query.Owner]++
 	q.last++
-	r.query.ID, q.byID[q.last] = q.last, r
+	r.query.ID = q.last
+	q.byID[q.last] = r
+
+	// Asking just enough peers for a quorum saves the others the work. All are asked if too few of the fastest can be
+	// reached, or to find out how fast they are.
 	q.ask(r, q.fastest)
 	if !r.possible() || !q.measured || q.probe() {
 		q.ask(r, allPeers)
@@ -144,14 +153,16 @@ func (q *quorumReads) admit(r *quorumRead) bool {
 
 // ask sends the query to each of the given peers that has not been asked yet.
 func (q *quorumReads) ask(r *quorumRead, peers uint64) {
-	for _, t := range r.tickets {
-		if (peers&^r.asked)&(1<<t.Replica) == 0 || t.Replica == q.s.index || !slices.Contains(*r.members, t.Replica) {
+	for _, ticket := range r.tickets {
+		wanted := (peers&^r.asked)&(1<<ticket.Replica) != 0
+		if !wanted || ticket.Replica == q.s.index || !slices.Contains(*r.members, ticket.Replica) {
 			continue
 		}
+
 		m := r.query
-		m.Ticket = t.Ticket
-		if q.s.send(t.Replica, &m) {
-			r.open |= 1 << t.Replica
+		m.Ticket = ticket.Ticket
+		if q.s.send(ticket.Replica, &m) {
+			r.open |= 1 << ticket.Replica
 		}
 	}
 	r.asked |= peers
@@ -161,15 +172,20 @@ func (q *quorumReads) ask(r *quorumRead, peers uint64) {
 func (q *quorumReads) take(from int, m *message.Voucher) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
+	// Only the first answer of a peer that was asked counts, or a faulty one could make up a quorum by itself.
 	r := q.byID[m.ID]
 	if r == nil || r.open&(1<<from) == 0 {
 		return
 	}
+
 	r.open &^= 1 << from
 	r.answers++
 	if r.answers == r.needs() {
 		q.measure(r)
 	}
+
+	// Until this replica has its own answer, there is nothing to compare the voucher with.
 	r.vouchers = append(r.vouchers, wire.Voucher{Replica: from, Epoch: m.Epoch, Digest: m.Digest, MAC: m.MAC})
 	if !r.digest.IsZero() {
 		q.decide(r)
@@ -195,6 +211,9 @@ func (q *quorumReads) decide(r *quorumRead) {
 	if !r.possible() {
 		q.ask(r, allPeers)
 	}
+
+	// Reconfigure installs a new list of members, so comparing the pointers shows whether the voters that this read is
+	// counting are still the current ones.
 	switch {
 	case r.members != q.s.members.Load(), !r.possible():
 		q.end(r, false)
@@ -204,13 +223,16 @@ func (q *quorumReads) decide(r *quorumRead) {
 }
 
 func (q *quorumReads) end(r *quorumRead, ok bool) {
+	// Only a read that asked all peers shows which are the fastest. The vouchers are in the order of their arrival.
 	if ok && r.asked == allPeers {
 		q.fastest = 0
 		for _, v := range r.vouchers[:r.needs()] {
 			q.fastest |= 1 << v.Replica
 		}
 	}
-	if q.byOwner[r.query.Owner]--; q.byOwner[r.query.Owner] == 0 {
+
+	q.byOwner[r.query.Owner]--
+	if q.byOwner[r.query.Owner] == 0 {
 		delete(q.byOwner, r.query.Owner)
 	}
 	delete(q.byID, r.query.ID)
@@ -226,6 +248,7 @@ func (q *quorumReads) watch() {
 		case <-q.s.stopping:
 			return
 		}
+
 		for waiting := true; waiting; {
 			select {
 			case now := <-time.After(readHedge):
@@ -242,10 +265,12 @@ func (q *quorumReads) watch() {
 func (q *quorumReads) expire(now time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	timeout := maxReadTimeout
 	if q.measured {
 		timeout = min(timeout, readTimeout+readTrips*q.roundTrip)
 	}
+
 	for _, r := range q.byID {
 		switch age := now.Sub(r.began); {
 		case age > timeout:

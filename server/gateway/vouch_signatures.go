@@ -53,7 +53,8 @@ func newSigning(s *Server) *signing {
 	g := &signing{s: s, callers: newCallRate(maxProofs)}
 	g.drafter, _ = s.backend.(backend.Drafter)
 	for i := range g.peers {
-		g.peers[i], g.inquiries[i] = rate.NewLimiter(2*maxProofs, 2*maxProofs), rate.NewLimiter(1, proofAttempts)
+		g.peers[i] = rate.NewLimiter(2*maxProofs, 2*maxProofs)
+		g.inquiries[i] = rate.NewLimiter(1, proofAttempts)
 	}
 	return g
 }
@@ -84,9 +85,13 @@ func (g *signing) sign(id uint64, d *backend.Draft) *message.Signature {
 
 // serve answers a peer's question, unless the peer has used up its budget. It signs outside the executor.
 func (g *signing) serve(peer int, q *message.FetchSignature) {
-	if g.drafter != nil && g.peers[peer].Allow() {
-		g.drafter.Draft(peer, q, func(d *backend.Draft) { go func() { g.s.send(peer, g.sign(q.ID, d)) }() })
+	if g.drafter == nil || !g.peers[peer].Allow() {
+		return
 	}
+
+	g.drafter.Draft(peer, q, func(d *backend.Draft) {
+		go func() { g.s.send(peer, g.sign(q.ID, d)) }()
+	})
 }
 
 // take passes on the first signature that a peer sends for an open question.
@@ -108,6 +113,8 @@ type poll struct {
 func (g *signing) ask(q *message.FetchSignature, own bool) *poll {
 	p := &poll{members: *g.s.members.Load(), asked: 1}
 	q.ID = rand.Uint64()
+
+	// The channel has room for one signature from each member and for this replica's own, so take never blocks.
 	p.arriving = make(chan peerSignature, len(p.members)+1)
 	for _, peer := range p.members {
 		g.awaited.Store(peerQuestion{peer: peer, id: q.ID}, p.arriving)
@@ -124,6 +131,7 @@ func (g *signing) finish(p *poll, q *message.FetchSignature, d *backend.Draft) {
 	if d != nil {
 		ours = backend.Draft{Statement: d.Statement, N: d.N, Anchor: d.Anchor}
 	}
+
 	go func() {
 		if subject := provable[pbftv1.Subject(q.Subject)]; subject != "" && ours.Statement != nil {
 			g.keepFalse(p, subject, &ours)
@@ -139,45 +147,58 @@ func (g *signing) finish(p *poll, q *message.FetchSignature, d *backend.Draft) {
 func (g *signing) gather(
 	ctx context.Context, q message.FetchSignature, own bool, patience time.Duration,
 ) (*backend.Draft, error) {
-	var d *backend.Draft
-	s, p, drafted := g.s, g.ask(&q, own), make(chan *backend.Draft, 1)
-	defer func() { g.finish(p, &q, d) }()
+	s := g.s
+	poll := g.ask(&q, own)
+	var draft *backend.Draft
+	defer func() { g.finish(poll, &q, draft) }()
+
+	drafted := make(chan *backend.Draft, 1)
 	g.drafter.Draft(s.index, &q, func(d *backend.Draft) { drafted <- d })
 	select {
-	case d = <-drafted:
+	case draft = <-drafted:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-s.stopping:
 		return nil, errStopping
 	}
-	if d.Err != nil {
-		return nil, d.Err
+	if draft.Err != nil {
+		return nil, draft.Err
 	}
+
+	// A small question can have a large answer, which stays in memory while the signatures are awaited.
 	if l, ok := ctx.Value(loadKey{}).(*load); ok {
-		if err := l.add(len(d.Answer.GetResult()) + len(d.Receipt.GetOp()) + len(d.Receipt.GetResult())); err != nil {
+		size := len(draft.Answer.GetResult()) + len(draft.Receipt.GetOp()) + len(draft.Receipt.GetResult())
+		if err := l.add(size); err != nil {
 			return nil, err
 		}
 	}
-	p.arriving <- peerSignature{peer: s.index, Signature: g.sign(q.ID, d)}
-	voters := quorum.NewVoters(d.Anchor.Voters...)
-	needed := signedanswer.Needed(d.Anchor, d.Answer)
+
+	// This replica's signature is counted like any other, and so only if the replica has a vote.
+	poll.arriving <- peerSignature{peer: s.index, Signature: g.sign(q.ID, draft)}
+
+	voters := quorum.NewVoters(draft.Anchor.Voters...)
+	needed := signedanswer.Needed(draft.Anchor, draft.Answer)
 	if own {
 		needed = 1
-	} else if d.Receipt != nil { // The verifier's file may list newcomers as if they had a vote.
-		needed = min(voters.Quorum(), request.KeyHolders(d.Anchor.Keys).WitnessesWithNewcomer())
+	} else if draft.Receipt != nil {
+		// The verifier's file may list newcomers as if they had a vote.
+		needed = min(voters.Quorum(), request.KeyHolders(draft.Anchor.Keys).WitnessesWithNewcomer())
 	}
+
 	// The round trip may be longer than measured, so there is no hurry unless a second attempt could end differently.
 	late := time.After(patience + time.Second)
 	failure := errFewSigners
-	for open := p.asked; needed > 0 && open >= needed; open-- {
+	for open := poll.asked; needed > 0 && open >= needed; open-- {
 		select {
-		case m := <-p.arriving:
-			p.heard = append(p.heard, m)
+		case m := <-poll.arriving:
+			poll.heard = append(poll.heard, m)
 			switch {
 			case !voters.Has(m.peer) || m.Bytes == [crypto.SignatureSize]byte{}:
-			case g.addSignature(d, m):
+				// The replica has no vote, or had no answer to sign. Neither is a disagreement.
+			case g.addSignature(draft, m):
 				needed--
 			default:
+				// The voter may have answered from another state, in which case a second attempt could succeed.
 				late = time.After(patience)
 				failure = errNoAgreement
 			}
@@ -187,10 +208,11 @@ func (g *signing) gather(
 			open = 0
 		}
 	}
+
 	if needed > 0 {
 		return nil, fmt.Errorf("%w; try another replica", failure)
 	}
-	return d, nil
+	return draft, nil
 }
 
 var errFewSigners = errors.New("too few replicas sign its answer: they are down, behind, or run an earlier release")
@@ -199,7 +221,9 @@ var errFewSigners = errors.New("too few replicas sign its answer: they are down,
 // signatures that only ZIP 215 accepts, because they are slow to verify in other languages.
 func (g *signing) addSignature(d *backend.Draft, m peerSignature) bool {
 	tag, signed := signedBytes(d.Receipt != nil, d.Statement, m.Signature)
-	replica, signed := uint32(m.peer), crypto.SignedBytes(d.Anchor.Cluster, tag, signed)
+	signed = crypto.SignedBytes(d.Anchor.Cluster, tag, signed)
+	replica := uint32(m.peer)
+
 	switch {
 	case !g.verifier.Strict(zip215.Signed{Key: d.Anchor.Keys[m.peer], Message: signed, Signature: m.Bytes[:]}),
 		!signedanswer.FitsJSON(m.N, m.TimeUS):

@@ -56,19 +56,21 @@ func (u *subscriptions) open(key sessionKey, out *outbox, handle uint32, tickets
 	if len(tickets) == 0 {
 		return nil
 	}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.byID) >= maxSubscriptions {
 		return nil
 	}
+
 	u.last++
-	x := &subscription{id: u.last, key: key, out: out, handle: handle}
-	u.byID[x.id] = x
+	sub := &subscription{id: u.last, key: key, out: out, handle: handle}
+	u.byID[sub.id] = sub
 	for _, t := range tickets {
-		x.peers = append(x.peers, peerProgress{ticket: t})
-		u.send(x, t)
+		sub.peers = append(sub.peers, peerProgress{ticket: t})
+		u.send(sub, t)
 	}
-	return x
+	return sub
 }
 
 func (u *subscriptions) send(x *subscription, t wire.Ticket) {
@@ -76,23 +78,27 @@ func (u *subscriptions) send(x *subscription, t wire.Ticket) {
 }
 
 // close ends a subscription, which may be nil, and sends the client any blocks that were waiting for vouchers.
-func (u *subscriptions) close(x *subscription) {
-	if x == nil {
+func (u *subscriptions) close(sub *subscription) {
+	if sub == nil {
 		return
 	}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	delete(u.byID, x.id)
-	for _, p := range x.peers {
-		u.send(x, wire.Ticket{Replica: p.ticket.Replica})
+	delete(u.byID, sub.id)
+
+	// A blank ticket tells the peer that the subscription has ended.
+	for _, p := range sub.peers {
+		u.send(sub, wire.Ticket{Replica: p.ticket.Replica})
 	}
-	x.out.wake.Ring()
+	sub.out.wake.Ring()
 }
 
 // renew sends all subscriptions to a peer again.
 func (u *subscriptions) renew(peer int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	for _, x := range u.byID {
 		if p := x.peer(peer); p != nil {
 			u.send(x, p.ticket)
@@ -108,48 +114,58 @@ func (x *subscription) peer(index int) *peerProgress {
 }
 
 // block queues this replica's own results. Large results are sent at once, without waiting for vouchers.
-func (u *subscriptions) block(x *subscription, b wire.Block) {
+func (u *subscriptions) block(sub *subscription, b wire.Block) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	x.out.queueBlock(b)
+
+	sub.out.queueBlock(b)
 	if !isSmall(b.Results) {
-		x.out.wake.Ring()
+		sub.out.wake.Ring()
 	}
-	x.own = b.N
-	for i := range x.peers {
-		x.peers[i].ahead = 0
+
+	sub.own = b.N
+	for i := range sub.peers {
+		sub.peers[i].ahead = 0
 	}
-	u.tryAnswer(x, b.N)
+	u.tryAnswer(sub, b.N)
 }
 
 // take queues a peer's voucher for the client.
 func (u *subscriptions) take(from int, m *message.Voucher) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	x := u.byID[m.ID]
-	if x == nil || m.N <= x.answered {
+
+	sub := u.byID[m.ID]
+	if sub == nil || m.N <= sub.answered {
 		return // This is the usual case: f other peers were faster.
 	}
-	p := x.peer(from)
-	if p == nil || p.ahead >= maxAhead {
+	peer := sub.peer(from)
+	if peer == nil || peer.ahead >= maxAhead {
 		return
 	}
-	p.n = m.N
-	p.ahead++
-	x.out.queueVoucher(wire.Voucher{Handle: x.handle, Replica: from, N: m.N, Epoch: m.Epoch, Digest: m.Digest, MAC: m.MAC})
-	u.tryAnswer(x, min(m.N, x.own))
+
+	peer.n = m.N
+	peer.ahead++
+	sub.out.queueVoucher(wire.Voucher{
+		Handle: sub.handle, Replica: from, N: m.N, Epoch: m.Epoch, Digest: m.Digest, MAC: m.MAC,
+	})
+
+	// The peer may be ahead, and its voucher is of no use to the client without this replica's results.
+	u.tryAnswer(sub, min(m.N, sub.own))
 }
 
 // tryAnswer wakes the client if f peers have reached batch n, which this replica has executed.
-func (u *subscriptions) tryAnswer(x *subscription, n uint64) {
+func (u *subscriptions) tryAnswer(sub *subscription, n uint64) {
 	reached := 0
-	for _, p := range x.peers {
+	for _, p := range sub.peers {
 		if p.n >= n {
 			reached++
 		}
 	}
-	if n > x.answered && reached >= protocol.MaxFaulty(len(*u.s.members.Load())) {
-		x.answered = n
-		x.out.wake.Ring()
+
+	// Together with this replica's own results, f vouchers make the f+1 replies that the client needs.
+	if n > sub.answered && reached >= protocol.MaxFaulty(len(*u.s.members.Load())) {
+		sub.answered = n
+		sub.out.wake.Ring()
 	}
 }
