@@ -66,13 +66,15 @@ func (p *proxy) countMessages(data []byte, of protoreflect.MessageDescriptor, de
 			return nil // Unmarshal will stop here too, and report the error.
 		}
 		if f := of.Fields().ByNumber(number); f != nil && f.Message() != nil && kind == protowire.BytesType {
-			own, *total = own+1, *total+1
+			own++
+			*total++
 			if own > 3*p.o.txnOps() { // A transaction has three lists.
 				return rpctypes.ErrGRPCTooManyOps
 			}
 			if *total > p.o.messages() || depth > maxNesting {
 				return statusOf(op.ErrTxnTooLarge)
 			}
+
 			_, _, tag := protowire.ConsumeTag(data)
 			inner, _ := protowire.ConsumeBytes(data[tag:])
 			if err := p.countMessages(inner, f.Message(), depth+1, total); err != nil {
@@ -110,7 +112,9 @@ func (b *body) Read(p []byte) (int, error) {
 		b.due.Store(&due)
 		_ = b.stream.SetReadDeadline(due) // This fails only if the connection is closed.
 	}
-	b.size, b.messages = b.size+n, b.messages+bytes.Count(p[:n], []byte("{")) // Keys and values are in base64.
+
+	b.size += n
+	b.messages += bytes.Count(p[:n], []byte("{")) // Keys and values are in base64.
 	b.largest = max(b.largest, b.size+b.messages*messageCost)
 	refusal := b.held.resize(b.largest)
 	switch {
@@ -123,6 +127,7 @@ func (b *body) Read(p []byte) (int, error) {
 	case refusal == nil:
 		return n, err
 	}
+
 	b.refusal.Store(&refusal)
 	b.cancel()
 	return 0, refusal
@@ -170,7 +175,8 @@ func writeCallError(
 		if c := http.NewResponseController(w); b.stream == nil && c.EnableFullDuplex() == nil {
 			w.Header().Set("Connection", "close")
 			defer func() { // Many clients read no response before they have sent the whole request.
-				_, _ = c.Flush(), b.held.resize(0)
+				_ = c.Flush()
+				_ = b.held.resize(0)
 				_, _ = io.Copy(io.Discard, b.ReadCloser)
 			}()
 		}

@@ -49,10 +49,13 @@ func (p *proxy) describeLease(ctx context.Context, o *op.Op) (*op.Result, error)
 	if r == nil || r.Error != op.ErrLeaseFull || !p.store.extended.Load() {
 		return r, err
 	}
+
 	if r, err = p.store.do(ctx, &op.Op{Kind: o.Kind, Lease: o.Lease}); err != nil {
 		return nil, err
 	}
-	j, keys := joiner{p: p}, op.Response{Rest: &op.Rest{At: op.After(r.Revision)}}
+
+	j := joiner{p: p}
+	keys := op.Response{Rest: &op.Rest{At: op.After(r.Revision)}}
 	defer j.release()
 	all := op.Span{Key: []byte{0}, End: []byte{0}}
 	err = j.complete(ctx, &op.Request{Kind: op.Range, Span: all, Lease: o.Lease, KeysOnly: true}, &keys)

@@ -105,7 +105,8 @@ func (f *feed) hasWatches() bool {
 
 // run serves the attached watches until ctx ends.
 func (f *feed) run(ctx context.Context) {
-	batch, revision := uint64(0), int64(0) // The store had no later revision at that batch.
+	batch := uint64(0)
+	revision := int64(0) // The store had no later revision at that batch.
 	for await(ctx, f.due) {
 		joining, from := f.prepare()
 		head := f.head.Load()
@@ -113,6 +114,7 @@ func (f *feed) run(ctx context.Context) {
 			f.publish(joining, &page{from: from, next: from, revision: revision})
 			continue
 		}
+
 		p, err := f.fetch(ctx, head, from, joining)
 		switch {
 		case err != nil:
@@ -122,6 +124,7 @@ func (f *feed) run(ctx context.Context) {
 			revision = p.revision
 			f.publish(joining, p)
 		}
+
 		if err != nil || p.more || p.compacted != 0 {
 			f.due.Ring()
 		}
@@ -256,8 +259,12 @@ func (f *feed) attach(w *watch) {
 	if w.attached {
 		return
 	}
+
 	delete(w.stream.behind, w)
-	w.attached, f.attached[w], f.joining[w] = true, struct{}{}, struct{}{}
+	w.attached = true
+	f.attached[w] = struct{}{}
+	f.joining[w] = struct{}{}
+
 	f.needed.Ring()
 	f.due.Ring()
 }

@@ -1,7 +1,6 @@
 package etcdproxy
 
 import (
-	"cmp"
 	"context"
 	"path"
 	"slices"
@@ -112,17 +111,23 @@ func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 	return func(srv any, stream grpc.ServerStream) error {
 		p.countRequest(stream.Context(), "stream")
 		p.noticeCredentials(stream.Context())
+
 		if !streams.take(1) {
 			return rpctypes.ErrGRPCRequestTooManyRequests
 		}
 		defer streams.release(1)
+
 		if err := p.awaitCheck(stream.Context()); err != nil {
 			return err
 		}
+
 		return p.whileServing(stream.Context(), func(ctx context.Context) error {
 			s := &admittedStream{ServerStream: stream, p: p, held: reservation{of: &p.decoded}, ctx: ctx}
 			defer s.held.end()
-			return cmp.Or(handle(srv, s), ctx.Err()) // Observe may return nil when it is interrupted.
+			if err := handle(srv, s); err != nil {
+				return err
+			}
+			return ctx.Err() // Observe may return nil when it is interrupted.
 		})
 	}
 }

@@ -92,6 +92,7 @@ func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Reques
 	}
 	defer b.held.end()
 	r = r.WithContext(context.WithValue(ctx, bodyKey{}, b))
+
 	duplex := r.URL.Path == "/v3/watch" || r.URL.Path == "/v3/lease/keepalive"
 	switch {
 	case websocket.IsWebSocketUpgrade(r):
@@ -100,17 +101,22 @@ func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Reques
 			return // The caller has been told why.
 		}
 		defer s.close()
-		w, r.Method, b.ReadCloser, b.stream = s, http.MethodPost, s.requests, http.NewResponseController(s)
+		w = s
+		r.Method = http.MethodPost
+		b.ReadCloser = s.requests
+		b.stream = http.NewResponseController(s)
 	case r.ContentLength > p.o.bodyBytes():
 		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
 		return
 	case duplex:
 		// The caller may send more requests after the first response. The call below fails only for HTTP/2, which is always
 		// full duplex.
-		b.ReadCloser, b.stream = r.Body, http.NewResponseController(w)
+		b.ReadCloser = r.Body
+		b.stream = http.NewResponseController(w)
 		_ = b.stream.EnableFullDuplex()
 		w.Header().Set("Connection", "close") // The generated handler may still be reading the body when it returns.
 	}
+
 	r.Body = b
 	api.ServeHTTP(countedWriter{ResponseWriter: w, unread: &p.joined}, r)
 }

@@ -159,6 +159,7 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
 	}
 	q.KeysOnly = in.GetKeysOnly()
+
 	const lastChunk = 10 // As in etcd, more pairs than this take at least two messages.
 	last := new(pb.RangeResponse)
 	sent := int64(0)
@@ -170,6 +171,7 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 		if last.Header == nil {
 			last.Header = p.header(r.Revision)
 		}
+
 		p.omitLeases(in, &r.Response)
 		pairs := r.Response.Pairs
 		slices.SortStableFunc(pairs, orderOf(in).Compare) // Like etcd, this sorts each page on its own.
@@ -179,11 +181,14 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 		}
 		sent += int64(len(pairs))
 		last.Count += r.Response.Count
+
 		page = r.Response.NextPage(&page.Request)
 		if page == nil {
 			early := max(len(pairs)-lastChunk, 0)
-			pairs, last.Kvs = pairs[:early], keyValues(pairs[early:])
+			last.Kvs = keyValues(pairs[early:])
+			pairs = pairs[:early]
 		}
+
 		if len(pairs) > 0 {
 			err = stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: keyValues(pairs)}})
 		}
@@ -191,5 +196,6 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 			return err
 		}
 	}
+
 	return stream.Send(&pb.RangeStreamResponse{RangeResponse: last})
 }

@@ -109,8 +109,10 @@ func (a Address) URL(ln net.Listener) string {
 		if name, err := os.Hostname(); err == nil && tcp.IP.IsUnspecified() {
 			host = name
 		}
-		scheme, where = "http", net.JoinHostPort(host, strconv.Itoa(tcp.Port))
+		scheme = "http"
+		where = net.JoinHostPort(host, strconv.Itoa(tcp.Port))
 	}
+
 	if a.Secure {
 		scheme += "s"
 	}

@@ -240,15 +240,19 @@ func (p *page) responsesFor(w *watch) (responses []sizedResponse) {
 func firstResponse(w *watch, events []*mvccpb.Event) (r *pb.WatchResponse, size int) {
 	count := 0
 	for count < len(events) {
-		end, more := count+1, eventSize(events[count])
+		end := count + 1
+		more := eventSize(events[count])
 		for !w.fragment && end < len(events) && events[end].Kv.ModRevision == events[count].Kv.ModRevision {
-			end, more = end+1, more+eventSize(events[end])
+			more += eventSize(events[end])
+			end++
 		}
+
 		if count > 0 && size+more > responseBytes {
 			break
 		}
 		count = end
 		size += more
 	}
+
 	return &pb.WatchResponse{WatchId: w.id, Events: events[:count], Fragment: w.fragment && count < len(events)}, size
 }

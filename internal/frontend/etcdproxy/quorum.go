@@ -97,7 +97,9 @@ func isRejection(err error) bool {
 
 // record publishes the outcome of a check, and logs any change. It must not be called concurrently.
 func (s *store) record(ctx context.Context, r *op.Result, err error) {
-	q, wasLost := s.quorum, s.quorum.lost()
+	q := s.quorum
+	wasLost := s.quorum.lost()
+
 	serving := healthv1.HealthCheckResponse_NOT_SERVING
 	problem := rpctypes.ErrGRPCNoLeader
 	switch {
@@ -108,17 +110,20 @@ func (s *store) record(ctx context.Context, r *op.Result, err error) {
 	case isRejection(err):
 		problem = explain(ctx, err)
 	}
+
 	lost := err != nil && !isRejection(err)
 	if lost {
 		q.lose()
 	} else if wasLost {
 		q.regain()
 	}
+
 	q.health.SetServingStatus("", serving)
 	before := q.latest.Swap(&problem)
 	if before == nil {
 		close(q.checked)
 	}
+
 	switch failed := before != nil && *before != nil; {
 	case lost && !wasLost:
 		s.log.Warn("the cluster does not answer", "err", err)

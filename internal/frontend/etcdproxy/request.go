@@ -31,12 +31,14 @@ func (p *proxy) rangeRequest(q *pb.RangeRequest) (op.Request, error) {
 	if len(q.GetKey()) > 0 && (!knownOrder || !knownTarget) { // etcd complains about a missing key first.
 		return op.Request{}, rpctypes.ErrGRPCInvalidSortOption
 	}
+
 	r := op.Request{
 		Kind: op.Range, Span: op.Span{Key: q.GetKey(), End: q.GetRangeEnd()}, Revision: q.GetRevision(),
 		MinMod: q.GetMinModRevision(), MaxMod: q.GetMaxModRevision(),
 		MinCreate: q.GetMinCreateRevision(), MaxCreate: q.GetMaxCreateRevision(),
 		KeysOnly: q.GetKeysOnly() && q.GetSortTarget() != pb.RangeRequest_VALUE, CountOnly: q.GetCountOnly(),
 	}
+
 	switch limit := q.GetLimit(); {
 	case limit <= 0 || limit == math.MaxInt64:
 	// If a request has a sort target but no order and no filter, etcd applies the limit before it sorts.
@@ -44,7 +46,9 @@ func (p *proxy) rangeRequest(q *pb.RangeRequest) (op.Request, error) {
 		r.Limit = limit + 1 // The extra pair shows whether there are more.
 	// The replicas can walk the keys backwards for any limit, but they rank only so many by another field.
 	case p.store.extended.Load() && (q.GetSortTarget() == pb.RangeRequest_KEY || limit < op.MaxRanked):
-		r.Limit, r.Order, r.KeysOnly = limit+1, orderOf(q), q.GetKeysOnly()
+		r.Limit = limit + 1
+		r.Order = orderOf(q)
+		r.KeysOnly = q.GetKeysOnly()
 	}
 	return r, nil
 }

@@ -42,27 +42,33 @@ func (p *proxy) sendSnapshot(stream pb.Maintenance_SnapshotServer, history bool)
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	path := filepath.Join(dir, "db")
 	if err := writePacked(path, func(db *bbolt.DB) error { return p.export(stream.Context(), db, history) }); err != nil {
 		return err
 	}
+
 	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = file.Close() }()
 	size, _ := file.Seek(0, io.SeekEnd) // Clients refuse an empty snapshot.
-	for hash, left := sha256.New(), size; err == nil; {
-		if left == 0 {
-			return stream.Send(&pb.SnapshotResponse{Blob: hash.Sum(nil), Version: version})
-		}
+
+	hash := sha256.New()
+	for left := size; left > 0; {
 		blob := make([]byte, min(left, 32<<10))
-		_, err = file.ReadAt(blob, size-left)
+		if _, err := file.ReadAt(blob, size-left); err != nil {
+			return err
+		}
 		hash.Write(blob)
 		left -= int64(len(blob))
-		err = cmp.Or(err, stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(left), Blob: blob, Version: version}))
+
+		if err := stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(left), Blob: blob, Version: version}); err != nil {
+			return err
+		}
 	}
-	return err
+	return stream.Send(&pb.SnapshotResponse{Blob: hash.Sum(nil), Version: version})
 }
 
 // writePacked creates a database without free space, because etcd counts the whole file towards its quota. The pairs
@@ -74,15 +80,21 @@ func writePacked(path string, fill func(*bbolt.DB) error) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _, _ = draft.Close(), os.Remove(path+".draft") }()
+	defer func() {
+		_ = draft.Close()
+		_ = os.Remove(path + ".draft")
+	}()
 	if err := fill(draft); err != nil {
 		return err
 	}
+
 	packed, err := bbolt.Open(path, 0o600, options)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(bbolt.Compact(packed, draft, transactionBytes), packed.Close())
+	err = bbolt.Compact(packed, draft, transactionBytes)
+	closeErr := packed.Close()
+	return cmp.Or(err, closeErr)
 }
 
 // export writes the keys as they were before the compacted revision, the events since then, and the leases.
@@ -94,6 +106,7 @@ func (p *proxy) export(ctx context.Context, db *bbolt.DB, history bool) error {
 	if !history {
 		now.Compacted = now.Revision + 1 // A watch may start at the compacted revision, so that one must lack no event.
 	}
+
 	leaseOf := make(map[string]int64)
 	index := uint64(0)
 	if err := p.history(ctx, max(now.Compacted, 1), now.Revision, func(pairs []op.Pair) error {
@@ -109,9 +122,14 @@ func (p *proxy) export(ctx context.Context, db *bbolt.DB, history bool) error {
 	}); err != nil {
 		return err
 	}
-	return cmp.Or(putAll(db, "meta", []string{"scheduled", "finished"}, func(_ int, stage string) ([]byte, []byte) {
+
+	if err := putAll(db, "meta", []string{"scheduled", "finished"}, func(_ int, stage string) ([]byte, []byte) {
 		return []byte(stage + "CompactRev"), revisionKey(now.Compacted, 0)
-	}), p.exportLeases(ctx, db, slices.Collect(maps.Values(leaseOf))))
+	}); err != nil {
+		return err
+	}
+
+	return p.exportLeases(ctx, db, slices.Collect(maps.Values(leaseOf)))
 }
 
 // history calls visit with pages of the pairs as they were before the revision first, and then of the changes from
@@ -141,11 +159,15 @@ func (p *proxy) history(ctx context.Context, first, last int64, visit func([]op.
 // exportLeases writes the current leases and those in ids. One that has just ended expires soon after a restore.
 func (p *proxy) exportLeases(ctx context.Context, db *bbolt.DB, ids []int64) error {
 	list, err := p.LeaseLeases(ctx, nil)
+	if err != nil {
+		return err
+	}
 	for _, l := range list.GetLeases() {
 		ids = append(ids, l.GetID())
 	}
 	slices.Sort(ids)
 	ids = slices.DeleteFunc(slices.Compact(ids), func(id int64) bool { return id == 0 })
+
 	ttls := make([]int64, len(ids))
 	asking, ctx := errgroup.WithContext(ctx)
 	asking.SetLimit(maxKeepAlives)
@@ -156,10 +178,14 @@ func (p *proxy) exportLeases(ctx context.Context, db *bbolt.DB, ids []int64) err
 			return err
 		})
 	}
-	return cmp.Or(err, asking.Wait(), putAll(db, "lease", ids, func(i int, id int64) ([]byte, []byte) {
+	if err := asking.Wait(); err != nil {
+		return err
+	}
+
+	return putAll(db, "lease", ids, func(i int, id int64) ([]byte, []byte) {
 		value := append(binary.AppendUvarint([]byte{1 << 3}, uint64(id)), 2<<3) // These are protobuf's fields 1 and 2.
 		return binary.BigEndian.AppendUint64(nil, uint64(id)), binary.AppendUvarint(value, uint64(ttls[i]))
-	}))
+	})
 }
 
 func putAll[T any](db *bbolt.DB, bucket string, items []T, encode func(int, T) (key, value []byte)) error {

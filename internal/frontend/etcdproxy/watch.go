@@ -181,14 +181,18 @@ func (s *watchStream) status(ctx context.Context) (*op.Result, error) {
 // etcd that lags, a watch may then start a little early, but never before anything that this proxy has reported.
 func (s *watchStream) startingPoint(ctx context.Context) (*op.Result, error) {
 	s.feed.mu.Lock()
-	few, compactions := len(s.watches) < manyWatches, s.p.store.compactions.Load()
+	few := len(s.watches) < manyWatches
+	compactions := s.p.store.compactions.Load()
 	s.feed.mu.Unlock()
+
 	if few || compactions != s.groupCompactions || time.Now().After(s.groupUntil) {
 		now, err := s.status(ctx)
 		if err != nil {
 			return nil, err
 		}
-		s.groupStatus, s.groupUntil, s.groupCompactions = now, time.Now().Add(groupPeriod), compactions
+		s.groupStatus = now
+		s.groupUntil = time.Now().Add(groupPeriod)
+		s.groupCompactions = compactions
 	} else {
 		s.groupStatus.Revision = max(s.groupStatus.Revision, s.p.store.reported.Load())
 	}
@@ -301,10 +305,12 @@ func (s *watchStream) requestProgress(ctx context.Context) error {
 	if ignored {
 		return nil
 	}
+
 	now, err := s.status(ctx)
 	if err != nil {
 		return err
 	}
+
 	s.feed.mu.Lock()
 	defer s.feed.mu.Unlock()
 	for _, w := range s.watches {
@@ -312,10 +318,12 @@ func (s *watchStream) requestProgress(ctx context.Context) error {
 			return nil
 		}
 	}
+
 	if s.progressWanted == 0 { // An earlier request must not be put off for ever by later ones.
 		s.progressWanted = now.Revision
 	}
-	s.progressLatest, s.feed.asking[s] = now.Revision, struct{}{}
+	s.progressLatest = now.Revision
+	s.feed.asking[s] = struct{}{}
 	s.reportProgress()
 	return nil
 }
@@ -326,6 +334,7 @@ func (s *watchStream) reportProgress() {
 	if s.progressWanted == 0 {
 		return
 	}
+
 	next := int64(0)
 	for _, w := range s.watches {
 		w.sync()
@@ -334,14 +343,17 @@ func (s *watchStream) reportProgress() {
 		}
 		next = w.next
 	}
+
 	s.progressWanted = 0
 	delete(s.feed.asking, s)
 	if next == 0 { // etcd does not answer on a stream without watches.
 		return
 	}
+
 	s.enqueue(&pb.WatchResponse{Header: s.p.header(next - 1), WatchId: noWatch}, controlSize)
 	if next <= s.progressLatest {
-		s.progressWanted, s.feed.asking[s] = s.progressLatest, struct{}{}
+		s.progressWanted = s.progressLatest
+		s.feed.asking[s] = struct{}{}
 	}
 }
 

@@ -51,4 +51,8 @@ func (s *socket) Write(b []byte) (n int, err error) {
 	return len(b), err
 }
 
-func (s *socket) close() { _, _ = s.requests.Close(), s.conn.Close() } // Nothing can be done about an error.
+func (s *socket) close() {
+	// Nothing can be done about an error.
+	_ = s.requests.Close()
+	_ = s.conn.Close()
+}

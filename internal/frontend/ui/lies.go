@@ -39,16 +39,19 @@ func (b *batchSketch) explainOutvoted() (text string) {
 	if b.own == nil {
 		return ""
 	}
+
 	accepted := b.own.answer
 	right := b.voters.Where(func(i int) bool {
 		return slices.ContainsFunc(b.own.events, func(e event) bool { return e.peer == i && e.answer == accepted })
 	})
+
 	for i, a := range b.Arrows {
 		e, ok := b.first(clientLane, func(e event) bool {
 			return e.peer == a.From && e.answer != answer{} && e.answer.number == accepted.number
 		})
 		if ok && a.To == clientLane && b.voters.Vouch(right) && !right.Has(a.From) {
-			b.Arrows[i].False, b.outvoted = true, b.outvoted.With(a.From)
+			b.Arrows[i].False = true
+			b.outvoted = b.outvoted.With(a.From)
 			b.setRole(a.From, "outvoted")
 			text += fmt.Sprintf(" Replica %d replied %q, but was outvoted: the client accepted %q from %s.",
 				a.From, e.answer.text, accepted.text, health.Names(right))

@@ -37,20 +37,24 @@ type logLine struct {
 // streamLog sends a page of the log, oldest first, as one line of JSON for each entry that f+1 voters confirm. The page
 // begins at the position in the parameter "from", or ends just before the position in "before".
 func (s *Server) streamLog(w http.ResponseWriter, r *http.Request) {
-	read, text := s.linesFrom, r.URL.Query().Get("from")
+	read := s.linesFrom
+	text := r.URL.Query().Get("from")
 	if r.URL.Query().Has("before") {
-		read, text = s.linesBefore, r.URL.Query().Get("before")
+		read = s.linesBefore
+		text = r.URL.Query().Get("before")
 	}
 	at, err := feed.ParsePosition(text)
 	if err != nil {
 		fail(w, failure{status: http.StatusBadRequest, text: capital(quote(err.Error())) + "."})
 		return
 	}
+
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	out := json.NewEncoder(w)
 	flusher := http.NewResponseController(w)
 	lines := 0
 	_ = flusher.Flush() // If the browser has disconnected, the first write will fail too.
+
 	for line := range read(r.Context(), at) {
 		lines++
 		if out.Encode(line) != nil || flusher.Flush() != nil || lines == logPage {
@@ -118,9 +122,11 @@ func (s *Server) linesBetween(
 		if err != nil {
 			return nil, false, err
 		}
+
 		if page.Gap {
 			last := page.Next.Batch - 1
-			entries, lines = nil, []logLine{noticef(last, "The batches just before %d are no longer kept.", last+1)}
+			entries = nil
+			lines = []logLine{noticef(last, "The batches just before %d are no longer kept.", last+1)}
 		}
 		for i := range page.Entries {
 			if page.Entries[i].Before(end) {
@@ -131,6 +137,7 @@ func (s *Server) linesBetween(
 			break
 		}
 	}
+
 	complete = lines == nil
 	for _, e := range entries {
 		lines = append(lines, s.logLineOf(e))

@@ -68,9 +68,12 @@ type claim struct {
 
 func (s *Server) overview() *overview {
 	o := summarise(s.watcher.snapshot())
-	o.Client, o.Keys, o.Demo = quote(s.client.ID()), s.hasKey(), s.o.Controls != nil
+	o.Client = quote(s.client.ID())
+	o.Keys = s.hasKey()
+	o.Demo = s.o.Controls != nil
 	o.Samples, o.Journal = s.watcher.history()
 	o.Proposals = s.proposals.get()
+
 	if o.Demo {
 		o.EarlyCommit = s.o.Controls.EarlyCommit()
 		for i := range o.Replicas {
@@ -91,20 +94,24 @@ func summarise(s *snapshot) *overview {
 		o.Problems = append(o.Problems, problemOf(p))
 	}
 	o.Verdict = verdict(s)
+
 	if id, known := s.view.Known.ID(); known {
 		o.Cluster = hex.EncodeToString(id[:4])
 	}
 	application, _ := health.Agreed(s.Cluster, (*health.Claim).GetStateMachine)
-	o.Application, o.Executed = quote(application), optional(s.Reached((*health.Claim).GetLastExecuted))
+	o.Application = quote(application)
+	o.Executed = optional(s.Reached((*health.Claim).GetLastExecuted))
 	o.Latest = optional(s.reached(func(r replica) (uint64, bool) {
 		n := r.last().report.trace.GetLatestBatch()
 		return n, n != 0
 	}))
+
 	liars := s.liars()
 	owners := s.view.Found.Owners()
 	for _, r := range s.Replicas {
 		v := replicaView{Index: r.Index, Address: quote(r.Addr), Votes: s.Voters.Has(r.Index), State: s.State(&r)}
-		v.Caught, v.Owner = liars.Has(r.Index), quote(owners[strconv.Itoa(r.Index)])
+		v.Caught = liars.Has(r.Index)
+		v.Owner = quote(owners[strconv.Itoa(r.Index)])
 		if s.Claim(r.Index) != nil {
 			v.Claim = claimOf(s.polled[r.Index].last())
 			v.Claim.Differs = o.Position != nil && v.Claim.Position != *o.Position

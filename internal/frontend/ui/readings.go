@@ -83,7 +83,9 @@ func (r replica) window() (first, last reading, ok bool) {
 	if len(r.readings) < 2 {
 		return first, last, false
 	}
-	first, last = r.readings[0], r.last()
+
+	first = r.readings[0]
+	last = r.last()
 	return first, last, last.status.GetPid() == first.status.GetPid() && last.answered.After(first.answered) &&
 		last.status.GetExecutedRequests() >= first.status.GetExecutedRequests()
 }

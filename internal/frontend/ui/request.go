@@ -106,10 +106,13 @@ func (b *batchSketch) addClient() {
 
 // explain adds the marks, the phases and the summary.
 func (b *batchSketch) explain() {
-	b.Batch, b.Title = b.n, fmt.Sprintf("Batch %d", b.n)
+	b.Batch = b.n
+	b.Title = fmt.Sprintf("Batch %d", b.n)
+
 	b.drawMarks(kindPrepared, "prepared", func(event) string { return "is prepared" })
 	b.drawMarks(kindCommitted, "committed", func(event) string { return "has committed the batch" })
 	b.drawMarks(kindExecuted, "executed", func(event) string { return "has executed the batch" })
+
 	start := b.explainProposal()
 	early := b.voters.Vouch(b.early)
 	if early {
@@ -118,6 +121,7 @@ func (b *batchSketch) explain() {
 		b.explainVotes(start)
 	}
 	b.explainReplies()
+
 	b.Summary = fmt.Sprintf("This batch holds %s.", count(b.requests, "request", "requests"))
 	if b.own != nil {
 		b.Summary = fmt.Sprintf("The request “%s” was ordered in this batch.", b.own.op)
