@@ -113,7 +113,9 @@ func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position) bool {
 	if !slices.ContainsFunc(o.Spans, func(s op.Span) bool { return s.Contains(rec.Key) }) {
 		return true
 	}
-	event, size := op.Event{Pair: rec.Pair}, pairSize(&rec.Pair)
+
+	event := op.Event{Pair: rec.Pair}
+	size := pairSize(&rec.Pair)
 	if o.PrevKV && rec.Version != 1 {
 		r.spend(2 * getCost)
 		// An imported history may lack the previous version.
@@ -122,6 +124,7 @@ func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position) bool {
 			size += pairSize(event.Prev)
 		}
 	}
+
 	if !r.fits(size) {
 		return false
 	}

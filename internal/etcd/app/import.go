@@ -29,6 +29,7 @@ func Import(
 	a.meta.compacted = compacted
 	a.meta.swept.Revision = max(compacted, 1)
 	a.meta.revision = max(compacted, 1)
+
 	fits := true
 	err := each(func(p op.Pair) error {
 		if p.Mod != at.Revision {
@@ -38,9 +39,11 @@ func Import(
 		if p.Mod < 1 || a.meta.revision > op.MaxRaisedRevision || at.Index == math.MaxUint16 {
 			return fmt.Errorf("revision %d is not between 1 and 2^46, or holds more than 65535 keys; write them again", p.Mod)
 		}
+
 		if old, ok := latest[string(p.Key)]; ok && p.Mod < compacted {
 			st.Delete(a.key.at(old))
 		}
+
 		r := record{kind: putRecord, Pair: p}
 		if p.Version == 0 {
 			r.kind = deleteRecord
@@ -52,6 +55,7 @@ func Import(
 		}
 		return nil
 	})
+
 	done := Imported{Revision: a.meta.revision, Spanning: make(map[int64]bool)}
 	roots := make(map[int64]string)
 	for key, at := range latest {
@@ -62,6 +66,7 @@ func Import(
 		if r.Lease == 0 {
 			continue
 		}
+
 		// In etcd, a key whose lease is missing never expires. Here, the lease of every key must exist.
 		ttls[r.Lease] = cmp.Or(ttls[r.Lease], op.MaxTTL)
 		root, _, _ := strings.Cut(strings.TrimPrefix(key, "/"), "/")
@@ -70,11 +75,15 @@ func Import(
 		}
 		roots[r.Lease] = root
 	}
+
 	for id, ttl := range ttls {
 		ttl = min(max(ttl, op.MinTTL), op.MaxTTL)
 		fits = fits && a.saveLease(st, &lease{id: id, ttl: ttl, deadlineUS: maxStepUS + ttl*secondUS})
 	}
-	a.meta.aged, a.meta.aging = a.meta.revision, a.meta.revision // The history counts towards no space's share.
+
+	// The history counts towards no space's share.
+	a.meta.aged = a.meta.revision
+	a.meta.aging = a.meta.revision
 	a.saveMeta(st)
 	if s := a.snapshot(st); err == nil && (!fits || s.crowded()) {
 		err = fmt.Errorf("the data exceeds 3/4 of max_state_bytes, which is %d; set it to twice the file's size", s.limit)

@@ -165,10 +165,13 @@ func (n *node) split(i int) {
 		left.moveItems(half, right.node)
 		right.first = strings.Clone(right.key(0)) // The separator outlives the buffer.
 	} else {
-		left.children, right.children = slices.Clone(left.children[:half]), slices.Clone(left.children[half:])
+		right.children = slices.Clone(left.children[half:])
+		left.children = slices.Clone(left.children[:half])
 		right.first = right.children[0].first
 	}
-	left.summary, right.summary = left.summarize(), right.summarize()
+
+	left.summary = left.summarize()
+	right.summary = right.summarize()
 	n.children[i] = left
 	n.children = slices.Insert(n.children, i+1, right)
 }

@@ -65,10 +65,13 @@ func (n *node) removeItem(i int) {
 
 // moveItems moves item i and all later items to right, which must be empty.
 func (n *node) moveItems(i int, right *node) {
-	n.slots, right.slots = slices.Clone(n.slots[:i]), slices.Clone(n.slots[i:])
+	right.slots = slices.Clone(n.slots[i:])
+	n.slots = slices.Clone(n.slots[:i])
 	if n.overflows != nil {
-		n.overflows, right.overflows = slices.Clone(n.overflows[:i]), slices.Clone(n.overflows[i:])
+		right.overflows = slices.Clone(n.overflows[i:])
+		n.overflows = slices.Clone(n.overflows[:i])
 	}
+
 	for _, half := range []*node{right, n} {
 		half.repack(n.packed.String(), 0)
 		half.dropEmptyOverflows()
@@ -94,8 +97,10 @@ func (n *node) repack(old string, spare int) {
 	n.packed.Reset()
 	n.packed.Grow(n.packedBytes() + spare)
 	for i := range n.slots {
-		s, start := &n.slots[i], n.packed.Len()
+		s := &n.slots[i]
+		start := n.packed.Len()
 		n.packed.WriteString(old[s.keyStart:s.keyEnd])
-		s.keyStart, s.keyEnd = uint32(start), uint32(n.packed.Len())
+		s.keyStart = uint32(start)
+		s.keyEnd = uint32(n.packed.Len())
 	}
 }

@@ -68,7 +68,8 @@ func (ls *leases) next() *lease {
 }
 
 func (ls *leases) add(l *lease) {
-	l.renewedIn, ls.renewedIn = ls.batch, ls.batch
+	l.renewedIn = ls.batch
+	ls.renewedIn = ls.batch
 	ls.owned[l.owner]++
 	ls.byID.ReplaceOrInsert(uint64(l.id), l)
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
@@ -87,7 +88,8 @@ func (ls *leases) remove(l *lease) {
 func (ls *leases) renew(l *lease, deadlineUS int64) {
 	ls.byExpiry.Delete(l.expiry())
 	l.deadlineUS = deadlineUS
-	l.renewedIn, ls.renewedIn = ls.batch, ls.batch
+	l.renewedIn = ls.batch
+	ls.renewedIn = ls.batch
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
 }
 

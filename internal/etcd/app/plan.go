@@ -193,13 +193,18 @@ func (p *plan) put(q *op.Request) op.Error {
 	if q.Lease != 0 && p.app.leases.get(q.Lease) == nil {
 		return op.ErrLeaseNotFound
 	}
+
 	c := change{record: record{kind: putRecord}, space: p.app.spaces.Find(q.Key)}
 	c.Pair = op.Pair{Key: q.Key, Value: q.Value, Create: p.at.revision + 1, Version: 1, Lease: q.Lease}
 	p.work += getCost
 	p.touch(len(q.Key) + len(q.Value))
+
 	if it := p.app.index.find(q.Key); it.slot != nil && it.last.exists() && it.deletedIn != p.app.serial {
 		old := p.app.pair(p.st, it.last)
-		c.Create, c.Version, c.oldLease, c.oldSize = old.Create, old.Version+1, old.Lease, charge(&old)
+		c.Create = old.Create
+		c.Version = old.Version + 1
+		c.oldLease = old.Lease
+		c.oldSize = charge(&old)
 		if q.IgnoreLease {
 			c.Lease = old.Lease
 		}
@@ -211,6 +216,7 @@ func (p *plan) put(q *op.Request) op.Error {
 	} else if q.IgnoreValue || q.IgnoreLease {
 		return op.ErrKeyNotFound
 	}
+
 	p.changes = append(p.changes, c)
 	return p.checkLimits()
 }
@@ -259,6 +265,7 @@ func (p *plan) walkWithPuts(span op.Span, visit func(item) bool) {
 			p.work += getCost
 		}
 	}
+
 	rest := span
 	puts := walker{since: never, deletes: true}
 	puts.visit = func(put item) bool {
@@ -269,11 +276,14 @@ func (p *plan) walkWithPuts(span op.Span, visit func(item) bool) {
 		if replaced := a.index.find(key); replaced.slot != nil {
 			replaced.deletedIn = a.serial
 		}
+
 		more := visit(put)
-		rest.Key, put.last = key, newStamp(put.last.position(), true)
+		rest.Key = key
+		put.last = newStamp(put.last.position(), true)
 		p.work += 2 * getCost
 		return more
 	}
+
 	puts.walk(&p.puts, span)
 	a.index.walk(rest, never, visit)
 }

@@ -47,12 +47,15 @@ func (u *usage) add(c *change) {
 		size = int(c.Version)*quotaOverhead + c.keyBytes
 		keys = int(c.Version)
 	}
+
 	u.young += size
 	if c.oldSize > 0 {
-		u.live, u.deletions = u.live-c.oldSize, u.deletions-deletionSize(keys, len(c.Key)+c.keyBytes)
+		u.live -= c.oldSize
+		u.deletions -= deletionSize(keys, len(c.Key)+c.keyBytes)
 	}
 	if c.kind == putRecord {
-		u.live, u.deletions = u.live+size, u.deletions+deletionSize(1, len(c.Key))
+		u.live += size
+		u.deletions += deletionSize(1, len(c.Key))
 	}
 }
 
@@ -97,8 +100,10 @@ func (a *App) measure(st statemachine.View, prefix string) (u usage) {
 				u.aging += quotaOverhead + len(it.key()) + len(a.pair(st, s).Value)
 			}
 		}
+
 		if it.last.exists() {
-			u.live, u.deletions = u.live+int(it.size), u.deletions+deletionSize(1, len(it.key()))
+			u.live += int(it.size)
+			u.deletions += deletionSize(1, len(it.key()))
 		}
 		return true
 	})

@@ -83,6 +83,7 @@ func (r *reader) answer(o *op.Op) op.Result {
 	if result.Error != op.OK {
 		return result
 	}
+
 	switch o.Kind {
 	case op.KindRequest:
 		if o.Long {
@@ -96,15 +97,18 @@ func (r *reader) answer(o *op.Op) op.Result {
 			r.respond(&o.Request, &result.Response, op.After(r.at.revision))
 		}
 	case op.KindPage:
-		result.Revision, result.Error = 0, r.page(o, &result.Response)
+		result.Error = r.page(o, &result.Response)
+		result.Revision = 0
 	case op.KindEvents:
 		r.events(o, &result)
 		return result
 	case op.KindStatus:
-		result.Compacted, result.Full = r.at.compacted, r.at.alarmed()
+		result.Compacted = r.at.compacted
+		result.Full = r.at.alarmed()
 		result.Used = int64(r.at.used)
 		result.Limit = int64(r.at.limit)
 	}
+
 	explain(&result, o, r.at.compacted)
 	return result
 }

@@ -21,12 +21,14 @@ type runs map[op.Position][]string
 
 // appendToRun plans the deletion of it. It extends the last change if it can, unless that is before the index first.
 func (a *App) appendToRun(changes []change, first int, it item, lease int64) []change {
-	last, space := len(changes)-1, a.spaces.Find([]byte(it.key()))
+	last := len(changes) - 1
+	space := a.spaces.Find([]byte(it.key()))
 	if last < first || changes[last].space != space || changes[last].Version >= runKeys ||
 		changes[last].oldSize >= runBytes {
 		run := record{kind: runRecord, Pair: op.Pair{Create: int64(it.last), Lease: lease}}
 		changes = append(changes, change{record: run, space: space})
 	}
+
 	c := &changes[len(changes)-1]
 	c.Version++
 	c.oldSize += int(it.size)
@@ -40,17 +42,21 @@ func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
 	if !ok || run.Version < 1 || run.Version > runKeys {
 		return false
 	}
+
 	keys := make([]string, 0, run.Version)
 	w := walker{since: never, deletes: true}
 	w.visit = func(it item) bool {
 		if run.Lease == 0 || it.lease == run.Lease {
-			it.ended, it.last, it.size = it.last, newStamp(at, true), 0
+			it.ended = it.last
+			it.last = newStamp(at, true)
+			it.size = 0
 			a.setLease(it, 0, run.space)
 			keys = append(keys, it.key())
 		}
 		return len(keys) < cap(keys)
 	}
 	w.walk(&a.index, op.Span{Key: first.Key, End: []byte{0}})
+
 	a.runs[at] = keys
 	return len(keys) == cap(keys)
 }

@@ -139,9 +139,11 @@ func parseRecord(b []byte, revision int64) (r record, ok bool) {
 	if len(b) < 2 {
 		return r, false
 	}
+
 	r.kind = recordKind(b[0])
 	r.Mod = revision
 	b = b[1:]
+
 	ok = true
 	number := func() int64 {
 		v, n := binary.Varint(b)
@@ -149,15 +151,20 @@ func parseRecord(b []byte, revision int64) (r record, ok bool) {
 		ok = ok && n > 0
 		return v
 	}
+
 	switch r.kind {
 	case deleteRecord:
 		r.Key = b
 	case gapRecord:
 		r.Create = number()
 	case runRecord:
-		r.Create, r.Version, r.Lease = number(), number(), number()
+		r.Create = number()
+		r.Version = number()
+		r.Lease = number()
 	case putRecord:
-		r.Create, r.Version, r.Lease = number(), number(), number()
+		r.Create = number()
+		r.Version = number()
+		r.Lease = number()
 		n := number()
 		if n < 1 || n > int64(len(b)) {
 			return r, false

@@ -58,6 +58,7 @@ func (o *Op) Decode(b []byte) Error {
 	if d.byte() != Version {
 		d.fail(ErrMalformed)
 	}
+
 	kind := Kind(d.byte())
 	d.extended = kind&ExtendedBit != 0
 	*o = Op{Kind: kind &^ ExtendedBit, Extended: d.extended}
@@ -69,6 +70,7 @@ func (o *Op) Decode(b []byte) Error {
 		o.Kind = kind &^ shortBits
 		o.Short = true
 	}
+
 	switch o.Kind {
 	case KindRequest:
 		d.request(&o.Request, 1)
@@ -93,7 +95,8 @@ func (o *Op) Decode(b []byte) Error {
 	case KindCompact, KindRaise:
 		o.Revision = d.int()
 	case KindGrant:
-		o.Lease, o.TTL = d.int(), d.int()
+		o.Lease = d.int()
+		o.TTL = d.int()
 	case KindRevoke, KindKeepAlive, KindLeases:
 		o.Lease = d.int()
 	case KindTimeToLive:
@@ -102,6 +105,7 @@ func (o *Op) Decode(b []byte) Error {
 	default:
 		d.fail(ErrMalformed)
 	}
+
 	if o.datable() && len(d.b) > 0 && d.b[0] != 0 { // A time of 0 must be left out.
 		o.SentUS = d.int()
 	}
@@ -146,8 +150,12 @@ func (d *decoder) request(q *Request, level int) {
 	case Range:
 		q.Span = d.span()
 		d.flags(&q.KeysOnly, &q.CountOnly)
-		q.Revision, q.Limit = d.int(), d.int()
-		q.MinMod, q.MaxMod, q.MinCreate, q.MaxCreate = d.int(), d.int(), d.int(), d.int()
+		q.Revision = d.int()
+		q.Limit = d.int()
+		q.MinMod = d.int()
+		q.MaxMod = d.int()
+		q.MinCreate = d.int()
+		q.MaxCreate = d.int()
 		if d.extended {
 			q.Order.By = d.byte()
 			d.flags(&q.Order.Descending, &q.Abridged)
@@ -156,7 +164,8 @@ func (d *decoder) request(q *Request, level int) {
 	case Put:
 		q.Key = d.bytes()
 		d.flags(&q.PrevKV, &q.IgnoreValue, &q.IgnoreLease)
-		q.Lease, q.Value = d.int(), d.bytes()
+		q.Lease = d.int()
+		q.Value = d.bytes()
 	case Delete:
 		q.Span = d.span()
 		d.flags(&q.PrevKV)
@@ -168,7 +177,8 @@ func (d *decoder) request(q *Request, level int) {
 		for i := range q.Compares {
 			d.compare(&q.Compares[i])
 		}
-		q.Success, q.Failure = d.branch(level+1), d.branch(level+1)
+		q.Success = d.branch(level + 1)
+		q.Failure = d.branch(level + 1)
 	default:
 		d.fail(ErrMalformed)
 	}
@@ -194,10 +204,13 @@ func (c *Compare) append(b []byte, extended bool) []byte {
 }
 
 func (d *decoder) compare(c *Compare) {
-	c.Span, c.Target, c.Relation = d.span(), Target(d.byte()), Relation(d.byte())
+	c.Span = d.span()
+	c.Target = Target(d.byte())
+	c.Relation = Relation(d.byte())
 	if d.extended && !c.Single() {
 		c.Checked = Checked{Revision: d.int(), Below: d.bytes()}
 	}
+
 	if c.Target == TargetValue {
 		c.Value = d.bytes()
 	} else {

@@ -75,7 +75,8 @@ func (d *decoder) result(r *Result) {
 	case KindRequest, KindPage:
 		d.response(&r.Response, 1)
 	case KindEvents:
-		r.Compacted, r.Next = d.int(), d.position()
+		r.Compacted = d.int()
+		r.Next = d.position()
 		d.flags(&r.More)
 		r.Events = list[Event](d.count(minPairSize))
 		for i := range r.Events {
@@ -85,12 +86,15 @@ func (d *decoder) result(r *Result) {
 			r.Ahead = append(r.Ahead, d.int())
 		}
 	case KindStatus:
-		r.Compacted, r.Used, r.Limit = d.int(), d.int(), d.int()
+		r.Compacted = d.int()
+		r.Used = d.int()
+		r.Limit = d.int()
 		d.flags(&r.Full)
 	case KindGrant, KindKeepAlive:
 		r.TTL = d.int()
 	case KindTimeToLive:
-		r.TTL, r.GrantedTTL = d.int(), d.int()
+		r.TTL = d.int()
+		r.GrantedTTL = d.int()
 		r.Keys = list[[]byte](d.count(1))
 		for i := range r.Keys {
 			r.Keys[i] = d.bytes()
@@ -163,7 +167,8 @@ func (r *Response) append(b []byte) []byte {
 }
 
 func (d *decoder) response(r *Response, level int) {
-	r.Kind, r.Revision = RequestKind(d.byte()), d.int()
+	r.Kind = RequestKind(d.byte())
+	r.Revision = d.int()
 	switch r.Kind {
 	case Txn:
 		if level > MaxTxnDepth {
@@ -183,10 +188,12 @@ func (d *decoder) response(r *Response, level int) {
 	default:
 		d.fail(ErrMalformed)
 	}
+
 	r.Pairs = list[Pair](d.count(minPairSize))
 	for i := range r.Pairs {
 		r.Pairs[i] = d.pair()
 	}
+
 	var incomplete, ranked bool
 	d.flags(&incomplete, &ranked)
 	if incomplete {

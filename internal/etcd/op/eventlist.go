@@ -19,7 +19,9 @@ func (l *EventList) Add(e *Event) {
 	if size := len(l.data); size > cap(l.data)-cap(l.data)/8 {
 		l.data = append(make([]byte, 0, 2*size), l.data...)
 	}
-	l.n, l.data = l.n+1, e.append(l.data)
+
+	l.n++
+	l.data = e.append(l.data)
 }
 
 // Reset empties l.

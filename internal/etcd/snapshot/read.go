@@ -97,6 +97,7 @@ func read(tx *bbolt.Tx, st statemachine.State, warn func([]string), done *app.Im
 	if meta == nil || leases == nil || keys == nil {
 		return errForeign
 	}
+
 	if users := tx.Bucket([]byte("authUsers")); users != nil && users.Stats().KeyN > 0 && !hasAuthentication(tx) {
 		warn([]string{"etcd's users and roles are not imported; see docs/etcd-migration.md#users-and-roles"})
 	}
@@ -122,18 +123,23 @@ func read(tx *bbolt.Tx, st statemachine.State, warn func([]string), done *app.Im
 			warn([]string{fmt.Sprintf("revision %d is too large a change to keep, so the history up to it is dropped", last)})
 		}
 	}
+
 	badLease := leases.ForEach(func(_, v []byte) error {
 		n, _, err := decode(v)
 		ttls[n[1]] = n[2]
 		return err
 	})
+
 	*done, err = app.Import(st, compacted, ttls, func(add func(op.Pair) error) error {
 		return keys.ForEach(func(k, v []byte) error {
 			n, b, err := decode(v) // A deletion has only a key.
-			p := op.Pair{Key: b[1], Create: n[2], Mod: revisionOf(k), Version: n[4], Value: b[5], Lease: n[6]}
-			return cmp.Or(err, add(p))
+			if err != nil {
+				return err
+			}
+			return add(op.Pair{Key: b[1], Create: n[2], Mod: revisionOf(k), Version: n[4], Value: b[5], Lease: n[6]})
 		})
 	})
+
 	if ids := slices.Sorted(maps.Keys(done.Spanning)); len(ids) > 0 {
 		warn([]string{fmt.Sprintf("leases with keys under several top-level prefixes: %d, such as %016x; if you put these "+
 			"prefixes into different spaces, only a writer of all of them can renew the lease", len(ids), uint64(ids[0]))})
