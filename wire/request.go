@@ -101,11 +101,15 @@ func (m *SessionRequest) Parse(b []byte) error {
 	n, err := count(b, "groups", "requests", 2, request.MaxGroup)
 	if err == nil && n.others > 0 {
 		other := new(SessionRequest) // Decoding into m would make it escape to the heap.
-		err = cmp.Or(protobuf.Decode(b, other, requestOpens), protobuf.Decode(b, other, requestRest))
+		err = protobuf.Decode(b, other, requestOpens)
+		if err == nil {
+			err = protobuf.Decode(b, other, requestRest)
+		}
 		m.Opens = other.Opens
 		m.Outcomes = other.Outcomes
 		m.Closes = other.Closes
 	}
+
 	if err == nil {
 		m.Reads, err = parseItems(m.Reads, b, fieldReads, "reads", n.reads, (*ReadQuery).parse)
 	}
@@ -220,7 +224,9 @@ func count(b []byte, list, elements string, inner, most int) (n counts, err erro
 func parseList[T, E any](
 	b []byte, name string, n, total int, parse func(*T, []byte, []E) ([]E, error),
 ) (list []T, err error) {
-	list, elements := room[T](n), room[E](total)
+	list = room[T](n)
+	elements := room[E](total)
+
 	for f := protobuf.Read(b); err == nil && f.Next(); {
 		if f.Key == 2<<3|protobuf.Bytes {
 			list = append(list, *new(T))

@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -160,11 +159,15 @@ func (m *SessionResponse) Parse(b []byte) error {
 	n, err := count(b, "blocks", "results", 5, math.MaxInt)
 	if err == nil && n.others > 0 {
 		other := new(SessionResponse) // Decoding into m would make it escape to the heap.
-		err = cmp.Or(protobuf.Decode(b, other, responseInfo), protobuf.Decode(b, other, responseRest))
+		err = protobuf.Decode(b, other, responseInfo)
+		if err == nil {
+			err = protobuf.Decode(b, other, responseRest)
+		}
 		m.Info = other.Info
 		m.Singles = other.Singles
 		m.Refusals = other.Refusals
 	}
+
 	if err == nil {
 		m.Reads, err = parseItems(m.Reads, b, fieldReads, "reads", n.reads, (*ReadAnswer).parse)
 	}

@@ -26,12 +26,14 @@ type service struct {
 
 // Connect serves a peer's Connect stream. It creates the link, and returns when the link closes.
 func (s *service) Connect(call grpc.BidiStreamingServer[pbftv1.ConnectRequest, pbftv1.ConnectResponse]) error {
-	t, remote := s.t, remoteAddr(call.Context())
+	t := s.t
+	remote := remoteAddr(call.Context())
 	e := t.epoch.Load()
 	p, err := t.greet(call, e)
 	if err != nil {
 		return err
 	}
+
 	l := newLink(p, remote, e, nil)
 	if err := p.hold(call.Context(), l); err != nil {
 		t.turnedAway(remote, p, err)
@@ -39,6 +41,7 @@ func (s *service) Connect(call grpc.BidiStreamingServer[pbftv1.ConnectRequest, p
 	}
 	t.conns.linked(remote, true)
 	defer t.conns.linked(remote, false)
+
 	l.start(call, func(s stream) error { return p.sayHello(s, e) })
 	<-l.closed // Returning earlier would end the stream.
 	return l.cause()
@@ -46,12 +49,14 @@ func (s *service) Connect(call grpc.BidiStreamingServer[pbftv1.ConnectRequest, p
 
 // Bulk serves a peer's Bulk stream, which must use the same connection as its link.
 func (s *service) Bulk(call grpc.BidiStreamingServer[pbftv1.BulkRequest, pbftv1.BulkResponse]) error {
-	t, remote := s.t, remoteAddr(call.Context())
+	t := s.t
+	remote := remoteAddr(call.Context())
 	e := t.epoch.Load()
 	p, err := t.greet(call, e)
 	if err != nil {
 		return err
 	}
+
 	l := p.held()
 	if l == nil || l.epoch != e || l.remote != remote || !l.claimBulk() {
 		err := status.Errorf(codes.FailedPrecondition, "replica %d must call Connect first, and then Bulk once on the same "+
@@ -60,10 +65,12 @@ func (s *service) Bulk(call grpc.BidiStreamingServer[pbftv1.BulkRequest, pbftv1.
 		t.turnedAway(remote, p, err)
 		return err
 	}
+
 	if err := p.sayHello(call, e); err != nil {
 		l.close(err)
 		return err
 	}
+
 	l.run(call, l.bulk)
 	<-l.closed
 	return l.cause()

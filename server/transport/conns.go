@@ -193,8 +193,10 @@ var errTalkative = fmt.Errorf("the connection sent more than %d bytes without es
 
 // Close implements net.Conn.
 func (c *conn) Close() error {
-	s, remote := c.conns, c.RemoteAddr().String()
+	s := c.conns
+	remote := c.RemoteAddr().String()
 	c.timer.Stop()
+
 	s.mu.Lock()
 	open := s.open[remote] == c
 	known := c.known
@@ -202,10 +204,12 @@ func (c *conn) Close() error {
 		delete(s.open, remote)
 	}
 	s.mu.Unlock()
+
 	if open && !known && s.t.ctx.Err() == nil {
 		s.t.strangers.warnIfLasting(s.t.log, "connection on the peer port closed: no replica introduced itself",
 			"remote", remote)
 	}
+
 	if err := c.Conn.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		return err
 	}

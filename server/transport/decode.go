@@ -199,11 +199,13 @@ func kindOf(b []byte) (kind int, v []byte, err error) {
 		switch num := f.Key >> 3; {
 		case f.Key&7 != protobuf.Bytes || (num > kindLast && kind != 0):
 		case kind == 0 || kind > kindLast:
-			kind, v = num, f.Data()
+			kind = num
+			v = f.Data()
 		default:
 			return 0, nil, reject(Malformed, "a message has both kind %d and kind %d", kind, num)
 		}
 	}
+
 	if f.Err == nil && kind == 0 {
 		return 0, nil, reject(Malformed, "a message has no kind")
 	}

@@ -189,7 +189,10 @@ func appendVote(b []byte, kind int, view, n uint64, d *crypto.Digest) []byte {
 	b = protobuf.AppendVarint(b, 1, view)
 	b = protobuf.AppendVarint(b, 2, n)
 	b = protobuf.AppendBytes(b, 3, d[:])
-	b[start+1], b[start+3] = byte(len(b)-start-2), byte(len(b)-start-4) // A vote is short, so each length is one byte.
+
+	// A vote is short, so each length is one byte.
+	b[start+1] = byte(len(b) - start - 2)
+	b[start+3] = byte(len(b) - start - 4)
 	return b
 }
 

@@ -105,11 +105,14 @@ func (p *peer) addr() string {
 func (p *peer) state() PeerState {
 	s := PeerState{Index: int(p.index), Address: p.addr(), Dropped: p.dropped.Load()}
 	if l := p.link.Load(); l != nil {
-		s.Connected, s.QueuedBytes = true, l.connect.queued()+l.bulk.queued()
+		s.Connected = true
+		s.QueuedBytes = l.connect.queued() + l.bulk.queued()
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.LastError, s.Reasons = p.lastError, maps.Clone(p.rejected)
+	s.LastError = p.lastError
+	s.Reasons = maps.Clone(p.rejected)
 	for _, n := range p.rejected {
 		s.Rejected += n
 	}

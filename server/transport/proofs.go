@@ -242,6 +242,7 @@ func (x *proofExchange) call(
 	if err != nil {
 		return nil, err
 	}
+
 	key, err := callerKey(grpcpeer.NewContext(ctx, &p))
 	if err != nil {
 		return nil, err
@@ -249,6 +250,8 @@ func (x *proofExchange) call(
 	if x.key != nil && !x.key.Equal(key) { // gRPC may have reconnected between two calls.
 		return nil, errors.New("the key at the other end changed during the exchange")
 	}
-	x.key, x.peerEpoch = key, out.GetEpoch()
+
+	x.key = key
+	x.peerEpoch = out.GetEpoch()
 	return out, nil
 }

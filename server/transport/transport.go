@@ -141,6 +141,7 @@ func New(o Options, h Handler) (*Transport, error) {
 	if o.Seed == 0 {
 		o.Seed = rand.Uint64()
 	}
+
 	t := &Transport{
 		o: o, h: h, log: o.Logger, self: message.ReplicaID(o.Index), digest: o.Config.Digest(),
 		loss:     rand.New(rand.NewPCG(o.Seed, uint64(o.Index))),
@@ -150,25 +151,29 @@ func New(o Options, h Handler) (*Transport, error) {
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.conns.init(t, n)
 	t.verified.init(n)
+
 	e, err := t.newEpoch(o.Epoch)
 	if err != nil {
 		return nil, err
 	}
 	t.epoch.Store(e)
+
 	t.peers = make([]*peer, n)
 	for i, node := range o.Config.Nodes {
 		if i != o.Index && !node.Removed {
 			t.peers[i] = newPeer(t, message.ReplicaID(i), o.peerAddrs(i))
 		}
 	}
+
 	if err := t.secure(); err != nil {
 		return nil, err
 	}
+
 	t.dial = wire.PeerDialOptions(maxReceived(o.Limits))
 	serve := wire.PeerServerOptions(maxReceived(o.Limits))
 	if o.Config.Keyed() {
-		t.dial, serve = append(t.dial, grpc.WithWriteBufferSize(tlsWriteBuffer)),
-			append(serve, grpc.WriteBufferSize(tlsWriteBuffer))
+		t.dial = append(t.dial, grpc.WithWriteBufferSize(tlsWriteBuffer))
+		serve = append(serve, grpc.WriteBufferSize(tlsWriteBuffer))
 	}
 	t.server = grpc.NewServer(append(serve,
 		grpc.Creds(t.accepts), grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(t.refuseClients))...)

@@ -82,6 +82,7 @@ func New(ln net.Listener, o Options) *Mux {
 	if o.Secure != nil {
 		o.Secure = boundHandshake(o.Secure)
 	}
+
 	closed, cancel := context.WithCancel(context.Background())
 	m := &Mux{
 		listener: ln,
@@ -91,14 +92,18 @@ func New(ln net.Listener, o Options) *Mux {
 		closed:   closed,
 	}
 	if l, ok := ln.(*refusal.Listener); ok {
-		m.report, m.waiting.report, m.open.report = l.Refused, l.Refused, l.Refused
+		m.report = l.Refused
+		m.waiting.report = l.Refused
+		m.open.report = l.Refused
 	}
 	m.close = sync.OnceValue(func() error {
 		cancel()
 		defer m.waiting.close()
 		return ln.Close()
 	})
-	m.grpc, m.http = newHalf(m), newHalf(m)
+
+	m.grpc = newHalf(m)
+	m.http = newHalf(m)
 	m.GRPC = m.grpc
 	m.HTTP = m.http
 	return m

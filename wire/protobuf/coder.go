@@ -56,7 +56,8 @@ func Decode[M any](b []byte, m M, describe func(*Coder, M)) error {
 // Decoder returns a Coder that decodes b, for calling a description directly. Unlike Decode, this lets the
 // message stay on the stack.
 func Decoder(b []byte) Coder {
-	c, f := Coder{b: b, decoding: true}, Read(b)
+	c := Coder{b: b, decoding: true}
+	f := Read(b)
 	for from := 0; f.Next(); from = f.pos {
 		s := &c.spans[(f.Key>>3)%len(c.spans)]
 		if s.to == 0 {
@@ -332,17 +333,23 @@ func OneOf[T any](
 		c.b = append(AppendLength(c.b, num, len(*v)), *v...)
 		return
 	}
+
 	var all []byte
 	f := Read(c.b)
 	for f.Next() {
 		switch f.Key { // the last occurrence wins
 		case num<<3 | Bytes:
-			*v, *isMessage, all = f.Data(), false, nil
+			*v = f.Data()
+			*isMessage = false
+			all = nil
 		case other<<3 | Bytes:
-			*v, *isMessage, all = nil, true, c.merge(all, f.Data())
+			*v = nil
+			*isMessage = true
+			all = c.merge(all, f.Data())
 		}
 	}
 	c.fail(f.Err)
+
 	if *isMessage {
 		c.in(name, Decode(all, m, describe))
 	}
