@@ -31,23 +31,26 @@ func (e *Engine) LatestEpoch() *message.Epoch { return e.epochs.latest() }
 
 // change orders an epoch with new settings, and returns the result for the administrator. The result is replicated
 // state, so its text and the order of the checks are frozen (see package rules).
-func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec, out *Output) (result string, err error) {
-	next, err := e.planChange(op, x)
+func (e *Engine) change(op *request.ConfigOp, exec *consensus.Exec, out *Output) (result string, err error) {
+	next, err := e.planChange(op, exec)
 	if err != nil {
 		return "", err
 	}
+
 	before := e.Administration()
 	e.epochs.next = next
 	if now := e.Administration(); now.AdminRules != before.AdminRules || !maps.Equal(now.Quotas, before.Quotas) {
 		// Some of the administrators' client ids may no longer be allowed.
 		out.Executed.Revoked = append(out.Executed.Revoked, request.AdminClient)
 	}
+
 	return rules.EpochBegins.With(next.Number, next.Boundary), nil
 }
 
 // planChange returns the epoch that a change would order, or the reason for refusing it.
-func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.Epoch, error) {
-	old, next := e.nextEpoch(x)
+func (e *Engine) planChange(op *request.ConfigOp, exec *consensus.Exec) (*message.Epoch, error) {
+	old, next := e.nextEpoch(exec)
+
 	// The change is checked under the rules in force, not under the rules that it asks for, so that a replica that does
 	// not know the new rules still gets the same result. The exception is version 0, which has no notion of versions: a
 	// change that involves versions is checked under version 1 instead.
@@ -55,35 +58,44 @@ func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.E
 	if op.Versioned || old.RulesVersion > 0 {
 		version = max(version, 1)
 	}
+
+	// A change holds all the settings, so one that was drafted from older settings would undo what has changed since.
 	if op.Change.From != e.SettingsDigest() {
 		return nil, rules.ChangedMeanwhile.In(version).Err()
 	}
 	if e.cfg.Settle == nil {
 		return nil, rules.CannotChange.Err()
 	}
-	settings, p, err := e.readChange(version, op.Change.Settings, &old)
-	if err == nil && p.MaxStateBytes < old.MaxStateBytes {
-		err = e.checkQuotas(e.spaces(), p.MaxStateBytes)
-	}
-	if err == nil && version > 0 {
-		err = e.checkStep(&old, &p, next)
-	}
-	if err == nil {
-		err = e.checkChange(version, &old, &p, next, rules.OwnersOf(settings).Leavers())
-	}
+
+	settings, params, err := e.readChange(version, op.Change.Settings, &old)
 	if err != nil {
 		return nil, err
 	}
+	if params.MaxStateBytes < old.MaxStateBytes {
+		if err := e.checkQuotas(e.spaces(), params.MaxStateBytes); err != nil {
+			return nil, err
+		}
+	}
+	if version > 0 {
+		if err := e.checkStep(&old, &params, next); err != nil {
+			return nil, err
+		}
+	}
+	if err := e.checkChange(version, &old, &params, next, rules.OwnersOf(settings).Leavers()); err != nil {
+		return nil, err
+	}
+
 	// New members cannot vote until they ask to, and removed members lose their vote. A replica whose key changes keeps
 	// its incarnation: either it still has the same disk, or it will ask to rejoin.
-	replicas := make([]message.Incarnation, p.N)
+	replicas := make([]message.Incarnation, params.N)
 	copy(replicas, next.Replicas)
-	for i, key := range p.Keys {
+	for i, key := range params.Keys {
 		if key == nil || i >= len(old.Keys) || old.Keys[i] == nil {
 			replicas[i] = message.Incarnation{}
 		}
 	}
-	next.Config = p.ConfigDigest
+
+	next.Config = params.ConfigDigest
 	next.Settings = slices.Clone(settings)
 	next.Replicas = replicas
 	return next, nil
@@ -93,28 +105,33 @@ func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.E
 // have, and the parameters derived from them.
 func (e *Engine) readChange(
 	version uint64, asked []byte, old *message.Params,
-) (settings []byte, p message.Params, err error) {
+) (settings []byte, params message.Params, err error) {
 	if version == 0 {
 		err = rules.RefuseVersions(e.cfg.Cluster, asked)
 		if err == nil {
-			p, err = e.cfg.Settle(asked)
+			params, err = e.cfg.Settle(asked)
 		}
-		return asked, p, err
+		return asked, params, err
 	}
+
+	// An older client knows neither the versions nor admin_quorum, and must not reset them by leaving them out.
 	settings = rules.KeepNewer(asked, versionsOf(old), old.AdminQuorum)
 	if len(settings) > request.MaxSettings {
-		return nil, p, rules.SettingsTooLarge.Err(request.MaxSettings, len(settings))
+		return nil, params, rules.SettingsTooLarge.Err(request.MaxSettings, len(settings))
 	}
+
+	// Settle understands organisations, but an old log must replay to the refusal that its rules gave.
 	if version < rules.OrganisationsSince {
 		if err := rules.RefuseOwners(settings); err != nil {
-			return nil, p, err
+			return nil, params, err
 		}
 	}
-	p, err = e.cfg.Settle(settings)
+
+	params, err = e.cfg.Settle(settings)
 	if err != nil && !rules.WellFormed(settings) {
 		err = rules.Malformed.Err()
 	}
-	return rules.Canonical(settings), p, err
+	return rules.Canonical(settings), params, err
 }
 
 // checkStep performs the checks that were added in version 1 of the rules.
@@ -122,18 +139,19 @@ func (e *Engine) readChange(
 // The last state of an epoch is certified by a quorum of that epoch. If several members of the quorum could leave at
 // once, they and one faulty replica might be the only replicas to have that state, and their retired keys could
 // certify a different state. So at most one replica may retire per epoch, counting changes that are already ordered.
-func (e *Engine) checkStep(old, p *message.Params, next *message.Epoch) error {
+func (e *Engine) checkStep(old, asked *message.Params, next *message.Epoch) error {
 	retired := 0
 	for _, i := range e.cfg.Members(e.epochs.now) {
-		if i < p.N && (next.Replicas[i].Number == 0 || !bytes.Equal(e.cfg.Keys[i], p.Keys[i])) {
+		if i < asked.N && (next.Replicas[i].Number == 0 || !bytes.Equal(e.cfg.Keys[i], asked.Keys[i])) {
 			retired++
 		}
 	}
+
 	switch {
-	case p.RulesVersion < old.RulesVersion:
-		return rules.VersionLowered.Err(rules.RulesVersionName, old.RulesVersion, p.RulesVersion)
-	case p.AppVersion < old.AppVersion:
-		return rules.VersionLowered.Err(rules.AppVersionName, old.AppVersion, p.AppVersion)
+	case asked.RulesVersion < old.RulesVersion:
+		return rules.VersionLowered.Err(rules.RulesVersionName, old.RulesVersion, asked.RulesVersion)
+	case asked.AppVersion < old.AppVersion:
+		return rules.VersionLowered.Err(rules.AppVersionName, old.AppVersion, asked.AppVersion)
 	case retired > 1:
 		return rules.TooManyReplaced.Err(retired)
 	}
@@ -143,43 +161,51 @@ func (e *Engine) checkStep(old, p *message.Params, next *message.Epoch) error {
 // checkChange refuses a change that would stop the cluster or that conflicts with the state. It may postpone
 // next.Boundary to suit the new checkpoint interval, unless the boundary has already been fixed by an earlier
 // request.
-func (e *Engine) checkChange(version uint64, old, p *message.Params, next *message.Epoch, leavers []int) error {
-	for _, i := range leavers { // Approvers are told that these replicas go, so none of them may bring in a key.
-		if i >= old.N || !bytes.Equal(old.Keys[i], p.Keys[i]) {
+func (e *Engine) checkChange(version uint64, old, asked *message.Params, next *message.Epoch, leavers []int) error {
+	// Approvers are told that these replicas go, so none of them may bring in a key.
+	for _, i := range leavers {
+		if i >= old.N || !bytes.Equal(old.Keys[i], asked.Keys[i]) {
 			return rules.NotALeaver.Err(i)
 		}
 	}
+
+	// Only the replicas that can already vote and will stay are counted. A new one votes only once it has asked to, and
+	// the others have to order that request.
 	votes := 0
 	for i := range next.Replicas {
-		if i < p.N && p.Keys[i] != nil && old.Keys[i] != nil && next.Replicas[i].Number > 0 && !slices.Contains(leavers, i) {
+		stays := i < asked.N && asked.Keys[i] != nil && old.Keys[i] != nil
+		if stays && next.Replicas[i].Number > 0 && !slices.Contains(leavers, i) {
 			votes++
 		}
 	}
-	clients := max(e.clients.Len(), e.clients.Reserved(p))
+
+	clients := max(e.clients.Len(), e.clients.Reserved(asked))
 	indexes := e.cfg.N
 	if version > 0 {
 		indexes = old.N // A replica that is still waiting to be added already has its index.
 	}
+
 	switch {
 	case e.cfg.N == 1 || votes < 4:
 		return rules.TooFewVotes.In(version).Err(votes)
-	case p.N < indexes:
-		return rules.FewerReplicas.In(version).Err(p.N, indexes)
-	case p.ClientWindow != e.cfg.ClientWindow:
+	case asked.N < indexes:
+		return rules.FewerReplicas.In(version).Err(asked.N, indexes)
+	case asked.ClientWindow != e.cfg.ClientWindow:
 		return rules.ClientWindowFixed.In(version).Err(e.cfg.ClientWindow)
-	case p.Limits.Signed != e.cfg.Limits.Signed:
+	case asked.Limits.Signed != e.cfg.Limits.Signed:
 		return rules.SigningFixed.Err()
-	case p.Limits.MaxBatchBytes < old.Limits.MaxBatchBytes:
+	case asked.Limits.MaxBatchBytes < old.Limits.MaxBatchBytes:
 		return rules.BatchBytesLowered.In(version).Err(old.Limits.MaxBatchBytes)
-	case p.MaxClients < clients:
-		return rules.MaxClientsInUse.In(version).Err(p.MaxClients, clients)
-	case next.Boundary%p.Interval == 0:
+	case asked.MaxClients < clients:
+		return rules.MaxClientsInUse.In(version).Err(asked.MaxClients, clients)
+	case next.Boundary%asked.Interval == 0:
 		return nil
 	case e.epochs.next != nil:
-		return rules.BoundaryFixed.In(version).Err(next.Boundary, p.Interval)
+		return rules.BoundaryFixed.In(version).Err(next.Boundary, asked.Interval)
 	}
+
 	// The boundary must be a checkpoint under both the old interval and the new one.
-	for next.Boundary%p.Interval != 0 {
+	for next.Boundary%asked.Interval != 0 {
 		next.Boundary += e.cfg.Interval
 	}
 	return nil
@@ -190,7 +216,8 @@ func (e *Engine) adoptParams() {
 	if now := e.epochs.now; now != nil {
 		p := e.paramsOf(now)
 		p.Epoch = e.cfg.Epoch
-		e.cfg.Params, e.leavers = p, rules.OwnersOf(now.Settings).Leavers()
+		e.cfg.Params = p
+		e.leavers = rules.OwnersOf(now.Settings).Leavers()
 		e.store.SetLimit(limitOf(&e.cfg))
 	}
 }

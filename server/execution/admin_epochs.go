@@ -55,7 +55,8 @@ func (s *epochs) isPlain() bool { return s.now == nil && s.next == nil }
 
 // describe adds the digests of the epochs to the description of a state.
 func (s *epochs) describe(to *message.State, c *Config) {
-	to.Epoch, to.ConfigDigest = s.number(c), s.now.ConfigDigest(c.Cluster, c.ConfigDigest)
+	to.Epoch = s.number(c)
+	to.ConfigDigest = s.now.ConfigDigest(c.Cluster, c.ConfigDigest)
 	if s.next != nil {
 		to.NextConfigDigest = s.next.ConfigDigest(c.Cluster, c.ConfigDigest)
 	}
@@ -84,6 +85,7 @@ func parseEpochs(c *Config, of *message.State, piece []byte) (epochs, error) {
 	if err != nil {
 		return s, err
 	}
+
 	got := message.State{}
 	s.describe(&got, c)
 	if s.now == nil { // A new member's configuration file differs from the one that the cluster began with.
@@ -103,24 +105,38 @@ func (e *Engine) needsEpochs(s *message.State) bool {
 // rejoin orders the next incarnation of a replica, provided that the request is validly signed, asks for the next
 // incarnation in sequence, and does not come too soon. The rate is limited because each epoch costs all replicas a
 // few hundred batches.
-func (e *Engine) rejoin(r request.Rejoin, g *request.GroupView, x *consensus.Exec) {
-	p, next := e.nextEpoch(x)
-	if r.Nonce == 0 || r.Replica >= len(next.Replicas) || r.Replica >= len(p.Keys) || p.Keys[r.Replica] == nil ||
-		!e.checkRejoin(r.Replica, p.Keys[r.Replica], g) {
-		return // Only a member can sign for itself, and the nonce 0 is reserved for first incarnations.
+func (e *Engine) rejoin(r request.Rejoin, group *request.GroupView, exec *consensus.Exec) {
+	params, next := e.nextEpoch(exec)
+
+	// Only a member can sign for itself, and the nonce 0 is reserved for first incarnations.
+	isMember := r.Replica < len(next.Replicas) && r.Replica < len(params.Keys) && params.Keys[r.Replica] != nil
+	if r.Nonce == 0 || !isMember || !e.checkRejoin(r.Replica, params.Keys[r.Replica], group) {
+		return
 	}
+
+	// Insisting on the next number makes it harmless to replay an old request.
 	old := &next.Replicas[r.Replica]
-	nowUS := x.TimeUS
+	if r.Incarnation != old.Number+1 {
+		return
+	}
+
+	// The agreed time may stand still after the clocks have been set back, which would prolong the pause. From version 1
+	// on, the rules therefore go by the proposer's clock.
+	nowUS := exec.TimeUS
 	if e.cfg.RulesVersion > 0 {
 		nowUS = e.run.wallUS
 	}
-	if r.Incarnation != old.Number+1 || !rules.PauseIsOver(e.cfg.RulesVersion, nowUS-old.BeganUS, e.cfg.RejoinPauseUS) {
+	if !rules.PauseIsOver(e.cfg.RulesVersion, nowUS-old.BeganUS, e.cfg.RejoinPauseUS) {
 		return
 	}
-	if old.Number == 0 { // Later incarnations only regain a vote, and a faulty replica could ask for any number of them.
-		e.recordAct(request.Act{Kind: request.ActJoin, By: crypto.FormatPublicKey(p.Keys[r.Replica]),
+
+	// The trail records only the first incarnation. Later ones merely regain a vote, and a faulty replica could ask for
+	// any number of them.
+	if old.Number == 0 {
+		e.recordAct(request.Act{Kind: request.ActJoin, By: crypto.FormatPublicKey(params.Keys[r.Replica]),
 			Changes: []request.Difference{{Name: fmt.Sprintf("nodes[%d].votes", r.Replica), Before: "no", After: "yes"}}})
 	}
+
 	*old = message.Incarnation{Number: r.Incarnation, Nonce: r.Nonce, BeganUS: nowUS}
 	e.epochs.next = next
 }
@@ -134,19 +150,23 @@ func (e *Engine) checkRejoin(replica int, key crypto.PublicKey, g *request.Group
 
 // nextEpoch returns the agreed values of the next epoch as ordered so far, and a copy of that epoch for the caller to
 // modify. If none has been ordered, it returns a new one, which begins one window after the first checkpoint at or
-// after batch x.
-func (e *Engine) nextEpoch(x *consensus.Exec) (message.Params, *message.Epoch) {
+// after the given batch.
+func (e *Engine) nextEpoch(exec *consensus.Exec) (message.Params, *message.Epoch) {
 	if old := e.epochs.next; old != nil {
 		next := *old
 		next.Replicas = slices.Clone(next.Replicas)
 		return e.paramsOf(&next), &next
 	}
-	k := e.cfg.Interval
+
+	// Replicas may already be voting on later numbers. But a number beyond this boundary enters a window only once a
+	// checkpoint that names the boundary is stable, so no correct replica votes past the end of the epoch.
+	interval := e.cfg.Interval
 	now := e.epochs.now
 	next := &message.Epoch{
-		Number: e.epochs.number(&e.cfg) + 1, Boundary: (x.N+k-1)/k*k + e.cfg.Window,
+		Number: e.epochs.number(&e.cfg) + 1, Boundary: (exec.N+interval-1)/interval*interval + e.cfg.Window,
 		Config: e.cfg.ConfigDigest, Replicas: make([]message.Incarnation, e.cfg.N),
 	}
+
 	if now != nil {
 		next.Settings = now.Settings
 	}
@@ -157,24 +177,25 @@ func (e *Engine) nextEpoch(x *consensus.Exec) (message.Params, *message.Epoch) {
 }
 
 // paramsOf returns the agreed values of an ordered epoch.
-func (e *Engine) paramsOf(x *message.Epoch) message.Params {
-	if x.Settings == nil || x.Config == e.cfg.ConfigDigest {
+func (e *Engine) paramsOf(epoch *message.Epoch) message.Params {
+	if epoch.Settings == nil || epoch.Config == e.cfg.ConfigDigest {
 		return e.cfg.Params
 	}
-	p, err := e.cfg.Settle(x.Settings)
-	if v := rules.VersionsOf(x.Settings); err != nil && v.Rules > rules.Latest {
+
+	params, err := e.cfg.Settle(epoch.Settings)
+	if v := rules.VersionsOf(epoch.Settings); err != nil && v.Rules > rules.Latest {
 		// The settings use a feature that this program does not know. CheckVersions stops it from executing that epoch.
-		p = e.cfg.Params
+		params = e.cfg.Params
 		err = nil
-		p.RulesVersion = v.Rules
-		p.AppVersion = v.App
-		p.ConfigDigest = x.Config
+		params.RulesVersion = v.Rules
+		params.AppVersion = v.App
+		params.ConfigDigest = epoch.Config
 	}
 	if err != nil {
 		panic(fmt.Sprintf("execution: cannot read the settings of epoch %d: %v: run the same release as the other replicas",
-			x.Number, err))
+			epoch.Number, err))
 	}
-	return p
+	return params
 }
 
 // LeaveEpochs discards the epochs in the state, and puts the state into the given epoch, which begins with the
@@ -187,10 +208,10 @@ func (e *Engine) LeaveEpochs(epoch uint64, config crypto.Digest) {
 
 // takeRejoins executes the requests to rejoin in a batch. It returns the indexes of their groups, which the rest of
 // execution must skip.
-func (e *Engine) takeRejoins(x *consensus.Exec) (taken []int) {
-	for i := range x.Batch.Groups {
-		if r, ok := x.Batch.Groups[i].Rejoin(); ok {
-			e.rejoin(r, &x.Batch.Groups[i], x)
+func (e *Engine) takeRejoins(exec *consensus.Exec) (taken []int) {
+	for i := range exec.Batch.Groups {
+		if r, ok := exec.Batch.Groups[i].Rejoin(); ok {
+			e.rejoin(r, &exec.Batch.Groups[i], exec)
 			taken = append(taken, i)
 		}
 	}
@@ -200,14 +221,20 @@ func (e *Engine) takeRejoins(x *consensus.Exec) (taken []int) {
 // endEpoch begins the next epoch if batch n is its boundary. The state at the boundary is saved as soon as it is
 // certified, so that a restart rarely has to replay batches under earlier settings and versions.
 func (e *Engine) endEpoch(n uint64) {
-	if e.epochs.endAt(n) {
-		admins, before := e.cfg.Admins, clienttable.AdminRulesOf(&e.cfg.Params)
-		// No primary would order a former administrator's pending requests, so the replicas must stop waiting for them.
-		// New rules or a new quorum also change what may be submitted under that name.
-		e.adoptParams()
-		if !slices.Equal(admins, e.cfg.Admins) || (before != clienttable.AdminRulesOf(&e.cfg.Params) && e.cfg.Limits.Signed) {
-			e.out.Executed.Revoked = append(e.out.Executed.Revoked, request.AdminClient)
-		}
-		e.SaveSoon()
+	if !e.epochs.endAt(n) {
+		return
 	}
+
+	oldAdmins := e.cfg.Admins
+	oldRules := clienttable.AdminRulesOf(&e.cfg.Params)
+	e.adoptParams()
+
+	// No primary would order a former administrator's pending requests, so the replicas must stop waiting for them.
+	// New rules or a new quorum also change what may be submitted under that name.
+	rulesChanged := oldRules != clienttable.AdminRulesOf(&e.cfg.Params)
+	if !slices.Equal(oldAdmins, e.cfg.Admins) || (rulesChanged && e.cfg.Limits.Signed) {
+		e.out.Executed.Revoked = append(e.out.Executed.Revoked, request.AdminClient)
+	}
+
+	e.SaveSoon()
 }

@@ -28,7 +28,8 @@ const maxDelegations = 8
 func OrganisationOf(e *Engine, name string) (owner string) {
 	for i := 0; i < maxDelegations && name != ""; i++ {
 		mark, _ := e.store.Mark(ownerKey(name))
-		owner, name = cmp.Or(string(mark), owner), e.clients.Register().Managers[name]
+		owner = cmp.Or(string(mark), owner)
+		name = e.clients.Register().Managers[name]
 	}
 	return owner
 }
@@ -81,6 +82,7 @@ func (e *Engine) voidGrantsFor(leaving []string, renamed map[string]string) {
 	if e.cfg.RulesVersion < rules.GuardedGrantsSince {
 		return
 	}
+
 	r := e.clients.Register()
 	for _, p := range r.Proposals {
 		owner := p.Decoded.Organisation
@@ -94,40 +96,48 @@ func (e *Engine) voidGrantsFor(leaving []string, renamed map[string]string) {
 	}
 }
 
-// settleClients completes the change that act a records. It revokes the clients of the organisation that leaves, if
+// settleClients completes the change that act records. It revokes the clients of the organisation that leaves, if
 // any, and lets the clients of a renamed organisation follow its keys. before holds the previous settings.
 //
 // The clients are chosen now rather than in the proposal, because their organisation could keep granting new ones.
-func (e *Engine) settleClients(before []byte, leaves string, a request.Act, n uint64, out *Output) {
+func (e *Engine) settleClients(before []byte, leaves string, act request.Act, n uint64, out *Output) {
 	_, renamed := rules.Departures(before, e.latestSettings())
 	if leaves == "" && len(renamed) == 0 {
 		return
 	}
-	for _, revocation := range e.reassignClients([]string{leaves}, renamed, a, n, out) {
+
+	for _, revocation := range e.reassignClients([]string{leaves}, renamed, act, n, out) {
 		e.recordAct(revocation)
 	}
 }
 
 // reassignClients revokes the clients of the organisations that are leaving, and moves those of the renamed ones. It
-// returns an act for each revocation, which is based on a.
+// returns a copy of act for each revocation, filled in to describe it.
 func (e *Engine) reassignClients(
-	leaving []string, renamed map[string]string, a request.Act, n uint64, out *Output,
+	leaving []string, renamed map[string]string, act request.Act, n uint64, out *Output,
 ) (acts []request.Act) {
 	e.voidGrantsFor(leaving, renamed)
+
 	all := e.Grants()
-	owners := map[string]string{}
 	limit := e.grantableIDs(&request.Grant{})
-	for _, g := range all { // Revoking a name cuts the link to its manager, so look them all up first.
+
+	// Revoking a name cuts the link to its manager, so all owners are looked up first.
+	owners := map[string]string{}
+	for _, g := range all {
 		owners[g.Name] = OrganisationOf(e, g.Name)
 	}
+
 	for _, g := range all {
 		if owner := owners[g.Name]; owner == "" || !slices.Contains(leaving, owner) {
 			e.setOwner(g.Name, renamed[owner]) // Revoked names move too, because they may still manage others.
 			continue
 		}
-		a.Kind, a.Client, a.Changes = request.ActRevoke, g.Name, e.standingOf(g.Name).compare(standing{})
+
+		act.Kind = request.ActRevoke
+		act.Client = g.Name
+		act.Changes = e.standingOf(g.Name).compare(standing{})
 		if _, err := e.changeGrant(request.Grant{Name: g.Name}, "", n, limit, out); err == nil {
-			acts = append(acts, a) // The only possible refusal is that the name has been revoked already.
+			acts = append(acts, act) // The only possible refusal is that the name has been revoked already.
 		}
 	}
 	return acts
@@ -141,18 +151,24 @@ func (e *Engine) leaverIsDue() bool {
 // retireLeaver orders an epoch without the first replica that is waiting to leave. It runs before the first request of
 // the current epoch, so nobody can forestall it, and checkStep lets no other voter retire with it. checkChange has
 // already made sure that enough voters remain.
-func (e *Engine) retireLeaver(x *consensus.Exec) {
+func (e *Engine) retireLeaver(exec *consensus.Exec) {
 	if !e.leaverIsDue() {
 		return
 	}
-	_, next := e.nextEpoch(x)
+
+	_, next := e.nextEpoch(exec)
 	settings, err := rules.Retire(next.Settings, e.leavers[0])
-	p, invalid := e.cfg.Settle(settings)
-	if err := cmp.Or(err, invalid); err != nil {
+	var params message.Params
+	if err == nil {
+		params, err = e.cfg.Settle(settings)
+	}
+	if err != nil {
 		panic(fmt.Sprintf("execution: cannot remove replica %d: %v (a bug: please report it)", e.leavers[0], err))
 	}
+
 	e.recordAct(request.Act{Kind: request.ActChange, Changes: compareSettings(next.Settings, settings)})
-	next.Config = p.ConfigDigest
+
+	next.Config = params.ConfigDigest
 	next.Settings = settings
 	next.Replicas[e.leavers[0]] = message.Incarnation{}
 	e.epochs.next = next
@@ -160,18 +176,19 @@ func (e *Engine) retireLeaver(x *consensus.Exec) {
 
 // nameMembers adds to an act the organisations of the replicas and administrators that it mentions. The names are
 // stored, because they may be gone or belong to somebody else by the time that the act is read.
-func nameMembers(a *request.Act, owners rules.Owners) {
-	members := append([]string{a.By}, a.Approvals...)
-	names := rules.ParseOwners(a.Organisations)
-	for _, d := range a.Changes {
+func nameMembers(act *request.Act, owners rules.Owners) {
+	members := append([]string{act.By}, act.Approvals...)
+	names := rules.ParseOwners(act.Organisations)
+	for _, d := range act.Changes {
 		members = append(members, d.Member())
 	}
+
 	for _, member := range members {
 		if names[member] == "" && owners[member] != "" {
 			names[member] = owners[member]
 		}
 	}
-	a.Organisations = names.String()
+	act.Organisations = names.String()
 }
 
 // auditedOwners returns one value for each organisation, so that an act lists only those that it changes.

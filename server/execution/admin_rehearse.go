@@ -23,81 +23,96 @@ type Rehearsal struct {
 // Rehearse returns what would happen if the next batch had the time nowUS and contained op, signed by signer. It
 // makes the same checks as administer, but does not modify the state.
 func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64) Rehearsal {
-	t, latest := e.clients, e.latestParams()
-	if t.RevokesItself(&op.Grant, signer, latest) {
+	table := e.clients
+	latest := e.latestParams()
+	if table.RevokesItself(&op.Grant, signer, latest) {
 		return Rehearsal{}
 	}
-	holder := t.Holder(signer)
+
+	// A request that its signer may not submit would be skipped with its group, and never reach administer.
+	holder := table.Holder(signer)
 	isGrant := op.Change == nil && op.Vote == nil && op.Space == nil
-	if !slices.Contains(e.cfg.Admins, signer) && (holder == nil || (latest.RulesVersion > 0 && !isGrant)) {
+	allowedAsHolder := holder != nil && (latest.RulesVersion == 0 || isGrant)
+	if !slices.Contains(e.cfg.Admins, signer) && !allowedAsHolder {
 		return Rehearsal{Unauthorized: true, Rejection: rules.NotAnAdmin.Err()}
 	}
-	x := &consensus.Exec{N: e.lastN + 1, TimeUS: max(nowUS+e.leadUS(), e.lastTimeUS)}
-	reviewed := t.Register().Reviewed(e.basis(x.TimeUS))
+
+	// Other replicas do not run this rehearsal, so it reviews a copy of the register.
+	exec := &consensus.Exec{N: e.lastN + 1, TimeUS: max(nowUS+e.leadUS(), e.lastTimeUS)}
+	reviewed := table.Register().Reviewed(e.basis(exec.TimeUS))
+
 	err := e.checkNote(op)
 	switch {
 	case err != nil:
-	case latest.RulesVersion == 0 && !op.Versioned && op.Vote == nil:
+	case latest.RulesVersion == 0 && !op.Versioned && op.Vote == nil: // The operation would be enacted directly.
 	case slices.Contains(latest.Admins, signer):
-		return e.rehearseAsAdmin(op, signer, reviewed, x)
+		return e.rehearseAsAdmin(op, signer, reviewed, exec)
 	case !isGrant || op.Organisation != "" || holder == nil:
 		err = rules.NotAnAdmin.Err()
 	case e.adminRules().Separate():
 		err = e.checkHolder(holder, &op.Grant, reviewed)
 	}
+
 	if err == nil && holder != nil {
-		err = e.checkWriterName(holder.Name, &op.Grant, x.TimeUS)
+		err = e.checkWriterName(holder.Name, &op.Grant, exec.TimeUS)
 	}
 	if err == nil && holder != nil {
-		_, _, err = e.planAllowance(holder.Name, &op.Grant, x.TimeUS)
+		_, _, err = e.planAllowance(holder.Name, &op.Grant, exec.TimeUS)
 	}
 	if err == nil {
-		_, err = e.rehearse(op, x)
+		_, err = e.rehearse(op, exec)
 	}
 	return Rehearsal{Rejection: err}
 }
 
-// rehearseAsAdmin mirrors the logic of propose, vote and approve, using r in place of the register.
+// rehearseAsAdmin mirrors the logic of propose, vote and approve, using reg in place of the register.
 func (e *Engine) rehearseAsAdmin(
-	op *request.ConfigOp, admin publicKey, r *register.Register, x *consensus.Exec,
+	op *request.ConfigOp, admin publicKey, reg *register.Register, exec *consensus.Exec,
 ) Rehearsal {
-	var p *register.Proposal
+	var proposal *register.Proposal
 	var err error
 	if op.Vote != nil {
-		p, err = r.CheckVote(op.Vote, admin)
+		proposal, err = reg.CheckVote(op.Vote, admin)
 	} else {
-		p, err = e.rehearseProposal(e.withOwner(*op, admin), admin, r, x)
+		proposal, err = e.rehearseProposal(e.withOwner(*op, admin), admin, reg, exec)
 	}
-	if err != nil || (op.Vote != nil && (op.Vote.Withdraw || op.Vote.Reject)) {
+	if err != nil {
 		return Rehearsal{Rejection: err}
 	}
-	approvals := len(p.Approvals)
-	if !slices.Contains(p.Approvals, admin) {
+	if op.Vote != nil && (op.Vote.Withdraw || op.Vote.Reject) {
+		return Rehearsal{}
+	}
+
+	approvals := len(proposal.Approvals)
+	if !slices.Contains(proposal.Approvals, admin) {
 		approvals++
 	}
 	if needed := e.latestParams().AdminQuorum; approvals < needed {
 		return Rehearsal{Approvals: approvals, Needed: needed}
 	}
-	_, err = e.rehearse(&p.Decoded, x)
+
+	_, err = e.rehearse(&proposal.Decoded, exec)
 	return Rehearsal{Rejection: err}
 }
 
 // rehearseProposal returns the proposal that propose would create or reuse.
 func (e *Engine) rehearseProposal(
-	op *request.ConfigOp, author publicKey, r *register.Register, x *consensus.Exec,
+	op *request.ConfigOp, author publicKey, reg *register.Register, exec *consensus.Exec,
 ) (*register.Proposal, error) {
-	encoded, err := e.rehearse(op, x)
+	encoded, err := e.rehearse(op, exec)
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range r.Proposals {
+
+	for _, p := range reg.Proposals {
 		if p.State == request.ProposalOpen && p.Author == author && bytes.Equal(p.Op, encoded) {
 			return p, nil
 		}
 	}
+
 	p := register.NewProposal(request.Proposal{Author: author, Op: encoded, State: request.ProposalOpen})
 	if e.adminRules().Separate() {
-		return p, r.MakeRoom(p)
+		return p, reg.MakeRoom(p)
 	}
 	return p, nil
 }

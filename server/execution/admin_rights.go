@@ -22,6 +22,7 @@ func (e *Engine) latestParams() *message.Params {
 	if next == nil {
 		return &e.cfg.Params
 	}
+
 	if e.latest.epoch != next {
 		e.latest = cachedParams{epoch: next, params: e.paramsOf(next)}
 	}
@@ -48,8 +49,10 @@ func (e *Engine) changeGrant(
 	if err != nil {
 		return "", err
 	}
+
 	out.Grants = append(out.Grants, e.clients.GrantOf(g.Name))
 	out.Executed.Revoked = append(out.Executed.Revoked, losers...)
+
 	if g.Rights == 0 {
 		return rules.Revoked.With(), nil
 	}
@@ -58,47 +61,64 @@ func (e *Engine) changeGrant(
 
 // grantAsHolder executes an administrative request whose signer is not listed under admins. Such a signer is
 // normally a holder: a key that has been granted the admin right.
-func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consensus.Exec, out *Output) (string, error) {
-	t := e.clients
-	g := op.Grant
-	if t.RevokesItself(&g, signer, e.latestParams()) {
-		return e.revokeOwnName(g, signer, x.N, out)
+func (e *Engine) grantAsHolder(
+	op *request.ConfigOp, signer publicKey, exec *consensus.Exec, out *Output,
+) (string, error) {
+	table := e.clients
+	grant := op.Grant
+
+	// Giving up one's own name does not need the admin right.
+	if table.RevokesItself(&grant, signer, e.latestParams()) {
+		return e.revokeOwnName(grant, signer, exec.N, out)
 	}
-	holder := t.Holder(signer)
-	r := e.adminRules()
-	if op.Change != nil || op.Vote != nil || op.Space != nil || op.Organisation != "" || holder == nil {
+
+	holder := table.Holder(signer)
+	admin := e.adminRules()
+	isPlainGrant := op.Change == nil && op.Vote == nil && op.Space == nil && op.Organisation == ""
+	if !isPlainGrant || holder == nil {
 		return "", rules.NotAnAdmin.Err()
 	}
-	if r.Separate() {
-		t.Register().Review(e.basis(x.TimeUS))
-		if err := e.checkHolder(holder, &g, t.Register()); err != nil {
+
+	// While administrators need each other's approval, a holder must not offer one of them a way round the others.
+	if admin.Separate() {
+		table.Register().Review(e.basis(exec.TimeUS))
+		if err := e.checkHolder(holder, &grant, table.Register()); err != nil {
 			return "", err
 		}
 	}
+
 	// While admin_quorum is 1, a holder may change any name, but it manages the name afterwards only if the name is new
 	// or already its own.
 	manager := ""
-	if t.MayManage(holder.Name, g.Name) && t.HasRegister(r) {
+	if table.MayManage(holder.Name, grant.Name) && table.HasRegister(admin) {
 		manager = holder.Name
 	}
-	if err := e.checkWriterName(holder.Name, &g, x.TimeUS); err != nil {
+
+	if err := e.checkWriterName(holder.Name, &grant, exec.TimeUS); err != nil {
 		return "", err
 	}
-	sinceUS, used, err := e.planAllowance(holder.Name, &g, x.TimeUS)
+	sinceUS, used, err := e.planAllowance(holder.Name, &grant, exec.TimeUS)
 	if err != nil {
 		return "", err
 	}
-	before := e.standingOf(g.Name)
+
+	before := e.standingOf(grant.Name)
 	owner := OrganisationOf(e, holder.Name)
-	result, err := e.changeGrant(g, manager, x.N, e.grantableIDs(&g), out)
-	if err == nil && g.Rights != 0 {
-		e.setOwner(g.Name, owner)
+	result, err := e.changeGrant(grant, manager, exec.N, e.grantableIDs(&grant), out)
+	if err == nil && grant.Rights != 0 {
+		e.setOwner(grant.Name, owner)
 	}
-	if after := e.standingOf(g.Name); after != before {
-		a := actBy(kindOf(op), signer)
-		a.Holder, a.Client, a.Reason, a.Changes = holder.Name, g.Name, op.Reason, before.compare(after)
-		nameMembers(&a, rules.Owners{a.By: owner})
-		e.recordAct(a)
+
+	// A request that changes nothing leaves no act, or a holder could grow the trail without limit by repeating it.
+	if after := e.standingOf(grant.Name); after != before {
+		act := actBy(kindOf(op), signer)
+		act.Holder = holder.Name
+		act.Client = grant.Name
+		act.Reason = op.Reason
+		act.Changes = before.compare(after)
+		nameMembers(&act, rules.Owners{act.By: owner})
+		e.recordAct(act)
+
 		if used > 0 {
 			e.setPair(e.allowanceKey(holder.Name), sinceUS, used)
 		}
@@ -118,20 +138,24 @@ func (e *Engine) Manager(name string) string {
 // revokeOwnName executes a self-revocation. The name keeps its manager, who can then give it a new key. Open
 // proposals to grant the key become void, because their authors did not know that it was stolen.
 func (e *Engine) revokeOwnName(g request.Grant, signer publicKey, n uint64, out *Output) (string, error) {
-	a := actBy(request.ActRevoke, signer)
+	act := actBy(request.ActRevoke, signer)
 	before := e.standingOf(g.Name)
 	result, err := e.changeGrant(g, e.clients.Register().Managers[g.Name], n, e.grantableIDs(&g), out)
-	if err == nil {
-		a.Client, a.Changes = g.Name, before.compare(e.standingOf(g.Name))
-		e.recordAct(a)
-		e.clients.Disown(signer)
-		r := e.clients.Register()
-		for _, p := range r.Proposals {
-			if p.State == request.ProposalOpen && p.Decoded.Grant.Key == signer {
-				p.State = request.ProposalVoid
-				r.Changed = true
-			}
+	if err != nil {
+		return "", err
+	}
+
+	act.Client = g.Name
+	act.Changes = before.compare(e.standingOf(g.Name))
+	e.recordAct(act)
+
+	e.clients.Disown(signer)
+	reg := e.clients.Register()
+	for _, p := range reg.Proposals {
+		if p.State == request.ProposalOpen && p.Decoded.Grant.Key == signer {
+			p.State = request.ProposalVoid
+			reg.Changed = true
 		}
 	}
-	return result, err
+	return result, nil
 }

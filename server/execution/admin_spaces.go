@@ -27,10 +27,14 @@ func (e *Engine) spaces() statemachine.Spaces {
 	if !supported {
 		return nil
 	}
+
+	// The generation is one more than the number of changes, because 0 tells the application that the rules are too old
+	// for spaces.
 	changes, count := e.pair(spacesKey)
 	if list, generation := e.store.Spaces(); generation == changes+1 {
 		return list
 	}
+
 	list := make(statemachine.Spaces, count)
 	for i := range list {
 		op, _ := e.store.Mark(spaceKey(i))
@@ -50,32 +54,39 @@ func searchSpaces(list statemachine.Spaces, prefix string) (int, bool) {
 	})
 }
 
-// planSpace returns the spaces as they would be after s, or the reason for refusing it.
-func (e *Engine) planSpace(s *request.Space) (statemachine.Spaces, error) {
+// planSpace returns the spaces as they would be after setting or removing space, or the reason for refusing that.
+func (e *Engine) planSpace(space *request.Space) (statemachine.Spaces, error) {
 	old := e.spaces()
 	list := slices.Clone(old)
-	i, exists := searchSpaces(list, s.Prefix)
-	switch removes := len(s.Writers) == 0; {
+
+	// The list is sorted and free of overlaps, so a new prefix need only be compared with its two neighbours.
+	i, exists := searchSpaces(list, space.Prefix)
+	switch removes := len(space.Writers) == 0; {
 	case e.cfg.RulesVersion < rules.SpacesSince:
 		return nil, rules.NoSpacesYet.Err(e.cfg.RulesVersion)
 	case removes && !exists:
-		return nil, rules.NoSuchSpace.Err(s.Prefix)
+		return nil, rules.NoSuchSpace.Err(space.Prefix)
 	case removes:
 		return slices.Delete(list, i, i+1), nil
 	case exists:
-		list[i] = statemachine.Space(*s)
-	case i > 0 && strings.HasPrefix(s.Prefix, list[i-1].Prefix):
-		return nil, rules.SpacesOverlap.Err(s.Prefix, list[i-1].Prefix)
-	case i < len(list) && strings.HasPrefix(list[i].Prefix, s.Prefix):
-		return nil, rules.SpacesOverlap.Err(s.Prefix, list[i].Prefix)
+		list[i] = statemachine.Space(*space)
+	case i > 0 && strings.HasPrefix(space.Prefix, list[i-1].Prefix):
+		return nil, rules.SpacesOverlap.Err(space.Prefix, list[i-1].Prefix)
+	case i < len(list) && strings.HasPrefix(list[i].Prefix, space.Prefix):
+		return nil, rules.SpacesOverlap.Err(space.Prefix, list[i].Prefix)
 	case len(list) == rules.MaxSpaces:
 		return nil, rules.TooManySpaces.Err(rules.MaxSpaces)
 	default:
-		list = slices.Insert(list, i, statemachine.Space(*s))
+		list = slices.Insert(list, i, statemachine.Space(*space))
 	}
-	if exists && s.Quota <= old[i].Quota { // A seal or a restore may have lowered the limit below the quotas.
+
+	// A seal or a restore may have lowered the limit below the quotas. A change that does not make that worse is
+	// allowed, so that the quotas can be reduced one at a time.
+	if exists && space.Quota <= old[i].Quota {
 		return list, nil
 	}
+
+	// The quotas must fit now, and also under any limit that has been ordered for the next epoch.
 	return list, e.checkQuotas(list, min(e.cfg.MaxStateBytes, e.latestParams().MaxStateBytes))
 }
 
@@ -88,18 +99,22 @@ func (e *Engine) checkQuotas(list statemachine.Spaces, limit int) error {
 }
 
 // changeSpace sets or removes a space with effect from the next batch.
-func (e *Engine) changeSpace(s *request.Space) (string, error) {
-	list, err := e.planSpace(s)
+func (e *Engine) changeSpace(space *request.Space) (string, error) {
+	list, err := e.planSpace(space)
 	if err != nil {
 		return "", err
 	}
-	for i, _ := searchSpaces(list, s.Prefix); i < len(list); i++ {
+
+	// The marks are numbered by position, so adding or removing a space moves all later ones.
+	for i, _ := searchSpaces(list, space.Prefix); i < len(list); i++ {
 		e.store.ForceMark(spaceKey(i), (*request.Space)(&list[i]).AppendOp(nil))
 	}
+
 	changes, _ := e.pair(spacesKey)
 	e.setPair(spacesKey, changes+1, uint64(len(list)))
 	e.unchanged = quietRange{} // The result of a read may depend on the spaces.
-	if len(s.Writers) == 0 {
+
+	if len(space.Writers) == 0 {
 		e.store.ForceMark(spaceKey(len(list)), nil)
 		return rules.SpaceRemoved.With(), nil
 	}
@@ -118,10 +133,13 @@ func (e *Engine) spaceEffect(s *request.Space) (all []request.Difference) {
 		}
 		return [...]string{rules.Text("%q").With(s.Prefix), writers[1:], strconv.Itoa(s.Quota), fmt.Sprint(s.Compact)}
 	}
-	before, after := [4]string{}, describe(statemachine.Space(*s))
+
+	var before [4]string
+	after := describe(statemachine.Space(*s))
 	if i, exists := searchSpaces(e.spaces(), s.Prefix); exists {
 		before = describe(e.spaces()[i])
 	}
+
 	for i, name := range []string{"prefix", "writers", "quota", "compact"} {
 		all = append(all, request.Difference{Name: name, Before: before[i], After: after[i]})
 	}
@@ -133,26 +151,27 @@ func (e *Engine) spaceEffect(s *request.Space) (all []request.Difference) {
 // only if it is also a writer of the same spaces, and so gains nothing. An open proposal reserves only unused names,
 // because its author must not be able to block a holder. The name of a writer's manager is protected too, because it
 // carries the power to revoke the writer.
-func (e *Engine) checkWriterName(holder string, g *request.Grant, timeUS int64) error {
+func (e *Engine) checkWriterName(holder string, grant *request.Grant, timeUS int64) error {
 	list := slices.Clip(e.spaces())
-	t := e.clients
-	for _, p := range t.Register().Proposals {
-		if p.Decoded.Space == nil || t.GrantOf(g.Name).IDs > 0 {
+	table := e.clients
+	for _, p := range table.Register().Proposals {
+		if p.Decoded.Space == nil || table.GrantOf(grant.Name).IDs > 0 {
 			continue
 		}
 		if state, _ := e.basis(timeUS).Judge(p); state == request.ProposalOpen {
 			list = append(list, statemachine.Space(*p.Decoded.Space))
 		}
 	}
-	manages := t.Register().Managers[g.Name] == holder
-	managedByName := func(writer string) bool { return t.Register().Managers[writer] == g.Name }
-	for _, s := range list {
-		if g.Rights != 0 && g.Name != holder && slices.ContainsFunc(s.Writers, managedByName) {
-			return rules.ManagerReserved.Err(g.Name, s.Prefix)
+
+	manages := table.Register().Managers[grant.Name] == holder
+	managedByName := func(writer string) bool { return table.Register().Managers[writer] == grant.Name }
+	for _, space := range list {
+		if grant.Rights != 0 && grant.Name != holder && slices.ContainsFunc(space.Writers, managedByName) {
+			return rules.ManagerReserved.Err(grant.Name, space.Prefix)
 		}
-		allowed := manages && (g.Rights == 0 || slices.Contains(s.Writers, holder))
-		if !allowed && slices.Contains(s.Writers, g.Name) {
-			return rules.WriterReserved.Err(g.Name, s.Prefix)
+		allowed := manages && (grant.Rights == 0 || slices.Contains(space.Writers, holder))
+		if !allowed && slices.Contains(space.Writers, grant.Name) {
+			return rules.WriterReserved.Err(grant.Name, space.Prefix)
 		}
 	}
 	return nil
@@ -166,6 +185,7 @@ func (e *Engine) Meter() (statemachine.View, statemachine.SpaceMeter) {
 	}); ok {
 		app = wrapper.CurrentApp()
 	}
+
 	if m, ok := app.(statemachine.SpaceMeter); ok && e.CheckVersions() == nil {
 		return e.appState(), m
 	}

@@ -24,6 +24,7 @@ func (e *Engine) planAllowance(holder string, g *request.Grant, timeUS int64) (s
 	if old := e.clients.GrantOf(g.Name); !e.keepsTrail() || g.Rights == 0 || old.IDs == 0 || old == *g {
 		return 0, 0, nil
 	}
+
 	sinceUS, used = e.pair(e.allowanceKey(holder))
 	switch {
 	case used == 0, timeUS-int64(sinceUS) >= rules.RegrantPeriod.Microseconds():

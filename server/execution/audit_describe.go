@@ -56,28 +56,34 @@ func (e *Engine) effectOf(op *request.ConfigOp) []request.Difference {
 }
 
 // recalledAct describes a proposal that took effect before the trail began. earlier holds those that preceded it.
-func (e *Engine) recalledAct(p *register.Proposal, earlier []*register.Proposal) request.Act {
-	a := actOn(p, kindOf(&p.Decoded), p.Author, p.Approvals)
-	a.TimeUS = p.EnactedUS
-	if p.Decoded.Change == nil { // A holder may have changed the name since any earlier proposal.
-		a.Changes = standing{request.Unknown, request.Unknown, request.Unknown}.compare(newStanding(p.Decoded.Grant, "", ""))
-		return a
+func (e *Engine) recalledAct(proposal *register.Proposal, earlier []*register.Proposal) request.Act {
+	act := actOn(proposal, kindOf(&proposal.Decoded), proposal.Author, proposal.Approvals)
+	act.TimeUS = proposal.EnactedUS
+
+	if proposal.Decoded.Change == nil { // A holder may have changed the name since any earlier proposal.
+		unknown := standing{request.Unknown, request.Unknown, request.Unknown}
+		act.Changes = unknown.compare(newStanding(proposal.Decoded.Grant, "", ""))
+		return act
 	}
-	for _, q := range slices.Backward(earlier) {
-		if q.Decoded.Change == nil {
+
+	// A change cites only the digest of the settings that it replaces. Their values are known if the previous recorded
+	// change has set them.
+	for _, previous := range slices.Backward(earlier) {
+		if previous.Decoded.Change == nil {
 			continue
 		}
-		if e.cfg.Cluster.ValueDigest(q.Decoded.Change.Settings) != p.Decoded.Change.From {
+		if e.cfg.Cluster.ValueDigest(previous.Decoded.Change.Settings) != proposal.Decoded.Change.From {
 			break // A seal or a restore lies in between.
 		}
-		a.Changes = compareSettings(q.Decoded.Change.Settings, p.Decoded.Change.Settings)
-		return a
+		act.Changes = compareSettings(previous.Decoded.Change.Settings, proposal.Decoded.Change.Settings)
+		return act
 	}
-	a.Changes = compareSettings(nil, p.Decoded.Change.Settings)
-	for i := range a.Changes {
-		a.Changes[i].Before = request.Unknown
+
+	act.Changes = compareSettings(nil, proposal.Decoded.Change.Settings)
+	for i := range act.Changes {
+		act.Changes[i].Before = request.Unknown
 	}
-	return a
+	return act
 }
 
 // A standing holds a name's key, rights, number of client ids, manager and organisation, as the trail shows them.
@@ -113,6 +119,7 @@ func compareSettings(before, after []byte) (all []request.Difference) {
 	next := auditedValues(after)
 	names := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(next))
 	slices.Sort(names)
+
 	for _, name := range slices.Compact(names) {
 		if d := (request.Difference{Before: old[name], After: next[name]}); d.Before != d.After {
 			if node, ok := strings.CutSuffix(name, ".address"); ok && old[node+".key"] != "" && next[node+".key"] != "" {
@@ -121,6 +128,8 @@ func compareSettings(before, after []byte) (all []request.Difference) {
 				}
 				d.Before = cmp.Or(d.Before, request.Unknown)
 			}
+
+			// The key in the name of an administrator's value served only to pair up the old and the new value.
 			d.Name, _, _ = strings.Cut(name, " ")
 			all = append(all, d)
 		}
@@ -135,7 +144,10 @@ func auditedValues(settings []byte) map[string]string {
 	if values == nil {
 		return nil
 	}
+
+	// Settings may omit these values. Without the defaults, merely stating one would look like a change.
 	out := map[string]string{rules.AdminQuorumName: "1", rules.RulesVersionName: "0", rules.AppVersionName: "0"}
+
 	members := 0
 	for name, value := range values { //maporder: the result is a map
 		switch node, field, _ := strings.Cut(name, "."); {
@@ -152,6 +164,7 @@ func auditedValues(settings []byte) map[string]string {
 			}
 		}
 	}
+
 	if members > 0 { // The agreed value also counts the indexes of removed replicas, which have no keys.
 		out["replicas"] = strconv.Itoa(members)
 	}

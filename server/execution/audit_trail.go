@@ -43,9 +43,12 @@ func (e *Engine) storedAct(serial uint64) request.Act {
 func (e *Engine) appendAct(a *request.Act) {
 	count, dated := e.pair(trailKey)
 	a.Serial = count + 1
+
+	// An act from outside any batch is left for openTrail to date.
 	if a.Batch != 0 {
 		dated = a.Serial
 	}
+
 	e.store.ForceMark(actKey(a.Serial), a.Append(nil))
 	e.setPair(trailKey, a.Serial, dated)
 }
@@ -73,7 +76,9 @@ func (e *Engine) openTrail() {
 	if count, dated := e.pair(trailKey); !e.keepsTrail() || (count > 0 && dated == count) {
 		return
 	}
+
 	e.beginTrail(e.firstKind(), e.latestSettings())
+
 	count, dated := e.pair(trailKey)
 	for serial := dated + 1; serial <= count; serial++ {
 		if a := e.storedAct(serial); a.TimeUS == 0 && a.Kind != request.ActStanding {
@@ -107,6 +112,7 @@ func (e *Engine) beginTrail(kind string, settings []byte) {
 	if count, _ := e.pair(trailKey); count > 0 {
 		return
 	}
+
 	count, act := e.opening(kind, settings)
 	for i := range count {
 		e.appendAct(new(act(i + 1)))
@@ -118,6 +124,7 @@ func (e *Engine) beginTrail(kind string, settings []byte) {
 func (e *Engine) opening(kind string, settings []byte) (uint64, func(serial uint64) request.Act) {
 	record := e.clients.Register().Record
 	grants := slices.DeleteFunc(e.Grants(), func(g request.Grant) bool { return g.Rights == 0 })
+
 	return uint64(len(record) + 1 + len(grants)), func(serial uint64) (a request.Act) {
 		switch i := int(serial) - 1; {
 		case i < len(record):
@@ -157,18 +164,23 @@ func (e *Engine) RecordRestore(of crypto.ClusterID, settings []byte) {
 // change, clients share the fate of their organisation.
 func (e *Engine) recordBreak(kind string, before, after []byte, changes ...request.Difference) {
 	e.beginTrail(request.ActStart, before)
+
 	if e.lastTimeUS > 0 {
 		date := time.UnixMicro(e.dateUS(e.lastTimeUS)).UTC().Format(time.RFC3339)
 		changes = append(changes, request.Difference{Name: "state_as_of", After: date})
 	}
+
 	a := request.Act{Kind: kind, Changes: append(changes, compareSettings(before, after)...)}
 	nameMembers(&a, rules.OwnersOf(before))
 	e.appendAct(&a)
+
 	if leaving, renamed := rules.Departures(before, after); e.cfg.Limits.Signed && len(leaving)+len(renamed) > 0 {
 		var out Output
 		for _, revocation := range e.reassignClients(leaving, renamed, request.Act{}, e.lastN+1, &out) {
 			e.appendAct(&revocation)
 		}
+
+		// No batch is running, so there is no call to EndBatch that would store these changes.
 		e.clients.Flush(e.lastN + 1)
 	}
 }
@@ -184,9 +196,11 @@ func (e *Engine) Acts(after uint64) (page []request.Act, total uint64) {
 	if total == 0 {
 		total, act = e.opening(e.firstKind(), e.latestSettings())
 	}
+
 	for size := 0; after < total && size < actPageBytes; after++ {
 		a := act(after + 1)
-		page, size = append(page, a), size+len(a.Append(nil))
+		page = append(page, a)
+		size += len(a.Append(nil))
 	}
 	return page, total
 }

@@ -48,6 +48,7 @@ func (a *Adoption) Add(p *Piece) error {
 // addBucket adds the entries of bucket i. The marks go last, because only they may exceed the limit of a bucket.
 func (a *Adoption) addBucket(i int, piece []byte) error {
 	merkle.SetRationing(a.e.store, false) // What fits into a ration depends on the order of the writes.
+
 	var marks [][2][]byte
 	err := merkle.Entries(piece, func(key, value []byte) error {
 		if merkle.IsMark(i, key) {
@@ -57,6 +58,7 @@ func (a *Adoption) addBucket(i int, piece []byte) error {
 		}
 		return nil
 	})
+
 	for _, m := range marks {
 		a.e.store.ForceMark(m[0], m[1])
 	}

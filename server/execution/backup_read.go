@@ -49,6 +49,7 @@ func (e *Engine) OpenSnapshot(n uint64) *Reading {
 	if c == nil {
 		return nil
 	}
+
 	shared := checkpoint{
 		state: c.state, snapshot: c.snapshot.Share(), clients: c.clients.Share(),
 		frontier: c.frontier, epochs: c.epochs,
@@ -82,6 +83,7 @@ func (r *Reading) Next() (list []Piece, done bool, err error) {
 	if r.c.snapshot == nil || !r.c.clients.Valid() {
 		return nil, false, errReadingOver
 	}
+
 	for looked, bytes := 0, 0; looked < readPieces && bytes < readBytes; looked++ {
 		p := r.next
 		p.Data = r.e.piece(&r.c, p.Component, p.Index)
@@ -89,6 +91,8 @@ func (r *Reading) Next() (list []Piece, done bool, err error) {
 			list = append(list, p)
 			bytes += len(p.Data)
 		}
+
+		// This is a loop because a component may have no pieces at all, as an empty client table does.
 		r.next.Index++
 		for int(r.next.Index) >= r.size(r.next.Component) {
 			if r.next.Component == message.History {

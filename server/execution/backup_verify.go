@@ -27,6 +27,7 @@ func NewPieceChecker(c crypto.ClusterID, clientWindow int, s *message.State) (*P
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
+
 	return &PieceChecker{
 		cluster: c, state: s, clients: clienttable.New(clienttable.Config{Params: &cfg.Params}),
 		buckets: make([]crypto.Digest, merkle.NumBuckets), next: Piece{Component: message.Application},
@@ -34,35 +35,39 @@ func NewPieceChecker(c crypto.ClusterID, clientWindow int, s *message.State) (*P
 }
 
 // Add checks the next piece. A corrupt piece may be detected only once its component is complete.
-func (k *PieceChecker) Add(p *Piece) error {
-	for k.next.Component < p.Component {
+func (k *PieceChecker) Add(piece *Piece) error {
+	// The first piece of a later component shows that the earlier ones are complete.
+	for k.next.Component < piece.Component {
 		if err := k.complete(); err != nil {
 			return err
 		}
 	}
-	if p.Component != k.next.Component || p.Index < k.next.Index || len(p.Data) == 0 {
+
+	if piece.Component != k.next.Component || piece.Index < k.next.Index || len(piece.Data) == 0 {
 		return errors.New("a piece is empty or out of order")
 	}
-	k.next.Index = p.Index + 1
-	switch p.Component {
+	k.next.Index = piece.Index + 1
+
+	switch piece.Component {
 	case message.Application:
-		if p.Index >= merkle.NumBuckets {
-			return fmt.Errorf("a piece names bucket %d, but there are only %d buckets", p.Index, merkle.NumBuckets)
+		// Empty buckets are left out, and keep the zero digest.
+		if piece.Index >= merkle.NumBuckets {
+			return fmt.Errorf("a piece names bucket %d, but there are only %d buckets", piece.Index, merkle.NumBuckets)
 		}
-		d, err := merkle.PieceDigest(k.cluster, int(p.Index), p.Data)
-		k.buckets[p.Index] = d
+		d, err := merkle.PieceDigest(k.cluster, int(piece.Index), piece.Data)
+		k.buckets[piece.Index] = d
 		return err
 	case message.Clients:
-		if int(p.Index) != len(k.leaves) {
-			return fmt.Errorf("client %d comes after %d others", p.Index, len(k.leaves))
+		if int(piece.Index) != len(k.leaves) {
+			return fmt.Errorf("client %d comes after %d others", piece.Index, len(k.leaves))
 		}
-		c, err := k.clients.DecodePiece(p.Data)
+		c, err := k.clients.DecodePiece(piece.Data)
 		if err == nil {
 			k.leaves = append(k.leaves, c.Leaf())
 		}
 		return err
 	default:
-		_, err := parseFrontier(k.cluster, k.state.HistoryRoot, k.state.HistorySize, p.Data)
+		_, err := parseFrontier(k.cluster, k.state.HistoryRoot, k.state.HistorySize, piece.Data)
 		return err
 	}
 }
@@ -73,20 +78,26 @@ func (k *PieceChecker) complete() error {
 	what := "keys and values"
 	got := crypto.Digest{}
 	want := crypto.Digest{}
+
 	switch k.next.Component {
 	case message.Application:
 		got = merkle.RootOf(c, k.buckets)
 		want = k.state.AppRoot
 	case message.Clients:
-		what, got, want = "clients", c.MerkleRoot(k.leaves), k.state.ClientsRoot
+		what = "clients"
+		got = c.MerkleRoot(k.leaves)
+		want = k.state.ClientsRoot
 	default:
+		// Add has already verified the frontier, if there was one.
 		if k.next.Index != 1 {
 			return errors.New("the history's frontier is missing")
 		}
 	}
+
 	if got != want {
 		return fmt.Errorf("the %s hash to %s, but the certified digest is %s", what, got, want)
 	}
+
 	k.next = Piece{Component: k.next.Component + 1}
 	return nil
 }

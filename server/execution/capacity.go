@@ -14,18 +14,20 @@ type Capacity struct {
 
 // Capacity returns the current use of the limits.
 func (e *Engine) Capacity() Capacity {
-	c := Capacity{
+	capacity := Capacity{
 		State:   request.Quota{Used: e.StateBytes(), Most: e.cfg.MaxStateBytes},
 		Clients: request.Quota{Used: e.Clients(), Most: e.cfg.MaxClients},
 		IDs:     make(map[string]request.Quota),
 	}
 	if !e.cfg.Limits.Signed {
-		return c
+		return capacity
 	}
-	c.Clients.Used = e.clients.Reserved(e.latestParams())
+
+	capacity.Clients.Used = e.clients.Reserved(e.latestParams())
+
 	add := func(name string, used, most int) {
 		if most > 1 && protocol.NearlyFull(used, most) { // A quota of one is full from the start, by design.
-			c.IDs[name] = request.Quota{Used: used, Most: most}
+			capacity.IDs[name] = request.Quota{Used: used, Most: most}
 		}
 	}
 	for name, q := range e.clients.Quotas() {
@@ -37,5 +39,5 @@ func (e *Engine) Capacity() Capacity {
 	if !e.adminRules().Separate() {
 		add(request.AdminClient, e.clients.IDsOf(request.AdminClient), AdminIDs)
 	}
-	return c
+	return capacity
 }

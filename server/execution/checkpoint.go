@@ -66,28 +66,32 @@ const (
 	bucketsPerClient = 16 // hashing a client's leaf costs as much as hashing this many buckets
 )
 
-// beginCheckpoint takes a snapshot of the state after batch x and starts to digest it. The work is spread over three
+// beginCheckpoint takes a snapshot of the state after a batch and starts to digest it. The work is spread over three
 // quarters of a checkpoint interval, which leaves time for the votes before the window is full.
-func (e *Engine) beginCheckpoint(x *consensus.Exec) {
-	h := &checkpoint{}
-	e.beginDigest(h, int(x.N-e.checkpointN)*3/4)
-	e.checkpointN = x.N
+func (e *Engine) beginCheckpoint(exec *consensus.Exec) {
+	next := &checkpoint{}
+	e.beginDigest(next, int(exec.N-e.checkpointN)*3/4)
+	e.checkpointN = exec.N
+
 	last := len(e.checkpoints) - 1
-	h.offerable = last < 0 || e.checkpoints[last].state.LastTimeUS/offerUS != e.lastTimeUS/offerUS
-	h.state = &message.State{
-		N:           x.N,
+	next.offerable = last < 0 || e.checkpoints[last].state.LastTimeUS/offerUS != e.lastTimeUS/offerUS
+
+	// The roots of the application's state and of the clients are filled in by advanceDigest.
+	next.state = &message.State{
+		N:           exec.N,
 		HistoryRoot: e.frontier.Root(e.cfg.Cluster), HistorySize: e.frontier.Size,
 		LastTimeUS: e.lastTimeUS,
 	}
-	e.epochs.describe(h.state, &e.cfg)
-	h.frontier = e.frontier.Clone()
-	h.epochs = e.epochs
+	e.epochs.describe(next.state, &e.cfg)
+	next.frontier = e.frontier.Clone()
+	next.epochs = e.epochs
 }
 
 // beginDigest starts to digest the current state into h, spreading the work over the next pieces batches.
 func (e *Engine) beginDigest(h *checkpoint, pieces int) {
 	clients, leaves := e.clients.BeginDigest()
 	work := e.store.Changed() + leaves*bucketsPerClient
+
 	e.hashing = h
 	e.hashPiece = max(minPiece, work/max(1, pieces))
 	h.snapshot = e.store.Checkpoint()
@@ -104,12 +108,14 @@ func (e *Engine) Advance() *message.State {
 	if s == nil {
 		return state
 	}
+
 	if s.progressDue() {
 		s.saveProgress()
 	}
 	if s.gathering != nil && !digesting {
 		s.gather(idleUnits)
 	}
+
 	return s.report(state)
 }
 
@@ -118,31 +124,44 @@ func (e *Engine) Digesting() bool { return e.hashing != nil }
 
 // HasWork reports whether Advance has anything to do.
 func (e *Engine) HasWork() bool {
+	if e.hashing != nil {
+		return true
+	}
 	s := e.saver
-	return e.hashing != nil ||
-		(s != nil && ((s.gathering != nil && !s.mustWait(s.gathering)) ||
-			(len(s.deferred) > 0 && !s.lacksRequired()) || s.progressDue()))
+	if s == nil {
+		return false
+	}
+
+	canGather := s.gathering != nil && !s.mustWait(s.gathering)
+	canReport := len(s.deferred) > 0 && !s.lacksRequired()
+	return canGather || canReport || s.progressDue()
 }
 
 // advanceDigest hashes up to the given number of buckets and, once the store is done, as many clients as take the
 // same time. If that completes the digest, it returns the checkpoint's state, unless the checkpoint is private.
 func (e *Engine) advanceDigest(buckets int) *message.State {
-	h := e.hashing
-	if h == nil || !e.store.Digest(buckets) || !e.clients.Digest(buckets/bucketsPerClient+1) {
+	current := e.hashing
+	if current == nil || !e.store.Digest(buckets) || !e.clients.Digest(buckets/bucketsPerClient+1) {
 		return nil
 	}
-	h.state.AppRoot, h.state.ClientsRoot = e.store.CheckpointRoot(), e.clients.Root()
+
+	current.state.AppRoot = e.store.CheckpointRoot()
+	current.state.ClientsRoot = e.clients.Root()
 	e.hashing = nil
-	if h.private {
-		if t := e.transfer; t == nil || t.own != h { // The transfer has ended in the meantime.
-			h.release()
+
+	// A private checkpoint was taken at a batch of this replica's choosing, so it is neither voted for nor served.
+	if current.private {
+		if t := e.transfer; t == nil || t.own != current { // The transfer has ended in the meantime.
+			current.release()
 		}
 		return nil
 	}
-	e.checkpoints = append(e.checkpoints, h)
-	return h.state
+
+	e.checkpoints = append(e.checkpoints, current)
+	return current.state
 }
 
+// finishCheckpoint completes the digest in progress, if there is one, and returns what advanceDigest does.
 func (e *Engine) finishCheckpoint() (s *message.State) {
 	for e.hashing != nil {
 		s = e.advanceDigest(merkle.NumBuckets)

@@ -45,6 +45,8 @@ func (e *Engine) readClock(stamp int64) (wallUS int64) {
 	if stamp >= 0 || e.cfg.RulesVersion < rules.CorrectionsSince {
 		return stamp
 	}
+
+	// A correction states the whole lead, as a negative number, so a primary gains nothing by repeating it.
 	e.setLead(max(e.leadUS(), -stamp))
 	wallUS = e.dateUS(e.lastTimeUS)
 	e.clients.Register().Redate(wallUS)
@@ -57,10 +59,14 @@ func (e *Engine) advanceTime(wallUS int64) (timeUS int64) {
 	if e.leadUS() == 0 {
 		return timeUS
 	}
+
 	// Only time beyond the latest timestamp counts, so a primary gains nothing by going back and forth.
 	latestUS := e.dateUS(e.lastTimeUS)
 	wallUS = max(wallUS, latestUS)
-	timeUS = max(timeUS, e.lastTimeUS+min(wallUS-latestUS, rules.MaxClockStep.Microseconds())*rules.SlewPercent/100)
+	elapsedUS := min(wallUS-latestUS, rules.MaxClockStep.Microseconds())
+
+	// The agreed time advances by only a part of what has elapsed, and the lead shrinks by the rest.
+	timeUS = max(timeUS, e.lastTimeUS+elapsedUS*rules.SlewPercent/100)
 	e.setLead(timeUS - wallUS)
 	return timeUS
 }
@@ -69,5 +75,8 @@ func (e *Engine) advanceTime(wallUS int64) (timeUS int64) {
 // agreed time of the next timer, which must not be due yet.
 func (e *Engine) nextTickUS(atUS int64) int64 {
 	waitUS := min(atUS-e.lastTimeUS, rules.ClockTick.Microseconds()*rules.SlewPercent/100)
+
+	// The wait is in agreed time, which runs slower than the clocks. The conversion rounds up, or the batch could come
+	// just before the timer is due.
 	return min(atUS, e.dateUS(e.lastTimeUS)+(waitUS*100+rules.SlewPercent-1)/rules.SlewPercent)
 }

@@ -32,35 +32,47 @@ func (w *stopwatch) start() {
 
 // timeOperations runs after each result. It reads the clock only when the next operation is another client's.
 func (e *Engine) timeOperations() {
-	w, ops, n := &e.watch, e.run.batch.Ops, e.run.results.Len()
-	if n == 1 && len(e.run.batch.Timers) > 0 {
-		w.start() // The first client must not pay for the timers.
+	watch := &e.watch
+	ops := e.run.batch.Ops
+	done := e.run.results.Len()
+	if done == 1 && len(e.run.batch.Timers) > 0 {
+		watch.start() // The first client must not pay for the timers.
 	}
-	if n > len(ops) || (n < len(ops) && ops[n].Client == ops[n-1].Client) {
+
+	// A surplus result is a bug in the application, which applyOperations reports.
+	sameClientFollows := done < len(ops) && ops[done].Client == ops[done-1].Client
+	if done > len(ops) || sameClientFollows {
 		return
 	}
+
 	bytes := 0
-	for _, op := range ops[w.ops:n] {
+	for _, op := range ops[watch.ops:done] {
 		bytes += len(op.Data)
 	}
-	w.began -= int64(e.run.results.Size()-w.size) / resultBytesPerUS
-	e.charge(ops[n-1].Client, n-w.ops, bytes)
-	w.ops, w.size = n, e.run.results.Size()
+
+	// Moving the start back charges the client for the work that its results will cause later.
+	watch.began -= int64(e.run.results.Size()-watch.size) / resultBytesPerUS
+	e.charge(ops[done-1].Client, done-watch.ops, bytes)
+	watch.ops = done
+	watch.size = e.run.results.Size()
 }
 
 // charge attributes the time since the last reading of the clock to a client's owner.
 func (e *Engine) charge(client string, requests, bytes int) {
-	w := &e.watch
+	watch := &e.watch
 	costs := &e.out.Executed.Costs
-	if w.clock == nil {
+	if watch.clock == nil {
 		return
 	}
+
 	if owner := request.OwnerOf(client); len(*costs) == 0 || (*costs)[len(*costs)-1].Owner != owner {
 		*costs = append(*costs, cputime.Cost{Owner: owner})
 	}
-	c, now := &(*costs)[len(*costs)-1], w.clock()
-	c.Requests += requests
-	c.Bytes += bytes
-	c.Took = c.Took + now - w.began
-	w.began = now
+
+	now := watch.clock()
+	cost := &(*costs)[len(*costs)-1]
+	cost.Requests += requests
+	cost.Bytes += bytes
+	cost.Took += now - watch.began
+	watch.began = now
 }

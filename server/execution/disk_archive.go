@@ -48,29 +48,31 @@ type logPlace struct {
 }
 
 // appendEntry encodes an entry of the history on disk, without its body.
-func appendEntry(b []byte, x *LogEntry, in logPlace) []byte {
-	b = crypto.AppendU64(b, x.View)
-	b = crypto.AppendU64(b, uint64(x.TimeUS))
-	b = append(b, x.Digest[:]...)
-	b = x.Header.Append(b)
-	at := len(b)
+func appendEntry(b []byte, entry *LogEntry, place logPlace) []byte {
+	b = crypto.AppendU64(b, entry.View)
+	b = crypto.AppendU64(b, uint64(entry.TimeUS))
+	b = append(b, entry.Digest[:]...)
+	b = entry.Header.Append(b)
+
+	kindAt := len(b)
 	kind := byte(outcomesAllOK)
-	if x.null {
+	if entry.null {
 		kind = outcomesNone
-	} else if slices.ContainsFunc(x.outcomes, func(o byte) bool { return o != executedOK }) {
+	} else if slices.ContainsFunc(entry.outcomes, func(o byte) bool { return o != executedOK }) {
 		kind = outcomesEach
 	}
 	b = append(b, kind)
-	if in.segment != 0 {
-		b[at] |= inLog
-		b = crypto.AppendU64(crypto.AppendU64(b, in.segment), uint64(in.offset))
+
+	if place.segment != 0 {
+		b[kindAt] |= inLog
+		b = crypto.AppendU64(crypto.AppendU64(b, place.segment), uint64(place.offset))
 	}
-	if x.former != nil {
-		b[at] |= ofFormer
-		b = append(b, x.former[:]...)
+	if entry.former != nil {
+		b[kindAt] |= ofFormer
+		b = append(b, entry.former[:]...)
 	}
 	if kind == outcomesEach {
-		b = append(b, x.outcomes...)
+		b = append(b, entry.outcomes...)
 	}
 	return b
 }
@@ -92,18 +94,19 @@ var (
 // reported and skipped, because the state does not depend on old batches. Refill fetches them from other replicas.
 func (s *saver) scan(from, to uint64, bodies bool, f func(x *LogEntry) bool) error {
 	err := s.db.Scan(keyOf(nil, tableHistory, from), keyOf(nil, tableHistory, to), func(key, value []byte) error {
-		x, err := parseEntry(&s.e.cfg, key, value)
-		if err == nil && bodies && !x.null {
-			err = s.addBody(x)
+		entry, err := parseEntry(&s.e.cfg, key, value)
+		if err == nil && bodies && !entry.null {
+			err = s.addBody(entry)
 		}
+
 		switch {
 		case errors.Is(err, errTrimmed):
 			return nil
 		case errors.Is(err, ErrHistory):
-			s.lost(x.place.segment, err)
-			s.noteDamage(x.Header.N, archive.Batch)
+			s.lost(entry.place.segment, err)
+			s.noteDamage(entry.Header.N, archive.Batch)
 			return nil
-		case err == nil && !f(x):
+		case err == nil && !f(entry):
 			return errStop
 		}
 		return err
@@ -116,53 +119,61 @@ func (s *saver) scan(from, to uint64, bodies bool, f func(x *LogEntry) bool) err
 
 // parseEntry decodes an entry of the history on disk. After an error, the entry has only its number.
 func parseEntry(c *Config, key, value []byte) (*LogEntry, error) {
-	k := crypto.NewReader(key[1:])
+	keyReader := crypto.NewReader(key[1:])
 	r := crypto.NewReader(value)
-	n := k.U64()
-	x := &LogEntry{View: r.U64(), TimeUS: int64(r.U64()), Digest: r.Digest(), Header: message.ReadHeader(&r)}
+	n := keyReader.U64()
+	entry := &LogEntry{View: r.U64(), TimeUS: int64(r.U64()), Digest: r.Digest(), Header: message.ReadHeader(&r)}
+
 	kind := r.U8()
 	if kind&inLog != 0 {
-		x.place = logPlace{segment: r.U64(), offset: int64(r.U64())}
+		entry.place = logPlace{segment: r.U64(), offset: int64(r.U64())}
 	}
 	if kind&ofFormer != 0 {
-		x.former = new(crypto.ClusterID(r.Digest()))
+		entry.former = new(crypto.ClusterID(r.Digest()))
 	}
 	kind &^= inLog | ofFormer
-	x.null = kind == outcomesNone
+	entry.null = kind == outcomesNone
+
 	rest := value[len(value)-r.Len():]
 	listed := 0
 	if kind == outcomesEach {
-		listed = int(x.Header.Count)
+		listed = int(entry.Header.Count)
 	}
+
+	// The header is checked against the digest before its count decides how much memory is allocated.
+	wellFormed := keyReader.Done() == nil && r.Err() == nil && kind <= outcomesEach && len(rest) == listed
 	switch {
-	case k.Done() != nil || r.Err() != nil || x.Header.N != n || kind > outcomesEach || len(rest) != listed ||
-		(!x.null && x.Digest != x.Header.Digest(x.cluster(c))):
+	case !wellFormed, entry.Header.N != n, !entry.null && entry.Digest != entry.Header.Digest(entry.cluster(c)):
 		return &LogEntry{Header: message.Header{N: n}}, damagedHistory("the entry of batch %d is malformed", n)
 	case kind == outcomesEach:
-		x.outcomes = bytes.Clone(rest)
+		entry.outcomes = bytes.Clone(rest)
 	case kind == outcomesAllOK:
-		x.outcomes = bytes.Repeat([]byte{executedOK}, int(x.Header.Count))
+		entry.outcomes = bytes.Repeat([]byte{executedOK}, int(entry.Header.Count))
 	}
-	return x, nil
+	return entry, nil
 }
 
-func (s *saver) readBody(x *LogEntry) ([]byte, error) {
-	n := x.Header.N
+func (s *saver) readBody(entry *LogEntry) ([]byte, error) {
+	n := entry.Header.N
 	log := s.e.cfg.Bodies
 	switch {
-	case x.place.segment != 0 && log == nil:
+	case entry.place.segment != 0 && log == nil:
 		return nil, damagedHistory("the body of batch %d is in the write-ahead log, which is missing", n)
-	case x.place.segment != 0:
-		body := make([]byte, x.Header.Bytes)
-		if err := log.Read(x.place.segment, x.place.offset, body); err != nil {
+	case entry.place.segment != 0:
+		body := make([]byte, entry.Header.Bytes)
+		if err := log.Read(entry.place.segment, entry.place.offset, body); err != nil {
 			return nil, damagedHistory("batch %d: %w", n, err)
 		}
 		return body, nil
 	}
+
 	body, ok, err := s.db.Get(keyOf(nil, tableBodies, n))
 	if ok || err != nil {
 		return body, err
 	}
+
+	// Saves are committed by another goroutine, so a trim may have removed the batch since its entry was read. A
+	// missing body is damage only if the entry is still there.
 	if _, held, err := s.db.Get(keyOf(nil, tableHistory, n)); err != nil || !held {
 		return nil, cmp.Or(err, errTrimmed)
 	}
@@ -170,19 +181,23 @@ func (s *saver) readBody(x *LogEntry) ([]byte, error) {
 }
 
 // addBody reads and verifies the body of an entry, and attaches it to the entry.
-func (s *saver) addBody(x *LogEntry) error {
-	body, err := s.readBody(x)
+func (s *saver) addBody(entry *LogEntry) error {
+	body, err := s.readBody(entry)
 	if err != nil {
 		return err
 	}
+
+	// The batch was accepted under the limits of its own epoch, which may have been higher than the current ones.
 	limits := message.Limits{MaxBatch: math.MaxInt, MaxBatchBytes: math.MaxInt, Past: true}
-	if x.batch, err = message.ParseBatch(x.cluster(&s.e.cfg), limits, x.Header, body); err == nil {
+	entry.batch, err = message.ParseBatch(entry.cluster(&s.e.cfg), limits, entry.Header, body)
+	if err == nil {
 		return nil
 	}
-	if p := x.place; p.segment != 0 {
-		return damagedHistory("batch %d, at %d in segment %d of the log: %w", x.Header.N, p.offset, p.segment, err)
+
+	if p := entry.place; p.segment != 0 {
+		return damagedHistory("batch %d, at %d in segment %d of the log: %w", entry.Header.N, p.offset, p.segment, err)
 	}
-	return damagedHistory("batch %d: %w", x.Header.N, err)
+	return damagedHistory("batch %d: %w", entry.Header.N, err)
 }
 
 // keepLogSegments tells the log which segments the history refers to.
@@ -190,6 +205,7 @@ func (s *saver) keepLogSegments() {
 	if s.e.cfg.Bodies == nil {
 		return
 	}
+
 	numbers := make([]uint64, len(s.disk.segments))
 	for i := range numbers {
 		numbers[i] = s.disk.segments[i].number
@@ -206,26 +222,34 @@ func (e *Engine) CopyBodies() error {
 		if err != nil {
 			return err
 		}
+
 		var failed error
 		bytes := 0
 		next := uint64(0)
-		err = s.scan(from, s.disk.state.N+1, true, func(x *LogEntry) bool {
+		err = s.scan(from, s.disk.state.N+1, true, func(entry *LogEntry) bool {
 			if bytes > copySaveBytes {
-				next = x.Header.N
+				next = entry.Header.N
 				return false
 			}
-			if x.place.segment != 0 {
-				bytes += len(x.batch.Body)
-				failed = cmp.Or(out.Put(keyOf(nil, tableHistory, x.Header.N), appendEntry(nil, x, logPlace{})),
-					out.Put(keyOf(nil, tableBodies, x.Header.N), x.batch.Body))
+			if entry.place.segment == 0 {
+				return true
+			}
+
+			bytes += len(entry.batch.Body)
+			failed = out.Put(keyOf(nil, tableHistory, entry.Header.N), appendEntry(nil, entry, logPlace{}))
+			if failed == nil {
+				failed = out.Put(keyOf(nil, tableBodies, entry.Header.N), entry.batch.Body)
 			}
 			return failed == nil
 		})
-		if next == 0 {
+		err = cmp.Or(err, failed)
+
+		// Only the last save gives up the segments, so the log still has the remaining bodies after an interruption.
+		if err == nil && next == 0 {
 			s.disk.segments = nil
-			failed = cmp.Or(failed, s.disk.put(out, &e.cfg))
+			err = s.disk.put(out, &e.cfg)
 		}
-		if err := cmp.Or(err, failed); err != nil {
+		if err != nil {
 			out.Abort()
 			return err
 		}

@@ -1,7 +1,6 @@
 package execution
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -36,7 +35,8 @@ func (in *intake) grow(bytes int) {
 
 func (in *intake) add(r *archive.Record) {
 	in.grow(r.Size())
-	in.records[r.Header.N], in.batches = r, in.batches.Union(archive.Span(r.Header.N, r.Header.N))
+	in.records[r.Header.N] = r
+	in.batches = in.batches.Union(archive.Span(r.Header.N, r.Header.N))
 }
 
 func (in *intake) addLink(x *LogEntry, kind byte, l *archive.Link) {
@@ -47,72 +47,88 @@ func (in *intake) addLink(x *LogEntry, kind byte, l *archive.Link) {
 // saveIntake empties the intake into a save. It leaves out the batches for which a history of limit bytes has no room.
 func (s *saver) saveIntake(limit int64) *PendingSave {
 	in := s.intake
-	p := &PendingSave{disk: s.disk, aside: true, links: len(s.intake.links) > 0}
+	pending := &PendingSave{disk: s.disk, aside: true, links: len(s.intake.links) > 0}
 	s.intake = intake{}
-	p.disk.history = slices.Clone(s.disk.history)
+	pending.disk.history = slices.Clone(s.disk.history)
+
 	numbers := slices.AppendSeq(slices.Collect(maps.Keys(in.records)), maps.Keys(in.links))
 	slices.Sort(numbers)
 	numbers = slices.Compact(numbers)
+
+	// Room is given to the newest batches first. Once one does not fit, the floor rises above it, so that it and the
+	// older ones are not fetched again.
 	entries := make(map[uint64]*LogEntry, len(in.records))
 	for _, n := range slices.Backward(numbers) {
-		if r := in.records[n]; r != nil && n >= p.disk.floor {
-			if x := s.e.entryOf(r); p.disk.count(n, x.diskSize(), limit, keepLimit(&s.e.cfg)/spans) {
-				entries[n] = x
-			} else {
-				p.disk.floor = n + 1
-			}
+		record := in.records[n]
+		if record == nil || n < pending.disk.floor {
+			continue
+		}
+
+		entry := s.e.entryOf(record)
+		fits := pending.disk.count(n, entry.diskSize(), limit, keepLimit(&s.e.cfg)/spans)
+		if fits {
+			entries[n] = entry
+		} else {
+			pending.disk.floor = n + 1
 		}
 	}
-	p.save, p.err = s.db.NewSave()
-	for i := 0; i < len(numbers) && p.err == nil; i++ {
+
+	// Writing needs a second pass, because a save takes its keys in ascending order.
+	pending.save, pending.err = s.db.NewSave()
+	for i := 0; i < len(numbers) && pending.err == nil; i++ {
 		n := numbers[i]
 		if x := entries[n]; x != nil {
-			p.err = s.saveOld(p, x, in.records[n].Body)
+			pending.err = s.saveOld(pending, x, in.records[n].Body)
 		} else if held := s.held.Of(n); in.links[n] != nil && held != 0 && !held.Has(archive.Proof) {
-			p.err = p.save.Put(keyOf(nil, tableLinks, n), in.links[n])
+			// A reconstructed link is kept only for a batch that is still on disk, and never replaces a known link.
+			pending.err = pending.save.Put(keyOf(nil, tableLinks, n), in.links[n])
 			if in.links[n][checksumBytes] == linkKnown {
-				p.gained.Add(n, 1<<archive.Proof)
+				pending.gained.Add(n, 1<<archive.Proof)
 			}
 		}
 	}
-	if p.err == nil {
-		p.err = s.putPosition(p)
+
+	if pending.err == nil {
+		pending.err = s.putPosition(pending)
 	}
-	if p.err != nil {
-		p.err = fmt.Errorf("execution: adding old batches to the history on disk: %w", p.err)
+	if pending.err != nil {
+		pending.err = fmt.Errorf("execution: adding old batches to the history on disk: %w", pending.err)
 	}
-	return p
+	return pending
 }
 
 // saveOld writes an old batch, or only its outputs and its link if the disk has the rest.
-func (s *saver) saveOld(p *PendingSave, x *LogEntry, body []byte) error {
-	n := x.Header.N
-	if _, err := s.saveAttachments(p, x); err != nil {
+func (s *saver) saveOld(p *PendingSave, entry *LogEntry, body []byte) error {
+	n := entry.Header.N
+	if _, err := s.saveAttachments(p, entry); err != nil {
 		return err
 	}
+
 	if s.disk.counted.Contains(n) {
 		for own := range s.e.batchesIn(n, n, false) {
-			if s.held[archive.Batch].Contains(n) && own.TimeUS == x.TimeUS && slices.Equal(own.outcomes, x.outcomes) {
+			if s.held[archive.Batch].Contains(n) && own.TimeUS == entry.TimeUS && slices.Equal(own.outcomes, entry.outcomes) {
 				return nil
 			}
-			x.View = own.View // The view is not agreed data, so only the replica's own entry can tell it.
+			entry.View = own.View // The view is not agreed data, so only the replica's own entry can tell it.
 		}
 	}
-	err := p.save.Put(keyOf(nil, tableHistory, n), appendEntry(nil, x, logPlace{}))
-	if x.null {
+
+	err := p.save.Put(keyOf(nil, tableHistory, n), appendEntry(nil, entry, logPlace{}))
+	if err != nil || entry.null {
 		return err
 	}
-	return cmp.Or(err, p.save.Put(keyOf(nil, tableBodies, n), body))
+	return p.save.Put(keyOf(nil, tableBodies, n), body)
 }
 
 // ImportHistory adds verified records to the history on disk, regardless of HistoryKeep, and blocks until they are
 // durable. They must precede the saved state, and no save may be in progress.
 func (e *Engine) ImportHistory(records []*archive.Record) error {
 	s := e.saver
-	if s == nil || !s.atRest() ||
-		slices.ContainsFunc(records, func(r *archive.Record) bool { return r.Header.N > s.disk.state.N }) {
+	afterState := func(r *archive.Record) bool { return r.Header.N > s.disk.state.N }
+	if s == nil || !s.atRest() || slices.ContainsFunc(records, afterState) {
 		return errors.New("execution: a history can be imported only after the state that follows it has been saved")
 	}
+
 	for _, r := range records {
 		s.intake.add(r)
 	}
@@ -121,6 +137,8 @@ func (e *Engine) ImportHistory(records []*archive.Record) error {
 	if err := p.Commit(); err != nil {
 		return err
 	}
-	s.disk, s.held = p.disk, s.heldAfter(p)
+
+	s.disk = p.disk
+	s.held = s.heldAfter(p)
 	return nil
 }

@@ -37,39 +37,52 @@ func (p *position) trimmed() archive.Ranges {
 
 // putPosition completes a save with its position and its inventory.
 func (s *saver) putPosition(p *PendingSave) error {
-	d := &p.disk
-	d.counted = d.counted.Union(p.gained[archive.Batch]).Minus(d.trimmed())
-	b := crypto.AppendU64(make([]byte, checksumBytes), d.state.N)
-	b = crypto.AppendU64(crypto.AppendU64(b, uint64(keepLimit(&s.e.cfg))), d.floor)
-	b = d.counted.Append(b)
+	disk := &p.disk
+	disk.counted = disk.counted.Union(p.gained[archive.Batch]).Minus(disk.trimmed())
+
+	b := crypto.AppendU64(make([]byte, checksumBytes), disk.state.N)
+	b = crypto.AppendU64(crypto.AppendU64(b, uint64(keepLimit(&s.e.cfg))), disk.floor)
+	b = disk.counted.Append(b)
 	for _, batches := range s.heldAfter(p) {
 		b = batches.Append(b)
 	}
-	return cmp.Or(d.put(p.save, &s.e.cfg), p.save.Put(inventoryKey, withChecksum(&crypto.Digest{}, b)))
+
+	if err := disk.put(p.save, &s.e.cfg); err != nil {
+		return err
+	}
+	return p.save.Put(inventoryKey, withChecksum(&crypto.Digest{}, b))
 }
 
 // loadInventory reads the inventory, and adds any batches that an older program has saved since it was written.
 func (s *saver) loadInventory() error {
-	d := &s.disk
-	listed := uint64(0)
+	disk := &s.disk
 	b, _, err := s.db.Get(inventoryKey)
 	if err != nil {
 		return err
 	}
+
+	// If the inventory is missing or damaged, nothing counts as listed, and it is rebuilt from the whole history.
+	listed := uint64(0)
 	if hasChecksum(&crypto.Digest{}, b) {
 		in := crypto.NewReader(b[checksumBytes:])
 		listed = in.U64()
-		if keep, floor := int64(in.U64()), in.U64(); keepLimit(&s.e.cfg) <= keep {
-			d.floor = floor // Otherwise there is now room for older batches.
+
+		// The floor is forgotten if HistoryKeep has been raised, because there is now room for older batches.
+		keep := int64(in.U64())
+		floor := in.U64()
+		if keepLimit(&s.e.cfg) <= keep {
+			disk.floor = floor
 		}
-		d.counted, _ = archive.ReadRanges(&in) // The checksum vouches for the lists.
+
+		disk.counted, _ = archive.ReadRanges(&in) // The checksum vouches for the lists.
 		for p := range s.held {
 			s.held[p], _ = archive.ReadRanges(&in)
 		}
 	}
+
 	found, err := s.list(listed + 1)
-	s.held = s.held.Union(found).Without(d.trimmed())
-	d.counted = d.counted.Union(found[archive.Batch]).Minus(d.trimmed())
+	s.held = s.held.Union(found).Without(disk.trimmed())
+	disk.counted = disk.counted.Union(found[archive.Batch]).Minus(disk.trimmed())
 	return err
 }
 
@@ -78,6 +91,7 @@ func (s *saver) list(first uint64) (found archive.Holdings, err error) {
 	if first > s.disk.state.N {
 		return found, nil
 	}
+
 	var nulls, outputs archive.Ranges
 	err = s.scan(first, s.disk.state.N+1, false, func(x *LogEntry) bool {
 		n := x.Header.N
@@ -87,13 +101,20 @@ func (s *saver) list(first uint64) (found archive.Holdings, err error) {
 		}
 		return true
 	})
-	err = cmp.Or(err, s.db.Scan(keyOf(nil, tableOutputs, first), []byte{tableOutputs + 1}, func(key, _ []byte) error {
+	if err != nil {
+		return found, err
+	}
+
+	err = s.db.Scan(keyOf(nil, tableOutputs, first), []byte{tableOutputs + 1}, func(key, _ []byte) error {
 		n := new(crypto.NewReader(key[1:])).U64()
 		outputs.Add(archive.Range{First: n, Last: n})
 		return nil
-	}))
+	})
+
+	// An older program may have trimmed a batch and left its outputs behind. A null batch has none to lack.
 	outputs = outputs.Intersect(found[archive.Batch]).Union(nulls)
-	found[archive.Results], found[archive.Events] = outputs, outputs
+	found[archive.Results] = outputs
+	found[archive.Events] = outputs
 	return found, err
 }
 
@@ -103,10 +124,13 @@ func (p *position) count(n uint64, size, limit, spanBytes int64) bool {
 	if p.counted.Contains(n) {
 		return true
 	}
+
+	// The history is trimmed span by span, so filling a gap inside a span should not make that span too large.
 	i, _ := slices.BinarySearchFunc(p.history, n, func(h span, n uint64) int { return cmp.Compare(h.last, n) })
 	if i < len(p.history) && p.history[i].first < n && p.history[i].bytes+size > spanBytes {
 		i += p.split(i, n)
 	}
+
 	newer := size
 	for _, h := range p.history[i:] {
 		newer += h.bytes
@@ -120,6 +144,7 @@ func (p *position) count(n uint64, size, limit, spanBytes int64) bool {
 	default:
 		p.history = slices.Insert(p.history, i, span{first: n, last: n, bytes: size})
 	}
+
 	p.counted = p.counted.Union(archive.Span(n, n))
 	return true
 }
@@ -132,8 +157,11 @@ func (p *position) split(i int, n uint64) int {
 	if len(older) == 0 || len(newer) == 0 {
 		return 0
 	}
+
+	// The sizes of single batches are not recorded, so the bytes are divided in proportion to the number of batches.
 	bytes := int64(float64(h.bytes) * float64(older.Count()) / float64(older.Count()+newer.Count()))
 	p.history = slices.Replace(p.history, i, i+1,
-		span{first: h.first, last: older.Bounds().Last, bytes: bytes}, span{first: newer[0].First, last: h.last, bytes: h.bytes - bytes})
+		span{first: h.first, last: older.Bounds().Last, bytes: bytes},
+		span{first: newer[0].First, last: h.last, bytes: h.bytes - bytes})
 	return 1
 }

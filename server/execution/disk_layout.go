@@ -108,12 +108,14 @@ type span struct {
 
 // put adds the position to a save, which makes it the state on disk once the save is committed.
 func (p *position) put(out Save, c *Config) error {
+	// A newer layout is used only if the state needs it, so that an operator can still go back to an older program.
 	version := uint16(layoutBuckets)
 	if p.swept > 0 {
 		version = layoutVersion
 	} else if p.epochs.isPlain() {
 		version = layoutPlain
 	}
+
 	b := crypto.AppendU16(nil, version)
 	b = append(b, c.Cluster[:]...)
 	b = p.state.Append(b)
@@ -121,6 +123,7 @@ func (p *position) put(out Save, c *Config) error {
 	b = crypto.AppendU64(b, p.executed)
 	b = crypto.AppendU64(b, uint64(c.ClientWindow)) // The layout of the pages depends on it.
 	b = crypto.AppendU64(b, p.nextID)
+
 	b = crypto.AppendU32(b, uint32(len(p.history)))
 	for _, h := range p.history {
 		b = crypto.AppendU64(crypto.AppendU64(b, h.first), h.last)
@@ -130,12 +133,14 @@ func (p *position) put(out Save, c *Config) error {
 	for _, s := range p.segments {
 		b = crypto.AppendU64(crypto.AppendU64(b, s.number), s.last)
 	}
+
 	if version > layoutPlain {
 		b = p.epochs.append(b)
 	}
 	if version > layoutBuckets {
 		b = crypto.AppendU64(b, p.swept)
 	}
+
 	d := c.Cluster.ValueDigest(b)
 	return out.Put([]byte{tablePosition}, append(b, d[:]...))
 }
@@ -156,6 +161,9 @@ func readPosition(cfg *Config, db StateStore) (*position, error) {
 	if !ok {
 		return nil, nil
 	}
+
+	// The version and the cluster are checked before the digest. Otherwise the intact data of a newer release, or of
+	// another cluster, could be reported as damaged.
 	r := crypto.NewReader(b)
 	version := r.U16()
 	if version == 0 || version > layoutVersion {
@@ -171,38 +179,42 @@ func readPosition(cfg *Config, db StateStore) (*position, error) {
 	if end < 0 || cfg.Cluster.ValueDigest(b[:end]) != crypto.Digest(b[end:]) {
 		return nil, damaged("the record of the saved position is corrupt")
 	}
-	p := &position{state: message.ReadState(&r)}
+
+	pos := &position{state: message.ReadState(&r)}
 	peaks := r.Bytes()
-	var window uint64
-	p.executed, window, p.nextID = r.U64(), r.U64(), r.U64()
+	pos.executed = r.U64()
+	window := r.U64()
+	pos.nextID = r.U64()
 	for n := r.U32(); n > 0 && r.Err() == nil; n-- {
-		p.history = append(p.history, span{first: r.U64(), last: r.U64(), bytes: int64(r.U64())})
+		pos.history = append(pos.history, span{first: r.U64(), last: r.U64(), bytes: int64(r.U64())})
 	}
+
 	if version > 1 {
 		for n := r.U32(); n > 0 && r.Err() == nil; n-- {
-			p.segments = append(p.segments, segment{number: r.U64(), last: r.U64()})
+			pos.segments = append(pos.segments, segment{number: r.U64(), last: r.U64()})
 		}
 	}
 	if version > layoutPlain {
-		if p.epochs, err = readEpochs(&r); err != nil {
+		if pos.epochs, err = readEpochs(&r); err != nil {
 			return nil, damaged("position: %w", err)
 		}
 	}
 	if version > layoutBuckets {
-		p.swept = r.U64()
+		pos.swept = r.U64()
 	}
-	r.Digest()
+	r.Digest() // This digest has been verified above.
 	if err := r.Done(); err != nil {
 		return nil, damaged("position: %w", err)
 	}
+
 	if window != uint64(cfg.ClientWindow) {
 		return nil, fmt.Errorf(
 			"execution: the saved state has a client window of %d, but the configuration says %d: "+
 				"restore the previous value on all replicas",
 			window, cfg.ClientWindow)
 	}
-	if p.frontier, err = parseFrontier(cfg.Cluster, p.state.HistoryRoot, p.state.HistorySize, peaks); err != nil {
+	if pos.frontier, err = parseFrontier(cfg.Cluster, pos.state.HistoryRoot, pos.state.HistorySize, peaks); err != nil {
 		return nil, damaged("%w", err)
 	}
-	return p, nil
+	return pos, nil
 }

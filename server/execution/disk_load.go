@@ -45,6 +45,7 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 	if err != nil {
 		return nil, nil, err
 	}
+
 	loaded := &Loaded{}
 	if e.lastN > 0 {
 		loaded = &Loaded{
@@ -52,6 +53,7 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 			Windows: e.clients.Windows(), Next: e.checkpoints[0].epochs.next, WakeUS: e.wakeUS(), Clock: e.clock(),
 		}
 	}
+
 	if db != nil {
 		if loaded.Fetched, err = e.saver.loadFetched(); err != nil {
 			return nil, nil, err
@@ -63,6 +65,7 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 		e.store.TrackUnsaved()
 		e.history.unsavedFrom = e.lastN + 1
 	}
+
 	if app, ok := sm.(statemachine.Ordered); ok && len(app.OrderedPrefixes()) > 0 {
 		merkle.SetOrdered(e.store, app.OrderedPrefixes())
 	}
@@ -78,7 +81,9 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	c.SaveBytes, c.HistoryKeep = cmp.Or(c.SaveBytes, defaultSaveBytes), cmp.Or(c.HistoryKeep, defaultHistoryKeep)
+	c.SaveBytes = cmp.Or(c.SaveBytes, defaultSaveBytes)
+	c.HistoryKeep = cmp.Or(c.HistoryKeep, defaultHistoryKeep)
+
 	e := &Engine{cfg: c, sm: sm, store: newStore(&c), run: batchRun{blocks: make(map[blockKey]int)}}
 	e.clients = clienttable.New(clienttable.Config{
 		Params: &e.cfg.Params, Marks: e.store, ResultCache: c.ResultCache, Remembers: c.Remembers,
@@ -89,6 +94,7 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	if db == nil {
 		return e, nil
 	}
+
 	s := &saver{e: e, db: db, large: map[int][]crypto.Digest{}, headStart: int(c.Self % saveTurns)}
 	s.lost = func(_ uint64, err error) {
 		if c.Lost != nil {
@@ -96,19 +102,23 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 		}
 	}
 	e.saver = s
-	p, err := readPosition(&e.cfg, db)
-	if p == nil || err != nil {
+
+	pos, err := readPosition(&e.cfg, db)
+	if pos == nil || err != nil {
 		return e, err
 	}
-	if err := s.loadStore(p.swept); err != nil {
+
+	// Both roots are computed afresh from the data, which also reveals rows that are missing or left over.
+	if err := s.loadStore(pos.swept); err != nil {
 		return nil, err
 	}
-	at := &checkpoint{state: &p.state, snapshot: e.store.Checkpoint(), frontier: p.frontier, epochs: p.epochs}
-	if got := e.store.Root(); got != p.state.AppRoot {
+	saved := &checkpoint{state: &pos.state, snapshot: e.store.Checkpoint(), frontier: pos.frontier, epochs: pos.epochs}
+	if got := e.store.Root(); got != pos.state.AppRoot {
 		return nil, damaged("the application's state after batch %d had root %s, but the data on disk has root %s",
-			p.state.N, p.state.AppRoot.Hex(), got.Hex())
+			pos.state.N, pos.state.AppRoot.Hex(), got.Hex())
 	}
-	clients, err := s.loadClients(p.nextID)
+
+	clients, err := s.loadClients(pos.nextID)
 	if err != nil {
 		return nil, err
 	}
@@ -116,22 +126,24 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	for i, c := range clients {
 		leaves[i] = c.Leaf()
 	}
-	if got := e.cfg.Cluster.MerkleRoot(leaves); got != p.state.ClientsRoot {
+	if got := e.cfg.Cluster.MerkleRoot(leaves); got != pos.state.ClientsRoot {
 		return nil, damaged("the client table after batch %d had root %s, but the data on disk has root %s",
-			p.state.N, p.state.ClientsRoot.Hex(), got.Hex())
+			pos.state.N, pos.state.ClientsRoot.Hex(), got.Hex())
 	}
-	e.replaceState(at, clients)
-	e.executed = p.executed
-	s.disk = *p
-	s.startedAt = p.state.N
-	s.executed = p.executed
-	s.swept = p.swept
+
+	e.replaceState(saved, clients)
+	e.executed = pos.executed
+	s.disk = *pos
+	s.startedAt = pos.state.N
+	s.executed = pos.executed
+	s.swept = pos.swept
 	return e, nil
 }
 
 // loadStore reads the application's state, starting with the long values.
 func (s *saver) loadStore(swept uint64) error {
 	loader := merkle.NewLoader(s.e.store)
+
 	// load scans a table in which every key must be size bytes long.
 	load := func(table byte, size int, add func(bucket int, key, value []byte) error) error {
 		return scanTable(s.db, table, func(key, value []byte) error {
@@ -144,17 +156,23 @@ func (s *saver) loadStore(swept uint64) error {
 			return nil
 		})
 	}
+
 	err := load(tableValues, 3+len(crypto.Digest{}), func(i int, key, value []byte) error {
 		s.large[i] = append(s.large[i], crypto.Digest(key[3:]))
 		return loader.AddValue(i, crypto.Digest(key[3:]), value)
 	})
-	err = cmp.Or(err, load(tableBuckets, 3, func(i int, _, value []byte) error {
-		_, err := loader.AddBucket(i, value)
-		return err
-	}))
 	if err != nil {
 		return err
 	}
+
+	err = load(tableBuckets, 3, func(i int, _, value []byte) error {
+		_, err := loader.AddBucket(i, value)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
 	if err := loader.Done(); err != nil {
 		return damaged("application: %w", err)
 	}
@@ -164,6 +182,7 @@ func (s *saver) loadStore(swept uint64) error {
 // loadClients reads the clients. lastID is the highest id that a client on disk may have.
 func (s *saver) loadClients(lastID uint64) (clients []*clienttable.Client, err error) {
 	loader := s.e.clients.NewLoader(lastID)
+
 	// load scans a table whose keys consist of the given number of integers.
 	load := func(table byte, integers int, add func(key *crypto.Reader, value []byte) error) error {
 		return scanTable(s.db, table, func(key, value []byte) error {
@@ -176,6 +195,7 @@ func (s *saver) loadClients(lastID uint64) (clients []*clienttable.Client, err e
 			return nil
 		})
 	}
+
 	err = load(tableClients, 1, func(key *crypto.Reader, entry []byte) error { return loader.AddEntry(key.U64(), entry) })
 	if err != nil {
 		return nil, err
@@ -186,6 +206,7 @@ func (s *saver) loadClients(lastID uint64) (clients []*clienttable.Client, err e
 	if err != nil {
 		return nil, err
 	}
+
 	if clients, err = loader.Done(); err != nil {
 		return nil, damaged("%w", err)
 	}
@@ -215,13 +236,18 @@ type Range struct{ First, Last uint64 }
 
 // Inspect verifies the state in db as Open does, and also verifies every batch of the history. If it returns no
 // error, everything is intact. The data directory must not be in use by a replica.
-func Inspect(c Config, db StateStore) (s Summary, err error) {
+func Inspect(c Config, db StateStore) (summary Summary, err error) {
 	e, err := load(c, nil, db)
 	if err != nil || e.lastN == 0 {
-		return s, err
+		return summary, err
 	}
-	s.N, s.State, s.Clients, s.Keys = e.lastN, e.checkpoints[0].state, e.Clients(), e.store.Keys()
-	s.KeyBytes = int64(e.store.Size() - s.Keys*merkle.EntryOverhead)
+
+	summary.N = e.lastN
+	summary.State = e.checkpoints[0].state
+	summary.Clients = e.Clients()
+	summary.Keys = e.store.Keys()
+	summary.KeyBytes = int64(e.store.Size() - summary.Keys*merkle.EntryOverhead)
+
 	var damage []error // the first error in each log segment, and the first in the database
 	reported := make(map[uint64]bool)
 	e.saver.lost = func(segment uint64, err error) {
@@ -230,34 +256,43 @@ func Inspect(c Config, db StateStore) (s Summary, err error) {
 			reported[segment] = true
 		}
 	}
+
 	err = e.saver.scan(0, e.lastN+1, true, func(x *LogEntry) bool {
-		if k := len(s.History) - 1; k >= 0 && s.History[k].Last+1 == x.Header.N {
-			s.History[k].Last++
+		if k := len(summary.History) - 1; k >= 0 && summary.History[k].Last+1 == x.Header.N {
+			summary.History[k].Last++
 		} else {
-			s.History = append(s.History, Range{First: x.Header.N, Last: x.Header.N})
+			summary.History = append(summary.History, Range{First: x.Header.N, Last: x.Header.N})
 		}
 		e.record(x) // This call reports any damage to the outputs and the link.
-		s.HistoryBatches++
-		s.HistoryBytes += int64(x.Header.Bytes)
+		summary.HistoryBatches++
+		summary.HistoryBytes += int64(x.Header.Bytes)
 		return true
 	})
+	if err != nil {
+		return summary, err
+	}
+
 	// A lookup reads only the newest file that has its key, so damage to an older one would go unnoticed.
 	for _, table := range []byte{tableLinks, tableOutputs, tablePosition} {
-		err = cmp.Or(err, scanTable(db, table, func(_, _ []byte) error { return nil }))
+		if err := scanTable(db, table, func(_, _ []byte) error { return nil }); err != nil {
+			return summary, err
+		}
 	}
-	if err = cmp.Or(err, errors.Join(damage...)); err != nil {
-		return s, err
+	if err := errors.Join(damage...); err != nil {
+		return summary, err
 	}
+
+	// Gaps within the history are normal after a state transfer, so only its two ends are compared with the position.
 	var got, want Range
-	if k := len(s.History); k > 0 {
-		got = Range{First: s.History[0].First, Last: s.History[k-1].Last}
+	if k := len(summary.History); k > 0 {
+		got = Range{First: summary.History[0].First, Last: summary.History[k-1].Last}
 	}
 	if saved := e.saver.disk.history; len(saved) > 0 {
 		want = Range{First: saved[0].first, Last: saved[len(saved)-1].last}
 	}
 	if got != want {
-		return s, damagedHistory("it holds batches %d to %d, but batches %d to %d were saved",
+		return summary, damagedHistory("it holds batches %d to %d, but batches %d to %d were saved",
 			got.First, got.Last, want.First, want.Last)
 	}
-	return s, nil
+	return summary, nil
 }

@@ -148,14 +148,19 @@ func (e *Engine) TakeSave() *PendingSave {
 	if s == nil {
 		return nil
 	}
+
+	// The pieces of a state transfer are saved independently, and need not wait for a pending save of the state.
 	if p := &s.progress; p.saving != nil && !p.taken {
 		p.taken = true
 		return p.saving
 	}
+
 	if s.taken || (s.pending == nil && s.readErr == nil) {
 		return nil
 	}
 	s.taken = true
+
+	// A failed read is passed on as a save whose Commit fails, which makes the host halt the replica.
 	if s.readErr != nil {
 		return &PendingSave{disk: s.disk, err: s.readErr}
 	}
@@ -173,12 +178,16 @@ func (e *Engine) Saved(p *PendingSave) {
 	if p != s.pending {
 		panic(fmt.Sprintf("execution: state %d is durable, but it was not pending (a bug: please report it)", p.N()))
 	}
+
 	s.pending = nil
 	s.taken = false
-	s.disk, s.held = p.disk, s.heldAfter(p)
+	s.disk = p.disk
+	s.held = s.heldAfter(p)
 	if p.aside {
 		s.refilled = s.refilled.Union(p.gained[archive.Batch])
 	}
+
+	// The batches up to the saved state no longer have to stay in memory.
 	for len(s.unsaved) > 0 && s.unsaved[0].Header.N <= p.N() {
 		s.unsaved = s.unsaved[1:]
 	}
@@ -186,10 +195,13 @@ func (e *Engine) Saved(p *PendingSave) {
 	e.history.dropSpilled()
 	e.history.trim()
 	s.keepLogSegments()
-	due := (s.requiredN > p.N() && s.requiredN <= e.lastN) || (s.wanted && e.lastN > p.N())
-	if due && s.gathering == nil && e.lastN == e.checkpointN && !e.Discarded() {
-		// Start now rather than at the next checkpoint: there may be no more batches, or the next one may be waiting for
-		// the deferred vote.
+
+	// If another save is due, it starts now rather than at the next checkpoint: there may be no more batches, or the next
+	// one may be waiting for the deferred vote. That works only if nothing has been executed since the last checkpoint,
+	// because a save takes over all changes so far.
+	required := s.requiredN > p.N() && s.requiredN <= e.lastN
+	wanted := s.wanted && e.lastN > p.N()
+	if (required || wanted) && s.gathering == nil && e.lastN == e.checkpointN && !e.Discarded() {
 		s.begin(e.newestCheckpoint(), false)
 	}
 }
@@ -201,10 +213,12 @@ func (e *Engine) Abandon(p *PendingSave) {
 	if s.gathering == nil || !s.gathering.full {
 		panic(fmt.Sprintf("execution: state %d is abandoned, but nothing replaces it (a bug: please report it)", p.N()))
 	}
+
 	s.taken = false
 	if p != s.pending {
 		return // p only carried a read error, which TakeSave will return again.
 	}
+
 	if p.save != nil {
 		p.save.Abort()
 	}
@@ -223,12 +237,13 @@ func (e *Engine) SavedN() uint64 {
 
 // afterBatch advances the save in progress by one step, or starts a save if one is due. state belongs to the
 // checkpoint whose digest has just been completed, or is nil. afterBatch returns the checkpoint to report, or nil.
-func (s *saver) afterBatch(x *consensus.Exec, state *message.State) *message.State {
+func (s *saver) afterBatch(exec *consensus.Exec, state *message.State) *message.State {
 	s.spill()
 	switch {
 	case s.gathering != nil:
 		s.gather(s.gathering.piece)
-	case x.Checkpoint && s.pending == nil && s.due(x.N):
+	case exec.Checkpoint && s.pending == nil && s.due(exec.N):
+		// Execute has just begun to digest this checkpoint. The save needs the roots only for its last write.
 		s.begin(s.e.hashing, false)
 	}
 	return s.report(state)
@@ -240,6 +255,7 @@ func (s *saver) due(n uint64) bool {
 	batches := saveBatches
 	bytes -= bytes * s.headStart / saveTurns
 	batches -= batches * s.headStart / saveTurns
+
 	return s.wanted || s.bytes >= bytes || n-s.startedAt >= uint64(batches) || s.requiredN > s.disk.state.N
 }
 
@@ -288,12 +304,15 @@ func (s *saver) report(state *message.State) *message.State {
 func (s *saver) abortSave(n uint64) {
 	s.unsaved = append(s.unsaved, s.e.history.from(s.disk.state.N+1)...)
 	s.unsaved = slices.DeleteFunc(s.unsaved, func(x *LogEntry) bool { return x.Header.N > n })
-	if s.e.Discarded() { // The results and events came from a wrong state, so the right ones have to be fetched.
+
+	// The results and events of a wrong state must not be saved. The right ones have to be fetched.
+	if s.e.Discarded() {
 		for _, x := range s.unsaved {
 			x.outputs = nil
 			x.link = nil
 		}
 	}
+
 	if s.gathering != nil {
 		s.bytes += s.gathering.bytes
 		if s.gathering.save != nil {

@@ -27,16 +27,21 @@ func (e *Engine) Refill(post Post) {
 	if s == nil || s.readErr != nil {
 		return
 	}
+
+	// Scrubbing and refilling share the engine's goroutine with execution, so they slow down while operations arrive.
 	busy := e.executed != s.executed
 	s.executed = e.executed
+
 	if !(historyStore{e}).Full() {
 		s.scrubStep(busy)
 	}
 	e.refiller.Tick(e.tick, e.cfg.Members(e.epochs.now), busy, post)
+
 	if s.intake.bytes > 0 {
 		s.intake.steps++
 	}
 	s.saveRefill()
+
 	if s.pending == nil && s.intake.bytes == 0 && e.refiller.Idle() {
 		s.endRefill()
 	}
@@ -66,11 +71,16 @@ func (s *saver) saveRefill() {
 	if !s.atRest() || s.readErr != nil {
 		return
 	}
-	in, keep := &s.intake, keepLimit(&s.e.cfg)
+
+	keep := keepLimit(&s.e.cfg)
 	if history := s.newestSpans(keep); len(history) > 0 && !slices.Equal(history, s.disk.history) {
 		s.pending = s.trimTo(history)
-	} else if in.bytes >= intakeBytes || in.steps >= intakeSteps ||
-		(in.bytes > 0 && s.e.refiller.Idle() && s.scrub.guesser == nil) {
+		return
+	}
+
+	in := &s.intake
+	atLimit := in.bytes >= intakeBytes || in.steps >= intakeSteps
+	if atLimit || (in.bytes > 0 && s.e.refiller.Idle() && s.scrub.guesser == nil) {
 		s.pending = s.saveIntake(keep)
 	}
 }
@@ -88,11 +98,13 @@ func (s *saver) endRefill() {
 			})
 		}
 	}
+
 	report(s.refilled, true)
 	if len(s.refilled) > 0 && s.lacksLinks() {
 		s.scrub.dueAt = 0 // The links after a gap could not be guessed until now.
 	}
 	s.refilled = nil
+
 	if !s.gaveUp && len(status.Missing) == 0 { // This is reported only once, because a liar could cause it at will.
 		report(status.Unconfirmed, false)
 		s.gaveUp = len(status.Unconfirmed) > 0
@@ -116,10 +128,13 @@ func (e *Engine) HistoryStatus() *HistoryStatus {
 	if s == nil {
 		return nil
 	}
+
+	// The write-ahead log normally has the batches after the saved state, but not those that a transfer has skipped.
 	last := s.disk.state.N
 	if s.lacksRequired() {
 		last = e.lastN
 	}
+
 	return &HistoryStatus{
 		Status: e.refiller.Status(), Held: e.Holdings(), Wanted: archive.Span(s.disk.floor, last), Suspect: s.scrub.suspect,
 		Oldest: cmp.Or(e.HistoryFirst(), last+1), Roomy: e.SavedHistoryBytes() < keepLimit(&e.cfg)/2,
@@ -149,12 +164,14 @@ func (h historyStore) Guessing() bool {
 	return s != nil && s.lacksLinks() && (s.scrub.guesser != nil || s.scrub.dueAt == 0)
 }
 
+// Wanted leaves out the batches that are on their way to the disk, so that they are not fetched twice.
 func (h historyStore) Wanted() archive.Ranges {
 	s := h.saver
 	floor := s.disk.floor
 	saving := s.intake.batches
 	if p := s.pending; p != nil {
-		floor, saving = p.disk.floor, saving.Union(p.gained[archive.Batch])
+		floor = p.disk.floor
+		saving = saving.Union(p.gained[archive.Batch])
 	}
 	return archive.Span(floor, s.disk.state.N).Minus(saving)
 }

@@ -1,8 +1,6 @@
 package execution
 
 import (
-	"cmp"
-
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
@@ -21,17 +19,25 @@ const rowsSince = 3
 // dropSwept deletes what the sweep of w makes obsolete.
 func (s *saver) dropSwept(w *save) (err error) {
 	swept := w.disk.swept
-	for _, t := range []byte{tableBuckets, tableValues} {
+
+	// The tables of the older layout shrink during the first lap, and disappear with the save that completes it. A full
+	// save has deleted them already.
+	for _, table := range []byte{tableBuckets, tableValues} {
 		if swept > 0 && swept < merkle.NumBuckets {
-			err = cmp.Or(err, w.save.DeleteRange([]byte{t}, bucketKey(nil, t, int(swept))))
+			err = w.save.DeleteRange([]byte{table}, bucketKey(nil, table, int(swept)))
 		} else if swept > 0 && s.disk.swept < merkle.NumBuckets && !w.full {
-			err = cmp.Or(err, w.save.DeleteRange([]byte{t}, []byte{t + 1}))
+			err = w.save.DeleteRange([]byte{table}, []byte{table + 1})
+		}
+		if err != nil {
+			return err
 		}
 	}
+
+	// Every bucket has been rewritten since the saves that lie a whole lap behind.
 	if swept > merkle.NumBuckets {
-		err = cmp.Or(err, w.save.DeleteRange([]byte{tableRows}, keyOf(nil, tableRows, swept-merkle.NumBuckets+1)))
+		return w.save.DeleteRange([]byte{tableRows}, keyOf(nil, tableRows, swept-merkle.NumBuckets+1))
 	}
-	return err
+	return nil
 }
 
 // loadRows applies the rows that are not obsolete. swept is that of the position.
@@ -40,10 +46,19 @@ func (s *saver) loadRows(loader *merkle.Loader, swept uint64) error {
 		r := crypto.NewReader(key[1:])
 		then := r.U64()
 		bucket := r.U16()
-		if uint64(bucket-uint16(then)) < swept-then { // The sweep has passed the bucket since then.
+
+		// A row is obsolete if the sweep has passed its bucket since it was written. The subtraction of 16-bit numbers
+		// wraps around just as the sweep does.
+		distance := uint64(bucket - uint16(then))
+		if distance < swept-then {
 			return nil
 		}
-		if err := cmp.Or(r.Done(), loader.AddRow(int(bucket), row)); err != nil {
+
+		err := r.Done()
+		if err == nil {
+			err = loader.AddRow(int(bucket), row)
+		}
+		if err != nil {
 			return damaged("row %x of the application's state: %w", key, err)
 		}
 		return nil

@@ -1,7 +1,6 @@
 package execution
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -48,19 +47,26 @@ func (s *saver) begin(c *checkpoint, full bool) {
 			frontier: c.frontier, clients: c.clients.Share(), epochs: c.epochs},
 		buckets: e.store.TakeUnsaved(full), clients: e.clients.TakeUnsaved(full),
 	}
-	w.bytes, w.full, w.disk = s.bytes, full, position{executed: e.executed, nextID: e.clients.LastID()}
+	w.bytes = s.bytes
+	w.full = full
+	w.disk = position{executed: e.executed, nextID: e.clients.LastID()}
+
+	// A disk that has rows keeps layout 4, whatever the version of the rules.
 	if s.swept > 0 || e.cfg.RulesVersion >= rowsSince {
 		s.swept += uint64(delta.Swept) // If this save is dropped, a full one follows, so no bucket is passed over.
 		w.delta = delta
 		w.buckets = delta.Buckets
 		w.disk.swept = s.swept
 	}
+
+	// A save for which checkpoint votes have to wait is done in larger steps.
 	pieces := min(int(c.state.N-s.startedAt)/2, maxPieces)
 	if full || s.lacksRequired() {
 		pieces = min(pieces, urgentPieces)
 	}
 	work := len(w.buckets) + clientUnits*len(w.clients) + w.bytes/unitBytes
 	w.piece = max(minUnits, work/max(1, pieces))
+
 	s.gathering = w
 	s.bytes = 0
 	s.startedAt = c.state.N
@@ -79,6 +85,9 @@ func (s *saver) gather(units int) {
 	if s.mustWait(w) {
 		return
 	}
+
+	// The save is opened only now that no other is pending, because it extends the history on disk. If that has to be
+	// trimmed first, a later call comes back here.
 	if w.save == nil && w.err == nil {
 		s.chooseEntries(w)
 		if s.trimBefore(w) {
@@ -86,9 +95,12 @@ func (s *saver) gather(units int) {
 		}
 		w.err = s.open(w)
 	}
+
+	// Writing to a disk that has fallen behind would block execution.
 	if w.err == nil && w.save.Behind() {
 		return
 	}
+
 	for w.err == nil && units > 0 {
 		did, err := s.step(w)
 		if did == 0 && err == nil {
@@ -97,9 +109,14 @@ func (s *saver) gather(units int) {
 		units -= did
 		w.err = err
 	}
-	if w.err == nil && (units <= 0 || (s.e.hashing != nil && s.e.hashing.state == w.checkpoint.state)) {
-		return // There is more to write, or the checkpoint's digest is not complete yet.
+
+	// If the units are used up, there may be more to write. The position comes last and holds the checkpoint's roots,
+	// so it must also wait for the digest.
+	digesting := s.e.hashing != nil && s.e.hashing.state == w.checkpoint.state
+	if w.err == nil && (units <= 0 || digesting) {
+		return
 	}
+
 	if w.err == nil {
 		w.disk.state = *w.checkpoint.state
 		w.disk.frontier = w.checkpoint.frontier
@@ -109,6 +126,8 @@ func (s *saver) gather(units int) {
 	if w.err != nil {
 		w.err = fmt.Errorf("execution: saving the state after batch %d: %w", w.checkpoint.state.N, w.err)
 	}
+
+	// A save that has failed becomes pending too, so that the host learns of the error from Commit.
 	w.required = s.requiredN > s.disk.state.N
 	s.pending = new(w.PendingSave)
 	w.checkpoint.release()
@@ -134,28 +153,37 @@ func (s *saver) open(w *save) (err error) {
 	if w.save, err = s.db.NewSave(); err != nil {
 		return err
 	}
+
 	if w.full {
-		for _, t := range []byte{tableBuckets, tableClients, tablePages, tableValues} {
-			err = cmp.Or(err, w.save.DeleteRange([]byte{t}, []byte{t + 1}))
+		for _, table := range []byte{tableBuckets, tableClients, tablePages, tableValues} {
+			if err := w.save.DeleteRange([]byte{table}, []byte{table + 1}); err != nil {
+				return err
+			}
 		}
-		err = cmp.Or(err, s.deleteFetched(w.save))
+		if err := s.deleteFetched(w.save); err != nil {
+			return err
+		}
 		clear(s.large)
 	}
+
 	w.disk.history = slices.Clone(s.disk.history)
 	w.disk.segments = slices.Clone(s.disk.segments)
 	w.disk.counted = s.disk.counted
 	w.disk.floor = max(w.disk.floor, s.disk.floor)
+
 	if last := len(w.entries) - 1; last >= 0 {
 		added := span{first: w.entries[0].Header.N, last: w.entries[last].Header.N, bytes: w.added}
 		list := w.disk.history
 		keep := s.e.cfg.HistoryKeep
-		// Merge with the last span if the result is still small.
+
+		// Small spans are merged, or the list in the position would grow with every save.
 		if k := len(list) - 1; k >= 0 && (keep < 0 || list[k].bytes+added.bytes <= keep/spans) {
 			added.first = list[k].first
-			added.bytes = list[k].bytes + added.bytes
+			added.bytes += list[k].bytes
 			list = list[:k]
 		}
 		w.disk.history = append(list, added)
 	}
-	return cmp.Or(err, s.dropSwept(w))
+
+	return s.dropSwept(w)
 }

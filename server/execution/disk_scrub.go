@@ -40,8 +40,9 @@ func (e *Engine) CheckHistory() {
 // noteDamage records that a part of batch n cannot be read back. A damaged file holds many batches, so a scrub follows.
 func (s *saver) noteDamage(n uint64, part archive.Part) {
 	switch {
-	case !s.held[part].Contains(n):
+	case !s.held[part].Contains(n): // The part is already known to be missing.
 	case s.scrub.reading:
+		// The scrub has found the damage itself, and reread corrects the inventory.
 		s.scrub.suspect = true
 	default:
 		s.held = s.held.Without(archive.Span(n, n))
@@ -51,31 +52,36 @@ func (s *saver) noteDamage(n uint64, part archive.Part) {
 
 // scrubStep begins a scrub if one is due, and reads the next few batches.
 func (s *saver) scrubStep(busy bool) {
-	c := &s.scrub
+	pass := &s.scrub
 	e := s.e
-	if c.next == 0 && e.tick >= c.dueAt && !s.savesLinks() {
-		c.next = 1
-		c.last = s.disk.state.N
-		c.dueAt = e.tick + scrubTicks
+
+	// A new scrub waits until the links from the last one are on disk, or it would guess them all over again.
+	if pass.next == 0 && e.tick >= pass.dueAt && !s.savesLinks() {
+		pass.next = 1
+		pass.last = s.disk.state.N
+		pass.dueAt = e.tick + scrubTicks
 		if s.lacksLinks() {
-			c.guesser = &archive.Guesser{Lookup: e.Lookup, MaxCached: e.cfg.MaxCachedResult}
+			pass.guesser = &archive.Guesser{Lookup: e.Lookup, MaxCached: e.cfg.MaxCachedResult}
 		}
 	}
-	if c.next == 0 {
+	if pass.next == 0 {
 		return
 	}
+
 	budget := scrubBytes
 	if busy {
 		budget /= busyScrub
 	}
-	if rest := s.disk.counted.Intersect(archive.Span(c.next, c.last)); len(rest) > 0 {
+	if rest := s.disk.counted.Intersect(archive.Span(pass.next, pass.last)); len(rest) > 0 {
 		first := rest[0].First
-		c.next = s.reread(first, min(first+uint64(budget/scrubOverhead), c.last), budget) + 1
-		if c.next <= c.last {
+		pass.next = s.reread(first, min(first+uint64(budget/scrubOverhead), pass.last), budget) + 1
+		if pass.next <= pass.last {
 			return
 		}
 	}
-	*c = scrub{dueAt: c.dueAt, suspect: c.suspect && c.dueAt == 0}
+
+	// If another scrub has been asked for in the meantime, the damage may lie in a part that this one had already read.
+	*pass = scrub{dueAt: pass.dueAt, suspect: pass.suspect && pass.dueAt == 0}
 }
 
 // lacksLinks reports whether the disk holds batches whose links have to be guessed.
@@ -88,6 +94,7 @@ func (s *saver) reread(first, last uint64, budget int) uint64 {
 	var found archive.Holdings
 	var entries []*LogEntry
 	var records []*archive.Record
+
 	s.scrub.reading = true
 	err := s.scan(first, last+1, true, func(x *LogEntry) bool {
 		r := s.e.record(x)
@@ -96,14 +103,17 @@ func (s *saver) reread(first, last uint64, budget int) uint64 {
 			entries = append(entries, x)
 			records = append(records, r)
 		}
+
 		budget -= scrubOverhead + r.Size()
 		if budget <= 0 {
 			last = x.Header.N
 		}
 		return budget > 0
 	})
-	s.scrub.reading, s.readErr = false, cmp.Or(s.readErr, err)
+	s.scrub.reading = false
+	s.readErr = cmp.Or(s.readErr, err)
 	s.held = s.held.Without(archive.Span(first, last)).Union(found)
+
 	if len(records) > 0 {
 		s.relink(entries, records)
 	}
@@ -120,15 +130,18 @@ func (s *saver) relink(entries []*LogEntry, records []*archive.Record) {
 		}
 	}
 	prover := s.e.refiller.Prover(entries[len(entries)-1].Header.N, steps)
-	for i, r := range records {
-		x := entries[i]
-		if !r.Parts.Has(archive.Proof) && prover.Prove(r, x.batch).Has(archive.Proof) {
-			r.Parts = r.Parts.With(archive.Proof)
-			s.intake.addLink(x, linkKnown, r.Link)
+
+	for i, record := range records {
+		entry := entries[i]
+		if !record.Parts.Has(archive.Proof) && prover.Prove(record, entry.batch).Has(archive.Proof) {
+			record.Parts = record.Parts.With(archive.Proof)
+			s.intake.addLink(entry, linkKnown, record.Link)
 		}
-		l := s.scrub.guesser.Next(r, x.batch)
-		if l != nil && (r.Link == nil || !bytes.Equal(l.Append(nil), r.Link.Append(nil))) {
-			s.intake.addLink(x, linkGuessed, l)
+
+		// Only a new guess asks for another scrub. Otherwise one that cannot be confirmed would keep the scrub running.
+		guess := s.scrub.guesser.Next(record, entry.batch)
+		if guess != nil && (record.Link == nil || !bytes.Equal(guess.Append(nil), record.Link.Append(nil))) {
+			s.intake.addLink(entry, linkGuessed, guess)
 			s.scrub.dueAt = 0
 		}
 	}

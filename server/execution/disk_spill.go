@@ -17,20 +17,24 @@ func (x *LogEntry) isSpilled() bool { return x.place.segment != 0 }
 func (s *saver) spill() {
 	h := &s.e.history
 	log := s.e.cfg.Bodies
+
+	// As long as the oldest entry has been saved, trim can make room without spilling.
 	if log == nil || h.bytes <= h.limit || h.entries[0].Header.N < h.unsavedFrom {
 		return
 	}
+
 	for rest := h.from(h.spillFrom); h.bytes > h.limit && len(rest) > 1; rest = rest[1:] {
-		x := rest[0]
-		h.spillFrom = x.Header.N + 1
-		if x.batch == nil {
+		entry := rest[0]
+		h.spillFrom = entry.Header.N + 1
+		if entry.batch == nil {
 			continue
 		}
-		if segment, offset, ok := log.Find(x.Digest); ok {
-			h.bytes -= x.size()
-			x.batch = &message.Batch{Header: x.Header, Digest: x.Digest}
-			x.place = logPlace{segment: segment, offset: offset}
-			h.bytes += x.size()
+
+		if segment, offset, ok := log.Find(entry.Digest); ok {
+			h.bytes -= entry.size()
+			entry.batch = &message.Batch{Header: entry.Header, Digest: entry.Digest}
+			entry.place = logPlace{segment: segment, offset: offset}
+			h.bytes += entry.size()
 		}
 	}
 }
@@ -41,6 +45,7 @@ func (s *saver) withBody(x *LogEntry) *LogEntry {
 	if !x.isSpilled() {
 		return x
 	}
+
 	whole := *x
 	if err := s.addBody(&whole); err != nil {
 		s.lost(x.place.segment, err)

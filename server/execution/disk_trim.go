@@ -1,7 +1,6 @@
 package execution
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -28,8 +27,11 @@ func newest[T any](list []T, limit int64, size func(T) int64) (part []T, bytes i
 // much of the room unused, as it does after HistoryKeep has been lowered, they begin with a part of the span before.
 func (s *saver) newestSpans(limit int64) []span {
 	part, bytes := newest(s.disk.history, limit, func(h span) int64 { return h.bytes })
-	if i, slack := len(s.disk.history)-len(part)-1, keepLimit(&s.e.cfg)/spans; i >= 0 && limit-bytes > 2*slack {
-		if rest := s.shorten(s.disk.history[i], limit-bytes-slack); rest != nil && rest[0].first < rest[0].last {
+
+	before := len(s.disk.history) - len(part) - 1
+	slack := keepLimit(&s.e.cfg) / spans
+	if before >= 0 && limit-bytes > 2*slack {
+		if rest := s.shorten(s.disk.history[before], limit-bytes-slack); rest != nil && rest[0].first < rest[0].last {
 			return append(rest, part...)
 		}
 	}
@@ -39,6 +41,7 @@ func (s *saver) newestSpans(limit int64) []span {
 // chooseEntries selects the batches that w adds to the history on disk. These are all batches since the last save
 // or, if those exceed HistoryKeep, the newest ones that fit, but at least one.
 func (s *saver) chooseEntries(w *save) {
+	// For a full save, the history in memory begins after the fetched state, so none of it belongs in the save.
 	var later []*LogEntry // the unsaved batches of the in-memory history
 	if !w.full {
 		later = s.e.history.from(s.disk.state.N + 1)
@@ -46,6 +49,7 @@ func (s *saver) chooseEntries(w *save) {
 	}
 	w.entries = slices.Concat(s.unsaved, later)
 	w.added = int64(w.bytes)
+
 	if keep := s.e.cfg.HistoryKeep; keep >= 0 && w.added > keep {
 		all := w.entries
 		if last := len(all) - 1; last >= 0 {
@@ -65,6 +69,7 @@ func (s *saver) trimBefore(w *save) bool {
 	if keep < 0 {
 		return false
 	}
+
 	history := s.newestSpans(keep - w.added)
 	if slices.Equal(history, s.disk.history) {
 		return false
@@ -75,30 +80,38 @@ func (s *saver) trimBefore(w *save) bool {
 
 // trimTo returns a save that only deletes the part of the history on disk that precedes the given spans.
 func (s *saver) trimTo(history []span) *PendingSave {
-	p := &PendingSave{disk: s.disk, aside: true}
+	pending := &PendingSave{disk: s.disk, aside: true}
 	from := s.disk.history[0].first
 	to := s.disk.state.N + 1
 	if len(history) > 0 {
 		to = history[0].first
 	}
-	p.disk.history = history
-	p.disk.floor = max(s.disk.floor, s.disk.counted.Intersect(p.disk.trimmed()).Bounds().Last+1)
-	p.disk.segments = slices.DeleteFunc(slices.Clone(s.disk.segments), func(x segment) bool { return x.last < to })
-	p.save, p.err = s.db.NewSave()
-	if p.err == nil {
-		p.err = cmp.Or(
-			p.save.DeleteRange(keyOf(nil, tableHistory, from), keyOf(nil, tableHistory, to)),
-			p.save.DeleteRange(keyOf(nil, tableBodies, from), keyOf(nil, tableBodies, to)),
-			// An older program does not trim these tables, so they may have keys from before the history.
-			p.save.DeleteRange(keyOf(nil, tableOutputs, 0), keyOf(nil, tableOutputs, to)),
-			p.save.DeleteRange(keyOf(nil, tableLinks, 0), keyOf(nil, tableLinks, to)),
-			s.putPosition(p),
-		)
+
+	// Raising the floor keeps Refill from fetching the deleted batches again.
+	pending.disk.history = history
+	pending.disk.floor = max(s.disk.floor, s.disk.counted.Intersect(pending.disk.trimmed()).Bounds().Last+1)
+	pending.disk.segments = slices.DeleteFunc(slices.Clone(s.disk.segments), func(x segment) bool { return x.last < to })
+
+	pending.save, pending.err = s.db.NewSave()
+	deleteFrom := func(table byte, first uint64) {
+		if pending.err == nil {
+			pending.err = pending.save.DeleteRange(keyOf(nil, table, first), keyOf(nil, table, to))
+		}
 	}
-	if p.err != nil {
-		p.err = fmt.Errorf("execution: trimming the history on disk: %w", p.err)
+	deleteFrom(tableHistory, from)
+	deleteFrom(tableBodies, from)
+
+	// An older program does not trim these tables, so they may have keys from before the history.
+	deleteFrom(tableOutputs, 0)
+	deleteFrom(tableLinks, 0)
+
+	if pending.err == nil {
+		pending.err = s.putPosition(pending)
 	}
-	return p
+	if pending.err != nil {
+		pending.err = fmt.Errorf("execution: trimming the history on disk: %w", pending.err)
+	}
+	return pending
 }
 
 // TrimHistory trims the history on disk immediately if HistoryKeep has been lowered. Call it after Open and before
@@ -110,6 +123,7 @@ func (e *Engine) TrimHistory() error {
 	if s == nil || keep < 0 || len(s.disk.history) == 0 {
 		return nil
 	}
+
 	history := s.newestSpans(keep)
 	if len(history) == 0 {
 		history = s.shorten(s.disk.history[len(s.disk.history)-1], keep)
@@ -117,11 +131,14 @@ func (e *Engine) TrimHistory() error {
 	if len(history) > 0 && history[0].first == s.disk.history[0].first {
 		return nil
 	}
+
 	p := s.trimTo(history)
 	if err := p.Commit(); err != nil {
 		return err
 	}
-	s.disk, s.held = p.disk, s.heldAfter(p)
+
+	s.disk = p.disk
+	s.held = s.heldAfter(p)
 	s.keepLogSegments()
 	return nil
 }
@@ -132,6 +149,7 @@ func (s *saver) shorten(h span, limit int64) (list []span) {
 	count := h.last - h.first + 1
 	kept := max(uint64(float64(count)*float64(limit)/float64(h.bytes)), 1)
 	from := h.last + 1 - min(kept, count)
+
 	if rest := s.held[archive.Batch].Intersect(archive.Span(from, h.last)); len(rest) > 0 { // There may be a gap at from.
 		list = []span{{first: rest[0].First, last: h.last, bytes: min(limit, h.bytes)}}
 	}

@@ -157,15 +157,20 @@ func limitOf(c *Config) int { return cmp.Or(c.MaxStateBytes, math.MaxInt) }
 // replaceState switches the engine to the verified state of checkpoint c. The caller has already replaced the
 // application's keys and values.
 func (e *Engine) replaceState(c *checkpoint, clients []*clienttable.Client) {
+	// The snapshots of the old state are no longer valid, so peers cannot go on fetching them.
 	e.leased = nil
 	e.offer = nil
 	e.discardedTo = 0
+
 	e.frontier = c.frontier.Clone()
 	e.lastN = c.state.N
 	e.lastTimeUS = c.state.LastTimeUS
+
+	// The checkpoint at a boundary describes the epoch that ends there, but the engine continues in the next one.
 	e.epochs = c.epochs
 	e.epochs.endAt(e.lastN)
 	e.adoptParams()
+
 	e.clients.Replace(clients)
 	c.clients = e.clients.BeginVersion()
 	e.checkpointList = checkpointList{checkpoints: []*checkpoint{c}, checkpointN: c.state.N}

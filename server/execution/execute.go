@@ -47,46 +47,67 @@ type Single struct {
 // Execute executes the next batch, whose sequence number must be one more than that of the last. If the batch ends
 // with a checkpoint, the checkpoint is digested incrementally, during later calls to Execute or Advance.
 //
-// If timers have advanced the agreed time, Execute corrects x.TimeUS.
-func (e *Engine) Execute(x *consensus.Exec) *Output {
-	if x.N != e.lastN+1 {
-		panic(fmt.Sprintf("execution: asked to execute batch %d after batch %d (a bug: please report it)", x.N, e.lastN))
+// If timers have advanced the agreed time, Execute corrects exec.TimeUS.
+func (e *Engine) Execute(exec *consensus.Exec) *Output {
+	if exec.N != e.lastN+1 {
+		panic(fmt.Sprintf("execution: asked to execute batch %d after batch %d (a bug: please report it)", exec.N, e.lastN))
 	}
-	e.lastN = x.N
-	e.releaseBelow(x.Stable)
+
+	e.lastN = exec.N
+	e.releaseBelow(exec.Stable)
 	e.run.reset()
-	e.out = Output{Executed: consensus.Executed{N: x.N}, Blocks: e.out.Blocks[:0]}
+	e.out = Output{Executed: consensus.Executed{N: exec.N}, Blocks: e.out.Blocks[:0]}
 	out := &e.out
-	advances := e.settleTime(x)
-	entry := &LogEntry{Digest: x.Digest, View: x.View, TimeUS: x.TimeUS, Header: message.Header{Epoch: x.Epoch, N: x.N}}
-	entry.null = x.Batch == nil
+
+	advances := e.settleTime(exec)
+	entry := &LogEntry{
+		Header: message.Header{Epoch: exec.Epoch, N: exec.N},
+		Digest: exec.Digest,
+		View:   exec.View,
+		TimeUS: exec.TimeUS,
+	}
+	entry.null = exec.Batch == nil
 	if !entry.null {
-		entry.Header = x.Batch.Header
-		entry.batch = x.Batch
-		e.executeBatch(x, out, entry)
+		entry.Header = exec.Batch.Header
+		entry.batch = exec.Batch
+		e.executeBatch(exec, out, entry)
 	}
+
+	// A null batch leaves the agreed time alone, and so does an empty one unless a wake-up was due; see wakeUS.
 	if advances {
-		e.lastTimeUS = x.TimeUS
+		e.lastTimeUS = exec.TimeUS
 	}
+
 	out.Executed.Next = e.epochs.next
 	out.NewIDs = e.clients.TakeNewIDs()
+
+	// The outputs are recorded first, because the batch's leaf in the history tree may cover them.
 	e.recordOutputs(entry, out)
-	e.appendHistory(x, entry, out.Blocks)
+	e.appendHistory(exec, entry, out.Blocks)
 	e.history.add(entry)
-	if x.Checkpoint {
+
+	// Only one digest can be in progress, so a new checkpoint first completes its predecessor's. The state that is
+	// reported here is therefore never that of this batch.
+	if exec.Checkpoint {
 		out.State = e.finishCheckpoint()
-		e.beginCheckpoint(x)
+		e.beginCheckpoint(exec)
 	} else if e.hashing != nil {
 		out.State = e.advanceDigest(e.hashPiece)
 	}
-	e.endEpoch(x.N)
+
+	// An epoch ends only after its last checkpoint has been taken. That state must name both epochs, because its
+	// certificate is the proof that the next one began.
+	e.endEpoch(exec.N)
 	out.Executed.WakeUS = e.wakeUS()
 	out.Executed.Fired = len(out.Fired) > 0
 	out.Executed.Clock = e.clock()
+
+	// The saver may hold the checkpoint back until the disk could restore it, or release one that it has held back.
 	if e.saver != nil {
 		e.saver.bytes += int(entry.diskSize())
-		out.State = e.saver.afterBatch(x, out.State)
+		out.State = e.saver.afterBatch(exec, out.State)
 	}
+
 	return out
 }
 
@@ -128,8 +149,11 @@ type blockKey struct {
 }
 
 func (r *batchRun) reset() {
-	r.requests, r.groups = emptied(r.requests), emptied(r.groups)
-	r.batch.Ops, r.outcomes, r.counts = emptied(r.batch.Ops), emptied(r.outcomes), r.counts[:0]
+	r.requests = emptied(r.requests)
+	r.groups = emptied(r.groups)
+	r.batch.Ops = emptied(r.batch.Ops)
+	r.outcomes = emptied(r.outcomes)
+	r.counts = r.counts[:0]
 	clear(r.blocks)
 	r.results.Reset()
 }
@@ -156,66 +180,79 @@ func takeFirst[T any](list *[]T) T {
 	return x
 }
 
-func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
+// executeBatch executes a batch other than the null batch, and fills in out and the outcomes in entry.
+func (e *Engine) executeBatch(exec *consensus.Exec, out *Output, entry *LogEntry) {
 	if err := e.CheckVersions(); err != nil { // The host must not enter an epoch that it does not support.
-		panic(fmt.Sprintf("execution: batch %d must not be executed: %v", x.N, err))
+		panic(fmt.Sprintf("execution: batch %d must not be executed: %v", exec.N, err))
 	}
+
 	e.openTrail()
-	e.retireLeaver(x)
-	out.Executed.Skipped = e.takeRejoins(x)
+	e.retireLeaver(exec)
+
+	// Rights are checked before any request runs, so a grant or a revocation does not affect which groups of its own
+	// batch are skipped.
+	out.Executed.Skipped = e.takeRejoins(exec)
 	if e.cfg.Limits.Signed {
 		// This also skips the requests to rejoin, because no grant covers them.
-		out.Executed.Skipped = e.clients.Authorize(x.Batch, e.latestParams())
+		out.Executed.Skipped = e.clients.Authorize(exec.Batch, e.latestParams())
 	}
-	e.makeBlocks(x.Batch, out)
-	e.admitRequests(x.Batch, x.N, out)
-	e.applyOperations(x, out)
-	e.storeResults(x, entry, out)
-	out.Executed.Windows, out.GoneIDs = e.clients.EndBatch(x.N)
+
+	// The application gets all its operations in one call, so every request is admitted before the first one runs.
+	e.makeBlocks(exec.Batch, out)
+	e.admitRequests(exec.Batch, exec.N, out)
+	e.applyOperations(exec, out)
+	e.storeResults(exec, entry, out)
+	out.Executed.Windows, out.GoneIDs = e.clients.EndBatch(exec.N)
+
 	for i := range out.Blocks {
-		b := &out.Blocks[i]
+		block := &out.Blocks[i]
 		e.run.hasher.Reset(e.cfg.Cluster)
-		for j := range b.Results {
-			e.run.hasher.Add(b.Session, &b.Results[j])
+		for j := range block.Results {
+			e.run.hasher.Add(block.Session, &block.Results[j])
 		}
-		b.Digest = e.run.hasher.Sum()
+		block.Digest = e.run.hasher.Sum()
 	}
 }
 
 // makeBlocks creates an empty block with enough capacity for each client and session in the batch.
-func (e *Engine) makeBlocks(b *message.Batch, out *Output) {
-	r := &e.run
-	for i := range b.Groups {
-		g := &b.Groups[i]
+func (e *Engine) makeBlocks(batch *message.Batch, out *Output) {
+	run := &e.run
+	for i := range batch.Groups {
+		group := &batch.Groups[i]
 		if _, skipped := slices.BinarySearch(out.Executed.Skipped, i); skipped {
-			r.groups = append(r.groups, batchGroup{block: -1})
+			run.groups = append(run.groups, batchGroup{block: -1})
 			continue
 		}
-		c := e.clients.Find(g.Client)
-		at, ok := r.blocks[blockKey{client: string(g.Client), session: g.Session}]
+
+		client := e.clients.Find(group.Client)
+		index, ok := run.blocks[blockKey{client: string(group.Client), session: group.Session}]
 		if !ok {
-			at = len(out.Blocks)
+			index = len(out.Blocks)
 			var name string
-			if c != nil {
-				name = c.Name() // Reuse the string to avoid an allocation.
+			if client != nil {
+				name = client.Name() // Reuse the string to avoid an allocation.
 			} else {
-				name = string(g.Client)
+				name = string(group.Client)
 			}
-			out.Blocks = append(out.Blocks, Block{Client: name, Session: g.Session})
-			r.blocks[blockKey{client: name, session: g.Session}] = at
-			r.counts = append(r.counts, 0)
+			out.Blocks = append(out.Blocks, Block{Client: name, Session: group.Session})
+			run.blocks[blockKey{client: name, session: group.Session}] = index
+			run.counts = append(run.counts, 0)
 		}
-		r.groups = append(r.groups, batchGroup{block: at, client: c})
-		r.counts[at] += g.Count
+
+		run.groups = append(run.groups, batchGroup{block: index, client: client})
+		run.counts[index] += group.Count
 	}
-	count := int(b.Header.Count)
-	r.outcomes = slices.Grow(r.outcomes, count)[:count]
-	at := 0
-	for i, n := range r.counts {
-		out.Blocks[i].Results = r.outcomes[at : at : at+n]
-		at += n
+
+	// The blocks share one array of outcomes. All capacity is reserved now, because admitRequests keeps pointers into
+	// that array, and extend cannot grow a list.
+	count := int(batch.Header.Count)
+	run.outcomes = slices.Grow(run.outcomes, count)[:count]
+	start := 0
+	for i, n := range run.counts {
+		out.Blocks[i].Results = run.outcomes[start : start : start+n]
+		start += n
 	}
-	r.requests = slices.Grow(r.requests, count)
+	run.requests = slices.Grow(run.requests, count)
 }
 
 // admitRequests decides, for each request in order, whether to execute it. It marks the request's number as executed
@@ -223,49 +260,57 @@ func (e *Engine) makeBlocks(b *message.Batch, out *Output) {
 //
 // A duplicate gets the outcome that is stored when its turn comes. If the original is in the same batch, the
 // duplicate gets the full result, even if the table keeps only a tombstone.
-func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
-	r := &e.run
+func (e *Engine) admitRequests(batch *message.Batch, n uint64, out *Output) {
+	run := &e.run
 	var req request.Request
-	for i := range b.Groups {
-		g := &b.Groups[i]
-		at := &r.groups[i]
-		if at.block < 0 {
-			r.requests = append(r.requests, make([]batchRequest, g.Count)...)
+	for i := range batch.Groups {
+		group := &batch.Groups[i]
+		placed := &run.groups[i]
+		if placed.block < 0 {
+			// Skipped requests keep their places, because the history has an outcome for every request of the batch.
+			run.requests = append(run.requests, make([]batchRequest, group.Count)...)
 			continue
 		}
-		c := e.clients.Open(g, at.client, n)
-		block := &out.Blocks[at.block]
-		for cur := g.Cursor(); cur.Next(&req); {
-			k := extend(&r.requests)
+
+		client := e.clients.Open(group, placed.client, n)
+		block := &out.Blocks[placed.block]
+		for cur := group.Cursor(); cur.Next(&req); {
+			item := extend(&run.requests)
 			result := extend(&block.Results)
-			k.client = c
-			k.result = result
-			k.original = -1
-			fresh := c.Admit(req.Number, g.Session, n, result)
+			item.client = client
+			item.result = result
+			item.original = -1
+
+			fresh := client.Admit(req.Number, group.Session, n, result)
 			switch {
-			case fresh && req.Retires() && e.clients.MayRetire(c):
-				k.retires = true
+			case fresh && req.Retires() && e.clients.MayRetire(client):
+				item.retires = true
 			case fresh && req.Kind == request.KindOperation:
-				k.operation = true
-				r.batch.Ops = append(r.batch.Ops, statemachine.Op{Client: c.Name(), Number: req.Number, Data: req.Op})
+				item.operation = true
+				run.batch.Ops = append(run.batch.Ops, statemachine.Op{Client: client.Name(), Number: req.Number, Data: req.Op})
 			case fresh && req.Kind == request.KindConfig && e.cfg.Limits.Signed:
 				op, err := request.ParseConfigOp(req.Op)
 				if err != nil {
 					panic(fmt.Sprintf("execution: %v (a bug: please report it)", err)) // It was validated with the batch.
 				}
-				k.config, k.signer = &op, (*publicKey)(g.Signer())
+				item.config = &op
+				item.signer = (*publicKey)(group.Signer())
 			case fresh: // Requests of this kind are not served, but the number is used up.
 				result.Status = request.StatusRejected
 			case result.Status == request.StatusOK && result.N == n:
-				k.original = c.IndexInBatch(req.Number)
+				// The original is in this batch, so it has no result yet. storeResults copies the result once there is
+				// one.
+				item.original = client.IndexInBatch(req.Number)
 			}
+
 			if fresh {
-				c.MarkExecuted(req.Number, n, g.Session, result.Status, len(r.requests)-1)
+				client.MarkExecuted(req.Number, n, group.Session, result.Status, len(run.requests)-1)
 			}
-			if g.Origin != 0 || len(req.ReplyURL) > 0 {
+
+			if group.Origin != 0 || len(req.ReplyURL) > 0 {
 				block.Singles = append(block.Singles, Single{
-					Result: len(block.Results) - 1, Origin: g.Origin,
-					URL: req.ReplyURL, Op: req.Op, ClientTime: req.ClientTime, Executed: k.operation,
+					Result: len(block.Results) - 1, Origin: group.Origin,
+					URL: req.ReplyURL, Op: req.Op, ClientTime: req.ClientTime, Executed: item.operation,
 				})
 			}
 		}
@@ -273,56 +318,66 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 }
 
 // applyOperations passes the due timers and all operations of the batch to the application in one call.
-func (e *Engine) applyOperations(x *consensus.Exec, out *Output) {
-	r := &e.run
-	out.Fired = e.takeDueTimers(x.TimeUS, len(r.batch.Ops))
-	if len(r.batch.Ops) == 0 && len(out.Fired) == 0 {
+func (e *Engine) applyOperations(exec *consensus.Exec, out *Output) {
+	run := &e.run
+	out.Fired = e.takeDueTimers(exec.TimeUS, len(run.batch.Ops))
+	if len(run.batch.Ops) == 0 && len(out.Fired) == 0 {
 		return
 	}
-	r.batch.Timers = out.Fired
-	r.batch.N = x.N
-	r.batch.TimeUS = x.TimeUS
-	r.batch.Seed = x.Digest
-	r.batch.Version = e.cfg.AppVersion
+
+	run.batch.Timers = out.Fired
+	run.batch.N = exec.N
+	run.batch.TimeUS = exec.TimeUS
+	run.batch.Seed = exec.Digest
+	run.batch.Version = e.cfg.AppVersion
+
 	st := e.appState()
-	st.applying, st.events, r.events.cluster = true, &r.events, e.cfg.Cluster
+	st.applying = true
+	st.events = &run.events
+	run.events.cluster = e.cfg.Cluster
+
 	e.watch.start()
-	e.sm.Apply(&r.batch, st, &r.results)
-	if got, want := r.results.Len(), len(r.batch.Ops); got != want {
-		panic(fmt.Sprintf("execution: the application gave %d results for %d operations of batch %d", got, want, x.N))
+	e.sm.Apply(&run.batch, st, &run.results)
+
+	// Results are matched with operations by position, so a wrong count could give a client somebody else's result.
+	if got, want := run.results.Len(), len(run.batch.Ops); got != want {
+		panic(fmt.Sprintf("execution: the application gave %d results for %d operations of batch %d", got, want, exec.N))
 	}
 }
 
 // storeResults executes the administrative operations, and stores all results in the client table and the blocks.
-func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
-	r := &e.run
-	entry.outcomes = make([]byte, len(r.requests))
-	next := 0
-	for i := range r.requests {
-		k := &r.requests[i]
+func (e *Engine) storeResults(exec *consensus.Exec, entry *LogEntry, out *Output) {
+	run := &e.run
+	entry.outcomes = make([]byte, len(run.requests))
+
+	operations := 0
+	for i := range run.requests {
+		item := &run.requests[i]
 		switch {
-		case k.client == nil: // The request's group was skipped.
+		case item.client == nil: // The request's group was skipped.
 			entry.outcomes[i] = archive.Outcome(request.StatusRejected, false)
 			continue
-		case k.operation:
-			k.result.Value = r.results.Get(next)
-			next++
-		case k.config != nil:
+		case item.operation:
+			item.result.Value = run.results.Get(operations)
+			operations++
+		case item.config != nil:
 			e.watch.start()
-			k.result.Value = []byte(e.administer(k.config, *k.signer, x, out))
-			e.charge(k.client.Name(), 1, 0)
-		case k.retires:
-			k.result.Value = []byte(e.clients.Retire(k.client))
-		case k.original >= 0:
-			*k.result = *r.requests[k.original].result
+			item.result.Value = []byte(e.administer(item.config, *item.signer, exec, out))
+			e.charge(item.client.Name(), 1, 0)
+		case item.retires:
+			item.result.Value = []byte(e.clients.Retire(item.client))
+		case item.original >= 0:
+			*item.result = *run.requests[item.original].result
 		}
+
 		// The history does not list a retirement as executed, because its readers would mistake it for an operation that
 		// the application has seen.
-		executed := k.operation || k.config != nil
-		if executed || k.retires {
-			e.clients.StoreResult(k.client, k.result.Number, k.result.Value)
+		executed := item.operation || item.config != nil
+		if executed || item.retires {
+			e.clients.StoreResult(item.client, item.result.Number, item.result.Value)
 		}
-		entry.outcomes[i] = archive.Outcome(k.result.Status, executed)
+		entry.outcomes[i] = archive.Outcome(item.result.Status, executed)
 	}
-	e.executed += uint64(next)
+
+	e.executed += uint64(operations)
 }

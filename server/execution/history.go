@@ -77,17 +77,19 @@ func (h *history) add(x *LogEntry) {
 	if len(x.outputs) > archive.MaxOutputs {
 		h.markBare(x.Header.N)
 	}
+
 	h.trim()
 	h.shedOutputs()
 }
 
 // trim removes the oldest entries while the history exceeds its limit.
 func (h *history) trim() {
-	limit := math.MaxInt
+	left := math.MaxInt
 	if h.unsavedFrom != math.MaxUint64 {
-		limit = maxTrim
+		left = maxTrim
 	}
-	for ; limit > 0 && h.bytes > h.limit && len(h.entries) > 1 && h.entries[0].Header.N < h.unsavedFrom; limit-- {
+
+	for ; left > 0 && h.bytes > h.limit && len(h.entries) > 1 && h.entries[0].Header.N < h.unsavedFrom; left-- {
 		h.dropOldest()
 	}
 }
@@ -121,6 +123,8 @@ func (e *Engine) batchesIn(from, last uint64, bodies bool) iter.Seq[*LogEntry] {
 	return func(yield func(*LogEntry) bool) {
 		held := e.history.from(from)
 		more := true
+
+		// The disk and the memory may overlap, so the disk supplies only the batches before the first one in memory.
 		if s := e.saver; s != nil && s.readErr == nil {
 			to := min(s.disk.state.N, last) + 1
 			if len(held) > 0 {
@@ -134,12 +138,15 @@ func (e *Engine) batchesIn(from, last uint64, bodies bool) iter.Seq[*LogEntry] {
 				s.readErr = cmp.Or(s.readErr, err) // The yield function may have recorded a read error too.
 			}
 		}
+
 		for i := 0; more && i < len(held) && held[i].Header.N <= last; i++ {
 			x := held[i]
 			if bodies {
 				x = e.saver.withBody(x)
 			}
-			more = x == nil || yield(x)
+			if x != nil { // The log may have lost a spilled body.
+				more = yield(x)
+			}
 		}
 	}
 }
@@ -166,6 +173,7 @@ func (e *Engine) Committed(peer int, from, to uint64, limit int) (out []message.
 			out = append(out, message.NDigest{N: x.Header.N, Digest: x.Digest})
 		}
 	}
+
 	e.announced.add(peer, out)
 	return out
 }
@@ -180,6 +188,7 @@ func (e *Engine) Body(d crypto.Digest) (b *message.Batch) {
 		}
 		return x.batch
 	}
+
 	if n := e.announced.find(d); n != 0 {
 		e.batches(n, true)(func(x *LogEntry) bool { // Only the first batch is of interest.
 			if x.Digest == d {
@@ -200,6 +209,7 @@ func (s *digestIndex) add(peer int, list []message.NDigest) {
 	for peer >= len(*s) {
 		*s = append(*s, make(map[crypto.Digest]uint64))
 	}
+
 	numbers := (*s)[peer]
 	if len(numbers)+len(list) > maxAnnounced {
 		clear(numbers)
@@ -235,14 +245,15 @@ func (x *LogEntry) decode() (list []LoggedRequest) {
 	if x.batch == nil {
 		return nil
 	}
+
 	var r request.Request
 	for i := range x.batch.Groups {
 		g := &x.batch.Groups[i]
 		for cur := g.Cursor(); cur.Next(&r); {
-			o := x.outcomes[len(list)]
+			outcome := x.outcomes[len(list)]
 			list = append(list, LoggedRequest{
 				Client: string(g.Client), Session: g.Session, Number: r.Number, Kind: r.Kind, Op: r.Op,
-				Origin: g.Origin, Status: request.Status(o >> 1), Executed: o&1 == 1,
+				Origin: g.Origin, Status: request.Status(outcome >> 1), Executed: outcome&1 == 1,
 			})
 		}
 	}
@@ -255,9 +266,14 @@ func (e *Engine) Log(from uint64, limit int) (out []LogEntry) {
 		if len(out) == limit {
 			break
 		}
+
 		out = append(out, *x)
 		entry := &out[len(out)-1]
-		entry.Requests, entry.outputs, entry.link = x.decode(), nil, nil // Only Page returns the outputs.
+		entry.Requests = x.decode()
+
+		// Only Page returns the outputs.
+		entry.outputs = nil
+		entry.link = nil
 	}
 	return out
 }
@@ -280,34 +296,38 @@ type DumpPage struct {
 // Dump returns the executed requests, without duplicates, starting at batch from. It stops before it would exceed
 // limitBytes, or at a gap in the history. It returns at least one batch, however large, unless none is left. If
 // Begin is greater than from, the batches in between are missing.
-func (e *Engine) Dump(from uint64, limitBytes int) (d DumpPage) {
+func (e *Engine) Dump(from uint64, limitBytes int) (page DumpPage) {
 	bytes := 0
 	for x := range e.batches(from, true) {
 		n := x.Header.N
-		before := len(d.Entries)
-		if d.End == 0 {
-			d.Begin = n
-		} else if n != d.End {
+		before := len(page.Entries)
+		if page.End == 0 {
+			page.Begin = n
+		} else if n != page.End {
 			break
 		}
+
 		for _, r := range x.decode() {
 			if r.Executed && r.Kind == request.KindOperation {
-				d.Entries = append(d.Entries, DumpEntry{Client: r.Client, Number: r.Number, Op: r.Op, N: n})
+				page.Entries = append(page.Entries, DumpEntry{Client: r.Client, Number: r.Number, Op: r.Op, N: n})
 				bytes += len(r.Client) + len(r.Op) + dumpOverhead
 			}
 		}
-		if bytes > limitBytes && n > d.Begin {
-			d.Entries = d.Entries[:before]
+
+		// A page holds only whole batches, because the next call can resume only at the start of one.
+		if bytes > limitBytes && n > page.Begin {
+			page.Entries = page.Entries[:before]
 			break
 		}
-		d.End = n + 1
+		page.End = n + 1
 	}
-	if d.End == 0 {
-		d.Begin = max(from, e.lastN+1)
-		d.End = d.Begin
+
+	if page.End == 0 {
+		page.Begin = max(from, e.lastN+1)
+		page.End = page.Begin
 	}
-	if d.End <= e.lastN {
-		d.Next = d.End
+	if page.End <= e.lastN {
+		page.Next = page.End
 	}
-	return d
+	return page
 }

@@ -18,22 +18,25 @@ func (e *Engine) Page(kind feed.Kind, from feed.Position) (feed.Page, bool) {
 	if from.Batch > e.lastN {
 		return feed.Page{}, false
 	}
+
 	end := feed.Position{Batch: e.lastN + 1}
-	b := pageBuilder{Page: feed.Page{From: from, Next: from}}
+	builder := pageBuilder{Page: feed.Page{From: from, Next: from}}
 	for x := range e.batches(from.Batch, kind == feed.Log) {
-		if x.Header.N != b.Next.Batch {
+		// A page never reaches across missing batches, or the follower would not notice that it had lost entries.
+		if x.Header.N != builder.Next.Batch {
 			end.Batch = x.Header.N
 			break
 		}
-		if !b.add(e, kind, x) || b.read >= maxPageRead || x.Header.N-from.Batch >= feed.MaxBatches {
+		if !builder.add(e, kind, x) || builder.read >= maxPageRead || x.Header.N-from.Batch >= feed.MaxBatches {
 			break
 		}
 	}
-	if b.Next == from { // The history lacks the first batch, so report a gap up to the next available batch.
-		b.Gap = true
-		b.Next = end
+
+	if builder.Next == from { // The history lacks the first batch, so report a gap up to the next available batch.
+		builder.Gap = true
+		builder.Next = end
 	}
-	return b.Page, true
+	return builder.Page, true
 }
 
 // A pageBuilder fills a page, batch by batch.
@@ -44,51 +47,58 @@ type pageBuilder struct {
 }
 
 // add adds the entries of the batch at b.Next. It reports false if the page is complete.
-func (b *pageBuilder) add(e *Engine, kind feed.Kind, x *LogEntry) bool {
-	if x.null { // A null batch has no entries.
-		b.Next = feed.Position{Batch: x.Header.N + 1}
+func (b *pageBuilder) add(e *Engine, kind feed.Kind, batch *LogEntry) bool {
+	if batch.null { // A null batch has no entries.
+		b.Next = feed.Position{Batch: batch.Header.N + 1}
 		return true
 	}
-	outputs := e.outputsOf(x)
+
+	outputs := e.outputsOf(batch)
 	b.read += len(outputs)
 	events, results := splitOutputs(outputs)
 	if kind == feed.Log {
-		b.read += int(x.Header.Bytes)
-		return b.addOperations(x, &results)
+		b.read += int(batch.Header.Bytes)
+		return b.addOperations(batch, &results)
 	}
+
 	// A page is either all gap or all events, so it ends at any boundary between known and missing events.
 	if b.Next != b.From && b.Gap != events.Failed {
 		return false
 	}
 	b.Gap = events.Failed
+
 	for index := uint32(0); len(events.Rest) > 0; index++ {
-		entry := feed.Entry{Position: feed.Position{Batch: x.Header.N, Index: index}, TimeUS: x.TimeUS}
+		entry := feed.Entry{Position: feed.Position{Batch: batch.Header.N, Index: index}, TimeUS: batch.TimeUS}
 		entry.Topic = string(events.Bytes())
 		entry.Value, entry.Size, entry.Digest = events.Value()
 		if !b.addEntry(&entry) {
 			return false
 		}
 	}
-	b.Next = feed.Position{Batch: x.Header.N + 1}
+
+	b.Next = feed.Position{Batch: batch.Header.N + 1}
 	return true
 }
 
 // addOperations adds the operations that a batch has executed. It reports false if the page is complete.
-func (b *pageBuilder) addOperations(x *LogEntry, results *archive.Values) bool {
+func (b *pageBuilder) addOperations(batch *LogEntry, results *archive.Values) bool {
 	var r request.Request
-	outcomes := x.outcomes
+	outcomes := batch.outcomes
 	index := uint32(0)
-	for i := 0; x.batch != nil && i < len(x.batch.Groups); i++ {
-		g := &x.batch.Groups[i]
+	for i := 0; batch.batch != nil && i < len(batch.batch.Groups); i++ {
+		g := &batch.batch.Groups[i]
 		client := string(g.Client)
 		for cur := g.Cursor(); cur.Next(&r); outcomes = outcomes[1:] {
 			if outcomes[0] != executedOK || r.Kind != request.KindOperation {
 				continue
 			}
+
 			entry := feed.Entry{
-				Position: feed.Position{Batch: x.Header.N, Index: index}, TimeUS: x.TimeUS,
+				Position: feed.Position{Batch: batch.Header.N, Index: index}, TimeUS: batch.TimeUS,
 				Client: client, Number: r.Number, Op: r.Op,
 			}
+
+			// The results can only be read in sequence, so this includes those that precede the start of the page.
 			entry.Value, entry.Size, entry.Digest = results.Value()
 			entry.NoResult = results.Failed
 			if !b.addEntry(&entry) {
@@ -97,7 +107,8 @@ func (b *pageBuilder) addOperations(x *LogEntry, results *archive.Values) bool {
 			index++
 		}
 	}
-	b.Next = feed.Position{Batch: x.Header.N + 1}
+
+	b.Next = feed.Position{Batch: batch.Header.N + 1}
 	return b.bytes < feed.PageBytes
 }
 
@@ -111,7 +122,8 @@ func (b *pageBuilder) addEntry(entry *feed.Entry) bool {
 		if b.read > maxPageRead { // A slow follower must not keep all outputs of a large batch in memory.
 			entry.Value = bytes.Clone(entry.Value)
 		}
-		b.Entries, b.Next = append(b.Entries, *entry), entry.Next()
+		b.Entries = append(b.Entries, *entry)
+		b.Next = entry.Next()
 		b.bytes += entry.Bytes()
 	}
 	return true

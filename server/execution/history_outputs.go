@@ -61,6 +61,8 @@ func (s *appState) Atomically(f func() error) error {
 	if b == nil {
 		return s.Store.Atomically(f)
 	}
+
+	// The events are cut back in a deferred call, so that a panic in f discards them too.
 	end := len(b.data)
 	keep := false
 	defer func() {
@@ -68,6 +70,7 @@ func (s *appState) Atomically(f func() error) error {
 			b.data = b.data[:end]
 		}
 	}()
+
 	err := s.Store.Atomically(f)
 	keep = err == nil
 	return err
@@ -84,17 +87,20 @@ func appendOutput(b []byte, cluster *crypto.ClusterID, value []byte) []byte {
 }
 
 // recordOutputs adds the outputs of the batch that has just been executed to its entry.
-func (e *Engine) recordOutputs(x *LogEntry, out *Output) {
+func (e *Engine) recordOutputs(entry *LogEntry, out *Output) {
 	results := &e.run.results
 	events := &e.run.events
-	e.unchanged.extend(x.Header.N, e.Epoch(), results.Len() > 0 || len(out.Fired) > 0)
-	if x.batch == nil {
+	e.unchanged.extend(entry.Header.N, e.Epoch(), results.Len() > 0 || len(out.Fired) > 0)
+	if entry.batch == nil {
 		return
 	}
+
+	// The entry keeps this buffer, so its size is estimated in advance to avoid both copying and waste.
 	size := checksumBytes + 1 + binary.MaxVarintLen32 + len(events.data)
 	if results.Size() <= statemachine.MaxFollowed { // Otherwise some results may be omitted, and need no room.
 		size += results.Size() + results.Len() + results.Size()/oneByteLength
 	}
+
 	b := append(make([]byte, checksumBytes, size), outputsFormat)
 	b = append(binary.AppendUvarint(b, uint64(len(events.data))), events.data...)
 	for i := range results.Len() {
@@ -104,7 +110,8 @@ func (e *Engine) recordOutputs(x *LogEntry, out *Output) {
 			b = appendOutput(b, &e.cfg.Cluster, result)
 		}
 	}
-	x.outputs = withChecksum(&x.Digest, b)
+	entry.outputs = withChecksum(&entry.Digest, b)
+
 	events.data = events.data[:0]
 	if cap(events.data) > maxEventsBuffer {
 		events.data = nil
@@ -115,13 +122,17 @@ func (e *Engine) recordOutputs(x *LogEntry, out *Output) {
 // thus loses those, rather than everybody's.
 func (h *history) shedOutputs() {
 	for h.outputs > max(maxHeldOutputs, h.limit) && len(h.entries) > 1 {
-		x := slices.MaxFunc(h.entries[:len(h.entries)-1], func(a, b *LogEntry) int { return len(a.outputs) - len(b.outputs) })
-		freed := len(x.outputs) - freeOutputs
+		older := h.entries[:len(h.entries)-1]
+		largest := slices.MaxFunc(older, func(a, b *LogEntry) int { return len(a.outputs) - len(b.outputs) })
+		freed := len(largest.outputs) - freeOutputs
 		if freed <= 0 {
 			return
 		}
-		h.bytes, h.outputs, x.outputs = h.bytes-freed, h.outputs-freed, nil
-		h.markBare(x.Header.N)
+
+		h.bytes -= freed
+		h.outputs -= freed
+		largest.outputs = nil
+		h.markBare(largest.Header.N)
 	}
 }
 
@@ -149,6 +160,7 @@ func hasChecksum(batch *crypto.Digest, value []byte) bool {
 // inventory. It returns the units of work done.
 func (s *saver) saveAttachments(p *PendingSave, x *LogEntry) (units int, err error) {
 	p.gained.Add(x.Header.N, partsOf(x, x.outputs, x.link))
+
 	put := func(table byte, value []byte) error {
 		if value == nil {
 			return nil
@@ -156,7 +168,12 @@ func (s *saver) saveAttachments(p *PendingSave, x *LogEntry) (units int, err err
 		s.key = keyOf(s.key, table, x.Header.N)
 		return p.save.Put(s.key, value)
 	}
-	return (len(x.outputs) + len(x.link)) / unitBytes, cmp.Or(put(tableOutputs, x.outputs), put(tableLinks, x.link))
+
+	units = (len(x.outputs) + len(x.link)) / unitBytes
+	if err := put(tableOutputs, x.outputs); err != nil {
+		return units, err
+	}
+	return units, put(tableLinks, x.link)
 }
 
 // outputsOf returns the encoded outputs of a batch, from memory or from disk, or nil if they are not known.
@@ -169,6 +186,7 @@ func (e *Engine) attachment(x *LogEntry, table byte, inMemory []byte) []byte {
 	if inMemory != nil || s == nil {
 		return inMemory
 	}
+
 	value, ok, err := s.db.Get(keyOf(nil, table, n))
 	s.readErr = cmp.Or(s.readErr, err)
 	switch {
@@ -185,12 +203,15 @@ func (e *Engine) attachment(x *LogEntry, table byte, inMemory []byte) []byte {
 	return nil
 }
 
-// splitOutputs returns readers for the events and the results of a batch.
+// splitOutputs returns readers for the events and the results of a batch. A reader has Failed set if its part is not
+// known, which distinguishes that from a part that is empty.
 func splitOutputs(outputs []byte) (events, results archive.Values) {
-	events.Failed, results.Failed = true, true
+	events.Failed = true
+	results.Failed = true
 	if outputs == nil {
 		return events, results
 	}
+
 	rest := outputs[checksumBytes+1:]
 	switch outputs[checksumBytes] {
 	case resultsFormat:

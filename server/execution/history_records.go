@@ -25,22 +25,30 @@ const (
 )
 
 // appendHistory adds the leaf of the batch that has just been executed to the history tree, and records its link.
-func (e *Engine) appendHistory(x *consensus.Exec, entry *LogEntry, blocks []Block) {
-	c := e.cfg.Cluster
-	peaks := e.frontier.Peaks
+func (e *Engine) appendHistory(exec *consensus.Exec, entry *LogEntry, blocks []Block) {
+	cluster := e.cfg.Cluster
 	leaves := make([]crypto.Digest, len(blocks))
 	for i := range blocks {
-		leaves[i] = request.ResultLeaf(c, []byte(blocks[i].Client), blocks[i].Session, blocks[i].Digest)
+		leaves[i] = request.ResultLeaf(cluster, []byte(blocks[i].Client), blocks[i].Session, blocks[i].Digest)
 	}
-	link := archive.Link{ResultsRoot: c.MerkleRoot(leaves), Merged: peaks[len(peaks)-archive.Height(e.frontier.Size+1):]}
+
+	// Appending the leaf merges some peaks, which the frontier then forgets. The link keeps them, because they are
+	// needed to prove that a batch is in the tree.
+	peaks := e.frontier.Peaks
+	merged := peaks[len(peaks)-archive.Height(e.frontier.Size+1):]
+	link := archive.Link{ResultsRoot: cluster.MerkleRoot(leaves), Merged: merged}
+
+	// Under older rules, the leaf covers the results only through the reply blocks, so whoever verifies them needs all
+	// answers to recompute those blocks.
 	covered := e.cfg.RulesVersion >= rules.OutputsSince
 	link.Answers = e.run.answers(!covered)
 	if covered {
 		events, results := splitOutputs(entry.outputs)
-		link.Outputs = archive.OutputsDigest(c, entry.outcomes, results.Rest, events.Rest, link.Answers)
+		link.Outputs = archive.OutputsDigest(cluster, entry.outcomes, results.Rest, events.Rest, link.Answers)
 	}
+
 	entry.link = encodeLink(&entry.Digest, linkKnown, &link)
-	e.frontier.Append(c, link.Leaf(c, x.Epoch, x.N, x.Digest, x.TimeUS))
+	e.frontier.Append(cluster, link.Leaf(cluster, exec.Epoch, exec.N, exec.Digest, exec.TimeUS))
 }
 
 // answers encodes the results of the batch's administrative requests. If all is set, it adds the other results that did
@@ -49,10 +57,12 @@ func (r *batchRun) answers(all bool) (b []byte) {
 	if len(r.batch.Ops) == len(r.requests) {
 		return nil
 	}
+
 	for i := range r.requests {
-		k := &r.requests[i]
-		if k.config != nil || (all && k.client != nil && !k.operation && len(b)+len(k.result.Value) <= maxRepeated) {
-			b = archive.AppendAnswer(b, i, k.result)
+		item := &r.requests[i]
+		isOther := item.client != nil && !item.operation
+		if item.config != nil || (all && isOther && len(b)+len(item.result.Value) <= maxRepeated) {
+			b = archive.AppendAnswer(b, i, item.result)
 		}
 	}
 	return b
@@ -64,24 +74,31 @@ func encodeLink(batch *crypto.Digest, kind byte, l *archive.Link) []byte {
 }
 
 // record returns an entry as a record, with whatever outputs and link the history has for it.
-func (e *Engine) record(x *LogEntry) *archive.Record {
-	r := &archive.Record{
-		Cluster: x.cluster(&e.cfg), Header: x.Header, Null: x.null, TimeUS: x.TimeUS, Outcomes: x.outcomes,
+func (e *Engine) record(entry *LogEntry) *archive.Record {
+	record := &archive.Record{
+		Cluster:  entry.cluster(&e.cfg),
+		Header:   entry.Header,
+		Null:     entry.null,
+		TimeUS:   entry.TimeUS,
+		Outcomes: entry.outcomes,
 	}
-	if x.batch != nil {
-		r.Body = x.batch.Body
+	if entry.batch != nil {
+		record.Body = entry.batch.Body
 	}
-	outputs := e.outputsOf(x)
-	link := e.attachment(x, tableLinks, x.link)
+
+	outputs := e.outputsOf(entry)
+	link := e.attachment(entry, tableLinks, entry.link)
 	events, results := splitOutputs(outputs)
-	r.Parts = partsOf(x, outputs, link)
-	r.Results = results.Rest
-	r.Events = events.Rest
-	r.Keep(r.Parts)
+	record.Parts = partsOf(entry, outputs, link)
+	record.Results = results.Rest
+	record.Events = events.Rest
+	record.Keep(record.Parts)
+
+	// The link is added after Keep, which would remove one that is only a guess.
 	if link != nil {
-		r.Link = archive.ReadLink(new(crypto.NewReader(link[checksumBytes+1:])), x.Header.N)
+		record.Link = archive.ReadLink(new(crypto.NewReader(link[checksumBytes+1:])), entry.Header.N)
 	}
-	return r
+	return record
 }
 
 // partsOf returns the parts of an entry that has the given outputs and link, either of which may be nil.
@@ -89,6 +106,7 @@ func partsOf(x *LogEntry, outputs, link []byte) (parts archive.Parts) {
 	if len(outputs) > archive.MaxOutputs {
 		outputs = nil
 	}
+
 	events, results := splitOutputs(outputs)
 	for part, has := range [archive.NumParts]bool{
 		archive.Batch: true, archive.Results: x.null || !results.Failed, archive.Events: x.null || !events.Failed,
@@ -102,23 +120,31 @@ func partsOf(x *LogEntry, outputs, link []byte) (parts archive.Parts) {
 }
 
 // entryOf is the inverse of record, except that the entry has no body.
-func (e *Engine) entryOf(r *archive.Record) *LogEntry {
-	x := &LogEntry{Header: r.Header, Digest: r.Digest(), TimeUS: r.TimeUS, null: r.Null, outcomes: r.Outcomes}
-	if r.Cluster != e.cfg.Cluster {
-		x.former = &r.Cluster
+func (e *Engine) entryOf(record *archive.Record) *LogEntry {
+	entry := &LogEntry{
+		Header:   record.Header,
+		Digest:   record.Digest(),
+		TimeUS:   record.TimeUS,
+		null:     record.Null,
+		outcomes: record.Outcomes,
 	}
-	if r.Parts.Has(archive.Results) && !r.Null {
+	if record.Cluster != e.cfg.Cluster {
+		entry.former = &record.Cluster
+	}
+
+	if record.Parts.Has(archive.Results) && !record.Null {
 		b := append(make([]byte, checksumBytes), resultsFormat)
-		if r.Parts.Has(archive.Events) {
+		if record.Parts.Has(archive.Events) {
 			b[checksumBytes] = outputsFormat
-			b = append(binary.AppendUvarint(b, uint64(len(r.Events))), r.Events...)
+			b = append(binary.AppendUvarint(b, uint64(len(record.Events))), record.Events...)
 		}
-		x.outputs = withChecksum(&x.Digest, append(b, r.Results...))
+		entry.outputs = withChecksum(&entry.Digest, append(b, record.Results...))
 	}
-	if r.Parts.Has(archive.Proof) {
-		x.link = encodeLink(&x.Digest, linkKnown, r.Link)
+
+	if record.Parts.Has(archive.Proof) {
+		entry.link = encodeLink(&entry.Digest, linkKnown, record.Link)
 	}
-	return x
+	return entry
 }
 
 // Records yields the batches of the history from first to last in ascending order, and skips any that are missing. If
@@ -141,6 +167,8 @@ func (e *Engine) Holdings() (held archive.Holdings) {
 		held = s.held
 		first = s.disk.state.N + 1
 	}
+
+	// The batches that have not been saved yet count too, because a restart executes them again from the log.
 	if rest := h.from(first); len(rest) > 0 {
 		all := archive.Span(rest[0].Header.N, e.lastN)
 		held = held.Union(archive.Holdings{all, all.Minus(h.bare), all.Minus(h.bare), all})

@@ -15,9 +15,12 @@ func (e *Engine) AnswerFor(caller string, op []byte) (result []byte, ok bool) {
 	if !ok || e.CheckVersions() != nil {
 		return nil, false
 	}
+
 	view := e.viewFor(caller)
 	result, ok = app.Read(op, view, e.readBuffer[:0])
 	e.keepReadBuffer(result)
+
+	// A result that was computed for an unknown caller may differ from the one that the real caller should get.
 	return result, ok && !view.lacksCaller()
 }
 
@@ -27,6 +30,7 @@ func (e *Engine) AnswerAt(n uint64, caller string, op []byte) (result []byte, ok
 	if n > e.lastN || e.CheckVersions() != nil {
 		return nil, false
 	}
+
 	if app, readsPast := e.sm.(statemachine.PastReader); readsPast {
 		view := e.viewFor(caller)
 		result, ok = app.ReadAt(n, op, view, e.readBuffer[:0])
@@ -35,6 +39,8 @@ func (e *Engine) AnswerAt(n uint64, caller string, op []byte) (result []byte, ok
 			return result, !view.lacksCaller()
 		}
 	}
+
+	// Any application can answer for an earlier batch if its state has not changed since.
 	if n == e.lastN || e.unchanged.covers(n, e.lastN, e.Epoch()) {
 		return e.AnswerFor(caller, op)
 	}

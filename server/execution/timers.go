@@ -10,28 +10,31 @@ import (
 
 // This file fires the application's timers (extensions.md section 4.12). The store holds them.
 
-// settleTime corrects x.TimeUS to account for timers and corrections, and reports whether x advances the agreed time.
+// settleTime corrects exec.TimeUS to account for timers and corrections, and reports whether the batch advances the
+// agreed time.
 //
 // The consensus core advances the time only for batches with requests. An empty batch also advances it if a timer is
 // due according to the proposer's clock, but only execution knows about timers. The core's time may therefore lag
 // behind the engine's.
-func (e *Engine) settleTime(x *consensus.Exec) (advances bool) {
-	hasRequests := x.Batch != nil && x.Batch.Header.Count > 0
-	if x.Batch != nil {
-		e.run.wallUS = e.readClock(x.Batch.Header.WallUS)
+func (e *Engine) settleTime(exec *consensus.Exec) (advances bool) {
+	hasRequests := exec.Batch != nil && exec.Batch.Header.Count > 0
+	if exec.Batch != nil {
+		e.run.wallUS = e.readClock(exec.Batch.Header.WallUS)
 	}
 	if e.cfg.RulesVersion < rules.TimersSince {
 		return hasRequests
 	}
+
+	// A wake-up time of 0 means never, and 1 means at once, whatever the proposer's clock says.
 	wakeUS := e.wakeUS()
-	fires := wakeUS != 0 && x.Batch != nil && wakeUS <= max(e.run.wallUS, 1)
+	fires := wakeUS != 0 && exec.Batch != nil && wakeUS <= max(e.run.wallUS, 1)
 	switch {
 	case hasRequests:
-		x.TimeUS = max(x.TimeUS, e.advanceTime(e.run.wallUS))
+		exec.TimeUS = max(exec.TimeUS, e.advanceTime(e.run.wallUS))
 	case fires:
-		x.TimeUS = e.advanceTime(e.run.wallUS)
+		exec.TimeUS = e.advanceTime(e.run.wallUS)
 	default:
-		x.TimeUS = e.lastTimeUS
+		exec.TimeUS = e.lastTimeUS
 	}
 	return hasRequests || fires
 }
@@ -43,6 +46,7 @@ func (e *Engine) wakeUS() int64 {
 	case e.leaverIsDue():
 		return 1 // Even an idle cluster must order a batch, and replace a primary that withholds it.
 	case !ok && e.leadUS() > 0:
+		// Each batch advances the time by a limited step while there is a lead, so even an idle cluster needs batches.
 		return e.nextTickUS(math.MaxInt64)
 	case !ok || e.cfg.RulesVersion < rules.TimersSince:
 		return 0

@@ -28,6 +28,7 @@ func omitSame(m *message.Nodes, prints []byte) {
 	if len(prints) == 0 || len(prints) != 2*len(m.Digests) {
 		return
 	}
+
 	m.Same = make([]byte, (len(m.Digests)+7)/8)
 	kept := m.Digests[:0]
 	for i := range m.Digests {
@@ -49,6 +50,7 @@ func addSame(m *message.Nodes, own []crypto.Digest) (all []crypto.Digest, ok boo
 	if len(m.Same) != (len(own)+7)/8 {
 		return nil, false
 	}
+
 	all = make([]crypto.Digest, len(own))
 	rest := m.Digests
 	for i := range all {

@@ -30,6 +30,7 @@ func (t *transfer) compare() {
 			staged = true
 		}
 	}
+
 	if staged {
 		t.ownNodes = merkle.Parents(t.e.cfg.Cluster, t.leaves)
 	} else {
@@ -40,9 +41,16 @@ func (t *transfer) compare() {
 // onNodes handles an answer that carries digests.
 func (t *transfer) onNodes(from int, m *message.Nodes) {
 	w := want{component: m.Component, level: m.Level, index: m.First}
-	if m.N != t.e.Transferring() || w.level == 0 || !t.isAskedOf(w, from) || (len(m.Same) > 0 && !t.waiting[w].differences) {
+	if m.N != t.e.Transferring() || w.level == 0 || !t.isAskedOf(w, from) {
 		return
 	}
+
+	// An answer that omits digests may be a late one to an earlier request. It is ignored if the current request is for
+	// all of them, because a collision of fingerprints would otherwise get a correct source banned.
+	if len(m.Same) > 0 && !t.waiting[w].differences {
+		return
+	}
+
 	var err error
 	switch {
 	case w.component == message.Clients:
@@ -52,6 +60,7 @@ func (t *transfer) onNodes(from int, m *message.Nodes) {
 	default:
 		err = t.addLeaves(from, w, m)
 	}
+
 	if err == nil && t.digestsLeft == 0 {
 		err = t.verifyDigests()
 	}
@@ -60,10 +69,13 @@ func (t *transfer) onNodes(from int, m *message.Nodes) {
 	}
 }
 
+// addClients stores a chunk of the clients' leaves. They cannot be verified until all have arrived, so only the limit
+// on clients keeps a faulty source from sending chunks for ever.
 func (t *transfer) addClients(w want, m *message.Nodes) error {
 	if len(t.clientLeaves)+len(m.Digests) > t.e.cfg.mostClients() {
 		return errors.New("the state has more clients than the limit allows")
 	}
+
 	t.clientLeaves = append(t.clientLeaves, m.Digests...)
 	if len(m.Digests) == clientChunk { // A full chunk may be followed by another.
 		t.todo = append(t.todo, want{component: message.Clients, level: w.level, index: w.index + 1})
@@ -83,8 +95,11 @@ func (t *transfer) addNodes(from int, w want, m *message.Nodes) error {
 		}
 		return errors.New("its nodes do not hash to the certified root")
 	}
+
 	t.nodes = all
 	t.complete(w)
+
+	// The wants form a stack, so pushing them in descending order has them requested in ascending order.
 	for i := len(all) - 1; i >= 0; i-- {
 		if all[i] != t.ownNodes[i] {
 			t.todo = append(t.todo, want{component: message.Application, level: merkle.BucketLevel, index: uint32(i)})
@@ -96,28 +111,33 @@ func (t *transfer) addNodes(from int, w want, m *message.Nodes) error {
 
 // addLeaves stores the digests of the buckets below one or more nodes, verifying them if the nodes are known.
 func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
-	list := m.Indexes
-	if len(list) == 0 {
+	// An answer lists its nodes only if they are not consecutive. Otherwise its length says how many there are.
+	indexes := m.Indexes
+	if len(indexes) == 0 {
 		for i := range max(len(m.Digests), 8*len(m.Same)) / merkle.Fanout {
-			list = append(list, w.index+uint32(i))
+			indexes = append(indexes, w.index+uint32(i))
 		}
 	}
-	own := make([]crypto.Digest, 0, len(list)*merkle.Fanout)
-	for _, i := range list {
+
+	own := make([]crypto.Digest, 0, len(indexes)*merkle.Fanout)
+	for _, i := range indexes {
 		if i >= merkle.NumBuckets/merkle.Fanout {
 			return errors.New("it sent digests for a node that does not exist")
 		}
 		own = append(own, t.leaves[i*merkle.Fanout:(i+1)*merkle.Fanout]...)
 	}
 	all, ok := addSame(m, own)
-	if !ok || len(list) == 0 {
+	if !ok || len(indexes) == 0 {
 		return errors.New("it sent an incomplete list of digests")
 	}
+
+	// If the nodes are not known, the digests are accepted for now, and verifyDigests checks them against the root.
 	var nodes []crypto.Digest
 	if t.nodes != nil {
 		nodes = merkle.Parents(t.e.cfg.Cluster, all)
 	}
-	for k, i := range list {
+
+	for k, i := range indexes {
 		w.index = i
 		switch {
 		case !t.isAskedOf(w, from): // An earlier request has already delivered this node.
@@ -133,12 +153,15 @@ func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
 
 // verifyDigests checks the digests against the certified roots, and then queues wants for the missing pieces.
 func (t *transfer) verifyDigests() error {
-	c := t.e.cfg.Cluster
-	if (t.nodes == nil && merkle.RootOf(c, t.leaves) != t.state.AppRoot) ||
-		c.MerkleRoot(slices.Clone(t.clientLeaves)) != t.state.ClientsRoot {
+	// If the nodes are known, the buckets' digests have been verified against them already. The clients' leaves are
+	// copied because MerkleRoot overwrites its argument.
+	cluster := t.e.cfg.Cluster
+	bucketsMatch := t.nodes != nil || merkle.RootOf(cluster, t.leaves) == t.state.AppRoot
+	if !bucketsMatch || cluster.MerkleRoot(slices.Clone(t.clientLeaves)) != t.state.ClientsRoot {
 		t.digestsLeft++ // Otherwise the transfer would appear to be complete.
 		return errors.New("its digests do not hash to the certified roots")
 	}
+
 	t.stage()
 	return nil
 }
@@ -161,11 +184,13 @@ func (t *transfer) noteFailedDelta(from int, w want) bool {
 	if !f.differences {
 		return false
 	}
+
 	t.sources[from].failedDeltas += failedDeltaWeight
 	t.whole[w] = true
 	delete(t.waiting, w)
 	t.dropPart(w)
 	t.todo = append(t.todo, w)
+
 	f.left--
 	if f.left == 0 {
 		t.endFetch(f)

@@ -51,6 +51,7 @@ func (l *lender) isLeased(c *checkpoint, now uint64) bool {
 	if c == l.offer && l.searchedAt != 0 && now-(l.searchedAt-1) < leaseTicks {
 		return true
 	}
+
 	return now-c.supersededAt < maxLeaseTicks && slices.ContainsFunc(l.leases, func(x lease) bool {
 		return x.n == c.state.N && now-x.tick < leaseTicks
 	})

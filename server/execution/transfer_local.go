@@ -20,9 +20,12 @@ const (
 // would have to wait for that digest, so digestOwn makes do with the last checkpoint.
 func (t *transfer) digestOwn() {
 	e := t.e
+
+	// Only one digest can be in progress. If there is one, the next tick tries again.
 	if t.own != nil || e.hashing != nil {
 		return
 	}
+
 	last := len(e.checkpoints) - 1
 	switch {
 	case last >= 0 && (e.checkpoints[last].state.N == e.lastN || t.busy == busyCalls):
@@ -46,6 +49,7 @@ func (t *transfer) end() {
 	if t.hasOwn() { // Otherwise advanceDigest releases t.own once its digest is complete.
 		t.own.release()
 	}
+
 	t.staged.drop()
 	if e.saver != nil {
 		e.saver.endProgress()
@@ -80,13 +84,16 @@ func (t *transfer) newQuery(w want, to int) *query {
 		first: w, n: t.state.N, seed: printSeed(t.state), limit: message.MaxIndexes,
 		differences: t.sources[to].sendsDifferences() && !t.whole[w],
 	}
+
 	if w.component == message.Clients {
 		// A client's difference builds on this replica's results, which cannot be trusted if its state is discarded.
 		if q.differences && !t.e.Discarded() {
 			q.since = t.own.state.N
 		}
+
 		switch {
 		case w.level != 0:
+			// A source answers with only one chunk of leaves.
 			q.limit = 1
 		case q.since == 0:
 			q.limit = wholeClients
@@ -101,6 +108,7 @@ func (q *query) add(t *transfer, w want) bool {
 	prints := q.prints
 	switch {
 	case w.level == nodeLevel:
+		// This one want stands for all nodes of its level, so it makes up a whole request.
 		for i := range uint32(merkle.NumBuckets / merkle.Fanout / merkle.Fanout) {
 			q.indexes = append(q.indexes, i)
 		}
@@ -109,7 +117,7 @@ func (q *query) add(t *transfer, w want) bool {
 			q.prints = appendDigestPrints(nil, t.ownNodes)
 		}
 		return true
-	case w.component != message.Application:
+	case w.component != message.Application: // Only the application's state has fingerprints.
 	case !q.differences && w.level != 0 && len(q.indexes) > 0 && q.indexes[len(q.indexes)-1]+1 != w.index:
 		return false // Older releases answer as if the indexes were consecutive.
 	case !q.differences:
@@ -117,16 +125,20 @@ func (q *query) add(t *transfer, w want) bool {
 		first := w.index * merkle.Fanout
 		prints = appendDigestPrints(prints, t.leaves[first:first+merkle.Fanout])
 	case len(t.partial[w].data) > 0:
+		// A piece that has partly arrived is continued as it is, so its list of fingerprints is empty.
 		prints = append(prints, 0, 0)
 	default:
 		prints = merkle.AppendPrints(prints, q.seed, t.bucket(int(w.index)))
 	}
+
+	// A want whose fingerprints alone exceed the limit is requested without them, or it would never be sent.
 	if len(prints) > message.MaxPrints {
 		if len(q.indexes) > 0 {
 			return false
 		}
 		prints = nil
 	}
+
 	q.prints = prints
 	q.indexes = append(q.indexes, w.index)
 	return true

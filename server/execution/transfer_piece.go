@@ -28,6 +28,7 @@ func parseFrontier(c crypto.ClusterID, root crypto.Digest, size uint64, piece []
 	if err := r.Done(); err != nil {
 		return f, fmt.Errorf("history: %w", err)
 	}
+
 	if f.Size != size || !f.Valid() || f.Root(c) != root {
 		return f, fmt.Errorf("the history, with %d leaves and %d peaks, does not match the certified one",
 			f.Size, len(f.Peaks))

@@ -27,6 +27,7 @@ func (e *Engine) Receive(from message.ReplicaID, m message.Message, post Post) *
 	if t == nil || int(from) >= len(t.sources) || t.sources[from].absent {
 		return nil
 	}
+
 	size := 0
 	switch m := m.(type) {
 	case *message.Manifest:
@@ -44,9 +45,12 @@ func (e *Engine) Receive(from message.ReplicaID, m message.Message, post Post) *
 	}
 	t.received += uint64(size)
 	e.received += uint64(size)
+
 	if t.state != nil && t.digestsLeft == 0 && len(t.todo)+len(t.waiting) == 0 {
 		return t.install()
 	}
+
+	// The answer may have made room for another request, which should not have to wait for the next tick.
 	t.sendFetches(post)
 	if s := e.saver; s != nil && s.progressDue() {
 		s.saveProgress()
@@ -62,8 +66,10 @@ func (t *transfer) complete(w want) {
 	if w.level != 0 {
 		t.digestsLeft--
 	}
+
 	s := &t.sources[f.to]
 	s.failedDeltas = max(s.failedDeltas-1, 0)
+
 	f.left--
 	if f.left == 0 {
 		t.endFetch(f)
@@ -83,33 +89,44 @@ func (t *transfer) onPiece(from int, m *message.Piece) {
 	if m.N != t.e.Transferring() || !t.isAskedOf(w, from) {
 		return
 	}
-	f := t.waiting[w]
+
+	asked := t.waiting[w]
 	have := t.partial[w].data
-	switch {
-	case m.Offset != uint64(len(have)) || (m.Difference && !f.differences):
+	if m.Offset != uint64(len(have)) || (m.Difference && !asked.differences) {
 		return // The fragment is a duplicate, or an earlier one was lost.
-	case m.Size > maxPiece || (m.Difference && m.Size > fragment) || t.sources[from].bytes+len(m.Data) > maxParts ||
-		m.Offset > m.Size || uint64(len(m.Data)) != min(fragment, m.Size-m.Offset):
+	}
+
+	// Nothing can be verified until the piece is complete, so these limits bound the memory that a faulty source can tie
+	// up. Every fragment but the last must be full, which keeps it from dragging a piece out with tiny ones.
+	tooLarge := m.Size > maxPiece || (m.Difference && m.Size > fragment) || t.sources[from].bytes+len(m.Data) > maxParts
+	wrongLength := m.Offset > m.Size || uint64(len(m.Data)) != min(fragment, m.Size-m.Offset)
+	if tooLarge || wrongLength {
 		t.ban(from, errors.New("a piece has an impossible size"))
 		return
 	}
-	f.bytes += len(m.Data) + pieceOverhead
+
+	asked.bytes += len(m.Data) + pieceOverhead
 	data := m.Data
 	if len(have) > 0 || uint64(len(data)) < m.Size {
 		data = append(have, data...)
 	}
+
 	if uint64(len(data)) < m.Size {
 		t.keepPart(w, from, data)
 	} else if size, err := t.stagePiece(w, data, m.Difference); err == nil {
-		f.bytes += size - len(data)
+		// Both sides must count the same bytes to agree on where the answer ends, and the source has charged a bucket's
+		// difference at the size of the whole bucket.
+		asked.bytes += size - len(data)
 		t.complete(w)
 	} else if !m.Difference || !t.noteFailedDelta(from, w) {
+		// A difference can fail because fingerprints collide, but a wrong whole piece is the source's fault.
 		t.dropPart(w)
 		t.ban(from, err)
 		return
 	}
-	if f.left > 0 && f.bytes >= answerBytes {
-		t.endFetch(f) // The source sends no more than this in one answer.
+
+	if asked.left > 0 && asked.bytes >= answerBytes {
+		t.endFetch(asked) // The source sends no more than this in one answer.
 	}
 }
 
@@ -128,6 +145,7 @@ func (e *Engine) Progress() *Progress {
 	if t == nil {
 		return nil
 	}
+
 	p := &Progress{Pieces: t.pieces, Bytes: t.received, Ticks: e.tick - t.began}
 	if t.pieces > 0 {
 		p.Done = t.pieces - len(t.todo) - len(t.waiting)

@@ -122,10 +122,13 @@ func (e *Engine) Install(c *message.Certificate, members []int) {
 		t.chooseState()
 		return
 	}
+
 	e.transfer = &transfer{
 		e: e, began: e.tick, search: search{cert: c, since: e.tick}, lastSource: int(e.cfg.Self),
 		staged: e.fetched,
 	}
+
+	// The transfer has taken over the pieces that survived a restart, if there are any.
 	e.fetched = nil
 	if e.transfer.staged == nil {
 		e.transfer.staged = newStaged(e)
@@ -169,32 +172,49 @@ func (e *Engine) Tick(tick uint64, post Post) {
 	if e.tick-e.cachedPiece.tick > answerTicks {
 		e.cachedPiece = cachedPiece{}
 	}
-	if t := e.transfer; t != nil {
-		if e.reached() >= t.cert.N() {
-			t.end() // The replica has caught up by executing batches.
-			return
-		}
-		t.digestOwn()
-		t.measurePace()
-		t.expireFetches()
-		t.retrySources()
-		t.chooseState()
-		t.askForOffers(post)
-		t.sendFetches(post)
+
+	t := e.transfer
+	if t == nil {
+		return
 	}
+	if e.reached() >= t.cert.N() {
+		t.end() // The replica has caught up by executing batches.
+		return
+	}
+
+	t.digestOwn()
+	t.measurePace()
+
+	// Timeouts are handled first, so that their wants can be requested again in the same tick.
+	t.expireFetches()
+	t.retrySources()
+	t.chooseState()
+	t.askForOffers(post)
+	t.sendFetches(post)
 }
 
-// start begins fetching state s. Pieces that are already staged are kept, because most are usually still valid.
-func (t *transfer) start(s *message.State, shared bool) {
+// start begins fetching a state. Pieces that are already staged are kept, because most are usually still valid.
+func (t *transfer) start(state *message.State, shared bool) {
 	for i := range t.sources {
 		t.sources[i].fetches = 0
 		t.sources[i].bytes = 0
 	}
+
 	t.download = download{
-		state: s, shared: shared, waiting: make(map[want]*fetch), partial: make(map[want]part), whole: make(map[want]bool),
+		state:   state,
+		shared:  shared,
+		waiting: make(map[want]*fetch),
+		partial: make(map[want]part),
+		whole:   make(map[want]bool),
 	}
+
+	// Which buckets and clients are missing is known only once the digests have arrived. A source that sends
+	// differences is first asked for the buckets' parent nodes, and any other for the digests of all buckets.
 	t.leafSource, _ = t.nextUsable(true)
-	t.todo = []want{{message.History, 0, 0}, {message.Clients, merkle.BucketLevel, 0}}
+	t.todo = []want{
+		{component: message.History, level: 0, index: 0},
+		{component: message.Clients, level: merkle.BucketLevel, index: 0},
+	}
 	if t.sources[t.leafSource].sendsDifferences() {
 		t.todo = append(t.todo, want{component: message.Application, level: nodeLevel, index: 0})
 	} else {
@@ -203,8 +223,9 @@ func (t *transfer) start(s *message.State, shared bool) {
 		}
 	}
 	t.leaves = make([]crypto.Digest, merkle.NumBuckets)
-	t.digestsLeft = len(t.todo) - 1
-	if t.e.needsEpochs(s) {
+	t.digestsLeft = len(t.todo) - 1 // Only the history's frontier is a piece.
+
+	if t.e.needsEpochs(state) {
 		t.todo = append(t.todo, want{component: message.Configuration, level: 0, index: 0})
 	}
 }
@@ -226,6 +247,7 @@ func (t *transfer) usable(i int) bool {
 // nextUsable returns the next usable source in round-robin order. If differences is set, it prefers a source that
 // sends differences.
 func (t *transfer) nextUsable(differences bool) (source int, ok bool) {
+	// The second lap settles for a source that does not send differences.
 	for i := range 2 * len(t.sources) {
 		t.lastSource = (t.lastSource + 1) % len(t.sources)
 		if t.usable(t.lastSource) && (!differences || i >= len(t.sources) || t.sources[t.lastSource].sendsDifferences()) {
@@ -242,6 +264,8 @@ func (t *transfer) pickSource(w want) (int, bool) {
 		// the clients from the source of the leaves ensures that the right source is blamed if they do not match.
 		return t.leafSource, t.usable(t.leafSource)
 	}
+
+	// Any other source would have to start the piece again.
 	if p, ok := t.partial[w]; ok && t.usable(p.from) {
 		return p.from, true
 	}
@@ -264,18 +288,26 @@ func (t *transfer) nextFetch(to int) message.Message {
 	first := t.todo[len(t.todo)-1]
 	q := t.newQuery(first, to)
 	f := &fetch{to: to, at: t.e.tick, differences: q.differences}
+
 	for len(t.todo) > 0 && len(f.wants) < q.limit {
 		w := t.todo[len(t.todo)-1]
+
+		// A request has one offset, so only its first piece can be continued. The rest must also come from the source
+		// that sent the beginning, or nobody could be blamed if the piece were wrong.
 		if p, ok := t.partial[w]; ok && (len(f.wants) > 0 || p.from != to) {
 			t.dropPart(w)
 		}
-		if w.component != first.component || w.level != first.level || t.whole[w] != t.whole[first] || !q.add(t, w) {
+
+		sameKind := w.component == first.component && w.level == first.level && t.whole[w] == t.whole[first]
+		if !sameKind || !q.add(t, w) {
 			break
 		}
+
 		t.todo = t.todo[:len(t.todo)-1]
 		t.waiting[w] = f
 		f.wants = append(f.wants, w)
 	}
+
 	f.left = len(f.wants)
 	t.fetches = append(t.fetches, f)
 	t.sources[to].fetches++
@@ -288,6 +320,7 @@ func (t *transfer) endFetch(f *fetch) {
 	if i := slices.Index(t.fetches, f); i >= 0 {
 		t.fetches = slices.Delete(t.fetches, i, i+1)
 	}
+
 	for _, w := range slices.Backward(f.wants) {
 		if t.waiting[w] == f {
 			delete(t.waiting, w)
@@ -304,11 +337,15 @@ func (t *transfer) expireFetches() {
 			i++
 			continue
 		}
+
+		// Requests that expire together count as one timeout, or a single hiccup could use up all of maxLate.
 		if s := &t.sources[f.to]; s.lateAt != t.e.tick {
 			s.late++
 			s.lateAt = t.e.tick
 		}
 		t.endFetch(f)
+
+		// No other source can take over from the source of the leaves without sending its own digests; see pickSource.
 		if t.needsLeafSource() && t.sources[t.leafSource].late >= maxLate {
 			t.restart()
 			return
@@ -320,11 +357,13 @@ func (t *transfer) expireFetches() {
 // ban excludes a source that has sent wrong data, and reassigns its work.
 func (t *transfer) ban(source int, why error) {
 	t.sources[source].banned = true
+
 	if len(t.e.sourceErrors) == maxSourceErrors {
 		t.e.sourceErrors = t.e.sourceErrors[:0]
 	}
 	t.e.sourceErrors = append(t.e.sourceErrors, fmt.Errorf("fetching the state after batch %d from replica %d: %w",
 		t.e.Transferring(), source, why))
+
 	t.reassign(source)
 }
 

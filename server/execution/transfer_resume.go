@@ -77,8 +77,12 @@ func (s *saver) keepFetched(staged *staged) {
 			list = append(list, fetchedPiece{client: c})
 		}
 	}
+
 	if p := &s.progress; p.next-p.first > uint64(2*len(list)+progressSlack) {
-		p.first, p.size, p.waiting, p.bytes = p.next, 0, list, s.progressBytes()
+		p.first = p.next
+		p.size = 0
+		p.waiting = list
+		p.bytes = s.progressBytes() // This makes the write due at once.
 	}
 }
 
@@ -87,6 +91,7 @@ func (s *saver) progressDue() bool {
 	p := &s.progress
 	switch {
 	case s.gathering != nil && s.gathering.full:
+		// A full save deletes the pieces itself, so no other save may change their table meanwhile.
 		return false
 	case s.e.transfer == nil:
 		// No transfer is running. The pieces can be deleted once execution has reached their state.
@@ -98,14 +103,24 @@ func (s *saver) progressDue() bool {
 
 func (s *saver) writeDue() bool {
 	p := &s.progress
-	return (p.bytes >= s.progressBytes() || (len(p.waiting) > 0 && s.e.tick-p.since >= progressTicks)) &&
-		(p.open == nil || (p.open.err == nil && !p.open.save.Behind()))
+	enough := p.bytes >= s.progressBytes()
+	overdue := len(p.waiting) > 0 && s.e.tick-p.since >= progressTicks
+	if !enough && !overdue {
+		return false
+	}
+
+	// Writing to a disk that has fallen behind would block the engine.
+	return p.open == nil || (p.open.err == nil && !p.open.save.Behind())
 }
 
 func (s *saver) commitDue() bool {
 	p := &s.progress
-	return p.open != nil && p.saving == nil &&
-		(p.open.err != nil || p.written >= progressWrites*s.progressBytes() || s.e.tick-p.opened >= progressTicks)
+	if p.open == nil || p.saving != nil {
+		return false
+	}
+
+	// A save that has failed is handed over at once, because Commit is what reports the error.
+	return p.open.err != nil || p.written >= progressWrites*s.progressBytes() || s.e.tick-p.opened >= progressTicks
 }
 
 // saveProgress writes the waiting pieces, and hands them over for a commit once enough data or time has
@@ -118,6 +133,7 @@ func (s *saver) saveProgress() {
 	} else if s.writeDue() {
 		s.openProgress(s.writeFetched)
 	}
+
 	if s.e.transfer == nil || s.commitDue() {
 		p.saving = p.open
 		p.open = nil
@@ -133,6 +149,7 @@ func (s *saver) openProgress(write func(out Save) error) {
 		p.written = 0
 		p.open.save, p.open.err = s.db.NewSave()
 	}
+
 	if p.open.err == nil {
 		p.open.err = write(p.open.save)
 	}
@@ -147,10 +164,13 @@ func (s *saver) endProgress() {
 	if p.open != nil {
 		p.open.abort()
 	}
+
+	// A save that the host has taken may be in the middle of its commit, and is left to finish.
 	if p.saving != nil && !p.taken {
 		p.saving.abort()
 		p.saving = nil
 	}
+
 	p.open = nil
 	p.waiting = nil
 }
@@ -167,6 +187,7 @@ func (s *saver) deleteFetched(out Save) error {
 		s.e.fetched.drop()
 		s.e.fetched = nil
 	}
+
 	p := &s.progress
 	p.deleted = p.next
 	p.first = p.next
@@ -175,6 +196,7 @@ func (s *saver) deleteFetched(out Save) error {
 		p.n = 0
 		p.waiting = nil
 	}
+
 	return out.DeleteRange([]byte{tableFetched}, []byte{tableFetched + 1})
 }
 
@@ -186,30 +208,36 @@ func (s *saver) writeFetched(out Save) error {
 		}
 		p.deleted = p.first
 	}
+
 	left := s.room()
 	staged := s.e.transfer.staged.buckets
 	for ; len(p.waiting) > 0 && left > 0; p.waiting = p.waiting[1:] {
-		x := p.waiting[0]
+		piece := p.waiting[0]
 		b := crypto.AppendU64(s.value[:0], p.n)
-		if x.client != nil {
-			leaf := x.client.Leaf()
+		if piece.client != nil {
+			leaf := piece.client.Leaf()
 			b = append(crypto.AppendU32(append(b, byte(message.Clients)), 0), leaf[:]...)
-			b = x.client.AppendPiece(b)
-		} else if leaf, ok := staged.Leaf(x.bucket); ok {
-			b = append(crypto.AppendU32(append(b, byte(message.Application)), uint32(x.bucket)), leaf[:]...)
-			b = append(b, staged.Piece(x.bucket)...)
+			b = piece.client.AppendPiece(b)
+		} else if leaf, ok := staged.Leaf(piece.bucket); ok {
+			b = append(crypto.AppendU32(append(b, byte(message.Application)), uint32(piece.bucket)), leaf[:]...)
+			b = append(b, staged.Piece(piece.bucket)...)
 		} else {
-			continue
+			continue // The bucket has been dropped since it was queued.
 		}
-		s.value, s.key = b, keyOf(s.key, tableFetched, p.next)
+
+		s.value = b
+		s.key = keyOf(s.key, tableFetched, p.next)
 		if err := out.Put(s.key, b); err != nil {
 			return err
 		}
+
 		p.next++
 		p.size += int64(len(b))
 		p.written += len(b)
 		left -= len(b)
 	}
+
+	// If any pieces are left, the next write is due at once.
 	p.bytes = 0
 	if len(p.waiting) > 0 {
 		p.bytes = s.progressBytes()
@@ -232,6 +260,7 @@ func (s *saver) room() int {
 	if err != nil {
 		return most // If the disk has a real problem, the next write will report it.
 	}
+
 	if free < uint64(s.e.store.Size())+2*uint64(s.progress.size+int64(most)) {
 		s.progress.waiting = nil
 		return 0
@@ -245,10 +274,15 @@ func (s *saver) loadFetched() (count int, err error) {
 	p := &s.progress
 	found := newStaged(e)
 	err = scanTable(s.db, tableFetched, func(key, value []byte) error {
-		k := crypto.NewReader(key[1:])
+		keyReader := crypto.NewReader(key[1:])
 		r := crypto.NewReader(value)
-		number := k.U64()
-		n, component, index, leaf := r.U64(), message.Component(r.U8()), int(r.U32()), r.Digest()
+		number := keyReader.U64()
+		n := r.U64()
+		component := message.Component(r.U8())
+		index := int(r.U32())
+		leaf := r.Digest()
+
+		// Even a useless piece is counted, because it takes up its number and its space until it is deleted.
 		if p.next == 0 {
 			p.deleted = number
 			p.first = number
@@ -256,9 +290,10 @@ func (s *saver) loadFetched() (count int, err error) {
 		p.n = max(p.n, n)
 		p.next = number + 1
 		p.size += int64(len(value))
-		if k.Done() != nil || r.Err() != nil || n <= e.lastN {
+		if keyReader.Done() != nil || r.Err() != nil || n <= e.lastN {
 			return nil // The piece is malformed or obsolete.
 		}
+
 		piece := value[len(value)-r.Len():]
 		if component == message.Clients {
 			if c, err := e.clients.ParsePiece(leaf, piece); err == nil {
@@ -270,6 +305,7 @@ func (s *saver) loadFetched() (count int, err error) {
 		}
 		return nil // A damaged piece will be fetched again.
 	})
+
 	if p.n > 0 {
 		e.fetched = found
 	}

@@ -46,29 +46,38 @@ func (o *offer) has(s *message.State) bool { return s != nil && o.state != nil &
 // askForOffers queries the sources that are not known to have the chosen state, or all sources if no state has been
 // chosen yet.
 func (t *transfer) askForOffers(post Post) {
-	q := &message.FetchManifest{N: t.cert.N(), Digest: t.cert.Votes[0].Digest}
+	question := &message.FetchManifest{N: t.cert.N(), Digest: t.cert.Votes[0].Digest}
 	wait := uint64(roundTicks) << min(t.rounds, maxRoundDoublings)
 	if t.state != nil {
-		q = &message.FetchManifest{N: t.state.N, Digest: message.CheckpointDigest(t.e.cfg.Cluster, t.state)}
+		question = &message.FetchManifest{N: t.state.N, Digest: message.CheckpointDigest(t.e.cfg.Cluster, t.state)}
 		wait = answerTicks
 	}
-	round := t.roundAt == 0 || t.e.tick-(t.roundAt-1) >= wait
+
+	roundDue := t.roundAt == 0 || t.e.tick-(t.roundAt-1) >= wait
 	asked := false
 	for i := range t.sources {
-		s := &t.sources[i]
-		switch {
-		case s.banned || s.absent || s.has(t.state):
+		src := &t.sources[i]
+		if src.banned || src.absent || src.has(t.state) {
 			continue
-		case s.askedAt == 0 && !round, s.askedAt != 0 && t.e.tick-(s.askedAt-1) < answerTicks<<min(s.retries, maxDoublings):
-			continue
-		case s.askedAt != 0:
-			s.retries++
 		}
-		s.askedAt = t.e.tick + 1
+
+		// A source that has answered is asked again in the next round. One that has not is asked when its query times
+		// out, which takes longer each time.
+		if src.askedAt != 0 {
+			if t.e.tick-(src.askedAt-1) < answerTicks<<min(src.retries, maxDoublings) {
+				continue
+			}
+			src.retries++
+		} else if !roundDue {
+			continue
+		}
+
+		src.askedAt = t.e.tick + 1
 		asked = true
-		post(message.ReplicaID(i), q)
+		post(message.ReplicaID(i), question)
 	}
-	if round && asked {
+
+	if roundDue && asked {
 		t.roundAt = t.e.tick + 1
 		t.rounds++
 	}
@@ -76,28 +85,35 @@ func (t *transfer) askForOffers(post Post) {
 
 // onManifest handles a source's offer.
 func (t *transfer) onManifest(from int, m *message.Manifest) {
-	s := &m.State
+	offered := &m.State
 	src := &t.sources[from]
 	if src.askedAt != 0 {
 		src.noteRoundTrip(t.e.tick - (src.askedAt - 1))
 	}
 	src.askedAt = 0
-	if src.banned || src.has(s) {
+	if src.banned || src.has(offered) {
 		return
 	}
-	certified := s.N == t.cert.N()
-	if certified && message.CheckpointDigest(t.e.cfg.Cluster, s) != t.cert.Votes[0].Digest {
+
+	// Only an offer at the certificate's number can be checked. Any other counts once f+1 sources agree on it.
+	certified := offered.N == t.cert.N()
+	if certified && message.CheckpointDigest(t.e.cfg.Cluster, offered) != t.cert.Votes[0].Digest {
 		t.ban(from, errors.New("its manifest does not hash to the certified digest"))
 		return
 	}
+
 	withdrawn := src.has(t.state)
-	src.state = s
+	src.state = offered
 	src.certified = certified
 	src.differences = m.Differences
-	if withdrawn { // Ban the source, or a faulty one could keep switching the transfer between states for ever.
+
+	// A source that takes back the chosen state is banned, or a faulty one could keep switching the transfer between
+	// states for ever.
+	if withdrawn {
 		src.banned = true
 		t.reassign(from)
 	}
+
 	t.chooseState()
 }
 
@@ -108,28 +124,36 @@ func (t *transfer) chooseState() {
 	if t.state != nil && t.shared {
 		return
 	}
+
 	var best *message.State
 	bestShared := false
 	for i := range t.sources {
-		s := &t.sources[i]
-		if s.banned || s.absent || s.state == nil || !t.canContinueFrom(s.state) {
+		src := &t.sources[i]
+		if src.banned || src.absent || src.state == nil || !t.canContinueFrom(src.state) {
 			continue
 		}
-		shared := t.countSources(s.state) > protocol.MaxFaulty(t.members())
-		if s.state.N > t.cert.N() && (!shared || !t.mayExceed(s.state)) {
+
+		// Among f+1 sources there is a correct one, which both vouches for the state and serves it.
+		shared := t.countSources(src.state) > protocol.MaxFaulty(t.members())
+		if src.state.N > t.cert.N() && (!shared || !t.mayExceed(src.state)) {
 			continue
 		}
-		if !shared && (t.state != nil || !s.certified || t.e.tick-t.since < preferSharedTicks) {
+
+		// A certified state is right, but its few sources may all be faulty and withhold it, so it is the last resort.
+		if !shared && (t.state != nil || !src.certified || t.e.tick-t.since < preferSharedTicks) {
 			continue
 		}
-		if best == nil || (shared && !bestShared) || (shared == bestShared && s.state.N > best.N) {
-			best = s.state
+
+		if best == nil || (shared && !bestShared) || (shared == bestShared && src.state.N > best.N) {
+			best = src.state
 			bestShared = shared
 		}
 	}
+
 	switch {
 	case best == nil:
 	case t.state != nil && *best == *t.state:
+		// The state that is being fetched has gained enough sources, so there is no need to start again.
 		t.shared = true
 	default:
 		t.start(best, bestShared)
@@ -148,6 +172,7 @@ func (t *transfer) canContinueFrom(s *message.State) bool {
 	case e.lastN > 0 || s.ConfigDigest == e.cfg.ConfigDigest:
 		return s.N > e.reached()
 	case v.Boundary == v.N:
+		// The certificate ends its epoch, so the epoch that it leads to begins with the certified state.
 		return s.N >= v.N
 	default:
 		return s.N > 0 && s.Epoch >= v.Epoch
@@ -187,6 +212,7 @@ func (t *transfer) members() int {
 func (t *transfer) abandonState() {
 	t.download = download{}
 	t.search = search{cert: t.cert, since: t.e.tick}
+
 	for i := range t.sources {
 		s := &t.sources[i]
 		s.fetches = 0
@@ -207,15 +233,18 @@ func (t *transfer) retrySources() {
 	if stuck {
 		t.abandonState()
 	}
+
 	if t.state != nil && len(t.fetches) == 0 && t.needsLeafSource() && !t.usable(t.leafSource) {
 		t.restart() // This happens, for example, when the source of the leaves is no longer a member.
 	}
+
 	if t.state != nil || t.e.tick < t.retryAt {
 		return
 	}
 	if slices.ContainsFunc(t.sources, func(s source) bool { return s.late >= maxLate }) {
 		t.doublings = min(t.doublings+1, maxDoublings) // The network may really be this slow.
 	}
+
 	t.retryAt = t.e.tick + answerTicks
 	for i := range t.sources {
 		t.sources[i].banned = false

@@ -59,6 +59,8 @@ func (e *Engine) serveManifest(from message.ReplicaID, n uint64, post Post) {
 	if c == nil && len(e.checkpoints) > 0 {
 		c = e.checkpoints[0]
 	}
+
+	// The lease begins with the offer, or the checkpoint could be gone before the peer's first request arrives.
 	if c != nil {
 		e.renewLease(from, c, e.tick)
 		post(from, &message.Manifest{State: *c.state, Differences: true})
@@ -99,6 +101,8 @@ func (e *Engine) serveNodes(from message.ReplicaID, c *checkpoint, m *message.Fe
 			if out.Digests == nil {
 				return
 			}
+
+			// The peer takes the nodes to be consecutive unless the answer lists them.
 			if i != out.First+uint32(k) {
 				out.Indexes = m.Indexes
 			}
@@ -127,6 +131,7 @@ func (e *Engine) appendChildren(list []crypto.Digest, c *checkpoint, level uint3
 		}
 		return list
 	}
+
 	if c.nodes == nil {
 		c.nodes = c.snapshot.Nodes()
 	}
@@ -143,6 +148,7 @@ func (e *Engine) servePieces(from message.ReplicaID, c *checkpoint, m *message.F
 		if sent >= answerBytes {
 			return
 		}
+
 		var has merkle.Fingerprints
 		has, prints = merkle.NextPrints(prints)
 		if d, cost := e.difference(c, m, i, has); d != nil && offset == 0 {
@@ -150,14 +156,18 @@ func (e *Engine) servePieces(from message.ReplicaID, c *checkpoint, m *message.F
 			sent += cost + pieceOverhead
 			continue
 		}
+
 		data := e.piece(c, m.Component, i)
 		if len(data) > answerBytes {
 			e.cachedPiece = cachedPiece{n: m.N, component: m.Component, index: i, data: data, tick: e.tick}
 		}
+
+		// Even an empty piece is answered with one message.
 		for first := true; first || offset < uint64(len(data)); first = false {
 			if sent >= answerBytes || offset > uint64(len(data)) {
 				return
 			}
+
 			part := data[offset:min(offset+fragment, uint64(len(data)))]
 			post(from, &message.Piece{
 				N: m.N, Component: m.Component, Index: i, Offset: offset, Size: uint64(len(data)), Data: part,
@@ -165,7 +175,8 @@ func (e *Engine) servePieces(from message.ReplicaID, c *checkpoint, m *message.F
 			sent += len(part) + pieceOverhead
 			offset += uint64(len(part))
 		}
-		offset = 0
+
+		offset = 0 // The request's offset applies only to its first piece.
 	}
 }
 
