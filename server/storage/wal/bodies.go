@@ -60,12 +60,14 @@ func NewBodies(fsys file.FS, dir string) *Bodies {
 func (b *Bodies) Find(d crypto.Digest) (segment uint64, offset int64, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	x, ok := b.places[d]
-	if !ok || (!b.kept[x.segment] && !b.shares[x.segment].dense()) {
+
+	place, ok := b.places[d]
+	if !ok || (!b.kept[place.segment] && !b.shares[place.segment].dense()) {
 		return 0, 0, false
 	}
-	b.kept[x.segment] = true
-	return x.segment, x.offset, true
+
+	b.kept[place.segment] = true
+	return place.segment, place.offset, true
 }
 
 // Keep replaces the set of segments that the history needs. The caller promises not to call Find again for
@@ -73,17 +75,22 @@ func (b *Bodies) Find(d crypto.Digest) (segment uint64, offset int64, ok bool) {
 func (b *Bodies) Keep(segments []uint64, n uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.above = max(b.above, n)
+
 	// Forget the locations that Find will no longer be asked for.
 	for d, x := range b.places { //maporder: each entry is handled independently
 		if x.n <= b.above {
 			delete(b.places, d)
 		}
 	}
+
 	clear(b.kept)
 	for _, s := range segments {
 		b.kept[s] = true
 	}
+
+	// The open file may belong to a segment that is no longer kept, and is about to be reused or removed.
 	b.close()
 }
 
@@ -91,11 +98,13 @@ func (b *Bodies) Keep(segments []uint64, n uint64) {
 func (b *Bodies) Read(segment uint64, offset int64, body []byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.f == nil || b.of != segment {
 		if err := b.open(segment); err != nil {
 			return err
 		}
 	}
+
 	size, err := b.f.Size()
 	if err == nil && (offset < 0 || offset > size-int64(len(body))) {
 		err = fmt.Errorf("the file has %d bytes", size)
@@ -113,6 +122,7 @@ func (b *Bodies) Read(segment uint64, offset int64, body []byte) error {
 // both names, in that order.
 func (b *Bodies) open(segment uint64) (err error) {
 	b.close()
+
 	o := Options{Dir: b.dir}
 	for _, suffix := range []string{suffixLog, suffixHistory} {
 		b.f, err = b.fs.Open(o.path(nameOf(segment, suffix)))
@@ -124,6 +134,7 @@ func (b *Bodies) open(segment uint64) (err error) {
 			break
 		}
 	}
+
 	b.f = nil
 	return fmt.Errorf("segment %d of the log: %w", segment, err)
 }
@@ -148,8 +159,11 @@ func (b *Bodies) retire(segment uint64) bool {
 	if b == nil {
 		return false
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
+	// Without its share, the segment no longer counts as dense, so Find cannot begin to keep it after this answer.
 	delete(b.shares, segment)
 	return b.kept[segment]
 }
@@ -161,6 +175,7 @@ func (b *Bodies) fills(segment uint64) bool {
 	if b == nil {
 		return false
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.shares[segment].dense() || (segment > 0 && b.shares[segment-1].dense())
@@ -171,8 +186,10 @@ func (b *Bodies) note(seg *segment, bodies []bodyAt) {
 	if b == nil {
 		return
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	s := b.shares[seg.number]
 	s.used = seg.used
 	for _, x := range bodies {
@@ -209,12 +226,14 @@ func (l *Log) RecycleHistory() error {
 	if err := l.usable(); err != nil {
 		return err
 	}
+
 	for i := 0; i < len(l.history); {
 		s := &l.history[i]
 		if l.o.Bodies.retire(s.number) {
 			i++
 			continue
 		}
+
 		if err := l.spareOrRemove(s, suffixHistory); err != nil {
 			return l.fail(fmt.Errorf("recycle segment %d of the log, which the history needed: %w", s.number, err))
 		}

@@ -58,8 +58,10 @@ type header struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// checksum returns the CRC-32C of a frame, leaving out the field in which it is stored.
 func checksum(frame []byte) uint32 {
-	return crc32.Update(crc32.Checksum(frame[:checksumAt], castagnoli), castagnoli, frame[checksumAt+4:])
+	sum := crc32.Checksum(frame[:checksumAt], castagnoli)
+	return crc32.Update(sum, castagnoli, frame[checksumAt+4:])
 }
 
 // seal writes the header, including the checksum, into a frame whose payload and padding are already in place.
@@ -72,6 +74,8 @@ func (h *header) seal(frame []byte) {
 	binary.BigEndian.PutUint64(frame[segmentAt:], h.segment)
 	binary.BigEndian.PutUint32(frame[lengthAt:], uint32(h.length))
 	frame[kindAt] = byte(h.kind)
+
+	// The checksum covers the other fields, so it is written last.
 	binary.BigEndian.PutUint32(frame[checksumAt:], checksum(frame))
 }
 
@@ -87,6 +91,7 @@ func parseHeader(b []byte) (h header, err error) {
 	if got := binary.BigEndian.Uint32(b); got != magic {
 		return h, fmt.Errorf("no frame begins there (%#08x)", got)
 	}
+
 	h = header{
 		id:      id(b[idAt:]),
 		counter: binary.BigEndian.Uint64(b[counterAt:]),
@@ -126,6 +131,8 @@ func (f *buffer) end(b []byte) []byte {
 		f.b = file.Aligned(size + size/4)
 		copy(f.b[:size], b)
 	}
+
+	// The buffer is reused, so the padding would otherwise hold the remains of an earlier frame.
 	frame := f.b[:size]
 	clear(frame[len(b):])
 	return frame

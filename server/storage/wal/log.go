@@ -120,20 +120,21 @@ type Stats struct {
 
 // Stats returns the current statistics.
 func (l *Log) Stats() Stats {
-	s := l.stats
-	s.Segments = len(l.segs)
-	s.Spares = len(l.spares)
-	s.Last = l.k
+	stats := l.stats
+	stats.Segments = len(l.segs)
+	stats.Spares = len(l.spares)
+	stats.Last = l.k
+
 	for i := range l.segs {
-		s.Bytes += l.segs[i].size
+		stats.Bytes += l.segs[i].size
 	}
 	for i := range l.spares {
-		s.Bytes += l.spares[i].size
+		stats.Bytes += l.spares[i].size
 	}
 	if len(l.segs) > 0 {
-		s.First = l.segs[0].first
+		stats.First = l.segs[0].first
 	}
-	return s
+	return stats
 }
 
 // Append writes records as a single frame. If it returns nil, they are all durable. After an error, either all
@@ -146,27 +147,36 @@ func (l *Log) Append(records []consensus.Record) error {
 	if len(records) == 0 {
 		return nil
 	}
+
+	// Open applies the same checks, so a record that fails them would make the whole log unreadable.
 	for i := range records {
 		if err := check(&records[i], l.o.Cluster); err != nil {
 			return l.fail(fmt.Errorf("append record %d of %d: %w", i+1, len(records), err))
 		}
 	}
-	b := crypto.AppendU32(l.frame.begin(), uint32(len(records)))
+
+	frame := crypto.AppendU32(l.frame.begin(), uint32(len(records)))
 	l.bodies = l.bodies[:0]
 	for i := range records {
-		b = appendRecord(b, &records[i])
-		if x, ok := bodyBefore(int64(len(b)), &records[i]); ok {
-			l.bodies = append(l.bodies, x)
+		frame = appendRecord(frame, &records[i])
+		if body, ok := bodyBefore(int64(len(frame)), &records[i]); ok {
+			l.bodies = append(l.bodies, body)
 		}
 	}
-	if err := l.write(kindRecords, b); err != nil {
+	if err := l.write(kindRecords, frame); err != nil {
 		return err
 	}
+
+	// The frame's position is known only now, because write may have started a new segment.
 	last := &l.segs[len(l.segs)-1]
+	frameStart := last.used - blocks(int64(len(frame)))
 	for i := range l.bodies {
-		l.bodies[i].offset += last.used - blocks(int64(len(b)))
+		l.bodies[i].offset += frameStart
 	}
 	l.o.Bodies.note(last, l.bodies)
+
+	// The live records are updated only after the write. A new segment begins with a copy of them, which would
+	// otherwise make a part of this append durable ahead of the rest.
 	for i := range records {
 		l.live.note(&records[i])
 		last.high = max(last.high, numberOf(&records[i]))
@@ -182,6 +192,7 @@ func (l *Log) write(k kind, b []byte) error {
 		return l.fail(fmt.Errorf("append %d bytes to the log: a frame holds at most %d, so append fewer records at once",
 			payload, maxPayload))
 	}
+
 	frame := l.frame.end(b)
 	if l.off.Load()+int64(len(frame)) > l.segs[len(l.segs)-1].size {
 		if err := l.roll(int64(len(frame))); err != nil {
@@ -196,11 +207,15 @@ func (l *Log) put(k kind, frame []byte, payload int) error {
 	seg := &l.segs[len(l.segs)-1]
 	h := header{id: l.id, counter: l.k + 1, chain: l.chain, segment: seg.number, length: payload, kind: k}
 	h.seal(frame)
+
 	off := l.off.Load()
 	if err := l.f.WriteSync(frame, off); err != nil {
 		return l.fail(fmt.Errorf("frame %d of the log, at %d of %s: %w", h.counter, off, l.o.path(seg.name()), err))
 	}
-	l.k, l.chain, l.clean = h.counter, link(frame), k == kindClean
+
+	l.k = h.counter
+	l.chain = link(frame)
+	l.clean = k == kindClean
 	seg.used = off + int64(len(frame))
 	l.off.Store(seg.used)
 	return nil
@@ -208,21 +223,24 @@ func (l *Log) put(k kind, frame []byte, payload int) error {
 
 // Close closes the log. Unless the log has failed, it first writes a frame that marks a clean shutdown.
 func (l *Log) Close() error {
-	var err error
 	// If the log already ends with the marker, there is no need for another.
+	var err error
 	if l.err == nil && !l.clean {
 		err = l.write(kindClean, l.frame.begin())
 	}
+
 	if l.err == nil {
 		l.err = errClosed
 	}
 	return l.closeFile(err)
 }
 
+// closeFile closes the file of the last segment, if it is open. It returns err, unless that is nil and closing fails.
 func (l *Log) closeFile(err error) error {
 	if l.f == nil {
 		return err
 	}
+
 	closing := l.f.Close()
 	l.f = nil
 	if err == nil && closing != nil {

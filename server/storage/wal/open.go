@@ -22,6 +22,7 @@ func Open(o Options, take func(*consensus.Record) error) (*Log, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
+
 	l := &Log{o: o}
 	s := scan{l: l, take: take}
 	leftover, err := l.files()
@@ -31,6 +32,7 @@ func Open(o Options, take func(*consensus.Record) error) (*Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the log in %s: %w", o.Dir, err)
 	}
+
 	if o.ReadOnly {
 		l.err = fmt.Errorf("change the log in %s: %w", o.Dir, file.ErrReadOnly)
 		return l, nil
@@ -49,10 +51,12 @@ func (l *Log) files() (leftover []string, err error) {
 			return nil, err
 		}
 	}
+
 	names, err := l.o.FS.List(l.o.Dir)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range names {
 		if n, ok := numberIn(name, suffixLog); ok && n > 0 {
 			l.segs = append(l.segs, segment{number: n})
@@ -70,10 +74,14 @@ func (l *Log) files() (leftover []string, err error) {
 			leftover = append(leftover, name)
 		}
 	}
+
 	// Sorting by name is not enough, because a number can have more than ten digits.
 	for _, list := range [][]segment{l.segs, l.spares} {
 		slices.SortFunc(list, func(a, b segment) int { return cmp.Compare(a.number, b.number) })
 	}
+
+	// Segments are retired oldest first, and the last one never is. So neither a gap nor a log without segments can be
+	// the result of a crash.
 	for i := 1; i < len(l.segs); i++ {
 		if want := l.segs[i-1].number + 1; l.segs[i].number != want {
 			return nil, l.o.missing(want, "this segment is missing, although %s exists", l.segs[i].name())
@@ -102,6 +110,8 @@ func (l *Log) resume(leftover []string, tail int64) error {
 	if err := l.RecycleHistory(); err != nil {
 		return err
 	}
+
+	// The log is new, or a crash interrupted the writing of its very first frame.
 	if len(l.segs) == 0 {
 		l.id = l.o.ID
 		if l.id == (id{}) {
@@ -110,6 +120,7 @@ func (l *Log) resume(leftover []string, tail int64) error {
 		l.stats.Clean = true
 		return l.roll(0)
 	}
+
 	last := &l.segs[len(l.segs)-1]
 	f, err := l.o.FS.Open(l.o.path(last.name()))
 	if err != nil {
@@ -117,6 +128,7 @@ func (l *Log) resume(leftover []string, tail int64) error {
 	}
 	l.f = f
 	l.off.Store(last.used)
+
 	if err := l.rewriteLast(tail); err != nil {
 		return fmt.Errorf("make the last frame of the log durable, at %d of %s: %w",
 			last.used-tail, l.o.path(last.name()), err)
@@ -133,9 +145,11 @@ func (l *Log) rewriteLast(tail int64) error {
 	if _, err := l.f.ReadAt(l.frame.b, at); err != nil {
 		return err
 	}
+
 	if link(l.frame.b) != l.chain {
 		return errors.New("it has changed since it was read")
 	}
+
 	return l.f.WriteSync(l.frame.b, at)
 }
 
@@ -160,8 +174,10 @@ func (l *Log) sizeOf(name string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	size, err := f.Size()
-	return size, cmp.Or(err, f.Close())
+	closeErr := f.Close()
+	return size, cmp.Or(err, closeErr)
 }
 
 // Exists reports whether a directory holds a log.
@@ -170,6 +186,7 @@ func Exists(fsys file.FS, dir string) (bool, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
+
 	return slices.ContainsFunc(names, func(name string) bool {
 		_, ok := numberIn(name, suffixLog)
 		return ok

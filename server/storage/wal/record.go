@@ -56,9 +56,12 @@ func appendRecord(b []byte, r *consensus.Record) []byte {
 	b = crypto.AppendU64(b, r.View)
 	b = append(b, r.Digest[:]...)
 	b = crypto.AppendU16(b, uint16(r.Replica))
+
 	if r.Batch != nil {
-		b = crypto.AppendBytes(r.Batch.Header.Append(b), r.Batch.Body)
+		b = r.Batch.Header.Append(b)
+		b = crypto.AppendBytes(b, r.Batch.Body)
 	}
+
 	switch m := r.Msg.(type) {
 	case *message.ViewChange:
 		b = appendSigned(append(b, messageViewChange), m, &m.Signature)
@@ -69,6 +72,7 @@ func appendRecord(b []byte, r *consensus.Record) []byte {
 	case *message.EpochStart:
 		b = m.Append(append(b, messageEpochStart))
 	}
+
 	if len(r.Set) > 0 {
 		b = crypto.AppendU32(b, uint32(len(r.Set)))
 		for _, m := range r.Set {
@@ -89,9 +93,13 @@ func (d *decoder) record() (r consensus.Record) {
 		d.fail("a record has the unknown flags %#02x", has)
 		return r
 	}
+
 	r.Selected = has&flagSelected != 0
-	r.N, r.View, r.Digest = d.U64(), d.U64(), d.Digest()
+	r.N = d.U64()
+	r.View = d.U64()
+	r.Digest = d.Digest()
 	r.Replica = message.ReplicaID(d.U16())
+
 	if has&flagBatch != 0 {
 		r.Batch = d.batch()
 	}
@@ -108,6 +116,7 @@ func (d *decoder) record() (r consensus.Record) {
 		c := d.certificate()
 		r.Certificate = &c
 	}
+
 	if d.failed() == nil {
 		if err := check(&r, d.o.Cluster); err != nil {
 			d.fail("%w", err)
@@ -143,6 +152,8 @@ func check(r *consensus.Record, c crypto.ClusterID) error {
 	if err := checkShape(r); err != nil {
 		return err
 	}
+
+	// A record repeats some fields of the message, batch or certificate that it holds, and the two must agree.
 	switch m := r.Msg.(type) {
 	case *message.ViewChange:
 		if m.NewView != r.View {
@@ -164,11 +175,13 @@ func check(r *consensus.Record, c crypto.ClusterID) error {
 		}
 		return checkCertificate(&m.Certificate)
 	}
+
 	if b := r.Batch; b != nil && (b.Header.N != r.N || b.Digest != r.Digest || int(b.Header.Bytes) != len(b.Body)) {
 		return fmt.Errorf("the record of batch %s, number %d, holds batch %s, number %d, with a body of %d bytes "+
 			"and a header that declares %d",
 			r.Digest, r.N, b.Digest, b.Header.N, len(b.Body), b.Header.Bytes)
 	}
+
 	if r.Certificate == nil {
 		return nil
 	}
@@ -195,8 +208,11 @@ func checkShape(r *consensus.Record) error {
 	if r.Kind == 0 || int(r.Kind) >= len(fieldsOf) {
 		return fmt.Errorf("unknown record kind %d", r.Kind)
 	}
+
 	has := flags(r) &^ flagSelected
 	ok := has == fieldsOf[r.Kind] || (r.Kind == consensus.RecAccept && has == 0)
+
+	// The flags say only that there is a message, so its type is checked separately.
 	switch r.Msg.(type) {
 	case nil:
 	case *message.ViewChange:
@@ -210,6 +226,7 @@ func checkShape(r *consensus.Record) error {
 	default:
 		ok = false
 	}
+
 	if !ok {
 		return fmt.Errorf("record of kind %d with batch %t, message %T, %d view changes, certificate %t: "+
 			"these parts do not match its kind",
@@ -223,11 +240,14 @@ func checkNewView(r *consensus.Record, m *message.NewView, c crypto.ClusterID) e
 		return fmt.Errorf("the record of view %d has %d view changes, but its new-view message is for view %d and lists %d",
 			r.View, len(r.Set), m.View, len(m.ViewChanges))
 	}
+
 	for i, v := range r.Set {
 		if err := checkViewChange(v); err != nil {
 			return err
 		}
-		if ref := m.ViewChanges[i]; v.Replica != ref.Replica || v.NewView != m.View || v.Digest(c) != ref.Digest {
+
+		ref := m.ViewChanges[i]
+		if v.Replica != ref.Replica || v.NewView != m.View || v.Digest(c) != ref.Digest {
 			return fmt.Errorf("new view %d: view change %d is not the one that it names for replica %d", m.View, i, ref.Replica)
 		}
 	}
@@ -242,10 +262,13 @@ func (d *decoder) records(f func(*consensus.Record) error) error {
 		if err := d.failed(); err != nil {
 			return fmt.Errorf("record %d of %d: %w", i+1, n, err)
 		}
+
+		// The record itself is sound, so an error from f is a refusal and not a sign of damage.
 		if err := f(&r); err != nil {
 			return refused("record %d of %d: %w", i+1, n, err)
 		}
 	}
+
 	if err := d.failed(); err != nil {
 		return err
 	}

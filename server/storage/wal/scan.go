@@ -36,11 +36,13 @@ func (s *scan) load(seg *segment) error {
 		return nil
 	}
 	s.path = path
+
 	f, err := s.l.o.FS.Open(path)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = f.Close() }() // the file is only read
+
 	size, err := f.Size()
 	if err != nil {
 		return err
@@ -48,6 +50,7 @@ func (s *scan) load(seg *segment) error {
 	if size > largestSegment {
 		return s.corrupt(0, "the file has %d bytes, but a segment has at most %d", size, int64(largestSegment))
 	}
+
 	s.data = slices.Grow(s.data[:0], int(size))[:size]
 	if n, err := f.ReadAt(s.data, 0); n < len(s.data) {
 		return fmt.Errorf("read %d bytes at %d of %s: %w", len(s.data)-n, n, s.path, cmp.Or(err, io.ErrUnexpectedEOF))
@@ -62,32 +65,39 @@ func (s *scan) load(seg *segment) error {
 // frame k+1 was durable, so frame k+1 must have been damaged later, and not by a crash.
 func (s *scan) run() error {
 	l := s.l
-	rest := l.segs
+
+	// So far, l.segs lists every file with a segment's name. It is rebuilt from those that continue the log.
+	unread := l.segs
 	l.segs = nil
 	why := ""
-	for len(rest) > 0 {
-		seg := &rest[0]
+	for len(unread) > 0 {
+		seg := &unread[0]
 		if err := s.load(seg); err != nil {
 			return err
 		}
 		seg.size = int64(len(s.data))
+
 		reason, err := s.segment(seg)
 		if err != nil {
 			return err
 		}
 		why = reason
+
+		// A segment that ends early need not end the log, since the next frame may not have fitted in it. Only a
+		// segment that yields no frame at all does.
 		if seg.used == 0 {
 			break
 		}
 		l.segs = append(l.segs, *seg)
-		rest = rest[1:]
+		unread = unread[1:]
 	}
 	l.stats.Clean = l.clean
+
 	switch {
 	case len(l.segs) > 0:
-		return s.end(rest, why)
-	case len(rest) > 0:
-		return s.nothing(rest, why)
+		return s.end(unread, why)
+	case len(unread) > 0:
+		return s.nothing(unread, why)
 	default:
 		return nil
 	}
@@ -100,26 +110,36 @@ func (s *scan) segment(seg *segment) (why string, err error) {
 		return "", s.corrupt(0, "the file has %d bytes, which is not a multiple of %d: it was truncated",
 			seg.size, file.Block)
 	}
+
 	l.stats.Torn = false
 	for seg.used < seg.size {
 		h, frame, reason := s.frame(seg.used)
+
+		// The predecessors of the oldest frame may have been recycled, so there is nothing to check it against. It
+		// defines the log's ID, and the point at which the counter and the chain begin.
 		first := len(l.segs) == 0 && seg.used == 0
 		if first && reason == "" {
 			l.id = h.id
 			l.k = h.counter - 1
 			l.chain = h.chain
 		}
+
 		if reason == "" {
 			reason = s.follows(&h, seg)
 		}
 		if reason != "" {
+			// The header of the expected frame shows that its write had begun. Zeros, or the old frames of a reused
+			// file, are just the normal end of a segment.
 			l.stats.Torn = h.counter == l.k+1 && h.id == l.id
 			return reason, nil
 		}
+
 		if err := s.payload(&h, frame, seg, first); err != nil {
 			return "", err
 		}
-		l.k, l.chain, l.clean = h.counter, link(frame), h.kind == kindClean
+		l.k = h.counter
+		l.chain = link(frame)
+		l.clean = h.kind == kindClean
 		s.tail = h.size()
 		seg.used += h.size()
 		l.o.Bodies.note(seg, l.bodies)
@@ -140,6 +160,7 @@ func (s *scan) follows(h *header, seg *segment) string {
 	case h.chain != l.chain:
 		return fmt.Sprintf("found a frame %d that does not continue the preceding frame %d", h.counter, l.k)
 	case (h.kind == kindSegment) != (seg.used == 0):
+		// A segment begins with a frame of kindSegment, and no other frame may have that kind.
 		return fmt.Sprintf("found frame %d with kind %d", h.counter, h.kind)
 	}
 	return ""
@@ -152,8 +173,10 @@ func (s *scan) frame(off int64) (h header, frame []byte, reason string) {
 	if err != nil {
 		return h, nil, err.Error()
 	}
+
 	frame = s.data[off:][:h.size()]
-	if want, got := binary.BigEndian.Uint32(frame[checksumAt:]), checksum(frame); want != got {
+	want := binary.BigEndian.Uint32(frame[checksumAt:])
+	if got := checksum(frame); got != want {
 		return h, nil, fmt.Sprintf("found a frame whose checksum is %#08x instead of %#08x", got, want)
 	}
 	return h, frame, ""
@@ -165,25 +188,33 @@ func (s *scan) payload(h *header, frame []byte, seg *segment, first bool) error 
 	l := s.l
 	d := decoder{Reader: crypto.NewReader(frame[headerSize:][:h.length]), o: &l.o}
 	l.bodies = l.bodies[:0]
+
 	var err error
 	switch h.kind {
 	case kindSegment:
 		err = s.begin(&d, h, seg, first)
 	case kindRecords:
 		err = d.records(func(r *consensus.Record) error {
-			if x, ok := bodyBefore(seg.used+headerSize+int64(h.length-d.Len()), r); ok {
-				l.bodies = append(l.bodies, x)
+			recordEnd := seg.used + headerSize + int64(h.length-d.Len())
+			if body, ok := bodyBefore(recordEnd, r); ok {
+				l.bodies = append(l.bodies, body)
 			}
 			return s.record(r, seg)
 		})
 	case kindClean:
 		err = d.Done()
 	case kindRelease:
-		err = s.oldest(d.U64(), seg)
-		err = cmp.Or(d.Done(), err)
+		oldest := d.U64()
+		err = d.Done()
+		if err == nil {
+			err = s.oldest(oldest, seg)
+		}
 	default:
 		err = fmt.Errorf("its kind %d is unknown", h.kind)
 	}
+
+	// A log that is merely refused, for example because it belongs to another cluster, must not be reported as damaged,
+	// or the replica would set intact data aside.
 	var refused *refusedError
 	var corrupt *CorruptError
 	switch {
@@ -205,19 +236,21 @@ func (s *scan) record(r *consensus.Record, seg *segment) error {
 // begin applies the first frame of a segment. Its live records are passed on only for the oldest segment; the
 // copies in later segments repeat records that have already been read.
 func (s *scan) begin(d *decoder, h *header, seg *segment, first bool) error {
-	b, err := d.begin()
+	fields, err := d.begin()
 	switch {
 	case err != nil:
 		return err
-	case b.size != seg.size:
-		return s.corrupt(0, "the segment was created with %d bytes, but the file has %d", b.size, seg.size)
-	case b.first != h.counter:
-		return fmt.Errorf("its header gives its number as %d", b.first)
+	case fields.size != seg.size:
+		return s.corrupt(0, "the segment was created with %d bytes, but the file has %d", fields.size, seg.size)
+	case fields.first != h.counter:
+		return fmt.Errorf("its header gives its number as %d", fields.first)
 	}
-	seg.first = b.first
-	if err := s.oldest(b.oldest, seg); err != nil {
+
+	seg.first = fields.first
+	if err := s.oldest(fields.oldest, seg); err != nil {
 		return err
 	}
+
 	return d.records(func(r *consensus.Record) error {
 		if !first {
 			return nil
@@ -245,6 +278,8 @@ func (s *scan) end(rest []segment, why string) error {
 	l := s.l
 	first := &l.segs[0]
 	last := &l.segs[len(l.segs)-1]
+
+	// Prepare the error that applies if the next frame turns out to have existed.
 	expected := &CorruptError{
 		File:   l.o.path(last.name()),
 		Offset: last.used,
@@ -254,6 +289,9 @@ func (s *scan) end(rest []segment, why string) error {
 		expected.File = l.o.path(rest[0].name())
 		expected.Offset = 0
 	}
+
+	// A frame is written only once its predecessor is durable. So any newer frame proves that the missing one was lost
+	// after its append had returned, when the replica may already have voted.
 	if err := s.later(last, last.used, expected); err != nil {
 		return err
 	}
@@ -262,10 +300,14 @@ func (s *scan) end(rest []segment, why string) error {
 			return err
 		}
 	}
+
+	// Likewise, a segment gets its name only once the first frame of its predecessor is durable.
 	if len(rest) > 1 {
 		expected.Reason += fmt.Sprintf(", but segments up to %d exist", rest[len(rest)-1].number)
 		return expected
 	}
+
+	// The scan accepts any frame as the first, so only this check notices that the oldest segments are gone.
 	if first.number > l.oldest {
 		return l.o.missing(l.oldest, "this segment is missing: the log begins with %s, and the others were never released",
 			first.name())
@@ -279,6 +321,8 @@ func (s *scan) later(seg *segment, from int64, expected *CorruptError) error {
 	if err := s.load(seg); err != nil {
 		return err
 	}
+
+	// The lengths in damaged headers cannot be trusted, but every frame begins on a block boundary, so try them all.
 	for off := from; off+file.Block <= int64(len(s.data)); off += file.Block {
 		if h, err := parseHeader(s.data[off:]); err != nil || h.id != l.id || h.counter <= l.k {
 			continue
@@ -302,9 +346,12 @@ func (s *scan) nothing(rest []segment, why string) error {
 			len(rest), rest[0].number, len(l.spares))
 		return damaged
 	}
+
+	// A frame with a valid checksum is not a torn write. It was rejected because it does not belong here.
 	if _, _, reason := s.frame(0); reason == "" {
 		return damaged
 	}
+
 	if i := slices.IndexFunc(s.data[file.Block:], func(b byte) bool { return b != 0 }); i >= 0 {
 		damaged.Reason += fmt.Sprintf(", but there is data at byte %d", file.Block+i)
 		return damaged

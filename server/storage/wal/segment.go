@@ -38,6 +38,7 @@ func numberIn(name, suffix string) (uint64, bool) {
 	if !ok {
 		return 0, false
 	}
+
 	n, err := strconv.ParseUint(digits, 10, 64)
 	return n, err == nil && nameOf(n, suffix) == name
 }
@@ -87,6 +88,7 @@ func (d *decoder) begin() (s begin, err error) {
 			"check the data directory and the configuration",
 			c, d.o.Cluster)
 	}
+
 	s = begin{size: int64(d.U64()), first: d.U64(), oldest: d.U64()}
 	return s, d.Err()
 }
@@ -96,11 +98,15 @@ func (d *decoder) begin() (s begin, err error) {
 // can lack a first frame.
 func (l *Log) roll(need int64) error {
 	number := l.last() + 1
-	b := l.appendBegin(l.begins.begin(), &begin{})
-	size := max(l.o.SegmentBytes, blocks(int64(len(b)))+need)
-	s := begin{size: size, first: l.k + 1, oldest: max(l.oldest, 1)}
-	b = l.appendBegin(l.begins.begin(), &s)
-	payload := len(b) - headerSize
+
+	// The first frame states the size of the segment, which in turn depends on the length of that frame. So the frame
+	// is encoded twice, the first time only to measure it.
+	frame := l.appendBegin(l.begins.begin(), &begin{})
+	size := max(l.o.SegmentBytes, blocks(int64(len(frame)))+need)
+	fields := begin{size: size, first: l.k + 1, oldest: max(l.oldest, 1)}
+	frame = l.appendBegin(l.begins.begin(), &fields)
+	payload := len(frame) - headerSize
+
 	f, err := l.next(number, size)
 	if err != nil {
 		return l.fail(fmt.Errorf("begin segment %d of the log, frame %d: %w", number, l.k+1, err))
@@ -111,11 +117,12 @@ func (l *Log) roll(need int64) error {
 			return l.fail(fmt.Errorf("close the predecessor of segment %d of the log: %w", number, err))
 		}
 	}
+
 	l.f = f
-	l.oldest = s.oldest
+	l.oldest = fields.oldest
 	l.off.Store(0)
-	l.segs = append(l.segs, segment{number: number, size: size, first: s.first})
-	return l.put(kindSegment, l.begins.end(b), payload)
+	l.segs = append(l.segs, segment{number: number, size: size, first: fields.first})
+	return l.put(kindSegment, l.begins.end(frame), payload)
 }
 
 // last returns the number of the last segment, or 0 if there is none.
@@ -128,6 +135,8 @@ func (l *Log) last() uint64 {
 
 // next opens a segment of size bytes with the given number. It reuses a spare if it can, and otherwise creates a file.
 func (l *Log) next(number uint64, size int64) (file.File, error) {
+	// The file takes the name of a segment only once it has its full size. Otherwise, a crash could leave a short
+	// segment, which Open would report as truncated.
 	from := nameNew
 	if n := len(l.spares); n > 0 && l.spares[n-1].size == size {
 		from = nameOf(l.spares[n-1].number, suffixSpare)
@@ -135,6 +144,7 @@ func (l *Log) next(number uint64, size int64) (file.File, error) {
 	} else if err := l.o.create(nameNew, size, l.o.Bodies.fills(l.last()), nil); err != nil {
 		return nil, err
 	}
+
 	to := nameOf(number, suffixLog)
 	if err := l.rename(from, to); err != nil {
 		return nil, err
@@ -161,11 +171,12 @@ func (l *Log) remove(name string) error {
 // create creates a file of zeros. If filled is set, the segment is expected to fill up with bodies, and create only
 // reserves its blocks. That avoids writing every byte twice, at the cost of a metadata update on each write.
 func (o *Options) create(name string, size int64, filled bool, pace func(int64)) error {
-	make := o.FS.Create
+	create := o.FS.Create
 	if filled {
-		make = func(name string, size int64, _ func(int64)) (file.File, error) { return o.FS.Reserve(name, size) }
+		create = func(name string, size int64, _ func(int64)) (file.File, error) { return o.FS.Reserve(name, size) }
 	}
-	f, err := make(o.path(name), size, pace)
+
+	f, err := create(o.path(name), size, pace)
 	if err != nil {
 		return err
 	}
@@ -217,10 +228,12 @@ func (l *Log) Adopt(a *Preallocation) error {
 	if a.err != nil {
 		return l.fail(fmt.Errorf("make a spare segment of the log: %w", a.err))
 	}
+
 	if len(l.spares) > 0 {
 		// A released segment has become a spare in the meantime.
 		return l.remove(namePrealloc)
 	}
+
 	if err := l.rename(namePrealloc, nameOf(0, suffixSpare)); err != nil {
 		return l.fail(fmt.Errorf("add a spare segment to the log: %w", err))
 	}
@@ -246,19 +259,23 @@ func (l *Log) Release(n uint64) error {
 		return err
 	}
 	l.freed = max(l.freed, n)
-	count := 0
+
 	// A segment below l.oldest has already been released, but a crash kept it from being recycled.
+	count := 0
 	for count < len(l.segs)-1 && (l.segs[count].high <= l.freed || l.segs[count].number < l.oldest) {
 		count++
 	}
 	if count == 0 {
 		return nil
 	}
+
 	// Record the release durably before recycling any file, so that Open can tell a released segment from a lost one.
 	l.oldest = l.segs[count].number
-	if err := l.write(kindRelease, crypto.AppendU64(l.frame.begin(), l.oldest)); err != nil {
+	frame := crypto.AppendU64(l.frame.begin(), l.oldest)
+	if err := l.write(kindRelease, frame); err != nil {
 		return err
 	}
+
 	// Retire the segments one at a time, oldest first, so that a crash leaves no gap.
 	for range count {
 		if err := l.retire(&l.segs[0]); err != nil {
@@ -274,6 +291,7 @@ func (l *Log) retire(s *segment) error {
 	if !l.o.Bodies.retire(s.number) {
 		return l.spareOrRemove(s, suffixLog)
 	}
+
 	l.history = append(l.history, *s)
 	return l.rename(s.name(), nameOf(s.number, suffixHistory))
 }
@@ -284,6 +302,7 @@ func (l *Log) spareOrRemove(s *segment, suffix string) error {
 	if len(l.spares) >= maxSpares || s.size != l.o.SegmentBytes {
 		return l.remove(name)
 	}
+
 	l.spares = append(l.spares, *s)
 	return l.rename(name, nameOf(s.number, suffixSpare))
 }

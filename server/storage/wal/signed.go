@@ -116,9 +116,11 @@ func (d *decoder) pq() []message.PQ {
 func (d *decoder) viewChange() *message.ViewChange {
 	m := &message.ViewChange{}
 	m.Epoch, m.Replica, m.Incarnation = d.envelope()
-	m.NewView, m.H = d.U64(), d.U64()
+	m.NewView = d.U64()
+	m.H = d.U64()
 	m.Certificate = d.certificate()
-	m.P, m.Q = d.pq(), d.pq()
+	m.P = d.pq()
+	m.Q = d.pq()
 	m.Signature = d.signature()
 	return m
 }
@@ -142,6 +144,7 @@ func (d *decoder) batch() *message.Batch {
 	if d.failed() != nil {
 		return nil
 	}
+
 	b, err := message.ParseBatch(d.o.Cluster, d.o.Limits, h, append([]byte(nil), body...))
 	if err != nil {
 		d.fail("%w", err)
