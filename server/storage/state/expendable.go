@@ -29,8 +29,12 @@ type lost struct {
 // expendable reports whether all keys in a damaged file belong to a single expendable table.
 func (d *DB) expendable(info *pebble.DataCorruptionInfo) bool {
 	r := rangeOf(info)
-	return len(r.Start) > 0 && bytes.IndexByte(d.o.Expendable, r.Start[0]) >= 0 &&
-		bytes.Compare(r.End, []byte{r.Start[0] + 1}) <= 0
+	if len(r.Start) == 0 {
+		return false
+	}
+
+	tableID := r.Start[0]
+	return bytes.IndexByte(d.o.Expendable, tableID) >= 0 && bytes.Compare(r.End, []byte{tableID + 1}) <= 0
 }
 
 // dropDamaged deletes the damaged file that caused err, and returns the range of keys that it covered. If err is not
@@ -45,12 +49,14 @@ func (d *DB) dropDamaged(err error) (pebble.KeyRange, error) {
 
 // despiteDamage calls f again for as long as it fails on an expendable file that it has not met before.
 func (d *DB) despiteDamage(f func() error) error {
-	for met := make(map[string]bool); ; {
+	met := make(map[string]bool)
+	for {
 		err := d.guard(f)
 		info := pebble.ExtractDataCorruptionInfo(err)
 		if info == nil || met[nameOf(info)] {
 			return err
 		}
+
 		met[nameOf(info)] = true
 		if _, err := d.dropDamaged(err); err != nil {
 			return err
@@ -63,6 +69,7 @@ func (d *DB) despiteDamage(f func() error) error {
 func rangeOf(info *pebble.DataCorruptionInfo) pebble.KeyRange {
 	r := pebble.KeyRange{Start: bytes.Clone(info.Bounds.Start), End: bytes.Clone(info.Bounds.End.Key)}
 	if info.Bounds.End.IsUpperBoundFor(bytes.Compare, r.End) {
+		// Pebble's bound is inclusive, so the range ends at the next possible key.
 		r.End = append(r.End, 0)
 	}
 	return r
@@ -74,18 +81,21 @@ func nameOf(info *pebble.DataCorruptionInfo) string { return fmt.Sprint(info.Pat
 
 // excise deletes a damaged file, and then reports it to Options.Lost. In a read-only database, it only reports it.
 func (d *DB) excise(info *pebble.DataCorruptionInfo) error {
-	f, _ := d.lost.files.LoadOrStore(nameOf(info), sync.OnceValue(func() error {
+	// A reader and onCorruption may both come here for the same file. One of them deletes and reports it, while the
+	// other waits for the result.
+	once, _ := d.lost.files.LoadOrStore(nameOf(info), sync.OnceValue(func() error {
 		if !d.o.ReadOnly {
 			if err := d.exciseRange(rangeOf(info)); err != nil {
 				return fmt.Errorf("state: delete %s, which is damaged: %w", info.Path, err)
 			}
 		}
+
 		if d.o.Lost != nil {
-			d.o.Lost(fmt.Errorf("%s is damaged: %w", info.Path, info.Details)) // the replica can carry on
+			d.o.Lost(fmt.Errorf("%s is damaged: %w", info.Path, info.Details))
 		}
 		return nil
 	}))
-	return f.(func() error)()
+	return once.(func() error)()
 }
 
 // exciseRange deletes a range of an expendable table. Pebble has to read the files that straddle either end. If one of
@@ -97,12 +107,14 @@ func (d *DB) exciseRange(r pebble.KeyRange) error {
 		if info == nil || !d.expendable(info) {
 			return err
 		}
+
 		switch other := rangeOf(info); {
 		case bytes.Compare(other.Start, r.Start) < 0:
 			r.Start = other.Start
 		case bytes.Compare(other.End, r.End) > 0:
 			r.End = other.End
 		default:
+			// The range already includes that file, so another attempt would fail in the same way.
 			return err
 		}
 	}
@@ -120,13 +132,16 @@ func (d *DB) onCorruption(info pebble.DataCorruptionInfo) {
 		_ = d.fail(fmt.Errorf("state: %w", damaged(&info)))
 		return
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.lost.closing {
 		return // The damage will be found again after the next Open.
 	}
+
 	d.lost.wg.Go(func() {
-		<-d.opened // Pebble starts reading files in the background before Open has returned the database.
+		// Pebble starts reading files in the background before Open has returned the database.
+		<-d.opened
 		if !d.usable {
 			return
 		}

@@ -43,30 +43,32 @@ func (o *Options) sizes() sizes {
 // the memtables are as small as possible. Compactions use the cheapest compression. Saves are not compressed, because
 // with four replicas that would cost 0.12 µs per 64-byte request, or 3 % of the total.
 func (d *DB) options() *pebble.Options {
-	z := d.sizes
+	size := d.sizes
 	o := &pebble.Options{
 		FS: d.fs, ReadOnly: d.o.ReadOnly, FormatMajorVersion: pebble.FormatTableFormatV6,
-		DisableWAL: true, MemTableSize: uint64(z.memTable), CacheSize: z.cache, MaxOpenFiles: z.files,
+		DisableWAL: true, MemTableSize: uint64(size.memTable), CacheSize: size.cache, MaxOpenFiles: size.files,
 		CompactionConcurrencyRange: func() (int, int) { return 1, 1 },
 		L0CompactionThreshold:      4,
 		L0StopWritesThreshold:      1 << 10,
-		LBaseMaxBytes:              2 * z.file,
+		LBaseMaxBytes:              2 * size.file,
 		Logger:                     &logger{d},
 		EventListener: &pebble.EventListener{
 			BackgroundError: d.onBackgroundError,
 			DataCorruption:  d.onCorruption,
 		},
 	}
+
 	o.Experimental.CompactionScheduler = d.scheduler
 	o.Experimental.SpanPolicyFunc = onePerTable
 	for i := range o.TargetFileSizes {
-		o.TargetFileSizes[i] = z.file
+		o.TargetFileSizes[i] = size.file
 	}
 	for i := range o.Levels {
-		o.Levels[i].BlockSize = z.block
+		o.Levels[i].BlockSize = size.block
 		o.Levels[i].IndexBlockSize = 256 << 10
-		o.Levels[i].Compression = func() *sstable.CompressionProfile { return z.compression }
+		o.Levels[i].Compression = func() *sstable.CompressionProfile { return size.compression }
 	}
+
 	o.EnsureDefaults()
 	return o
 }

@@ -23,6 +23,7 @@ func (d *DB) deleteFiles(ranges []pebble.KeyRange) error {
 			return err
 		}
 	}
+
 	d.scheduler.begin()
 	return nil
 }
@@ -51,6 +52,7 @@ func newScheduler() *scheduler {
 func (c *scheduler) begin() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if !c.begun {
 		c.begun = true
 		c.grant()
@@ -66,13 +68,16 @@ func (c *scheduler) grant() {
 	if !c.begun || c.ended || c.running > 0 {
 		return
 	}
+
 	c.granting = true
 	c.mu.Unlock()
 	waits, _ := c.db.GetWaitingCompaction()
 	started := waits && c.db.Schedule(c)
 	c.mu.Lock()
+
 	if started {
-		c.running++ // if the compaction has already finished, this brings the count back to 0
+		// If the compaction has already finished, Done has taken the count below 0, and this restores it.
+		c.running++
 	}
 	c.granting = false
 	c.idle.Broadcast()
@@ -83,7 +88,10 @@ func (c *scheduler) Register(_ int, db pebble.DBForCompaction) { c.db = db }
 func (c *scheduler) Unregister() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.ended = true
+
+	// A grant that has released the lock may still be calling the database, which is about to close.
 	for c.granting {
 		c.idle.Wait()
 	}
@@ -92,6 +100,7 @@ func (c *scheduler) Unregister() {
 func (c *scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if !c.begun || c.ended || c.running > 0 {
 		return false, nil
 	}
@@ -119,9 +128,10 @@ func (d *DB) FreeSpace() (free, total uint64, err error) {
 	if err != nil {
 		return 0, 0, fmt.Errorf("state: free space in %s: %w", d.o.Dir, err)
 	}
+
 	m := d.metrics()
-	back := m.Table.Local.ObsoleteSize + m.Table.Local.ZombieSize + uint64(max(m.Compact.InProgressBytes, 0))
-	return u.AvailBytes + back, u.TotalBytes, nil
+	temporary := m.Table.Local.ObsoleteSize + m.Table.Local.ZombieSize + uint64(max(m.Compact.InProgressBytes, 0))
+	return u.AvailBytes + temporary, u.TotalBytes, nil
 }
 
 // DiskUsage returns how many bytes the database uses on disk.
@@ -131,7 +141,11 @@ func (d *DB) DiskUsage() uint64 { return d.metrics().DiskSpaceUsage() }
 // to collect them is then held forever.
 func (d *DB) metrics() *pebble.Metrics {
 	var m *pebble.Metrics
-	if d.guard(func() error { m = d.pebble.Metrics(); return nil }) != nil {
+	err := d.guard(func() error {
+		m = d.pebble.Metrics()
+		return nil
+	})
+	if err != nil {
 		return &pebble.Metrics{}
 	}
 	return m

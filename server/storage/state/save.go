@@ -49,9 +49,11 @@ const (
 func (d *DB) NewSave() (Changes, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.o.ReadOnly {
 		return nil, errors.New("state: the database was opened read-only")
 	}
+
 	d.saves++
 	s := &Save{d: d, work: make(chan []byte, maxQueued), w: newWriter(d, d.saves)}
 	d.open = append(d.open, s)
@@ -69,10 +71,20 @@ func (s *Save) Delete(key []byte) error { return s.add(opDelete, key, nil) }
 // existed before the save, so the save may go on to put new keys in the range. Ranges must be in increasing
 // order and must not overlap.
 func (s *Save) DeleteRange(from, to []byte) error {
-	if bytes.Compare(from, to) >= 0 || len(from) == 0 || (from[0] != to[0] && (to[0] != from[0]+1 || len(to) > 1)) {
+	if !withinOneTable(from, to) {
 		return s.w.fail(fmt.Errorf("the range from %x to %x is empty or does not lie within one table", from, to))
 	}
 	return s.add(opDeleteRange, from, to)
+}
+
+// withinOneTable reports whether [from, to) is a non-empty range of keys that all belong to the same table.
+func withinOneTable(from, to []byte) bool {
+	if len(from) == 0 || bytes.Compare(from, to) >= 0 {
+		return false
+	}
+
+	// The end is exclusive, so it may also be the lowest key of the next table.
+	return to[0] == from[0] || (to[0] == from[0]+1 && len(to) == 1)
 }
 
 // Behind reports whether the writer's queue is more than half full. It is always false with Options.Small,
@@ -90,10 +102,12 @@ func (s *Save) add(op byte, key, value []byte) error {
 	if len(key) == 0 {
 		return s.w.fail(errors.New("empty key"))
 	}
+
 	s.buf = append(s.buf, op)
 	s.buf = binary.LittleEndian.AppendUint32(s.buf, uint32(len(key)))
 	s.buf = binary.LittleEndian.AppendUint32(s.buf, uint32(len(value)))
 	s.buf = append(append(s.buf, key...), value...)
+
 	if len(s.buf) >= bufferBytes {
 		s.flush()
 	}
@@ -118,6 +132,7 @@ func (s *Save) Commit() error {
 	if s.done {
 		return s.w.fail(errOver)
 	}
+
 	if s.w.failed() == nil {
 		s.end()
 	}
@@ -125,16 +140,21 @@ func (s *Save) Commit() error {
 		s.Abort()
 		return err
 	}
+
 	s.done = true
 	defer s.release()
 	if len(s.w.paths) == 0 {
 		return nil
 	}
+
 	// Pebble links the files into its directory, syncs the directory, and adds all of them to its manifest in a
 	// single synced record.
-	if err := s.d.despiteDamage(func() error { return s.d.pebble.Ingest(context.Background(), s.w.paths) }); err != nil {
+	ingest := func() error { return s.d.pebble.Ingest(context.Background(), s.w.paths) }
+	if err := s.d.despiteDamage(ingest); err != nil {
 		return s.w.fail(err)
 	}
+
+	// The save is durable by now. This step only reclaims the space of keys that it has already deleted.
 	if err := s.d.despiteDamage(func() error { return s.d.deleteFiles(s.w.emptied) }); err != nil {
 		return s.w.fail(fmt.Errorf("remove the files of deleted ranges: %w", err))
 	}
@@ -146,6 +166,7 @@ func (s *Save) end() {
 	if s.work == nil {
 		return
 	}
+
 	s.work <- s.buf
 	close(s.work)
 	s.work = nil
@@ -159,6 +180,8 @@ func (s *Save) Abort() {
 		return
 	}
 	s.done = true
+
+	// Failing the save first makes the writer discard its queue, instead of writing and syncing it.
 	_ = s.w.fail(errDropped)
 	s.end()
 	s.w.drop()

@@ -121,6 +121,7 @@ func Open(o Options) (*DB, error) {
 	if o.ReadOnly {
 		d.fs = lookFS{d.fs}
 	}
+
 	if o.ReadOnly || o.MustExist {
 		if desc, err := pebble.Peek(o.Dir, d.fs); err != nil || !desc.Exists {
 			return nil, fmt.Errorf("state: there is no database in %s: %w", o.Dir, cmp.Or(err, fs.ErrNotExist))
@@ -131,18 +132,22 @@ func Open(o Options) (*DB, error) {
 			return nil, fmt.Errorf("state: %w", err)
 		}
 	}
-	po, err := d.openPebble(true)
+
+	pebbleOptions, err := d.openPebble(true)
 	if err != nil {
 		// A truncated or missing file fails the size check, but may be expendable. Open the database without the check,
 		// and leave it to whoever reads the file to find the damage.
 		d.lost.missing = errors.Is(err, fs.ErrNotExist)
-		po, err = d.openPebble(false)
+		pebbleOptions, err = d.openPebble(false)
 	}
+
+	// Deletions that onCorruption has started in the meantime are waiting for this outcome.
 	d.usable = err == nil
 	close(d.opened)
 	if err != nil {
 		return nil, d.unopened(err)
 	}
+
 	if d.lost.missing {
 		if err := d.dropMissing(); err != nil {
 			return nil, errors.Join(err, d.Close())
@@ -153,7 +158,8 @@ func Open(o Options) (*DB, error) {
 			return nil, errors.Join(fmt.Errorf("state: %w", err), d.Close())
 		}
 	}
-	d.tables = po.MakeWriterOptions(0, d.pebble.TableFormat())
+
+	d.tables = pebbleOptions.MakeWriterOptions(0, d.pebble.TableFormat())
 	// A save competes with batches for the CPU, so compression is left to later compactions.
 	d.tables.Compression = sstable.NoCompression
 	return d, nil
@@ -176,9 +182,10 @@ var errDead = errors.New("the database was closed after an earlier error")
 // unopened converts Pebble's failure to open the database into the error that Open returns.
 func (d *DB) unopened(err error) error {
 	err = plain(err)
+
 	// A missing file counts as damage too.
-	if _, named := errors.AsType[*file.DamageError](err); !named &&
-		(pebble.IsCorruptionError(err) || errors.Is(err, fs.ErrNotExist)) {
+	_, named := errors.AsType[*file.DamageError](err)
+	if !named && (pebble.IsCorruptionError(err) || errors.Is(err, fs.ErrNotExist)) {
 		err = file.Damaged(d.o.Dir, "%w", err)
 	}
 	return fmt.Errorf("state: %w", err)
@@ -205,6 +212,7 @@ func (d *DB) guard(f func() error) error {
 		return d.cause
 	default:
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- f() }()
 	select {
@@ -224,6 +232,7 @@ func (d *DB) clean() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	for _, name := range names {
 		err = errors.Join(err, d.fs.Remove(d.fs.PathJoin(dir, name)))
 	}
@@ -243,6 +252,8 @@ func (d *DB) Get(key []byte) (value []byte, ok bool, err error) {
 	if err == nil {
 		return value, true, nil
 	}
+
+	// If the damaged file is expendable, the key is lost with it, and is reported as absent.
 	if _, err := d.dropDamaged(err); err != nil {
 		return nil, false, d.fail(fmt.Errorf("state: read of %x: %w", key, plain(err)))
 	}
@@ -268,11 +279,14 @@ var errEnough = errors.New("enough")
 // Scan calls f for every key in [from, to), in order. The key and value are valid only until f returns. If f
 // returns an error, Scan stops and returns that error.
 func (d *DB) Scan(from, to []byte, f func(key, value []byte) error) error {
+	// from always holds the smallest key that has not been visited, so that a pass that runs into a damaged file can be
+	// resumed without repeating any. Appending a zero byte to a key gives its successor.
 	from = bytes.Clone(from)
 	visit := func(key, value []byte) error {
 		from = append(append(from[:0], key...), 0)
 		return f(key, value)
 	}
+
 	inRange := func(key []byte) bool { return to == nil || bytes.Compare(key, to) < 0 }
 	for inRange(from) {
 		began := bytes.Clone(from)
@@ -280,6 +294,9 @@ func (d *DB) Scan(from, to []byte, f func(key, value []byte) error) error {
 		if err == nil || done {
 			return err
 		}
+
+		// If the damaged file lies outside the range of this pass, skipping it would make no progress, and the loop
+		// might never end.
 		lost, err := d.dropDamaged(err)
 		if err == nil && (bytes.Compare(lost.End, began) <= 0 || !inRange(lost.Start)) {
 			err = errors.New("a deleted file was read again")
@@ -287,11 +304,13 @@ func (d *DB) Scan(from, to []byte, f func(key, value []byte) error) error {
 		if err != nil {
 			return d.fail(fmt.Errorf("state: scan from %x: %w", from, plain(err)))
 		}
+
 		// The iterator reads ahead in every level, so it may have failed before delivering the keys that precede
 		// the damaged file.
 		if err := d.Scan(from, lost.Start, f); err != nil {
 			return err
 		}
+
 		if bytes.Compare(lost.End, from) > 0 {
 			from = lost.End
 		}
@@ -311,6 +330,7 @@ func (d *DB) scan(from, to []byte, f func(key, value []byte) error) (done bool, 
 			err = closing
 		}
 	}()
+
 	for ok := it.First(); ok; ok = it.Next() {
 		value, err := it.ValueAndErr()
 		if err != nil {
@@ -329,11 +349,15 @@ func (d *DB) Close() error {
 	open := slices.Clone(d.open)
 	d.lost.closing = true
 	d.mu.Unlock()
+
 	for _, s := range open {
 		s.Abort()
 	}
 	d.lost.wg.Wait()
+
 	err := d.guard(d.pebble.Close)
+
+	// Fatalf has already reported the failure, and a dead database cannot be closed.
 	if errors.Is(err, errDead) {
 		err = nil
 	}

@@ -41,6 +41,7 @@ func (l lookFS) Lock(name string) (io.Closer, error) {
 			return held, nil
 		}
 	}
+
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
 		return io.NopCloser(nil), nil
 	}
@@ -59,6 +60,7 @@ func (t tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, 
 	if err != nil || filepath.Ext(name) != tableExt {
 		return f, err
 	}
+
 	s, err := t.disk.Stream(name)
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

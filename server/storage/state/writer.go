@@ -70,10 +70,14 @@ func (w *writer) failed() error {
 // run applies changes until the queue is closed, and then finishes the files.
 func (w *writer) run(work <-chan []byte) {
 	defer close(w.ended)
+
 	for buf := range work {
+		// The queue is drained even after a failure, or the caller could block on it for ever.
 		if w.failed() == nil {
 			_ = w.fail(w.apply(buf))
 		}
+
+		// A buffer that a large value has inflated is not worth keeping.
 		if cap(buf) <= 2*bufferBytes {
 			select {
 			case w.d.spare <- buf[:0]:
@@ -81,6 +85,7 @@ func (w *writer) run(work <-chan []byte) {
 			}
 		}
 	}
+
 	for _, t := range w.tables {
 		if t != nil && t.w != nil && w.failed() == nil {
 			_ = w.fail(w.finish(t, nil))
@@ -91,22 +96,25 @@ func (w *writer) run(work <-chan []byte) {
 // apply writes the changes in a buffer.
 func (w *writer) apply(buf []byte) error {
 	for len(buf) > 0 {
+		// Each change begins with nine bytes: its operation, the length of its key and the length of its value.
 		op := buf[0]
-		k := 9 + int(binary.LittleEndian.Uint32(buf[1:]))
-		v := k + int(binary.LittleEndian.Uint32(buf[5:]))
-		if err := w.change(op, buf[9:k:k], buf[k:v:v]); err != nil {
+		keyEnd := 9 + int(binary.LittleEndian.Uint32(buf[1:]))
+		valueEnd := keyEnd + int(binary.LittleEndian.Uint32(buf[5:]))
+		if err := w.change(op, buf[9:keyEnd:keyEnd], buf[keyEnd:valueEnd:valueEnd]); err != nil {
 			return err
 		}
-		buf = buf[v:]
+		buf = buf[valueEnd:]
 	}
 	return nil
 }
 
+// change writes one change. For opDeleteRange, key and value are the bounds of the range.
 func (w *writer) change(op byte, key, value []byte) error {
 	t, err := w.at(key)
 	if err != nil {
 		return err
 	}
+
 	t.ranged = op == opDeleteRange
 	t.size += len(key) + len(value) + 8
 	switch op {
@@ -118,6 +126,8 @@ func (w *writer) change(op byte, key, value []byte) error {
 		if t.to != nil {
 			return fmt.Errorf("the range from %x to %x overlaps the one from %x", t.from, t.to, key)
 		}
+
+		// The range is only noted here, because it may have to be divided between several files. closeRange writes it.
 		t.from = slices.Clone(key)
 		t.to = slices.Clone(value)
 	}
@@ -131,9 +141,13 @@ func (w *writer) at(key []byte) (*table, error) {
 		t = &table{}
 		w.tables[key[0]] = t
 	}
-	if order := bytes.Compare(key, t.last); t.last != nil && (order < 0 || (order == 0 && !t.ranged)) {
+
+	order := bytes.Compare(key, t.last)
+	inOrder := t.last == nil || order > 0 || (order == 0 && t.ranged)
+	if !inOrder {
 		return nil, fmt.Errorf("key %x follows %x, but the keys of a table must be in ascending order", key, t.last)
 	}
+
 	// One file that both trimmed a table's start and added to its end would be merged with every file in between.
 	trims := false
 	if t.to != nil && bytes.Compare(key, t.to) >= 0 {
@@ -143,6 +157,7 @@ func (w *writer) at(key []byte) (*table, error) {
 		}
 	}
 	t.refilled = t.to != nil
+
 	if t.w != nil && (trims || t.size >= int(w.d.sizes.file)) {
 		if err := w.finish(t, key); err != nil {
 			return nil, err
@@ -153,6 +168,7 @@ func (w *writer) at(key []byte) (*table, error) {
 			return nil, err
 		}
 	}
+
 	t.last = append(t.last[:0], key...)
 	return t, nil
 }
@@ -162,7 +178,9 @@ func (w *writer) closeRange(t *table, to []byte) error {
 	if err := t.w.DeleteRange(t.from, to); err != nil {
 		return err
 	}
+
 	if bytes.Equal(to, t.to) {
+		// Commit removes whatever lies in an emptied range, which would include any keys that this save put there.
 		if !t.refilled {
 			w.emptied = append(w.emptied, pebble.KeyRange{Start: t.from, End: t.to})
 		}
@@ -208,6 +226,7 @@ func (f *saveFile) Write(b []byte) error {
 // finish syncs and closes the current file of a table. next is the first key of the table's next file, or nil
 // if this is the last one.
 func (w *writer) finish(t *table, next []byte) error {
+	// Pebble refuses to ingest files that overlap, so an open range must end where the next file begins.
 	if t.to != nil {
 		if next == nil {
 			next = t.to
@@ -216,6 +235,7 @@ func (w *writer) finish(t *table, next []byte) error {
 			return err
 		}
 	}
+
 	sst := t.w
 	t.w = nil
 	return sst.Close()
@@ -229,6 +249,7 @@ func (w *writer) drop() {
 			t.w = nil
 		}
 	}
+
 	for _, path := range w.paths {
 		_ = w.d.fs.Remove(path) // if this fails, the next Open removes the file
 	}
