@@ -45,6 +45,7 @@ type AnswerLog struct {
 
 // appendFrame appends a frame to b: a length, the bytes that payload appends, and a checksum.
 func appendFrame(b []byte, payload func([]byte) []byte) []byte {
+	// The length is not known yet, so reserve its place and fill it in afterwards.
 	start := len(b)
 	b = payload(crypto.AppendU32(b, 0))
 	binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-4))
@@ -57,6 +58,7 @@ func cutFrame(b []byte) (payload, rest []byte, ok bool) {
 	if len(b) < 8 || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-8) {
 		return nil, b, false
 	}
+
 	end := 4 + int(binary.BigEndian.Uint32(b))
 	if crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
 		return nil, b, false
@@ -71,6 +73,7 @@ func readAnswers(name string, take func(Answers) bool) (size int, last uint64, e
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, 0, nil
 	}
+
 	for payload, rest, ok := cutFrame(b); ok; payload, rest, ok = cutFrame(rest) {
 		r := crypto.NewReader(payload)
 		a := Answers{N: r.U64(), View: r.U64(), Batch: r.Digest()}
@@ -80,6 +83,7 @@ func readAnswers(name string, take func(Answers) bool) (size int, last uint64, e
 		if r.Err() != nil || !take(a) {
 			break
 		}
+
 		size = len(b) - len(rest)
 		last = max(last, a.N)
 	}
@@ -102,19 +106,24 @@ func (s *Storage) OpenAnswers() (*AnswerLog, map[uint64]Answers, error) {
 			l.files[i], err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 		}
 		if err == nil {
+			// Cut off a torn record. Reading stops there, so anything appended behind it could never be read.
 			err = l.files[i].Truncate(int64(size))
 		}
 		if err != nil {
 			return nil, nil, errors.Join(fmt.Errorf("record of answers: %w", err), l.Close())
 		}
+
 		l.last[i] = last
 		if last > l.last[l.current] {
 			l.current = i
 		}
 	}
+
+	// The files may have just been created, and syncing their contents would not make their names durable.
 	if err := file.OS().SyncDir(dir); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("record of answers: %w", err), l.Close())
 	}
+
 	return l, all, nil
 }
 
@@ -122,7 +131,9 @@ func (s *Storage) OpenAnswers() (*AnswerLog, map[uint64]Answers, error) {
 func (l *AnswerLog) Add(a *Answers) {
 	l.added = a.N
 	l.buf = appendFrame(l.buf, func(b []byte) []byte {
-		b = append(crypto.AppendU64(crypto.AppendU64(b, a.N), a.View), a.Batch[:]...)
+		b = crypto.AppendU64(b, a.N)
+		b = crypto.AppendU64(b, a.View)
+		b = append(b, a.Batch[:]...)
 		for _, fingerprint := range a.Blocks {
 			b = crypto.AppendU64(b, fingerprint)
 		}
@@ -136,6 +147,7 @@ func (l *AnswerLog) Flush() error {
 	if len(l.buf) == 0 {
 		return nil
 	}
+
 	_, err := l.files[l.current].Write(l.buf)
 	l.buf = l.buf[:0]
 	l.last[l.current] = max(l.last[l.current], l.added)
@@ -146,6 +158,7 @@ func (l *AnswerLog) Flush() error {
 // Sync makes the flushed records durable.
 func (l *AnswerLog) Sync() (err error) {
 	for i, f := range l.files {
+		// The flag is cleared before the sync, so that a concurrent Flush leaves it set for the next one.
 		if l.dirty[i].Swap(false) {
 			err = errors.Join(err, f.Sync())
 		}
@@ -159,6 +172,7 @@ func (l *AnswerLog) Release(n uint64) error {
 	if l.last[other] > n {
 		return nil
 	}
+
 	l.current = other
 	l.last[other] = 0
 	return l.files[other].Truncate(0)
@@ -175,6 +189,7 @@ func (l *AnswerLog) DropAbove(n uint64) error {
 		if err != nil {
 			return err
 		}
+
 		l.last[i] = last
 		l.dirty[i].Store(true)
 	}

@@ -43,12 +43,16 @@ func finishAside(disk *file.Disk, dir string) error {
 	if _, err := os.Stat(moving); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
+	// A file may be missing because it never existed, or because an interrupted attempt has already moved it.
 	for _, name := range []string{logName, stateName, sealedName, nodesName, markerName} {
 		err := os.Rename(filepath.Join(dir, name), filepath.Join(moving, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("set damaged data aside: %w", err)
 		}
 	}
+
+	// The rename completes the move. Until then, every Open resumes it, so half of the data is never used.
 	aside := filepath.Join(dir, asideName)
 	err := os.RemoveAll(aside)
 	if err == nil {

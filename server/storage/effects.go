@@ -37,22 +37,28 @@ func (s *Storage) WriteEffects(list []Effects) error {
 
 func (s *Storage) writeEffects(name string, list []Effects) error {
 	if len(list) == 0 {
-		if err := os.Remove(name); errors.Is(err, fs.ErrNotExist) {
+		err := os.Remove(name)
+		if errors.Is(err, fs.ErrNotExist) {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 		return s.disk.SyncDir(filepath.Dir(name))
 	}
+
 	return file.WriteAtomic(name, func(out io.Writer) error {
 		b := []byte(effectsMagic)
 		for i, e := range list {
 			b = appendFrame(b, func(b []byte) []byte {
-				return append(append(crypto.AppendU64(b, e.N), e.Batch[:]...), e.Data...)
+				b = crypto.AppendU64(b, e.N)
+				b = append(b, e.Batch[:]...)
+				return append(b, e.Data...)
 			})
 			if len(b) < effectsPerWrite && i < len(list)-1 {
 				continue
 			}
+
 			if _, err := out.Write(b); err != nil {
 				return err
 			}
@@ -80,6 +86,7 @@ func readEffects(name string) (list []Effects, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	rest, ok := bytes.CutPrefix(b, []byte(effectsMagic))
 	for ok && len(rest) > 0 {
 		var payload []byte
@@ -92,6 +99,7 @@ func readEffects(name string) (list []Effects, err error) {
 			list = append(list, e)
 		}
 	}
+
 	if !ok {
 		return list, fmt.Errorf("%s is damaged after %d intact records", name, len(list))
 	}

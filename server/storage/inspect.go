@@ -36,6 +36,7 @@ func Inspect(dir string, expendable []byte) (i *Inspection, err error) {
 			err = errors.Join(err, i.Close())
 		}
 	}()
+
 	m, err := readMarker(dir)
 	if err != nil {
 		return i, err
@@ -47,12 +48,18 @@ func Inspect(dir string, expendable []byte) (i *Inspection, err error) {
 	if err := i.identify(m); err != nil {
 		return i, fmt.Errorf("%s: %w", filepath.Join(dir, markerName), err)
 	}
+
 	i.lock, err = lock(dir, file.LockReadOnly)
 	if err != nil {
 		return i, err
 	}
-	i.State, err = state.Open(state.Options{Dir: filepath.Join(dir, stateName), ReadOnly: true, Expendable: expendable,
-		Lost: func(err error) { i.Lost = errors.Join(i.Lost, err) }})
+
+	i.State, err = state.Open(state.Options{
+		Dir:        filepath.Join(dir, stateName),
+		ReadOnly:   true,
+		Expendable: expendable,
+		Lost:       func(err error) { i.Lost = errors.Join(i.Lost, err) },
+	})
 	if err != nil {
 		return i, fmt.Errorf("state on disk: %w", err)
 	}
@@ -67,10 +74,12 @@ func (i *Inspection) identify(m *marker) (err error) {
 	if err != nil {
 		return err
 	}
+
 	i.Config, err = config.Offline(i.Cluster, m.Agreed)
 	if err != nil {
 		return err
 	}
+
 	c := i.Config
 	i.o.Identity.Cluster = i.Cluster
 	i.o.Limits = message.Limits{MaxBatch: c.MaxBatch, MaxBatchBytes: c.MaxBatchBytes, Signed: c.Signed()}
@@ -86,5 +95,6 @@ func (i *Inspection) Replay(f func(*consensus.Record) error) (wal.Stats, error) 
 	if err != nil {
 		return wal.Stats{}, err
 	}
-	return l.Stats(), l.Close()
+	stats := l.Stats()
+	return stats, l.Close()
 }

@@ -84,6 +84,7 @@ func readMarker(dir string) (*marker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("marker of the data directory: %w", err)
 	}
+
 	// Read the format on its own first, because a later format may have entirely different keys.
 	var first struct{ Format int }
 	switch err := yaml.Unmarshal(text, &first); {
@@ -95,6 +96,7 @@ func readMarker(dir string) (*marker, error) {
 		return nil, fmt.Errorf("%s has format %d, but this program reads format %d: run the version that wrote it",
 			name, first.Format, Format)
 	}
+
 	m := &marker{}
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
@@ -122,6 +124,9 @@ func claim(dir string, id *Identity) (isNew bool, err error) {
 	if have != nil {
 		return false, have.match(filepath.Join(dir, markerName), want)
 	}
+
+	// Without a marker, the directory must be empty, apart from what remains after data has been set aside, the file
+	// system's own lost+found, and the temporary files of interrupted writes.
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return false, fmt.Errorf("data directory: %w", err)
@@ -143,6 +148,7 @@ func Agreed(dir string) (values []config.Value, err error) {
 	if m == nil || err != nil {
 		return nil, err
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(m.Agreed)) {
 		values = append(values, config.Value{Name: name, Value: m.Agreed[name]})
 	}
@@ -178,6 +184,7 @@ func (m *marker) match(name string, want *marker) error {
 	differs := func(what string, have, wanted any, cure string) error {
 		return fmt.Errorf("%s: %s is %v, but the configuration has %v: %s", name, what, have, wanted, cure)
 	}
+
 	switch {
 	case m.Cluster != want.Cluster && want.sealedEpoch() > 0:
 		return differs("cluster", m.Cluster, want.Cluster, "if this is a different cluster, give it its own data_dir. "+
@@ -195,10 +202,15 @@ func (m *marker) match(name string, want *marker) error {
 	case m.Incarnation != want.Incarnation:
 		return differs("incarnation", m.Incarnation, want.Incarnation, "this is the data of another replica")
 	}
-	if have, wanted := m.sealedEpoch(), want.sealedEpoch(); have < wanted {
+
+	have := m.sealedEpoch()
+	wanted := want.sealedEpoch()
+	if have < wanted {
 		return differs("epoch", have, wanted,
 			"this directory is from before the cluster was sealed. To catch up, "+catchUp)
 	}
+
+	// Compare the keys of both sides, so that a value that only one of them has counts as a difference.
 	all := maps.Clone(want.Agreed)
 	maps.Copy(all, m.Agreed)
 	for _, k := range slices.Sorted(maps.Keys(all)) {

@@ -22,6 +22,7 @@ func recordNodes(dir string, nodes []config.Node) error {
 	if len(nodes) == 0 {
 		return nil
 	}
+
 	addrs := make([]string, len(nodes))
 	for i, n := range nodes {
 		addrs[i] = place(n)
@@ -30,6 +31,7 @@ func recordNodes(dir string, nodes []config.Node) error {
 	if err != nil {
 		return fmt.Errorf("addresses in the data directory: %w", err)
 	}
+
 	name := filepath.Join(dir, nodesName)
 	if old, err := os.ReadFile(name); err == nil && bytes.Equal(old, text) {
 		return nil
@@ -61,11 +63,17 @@ func SameCluster(dir string, c *config.Config) (crypto.ClusterID, error) {
 	if err != nil {
 		return c.ClusterID, nil // claim will reject the marker and explain why
 	}
+
 	// If the old addresses cannot be read, the ID can be kept only by setting cluster_id in the configuration.
-	var before []string
-	if text, err := os.ReadFile(filepath.Join(dir, nodesName)); err != nil || yaml.Unmarshal(text, &before) != nil {
+	text, err := os.ReadFile(filepath.Join(dir, nodesName))
+	if err != nil {
 		return c.ClusterID, nil
 	}
+	var before []string
+	if yaml.Unmarshal(text, &before) != nil {
+		return c.ClusterID, nil
+	}
+
 	same := 0
 	for i, n := range c.Nodes {
 		if i < len(before) && before[i] == place(n) {

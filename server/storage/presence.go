@@ -20,10 +20,12 @@ func (s *Storage) WatchPresence() (check func() error, err error) {
 	opened := make([]fs.FileInfo, len(names))
 	for i := range names {
 		names[i] = filepath.Join(s.o.Dir, names[i])
-		if opened[i], err = os.Stat(names[i]); err != nil {
+		opened[i], err = os.Stat(names[i])
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	return func() error {
 		for i, name := range names {
 			now, err := os.Stat(name)
@@ -34,6 +36,7 @@ func (s *Storage) WatchPresence() (check func() error, err error) {
 				return fmt.Errorf("%s is not the file that was opened", name)
 			}
 		}
+
 		if _, err := os.Stat(filepath.Join(s.o.Dir, markerName)); err != nil {
 			return err
 		}
@@ -44,7 +47,9 @@ func (s *Storage) WatchPresence() (check func() error, err error) {
 // checkSegments notices a clean-up job that took the write-ahead log for ordinary log files.
 func (s *Storage) checkSegments() error {
 	dir := filepath.Join(s.o.Dir, logName)
-	for range 3 { // A listing can miss a file that is being renamed.
+
+	// A listing can miss a file that is being renamed, so only several misses in a row count.
+	for range 3 {
 		// An error proves nothing, because the process may merely have run out of descriptors.
 		found, err := wal.Exists(s.disk, dir)
 		if missing := err == nil && !found; !missing {

@@ -30,7 +30,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // WriteProofs replaces the encoded chain of proofs in a data directory.
 func WriteProofs(dir string, chain []byte) error {
 	b := append([]byte(proofsMagic), chain...)
-	return file.WriteFileAtomic(filepath.Join(dir, proofsName), crypto.AppendU32(b, crc32.Checksum(b, castagnoli)))
+	b = crypto.AppendU32(b, crc32.Checksum(b, castagnoli))
+	return file.WriteFileAtomic(filepath.Join(dir, proofsName), b)
 }
 
 // ReadProofs returns what WriteProofs wrote, or nil if it was never called.
@@ -43,9 +44,11 @@ func ReadProofs(dir string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	end := max(len(b)-crc32.Size, 0)
 	chain, ok := bytes.CutPrefix(b[:end], []byte(proofsMagic))
-	if !ok || !bytes.Equal(b[end:], crypto.AppendU32(nil, crc32.Checksum(b[:end], castagnoli))) {
+	checksum := crypto.AppendU32(nil, crc32.Checksum(b[:end], castagnoli))
+	if !ok || !bytes.Equal(b[end:], checksum) {
 		return nil, fmt.Errorf("%s is damaged: its checksum does not match", name)
 	}
 	return chain, nil
@@ -67,6 +70,7 @@ func Retired(dir string, epoch uint64) bool {
 	if err != nil {
 		return false
 	}
+
 	var marked uint64
 	_, err = fmt.Sscanf(string(b), retiredFormat, &marked)
 	return err == nil && marked >= epoch

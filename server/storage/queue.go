@@ -83,6 +83,7 @@ func NewQueue(l log, saved uint64, at consensus.Position, o WriterOptions) *Queu
 		o.Working = func(bool) {}
 	}
 	q := &Queue{log: l, o: o, wake: func() {}, keep: newRetention(saved, at, l.Leftover())}
+
 	// The log may lack the record of the saved state, either after a crash or if an older release saved that state.
 	q.records = q.keep.Saved(nil, saved)
 	return q
@@ -94,9 +95,11 @@ func NewQueue(l log, saved uint64, at consensus.Position, o WriterOptions) *Queu
 func (q *Queue) Persist(k consensus.PersistID, records []consensus.Record) (urgent bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	q.records = append(q.records, records...)
 	q.k = k
 	q.urgent = q.urgent || anyUrgent(records)
+
 	if !q.urgent && len(q.records) < maxWaiting {
 		return false
 	}
@@ -135,9 +138,12 @@ func (q *Queue) Fetching(n uint64) {
 func (q *Queue) Begin() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
+	// The two slices swap roles, so that Persist can fill one while the other is being written.
 	q.append, q.records = q.records, q.append[:0]
 	q.appendK = q.k
 	q.urgent = false
+
 	q.waiting = append(q.waiting, q.after...)
 	q.after = nil
 	q.adopt = q.made
@@ -152,7 +158,10 @@ func (q *Queue) Finish() (ready []func(), err error) {
 	if err := q.write(); err != nil {
 		return nil, fmt.Errorf("write-ahead log: %w", err)
 	}
+
+	// The slice is reused, and would otherwise keep the bodies of its batches in memory.
 	clear(q.append)
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = slices.DeleteFunc(q.waiting, func(x later) bool {
@@ -165,6 +174,7 @@ func (q *Queue) Finish() (ready []func(), err error) {
 	return ready, nil
 }
 
+// write does the I/O of Finish.
 func (q *Queue) write() error {
 	for rest := q.append; len(rest) > 0; {
 		n := recordsPerAppend(rest)
@@ -176,11 +186,14 @@ func (q *Queue) write() error {
 		q.o.Synced(time.Since(began))
 		rest = rest[n:]
 	}
+
 	// This append may contain no records from the core, in which case there is nothing to report.
 	if q.appendK > q.durable {
 		q.durable = q.appendK
 		q.o.Durable(q.appendK)
 	}
+
+	// The rest is housekeeping. It comes after the report, so that the waiting votes are not held up by its syncs.
 	q.mu.Lock()
 	q.keep.Durable(q.append)
 	floor := q.keep.Floor()
@@ -192,9 +205,11 @@ func (q *Queue) write() error {
 			return err
 		}
 	}
+
 	if err := q.log.RecycleHistory(); err != nil {
 		return err
 	}
+
 	if q.adopt == nil {
 		return nil
 	}
@@ -208,9 +223,10 @@ func (q *Queue) Preallocate() *wal.Preallocation {
 	if q.making {
 		return nil
 	}
-	a := q.log.Preallocate()
-	q.making = a != nil
-	return a
+
+	task := q.log.Preallocate()
+	q.making = task != nil
+	return task
 }
 
 // Made hands back a finished task from Preallocate. The next append adds its segment to the log.

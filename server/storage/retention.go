@@ -62,12 +62,16 @@ func (r *retention) Saved(records []consensus.Record, n uint64) []consensus.Reco
 
 // Floor returns the sequence number up to which the log may be released, or 0 if nothing may be.
 func (r *retention) Floor() uint64 {
+	// Both are needed: the votes above the stable checkpoint may be needed in a view change, and the batches above the
+	// saved state have to be replayed after a restart.
 	floor := min(r.stable, r.saved)
 	if r.fetched > r.voted {
 		// This replica did not vote for the checkpoint that is being fetched. The replicas that did have its state,
 		// so nobody needs an older one.
 		floor = max(floor, min(r.stable, r.fetched))
 	}
+
+	// Any release also recycles the leftover segments, so none may happen while those are still needed.
 	if floor < r.leftover {
 		return 0
 	}

@@ -19,7 +19,7 @@ const sealedName = "SEALED"
 // Copy copies a data directory, which no replica may be using. Immutable files are hard-linked instead of
 // copied, if the file system allows it.
 func Copy(from, to string) error {
-	if err := filepath.WalkDir(from, func(name string, e fs.DirEntry, err error) error {
+	err := filepath.WalkDir(from, func(name string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -27,17 +27,22 @@ func Copy(from, to string) error {
 		if err != nil {
 			return err
 		}
+
 		target := filepath.Join(to, inside)
 		switch {
 		case e.IsDir():
 			return os.MkdirAll(target, 0o700)
 		case e.Name() == lockName:
 			return nil
-		case filepath.Ext(name) == ".sst" && os.Link(name, target) == nil:
-			return nil
+		case filepath.Ext(name) == ".sst":
+			// Pebble never modifies these files, so the two directories can share them.
+			if os.Link(name, target) == nil {
+				return nil
+			}
 		}
 		return copyFile(name, target)
-	}); err != nil {
+	})
+	if err != nil {
 		return fmt.Errorf("copy of the data directory: %w", err)
 	}
 	return nil
@@ -49,21 +54,28 @@ func copyFile(from, to string) error {
 		return err
 	}
 	defer func() { _ = in.Close() }()
+
 	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	_, err = io.Copy(out, in)
-	return errors.Join(err, out.Sync(), out.Close())
+	if err == nil {
+		err = out.Sync()
+	}
+	closeErr := out.Close()
+	return errors.Join(err, closeErr)
 }
 
 // Seal removes the log from a data directory whose state is complete, and writes the marker for id, which
 // describes the same replica in the next epoch. Storage.Begin later creates the new log.
 func Seal(dir string, id *Identity) error {
-	if err := file.WriteFileAtomic(filepath.Join(dir, sealedName),
-		[]byte("This state begins an epoch: replica.yaml says which.\n")); err != nil {
+	// The seal is written before the log is removed, because a state without a log would otherwise count as damage.
+	note := []byte("This state begins an epoch: replica.yaml says which.\n")
+	if err := file.WriteFileAtomic(filepath.Join(dir, sealedName), note); err != nil {
 		return err
 	}
+
 	// The proofs are removed too, because trust starts afresh from the next configuration file.
 	for _, name := range []string{logName, proofsName, retiredName, markerName} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
@@ -84,17 +96,23 @@ func (s *Storage) Sealed() (bool, error) {
 
 // Begin creates the log of a sealed directory, and writes the first records of the epoch to it.
 func (s *Storage) Begin(records []consensus.Record) error {
-	var l *wal.Log
-	err := os.RemoveAll(filepath.Join(s.o.Dir, logName)) // a crash may have left a partial log
-	if err == nil {
-		l, err = wal.Open(s.logOptions(), func(*consensus.Record) error { return nil })
+	// A crash during an earlier attempt may have left a partial log.
+	if err := os.RemoveAll(filepath.Join(s.o.Dir, logName)); err != nil {
+		return fmt.Errorf("write-ahead log: %w", err)
 	}
-	if err == nil {
-		err = errors.Join(l.Append(records), l.Close())
-	}
+
+	l, err := wal.Open(s.logOptions(), func(*consensus.Record) error { return nil })
 	if err != nil {
 		return fmt.Errorf("write-ahead log: %w", err)
 	}
+	appendErr := l.Append(records)
+	closeErr := l.Close()
+	if err := errors.Join(appendErr, closeErr); err != nil {
+		return fmt.Errorf("write-ahead log: %w", err)
+	}
+
+	// The seal is removed only now, so that a crash at any earlier point leads to another attempt. Its removal must be
+	// durable before the replica votes, or a later attempt would delete those votes.
 	if err := os.Remove(filepath.Join(s.o.Dir, sealedName)); err != nil {
 		return fmt.Errorf("sealed directory: %w", err)
 	}

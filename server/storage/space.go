@@ -13,7 +13,8 @@ const saveSpace = 3 * 96 << 20
 // values and effects.
 func (s *Storage) Space(application int) (Space, error) {
 	free, total, err := s.State.FreeSpace()
-	return Space{Free: free, Required: requiredSpace(total, uint64(application), uint64(s.logOptions().SegmentBytes))}, err
+	required := requiredSpace(total, uint64(application), uint64(s.logOptions().SegmentBytes))
+	return Space{Free: free, Required: required}, err
 }
 
 // requiredSpace returns how many bytes a replica may still write after it has started to refuse requests: the

@@ -104,6 +104,7 @@ func Open(o Options) (s *Storage, err error) {
 			err = errors.Join(err, s.Close())
 		}
 	}()
+
 	if err := s.disk.MkdirAll(o.Dir); err != nil {
 		return s, fmt.Errorf("data directory %s: %w", o.Dir, err)
 	}
@@ -111,9 +112,12 @@ func Open(o Options) (s *Storage, err error) {
 	if err != nil {
 		return s, err
 	}
+
+	// Setting data aside moves the marker too, so it has to be complete before the marker is read.
 	if err := finishAside(s.disk, o.Dir); err != nil {
 		return s, err
 	}
+
 	s.New, err = claim(o.Dir, &o.Identity)
 	if err != nil {
 		return s, err
@@ -121,6 +125,7 @@ func Open(o Options) (s *Storage, err error) {
 	if err := recordNodes(o.Dir, o.Nodes); err != nil {
 		return s, err
 	}
+
 	// The state is created before the log, so if there is a log, there must also be a state.
 	logged, err := wal.Exists(s.disk, filepath.Join(o.Dir, logName))
 	if err != nil {
@@ -130,7 +135,8 @@ func Open(o Options) (s *Storage, err error) {
 		Dir: filepath.Join(o.Dir, stateName), MustExist: logged, Logger: o.Logger, Failed: o.Failed,
 		Expendable: o.Expendable, Lost: o.Lost,
 	})
-	if _, told := errors.AsType[*file.DamageError](err); !told && errors.Is(err, fs.ErrNotExist) {
+	_, isDamage := errors.AsType[*file.DamageError](err)
+	if !isDamage && errors.Is(err, fs.ErrNotExist) {
 		return s, file.Damaged(o.Dir, "its state is incomplete: %w", err)
 	}
 	if err != nil {
@@ -158,6 +164,7 @@ func (s *Storage) Replay(f func(*consensus.Record) error) (*wal.Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("state on disk: %w", err)
 	}
+
 	o := s.logOptions()
 	o.MustExist = !isNew
 	l, err := wal.Open(o, f)
@@ -168,27 +175,35 @@ func (s *Storage) Replay(f func(*consensus.Record) error) (*wal.Log, error) {
 }
 
 // CheckContinuity checks that there is no gap between a data directory's state and its log, whose records have
-// been passed to y. The log drops the batches that a saved state contains. If the database then loses its last
+// been passed to recovery. The log drops the batches that a saved state contains. If the database then loses its last
 // saves, because the end of its manifest is damaged, it opens with an older state and reports no error. Batches
 // that other replicas may rely on would then be missing.
-func CheckContinuity(dir string, y *consensus.Recovery) error {
-	saved, now := y.Reach()
-	if now >= saved {
+func CheckContinuity(dir string, recovery *consensus.Recovery) error {
+	saved, reached := recovery.Reach()
+	if reached >= saved {
 		return nil
 	}
 	return file.Damaged(dir, "its state is outdated: the log says that the state after batch %d was saved, but the "+
-		"state and the log together only reach batch %d", saved, now)
+		"state and the log together only reach batch %d", saved, reached)
 }
 
 func (s *Storage) logOptions() wal.Options {
 	// An epoch may have raised the batch limits, so none are applied here. The batches in the log were checked
 	// when they arrived.
 	limits := message.Limits{MaxBatch: math.MaxInt, MaxBatchBytes: math.MaxInt, Signed: s.o.Limits.Signed}
+
+	// Segments grow with the batch limit, because a frame that does not fit needs an oversized one, which is never
+	// reused.
 	segment := cmp.Or(testhook.SegmentBytes(), max(wal.DefaultSegmentBytes, 2*int64(s.o.Limits.MaxBatchBytes)))
+
 	return wal.Options{
-		FS: s.disk, Dir: filepath.Join(s.o.Dir, logName), Cluster: s.o.Identity.Cluster, Limits: limits,
+		FS:           s.disk,
+		Dir:          filepath.Join(s.o.Dir, logName),
+		Cluster:      s.o.Identity.Cluster,
+		Limits:       limits,
 		SegmentBytes: (segment + file.Block - 1) / file.Block * file.Block,
-		Bodies:       s.Bodies, ReadOnly: s.readOnly,
+		Bodies:       s.Bodies,
+		ReadOnly:     s.readOnly,
 	}
 }
 
@@ -201,6 +216,7 @@ func (s *Storage) Close() (err error) {
 	if s.lock != nil {
 		err = errors.Join(err, s.lock.Close())
 	}
+
 	s.State = nil
 	s.lock = nil
 	return err
@@ -223,14 +239,16 @@ func (s *Storage) Usage() (log, state uint64) {
 	if err != nil {
 		return 0, state
 	}
+
 	for _, e := range entries {
-		i, err := e.Info()
+		info, err := e.Info()
 		switch {
-		case err != nil: // the file has been deleted in the meantime
+		case err != nil:
+			// The file has been renamed or deleted since it was listed.
 		case wal.OfHistory(e.Name()):
-			state += uint64(i.Size())
+			state += uint64(info.Size())
 		default:
-			log += uint64(i.Size())
+			log += uint64(info.Size())
 		}
 	}
 	return log, state

@@ -63,31 +63,39 @@ func yieldToSenders() {
 
 func (w *Writer) run() {
 	defer close(w.done)
+
 	for range w.bell {
 		yieldToSenders()
-		closed := w.closed.Load() // load this first, so that Begin takes every record queued before Close
+
+		// The flag is read before Begin, so that the last round takes every record that was queued before Close.
+		closed := w.closed.Load()
 		w.Begin()
 		ready, err := w.Finish()
 		if err != nil {
 			w.o.Failed(err)
 			w.helper.Wait()
-			_ = w.log.Close() // the first error has already been passed to Failed
+			_ = w.log.Close() // The first error has already been passed to Failed.
 			return
 		}
+
 		for _, f := range ready {
 			go f()
 		}
+
 		if closed {
+			// A spare segment may still be in the making, and nothing may write to the directory once Close has
+			// returned.
 			w.helper.Wait()
 			if err := w.log.Close(); err != nil {
 				w.o.Failed(err)
 			}
 			return
 		}
-		if a := w.Preallocate(); a != nil {
+
+		if task := w.Preallocate(); task != nil {
 			w.helper.Go(func() {
-				a.Make()
-				w.Made(a)
+				task.Make()
+				w.Made(task)
 			})
 		}
 	}
