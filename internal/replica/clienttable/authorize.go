@@ -14,25 +14,34 @@ import (
 // it before the batch, or if it would give a name too many ids. A skipped group is neither executed nor answered, and
 // does not use up its request numbers. Clients must have keys.
 func (t *Table) Authorize(b *message.Batch, latest *message.Params) (skipped []int) {
+	// New ids enter the table only when their groups are executed, so they are counted here in the meantime. Otherwise,
+	// a single batch could take a name beyond its quota.
 	added := map[string]int{}  // the number of new ids in the batch, by name
 	known := map[string]bool{} // the set of those ids
+
 	for i := range b.Groups {
 		g := &b.Groups[i]
 		if t.takeSelfRevocation(g, latest) {
 			continue
 		}
-		ok := t.authorize(g, latest)
-		if ok && t.Find(g.Client) == nil && !known[string(g.Client)] && !t.isRetired(string(g.Client)) {
-			name := string(request.NameOf(g.Client))
-			ok = t.takeID(g, name, added[name], latest)
-			if ok {
-				added[name]++
-				known[string(g.Client)] = true
-			}
-		}
-		if !ok {
+		if !t.authorize(g, latest) {
 			skipped = append(skipped, i)
+			continue
 		}
+
+		// A retired id gets no entry, so it needs no quota. Its requests are answered as expired.
+		isNewID := t.Find(g.Client) == nil && !known[string(g.Client)] && !t.isRetired(string(g.Client))
+		if !isNewID {
+			continue
+		}
+
+		name := string(request.NameOf(g.Client))
+		if !t.takeID(g, name, added[name], latest) {
+			skipped = append(skipped, i)
+			continue
+		}
+		added[name]++
+		known[string(g.Client)] = true
 	}
 	return skipped
 }
@@ -43,7 +52,9 @@ func (t *Table) authorize(g *request.GroupView, latest *message.Params) bool {
 	if string(name) == request.AdminClient {
 		return t.authorizeAdmin(g, latest)
 	}
-	c, key := t.byName[string(name)], request.Key(g.Signer())
+
+	c := t.byName[string(name)]
+	key := request.Key(g.Signer())
 	unknown := c == nil || c.grant == nil || c.grant.Key != key
 	return !unknown && c.grant.Rights&request.RightSubmit != 0
 }
@@ -59,12 +70,17 @@ func (t *Table) takeID(g *request.GroupView, name string, added int, latest *mes
 
 // authorizeAdmin reports whether the signer of g, a group under the name "admin", may submit it.
 func (t *Table) authorizeAdmin(g *request.GroupView, latest *message.Params) bool {
-	key, r := request.Key(g.Signer()), AdminRulesOf(latest)
+	key := request.Key(g.Signer())
+	adminRules := AdminRulesOf(latest)
 	if slices.Contains(t.cfg.Admins, key) {
-		return r.Allow(key, string(g.Client))
+		return adminRules.Allow(key, string(g.Client))
 	}
-	return t.grants.holders[key] && t.sparesAdmins(g, 0, latest) &&
-		r.Allow(key, string(g.Client)) && (r.Version == 0 || g.OnlyGrants())
+
+	// Any other signer must be a holder of the admin right, who from version 1 on may only grant and revoke.
+	if !t.grants.holders[key] || !t.sparesAdmins(g, 0, latest) {
+		return false
+	}
+	return adminRules.Allow(key, string(g.Client)) && (adminRules.Version == 0 || g.OnlyGrants())
 }
 
 // sparesAdmins reports whether a holder's group leaves the administrators their client ids and numbers. added is the
@@ -80,28 +96,45 @@ func (t *Table) sparesAdmins(g *request.GroupView, added int, latest *message.Pa
 // so, it charges the id to the signer's quota, if quotas are in force. added is the number of such ids that the batch
 // has introduced so far.
 func (t *Table) takeAdminID(g *request.GroupView, added int, latest *message.Params) bool {
-	a, key := &t.grants, request.Key(g.Signer())
-	switch {
-	case !AdminRulesOf(latest).Separate():
-		room := a.ids[request.AdminClient]+added < AdminIDs ||
-			(string(g.Client) == request.AdminClient && t.cfg.RulesVersion >= rules.RightsSince)
-		if !slices.Contains(t.cfg.Admins, key) {
-			return room && t.sparesAdmins(g, added, latest)
-		}
-		return room ||
-			(string(g.Client) == request.AdminID(key) && (t.cfg.RulesVersion >= rules.RightsSince || g.HasRescue()))
-	case string(g.Client) == request.AdminClient:
+	if !AdminRulesOf(latest).Separate() {
+		return t.mayShareAdminID(g, added, latest)
+	}
+
+	// The id "admin" itself is open to all these keys, and is charged to none.
+	if string(g.Client) == request.AdminClient {
 		return true
 	}
-	switch q := a.quotaOf(key, latest); {
+
+	key := request.Key(g.Signer())
+	switch quota := t.grants.quotaOf(key, latest); {
 	case string(g.Client) == request.AdminID(key):
-		return q.Most > 0
-	case q.Used >= q.Most:
+		// quotaOf has counted this id from the start.
+		return quota.Most > 0
+	case quota.Used >= quota.Most:
 		return false
 	}
-	a.register.UsedIDs[request.AdminID(key)]++
-	a.register.Changed = true
+
+	t.grants.register.UsedIDs[request.AdminID(key)]++
+	t.grants.register.Changed = true
 	return true
+}
+
+// mayShareAdminID decides for takeAdminID while all keys share one pool of AdminIDs client ids.
+func (t *Table) mayShareAdminID(g *request.GroupView, added int, latest *message.Params) bool {
+	key := request.Key(g.Signer())
+	room := t.grants.ids[request.AdminClient]+added < AdminIDs ||
+		(string(g.Client) == request.AdminClient && t.cfg.RulesVersion >= rules.RightsSince)
+	if !slices.Contains(t.cfg.Admins, key) {
+		return room && t.sparesAdmins(g, added, latest)
+	}
+	if room {
+		return true
+	}
+
+	// An administrator gets its own id even if the pool is exhausted, or whoever exhausted it could lock the
+	// administrators out. Before rules.RightsSince, this takes an operation from request.Rescue.
+	isOwnID := string(g.Client) == request.AdminID(key)
+	return isOwnID && (t.cfg.RulesVersion >= rules.RightsSince || g.HasRescue())
 }
 
 // A key may revoke its own name without anybody's approval. The request's client id gets no entry in the client table,
@@ -120,6 +153,7 @@ func (t *Table) takeSelfRevocation(g *request.GroupView, latest *message.Params)
 	if !ok || !t.RevokesItself(&request.Grant{Name: name}, request.Key(g.Signer()), latest) {
 		return false
 	}
+
 	mark := revocationMark(g.Signer())
 	if number < t.number(mark) {
 		return false

@@ -17,6 +17,7 @@ func (t *Table) Open(g *request.GroupView, known *Client, n uint64) *Client {
 	if known == nil && t.isRetired(string(g.Client)) {
 		return retiredClient(string(g.Client))
 	}
+
 	c := t.open(g.Client, known, n)
 	if c.reported != n {
 		c.reported = n
@@ -33,15 +34,18 @@ func (t *Table) StoreResult(c *Client, x uint64, value []byte) {
 	if x < c.low {
 		return
 	}
+
 	p := c.writablePage(x)
 	i := x % PageSize
 	if len(value) > min(t.cfg.MaxCachedResult, t.cfg.ReplyBytes) {
 		t.storeTombstone(c, p, i, value)
 		return
 	}
+
 	p.putValue(i, false, value)
 	c.bytes += len(value)
 	c.keptFrom = min(c.keptFrom, p.index)
+
 	for c.bytes > t.cfg.ReplyBytes {
 		p, i := c.lowestKept()
 		c.bytes -= len(p.value(i))
@@ -59,17 +63,23 @@ func (t *Table) storeTombstone(c *Client, p *page, i uint64, value []byte) {
 // EndBatch completes batch n. It returns the windows that the batch has changed or removed and, if clients have keys,
 // the name of each client id that it has evicted or retired.
 func (t *Table) EndBatch(n uint64) (windows []consensus.Window, goneIDs []string) {
+	// The register is stored first, because rebuilding the index of grants reloads it from the table.
 	t.Flush(n)
+
 	if t.cfg.Limits.Signed {
 		goneIDs = t.uncountEvicted()
 	}
 	windows = t.windowsOf(t.opened, t.evicted)
+
 	t.dropRetired()
 	for _, c := range t.retired {
 		goneIDs = append(goneIDs, request.NameOf(c.name))
 		windows = append(windows, consensus.Window{Client: c.name, Gone: true})
 	}
-	t.opened, t.retired, t.evicted = emptied(t.opened), emptied(t.retired), emptied(t.evicted)
+
+	t.opened = emptied(t.opened)
+	t.retired = emptied(t.retired)
+	t.evicted = emptied(t.evicted)
 	return windows, goneIDs
 }
 
@@ -96,6 +106,8 @@ func (t *Table) windowsOf(clients []*Client, evicted []string) (out []consensus.
 	for _, name := range evicted {
 		out = append(out, consensus.Window{Client: name, Gone: true})
 	}
+
+	// The bits are copied, into one allocation, because later batches change those in the table.
 	bits := make([]uint64, 0, len(clients)*t.cfg.ClientWindow/64)
 	for _, c := range clients {
 		if !c.evicted {

@@ -29,17 +29,24 @@ func (r *resultCache) add(client string, number, session, n uint64, value []byte
 	if len(value)+resultOverhead > r.limit {
 		return
 	}
-	e := &recentResult{key: resultKey{
-		client: client,
-		number: number,
-	}, session: session, n: n, value: bytes.Clone(value)}
+
+	e := &recentResult{
+		key:     resultKey{client: client, number: number},
+		session: session,
+		n:       n,
+		value:   bytes.Clone(value),
+	}
 	r.results[e.key] = e
 	r.order = append(r.order, e)
 	r.bytes += len(value) + resultOverhead
+
 	for r.bytes > r.limit {
 		old := r.order[0]
-		r.order[0], r.order = nil, r.order[1:]
+		r.order[0] = nil
+		r.order = r.order[1:]
 		r.bytes -= len(old.value) + resultOverhead
+
+		// A newer result may have taken over the key, for example after the client was evicted and returned.
 		if r.results[old.key] == old {
 			delete(r.results, old.key)
 		}

@@ -33,20 +33,25 @@ func (t *Table) CheckGrant(g request.Grant, limit Limit) (more int, err error) {
 	case g.Rights == 0 && old.Rights == 0 && !t.takesFromManager(g.Name):
 		return 0, rules.NothingGranted.In(version).Err(g.Name)
 	case g.Rights == 0:
+		// A revoked name keeps its entries, and therefore its reservation.
 		g.IDs = old.IDs
 	case owner != nil && owner.name != g.Name:
 		return 0, rules.KeyTaken.In(version).Err(owner.name)
 	case owner == nil && version >= rules.GuardedGrantsSince && t.number(revocationMark(g.Key[:])) > 0:
 		return 0, rules.KeyDisowned.Err(g.Name)
 	}
+
 	before := t.grants.reservation(&old)
 	more = t.grants.reservation(&g) - before
 	if t.byName[g.Name] == nil && t.grants.ids[g.Name] >= int(g.IDs) {
-		more++ // The name has ids of the form name/… from before clients had keys, and now needs its own entry too.
+		// The name has ids of the form name/… from before clients had keys, and now needs its own entry too.
+		more++
 	}
+
 	left := limit.most - limit.admins - t.grants.reserved
 	if version >= rules.RightsSince {
-		left = max(left, 0) // An overfull table must not prevent a revocation.
+		// An overfull table must not prevent a revocation.
+		left = max(left, 0)
 	}
 	if more > left {
 		return 0, rules.TooManyIDs.In(version).Err(g.IDs, g.Name, limit.most, left+before)
@@ -67,20 +72,26 @@ func (t *Table) ChangeGrant(g request.Grant, manager string, n uint64, limit Lim
 	if err != nil {
 		return nil, err
 	}
-	c, old := t.byName[g.Name], t.GrantOf(g.Name)
+
+	c := t.byName[g.Name]
+	old := t.GrantOf(g.Name)
 	if g.Rights == 0 {
 		g.IDs = old.IDs
 	}
+
 	before := t.grants.reservation(&old)
 	t.grants.reserved += more
 	t.grants.setManager(g.Name, manager, before, before+more)
-	if (c == nil || c.grant == nil) && t.grants.ids[g.Name] > 0 {
+
+	firstGrant := c == nil || c.grant == nil
+	if firstGrant && t.grants.ids[g.Name] > 0 {
 		// The name has entries from before clients had keys. Protect them from eviction.
-		for _, x := range t.byAge {
-			x.granted = x.granted || request.NameOf(x.name) == g.Name
+		for _, entry := range t.byAge {
+			entry.granted = entry.granted || request.NameOf(entry.name) == g.Name
 		}
 		heap.Init(&t.byAge)
 	}
+
 	c = t.open([]byte(g.Name), c, n)
 	if old.Rights != 0 {
 		delete(t.grants.owners, old.Key)
@@ -91,7 +102,9 @@ func (t *Table) ChangeGrant(g request.Grant, manager string, n uint64, limit Lim
 	c.saved = false
 	t.grants.index(c)
 	t.regranted = append(t.regranted, g)
-	if old.Rights != 0 && (old.Key != g.Key || old.Rights&^g.Rights != 0) {
+
+	losesKeyOrRights := old.Rights != 0 && (old.Key != g.Key || old.Rights&^g.Rights != 0)
+	if losesKeyOrRights {
 		return t.losers(&old, &g), nil
 	}
 	return nil, nil
@@ -106,10 +119,12 @@ func (t *Table) losers(old, g *request.Grant) []string {
 	if t.cfg.RulesVersion >= rules.RightsSince && old.Key != g.Key {
 		all = append(all, request.OwnerOf(request.RevocationID(old.Key, old.Name))+"/")
 	}
+
 	switch {
 	case old.Rights&request.RightAdmin == 0:
 		return all
-	case t.cfg.RulesVersion == 0: // A holder may use any of the administrators' ids.
+	case t.cfg.RulesVersion == 0:
+		// A holder may use any of the administrators' ids.
 		return append(all, request.AdminClient)
 	}
 	return append(all, request.AdminClient+"/", request.AdminID(old.Key)+"/")

@@ -48,7 +48,8 @@ type Client struct {
 // appendHead appends the fields that begin a client's digest, its piece in a transfer, and its value on disk.
 func (c *clientState) appendHead(b []byte) []byte {
 	b = crypto.AppendString(b, c.name)
-	return crypto.AppendU64(crypto.AppendU64(b, c.low), c.lastN)
+	b = crypto.AppendU64(b, c.low)
+	return crypto.AppendU64(b, c.lastN)
 }
 
 func newClient(name string, w uint64) *Client {
@@ -66,24 +67,31 @@ func (c *Client) Leaf() crypto.Digest { return c.leaf }
 // the ring holds an older page, that page is below the window and is reused.
 func (c *Client) writablePage(x uint64) *page {
 	index := x / PageSize
-	p := &c.pages[index%uint64(len(c.pages))]
+	slot := &c.pages[index%uint64(len(c.pages))]
 	switch {
-	case *p == nil:
-		*p = &page{version: c.version}
-	case (*p).version != c.version: // A copy of the client shares the page, so it must not be modified.
-		q := **p
-		q.version = c.version
-		q.shared = uint8(len(q.replies))
-		q.bufShared = true
-		*p = &q
+	case *slot == nil:
+		*slot = &page{version: c.version}
+	case (*slot).version != c.version:
+		// A copy of the client shares the page, so it must not be modified. Only the struct is copied here. The
+		// replies and results stay shared until a change would overwrite them.
+		own := **slot
+		own.version = c.version
+		own.shared = uint8(len(own.replies))
+		own.bufShared = true
+		*slot = &own
 	}
-	(*p).index, (*p).clean, (*p).saved = index, false, false
-	return *p
+
+	p := *slot
+	p.index = index
+	p.clean = false
+	p.saved = false
+	return p
 }
 
 // bitsOf returns the word of c.bits for the page with the given index.
 func (c *Client) bitsOf(index uint64) *uint64 { return &c.bits[index%uint64(len(c.bits))] }
 
+// executed reports whether x is in the window and has been executed.
 func (c *Client) executed(x uint64) bool {
 	return x >= c.low && x < c.low+c.w && *c.bitsOf(x / PageSize)&(1<<(x%PageSize)) != 0
 }
@@ -96,6 +104,7 @@ func (c *Client) reply(x uint64) *reply { return c.pages.find(x / PageSize).repl
 func (c *Client) Admit(x, session, n uint64, r *request.Result) (run bool) {
 	switch {
 	case x < c.low:
+		// The table no longer knows whether x was executed, so executing it now might be the second time.
 		r.Number = x
 		r.Status = request.StatusExpired
 		return false
@@ -103,8 +112,10 @@ func (c *Client) Admit(x, session, n uint64, r *request.Result) (run bool) {
 		*r = c.outcome(x, session)
 		return false
 	case x >= c.low+c.w:
+		// The window moves just far enough to hold x. The numbers that it leaves are closed, executed or not.
 		c.slide(x - c.w + 1)
 	}
+
 	r.N = n
 	r.Number = x
 	r.Status = request.StatusOK
@@ -113,13 +124,15 @@ func (c *Client) Admit(x, session, n uint64, r *request.Result) (run bool) {
 
 // outcome returns the outcome of executed number x, as seen by a request in the given session. It copies the value.
 func (c *Client) outcome(x, session uint64) request.Result {
-	s := c.reply(x)
-	if s.session != session {
-		return request.Result{N: s.n, Number: x, Status: request.StatusRejected}
+	stored := c.reply(x)
+	if stored.session != session {
+		// Another session has used the number, so the stored result belongs to a different request.
+		return request.Result{N: stored.n, Number: x, Status: request.StatusRejected}
 	}
-	r := request.Result{N: s.n, Number: x, Status: s.status, Tombstone: s.tombstone}
+
+	r := request.Result{N: stored.n, Number: x, Status: stored.status, Tombstone: stored.tombstone}
 	value := c.pages.find(x / PageSize).value(x % PageSize)
-	if s.tombstone {
+	if stored.tombstone {
 		copy(r.Digest[:], value)
 		r.Size = binary.BigEndian.Uint64(value[len(r.Digest):])
 	} else {
@@ -130,13 +143,17 @@ func (c *Client) outcome(x, session uint64) request.Result {
 
 // slide closes all numbers below low.
 func (c *Client) slide(low uint64) {
-	for i := c.low / PageSize; i < c.low/PageSize+uint64(len(c.pages)) && i*PageSize < low; i++ {
+	// However far the window jumps, only the pages of the old window can hold anything.
+	first := c.low / PageSize
+	for i := first; i < first+uint64(len(c.pages)) && i*PageSize < low; i++ {
 		below := min(low-i*PageSize, PageSize)
 		if c.pages.find(i) != nil {
 			c.bytes -= c.writablePage(i * PageSize).removeBelow(below)
 		}
+
 		gone := uint64(1)<<below - 1
-		if i == c.low/PageSize { // The lower bits of this word belong to the window's last page.
+		if i == first {
+			// The bits wrap around, so the lower ones of this word belong to the window's last page.
 			gone &^= 1<<(c.low%PageSize) - 1
 		}
 		*c.bitsOf(i) &^= gone

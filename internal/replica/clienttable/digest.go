@@ -19,14 +19,19 @@ const (
 // last checkpoint.
 func (t *Table) firstChange(c *Client) {
 	if len(t.versions) > 0 && c.version != t.version {
+		// Only the ring is cloned. The pages keep their old version, which tells writablePage to copy each of them when
+		// it first changes.
 		c.version = t.version
-		m := c.clientState
-		m.pages = slices.Clone(m.pages)
-		t.versions[len(t.versions)-1].copies[c] = &m
+		frozen := c.clientState
+		frozen.pages = slices.Clone(frozen.pages)
+		t.versions[len(t.versions)-1].copies[c] = &frozen
+
+		// If the digest in progress has yet to hash the client, it must hash the state at the checkpoint.
 		if c.unhashed != nil {
-			c.unhashed = &m
+			c.unhashed = &frozen
 		}
 	}
+
 	if !c.changed {
 		c.changed = true
 		t.changed = append(t.changed, c)
@@ -37,6 +42,7 @@ func (t *Table) firstChange(c *Client) {
 // estimate of the work, measured in client leaves.
 func (t *Table) BeginDigest() (v *Version, work int) {
 	work = t.updateTree() / nodesPerLeaf
+
 	for _, c := range t.changed {
 		c.changed = false
 		if !c.evicted && !c.clean {
@@ -46,6 +52,7 @@ func (t *Table) BeginDigest() (v *Version, work int) {
 		}
 	}
 	t.changed = emptied(t.changed)
+
 	return t.BeginVersion(), work
 }
 
@@ -66,9 +73,12 @@ func (c *clientState) changedPages() (changed int) {
 func (t *Table) updateTree() (moved int) {
 	old := t.hashed
 	t.hashed = t.sortedClients()
+
+	// A sorted list is never modified, so the same slice means the same clients.
 	if len(old) == len(t.hashed) && (len(old) == 0 || &old[0] == &t.hashed[0]) {
 		return 0
 	}
+
 	t.tree.Resize(len(t.hashed))
 	for i, c := range t.hashed {
 		if i >= len(old) || old[i] != c {
@@ -82,10 +92,12 @@ func (t *Table) updateTree() (moved int) {
 
 // updateLeaf hashes c as it was when the digest began, and stores the leaf in c, in its copy and in the tree.
 func (t *Table) updateLeaf(c *Client) {
-	m := c.unhashed
-	m.leaf = t.hashClient(m)
-	c.leaf = m.leaf
-	c.clean = m == &c.clientState
+	state := c.unhashed
+	state.leaf = t.hashClient(state)
+	c.leaf = state.leaf
+
+	// If a copy was hashed, the client may have changed since, and the next digest has to hash it again.
+	c.clean = state == &c.clientState
 	c.unhashed = nil
 	t.tree.Set(c.leafIndex, c.leaf)
 }
@@ -93,18 +105,22 @@ func (t *Table) updateLeaf(c *Client) {
 // Digest hashes about limit leaves, or an equivalent number of pages or tree nodes. It reports whether the digest
 // is complete.
 func (t *Table) Digest(limit int) (done bool) {
+	// The pages of all the chosen clients are hashed before their leaves, so that clients with few changed pages still
+	// fill the groups that are hashed at once.
 	rest := len(t.unhashed)
 	for ; rest > 0 && limit > 0; rest-- {
-		m := t.unhashed[rest-1].unhashed
-		limit -= m.hashWork()
-		t.pages.add(t.cfg.Cluster, m.pages)
+		state := t.unhashed[rest-1].unhashed
+		limit -= state.hashWork()
+		t.pages.add(t.cfg.Cluster, state.pages)
 	}
 	t.pages.flush(t.cfg.Cluster)
+
 	for _, c := range t.unhashed[rest:] {
 		t.updateLeaf(c)
 	}
 	clear(t.unhashed[rest:])
 	t.unhashed = t.unhashed[:rest]
+
 	return rest == 0 && t.tree.Step(max(limit, 1)*nodesPerLeaf)
 }
 
@@ -116,6 +132,7 @@ func (t *Table) Root() crypto.Digest { return t.tree.Root() }
 func (t *Table) hashClient(c *clientState) crypto.Digest {
 	t.pages.add(t.cfg.Cluster, c.pages)
 	t.pages.flush(t.cfg.Cluster)
+
 	pages := t.pageDigests[:0]
 	for i := range uint64(len(c.pages)) {
 		if p := c.pages.find(c.low/PageSize + i); p != nil {
@@ -124,6 +141,7 @@ func (t *Table) hashClient(c *clientState) crypto.Digest {
 	}
 	t.pageDigests = pages
 	root := t.cfg.Cluster.MerkleRoot(pages)
+
 	b := append(c.appendHead(t.scratch[:0]), root[:]...)
 	if c.grant != nil {
 		b = c.grant.Append(b)

@@ -32,12 +32,14 @@ func (t *Table) TakeUnsaved(all bool) (list []Unsaved) {
 		c.saved = true
 		list = append(list, Unsaved{ID: c.id, Client: c})
 	}
+
 	if !all {
 		for _, id := range t.evictedIDs {
 			list = append(list, Unsaved{ID: id})
 		}
 	}
 	t.evictedIDs = nil
+
 	slices.SortFunc(list, func(a, b Unsaved) int { return cmp.Compare(a.ID, b.ID) })
 	return list
 }
@@ -47,10 +49,10 @@ func (t *Table) LastID() uint64 { return t.nextID }
 
 // AppendEntry appends the entry on disk of c, as c was in v.
 func (v *Version) AppendEntry(b []byte, c *Client) []byte {
-	m := v.stateOf(c)
-	b = m.appendHead(b)
-	if m.grant != nil {
-		b = m.grant.Append(b)
+	state := v.stateOf(c)
+	b = state.appendHead(b)
+	if state.grant != nil {
+		b = state.grant.Append(b)
 	}
 	return b
 }
@@ -58,20 +60,25 @@ func (v *Version) AppendEntry(b []byte, c *Client) []byte {
 // SavePages calls write for each page on disk that differs from c as it was in v, or for every page if all is set.
 // page is nil if the page is to be deleted, and is valid only during the call.
 func (v *Version) SavePages(c *Client, all bool, write func(index uint64, page []byte)) {
-	t, m := v.table, v.stateOf(c)
-	first := m.low / PageSize
-	pages := uint64(len(m.pages))
-	if c.onDisk > 0 { // Delete the pages that have fallen below the window or become empty.
+	t := v.table
+	state := v.stateOf(c)
+	first := state.low / PageSize
+	pages := uint64(len(state.pages))
+
+	// Delete the pages that have fallen below the window. The window's first page may have become empty too, but no
+	// later one can have, because outcomes are removed only from the bottom.
+	if c.onDisk > 0 {
 		old := (c.onDisk - 1) / PageSize
 		for i := old; i < old+pages && i <= first; i++ {
-			if i == first && m.pages.find(i) != nil {
+			if i == first && state.pages.find(i) != nil {
 				break
 			}
 			write(i, nil)
 		}
 	}
+
 	for i := first; i < first+pages; i++ {
-		p := m.pages.find(i)
+		p := state.pages.find(i)
 		if p == nil || (p.saved && !all) {
 			continue
 		}
@@ -79,7 +86,8 @@ func (v *Version) SavePages(c *Client, all bool, write func(index uint64, page [
 		write(i, t.scratch)
 		p.saved = true
 	}
-	c.onDisk = m.low + 1
+
+	c.onDisk = state.low + 1
 }
 
 // A Loader reads the clients from disk: first all entries and then all pages, both in the order of their on-disk ids.
@@ -100,7 +108,11 @@ func (t *Table) NewLoader(lastID uint64) *Loader {
 func (l *Loader) AddEntry(id uint64, entry []byte) error {
 	r := crypto.NewReader(entry)
 	c := newClient(string(r.Bytes()), uint64(l.table.cfg.ClientWindow))
-	c.id, c.low, c.lastN = id, r.U64(), r.U64()
+	c.id = id
+	c.low = r.U64()
+	c.lastN = r.U64()
+
+	// Anything that follows is the grant.
 	if rest := entry[len(entry)-r.Len():]; r.Err() == nil && len(rest) > 0 {
 		g, err := request.ReadGrant(c.name, rest)
 		if err != nil {
@@ -111,6 +123,7 @@ func (l *Loader) AddEntry(id uint64, entry []byte) error {
 	if r.Err() != nil || c.low > request.MaxNumber || id > l.table.nextID {
 		return fmt.Errorf("entry %d of the client table is malformed", id)
 	}
+
 	c.age = c.lastN
 	c.onDisk = c.low + 1
 	c.saved = true
@@ -120,12 +133,14 @@ func (l *Loader) AddEntry(id uint64, entry []byte) error {
 
 // AddPage adds a page to the client with the given on-disk id.
 func (l *Loader) AddPage(id, index uint64, page []byte) error {
+	// Pages arrive in the same order as the entries did, so the search for the owner never has to go back.
 	for l.next < len(l.clients) && l.clients[l.next].id < id {
 		l.next++
 	}
 	if l.next == len(l.clients) || l.clients[l.next].id != id {
 		return fmt.Errorf("the client table has page %d of entry %d, but lacks that entry", index, id)
 	}
+
 	c := l.clients[l.next]
 	if err := c.addPage(page); err != nil || c.pages.find(index) == nil {
 		return fmt.Errorf("page %d of client %q is malformed", index, c.name)

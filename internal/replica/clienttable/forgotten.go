@@ -57,6 +57,9 @@ func (t *Table) mayHaveForgotten(id string) bool {
 	if t.forgotten.has(id) {
 		return true
 	}
+
+	// The filter knows only the evictions that this process has carried out. If there may have been others, every
+	// client is in doubt unless its name is protected from eviction.
 	name := request.NameOf(id)
 	owner := t.byName[name]
 	neverEvicted := t.cfg.Limits.Signed && (name == request.AdminClient || (owner != nil && owner.grant != nil))
@@ -71,10 +74,13 @@ func (t *Table) mayHaveEvicted() bool {
 		return false
 	case len(t.byName) >= t.cfg.MaxClients:
 		return true
-	case t.cfg.Limits.Signed: // Only the clients from before the cluster had keys can be evicted.
+	case t.cfg.Limits.Signed:
+		// Only the clients from before the cluster had keys can be evicted.
 		return slices.ContainsFunc(t.sorted, func(c *Client) bool { return !c.granted })
 	}
-	return t.cfg.Epoch > 0 && !t.cfg.Remembers // Without keys, only a seal or a restore raises the limit.
+
+	// Without keys, only a seal or a restore raises the limit.
+	return t.cfg.Epoch > 0 && !t.cfg.Remembers
 }
 
 // Remembers reports whether it is certain that the cluster has never evicted a client.

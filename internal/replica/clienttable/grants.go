@@ -32,7 +32,9 @@ func (a *grants) add(c *Client) {
 	name := request.NameOf(c.name)
 	a.ids[name]++
 	a.newIDs = append(a.newIDs, name)
-	c.granted = true // If the name had no grant, the client's group would have been skipped.
+
+	// If the name had no grant, the client's group would have been skipped.
+	c.granted = true
 }
 
 // replace rebuilds the index from the entries of a table.
@@ -41,23 +43,28 @@ func (a *grants) replace(table []*Client) {
 		owners: make(map[request.Key]*Client), holders: make(map[request.Key]bool),
 		ids: make(map[string]int), managedIDs: make(map[string]int),
 	}
+
 	known := map[string]bool{request.AdminClient: true}
-	var stored *Client
+	var registerEntry *Client
 	for _, c := range table {
 		a.ids[request.NameOf(c.name)]++
 		if c.grant != nil {
 			known[c.name] = true
 		}
 		if c.name == registerID {
-			stored = c
+			registerEntry = c
 		}
 	}
-	a.register = loadRegister(stored)
+	a.register = loadRegister(registerEntry)
+
+	// A second pass is needed, because a reservation depends on the final count of the name's entries, and its manager
+	// comes from the register.
 	for _, c := range table {
 		c.granted = known[request.NameOf(c.name)]
 		if c.grant == nil {
 			continue
 		}
+
 		a.reserved += a.reservation(c.grant)
 		if manager := a.register.Managers[c.name]; manager != "" {
 			a.managedIDs[manager] += a.reservation(c.grant)
@@ -81,18 +88,20 @@ func (t *Table) mayEvict() bool {
 // would produce. Until the batch ends, the evicted entries still count, as they did in earlier releases, whose logs
 // may be replayed.
 func (t *Table) uncountEvicted() (names []string) {
-	a := &t.grants
+	index := &t.grants
 	for _, id := range t.evicted {
 		name := request.NameOf(id)
 		names = append(names, name)
-		a.ids[name]--
-		if a.ids[name] == 0 {
-			delete(a.ids, name)
+		index.ids[name]--
+		if index.ids[name] == 0 {
+			delete(index.ids, name)
 		}
+
 		// If the batch granted the name after the eviction, it has reserved too many entries.
-		a.stale = a.stale || t.GrantOf(name).IDs > 0
+		index.stale = index.stale || t.GrantOf(name).IDs > 0
 	}
-	if a.stale {
+
+	if index.stale {
 		t.reindex()
 	}
 	return names
@@ -100,9 +109,12 @@ func (t *Table) uncountEvicted() (names []string) {
 
 // reindex rebuilds the index of grants at the end of a batch.
 func (t *Table) reindex() {
+	// The new ids cannot be rebuilt from the table, and TakeNewIDs may not have returned them yet.
 	newIDs := t.grants.newIDs
 	t.grants.replace(t.byAge)
 	t.grants.newIDs = newIDs
+
+	// The rebuild may have changed which clients count as granted, and with that their order in the heap.
 	heap.Init(&t.byAge)
 }
 

@@ -34,11 +34,15 @@ func (t *Table) CheckHolder(holder, g *request.Grant, reviewed *register.Registe
 		return rules.NotManaged.Err(g.Name, holder.Name)
 	case g.Rights == 0:
 		return nil
-	case g.Rights&request.RightAdmin != 0: // The new holder would bring a quota of its own.
+	case g.Rights&request.RightAdmin != 0:
+		// The new holder would bring a quota of its own.
 		return rules.AdminRight.Err()
 	case reviewed.Preempts(&old, g):
 		return rules.NameProposed.Err(g.Name)
 	}
+
+	// The names that a holder manages share the holder's own number of ids. A grant that reserves no more than before
+	// is allowed even if that number is already exceeded.
 	before := t.grants.reservation(&old)
 	after := t.grants.reservation(g)
 	left := int(holder.IDs) - t.grants.managedIDs[holder.Name] + before
@@ -53,6 +57,7 @@ func (a *grants) setManager(name, manager string, before, after int) {
 	r := &a.register
 	former := r.Managers[name]
 	r.Changed = r.Changed || former != manager
+
 	if former != "" {
 		a.managedIDs[former] -= before
 		delete(r.Managers, name)

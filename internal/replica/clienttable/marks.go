@@ -17,6 +17,8 @@ func (t *Table) saveNarrowRights() {
 	for _, g := range t.regranted {
 		key := narrowKey(g.Name)
 		narrow := uint64(g.Rights & request.NarrowRights)
+
+		// A missing mark reads as 0, so a name that has never had narrow rights adds nothing to the state.
 		if t.number(key) != narrow {
 			t.setNumber(key, narrow)
 		}
@@ -28,7 +30,8 @@ func (t *Table) saveNarrowRights() {
 func (t *Table) loadNarrowRights(clients []*Client) {
 	for _, c := range clients {
 		if c.grant != nil {
-			g := *c.grant // A transfer keeps the entries whose leaves match, and their narrow rights may be outdated.
+			// A transfer keeps the entries whose leaves match, and their narrow rights may be outdated.
+			g := *c.grant
 			g.Rights = g.Rights&^request.NarrowRights | request.Rights(t.number(narrowKey(c.name)))
 			c.grant = &g
 		}

@@ -19,6 +19,7 @@ func (h *pageHasher) add(c crypto.ClusterID, ring pageRing) {
 		if !p.needsDigest() {
 			continue
 		}
+
 		h.buf = p.append(h.buf)
 		h.pages = append(h.pages, p)
 		h.ends = append(h.ends, len(h.buf))
@@ -28,10 +29,12 @@ func (h *pageHasher) add(c crypto.ClusterID, ring pageRing) {
 	}
 }
 
+// flush hashes the queued pages.
 func (h *pageHasher) flush(c crypto.ClusterID) {
 	if len(h.pages) == 0 {
 		return
 	}
+
 	var bodies [crypto.HashesAtOnce][]byte
 	var sums [crypto.HashesAtOnce]crypto.Digest
 	start := 0
@@ -39,11 +42,13 @@ func (h *pageHasher) flush(c crypto.ClusterID) {
 		bodies[i] = h.buf[start:end]
 		start = end
 	}
+
 	c.HashAll(crypto.TagClientPage, sums[:], nil, bodies[:len(h.pages)])
 	for i, p := range h.pages {
 		p.digest = sums[i]
 		p.clean = true
 	}
+
 	h.pages = emptied(h.pages)
 	h.ends = h.ends[:0]
 	h.buf = h.buf[:0]

@@ -23,19 +23,25 @@ func (v *Version) Piece(i int) []byte { return appendClient(nil, v.stateOf(v.cli
 func (c *Client) AppendPiece(b []byte) []byte { return appendClient(b, &c.clientState, 0) }
 
 // appendClient appends the encoding of a client, including only the outcomes from batches above since.
-func appendClient(b []byte, m *clientState, since uint64) []byte {
-	b = m.appendHead(b)
-	if m.grant != nil {
-		b = crypto.AppendBytes(b, m.grant.Append(crypto.AppendU64(nil, grantPage)))
+func appendClient(b []byte, state *clientState, since uint64) []byte {
+	b = state.appendHead(b)
+	if state.grant != nil {
+		grant := state.grant.Append(crypto.AppendU64(nil, grantPage))
+		b = crypto.AppendBytes(b, grant)
 	}
-	for i := range uint64(len(m.pages)) {
-		p := m.pages.find(m.low/PageSize + i)
+
+	for i := range uint64(len(state.pages)) {
+		p := state.pages.find(state.low/PageSize + i)
 		if p == nil {
 			continue
 		}
-		at := len(b) + 4 // Leave room for the length.
-		b = p.appendSince(slices.Grow(b, 64+len(p.buf)+32*len(p.replies))[:at], since)
-		if len(b) == at+8 { // The page has no such outcomes, only its index, so leave it out.
+
+		// Leave room for the page's length, which is known only once it has been encoded.
+		at := len(b) + 4
+		b = slices.Grow(b, 64+len(p.buf)+32*len(p.replies))
+		b = p.appendSince(b[:at], since)
+		if len(b) == at+8 {
+			// The page has no such outcomes, only its index, so leave it out.
 			b = b[:at-4]
 		} else {
 			binary.BigEndian.PutUint32(b[at-4:], uint32(len(b)-at))
@@ -59,6 +65,7 @@ func (t *Table) verifyClient(leaf crypto.Digest, c *Client) (*Client, error) {
 	if got := t.hashClient(&c.clientState); got != leaf {
 		return nil, fmt.Errorf("client %q hashes to %s, but the certified state has %s", c.name, got, leaf)
 	}
+
 	c.leaf = leaf
 	c.clean = true
 	return c, nil
@@ -70,6 +77,7 @@ func (t *Table) DecodePiece(piece []byte) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.leaf = t.hashClient(&c.clientState)
 	c.clean = true
 	return c, nil
@@ -79,26 +87,30 @@ func (t *Table) parseClient(piece []byte) (*Client, error) {
 	r := crypto.NewReader(piece)
 	name := r.Bytes()
 	c := newClient(string(name), uint64(t.cfg.ClientWindow))
-	c.low, c.lastN = r.U64(), r.U64()
+	c.low = r.U64()
+	c.lastN = r.U64()
 	c.age = c.lastN
 	if r.Err() != nil || c.low > request.MaxNumber {
 		return nil, errClientPiece
 	}
+
 	for r.Len() > 0 && r.Err() == nil {
 		part := r.Bytes()
-		p := crypto.NewReader(part)
-		if p.U64() != grantPage {
+		partReader := crypto.NewReader(part)
+		if partReader.U64() != grantPage {
 			if err := c.addPage(part); err != nil {
 				return nil, err
 			}
 			continue
 		}
-		g, err := request.ReadGrant(c.name, part[len(part)-p.Len():])
+
+		g, err := request.ReadGrant(c.name, part[len(part)-partReader.Len():])
 		if err != nil || c.grant != nil {
 			return nil, errClientPiece
 		}
 		c.grant = &g
 	}
+
 	if err := r.Done(); err != nil {
 		return nil, fmt.Errorf("client: %w", err)
 	}
@@ -113,6 +125,7 @@ func (c *Client) addPage(b []byte) error {
 	if r.Err() != nil || index < first || index >= first+uint64(len(c.pages)) {
 		return errClientPiece
 	}
+
 	p := c.writablePage(index * PageSize)
 	for r.Len() > 0 && r.Err() == nil {
 		x := r.U64()
@@ -120,13 +133,15 @@ func (c *Client) addPage(b []byte) error {
 		if x < c.low || x >= c.low+c.w || x/PageSize != index || c.executed(x) {
 			return errClientPiece
 		}
-		e := reply{n: r.U64(), session: r.U64(), status: request.Status(r.U8())}
+
+		outcome := reply{n: r.U64(), session: r.U64(), status: request.Status(r.U8())}
 		kind := r.U8()
 		if kind > 1 {
 			return errClientPiece
 		}
-		c.addReply(x, e)
-		if kind == 1 {
+
+		c.addReply(x, outcome)
+		if isTombstone := kind == 1; isTombstone {
 			d := r.Digest()
 			p.putValue(x%PageSize, true, crypto.AppendU64(d[:], r.U64()))
 		} else {

@@ -28,7 +28,8 @@ func (t *Table) ClientInfo(name string) (low, next uint64) {
 // can still be executed.
 func (t *Table) Lookup(name string, session, number uint64) (r request.Result, realSession uint64) {
 	c := t.known(name)
-	switch open := c == nil || (number >= c.low && !c.executed(number)); {
+	open := c == nil || (number >= c.low && !c.executed(number))
+	switch {
 	case open && session == 0 && t.mayHaveForgotten(name):
 		return request.Result{Number: number, Status: request.StatusExpired}, session
 	case open:
@@ -36,11 +37,13 @@ func (t *Table) Lookup(name string, session, number uint64) (r request.Result, r
 	case number < c.low:
 		return request.Result{Number: number, Status: request.StatusExpired}, session
 	}
+
 	realSession = c.reply(number).session
 	if session == 0 {
 		session = realSession
 	}
 	r = c.outcome(number, session)
+
 	if r.Tombstone {
 		// Check the digest, because the cached result may date from a wrong state that has since been replaced.
 		if v, ok := t.cache.find(name, number, session, r.N); ok && t.cfg.Cluster.ValueDigest(v) == r.Digest {
@@ -70,6 +73,7 @@ func (t *Table) IDsFrom(first string, limit int) (ids []string) {
 	if first == name && t.byName[name] != nil {
 		ids = append(ids, name)
 	}
+
 	// Other names, such as "a-b", sort between the name "a" and its ids.
 	at, _ := slices.BinarySearchFunc(all, &Client{clientState: clientState{name: max(first, name+"/")}}, byID)
 	for _, c := range all[at:] {

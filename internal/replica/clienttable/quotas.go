@@ -49,22 +49,26 @@ func (t *Table) AdminQuotas(p *message.Params) map[string]request.Quota {
 // reservedForAdmins returns the number of entries in the client table that the name "admin" may eventually occupy
 // under the agreed values p. newHolders is the number of keys that are about to be granted the admin right.
 func (t *Table) reservedForAdmins(p *message.Params, newHolders int) int {
-	n := t.grants.ids[request.AdminClient]
+	entries := t.grants.ids[request.AdminClient]
 	if !AdminRulesOf(p).Separate() {
-		return max(AdminIDs, n)
+		return max(AdminIDs, entries)
 	}
+
+	// These two ids are charged to no quota.
 	for _, id := range []string{request.AdminClient, registerID} {
 		if t.byName[id] == nil {
-			n++
+			entries++
 		}
 	}
+
+	// Each key may still use the rest of its quota. Its own id counts as used even before it has an entry.
 	for id, q := range t.AdminQuotas(p) { //maporder: a sum
-		n += max(q.Most-q.Used, 0)
+		entries += max(q.Most-q.Used, 0)
 		if t.byName[id] == nil {
-			n++
+			entries++
 		}
 	}
-	return max(AdminIDs, n+newHolders*rules.HolderIDs)
+	return max(AdminIDs, entries+newHolders*rules.HolderIDs)
 }
 
 // Reserved returns the number of entries that are reserved for all names under the agreed values p.

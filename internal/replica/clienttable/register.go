@@ -22,6 +22,7 @@ func loadRegister(c *Client) register.Register {
 	if c == nil || !c.executed(c.low) {
 		return register.New()
 	}
+
 	r, err := register.Decode(c.outcome(c.low, 0).Value)
 	if err != nil {
 		panic(fmt.Sprintf("execution: cannot decode the register of proposals: %v (a bug: please report it)", err))
@@ -37,10 +38,14 @@ func (t *Table) saveRegister(n uint64) {
 		return
 	}
 	r.Changed = false
+
 	c := t.open([]byte(registerID), nil, n)
-	x, value := c.high, r.Encode()
+	x := c.high
+	value := r.Encode()
 	c.slide(x)
 	c.MarkExecuted(x, n, 0, request.StatusOK, 0)
+
+	// StoreResult is bypassed, because it would replace a large register with a tombstone.
 	c.writablePage(x).putValue(x%PageSize, false, value)
 	c.bytes += len(value)
 }

@@ -52,26 +52,36 @@ func (t *Table) Retire(c *Client) string {
 		count += binary.BigEndian.Uint64(before)
 	}
 	counted := t.cfg.Marks.SetMark(key, binary.BigEndian.AppendUint64(nil, count))
-	if !counted || count%rules.RetiredPerID == 0 || !t.cfg.Marks.SetMark(retiredKey(c.name), nil) {
+
+	// Marks are never deleted, so one id in every RetiredPerID keeps its entry, which lets the name's quota bound them
+	// too. An id also keeps its entry if there is no room for a mark. Sliding its window then closes its numbers.
+	marked := false
+	if counted && count%rules.RetiredPerID != 0 {
+		marked = t.cfg.Marks.SetMark(retiredKey(c.name), nil)
+	}
+	if !marked {
 		c.slide(request.MaxNumber)
 		return rules.RetiredButKept.With()
 	}
+
 	t.retired = append(t.retired, c)
 	return rules.Retired.With()
 }
 
 // dropRetired removes the clients that the batch has retired from the table.
 func (t *Table) dropRetired() {
-	a := &t.grants
+	index := &t.grants
 	overQuota := false
 	for _, c := range t.retired {
 		name := request.NameOf(c.name)
-		overQuota = overQuota || a.ids[name] > int(t.GrantOf(name).IDs)
-		a.ids[name]--
+		overQuota = overQuota || index.ids[name] > int(t.GrantOf(name).IDs)
+		index.ids[name]--
 		heap.Remove(&t.byAge, slices.Index(t.byAge, c))
 		t.remove(c)
 	}
-	if overQuota { // An over-quota name reserves as many entries as it has, so its reservation has shrunk.
+
+	// An over-quota name reserves as many entries as it has, so its reservation has shrunk.
+	if overQuota {
 		t.reindex()
 	}
 }

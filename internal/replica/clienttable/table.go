@@ -86,6 +86,7 @@ func (t *Table) Find(name []byte) *Client {
 // If the table is full, open evicts the client that has gone longest without an executed request, breaking ties by
 // id. That choice depends only on replicated data, so all replicas evict the same client.
 func (t *Table) open(name []byte, known *Client, n uint64) *Client {
+	// The known entry may have been evicted since it was found, to make room for another client.
 	c := known
 	if c == nil || c.evicted {
 		c = t.Find(name)
@@ -93,23 +94,29 @@ func (t *Table) open(name []byte, known *Client, n uint64) *Client {
 	if c == nil {
 		c = t.add(string(name), n)
 	}
+
 	t.firstChange(c)
 	return c
 }
 
+// add creates the entry of a client whose first request is in batch n, evicting another if necessary.
 func (t *Table) add(name string, n uint64) *Client {
 	if len(t.byName) >= t.cfg.MaxClients && t.mayEvict() {
 		t.evict()
 	}
+
 	c := newClient(name, uint64(t.cfg.ClientWindow))
 	c.lastN = n
 	c.age = n
-	c.version = t.version
+	c.version = t.version // No existing version contains the client, so none needs a copy of it.
+
 	t.byName[name] = c
 	t.added = append(t.added, c)
 	if len(t.added) > t.cfg.MaxClients {
-		t.sortedClients() // This drops the evicted clients, which keeps added from growing without bound.
+		// Sorting drops the evicted clients, which keeps added from growing without bound.
+		t.sortedClients()
 	}
+
 	if t.cfg.Limits.Signed {
 		t.grants.add(c)
 	}
@@ -123,15 +130,20 @@ func (t *Table) sortedClients() []*Client {
 	if len(t.added) == 0 && !t.removed {
 		return t.sorted
 	}
+
+	// The clients are merged into a new slice, because the versions and the digest still refer to the old one.
 	slices.SortFunc(t.added, byID)
 	list := make([]*Client, 0, len(t.sorted)+len(t.added))
 	old := t.sorted
 	for _, c := range t.added {
 		i, _ := slices.BinarySearchFunc(old, c, byID)
-		list = append(append(list, old[:i]...), c)
+		list = append(list, old[:i]...)
+		list = append(list, c)
 		old = old[i:]
 	}
-	t.sorted = slices.DeleteFunc(append(list, old...), func(c *Client) bool { return c.evicted })
+	list = append(list, old...)
+
+	t.sorted = slices.DeleteFunc(list, func(c *Client) bool { return c.evicted })
 	t.added = emptied(t.added)
 	t.removed = false
 	return t.sorted
@@ -146,6 +158,7 @@ func (t *Table) evict() {
 		heap.Fix(&t.byAge, 0)
 	}
 	heap.Pop(&t.byAge)
+
 	t.remove(c)
 	t.forgotten.add(c.name)
 	t.evicted = append(t.evicted, c.name)
@@ -158,6 +171,7 @@ func (t *Table) remove(c *Client) {
 	if c.id > 0 {
 		t.evictedIDs = append(t.evictedIDs, c.id)
 	}
+
 	delete(t.byName, c.name)
 	c.evicted = true
 	t.lastFound = nil
@@ -194,14 +208,24 @@ func (h *ageHeap) Pop() any {
 func (t *Table) Replace(clients []*Client) {
 	t.loadNarrowRights(clients)
 	*t = Table{
-		cfg: t.cfg, cache: t.cache, forgotten: t.forgotten,
-		byName: make(map[string]*Client, len(clients)), sorted: clients, byAge: slices.Clone(clients),
-		tree: merkle.NewTree(2, t.hashNodes), version: t.version, nextID: t.nextID,
+		cfg:       t.cfg,
+		cache:     t.cache,
+		forgotten: t.forgotten,
+		version:   t.version,
+		nextID:    t.nextID,
+
+		byName: make(map[string]*Client, len(clients)),
+		sorted: clients,
+		byAge:  slices.Clone(clients),
+		tree:   merkle.NewTree(2, t.hashNodes),
 	}
+
 	for _, c := range clients {
 		t.byName[c.name] = c
 	}
 	slices.SortFunc(t.sorted, byID)
+
+	// The grants come first, because mayHaveEvicted and the order of the heap depend on which clients have one.
 	if t.cfg.Limits.Signed {
 		t.grants.replace(clients)
 	}

@@ -21,6 +21,7 @@ func (v *Version) Match(leaves []crypto.Digest, fetched []*Client) []*Client {
 			byLeaf[v.stateOf(c).leaf] = c
 		}
 	}
+
 	list := make([]*Client, len(leaves))
 	for i, leaf := range leaves {
 		list[i] = byLeaf[leaf]
@@ -32,8 +33,9 @@ func (v *Version) Match(leaves []crypto.Digest, fetched []*Client) []*Client {
 // and Rewind puts their state in v in their place.
 func (v *Version) Rewind(list []*Client, leaves []crypto.Digest) {
 	for i, c := range list {
-		if m := v.stateOf(c); m != &c.clientState {
-			old, err := v.table.ParsePiece(m.leaf, appendClient(nil, m, 0))
+		if state := v.stateOf(c); state != &c.clientState {
+			// A copy holds only the replicated state. Encoding and parsing it rebuilds the rest of a Client.
+			old, err := v.table.ParsePiece(state.leaf, appendClient(nil, state, 0))
 			if err != nil {
 				panic(fmt.Sprintf("execution: the checkpoint's copy of a client has changed (a bug: please report it): %v", err))
 			}
@@ -43,6 +45,8 @@ func (v *Version) Rewind(list []*Client, leaves []crypto.Digest) {
 		if c.leaf != leaves[i] {
 			panic("execution: the leaf of a staged client differs from the verified one (a bug: please report it)")
 		}
+
+		// Whatever the old table had noted about digests and saves does not apply to the new one.
 		c.changed = false
 		c.unhashed = nil
 		c.saved = false
@@ -57,10 +61,11 @@ func (t *Table) Holds(c *Client) bool { return t.byName[c.name] == c }
 // with the lowest number among those outcomes whose result is still kept, which tells the peer that the results
 // below it have become tombstones.
 func (v *Version) Difference(i int, since uint64) []byte {
-	m := v.stateOf(v.clients[i])
+	state := v.stateOf(v.clients[i])
+
 	kept := uint64(math.MaxUint64)
-	for i := range uint64(len(m.pages)) {
-		p := m.pages.find(m.low/PageSize + i)
+	for i := range uint64(len(state.pages)) {
+		p := state.pages.find(state.low/PageSize + i)
 		if p == nil {
 			continue
 		}
@@ -70,17 +75,20 @@ func (v *Version) Difference(i int, since uint64) []byte {
 			}
 		}
 	}
-	return appendClient(crypto.AppendU64(nil, kept), m, since)
+	return appendClient(crypto.AppendU64(nil, kept), state, since)
 }
 
 // ParseDifference is like ParsePiece, but for a peer's Difference since the batch of v.
 func (v *Version) ParseDifference(leaf crypto.Digest, d []byte) (*Client, error) {
-	t, r := v.table, crypto.NewReader(d)
+	t := v.table
+	r := crypto.NewReader(d)
 	kept := r.U64()
 	c, err := t.parseClient(d[len(d)-r.Len():])
 	if err != nil {
 		return nil, err
 	}
+
+	// Neither the peer's part nor this replica's own has to be trusted, because the leaf verifies them together.
 	if i, ok := slices.BinarySearchFunc(v.clients, c, byID); ok {
 		t.addOutcomes(c, v.stateOf(v.clients[i]), kept)
 	}
@@ -97,10 +105,13 @@ func (t *Table) addOutcomes(c *Client, own *clientState, kept uint64) {
 		}
 		for left := p.set; left != 0; left &= left - 1 {
 			k := uint64(bits.TrailingZeros64(left))
-			x, r, value := p.index*PageSize+k, p.reply(k), p.value(k)
+			x := p.index*PageSize + k
 			if x < c.low || x >= c.low+c.w || c.executed(x) {
 				continue
 			}
+
+			r := p.reply(k)
+			value := p.value(k)
 			c.addReply(x, reply{n: r.n, session: r.session, status: r.status})
 			to := c.pages.find(p.index)
 			switch {

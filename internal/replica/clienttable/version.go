@@ -36,14 +36,19 @@ func (v *Version) Share() *Version {
 func (v *Version) Release() {
 	t := v.table
 	v.users--
+
+	// Only the oldest versions can simply be dropped, because stateOf looks for copies in all the later ones.
 	for len(t.versions) > 0 && t.versions[0].users == 0 {
 		t.versions = slices.Delete(t.versions, 0, 1)
 	}
+
+	// If too many unused versions remain, merge one into its predecessor. Where both have a copy of a client, the
+	// predecessor's own is the one that it needs.
 	if i := merkle.Surplus(len(t.versions), func(i int) bool { return t.versions[i].users > 0 }); i > 0 {
 		into := t.versions[i-1].copies
-		for c, m := range t.versions[i].copies { //maporder: each entry is handled independently
+		for c, state := range t.versions[i].copies { //maporder: each entry is handled independently
 			if into[c] == nil {
-				into[c] = m
+				into[c] = state
 			}
 		}
 		t.versions = slices.Delete(t.versions, i, i+1)
@@ -58,10 +63,11 @@ func (v *Version) Len() int { return len(v.clients) }
 
 // stateOf returns c as it was in v. The result is valid until c changes.
 func (v *Version) stateOf(c *Client) *clientState {
+	// The first copy made since v shows the client before any later change. If there is none, it has not changed.
 	versions := v.table.versions
 	for _, later := range versions[slices.Index(versions, v):] {
-		if m := later.copies[c]; m != nil {
-			return m
+		if state := later.copies[c]; state != nil {
+			return state
 		}
 	}
 	return &c.clientState
@@ -72,6 +78,7 @@ func (v *Version) Leaves(first, end int) []crypto.Digest {
 	if v.leaves == nil {
 		v.leaves = make([]crypto.Digest, len(v.clients))
 	}
+
 	for i := first; i < end; i++ {
 		if v.leaves[i].IsZero() {
 			v.leaves[i] = v.stateOf(v.clients[i]).leaf
