@@ -68,8 +68,12 @@ func (r *Reader) AppendHistory(out io.Writer, base *History) *HistoryWriter {
 	if base == nil {
 		h.Origin = config.EncodeValues(r.Header.Agreed)
 	} else {
-		h.Origin, h.base, h.Since, h.inherited = base.Origin, base.id, base.Header.State.N, base.Holdings()
+		h.Origin = base.Origin
+		h.base = base.id
+		h.Since = base.Header.State.N
+		h.inherited = base.Holdings()
 	}
+
 	w.write(kindBase, w.history.appendBase(nil))
 	return w
 }
@@ -102,7 +106,9 @@ func (w *HistoryWriter) Add(r *archive.Record) error {
 
 // Close completes the file.
 func (w *HistoryWriter) Close() error {
-	w.history.id, w.state.History = crypto.Digest(w.sum.Sum(nil)), w.history
+	w.history.id = crypto.Digest(w.sum.Sum(nil))
+	w.state.History = w.history
+
 	w.write(kindEnd, w.history.id[:])
 	return w.err
 }

@@ -135,11 +135,16 @@ func (r *Reader) Next() (*execution.Piece, error) {
 
 // checkEnd checks that the whole file has been read.
 func (r *Reader) checkEnd() error {
-	if _, err := r.in.ReadByte(); !errors.Is(err, io.EOF) {
-		r.at = r.size
-		return cmp.Or(err, r.fail(errors.New("there is data after the final record")))
+	_, err := r.in.ReadByte()
+	if errors.Is(err, io.EOF) {
+		return nil
 	}
-	return nil
+
+	r.at = r.size
+	if err != nil {
+		return err
+	}
+	return r.fail(errors.New("there is data after the final record"))
 }
 
 // Raw returns the bytes of the file that were read by NewReader or by the most recent call to Next.
@@ -176,12 +181,15 @@ func (r *Reader) next() (kind message.Component, index uint32, data []byte, err 
 		}
 		return err
 	}
+
 	if err := read(recordHead); err != nil {
 		return 0, 0, nil, r.fail(err)
 	}
 	head := crypto.NewReader(r.record.Bytes()[begin:])
-	kind, index = message.Component(head.U8()), head.U32()
+	kind = message.Component(head.U8())
+	index = head.U32()
 	size := head.U32()
+
 	most := uint32(maxPiece)
 	switch kind {
 	case kindHeader:
@@ -189,10 +197,12 @@ func (r *Reader) next() (kind message.Component, index uint32, data []byte, err 
 	case kindBatch:
 		most = archive.MaxRecord
 	}
-	if (kind > message.History && kind < kindBase) || (kind > kindBatch && kind != kindEnd) || size > most {
+	unknownKind := (kind > message.History && kind < kindBase) || (kind > kindBatch && kind != kindEnd)
+	if unknownKind || size > most {
 		return 0, 0, nil, r.fail(fmt.Errorf("a record of kind %d cannot have %d bytes: it was changed or damaged",
 			kind, size))
 	}
+
 	if err := read(int64(size) + recordSum); err != nil {
 		return 0, 0, nil, r.fail(err)
 	}

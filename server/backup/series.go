@@ -26,7 +26,8 @@ type History struct {
 }
 
 func (h *History) add(r *archive.Record) {
-	n, batch := r.Header.N, *r
+	n := r.Header.N
+	batch := *r
 	batch.Keep(1 << archive.Batch) // The other parts need not be hashed.
 	h.Last = message.NDigest{N: n, Digest: batch.Marks()[archive.Batch]}
 	h.own.Add(n, r.Parts)
@@ -42,12 +43,17 @@ func (h *History) appendBase(b []byte) []byte {
 
 func (h *History) readBase(data []byte) error {
 	in := crypto.NewReader(data)
-	h.base, h.Since, h.Origin = in.Digest(), in.U64(), slices.Clone(in.Bytes())
+	h.base = in.Digest()
+	h.Since = in.U64()
+	h.Origin = slices.Clone(in.Bytes())
+
 	ok := h.Since <= h.Header.State.N && h.base.IsZero() == (h.Since == 0)
 	for part := range h.inherited {
 		list, err := archive.ReadRanges(&in)
-		h.inherited[part], ok = list, ok && err == nil && list.Bounds().Last <= h.Since
+		h.inherited[part] = list
+		ok = ok && err == nil && list.Bounds().Last <= h.Since
 	}
+
 	if !ok || in.Done() != nil {
 		return errors.New("the description of the previous backup is malformed")
 	}
