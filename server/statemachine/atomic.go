@@ -27,8 +27,11 @@ func Atomically(st State, f func(st State) error) error {
 	if u, ok := find[Undoer](st); ok {
 		return u.Atomically(func() error { return f(st) })
 	}
+
 	r := &recorder{State: st}
 	err := r.Atomically(func() error { return f(r) })
+
+	// An event cannot be taken back, so the recorder has held them all until now. None is left if f has failed.
 	for _, emit := range r.emits {
 		emit()
 	}
@@ -48,8 +51,11 @@ func (r *recorder) unwrap() View { return r.State }
 func (r *recorder) Atomically(f func() error) error {
 	mark := len(r.undo)
 	emitted := len(r.emits)
-	outer := r.refused
+	outerRefused := r.refused
 	r.refused = false
+
+	// The changes are undone in a deferred call, so that a panic in f undoes them too. Going backwards restores the
+	// oldest value of a key that was written twice.
 	keep := false
 	defer func() {
 		if !keep {
@@ -59,8 +65,9 @@ func (r *recorder) Atomically(f func() error) error {
 			r.undo = r.undo[:mark]
 			r.emits = r.emits[:emitted]
 		}
-		r.refused = outer
+		r.refused = outerRefused
 	}()
+
 	err := f()
 	if err == nil && r.refused {
 		err = ErrFull
@@ -87,9 +94,11 @@ func (r *recorder) Delete(key []byte) {
 }
 
 func (r *recorder) remember(key []byte) {
+	// Both slices are copied, because the caller may reuse the key, and the value is valid only until the next write.
 	old, existed := r.Get(key)
 	key = bytes.Clone(key)
 	old = bytes.Clone(old)
+
 	r.undo = append(r.undo, func() {
 		if !existed {
 			r.State.Delete(key)
@@ -116,6 +125,7 @@ func (r *recorder) CancelTimer(key []byte) {
 func (r *recorder) rememberTimer(key []byte) {
 	atUS, existed := r.TimerAt(key)
 	key = bytes.Clone(key)
+
 	r.undo = append(r.undo, func() {
 		if !existed {
 			CancelTimer(r.State, key)

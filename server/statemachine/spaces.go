@@ -22,6 +22,7 @@ func (s Spaces) Find(key []byte) int {
 	if len(s) == 0 {
 		return -1
 	}
+
 	// Only the last prefix that does not sort after the key can match. Every write runs this loop, so it is written
 	// without a branch that depends on the key.
 	i := 0
@@ -32,6 +33,7 @@ func (s Spaces) Find(key []byte) int {
 		}
 		i += upper * (n / 2)
 	}
+
 	if prefix := s[i].Prefix; len(key) < len(prefix) || string(key[:len(prefix)]) != prefix {
 		return -1
 	}
@@ -52,8 +54,11 @@ func (s Spaces) Covers(caller string, start, end []byte) bool {
 	if len(s) == 0 {
 		return true
 	}
+
+	// The range may span several spaces, provided that each begins exactly where the one before it ends.
 	for i := s.Find(start); s.lists(i, caller); i = s.Find(start) {
-		if start = PrefixEnd([]byte(s[i].Prefix)); start == nil || (end != nil && string(end) <= string(start)) {
+		start = PrefixEnd([]byte(s[i].Prefix))
+		if start == nil || (end != nil && string(end) <= string(start)) {
 			return true
 		}
 	}
@@ -73,14 +78,18 @@ func (s Spaces) CheckPut(st View, caller string, key, value []byte) error {
 	if len(s) == 0 {
 		return nil
 	}
+
 	i := s.Find(key)
 	if !s.lists(i, caller) {
 		return ErrNotWriter
 	}
+
 	room := max(s[i].Quota-SpaceBytes(st, i), 0)
 	if EntryOverhead+len(key)+len(value) <= room {
 		return nil
 	}
+
+	// Overwriting a key needs room only for the growth of its value. Checking that last spares most writes a lookup.
 	if old, ok := st.Get(key); ok && len(value)-len(old) <= room {
 		return nil
 	}

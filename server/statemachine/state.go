@@ -58,6 +58,7 @@ func Range(st View, start, end []byte) iter.Seq2[[]byte, []byte] {
 
 // PrefixEnd returns the end of the range of all keys that start with prefix.
 func PrefixEnd(prefix []byte) []byte {
+	// A byte of 0xff cannot be incremented, so it is dropped. If no byte is left, the range has no end.
 	for i, c := range slices.Backward(prefix) {
 		if c < 0xff {
 			return append(prefix[:i:i], c+1)

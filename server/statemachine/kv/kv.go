@@ -55,6 +55,7 @@ const mismatch = "MISMATCH "
 func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	var by author
 	by.spaces, _ = statemachine.SpacesOf(st)
+
 	for ops := b.Ops; len(ops) > 0; {
 		n := min(window, len(ops))
 		for i := range n {
@@ -62,6 +63,7 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 			kv.keys[i] = kv.commands[i].key
 		}
 		st.Prefetch(kv.keys[:n])
+
 		for i := range n {
 			if len(by.spaces) > 0 {
 				by.name = ops[i].Caller()
@@ -70,6 +72,8 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 		}
 		ops = ops[n:]
 	}
+
+	// The commands point into the batch, which must not be retained.
 	clear(kv.commands[:])
 	clear(kv.keys[:])
 }
@@ -82,14 +86,19 @@ func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok
 	if c.lists(st) {
 		return c.list(st, b), true
 	}
+
+	// A malformed command is left to Apply, which says what is wrong with it.
 	if len(c.key) == 0 || len(c.key) > MaxKey {
 		return b, false
 	}
+
 	before, after, complete := bytes.Cut(c.rest, space)
 	isGet := string(c.name) == "get" && !c.more
-	if !isGet && (string(c.name) != "cas" || !complete || !bytes.Equal(before, after)) {
+	isComparison := string(c.name) == "cas" && complete && bytes.Equal(before, after)
+	if !isGet && !isComparison {
 		return b, false
 	}
+
 	value, found := st.Get(c.key)
 	switch {
 	case !found:
@@ -148,6 +157,7 @@ func (c *command) getOrDelete(by *author, st statemachine.State, r *statemachine
 		r.AddString("ERROR " + string(c.name) + " takes a key and nothing else; a key holds no space")
 		return
 	}
+
 	value, found := st.Get(c.key)
 	switch {
 	case c.name[0] == 'd' && !by.spaces.Allows(by.name, c.key):
@@ -168,8 +178,11 @@ func (c *command) compareAndSwap(by *author, st statemachine.State, r *statemach
 		r.AddString("ERROR cas needs the old and the new value: cas K OLD NEW")
 		return
 	}
+
+	// A cas whose two values are equal changes nothing. Read answers it for everybody, so Apply must do the same.
+	reads := bytes.Equal(before, after)
 	value, found := st.Get(c.key)
-	switch reads := bytes.Equal(before, after); { // Read answers such a command for everybody.
+	switch {
 	case !reads && !by.spaces.Allows(by.name, c.key):
 		refuse(r, statemachine.ErrNotWriter)
 	case !found:
@@ -177,6 +190,7 @@ func (c *command) compareAndSwap(by *author, st statemachine.State, r *statemach
 	case !bytes.Equal(value, before):
 		give(r, func(b []byte) []byte { return append(append(b, mismatch...), value...) })
 	case reads && len(by.spaces) > 0:
+		// Writing the value back would be refused if the client is not one of the space's writers.
 		r.Add(okText)
 	default:
 		put(by, st, r, c.key, after)

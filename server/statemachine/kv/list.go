@@ -26,7 +26,10 @@ func (c *command) list(st statemachine.View, b []byte) []byte {
 	if bytes.Contains(c.rest, space) {
 		return append(b, "ERROR list takes a prefix and at most one key: list PREFIX [AFTER]"...)
 	}
+
+	// Appending a zero byte gives the first possible key after AFTER.
 	start := max(string(c.key), string(c.rest)+"\x00")
+
 	page := [][]byte{okText}
 	for key := range statemachine.Keys(st, []byte(start), statemachine.PrefixEnd(c.key)) {
 		if len(page) > maxListed {

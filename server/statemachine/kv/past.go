@@ -36,6 +36,7 @@ func (kv *WithPast) Apply(b *statemachine.Batch, st statemachine.State, r *state
 			kv.past.remember(&c, st)
 		}
 	}
+
 	kv.KV.Apply(b, st, r)
 }
 
@@ -70,12 +71,16 @@ func (kv *WithPast) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) 
 	if c.lists(st) { // Earlier sets of keys are not kept.
 		return b, false
 	}
-	w := kv.past.watch(c.key)
-	if w == nil || n < w.since {
+
+	watched := kv.past.watch(c.key)
+	if watched == nil || n < watched.since {
 		return b, false
 	}
-	for i := range w.earlier {
-		if v := &w.earlier[i]; v.until > n {
+
+	// The first value that was overwritten after batch n is the one that the key had then. If there is none, the key
+	// has not changed since.
+	for i := range watched.earlier {
+		if v := &watched.earlier[i]; v.until > n {
 			return kv.Read(op, v, b)
 		}
 	}
@@ -90,33 +95,42 @@ func (kv *WithPast) Restored(n uint64, _ statemachine.State) error {
 
 // watch starts or continues to keep the values of a key. It returns nil if too many keys are watched.
 func (p *past) watch(key []byte) *watchedKey {
-	w := p.watched[string(key)]
-	if w == nil {
+	watched := p.watched[string(key)]
+	if watched == nil {
 		if len(p.watched) == maxWatched || len(key) > MaxKey {
 			return nil
 		}
 		if p.watched == nil {
 			p.watched = make(map[string]*watchedKey)
 		}
-		w = &watchedKey{since: p.last}
-		p.watched[string(key)] = w
+		watched = &watchedKey{since: p.last}
+		p.watched[string(key)] = watched
 	}
-	w.askedAt = p.last
-	return w
+
+	watched.askedAt = p.last
+	return watched
 }
 
 // remember saves the current value of a watched key before a command in the latest batch can change it.
 func (p *past) remember(c *command, st statemachine.View) {
-	w := p.watched[string(c.key)]
-	if w == nil || string(c.name) == "get" || (len(w.earlier) > 0 && w.earlier[len(w.earlier)-1].until == p.last) {
+	watched := p.watched[string(c.key)]
+	if watched == nil || string(c.name) == "get" {
 		return
 	}
+
+	// Reads are answered as of the end of a batch, so one value per batch is enough.
+	if count := len(watched.earlier); count > 0 && watched.earlier[count-1].until == p.last {
+		return
+	}
+
 	value, exists := st.Get(c.key)
 	if p.bytes+versionBytes+len(value) > maxPastBytes {
-		p.forget(w, p.last)
+		// Merely skipping this value would make ReadAt answer with a later one, so the key's whole past is given up.
+		p.forget(watched, p.last)
 		return
 	}
-	w.earlier = append(w.earlier, version{until: p.last, value: bytes.Clone(value), exists: exists})
+
+	watched.earlier = append(watched.earlier, version{until: p.last, value: bytes.Clone(value), exists: exists})
 	p.bytes += versionBytes + len(value)
 }
 
@@ -136,6 +150,7 @@ func (p *past) begin(n uint64) {
 	if n < p.sweptAt+recentBatches {
 		return
 	}
+
 	p.sweptAt = n
 	for key, w := range p.watched {
 		if n < w.askedAt+watchBatches {

@@ -35,6 +35,7 @@ func (Log) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.R
 	if v, ok := st.Get(keyChain); ok {
 		copy(chain[:], v)
 	}
+
 	h := sha256.New()
 	for i := range b.Ops {
 		h.Reset()
@@ -44,6 +45,7 @@ func (Log) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.R
 		r.Append(func(buf []byte) []byte { return strconv.AppendUint(buf, length, 10) })
 		length++
 	}
+
 	var buf [8]byte
 	binary.BigEndian.PutUint64(buf[:], length)
 	st.Put(keyLength, buf[:])
