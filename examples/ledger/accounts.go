@@ -75,6 +75,7 @@ func (t teller) open(name string) error {
 	if _, err := findAccount(t.st, name); err == nil {
 		return fmt.Errorf("account %s already exists", name)
 	}
+
 	store(t.st, "account/"+name, account{})
 	return nil
 }
@@ -87,34 +88,39 @@ func (t teller) deposit(name, amountText string) error {
 	if err != nil {
 		return err
 	}
+
 	statemachine.Emit(t.st, "deposit", fmt.Appendf(nil, "%s %d", name, amount))
 	return t.book(name, amount, "deposit")
 }
 
 // book changes the balance of an account, and adds a line to its statement.
 func (t teller) book(name string, amount int64, reason string) error {
-	a, err := findAccount(t.st, name)
+	acct, err := findAccount(t.st, name)
 	if err != nil {
 		return err
 	}
-	a.Balance += amount
-	a.Lines++
+
+	acct.Balance += amount
+	acct.Lines++
 	switch {
-	case a.Balance < a.Reserved:
+	case acct.Balance < acct.Reserved:
 		return fmt.Errorf("account %s does not have enough money", name)
-	case a.Balance > maxAmount:
+	case acct.Balance > maxAmount:
 		return fmt.Errorf("the balance of %s must not exceed %d", name, int64(maxAmount))
 	}
-	store(t.st, "account/"+name, a)
+
+	store(t.st, "account/"+name, acct)
+
+	// The line is part of the state, so it must depend on neither this replica's clock nor its time zone.
 	when := time.UnixMicro(t.batch.TimeUS).UTC().Format(time.RFC3339)
-	t.st.Put(lineKey(name, a.Lines), fmt.Appendf(nil, "%d %s %+d %s", a.Lines, when, amount, reason))
+	t.st.Put(lineKey(name, acct.Lines), fmt.Appendf(nil, "%d %s %+d %s", acct.Lines, when, amount, reason))
 	return nil
 }
 
 func lineKey(name string, number int64) []byte { return fmt.Appendf(nil, "line/%s/%d", name, number) }
 
 func statement(st statemachine.View, bank, name, firstText string) (string, error) {
-	a, err := ownAccount(st, bank, name)
+	acct, err := ownAccount(st, bank, name)
 	if err != nil {
 		return "", err
 	}
@@ -122,8 +128,9 @@ func statement(st statemachine.View, bank, name, firstText string) (string, erro
 	if err != nil {
 		return "", err
 	}
+
 	var lines []string
-	for number := first; number <= a.Lines && len(lines) < statementPage; number++ {
+	for number := first; number <= acct.Lines && len(lines) < statementPage; number++ {
 		line, _ := st.Get(lineKey(name, number))
 		lines = append(lines, string(line))
 	}

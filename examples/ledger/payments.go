@@ -37,11 +37,17 @@ func (t teller) transfer(from, to, amountText string) error {
 // pay books a payment. If one of its steps fails, Atomically undoes the others and withdraws the event.
 func (t teller) pay(p payment) error {
 	statemachine.Emit(t.st, "transfer", fmt.Appendf(nil, "%s %s %d", p.From, p.To, p.Amount))
-	err := cmp.Or(t.book(p.From, -p.Amount, "to "+p.To), t.book(p.To, p.Amount, "from "+p.From))
-	if err == nil && p.Fee > 0 {
-		err = t.book(p.From, -p.Fee, "fee")
+
+	if err := t.book(p.From, -p.Amount, "to "+p.To); err != nil {
+		return err
 	}
-	return err
+	if err := t.book(p.To, p.Amount, "from "+p.From); err != nil {
+		return err
+	}
+	if p.Fee > 0 {
+		return t.book(p.From, -p.Fee, "fee")
+	}
+	return nil
 }
 
 // hold reserves the money for a payment, and returns the id under which the payee's bank can capture it.
@@ -54,14 +60,19 @@ func (t teller) hold(from, to, amountText, durationText string) (id string, err 
 	if err != nil || duration <= 0 || duration > maxHold {
 		return "", fmt.Errorf("the duration must be positive and at most %v, got %+q", maxHold, durationText)
 	}
-	a, _ := findAccount(t.st, from)
-	a.Reserved = a.Reserved + p.Amount + p.Fee
-	a.Holds++
-	if a.Reserved > a.Balance {
+
+	payer, _ := findAccount(t.st, from) // prepare has checked that the account exists.
+	payer.Reserved += p.Amount + p.Fee
+	payer.Holds++
+	if payer.Reserved > payer.Balance {
 		return "", fmt.Errorf("account %s does not have enough money", from)
 	}
-	id, p.ExpiresUS = fmt.Sprintf("%s/%d", from, a.Holds), t.batch.TimeUS+duration.Microseconds()
-	store(t.st, "account/"+from, a)
+
+	// Every replica must choose the same id and deadline, so they come from the state and from the agreed time.
+	id = fmt.Sprintf("%s/%d", from, payer.Holds)
+	p.ExpiresUS = t.batch.TimeUS + duration.Microseconds()
+
+	store(t.st, "account/"+from, payer)
 	store(t.st, "hold/"+id, p)
 	statemachine.Emit(t.st, "hold", fmt.Appendf(nil, "%s %s %d", id, to, p.Amount))
 	return id, statemachine.SetTimer(t.st, []byte(id), p.ExpiresUS)
@@ -73,6 +84,8 @@ func (t teller) capture(id string) error {
 	if !found || bankOf(p.To) != t.bank || p.ExpiresUS <= t.batch.TimeUS {
 		return fmt.Errorf("%+q has no hold %+q to capture; it may have expired", t.bank, id)
 	}
+
+	// The hold is released before the payment, because book refuses to spend reserved money.
 	statemachine.CancelTimer(t.st, []byte(id))
 	release(t.st, id, p)
 	return t.pay(p)
