@@ -71,6 +71,7 @@ var recordNames = map[RecordKind]string{
 func (e *Effects) Describe() []string {
 	var out []string
 	line := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
+
 	for i := range e.Records {
 		r := &e.Records[i]
 		if r.Kind == RecSeen {
@@ -79,18 +80,20 @@ func (e *Effects) Describe() []string {
 		}
 		line("persist k%d %s v%d n%d %s", e.K, recordNames[r.Kind], r.View, r.N, r.Digest)
 	}
+
 	for i := range e.Sends {
 		s := &e.Sends[i]
 		to := "all"
-		after := ""
 		if s.To != Everyone {
 			to = fmt.Sprint(s.To)
 		}
+		after := ""
 		if s.After != 0 {
 			after = fmt.Sprintf(" after k%d", s.After)
 		}
 		line("send %s: %s%s", to, Describe(s.Msg), after)
 	}
+
 	for i := range e.Execs {
 		x := &e.Execs[i]
 		line("execute n%d %s time=%d checkpoint=%t answer=%t", x.N, x.Digest, x.TimeUS, x.Checkpoint, x.Answer)
@@ -103,12 +106,14 @@ func (e *Effects) Describe() []string {
 		s := &e.Serves[i]
 		line("serve %d: bodies=%v committed=%d..%d", s.To, s.Digests, s.First, s.Last)
 	}
+
 	if e.Install != nil {
 		line("install n%d", e.Install.N())
 	}
 	for _, a := range e.Admitted {
 		line("admitted ticket=%d %s", a.Ticket, a.Reason)
 	}
+
 	for i := range e.Events {
 		out = append(out, "event "+e.Events[i].Describe())
 	}
@@ -118,6 +123,7 @@ func (e *Effects) Describe() []string {
 	if e.Halt != nil {
 		line("halt: %s", e.Halt.Reason)
 	}
+
 	return out
 }
 

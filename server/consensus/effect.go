@@ -42,13 +42,21 @@ type Effects struct {
 
 // Reset empties e and keeps its memory.
 func (e *Effects) Reset() {
+	// The memory that is kept must not keep old messages and batches from being collected.
 	clear(e.Records)
 	clear(e.Sends)
 	clear(e.Execs)
 	clear(e.Resends)
+
 	*e = Effects{
-		Records: e.Records[:0], Sends: e.Sends[:0], Execs: e.Execs[:0], Resends: e.Resends[:0],
-		Serves: e.Serves[:0], Admitted: e.Admitted[:0], Events: e.Events[:0], LiveGen: e.LiveGen,
+		Records:  e.Records[:0],
+		Sends:    e.Sends[:0],
+		Execs:    e.Execs[:0],
+		Resends:  e.Resends[:0],
+		Serves:   e.Serves[:0],
+		Admitted: e.Admitted[:0],
+		Events:   e.Events[:0],
+		LiveGen:  e.LiveGen,
 	}
 }
 

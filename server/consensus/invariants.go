@@ -21,17 +21,22 @@ func (r *Replica) CheckInvariants() error {
 	case r.durable > r.recorded:
 		return fmt.Errorf("I7: records are durable up to k%d, but were written only up to k%d", r.durable, r.recorded)
 	}
-	fresh := 0
-	wants := 0
+
+	// The replica keeps running totals of these two, which must match a recount.
+	freshBytes := 0
+	missingBodies := 0
 	for i := range r.slots {
-		s := &r.slots[i]
 		old := &r.tail[i]
-		if old.n != 0 && (!r.inTail(old.n) || int(old.n%L) != i || old.accepted || old.p.N != 0 || len(old.q) > 0) {
+		misplaced := !r.inTail(old.n) || int(old.n%L) != i
+		hasOwnVotes := old.accepted || old.p.N != 0 || len(old.q) > 0
+		if old.n != 0 && (misplaced || hasOwnVotes) {
 			return fmt.Errorf("I15: tail slot %d holds n%d, h=%d lastExec=%d", i, old.n, r.h, r.lastExec)
 		}
 		if !old.missingBody.IsZero() {
-			wants++
+			missingBodies++
 		}
+
+		s := &r.slots[i]
 		if s.n == 0 {
 			continue
 		}
@@ -41,6 +46,9 @@ func (r *Replica) CheckInvariants() error {
 		if s.countFresh() > protocol.M || len(s.q) > protocol.M*r.c.N+1 || len(s.bodies) > protocol.M*r.c.N+2 {
 			return fmt.Errorf("I15: n%d has %d fresh digests and %d bodies", s.n, s.countFresh(), len(s.bodies))
 		}
+
+		// Only a new view makes a replica accept a digest without its body. Even then, the Prepare has to wait for the
+		// body.
 		if s.accepted {
 			b := s.body(s.digest)
 			if b == nil && s.n > r.maxS {
@@ -49,19 +57,22 @@ func (r *Replica) CheckInvariants() error {
 			if b == nil && s.prepareOK && s.digest != r.nullDigest(s.n) {
 				return fmt.Errorf("I25: n%d prepared %s without its body", s.n, s.digest)
 			}
-			fresh += s.freshSize
+			freshBytes += s.freshSize
 		}
+
 		if (s.prepared && !s.accepted) || (s.commitOK && !s.prepared) {
 			return fmt.Errorf("I7: n%d accepted=%t prepared=%t commitOK=%t", s.n, s.accepted, s.prepared, s.commitOK)
 		}
 		if !s.missingBody.IsZero() {
-			wants++
+			missingBodies++
 		}
 	}
-	if fresh != r.freshBytes || wants != r.missingBodies {
+
+	if freshBytes != r.freshBytes || missingBodies != r.missingBodies {
 		return fmt.Errorf("I15: %d fresh bytes are counted as %d, and %d missing bodies as %d",
-			fresh, r.freshBytes, wants, r.missingBodies)
+			freshBytes, r.freshBytes, missingBodies, r.missingBodies)
 	}
+
 	return r.pend.checkInvariants()
 }
 
@@ -76,6 +87,7 @@ func (p *pending) checkInvariants() error {
 		if g.open <= 0 {
 			return fmt.Errorf("I15: a group of client %q is pending with %d open requests", g.client.id, g.open)
 		}
+
 		requests += g.open
 		bytes += len(g.view.Raw)
 		if g.watch != nil {
@@ -85,6 +97,7 @@ func (p *pending) checkInvariants() error {
 			ready += g.view.Count
 		}
 	}
+
 	if requests != p.requests || bytes != p.bytes || watched != p.watched.Len() || ready != p.ready.requests {
 		return fmt.Errorf("I15: %d pending requests are counted as %d, %d bytes as %d, %d watched groups as %d, and %d "+
 			"ready requests as %d",

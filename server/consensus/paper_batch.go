@@ -17,20 +17,29 @@ const quantum = 4 << 10
 // with empty batches if there are no requests.
 func (r *Replica) proposeBatches() {
 	ready := &r.pend.ready
-	lim := &r.c.Limits
+	limits := &r.c.Limits
+
 	for r.normal() && r.isPrimary() && (ready.requests > 0 || r.needsEmptyBatch()) {
+		// A new view may have decided numbers, or batches may have been committed, above this replica's last proposal.
 		r.lastProposed = r.lastUnderWay()
 		inFlight := int(r.lastProposed - r.lastCommitted)
-		fits := r.freshBytes+lim.MaxBatchBytes <= r.c.WindowBytes
+
+		// Backups reject a batch that is above the high watermark or exceeds window_bytes. The size of the next batch
+		// is not known yet, so there must be room for the largest one.
+		fits := r.freshBytes+limits.MaxBatchBytes <= r.c.WindowBytes
 		if !fits || !r.inWindow(r.lastProposed+1) || inFlight >= r.c.Pipeline {
 			return
 		}
-		full := len(r.pend.held) == 0 && (ready.requests >= lim.MaxBatch || ready.bytes >= r.batchLimit())
-		// Every batch carries a share of a checkpoint's hashing, so many small ones would build a queue for execution.
-		lags := r.execSent > r.lastExec+1 && r.tick < r.flight.proposedAt+leastAllowance/2
-		if !full && !r.isFilling() && (lags || (inFlight >= r.depth() && !r.isDueAtDistance())) {
+
+		// The queue's totals include the owners that are being held back, so they promise a full batch only if there
+		// are no such owners.
+		full := len(r.pend.held) == 0 && (ready.requests >= limits.MaxBatch || ready.bytes >= r.batchLimit())
+		if !full && !r.isFilling() && r.waitsForFullBatch(inFlight) {
 			return
 		}
+
+		// What the links cannot carry yet stays in the queue, where it is selected fairly. adjustFlight needs to know
+		// whether the limit has held requests back, either by stopping a batch or by capping its size.
 		ahead := r.bytesInFlight()
 		if ahead >= r.flight.Limit {
 			r.flight.reachedAt = r.lastProposed
@@ -39,14 +48,31 @@ func (r *Replica) proposeBatches() {
 		if ready.bytes >= r.batchLimit() {
 			r.flight.reachedAt = r.lastProposed + 1
 		}
+
 		r.recentClients = max(r.pend.active.Len(), r.recentClients*7/8)
+
+		// Even with requests in the queue, nothing is selected if all their owners are held back.
 		groups := r.selectGroups()
 		if len(groups) == 0 && !r.needsEmptyBatch() {
 			return
 		}
+
 		r.proposeBatch(groups)
-		r.slot(r.lastProposed).ahead, r.flight.proposedAt = ahead, r.tick
+		r.slot(r.lastProposed).ahead = ahead
+		r.flight.proposedAt = r.tick
 	}
+}
+
+// waitsForFullBatch reports whether the primary, with inFlight batches uncommitted, should let requests accumulate
+// rather than propose a partly filled batch.
+func (r *Replica) waitsForFullBatch(inFlight int) bool {
+	// Every batch carries a share of a checkpoint's hashing, so many small ones would build a queue for execution.
+	executionLags := r.execSent > r.lastExec+1
+	if executionLags && r.tick < r.flight.proposedAt+leastAllowance/2 {
+		return true
+	}
+
+	return inFlight >= r.depth() && !r.isDueAtDistance()
 }
 
 // needsEmptyBatch reports whether the primary should propose a batch even if it has no requests.
@@ -75,60 +101,83 @@ func (r *Replica) depth() int {
 //
 // The result is valid until the next call.
 func (r *Replica) selectGroups() []request.GroupView {
-	p := &r.pend
-	lim := &r.c.Limits
-	p.selected = p.selected[:0]
-	count := 0
+	pend := &r.pend
+	limits := &r.c.Limits
+	maxSize := r.batchLimit()
+
+	// A body begins with four bytes for the number of its groups, and each group with four for its length.
+	pend.selected = pend.selected[:0]
+	requests := 0
 	size := 4
-	most := r.batchLimit()
-	p.held = p.held[:0]
+
+	// Owners that are held back leave the round robin until this batch is complete. Otherwise the loop would keep
+	// returning to them, and might never end.
+	pend.held = pend.held[:0]
 	defer func() {
-		for _, o := range p.held {
-			o.turn = p.active.PushBack(o)
+		for _, held := range pend.held {
+			held.turn = pend.active.PushBack(held)
 		}
 	}()
-	for p.active.Len() > 0 {
-		o := p.active.Front().Value.(*owner)
-		if r.tick >= o.selectedAt+2*r.timeout() {
-			o.credit = quantum
-		} else if o.credit <= 0 {
-			o.credit += quantum
+
+	for pend.active.Len() > 0 {
+		// A turn begins with new credit, unless the owner is resuming one that the end of a batch has just cut short.
+		current := pend.active.Front().Value.(*owner)
+		if r.tick >= current.selectedAt+2*r.timeout() {
+			current.credit = quantum
+		} else if current.credit <= 0 {
+			current.credit += quantum
 		}
-		for o.turn != nil {
-			c := o.active.Front().Value.(*client)
-			g := c.queue.Front().Value.(*group)
-			if o.credit <= 0 {
-				p.active.MoveToBack(o.turn)
+
+		// dequeue clears current.turn when it takes the owner's last group.
+		for current.turn != nil {
+			sender := current.active.Front().Value.(*client)
+			next := sender.queue.Front().Value.(*group)
+			if current.credit <= 0 {
+				pend.active.MoveToBack(current.turn)
 				break
 			}
-			passing := r.overtaker(o)
-			if passing != nil {
-				c = passing.client
-				g = passing
+
+			// A quick request, such as the renewal of a lease, need not wait while its owner rests from expensive ones.
+			overtaker := r.overtaker(current)
+			if overtaker != nil {
+				sender = overtaker.client
+				next = overtaker
 			}
-			if count > 0 && (count+g.view.Count > lim.MaxBatch || size+4+len(g.view.Raw) > most ||
-				(lim.Signed && len(p.selected) == message.MaxSignedGroups)) {
-				return p.selected // The batch is full. This owner goes first in the next one.
+
+			// The first group always fits, or one that is larger than maxSize could never be proposed. When the
+			// batch is full, this owner stays at the front, and so goes first in the next one.
+			overflows := requests+next.view.Count > limits.MaxBatch || size+4+len(next.view.Raw) > maxSize
+			tooManySignatures := limits.Signed && len(pend.selected) == message.MaxSignedGroups
+			if requests > 0 && (overflows || tooManySignatures) {
+				return pend.selected
 			}
-			if lim.Signed && passing == nil && !r.takeTurn(o, g) {
-				p.removeTurn(o)
-				p.held = append(p.held, o)
+
+			// Where clients have keys, owners share execution time as well as bytes (flow_cost.go). takeTurn charges
+			// the owner, so it has to be the last check.
+			if limits.Signed && overtaker == nil && !r.takeTurn(current, next) {
+				pend.removeTurn(current)
+				pend.held = append(pend.held, current)
 				break
 			}
-			o.credit -= len(g.view.Raw)
-			o.selectedAt = r.tick
-			p.dequeue(g)
-			g.proposed = r.lastProposed + 1
-			count += g.view.Count
-			size += 4 + len(g.view.Raw)
-			p.selected = append(p.selected, g.view)
-			o.flying.add(g, 1)
-			if c.turn != nil {
-				o.active.MoveToBack(c.turn)
+
+			current.credit -= len(next.view.Raw)
+			current.selectedAt = r.tick
+
+			// The group leaves the queue but stays pending, because a view change may discard this batch.
+			pend.dequeue(next)
+			next.proposed = r.lastProposed + 1
+			requests += next.view.Count
+			size += 4 + len(next.view.Raw)
+			pend.selected = append(pend.selected, next.view)
+			current.flying.add(next, 1)
+
+			if sender.turn != nil {
+				current.active.MoveToBack(sender.turn)
 			}
 		}
 	}
-	return p.selected
+
+	return pend.selected
 }
 
 // proposeBatch proposes the groups at the next sequence number. The batch's time may be earlier than that of the
@@ -138,18 +187,27 @@ func (r *Replica) selectGroups() []request.GroupView {
 func (r *Replica) proposeBatch(groups []request.GroupView) {
 	r.lastProposed++
 	r.probe.due = false
-	b := message.NewBatch(r.c.Cluster, message.Header{Epoch: r.c.Epoch, N: r.lastProposed, WallUS: r.stamp()}, groups)
-	clear(groups) // b has its own copy of the groups.
-	var after PersistID
+
+	header := message.Header{Epoch: r.c.Epoch, N: r.lastProposed, WallUS: r.stamp()}
+	batch := message.NewBatch(r.c.Cluster, header, groups)
+	clear(groups) // The batch has its own copy of the groups.
+
+	// A crash can make the primary forget a proposal that it has sent. RecStarted makes it give up its view after the
+	// restart, instead of proposing a second batch at the same number.
 	if r.started == 0 {
 		r.started = r.record(Record{Kind: RecStarted})
 	}
+	var after PersistID
 	if r.started > r.durable {
 		after = r.started
 	}
-	if len(b.Body) > flow.MinWindow { // A backup on a slow link would otherwise take the proposal for lost.
-		r.broadcastPace(message.Pace{Sending: uint32(len(b.Body))})
+
+	// A large proposal is announced first, because a backup on a slow link would otherwise take it for lost.
+	if len(batch.Body) > flow.MinWindow {
+		r.broadcastPace(message.Pace{Sending: uint32(len(batch.Body))})
 	}
-	r.post(Send{To: Everyone, Msg: &message.PrePrepare{View: r.view, Batch: b}, After: after})
-	r.acceptBatch(b, true)
+	r.post(Send{To: Everyone, Msg: &message.PrePrepare{View: r.view, Batch: batch}, After: after})
+
+	// The primary votes for its own proposal with a Prepare, like any backup.
+	r.acceptBatch(batch, true)
 }

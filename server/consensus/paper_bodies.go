@@ -53,15 +53,22 @@ func (r *Replica) hasBody(s *slot, d crypto.Digest) bool {
 // since most bodies are already in flight. There are two exceptions: a proposal that this replica rejected will not
 // be resent unprompted, and if the primary has been leaving this replica out, its vote may be needed.
 func (r *Replica) requireBody(s *slot, d crypto.Digest) bool {
-	if has := r.hasBody(s, d); has || s.missingBody == d {
-		return has
+	if r.hasBody(s, d) {
+		return true
 	}
+	if s.missingBody == d {
+		return false // The search is under way, and keeps its deadline.
+	}
+
+	// An entry looks for one body at a time, so d replaces any other digest that was missing.
 	if s.missingBody.IsZero() {
 		r.missingBodies++
 	}
 	s.missingBody = d
 	s.fetch = bodyFetch{since: r.tick, at: r.tick, next: s.fetch.next}
-	if leftOut := r.fetching.fetched > r.fetching.proposal; s.n > r.h && s.rejected != d && !leftOut {
+
+	leftOut := r.fetching.fetched > r.fetching.proposal
+	if s.n > r.h && s.rejected != d && !leftOut {
 		s.fetch.at += r.c.RetryFirst
 	}
 	return false
@@ -78,19 +85,33 @@ func (r *Replica) clearBodyMissing(s *slot) {
 // the case if earlier proposals are arriving and no later one has. Votes overtake large proposals, so a replica on
 // a slow link always knows of some proposals that it lacks.
 func (r *Replica) isProposalOnItsWay(s *slot) bool {
-	x := &r.fetching
-	expected := s.n > max(r.h, r.maxS, x.proposal) && s.rejected != s.missingBody
-	if s.fetch.tries > 0 || !expected || !r.normal() || r.bodySize <= smallBytes || r.pace.debt >= r.debtLimit()/2 {
+	// No proposal is to come for a number that is stable, that a new view decided, or that the primary has passed.
+	expected := s.n > max(r.h, r.maxS, r.fetching.proposal) && s.rejected != s.missingBody
+	if s.fetch.tries > 0 || !expected || !r.normal() {
 		return false
 	}
-	since := x.proposalAt
-	if x.fetched <= x.proposal { // The primary has not been leaving this replica out.
+
+	// A second copy of a small body costs less than waiting does. Nor is it worth waiting for a primary that is
+	// halfway to being accused of slowness.
+	if r.bodySize <= smallBytes || r.pace.debt >= r.debtLimit()/2 {
+		return false
+	}
+
+	// Each proposal that arrives restarts the wait. A body that has just been missed gets a wait of its own, unless
+	// the primary has been leaving this replica out.
+	since := r.fetching.proposalAt
+	leftOut := r.fetching.fetched > r.fetching.proposal
+	if !leftOut {
 		since = max(since, s.fetch.since)
 	}
-	// A faulty primary can let proposals trickle in, so limit the wait if the others need this replica's vote.
-	needed := !s.committed || r.lastCommitted >= r.h+2*r.c.Interval
-	return r.tick < since+max(r.c.RetryFirst, r.grace(r.bodySize)) &&
-		(!needed || r.tick < s.fetch.since+r.timeout()+r.grace(fairFactor*r.bodySize))
+	if r.tick >= since+max(r.c.RetryFirst, r.grace(r.bodySize)) {
+		return false
+	}
+
+	// A faulty primary can let proposals trickle in, so limit the wait if the others need this replica's vote, either
+	// for the batch or for an overdue checkpoint.
+	voteNeeded := !s.committed || r.lastCommitted >= r.h+2*r.c.Interval
+	return !voteNeeded || r.tick < s.fetch.since+r.timeout()+r.grace(fairFactor*r.bodySize)
 }
 
 // sourceLoad is the state of one source during a call of fetchBodies.
@@ -105,25 +126,32 @@ func (r *Replica) fetchBodies() {
 	if r.missingBodies == 0 {
 		return
 	}
+
+	// The outstanding queries are reviewed first. That shows how much room each source has, and lets the second pass
+	// take the abandoned ones elsewhere at once.
 	sources := make([]sourceLoad, r.c.N)
 	r.eachSlot(func(s *slot) {
 		if !s.missingBody.IsZero() && s.fetch.turn != 0 {
 			r.checkQuestion(s, &sources[s.fetch.source])
 		}
 	})
+
 	r.eachSlot(func(s *slot) {
 		due := !s.missingBody.IsZero() && s.fetch.turn == 0 && r.tick >= s.fetch.at
 		if due && r.isOfUse(s) && !r.isProposalOnItsWay(s) {
 			r.askForBody(s, sources)
 		}
 	})
+
 	for to := range sources {
+		// Each silence shrinks the source's window in askForBody, so that a dead one soon holds up very few bodies.
 		p := &r.peers[to]
 		if sources[to].expired > 0 {
 			p.silences = min(p.silences+1, maxDoublings)
 		}
-		for d := range slices.Chunk(sources[to].ask, message.MaxFetch) {
-			r.send(to, &message.FetchBody{Digests: d})
+
+		for digests := range slices.Chunk(sources[to].ask, message.MaxFetch) {
+			r.send(to, &message.FetchBody{Digests: digests})
 		}
 	}
 }
@@ -143,16 +171,21 @@ func (r *Replica) checkQuestion(s *slot, source *sourceLoad) {
 	f := &s.fetch
 	switch {
 	case r.tick < f.at:
+	// The query is not late yet.
 	case f.overtaken:
+		// Sources answer in order, so this one has skipped the query. That does not count as silence.
 		f.turn = 0
 		return
 	case source.expired < max(r.sourceWindow()/firstExpiries, 1)<<(2*r.peers[f.source].silences):
+		// The source is silent. Each time that it stays so, four times as many of its queries may be abandoned.
 		source.expired++
 		f.turn = 0
 		return
 	default:
+		// Enough of this source's queries have been abandoned for now, so this one gets more time.
 		f.at = r.tick + r.bodyTimeout(f)
 	}
+
 	source.open++
 }
 
@@ -165,28 +198,44 @@ func (r *Replica) sourceWindow() int {
 // vouched for the body first, and then the others. A large committed body is usually missing because the primary's
 // link is saturated, so in that case the primary is not among the first to be tried.
 func (r *Replica) askForBody(s *slot, sources []sourceLoad) {
-	f := &s.fetch
+	fetch := &s.fetch
 	window := r.sourceWindow()
 	sparePrimary := s.committed && s.n > r.h && r.bodySize > smallBytes
-	for next := f.next; next < max(f.next, r.c.N)+r.c.N; next++ {
+
+	// The search resumes where the last one stopped. Its first lap, while next < N, is only for the preferred sources,
+	// and a whole further lap gives every voter a chance. Each replica begins with its own successor, which spreads the
+	// load.
+	for next := fetch.next; next < max(fetch.next, r.c.N)+r.c.N; next++ {
 		i := (int(r.c.Self) + 1 + next) % r.c.N
 		p := &r.peers[i]
-		if i == int(r.c.Self) || !p.votes || (next < r.c.N && !s.hasVouched(i)) {
+		if i == int(r.c.Self) || !p.votes {
 			continue
 		}
-		if next < r.c.N && sparePrimary && i == r.primary() {
+
+		if next < r.c.N {
+			spared := sparePrimary && i == r.primary()
+			if spared || !s.hasVouched(i) {
+				continue
+			}
+		}
+
+		// A source's window shrinks to a quarter with each silence, but always has room for one query.
+		busy := sources[i].open >= max(window>>(2*p.silences), 1)
+		justFailed := fetch.tries > 0 && i == fetch.source
+		if busy || justFailed {
 			continue
 		}
-		if sources[i].open >= max(window>>(2*p.silences), 1) || (f.tries > 0 && i == f.source) {
-			continue
-		}
+
 		r.fetching.turns++
-		f.next = next + 1
-		f.source = i
-		f.turn = r.fetching.turns
-		f.overtaken = false
-		f.tries++
-		f.askedAt, f.at = r.tick, r.tick+r.bodyTimeout(f)
+		fetch.next = next + 1
+		fetch.source = i
+		fetch.turn = r.fetching.turns
+		fetch.overtaken = false
+		fetch.tries++
+		fetch.askedAt = r.tick
+		fetch.at = r.tick + r.bodyTimeout(fetch)
+
+		// The time in which a source had nothing to answer must not count as a wait for its next body.
 		if sources[i].open == 0 {
 			p.owesSince = r.tick
 		}
@@ -205,17 +254,24 @@ func (s *slot) hasVouched(i int) bool {
 // bodyTimeout returns how many ticks the source of an outstanding query may remain silent. The timeout grows after
 // each round over all sources. In the first round it is short enough that f faulty sources cannot cause a view
 // change.
-func (r *Replica) bodyTimeout(f *bodyFetch) uint64 {
-	round := min((f.tries-1)/uint(max(len(r.members)-1, 1)), maxDoublings)
-	rtt := r.ticksTo(f.source) * 3 / 2
+func (r *Replica) bodyTimeout(fetch *bodyFetch) uint64 {
+	round := min((fetch.tries-1)/uint(max(len(r.members)-1, 1)), maxDoublings)
+	rtt := r.ticksTo(fetch.source) * 3 / 2
+
+	// A replica that keeps up can also judge by the rates that it has measured. One that lags goes by how fast its
+	// sources have been answering, and uses those rates only until it has timed a large body.
 	transfer := 2 * r.recentGap()
 	switch {
 	case r.lastExec >= r.h:
 		transfer = max(transfer, r.transferTime(r.bodySize))
-	case r.fetching.gapAt == 0: // This replica lags and has not measured its sources yet.
+	case r.fetching.gapAt == 0:
 		transfer = r.transferTime(r.expectedBodySize())
 	}
-	transfer = min(transfer, (r.timeout()/2+r.grace(r.bodySize))/uint64(r.f+1)) << min(round, 4)
+
+	// In the first round, f+1 sources share half a timeout and the grace, because one of them is correct.
+	perSource := (r.timeout()/2 + r.grace(r.bodySize)) / uint64(r.f+1)
+	transfer = min(transfer, perSource) << min(round, 4)
+
 	return max(rtt, transfer, min(r.c.RetryFirst<<(round/2), r.busyInterval()))
 }
 
@@ -229,11 +285,12 @@ func (r *Replica) recentGap() uint64 {
 // extension is limited, and none is granted for a body that this replica needs in order to vote.
 func (r *Replica) noteDuplicate(from message.ReplicaID) {
 	r.peers[from].owesSince = r.tick
+
 	r.eachSlot(func(s *slot) {
-		q := &s.fetch
-		open := !s.missingBody.IsZero() && q.turn != 0 && q.source == int(from)
-		if open && s.committed && r.tick < q.askedAt+2*r.timeout() {
-			q.at = r.tick + r.bodyTimeout(q)
+		query := &s.fetch
+		open := !s.missingBody.IsZero() && query.turn != 0 && query.source == int(from)
+		if open && s.committed && r.tick < query.askedAt+2*r.timeout() {
+			query.at = r.tick + r.bodyTimeout(query)
 		}
 	})
 }
@@ -242,32 +299,44 @@ func (r *Replica) noteDuplicate(from message.ReplicaID) {
 // behind this one, and marks earlier queries as overtaken.
 func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 	r.noteBodySize(size)
-	p := &r.peers[from]
-	x := &r.fetching
-	f := s.fetch
-	if f.tries == 0 {
-		return
+
+	// This is a copy, so the change to its turn below affects only the comparison with the other queries.
+	answered := s.fetch
+	if answered.tries == 0 {
+		return // The body came before anybody was asked for it, so it says nothing about a source.
 	}
-	p.silences = 0
-	x.fetched = s.n
-	if f.tries == 1 && f.source == int(from) { // Only then do we know which query this body answers.
-		r.noteTransfer(size, r.tick-f.askedAt)
+
+	source := &r.peers[from]
+	source.silences = 0
+	r.fetching.fetched = s.n
+
+	// After several queries there is no telling which of them the body answers, so only a first one is timed.
+	if answered.tries == 1 && answered.source == int(from) {
+		r.noteTransfer(size, r.tick-answered.askedAt)
 	}
-	if gap := min(r.tick-max(p.owesSince, f.since), r.timeout()); size > smallBytes && gap >= r.recentGap() {
-		x.gap = gap
-		x.gapAt = r.tick
+
+	// bodyTimeout allows for the longest recent wait. A faulty source can take as long as it likes, hence the cap.
+	gap := min(r.tick-max(source.owesSince, answered.since), r.timeout())
+	if size > smallBytes && gap >= r.recentGap() {
+		r.fetching.gap = gap
+		r.fetching.gapAt = r.tick
 	}
-	p.owesSince = r.tick
-	if f.source != int(from) {
-		f.turn = 0 // The query was abandoned too early, so the source has not reached any outstanding query yet.
+	source.owesSince = r.tick
+
+	// If another source has been asked since, the body answers a query that was abandoned too early. The sender's
+	// outstanding queries are then all taken to be queued behind it.
+	if answered.source != int(from) {
+		answered.turn = 0
 	}
-	r.eachSlot(func(o *slot) {
-		switch q := &o.fetch; {
-		case o.missingBody.IsZero() || q.turn == 0 || q.source != int(from):
-		case q.turn > f.turn:
-			q.at = r.tick + r.bodyTimeout(q)
+
+	r.eachSlot(func(other *slot) {
+		switch query := &other.fetch; {
+		case other.missingBody.IsZero() || query.turn == 0 || query.source != int(from):
+		// This source owes nothing here.
+		case query.turn > answered.turn:
+			query.at = r.tick + r.bodyTimeout(query)
 		default:
-			q.overtaken = true
+			query.overtaken = true
 		}
 	})
 }
@@ -277,15 +346,20 @@ func (r *Replica) onBody(from message.ReplicaID, m *message.Body) {
 	n := m.Batch.Header.N
 	s := r.peek(n)
 	if s == nil || s.missingBody != m.Batch.Digest {
+		// This may be the late answer to an abandoned query, from a source that is slow rather than dead.
 		if r.missingBodies > 0 && len(m.Batch.Body) > smallBytes {
 			r.noteDuplicate(from)
 		}
 		r.reject(from, Unsolicited, n)
 		return
 	}
+
 	r.clearBodyMissing(s)
 	r.noteBody(from, s, len(m.Batch.Body))
 	s.addBody(m.Batch)
+
+	// Three things may have been waiting for the body: the Prepare for a digest that a new view selected, the
+	// acceptance of a batch for which f+1 others have sent Prepares, and the execution of a committed batch.
 	if r.normal() && s.accepted && s.digest == m.Batch.Digest && !s.prepareOK {
 		r.sendPrepare(s, true)
 	}

@@ -54,10 +54,14 @@ type catchUp struct {
 // startCatchUp starts catching up if h is above the last batch that was handed to execution.
 func (r *Replica) startCatchUp() {
 	r.trackCertificate()
+
 	if c := &r.catchUp; r.h > r.execSent && c.askAt == 0 {
 		r.restartCatchUpClock()
+
+		// The first query waits, because most of the missing batches may already be in flight.
 		c.askEvery = r.retryAfter()
-		c.askedAt, c.askAt = r.tick, r.tick+c.askEvery // Most batches may already be in flight.
+		c.askedAt = r.tick
+		c.askAt = r.tick + c.askEvery
 	}
 }
 
@@ -75,6 +79,8 @@ func (r *Replica) trackCertificate() {
 		c.target = c.nextTarget
 		c.nextTarget = r.ckpt.stable
 	}
+
+	// The watermark may already have reached the newest certificate too.
 	if c.nextTarget.N() <= r.h {
 		c.target = c.nextTarget
 	}
@@ -93,70 +99,107 @@ func (r *Replica) restartCatchUpClock() {
 // the others execute faster than this replica can catch up.
 func (r *Replica) continueCatchUp() {
 	r.noteCertificate() // A new epoch may have brought a certificate.
+
+	// While the peers may have a different history, catching up with them could destroy the only good state
+	// (ext_survivor.go).
 	r.askAboutPast()
 	if r.mayBeSurvivor() {
 		return
 	}
+
+	// A replica that discards its state is behind like any other, so the rest of this function fetches a new one.
 	r.discardWrongState()
-	c := &r.catchUp
+
+	// Catching up ends at h. The batches above it are repaired through Status messages.
+	progress := &r.catchUp
 	if r.h <= r.execSent {
-		c.askAt = 0
-		c.installing = 0
-		c.replay = replayCost{}
+		progress.askAt = 0
+		progress.installing = 0
+		progress.replay = replayCost{}
 		return
 	}
-	if c.askAt == 0 {
+	if progress.askAt == 0 {
 		return // The replica was restored, and InStart is still to come.
 	}
-	if r.execSent >= c.installing {
-		c.installing = 0 // The batches arrived before the state did.
+	if r.execSent >= progress.installing {
+		progress.installing = 0 // The batches arrived before the state did.
 	}
-	if r.execSent-r.lastExec >= r.c.Window { // After a restart, the log has no room for answers yet.
+
+	// A restart can hand more than a window of batches to execution at once. Until enough have been executed, the log
+	// has no room for answers, so the wait must not count towards a state transfer.
+	if r.execSent-r.lastExec >= r.c.Window {
 		r.restartCatchUpClock()
 		return
 	}
-	if r.lastExec != c.executed {
-		c.since = c.clock
-		c.executed = r.lastExec
-		c.askEvery = r.retryAfter()
-		if s := r.peek(r.execSent + 1); (s == nil || !s.committed) && r.tick > c.askedAt+1 {
-			c.askAt = r.tick // All batches of the last answer have been executed.
+
+	// Progress restarts the deadline for the next batch, and ends the backoff of the queries.
+	if r.lastExec != progress.executed {
+		progress.since = progress.clock
+		progress.executed = r.lastExec
+		progress.askEvery = r.retryAfter()
+
+		// Once all batches of the last answer have been handed to execution, waiting would only leave it idle.
+		next := r.peek(r.execSent + 1)
+		exhausted := next == nil || !next.committed
+		if exhausted && r.tick > progress.askedAt+1 {
+			progress.askAt = r.tick
 		}
 	}
-	if r.tick < c.askAt {
+
+	if r.tick < progress.askAt {
 		return
 	}
+
+	// Silence suggests that the batches are gone only if enough peers were there to answer.
 	if r.peersCouldAnswer() {
 		// The difference exceeds the busy interval only if this replica itself was stalled.
-		c.clock += min(r.tick-c.askedAt, r.busyInterval())
+		progress.clock += min(r.tick-progress.askedAt, r.busyInterval())
 	}
-	if c.installing != 0 || r.needsState() || r.measureGap() || c.clock-c.since >= r.timeout()/2+2*r.ticksToQuorum() {
+
+	// The state is needed if batches cannot build it, if the gap is not shrinking, or if no batch arrives at all. A
+	// transfer that is already under way is offered the newest certificate.
+	if progress.installing != 0 || r.needsState() || r.measureGap() || r.isReplayStalled() {
 		r.requestState()
 	}
-	if c.installing != 0 { // The state covers these batches, and fetching them would slow its transfer down.
-		c.askedAt, c.askAt = r.tick, r.tick+r.c.RetryFirst
+
+	// The state covers the missing batches, and fetching them too would slow its transfer down.
+	if progress.installing != 0 {
+		progress.askedAt = r.tick
+		progress.askAt = r.tick + r.c.RetryFirst
 		return
 	}
-	c.askEvery = min(2*c.askEvery, r.busyInterval())
-	c.askedAt = r.tick
-	c.askAt = r.tick + c.askEvery
+
+	progress.askEvery = min(2*progress.askEvery, r.busyInterval())
+	progress.askedAt = r.tick
+	progress.askAt = r.tick + progress.askEvery
 	r.fetchUnknown()
+}
+
+// isReplayStalled reports whether catching up has executed no batch for too long. The limit allows one round trip for
+// learning the batch's digest, and another for fetching its body.
+func (r *Replica) isReplayStalled() bool {
+	return r.catchUp.clock-r.catchUp.since >= r.timeout()/2+2*r.ticksToQuorum()
 }
 
 // weighReplay is called when the batch at s has been executed. It asks for the state if the batches that are still
 // missing appear to be larger than the state. It does so at most once until the replica has caught up, since the
 // batches that are ordered during the transfer must be replayed sooner or later.
 func (r *Replica) weighReplay(s *slot, bodySize, stateSize int) {
-	c := &r.catchUp.replay
-	if s.fetch.tries == 0 || r.h <= r.execSent || c.rejected {
+	replay := &r.catchUp.replay
+	if s.fetch.tries == 0 || r.h <= r.execSent || replay.rejected {
 		return
 	}
-	c.bodies++
-	c.meanSize += (bodySize - c.meanSize) / min(c.bodies, 8)
-	affordable := max(stateSize+stateSize/4, cheapReplay) / max(c.meanSize, 1)
+
+	// The sizes of the missing batches are unknown, so those that have been fetched stand in for them.
+	replay.bodies++
+	replay.meanSize += (bodySize - replay.meanSize) / min(replay.bodies, 8)
+
+	// A complete history is worth a quarter more traffic than the state would take.
+	affordable := max(stateSize+stateSize/4, cheapReplay) / max(replay.meanSize, 1)
+
 	// If the gap is short, many bodies are already on their way, and fetching the state would only add traffic.
-	if c.bodies >= firstBodies && r.h-r.execSent > uint64(max(affordable, longGap)) {
-		c.rejected = true
+	if replay.bodies >= firstBodies && r.h-r.execSent > uint64(max(affordable, longGap)) {
+		replay.rejected = true
 		r.requestState()
 	}
 }
@@ -179,6 +222,7 @@ func (r *Replica) fetchUnknown() {
 	for s := r.peek(first); s != nil && s.committed; s = r.peek(first) {
 		first++
 	}
+
 	if first <= min(last, r.h) {
 		r.send(Everyone, &message.FetchCommitted{From: first, To: last})
 	}
@@ -200,6 +244,7 @@ func (r *Replica) measureGap() bool {
 	if c.clock-c.gapAt < r.timeout() {
 		return false
 	}
+
 	old := c.gap
 	c.gap = r.h - r.lastExec
 	c.gapAt = c.clock
@@ -210,10 +255,13 @@ func (r *Replica) measureGap() bool {
 // so that the host can fetch whichever state the others still have, up to the newest.
 func (r *Replica) requestState() {
 	r.trackCertificate()
+
+	// A state is of use only if it is newer than what execution has been given, and than the one already requested.
 	c := &r.catchUp
 	if c.target == nil || c.target.N() <= max(r.execSent, c.installing) {
 		return
 	}
+
 	if c.installing == 0 {
 		r.event(Event{Kind: EvBehind, N: c.target.N()})
 	}
@@ -222,59 +270,76 @@ func (r *Replica) requestState() {
 }
 
 // onStateInstalled continues from the state that the host installed.
-func (r *Replica) onStateInstalled(s *message.State, e *Executed) {
+func (r *Replica) onStateInstalled(state *message.State, executed *Executed) {
 	r.catchUp.installing = 0
-	if s.N <= r.lastExec {
-		return
+	if state.N <= r.lastExec {
+		return // The batches arrived before the state did.
 	}
-	assertf(s.N <= r.h || r.inWindow(s.N), "the state after batch %d was installed, but the stable checkpoint is at %d",
-		s.N, r.h)
+	assertf(state.N <= r.h || r.inWindow(state.N),
+		"the state after batch %d was installed, but the stable checkpoint is at %d", state.N, r.h)
+
+	// The batches that the state covers will never be executed here, so onExecuted will not free their entries.
 	for i := range r.tail {
-		if t := &r.tail[i]; t.n != 0 && t.n <= s.N {
+		if t := &r.tail[i]; t.n != 0 && t.n <= state.N {
 			r.freeSlot(t)
 		}
 	}
-	r.lastExec = s.N
-	if s.N > r.execSent {
-		r.execSent = s.N
-		r.lastTimeUS = s.LastTimeUS
+
+	// Later batches may have been handed to execution during the transfer, so execSent must not move back.
+	r.lastExec = state.N
+	if state.N > r.execSent {
+		r.execSent = state.N
+		r.lastTimeUS = state.LastTimeUS
 	}
-	r.lastCommitted = max(r.lastCommitted, s.N)
-	r.highest = max(r.highest, s.N)
-	r.awaited = max(r.awaited, s.N)
+	r.lastCommitted = max(r.lastCommitted, state.N)
+	r.highest = max(r.highest, state.N)
+	r.awaited = max(r.awaited, state.N)
 	r.advanceCommitted()
-	r.ckpt.replaced(s.N)
-	r.orderedEpoch(e.Next)
-	r.reachedBoundary(s)
-	r.replaceWindows(e.Windows)
-	r.wake.clock = e.Clock
-	r.setWake(e.WakeUS, true)
+
+	// Whatever the core would have learned by executing the skipped batches now has to come from the state.
+	r.ckpt.replaced(state.N)
+	r.orderedEpoch(executed.Next)
+	r.reachedBoundary(state)
+	r.replaceWindows(executed.Windows)
+	r.wake.clock = executed.Clock
+	r.setWake(executed.WakeUS, true)
+
+	// There is no telling who lost rights in those batches, so no earlier check of a client's rights still counts.
 	if r.c.Limits.Signed {
-		r.revoked.AddAll(s.N)
+		r.revoked.AddAll(state.N)
 	}
-	r.event(Event{Kind: EvInstalled, N: s.N})
+
+	r.event(Event{Kind: EvInstalled, N: state.N})
 	r.timers.progressed(r.tick)
 	r.tryExecute()
+
+	// The others may have moved on during the transfer. The batches between the state and h come from their logs, and
+	// are asked for without the usual delay.
 	r.startCatchUp()
-	if r.h > r.execSent { // The batches above the state come from the peers' logs.
+	if r.h > r.execSent {
 		r.restartCatchUpClock()
 		r.catchUp.askEvery = r.retryAfter()
 		r.catchUp.askAt = r.tick
 	}
+
+	// A recorded epoch may have been waiting for the execution of batches that the state has replaced.
 	r.enterNextEpoch()
 }
 
 // replaceWindows adopts the client table of an installed state, and drops the requests that the state has executed.
 func (r *Replica) replaceWindows(windows []Window) {
+	// A client that is missing from windows is not in the new table, and must not keep its old window.
 	for _, c := range r.pend.clients { //maporder: every client is treated the same way
 		r.pend.forget(c)
 	}
 	for i := range windows {
 		r.pend.setWindow(&windows[i])
 	}
+
 	for e := r.pend.all.Front(); e != nil; {
 		g := e.Value.(*group)
 		e = e.Next() // g may be removed from the list below.
+
 		r.dropIf(g.client, func(x uint64, of *group) bool {
 			// Where clients have keys, their rights may have changed in the new state, so they have to retry.
 			return of == g && (r.c.Limits.Signed || g.client.closed(x))

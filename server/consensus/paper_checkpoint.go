@@ -42,6 +42,7 @@ func (k *checkpoints) init(c *Config) {
 
 // at returns the votes for the checkpoint at n, which is in the window.
 func (k *checkpoints) at(n uint64) *ckptVotes {
+	// The entries form a ring. Nothing frees them, so this one may still hold the votes for an earlier checkpoint.
 	v := &k.votes[n/k.interval%uint64(len(k.votes))]
 	if v.n != n {
 		clear(v.votes)
@@ -50,38 +51,54 @@ func (k *checkpoints) at(n uint64) *ckptVotes {
 	return v
 }
 
-// onCheckpointReady checks this replica's state s against the known certificates, and signs a vote for it.
-func (r *Replica) onCheckpointReady(s *message.State) {
-	digest := message.CheckpointDigest(r.c.Cluster, s)
+// onCheckpointReady checks this replica's state against the known certificates, and signs a vote for it.
+func (r *Replica) onCheckpointReady(state *message.State) {
+	digest := message.CheckpointDigest(r.c.Cluster, state)
+
+	// The others may have certified this checkpoint already. If not, the digest is kept until their certificate
+	// arrives. A replica whose state is in doubt does not vote for it.
 	r.noteCertificate()
-	r.ckpt.own = stateAt{n: s.N, digest: digest}
-	r.compareWithCertificate(s.N, digest)
+	r.ckpt.own = stateAt{n: state.N, digest: digest}
+	r.compareWithCertificate(state.N, digest)
 	if r.ckpt.diverged {
 		return
 	}
-	r.reachedBoundary(s)
-	if !r.inWindow(s.N) {
+
+	// The proof of the next epoch needs the state at the boundary, even if it is too late to vote for that state.
+	r.reachedBoundary(state)
+	if !r.inWindow(state.N) {
 		return // The checkpoint is already stable.
 	}
-	m := &message.Checkpoint{
-		Epoch: r.c.Epoch, Replica: r.c.Self, Incarnation: r.c.Incarnation,
-		N: s.N, Digest: digest,
+
+	own := &message.Checkpoint{
+		Epoch:       r.c.Epoch,
+		Replica:     r.c.Self,
+		Incarnation: r.c.Incarnation,
+		N:           state.N,
+		Digest:      digest,
 	}
-	if !s.NextConfigDigest.IsZero() {
-		m.Boundary = r.epoch.boundary
+
+	// The state decides whether the vote names the boundary. This replica may know it from a later batch, but correct
+	// replicas must all cast the same vote, or they could not form a certificate.
+	if !state.NextConfigDigest.IsZero() {
+		own.Boundary = r.epoch.boundary
 	}
-	m.Signature = r.sign(crypto.TagCheckpoint, m.AppendSigned(nil))
-	v := r.ckpt.at(s.N)
-	if v.own != nil && v.own.Digest != digest { // The batches were executed again after a restart.
+	own.Signature = r.sign(crypto.TagCheckpoint, own.AppendSigned(nil))
+
+	// After a restart, batches are executed again, so the log may already hold a vote for this checkpoint. Sending a
+	// different one would be equivocation.
+	votes := r.ckpt.at(state.N)
+	if votes.own != nil && votes.own.Digest != digest {
 		r.halt(fmt.Sprintf("the state at %d, executed again, is %s, but this replica voted for %s: its program was "+
 			"replaced, its disk is damaged, or the application is not deterministic. If the other replicas go on, start this "+
 			"one with an empty data directory. If they say the same, start the previous program, or continue with the "+
 			"corrected one through \"pbftd recover seal\" (docs/recovery.md)",
-			v.n, digest.Hex(), v.own.Digest.Hex()))
+			votes.n, digest.Hex(), votes.own.Digest.Hex()))
 		return
 	}
-	v.own = m
-	r.sendOwnCheckpoint(v)
+
+	votes.own = own
+	r.sendOwnCheckpoint(votes)
 }
 
 // sendOwnCheckpoint records and sends this replica's vote, unless it already has. A replica keeps voting on
@@ -90,8 +107,12 @@ func (r *Replica) sendOwnCheckpoint(v *ckptVotes) {
 	if v.own == nil || v.sent || r.ckpt.diverged || !r.takesPart() || r.epoch.start != nil {
 		return
 	}
+
 	v.sent = true
 	r.ckpt.highestVote = max(r.ckpt.highestVote, v.n)
+
+	// The vote waits for its record. A replica that finds its signature on a vote that it has forgotten must conclude
+	// that it has lost data (checkOwnSignature).
 	k := r.record(Record{Kind: RecCheckpoint, N: v.n, Digest: v.own.Digest, Msg: v.own})
 	r.whenDurable(k, countCheckpoint, v.n)
 	r.post(Send{To: Everyone, Msg: v.own, After: k})
@@ -107,8 +128,9 @@ func (r *Replica) sendOwnCheckpoints() {
 // countOwnCheckpoint counts this replica's vote for checkpoint n, now that its record is durable.
 func (r *Replica) countOwnCheckpoint(n uint64) {
 	if n <= r.h {
-		return
+		return // The others' votes made the checkpoint stable during the sync.
 	}
+
 	if v := r.ckpt.at(n); v.own != nil {
 		v.votes[r.c.Self] = v.own
 		r.tryCertificate(v)
@@ -127,13 +149,18 @@ func (r *Replica) onCheckpoint(from message.ReplicaID, m *message.Checkpoint) {
 	case m.N <= r.h:
 		return // The checkpoint is already stable.
 	}
+
 	if m.Replica == from {
 		r.notePeerVote(from, message.PQ{})
 	}
+
+	// The signer is far ahead, and keeping such votes would take unbounded memory. Its next Status will show that it
+	// is ahead, and this replica will then get its certificate.
 	if !r.inWindow(m.N) {
-		// The sender is far ahead. Its next Status will show that, and this replica will then get its certificate.
 		return
 	}
+
+	// Only a replica's first vote counts. A repetition is normal, but a different vote is evidence against its signer.
 	v := r.ckpt.at(m.N)
 	if old := v.votes[m.Replica]; old != nil {
 		if old.Digest != m.Digest || old.Boundary != m.Boundary {
@@ -141,6 +168,7 @@ func (r *Replica) onCheckpoint(from message.ReplicaID, m *message.Checkpoint) {
 		}
 		return
 	}
+
 	v.votes[m.Replica] = m
 	r.tryCertificate(v)
 }
@@ -153,6 +181,7 @@ func (r *Replica) tryCertificate(v *ckptVotes) {
 	case len(equal) >= r.q:
 		r.adoptCertificate(&message.Certificate{Votes: equal[:r.q]})
 	case missing <= r.f && !v.split:
+		// The missing voters may all be faulty, so the report cannot wait for them.
 		v.split = true
 		r.event(Event{Kind: EvSplit, N: v.n, Text: describeSplit(v)})
 	}
@@ -167,16 +196,19 @@ func (v *ckptVotes) mostEqual(voters int) (most []message.Checkpoint, missing in
 			continue
 		}
 		missing--
+
 		var equal []message.Checkpoint
 		for _, m := range v.votes {
 			if m != nil && m.Digest == first.Digest && m.Boundary == first.Boundary {
 				equal = append(equal, *m)
 			}
 		}
+
 		if len(equal) > len(most) {
 			most = equal
 		}
 	}
+
 	return most, missing
 }
 
@@ -185,9 +217,12 @@ func (v *ckptVotes) mostEqual(voters int) (most []message.Checkpoint, missing in
 func (r *Replica) splitAt() (n uint64) {
 	for i := range r.ckpt.votes {
 		v := &r.ckpt.votes[i]
-		if !v.split || v.n <= r.ckpt.stable.N() || (n != 0 && v.n >= n) {
+		foundEarlier := n != 0 && v.n >= n
+		if !v.split || v.n <= r.ckpt.stable.N() || foundEarlier {
 			continue
 		}
+
+		// A split is reported while votes are still missing, and those may yet complete a quorum.
 		if equal, missing := v.mostEqual(len(r.members)); len(equal)+missing < r.q {
 			n = v.n
 		}
@@ -210,30 +245,40 @@ func (r *Replica) onStableCertificate(from message.ReplicaID, m *message.StableC
 		r.reject(from, NotBoundary, n)
 		return
 	}
+
 	r.adoptCertificate(&m.Certificate)
 }
 
-// adoptCertificate records c if it is newer than the stable certificate. The low watermark follows once the record
+// adoptCertificate records a certificate if it is newer than the stable one. The low watermark follows once the record
 // is durable, even if this replica lacks the state. In that case the replica catches up, and meanwhile votes above
 // the watermark.
-func (r *Replica) adoptCertificate(c *message.Certificate) {
-	n := c.N()
+func (r *Replica) adoptCertificate(certificate *message.Certificate) {
+	n := certificate.N()
 	if n <= r.ckpt.stable.N() {
 		return
 	}
-	r.ckpt.stable = c
-	r.readBoundary(c)
-	r.checkOwnSignature(c)
+
+	// The boundary must be known before the window moves, or this replica could vote beyond the end of the epoch.
+	r.ckpt.stable = certificate
+	r.readBoundary(certificate)
+
+	// A certificate is also evidence about this replica. It may bear its signature on a forgotten vote, or contradict a
+	// state that it has reached.
+	r.checkOwnSignature(certificate)
 	r.noteCertificate()
 	if r.inWindow(n) {
 		if own := r.ckpt.at(n).own; own != nil {
 			r.compareWithCertificate(n, own.Digest)
 		}
 	}
+
+	// The log up to n is kept until the certificate is durable. Otherwise a crash could leave this replica with neither
+	// its votes nor the proof that they are no longer needed.
 	r.recordPeerVotes()
-	k := r.record(Record{Kind: RecStable, N: n, Certificate: c})
+	k := r.record(Record{Kind: RecStable, N: n, Certificate: certificate})
 	r.whenDurable(k, discardLog, n)
 	r.event(Event{Kind: EvStable, N: n})
+
 	r.tryNextEpoch()
 }
 
@@ -242,11 +287,15 @@ func (r *Replica) advanceWatermark(n uint64) {
 	if n <= r.h {
 		return
 	}
+
 	r.truncate(n)
+
+	// A certificate proves that all batches up to n are committed, even those that this replica has never seen.
 	r.highest = max(r.highest, n)
 	r.awaited = max(r.awaited, n)
 	r.lastCommitted = max(r.lastCommitted, n)
 	r.advanceCommitted()
+
 	r.tryExecute()
 	r.startCatchUp()
 }
@@ -263,7 +312,9 @@ func (r *Replica) sendCertificate(to message.ReplicaID) {
 
 // resendCheckpoints resends this replica's checkpoint votes above the peer's low watermark h.
 func (r *Replica) resendCheckpoints(to message.ReplicaID, h uint64) {
-	for n := max(h, r.h)/r.c.Interval*r.c.Interval + r.c.Interval; n <= r.lastExec && r.inWindow(n); n += r.c.Interval {
+	first := max(h, r.h)/r.c.Interval*r.c.Interval + r.c.Interval
+	for n := first; n <= r.lastExec && r.inWindow(n); n += r.c.Interval {
+		// This replica's vote appears in the table only once it is durable, and so may be sent.
 		if m := r.ckpt.at(n).votes[r.c.Self]; m != nil {
 			r.answer(to, 128, m)
 		}
@@ -276,8 +327,13 @@ func (r *Replica) resendCheckpoints(to message.ReplicaID, h uint64) {
 func (r *Replica) exchangeCertificates(with message.ReplicaID, h uint64) {
 	p := &r.peers[with]
 	p.turn++
+	groups := (len(r.members) + 12) / 13
+	hasTurn := (p.turn+int(with+r.c.Self))%groups == 0
+	if !hasTurn && r.status != message.Starting {
+		return
+	}
+
 	switch {
-	case (p.turn+int(with+r.c.Self))%((len(r.members)+12)/13) != 0 && r.status != message.Starting:
 	case h < r.h && r.takesPart():
 		r.sendCertificate(with)
 	case h > r.h && p.fetches.Allow(r.tick, r.busyInterval()):
@@ -290,6 +346,7 @@ func (r *Replica) onFetchCertificate(from message.ReplicaID, m *message.FetchCer
 		r.reject(from, NotSupported, 0)
 		return
 	}
+
 	if r.budget(from).Query() {
 		r.sendCertificate(from)
 	}

@@ -58,13 +58,16 @@ func (p *pending) client(id []byte) *client {
 	if c := p.clients[string(id)]; c != nil {
 		return c
 	}
+
 	c := &client{id: string(id)}
 	p.clients[c.id] = c
+
 	name, shared := request.PendingOwner(c.id, p.c.Limits.Signed)
 	if !shared {
 		c.owner = &c.self
 		return c
 	}
+
 	c.owner = p.owner(name)
 	c.owner.clients++
 	return c
@@ -83,10 +86,15 @@ func (p *pending) removeIdle(c *client) {
 	if c.known || c.pending.count > 0 {
 		return
 	}
+
+	// A caller may still hold a client that has been removed, which must not be deducted from its owner again.
 	if p.clients[c.id] == c {
 		delete(p.clients, c.id)
 		c.owner.clients--
-		if c.owner.clients == 0 && c.owner.gauge == (cputime.Gauge{}) { // Retiring its ids must not clear a name's debt.
+
+		// An owner whose costs have been measured outlives its clients, or a name could clear its debt by retiring its
+		// ids.
+		if c.owner.clients == 0 && c.owner.gauge == (cputime.Gauge{}) {
 			delete(p.owners, c.owner.name)
 		}
 	}
@@ -115,6 +123,9 @@ func (c *client) exceedsWindow(number, window, committed uint64) bool {
 	if number < c.minUnordered+window {
 		return false
 	}
+
+	// The bounds are not raised as requests complete, so they may merely be out of date. They are computed afresh only
+	// here, when they would refuse a request.
 	c.minPending = number
 	c.minUnordered = number
 	c.pending.each(func(x uint64) {
@@ -123,5 +134,6 @@ func (c *client) exceedsWindow(number, window, committed uint64) bool {
 			c.minUnordered = min(c.minUnordered, x)
 		}
 	})
+
 	return number >= c.minUnordered+window
 }

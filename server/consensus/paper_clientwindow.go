@@ -21,13 +21,19 @@ func (w *clientWindow) set(low uint64, bits []uint64) {
 
 // closed reports whether a request number has been executed or lies below the window.
 func (w *clientWindow) closed(number uint64) bool {
-	if !w.known || number < w.low {
-		return w.known
+	if !w.known {
+		return false
 	}
+	if number < w.low {
+		return true
+	}
+
+	// The bits form a ring, so a number above the window would read the bit of a lower one.
 	size := 64 * uint64(len(w.bits))
 	if number >= w.low+size {
 		return false
 	}
+
 	x := number % size
 	return w.bits[x/64]&(1<<(x%64)) != 0
 }
@@ -36,14 +42,18 @@ func (w *clientWindow) closed(number uint64) bool {
 func (w *clientWindow) advances(g *request.GroupView, n uint64) bool {
 	var req request.Request
 	for cur := g.Cursor(); cur.Next(&req); {
-		if !w.closed(req.Number) {
-			if w.countedIn == n && req.Number <= w.counted {
-				return false
-			}
-			w.countedIn = n
-			w.counted = req.Number
-			return true
+		if w.closed(req.Number) {
+			continue
 		}
+
+		// The window does not reflect batch n yet, so a group that the batch repeats would look open each time.
+		if w.countedIn == n && req.Number <= w.counted {
+			return false
+		}
+
+		w.countedIn = n
+		w.counted = req.Number
+		return true
 	}
 	return false
 }

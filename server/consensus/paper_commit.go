@@ -11,6 +11,7 @@ import (
 // batch is committed, so Commit and Committed messages count in every status and for every view. Only voting is
 // restricted.
 
+// onCommit stores a Commit for any view, and checks whether it completes a quorum.
 func (r *Replica) onCommit(from message.ReplicaID, m *message.Commit) {
 	v := vote{gen: m.View + 1, digest: m.Digest}
 	if s := r.addVote(from, m.N, v, func(s *slot) []vote { return s.commits }); s != nil {
@@ -50,20 +51,25 @@ func (r *Replica) onCommitted(from message.ReplicaID, m *message.Committed) {
 		r.reject(from, TooLarge, 0)
 		return
 	}
-	for _, e := range m.Entries {
-		if !r.inLog(e.N) || e.Digest.IsZero() {
+
+	for _, entry := range m.Entries {
+		if !r.inLog(entry.N) || entry.Digest.IsZero() {
 			continue // The batch was already executed here, or is too far ahead to keep.
 		}
-		s := r.slot(e.N)
-		s.reportedCommitted[from] = e.Digest
-		if countEqual(s.reportedCommitted, e.Digest) >= r.f+1 {
-			r.markCommitted(s, e.Digest, r.view)
+
+		s := r.slot(entry.N)
+		s.reportedCommitted[from] = entry.Digest
+		if countEqual(s.reportedCommitted, entry.Digest) >= r.f+1 {
+			// A report does not say in which view the batch was committed, so the current one stands in for it.
+			r.markCommitted(s, entry.Digest, r.view)
 		}
 	}
 }
 
 // markCommitted marks the batch at s as committed and executes every batch that is ready.
 func (r *Replica) markCommitted(s *slot, d crypto.Digest, view uint64) {
+	// Further proofs for the same digest are normal. A proof for another one means that agreement has failed, and
+	// carrying on would only widen the fork.
 	if s.committed {
 		if s.committedDigest != d {
 			r.halt(fmt.Sprintf("agreement violated at batch %d: %s was committed in view %d, and %s in view %d; more than %d "+
@@ -72,13 +78,19 @@ func (r *Replica) markCommitted(s *slot, d crypto.Digest, view uint64) {
 		}
 		return
 	}
+
 	s.committed = true
 	s.committedDigest = d
 	s.committedView = view
 	s.dropOthers()
 	r.highest = max(r.highest, s.n)
 	r.awaited = max(r.awaited, s.n)
+
+	// Nothing waits for this record. The votes that committed the batch are durable, so every later view keeps it even
+	// if all replicas forget that it was committed (storage.md section 5.3).
 	r.record(Record{Kind: RecCommitted, N: s.n, View: view, Digest: d})
+
+	// The proof names only a digest, and this replica may never have received the proposal.
 	r.requireBody(s, d)
 	r.advanceCommitted()
 	r.tryExecute()

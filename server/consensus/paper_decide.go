@@ -69,26 +69,33 @@ func entriesAt(set []message.PQ, n uint64) []message.PQ {
 
 // decide runs the procedure. The result does not depend on the order of set.
 func (d *decider) decide() (*decision, error) {
-	out, err := d.highestCheckpoint()
+	result, err := d.highestCheckpoint()
 	if err != nil {
 		return nil, err
 	}
+
+	// No view change has a higher h than the decision, so none has an entry beyond this window.
 	d.entries = make([]entries, len(d.set))
-	for n := out.h + 1; n <= out.h+d.c.Window; n++ {
+	for n := result.h + 1; n <= result.h+d.c.Window; n++ {
 		for i, m := range d.set {
 			d.entries[i] = entries{aboveH: m.H < n, prepared: entriesAt(m.P, n), accepted: entriesAt(m.Q, n)}
 		}
-		x, raisesMaxS, ok := d.decideNumber(n)
+
+		// A single open number holds up the whole view, because a batch may have been committed there.
+		chosen, raisesMaxS, ok := d.decideNumber(n)
 		if !ok {
 			return nil, errUndecided
 		}
-		out.chosen = append(out.chosen, x)
+
+		result.chosen = append(result.chosen, chosen)
 		if raisesMaxS {
-			out.maxS = n
+			result.maxS = n
 		}
 	}
-	out.chosen = out.chosen[:out.maxS-out.h] // The numbers above maxS are null by condition B, and stay free.
-	return out, nil
+
+	// The numbers above maxS are null by condition B, and stay free for fresh proposals.
+	result.chosen = result.chosen[:result.maxS-result.h]
+	return result, nil
 }
 
 // decideAs repeats the decision of a new view's primary, and checks that its digest is want. It accepts the result
@@ -98,6 +105,9 @@ func (d *decider) decideAs(want crypto.Digest) (*decision, error) {
 	if err != nil || x.digest(d.c.Cluster) == want {
 		return x, err
 	}
+
+	// The primary may run an earlier release. Accepting its decision is safe, because the versions differ only in how
+	// many numbers they fill with null batches, at none of which anything can have been committed.
 	d.firstVersion = true
 	x, err = d.decide()
 	if err == nil && x.digest(d.c.Cluster) != want {
@@ -118,23 +128,31 @@ func (d *decider) highestCheckpoint() (*decision, error) {
 		case m.H > best.H:
 			best = m
 		case m.H == best.H && m.H > 0 && m.Certificate.Votes[0].Digest != best.Certificate.Votes[0].Digest:
+			// Any one vote gives a certificate's digest. Checkpoint 0 has no votes, and is the same everywhere.
 			return nil, errTwoCertificates
 		}
 	}
+
 	return &decision{h: best.H, certificate: &best.Certificate, maxS: best.H}, nil
 }
 
 // decideNumber chooses the digest at n. raisesMaxS reports whether fresh proposals must start above n, and ok is
 // false if more view changes are needed.
-func (d *decider) decideNumber(n uint64) (x choice, raisesMaxS, ok bool) {
+func (d *decider) decideNumber(n uint64) (chosen choice, raisesMaxS, ok bool) {
+	// If a batch has been committed at n, its digest is the one that is selected here (protocol.md sections 7.5 and
+	// 15.2). A1 keeps an outdated digest from winning, and A2 one that faulty replicas have made up.
 	for _, e := range d.candidates() {
 		if d.conditionA1(e) && d.conditionA2(e) {
 			return choice{n: n, digest: e.Digest}, true, true
 		}
 	}
+
+	// Finding no candidate does not show that nothing was committed, since the view changes that would support one may
+	// still be missing. That takes condition B.
 	if !d.conditionB() {
 		return choice{}, false, false
 	}
+
 	null := choice{n: n, digest: d.c.Cluster.NullDigest(d.c.Epoch, n), null: true}
 	return null, d.needsNullBatch(), true
 }
@@ -149,6 +167,9 @@ func (d *decider) candidates() (list []message.PQ) {
 			list = append(list, d.entries[i].prepared...)
 		}
 	}
+
+	// Several candidates may satisfy both conditions. The digest breaks ties, so that all replicas select the same one
+	// whatever the order of their view changes.
 	slices.SortFunc(list, func(a, b message.PQ) int {
 		return cmp.Or(cmp.Compare(b.View, a.View), byDigest(a, b))
 	})
@@ -162,6 +183,9 @@ func (d *decider) acceptedByFPlus1() (list []message.PQ) {
 	for i := range d.entries {
 		all = append(all, d.entries[i].accepted...)
 	}
+
+	// Sorting puts the entries of each digest together, highest view first. A view change lists a digest only once, so
+	// an entry that has the same digest f places before it is matched by f other replicas.
 	slices.SortFunc(all, func(a, b message.PQ) int { return cmp.Or(byDigest(a, b), cmp.Compare(b.View, a.View)) })
 	for i := d.f; i < len(all); i++ {
 		if all[i].Digest == all[i-d.f].Digest {
@@ -185,6 +209,7 @@ func (d *decider) count(ok func(*entries) bool) (count int) {
 
 // conditionA1 reports whether a quorum prepared nothing that contradicts e.
 func (d *decider) conditionA1(e message.PQ) bool {
+	// A replica that has discarded its log at this number cannot say what it prepared there, so it does not count.
 	return d.count(func(w *entries) bool {
 		return w.aboveH && (len(w.prepared) == 0 || w.prepared[0].View < e.View || w.prepared[0] == e)
 	}) >= d.q
@@ -217,13 +242,14 @@ func (d *decider) needsNullBatch() bool {
 
 // digest returns the digest of the decision, which a new view signs. It covers h, the certified state at h, and the
 // digest and kind of the choice at each number.
-func (x *decision) digest(c crypto.ClusterID) crypto.Digest {
+func (x *decision) digest(cluster crypto.ClusterID) crypto.Digest {
 	b := crypto.AppendU64(nil, x.h)
 	var state crypto.Digest
 	if len(x.certificate.Votes) > 0 {
 		state = x.certificate.Votes[0].Digest
 	}
 	b = append(b, state[:]...)
+
 	b = crypto.AppendU32(b, uint32(len(x.chosen)))
 	for _, c := range x.chosen {
 		b = crypto.AppendU64(b, c.n)
@@ -234,5 +260,6 @@ func (x *decision) digest(c crypto.ClusterID) crypto.Digest {
 			b = append(b, 0)
 		}
 	}
-	return c.Hash(crypto.TagNewView, b)
+
+	return cluster.Hash(crypto.TagNewView, b)
 }

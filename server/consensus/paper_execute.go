@@ -9,7 +9,10 @@ func (r *Replica) tryExecute() {
 	if r.epoch.start != nil || r.ckpt.diverged || r.needsState() {
 		return // Nothing more is executed until the next epoch or another state is in place.
 	}
+
 	for s := r.peek(r.execSent + 1); s != nil && r.isExecutable(s); s = r.peek(r.execSent + 1) {
+		// A batch that this replica never voted for has no RecAccept with its body. The log needs that body to execute
+		// the batch again after a restart.
 		if b := s.takeUnrecorded(s.committedDigest); b != nil {
 			r.record(Record{Kind: RecBody, N: s.n, Digest: b.Digest, Batch: b})
 		}
@@ -32,17 +35,25 @@ func (r *Replica) isExecutable(s *slot) bool { return s.committed && r.hasBody(s
 // sendToExecution hands the committed batch at s to execution. The epoch argument is used only for a null batch,
 // which has no header.
 func (r *Replica) sendToExecution(s *slot, epoch uint64) {
-	b := s.body(s.committedDigest) // b is nil for the null batch.
-	if b != nil {
-		epoch = b.Header.Epoch
+	batch := s.body(s.committedDigest) // The null batch has no body.
+	if batch != nil {
+		epoch = batch.Header.Epoch
 	}
+
 	r.execSent = s.n
 	r.extendPast(message.NDigest{N: s.n, Digest: s.committedDigest})
+
+	timeUS := r.agreedTime(batch)
 	r.out.Execs = append(r.out.Execs, Exec{
-		Epoch: epoch, N: s.n, View: s.committedView, TimeUS: r.agreedTime(b),
-		Digest: s.committedDigest, Batch: b,
-		Checkpoint: s.n%r.c.Interval == 0, Stable: r.h,
-		Answer: r.repliesToClients(s.n),
+		Epoch:      epoch,
+		N:          s.n,
+		View:       s.committedView,
+		TimeUS:     timeUS,
+		Digest:     s.committedDigest,
+		Batch:      batch,
+		Checkpoint: s.n%r.c.Interval == 0,
+		Stable:     r.h,
+		Answer:     r.repliesToClients(s.n),
 	})
 }
 
@@ -64,36 +75,48 @@ func (r *Replica) agreedTime(b *message.Batch) int64 {
 
 // onExecuted removes the executed requests from the pending ones, updates the clients' windows, and restarts the
 // progress timer.
-func (r *Replica) onExecuted(e *Executed) {
-	assertf(e.N == r.lastExec+1 && e.N <= r.execSent,
+func (r *Replica) onExecuted(executed *Executed) {
+	assertf(executed.N == r.lastExec+1 && executed.N <= r.execSent,
 		"batch %d was reported as executed after batch %d, and batches up to %d were handed to execution",
-		e.N, r.lastExec, r.execSent)
-	for i := range e.Windows {
-		r.pend.setWindow(&e.Windows[i])
+		executed.N, r.lastExec, r.execSent)
+
+	// The windows come first, because removeExecuted also drops the requests that have fallen below them.
+	for i := range executed.Windows {
+		r.pend.setWindow(&executed.Windows[i])
 	}
-	if len(e.Revoked) > 0 {
-		r.dropRevoked(e.N, e.Revoked)
+	if len(executed.Revoked) > 0 {
+		r.dropRevoked(executed.N, executed.Revoked)
 	}
-	if s := r.peek(e.N); s != nil {
+
+	// A stable batch that is executed again after a restart may have no entry in the log.
+	if s := r.peek(executed.N); s != nil {
 		if b := s.body(s.committedDigest); b != nil {
-			r.removeExecuted(b, e.Skipped)
-			r.weighReplay(s, len(b.Body), e.StateBytes)
+			r.removeExecuted(b, executed.Skipped)
+			r.weighReplay(s, len(b.Body), executed.StateBytes)
 		}
+
+		// A batch is timed from the moment at which it and all earlier ones had been accepted, because waiting for an
+		// earlier proposal is the primary's doing. The sample enters the moving mean with a weight of an eighth.
 		if s.acceptedAt > 0 {
 			t := &r.timers
-			t.accepted = max(t.accepted, s.acceptedAt) // Waiting for an earlier proposal is the primary's doing.
+			t.accepted = max(t.accepted, s.acceptedAt)
 			t.latency += r.tick + 1 - t.accepted - t.latency/8
 		}
-		if e.N <= r.h {
-			r.freeSlot(s) // The entry is in the tail, and is no longer needed.
+
+		// An entry in the tail was kept only for execution. One above h stays, because a view change must report it.
+		if executed.N <= r.h {
+			r.freeSlot(s)
 		}
 	}
-	r.lastExec = e.N
-	r.probe.open = false
-	r.wake.clock = e.Clock
-	r.setWake(e.WakeUS, e.Fired)
+
+	r.lastExec = executed.N
+	r.probe.open = false // Any batch answers a probe.
+	r.wake.clock = executed.Clock
+	r.setWake(executed.WakeUS, executed.Fired)
 	r.timers.progressed(r.tick)
 	r.decreaseTimeout()
-	r.orderedEpoch(e.Next)
+
+	// The batch may have ordered the next epoch, or may be the last one that a recorded epoch was waiting for.
+	r.orderedEpoch(executed.Next)
 	r.enterNextEpoch()
 }

@@ -15,10 +15,12 @@ func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
 	if !r.budget(from).Query() {
 		return
 	}
+
 	missing := make(map[crypto.Digest]bool, len(m.Digests))
 	for _, d := range m.Digests {
 		missing[d] = true
 	}
+
 	// Walk the log only once for all digests, since a faulty peer may ask for bodies that do not exist.
 	r.eachSlot(func(s *slot) {
 		for _, held := range s.bodies {
@@ -28,6 +30,9 @@ func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
 			}
 		}
 	})
+
+	// Going through the query rather than the map keeps the order deterministic. Deleting each digest drops
+	// repetitions.
 	var rest []crypto.Digest
 	for _, d := range m.Digests {
 		if missing[d] {
@@ -35,9 +40,15 @@ func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
 			rest = append(rest, d)
 		}
 	}
+
+	// Only the look-ups are charged here. The sizes of the bodies are known only to the host, which therefore gets a
+	// budget of its own to enforce.
 	if len(rest) > 0 && r.budget(from).SpendReserve(64*len(rest)) {
 		r.out.Serves = append(r.out.Serves, Serve{
-			To: from, Digests: rest, Budget: historyFactor * r.c.StatusBudget, Interval: r.peers[from].budget.Since,
+			To:       from,
+			Digests:  rest,
+			Budget:   historyFactor * r.c.StatusBudget,
+			Interval: r.peers[from].budget.Since,
 		})
 	}
 }
@@ -59,17 +70,22 @@ const discount = 32
 func (r *Replica) sendBody(to message.ReplicaID, s *slot, b *message.Batch) {
 	p := &r.peers[to]
 	size := len(b.Body)
+	committed := s.committed && s.committedDigest == b.Digest
+	selected := s.accepted && s.digest == b.Digest && s.n <= r.maxS
+	checkpointOverdue := r.lastExec >= r.h+2*r.c.Interval
+
 	price := size
-	given := 0
+	discounted := 0
 	switch {
-	case s.committed && s.committedDigest == b.Digest && r.lastExec >= r.h+2*r.c.Interval:
+	case committed && checkpointOverdue:
 		price = size / discount
-	case s.accepted && s.digest == b.Digest && s.n <= r.maxS && p.discounted+size <= 2*r.c.WindowBytes:
+	case selected && p.discounted+size <= 2*r.c.WindowBytes:
 		price = size / discount
-		given = size
+		discounted = size
 	}
+
 	if r.budget(to).Spend(price) {
-		p.discounted += given
+		p.discounted += discounted
 		r.send(int(to), &message.Body{Batch: b})
 	}
 }
@@ -93,6 +109,7 @@ func (r *Replica) onFetchCommitted(from message.ReplicaID, m *message.FetchCommi
 		r.reject(from, TooLarge, m.From)
 		return
 	}
+
 	if reportsCommitted(r.status) && r.budget(from).Query() {
 		r.sendCommitted(from, m.From, m.To, 0)
 	}
@@ -107,18 +124,25 @@ func reportsCommitted(s message.ReplicaStatus) bool {
 // sendCommitted sends Committed for the numbers first to last. Above h, it leaves out number first+i if bit i of
 // skip is set.
 func (r *Replica) sendCommitted(to message.ReplicaID, first, last, skip uint64) {
-	if below := min(last, r.h); first <= below && r.budget(to).SpendReserve(48*int(below-first+1)) {
-		r.out.Serves = append(r.out.Serves, Serve{To: to, First: first, Last: below})
+	const entrySize = 48 // This is the approximate size of a number and its digest, in bytes.
+
+	// The core has discarded its log up to h, so the host answers for that part from its history.
+	lastStable := min(last, r.h)
+	if first <= lastStable && r.budget(to).SpendReserve(entrySize*int(lastStable-first+1)) {
+		r.out.Serves = append(r.out.Serves, Serve{To: to, First: first, Last: lastStable})
 	}
+
 	var entries []message.NDigest
 	for n := max(first, r.h+1); n <= min(last, r.highest); n++ {
 		s := r.peek(n)
-		if s == nil || !s.committed || (n-first < 64 && skip>>(n-first)&1 == 1) {
+		skipped := n-first < 64 && skip>>(n-first)&1 == 1
+		if s == nil || !s.committed || skipped {
 			continue
 		}
 		entries = append(entries, message.NDigest{N: n, Digest: s.committedDigest})
 	}
+
 	if len(entries) > 0 {
-		r.answer(to, 48*len(entries), &message.Committed{Entries: entries})
+		r.answer(to, entrySize*len(entries), &message.Committed{Entries: entries})
 	}
 }

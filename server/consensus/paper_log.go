@@ -66,22 +66,26 @@ type qEntry struct {
 	fresh bool
 }
 
-func (s *slot) init(n int) {
-	s.prepares = make([]vote, n)
-	s.commits = make([]vote, n)
-	s.reportedCommitted = make([]crypto.Digest, n)
+func (s *slot) init(replicas int) {
+	s.prepares = make([]vote, replicas)
+	s.commits = make([]vote, replicas)
+	s.reportedCommitted = make([]crypto.Digest, replicas)
 }
 
 // freeSlot frees an entry and keeps the memory of its tables.
 func (r *Replica) freeSlot(s *slot) {
 	r.clearBodyMissing(s)
+
 	clear(s.prepares)
 	clear(s.commits)
 	clear(s.reportedCommitted)
 	clear(s.bodies)
 	*s = slot{
-		prepares: s.prepares, commits: s.commits, reportedCommitted: s.reportedCommitted,
-		q: s.q[:0], bodies: s.bodies[:0],
+		prepares:          s.prepares,
+		commits:           s.commits,
+		reportedCommitted: s.reportedCommitted,
+		q:                 s.q[:0],
+		bodies:            s.bodies[:0],
 	}
 }
 
@@ -129,11 +133,14 @@ func (r *Replica) peek(n uint64) *slot {
 
 // eachSlot calls f for every entry in the log, in ascending order.
 func (r *Replica) eachSlot(f func(*slot)) {
+	// The tail and the window are walked separately, because there can be a long gap between them if this replica is
+	// far behind.
 	for n := r.lastExec + 1; r.inTail(n); n++ {
 		if s := r.peek(n); s != nil {
 			f(s)
 		}
 	}
+
 	for n := r.h + 1; n <= r.highest && r.inWindow(n); n++ {
 		if s := r.peek(n); s != nil {
 			f(s)
@@ -146,21 +153,28 @@ func (r *Replica) eachSlot(f func(*slot)) {
 func (r *Replica) truncate(h uint64) {
 	old := r.h
 	r.h = h
+
 	for i := range r.slots {
 		s := &r.slots[i]
 		if s.n == 0 || s.n > h {
 			continue
 		}
 		assertf(s.n > old, "a slot was requested for batch %d, which is below the watermark %d", s.n, old)
+
 		r.freshBytes -= s.freshSize
 		if !r.inTail(s.n) {
 			r.freeSlot(s)
 			continue
 		}
+
+		// This replica will never vote at a stable number again, or report it in a view change. The entry keeps the
+		// bodies and the evidence of what is committed, which execution still needs.
 		s.resetView()
 		s.freshSize = 0
 		s.p = message.PQ{}
 		s.q = s.q[:0]
+
+		// Swapping hands the tables of the tail's free slot to the window, so that no two slots share any.
 		r.tail[i], *s = *s, r.tail[i]
 	}
 }
@@ -201,7 +215,9 @@ func (s *slot) addBody(b *message.Batch) {
 func (s *slot) dropOthers() {
 	if len(s.bodies) > 1 {
 		s.bodies = slices.DeleteFunc(s.bodies, func(b heldBody) bool {
-			return b.batch.Digest != s.committedDigest && (!s.accepted || b.batch.Digest != s.digest)
+			committed := b.batch.Digest == s.committedDigest
+			accepted := s.accepted && b.batch.Digest == s.digest
+			return !committed && !accepted
 		})
 	}
 }
@@ -227,28 +243,29 @@ func storeVote(votes []vote, from message.ReplicaID, v vote) Reason {
 	case v.gen == old.gen:
 		return Equivocation
 	}
+
 	*old = v
 	return OK
 }
 
 // countEqual counts the senders whose vote is v.
-func countEqual[T comparable](votes []T, v T) (k int) {
+func countEqual[T comparable](votes []T, v T) (count int) {
 	for i := range votes {
 		if votes[i] == v {
-			k++
+			count++
 		}
 	}
-	return k
+	return count
 }
 
 // countFresh returns the number of fresh digests in Q (see qEntry.fresh).
-func (s *slot) countFresh() (k int) {
+func (s *slot) countFresh() (count int) {
 	for i := range s.q {
 		if s.q[i].fresh {
-			k++
+			count++
 		}
 	}
-	return k
+	return count
 }
 
 // inQ reports whether d was pre-prepared here before.

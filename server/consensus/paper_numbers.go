@@ -32,6 +32,7 @@ func (t *numberTable) get(x uint64) *group {
 	if len(t.slots) == 0 {
 		return nil
 	}
+
 	if s := t.at(x); s.group != nil && s.number == x {
 		return s.group
 	}
@@ -41,11 +42,15 @@ func (t *numberTable) get(x uint64) *group {
 // put adds x, which must not already be present. It takes a table from spare if it needs one.
 func (t *numberTable) put(x uint64, g *group, spare *spareTables) {
 	t.count++
+
 	if last := len(*spare) - 1; len(t.slots) == 0 && last >= 0 {
-		t.slots, *spare = (*spare)[last], (*spare)[:last]
+		t.slots = (*spare)[last]
+		*spare = (*spare)[:last]
 	} else if len(t.slots) == 0 {
 		t.slots = make([]numbered, minSlots)
 	}
+
+	// One doubling may not be enough to separate x from the number that occupies its slot.
 	for t.at(x).group != nil {
 		if len(t.slots) == maxSlots {
 			if t.rest == nil {
@@ -56,6 +61,7 @@ func (t *numberTable) put(x uint64, g *group, spare *spareTables) {
 		}
 		t.grow()
 	}
+
 	*t.at(x) = numbered{number: x, group: g}
 }
 
@@ -79,6 +85,7 @@ func (t *numberTable) remove(x uint64, spare *spareTables) {
 	} else {
 		return
 	}
+
 	t.count--
 	if t.count == 0 {
 		if len(*spare) < maxSpareTables {
@@ -90,12 +97,14 @@ func (t *numberTable) remove(x uint64, spare *spareTables) {
 
 // each calls f for every number, in no particular order; f may remove the number.
 func (t *numberTable) each(f func(x uint64)) {
+	// Removing the last number resets the table, so the loop needs its own reference to the slots.
 	slots := t.slots
 	for i := range slots {
 		if slots[i].group != nil {
 			f(slots[i].number)
 		}
 	}
+
 	for x := range t.rest { //maporder: callers treat each number independently of the others
 		f(x)
 	}

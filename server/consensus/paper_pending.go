@@ -82,29 +82,37 @@ func (p *pending) oldest() *group {
 }
 
 // addGroup adds and queues a group. open holds the numbers of its requests that become pending.
-func (p *pending) addGroup(c *client, view request.GroupView, open []uint64, from int) *group {
-	g := &group{view: view, client: c, open: len(open), from: from, watchedFor: -1}
-	if c.pending.count == 0 {
-		c.minPending = open[0]
-		c.minUnordered = open[0]
+func (p *pending) addGroup(client *client, view request.GroupView, open []uint64, from int) *group {
+	g := &group{view: view, client: client, open: len(open), from: from, watchedFor: -1}
+
+	// Without pending requests, the client's bounds are left over from earlier ones.
+	if client.pending.count == 0 {
+		client.minPending = open[0]
+		client.minUnordered = open[0]
 	}
 	for _, x := range open {
-		c.pending.put(x, g, &p.spareSlots)
-		c.minPending = min(c.minPending, x)
-		c.minUnordered = min(c.minUnordered, x)
+		client.pending.put(x, g, &p.spareSlots)
+		client.minPending = min(client.minPending, x)
+		client.minUnordered = min(client.minUnordered, x)
 	}
+
 	p.requests += len(open)
 	p.bytes += len(view.Raw)
+
+	// A relayed group counts against the quota of its peer instead, which onRelay charges.
 	if from < 0 {
 		p.own.requests += len(open)
 		p.own.bytes += len(view.Raw)
-		if c.owner.bytes == 0 {
+		if client.owner.bytes == 0 {
 			p.ownOwners++
 		}
-		c.owner.bytes += len(view.Raw)
+		client.owner.bytes += len(view.Raw)
 	}
+
 	g.age = p.all.PushBack(g)
-	c.owner.requests += len(open)
+	client.owner.requests += len(open)
+
+	// Backups queue their groups too, since any of them may become the primary.
 	p.enqueue(g)
 	return g
 }
@@ -114,22 +122,28 @@ func (p *pending) enqueue(g *group) {
 	if g.place != nil || g.open == 0 {
 		return
 	}
+
 	p.ready.requests += g.view.Count
 	p.ready.bytes += len(g.view.Raw) + 4
-	c := g.client
-	if g.proposed != 0 { // The view has changed since the group was proposed.
+
+	// A proposed group returns to the queue when the view or the epoch changes. Its batch may have been discarded, so
+	// its requests count as unordered again.
+	client := g.client
+	if g.proposed != 0 {
 		g.proposed = 0
-		c.minUnordered = c.minPending
-		c.owner.flying.add(g, -1)
+		client.minUnordered = client.minPending
+		client.owner.flying.add(g, -1)
 	}
-	g.place = c.queue.PushBack(g)
-	if c.queue.Len() > 1 {
+
+	g.place = client.queue.PushBack(g)
+	if client.queue.Len() > 1 {
 		return // The client is already in the round robin.
 	}
-	o := c.owner
-	c.turn = o.active.PushBack(c)
-	if o.turn == nil {
-		o.turn = p.active.PushBack(o)
+
+	owner := client.owner
+	client.turn = owner.active.PushBack(client)
+	if owner.turn == nil {
+		owner.turn = p.active.PushBack(owner)
 	}
 }
 
@@ -138,19 +152,23 @@ func (p *pending) dequeue(g *group) {
 	if g.place == nil {
 		return
 	}
+
 	p.ready.requests -= g.view.Count
 	p.ready.bytes -= len(g.view.Raw) + 4
-	c := g.client
-	c.queue.Remove(g.place)
+
+	client := g.client
+	client.queue.Remove(g.place)
 	g.place = nil
-	if c.queue.Len() > 0 {
+	if client.queue.Len() > 0 {
 		return
 	}
-	o := c.owner
-	o.active.Remove(c.turn)
-	c.turn = nil
-	if o.active.Len() == 0 {
-		p.removeTurn(o)
+
+	// selectGroups relies on every client and owner in the round robin having a group to offer.
+	owner := client.owner
+	owner.active.Remove(client.turn)
+	client.turn = nil
+	if owner.active.Len() == 0 {
+		p.removeTurn(owner)
 	}
 }
 
@@ -158,59 +176,75 @@ func (p *pending) dequeue(g *group) {
 func (p *pending) removeTurn(o *owner) {
 	p.active.Remove(o.turn)
 	o.turn = nil
+
+	// Unused credit lapses, but a debt stays. Otherwise an owner could overdraw for free by sending one large group at
+	// a time.
 	o.credit = min(o.credit, 0)
 }
 
 // removePending removes one request of a client, and its group if that was the last one.
-func (r *Replica) removePending(c *client, number uint64) {
-	g := c.pending.get(number)
+func (r *Replica) removePending(client *client, number uint64) {
+	g := client.pending.get(number)
 	if g == nil {
 		return
 	}
-	p := &r.pend
-	from := &p.own
+
+	pend := &r.pend
+	quota := &pend.own
 	if g.from >= 0 {
-		from = &r.peers[g.from].load
+		quota = &r.peers[g.from].load
 	}
-	c.pending.remove(number, &p.spareSlots)
+
+	// Requests are released one by one, but the group's bytes stay in memory until the last of them has gone.
+	client.pending.remove(number, &pend.spareSlots)
 	g.open--
-	p.requests--
-	c.owner.requests--
-	from.requests--
+	pend.requests--
+	client.owner.requests--
+	quota.requests--
 	if g.open > 0 {
 		return
 	}
-	p.dequeue(g)
-	p.cancelAnnouncement(g)
-	p.all.Remove(g.age)
+
+	pend.dequeue(g)
+	pend.cancelAnnouncement(g)
+	pend.all.Remove(g.age)
+
+	// An owner may have more in flight as its proposed requests complete (takeTurn).
 	if g.proposed != 0 {
-		o := c.owner
-		o.flying.add(g, -1)
-		o.proven = min(o.proven+g.view.Count, p.c.MaxPending)
+		owner := client.owner
+		owner.flying.add(g, -1)
+		owner.proven = min(owner.proven+g.view.Count, pend.c.MaxPending)
 	}
+
 	size := len(g.view.Raw)
-	p.bytes -= size
-	from.bytes -= size
+	pend.bytes -= size
+	quota.bytes -= size
 	if g.from < 0 {
-		c.owner.bytes -= size
-		if c.owner.bytes == 0 {
-			p.ownOwners--
+		client.owner.bytes -= size
+		if client.owner.bytes == 0 {
+			pend.ownOwners--
 		}
 		r.served.Add(size, r.c.Timeout/2)
-		if g.forwarded && g.tries == 0 && !g.urgent { // Otherwise the primary may have had the group earlier.
+
+		// The wait says something about the link only if the group was sent just once. Otherwise the primary may have
+		// had it earlier.
+		if g.forwarded && g.tries == 0 && !g.urgent {
 			r.noteDelivery(size, r.serviceTime()-g.since)
 		}
 	}
+
 	r.releaseWatchQuota(g)
 	if g.watch != nil {
-		if p.nextForward == g.watch {
-			p.nextForward = g.watch.Next()
+		// A removed element has no successor, so forwardWatched would miss the rest of the list.
+		if pend.nextForward == g.watch {
+			pend.nextForward = g.watch.Next()
 		}
-		p.watched.Remove(g.watch)
+		pend.watched.Remove(g.watch)
 		g.watch = nil
 	}
 }
 
+// releaseWatchQuota stops counting g against the quota of the peer that asked for it to be watched, if any.
 func (r *Replica) releaseWatchQuota(g *group) {
 	if g.watchedFor >= 0 {
 		r.peers[g.watchedFor].watched.add(g, -1)
@@ -223,25 +257,29 @@ func (r *Replica) releaseWatchQuota(g *group) {
 // clients' windows. A group that execution skipped closes nothing, because a faulty primary may have signed for the
 // client's name with another key. Such a group only removes requests with the same signer, which execution would
 // skip too, and which the primary may have dropped as duplicates.
-func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
-	p := &r.pend
-	r.measureBatch(b)
+func (r *Replica) removeExecuted(batch *message.Batch, skipped []int) {
+	pend := &r.pend
+	r.measureBatch(batch)
+
 	var req request.Request
-	for i := range b.Groups {
-		g := &b.Groups[i]
-		c := p.clients[string(request.PendingID(g))]
-		_, skip := slices.BinarySearch(skipped, i)
-		if c == nil || c.pending.count == 0 {
+	for i := range batch.Groups {
+		g := &batch.Groups[i]
+		client := pend.clients[string(request.PendingID(g))]
+		if client == nil || client.pending.count == 0 {
 			continue
 		}
+
+		_, wasSkipped := slices.BinarySearch(skipped, i)
 		for cur := g.Cursor(); cur.Next(&req); {
-			if waits := c.pending.get(req.Number); skip && waits != nil && !bytes.Equal(waits.view.Signer(), g.Signer()) {
+			waits := client.pending.get(req.Number)
+			if wasSkipped && waits != nil && !bytes.Equal(waits.view.Signer(), g.Signer()) {
 				continue // This is the client's genuine request, which stays pending.
 			}
-			r.removePending(c, req.Number)
+			r.removePending(client, req.Number)
 		}
-		r.dropExpired(c)
-		p.removeIdle(c)
+
+		r.dropExpired(client)
+		pend.removeIdle(client)
 	}
 }
 
@@ -250,6 +288,7 @@ func (r *Replica) dropExpired(c *client) {
 	if !c.known || c.pending.count == 0 || c.minPending >= c.low {
 		return
 	}
+
 	r.dropIf(c, func(x uint64, _ *group) bool { return x < c.low })
 	c.minPending = c.low
 }
@@ -257,11 +296,16 @@ func (r *Replica) dropExpired(c *client) {
 // dropRevoked removes the requests of names that lost rights in batch n. No correct primary would order them, so
 // waiting for them would cost a correct primary its view.
 func (r *Replica) dropRevoked(n uint64, names []string) {
+	// Groups whose rights the host checked before batch n may still be on their way to the core, and must be refused.
 	r.revoked.Add(n, names)
+
 	for e := r.pend.all.Front(); e != nil; {
 		g := e.Value.(*group)
 		e = e.Next() // g may be removed from the list below.
-		if slices.Contains(names, request.NameOf(g.client.owner.name)) || slices.Contains(names, g.client.owner.name+"/") {
+
+		// An entry is either a whole name or, if it ends in a slash, a single owner such as one administrator.
+		owner := g.client.owner.name
+		if slices.Contains(names, request.NameOf(owner)) || slices.Contains(names, owner+"/") {
 			r.dropIf(g.client, func(_ uint64, of *group) bool { return of == g })
 		}
 	}

@@ -5,38 +5,55 @@ import "github.com/pbft-go/pbft/server/message"
 // onPrepare stores a Prepare for any view. Only votes for the current view take effect immediately.
 func (r *Replica) onPrepare(from message.ReplicaID, m *message.Prepare) {
 	v := vote{gen: m.View + 1, digest: m.Digest}
-	if s := r.addVote(from, m.N, v, func(s *slot) []vote { return s.prepares }); s != nil {
-		if m.View == r.view {
-			p := &r.peers[from]
-			p.ackedAt = r.tick
-			p.acked = m.N
-		}
-		if int(from) == r.primary() {
-			s.announcedAt = r.tick
-		}
-		r.acceptPostponed()
-		r.tryPrepared(s)
-		r.tryEarlyCommit(s, v)
-		r.acceptOnPrepares(s, v)
+	s := r.addVote(from, m.N, v, func(s *slot) []vote { return s.prepares })
+	if s == nil {
+		return
 	}
+
+	// A Prepare also acknowledges its proposal, which tells resendProposal how far the peer has got.
+	if m.View == r.view {
+		p := &r.peers[from]
+		p.ackedAt = r.tick
+		p.acked = m.N
+	}
+
+	// The primary's vote can arrive long before a large proposal, whose timestamp is then judged as of now (wasTimely).
+	if int(from) == r.primary() {
+		s.announcedAt = r.tick
+	}
+
+	// The vote may reach any of three thresholds. With f+1 Prepares, this replica accepts a batch that it has postponed
+	// or missed. With a quorum the batch is prepared, and with all of them it can commit early.
+	r.acceptPostponed()
+	r.tryPrepared(s)
+	r.tryEarlyCommit(s, v)
+	r.acceptOnPrepares(s, v)
 }
 
 // addVote stores a vote in one of the tables of the log entry for n. It returns the entry, or nil if the vote is not
 // new.
 func (r *Replica) addVote(from message.ReplicaID, n uint64, v vote, table func(*slot) []vote) *slot {
+	// Even a vote that is of no use here is evidence if its sender later loses its disk.
 	r.notePeerVote(from, message.PQ{N: n, Digest: v.digest, View: v.gen - 1})
+
+	// A vote for a number that is already stable here is late but not wrong, so it is dropped silently.
 	if !r.inLog(n) {
 		if n > r.h {
 			r.reject(from, OutsideWindow, n)
 		}
-		return nil // The number is already stable here. The vote is late, but not wrong.
+		return nil
 	}
+
 	r.highest = max(r.highest, n)
 	s := r.slot(n)
-	if v.gen == 0 { // view+1 overflowed. No correct replica reaches that view.
+
+	// The view plus one has overflowed, and would pass for the absence of a vote. No correct replica reaches that view.
+	if v.gen == 0 {
 		r.reject(from, WrongView, n)
 		return nil
 	}
+
+	// Stale votes are not reported, because retransmission produces them all the time.
 	switch why := storeVote(table(s), from, v); why {
 	case OK:
 		return s
@@ -55,6 +72,9 @@ func (r *Replica) addVote(from message.ReplicaID, n uint64, v vote, table func(*
 func (r *Replica) sendPrepare(s *slot, selected bool) {
 	body := s.takeUnrecorded(s.digest)
 	k := r.record(Record{Kind: RecAccept, Selected: selected, N: s.n, View: r.view, Digest: s.digest, Batch: body})
+
+	// If a crash could erase a vote that had been sent or counted, this replica might vote for a second digest at the
+	// same number and view.
 	r.whenDurable(k, countPrepare, s.n)
 	r.sendVote(k, &message.Prepare{View: r.view, N: s.n, Digest: s.digest})
 }
@@ -75,8 +95,12 @@ func (r *Replica) tryPrepared(s *slot) {
 	if !r.owesCommit(s) {
 		return
 	}
+
+	// The read floor follows at once, even if the Commit is postponed.
 	r.preparedUpTo = max(r.preparedUpTo, s.n)
-	if s.n > r.maxS && r.areAllPatient() { // Clients have waited long enough for the batches of a new view.
+
+	// The Commits for the batches of a new view are never postponed, since their clients have waited long enough.
+	if s.n > r.maxS && r.areAllPatient() {
 		r.holdCommit(s)
 	} else {
 		r.sendCommit(s)
@@ -87,6 +111,9 @@ func (r *Replica) tryPrepared(s *slot) {
 func (r *Replica) sendCommit(s *slot) {
 	s.prepared = true
 	s.p = message.PQ{N: s.n, Digest: s.digest, View: r.view}
+
+	// A Commit promises that this replica will report the batch in its view changes. If a crash could erase the entry
+	// in P, a new view might replace a committed batch with the null batch.
 	k := r.record(Record{Kind: RecPrepared, N: s.n, View: r.view, Digest: s.digest})
 	r.whenDurable(k, countCommit, s.n)
 	r.sendVote(k, &message.Commit{View: r.view, N: s.n, Digest: s.digest})

@@ -25,6 +25,9 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	case b.Header.Epoch != r.c.Epoch:
 		return BadBatch // rule 5
 	}
+
+	// Accepting only one digest per view and number is what keeps two batches from both being prepared, because their
+	// quorums would share a correct replica.
 	s := r.slot(n)
 	if s.accepted {
 		if s.digest != b.Digest {
@@ -32,6 +35,9 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 		}
 		return StaleVote
 	}
+
+	// Correct replicas can disagree about rules 7 and 8, which depend on their clocks and on what they have accepted
+	// before. Those rules therefore apply only to a batch that rests on the primary's word alone.
 	switch {
 	case vouched || s.inQ(b.Digest):
 		return OK // A correct replica, possibly this one, has already checked it.
@@ -45,6 +51,7 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	case r.freshBytes+len(b.Body) > r.c.WindowBytes:
 		return WindowBytes // rule 8
 	}
+
 	return OK
 }
 
@@ -53,21 +60,28 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 // batches can explain it.
 func (r *Replica) wasTimely(s *slot, b *message.Batch) bool {
 	delay := min(r.tick-s.announcedAt, r.grace(fairFactor*max(r.bodySize, len(b.Body))))
-	return s.announcedAt != 0 && s.prepares[r.primary()] == vote{gen: r.gen(), digest: b.Digest} &&
-		b.Header.WallUS > 0 && r.acceptsTime(b.Header.WallUS+int64(delay)*TickUS)
+	announced := s.announcedAt != 0 && s.prepares[r.primary()] == vote{gen: r.gen(), digest: b.Digest}
+
+	// A negative value is a correction rather than a timestamp, and gets no such allowance (ext_correction.go).
+	return announced && b.Header.WallUS > 0 && r.acceptsTime(b.Header.WallUS+int64(delay)*TickUS)
 }
 
 // onPrePrepare handles a proposal. Batch is nil if the proposal was invalid.
 func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
-	if m.Batch == nil { // The transport has already rejected and counted it.
+	// The transport has already rejected and counted an invalid proposal. A correct primary never sends one, so there
+	// is no need to wait for a timeout before accusing it.
+	if m.Batch == nil {
 		if r.normal() && m.View == r.view && int(from) == r.primary() {
-			r.convict(BadProposal) // A correct primary never proposes such a batch.
+			r.convict(BadProposal)
 		}
 		return
 	}
+
+	// A new primary begins to propose while its backups may still be verifying or recording the new view.
 	if m.View > r.view && r.keepEarlyProposal(from, m) {
 		return
 	}
+
 	var why Reason
 	switch {
 	case m.View != r.view:
@@ -75,35 +89,48 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 	case int(from) != r.primary():
 		why = NotPrimary
 	default:
+		// Even a proposal that is rejected shows how far the primary's messages have got (isProposalOnItsWay).
 		r.fetching.proposal = max(r.fetching.proposal, m.Batch.Header.N)
 		r.fetching.proposalAt = r.tick
 		r.noteBodySize(len(m.Batch.Body))
 		why = r.admitBatch(m.Batch, false)
 	}
+
 	n := m.Batch.Header.N
 	switch why {
 	case OK:
+		// Voting for a batch that is dated ahead would let a faulty primary fire the application's timers early.
 		if r.isPremature(m.Batch) {
 			r.postpone(m)
 		} else {
 			r.acceptBatch(m.Batch, true)
 		}
 		return
+
 	case Equivocation:
 		r.event(Event{Kind: EvEquivocation, Replica: from, N: n})
+
 	case ClockSkew, TooManyFresh, WindowBytes:
+		// These objections are this replica's own, so the others may well accept the batch.
 		s := r.slot(n)
+
 		// If the others' votes overtook an old proposal, it was delayed in transit, and its age says nothing about clocks.
 		overtaken := s.missingBody == m.Batch.Digest || s.committed
 		if why == ClockSkew && (!overtaken || m.Batch.Header.WallUS > r.wallUS) {
 			r.event(Event{Kind: EvClockSkew, Replica: from, N: n})
 		}
-		if s.missingBody == m.Batch.Digest { // f+1 others have vouched for it, so the body is accepted anyway.
+
+		// If the body is wanted, f+1 others have vouched for it, which overrides the objection.
+		if s.missingBody == m.Batch.Digest {
 			r.onBody(from, &message.Body{Batch: m.Batch})
 			return
 		}
-		s.rejected, r.awaited = m.Batch.Digest, max(r.awaited, n) // If all reject it, the primary must be replaced.
+
+		// The number is awaited all the same. If every backup rejects the batch, their timers must replace the primary.
+		s.rejected = m.Batch.Digest
+		r.awaited = max(r.awaited, n)
 	}
+
 	r.reject(from, why, n)
 }
 
@@ -113,6 +140,7 @@ func (r *Replica) acceptBatch(b *message.Batch, fresh bool) {
 	n := b.Header.N
 	s := r.slot(n)
 	assertf(!s.accepted, "a second batch was accepted at sequence number %d in view %d", n, r.view)
+
 	s.accepted = true
 	s.acceptedAt = r.tick + 1
 	s.digest = b.Digest
@@ -120,14 +148,21 @@ func (r *Replica) acceptBatch(b *message.Batch, fresh bool) {
 	s.addBody(b)
 	s.freshSize = len(b.Body)
 	r.freshBytes += s.freshSize
+
+	// From now on the batch is awaited, so the primary is accused if execution stalls before it.
 	r.highest = max(r.highest, n)
 	r.awaited = max(r.awaited, n)
+
+	// The others' votes may have overtaken the proposal, and started a search for its body.
 	if s.missingBody == b.Digest {
 		r.clearBodyMissing(s)
 	}
+
+	// Timing the batch shows whether it pays to wait for the last Prepare (ext_lazycommit.go).
 	if r.commitsEarly() {
 		r.lazy.open = append(r.lazy.open, timing{n: n})
 	}
+
 	r.sendPrepare(s, !fresh)
 	r.tryExecute() // A committed entry may have been waiting for this body.
 }
@@ -137,24 +172,31 @@ func (r *Replica) acceptBatch(b *message.Batch, fresh bool) {
 // batch and holds its body. As a result, a primary cannot stall up to f backups by leaving them out, or by having
 // used up their M fresh digests in earlier views. [differs]
 func (r *Replica) acceptOnPrepares(s *slot, v vote) {
-	if v.gen != r.gen() || s.accepted || !r.normal() || !r.inWindow(s.n) || countEqual(s.prepares, v) < r.f+1 {
+	mayAccept := v.gen == r.gen() && !s.accepted && r.normal() && r.inWindow(s.n)
+	if !mayAccept || countEqual(s.prepares, v) < r.f+1 {
 		return
 	}
-	d := v.digest
-	if d == r.nullDigest(s.n) {
+
+	digest := v.digest
+	if digest == r.nullDigest(s.n) {
 		return // Only a new view creates null batches, and it names them explicitly.
 	}
+
+	// A primary accepts its own proposals at once, so it must have made this one before a restart, and its disk has
+	// lost it. If it kept its view, it might propose another batch at the same number (see resumeFromRecords).
 	if r.isPrimary() && s.n > r.maxS {
-		// This replica proposed the batch before a restart, and its disk lost it (see resumeFromRecords).
 		r.suspect(Abdication)
 		return
 	}
-	if s.committed && s.committedDigest != d {
+
+	if s.committed && s.committedDigest != digest {
 		return // It is too late. Fetching this body would displace the fetch of the committed one.
 	}
+
+	// If the body has to be fetched, onBody tries again.
 	r.awaited = max(r.awaited, s.n)
-	if r.requireBody(s, d) && r.admitBatch(s.body(d), true) == OK {
-		r.acceptBatch(s.body(d), false)
+	if r.requireBody(s, digest) && r.admitBatch(s.body(digest), true) == OK {
+		r.acceptBatch(s.body(digest), false)
 	}
 }
 

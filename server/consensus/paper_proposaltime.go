@@ -28,6 +28,8 @@ func (r *Replica) trackOutage() {
 	if r.hearsQuorum() {
 		return
 	}
+
+	// An outage that begins while proposals from the last one are still expected counts as its continuation.
 	o := &r.outage
 	if r.tick >= o.over {
 		o.sinceUS = r.wallUS
@@ -40,30 +42,36 @@ func (r *Replica) trackOutage() {
 // which grows until it covers the real delay, plus the length of an outage. Without these allowances a slow network
 // would order nothing, and an outage would cost a correct primary its view. [differs]
 func (r *Replica) acceptsTime(us int64) bool {
+	// Where the rules allow it, a negative value is a correction of the agreed time (ext_correction.go).
 	if us < 0 && r.wake.clock.TimeUS > 0 {
 		return r.acceptsCorrection(us)
 	}
+
 	age := r.wallUS - us
 	oldest := r.c.MaxDriftUS + int64(r.timeout())*TickUS
 	if r.tick < r.outage.over {
 		oldest += max(r.wallUS-r.outage.sinceUS, 0)
 	}
+
 	return age >= -r.c.MaxDriftUS && age <= oldest
 }
 
 // isPremature reports whether b's time has yet to come, both here and, as far as this replica knows, at every other
 // correct replica.
 func (r *Replica) isPremature(b *message.Batch) bool {
+	// Among f+1 Prepares, one is from a correct replica, so the time has come by some correct clock.
 	return b.Header.WallUS > r.wallUS+clockErrorUS &&
 		countEqual(r.slot(b.Header.N).prepares, vote{gen: r.gen(), digest: b.Digest}) <= r.f
 }
 
 // postpone keeps a premature proposal if there is room. Otherwise it will be resent, like one that was lost.
 func (r *Replica) postpone(m *message.PrePrepare) {
+	// The batch is awaited even now, so the time for which it is postponed counts against the primary.
 	n := m.Batch.Header.N
 	r.awaited = max(r.awaited, n)
-	same := func(x *message.PrePrepare) bool { return x.Batch.Header.N == n }
-	if len(r.postponed) < r.c.Pipeline && !slices.ContainsFunc(r.postponed, same) {
+
+	sameNumber := func(x *message.PrePrepare) bool { return x.Batch.Header.N == n }
+	if len(r.postponed) < r.c.Pipeline && !slices.ContainsFunc(r.postponed, sameNumber) {
 		r.postponed = append(r.postponed, m)
 	}
 }
@@ -71,12 +79,15 @@ func (r *Replica) postpone(m *message.PrePrepare) {
 // acceptPostponed accepts the postponed proposals whose time has come, and drops those that are no longer admissible.
 func (r *Replica) acceptPostponed() {
 	r.postponed = slices.DeleteFunc(r.postponed, func(m *message.PrePrepare) bool {
-		if m.View == r.view && r.admitBatch(m.Batch, false) == OK {
-			if r.isPremature(m.Batch) {
-				return false
-			}
-			r.acceptBatch(m.Batch, true)
+		// The view, the window or the entry may have changed while the proposal was waiting.
+		if m.View != r.view || r.admitBatch(m.Batch, false) != OK {
+			return true
 		}
+		if r.isPremature(m.Batch) {
+			return false
+		}
+
+		r.acceptBatch(m.Batch, true)
 		return true
 	})
 }
@@ -86,11 +97,18 @@ func (r *Replica) acceptPostponed() {
 func (r *Replica) proposalClock() int64 {
 	var room [protocol.MaxReplicas]int64
 	clocks := room[:0]
+
+	// Estimate what each voter's clock will show when the proposal arrives. Only half of the tolerated error is added,
+	// which leaves the rest for errors in the estimate. A voter without a sample, such as this replica, holds nothing
+	// back.
 	sinceUS := int64(r.tick) * TickUS
 	for _, i := range r.members {
 		origin := cmp.Or(slices.Max(r.peers[i].originUS[:]), r.wallUS)
 		clocks = append(clocks, min(origin, r.wallUS)+sinceUS+clockErrorUS/2)
 	}
+
+	// A quorum has reached the q-th highest of these times. It is followed back by at most max_drift, and never ahead.
 	slices.Sort(clocks)
-	return min(max(clocks[len(clocks)-r.q], r.wallUS-r.c.MaxDriftUS), r.wallUS)
+	quorumUS := clocks[len(clocks)-r.q]
+	return min(max(quorumUS, r.wallUS-r.c.MaxDriftUS), r.wallUS)
 }

@@ -16,10 +16,16 @@ type ReadFloor struct {
 // contains a correct replica whose floor covers that batch. Either that replica voted for the batch in its current
 // view, or a new view or a certificate has covered the batch since.
 func (r *Replica) ReadFloor() ReadFloor {
+	// The floor rests on this replica's votes. It proves nothing if the replica may have forgotten some, or if the
+	// others may already be committing batches in the next epoch.
 	ok := r.takesPart() && r.hasVote(r.c.Self) && r.epoch.start == nil && !r.ckpt.diverged
+
 	trip, _ := r.QuorumRoundTrip() // trip is zero until it has been measured.
 	return ReadFloor{
-		Epoch: r.c.Epoch, N: max(r.h, r.ckpt.highestVote, r.maxS, r.votedUpTo()), OK: ok, Wait: 2 * trip.Mean,
+		Epoch: r.c.Epoch,
+		N:     max(r.h, r.ckpt.highestVote, r.maxS, r.votedUpTo()),
+		OK:    ok,
+		Wait:  2 * trip.Mean,
 	}
 }
 

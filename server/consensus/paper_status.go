@@ -11,10 +11,14 @@ import (
 // votes (storage.md section 5.6).
 func (r *Replica) notePeerVote(from message.ReplicaID, v message.PQ) {
 	p := &r.peers[from]
+
+	// Only the first vote is recorded at once. The highest one is recorded with each stable checkpoint
+	// (recordPeerVotes), which saves a record per message.
 	if !p.hasVoted {
 		p.hasVoted = true
 		r.record(Record{Kind: RecSeen, Replica: from})
 	}
+
 	if v.View > p.highestVote.View || (v.View == p.highestVote.View && v.N > p.highestVote.N) {
 		p.highestVote = v
 	}
@@ -29,35 +33,58 @@ func (r *Replica) sendStatus(want bool) {
 	}
 }
 
+// sendStatusTo tells a peer what this replica has, so that the peer can resend the rest. If want is set, it asks for
+// the peer's Status in return.
 func (r *Replica) sendStatusTo(to int, want bool) {
-	s := &message.Status{
-		View: r.view, Status: r.status, H: r.h, LastExecuted: r.lastExec, LastCommitted: r.lastCommitted,
-		SeenYou: r.mayHaveSeen(to), HighestVote: r.peers[to].highestVote, HighestViewChange: r.peers[to].highestViewChange,
-		Rejoins: true, VCView: r.views.asked, HasNewView: r.pendingNewView(r.views.asked) != nil, WantStatus: want,
-		Probe: (r.probe.open || r.wake.overdue) && to == r.primary() && r.normal(), WallUS: max(r.wallUS, 0),
-		Patient: r.isPatient() && r.takesPart(),
+	wantsBatch := r.probe.open || r.wake.overdue
+	status := &message.Status{
+		View:          r.view,
+		Status:        r.status,
+		H:             r.h,
+		LastExecuted:  r.lastExec,
+		LastCommitted: r.lastCommitted,
+
+		// These let the peer find out whether it has forgotten any votes (ext_amnesia.go).
+		SeenYou:           r.mayHaveSeen(to),
+		HighestVote:       r.peers[to].highestVote,
+		HighestViewChange: r.peers[to].highestViewChange,
+
+		Rejoins:    true,
+		VCView:     r.views.asked,
+		HasNewView: r.pendingNewView(r.views.asked) != nil,
+		WantStatus: want,
+		Probe:      wantsBatch && to == r.primary() && r.normal(),
+		WallUS:     max(r.wallUS, 0),
+		Patient:    r.isPatient() && r.takesPart(),
 	}
+
 	for i := range r.views.held {
 		if m := r.views.held[i].m; m != nil && m.NewView == r.views.asked {
-			s.ViewChanges |= 1 << i
+			status.ViewChanges |= 1 << i
 		}
 	}
+
+	// Position i describes the number lastCommitted+1+i, so a number without an entry still takes up its place.
 	for i := uint64(0); i < message.StatusSpan && r.lastCommitted+1+i <= r.highest; i++ {
-		s.Accepted = append(s.Accepted, 0)
-		e := r.peek(r.lastCommitted + 1 + i)
-		if e == nil {
+		status.Accepted = append(status.Accepted, 0)
+		s := r.peek(r.lastCommitted + 1 + i)
+		if s == nil {
 			continue
 		}
-		if e.accepted {
-			s.Accepted[i] = binary.BigEndian.Uint64(e.digest[:])
+		if s.accepted {
+			status.Accepted[i] = binary.BigEndian.Uint64(s.digest[:])
 		}
-		hasBody := (e.committed && e.missingBody.IsZero()) || (!e.committed && e.accepted && e.body(e.digest) != nil)
-		s.HasBody |= bit(hasBody, i)
-		s.Prepared |= bit(e.prepared, i)
-		s.Committed |= bit(e.committed, i)
+
+		// Once a batch is committed, only its body matters, even if this replica has accepted another.
+		hasCommittedBody := s.committed && s.missingBody.IsZero()
+		hasAcceptedBody := !s.committed && s.accepted && s.body(s.digest) != nil
+		status.HasBody |= bit(hasCommittedBody || hasAcceptedBody, i)
+		status.Prepared |= bit(s.prepared, i)
+		status.Committed |= bit(s.committed, i)
 	}
-	s.Stamp, s.Echo = r.peers[to].trip.Send(r.tick)
-	r.send(to, s)
+
+	status.Stamp, status.Echo = r.peers[to].trip.Send(r.tick)
+	r.send(to, status)
 }
 
 // bit returns 1<<i if flag is set, and 0 otherwise.
@@ -74,30 +101,41 @@ func (r *Replica) onStatus(from message.ReplicaID, m *message.Status) {
 		r.reject(from, TooLarge, 0)
 		return
 	}
-	p := &r.peers[from]
-	p.status = *m
-	r.measureRoundTrip(p, m)
-	r.checkForgottenVotes(p, m)
+
+	sender := &r.peers[from]
+	sender.status = *m
+	r.measureRoundTrip(sender, m)
+
+	// A Status also tells a replica that has just started whether it may vote. The check for forgotten votes comes
+	// first, so that an answer that proves a loss cannot also let the replica resume.
+	r.checkForgottenVotes(sender, m)
 	switch {
 	case r.status == message.Starting && r.restart.restored:
-		p.answered = true // This replica votes again once a quorum, including itself, has answered.
-		if 1+r.countPeers(func(p *peer) bool { return p.answered }) >= r.q && r.hasFirstState() {
+		// This replica votes again once a quorum, including itself, has answered.
+		sender.answered = true
+		answers := 1 + r.countPeers(func(p *peer) bool { return p.answered })
+		if answers >= r.q && r.hasFirstState() {
 			r.resumeVoting()
 		}
 	case r.status == message.Starting, r.restart.undecided:
-		r.countStartAnswers(p, m)
+		r.countStartAnswers(sender, m)
 	case r.status == message.Learner:
 		r.learnView()
 	}
+
+	// The rest is work on the peer's behalf, of which a faulty one must not get as much as it likes.
 	if !r.budget(from).Query() {
 		return
 	}
-	if m.WantStatus && p.statuses.Allow(r.tick, r.timers.poll/2) {
+
+	// The answer does not ask for a Status in turn, or the exchange would go on for ever.
+	if m.WantStatus && sender.statuses.Allow(r.tick, r.timers.poll/2) {
 		r.sendStatusTo(int(from), false)
 	}
 	if m.Probe && m.View == r.view && r.normal() && r.isPrimary() {
 		r.scheduleProbeBatch()
 	}
+
 	r.exchangeCertificates(from, m.H)
 	if r.takesPart() {
 		r.resendMissing(from, m)
@@ -111,8 +149,10 @@ func (r *Replica) learnView() {
 	for _, i := range r.members {
 		views = append(views, r.peers[i].status.View)
 	}
+
 	if v := r.reachedByFPlus1(views); v > r.view {
-		r.view, r.views.asked = v, max(r.views.asked, v) // The view asked for never decreases (I14).
+		r.view = v
+		r.views.asked = max(r.views.asked, v) // The view asked for never decreases (I14).
 		r.event(Event{Kind: EvNewView, N: v})
 	}
 }
@@ -122,11 +162,14 @@ func (r *Replica) resendMissing(to message.ReplicaID, m *message.Status) {
 	r.resendView(to, m)
 	r.resendCheckpoints(to, m.H)
 	if m.LastCommitted >= r.highest {
-		return
+		return // This replica knows of no batch that the peer has yet to commit.
 	}
+
+	// Reports of committed batches count in any view, so they help even a peer that can no longer get the votes.
 	first := m.LastCommitted + 1
 	last := first + message.StatusSpan - 1
 	r.sendCommitted(to, first, last, m.Committed)
+
 	if m.View != r.view || !r.normal() {
 		return // Only votes of a view that both replicas are still in are resent.
 	}
@@ -145,67 +188,103 @@ const forwardsPerStatus = 42
 // view changes that the peer lacks. It leaves out whatever may still have been in transit when the Status was sent,
 // because duplicates would delay a busy peer further, and so cause more duplicates.
 func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
-	// seen is the last tick whose messages the Status can reflect. An Echo of 0 wraps around, and so gives this tick.
 	p := &r.peers[to]
+
+	// seen is the last tick whose messages the Status can reflect. An Echo of 0 wraps around, and so gives this tick.
 	seen := min(m.Echo-1, r.tick)
 	if r.tick < p.viewResendAt || seen < r.views.installed {
 		return
 	}
-	w := r.view
-	set := r.views.lastSet
+
+	// A peer that has asked for a later view than the current one could no longer install it.
+	canFollow := m.View < r.view && m.VCView <= r.view
 	switch {
-	case r.normal() && m.View < r.view && m.VCView <= r.view && r.views.last != nil:
+	case r.normal() && canFollow && r.views.last != nil:
 		if m.HasNewView && m.VCView == r.view {
 			return // The peer has the new view, and will ask for any view changes that it lacks.
 		}
 		r.answer(to, 256+64*len(r.views.last.ViewChanges), r.views.last)
+		r.forwardViewChanges(to, m, r.view, r.views.lastSet)
+
 	case r.status == message.Changing && m.View < r.views.asked:
-		w = r.views.asked
-		set = nil
-		// Each signer gets time to resend its own view change, which takes longer in a large cluster.
-		wait := min(uint64(max(r.f, 1)-1)*r.c.RetryFirst, r.timeout()/2)
-		for _, h := range r.views.held {
-			switch own := h.m == r.views.own; {
-			case h.m == nil || h.m.NewView < w || h.at > seen:
-			case !own && h.at+wait <= seen:
-				set = append(set, h.m)
-			case h.at+1 == m.Echo: // The Status that the peer has echoed may have left earlier in the same tick.
-			case own && m.HighestViewChange < w && p.ownResends.Allow(r.tick, min(r.timers.statusEvery/2, r.busyInterval())):
-				r.send(int(to), h.m) // It bypasses the budget, which a faulty replica's large view change could use up.
-				p.viewResendAt = r.tick + r.ticksTo(int(to))
-			}
-		}
-	default:
-		return
+		r.resendHeldViewChanges(to, m, seen)
 	}
-	set = slices.DeleteFunc(slices.Clone(set), func(vc *message.ViewChange) bool {
-		return vc.Replica == to || (m.VCView == w && m.ViewChanges&(1<<vc.Replica) != 0)
+}
+
+// resendHeldViewChanges answers a peer's Status during a view change. seen is the last tick whose messages that Status
+// can reflect.
+func (r *Replica) resendHeldViewChanges(to message.ReplicaID, m *message.Status, seen uint64) {
+	p := &r.peers[to]
+	view := r.views.asked
+	ownInterval := min(r.timers.statusEvery/2, r.busyInterval())
+
+	// Each signer gets time to resend its own view change, which takes longer in a large cluster.
+	wait := min(uint64(max(r.f, 1)-1)*r.c.RetryFirst, r.timeout()/2)
+
+	var others []*message.ViewChange
+	for _, held := range r.views.held {
+		switch own := held.m == r.views.own; {
+		case held.m == nil || held.m.NewView < view || held.at > seen:
+		// The view change is missing, outdated, or too recent for the Status to show.
+		case !own && held.at+wait <= seen:
+			others = append(others, held.m)
+		case held.at+1 == m.Echo:
+		// The Status that the peer has echoed may have left before the view change, in the same tick.
+		case own && m.HighestViewChange < view && p.ownResends.Allow(r.tick, ownInterval):
+			// This one bypasses the budget, which a faulty replica's large view change could use up.
+			r.send(int(to), held.m)
+			p.viewResendAt = r.tick + r.ticksTo(int(to))
+		}
+	}
+
+	r.forwardViewChanges(to, m, view, others)
+}
+
+// forwardViewChanges sends a peer this replica's share of the view changes in set, which are for the given view or a
+// later one. It leaves out the peer's own, and those that its Status lists for that view.
+func (r *Replica) forwardViewChanges(to message.ReplicaID, m *message.Status, view uint64, set []*message.ViewChange) {
+	missing := slices.DeleteFunc(slices.Clone(set), func(vc *message.ViewChange) bool {
+		listed := m.VCView == view && m.ViewChanges&(1<<vc.Replica) != 0
+		return vc.Replica == to || listed
 	})
-	most := max(1, forwardsPerStatus/r.c.N)
-	for i := range min(len(set), most) {
-		if len(set) > most {
-			i = (most*int(r.c.Self) + p.viewsResent) % len(set)
+
+	p := &r.peers[to]
+	share := max(1, forwardsPerStatus/r.c.N)
+	for i := range min(len(missing), share) {
+		// If too many are missing, each replica starts at its own offset, and moves on with each one that it sends.
+		// Otherwise the peer would get the same few from everybody.
+		next := missing[i]
+		if len(missing) > share {
+			next = missing[(share*int(r.c.Self)+p.viewsResent)%len(missing)]
 			p.viewsResent++
 		}
-		r.answer(to, viewChangeSize(set[i]), set[i])
+
+		r.answer(to, viewChangeSize(next), next)
 		p.viewResendAt = r.tick + r.ticksTo(int(to))
 	}
 }
 
-// resendVotes resends the proposal and this replica's votes at one sequence number. Only durable votes are sent.
+// resendVotes resends the proposal and this replica's votes at one sequence number, which bit selects in the bitmaps
+// of the peer's Status. Only durable votes are sent.
 func (r *Replica) resendVotes(to message.ReplicaID, s *slot, m *message.Status, bit uint64) {
-	const vote = 64 // This is the approximate size of a vote, in bytes.
-	if b := s.body(s.digest); b != nil && s.n > r.maxS && r.isPrimary() && m.HasBody&bit == 0 && r.started <= r.durable {
+	const voteSize = 64 // This is the approximate size of a vote, in bytes.
+
+	// The numbers up to max-s came from the new view, and have no proposals. A copy of a proposal has to wait for
+	// RecStarted, just as the original does.
+	mayPropose := s.n > r.maxS && r.isPrimary() && r.started <= r.durable
+	if b := s.body(s.digest); b != nil && mayPropose && m.HasBody&bit == 0 {
 		r.resendProposal(to, s, b, m)
 	}
+
+	// A Status does not say whose votes are missing, so each vote is resent until the peer has completed its phase.
 	if m.Committed&bit != 0 {
 		return
 	}
 	if s.prepareOK && m.Prepared&bit == 0 {
-		r.answer(to, vote, &message.Prepare{View: r.view, N: s.n, Digest: s.digest})
+		r.answer(to, voteSize, &message.Prepare{View: r.view, N: s.n, Digest: s.digest})
 	}
 	if s.commitOK {
-		r.answer(to, vote, &message.Commit{View: r.view, N: s.n, Digest: s.digest})
+		r.answer(to, voteSize, &message.Commit{View: r.view, N: s.n, Digest: s.digest})
 	}
 }
 
@@ -222,21 +301,30 @@ func (r *Replica) resendProposal(to message.ReplicaID, s *slot, b *message.Batch
 	if s.committed && size > smallBytes {
 		return // The peer learns of the batch from Committed, and fetches the body at its own pace.
 	}
+
+	// The wait runs from the last copy. The original left when this replica accepted its own proposal.
 	last := resent{at: max(s.acceptedAt, 1) - 1}
 	if s.resent != nil && s.resent[to].tries > 0 {
 		last = s.resent[to]
 	}
+
 	p := &r.peers[to]
 	since := last.at
 	switch {
 	case last.tries == 0 && (p.linkedAt > last.at || hasAcceptedAbove(m, s.n)):
-		size = 0 // It was lost when the link went down, or a later proposal has arrived.
+		// The link has come up since, or a later proposal has arrived. Either way the original is lost, so there is no
+		// transfer to wait for.
+		size = 0
 	case size > smallBytes && p.acked < s.n:
-		since, size = max(since, p.ackedAt), size+s.ahead // It is queued behind earlier proposals.
+		// The proposal may be queued behind earlier ones. Their bytes count too, and each Prepare from the peer shows
+		// that the queue is still moving.
+		since = max(since, p.ackedAt)
+		size += s.ahead
 	}
 	if r.tick < since+r.lossTimeout(int(to), size, last.tries) || !r.budget(to).Spend(len(b.Body)) {
 		return
 	}
+
 	if s.resent == nil {
 		s.resent = make([]resent, r.c.N)
 	}
@@ -246,6 +334,7 @@ func (r *Replica) resendProposal(to message.ReplicaID, s *slot, b *message.Batch
 
 // hasAcceptedAbove reports whether a Status shows an accepted proposal above the number n.
 func hasAcceptedAbove(m *message.Status, n uint64) bool {
+	// Accepted begins at LastCommitted+1, so the number n+1 has the index n-LastCommitted.
 	above := m.Accepted[min(n-m.LastCommitted, uint64(len(m.Accepted))):]
 	return slices.ContainsFunc(above, func(digest uint64) bool { return digest != 0 })
 }

@@ -43,6 +43,7 @@ func (r *Replica) increaseTimeout(why Cause) {
 	if (fruitless || tooShort) && r.timeout() < r.c.MaxTimeout {
 		r.views.backoff = min(r.views.backoff+1, maxBackoff)
 	}
+
 	r.views.noSuspicionSince = r.lastExec
 	r.views.calm = 0
 }
@@ -67,6 +68,7 @@ func (r *Replica) decreaseTimeout() {
 	if !worked && !waited {
 		return
 	}
+
 	r.views.noSuspicionSince = r.lastExec
 	r.views.calm = 0
 	r.views.expiredOn = 0

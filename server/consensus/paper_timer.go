@@ -40,7 +40,9 @@ func (r *Replica) isAwaiting() bool {
 		r.status == message.Starting || r.epoch.boundary != 0
 }
 
+// onTick advances the clocks, and does everything that depends on the passage of time.
 func (r *Replica) onTick(tick uint64, wallUS int64) {
+	// Durations are unsigned differences of ticks, so the tick must never go back. The wall clock may.
 	tick = max(tick, r.tick)
 	r.timers.elapsed = tick - r.tick
 	r.tick = tick
@@ -48,25 +50,32 @@ func (r *Replica) onTick(tick uint64, wallUS int64) {
 	if r.epoch.start != nil {
 		return // The epoch has ended, so nothing needs to be resent.
 	}
+
 	r.trackOutage()
 	r.acceptPostponed()
 	r.watchWake()
 	r.measureTick()
+
 	r.fetchBodies()
 	r.continueCatchUp()
 	r.fetchViewChanges()
 	r.forwardWatched()
 	r.continueRelays()
+
+	// The progress timer runs only while something is awaited, or an idle period would count against the primary.
 	if r.isAwaiting() && r.status != message.Starting {
 		r.retransmit()
 	} else {
 		r.timers.progressed(r.tick)
 	}
 	r.relayStarved()
+
+	// The deadlines are adjusted before they are checked, and the check supplies the grounds for an accusation.
 	r.excuseBacklog()
 	r.ageTimeout()
 	r.checkPrimary()
 	r.weighAccusations()
+
 	r.askToRejoin()
 	r.sendPeriodicStatus()
 }
@@ -82,26 +91,33 @@ func (r *Replica) retransmitAfter() uint64 {
 // messages. A repair takes several messages, any of which may be lost too, so the second attempt follows after the same
 // delay as the first. Later ones back off. After half the timeout, it reports a stall and may try the links.
 func (r *Replica) retransmit() {
-	t := &r.timers
-	if t.resend == 0 {
-		t.resendEvery = r.retransmitAfter()
-		t.resend = t.progress + t.resendEvery
+	timers := &r.timers
+
+	// Progress disarms the timer, so each stall starts again with the shortest interval.
+	if timers.resend == 0 {
+		timers.resendEvery = r.retransmitAfter()
+		timers.resend = timers.progress + timers.resendEvery
 	}
-	if r.tick < t.resend {
+	if r.tick < timers.resend {
 		return
 	}
-	t.resend = r.tick + t.resendEvery
-	t.resendEvery = max(min(2*t.resendEvery, r.busyInterval()/2), t.resendEvery)
-	t.status = r.tick + r.busyInterval()
+
+	timers.resend = r.tick + timers.resendEvery
+	timers.resendEvery = max(min(2*timers.resendEvery, r.busyInterval()/2), timers.resendEvery)
+	timers.status = r.tick + r.busyInterval() // This Status takes the place of the next periodic one.
 	r.sendStatus(true)
 	r.relayPending(0)
-	if r.tick < t.progress+r.timeout()/2 {
+
+	if r.tick < timers.progress+r.timeout()/2 {
 		return
 	}
-	if !t.stalled {
-		t.stalled = true
+	if !timers.stalled {
+		timers.stalled = true
 		r.event(Event{Kind: EvStalled, N: r.lastExec})
 	}
+
+	// Until the links have been measured, large messages earn the primary a generous extension of its deadline. A trial
+	// shows whether the links really are that slow (ext_allowance.go).
 	if r.grace(r.bytesUnderWay()) > r.timeout()/4 {
 		r.startTrial()
 	}
@@ -122,11 +138,17 @@ func (r *Replica) sendPeriodicStatus() {
 	case r.isAwaiting():
 		every = r.busyInterval()
 	}
+
 	t := &r.timers
 	t.status = min(t.status, r.tick+every) // This replica may just have become busy.
-	if r.tick >= t.status {
-		t.status, t.statusEvery = r.tick+every, min(2*t.statusEvery, 8*r.busyInterval())
-		silent := !r.heardQuorumWithin(every) || !r.heardPrimaryWithin(every)
-		r.sendStatus(r.isAwaiting() || r.status == message.Changing || silent)
+	if r.tick < t.status {
+		return
 	}
+	t.status = r.tick + every
+	t.statusEvery = min(2*t.statusEvery, 8*r.busyInterval())
+
+	// Even an idle replica asks for answers if its peers have been silent. They may merely have a longer sync interval,
+	// and must not be mistaken for dead (idleSilence).
+	silent := !r.heardQuorumWithin(every) || !r.heardPrimaryWithin(every)
+	r.sendStatus(r.isAwaiting() || r.status == message.Changing || silent)
 }

@@ -85,36 +85,46 @@ func (r *Replica) findViewChange(ref message.ViewChangeRef) *message.ViewChange 
 	if int(ref.Replica) >= r.c.N {
 		return nil
 	}
+
 	if h := &r.views.held[ref.Replica]; h.m != nil && h.digest == ref.Digest {
 		return h.m
 	}
+
+	// The signer may have asked for a later view since, or have signed two view changes. The one that is wanted then
+	// survives only with a new view that names it.
 	if r.views.last != nil {
 		if i := slices.Index(r.views.last.ViewChanges, ref); i >= 0 {
 			return r.views.lastSet[i]
 		}
 	}
-	for _, a := range r.views.pendingNewViews {
-		if a == nil {
+	for _, pending := range r.views.pendingNewViews {
+		if pending == nil {
 			continue
 		}
-		if i := slices.Index(a.m.ViewChanges, ref); i >= 0 && a.set[i] != nil {
-			return a.set[i]
+		if i := slices.Index(pending.m.ViewChanges, ref); i >= 0 && pending.set[i] != nil {
+			return pending.set[i]
 		}
 	}
+
 	return nil
 }
 
 // onFetchViewChange answers with a view change that a new view names. A learner does not send its own view change,
 // which lacks the votes that it has forgotten.
 func (r *Replica) onFetchViewChange(from message.ReplicaID, m *message.FetchViewChange) {
-	if !r.budget(from).Query() || (m.Ref.Replica == r.c.Self && r.status == message.Learner) {
+	if !r.budget(from).Query() {
 		return
 	}
+	if m.Ref.Replica == r.c.Self && r.status == message.Learner {
+		return
+	}
+
 	if vc := r.findViewChange(m.Ref); vc != nil {
 		r.answer(from, viewChangeSize(vc), vc)
 	}
 }
 
+// viewChangeSize returns the approximate size of m in bytes, which is what it costs a peer's budget.
 func viewChangeSize(m *message.ViewChange) int {
 	return 256 + 48*(len(m.P)+len(m.Q)) + 128*len(m.Certificate.Votes)
 }
